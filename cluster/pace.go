@@ -45,12 +45,24 @@ type peerTransport struct {
 	fed       atomic.Int64  // when the last log message came, counted from birth; 0 = none did
 	backed    atomic.Int64  // when this node last let a candidate go ahead, counted from birth
 
-	mu   sync.Mutex
-	last map[raft.ServerID]int64         // guarded by mu: the beat, counted from birth, of its latest heartbeat
-	away map[raft.ServerID]chan struct{} // guarded by mu: its latest heartbeat failed; closed when one is answered
-	sent map[raft.ServerID]time.Time     // guarded by mu: since when it has answered no log message or snapshot; none = it owes no answer
+	mu    sync.Mutex
+	peers map[raft.ServerID]*peerPace // guarded by mu, with what they point to
+}
 
-	length map[raft.ServerID]int // guarded by mu: how long messages to it may be, where that is less than maxMessage
+// peerPace is how messages to one peer have gone.
+type peerPace struct {
+	beat    int64         // of its latest heartbeat, counted from birth; -1 = it had none
+	back    chan struct{} // closed when it answers a heartbeat again; nil = it answered the latest
+	owes    time.Time     // since when it has answered no log message or snapshot; zero = it owes no answer
+	longest int           // bytes of the log in its next message
+}
+
+// peer needs t.mu.
+func (t *peerTransport) peer(id raft.ServerID) *peerPace {
+	if t.peers[id] == nil {
+		t.peers[id] = &peerPace{beat: -1, longest: maxMessage}
+	}
+	return t.peers[id]
 }
 
 // nodeSide is what a peerTransport has to know of its node.
@@ -71,7 +83,7 @@ type nodeSide struct {
 func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, done <-chan struct{}, node nodeSide) *peerTransport {
 	return &peerTransport{
 		NetworkTransport: t, nodeSide: node, space: time.Duration(float64(heartbeatTimeout) / beatsPerTimeout), done: done,
-		birth: time.Now(), last: make(map[raft.ServerID]int64), incoming: make(chan raft.RPC), away: make(map[raft.ServerID]chan struct{}), sent: make(map[raft.ServerID]time.Time), length: make(map[raft.ServerID]int),
+		birth: time.Now(), incoming: make(chan raft.RPC), peers: make(map[raft.ServerID]*peerPace),
 	}
 }
 
@@ -114,10 +126,7 @@ const (
 func (t *peerTransport) longest(id raft.ServerID) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if n := t.length[id]; n > 0 {
-		return n
-	}
-	return maxMessage
+	return t.peer(id).longest
 }
 
 // learn notes how a message with so many entries went. One that was not cut says nothing of longer ones.
@@ -127,17 +136,10 @@ func (t *peerTransport) learn(id raft.ServerID, entries int, cut bool, err error
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n, some := t.length[id]
-	switch {
-	case err != nil && some:
-		t.length[id] = max(n/2, minMessage)
-	case err != nil:
-		t.length[id] = maxMessage / 2
-	case !cut:
-	case some && 2*n >= maxMessage:
-		delete(t.length, id)
-	case some:
-		t.length[id] = 2 * n
+	if p := t.peer(id); err != nil {
+		p.longest = max(p.longest/2, minMessage)
+	} else if cut {
+		p.longest = min(2*p.longest, maxMessage)
 	}
 }
 
@@ -202,8 +204,8 @@ var saidOvertaken = "failed to create snapshot: " + errOvertaken.Error()
 func (t *peerTransport) begin(id raft.ServerID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, some := t.sent[id]; !some {
-		t.sent[id] = time.Now()
+	if p := t.peer(id); p.owes.IsZero() {
+		p.owes = time.Now()
 	}
 }
 
@@ -211,7 +213,7 @@ func (t *peerTransport) end(id raft.ServerID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err == nil {
-		delete(t.sent, id)
+		t.peer(id).owes = time.Time{}
 	}
 }
 
@@ -219,21 +221,20 @@ func (t *peerTransport) end(id raft.ServerID, err error) {
 func (t *peerTransport) busy(id raft.ServerID, limit time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	since, some := t.sent[id]
-	return some && time.Since(since) > limit
+	since := t.peer(id).owes
+	return !since.IsZero() && time.Since(since) > limit
 }
 
 // heard notes whether a peer answered a heartbeat.
 func (t *peerTransport) heard(id raft.ServerID, answered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	back := t.away[id]
-	switch {
-	case answered && back != nil:
-		close(back)
-		delete(t.away, id)
-	case !answered && back == nil:
-		t.away[id] = make(chan struct{})
+	switch p := t.peer(id); {
+	case answered && p.back != nil:
+		close(p.back)
+		p.back = nil
+	case !answered && p.back == nil:
+		p.back = make(chan struct{})
 	}
 }
 
@@ -241,14 +242,14 @@ func (t *peerTransport) heard(id raft.ServerID, answered bool) {
 func (t *peerTransport) isAway(id raft.ServerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.away[id] != nil
+	return t.peer(id).back != nil
 }
 
 // patiently returns err; where it is one and the peer is away, when the peer is back
 // or this node does not lead it any longer.
 func (t *peerTransport) patiently(id raft.ServerID, err error) error {
 	t.mu.Lock()
-	back := t.away[id]
+	back := t.peer(id).back
 	t.mu.Unlock()
 	if err == nil || back == nil {
 		return err
@@ -271,13 +272,13 @@ func (t *peerTransport) patiently(id raft.ServerID, err error) error {
 func (t *peerTransport) wait(id raft.ServerID, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	beat := int64(now.Sub(t.birth) / t.space)
-	if last, some := t.last[id]; !some || last < beat { // this one is late, or the first
-		t.last[id] = beat
+	p, beat := t.peer(id), int64(now.Sub(t.birth)/t.space)
+	if p.beat < beat { // this one is late, or the first
+		p.beat = beat
 		return 0
 	}
-	t.last[id]++
-	return t.birth.Add(time.Duration(t.last[id]) * t.space).Sub(now)
+	p.beat++
+	return t.birth.Add(time.Duration(p.beat) * t.space).Sub(now)
 }
 
 // isHeartbeat tells raft's heartbeats from its replication messages, as raft's
