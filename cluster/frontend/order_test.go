@@ -175,12 +175,9 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 // TestLongKeysMakeNoLongEntries: the log is bounded in entries, so each has to be.
 func TestLongKeysMakeNoLongEntries(t *testing.T) {
 	inBubble(t, nil, func(b *bench) {
-		p := b.dial()
 		b.log.set(true, nil)
 		const n = 3000
-		for i := range uint64(n) {
-			p.send(keep(i, fmt.Sprintf("%0512d", i), 7, 8))
-		}
+		p := b.flood(n, func(i uint64) wire.Request { return keep(i, fmt.Sprintf("%0512d", i), 7, 8) })
 		b.log.set(false, nil)
 		for i := range uint64(n) {
 			p.next(wire.OpNotHeld, i)

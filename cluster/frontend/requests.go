@@ -12,6 +12,7 @@ import (
 
 // take decides or proposes everything in one session's input.
 func (q *sequencer) take(in *inbound) {
+	defer q.account(in, q.built)
 	for i := range in.reqs {
 		r := &in.reqs[i]
 		switch {

@@ -32,6 +32,8 @@ type sequencer struct {
 	ops      []fsm.Op // built, not yet proposed
 	recs     []record // what each of ops is for
 	spare    []record // room for those of an entry; empty
+	built    uint64   // operations ever
+	loans    []loan   // of those among ops, in their order
 	expiring int      // expiries among ops
 	flying   int      // entries of this epoch proposed and not settled
 	proposed uint64   // entries ever
@@ -112,6 +114,7 @@ func (q *sequencer) finish() {
 	} else {
 		q.moveSitting()
 	}
+	q.repay()
 	for i, s := range q.dirty {
 		s.dirty = false
 		s.out.flush()
@@ -234,6 +237,7 @@ func (q *sequencer) add(op fsm.Op, r record) {
 	if op.Kind == fsm.KindExpire {
 		q.expiring++
 	}
+	q.built++
 	q.ops = append(q.ops, op)
 	q.recs = append(q.recs, r)
 	q.returning.came(q.mono)

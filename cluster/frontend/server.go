@@ -32,11 +32,11 @@ type Log interface {
 }
 
 // inboxMessages is how many messages of sessions may wait for the sequencer;
-// beyond it sessions stop reading. gatherMessages is how many are taken before
-// the sequencer proposes, so that a flood cannot keep it from proposing.
+// beyond it sessions stop reading. gatherRequests is about how many requests are taken
+// in one turn, so that a flood cannot keep the sequencer from proposing, answering and being called.
 const (
 	inboxMessages  = 1024
-	gatherMessages = 512
+	gatherRequests = 1024
 )
 
 // Server accepts client sessions and serves them while this node leads; while
@@ -186,7 +186,7 @@ func (s *Server) run() {
 
 // gather takes what else has already arrived, so that it shares an entry.
 func (s *Server) gather() {
-	for range gatherMessages {
+	for taken := 0; taken < gatherRequests; {
 		select {
 		case f := <-s.fates:
 			s.q.look(s.mono())
@@ -199,6 +199,7 @@ func (s *Server) gather() {
 		}
 		select {
 		case in := <-s.inbox:
+			taken += len(in.reqs)
 			s.accept(in)
 		default:
 			return

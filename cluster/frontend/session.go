@@ -49,6 +49,7 @@ type session struct {
 	room     sync.Cond
 	inflight int
 	bound    int  // of inflight
+	ahead    int  // requests that count against its share
 	gone     bool // the session is ending: nobody waits for room
 
 	movedAt   atomic.Int64 // monotonic time of the first Moved; 0 = none
@@ -116,8 +117,12 @@ func (s *session) readLoop() error {
 // handOn delivers the requests read so far; false means that the server stops.
 func (s *session) handOn() bool {
 	in := s.in
+	if in == nil {
+		return true
+	}
 	s.in = nil
-	return in == nil || s.srv.deliver(in)
+	s.takeShare(len(in.reqs))
+	return s.srv.deliver(in)
 }
 
 // readSome reads one request, waiting for it, and those that have already

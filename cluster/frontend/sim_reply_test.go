@@ -117,7 +117,7 @@ func (c *simChecker) atRest() {
 		if i > 0 && n.table.Hash() != hash {
 			c.fail("n%d and n0 have applied the same and differ", n.id)
 		}
-		if q := n.q; len(q.waits)+len(q.ops)+len(q.keys)+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
+		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+len(q.keys)+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
 			c.fail("n%d has something left over: %+v", n.id, q)
 		}
 	}

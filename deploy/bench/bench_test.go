@@ -83,7 +83,7 @@ func TestLimits(t *testing.T) {
 	if strings.Contains(out, "| 0 timeouts") || strings.Contains(out, "| 0 grants") {
 		t.Error("nothing that waited was answered")
 	}
-	if n := strings.Count(out, "\n| "); n != 9 {
+	if n := strings.Count(out, "\n| "); n != 10 {
 		t.Errorf("%d rows", n)
 	}
 }

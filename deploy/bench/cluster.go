@@ -30,18 +30,19 @@ func startCluster(ctx context.Context, s *setup, held int) (cluster, error) {
 
 // node is what a node says of itself.
 type node struct {
+	addr     string // for clients
 	leads    bool
 	resident float64 // bytes
 	cpu      float64 // seconds used
 }
 
 func (c cluster) nodes(ctx context.Context) (all []node, err error) {
-	for _, addr := range c.addrs(2) {
+	for i, addr := range c.addrs(2) {
 		values, err := metrics(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, node{values["holdfast_leader"] == 1, values["process_resident_memory_bytes"], values["process_cpu_seconds_total"]})
+		all = append(all, node{c.addrs(0)[i], values["holdfast_leader"] == 1, values["process_resident_memory_bytes"], values["process_cpu_seconds_total"]})
 	}
 	return all, nil
 }

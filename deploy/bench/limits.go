@@ -38,7 +38,7 @@ func limits(ctx context.Context, args []string, out, progress io.Writer) error {
 	}
 	defer t.clean()
 	dir := t.dir
-	for i, part := range []func(context.Context, cluster) error{t.renewed, t.idle, t.waiting, t.held} {
+	for i, part := range []func(context.Context, cluster) error{t.renewed, t.idle, t.waiting, t.flooded, t.held} {
 		// Each with a new cluster: memory once used is not given back at once.
 		t.dir = filepath.Join(dir, strconv.Itoa(i))
 		c, err := startCluster(ctx, &t.setup, 1_000_000)

@@ -1,0 +1,122 @@
+package frontend
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// flood opens a session that sends n requests, with owners from 0 on, as fast as they are read.
+func (b *bench) flood(n int, request func(owner uint64) wire.Request) *peer {
+	b.t.Helper()
+	var buf []byte
+	for owner := range uint64(n) {
+		var err error
+		if buf, err = wire.AppendRequest(buf, new(request(owner))); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+	p := b.dial()
+	go func() { _, _ = p.conn.Write(buf) }() // what is not written is missed among the answers
+	synctest.Wait()
+	return p
+}
+
+func madeUpRelease(owner uint64) wire.Request { return release(owner, "nobody's", 7) }
+
+// Whatever others ask of the log, and however much of it, a renewal waits for their shares only. They lose nothing by that.
+func TestFloodDelaysOthersByItsShare(t *testing.T) {
+	const sessions, each, commit = 4, 4000, 100 * time.Millisecond
+	keys := 0
+	for answer, request := range map[wire.Op]func(uint64) wire.Request{
+		wire.OpNotHeld:  madeUpRelease,
+		wire.OpKept:     nil, // of the holder's own grant
+		wire.OpAcquired: func(owner uint64) wire.Request { keys++; return acquire(owner, fmt.Sprint(keys), 0, 60) },
+	} {
+		inBubble(t, nil, func(b *bench) {
+			holder := b.dial()
+			holder.send(acquire(1, "held", 0, 1))
+			token := holder.next(wire.OpAcquired, 1).Token
+			if request == nil {
+				request = func(owner uint64) wire.Request { return keep(owner, "held", token, 1) }
+			}
+			b.log.mu.Lock()
+			b.log.delay = commit
+			b.log.mu.Unlock()
+			var greedy []*peer
+			for range sessions {
+				greedy = append(greedy, b.flood(each, request))
+			}
+
+			begin := time.Now()
+			holder.send(keep(2, "held", token, 1))
+			holder.next(wire.OpKept, 2)
+			if took := time.Since(begin); took > 4*commit { // the entry in flight, the next, and two for the shares
+				b.t.Errorf("behind a flood of %c a renewal took %d commits", answer, took/commit)
+			}
+			for _, p := range greedy {
+				for owner := range uint64(each) {
+					p.next(answer, owner)
+				}
+			}
+		})
+	}
+}
+
+func TestLoneSessionFillsEntries(t *testing.T) {
+	inBubble(t, nil, func(b *bench) {
+		full := b.srv.cfg.MaxBatchOps
+		b.log.set(true, nil)
+		b.flood(6*full, madeUpRelease)
+		for range 4 {
+			b.log.step()
+			synctest.Wait()
+			if n := len(b.log.last().Ops); n != full {
+				b.t.Fatalf("an entry of %d operations while there are more to be read", n)
+			}
+		}
+	})
+}
+
+// What needs no log entry does not wait for one, however long the backlog of others is.
+func TestQueriesPassABacklog(t *testing.T) {
+	inBubble(t, nil, func(b *bench) {
+		b.log.set(true, nil)
+		b.flood(4000, madeUpRelease)
+		p := b.flood(2000, func(owner uint64) wire.Request { return query(owner, "k") })
+		if n := len(p.got); n != 2000 {
+			b.t.Fatalf("%d of 2000 queries are answered", n)
+		}
+	})
+}
+
+func TestSessionBeyondItsShareHearsOfLostLeadership(t *testing.T) {
+	inBubble(t, nil, func(b *bench) {
+		b.log.set(true, nil)
+		p := b.flood(4000, madeUpRelease)
+		b.srv.Follow()
+		for owner := b.log.ops(fsm.KindRelease); owner < 4000; owner++ {
+			p.next(wire.OpMoved, uint64(owner))
+		}
+	})
+}
+
+func TestSessionBeyondItsShareCanBeEnded(t *testing.T) {
+	inBubble(t, nil, func(b *bench) {
+		b.log.set(true, nil)
+		b.flood(4000, madeUpRelease)
+		b.srv.mu.Lock()
+		for s := range b.srv.sessions {
+			s.abort()
+		}
+		b.srv.mu.Unlock()
+		synctest.Wait()
+		if n := b.srv.Stats().Sessions; n != 0 {
+			b.t.Fatalf("%d sessions are left", n)
+		}
+	})
+}
