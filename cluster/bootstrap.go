@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -122,21 +123,31 @@ func (n *Node) seek(ctx context.Context, known bool) string {
 
 // claimed says why this node may not take part in founding a cluster although the lists allow it. A
 // cluster may have outgrown them; then these nodes, which lost their disks, would
-// found a second one beside it. But the members still speak to a node they miss, at least
-// once in each heartbeat timeout, and each listens for that first, longer where it has only itself to ask.
+// found a second one beside it. But the members still speak to a node they miss, and each
+// listens for that first.
 func (n *Node) claimed() string {
 	if by := n.stream.claim.Load(); by != nil {
 		return fmt.Sprintf("an operator: %s, of the existing cluster %s, takes this node for a member, so it must not found another: name the members in --peers, or 'holdfast member replace %s %s'; if that cluster is gone for good, restart %s",
 			by.from, by.cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
 	}
-	quiet := n.cfg.HeartbeatTimeout
-	if len(n.cfg.Peers) == 1 {
-		quiet *= 4
-	}
-	if time.Since(n.started) < quiet {
+	if time.Since(n.started) < n.listensFor() {
 		return "members of an existing cluster to speak up"
 	}
 	return ""
+}
+
+// listensFor is how long a leader may take to call a member that has come back. It calls within a
+// heartbeat timeout after the last call has failed. One to a machine that was off hangs for the peer timeout
+// before it does; on loopback there is no such machine.
+func (n *Node) listensFor() time.Duration {
+	quiet := n.cfg.HeartbeatTimeout
+	if len(n.cfg.Peers) == 1 { // it has only itself to ask
+		quiet *= 4
+	}
+	if at, err := netip.ParseAddrPort(n.addr); err != nil || !at.Addr().IsLoopback() {
+		quiet += n.cfg.PeerTimeout
+	}
+	return quiet
 }
 
 // formable says whether every founder answered as fresh, with the same founders,

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -196,4 +197,29 @@ func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
 	if s := founders[0].n.Status(); s.Term != 0 || len(s.Members) != 0 {
 		t.Fatalf("it founded a cluster: %+v", s)
 	}
+}
+
+// A machine that is being reinstalled answers nothing, so the leader's latest call still hangs when the
+// node is back. It has to listen until the next one.
+func TestFounderOutwaitsACallThatHangs(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	first := c.nodes[0]
+	first.cfg.Peers[0].Addr = strings.Replace(first.cfg.PeerAddr, "127.0.0.1", "localhost", 1) // by its name it may be anywhere
+	first.cfg.PeerTimeout = time.Minute
+	first.start()
+	<-time.After(15 * first.cfg.HeartbeatTimeout) // the fault: for so long the call hangs
+	call := hello{purpose: purposeRaft, cluster: clusterID{1}, name: first.cfg.ClusterName, from: serverName{"n2", 2}, to: serverName{"n1", 1}}
+	conn, err := net.Dial("tcp", first.cfg.PeerAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if s := first.n.Status(); s.Term != 0 {
+		t.Fatalf("it has founded a cluster before the members of another could call again: %+v", s)
+	}
+	if _, err := conn.Write(call.encode()); err != nil {
+		t.Fatal(err)
+	}
+	c.waits(first, "it must not found another")
 }
