@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -99,39 +100,53 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 		if err != nil {
 			return err
 		}
-		switch len(members) {
-		case 0:
+		if len(members) == 0 {
 			return fmt.Errorf("%w: %s is no member: 'holdfast member add %s' takes a new node in", ErrRefused, node, node)
-		case 1:
-		default:
-			return nil // under way: advance does the rest
 		}
-		old := members[0]
-		name, peer, err := serverPeer(old)
+		for i, old := range slices.Backward(members) { // the latest successor first
+			name, peer, err := serverPeer(old)
+			if err != nil {
+				return err
+			}
+			_, err = m.answersAs(ctx, name, peer.Addr)
+			switch {
+			case err == nil && i > 0:
+				return nil // under way: advance does the rest
+			case err == nil || old.ID == n.id.self.id():
+				return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
+			}
+		}
+		who, addr, err := m.find(ctx, node, addr)
 		if err != nil {
 			return err
 		}
-		if _, err := m.answersAs(ctx, name, peer.Addr); old.ID == n.id.self.id() || err == nil {
-			return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
-		}
-		who, addr, err := m.find(ctx, node, addr)
-		switch {
-		case err != nil:
-			return err
-		case who == name: // raft would take it for itself, and out with the one that is to go
-			return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace; name that address in its --peers and start it again", ErrRefused, name, addr)
+		return m.replace(ctx, members, who, addr, conf, index)
+	})
+}
+
+// replace takes a server in, and the identities that its node had before out.
+func (m *membership) replace(ctx context.Context, lost []raft.Server, who serverName, addr string, conf raft.Configuration, index uint64) error {
+	for _, old := range lost {
+		if old.ID == who.id() { // raft would take it for itself, and out with the one that is to go
+			return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace; name that address in its --peers and start it again", ErrRefused, who, addr)
 		}
 		if err := m.keepsQuorum(ctx, old, conf); err != nil {
 			return err
 		}
-		if err := m.add(ctx, who, addr, conf, index); err != nil {
+	}
+	if err := m.add(ctx, who, addr, conf, index); err != nil {
+		return err
+	}
+	for _, old := range lost {
+		conf, index, err := m.conf()
+		if err != nil {
 			return err
 		}
-		if conf, index, err = m.conf(); err != nil {
+		if err := m.retire(ctx, old, who, conf, index); err != nil {
 			return err
 		}
-		return m.retire(ctx, old, who, conf, index)
-	})
+	}
+	return nil
 }
 
 // PromoteMember gives a non-voter that has caught up its vote. Nodes that run ask

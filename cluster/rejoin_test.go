@@ -227,3 +227,27 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		_ = conn.Close()
 	}
 }
+
+// The first successor is lost as well, before the old identity was removed.
+func TestSuccessorIsReplacedToo(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	victim := c.follower()
+	id := victim.cfg.NodeID
+	victim.kill()
+	lost := serverName{id, 1}
+	c.change(func(_ context.Context, n *Node) error {
+		return n.raft.Load().AddNonvoter(lost.id(), lost.at(victim.cfg.PeerAddr), 0, 0).Error()
+	})
+	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }
+	if err := c.operate(replace); !errors.Is(err, ErrRefused) {
+		t.Fatalf("with nobody to replace them: %v", err)
+	}
+	victim.wipe()
+	victim.move()
+	victim.start()
+	c.waits(victim, "'holdfast member replace "+id+"'")
+	c.change(replace)
+	c.voters(c.nodes...)
+}
