@@ -228,7 +228,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			inTerm: func(term uint64) bool { r := n.raft.Load(); return r == nil || r.CurrentTerm() == term },
 			covers: n.covers, gone: n.stores.replaced.gone.Load, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
-			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout,
+			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,
 		})
 		n.peers.Store(peers)
 		var trans raft.Transport = peers

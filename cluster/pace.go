@@ -78,6 +78,8 @@ type nodeSide struct {
 	eligible func(candidate []byte) []byte                  // see Node.eligible
 	hangUp   func(raft.ServerID)                            // see peerStream.hangUp
 	patience time.Duration                                  // with a leader that stops in the middle of a snapshot
+
+	isCommitted func(index uint64) bool // see Node.isCommitted
 }
 
 func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, done <-chan struct{}, node nodeSide) *peerTransport {
@@ -100,6 +102,7 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		t.learn(id, len(args.Entries), cut, err)
 		if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {
 			err = t.stored(args.Entries[sent-1].Index, t.done)
+			t.rest(args)
 		}
 		return t.patiently(id, err)
 	}
