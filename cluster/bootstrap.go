@@ -130,8 +130,8 @@ func (n *Node) claimed() string {
 		return fmt.Sprintf("an operator: %s, of the existing cluster %s, takes this node for a member, so it must not found another: name the members in --peers, or 'holdfast member replace %s %s'; if that cluster is gone for good, restart %s",
 			by.from, by.cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
 	}
-	if time.Since(n.started) < n.listensFor() {
-		return "members of an existing cluster to speak up"
+	if quiet := n.listensFor(); time.Since(n.started) < quiet {
+		return fmt.Sprintf("members of an existing cluster to speak up, until %v after the start", quiet)
 	}
 	return ""
 }

@@ -237,8 +237,8 @@ func TestSuccessorIsReplacedToo(t *testing.T) {
 	id := victim.cfg.NodeID
 	victim.kill()
 	lost := serverName{id, 1}
-	c.change(func(_ context.Context, n *Node) error {
-		return n.raft.Load().AddNonvoter(lost.id(), lost.at(victim.cfg.PeerAddr), 0, 0).Error()
+	eventually(t, "the first successor is taken in", func() bool {
+		return c.leaderOfRest(nil).n.raft.Load().AddNonvoter(lost.id(), lost.at(victim.cfg.PeerAddr), 0, 0).Error() == nil
 	})
 	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) {
