@@ -28,8 +28,8 @@ func FuzzRequests(f *testing.F) {
 			if !reflect.DeepEqual(errA, errB) || !reflect.DeepEqual(a, b) {
 				t.Fatalf("at once: %+v, %v\nbytewise: %+v, %v", a, errA, b, errB)
 			}
-			if len(whole.frames.buf) != bufferLen || len(slow.frames.buf) != bufferLen {
-				t.Fatal("the buffer grew")
+			if cap(whole.frames.buf) > bufferLen || cap(slow.frames.buf) > bufferLen {
+				t.Fatal("the buffer grew beyond its bound")
 			}
 			var refusal *Refusal
 			if errors.As(errA, &refusal) {
@@ -89,8 +89,8 @@ func FuzzReplies(f *testing.F) {
 			if errA != errB || !reflect.DeepEqual(a, b) {
 				t.Fatalf("at once: %+v, %v\nbytewise: %+v, %v", a, errA, b, errB)
 			}
-			if len(whole.frames.buf) != bufferLen || len(slow.frames.buf) != bufferLen {
-				t.Fatal("the buffer grew")
+			if cap(whole.frames.buf) > bufferLen || cap(slow.frames.buf) > bufferLen {
+				t.Fatal("the buffer grew beyond its bound")
 			}
 			if errA != nil {
 				if errA != io.EOF && errA != io.ErrUnexpectedEOF && !errors.Is(errA, ErrMalformedReply) {

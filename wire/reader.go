@@ -6,9 +6,13 @@ import (
 	"io"
 )
 
-// bufferLen is the whole memory of a reader, in bytes. It never grows: the
-// longest frame fits several times over, and a peer cannot choose a length.
-const bufferLen = 4096
+// bufferLen is the most memory that a reader has, in bytes: the longest frame fits
+// several times over, and a peer cannot choose a length. It has firstLen until that is
+// full once, as most of a server's thousands of sessions say one short thing at a time.
+const (
+	bufferLen = 4096
+	firstLen  = 256
+)
 
 // A reader that could not hold one whole frame would wait for ever; this does
 // not compile then.
@@ -71,7 +75,7 @@ func split(b []byte, layouts *[256]layout) (v verdict, n int) {
 	return needMore, 0
 }
 
-// frames cuts a byte stream into frames inside one fixed buffer.
+// frames cuts a byte stream into frames inside one bounded buffer.
 type frames struct {
 	src        io.Reader
 	layouts    *[256]layout
@@ -81,7 +85,7 @@ type frames struct {
 }
 
 func newFrames(src io.Reader, layouts *[256]layout) frames {
-	return frames{src: src, layouts: layouts, buf: make([]byte, bufferLen)}
+	return frames{src: src, layouts: layouts, buf: make([]byte, firstLen)}
 }
 
 // next returns the next frame, or the verdict on what is there instead, or the
@@ -107,6 +111,9 @@ func (f *frames) next() ([]byte, verdict, error) {
 
 // fill reads once from the source. It returns nil only if it read something.
 func (f *frames) fill() error {
+	if f.end == len(f.buf) && len(f.buf) < bufferLen {
+		f.buf = append(make([]byte, 0, bufferLen), f.buf...)[:bufferLen]
+	}
 	if f.start > 0 {
 		// What is left is less than one frame, so this moves little.
 		f.end = copy(f.buf, f.buf[f.start:f.end])
@@ -141,7 +148,7 @@ func (f *frames) buffered() bool {
 }
 
 // RequestReader decodes requests from a byte stream, on the server's side.
-// It allocates only when it is made and for a *Refusal, never holds more than
+// It allocates only its buffer and for a *Refusal, never holds more than
 // 4 KiB, and belongs to one goroutine.
 type RequestReader struct {
 	frames frames
@@ -220,7 +227,7 @@ func (r *RequestReader) Partial() bool {
 }
 
 // ReplyReader decodes replies from a byte stream, on the client's side. It
-// allocates only when it is made, never holds more than 4 KiB, and belongs to
+// allocates only its buffer, never holds more than 4 KiB, and belongs to
 // one goroutine.
 type ReplyReader struct {
 	frames frames

@@ -262,3 +262,26 @@ func TestNoProgress(t *testing.T) {
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// Sessions that say little are many, and those that say much must not pay for it with short reads.
+func TestBufferGrowsOnlyWhenItWasFull(t *testing.T) {
+	ping, err := AppendRequest(nil, &Request{Op: OpPing, Owner: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var src bytes.Buffer
+	r := NewRequestReader(&src)
+	for _, c := range []struct{ atOnce, want int }{{1, firstLen}, {100, bufferLen}} {
+		for range 100 {
+			src.Write(bytes.Repeat(ping, c.atOnce))
+			for range c.atOnce {
+				if err := r.Read(&Request{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if got := cap(r.frames.buf); got != c.want {
+			t.Errorf("%d frames at once: a buffer of %d bytes, want %d", c.atOnce, got, c.want)
+		}
+	}
+}
