@@ -26,7 +26,7 @@ const (
 	boltName      = "raft.db"
 	snapshotsName = "snapshots"
 	snapRetain    = 2
-	logCacheSize  = 512 // entries kept in memory for followers that lag a little; a batch can be big
+	logCacheSize  = InFlight // entries kept in memory, of up to 128 KiB each: a follower further behind is served from the files
 	tmpSuffix     = ".tmp"
 	openTimeout   = time.Second
 )
