@@ -2,7 +2,10 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"flag"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
@@ -86,4 +90,30 @@ func TestLimits(t *testing.T) {
 	if n := strings.Count(out, "\n| "); n != 10 {
 		t.Errorf("%d rows", n)
 	}
+}
+
+// More acquires than a client's usual connections carry: they have to wait at the leader, or less is measured than is said.
+func TestAllThatWaitReachTheLeader(t *testing.T) {
+	const n = 20_000
+	run(t, func(ctx context.Context, args []string, _, _ io.Writer) error {
+		var s setup
+		flags := flag.NewFlagSet("", flag.ContinueOnError)
+		s.flags(flags)
+		if err := s.parse(flags, args); err != nil {
+			return err
+		}
+		defer s.clean()
+		c, err := startCluster(ctx, &s, 0)
+		if err != nil {
+			return err
+		}
+		defer c.stop()
+		cl, err := c.open(ctx, client.WithSessions(bench.SessionsFor(n)))
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+		defer bench.Wait(ctx, cl, n, bench.Usual).Stop()
+		return c.eventually(ctx, func(ctx context.Context) error { return c.queued(ctx, n*9/10) })
+	}, 32_700)
 }

@@ -130,12 +130,12 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	cl, err := c.open(ctx)
+	n := max(50_000/t.scale, 1)
+	cl, err := c.open(ctx, client.WithSessions(bench.SessionsFor(n)))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	n := max(50_000/t.scale, 1)
 	w := bench.Wait(ctx, cl, n, bench.Usual)
 	defer w.Stop()
 	if err := c.eventually(ctx, func(ctx context.Context) error { return c.queued(ctx, n*9/10) }); err != nil {

@@ -42,7 +42,17 @@ var Usual = Patience{5 * time.Second, 45 * time.Second, 5 * time.Second}
 
 const perQueue = 100
 
-// Wait begins n acquires, which go on until Stop.
+// A client has up to 16 connections, with up to 8192 acquires on each. More would wait in the client, and not at the leader.
+const (
+	perSession = 8192
+	// MaxWaiting is the most acquires that one client can have in the leader's queues.
+	MaxWaiting = 16 * perSession
+)
+
+// SessionsFor is how many connections a client needs for n waiting acquires, 0 to MaxWaiting.
+func SessionsFor(n int) int { return max((n+perSession-1)/perSession, 2) }
+
+// Wait begins n acquires, which go on until Stop. The client needs SessionsFor(n).
 func Wait(ctx context.Context, cl *client.Client, n int, p Patience) *Waiting {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Waiting{cancel: cancel, queues: make([]queue, (n+perQueue-1)/perQueue), timeouts: newHistogram(), grants: newHistogram()}

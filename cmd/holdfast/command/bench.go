@@ -98,6 +98,9 @@ func (c *benchConfig) check() error {
 	if c.Workers < 1 || c.Duration <= 0 {
 		return usagef("--clients and --duration have to be more than 0")
 	}
+	if c.waiting > bench.MaxWaiting {
+		return usagef("--waiting %d: one client can queue %d at most; run several of these commands", c.waiting, bench.MaxWaiting)
+	}
 	c.Rate = float64(c.rate)
 	switch c.keys {
 	case keysOwn:
@@ -176,7 +179,7 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	}
 	defer cl.Close()
 	// The burden has a client of its own, not to slow down the one that measures.
-	other, err := dial(ctx, cfg.endpoints)
+	other, err := dial(ctx, cfg.endpoints, client.WithSessions(bench.SessionsFor(cfg.waiting)))
 	if err != nil {
 		return result, err
 	}
