@@ -98,12 +98,18 @@ func (n *nemesis) killInSnapshot() {
 	node := n.node()
 	over := n.fault("kill -9 in a snapshot", node, false)
 	half := filepath.Join(node.Dir, "snapshots", "*.tmp")
-	Eventually(n.t, func() error {
-		if found, _ := filepath.Glob(half); len(found) == 0 {
-			return errors.New("no snapshot is being written")
+	// It is there for a millisecond or two. Eventually is for states that last: it looks ten times a second.
+	look := time.NewTicker(500 * time.Microsecond)
+	defer look.Stop()
+	for begin := time.Now(); ; <-look.C {
+		if found, _ := filepath.Glob(half); len(found) > 0 {
+			break
 		}
-		return nil
-	})
+		if time.Since(begin) > Patience {
+			whole, _ := filepath.Glob(filepath.Join(node.Dir, "snapshots", "*"))
+			n.t.Fatalf("no snapshot was seen being written within %v; there are %v", Patience, whole)
+		}
+	}
 	node.Kill()
 	left, _ := filepath.Glob(half)
 	node.Start()
