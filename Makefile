@@ -15,7 +15,7 @@ AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-long soak drill lint fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-long soak drill lint fuzz bench compare growth limits docs clean image deb
 
 run: build
 	$(BIN) dev
@@ -42,9 +42,14 @@ test:
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' ./cluster/frontend -sim.seeds 10000
 	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # moved_test.go, which is left out below
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 8m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
-	cd deploy && $(GO) test -tags $(TAGS) -count=1 -timeout 12m -parallel $(AT_ONCE)
-	cd deploy/bench && $(GO) test -count=1 -timeout 8m
+	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED, as it takes root and a loop device: power cuts, failing and full disks"
+
+# Modules of their own. They mostly wait for clusters to start, so they go side by side.
+test-deploy:
+	cd deploy && $(GO) test -tags $(TAGS) -count=1 -timeout 12m -parallel $(AT_ONCE)
+test-bench:
+	cd deploy/bench && $(GO) test -count=1 -timeout 8m
 
 # The budgets of faults that are too long for every change. Each line is a test in its middle form.
 test-long:
