@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -104,16 +105,42 @@ func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 // entry meanwhile, the second time it was asked.
 func TestBusyVoterIsOfferedNoLeadership(t *testing.T) {
 	t.Parallel()
+	t.Run("busy before the first offer", func(t *testing.T) { offerToABusyVoter(t, 0) })
+	t.Run("busy during the first offer", func(t *testing.T) { offerToABusyVoter(t, raftTimeout/3) })
+}
+
+// tardy sends log messages to one peer late.
+type tardy struct {
+	*peerTransport
+	to  *atomic.Value // raft.ServerID
+	by  time.Duration
+	met *atomic.Bool // there was such a message
+}
+
+func (d tardy) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if len(args.Entries) > 0 && d.to.Load() == id {
+		d.met.Store(true)
+		time.Sleep(d.by)
+	}
+	return d.peerTransport.AppendEntries(id, to, args, resp)
+}
+
+func offerToABusyVoter(t *testing.T, late time.Duration) {
+	t.Parallel()
+	var slow atomic.Value
+	var met atomic.Bool
 	c := newCluster(t, 3)
 	hooks := map[*testNode]*armed{}
 	for _, tn := range c.nodes {
 		hooks[tn] = &armed{}
 		tn.opt.hook, tn.cfg.StoreTimeout, tn.cfg.PeerTimeout = hooks[tn].call, time.Minute, time.Minute
+		tn.opt.trans = func(p *peerTransport) raft.Transport { return tardy{p, &slow, late, &met} }
 	}
 	c.start()
 	c.grant("a")
 	busy, release := c.follower(), make(chan struct{})
 	defer close(release)
+	slow.Store(busy.n.id.self.id())
 	hooks[busy].arm(func(op string, _ uint64, after bool) error {
 		if op == "append to the log" && !after {
 			<-release
@@ -121,6 +148,7 @@ func TestBusyVoterIsOfferedNoLeadership(t *testing.T) {
 		return nil
 	})
 	c.grant("b")
+	eventually(t, "raft is sending it an entry", met.Load)
 	lead := c.leader()
 	for range 3 {
 		if err := lead.n.HandOver(t.Context(), busy.cfg.NodeID); err == nil {

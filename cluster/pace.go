@@ -220,7 +220,17 @@ func (t *peerTransport) end(id raft.ServerID, err error) {
 	}
 }
 
-// busy says whether that is so long ago.
+// keptWaiting notes that a hand-over has waited for a peer in vain. What the peer owes now counts from the
+// offer on: sent a moment after it, it would not make the peer busy yet, and a second offer would follow.
+func (t *peerTransport) keptWaiting(id raft.ServerID, offered time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.peer(id); p.owes.After(offered) {
+		p.owes = offered
+	}
+}
+
+// busy says whether a peer has owed an answer for longer than limit.
 func (t *peerTransport) busy(id raft.ServerID, limit time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

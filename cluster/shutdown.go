@@ -46,11 +46,13 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	var last error
 	for _, t := range targets {
 		n.log.Info("handing over leadership", "to", string(t.ID))
+		offered := time.Now()
 		last = n.wait(ctx, r.LeadershipTransferToServer(t.ID, t.Address))
 		if r.State() != raft.Leader {
 			n.awaitSuccessor(ctx)
 			return nil
 		}
+		n.peers.Load().keptWaiting(t.ID, offered)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
