@@ -29,7 +29,12 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 	}
 	answered := make(chan proposal, 1)
 	lead.n.Propose(entry, func(res fsm.Result, err error) { answered <- proposal{res, err} })
-	<-syncing
+	select {
+	case <-syncing:
+	case p := <-answered:
+		close(release)
+		t.Fatalf("answered before its sync began: %+v", p)
+	}
 	index := lead.n.stores.early.latest.Load().first
 	eventually(t, "the entry in the logs of the others", func() bool {
 		for _, tn := range c.nodes {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +12,10 @@ import (
 // nor role.
 func TestHeartbeatsThatChangeSomethingGoThroughTheMainLoop(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, heartbeatsAndTheMainLoop) // in real time a test that stands still would pass for a busy main loop
+}
+
+func heartbeatsAndTheMainLoop(t *testing.T) {
 	p := newPeerTransport(nil, 250*time.Millisecond, nil, nodeSide{})
 	p.follows = func(term uint64) bool { return term == 7 }
 	lately := true

@@ -169,7 +169,12 @@ func TestLeaderHandsOverBeforeItIsRemoved(t *testing.T) {
 	c := newCluster(t, 3).start()
 	first := c.leader()
 	id := first.cfg.NodeID
-	if err := first.n.RemoveMember(t.Context(), id); !errors.Is(err, ErrNotLeader) {
+	var err error
+	eventually(t, "the others answer in time", func() bool {
+		err = first.n.RemoveMember(t.Context(), id)
+		return !errors.Is(err, ErrRefused)
+	})
+	if !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("the leader removed itself: %v", err)
 	}
 	next := c.leaderOfRest(first)

@@ -137,7 +137,7 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 	}
 	c.start()
 	end := time.Now().Add(*messagesFor)
-	for round := 0; time.Now().Before(end); round++ {
+	for round := 0; time.Now().Before(end) || len(f.acked) == 0 && round < 10; round++ { // the first election may take all the time
 		for range 20 {
 			f.load()
 		}

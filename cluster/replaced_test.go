@@ -112,8 +112,9 @@ func TestLogThatContradictsTheSnapshot(t *testing.T) {
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		c := newClusterOn(t, 1, store)
 		snapshotOften(c)
-		c.start()
 		tn := c.nodes[0]
+		tn.cfg.TrailingLogs = 1 << 20 // the entry that is to contradict it stays, however many come while it is written
+		c.start()
 		for i := 0; len(snapshotsOf(t, tn)) == 0; i++ {
 			c.grant(fmt.Sprint("k", i))
 		}

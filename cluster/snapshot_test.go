@@ -21,6 +21,7 @@ func snapshotOften(c *testCluster) {
 	}
 }
 
+// snapshotsOf lists the finished ones, oldest first.
 func snapshotsOf(t *testing.T, tn *testNode) []string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(tn.cfg.DataDir, snapshotsName, "*"))
@@ -33,6 +34,7 @@ func snapshotsOf(t *testing.T, tn *testNode) []string {
 			whole = append(whole, s)
 		}
 	}
+	slices.SortFunc(whole, func(a, b string) int { return compareSnapshots(filepath.Base(a), filepath.Base(b)) })
 	return whole
 }
 
@@ -152,7 +154,6 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	})
 	tn.kill()
 	snaps := snapshotsOf(t, tn)
-	slices.SortFunc(snaps, func(a, b string) int { return compareSnapshots(filepath.Base(a), filepath.Base(b)) })
 	flip(t, filepath.Join(snaps[0], "state.bin"))
 	rec, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), "")
 	if err != nil || rec.Locks != keys {
