@@ -136,13 +136,13 @@ func (n *Node) claimed() string {
 	return ""
 }
 
-// listensFor is how long a leader may take to call a member that has come back. It calls within a
-// heartbeat timeout after the last call has failed. One to a machine that was off hangs for the peer timeout
-// before it does; on loopback there is no such machine.
+// listensFor is how long members may take to call one that has come back. If it was their leader they
+// have to miss it first, which takes up to two heartbeat timeouts (see silenceLimit). A call to a machine that was
+// off hangs for the peer timeout before the next is made; on loopback there is no such machine.
 func (n *Node) listensFor() time.Duration {
-	quiet := n.cfg.HeartbeatTimeout
+	quiet := 2 * n.cfg.HeartbeatTimeout
 	if len(n.cfg.Peers) == 1 { // it has only itself to ask
-		quiet *= 4
+		quiet *= 2
 	}
 	if at, err := netip.ParseAddrPort(n.addr); err != nil || !at.Addr().IsLoopback() {
 		quiet += n.cfg.PeerTimeout

@@ -156,7 +156,7 @@ func TestFirstLeaderIsElectedAtOnce(t *testing.T) {
 	}
 	begin := time.Now()
 	c.start().grant("a")
-	if took := time.Since(begin); took < limit || took > 3*limit { // a founder listens for one, and an election may have to be repeated
+	if took := time.Since(begin); took < 2*limit || took > 4*limit { // a founder listens for two, and an election may have to be repeated
 		t.Errorf("the first leader came after %v, with a heartbeat timeout of %v", took, limit)
 	}
 
@@ -178,7 +178,9 @@ func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
 	c.grant("a")
 	founders := c.nodes
 	for _, id := range []string{"n4", "n5"} {
-		tn := c.join(id).start()
+		tn := c.join(id)
+		tn.cfg.Peers = append(tn.cfg.Peers[1:], tn.cfg.Peers[0]) // the last in its list misses a leader last
+		tn.start()
 		c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, tn.cfg.PeerAddr) })
 		c.voters(c.nodes...)
 	}
@@ -186,6 +188,12 @@ func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, tn.cfg.NodeID) })
 	}
 	eventually(t, "three members", func() bool { return len(c.nodes[4].n.Status().Members) == 3 && len(c.nodes[3].n.Status().Members) == 3 })
+	// The worst case: nobody calls them before it has missed its leader.
+	eventually(t, "the last founder leads", func() bool {
+		_ = c.operate(func(ctx context.Context, n *Node) error { return n.HandOver(ctx, "n3") })
+		_, leads := founders[2].f.current()
+		return leads
+	})
 	for _, tn := range founders {
 		tn.kill()
 		tn.wipe()
