@@ -53,11 +53,18 @@ const (
 func SessionsFor(n int) int { return max((n+perSession-1)/perSession, 2) }
 
 // Wait begins n acquires, which go on until Stop. The client needs SessionsFor(n).
+// It begins 25,000 a second at most: all at once they would stand in line in this process, and their
+// timeouts would be late by that, whatever the leader does.
 func Wait(ctx context.Context, cl *client.Client, n int, p Patience) *Waiting {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Waiting{cancel: cancel, queues: make([]queue, (n+perQueue-1)/perQueue), timeouts: newHistogram(), grants: newHistogram()}
 	name := fmt.Sprintf("waiting/%x", rand.Uint32())
-	for i := range n {
+	pace := time.NewTicker(4 * time.Millisecond)
+	defer pace.Stop()
+	for i := 0; i < n && ctx.Err() == nil; i++ {
+		if i%100 == 99 {
+			<-pace.C
+		}
 		at := i % len(w.queues)
 		key := fmt.Sprintf("%s/%d", name, at)
 		w.wg.Go(func() {
