@@ -39,15 +39,15 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// TestApplyAllocations: a grant costs two allocations (itself and its key), a
-// keep one, a release none; an entry costs a handful whatever is in it.
+// TestApplyAllocations: where its shard has room, no operation costs an
+// allocation; an entry costs a handful whatever is in it.
 func TestApplyAllocations(t *testing.T) {
 	const n = 100
 	limits := []struct {
 		kind Kind
 		code OutcomeCode
 		max  float64
-	}{{KindGrant, Granted, 2.2}, {KindKeep, Kept, 1.2}, {KindRelease, Released, 0.2}}
+	}{{KindGrant, Granted, 0.2}, {KindKeep, Kept, 0.2}, {KindRelease, Released, 0.2}}
 	table := filled(t, 10_000)
 	index := uint64(1 << 20)
 	for round := range 3 { // the first makes room in maps and slices
@@ -76,18 +76,21 @@ func TestApplyAllocations(t *testing.T) {
 }
 
 // BenchmarkMillionGrants reports what a million grants cost in memory, how long
-// Freeze holds up Apply, what the first entry of 100 operations after it costs
-// (it copies 100 shards), and how long a snapshot takes to write and to load.
+// Freeze holds up Apply, what the first full entry after it costs
+// (it copies 1,000 shards), and how long a snapshot takes to write and to load.
 func BenchmarkMillionGrants(b *testing.B) {
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	table := filled(b, 1_000_000)
 	runtime.GC()
+	begun := time.Now()
+	runtime.GC()
+	collect := time.Since(begun)
 	runtime.ReadMemStats(&after)
-	ops := make([]Op, 100)
+	ops := make([]Op, 1024)
 	for i := range ops {
-		key := fmt.Sprintf("key-%07d", i*9973)
+		key := fmt.Sprintf("key-%07d", i*971)
 		g, _ := table.Lookup(key)
 		ops[i] = Op{Kind: KindKeep, Key: key, Token: g.Token, Lease: time.Minute}
 	}
@@ -98,7 +101,7 @@ func BenchmarkMillionGrants(b *testing.B) {
 		f := table.Freeze()
 		freeze = max(freeze, time.Since(start))
 		start = time.Now()
-		if res := table.Apply(1<<30, touch); len(res.Outcomes) != 100 {
+		if res := table.Apply(1<<30, touch); len(res.Outcomes) != len(ops) {
 			b.Fatalf("%+v", res)
 		}
 		first = max(first, time.Since(start))
@@ -116,6 +119,7 @@ func BenchmarkMillionGrants(b *testing.B) {
 		restore = time.Since(start)
 	}
 	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/1e6, "MB")
+	b.ReportMetric(float64(collect.Microseconds()), "gc-µs")
 	b.ReportMetric(float64(freeze.Microseconds()), "freeze-max-µs")
 	b.ReportMetric(float64(first.Microseconds()), "first-apply-max-µs")
 	b.ReportMetric(float64(persist.Milliseconds()), "persist-ms")

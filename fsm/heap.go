@@ -1,29 +1,39 @@
 package fsm
 
-// deadlineHeap is a 4-ary heap of all grants, earliest deadline first. Four
+import "time"
+
+// deadlineHeap is a 4-ary heap of the shards that have grants, earliest deadline first. Four
 // children a node keep it shallow and its comparisons in few cache lines.
-type deadlineHeap []*held
+type deadlineHeap []*shard
 
 func (h deadlineHeap) less(i, j int) bool { return h[i].deadline < h[j].deadline }
 
-func (h deadlineHeap) set(i int, g *held) {
-	h[i] = g
-	g.pos = uint32(i)
+func (h deadlineHeap) set(i int, sh *shard) {
+	h[i] = sh
+	sh.pos = uint32(i)
 }
 
-func (h *deadlineHeap) push(g *held) {
-	*h = append(*h, g)
-	h.set(len(*h)-1, g)
+func (h *deadlineHeap) push(sh *shard) {
+	*h = append(*h, sh)
+	h.set(len(*h)-1, sh)
 	h.up(len(*h) - 1)
 }
 
-func (h *deadlineHeap) replace(old, g *held) {
-	h.set(int(old.pos), g)
-	h.fix(int(g.pos))
+// update gives a shard its place after a change, before which its deadline was this.
+func (h *deadlineHeap) update(sh *shard, was time.Duration) {
+	switch {
+	case sh.deadline == was:
+	case was == never:
+		h.push(sh)
+	case sh.deadline == never:
+		h.remove(sh)
+	default:
+		h.fix(int(sh.pos))
+	}
 }
 
-func (h *deadlineHeap) remove(g *held) {
-	i, last := int(g.pos), len(*h)-1
+func (h *deadlineHeap) remove(sh *shard) {
+	i, last := int(sh.pos), len(*h)-1
 	if i != last {
 		h.set(i, (*h)[last])
 	}
@@ -72,10 +82,10 @@ func (h deadlineHeap) down(i int) bool {
 	}
 }
 
-// due calls f for grants whose deadline is not after now, until f says stop.
+// due calls f for shards whose deadline is not after now, until f says stop.
 // It visits no subtree whose root is later.
-func (h deadlineHeap) due(i int, now int64, f func(*held) bool) bool {
-	if i >= len(h) || int64(h[i].deadline) > now {
+func (h deadlineHeap) due(i int, now time.Duration, f func(*shard) bool) bool {
+	if i >= len(h) || h[i].deadline > now {
 		return true
 	}
 	if !f(h[i]) {

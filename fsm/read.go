@@ -11,7 +11,7 @@ import (
 func (t *Table) Lookup(key string) (Grant, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if g := t.state.find(t.hash(key), key); g != nil {
+	if at, g := t.find(key); at.taken() {
 		return g.grant(), true
 	}
 	return Grant{}, false
@@ -61,12 +61,17 @@ func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	var due []Due
-	t.heap.due(0, int64(now), func(g *held) bool {
-		if len(due) >= limit {
-			return false
-		}
-		if skip == nil || !skip(g.key) {
-			due = append(due, Due{g.key, g.token})
+	t.heap.due(0, now, func(sh *shard) bool {
+		for i := range sh.rows {
+			if len(due) >= limit {
+				return false
+			}
+			if sh.rows[i].deadline > now {
+				continue
+			}
+			if key := string(sh.key(i)); skip == nil || !skip(key) {
+				due = append(due, Due{key, sh.rows[i].token})
+			}
 		}
 		return true
 	})

@@ -50,14 +50,14 @@ func TestDueHonoursLimitAndSkip(t *testing.T) {
 }
 
 // TestHeapAgainstSorting: after any run of changes the heap's first is the
-// earliest, and every grant knows its place.
+// earliest, and every shard knows its place.
 func TestHeapAgainstSorting(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		var h deadlineHeap
-		var all []*held
+		var all []*shard
 		for range 400 {
-			fresh := &held{deadline: time.Duration(rnd.IntN(50))}
+			fresh := &shard{deadline: time.Duration(rnd.IntN(50))}
 			switch i := 0; {
 			case len(all) == 0 || rnd.IntN(5) < 2:
 				h.push(fresh)
@@ -68,8 +68,9 @@ func TestHeapAgainstSorting(t *testing.T) {
 				all = slices.Delete(all, i, i+1)
 			default:
 				i = rnd.IntN(len(all))
-				h.replace(all[i], fresh)
-				all[i] = fresh
+				was := all[i].deadline
+				all[i].deadline = fresh.deadline
+				h.update(all[i], was)
 			}
 			if len(h) != len(all) {
 				t.Fatalf("seed %d: %d in the heap, want %d", seed, len(h), len(all))

@@ -49,16 +49,17 @@ func (f *Frozen) Release() { f.state.shards = nil }
 // Grants calls yield for every grant, shard by shard, until it returns false. Within a
 // shard they come in no particular order.
 func (f *Frozen) Grants(yield func(Grant) bool) {
-	f.each(func(g *held) bool { return yield(g.grant()) })
+	f.each(func(g held) bool { return yield(g.grant()) })
 }
 
-func (f *Frozen) each(yield func(*held) bool) {
+func (f *Frozen) each(yield func(held) bool) {
 	for _, sh := range f.state.shards {
 		if sh == nil {
 			continue
 		}
-		for _, g := range sh.grants {
-			if !yield(g) {
+		keys := string(sh.keys) // one allocation for all of them
+		for i, r := range sh.rows {
+			if !yield(sh.at(i, keys[r.keyAt:][:r.keyLen])) {
 				return
 			}
 		}
@@ -274,11 +275,11 @@ func (t *Table) loadGrant(b []byte, version byte) error {
 	case g.deadline < g.span(), g.deadline > s.clock+g.span():
 		return fmt.Errorf("%w: key %q has a deadline that its lease does not explain", ErrSnapshotCorrupt, g.key)
 	}
-	hash := t.hash(g.key)
-	if s.find(hash, g.key) != nil {
+	at, _ := t.find(g.key)
+	if at.taken() {
 		return fmt.Errorf("%w: key %q twice", ErrSnapshotCorrupt, g.key)
 	}
 	g.holder = t.share(holder{string(label), string(addr), string(identity)})
-	t.put(hash, nil, g)
+	t.put(at, g)
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // stage keeps a grant for the next Takeover.
 func (t *Table) stage(op *Op) Outcome {
-	t.staged = append(t.staged, &held{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner, lease: seconds(op.Lease),
+	t.staged = append(t.staged, held{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner, lease: seconds(op.Lease),
 		holder: t.share(holder{op.Label, op.Addr, op.Identity})})
 	return Outcome{Code: Staged}
 }
@@ -22,13 +22,12 @@ func (t *Table) stage(op *Op) Outcome {
 // the cluster was founded: then the grants have their old ones, and their
 // holders go on. Otherwise one of the keys may have been given, and given back, since: each
 // grant gets a new token, which nobody has, and only keeps others out for a lease.
-func (t *Table) bring(staged []*held, keep bool) Outcome {
+func (t *Table) bring(staged []held, keep bool) Outcome {
 	s := &t.state
 	out := Outcome{Code: Restored}
 	for _, g := range staged {
-		hash := t.hash(g.key)
-		old := s.find(hash, g.key)
-		if old != nil && old.deadline > s.clock {
+		at, old := t.find(g.key)
+		if at.taken() && old.deadline > s.clock {
 			continue
 		}
 		if !keep || g.token > s.lastToken {
@@ -36,7 +35,7 @@ func (t *Table) bring(staged []*held, keep bool) Outcome {
 			g.token = s.lastToken
 		}
 		g.deadline = s.clock + g.span()
-		t.put(hash, old, g)
+		t.put(at, &g)
 		t.given = true
 		out.Token++
 	}
@@ -72,11 +71,11 @@ func (t *Table) Refound() *Table {
 	next := NewTable(t.hash)
 	s := &next.state
 	s.clock, s.epoch, s.applied, s.lastToken, s.leader = f.state.clock, f.state.epoch, f.state.applied, f.state.lastToken+refoundGap, f.state.leader
-	f.each(func(g *held) bool {
+	f.each(func(g held) bool {
 		if g.deadline > s.clock {
-			fresh := *g
-			fresh.deadline = s.clock + g.span()
-			next.put(t.hash(g.key), nil, &fresh)
+			g.deadline = s.clock + g.span()
+			at, _ := next.find(g.key)
+			next.put(at, &g)
 		}
 		return true
 	})

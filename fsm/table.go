@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// Grant is one held key. It never changes once it is in the table: a renewal
-// puts a new Grant in its place.
+// Grant is one held key, as it was when it was read from the table.
 type Grant struct {
 	Key         string
 	Token       uint64 // exact authority and fencing token; never 0
@@ -29,20 +28,15 @@ func (g *Grant) BelongsTo(identity string) bool {
 	return g.Identity == "" || identity == "" || g.Identity == identity
 }
 
-// held is a grant as the table keeps it, in 64 bytes, with its place in the deadline
-// heap. Only the heap writes pos, under the table's lock; a frozen view never reads it.
+// held is a grant on its way into a shard or out of one.
 type held struct {
 	key      string
 	token    uint64
 	owner    uint64
 	deadline time.Duration
 	holder   *holder
-	pos      uint32
 	lease    uint8 // seconds
 }
-
-// holder is what grants say of who has them. Many share one.
-type holder struct{ label, addr, identity string }
 
 func (g *held) grant() Grant {
 	return Grant{Key: g.key, Token: g.token, Owner: g.owner, Lease: g.span(), Deadline: g.deadline,
@@ -91,25 +85,9 @@ type Result struct {
 	Err      error         // not understood: the node must stop
 }
 
-const (
-	// shardBits: 60 grants a shard at a million, so that an entry of 100
-	// operations right after a freeze copies 6,000 grants at most.
-	shardBits  = 14
-	shardCount = 1 << shardBits
-	// MaxTokenFloor keeps a leader with an absurd wall clock from using up the
-	// tokens that are exact in a JSON number.
-	MaxTokenFloor = 1<<53 - 1<<40
-)
-
-// shard is a part of the table: grants in no order, and the hashes of their keys. To look
-// through 60 hashes, in four cache lines, is as fast as a map and takes a third of its memory.
-// A shard whose generation is older than the table's is shared with a frozen view and
-// copied before its first change. A nil shard is empty.
-type shard struct {
-	gen    uint64
-	hashes []uint32
-	grants []*held
-}
+// MaxTokenFloor keeps a leader with an absurd wall clock from using up the
+// tokens that are exact in a JSON number.
+const MaxTokenFloor = 1<<53 - 1<<40
 
 // Table is the replicated state. Apply and Restore are called from one
 // goroutine; every other method is safe from any.
@@ -124,8 +102,8 @@ type Table struct {
 	known  map[holder]*holder // to be shared
 	latest *holder            // the last one that was
 
-	staged []*held // for the next Takeover; never in a snapshot
-	given  bool    // this cluster has granted something, or may have
+	staged []held // for the next Takeover; never in a snapshot
+	given  bool   // this cluster has granted something, or may have
 }
 
 // state is what a snapshot holds.
@@ -148,16 +126,23 @@ func NewTable(hash func(key string) uint32) *Table {
 	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)}, known: make(map[holder]*holder)}
 }
 
-// shardOf is where the grant of a key is, by the key's hash.
-func shardOf(hash uint32) uint32 { return (hash ^ hash>>shardBits) & (shardCount - 1) }
+// place is where a key's grant is, or would be. It is good until the table changes.
+type place struct {
+	hash  uint32
+	index int // in the shard; -1 = the key has no grant
+}
 
-// find returns the grant of a key, nil if there is none.
-func (s *state) find(hash uint32, key string) *held {
-	sh := s.shards[shardOf(hash)]
-	if i := sh.index(hash, key); i >= 0 {
-		return sh.grants[i]
+func (p place) taken() bool { return p.index >= 0 }
+
+// find returns the place of a key, and its grant if that is taken.
+func (t *Table) find(key string) (place, held) {
+	hash := t.hash(key)
+	sh := t.state.shards[shardOf(hash)]
+	p := place{hash, sh.index(hash, key)}
+	if !p.taken() {
+		return p, held{}
 	}
-	return nil
+	return p, sh.at(p.index, key)
 }
 
 // Apply executes one encoded entry. An entry of another epoch than the current
@@ -223,9 +208,8 @@ func (t *Table) execute(op *Op) Outcome {
 	case KindStage:
 		return t.stage(op)
 	}
-	hash := t.hash(op.Key)
-	old := s.find(hash, op.Key)
-	active := old != nil && old.deadline > s.clock
+	at, old := t.find(op.Key)
+	active := at.taken() && old.deadline > s.clock
 	switch op.Kind {
 	case KindGrant:
 		if active {
@@ -233,9 +217,9 @@ func (t *Table) execute(op *Op) Outcome {
 		}
 		s.lastToken++
 		t.given = true
-		g := &held{key: keyText(old, op.Key), token: s.lastToken, owner: op.Owner, lease: seconds(op.Lease),
+		g := &held{key: op.Key, token: s.lastToken, owner: op.Owner, lease: seconds(op.Lease),
 			deadline: s.clock + op.Lease, holder: t.share(holder{op.Label, op.Addr, op.Identity})}
-		t.put(hash, old, g)
+		t.put(at, g)
 		return Outcome{Code: Granted, Token: g.token, Deadline: g.deadline}
 	case KindKeep:
 		if !active || old.token != op.Token {
@@ -244,9 +228,9 @@ func (t *Table) execute(op *Op) Outcome {
 		if !old.belongsTo(op.Identity) {
 			return Outcome{Code: Forbidden}
 		}
-		g := *old
+		g := old
 		g.lease, g.deadline = seconds(op.Lease), s.clock+op.Lease
-		t.put(hash, old, &g)
+		t.put(at, &g)
 		return Outcome{Code: Kept, Token: g.token, Deadline: g.deadline}
 	case KindRelease:
 		if !active || old.token != op.Token {
@@ -255,13 +239,13 @@ func (t *Table) execute(op *Op) Outcome {
 		if !old.belongsTo(op.Identity) {
 			return Outcome{Code: Forbidden}
 		}
-		t.remove(hash, old)
+		t.remove(at)
 		return Outcome{Code: Released}
 	case KindExpire:
-		if old == nil || active || old.token != op.Token {
+		if !at.taken() || active || old.token != op.Token {
 			return Outcome{Code: NotExpired}
 		}
-		t.remove(hash, old)
+		t.remove(at)
 		return Outcome{Code: Expired}
 	}
 	panic("fsm: an operation passed validation and has no meaning")
@@ -270,77 +254,49 @@ func (t *Table) execute(op *Op) Outcome {
 // seconds is a lease as held has it. Every lease is of 1 to 255 whole seconds.
 func seconds(lease time.Duration) uint8 { return uint8(lease / time.Second) }
 
-// index is the place of a key's grant, -1 if there is none.
-func (sh *shard) index(hash uint32, key string) int {
-	if sh != nil {
-		for i, h := range sh.hashes {
-			if h == hash && sh.grants[i].key == key {
-				return i
-			}
-		}
-	}
-	return -1
-}
-
-// add puts in a grant whose key has none. Room is made in small steps: with a million
-// grants, half of what doubling would take stood empty.
-func (sh *shard) add(hash uint32, g *held) {
-	if n := len(sh.grants); n == cap(sh.grants) {
-		sh.hashes, sh.grants = roomier(sh.hashes, n/8+2), roomier(sh.grants, n/8+2)
-	}
-	sh.hashes, sh.grants = append(sh.hashes, hash), append(sh.grants, g)
-}
-
-// roomier returns a copy with room for more elements.
-func roomier[T any](s []T, more int) []T { return append(make([]T, 0, len(s)+more), s...) }
-
-func (sh *shard) remove(i int) {
-	last := len(sh.grants) - 1
-	sh.hashes[i], sh.grants[i] = sh.hashes[last], sh.grants[last]
-	sh.grants[last] = nil
-	sh.hashes, sh.grants = sh.hashes[:last], sh.grants[:last]
-}
-
 // own returns the shard for changing it.
 func (t *Table) own(i uint32) *shard {
 	sh := t.state.shards[i]
 	if sh != nil && sh.gen == t.state.gen {
 		return sh
 	}
-	mine := &shard{gen: t.state.gen}
-	if sh != nil {
-		mine.hashes, mine.grants = roomier(sh.hashes, 1), roomier(sh.grants, 1)
+	mine := &shard{deadline: never}
+	if sh != nil && len(sh.rows) > 0 {
+		*mine = *sh
+		mine.copyColumns()
+		t.heap.set(int(sh.pos), mine)
 	}
+	mine.gen = t.state.gen
 	t.state.shards[i] = mine
 	return mine
 }
 
-// put puts in a grant, in the place of the key's old one if there is one.
-func (t *Table) put(hash uint32, old, g *held) {
-	sh := t.own(shardOf(hash))
-	if g.holder.identity != "" {
-		t.state.owned++
+// put puts in a grant, instead of the key's old one if there is one.
+func (t *Table) put(at place, g *held) {
+	sh := t.own(shardOf(at.hash))
+	was := sh.deadline
+	if at.taken() {
+		t.state.count(sh.holders[at.index], -1)
+	} else {
+		at.index = sh.add(at.hash, g.key)
 	}
-	if old == nil {
-		t.state.grants++
-		t.heap.push(g)
-		sh.add(hash, g)
-		return
-	}
-	if old.holder.identity != "" {
-		t.state.owned--
-	}
-	t.heap.replace(old, g)
-	sh.grants[sh.index(hash, g.key)] = g
+	t.state.count(g.holder, +1)
+	sh.set(at.index, g)
+	t.heap.update(sh, was)
 }
 
-func (t *Table) remove(hash uint32, g *held) {
-	sh := t.own(shardOf(hash))
-	sh.remove(sh.index(hash, g.key))
-	t.heap.remove(g)
-	t.state.grants--
-	if g.holder.identity != "" {
-		t.state.owned--
+func (t *Table) remove(at place) {
+	sh := t.own(shardOf(at.hash))
+	was := sh.deadline
+	t.state.count(sh.holders[at.index], -1)
+	sh.remove(at.index)
+	t.heap.update(sh, was)
+}
+
+func (s *state) count(of *holder, grants int) {
+	s.grants += grants
+	if of.identity != "" {
+		s.owned += grants
 	}
 }
 
@@ -361,15 +317,6 @@ func (t *Table) share(h holder) *holder {
 	fresh := &holder{strings.Clone(h.label), strings.Clone(h.addr), strings.Clone(h.identity)}
 	t.known[*fresh], t.latest = fresh, fresh
 	return fresh
-}
-
-// keyText is the key's own copy of its text: what is in the table must not
-// keep a whole entry in memory.
-func keyText(old *held, key string) string {
-	if old != nil {
-		return old.key
-	}
-	return strings.Clone(key)
 }
 
 // forget empties the entry and keeps its room for the next, unless it is large.

@@ -2,11 +2,11 @@ package frontend
 
 import (
 	"bytes"
+	"hash/crc32"
 	"log/slog"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
-	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
 // simNode is one process: the real sequencer and lock table over the simulated
@@ -54,7 +54,8 @@ func (n *simNode) start() {
 		cfg.MaxWaitersPerKey, cfg.MaxBatchOps, cfg.MaxEntriesInflight = 3, 2, 3
 	}
 	n.up, n.birth = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
-	n.table = seeded.NewTable()
+	// No secret hash: it decides which of many leases are ended first, and a seed has to give the same run.
+	n.table = fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) })
 	n.commit, n.applied = 0, 0
 	if n.snap != nil {
 		n.w.seen.Restores++

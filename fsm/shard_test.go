@@ -1,0 +1,73 @@
+package fsm
+
+import (
+	"maps"
+	"math/rand/v2"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Keys of all lengths crowd a few shards, with equal hashes, and leave them again. After each
+// operation the table is the model, and a view is what the model was when it was taken.
+func TestCrowdedShards(t *testing.T) {
+	for _, shards := range []uint32{1, 3, 40} {
+		rnd := rand.New(rand.NewPCG(uint64(shards), 5))
+		table := NewTable(func(key string) uint32 { return fnv1a(key) % shards })
+		m := &model{grants: map[string]Grant{}}
+		first := &Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1"}}}}
+		m.apply(1, first)
+		table.Apply(1, encode(first))
+		view, then := table.Freeze(), maps.Clone(m.grants)
+		for index := uint64(2); index < 4000; index++ {
+			kinds := []Kind{KindGrant, KindGrant, KindKeep, KindRelease, KindExpire}
+			if ebb := index/1000%2 == 1; ebb {
+				kinds = kinds[2:]
+			}
+			n := rnd.IntN(80)
+			key := strconv.Itoa(n) + strings.Repeat("x", n*n%(MaxKeyLen-1))
+			e := &Entry{Epoch: 1, Stamp: time.Duration(index/20) * time.Second, Ops: []Op{{Kind: kinds[rnd.IntN(len(kinds))],
+				Key: key, Token: m.grants[key].Token, Owner: index, Lease: time.Duration(1+rnd.IntN(20)) * time.Second, Label: strconv.Itoa(rnd.IntN(9))}}}
+			if got, want := table.Apply(index, encode(e)).Outcomes[0], m.apply(index, e).Outcomes[0]; got != want {
+				t.Fatalf("%d shards, entry %d: %+v, want %+v", shards, index, got, want)
+			}
+			compare(t, table, m)
+			if rnd.IntN(100) == 0 {
+				seen := map[string]Grant{}
+				for g := range view.Grants {
+					seen[g.Key] = g
+				}
+				if !maps.Equal(seen, then) {
+					t.Fatalf("%d shards, entry %d: a frozen view has changed", shards, index)
+				}
+				view, then = table.Freeze(), maps.Clone(m.grants)
+			}
+		}
+	}
+}
+
+func TestMemoryFollowsTheGrants(t *testing.T) {
+	const grants = 500_000
+	live := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before := live()
+	table := filled(t, grants)
+	full := live() - before
+	for index := uint64(1 << 30); table.Len() > 0; index++ {
+		e := Entry{Epoch: 1, Stamp: time.Hour}
+		for _, d := range table.Due(time.Hour, 1000, nil) {
+			e.Ops = append(e.Ops, Op{Kind: KindExpire, Key: d.Key, Token: d.Token})
+		}
+		table.Apply(index, encode(&e))
+	}
+	if empty := live() - before; full > 70*grants || empty > full/3 {
+		t.Errorf("%d bytes for a grant, and %d when it is gone", full/grants, empty/grants)
+	}
+	runtime.KeepAlive(table)
+}
