@@ -200,9 +200,10 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	}
 	// It does not take it as the leader either, if it should come to that.
 	m := newMembership(t.Context(), twin.n)
-	if err := m.left(t.Context(), victim.n.id.self, raft.Server{Address: victim.n.id.self.at(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, twin.n.run); !errors.Is(err, ErrRefused) {
-		t.Errorf("the copy does not see the other: %v", err)
+	left := func(run uint64) error {
+		return m.left(t.Context(), twin.n.id.self, raft.Server{Address: twin.n.id.self.at(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
 	}
+	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(twin.n.run), ErrRefused) })
 	// Nor does raft speak to it, where a list names its address.
 	var third *testNode
 	for _, tn := range c.nodes {
@@ -225,6 +226,14 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 			t.Errorf("raft speaks to the copy, at %s", at)
 		}
 		_ = conn.Close()
+	}
+	// The other's silence does not make it less of a copy.
+	victim.kill()
+	if err := left(twin.n.run); !errors.Is(err, ErrRefused) {
+		t.Errorf("the copy gets the place as soon as the other does not answer: %v", err)
+	}
+	if err := left(twin.n.run + 1); err != nil {
+		t.Errorf("a process that was never seen beside the other cannot move: %v", err)
 	}
 }
 
