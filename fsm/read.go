@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/binary"
 	"hash/fnv"
+	"strings"
 	"time"
 )
 
@@ -69,8 +70,8 @@ func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []
 			if sh.rows[i].deadline > now {
 				continue
 			}
-			if key := string(sh.key(i)); skip == nil || !skip(key) {
-				due = append(due, Due{key, sh.rows[i].token})
+			if key := sh.key(i); skip == nil || !skip(key) {
+				due = append(due, Due{strings.Clone(key), sh.rows[i].token})
 			}
 		}
 		return true

@@ -3,6 +3,7 @@ package fsm
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -12,6 +13,9 @@ const (
 	shardBits  = 14
 	shardCount = 1 << shardBits
 
+	// spare is for how many grants a shard makes room at a time, at least.
+	spare = 4
+
 	// never is the deadline of a shard without grants.
 	never = time.Duration(math.MaxInt64)
 )
@@ -19,21 +23,22 @@ const (
 // shardOf is where the grant of a key is, by the key's hash.
 func shardOf(hash uint32) uint32 { return (hash ^ hash>>shardBits) & (shardCount - 1) }
 
-// shard is a part of the table: grants in columns, in the order in which their keys came. No grant
+// shard is a part of the table: grants in columns, in no order. No grant
 // is an object of its own, so the garbage collector has next to nothing to follow. To look
 // through 60 hashes, in four cache lines, is as fast as a map and takes a third of its memory.
 // A shard whose generation is older than the table's is shared with a frozen view and
 // copied before its first change. A nil shard is empty.
 type shard struct {
-	// A frozen view reads neither of these two.
-	deadline time.Duration // the earliest of its grants
-	pos      uint32        // in the deadline heap, where it is while it has grants
+	// A frozen view reads none of these three.
+	text     *strings.Builder // where keys grows
+	deadline time.Duration    // the earliest of its grants
+	pos      uint32           // in the deadline heap, where it is while it has grants
 
 	gen     uint64
 	hashes  []uint32 // of the keys
 	rows    []row
 	holders []*holder
-	keys    []byte // one after the other
+	keys    string // one after the other, also some that have gone; only added to, so views share it
 }
 
 // row is the numbers of a grant, in 32 bytes.
@@ -48,14 +53,13 @@ type row struct {
 // holder is what grants say of who has them. Many share one.
 type holder struct{ label, addr, identity string }
 
-// key is the key at a place, until the shard changes.
-func (sh *shard) key(i int) []byte { return sh.keys[sh.rows[i].keyAt:][:sh.rows[i].keyLen] }
+func (sh *shard) key(i int) string { return sh.keys[sh.rows[i].keyAt:][:sh.rows[i].keyLen] }
 
 // index is the place of a key's grant, -1 if there is none.
 func (sh *shard) index(hash uint32, key string) int {
 	if sh != nil {
 		for i, h := range sh.hashes {
-			if h == hash && string(sh.key(i)) == key {
+			if h == hash && sh.key(i) == key {
 				return i
 			}
 		}
@@ -63,19 +67,40 @@ func (sh *shard) index(hash uint32, key string) int {
 	return -1
 }
 
-// at is the grant at a place, whose key the caller has as a string.
-func (sh *shard) at(i int, key string) held {
+// at is the grant at a place. Who keeps its key keeps all of the shard's in memory.
+func (sh *shard) at(i int) held {
 	r := &sh.rows[i]
-	return held{key: key, token: r.token, owner: r.owner, deadline: r.deadline, lease: r.lease, holder: sh.holders[i]}
+	return held{key: sh.key(i), token: r.token, owner: r.owner, deadline: r.deadline, lease: r.lease, holder: sh.holders[i]}
 }
 
 // add makes a place for a key that has none, for set to fill.
 func (sh *shard) add(hash uint32, key string) int {
-	sh.hashes = append(room(sh.hashes, 1), hash)
-	sh.rows = append(room(sh.rows, 1), row{deadline: never, keyAt: uint32(len(sh.keys)), keyLen: uint16(len(key))})
-	sh.holders = append(room(sh.holders, 1), nil)
-	sh.keys = append(room(sh.keys, len(key)), key...)
+	if !strings.HasSuffix(sh.keys, key) { // a lock that comes and goes is there from last time
+		if sh.text.Len()+len(key) > sh.text.Cap() {
+			sh.packKeys(spare * len(key))
+		}
+		sh.text.WriteString(key)
+		sh.keys = sh.text.String()
+	}
+	sh.hashes = append(room(sh.hashes), hash)
+	sh.rows = append(room(sh.rows), row{deadline: never, keyAt: uint32(len(sh.keys) - len(key)), keyLen: uint16(len(key))})
+	sh.holders = append(room(sh.holders), nil)
 	return len(sh.rows) - 1
+}
+
+// packKeys writes the keys anew without those that have gone, with room for so many bytes more.
+func (sh *shard) packKeys(size int) {
+	for i := range sh.rows {
+		size += int(sh.rows[i].keyLen)
+	}
+	sh.text.Reset()
+	sh.text.Grow(size + size/16)
+	for i := range sh.rows {
+		key := sh.key(i)
+		sh.rows[i].keyAt = uint32(sh.text.Len())
+		sh.text.WriteString(key)
+	}
+	sh.keys = sh.text.String()
 }
 
 // set puts a grant in the place of its key.
@@ -88,17 +113,13 @@ func (sh *shard) set(i int, g *held) {
 	sh.without(was)
 }
 
-// remove closes the gap that a grant leaves. Locks that come and go are at the end, where there is little to move.
 func (sh *shard) remove(i int) {
-	gone := sh.rows[i]
-	sh.hashes, sh.rows, sh.holders = cut(sh.hashes, i, 1), cut(sh.rows, i, 1), cut(sh.holders, i, 1)
-	sh.keys = cut(sh.keys, int(gone.keyAt), int(gone.keyLen))
-	for ; i < len(sh.rows); i++ {
-		sh.rows[i].keyAt -= uint32(gone.keyLen)
-	}
-	sh.without(gone.deadline)
-	if cap(sh.rows) > 4*len(sh.rows)+8 {
-		sh.copyColumns() // the memory of a crowd that has left
+	was := sh.rows[i].deadline
+	sh.hashes, sh.rows, sh.holders = cut(sh.hashes, i), cut(sh.rows, i), cut(sh.holders, i)
+	sh.without(was)
+	if cap(sh.rows) > 4*len(sh.rows)+2*spare { // the memory of a crowd that has left
+		sh.copyColumns()
+		sh.packKeys(0)
 	}
 }
 
@@ -116,16 +137,22 @@ func (sh *shard) without(deadline time.Duration) {
 
 // copyColumns gives the shard columns that are its own, and no larger than need be.
 func (sh *shard) copyColumns() {
-	sh.hashes, sh.rows, sh.holders, sh.keys = slices.Clone(sh.hashes), slices.Clone(sh.rows), slices.Clone(sh.holders), slices.Clone(sh.keys)
+	sh.hashes, sh.rows, sh.holders = slices.Clone(sh.hashes), slices.Clone(sh.rows), slices.Clone(sh.holders)
 }
 
-// room returns s with room for n more. It is made in small steps: with a million
+// room returns s with room for one more. It is made in small steps: with a million
 // grants, half of what doubling would take stood empty.
-func room[T any](s []T, n int) []T {
-	if len(s)+n <= cap(s) {
+func room[T any](s []T) []T {
+	if len(s) < cap(s) {
 		return s
 	}
-	return append(slices.Grow([]T(nil), len(s)+len(s)/16+4*n), s...)
+	return append(slices.Grow([]T(nil), len(s)+len(s)/16+spare), s...)
 }
 
-func cut[T any](s []T, at, n int) []T { return slices.Delete(s, at, at+n) }
+// cut takes an element out; the last gets its place.
+func cut[T any](s []T, i int) []T {
+	last := len(s) - 1
+	s[i] = s[last]
+	clear(s[last:])
+	return s[:last]
+}

@@ -57,9 +57,8 @@ func (f *Frozen) each(yield func(held) bool) {
 		if sh == nil {
 			continue
 		}
-		keys := string(sh.keys) // one allocation for all of them
-		for i, r := range sh.rows {
-			if !yield(sh.at(i, keys[r.keyAt:][:r.keyLen])) {
+		for i := range sh.rows {
+			if !yield(sh.at(i)) {
 				return
 			}
 		}

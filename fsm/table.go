@@ -142,7 +142,9 @@ func (t *Table) find(key string) (place, held) {
 	if !p.taken() {
 		return p, held{}
 	}
-	return p, sh.at(p.index, key)
+	g := sh.at(p.index)
+	g.key = key
+	return p, g
 }
 
 // Apply executes one encoded entry. An entry of another epoch than the current
@@ -265,6 +267,8 @@ func (t *Table) own(i uint32) *shard {
 		*mine = *sh
 		mine.copyColumns()
 		t.heap.set(int(sh.pos), mine)
+	} else {
+		mine.text = new(strings.Builder)
 	}
 	mine.gen = t.state.gen
 	t.state.shards[i] = mine
