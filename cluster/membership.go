@@ -24,8 +24,8 @@ type membership struct {
 	// removed is who this leader has taken out; only the loop uses it. They may have asked to be
 	// taken in before that, when they did not know yet that they were members.
 	removed map[raft.ServerID]bool
-	// copies is, for a server, the latest process that was seen to run beside it; only the loop uses it.
-	copies map[serverName]uint64
+	// copies is the processes, by their random numbers, that ran beside their original; only the loop uses it.
+	copies []uint64
 }
 
 // asker is a node that asks to be taken in and needs an operator's word.
@@ -42,7 +42,7 @@ const (
 )
 
 func newMembership(ctx context.Context, n *Node) *membership {
-	return &membership{n: n, ctx: ctx, calls: make(chan func()), asking: map[string]asker{}, removed: map[raft.ServerID]bool{}, copies: map[serverName]uint64{}}
+	return &membership{n: n, ctx: ctx, calls: make(chan func()), asking: map[string]asker{}, removed: map[raft.ServerID]bool{}}
 }
 
 func (m *membership) run() {
@@ -241,19 +241,22 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 
 // left checks that a server which runs at to is no longer where it was: a data directory that was copied
 // makes two processes with one vote, and each would take the address from the other for ever.
-// A process that was found out stays out: it asks until the other is slow once, or is being
-// restarted, and it lacks what that one has acknowledged since.
+// A process that was found out stays out while this node leads: it asks until the other is slow
+// once, and it lacks what that one has acknowledged since.
 func (m *membership) left(ctx context.Context, who serverName, from raft.Server, to string, run uint64) error {
 	_, peer, err := serverPeer(from)
 	if err != nil {
 		return err
 	}
 	if was, err := m.answersAs(ctx, who, peer.Addr); err == nil && was.Run != run {
-		m.copies[who] = run
+		// A leader has all that is committed, whatever it was copied from.
+		if who != m.n.id.self && run != 0 && !slices.Contains(m.copies, run) {
+			m.copies = append(m.copies[max(len(m.copies)+1-maxAskers, 0):], run)
+		}
 		return fmt.Errorf("%w: two processes run with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, who.node, peer.Addr, to)
 	}
-	if run != 0 && m.copies[who] == run {
-		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has gone on since: stop it and remove its directory; if the other is gone for good, start it empty and run 'holdfast member replace %s'", ErrRefused, to, who.node, peer.Addr, who.node)
+	if slices.Contains(m.copies, run) {
+		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has gone on since: stop it; if the other is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, who.node, peer.Addr, who.node)
 	}
 	return nil
 }

@@ -199,11 +199,11 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		}
 	}
 	// It does not take it as the leader either, if it should come to that.
-	m := newMembership(t.Context(), twin.n)
-	left := func(run uint64) error {
+	own := newMembership(t.Context(), twin.n)
+	left := func(m *membership, run uint64) error {
 		return m.left(t.Context(), twin.n.id.self, raft.Server{Address: twin.n.id.self.at(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
 	}
-	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(twin.n.run), ErrRefused) })
+	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, twin.n.run), ErrRefused) })
 	// Nor does raft speak to it, where a list names its address.
 	var third *testNode
 	for _, tn := range c.nodes {
@@ -227,13 +227,19 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	// The other's silence does not make it less of a copy.
-	victim.kill()
-	if err := left(twin.n.run); !errors.Is(err, ErrRefused) {
-		t.Errorf("the copy gets the place as soon as the other does not answer: %v", err)
+	// The original's silence does not make copies less so, but for one that leads.
+	other, copies := newMembership(t.Context(), third.n), []uint64{1, 2}
+	for _, run := range copies {
+		eventually(t, "a copy is found out", func() bool { return errors.Is(left(other, run), ErrRefused) })
 	}
-	if err := left(twin.n.run + 1); err != nil {
-		t.Errorf("a process that was never seen beside the other cannot move: %v", err)
+	victim.kill()
+	for _, run := range copies {
+		if err := left(other, run); !errors.Is(err, ErrRefused) {
+			t.Errorf("copy %d gets the place as soon as the original does not answer: %v", run, err)
+		}
+	}
+	if err := errors.Join(left(other, 3), left(own, twin.n.run)); err != nil {
+		t.Errorf("a leader, or a process that was never seen beside another, cannot move: %v", err)
 	}
 }
 
