@@ -104,8 +104,9 @@ type child struct {
 	changes chan unix.WaitStatus // stops, and at last the end
 }
 
-// startChild starts the command in the given group, or in a new one for 0.
-func startChild(cmd Command, tty *terminal, group int) (*child, error) {
+// startChild starts the command in the leash's group, or in a new one without a leash.
+func startChild(cmd Command, tty *terminal, l *leash) (*child, error) {
+	group := l.group()
 	if isScript(cmd.Path) {
 		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", cmd.Path}, cmd.Args[1:]...)
 	}
@@ -113,6 +114,9 @@ func startChild(cmd Command, tty *terminal, group int) (*child, error) {
 		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env,
 		Stdin: cmd.Stdin, Stdout: cmd.Out, Stderr: cmd.Err,
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Pgid: group},
+	}
+	if l != nil {
+		c.Env = append(c.Environ(), l.mark)
 	}
 	front := tty.handOver()
 	if front {

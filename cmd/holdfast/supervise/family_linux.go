@@ -75,3 +75,14 @@ func family(pid int) []int {
 	}
 	return found
 }
+
+// marked lists the processes that were started with this NAME=value in their environment.
+func marked(mark string) (found []int) {
+	for _, p := range processes() {
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // not that of other users
+		if slices.Contains(strings.Split(string(env), "\x00"), mark) {
+			found = append(found, p.pid)
+		}
+	}
+	return found
+}

@@ -15,3 +15,6 @@ func family(pid int) []int { return []int{pid} }
 
 // collectOrphans is for containers, which there are none of here.
 func collectOrphans(...int) {}
+
+// marked finds nobody: there is no /proc to read environments from.
+func marked(string) []int { return nil }

@@ -12,7 +12,8 @@ import (
 // groups are the process groups of a command: the one it was started in, and those that its
 // processes have made for themselves.
 type groups struct {
-	first   int // its first process, while the number is known to be its own; otherwise 0
+	first   int    // its first process, while the number is known to be its own; otherwise 0
+	mark    string // in the environment of its processes; empty once the first has been known
 	started int
 	own     int   // made by the first process: timeout(1) and interactive shells do that; 0 for none
 	jobs    []int // made by others: an interactive shell gives one to each of its jobs
@@ -30,13 +31,17 @@ func (g *groups) look() {
 // lookAgain adds what has come since the last look, a short while ago. Who has lost his parent
 // meanwhile is known only from then.
 func (g *groups) lookAgain() {
-	if g.first == 0 {
-		return
+	var pids []int
+	switch {
+	case g.first != 0:
+		pids = family(g.first)
+	case g.mark != "":
+		pids = marked(g.mark)
 	}
 	if group := g.current(); group != g.started {
 		g.own = group
 	}
-	for _, pid := range family(g.first) {
+	for _, pid := range pids {
 		group, err := unix.Getpgid(pid)
 		if err == nil && group != g.started && group != g.own && group != unix.Getpgrp() && !slices.Contains(g.jobs, group) {
 			g.jobs = append(g.jobs, group)

@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"bufio"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"math"
@@ -29,8 +30,13 @@ type leash struct {
 	pipe        *os.File
 	from        *os.File // what it says
 	cmd         *exec.Cmd
-	interrupted bool // known when it is closed: its group got a SIGINT
+	mark        string // for the environment of the command
+	interrupted bool   // known when it is closed: its group got a SIGINT
 }
+
+// markName is a variable that a leash and its command have in common, with a random value. The command may
+// leave the group, and we be killed or stopped, before we have said who it is: then the leash finds it by this.
+const markName = "_HOLDFAST_LEASH"
 
 // The leash says that it is ready. We say "held TIME PID", or "ending TIME PID" once the group
 // has got its SIGTERM, with a time of sinceBoot and the command's first process, or 0 before there is one and
@@ -60,7 +66,8 @@ func startLeash(argv []string, grace time.Duration) (*leash, error) {
 	}
 	cmd := exec.Command(argv[0], append(argv[1:len(argv):len(argv)], grace.String())...)
 	cmd.Args[0] = os.Args[0] // a name that an operator recognises
-	cmd.Dir = "/"
+	mark := markName + "=" + rand.Text()
+	cmd.Dir, cmd.Env = "/", append(os.Environ(), mark)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, w, err := os.Pipe()
 	if err != nil {
@@ -80,7 +87,7 @@ func startLeash(argv []string, grace time.Duration) (*leash, error) {
 		r.Close()
 		return nil, err
 	}
-	l := &leash{pipe: w, from: r, cmd: cmd}
+	l := &leash{pipe: w, from: r, cmd: cmd, mark: mark}
 	if line, err := bufio.NewReader(r).ReadString('\n'); strings.TrimSpace(line) != leashReady {
 		l.close()
 		return nil, fmt.Errorf("it is not ready: %q, %v", line, err)
@@ -148,7 +155,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	if _, err := fmt.Fprintln(out, leashReady); err != nil {
 		return err
 	}
-	command := groups{started: unix.Getpgrp()}
+	command := groups{started: unix.Getpgrp(), mark: markName + "=" + os.Getenv(markName)}
 	gone, termed, alone := time.Duration(math.MaxInt64), false, false
 	var known []int
 	for {
@@ -178,6 +185,8 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 				gone, termed, command.first, known = by, word == leashEnding, pid, left
 				if pid == 0 {
 					command.jobs = known
+				} else {
+					command.mark = ""
 				}
 			}
 		}

@@ -106,7 +106,7 @@ func Run(cmd Command, lock Lock) (Result, error) {
 		return Result{Lost: true}, nil
 	}
 	r.guard()
-	r.child, err = startChild(cmd, r.tty, r.leash.group())
+	r.child, err = startChild(cmd, r.tty, r.leash)
 	if err != nil {
 		return Result{}, err
 	}
