@@ -31,7 +31,7 @@ var mutants = []mutant{
 		"./fsm", "TestEntryOfAnOldEpochIsNotExecuted"},
 	// A renewal that was committed just before the expiry does not count.
 	{"keep races expiry", "fsm/table.go",
-		"if old == nil || active || old.token != op.Token {", "if old == nil || old.token != op.Token {",
+		"if !at.taken() || active || old.token != op.Token {", "if !at.taken() || old.token != op.Token {",
 		"./fsm", "TestThreeWaysToTheSameState"},
 	// A crash takes back what was confirmed.
 	{"reply before commit", "cluster/frontend/requests.go",
