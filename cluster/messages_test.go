@@ -38,6 +38,12 @@ func (c *counter) add(what string) {
 	c.n[what]++
 }
 
+func (c *counter) of(what string) int {
+	c.Lock()
+	defer c.Unlock()
+	return c.n[what]
+}
+
 var errLostAnswer = errors.New("the answer was lost")
 
 // send delivers a message, and perhaps once more when others have overtaken it.
@@ -136,8 +142,10 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 		}
 	}
 	c.start()
+	f.leader() // founding takes seconds, which do not count
+	tested := func() bool { return len(f.acked) > 0 && repeats.of("append") >= 10 }
 	end := time.Now().Add(*messagesFor)
-	for round := 0; time.Now().Before(end) || len(f.acked) == 0 && round < 10; round++ { // the first election may take all the time
+	for round := 0; time.Now().Before(end) || round < 3 || !tested() && round < 1000; round++ {
 		for range 20 {
 			f.load()
 		}
@@ -169,7 +177,7 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 		u.late.Wait()
 	}
 	t.Logf("%d grants acknowledged; messages that came again: %v", len(f.acked), repeats.n)
-	if len(f.acked) == 0 || repeats.n["append"] == 0 {
+	if !tested() {
 		t.Error("nothing was tested")
 	}
 }
