@@ -10,6 +10,7 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -60,6 +61,9 @@ type writer struct {
 	record
 	s   *stores
 	rnd *rand.Rand
+
+	snapshot uint64 // index of the newest: what it holds is committed, and never replaced
+	lingers  bool   // between a snapshot and the compaction, where chance would rarely cut the power
 }
 
 // writeUntilKilled is the other process of TestPowerCut.
@@ -69,9 +73,16 @@ func writeUntilKilled(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	seed, _ := strconv.ParseUint(os.Getenv("HOLDFAST_TEST_SEED"), 10, 64)
-	w := &writer{record: record{seeds: map[uint64]uint64{}}, s: s, rnd: rand.New(rand.NewPCG(seed, 2))}
+	w := &writer{record: record{seeds: map[uint64]uint64{}}, s: s, rnd: rand.New(rand.NewPCG(seed, 2)), lingers: seed%4 == 3}
 	if err := w.read(s); err != nil {
 		t.Fatal(err)
+	}
+	snaps, err := s.snaps.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(snaps) > 0 {
+		w.snapshot = snaps[0].Index
 	}
 	for {
 		if err := w.step(); err != nil {
@@ -97,9 +108,9 @@ func (w *writer) step() error {
 	switch dice := w.rnd.IntN(40); {
 	case dice == 0:
 		return w.election()
-	case dice == 1 && w.last > w.first:
+	case dice == 1 && w.last > w.snapshot+1:
 		return w.conflict()
-	case dice == 2 && w.last > w.first+20:
+	case dice == 2 && w.last > w.snapshot+20:
 		return w.compact()
 	default:
 		return w.append()
@@ -145,7 +156,7 @@ func (w *writer) election() error {
 
 // conflict removes the end of the log, as a follower of a new leader does.
 func (w *writer) conflict() error {
-	from := w.last - uint64(w.rnd.IntN(int(min(w.last-w.first, 10))))
+	from := w.last - uint64(w.rnd.IntN(int(min(w.last-w.snapshot-1, 10))))
 	last := w.last
 	if err := w.do(func() error { return w.s.logs.DeleteRange(from, last) }, "tail", from); err != nil {
 		return err
@@ -157,10 +168,15 @@ func (w *writer) conflict() error {
 // compact writes a snapshot, of which the store keeps two, and removes the head of the log.
 func (w *writer) compact() error {
 	upTo := w.last - 10
+	var newest raft.Log // a snapshot has the term of its last entry; one with another replaces the log
+	if err := w.s.logs.GetLog(upTo, &newest); err != nil {
+		return err
+	}
+	w.snapshot = upTo
 	_, trans := raft.NewInmemTransport("n1")
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}}}
 	return w.do(func() error {
-		sink, err := w.s.snaps.Create(raft.SnapshotVersionMax, upTo, max(w.term, 1), conf, 1, trans)
+		sink, err := w.s.snaps.Create(raft.SnapshotVersionMax, upTo, newest.Term, conf, 1, trans)
 		if err != nil {
 			return err
 		}
@@ -169,6 +185,9 @@ func (w *writer) compact() error {
 		}
 		if err := sink.Close(); err != nil {
 			return err
+		}
+		if w.lingers {
+			time.Sleep(time.Minute)
 		}
 		first := w.first
 		w.first = upTo + 1
