@@ -157,6 +157,7 @@ func hangDisk(t *testing.T, what string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	before := old.n.raft.Load().CurrentTerm()
 	answered := make(chan proposal, 1)
 	start := time.Now()
 	old.n.Propose(entry, func(res fsm.Result, err error) { answered <- proposal{res, err} })
@@ -170,7 +171,10 @@ func hangDisk(t *testing.T, what string) {
 	if next == old {
 		t.Fatal("the hanging node leads")
 	}
-	if failed < old.cfg.StoreTimeout-100*time.Millisecond || failed > old.cfg.StoreTimeout+3*time.Second || led > failed+5*time.Second {
+	// One election in sixty ends in a split vote, which costs up to twice its timeout; that doubles from term to term.
+	split := next.n.raft.Load().CurrentTerm() - before - 1
+	electing := 5*time.Second + 2*raftTimeout*(1<<split-1)
+	if failed < old.cfg.StoreTimeout-100*time.Millisecond || failed > old.cfg.StoreTimeout+3*time.Second || led > failed+electing {
 		t.Errorf("it has %v to fail, and the others a moment more", old.cfg.StoreTimeout)
 	}
 	// The node can be ended although raft's main loop never returns.
