@@ -79,15 +79,12 @@ func TestApplyAllocations(t *testing.T) {
 // Freeze holds up Apply, what the first full entry after it costs
 // (it copies 1,000 shards), and how long a snapshot takes to write and to load.
 func BenchmarkMillionGrants(b *testing.B) {
-	var before, after runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&before)
+	before := liveBytes()
 	table := filled(b, 1_000_000)
-	runtime.GC()
+	size := liveBytes() - before
 	begun := time.Now()
 	runtime.GC()
 	collect := time.Since(begun)
-	runtime.ReadMemStats(&after)
 	ops := make([]Op, 1024)
 	for i := range ops {
 		key := fmt.Sprintf("key-%07d", i*971)
@@ -118,7 +115,7 @@ func BenchmarkMillionGrants(b *testing.B) {
 		}
 		restore = time.Since(start)
 	}
-	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/1e6, "MB")
+	b.ReportMetric(float64(size)/1e6, "MB")
 	b.ReportMetric(float64(collect.Microseconds()), "gc-µs")
 	b.ReportMetric(float64(freeze.Microseconds()), "freeze-max-µs")
 	b.ReportMetric(float64(first.Microseconds()), "first-apply-max-µs")

@@ -12,17 +12,19 @@ import (
 	"time"
 )
 
+// liveBytes is the size of the heap without its garbage.
+func liveBytes() int64 {
+	var ms runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&ms)
+	return int64(ms.HeapAlloc)
+}
+
 // TestTableKeepsNoEntryInMemory: a small grant out of a large entry must not
 // hold on to that entry's bytes.
 func TestTableKeepsNoEntryInMemory(t *testing.T) {
 	table := filled(t, 1)
-	heap := func() uint64 {
-		var ms runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&ms)
-		return ms.HeapAlloc
-	}
-	before := heap()
+	before := liveBytes()
 	long := strings.Repeat("x", MaxKeyLen-10)
 	for i := range 200 {
 		e := Entry{Epoch: 1, Ops: []Op{{Kind: KindGrant, Key: fmt.Sprint("small", i), Lease: time.Second, Label: fmt.Sprint("l", i), Addr: fmt.Sprint("a", i)}}}
@@ -36,7 +38,7 @@ func TestTableKeepsNoEntryInMemory(t *testing.T) {
 			t.Fatalf("operation %d of the last entry is still kept", i)
 		}
 	}
-	if grown := int64(heap() - before); grown > 4<<20 { // the entries were 20 MB
+	if grown := liveBytes() - before; grown > 4<<20 { // the entries were 20 MB
 		t.Errorf("%d grants keep %d bytes", table.Len(), grown)
 	}
 	runtime.KeepAlive(table)

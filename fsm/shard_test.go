@@ -50,15 +50,9 @@ func TestCrowdedShards(t *testing.T) {
 
 func TestMemoryFollowsTheGrants(t *testing.T) {
 	const grants = 500_000
-	live := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
-	before := live()
+	before := liveBytes()
 	table := filled(t, grants)
-	full := live() - before
+	full := liveBytes() - before
 	for index := uint64(1 << 30); table.Len() > 0; index++ {
 		e := Entry{Epoch: 1, Stamp: time.Hour}
 		for _, d := range table.Due(time.Hour, 1000, nil) {
@@ -66,7 +60,7 @@ func TestMemoryFollowsTheGrants(t *testing.T) {
 		}
 		table.Apply(index, encode(&e))
 	}
-	if empty := live() - before; full > 70*grants || empty > full/3 {
+	if empty := liveBytes() - before; full > 70*grants || empty > full/3 {
 		t.Errorf("%d bytes for a grant, and %d when it is gone", full/grants, empty/grants)
 	}
 	runtime.KeepAlive(table)
