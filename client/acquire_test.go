@@ -255,7 +255,9 @@ func TestDeadlineClosesExactlyThatSession(t *testing.T) {
 // pinged checks that the session still works.
 func pinged(cl *Client, p *peer) error {
 	done := background(func() error { return cl.Ping(context.Background()) })
-	ping := p.expect(wire.OpPing)
-	p.reply(wire.Reply{Op: wire.OpPong, Owner: ping.Owner})
+	for len(done) == 0 { // the session's own ping may come first
+		p.pong(p.expect(wire.OpPing))
+		synctest.Wait()
+	}
 	return <-done
 }

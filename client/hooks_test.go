@@ -210,6 +210,7 @@ func TestStuckLogUnderDoAndCampaign(t *testing.T) {
 		p.grant(p.expect(wire.OpAcquire), 1)
 		p.reply(wire.Reply{Op: wire.OpNotHeld, Owner: p.expect(wire.OpKeep).Owner})
 		p.grant(p.expect(wire.OpAcquire), 2)
+		synctest.Wait() // until it leads: a reply that is written has not arrived yet
 		cancel()
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
 		<-campaign
