@@ -23,12 +23,17 @@ func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOpti
 // The call takes no longer than its wait and 5 s for the transport, and ends
 // within half a second after ctx.
 func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption) (*Lock, error) {
-	t := c.start(ctx, key, opts)
+	t := c.borrow()
+	c.start(ctx, t, key, opts)
 	select {
 	case <-t.call.done:
 	case <-ctx.Done():
 		t.leave(ctx.Err())
 		<-t.call.done
 	}
-	return t.collect(ctx)
+	lock, err := t.collect(ctx)
+	if lock != nil {
+		c.reuse(t)
+	}
+	return lock, err
 }

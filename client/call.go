@@ -37,7 +37,7 @@ type call struct {
 	horizon   time.Duration // of an acquire that waits: nothing is sent after it; of a lock's release: the end of the lease
 	deadline  time.Duration // of the whole operation
 	patience  time.Duration // of a call that may be repeated: until the next session is tried
-	done      chan struct{} // closed when there is something to collect; nil if nobody waits
+	done      chan struct{} // signalled when there is something to collect; nil if nobody waits
 	then      func(*call)   // instead of done: called with the outcome, c.mu held
 	lock      *Lock         // of a lock's keep, which is not sent once that is over
 
@@ -45,7 +45,7 @@ type call struct {
 	state      callState
 	hops       uint8         // Moved replies so far
 	repeated   bool          // an earlier send may have been executed
-	told       bool          // done is closed
+	told       bool          // done is signalled
 	scope      Scope         // what ended with it
 	left       error         // the caller's context has ended
 	grace      time.Duration // until when the answer to a cancel is awaited

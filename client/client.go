@@ -34,6 +34,8 @@ type Client struct {
 	ctx  context.Context
 	end  context.CancelFunc
 
+	spare sync.Pool // of *Ticket; see borrow
+
 	// mu guards all that follows and the state of all sessions, calls, locks and
 	// timers. It is held for moments, never across I/O, and a batch of replies
 	// or of requests takes it once.
@@ -43,6 +45,7 @@ type Client struct {
 	waiting  callList   // acquires without one
 	open     int        // calls not settled
 	timers   timers
+	fresh    []*timer      // scheduled, and not yet among those
 	wakeAt   time.Duration // when the scheduler looks again
 	addrs    map[string]*addr
 	seeking  bool             // the search for a leader runs
@@ -53,7 +56,7 @@ type Client struct {
 	closed   bool             // only what gives keys back goes on
 	ended    bool             // neither does that
 	after    []func()         // run once mu is free: calls into code that is not ours
-	woken    []chan struct{}  // closed then: who is woken wants mu
+	woken    []chan struct{}  // signalled then: who is woken wants mu
 	untold   []func()         // news that the hooks have not heard
 	telling  atomic.Int64     // since when a hook or the logger has been at work; 0 = not
 	scratch  []byte           // a key on its way into a frame
@@ -284,7 +287,7 @@ func (c *Client) unlock() {
 	c.after, c.woken = nil, nil
 	c.mu.Unlock()
 	for _, ch := range woken {
-		close(ch)
+		signal(ch)
 	}
 	for _, f := range after {
 		f()

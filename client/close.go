@@ -54,7 +54,7 @@ func (c *Client) Close() {
 	c.giveUpWaiting()
 	// Every acquire that is not late has a timer until it is decided, wherever it is: on a
 	// session, on one that is ending, or granted and not fetched.
-	for _, t := range slices.Clone(c.timers) {
+	for _, t := range slices.Clone(c.ordered()) {
 		if k, ok := t.what.(*call); ok {
 			c.leave(k, ErrClosed, closeTime/2)
 		}

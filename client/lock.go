@@ -223,8 +223,8 @@ func (l *Lock) Release(ctx context.Context) error {
 
 func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	c := l.c
-	k := c.releaseCall(l.key, l.token, now, now+transport)
-	k.done = make(chan struct{})
+	t := c.borrow()
+	k := t.call.asRelease(l.key, l.token, now, now+transport)
 	c.mu.Lock()
 	if l.look(now); l.state != held {
 		err := l.notHeld("release")
@@ -245,7 +245,9 @@ func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	c.submit(k)
 	c.unlock()
 	err := c.await(ctx, k)
-	if errors.Is(err, ErrNotHeld) {
+	if err == nil {
+		c.reuse(t)
+	} else if errors.Is(err, ErrNotHeld) {
 		c.mu.Lock()
 		defer c.unlock()
 		if k.repeated && k.settledAt < protected {

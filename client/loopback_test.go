@@ -241,7 +241,7 @@ func TestAllocations(t *testing.T) {
 	cl := g.client(t)
 	n := testing.AllocsPerRun(500, func() { pair(t, cl, "k") })
 	t.Logf("%v objects per lock and unlock, the server's among them", n)
-	if n >= 10 {
+	if n > 5 { // 3, but under the race detector a pool forgets on purpose
 		t.Errorf("%v objects per lock and unlock", n)
 	}
 }

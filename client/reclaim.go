@@ -71,7 +71,7 @@ func (o *orphan) look(k *call) {
 // background. Needs c.mu.
 func (c *Client) giveBack(key string, token uint64, until time.Duration) {
 	now := c.now()
-	k := c.releaseCall(key, token, now, max(until, now+transport))
+	k := new(call).asRelease(key, token, now, max(until, now+transport))
 	if c.closed {
 		k.deadline = now + closeTime
 	}

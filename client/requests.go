@@ -115,6 +115,7 @@ func (c *Client) await(ctx context.Context, k *call) error {
 		c.mu.Lock()
 		defer c.unlock()
 		if k.state == settled {
+			c.later(func() { <-k.done }) // or it would wake who borrows the call next
 			break
 		}
 		if k.op == wire.OpRelease {
@@ -138,10 +139,9 @@ func (c *Client) await(ctx context.Context, k *call) error {
 	return k.failure(0) // only an acquire's error has a time
 }
 
-// releaseCall makes a release of exactly this token.
-func (c *Client) releaseCall(key string, token uint64, now, deadline time.Duration) *call {
-	return &call{
-		op: wire.OpRelease, key: key, owner: newOwner(), token: token,
-		start: now, deadline: deadline, patience: maxPatience,
-	}
+// asRelease makes an empty call a release of exactly this token.
+func (k *call) asRelease(key string, token uint64, now, deadline time.Duration) *call {
+	k.op, k.key, k.owner, k.token = wire.OpRelease, key, newOwner(), token
+	k.start, k.deadline, k.patience = now, deadline, maxPatience
+	return k
 }

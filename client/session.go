@@ -70,8 +70,8 @@ type session struct {
 
 // frame is where a call's request begins in a written buffer.
 type frame struct {
-	off int
-	k   *call
+	off   int
+	owner uint64 // not the call, which may be answered and in use for another request
 }
 
 // usable reports whether new calls may go here.
@@ -168,7 +168,6 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	if s.err != nil {
 		return buf, false
 	}
-	clear(s.inWrite)
 	s.inWrite = s.inWrite[:0]
 	now := c.now()
 	for !s.proving && s.next < len(s.out) && len(buf) < batchBytes {
@@ -191,7 +190,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		buf = k.append(buf, now)
 		k.state, k.sentAt = possiblySent, now
 		s.pending[k.owner] = k
-		s.inWrite = append(s.inWrite, frame{off, k})
+		s.inWrite = append(s.inWrite, frame{off, k.owner})
 		if k.op != wire.OpAcquire && k.at > now+k.patience {
 			c.schedule(&k.timer, now+k.patience) // it had waited for a session
 		}
@@ -304,7 +303,7 @@ func (s *session) unsend(sent int) {
 		if f.off < sent {
 			break
 		}
-		if k := f.k; k.state == possiblySent && k.session == s {
+		if k := s.pending[f.owner]; k != nil {
 			s.drop(k)
 			s.c.requeue(k)
 		}

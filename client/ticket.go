@@ -26,7 +26,9 @@ type Ticket struct {
 // from Submit on or within its lease, is given back. A connection carries 8192
 // unanswered acquires; those beyond it wait in the client (see WithSessions).
 func (c *Client) Submit(key string, opts ...AcquireOption) *Ticket {
-	return c.start(context.Background(), key, opts)
+	t := &Ticket{call: call{done: make(chan struct{})}}
+	c.start(context.Background(), t, key, opts)
+	return t
 }
 
 // Done is closed when Result has something to return.
@@ -52,34 +54,29 @@ func (t *Ticket) leave(why error) {
 	c.leave(&t.call, why, cancelGrace)
 }
 
-// ready is the Done of tickets that were over before anything was asked.
-var ready = func() chan struct{} { ch := make(chan struct{}); close(ch); return ch }()
-
-// start submits an acquire. A ticket that cannot even begin has its outcome at once.
-func (c *Client) start(ctx context.Context, key string, opts []AcquireOption) *Ticket {
+// start submits the acquire of an empty ticket. One that cannot even begin has its outcome at once.
+func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []AcquireOption) {
 	now := c.now()
-	t := &Ticket{call: call{c: c, op: wire.OpAcquire, key: key, start: now, state: settled, done: ready}}
 	k := &t.call
+	k.c, k.op, k.key, k.start, k.state = c, wire.OpAcquire, key, now, settled
 	a, err := newAcquireConfig(key, opts)
-	if err != nil {
-		k.kind, k.cause = ErrRefused, err
-		return t
-	}
-	if k.kind = ctx.Err(); k.kind != nil {
-		return t
-	}
 	k.owner, k.immediate, k.renew, k.lease = newOwner(), a.wait == 0, a.renew, wholeSeconds(a.lease)
 	k.horizon, k.deadline = now+a.wait, now+a.wait+transport
-	done := make(chan struct{}) // here, as all callers want the mutex
+	left := ctx.Err() // a context may be anyone's, and ask this client
 	c.mu.Lock()
 	defer c.unlock()
-	if c.closed {
+	switch {
+	case err != nil:
+		k.kind, k.cause = ErrRefused, err
+	case left != nil:
+		k.kind = left
+	case c.closed:
 		k.kind = ErrClosed
-		return t
+	default:
+		c.submit(k)
+		return
 	}
-	k.done = done
-	c.submit(k)
-	return t
+	k.tell()
 }
 
 // collect is the delivery gate. Under the mutex it decides once between handing

@@ -16,7 +16,7 @@ const pollInterval = 250 * time.Millisecond
 // Guarded by Client.mu.
 type timer struct {
 	at   time.Duration
-	pos  int // index in the heap plus one; 0 = not scheduled
+	pos  int // place in Client.timers, from 1 on; below 0, in Client.fresh; 0 = not scheduled
 	what alarm
 }
 
@@ -45,15 +45,18 @@ func (h *timers) Pop() any {
 	return t
 }
 
-// schedule sets or moves a timer. Needs c.mu.
+// maxFresh bounds how many timers are put in order at once, with c.mu held.
+const maxFresh = 1024
+
+// schedule sets or moves a timer. Nearly all are forgotten within a commit, so it gets its
+// place in the heap only when the scheduler looks. Needs c.mu.
 func (c *Client) schedule(t *timer, at time.Duration) {
-	if t.pos != 0 {
-		t.at = at
-		heap.Fix(&c.timers, t.pos-1)
-	} else {
-		t.at = at
-		heap.Push(&c.timers, t)
+	c.unschedule(t)
+	if len(c.fresh) == maxFresh {
+		c.ordered()
 	}
+	c.fresh = append(c.fresh, t)
+	t.at, t.pos = at, -len(c.fresh)
 	if at < c.wakeAt {
 		c.wakeAt = at
 		poke(c.kick)
@@ -62,9 +65,26 @@ func (c *Client) schedule(t *timer, at time.Duration) {
 
 // unschedule forgets a timer. Needs c.mu.
 func (c *Client) unschedule(t *timer) {
-	if t.pos != 0 {
+	switch {
+	case t.pos > 0:
 		heap.Remove(&c.timers, t.pos-1)
+	case t.pos < 0:
+		n := len(c.fresh) - 1
+		last := c.fresh[n]
+		c.fresh[-t.pos-1], last.pos = last, t.pos
+		c.fresh[n], t.pos = nil, 0
+		c.fresh = c.fresh[:n]
 	}
+}
+
+// ordered returns the heap with all timers in it. Needs c.mu.
+func (c *Client) ordered() timers {
+	for _, t := range c.fresh {
+		heap.Push(&c.timers, t)
+	}
+	clear(c.fresh)
+	c.fresh = c.fresh[:0]
+	return c.timers
 }
 
 // overslept is asked before a server is given up at t. An alarm that comes late means that this
@@ -85,7 +105,7 @@ func (c *Client) runTimers() {
 	for {
 		c.mu.Lock()
 		now := c.now()
-		for len(c.timers) > 0 && c.timers[0].at <= now {
+		for len(c.ordered()) > 0 && c.timers[0].at <= now {
 			heap.Pop(&c.timers).(*timer).what.alarm(now)
 		}
 		// With nothing to wait for, whatever is scheduled next is news, also after a suspension
