@@ -5,8 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
 // cluster is a holdfast to be looked at from inside.
@@ -28,10 +31,32 @@ func startCluster(ctx context.Context, s *setup, held int) (cluster, error) {
 	return cluster{r, e.system.(*holdfast)}, nil
 }
 
+// fill takes n more locks and leaves them to their leases of 255 s. This process forgets them: otherwise
+// its own collections of garbage would be measured as the cluster's slowness.
+func (c cluster) fill(ctx context.Context, n int) error {
+	defer runtime.GC()
+	cl, err := c.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return bench.NewHeld(cl, false).Grow(ctx, n)
+}
+
+// holds fails if the leader has fewer than n locks.
+func (c cluster) holds(ctx context.Context, n int) error {
+	leader, err := c.leader(ctx)
+	if err == nil && leader.grants < n {
+		return fmt.Errorf("of %d locks only %d are still held, as leases have run out: choose a shorter -duration", n, leader.grants)
+	}
+	return err
+}
+
 // node is what a node says of itself.
 type node struct {
 	addr     string // for clients
 	leads    bool
+	grants   int
 	resident float64 // bytes
 	cpu      float64 // seconds used
 }
@@ -42,7 +67,7 @@ func (c cluster) nodes(ctx context.Context) (all []node, err error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, node{c.addrs(0)[i], values["holdfast_leader"] == 1, values["process_resident_memory_bytes"], values["process_cpu_seconds_total"]})
+		all = append(all, node{c.addrs(0)[i], values["holdfast_leader"] == 1, int(values["holdfast_grants"]), values["process_resident_memory_bytes"], values["process_cpu_seconds_total"]})
 	}
 	return all, nil
 }

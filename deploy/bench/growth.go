@@ -72,21 +72,17 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 			return err
 		}
 	}
-	cl, err := c.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
 	locks := &curve{machine(), "held locks", nil}
-	held := bench.NewHeld(cl, false) // the cluster ends with us: no need to release them
+	held := 0
 	for _, n := range []int{10, 1000, 100_000, 1_000_000} {
 		if n > *most {
 			break
 		}
-		if err := held.Grow(ctx, n); err != nil {
+		if err := c.fill(ctx, n-held); err != nil {
 			return err
 		}
-		if err := errors.Join(take(locks, n, 64), held.Check()); err != nil {
+		held = n
+		if err := errors.Join(take(locks, n, 64), c.holds(ctx, n)); err != nil {
 			return err
 		}
 	}

@@ -176,25 +176,42 @@ func (c cluster) queued(ctx context.Context, want int) error {
 	return nil
 }
 
+// turns is how often each of two clusters is measured.
+const turns = 5
+
+// inTurns returns the median throughput of each cluster. What else the machine does meets them alike.
+func (t *trial) inTurns(ctx context.Context, a, b cluster) (ofA, ofB float64, err error) {
+	var perS [2][]float64
+	for range turns {
+		for i, c := range []cluster{a, b} {
+			r := bench.Run(ctx, c.locker, bench.Config{Workers: 64, Warmup: t.duration / 50, Duration: t.duration / turns})
+			if r.Errors > 0 {
+				return 0, 0, fmt.Errorf("%d requests failed: %v", r.Errors, r.Kinds)
+			}
+			perS[i] = append(perS[i], r.PerS)
+		}
+	}
+	return median(perS[0]), median(perS[1]), ctx.Err()
+}
+
 func (t *trial) held(ctx context.Context, c cluster) error {
-	cfg := bench.Config{Workers: 64, Warmup: t.duration / 10, Duration: t.duration / 2}
-	empty := bench.Run(ctx, c.locker, cfg)
-	cl, err := c.open(ctx)
+	beside := t.setup
+	beside.dir, beside.port = filepath.Join(t.dir, "empty"), t.port+30
+	other, err := startCluster(ctx, &beside, 0)
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
+	defer other.stop()
 	n := max(1_000_000/t.scale, 1)
-	held := bench.NewHeld(cl, false)
-	if err := held.Grow(ctx, n); err != nil {
+	if err := c.fill(ctx, n); err != nil {
 		return err
 	}
-	full := bench.Run(ctx, c.locker, cfg)
-	if err := held.Check(); err != nil {
+	full, empty, err := t.inTurns(ctx, c, other)
+	if err != nil {
 		return err
 	}
-	if empty.Errors+full.Errors > 0 {
-		return fmt.Errorf("requests failed: %v %v", empty.Kinds, full.Kinds)
+	if err := c.holds(ctx, n); err != nil {
+		return err
 	}
 	nodes, err := c.nodes(ctx)
 	if err != nil {
@@ -206,7 +223,7 @@ func (t *trial) held(ctx context.Context, c cluster) error {
 	}
 	what := fmt.Sprintf("%d locks held", n)
 	t.add("under 250 MB", what+": largest node", "%.0f MB", most/1e6)
-	t.add("within 20 %", what+": throughput", "%.0f/s, %.0f/s without them", full.PerS, empty.PerS)
+	t.add("within 20 %", what+": throughput", "%.0f/s, %.0f/s without them", full, empty)
 	took, err := t.restart(ctx, c)
 	t.add("under 5 s", what+": a killed follower ready again after", "%.1f s", took.Seconds())
 	return err
