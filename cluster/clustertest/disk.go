@@ -39,10 +39,8 @@ func NewDisk(t testing.TB, megabytes int64) *Disk {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, cmd := range [][]string{{"mkfs.ext4", "-q", "-m", "0", d.image}, {"mount", "-o", "loop", d.image, d.mount}} {
-		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("NOT TESTED: a disk that fails needs root and a loop device: %s: %v %s", strings.Join(cmd, " "), err, out)
-		}
+	if err := runEach([]string{"mkfs.ext4", "-q", "-m", "0", d.image}, []string{"mount", "-o", "loop", d.image, d.mount}); err != nil {
+		t.Skipf("NOT TESTED: a disk that fails needs root and a loop device: %v", err)
 	}
 	keep := exec.Command("sh", "-c", keeper, d.mount)
 	keep.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -142,27 +140,34 @@ func (d *Disk) Break() {
 	d.ioctl("break", ext4Shutdown, withoutFlushing)
 }
 
-// Repair mounts the disk anew. Nothing may use it. Whoever starts a container meanwhile has a
-// copy of all mounts for a moment; the kernel then takes the old, broken one up again.
+// Repair mounts the disk anew. Nothing may use it. What is mounted is a copy of the image: a container that
+// was started meanwhile has all mounts for as long as it lives, and for the same image the kernel would
+// take the broken file system up again.
 func (d *Disk) Repair() {
 	d.t.Helper()
-	Within(d.t, 10*time.Second, func() error {
-		d.unmount()
-		if out, err := exec.Command("mount", "-o", "loop", d.image, d.mount).CombinedOutput(); err != nil {
-			return fmt.Errorf("mount: %w %s", err, out)
-		}
-		return errors.Join(os.WriteFile(d.Path("probe"), nil, 0o600), os.Remove(d.Path("probe")))
-	})
+	d.unmount()
+	next := d.image + ".next"
+	if err := runEach(
+		[]string{"cp", "--sparse=always", d.image, next},
+		[]string{"mv", next, d.image},
+		[]string{"mount", "-o", "loop", d.image, d.mount},
+	); err != nil {
+		d.t.Fatalf("repair the disk: %v", err)
+	}
 }
 
 // unmount waits for the kernel to let go of what a dead process had open.
 func (d *Disk) unmount() {
 	d.t.Helper()
-	Within(d.t, 10*time.Second, func() error {
-		out, err := exec.Command("umount", d.mount).CombinedOutput()
-		if err != nil {
-			err = errors.New(string(out))
+	Within(d.t, 10*time.Second, func() error { return runEach([]string{"umount", d.mount}) })
+}
+
+// runEach runs commands, up to the first that fails.
+func runEach(cmds ...[]string) error {
+	for _, cmd := range cmds {
+		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w %s", strings.Join(cmd, " "), err, out)
 		}
-		return err
-	})
+	}
+	return nil
 }

@@ -1,0 +1,45 @@
+package clustertest
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+)
+
+// TestRepairBesideAContainer: a broken disk comes back with what was synced and nothing else, though a
+// process with mounts of its own, as TestMovedAddresses starts them, has the broken one for as long as it lives.
+func TestRepairBesideAContainer(t *testing.T) {
+	t.Parallel()
+	disk := NewDisk(t, 16)
+	container := exec.Command("cat")
+	container.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	in, err := container.StdinPipe()
+	if err == nil {
+		err = container.Start()
+	}
+	if err != nil {
+		t.Skipf("NOT TESTED: a container needs a mount namespace: %v", err)
+	}
+	defer func() { _, _ = in.Close(), container.Wait() }()
+
+	f, err := os.Create(disk.Path("file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteString("synced")
+	err = errors.Join(err, f.Sync())
+	_, more := f.WriteString(", and not")
+	if err := errors.Join(err, more, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	disk.Break()
+	disk.Repair()
+	if got, err := os.ReadFile(disk.Path("file")); err != nil || string(got) != "synced" {
+		t.Errorf("the file has %q, %v; want what was synced", got, err)
+	}
+	if err := os.WriteFile(disk.Path("new"), nil, 0o600); err != nil {
+		t.Error(err)
+	}
+}
