@@ -25,12 +25,13 @@ type waiter struct {
 	heapPos              int // in the wait heap
 }
 
-// keyState is what the sequencer knows of a key beyond the table. It exists
+// keyState is what the sequencer knows of a key beyond the table. It counts
 // only while the key has waiters or operations on their way through the log;
 // for every other key the table alone is the truth.
 type keyState struct {
 	key      string
-	inflight int // operations built or proposed and not settled, but strays
+	recent   bool // it is among the recentKeys
+	inflight int  // operations built or proposed and not settled, but strays
 	// holder predicts the key's holder once all of those are applied: a token,
 	// 0 for free, or granting. The table decides; a wrong prediction costs one
 	// more log entry and nothing else.
@@ -41,6 +42,9 @@ type keyState struct {
 	head, tail    *waiter
 	n             int
 }
+
+// idle says that the table alone speaks for the key.
+func (k *keyState) idle() bool { return k.inflight == 0 && k.n == 0 }
 
 // lasts notes until when the holder's lease goes.
 func (k *keyState) lasts(until time.Duration) { k.until, k.latest = until, max(k.latest, until) }

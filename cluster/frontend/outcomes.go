@@ -122,6 +122,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 		}
 	}
 	if o.Code == fsm.Granted {
+		defer q.reuse(w)
 		q.stats.granted.Add(1)
 		ref := grantRef{r.key.key, o.Token}
 		if !q.may(w.sess, r.key.key) { // the rules have changed meanwhile
@@ -143,7 +144,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 	case w.sess.closed:
 		w.sess.giveRoom(1)
 	case w.waitEnd <= q.mono:
-		q.answer(w, wire.OpTimeout)
+		q.answer(w.sess, w.owner, wire.OpTimeout)
 	case !current:
 		q.moved(w.sess, w.owner)
 	default:

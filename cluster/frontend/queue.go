@@ -2,12 +2,36 @@ package frontend
 
 import (
 	"container/heap"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // keepWaiters is how large a map of its queued acquires a session keeps when it has none.
 const keepWaiters = 64
+
+// newWaiter makes an acquire that is to be granted or queued, in the room of an earlier one if there is any.
+func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
+	var w *waiter
+	if last := len(q.unused) - 1; last >= 0 {
+		w, q.unused[last], q.unused = q.unused[last], nil, q.unused[:last]
+	} else {
+		w = new(waiter)
+	}
+	*w = waiter{
+		sess: s, key: k, owner: r.owner, lease: r.lease, readAt: r.readAt, taken: q.clock.taken,
+		waitEnd: r.readAt + time.Duration(r.wait)*time.Second,
+	}
+	return w
+}
+
+// reuse takes back an acquire that was granted: it is in no queue, and its record is settled.
+func (q *sequencer) reuse(w *waiter) {
+	if len(q.unused) < q.cfg.MaxBatchOps {
+		*w = waiter{}
+		q.unused = append(q.unused, w)
+	}
+}
 
 // enqueue puts w at the tail of its key's queue, or back at its head.
 func (q *sequencer) enqueue(w *waiter, front bool) {
@@ -55,7 +79,7 @@ func (q *sequencer) endWaits() {
 	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
 		w := q.waits[0]
 		q.dequeue(w)
-		q.answer(w, wire.OpTimeout)
+		q.answer(w.sess, w.owner, wire.OpTimeout)
 		q.rest(w.key)
 	}
 }

@@ -186,7 +186,7 @@ func (h *history) noKeyFreeAndWaitedFor() {
 			if _, held := q.held(k.key); k.inflight == 0 && k.n > 0 && !held && !putOff {
 				h.t.Errorf("seed %d: %s is free and %d wait for it", h.seed, k.key, k.n)
 			}
-			if k.inflight < 0 || k.inflight == 0 && k.n == 0 {
+			if k.inflight < 0 || k.idle() && !k.recent {
 				h.t.Errorf("seed %d: %s has a state without a reason: %+v", h.seed, k.key, k)
 			}
 		}

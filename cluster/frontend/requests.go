@@ -27,61 +27,48 @@ func (q *sequencer) take(in *inbound) {
 }
 
 func (q *sequencer) decide(s *session, r *request) {
+	key := q.intern(r.key)
 	switch r.op {
 	case wire.OpAcquire:
-		q.acquire(s, r)
+		q.acquire(s, r, key)
 	case wire.OpRelease:
-		q.release(r.key, r.token, record{sess: s, owner: r.owner})
+		q.release(key, r.token, record{sess: s, owner: r.owner})
 	case wire.OpKeep:
 		// Only the log may say that a token is or is not held: a leader that
 		// has been deposed without knowing it would be wrong about both.
-		q.add(fsm.Op{Kind: fsm.KindKeep, Key: r.key, Token: r.token, Lease: time.Duration(r.lease) * time.Second, Identity: s.who},
-			q.aim(r.key, r.token, record{sess: s, owner: r.owner, token: r.token}))
+		q.add(fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: time.Duration(r.lease) * time.Second, Identity: s.who},
+			q.aim(key, r.token, record{sess: s, owner: r.owner, token: r.token}))
 	case wire.OpQuery:
-		q.query(s, r)
+		q.query(s, r.owner, key)
 	case wire.OpPing:
 		q.reply(s, &wire.Reply{Op: wire.OpPong, Owner: r.owner}, grantRef{})
 	}
 }
 
 // acquire grants, queues or refuses, as the matrix of PROTOCOL.md says.
-func (q *sequencer) acquire(s *session, r *request) {
+func (q *sequencer) acquire(s *session, r *request, key string) {
 	if s.closed { // its end has overtaken what it had asked for
 		s.giveRoom(1)
 		return
 	}
-	if !q.may(s, r.key) {
-		q.denied(s, r.owner, r.key)
+	if !q.may(s, key) {
+		q.denied(s, r.owner, key)
 		return
 	}
 	q.stats.acquires.Add(1)
-	w := &waiter{
-		sess: s, owner: r.owner, lease: r.lease, readAt: r.readAt, taken: q.clock.taken,
-		waitEnd: r.readAt + time.Duration(r.wait)*time.Second,
-	}
-	k := q.keys[r.key]
-	if k == nil && r.wait == 0 {
-		if _, held := q.held(r.key); held {
-			q.answer(w, wire.OpTimeout) // the commonest refusal leaves no trace
-			return
-		}
-	}
-	if k == nil {
-		k = q.begin(r.key)
-	}
-	w.key = k
+	k := q.state(key)
 	free := k.holder == 0 && k.n == 0
 	switch {
 	case !free && r.wait == 0:
-		q.answer(w, wire.OpTimeout)
+		q.answer(s, r.owner, wire.OpTimeout)
 	case free && (len(q.ops) >= q.cfg.MaxQueue || q.table.Len()+q.grants >= q.cfg.MaxGrants),
 		!free && (k.n >= q.cfg.MaxWaitersPerKey || len(q.waits) >= q.cfg.MaxWaiters):
-		q.answer(w, wire.OpBusy)
+		q.answer(s, r.owner, wire.OpBusy)
 		q.rest(k)
 	case free:
-		q.grant(w, false)
+		q.grant(q.newWaiter(s, r, k), false)
 	default:
-		q.enqueue(w, false)
+		q.enqueue(q.newWaiter(s, r, k), false)
 	}
 }
 
@@ -111,31 +98,31 @@ func (q *sequencer) cancel(s *session, owner uint64) {
 	if s.waiters[owner] == nil {
 		s.strays, s.stray = s.strays+1, owner
 	}
-	q.takeOut(s.queuedAs(owner), func(w *waiter) { q.answer(w, wire.OpTimeout) })
+	q.takeOut(s.queuedAs(owner), func(w *waiter) { q.answer(s, owner, wire.OpTimeout) })
 }
 
 // query answers from the applied state, as PROTOCOL.md documents.
-func (q *sequencer) query(s *session, r *request) {
-	reply := wire.Reply{Op: wire.OpState, Owner: r.owner}
-	if g, ok := q.table.Lookup(r.key); ok && g.Deadline > q.clock.cluster {
+func (q *sequencer) query(s *session, owner uint64, key string) {
+	reply := wire.Reply{Op: wire.OpState, Owner: owner}
+	if g, ok := q.table.Lookup(key); ok && g.Deadline > q.clock.cluster {
 		reply.Token, reply.Holder = g.Token, g.Owner
 		reply.RemainingMS = uint32((g.Deadline - q.clock.cluster) / time.Millisecond)
 	}
-	if k := q.keys[r.key]; k != nil {
+	if k := q.keys[key]; k != nil {
 		reply.Waiters = uint32(k.n)
 	}
 	q.reply(s, &reply, grantRef{})
 }
 
 // answer gives an acquire its end without a grant.
-func (q *sequencer) answer(w *waiter, op wire.Op) {
+func (q *sequencer) answer(s *session, owner uint64, op wire.Op) {
 	switch op {
 	case wire.OpTimeout:
 		q.stats.timeouts.Add(1)
 	case wire.OpBusy:
 		q.stats.busy.Add(1)
 	}
-	q.reply(w.sess, &wire.Reply{Op: op, Owner: w.owner}, grantRef{})
+	q.reply(s, &wire.Reply{Op: op, Owner: owner}, grantRef{})
 }
 
 // moved answers a request that was not executed here and never will be.

@@ -28,6 +28,8 @@ type sequencer struct {
 	retryAt time.Duration // monotonic; nothing is proposed before it
 
 	keys     map[string]*keyState
+	recent   recentKeys
+	unused   []*waiter // see newWaiter
 	waits    waitHeap
 	ops      []fsm.Op // built, not yet proposed
 	recs     []record // what each of ops is for
@@ -86,7 +88,7 @@ func (e *entry) clients() (n int) {
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, settled func(*entry, fsm.Result, error)) *sequencer {
 	return &sequencer{
 		cfg: cfg, replicated: log, table: table, stats: stats, log: cfg.Logger, settled: settled,
-		keys: make(map[string]*keyState),
+		keys: make(map[string]*keyState), recent: recentKeys{ring: make([]*keyState, keptKeys)},
 	}
 }
 
@@ -262,31 +264,12 @@ func (q *sequencer) grantHead(k *keyState, joined bool) {
 	q.grant(w, joined)
 }
 
-// state returns the key's state, making it from the table where there is none.
-func (q *sequencer) state(key string) *keyState {
-	if k := q.keys[key]; k != nil {
-		return k
-	}
-	return q.begin(key)
-}
-
-// begin makes the state of a key that has none.
-func (q *sequencer) begin(key string) *keyState {
-	k := &keyState{key: key}
-	q.predict(k)
-	q.keys[key] = k
-	return k
-}
-
 // aim completes what a release or keep of one exact grant is for. One that the
 // prediction has no such grant for is a stray: it should change nothing, and
 // does not count as the key being busy, or anybody could put off its expiry.
 func (q *sequencer) aim(key string, token uint64, r record) record {
 	k := q.state(key)
 	r.key, r.stray = k, token != k.holder || token == 0 || token == granting || !q.owns(r.sess, key)
-	if k.inflight == 0 && k.n == 0 && r.stray {
-		delete(q.keys, key)
-	}
 	return r
 }
 
@@ -305,13 +288,13 @@ func (q *sequencer) held(key string) (fsm.Grant, bool) {
 	return g, ok && g.Deadline > q.clock.cluster
 }
 
-// rest drops the state of a key that the table alone can speak for, and sees
+// rest lets go of the state of a key that the table alone can speak for, and sees
 // to it that no key stays free while somebody waits for it.
 func (q *sequencer) rest(k *keyState) {
 	switch {
 	case k.inflight > 0:
 	case k.n == 0:
-		delete(q.keys, k.key)
+		q.drop(k)
 	default:
 		if q.predict(k); k.holder == 0 {
 			q.grantHead(k, false)

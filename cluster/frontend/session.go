@@ -23,7 +23,7 @@ type request struct {
 	lease  uint8
 	owner  uint64
 	token  uint64
-	key    string
+	key    []byte        // part of inbound.keys
 	readAt time.Duration // monotonic time at which it was read
 }
 
@@ -31,6 +31,7 @@ type request struct {
 type inbound struct {
 	sess *session
 	reqs []request
+	keys []byte // of reqs, one after the other
 }
 
 // session is one client connection. Its reader goroutine decodes requests and
@@ -162,11 +163,12 @@ func (s *session) readSome() error {
 		}
 		if s.in == nil {
 			s.in = s.srv.inbounds.Get().(*inbound)
-			s.in.sess, s.in.reqs, readAt = s, s.in.reqs[:0], s.srv.mono()
+			s.in.sess, s.in.reqs, s.in.keys, readAt = s, s.in.reqs[:0], s.in.keys[:0], s.srv.mono()
 		}
+		s.in.keys = append(s.in.keys, req.Text...)
 		s.in.reqs = append(s.in.reqs, request{
 			op: req.Op, wait: req.Wait, lease: req.Lease, owner: req.Owner, token: req.Token,
-			key: string(req.Text), readAt: readAt,
+			key: s.in.keys[len(s.in.keys)-len(req.Text):], readAt: readAt,
 		})
 	}
 	return nil

@@ -89,7 +89,7 @@ func (c *simChecker) taken(n *simNode, in *inbound) {
 		}
 		req.read = r.readAt + n.birth
 		if r.op == wire.OpAcquire && n.q.leading {
-			c.lines[n.id][r.key] = append(c.lines[n.id][r.key], r.owner)
+			c.lines[n.id][req.key] = append(c.lines[n.id][req.key], r.owner)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func (c *simChecker) decided(n *simNode) {
 		if _, held := q.held(k.key); k.inflight == 0 && k.n > 0 && !held && q.flying == 0 && q.mono >= q.retryAt {
 			c.fail("n%d: %s is free and %d wait for it", n.id, k.key, k.n)
 		}
-		if k.inflight < 0 || k.inflight == 0 && k.n == 0 || q.flying < 0 || q.grants < 0 {
+		if k.inflight < 0 || k.idle() && !k.recent || q.flying < 0 || q.grants < 0 {
 			c.fail("n%d: it has lost count: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.flying, q.grants)
 		}
 	}

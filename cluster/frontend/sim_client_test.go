@@ -85,7 +85,7 @@ func (c *simClient) request() {
 	w.requests = append(w.requests, r)
 	owner := uint64(len(w.requests))
 	w.logf("c%d asks n%d: %c %d of %s token %d wait %d lease %d", c.id, c.sess.node.id, r.op, owner, r.key, r.token, r.wait, r.lease)
-	c.send(request{op: r.op, owner: owner, key: r.key, token: r.token, wait: r.wait, lease: r.lease})
+	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease})
 }
 
 func (c *simClient) send(r request) {

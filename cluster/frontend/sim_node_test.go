@@ -69,6 +69,7 @@ func (n *simNode) start() {
 		n.fates = append(n.fates, fate{e, res, err})
 		n.stir()
 	})
+	n.q.recent.ring = n.q.recent.ring[:1+n.id%simKeys] // from one state that stays to all of them
 	for _, other := range n.w.nodes {
 		if other != n && other.up {
 			other.sending[n.id] = false

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -117,7 +118,13 @@ func (c *simChecker) atRest() {
 		if i > 0 && n.table.Hash() != hash {
 			c.fail("n%d and n0 have applied the same and differ", n.id)
 		}
-		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+len(q.keys)+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
+		busy := 0
+		for _, k := range n.q.keys {
+			if !k.idle() || !slices.Contains(n.q.recent.ring, k) {
+				busy++
+			}
+		}
+		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+busy+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
 			c.fail("n%d has something left over: %+v", n.id, q)
 		}
 	}

@@ -35,7 +35,7 @@ var mutants = []mutant{
 		"./fsm", "TestThreeWaysToTheSameState"},
 	// A crash takes back what was confirmed.
 	{"reply before commit", "cluster/frontend/requests.go",
-		"q.aim(r.key, r.token, record{sess: s, owner: r.owner, token: r.token}))\n\tcase", "q.aim(r.key, r.token, record{}))\n\t\tq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})\n\tcase",
+		"q.aim(key, r.token, record{sess: s, owner: r.owner, token: r.token}))\n\tcase", "q.aim(key, r.token, record{}))\n\t\tq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})\n\tcase",
 		"./cluster/frontend", "TestSimulation"},
 	// One call of the client takes the lock twice.
 	{"retry after possible send", "client/session.go",
@@ -51,7 +51,7 @@ var mutants = []mutant{
 		"./cluster/frontend", "TestSimulation"},
 	// Who comes last is served first.
 	{"barging", "cluster/frontend/requests.go",
-		"q.enqueue(w, false)", "q.enqueue(w, true)",
+		"q.enqueue(q.newWaiter(s, r, k), false)", "q.enqueue(q.newWaiter(s, r, k), true)",
 		"./cluster/frontend", "TestSimulation"},
 	// A resource lets a holder of long ago write.
 	{"token reused after restore", "fsm/snapshot.go",
