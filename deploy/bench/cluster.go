@@ -40,7 +40,17 @@ func (c cluster) fill(ctx context.Context, n int) error {
 		return err
 	}
 	defer cl.Close()
-	return bench.NewHeld(cl, false).Grow(ctx, n)
+	_, err = bench.Hold(ctx, cl, n, false)
+	return err
+}
+
+// measure runs the benchmark. A request that fails makes its figures worthless.
+func (c cluster) measure(ctx context.Context, cfg bench.Config) (*bench.Result, error) {
+	r := bench.Run(ctx, c.locker, cfg)
+	if r.Errors > 0 {
+		return nil, fmt.Errorf("%d requests failed: %v", r.Errors, r.Kinds)
+	}
+	return r, ctx.Err()
 }
 
 // holds fails if the leader has fewer than n locks.

@@ -49,9 +49,9 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 	}
 	defer c.stop()
 	take := func(to *curve, n, workers int) error {
-		r := bench.Run(ctx, c.locker, bench.Config{Workers: workers, Duration: *duration, Warmup: *duration / 6})
-		if r.Errors > 0 {
-			return fmt.Errorf("%d requests failed: %v", r.Errors, r.Kinds)
+		r, err := c.measure(ctx, bench.Config{Workers: workers, Duration: *duration, Warmup: *duration / 6})
+		if err != nil {
+			return err
 		}
 		nodes, err := c.nodes(ctx)
 		if err != nil {
@@ -63,7 +63,7 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 		}
 		to.Steps = append(to.Steps, one)
 		fmt.Fprintf(progress, "%7d %s: %.0f lock+unlock/s, p99 %.2f ms\n", n, to.Of, r.PerS, r.P99)
-		return ctx.Err()
+		return nil
 	}
 
 	clients := &curve{machine(), "clients", nil}

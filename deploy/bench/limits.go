@@ -91,8 +91,7 @@ func (t *trial) renewed(ctx context.Context, c cluster) error {
 	}
 	defer cl.Close()
 	n := max(1000/t.scale, 1)
-	held := bench.NewHeld(cl, true)
-	if err := held.Grow(ctx, n); err != nil {
+	if _, err := bench.Hold(ctx, cl, n, true); err != nil {
 		return err
 	}
 	share, err := t.busy(ctx, c)
@@ -184,14 +183,14 @@ func (t *trial) inTurns(ctx context.Context, a, b cluster) (ofA, ofB float64, er
 	var perS [2][]float64
 	for range turns {
 		for i, c := range []cluster{a, b} {
-			r := bench.Run(ctx, c.locker, bench.Config{Workers: 64, Warmup: t.duration / 50, Duration: t.duration / turns})
-			if r.Errors > 0 {
-				return 0, 0, fmt.Errorf("%d requests failed: %v", r.Errors, r.Kinds)
+			r, err := c.measure(ctx, bench.Config{Workers: 64, Warmup: t.duration / 50, Duration: t.duration / turns})
+			if err != nil {
+				return 0, 0, err
 			}
 			perS[i] = append(perS[i], r.PerS)
 		}
 	}
-	return median(perS[0]), median(perS[1]), ctx.Err()
+	return median(perS[0]), median(perS[1]), nil
 }
 
 func (t *trial) held(ctx context.Context, c cluster) error {

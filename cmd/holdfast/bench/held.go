@@ -21,28 +21,20 @@ type Held struct {
 	locks []*client.Lock
 }
 
-// NewHeld makes an empty set. Locks that are not renewed cost their client nothing,
-// which is what measures on the same machine, but are held for 255 seconds only.
-func NewHeld(cl *client.Client, renewed bool) *Held {
-	h := &Held{cl: cl, name: "held/" + rand.Text()[:8], opts: []client.AcquireOption{client.WithWait(client.MaxWait)}}
+// Hold takes n locks; one whose fate a change of leader leaves unknown is replaced by another. Locks
+// that are not renewed cost their client nothing, which is what measures on the same machine, but are held
+// for 255 seconds only. With an error it returns those that it got, to be released.
+func Hold(ctx context.Context, cl *client.Client, n int, renewed bool) (*Held, error) {
+	h := &Held{cl: cl, name: "held/" + rand.Text()[:8], first: time.Now(), opts: []client.AcquireOption{client.WithWait(client.MaxWait)}}
 	if !renewed {
 		h.opts = append(h.opts, client.WithoutRenewal(), client.WithLease(client.MaxWait))
 	}
-	return h
-}
-
-// Grow takes more locks until there are n. One whose fate a change of leader leaves
-// unknown is replaced by another.
-func (h *Held) Grow(ctx context.Context, n int) error {
-	if h.first.IsZero() {
-		h.first = time.Now()
-	}
 	for len(h.locks) < n {
 		if err := h.take(ctx, n-len(h.locks)); err != nil {
-			return fmt.Errorf("hold %d locks: after %d: %w", n, len(h.locks), err)
+			return h, fmt.Errorf("hold %d locks: after %d: %w", n, len(h.locks), err)
 		}
 	}
-	return nil
+	return h, nil
 }
 
 // take tries to take n more.

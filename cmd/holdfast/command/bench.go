@@ -194,13 +194,13 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 		}
 		defer closeAll()
 	}
-	held := bench.NewHeld(other, false)
+	say("taking %d locks", cfg.held)
+	held, err := bench.Hold(ctx, other, cfg.held, false)
 	defer func() {
 		say("releasing")
 		held.Release(context.WithoutCancel(ctx))
 	}()
-	say("taking %d locks", cfg.held)
-	if err := held.Grow(ctx, cfg.held); err != nil {
+	if err != nil {
 		return result, err
 	}
 	var waiting *bench.Waiting
