@@ -118,6 +118,10 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 			fmt.Fprintln(c.progress)
 		}
 	}
+	// This figure is no ratio: what the others and their clients go on doing would count against holdfast alone.
+	for _, s := range c.systems[1:] {
+		s.stop()
+	}
 	half := median(perS[peak][0]) / 2
 	var p99 []float64
 	for range c.rounds {
@@ -128,7 +132,7 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 		p99 = append(p99, r.P99)
 	}
 	c.print(out, perS)
-	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due): p99 %.2f ms; aim: under 5 ms.\n", half, median(p99))
+	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, the others stopped): p99 %.2f ms; aim: under 5 ms.\n", half, median(p99))
 	fmt.Fprintf(out, "\nMedians of %d rounds of %v, in lock+unlock per second. %s All servers and clients on it, three nodes of each\nbut Redis, every commit on disk but Redis's.\n", c.rounds, c.duration, machine())
 	return ctx.Err()
 }
