@@ -1,9 +1,12 @@
 package frontend
 
 import (
+	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -87,4 +90,94 @@ func TestLateKeepsDoNotPutOffTheExpiry(t *testing.T) {
 			t.Errorf("granted after %d ms, and the lease was over after 1 s", r.WaitedMS)
 		}
 	})
+}
+
+// TestKeepsInAnyOrder: one key, and a log that turns entries away, so that the sequencer is often wrong about who holds it.
+// Whatever it believed of a keep, the table protects each grant for as long as its client was told.
+func TestKeepsInAnyOrder(t *testing.T) {
+	for seed := uint64(1); seed <= 150 && !t.Failed(); seed++ {
+		bounds := func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2+int(seed%2)*8, max(1, int(seed%5)-1) }
+		inBubble(t, bounds, func(b *bench) {
+			k := &keeper{bench: b, p: b.dial(), rnd: rand.New(rand.NewPCG(seed, 4)), ends: map[uint64]time.Time{}, lease: 10}
+			b.log.set(true, nil)
+			for step := 0; step < 80 && !t.Failed(); step++ {
+				k.step()
+				synctest.Wait()
+				if early := k.early(); early > 0 {
+					t.Errorf("seed %d, step %d: token %d would end %v early", seed, step, k.token, early)
+				}
+			}
+		})
+	}
+}
+
+// keeper is the client of that test, and decides what its log does.
+type keeper struct {
+	*bench
+	p     *peer
+	rnd   *rand.Rand
+	asked []time.Time          // by owner, from 1: the end of the lease, should the request succeed
+	named []uint64             // by owner: the token in it
+	ends  map[uint64]time.Time // by token: what the client believes
+	token uint64               // the latest that it was granted
+	lease uint8                // of the latest long keep; it grows, so that each moves the end
+}
+
+func (k *keeper) ask(r wire.Request) {
+	k.asked, k.named = append(k.asked, time.Now().Add(time.Duration(r.Lease)*time.Second)), append(k.named, r.Token)
+	r.Owner = uint64(len(k.asked))
+	k.p.send(r)
+}
+
+// mislead has a release turned away that an acquire counts on: while that is in flight, the holder's keeps seem to be of nobody.
+func (k *keeper) mislead() {
+	k.log.set(true, fsm.ErrNotExecuted)
+	k.ask(release(0, "k", k.token))
+	k.log.set(true, nil)
+	k.ask(acquire(0, "k", uint8(k.rnd.IntN(2)), 10))
+	k.log.step()
+	time.Sleep(retryPause)
+}
+
+func (k *keeper) step() {
+	k.log.mu.Lock()
+	busy := len(k.log.held) > 0
+	k.log.mu.Unlock()
+	switch dice := k.rnd.IntN(20); {
+	case !busy && dice < 15 && k.srv.cfg.MaxEntriesInflight == 1: // with more, the leader would give up
+		k.mislead()
+	case dice < 3:
+		k.lease = min(k.lease, 240) + 10
+		k.ask(keep(0, "k", k.token, k.lease))
+	case dice < 7:
+		k.ask(keep(0, "k", k.token, 1))
+	case dice < 8:
+		k.ask(keep(0, "k", k.token+1, 1)) // guessed
+	case dice < 9:
+		k.ask(release(0, "k", k.token))
+	case dice < 11:
+		k.ask(acquire(0, "k", 0, 10))
+	case busy:
+		k.log.step()
+	}
+}
+
+// early takes the replies, and says how long before the client's end of its lease the table's is.
+func (k *keeper) early() (by time.Duration) {
+	for len(k.p.got) > 0 {
+		r := <-k.p.got
+		token := k.named[r.Owner-1]
+		if r.Op == wire.OpAcquired {
+			token, k.token = r.Token, r.Token
+		}
+		if end := k.asked[r.Owner-1]; (r.Op == wire.OpAcquired || r.Op == wire.OpKept) && end.After(k.ends[token]) {
+			k.ends[token] = end
+		}
+	}
+	k.srv.do(func() {
+		if g, ok := k.table.Lookup("k"); ok && g.Token == k.token {
+			by = time.Until(k.ends[g.Token]) - (g.Deadline - k.srv.q.clock.cluster)
+		}
+	})
+	return by
 }

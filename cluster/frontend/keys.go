@@ -35,38 +35,13 @@ type keyState struct {
 	// holder predicts the key's holder once all of those are applied: a token,
 	// 0 for free, or granting. The table decides; a wrong prediction costs one
 	// more log entry and nothing else.
-	holder uint64
-	// Cluster times: the end of the holder's lease once all that is proposed is applied, and
-	// the latest that any lease has had meanwhile, or may have.
-	until, latest time.Duration
-	head, tail    *waiter
-	n             int
+	holder     uint64
+	head, tail *waiter
+	n          int
 }
 
 // idle says that the table alone speaks for the key.
 func (k *keyState) idle() bool { return k.inflight == 0 && k.n == 0 }
-
-// lasts notes until when the holder's lease goes.
-func (k *keyState) lasts(until time.Duration) { k.until, k.latest = until, max(k.latest, until) }
-
-// keep returns the length that a renewal at this cluster time gets: what was asked for, or
-// more where the lease would otherwise end earlier than it did before. Who has no answer yet still
-// believes in the old end, which is the later one. A stray may after all find the grant that it names, whichever that is.
-func (k *keyState) keep(now, lease time.Duration, stray bool) time.Duration {
-	end := k.until
-	if stray {
-		end = k.latest
-	}
-	if rest := end - now; rest > lease {
-		lease = (rest + time.Second - 1).Truncate(time.Second)
-	}
-	if stray {
-		k.latest = max(k.latest, now+lease)
-	} else {
-		k.lasts(now + lease)
-	}
-	return lease
-}
 
 func (k *keyState) pushBack(w *waiter) {
 	w.prev, w.next = k.tail, nil

@@ -46,6 +46,7 @@ func (q *sequencer) follow() {
 	}
 	q.log.Info("no longer serving clients", "epoch", q.epoch, "moved_waiters", len(q.sitting))
 	clear(q.keys)
+	clear(q.keeping)
 	q.flying, q.grants, q.missing = 0, 0, 0
 }
 

@@ -20,6 +20,7 @@ func (q *sequencer) settle(f fate) {
 	current := q.leading && f.entry.epoch == q.epoch
 	if current {
 		q.flying--
+		q.forgetKeeps(f.entry)
 		q.returning.answered(q.mono, f.entry.sealed, f.entry.clients())
 	}
 	switch {
@@ -118,7 +119,6 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 		q.grants--
 		if r.key.holder == granting {
 			r.key.holder = o.Token // of the new grant, or of who holds it instead
-			r.key.lasts(o.Deadline)
 		}
 	}
 	if o.Code == fsm.Granted {

@@ -50,6 +50,7 @@ type tracked struct {
 
 func randomHistory(t *testing.T, seed uint64) {
 	inBubble(t, func(c *Config) { c.MaxWaitersPerKey, c.MaxBatchOps = 8, 5 }, func(b *bench) {
+		b.srv.do(func() { b.srv.q.recent.ring = b.srv.q.recent.ring[:1+seed%2] }) // or no state would ever go
 		h := &history{bench: b, rnd: rand.New(rand.NewPCG(seed, 3)), seed: seed, tokens: map[string]uint64{}}
 		for range 200 {
 			h.step()

@@ -43,7 +43,6 @@ func (q *sequencer) state(key string) *keyState {
 		}
 	}
 	if k.idle() {
-		k.until, k.latest = 0, 0
 		q.predict(k)
 	}
 	return k

@@ -29,7 +29,8 @@ type sequencer struct {
 
 	keys     map[string]*keyState
 	recent   recentKeys
-	unused   []*waiter // see newWaiter
+	keeping  map[uint64]keepEnd // by token: the latest keep in flight
+	unused   []*waiter          // see newWaiter
 	waits    waitHeap
 	ops      []fsm.Op // built, not yet proposed
 	recs     []record // what each of ops is for
@@ -88,7 +89,8 @@ func (e *entry) clients() (n int) {
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, settled func(*entry, fsm.Result, error)) *sequencer {
 	return &sequencer{
 		cfg: cfg, replicated: log, table: table, stats: stats, log: cfg.Logger, settled: settled,
-		keys: make(map[string]*keyState), recent: recentKeys{ring: make([]*keyState, keptKeys)},
+		keys: make(map[string]*keyState), keeping: make(map[uint64]keepEnd),
+		recent: recentKeys{ring: make([]*keyState, keptKeys)},
 	}
 }
 
@@ -189,18 +191,15 @@ func (q *sequencer) batch() (n, size int) {
 // propose seals one entry and hands it to the log.
 func (q *sequencer) propose() {
 	n, size := q.batch()
-	for i := range q.recs[:n] {
-		r, op := &q.recs[i], &q.ops[i]
-		switch {
-		case r.kind == fsm.KindExpire:
+	q.proposed++
+	for i := range q.ops[:n] {
+		switch op := &q.ops[i]; op.Kind {
+		case fsm.KindExpire:
 			q.expiring--
-		case r.kind == fsm.KindGrant:
-			r.key.lasts(q.clock.cluster + op.Lease)
-		case r.kind == fsm.KindKeep:
-			op.Lease = r.key.keep(q.clock.cluster, op.Lease, r.stray)
+		case fsm.KindKeep:
+			op.Lease = q.keepLease(op)
 		}
 	}
-	q.proposed++
 	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.mono, taken: q.clock.taken, recs: append(q.spare, q.recs[:n]...)}
 	q.spare = nil
 	data, err := fsm.AppendEntry(make([]byte, 0, size+64), &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
@@ -278,7 +277,6 @@ func (q *sequencer) predict(k *keyState) {
 	k.holder = 0
 	if g, held := q.held(k.key); held {
 		k.holder = g.Token
-		k.lasts(g.Deadline)
 	}
 }
 

@@ -124,7 +124,7 @@ func (c *simChecker) atRest() {
 				busy++
 			}
 		}
-		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+busy+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
+		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+busy+len(q.keeping)+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
 			c.fail("n%d has something left over: %+v", n.id, q)
 		}
 	}

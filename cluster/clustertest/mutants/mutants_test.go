@@ -62,8 +62,8 @@ var mutants = []mutant{
 		"q.unknown(f.entry)", "q.notExecuted(f.entry, false)",
 		"./cluster/frontend", "TestSimulation"},
 	// A holder renews for a shorter time, hears nothing, and works on when the key is another's.
-	{"a keep takes time away", "cluster/frontend/keys.go",
-		"rest > lease {", "rest > lease && stray {",
+	{"a keep takes time away", "cluster/frontend/keep.go",
+		"max(op.Lease, (rest", "max(op.Lease, 0*(rest",
 		"./cluster/frontend", "TestSimulation"},
 	// A late release ends the lock of the next holder.
 	{"release by key only", "fsm/table.go",
