@@ -16,21 +16,21 @@ type keepEnd struct {
 	entry    uint64        // entry.number
 }
 
-// keepLease returns the length that a keep gets in the entry being sealed: what was asked for, or
-// more where the lease would otherwise end earlier than without it.
-func (q *sequencer) keepLease(op *fsm.Op) time.Duration {
+// sealKeep gives a keep its length in the entry being sealed: what was asked for, or more where the
+// lease would otherwise end earlier than without it.
+func (q *sequencer) sealKeep(op *fsm.Op) {
 	if op.Token > q.table.LastToken() { // before the lookup: entries are applied meanwhile
-		return fsm.MaxLease // guessed; it may be that of any grant on its way
+		op.Token = 0 // guessed: it has come before that grant, and must not find it
+		return
 	}
 	g, ok := q.table.Lookup(op.Key)
 	if !ok || g.Token != op.Token || !g.BelongsTo(op.Identity) {
-		return op.Lease // it will change nothing
+		return // it will change nothing
 	}
 	rest := max(g.Deadline, q.keeping[op.Token].deadline) - q.clock.cluster
 	lease := max(op.Lease, (rest + time.Second - 1).Truncate(time.Second))
-	lease = min(lease, fsm.MaxLease) // the table may be ahead, with a successor's entries
-	q.keeping[op.Token] = keepEnd{q.clock.cluster + lease, q.proposed}
-	return lease
+	op.Lease = min(lease, fsm.MaxLease) // the table may be ahead, with a successor's entries
+	q.keeping[op.Token] = keepEnd{q.clock.cluster + op.Lease, q.proposed}
 }
 
 // forgetKeeps leaves those of a settled entry to the table. Where it was turned away while earlier ones

@@ -181,3 +181,21 @@ func (k *keeper) early() (by time.Duration) {
 	})
 	return by
 }
+
+// A keep that names a token before it is granted finds nothing, though the grant comes first in the log: what it did to
+// the lease could not be known when the next keep is proposed.
+func TestKeepOfAGuessedToken(t *testing.T) {
+	inBubble(t, func(c *Config) { c.MaxEntriesInflight = 2 }, func(b *bench) {
+		p := b.dial()
+		guess := b.table.LastToken() + 1
+		b.log.set(true, nil)
+		p.send(acquire(1, "k", 0, 10))
+		p.send(keep(2, "k", guess, 200))
+		b.log.step()
+		if token := p.next(wire.OpAcquired, 1).Token; token != guess {
+			t.Fatalf("token %d, and %d was guessed", token, guess)
+		}
+		b.log.step()
+		p.next(wire.OpNotHeld, 2)
+	})
+}

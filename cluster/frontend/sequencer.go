@@ -197,7 +197,7 @@ func (q *sequencer) propose() {
 		case fsm.KindExpire:
 			q.expiring--
 		case fsm.KindKeep:
-			op.Lease = q.keepLease(op)
+			q.sealKeep(op)
 		}
 	}
 	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.mono, taken: q.clock.taken, recs: append(q.spare, q.recs[:n]...)}
