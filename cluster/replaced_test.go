@@ -26,9 +26,17 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	tn.kill()
 	lead := c.leader()
 	c.compact(lead)
-	eventually(t, "a snapshot that is not due again at once", func() bool {
+	// The two entries that follow must not make another one due: nothing would be left behind it.
+	eventually(t, "a snapshot with room for two entries behind it", func() bool {
 		all, err := lead.n.stores.snaps.List()
-		return err == nil && all[0].Index+lead.cfg.SnapshotThreshold > lead.n.replica.last.Load()
+		if err != nil {
+			return false
+		}
+		last, due := lead.n.replica.last.Load(), all[0].Index+lead.cfg.SnapshotThreshold
+		if last+2 >= due && last < due {
+			c.grant(fmt.Sprint("after ", last))
+		}
+		return last+2 < due
 	})
 	c.grant("one more")
 	c.grant("and another")
@@ -41,7 +49,8 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	}
 	tn.cfg.StoreTimeout = 10 * time.Second
 	tn.start()
-	eventually(t, "ready", func() bool { return slow.Load() && tn.n.Ready() == nil })
+	eventually(t, "entries behind the snapshot", slow.Load)
+	eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
 	for _, other := range c.nodes {
 		if other != tn && other != c.leader() {
 			other.kill()
