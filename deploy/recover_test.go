@@ -71,19 +71,16 @@ func TestRecoveryEndsAtARefusal(t *testing.T) {
 	_, block, _ := strings.Cut(read(t, "README.md"), "systemctl stop holdfast")
 	block, _, _ = strings.Cut("systemctl stop holdfast"+block, "```")
 	root := t.TempDir()
-	bin, data := filepath.Join(root, "bin"), filepath.Join(root, "lib", "holdfast")
-	for _, dir := range []string{bin, data, data + ".new"} {
+	data := filepath.Join(root, "lib", "holdfast")
+	for _, dir := range []string{data, data + ".new"} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for name, does := range map[string]string{"systemctl": "echo $@ >> " + root + "/did", "chown": "exit 0", "holdfast": "exit 70"} {
-		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+does+"\n"), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	cmd := exec.Command("sh", "-c", strings.ReplaceAll(block, "/var/lib", filepath.Dir(data)))
-	cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
+	// Functions, not scripts: a file that was just written cannot be run while another test's child has it
+	// open still, and the shell would go on to the machine's own systemctl.
+	standIns := "systemctl() { echo $@ >> " + root + "/did; }; chown() { :; }; holdfast() { return 70; }\n"
+	cmd := exec.Command("sh", "-c", standIns+strings.ReplaceAll(block, "/var/lib", filepath.Dir(data)))
 	out, _ := cmd.CombinedOutput()
 	did, err := os.ReadFile(filepath.Join(root, "did"))
 	if _, gone := os.Stat(data); err != nil || gone != nil || string(did) != "stop holdfast\n" {
