@@ -17,7 +17,6 @@ type simChecker struct {
 	committed []simCommit
 	grants    map[uint64]*simGrant // by token
 	holder    map[string]*simGrant // by the log
-	notHeld   map[uint64]int       // the latest entry that said so of a token
 	lastToken uint64
 	answered  int                           // the latest entry of which a client has an answer
 	lines     [simNodes]map[string][]uint64 // acquires in the order they were taken, this term
@@ -33,6 +32,7 @@ type simRequest struct {
 	sent, read  time.Duration // true time
 	after       int           // an entry that was answered before this was sent
 	index       int           // the entry that granted it
+	early       bool          // its token was not granted when it was sent
 	proposed    bool
 	cancelled   bool
 	reply       wire.Op // what the server decided
@@ -41,12 +41,15 @@ type simRequest struct {
 type simGrant struct {
 	key          string
 	token, owner uint64
+	who          string        // the identity that it belongs to
 	index        int           // of the entry
 	sealed       time.Duration // true time of its stamp
 	renewed      time.Duration // true time of the stamp of the latest renewal, or of the grant
 	end          time.Duration // true time at which its lease is over
 	kept         int           // the latest entry that renewed it
 	released     int
+	notHeld      int           // the latest entry that said so of it
+	forbidden    int           // the latest entry that kept somebody else from it
 	over         time.Duration // true time of the stamp that ended it by its lease
 	believed     time.Duration // until when its client may act on it
 	heard        bool          // its client knows of it
@@ -59,7 +62,7 @@ type simCommit struct {
 }
 
 func newSimChecker(w *simWorld) simChecker {
-	return simChecker{w: w, grants: map[uint64]*simGrant{}, holder: map[string]*simGrant{}, notHeld: map[uint64]int{}}
+	return simChecker{w: w, grants: map[uint64]*simGrant{}, holder: map[string]*simGrant{}}
 }
 
 func (c *simChecker) fail(format string, args ...any) {
@@ -71,6 +74,21 @@ func (c *simChecker) note(parts ...uint64) {
 		c.digest = (c.digest ^ p) * 0x9e3779b97f4a7c15
 		c.digest ^= c.digest >> 29
 	}
+}
+
+// asked is told of a request that is being sent, and gives it its owner.
+func (c *simChecker) asked(r simRequest) uint64 {
+	r.sent, r.after, r.early = c.w.now, c.answered, r.token > c.lastToken
+	c.requests = append(c.requests, r)
+	return uint64(len(c.requests))
+}
+
+// named returns the grant that a key and a token stand for, if there is one so far.
+func (c *simChecker) named(key string, token uint64) *simGrant {
+	if g := c.grants[token]; g != nil && g.key == key {
+		return g
+	}
+	return nil
 }
 
 // led is told of a new term of a front end.
@@ -146,7 +164,7 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 			c.fail("acquire %d took effect at entry %d, but was sent after the answer of entry %d", op.Owner, index, req.after)
 		}
 		req.index, c.lastToken = index, o.Token
-		g = &simGrant{key: op.Key, token: o.Token, owner: op.Owner, index: index, sealed: sealed, renewed: sealed, end: sealed + op.Lease}
+		g = &simGrant{key: op.Key, token: o.Token, owner: op.Owner, who: req.sess.who, index: index, sealed: sealed, renewed: sealed, end: sealed + op.Lease}
 		c.holder[op.Key], c.grants[o.Token] = g, g
 	case fsm.Held:
 		if g == nil || g.token != o.Token {
@@ -169,10 +187,17 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 		g.released = index
 		delete(c.holder, op.Key)
 	case fsm.NotHeld:
-		c.notHeld[op.Token] = index
+		if named := c.named(op.Key, op.Token); named != nil {
+			named.notHeld = index
+		}
 		if this && sealed < g.end {
 			c.fail("entry %d: token %d is said to be over %v early", index, op.Token, g.end-sealed)
 		}
+	case fsm.Forbidden:
+		if !this {
+			c.fail("entry %d: %+v is forbidden for %+v", index, *op, g)
+		}
+		g.forbidden = index
 	case fsm.Expired:
 		c.w.seen.Expiries++
 		if !this {

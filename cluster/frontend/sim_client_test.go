@@ -1,7 +1,7 @@
 package frontend
 
 import (
-	"bytes"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -42,50 +42,74 @@ func (c *simClient) act() {
 		s.gone, c.sess = true, nil
 		s.node.after(w.soon(), s.end)
 	default:
-		for range max(w.rnd.IntN(5)-1, 1) {
-			c.request()
+		c.requests()
+	}
+}
+
+// requests sends a few at once. They are mostly about one grant, as those of a program's goroutines may be:
+// what the sequencer makes of one then rests on others that are not settled.
+func (c *simClient) requests() {
+	w := c.w
+	key, token := c.someGrant()
+	for range max(w.rnd.IntN(w.odds.burst+2)-1, 1) {
+		c.request(key, token)
+		if w.chance(30) {
+			key, token = c.someGrant()
 		}
 	}
 }
 
-func (c *simClient) request() {
+// someGrant returns one that the client has or had, or guesses. The token is 0 if it knows none.
+func (c *simClient) someGrant() (key string, token uint64) {
 	w := c.w
-	r := simRequest{op: wire.OpAcquire, key: simKeyNames[w.rnd.IntN(simKeys)], sess: c.sess, sent: w.now, after: w.answered}
-	var g *simGrant
-	if len(c.held) > 0 {
-		i := w.rnd.IntN(len(c.held))
-		g = c.held[i]
-		if w.chance(50) { // else it is named again later, when it may be over
-			c.held = append(c.held[:i:i], c.held[i+1:]...)
-		}
+	switch {
+	case w.chance(w.odds.guess): // the latest that was granted, or one of the next
+		return w.someKey(), w.lastToken + uint64(w.rnd.IntN(3))
+	case len(c.held) == 0:
+		return w.someKey(), 0
 	}
+	i := w.rnd.IntN(len(c.held))
+	g := c.held[i]
+	if w.chance(50) { // else it is named again later, when it may be over
+		c.held = append(c.held[:i:i], c.held[i+1:]...)
+	}
+	return g.key, g.token
+}
+
+func (w *simWorld) someKey() string { return simKeyNames[w.rnd.IntN(w.odds.keys)] }
+
+func (c *simClient) request(key string, token uint64) {
+	w := c.w
+	r := simRequest{op: wire.OpAcquire, key: key, sess: c.sess}
 	switch dice := w.rnd.IntN(10); {
-	case dice < 5 && g != nil:
-		r.op, r.key, r.token = wire.OpRelease, g.key, g.token
-	case dice < 7 && g != nil:
-		r.op, r.key, r.token, r.lease = wire.OpKeep, g.key, g.token, uint8(w.rnd.IntN(simLease)+1)
+	case dice < 3 && token != 0:
+		r.op, r.token = wire.OpRelease, token
+	case dice < 6 && token != 0:
+		r.op, r.token, r.lease = wire.OpKeep, token, uint8(w.rnd.IntN(simLease)+1)
 	case dice == 7:
 		r.op = wire.OpQuery
-	case dice == 8 && len(w.requests) > 0:
-		// Its own latest acquire, if that still waits.
-		for i := len(w.requests) - 1; i >= 0; i-- {
-			if o := &w.requests[i]; o.op == wire.OpAcquire && o.sess == c.sess {
-				c.send(request{op: wire.OpCancel, owner: uint64(i + 1)})
-				return
-			}
-		}
-	}
-	if r.op == wire.OpAcquire {
-		if c.open >= 3 {
-			return
-		}
+	case dice == 8 && c.cancel():
+		return
+	case c.open >= 3:
+		return
+	default:
 		c.open++
 		r.wait, r.lease = uint8(w.rnd.IntN(6)), uint8(w.rnd.IntN(simLease)+1)
 	}
-	w.requests = append(w.requests, r)
-	owner := uint64(len(w.requests))
+	owner := w.asked(r)
 	w.logf("c%d asks n%d: %c %d of %s token %d wait %d lease %d", c.id, c.sess.node.id, r.op, owner, r.key, r.token, r.wait, r.lease)
 	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease})
+}
+
+// cancel calls off the session's latest acquire, whether that still waits or not.
+func (c *simClient) cancel() bool {
+	for i, r := range slices.Backward(c.w.requests) {
+		if r.op == wire.OpAcquire && r.sess == c.sess {
+			c.send(request{op: wire.OpCancel, owner: uint64(i + 1)})
+			return true
+		}
+	}
+	return false
 }
 
 func (c *simClient) send(r request) {
@@ -132,85 +156,4 @@ func (c *simClient) hangUp(s *simSession) {
 	if c.sess == s {
 		c.sess = nil
 	}
-}
-
-// fault does one of the history's kinds of harm, and goes on until calm.
-func (w *simWorld) fault() {
-	if w.calm() {
-		return
-	}
-	w.odds.faults[w.rnd.IntN(len(w.odds.faults))](w)
-	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.every))), w.fault)
-}
-
-func (w *simWorld) someNode() *simNode { return w.nodes[w.rnd.IntN(simNodes)] }
-
-// depose elects another leader while the present one is well.
-func (w *simWorld) depose() {
-	if n := w.someNode(); n.awake() && !n.leads {
-		n.campaign()
-	}
-}
-
-// regain lets the leader lose and win an election before it can tell.
-func (w *simWorld) regain() {
-	for _, n := range w.nodes {
-		if n.awake() && n.leads {
-			n.campaign()
-			return
-		}
-	}
-}
-
-// part cuts a link in one direction or both, or a node from the rest.
-func (w *simWorld) part() {
-	a, b := w.rnd.IntN(simNodes), w.rnd.IntN(simNodes)
-	both, off := w.rnd.IntN(2) == 0, w.rnd.IntN(2) == 0
-	set := func(cut bool) {
-		for i := range simNodes {
-			if i == a || i != b && !off {
-				continue
-			}
-			w.cut[a][i] = cut
-			w.cut[i][a] = cut && both
-		}
-	}
-	set(true)
-	w.logf("links of n%d are cut", a)
-	w.after(time.Duration(w.rnd.IntN(3000))*time.Millisecond, func() { set(false); w.logf("links of n%d are whole", a) })
-}
-
-// freeze stops a process for a while, as SIGSTOP does.
-func (w *simWorld) freeze() {
-	n, d := w.someNode(), time.Duration(w.rnd.IntN(1000))*time.Millisecond
-	if w.rnd.IntN(3) == 0 {
-		d *= 4
-	}
-	if n.awake() {
-		w.logf("n%d is frozen for %v", n.id, d)
-		w.seen.Freezes++
-		n.thaw = w.now + d
-	}
-}
-
-func (w *simWorld) crash() {
-	if n := w.someNode(); n.up {
-		n.crash()
-		w.after(time.Duration(w.rnd.IntN(1500))*time.Millisecond, n.start)
-	}
-}
-
-// snapshot keeps a node's state for its next start.
-func (w *simWorld) snapshot() {
-	n := w.someNode()
-	if !n.awake() || n.applied == 0 {
-		return
-	}
-	var buf bytes.Buffer
-	f := n.table.Freeze()
-	defer f.Release()
-	if err := f.Persist(&buf); err != nil {
-		w.fail("n%d: %v", n.id, err)
-	}
-	n.snap, n.snapAt = buf.Bytes(), n.applied
 }

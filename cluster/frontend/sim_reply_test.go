@@ -17,7 +17,7 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 		c.fail("request %d is answered %c and %c", r.Owner, req.reply, r.Op)
 	}
 	req.reply = r.Op
-	g := c.grants[max(r.Token, req.token)]
+	g := c.named(req.key, max(r.Token, req.token))
 	switch r.Op {
 	case wire.OpAcquired:
 		if g == nil || g.owner != r.Owner {
@@ -33,6 +33,30 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 		if !c.w.odds.tight {
 			c.fail("acquire %d is refused as if the server were full", r.Owner)
 		}
+	case wire.OpReleased, wire.OpKept, wire.OpRefused:
+		c.found(r, req, g)
+	case wire.OpNotHeld:
+		// A token that was guessed may have come before its grant, wherever it stands in the log.
+		if g != nil && g.index <= req.after && g.notHeld <= req.after {
+			c.fail("%c %d: token %d is said to be over, but no committed entry says so", req.op, r.Owner, req.token)
+		}
+	case wire.OpMoved:
+		c.w.seen.Moved++
+	}
+}
+
+// found checks the reply to a release or keep that is said to have met its grant.
+func (c *simChecker) found(r *wire.Reply, req *simRequest, g *simGrant) {
+	if g == nil {
+		c.fail("%c %d is answered %c, but token %d was never granted for %s", req.op, r.Owner, r.Op, req.token, req.key)
+	}
+	if who := req.sess.who; (who != "" && who != g.who) != (r.Op == wire.OpRefused) {
+		c.fail("%c %d of %q is answered %c, and token %d belongs to %q", req.op, r.Owner, who, r.Op, g.token, g.who)
+	}
+	if req.early {
+		c.w.seen.Guessed++
+	}
+	switch r.Op {
 	case wire.OpReleased:
 		if g.released <= req.after || g.claimed {
 			c.fail("release %d of token %d is confirmed; entry %d released it, %d was answered before, claimed %v", r.Owner, req.token, g.released, req.after, g.claimed)
@@ -42,12 +66,11 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 		if g.kept <= req.after {
 			c.fail("keep %d of token %d is confirmed, but no committed entry has renewed it since", r.Owner, req.token)
 		}
-	case wire.OpNotHeld:
-		if c.notHeld[req.token] <= req.after {
-			c.fail("%c %d: token %d is said to be over, but no committed entry says so", req.op, r.Owner, req.token)
+	case wire.OpRefused:
+		c.w.seen.Forbidden++
+		if g.forbidden <= req.after {
+			c.fail("%c %d of token %d is refused, but by no committed entry", req.op, r.Owner, req.token)
 		}
-	case wire.OpMoved:
-		c.w.seen.Moved++
 	}
 }
 
@@ -65,7 +88,7 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 // received checks a reply when its client reads it, and returns what it then holds.
 func (c *simChecker) received(r *wire.Reply) *simGrant {
 	req := &c.requests[r.Owner-1]
-	g := c.grants[max(r.Token, req.token)]
+	g := c.named(req.key, max(r.Token, req.token))
 	switch r.Op {
 	case wire.OpAcquired:
 		c.answered = max(c.answered, g.index)
@@ -98,7 +121,7 @@ func (c *simChecker) atRest() {
 			c.fail("%c %d to n%d has no answer and its session is open", r.op, i+1, r.sess.node.id)
 		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired:
 			c.fail("acquire %d was answered %c and yet took effect at entry %d", i+1, r.reply, r.index)
-		case r.op == wire.OpRelease && (r.reply == 0 || r.reply == wire.OpReleased):
+		case r.op == wire.OpRelease && r.reply == 0 && c.named(r.key, r.token) != nil:
 			c.grants[r.token].claimed = true // it may have been this one
 		}
 	}

@@ -68,6 +68,9 @@ var _ io.Reader = (*simSession)(nil)
 func (n *simNode) accept(c *simClient) *simSession {
 	s := &simSession{w: n.w, node: n, client: c, conn: &simConn{}, gen: n.gen}
 	s.session = newSession(n.srv, s.conn)
+	if n.w.odds.named {
+		s.who = string(rune('A' + c.id/2)) // two clients share each
+	}
 	s.out.writing = true
 	s.decoder = wire.NewReplyReader(s)
 	n.open = append(n.open, s)

@@ -80,11 +80,13 @@ type simSeen struct {
 	Timeouts, Moved, Unknown, GivenBack          int
 	Terms, Deposed, Stale, Lost                  int // Lost: entries that no later leader had
 	Crashes, Restores, Freezes                   int
+	Guessed, Forbidden, Broken                   int // Guessed: tokens that were named before their grant, and found it
 }
 
 func (s *simSeen) fields() []*int {
 	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.HandOvers, &s.Timeouts, &s.Moved, &s.Unknown,
-		&s.GivenBack, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Freezes}
+		&s.GivenBack, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Freezes,
+		&s.Guessed, &s.Forbidden, &s.Broken}
 }
 
 func (s *simSeen) add(o *simSeen) {
@@ -171,22 +173,27 @@ type simOdds struct {
 	lose    int // of 100 messages between nodes
 	again   int // of 100 messages between nodes, how many come twice
 	refuse  int // of 100 proposals, how many the log turns away
+	guess   int // of 100 requests, how many name a token that their client was not given
+	keys    int // that are asked for
+	burst   int // the most requests that a client sends at once
 	faults  []func(*simWorld)
 	every   time.Duration // between two faults
 	actions int           // of each client
 	pause   time.Duration // between two of them
 	tight   bool          // small queues and batches
+	named   bool          // clients have identities
 }
 
 func newSimWorld(seed uint64) *simWorld {
 	w := &simWorld{rnd: rand.New(rand.NewPCG(seed, 7))}
 	pick := func(n ...int) int { return n[w.rnd.IntN(len(n))] }
 	w.odds = simOdds{
-		slow: pick(0, 5, 30), lose: pick(0, 2, 20), again: pick(0, 10), refuse: pick(0, 0, 5),
+		slow: pick(0, 5, 30), lose: pick(0, 2, 20), again: pick(0, 10), refuse: pick(0, 0, 5, 25),
+		guess: pick(0, 0, 5, 30), keys: pick(1, simKeys, simKeys), burst: pick(3, 3, 8), named: pick(0, 0, 1) == 1,
 		every: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
 		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1,
 	}
-	for _, f := range []func(*simWorld){(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain} {
+	for _, f := range []func(*simWorld){(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain, (*simWorld).breakLock} {
 		if w.rnd.IntN(2) == 0 {
 			w.odds.faults = append(w.odds.faults, f)
 		}

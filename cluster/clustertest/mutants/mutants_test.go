@@ -65,6 +65,10 @@ var mutants = []mutant{
 	{"a keep takes time away", "cluster/frontend/keep.go",
 		"max(op.Lease, (rest", "max(op.Lease, 0*(rest",
 		"./cluster/frontend", "TestSimulation"},
+	// The same, after the log has turned a release away.
+	{"a keep's length rests on a prediction", "cluster/frontend/sequencer.go",
+		"q.sealKeep(op)", "if !q.recs[i].stray {\n q.sealKeep(op) }",
+		"./cluster/frontend", "TestSimulation"},
 	// A late release ends the lock of the next holder.
 	{"release by key only", "fsm/table.go",
 		"case KindRelease:\n\t\tif !active || old.token != op.Token {", "case KindRelease:\n\t\tif !active {",

@@ -1,0 +1,122 @@
+package frontend
+
+import (
+	"bytes"
+	"errors"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// fault does one of the history's kinds of harm, and goes on until calm.
+func (w *simWorld) fault() {
+	if w.calm() {
+		return
+	}
+	w.odds.faults[w.rnd.IntN(len(w.odds.faults))](w)
+	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.every))), w.fault)
+}
+
+func (w *simWorld) someNode() *simNode { return w.nodes[w.rnd.IntN(simNodes)] }
+
+// depose elects another leader while the present one is well.
+func (w *simWorld) depose() {
+	if n := w.someNode(); n.awake() && !n.leads {
+		n.campaign()
+	}
+}
+
+// regain lets the leader lose and win an election before it can tell.
+func (w *simWorld) regain() {
+	for _, n := range w.nodes {
+		if n.awake() && n.leads {
+			n.campaign()
+			return
+		}
+	}
+}
+
+// part cuts a link in one direction or both, or a node from the rest.
+func (w *simWorld) part() {
+	a, b := w.rnd.IntN(simNodes), w.rnd.IntN(simNodes)
+	both, off := w.rnd.IntN(2) == 0, w.rnd.IntN(2) == 0
+	set := func(cut bool) {
+		for i := range simNodes {
+			if i == a || i != b && !off {
+				continue
+			}
+			w.cut[a][i] = cut
+			w.cut[i][a] = cut && both
+		}
+	}
+	set(true)
+	w.logf("links of n%d are cut", a)
+	w.after(time.Duration(w.rnd.IntN(3000))*time.Millisecond, func() { set(false); w.logf("links of n%d are whole", a) })
+}
+
+// freeze stops a process for a while, as SIGSTOP does.
+func (w *simWorld) freeze() {
+	n, d := w.someNode(), time.Duration(w.rnd.IntN(1000))*time.Millisecond
+	if w.rnd.IntN(3) == 0 {
+		d *= 4
+	}
+	if n.awake() {
+		w.logf("n%d is frozen for %v", n.id, d)
+		w.seen.Freezes++
+		n.thaw = w.now + d
+	}
+}
+
+func (w *simWorld) crash() {
+	if n := w.someNode(); n.up {
+		n.crash()
+		w.after(time.Duration(w.rnd.IntN(1500))*time.Millisecond, n.start)
+	}
+}
+
+// snapshot keeps a node's state for its next start.
+func (w *simWorld) snapshot() {
+	n := w.someNode()
+	if !n.awake() || n.applied == 0 {
+		return
+	}
+	var buf bytes.Buffer
+	f := n.table.Freeze()
+	defer f.Release()
+	if err := f.Persist(&buf); err != nil {
+		w.fail("n%d: %v", n.id, err)
+	}
+	n.snap, n.snapAt = buf.Bytes(), n.applied
+}
+
+// breakLock is an operator who ends a grant, as Server.Break does it. What he is told is checked as
+// the reply to a release, on a session that is nobody's.
+func (w *simWorld) breakLock() {
+	n, g := w.nodes[w.people[0].node], w.holder[w.someKey()]
+	if !n.up || g == nil {
+		return
+	}
+	s := &simSession{session: &session{}, node: n, gen: n.gen}
+	owner := w.asked(simRequest{op: wire.OpRelease, key: g.key, token: g.token, sess: s})
+	w.logf("an operator asks n%d: %d breaks %s token %d", n.id, owner, g.key, g.token)
+	told := func(err error) {
+		switch {
+		case err == nil:
+			w.seen.Broken++
+			w.said(n, &wire.Reply{Op: wire.OpReleased, Owner: owner})
+		case errors.Is(err, ErrNotHeld):
+			w.said(n, &wire.Reply{Op: wire.OpNotHeld, Owner: owner})
+		case errors.Is(err, ErrNotLeading):
+			w.said(n, &wire.Reply{Op: wire.OpMoved, Owner: owner})
+		default:
+			s.ending = true
+		}
+	}
+	n.do(func() {
+		if !n.q.leading {
+			told(ErrNotLeading)
+			return
+		}
+		n.q.release(g.key, g.token, record{told: told})
+	})
+}
