@@ -231,7 +231,7 @@ func readFile(path string) ([]byte, error) {
 
 // nearest finds the known name that a wrong one was probably meant to be.
 func nearest(wrong string, known map[string]bool) string {
-	best, bestDistance := "", len(wrong)/4+2
+	best, bestDistance := "", len(strings.TrimPrefix(wrong, Prefix))/4+2
 	for name := range known {
 		d := distance(wrong, name)
 		if d < bestDistance || d == bestDistance && best != "" && name < best {

@@ -172,6 +172,16 @@ func TestMistakesAreNamed(t *testing.T) {
 	}
 }
 
+// What all variables begin with is no likeness: any short name would be near any other.
+func TestOnlyALikeNameIsSuggested(t *testing.T) {
+	known := map[string]bool{"HOLDFAST_TOKEN": true, "HOLDFAST_PEERS": true, "HOLDFAST_DATA_DIR": true}
+	for wrong, want := range map[string]string{"NOPE": "", "PORT": "", "USER": "", "PEER": "HOLDFAST_PEERS", "DATADIR": "HOLDFAST_DATA_DIR"} {
+		if got := nearest(Prefix+wrong, known); got != want {
+			t.Errorf("for %s: %q, want %q", wrong, got, want)
+		}
+	}
+}
+
 func TestMissingFile(t *testing.T) {
 	var s sample
 	err := s.table().Load(Sources{File: "/no/such/file.yaml"})
