@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,7 +95,7 @@ func TestNothingSpins(t *testing.T) {
 
 func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 	var c leaderClock
-	c.start(100*time.Second, 5*time.Second)
+	c.start(100*time.Second, both(5*time.Second))
 	for _, step := range []struct{ mono, want time.Duration }{
 		{5500 * time.Millisecond, 100500 * time.Millisecond},
 		{5400 * time.Millisecond, 100500 * time.Millisecond}, // backwards: no
@@ -103,50 +104,71 @@ func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 		{60200 * time.Millisecond, 101500 * time.Millisecond},
 		{60300 * time.Millisecond, 101550 * time.Millisecond},
 	} {
-		if got := c.now(step.mono); got != step.want {
+		if got := c.now(both(step.mono)); got != step.want {
 			t.Errorf("at %s the clock shows %s, want %s", step.mono, got, step.want)
 		}
 	}
-	if at := c.at(c.cluster + time.Second); at != c.mono+time.Second {
-		t.Errorf("a second from %s is %s", c.mono, at)
+	if at := c.at(c.cluster + time.Second); at != c.last.mono+time.Second {
+		t.Errorf("a second from %s is %s", c.last.mono, at)
 	}
 }
 
-// TestClockIsNotSpedUp: a time service may have monotonic time run faster to make up for an
-// offset. Leases must not end early by that; nor late, because nobody had one for a month.
+// both is a moment of clocks that agree.
+func both(t time.Duration) moment { return moment{t, t} }
+
+// TestClockIsNotSpedUp: a time service may have monotonic time run faster to make up for an offset. No
+// time may come out longer than it was, however seldom the clock is looked at and whatever came before.
 func TestClockIsNotSpedUp(t *testing.T) {
-	const begin = 1000 * time.Second
-	truth, reads := begin, 0
-	c := leaderClock{steady: func() time.Duration {
-		reads++
-		return truth + time.Duration(reads%2)*5*time.Millisecond // now and then a little later than the other
-	}}
-	c.start(0, truth)
-	mono := truth
-	run := func(d time.Duration, speed float64) {
-		for end := truth + d; truth < end; {
-			truth += 10 * time.Millisecond
-			mono += time.Duration(speed * float64(10*time.Millisecond))
-			if early := c.now(mono) - (truth - begin); early > steadyStep/4 {
-				t.Fatalf("after %s the clock is %s ahead", truth-begin, early)
+	for seed := range uint64(200) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		var c leaderClock
+		at, speed := both(time.Hour), 1.083
+		c.start(0, at)
+		least := -at.steady // that the clock has been ahead of true time
+		for range 200 {
+			step := time.Duration(rnd.Int64N(int64(time.Millisecond) << rnd.IntN(12)))
+			at = moment{at.mono + time.Duration(speed*float64(step)), at.steady + step}
+			switch rnd.IntN(20) {
+			case 0:
+				speed = []float64{0.917, 1, 1.083}[rnd.IntN(3)]
+			case 1:
+				c.start(c.cluster, at)
+			case 2:
+				c.skip(at)
+			}
+			ahead := c.now(at) - at.steady
+			if least = min(least, ahead); ahead-least > readApart {
+				t.Fatalf("seed %d: a lease would end %s early", seed, ahead-least)
 			}
 		}
 	}
-	run(30*time.Second, 1.083)
-	run(30*time.Second, 1)
-	if late := truth - begin - c.cluster; late > steadyStep {
+}
+
+// TestClockIsNotSlowedDown: neither by two clocks that are not read at once, nor because nobody had a lease for a month.
+func TestClockIsNotSlowedDown(t *testing.T) {
+	var c leaderClock
+	c.start(0, moment{})
+	const month, steps, step = 30 * 24 * time.Hour, 10_000, 2 * time.Millisecond
+	at := moment{month / 1000 * 1001, month}
+	c.skip(at)
+	for i := range time.Duration(steps) {
+		at = moment{at.mono + step, at.steady + step}
+		c.now(moment{at.mono + i%2*readApart, at.steady})
+	}
+	if late := steps*step - c.cluster; late > readApart {
 		t.Errorf("the clock is %s behind", late)
 	}
-	truth += 30 * 24 * time.Hour
-	mono += truth / 1000 * 1001
-	c.skip(mono)
-	before := c.cluster
-	for range 100 {
-		truth += 10 * time.Millisecond
-		mono += 10 * time.Millisecond
-		c.now(mono)
-	}
-	if moved := c.cluster - before; moved < time.Second-steadyStep {
-		t.Errorf("in the second after a month without locks the clock moved %s", moved)
-	}
+}
+
+func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, pause := &Server{birth: time.Now()}, 20*time.Millisecond
+		s.cfg.steady = func() time.Duration {
+			defer func() { time.Sleep(pause); pause = 0 }()
+			return s.mono()
+		}
+		if m := s.now(); m.mono != m.steady {
+			t.Errorf("%+v is not one moment", m)
+		}
+	})
 }

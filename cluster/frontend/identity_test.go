@@ -308,7 +308,7 @@ func TestRulesChangeAsALeaseRunsOut(t *testing.T) {
 		b.srv.cfg.Access.OnChange(func() {
 			b.srv.do(func() {
 				for d := time.Duration(0); d < 2*time.Second; d += time.Millisecond { // a jump would not count
-					b.srv.q.look(b.srv.mono() + d)
+					b.srv.q.look(both(b.srv.mono() + d))
 				}
 				// The lease is over, and its end not proposed yet.
 				b.srv.q.dismissForbidden()

@@ -13,9 +13,8 @@ type waiter struct {
 	key     *keyState
 	owner   uint64
 	lease   uint8
-	readAt  time.Duration // monotonic: when it was read
-	taken   time.Duration // leaderClock.taken, when it came
-	waitEnd time.Duration // monotonic: when its wait ends; readAt for wait=0
+	readAt  moment
+	waitEnd time.Duration // monotonic: when its wait ends; at once for wait=0
 
 	strays uint32 // session.strays when its grant was built
 

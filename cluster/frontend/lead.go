@@ -22,7 +22,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.follow()
 	q.answerSitting(anySession)
 	q.leading, q.epoch = true, epoch
-	q.clock.start(base, q.mono)
+	q.clock.start(base, q.moment)
 	q.stamped, q.retryAt = q.mono, 0
 	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
 }

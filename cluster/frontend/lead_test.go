@@ -197,7 +197,7 @@ func TestEndOvertakesAnAcquire(t *testing.T) {
 		p.conn.Close()
 		synctest.Wait()
 		b.srv.do(func() {
-			b.srv.accept(&inbound{sess: dead, reqs: []request{{op: wire.OpAcquire, owner: 2, key: []byte("k"), wait: 200, lease: 10, readAt: b.srv.mono()}}})
+			b.srv.accept(&inbound{sess: dead, reqs: []request{{op: wire.OpAcquire, owner: 2, key: []byte("k"), wait: 200, lease: 10, readAt: b.srv.now()}}})
 		})
 		if n := b.srv.Waiters([]string{"k"})[0]; n != 0 {
 			t.Errorf("%d wait", n)

@@ -172,6 +172,25 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 	})
 }
 
+// TestLeaseIsNotSpedUp: nor is a lease, where the process stands still too briefly for a stall.
+func TestLeaseIsNotSpedUp(t *testing.T) {
+	var begin time.Time
+	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
+	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = truth }, func(b *bench) {
+		p := b.dial()
+		p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
+		p.next(wire.OpAcquired, 1)
+		for truth() < 19*time.Second {
+			time.Sleep(90 * time.Millisecond)
+			b.freeze(950 * time.Millisecond)
+		}
+		p.next(wire.OpAcquired, 2)
+		if took := truth(); took < 20*time.Second || took > 20*time.Second+100*time.Millisecond {
+			t.Errorf("a lease of 20 s ended after %v", took)
+		}
+	})
+}
+
 // TestLongKeysMakeNoLongEntries: the log is bounded in entries, so each has to be.
 func TestLongKeysMakeNoLongEntries(t *testing.T) {
 	inBubble(t, nil, func(b *bench) {

@@ -21,11 +21,11 @@ func (q *sequencer) settle(f fate) {
 	if current {
 		q.flying--
 		q.forgetKeeps(f.entry)
-		q.returning.answered(q.mono, f.entry.sealed, f.entry.clients())
+		q.returning.answered(q.mono, f.entry.sealed.mono, f.entry.clients())
 	}
 	switch {
 	case f.err == nil && !f.res.Stale:
-		q.stats.committing.Add(uint64(max(q.mono-f.entry.sealed, 0)))
+		q.stats.committing.Add(uint64(max(q.mono-f.entry.sealed.mono, 0)))
 		q.executed(f.entry, f.res.Outcomes, current)
 		if current && q.missing != 0 && f.entry.number > q.missing {
 			// It was made for what the other would have done, and so was what is known of its keys.
@@ -130,7 +130,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 			q.giveBack(ref)
 			return
 		}
-		waited := e.waited(w) / time.Millisecond
+		waited := e.sealed.since(w.readAt) / time.Millisecond // its client counts the lease from then on
 		q.stats.waited.Add(uint64(waited))
 		reply := wire.Reply{Op: wire.OpAcquired, Owner: w.owner, Token: o.Token, WaitedMS: uint32(waited)}
 		if !q.reply(w.sess, &reply, ref) {
@@ -163,16 +163,6 @@ func (q *sequencer) putBack(w *waiter) {
 	default:
 		q.enqueue(w, true)
 	}
-}
-
-// waited is how long an acquire waited for the stamp of the entry. Its client counts the lease from then
-// on, so it may not be more than it was: monotonic time may have run too fast.
-func (e *entry) waited(w *waiter) time.Duration {
-	waited := e.sealed - w.readAt
-	if fast := e.taken - w.taken; fast > 0 {
-		waited -= fast + steadyStep/10 // what the latest comparison may have missed
-	}
-	return max(waited, 0)
 }
 
 // verdict answers a release or a keep; one of our own needs no answer.

@@ -19,8 +19,8 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
 		w = new(waiter)
 	}
 	*w = waiter{
-		sess: s, key: k, owner: r.owner, lease: r.lease, readAt: r.readAt, taken: q.clock.taken,
-		waitEnd: r.readAt + time.Duration(r.wait)*time.Second,
+		sess: s, key: k, owner: r.owner, lease: r.lease, readAt: r.readAt,
+		waitEnd: r.readAt.mono + time.Duration(r.wait)*time.Second,
 	}
 	return w
 }

@@ -23,7 +23,7 @@ type sequencer struct {
 	leading bool
 	epoch   uint64
 	clock   leaderClock
-	mono    time.Duration // the latest monotonic reading
+	moment                // of the latest look
 	stamped time.Duration // monotonic time of the latest stamp
 	retryAt time.Duration // monotonic; nothing is proposed before it
 
@@ -69,9 +69,8 @@ type record struct {
 // entry is one proposed log entry.
 type entry struct {
 	epoch  uint64
-	number uint64        // sequencer.proposed with it
-	sealed time.Duration // monotonic time of its stamp
-	taken  time.Duration // leaderClock.taken at that time
+	number uint64 // sequencer.proposed with it
+	sealed moment // of its stamp
 	recs   []record
 	faulty bool // it could not be written, and must not come again
 }
@@ -95,15 +94,15 @@ func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, settle
 }
 
 // look reads the clocks once for all that is decided until the next look.
-func (q *sequencer) look(mono time.Duration) {
-	q.mono = mono
+func (q *sequencer) look(at moment) {
+	q.moment = at
 	if !q.leading {
 		return
 	}
 	if q.flying == 0 && q.table.Len() == 0 {
-		q.clock.skip(mono)
+		q.clock.skip(at)
 	}
-	q.clock.now(mono)
+	q.clock.now(at)
 }
 
 // finish proposes what can be proposed and lets the sessions write.
@@ -200,7 +199,7 @@ func (q *sequencer) propose() {
 			q.sealKeep(op)
 		}
 	}
-	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.mono, taken: q.clock.taken, recs: append(q.spare, q.recs[:n]...)}
+	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.moment, recs: append(q.spare, q.recs[:n]...)}
 	q.spare = nil
 	data, err := fsm.AppendEntry(make([]byte, 0, size+64), &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
 	q.ops = shift(q.ops, n)

@@ -91,7 +91,6 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		case <-s.stop:
 		}
 	})
-	s.q.clock.steady = cfg.steady
 	if cfg.Access != nil {
 		cfg.Access.OnChange(s.endStrangers)
 	}
@@ -164,13 +163,13 @@ func (s *Server) run() {
 		case in := <-inbox:
 			s.accept(in)
 		case f := <-s.fates:
-			s.q.look(s.mono())
+			s.q.look(s.now())
 			s.q.settle(f)
 		case f := <-s.control:
-			s.q.look(s.mono())
+			s.q.look(s.now())
 			f()
 		case <-timer.C:
-			s.q.look(s.mono())
+			s.q.look(s.now())
 		case <-s.stop:
 			return
 		}
@@ -189,7 +188,7 @@ func (s *Server) gather() {
 	for taken := 0; taken < gatherRequests; {
 		select {
 		case f := <-s.fates:
-			s.q.look(s.mono())
+			s.q.look(s.now())
 			s.q.settle(f)
 			continue
 		default:
@@ -208,7 +207,7 @@ func (s *Server) gather() {
 }
 
 func (s *Server) accept(in *inbound) {
-	s.q.look(s.mono())
+	s.q.look(s.now())
 	s.q.take(in)
 	in.sess = nil
 	clear(in.reqs)

@@ -23,8 +23,8 @@ type request struct {
 	lease  uint8
 	owner  uint64
 	token  uint64
-	key    []byte        // part of inbound.keys
-	readAt time.Duration // monotonic time at which it was read
+	key    []byte // part of inbound.keys
+	readAt moment
 }
 
 // inbound is what one read of one session brought.
@@ -129,7 +129,7 @@ func (s *session) handOn() bool {
 // readSome reads one request, waiting for it, and those that have already
 // arrived behind it. A session that waits holds no room for requests.
 func (s *session) readSome() error {
-	var readAt time.Duration // of the first; the others had come by then
+	var readAt moment // of the first; the others had come by then
 	for s.in == nil || (s.read.Buffered() && len(s.in.reqs) < readChunk) {
 		var req wire.Request
 		err := s.read.Read(&req)
@@ -163,7 +163,7 @@ func (s *session) readSome() error {
 		}
 		if s.in == nil {
 			s.in = s.srv.inbounds.Get().(*inbound)
-			s.in.sess, s.in.reqs, s.in.keys, readAt = s, s.in.reqs[:0], s.in.keys[:0], s.srv.mono()
+			s.in.sess, s.in.reqs, s.in.keys, readAt = s, s.in.reqs[:0], s.in.keys[:0], s.srv.now()
 		}
 		s.in.keys = append(s.in.keys, req.Text...)
 		s.in.reqs = append(s.in.reqs, request{

@@ -30,6 +30,7 @@ type simRequest struct {
 	wait, lease uint8
 	sess        *simSession
 	sent, read  time.Duration // true time
+	waitEnd     time.Duration // true time at which its node's clock says so
 	after       int           // an entry that was answered before this was sent
 	index       int           // the entry that granted it
 	early       bool          // its token was not granted when it was sent
@@ -105,7 +106,7 @@ func (c *simChecker) taken(n *simNode, in *inbound) {
 			req.cancelled = true
 			continue
 		}
-		req.read = r.readAt + n.birth
+		req.read, req.waitEnd = r.readAt.steady+n.birth, n.when(r.readAt.mono+time.Duration(r.wait)*time.Second)
 		if r.op == wire.OpAcquire && n.q.leading {
 			c.lines[n.id][req.key] = append(c.lines[n.id][req.key], r.owner)
 		}

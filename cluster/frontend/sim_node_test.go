@@ -94,7 +94,24 @@ func (n *simNode) crash() {
 
 func (n *simNode) awake() bool { return n.up && n.w.now >= n.thaw }
 
-func (n *simNode) mono() time.Duration { return n.w.now - n.birth }
+// mono reads the node's monotonic clock.
+func (n *simNode) mono() time.Duration {
+	age := n.w.now - n.birth
+	if n.w.odds.fast {
+		return age + age/12
+	}
+	return age
+}
+
+func (n *simNode) now() moment { return moment{n.mono(), n.w.now - n.birth} }
+
+// when is the true time at which the monotonic clock gets to a reading.
+func (n *simNode) when(mono time.Duration) time.Duration {
+	if n.w.odds.fast {
+		return n.birth + mono - mono/13
+	}
+	return n.birth + mono
+}
 
 // after runs f in the node's process: never if it has crashed by then, and after
 // the thaw if it is frozen.
@@ -126,7 +143,7 @@ func (n *simNode) stir() {
 func (n *simNode) run() {
 	w, q := n.w, n.q
 	led := q.leading
-	q.look(n.mono())
+	q.look(n.now())
 	switch first := w.rnd.IntN(3); {
 	case first == 0 && len(n.control) > 0:
 		f := n.control[0]
@@ -163,7 +180,7 @@ func (n *simNode) setTimer() {
 	if wake <= n.mono() {
 		n.w.fail("n%d would spin: it wakes at %v and it is %v", n.id, wake, n.mono())
 	}
-	at := wake + n.birth
+	at := n.when(wake)
 	if n.wake != 0 && n.wake <= at {
 		return // it runs before that, and sets the timer anew
 	}

@@ -76,7 +76,7 @@ func (c *simChecker) found(r *wire.Reply, req *simRequest, g *simGrant) {
 
 // timeout: a wait is never cut short, and does not go on.
 func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
-	late := c.w.now - req.read - time.Duration(req.wait)*time.Second
+	late := c.w.now - req.waitEnd
 	if late < 0 && !req.cancelled {
 		c.fail("acquire %d is timed out %v early", owner, -late)
 	}

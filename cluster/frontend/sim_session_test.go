@@ -88,7 +88,7 @@ func (s *simSession) arrive(r request) {
 			return
 		}
 		for i := range s.arrived {
-			s.arrived[i].readAt = s.node.mono()
+			s.arrived[i].readAt = s.node.now()
 			if s.arrived[i].op != wire.OpCancel {
 				s.takeRoom(false)
 			}

@@ -182,6 +182,7 @@ type simOdds struct {
 	pause   time.Duration // between two of them
 	tight   bool          // small queues and batches
 	named   bool          // clients have identities
+	fast    bool          // a time service has the nodes' monotonic clocks run a twelfth too fast
 }
 
 func newSimWorld(seed uint64) *simWorld {
@@ -191,7 +192,7 @@ func newSimWorld(seed uint64) *simWorld {
 		slow: pick(0, 5, 30), lose: pick(0, 2, 20), again: pick(0, 10), refuse: pick(0, 0, 5, 25),
 		guess: pick(0, 0, 5, 30), keys: pick(1, simKeys, simKeys), burst: pick(3, 3, 8), named: pick(0, 0, 1) == 1,
 		every: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
-		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1,
+		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, fast: pick(0, 0, 0, 1) == 1,
 	}
 	for _, f := range []func(*simWorld){(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain, (*simWorld).breakLock} {
 		if w.rnd.IntN(2) == 0 {

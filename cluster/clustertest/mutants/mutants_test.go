@@ -47,7 +47,15 @@ var mutants = []mutant{
 		"./fsm", "TestEntryOfAnOldEpochIsNotExecuted"},
 	// Leases end at once when a node takes over that has run for longer than the others.
 	{"clock base from the wrong place", "cluster/frontend/lead.go",
-		"q.clock.start(base, q.mono)", "q.clock.start(q.mono, q.mono)",
+		"q.clock.start(base, q.moment)", "q.clock.start(q.mono, q.moment)",
+		"./cluster/frontend", "TestSimulation"},
+	// Leases end early while a time service makes up for an offset.
+	{"the leader's clock can be sped up", "cluster/frontend/clock.go",
+		"c.cluster += step - late", "c.cluster += step",
+		"./cluster/frontend", "TestSimulation"},
+	// Then, too, who has waited believes in its lock for longer than it has it.
+	{"a wait is measured by one clock", "cluster/frontend/clock.go",
+		"min(m.mono-earlier.mono, m.steady-earlier.steady)", "m.mono-earlier.mono",
 		"./cluster/frontend", "TestSimulation"},
 	// Who comes last is served first.
 	{"barging", "cluster/frontend/requests.go",
