@@ -30,6 +30,7 @@ type simRequest struct {
 	wait, lease uint8
 	sess        *simSession
 	sent, read  time.Duration // true time
+	taken       time.Duration // by the sequencer: later while that is full
 	waitEnd     time.Duration // true time at which its node's clock says so
 	after       int           // an entry that was answered before this was sent
 	index       int           // the entry that granted it
@@ -106,6 +107,7 @@ func (c *simChecker) taken(n *simNode, in *inbound) {
 			req.cancelled = true
 			continue
 		}
+		req.taken = c.w.now
 		req.read, req.waitEnd = r.readAt.steady+n.birth, n.when(r.readAt.mono+time.Duration(r.wait)*time.Second)
 		if r.op == wire.OpAcquire && n.q.leading {
 			c.lines[n.id][req.key] = append(c.lines[n.id][req.key], r.owner)

@@ -3,10 +3,19 @@ package frontend
 import (
 	"bytes"
 	"errors"
+	"os"
+	"sync"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/wire"
 )
+
+// simFaults are the kinds of harm; a history has each with even odds.
+var simFaults = []func(*simWorld){
+	(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain,
+	(*simWorld).breakLock, (*simWorld).changeRules,
+}
 
 // fault does one of the history's kinds of harm, and goes on until calm.
 func (w *simWorld) fault() {
@@ -120,3 +129,33 @@ func (w *simWorld) breakLock() {
 		n.q.release(g.key, g.token, record{told: told})
 	})
 }
+
+// changeRules takes a key from one identity, or gives it back. The sequencer goes by new rules at once,
+// and looks at those who wait a little later.
+func (w *simWorld) changeRules() {
+	n := w.nodes[w.people[0].node]
+	if !n.awake() || !w.odds.named {
+		return
+	}
+	if n.q.cfg.Access == nil {
+		n.q.cfg.Access = simRules()
+	} else {
+		n.q.cfg.Access = nil
+	}
+	w.logf("n%d has rules: %v", n.id, n.q.cfg.Access != nil)
+	n.after(w.soon(), func() { n.do(n.q.dismissForbidden) })
+}
+
+var simRules = sync.OnceValue(func() *secure.Access {
+	f, err := os.CreateTemp("", "rules")
+	if err != nil {
+		panic(err)
+	}
+	defer os.Remove(f.Name())
+	_, err = f.WriteString(`clients: {A: {acquire: ["*"]}, B: {acquire: [k1, k2]}}`)
+	rules, unread := new(secure.Keeper).Access(f.Name())
+	if err := errors.Join(err, f.Close(), unread); err != nil {
+		panic(err)
+	}
+	return rules
+})

@@ -53,6 +53,9 @@ func (n *simNode) start() {
 	if n.w.odds.tight {
 		cfg.MaxWaitersPerKey, cfg.MaxBatchOps, cfg.MaxEntriesInflight = 3, 2, 3
 	}
+	if n.w.odds.small {
+		cfg.MaxGrants, cfg.MaxWaiters, cfg.MaxQueue, cfg.MaxBatchOps = 2, 4, 2, 2
+	}
 	n.up, n.birth = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
 	// No secret hash: it decides which of many leases are ended first, and a seed has to give the same run.
 	n.table = fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) })

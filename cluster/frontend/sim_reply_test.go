@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -18,8 +19,19 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 	}
 	req.reply = r.Op
 	g := c.named(req.key, max(r.Token, req.token))
+	may := n.q.cfg.Access.May(req.sess.who, secure.Acquire, []byte(req.key))
+	if req.op == wire.OpAcquire && r.Op == wire.OpRefused {
+		c.w.seen.Denied++
+		if may {
+			c.fail("acquire %d is refused, though the rules allow it", r.Owner)
+		}
+		return
+	}
 	switch r.Op {
 	case wire.OpAcquired:
+		if !may {
+			c.fail("acquire %d is granted against the rules", r.Owner)
+		}
 		if g == nil || g.owner != r.Owner {
 			c.fail("acquire %d is answered token %d, which no committed entry has given it", r.Owner, r.Token)
 		}
@@ -30,7 +42,8 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 		c.w.seen.Timeouts++
 		c.timeout(n, r.Owner, req)
 	case wire.OpBusy:
-		if !c.w.odds.tight {
+		c.w.seen.Busy++
+		if !c.w.odds.tight && !c.w.odds.small {
 			c.fail("acquire %d is refused as if the server were full", r.Owner)
 		}
 	case wire.OpReleased, wire.OpKept, wire.OpRefused:
@@ -80,6 +93,9 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 	if late < 0 && !req.cancelled {
 		c.fail("acquire %d is timed out %v early", owner, -late)
 	}
+	if c.w.odds.small {
+		late = min(late, c.w.now-req.taken)
+	}
 	if late > 70*time.Millisecond && !req.proposed && c.w.now-n.thaw > 70*time.Millisecond {
 		c.fail("acquire %d is timed out %v late", owner, late)
 	}
@@ -119,7 +135,7 @@ func (c *simChecker) atRest() {
 		switch {
 		case r.reply == 0 && !r.sess.ending && r.sess.node.gen == r.sess.gen:
 			c.fail("%c %d to n%d has no answer and its session is open", r.op, i+1, r.sess.node.id)
-		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired:
+		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired && r.reply != wire.OpRefused: // which is given back
 			c.fail("acquire %d was answered %c and yet took effect at entry %d", i+1, r.reply, r.index)
 		case r.op == wire.OpRelease && r.reply == 0 && c.named(r.key, r.token) != nil:
 			c.grants[r.token].claimed = true // it may have been this one

@@ -80,13 +80,13 @@ type simSeen struct {
 	Timeouts, Moved, Unknown, GivenBack          int
 	Terms, Deposed, Stale, Lost                  int // Lost: entries that no later leader had
 	Crashes, Restores, Freezes                   int
-	Guessed, Forbidden, Broken                   int // Guessed: tokens that were named before their grant, and found it
+	Guessed, Forbidden, Broken, Denied, Busy     int // Guessed: tokens that were named before their grant, and found it
 }
 
 func (s *simSeen) fields() []*int {
 	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.HandOvers, &s.Timeouts, &s.Moved, &s.Unknown,
 		&s.GivenBack, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Freezes,
-		&s.Guessed, &s.Forbidden, &s.Broken}
+		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy}
 }
 
 func (s *simSeen) add(o *simSeen) {
@@ -181,6 +181,7 @@ type simOdds struct {
 	actions int           // of each client
 	pause   time.Duration // between two of them
 	tight   bool          // small queues and batches
+	small   bool          // room for next to nothing
 	named   bool          // clients have identities
 	fast    bool          // a time service has the nodes' monotonic clocks run a twelfth too fast
 }
@@ -192,9 +193,9 @@ func newSimWorld(seed uint64) *simWorld {
 		slow: pick(0, 5, 30), lose: pick(0, 2, 20), again: pick(0, 10), refuse: pick(0, 0, 5, 25),
 		guess: pick(0, 0, 5, 30), keys: pick(1, simKeys, simKeys), burst: pick(3, 3, 8), named: pick(0, 0, 1) == 1,
 		every: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
-		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, fast: pick(0, 0, 0, 1) == 1,
+		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, small: pick(0, 0, 0, 1) == 1, fast: pick(0, 0, 0, 1) == 1,
 	}
-	for _, f := range []func(*simWorld){(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain, (*simWorld).breakLock} {
+	for _, f := range simFaults {
 		if w.rnd.IntN(2) == 0 {
 			w.odds.faults = append(w.odds.faults, f)
 		}

@@ -89,6 +89,10 @@ var mutants = []mutant{
 	{"the token alone is authority", "fsm/table.go",
 		"identity == \"\" || g.Identity == identity", "identity != g.Key",
 		"./cluster/frontend", "TestGrantBelongsToItsIdentity"},
+	// A client gets a lock after its right to it was taken away.
+	{"rules are not looked at after the commit", "cluster/frontend/outcomes.go",
+		"if !q.may(w.sess, r.key.key) {", "if w.sess == nil {",
+		"./cluster/frontend", "TestSimulation"},
 	// With the power lost on two nodes, a lock that was acknowledged is gone.
 	{"committed before the leader's disk has it", "cluster/pace.go",
 		"err = t.stored(args.Entries[sent-1].Index, t.done)", "_ = t.stored",
