@@ -11,33 +11,7 @@ const (
 	// stallHold is how long the clock stands still after a stall, so that the
 	// renewals that waited in the sockets are read before their leases end.
 	stallHold = 250 * time.Millisecond
-	// readApart is how much time may lie between the two readings of a moment.
-	readApart = time.Millisecond
 )
-
-// moment is a time by two clocks: Go's monotonic one, which timers go by, and one that
-// nobody speeds up (see steadyClock). What must not be too long is measured by the slower.
-type moment struct{ mono, steady time.Duration }
-
-// since is the least time that has passed since an earlier moment.
-func (m moment) since(earlier moment) time.Duration {
-	return max(min(m.mono-earlier.mono, m.steady-earlier.steady), 0)
-}
-
-// now reads both clocks.
-func (s *Server) now() moment {
-	before := s.mono()
-	if s.cfg.steady == nil {
-		return moment{before, before}
-	}
-	for tries := 1; ; tries++ {
-		m := moment{steady: s.cfg.steady(), mono: s.mono()}
-		if m.mono-before < readApart || tries == 3 { // under a debugger it is never less
-			return m
-		}
-		before = m.mono
-	}
-}
 
 // leaderClock is the leader's view of the cluster clock: the Takeover's plus its own
 // time since it took over, without the times at which it cannot know
@@ -68,7 +42,7 @@ func (c *leaderClock) now(at moment) time.Duration {
 	case at.mono > c.hold:
 		// The two are not read at once: what one step has too much the next has too
 		// little, and the sum counts.
-		c.ahead = max(c.ahead+passed-(at.steady-c.last.steady), -readApart)
+		c.ahead = max(c.ahead+passed-(at.steady-c.last.steady), -inexact)
 		step := min(passed, at.mono-c.hold)
 		late := min(max(c.ahead, 0), step)
 		c.ahead -= late

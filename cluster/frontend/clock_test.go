@@ -137,7 +137,7 @@ func TestClockIsNotSpedUp(t *testing.T) {
 				c.skip(at)
 			}
 			ahead := c.now(at) - at.steady
-			if least = min(least, ahead); ahead-least > readApart {
+			if least = min(least, ahead); ahead-least > inexact {
 				t.Fatalf("seed %d: a lease would end %s early", seed, ahead-least)
 			}
 		}
@@ -153,22 +153,49 @@ func TestClockIsNotSlowedDown(t *testing.T) {
 	c.skip(at)
 	for i := range time.Duration(steps) {
 		at = moment{at.mono + step, at.steady + step}
-		c.now(moment{at.mono + i%2*readApart, at.steady})
+		c.now(moment{at.mono + i%2*inexact, at.steady})
 	}
-	if late := steps*step - c.cluster; late > readApart {
+	if late := steps*step - c.cluster; late > inexact {
 		t.Errorf("the clock is %s behind", late)
 	}
 }
 
 func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
+	const pause = 20 * time.Millisecond
+	for _, c := range []struct {
+		pauses, reads int
+		apart         time.Duration
+	}{{0, 1, 0}, {1, 2, 0}, {100, readTries, pause}} {
+		synctest.Test(t, func(t *testing.T) {
+			s, reads := &clocks{birth: time.Now()}, 0
+			s.steady = func() time.Duration {
+				read := s.mono()
+				if reads++; reads <= c.pauses {
+					time.Sleep(pause)
+				}
+				return read
+			}
+			if m := s.now(); m.mono-m.steady != c.apart || reads != c.reads {
+				t.Errorf("%+v: %+v after %d reads", c, m, reads)
+			}
+		})
+	}
+}
+
+// TestMomentsAreCheapAndExact: however often it is asked for, by a clock that is too fast.
+func TestMomentsAreCheapAndExact(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, pause := &Server{birth: time.Now()}, 20*time.Millisecond
-		s.cfg.steady = func() time.Duration {
-			defer func() { time.Sleep(pause); pause = 0 }()
-			return s.mono()
+		c, reads := &clocks{birth: time.Now()}, 0
+		truth := func() time.Duration { return time.Hour + c.mono()*12/13 }
+		c.steady = func() time.Duration { reads++; return truth() }
+		for range 10_000 {
+			if off := c.now().steady - truth(); off.Abs() > inexact/2 {
+				t.Fatalf("at %s the steady time is off by %s", c.mono(), off)
+			}
+			time.Sleep(100 * time.Microsecond)
 		}
-		if m := s.now(); m.mono != m.steady {
-			t.Errorf("%+v is not one moment", m)
+		if reads > 250 {
+			t.Errorf("%d system calls in a second", reads)
 		}
 	})
 }

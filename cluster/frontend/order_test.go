@@ -185,7 +185,7 @@ func TestLeaseIsNotSpedUp(t *testing.T) {
 			b.freeze(950 * time.Millisecond)
 		}
 		p.next(wire.OpAcquired, 2)
-		if took := truth(); took < 20*time.Second || took > 20*time.Second+100*time.Millisecond {
+		if took := truth(); took < 20*time.Second-time.Millisecond || took > 20*time.Second+100*time.Millisecond {
 			t.Errorf("a lease of 20 s ended after %v", took)
 		}
 	})

@@ -45,8 +45,8 @@ type Server struct {
 	cfg   Config
 	log   *slog.Logger
 	stats counters
-	birth time.Time
-	q     *sequencer // owned by run
+	clocks
+	q *sequencer // owned by run
 
 	inbox    chan *inbound
 	fates    chan fate
@@ -77,7 +77,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, birth: time.Now(),
+		cfg: cfg, log: cfg.Logger, clocks: clocks{birth: time.Now(), steady: cfg.steady},
 		inbox: make(chan *inbound, inboxMessages), fates: make(chan fate), control: make(chan func()),
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}),
@@ -97,9 +97,6 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	go s.run()
 	return s
 }
-
-// mono is plain monotonic time since the server was made.
-func (s *Server) mono() time.Duration { return time.Since(s.birth) }
 
 // Lead begins a term of leadership: epoch is the log index of this node's
 // Takeover entry and base the cluster time its Apply returned.

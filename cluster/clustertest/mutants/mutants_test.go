@@ -54,7 +54,7 @@ var mutants = []mutant{
 		"c.cluster += step - late", "c.cluster += step",
 		"./cluster/frontend", "TestSimulation"},
 	// Then, too, who has waited believes in its lock for longer than it has it.
-	{"a wait is measured by one clock", "cluster/frontend/clock.go",
+	{"a wait is measured by one clock", "cluster/frontend/moment.go",
 		"min(m.mono-earlier.mono, m.steady-earlier.steady)", "m.mono-earlier.mono",
 		"./cluster/frontend", "TestSimulation"},
 	// Who comes last is served first.
