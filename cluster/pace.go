@@ -80,6 +80,7 @@ type nodeSide struct {
 	patience time.Duration                                  // with a leader that stops in the middle of a snapshot
 
 	isCommitted func(index uint64) bool // see Node.isCommitted
+	lines       *appendLines            // for log messages
 }
 
 func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, done <-chan struct{}, node nodeSide) *peerTransport {
@@ -97,7 +98,7 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		}
 		cut := shorten(args, t.longest(id))
 		t.begin(id)
-		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+		err := t.lines.send(id, target, args, resp)
 		t.end(id, err)
 		t.learn(id, len(args.Entries), cut, err)
 		if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {

@@ -48,6 +48,7 @@ func TestHandshakeRefusals(t *testing.T) {
 		{name: "incarnation", from: stranger(t, "n3", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1", inc: 5}, code: refusedServer, reason: "data directory"},
 		{name: "own id", from: stranger(t, "n1", "test", clusterID{}), purpose: purposeJoin, to: serverName{node: "n1"}, code: refusedSelf, reason: "same node id"},
 		{name: "raft without a name", from: stranger(t, "n4", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1"}, code: refusedServer, reason: "exactly"},
+		{name: "log without a name", from: stranger(t, "n5", "test", clusterID{}), purpose: purposeLog, to: serverName{node: "n1"}, code: refusedServer, reason: "exactly"},
 		{name: "purpose", from: stranger(t, "n2", "test", clusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -48,9 +48,10 @@ type peerStream struct {
 	hosts func(node string) (listed, heard []string) // see Node.hostsOf
 
 	// These answer the other purposes; set before serve.
-	probe func() probeAnswer
-	join  func(context.Context, serverName, joinRequest) joinAnswer
-	relay func(context.Context, serverName, json.RawMessage) relayAnswer
+	appends func(net.Conn) error // nil = that purpose is refused
+	probe   func() probeAnswer
+	join    func(context.Context, serverName, joinRequest) joinAnswer
+	relay   func(context.Context, serverName, json.RawMessage) relayAnswer
 
 	// claim is the first hello of a cluster's member that came while this node knew of
 	// none; nil = none came.
@@ -139,7 +140,7 @@ func (s *peerStream) serve(raw net.Conn) {
 		s.rejectGarbage(c, err)
 		return
 	}
-	if h.purpose == purposeRaft && s.fromNode(c) && h.cluster.known() && h.name == s.id.clusterName && h.to.node == s.id.self.node && !s.id.clusterID().known() {
+	if h.purpose.forRaft() && s.fromNode(c) && h.cluster.known() && h.name == s.id.clusterName && h.to.node == s.id.self.node && !s.id.clusterID().known() {
 		s.claim.CompareAndSwap(nil, &h)
 	}
 	code, reason := s.judge(&h)
@@ -154,27 +155,39 @@ func (s *peerStream) serve(raw net.Conn) {
 		closeGently(c)
 		return
 	}
-	switch h.purpose {
-	case purposeRaft:
+	if h.purpose.forRaft() {
 		bare.from.Store(&h.from)
 		_ = c.SetDeadline(time.Time{})
 		release()
+	}
+	s.handOn(c, &h, release)
+}
+
+// handOn gives a connection to what its hello asks for. came is called when its request has come.
+func (s *peerStream) handOn(c net.Conn, h *hello, came func()) {
+	switch h.purpose {
+	case purposeRaft:
 		select {
 		case s.ready <- c:
 		case <-s.done:
 			_ = c.Close()
 		}
+	case purposeLog:
+		if err := s.appends(c); errors.Is(err, errFrame) {
+			s.warn("log message", "dropped a peer's connection", "peer", h.from.String(), "from", c.RemoteAddr().String(), "error", err)
+		}
+		_ = c.Close()
 	case purposeProbe:
 		s.answer(c, s.probe())
 	case purposeJoin:
-		serveCall(s, c, release, func(ctx context.Context, req joinRequest) joinAnswer {
+		serveCall(s, c, came, func(ctx context.Context, req joinRequest) joinAnswer {
 			if err := s.vouchAddr(c, req.Addr); err != nil {
 				return joinAnswer{State: joinRefused, Reason: err.Error()}
 			}
 			return s.join(ctx, h.from, req)
 		})
 	case purposeRelay:
-		serveCall(s, c, release, func(ctx context.Context, req json.RawMessage) relayAnswer { return s.relay(ctx, h.from, req) })
+		serveCall(s, c, came, func(ctx context.Context, req json.RawMessage) relayAnswer { return s.relay(ctx, h.from, req) })
 	}
 }
 
