@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"os"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -9,14 +8,14 @@ import (
 
 // earlyLog has a leader's disk work at the same time as those of the others. Raft stores
 // an entry on the leader, which takes a sync, and only then sends it: two disks, one after
-// the other. Here the entry is sent when it is written, and synced meanwhile.
+// the other. Here the entry is sent at once, and written and synced meanwhile.
 //
 // It counts as stored on this node too early, then. So what the others answer to it is
 // held back until it is (see waitStored): raft commits nothing that only the leader has,
 // so nothing is committed, applied or answered that is not durable here. Where no other
 // node is needed for that, the entry is synced first, as always.
 //
-// There is at most one batch that is written and not synced: recovery after a power cut
+// There is at most one batch that is appended and not synced: recovery after a power cut
 // counts on it.
 type earlyLog struct {
 	guardedLog
@@ -28,10 +27,10 @@ type earlyLog struct {
 // owedSync is how the log's writer has the sync of an append left to him.
 type owedSync struct {
 	wanted bool
-	file   *os.File // written and not synced; nil = it was synced after all
+	file   *segmentFile // that has the batch, not synced; nil = it was synced after all
 }
 
-// owed is a batch of entries that is written and being synced.
+// owed is a batch of entries that is on its way to the disk.
 type owed struct {
 	first uint64
 	done  chan struct{}
@@ -65,7 +64,7 @@ func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
 	go func() {
 		defer close(b.done)
 		b.err = l.g.do("sync the log", l.g.timeout, func() error {
-			if err := dataSync(file); err != nil {
+			if err := file.syncData(); err != nil {
 				return err
 			}
 			return l.s.mark.stored(last)
@@ -85,7 +84,7 @@ func (l *earlyLog) DeleteRange(lo, hi uint64) error {
 	return l.guardedLog.DeleteRange(lo, hi)
 }
 
-// settle waits until all that is written is synced.
+// settle waits until all that was appended is synced.
 func (l *earlyLog) settle() error {
 	b := l.latest.Load()
 	if b == nil {

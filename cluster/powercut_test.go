@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 )
 
@@ -128,7 +129,7 @@ func (d *cutDisk) cut(end func()) {
 	d.t.Helper()
 	next := d.image + ".next"
 	for before := ""; ; { // the kernel may be writing by itself
-		if now := d.writes(); now == before {
+		if now := d.count(writes); now == before {
 			break
 		} else {
 			before = now
@@ -143,13 +144,19 @@ func (d *cutDisk) cut(end func()) {
 	d.run("mount", "-o", "loop", d.image, d.mount)
 }
 
-// writes is a number that changes when the disk is written to.
-func (d *cutDisk) writes() string {
+// Places in a disk's statistics (the kernel's Documentation/block/stat.rst).
+const (
+	writes  = 4
+	flushes = 15
+)
+
+// count is a number that changes when the disk gets such a request.
+func (d *cutDisk) count(requests int) string {
 	stat, err := os.ReadFile("/sys/block/" + filepath.Base(d.run("findmnt", "-no", "SOURCE", d.mount)) + "/stat")
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	return strings.Fields(string(stat))[4]
+	return strings.Fields(string(stat))[requests]
 }
 
 // pushOut writes some dirty pages of some files to the disk, in no order and without
@@ -283,4 +290,26 @@ func (r *record) compare(t *testing.T, dir, store string) error {
 	}
 	*r = *found
 	return nil
+}
+
+// An image has what was written past the page cache, synced or not, so TestPowerCut would not miss a sync of the
+// log. But a disk has a cache too: it must have been told to empty that before an entry counts as stored.
+func TestEveryAppendFlushesTheDisk(t *testing.T) {
+	t.Parallel()
+	d := newCutDisk(t)
+	s, err := openCutStores(t, filepath.Join(d.mount, "n1"), LogStoreWAL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.closeNow() }()
+	for i := uint64(1); i <= 20; i++ {
+		leads, before := i%2 == 0, d.count(flushes)
+		s.early.others = func() bool { return leads }
+		if err := errors.Join(s.logs.StoreLog(&raft.Log{Index: i, Term: 1}), s.early.waitStored(i, nil)); err != nil {
+			t.Fatal(err)
+		}
+		if d.count(flushes) == before {
+			t.Errorf("entry %d counts as stored, and may be in the disk's cache; the node leads: %v", i, leads)
+		}
+	}
 }

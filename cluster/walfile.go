@@ -23,12 +23,10 @@ type walFS struct {
 	tail   **segmentFile // that is written, or was last; of whoever holds the library's lock
 }
 
-// Create makes the next file. The one before is complete by then, and keeps no more room than it
-// needs: after each entry that has to give way to another leader's there is a new file, and on a
-// disk of some gigabytes hundreds of elections in a row would leave nothing.
+// Create makes the next file. The one before is complete by then.
 func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	if last := *f.tail; last != nil && last.end > 0 {
-		_ = last.Truncate(last.end) // it may be gone already
+	if last := *f.tail; last != nil {
+		last.complete()
 	}
 	made, err := f.FS.Create(dir, name, size)
 	if err == nil {
@@ -51,7 +49,7 @@ func (f walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, dir: dir, owed: f.owed}
+	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, owed: f.owed}
 	return *f.tail, nil
 }
 
@@ -92,40 +90,6 @@ func (f entryFile) ReadAt(b []byte, at int64) (int, error) {
 		return f.File.ReadAt(b, at)
 	}
 	return copy(b, b[entryHead:end]), io.EOF
-}
-
-// segmentFile is a log file that is appended to. Its first sync makes its name
-// durable too: whoever created it may have been killed before he did.
-type segmentFile struct {
-	entryFile
-	dir  string
-	owed *owedSync
-
-	// Only the one writer of the log writes and syncs.
-	named bool
-	end   int64 // of what was written last
-}
-
-func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
-	f.end = at + int64(len(b))
-	return f.File.WriteAt(b, at)
-}
-
-func (f *segmentFile) Sync() error {
-	// A batch that goes beyond the file's size is its last: the library lists the file as
-	// full, and goes on to the next, as soon as this returns.
-	if f.named && f.owed != nil && f.owed.wanted && f.end <= walSegmentSize {
-		f.owed.file = f.File
-		return nil
-	}
-	if f.named {
-		return dataSync(f.File)
-	}
-	if err := f.File.Sync(); err != nil {
-		return err
-	}
-	f.named = true
-	return syncDir(f.dir)
 }
 
 type walMeta struct {

@@ -97,6 +97,13 @@ var mutants = []mutant{
 	{"committed before the leader's disk has it", "cluster/pace.go",
 		"err = t.stored(args.Entries[sent-1].Index, t.done)", "_ = t.stored",
 		"./cluster", "TestNothingIsCommittedBeforeTheLeadersDiskHasIt"},
+	{"the log is written and not synced", "cluster/segment.go",
+		"return dataSync(f.File)", "return nil",
+		"./cluster", "TestEveryAppendFlushesTheDisk"},
+	// An entry is committed that only the leader has.
+	{"a late answer is taken for the next", "cluster/appends.go",
+		"l.close() // a late answer", "a.putBack(target, l) // a late answer",
+		"./cluster", "TestLateAnswerIsNotTakenForTheNext"},
 	// Two nodes have another entry at the same place of their logs, and never notice.
 	{"a heartbeat changes the term under the main loop", "cluster/incoming.go",
 		"!ok || !t.follows(req.Term)", "!ok || req == nil",

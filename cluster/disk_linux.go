@@ -24,3 +24,9 @@ func dataSync(f *os.File) error {
 	}
 	return os.NewSyscallError("fdatasync", serr)
 }
+
+// openDirect opens a file for writes that go past the page cache; nil where that is not to be had.
+func openDirect(path string) *os.File {
+	f, _ := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
+	return f
+}

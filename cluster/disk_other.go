@@ -5,3 +5,5 @@ package cluster
 import "os"
 
 func dataSync(f *os.File) error { return f.Sync() }
+
+func openDirect(string) *os.File { return nil }
