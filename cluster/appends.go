@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bufio"
-	"errors"
 	"net"
 	"sync"
 	"time"
@@ -12,42 +11,46 @@ import (
 
 // appendLines carries a leader's log messages, the only ones that every commit waits for. Raft's
 // transport writes each field with its name and reads it by reflection; these have a connection and frames
-// of their own (appendframe.go). All else goes raft's way, and so do they to a peer of a version that knows no other.
+// of their own (appendframe.go). They go raft's way, as all else does, while there is no such connection: none
+// waits for one, least of all the first of a new leader, and a peer of an older version refuses it.
 type appendLines struct {
 	dial    func(raft.ServerAddress) (net.Conn, error)
-	plain   raft.Transport // raft's way
-	timeout time.Duration  // of a message with its answer
+	spawn   func(func()) bool // see Node.spawn
+	plain   raft.Transport    // raft's way
+	timeout time.Duration     // of a message with its answer
 
 	mu   sync.Mutex
 	idle map[raft.ServerAddress]*line // guarded by mu; a line is taken out while it is used
 }
 
-func newAppendLines(s *peerStream, plain raft.Transport, timeout time.Duration) *appendLines {
+func (n *Node) newAppendLines() *appendLines {
 	return &appendLines{
-		dial:  func(to raft.ServerAddress) (net.Conn, error) { return s.dialServer(purposeLog, to, timeout) },
-		plain: plain, timeout: timeout, idle: make(map[raft.ServerAddress]*line),
+		dial: func(to raft.ServerAddress) (net.Conn, error) {
+			return n.stream.dialServer(purposeLog, to, n.cfg.PeerTimeout)
+		},
+		spawn: n.spawn, plain: n.trans, timeout: n.cfg.PeerTimeout, idle: make(map[raft.ServerAddress]*line),
 	}
 }
 
-// line is the way to one peer, until a message fails or the term is over: one that was not used since an earlier
-// term may be dead without knowing it, and the first commit would wait for that.
+// line is the way to one peer, dialled once. It lasts until a message fails, as when the peer is restarted, or the
+// term is over: one that was not used since an earlier term may be dead without knowing it.
 type line struct {
 	term uint64
-	conn net.Conn // nil = the peer is of an older version; once it has been restarted it may not be
-	in   *bufio.Reader
-	out  []byte
+	out  []byte // of who has taken the line
+
+	mu     sync.Mutex
+	conn   net.Conn // guarded by mu; nil = not yet, or never
+	in     *bufio.Reader
+	closed bool // guarded by mu
 }
 
 // send is raft.Transport's AppendEntries.
-func (a *appendLines) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	l, err := a.take(target, req.Term)
-	if err != nil {
-		return err
-	}
-	if l.out = encodeAppend(l.out, req); l.conn == nil || len(l.out) > maxFrame {
-		err = a.plain.AppendEntries(id, target, req, resp)
-	} else {
+func (a *appendLines) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
+	l := a.take(target, req.Term)
+	if l.out = encodeAppend(l.out, req); l.connected() && len(l.out) <= maxFrame {
 		err = l.exchange(resp, a.timeout)
+	} else {
+		err = a.plain.AppendEntries(id, target, req, resp)
 	}
 	if err != nil {
 		l.close() // a late answer must not be taken for that to the next
@@ -58,30 +61,26 @@ func (a *appendLines) send(id raft.ServerID, target raft.ServerAddress, req *raf
 }
 
 // take returns the line to a peer for this term, and ends all of earlier ones.
-func (a *appendLines) take(target raft.ServerAddress, term uint64) (*line, error) {
-	var mine *line
+func (a *appendLines) take(target raft.ServerAddress, term uint64) *line {
 	a.mu.Lock()
+	defer a.mu.Unlock()
 	for to, l := range a.idle {
 		if l.term < term {
-			go l.close() // with TLS that may wait for the peer
-			delete(a.idle, to)
-		} else if l.term == term && to == target {
-			mine = l
+			a.spawn(l.close) // with TLS that may wait for the peer
 			delete(a.idle, to)
 		}
 	}
-	a.mu.Unlock()
-	if mine != nil {
-		return mine, nil
+	if l := a.idle[target]; l != nil && l.term == term {
+		delete(a.idle, target)
+		return l
 	}
-	conn, err := a.dial(target)
-	switch {
-	case unknownPurpose(err):
-		return &line{term: term}, nil
-	case err != nil:
-		return nil, err
-	}
-	return &line{term: term, conn: conn, in: bufio.NewReader(conn)}, nil
+	l := &line{term: term}
+	a.spawn(func() {
+		if conn, err := a.dial(target); err == nil && !l.adopt(conn) {
+			_ = conn.Close()
+		}
+	})
+	return l
 }
 
 // putBack keeps a line for the next message, unless another has got its place meanwhile.
@@ -97,7 +96,23 @@ func (a *appendLines) putBack(target raft.ServerAddress, l *line) {
 	}
 }
 
-// exchange sends l.out and reads the answer.
+// adopt gives a line its connection, unless it has ended meanwhile.
+func (l *line) adopt(conn net.Conn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.conn, l.in = conn, bufio.NewReader(conn)
+	}
+	return !l.closed
+}
+
+func (l *line) connected() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.conn != nil
+}
+
+// exchange sends l.out on a line that is connected, and reads the answer.
 func (l *line) exchange(resp *raft.AppendEntriesResponse, timeout time.Duration) error {
 	_ = l.conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := l.conn.Write(l.out); err != nil {
@@ -111,15 +126,11 @@ func (l *line) exchange(resp *raft.AppendEntriesResponse, timeout time.Duration)
 }
 
 func (l *line) close() {
-	if l.conn != nil {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed = true; l.conn != nil {
 		_ = l.conn.Close()
 	}
-}
-
-// unknownPurpose says whether a peer has refused a connection because its version has none of that kind.
-func unknownPurpose(err error) bool {
-	r, refused := errors.AsType[*refusal](err)
-	return refused && r.code == refusedPurpose
 }
 
 // appendBuffer is how much of a log message one read takes.

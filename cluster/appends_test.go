@@ -28,7 +28,8 @@ type farEnd struct {
 
 func newFarEnd() (*farEnd, *appendLines) {
 	p := &farEnd{closed: make(chan struct{}, 16)}
-	return p, &appendLines{dial: p.dial, plain: p, timeout: time.Second, idle: map[raft.ServerAddress]*line{}}
+	atOnce := func(f func()) bool { f(); return true }
+	return p, &appendLines{dial: p.dial, spawn: atOnce, plain: p, timeout: time.Second, idle: map[raft.ServerAddress]*line{}}
 }
 
 func (p *farEnd) dial(raft.ServerAddress) (net.Conn, error) {
@@ -139,6 +140,53 @@ func TestWhatGoesRaftsWay(t *testing.T) {
 	expect("a byte more", sendTo(a, "a", 1, 6, &raft.Log{Data: make([]byte, rest+1)}), 2, 4)
 }
 
+// A new leader's first commit would wait for name servers, and for the handshakes.
+func TestNoMessageWaitsForALine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p, a := newFarEnd()
+		defer hangUpAll(a)
+		a.spawn = func(f func()) bool { time.AfterFunc(time.Second, f); return true }
+		for i, step := range []struct {
+			down            bool
+			pause           time.Duration // after the message
+			plainly, closed int
+		}{
+			{true, 2 * time.Second, 1, 1}, // its connection comes when the line has ended
+			{false, 0, 2, 1},
+			{false, 2 * time.Second, 3, 1},
+			{false, 0, 3, 1},
+		} {
+			p.down = step.down
+			err := sendTo(a, "a", 1, uint64(i))
+			time.Sleep(step.pause)
+			if synctest.Wait(); (err != nil) != p.down || p.plainly != step.plainly || len(p.closed) != step.closed {
+				t.Fatalf("step %d: %v; %d sent raft's way, %d closed", i, err, p.plainly, len(p.closed))
+			}
+		}
+	})
+}
+
+// Raft's way works too, so nothing but the speed would tell that they are never used.
+func TestFollowersGetLines(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	eventually(t, "a line to each follower", func() bool {
+		a := c.leader().n.peers.Load().lines
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		connected := 0
+		for _, l := range a.idle {
+			if l.connected() {
+				connected++
+			}
+		}
+		return connected == 2
+	})
+	c.grant("b")
+}
+
 // During an upgrade: followers that know no connections for log messages get the log all the same.
 func TestOlderFollowersGetTheLog(t *testing.T) {
 	t.Parallel()
@@ -158,9 +206,7 @@ func TestOlderFollowersGetTheLog(t *testing.T) {
 	lead := c.leader()
 	for _, tn := range c.nodes {
 		eventually(t, "the grant on "+tn.cfg.NodeID, func() bool { _, held := tn.n.Table().Lookup("a"); return held })
-		if tn != lead && !tn.lines.has("unknown purpose") {
-			t.Errorf("%s has refused nothing", tn.cfg.NodeID)
-		}
+		eventually(t, "a refusal by "+tn.cfg.NodeID, func() bool { return tn == lead || tn.lines.has("unknown purpose") })
 		if tn.lines.has("a peer refused this node") {
 			t.Errorf("%s warns of what is in order", tn.cfg.NodeID)
 		}

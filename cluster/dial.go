@@ -44,6 +44,12 @@ func (s *peerStream) dialAt(p purpose, to serverName, hostport string, timeout t
 	return c, nil
 }
 
+// unknownPurpose says whether a peer has refused a connection because its version has none of that kind.
+func unknownPurpose(err error) bool {
+	r, refused := errors.AsType[*refusal](err)
+	return refused && r.code == refusedPurpose
+}
+
 // connect dials, resolving the name anew, and runs the calling side of the
 // handshake. The connection it returns still has ctx's deadline set.
 func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, hostport string) (net.Conn, *welcome, error) {

@@ -64,7 +64,7 @@ func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
 	go func() {
 		defer close(b.done)
 		b.err = l.g.do("sync the log", l.g.timeout, func() error {
-			if err := file.syncData(); err != nil {
+			if err := file.flush(dataSync); err != nil {
 				return err
 			}
 			return l.s.mark.stored(last)

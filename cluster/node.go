@@ -230,7 +230,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			covers: n.covers, gone: n.stores.replaced.gone.Load, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
 			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,
-			lines: newAppendLines(n.stream, n.trans, n.cfg.PeerTimeout),
+			lines: n.newAppendLines(),
 		})
 		n.peers.Store(peers)
 		var trans raft.Transport = peers

@@ -33,8 +33,8 @@ const powerCutEnv = "HOLDFAST_TEST_POWER_CUT"
 // part of what was not. The stores must open again with all that had been
 // acknowledged, and neither the term nor the vote may go back.
 //
-// What this cannot show is a disk that loses what it said it had written, and a page
-// of 4 KiB that was written in part.
+// What this cannot show is a disk that loses what it said it had written, and a write
+// that was done in part: TestTornBatches does that to the log.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	if dir := os.Getenv(powerCutEnv); dir != "" {

@@ -90,7 +90,7 @@ func (f *segmentFile) write() error {
 		return nil
 	}
 	to := (f.end + blockSize - 1) &^ (blockSize - 1)
-	if f.ready < to && to < walSegmentSize {
+	if f.ready <= to && to < walSegmentSize {
 		to = min(to+writtenAhead, walSegmentSize)
 	}
 	if err := f.writeBlocks(f.buf[:to-f.at]); err != nil {
@@ -132,24 +132,21 @@ func (f *segmentFile) Sync() error {
 		return nil
 	}
 	if f.named {
-		return f.syncData()
+		return f.flush(dataSync)
 	}
-	if err := f.write(); err != nil {
-		return err
-	}
-	if err := f.File.Sync(); err != nil {
+	if err := f.flush((*os.File).Sync); err != nil {
 		return err
 	}
 	f.named = true
 	return syncDir(f.dir)
 }
 
-// syncData makes the last batch durable in a file whose name is.
-func (f *segmentFile) syncData() error {
+// flush writes the last batch, and then syncs.
+func (f *segmentFile) flush(sync func(*os.File) error) error {
 	if err := f.write(); err != nil {
 		return err
 	}
-	return dataSync(f.File)
+	return sync(f.File)
 }
 
 // complete lets go of what it takes to append to a file whose last batch is synced. The library goes on reading it.
@@ -168,8 +165,11 @@ func (f *segmentFile) complete() {
 	_ = f.direct.Close() // also of nil
 }
 
-// Close does not wait for a write that hangs.
+// Close waits for a write that is under way. The data directory is let go of next, and no page
+// cache would keep that write from landing on what another process has written since.
 func (f *segmentFile) Close() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	_ = f.direct.Close()
 	return f.File.Close()
 }

@@ -98,7 +98,7 @@ var mutants = []mutant{
 		"err = t.stored(args.Entries[sent-1].Index, t.done)", "_ = t.stored",
 		"./cluster", "TestNothingIsCommittedBeforeTheLeadersDiskHasIt"},
 	{"the log is written and not synced", "cluster/segment.go",
-		"return dataSync(f.File)", "return nil",
+		"return sync(f.File)", "return nil",
 		"./cluster", "TestEveryAppendFlushesTheDisk"},
 	// An entry is committed that only the leader has.
 	{"a late answer is taken for the next", "cluster/appends.go",
