@@ -114,6 +114,10 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 		return err
 	}
 	defer closeAll()
+	// What it took to open them is not what they cost: its garbage is collected and given back in the first seconds.
+	if _, err := t.busy(ctx, c); err != nil {
+		return err
+	}
 	share, err := t.busy(ctx, c)
 	if err != nil {
 		return err
