@@ -124,12 +124,13 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 	}
 	half := median(perS[peak][0]) / 2
 	var p99 []float64
-	for range c.rounds {
+	for round := range c.rounds {
 		r, err := c.measure(ctx, c.systems[0], bench.Config{Workers: works[peak].workers, Rate: half})
 		if err != nil {
 			return fmt.Errorf("at half of the peak load: %w", err)
 		}
 		p99 = append(p99, r.P99)
+		fmt.Fprintf(c.progress, "round %d of %d at half of the peak load: p50 %.2f ms, p99 %.2f ms, at most %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
 	}
 	c.print(out, perS)
 	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, the others stopped): p99 %.2f ms; aim: under 5 ms.\n", half, median(p99))
