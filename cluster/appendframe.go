@@ -1,5 +1,7 @@
 package cluster
 
+//lint:file-ignore SA1019 raft still sets the field Leader, and the frames have all of them
+
 import (
 	"encoding/binary"
 	"errors"
@@ -28,7 +30,7 @@ var errFrame = errors.New("not a log message, nor the answer to one")
 
 // encodeAppend makes the frame of a request in the room of buf.
 func encodeAppend(buf []byte, req *raft.AppendEntriesRequest) []byte {
-	b := appendBytes(appendHeader(beginFrame(buf), &req.RPCHeader), req.Leader) //lint:ignore SA1019 raft still sets it
+	b := appendBytes(appendHeader(beginFrame(buf), &req.RPCHeader), req.Leader)
 	b = appendNumbers(b, req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex)
 	for _, l := range req.Entries {
 		b = append(appendNumbers(b, l.Index, l.Term), byte(l.Type))

@@ -1,5 +1,7 @@
 package cluster
 
+//lint:file-ignore SA1019 raft still sets the field Leader, and the frames have all of them
+
 import (
 	"bytes"
 	"encoding/hex"
