@@ -11,7 +11,7 @@ import (
 // the client nor the others' tables may learn of it.
 func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 	t.Parallel()
-	c, hooks := faultyCluster(t)
+	c, hooks := faultyAt(t, "sync the log")
 	c.grant("a")
 	lead := c.leader()
 	release, syncing := make(chan struct{}), make(chan struct{}, 1)

@@ -35,7 +35,18 @@ func (a *armed) call(op string, n uint64, after bool) error {
 func (a *armed) arm(h storeHook) { a.hook.Store(&h) }
 
 func faultyCluster(t *testing.T) (*testCluster, map[*testNode]*armed) {
-	c := newCluster(t, 3)
+	return withFaults(newCluster(t, 3))
+}
+
+// faultyAt is faultyCluster with a log store that has this operation: only segments are synced apart from the append.
+func faultyAt(t *testing.T, op string) (*testCluster, map[*testNode]*armed) {
+	if op == "sync the log" {
+		return withFaults(newClusterOn(t, 3, LogStoreWAL))
+	}
+	return faultyCluster(t)
+}
+
+func withFaults(c *testCluster) (*testCluster, map[*testNode]*armed) {
 	hooks := map[*testNode]*armed{}
 	for _, tn := range c.nodes {
 		a := &armed{}
@@ -70,7 +81,7 @@ func TestStoreErrorEndsTheLeader(t *testing.T) {
 		"sync, synced":       {"sync the log", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, hooks := faultyCluster(t)
+			c, hooks := faultyAt(t, tc.op)
 			first := c.grant("a")
 			old := c.leader()
 			term, _ := old.f.current()
@@ -141,7 +152,7 @@ func TestHangingDiskOfTheLeader(t *testing.T) {
 }
 
 func hangDisk(t *testing.T, what string) {
-	c, hooks := faultyCluster(t)
+	c, hooks := faultyAt(t, what)
 	c.grant("a")
 	old := c.leader()
 	term, _ := old.f.current()
