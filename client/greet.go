@@ -41,16 +41,15 @@ func (c *Client) greet(ctx context.Context, address string) (*greeted, *movedErr
 	if err != nil {
 		return nil, nil, err
 	}
-	places, reached := c.cfg.places, ""
-	if c.cfg.dial == nil { // another's dialer finds hosts by itself, and its connections may have no address
-		reached = raw.RemoteAddr().String()
-	}
 	raw = c.own(raw)
+	places, reached, conn := c.cfg.places, "", raw
+	if c.cfg.dial == nil { // another's dialer finds hosts by itself, and its connections may have no address
+		reached, conn = raw.RemoteAddr().String(), asSocket(raw)
+	}
 	// The dialer may be someone else's and the TLS handshake knows only ctx: closing
 	// the connection ends whatever is going on.
 	unhook := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer unhook()
-	conn := raw
 	if c.cfg.tls != nil {
 		conf, err := c.cfg.tls()
 		if err == nil && conf == nil {
@@ -63,7 +62,7 @@ func (c *Client) greet(ctx context.Context, address string) (*greeted, *movedErr
 		if conf = conf.Clone(); conf.ServerName == "" {
 			conf.ServerName, _, _ = net.SplitHostPort(address)
 		}
-		t := tls.Client(raw, conf)
+		t := tls.Client(conn, conf)
 		if err := t.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
 			places.Doubt(address)
