@@ -15,10 +15,12 @@ const replyBatch = 256
 func (s *session) readLoop(r *wire.ReplyReader) {
 	defer s.c.wg.Done()
 	defer close(s.read)
+	woken := make([]chan struct{}, 0, replyBatch)
 	for {
 		var reply wire.Reply
 		err := r.Read(&reply)
 		s.c.mu.Lock()
+		s.c.woken = woken // until unlock has signalled them
 		if err == nil {
 			err = s.receive(r, &reply)
 		}
