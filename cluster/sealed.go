@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"slices"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -24,6 +25,7 @@ type sealedStore struct {
 	kv   *raftboltdb.BoltStore
 	log  raft.LogStore // kv itself, or segments
 	mark *mark         // told of every write
+	room []byte        // for the copies that write makes; the log has one writer, and keeps none of them
 }
 
 func (s *sealedStore) FirstIndex() (uint64, error) { return s.log.FirstIndex() }
@@ -98,7 +100,10 @@ func (s *sealedStore) write(logs []*raft.Log) error {
 	for _, l := range logs {
 		size += len(l.Data) + sealLen
 	}
-	buf := make([]byte, 0, size)
+	buf := slices.Grow(s.room, size)
+	if cap(buf) <= maxFrame {
+		s.room = buf
+	}
 	for i, l := range logs {
 		sealed[i] = *l
 		start := len(buf)

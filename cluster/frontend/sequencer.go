@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -35,6 +36,7 @@ type sequencer struct {
 	ops      []fsm.Op // built, not yet proposed
 	recs     []record // what each of ops is for
 	spare    []record // room for those of an entry; empty
+	encoded  []byte   // room to encode an entry: only then is its length known
 	built    uint64   // operations ever
 	loans    []loan   // of those among ops, in their order
 	expiring int      // expiries among ops
@@ -189,7 +191,7 @@ func (q *sequencer) batch() (n, size int) {
 
 // propose seals one entry and hands it to the log.
 func (q *sequencer) propose() {
-	n, size := q.batch()
+	n, _ := q.batch()
 	q.proposed++
 	for i := range q.ops[:n] {
 		switch op := &q.ops[i]; op.Kind {
@@ -201,7 +203,8 @@ func (q *sequencer) propose() {
 	}
 	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.moment, recs: append(q.spare, q.recs[:n]...)}
 	q.spare = nil
-	data, err := fsm.AppendEntry(make([]byte, 0, size+64), &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
+	var err error
+	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
 	q.ops = shift(q.ops, n)
 	q.recs = shift(q.recs, n)
 	q.flying++
@@ -216,7 +219,7 @@ func (q *sequencer) propose() {
 	}
 	q.stats.entries.Add(1)
 	q.stats.batched.Add(uint64(n))
-	q.replicated.Propose(data, func(res fsm.Result, err error) { q.settled(e, res, err) })
+	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.settled(e, res, err) })
 }
 
 // shift drops the first n elements and lets go of what they refer to.
