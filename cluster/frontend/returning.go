@@ -8,7 +8,7 @@ import "time"
 // half of them, and those who return do not wait for one that they just missed.
 //
 // So it is measured how soon as many operations have come as were answered, and waited for
-// where that is no longer than an entry takes.
+// where that is no longer than two entries take: up to then nobody would be served sooner by taking turns.
 type returning struct {
 	settled time.Duration // monotonic: when the latest entry was
 	took    time.Duration // from its proposal until then
@@ -22,7 +22,7 @@ const longestReturn = 2 * time.Millisecond
 // answered notes that an entry is settled that was sealed then and answers n clients.
 func (r *returning) answered(mono, sealed time.Duration, n int) {
 	if r.due > 0 { // they had all the time of an entry, and did not come
-		r.back = max(r.back, 2*(mono-r.settled))
+		r.back = max(r.back, 4*(mono-r.settled)) // clearly more than is waited for
 	}
 	r.settled, r.took = mono, mono-sealed
 	r.due = n - n/8 // a few are always late
@@ -40,7 +40,7 @@ func (r *returning) came(mono time.Duration) {
 
 // until is the monotonic time before which no entry had better be proposed.
 func (r *returning) until() time.Duration {
-	if r.due == 0 || r.back > min(r.took, longestReturn) {
+	if r.due == 0 || r.back > min(2*r.took, longestReturn) {
 		return 0
 	}
 	return r.settled + 2*r.back
