@@ -11,7 +11,7 @@ import (
 // A commit needs a majority, so one follower of two is spare. Given each entry by itself it would cost
 // the leader a message, and itself a sync, that nobody waits for. After a rest it gets what has come
 // together in one. The price: when a follower that is needed stalls, one commit waits that much longer for the spare one.
-const spareRest = 5 * time.Millisecond
+const spareRest = 10 * time.Millisecond
 
 // rest holds back a follower's answer to a message with entries, if nobody waits for it; to raft that is a slow
 // link. Those whose answers made the latest commit do not rest, so a majority is always at work. Neither does
