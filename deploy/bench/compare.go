@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -118,24 +119,42 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 			fmt.Fprintln(c.progress)
 		}
 	}
-	// This figure is no ratio: what the others and their clients go on doing would count against holdfast alone.
+	half := median(perS[peak][0]) / 2
+	p99, err := c.waits(ctx, half)
+	if err != nil {
+		return fmt.Errorf("at half of the peak load: %w", err)
+	}
+	c.print(out, perS)
+	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, the others stopped): p99 %.2f ms; aim: under 5 ms.\n", half, p99)
+	fmt.Fprintf(out, "\nMedians of %d rounds of %v, in lock+unlock per second. %s All servers and clients on it, three nodes of each\nbut Redis, every commit on disk but Redis's.\n", c.rounds, c.duration, machine())
+	return ctx.Err()
+}
+
+// waits returns the median p99 of holdfast at a fixed rate, in milliseconds. It is no ratio: what the others
+// and their clients go on doing would count against holdfast alone, and so would what their end brings about.
+func (c *comparison) waits(ctx context.Context, rate float64) (float64, error) {
 	for _, s := range c.systems[1:] {
 		s.stop()
 	}
-	half := median(perS[peak][0]) / 2
+	debug.FreeOSMemory()
+	fmt.Fprintln(c.progress, "waiting until the disk is calm")
+	calm, err := settle(ctx, c.systems[0].dir, 2*c.duration)
+	if err != nil {
+		return 0, err
+	}
+	if !calm {
+		fmt.Fprintf(c.progress, "it is not: syncs of over %v will show in the times\n", stall)
+	}
 	var p99 []float64
 	for round := range c.rounds {
-		r, err := c.measure(ctx, c.systems[0], bench.Config{Workers: works[peak].workers, Rate: half})
+		r, err := c.measure(ctx, c.systems[0], bench.Config{Workers: works[peak].workers, Rate: rate})
 		if err != nil {
-			return fmt.Errorf("at half of the peak load: %w", err)
+			return 0, err
 		}
 		p99 = append(p99, r.P99)
 		fmt.Fprintf(c.progress, "round %d of %d at half of the peak load: p50 %.2f ms, p99 %.2f ms, at most %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
 	}
-	c.print(out, perS)
-	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, the others stopped): p99 %.2f ms; aim: under 5 ms.\n", half, median(p99))
-	fmt.Fprintf(out, "\nMedians of %d rounds of %v, in lock+unlock per second. %s All servers and clients on it, three nodes of each\nbut Redis, every commit on disk but Redis's.\n", c.rounds, c.duration, machine())
-	return ctx.Err()
+	return median(p99), nil
 }
 
 func (c *comparison) measure(ctx context.Context, s *running, cfg bench.Config) (*bench.Result, error) {

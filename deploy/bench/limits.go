@@ -68,10 +68,8 @@ func (t *trial) busy(ctx context.Context, c cluster) (float64, error) {
 		return 0, err
 	}
 	start := time.Now()
-	select {
-	case <-time.After(t.duration):
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := pause(ctx, t.duration); err != nil {
+		return 0, err
 	}
 	after, err := c.nodes(ctx)
 	if err != nil {
@@ -115,7 +113,7 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 	}
 	defer closeAll()
 	// What it took to open them is not what they cost: its garbage is collected and given back in the first seconds.
-	if _, err := t.busy(ctx, c); err != nil {
+	if err := pause(ctx, t.duration); err != nil {
 		return err
 	}
 	share, err := t.busy(ctx, c)
@@ -149,10 +147,8 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 		return err
 	}
 	w.Late() // not what was late while they all came at once
-	select {
-	case <-time.After(t.duration):
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := pause(ctx, t.duration); err != nil {
+		return err
 	}
 	late := w.Late()
 	if late.Errors > 0 {
