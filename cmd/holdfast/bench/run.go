@@ -121,15 +121,25 @@ func (r *run) pause() {
 	}
 }
 
+// shortestPause is how far apart the pacer's wake-ups are at least. Woken for each lock of tens of thousands
+// a second, it would take much of a core from a service on the same machine. What is begun late
+// by this counts against the service.
+const shortestPause = 500 * time.Microsecond
+
 // pace hands out the times at which locks are due. While all workers are busy it falls
 // behind, but what it hands out then is the time that was right.
 func (r *run) pace() {
 	defer close(r.due)
 	begin := r.begin.Add(-r.cfg.Warmup)
 	due := func(i int) time.Time { return begin.Add(time.Duration(float64(i) / r.cfg.Rate * float64(time.Second))) }
-	i := 0
+	i, woke := 0, begin
 	for ; r.ctx.Err() == nil && due(i).Before(r.end); i++ {
-		pauseUntil(due(i))
+		if time.Now().Before(due(i)) {
+			if woke = woke.Add(shortestPause); woke.Before(due(i)) {
+				woke = due(i)
+			}
+			pauseUntil(woke)
+		}
 		select {
 		case r.due <- due(i):
 			continue
