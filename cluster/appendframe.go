@@ -91,8 +91,8 @@ func decodeAnswer(body []byte, resp *raft.AppendEntriesResponse) error {
 	return nil
 }
 
-// readBody returns the body of the next frame, in memory of its own.
-func readBody(r io.Reader) ([]byte, error) {
+// readLogFrame returns the body of the next frame, in memory of its own.
+func readLogFrame(r io.Reader) ([]byte, error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, err

@@ -92,12 +92,12 @@ func TestFramesCutShort(t *testing.T) {
 	t.Parallel()
 	for _, frame := range [][]byte{unhex(t, requestFrame), unhex(t, answerFrame)} {
 		for cut := range frame {
-			if _, err := readBody(bytes.NewReader(frame[:cut])); err == nil {
+			if _, err := readLogFrame(bytes.NewReader(frame[:cut])); err == nil {
 				t.Errorf("%d bytes of %d are a frame", cut, len(frame))
 			}
 		}
 	}
-	if _, err := readBody(bytes.NewReader([]byte{0xff, 0xff, 0xff, 0xff})); !errors.Is(err, errFrame) {
+	if _, err := readLogFrame(bytes.NewReader([]byte{0xff, 0xff, 0xff, 0xff})); !errors.Is(err, errFrame) {
 		t.Errorf("4 GiB are waited for: %v", err)
 	}
 }

@@ -47,7 +47,7 @@ type line struct {
 // send is raft.Transport's AppendEntries.
 func (a *appendLines) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	l := a.take(target, req.Term)
-	if l.out = encodeAppend(l.out, req); l.connected() && len(l.out) <= maxFrame {
+	if l.connected() && l.frame(req) {
 		err = l.exchange(resp, a.timeout)
 	} else {
 		err = a.plain.AppendEntries(id, target, req, resp)
@@ -112,13 +112,19 @@ func (l *line) connected() bool {
 	return l.conn != nil
 }
 
+// frame puts a message in l.out, and reports whether a peer takes one so long.
+func (l *line) frame(req *raft.AppendEntriesRequest) bool {
+	l.out = encodeAppend(l.out, req)
+	return len(l.out) <= maxFrame
+}
+
 // exchange sends l.out on a line that is connected, and reads the answer.
 func (l *line) exchange(resp *raft.AppendEntriesResponse, timeout time.Duration) error {
 	_ = l.conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := l.conn.Write(l.out); err != nil {
 		return err
 	}
-	body, err := readBody(l.in)
+	body, err := readLogFrame(l.in)
 	if err != nil {
 		return err
 	}
@@ -141,7 +147,7 @@ func (t *peerTransport) serveAppends(conn net.Conn) error {
 	in, answers := bufio.NewReaderSize(conn, appendBuffer), make(chan raft.RPCResponse, 1)
 	var out []byte
 	for {
-		body, err := readBody(in)
+		body, err := readLogFrame(in)
 		if err != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ func (p *farEnd) dial(raft.ServerAddress) (net.Conn, error) {
 	go func(delay time.Duration) {
 		defer func() { p.closed <- struct{}{} }()
 		for {
-			body, err := readBody(far)
+			body, err := readLogFrame(far)
 			if err != nil {
 				return
 			}

@@ -98,7 +98,7 @@ func (s *peerStream) greet(c net.Conn, h *hello) (*welcome, error) {
 	if _, err := c.Write(h.encode()); err != nil {
 		return nil, err
 	}
-	body, err := readFrame(c)
+	body, err := readHandshake(c)
 	if err != nil {
 		if v := versionError(0); errors.As(err, &v) {
 			return nil, &refusal{code: refusedVersion, reason: v.Error()}

@@ -87,8 +87,8 @@ func appendFrame(dst []byte, body []byte) []byte {
 	return append(dst, body...)
 }
 
-// readFrame reads the head and, if it is acceptable, the body.
-func readFrame(r io.Reader) ([]byte, error) {
+// readHandshake reads the head and, if it is acceptable, the body.
+func readHandshake(r io.Reader) ([]byte, error) {
 	var head [handshakeHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, err

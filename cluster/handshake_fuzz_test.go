@@ -70,14 +70,14 @@ func FuzzHandshake(f *testing.F) {
 		if left := s.unproven.Oldest(); left != nil || len(s.conns) != 0 {
 			t.Errorf("%v counts as unproven, %d as open", left, len(s.conns))
 		}
-		body, err := readFrame(bytes.NewReader(b))
+		body, err := readHandshake(bytes.NewReader(b))
 		h, bad := decodeHello(body)
 		meant := err == nil && bad == nil && h.name == "test" && h.to.node == "n1" && h.from.node != "n1"
 		if raft && !(meant && (h.purpose == purposeRaft || h.purpose == purposeLog) && h.to == self && h.from.inc != 0) {
 			t.Errorf("%+v reached raft", h)
 		}
 		if c.out.Len() > 0 {
-			body, err := readFrame(&c.out)
+			body, err := readHandshake(&c.out)
 			if err != nil {
 				t.Fatal(err)
 			}

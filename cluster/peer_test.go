@@ -121,7 +121,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 			t.Errorf("case %d: not closed", i)
 		}
 		if i == 3 {
-			body, err := readFrame(bytes.NewReader(answer))
+			body, err := readHandshake(bytes.NewReader(answer))
 			if err != nil {
 				t.Fatalf("no answer to another version: %v", err)
 			}
@@ -211,7 +211,7 @@ func FuzzHello(f *testing.F) {
 	f.Add(good.encode())
 	f.Add([]byte("HFPC\x01\x00\x05abcde"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		body, err := readFrame(bytes.NewReader(b))
+		body, err := readHandshake(bytes.NewReader(b))
 		if err != nil {
 			return
 		}
@@ -219,7 +219,7 @@ func FuzzHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		body2, err := readFrame(bytes.NewReader(h.encode()))
+		body2, err := readHandshake(bytes.NewReader(h.encode()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,7 +233,7 @@ func FuzzWelcome(f *testing.F) {
 	good := welcome{code: refusedID, cluster: clusterID{3}, server: serverName{"n1", 9}, reason: "why"}
 	f.Add(good.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		body, err := readFrame(bytes.NewReader(b))
+		body, err := readHandshake(bytes.NewReader(b))
 		if err != nil {
 			return
 		}
@@ -241,7 +241,7 @@ func FuzzWelcome(f *testing.F) {
 		if err != nil {
 			return
 		}
-		body2, err := readFrame(bytes.NewReader(w.encode()))
+		body2, err := readHandshake(bytes.NewReader(w.encode()))
 		if err != nil {
 			t.Fatal(err)
 		}

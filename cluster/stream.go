@@ -131,7 +131,7 @@ func (s *peerStream) serve(raw net.Conn) {
 		s.rejectGarbage(bare, err)
 		return
 	}
-	body, err := readFrame(c)
+	body, err := readHandshake(c)
 	var h hello
 	if err == nil {
 		h, err = decodeHello(body)

@@ -231,7 +231,7 @@ func sendOverTLS(t *testing.T, p *papers, addr string, pair secure.Pair, b []byt
 func welcomed(c net.Conn) bool {
 	defer c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
-	body, err := readFrame(c)
+	body, err := readHandshake(c)
 	if err != nil {
 		return false
 	}
