@@ -64,6 +64,17 @@ func TestStallShowsWithRate(t *testing.T) {
 	}
 }
 
+// At a high rate locks are begun in bunches: none too soon, none left out, and their times say that they were late.
+func TestBunchesCountAsWaiting(t *testing.T) {
+	r := Run(t.Context(), new(fake).locker, Config{Workers: 16, Rate: 20_000, Duration: 200 * time.Millisecond})
+	if n := r.Times.TotalCount(); n != 4000 { // a time below zero would be missing
+		t.Errorf("%d times of 4000 locks that were due", n)
+	}
+	if p75 := time.Duration(r.Times.ValueAtQuantile(75)) * time.Microsecond; p75 < shortestPause/2 {
+		t.Errorf("p75 %v, with %v between two bunches", p75, shortestPause)
+	}
+}
+
 // A stall that lasts until the end shows as one that is over, whether there is a rate or not.
 func TestStallAtTheEnd(t *testing.T) {
 	f := &fake{hook: func(ctx context.Context, call int) error {

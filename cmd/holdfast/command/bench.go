@@ -60,7 +60,8 @@ every lock is a hand-over to the next in the queue. Any error makes the exit cod
 Without --rate each caller takes its next lock when it has given back the last: that finds
 the most that the cluster can do. With --rate locks are due at fixed times whatever
 the cluster does, and each counts from when it was due: that shows how long users wait at
-that load, stalls included. Locks that were due and not had by the end are counted as
+that load, stalls included. Above 2,000 a second they are begun in bunches, up to 0.5 ms
+late, and that counts too. Locks that were due and not had by the end are counted as
 unfinished; many of them mean that the rate is too high for the cluster or for --clients.
 
 --held, --waiting and --idle-sessions burden the cluster while it is measured.`,
