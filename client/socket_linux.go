@@ -17,23 +17,18 @@ import (
 // the call blocks, until the process is idle again. A client is idle once in each commit, and those looks
 // took a tenth of its speed. These calls never block, so there is nothing to look for.
 //
-// But the monitor also preempts goroutines that run long, as one may that was just given a lock, and unless it
-// is woken it sleeps until the next timer. So calls go untold only while a timer is due within monitorSleep.
+// But the monitor has other work. It preempts goroutines that run long, as one may that was just given a lock,
+// and unless it is woken it sleeps until the next timer. And it looks after the program's calls that do block, ever
+// more slowly while nothing wakes it. So one call in each monitorSleep is told of, and sets a timer.
 //
 // Like the connection under TLS, it takes one Read and one Write at a time.
 type socket struct {
 	*net.TCPConn
 	fd      syscall.RawConn
 	in, out transfer
-	use     atomic.Int32 // see below
-	timer   *time.Timer  // runs unless the socket is resting
+	busy    atomic.Bool // the timer runs
+	timer   *time.Timer
 }
-
-const (
-	resting   = iota // the next call is told of
-	unused           // since the timer was set
-	usedSince        // the timer will be set again
-)
 
 // monitorSleep is as long as the monitor sleeps between its looks at a process that only computes.
 const monitorSleep = 10 * time.Millisecond
@@ -58,7 +53,7 @@ func asSocket(conn net.Conn) net.Conn {
 	}
 	s := &socket{TCPConn: tcp, fd: fd}
 	s.in.step, s.out.step = s.read, s.write
-	s.timer = time.AfterFunc(time.Hour, s.tick)
+	s.timer = time.AfterFunc(time.Hour, func() { s.busy.Store(false) })
 	s.timer.Stop()
 	return s
 }
@@ -112,8 +107,12 @@ func (s *socket) write(fd uintptr) (done bool) {
 
 // call makes the system call trap, or the same by told.
 func (s *socket) call(trap uintptr, told func(int, []byte) (int, error), fd uintptr, b []byte) (n int, err error) {
+	busy := s.busy.Swap(true)
+	if !busy {
+		s.timer.Reset(monitorSleep)
+	}
 	for {
-		if s.busy() && !instrumented {
+		if busy && !instrumented {
 			r, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
 			if n, err = int(r), nil; errno != 0 {
 				err = errno
@@ -124,22 +123,5 @@ func (s *socket) call(trap uintptr, told func(int, []byte) (int, error), fd uint
 		if !errors.Is(err, syscall.EINTR) {
 			return max(n, 0), err
 		}
-	}
-}
-
-// busy notes a call, and reports whether the timer ran before it.
-func (s *socket) busy() bool {
-	if s.use.Load() != usedSince && s.use.Swap(usedSince) == resting {
-		s.timer.Reset(monitorSleep)
-		return false
-	}
-	return true
-}
-
-// tick lets a socket rest that was not used since the last one.
-func (s *socket) tick() {
-	if !s.use.CompareAndSwap(unused, resting) {
-		s.use.Store(unused)
-		s.timer.Reset(monitorSleep)
 	}
 }

@@ -11,7 +11,9 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
+	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -81,22 +83,28 @@ func TestSocketSaysHowMuchItTook(t *testing.T) {
 	}
 }
 
-// Who computes after a read, on the only processor, lets others run: after a long wait and after a short one.
-func TestSocketLeavesPreemptionAlone(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	tcp, theirs := connected(t)
-	ours := asSocket(tcp)
+// echoed returns a socket that a script answers: calls of this process would wake the monitor.
+func echoed(t *testing.T, script string) net.Conn {
+	t.Helper()
+	ours, theirs := connected(t)
 	file, err := theirs.File()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	peer := exec.Command("sh", "-c", `while read pause; do sleep "$pause"; echo; done`) // calls of this process would wake the monitor
+	peer := exec.Command("sh", "-c", script)
 	peer.Stdin, peer.Stdout = file, file
 	if err := peer.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _, _ = ours.Close(), peer.Wait() }()
+	t.Cleanup(func() { _, _ = ours.Close(), peer.Wait() })
+	return asSocket(ours)
+}
+
+// Who computes after a read, on the only processor, lets others run: after a long wait and after a short one.
+func TestSocketLeavesPreemptionAlone(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	ours := echoed(t, `while read pause; do sleep "$pause"; echo; done`)
 	for _, pause := range []string{"0.1", "0", "0.003", "0.012", "0.1", "0.003"} {
 		fmt.Fprintln(ours, pause)
 		if _, err := ours.Read(make([]byte, 1)); err != nil {
@@ -109,6 +117,31 @@ func TestSocketLeavesPreemptionAlone(t *testing.T) {
 				t.Fatalf("after a pause of %s s nothing else runs", pause)
 			}
 		}
+	}
+}
+
+// After many calls, one of the program's that blocks still gives up the only processor at once.
+func TestSocketKeepsTheMonitorAlert(t *testing.T) {
+	if instrumented {
+		t.Skip("every call is told of")
+	}
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	ours := echoed(t, "cat")
+	var waited []time.Duration
+	for range 5 {
+		for began := time.Now(); time.Since(began) < 700*time.Millisecond; {
+			_, _ = ours.Write([]byte{0})
+			if _, err := ours.Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		began, ran := time.Now(), make(chan time.Duration, 1)
+		go func() { ran <- time.Since(began) }()
+		_ = syscall.Nanosleep(&syscall.Timespec{Nsec: 30e6}, nil)
+		waited = append(waited, <-ran)
+	}
+	if slices.Sort(waited); waited[2] > monitorSleep { // the middle one: others use this machine too
+		t.Errorf("another goroutine waited for %v", waited)
 	}
 }
 
