@@ -8,10 +8,10 @@ import "time"
 // half of them, and those who return do not wait for one that they just missed.
 //
 // So it is measured how soon as many operations have come as were answered, and waited for
-// where that is no longer than two entries take: up to then nobody would be served sooner by taking turns.
+// where that is no longer than an entry takes, or two for a crowd.
 type returning struct {
 	settled time.Duration // monotonic: when the latest entry was
-	took    time.Duration // from its proposal until then
+	worth   time.Duration // how long those whom it answered may take
 	due     int           // operations to come until as many have as were answered then
 	back    time.Duration // how long that took the last time
 }
@@ -19,12 +19,19 @@ type returning struct {
 // longestReturn bounds what is waited for, should a disk have been slow: twice this, at most.
 const longestReturn = 2 * time.Millisecond
 
+// crowd is how many clients take a while just to be woken. Up to the time of two entries none of them would be
+// served sooner by taking turns. Where fewer take so long they are not returning: others are coming.
+const crowd = 64
+
 // answered notes that an entry is settled that was sealed then and answers n clients.
 func (r *returning) answered(mono, sealed time.Duration, n int) {
 	if r.due > 0 { // they had all the time of an entry, and did not come
 		r.back = max(r.back, 4*(mono-r.settled)) // clearly more than is waited for
 	}
-	r.settled, r.took = mono, mono-sealed
+	r.settled, r.worth = mono, mono-sealed
+	if n >= crowd {
+		r.worth *= 2
+	}
 	r.due = n - n/8 // a few are always late
 }
 
@@ -40,7 +47,7 @@ func (r *returning) came(mono time.Duration) {
 
 // until is the monotonic time before which no entry had better be proposed.
 func (r *returning) until() time.Duration {
-	if r.due == 0 || r.back > min(2*r.took, longestReturn) {
+	if r.due == 0 || r.back > min(r.worth, longestReturn) {
 		return 0
 	}
 	return r.settled + 2*r.back

@@ -46,11 +46,16 @@ func TestEntryDoesNotWaitInVain(t *testing.T) {
 			r.answered(2000*us, 1000*us, 1)
 			r.answered(3000*us, 2000*us, 1)
 		}, 0},
-		"two entries that take less than they do": {func(r *returning) { r.answered(2000*us, 1951*us, 1) }, 0},
-		"two that take as long":                   {func(r *returning) { r.answered(2000*us, 1950*us, 1) }, 2200 * us},
-		"nobody":                                  {func(r *returning) { r.answered(2000*us, 1000*us, 0) }, 0},
-		"who took long, once a disk is slow":      {func(r *returning) { r.back = time.Second; r.answered(9*time.Second, 0, 1) }, 0},
-		"who returns":                             {func(r *returning) { r.answered(2000*us, 1000*us, 1) }, 2200 * us},
+		"an entry that takes no longer than they do": {func(r *returning) { r.answered(2000*us, 1901*us, crowd-1) }, 0},
+		"a crowd that takes as long as two":          {func(r *returning) { r.answered(2000*us, 1950*us, crowd) }, 2200 * us},
+		"a crowd that takes longer":                  {func(r *returning) { r.answered(2000*us, 1951*us, crowd) }, 0},
+		"a crowd that did not return": {func(r *returning) {
+			r.answered(2000*us, 1500*us, crowd)
+			r.answered(2500*us, 2000*us, crowd)
+		}, 0},
+		"nobody":                             {func(r *returning) { r.answered(2000*us, 1000*us, 0) }, 0},
+		"who took long, once a disk is slow": {func(r *returning) { r.back = time.Second; r.answered(9*time.Second, 0, 1) }, 0},
+		"who returns":                        {func(r *returning) { r.answered(2000*us, 1000*us, 1) }, 2200 * us},
 	} {
 		r := fast()
 		if c.did(&r); r.until() != c.want {
