@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -40,6 +39,8 @@ type comparison struct {
 	warmup   time.Duration
 	systems  []*running // holdfast is the first
 	progress io.Writer
+
+	half, p99 float64 // see waits: locks a second, milliseconds
 }
 
 func compare(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -90,7 +91,11 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 		if err != nil {
 			return err
 		}
-		c.systems = append(c.systems, r)
+		if c.systems = append(c.systems, r); i == 0 {
+			if err := c.waits(ctx, r); err != nil {
+				return err
+			}
+		}
 	}
 	return c.run(ctx, out)
 }
@@ -119,42 +124,36 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 			fmt.Fprintln(c.progress)
 		}
 	}
-	half := median(perS[peak][0]) / 2
-	p99, err := c.waits(ctx, half)
-	if err != nil {
-		return fmt.Errorf("at half of the peak load: %w", err)
-	}
 	c.print(out, perS)
-	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, the others stopped): p99 %.2f ms; aim: under 5 ms.\n", half, p99)
+	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, before the others were started): p99 %.2f ms; aim: under 5 ms.\n", c.half, c.p99)
 	fmt.Fprintf(out, "\nMedians of %d rounds of %v, in lock+unlock per second. %s All servers and clients on it, three nodes of each\nbut Redis, every commit on disk but Redis's.\n", c.rounds, c.duration, machine())
 	return ctx.Err()
 }
 
-// waits returns the median p99 of holdfast at a fixed rate, in milliseconds. It is no ratio: what the others
-// and their clients go on doing would count against holdfast alone, and so would what their end brings about.
-func (c *comparison) waits(ctx context.Context, rate float64) (float64, error) {
-	for _, s := range c.systems[1:] {
-		s.stop()
-	}
-	debug.FreeOSMemory()
-	fmt.Fprintln(c.progress, "waiting until the disk is calm")
-	calm, err := settle(ctx, c.systems[0].dir, 2*c.duration)
-	if err != nil {
-		return 0, err
-	}
-	if !calm {
-		fmt.Fprintf(c.progress, "it is not: syncs of over %v will show in the times\n", stall)
-	}
-	var p99 []float64
+// waits measures holdfast's peak load, and how long a lock takes at half of it. That is no ratio, so it is done
+// before the others are started. What they do would count against holdfast alone, and so would their end: a virtual
+// machine gives their memory back to its host, and its disk may stand still for 100 ms at a time meanwhile.
+func (c *comparison) waits(ctx context.Context, alone *running) error {
+	var perS, p99 []float64
 	for round := range c.rounds {
-		r, err := c.measure(ctx, c.systems[0], bench.Config{Workers: works[peak].workers, Rate: rate})
+		r, err := c.measure(ctx, alone, bench.Config{Workers: works[peak].workers})
 		if err != nil {
-			return 0, err
+			return fmt.Errorf("at the peak load: %w", err)
+		}
+		perS = append(perS, r.PerS)
+		fmt.Fprintf(c.progress, "round %d of %d at the peak load: %.0f/s\n", round+1, c.rounds, r.PerS)
+	}
+	c.half = median(perS) / 2
+	for round := range c.rounds {
+		r, err := c.measure(ctx, alone, bench.Config{Workers: works[peak].workers, Rate: c.half})
+		if err != nil {
+			return fmt.Errorf("at half of the peak load: %w", err)
 		}
 		p99 = append(p99, r.P99)
 		fmt.Fprintf(c.progress, "round %d of %d at half of the peak load: p50 %.2f ms, p99 %.2f ms, at most %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
 	}
-	return median(p99), nil
+	c.p99 = median(p99)
+	return nil
 }
 
 func (c *comparison) measure(ctx context.Context, s *running, cfg bench.Config) (*bench.Result, error) {

@@ -270,3 +270,13 @@ func (t *trial) restart(ctx context.Context, c cluster) (time.Duration, error) {
 	})
 	return time.Since(start), err
 }
+
+// pause lets d pass, unless ctx ends.
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

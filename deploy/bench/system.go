@@ -38,11 +38,9 @@ type running struct {
 	done    func() // ends the callers
 }
 
-// stop may be called again.
 func (r *running) stop() {
 	if r.done != nil {
 		r.done()
-		r.locker, r.done = nil, nil
 	}
 	r.processes.stop()
 }
