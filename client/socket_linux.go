@@ -15,7 +15,7 @@ import (
 //
 // A system call that the runtime is told of wakes its monitor thread, which then looks every 20 us whether
 // the call blocks, until the process is idle again. A client is idle once in each commit, and those looks
-// took a tenth of its speed. These calls never block, so there is nothing to look for.
+// took a twentieth of its speed. These calls never block, so there is nothing to look for.
 //
 // But the monitor has other work. It preempts goroutines that run long, as one may that was just given a lock,
 // and unless it is woken it sleeps until the next timer. And it looks after the program's calls that do block, ever
