@@ -21,6 +21,7 @@ type recorder struct {
 	open       bool // locks are due at fixed times
 	step       time.Duration
 	progress   func(Point)
+	tallies    []*tally
 
 	mu     sync.Mutex
 	all    *hdrhistogram.Histogram // microseconds from the start to the grant
@@ -41,30 +42,73 @@ func newRecorder(cfg Config, now time.Time) *recorder {
 	}
 }
 
+// now is time.Now for half the price: it reads the monotonic clock alone.
+func (r *recorder) now() time.Time { return r.begin.Add(time.Since(r.begin)) }
+
 func (r *recorder) measuring(now time.Time) bool { return !now.Before(r.begin) && now.Before(r.end) }
 
+// tally is what one worker has counted lately. Were all to count in one place, they would wait
+// for each other there, and most with the fastest service.
+type tally struct {
+	r *recorder
+
+	mu    sync.Mutex // before recorder.mu
+	pairs int64
+	n     int
+	times [32]uint32 // microseconds from the start to the grant
+}
+
+// newTally must be called before watch.
+func (r *recorder) newTally() *tally {
+	t := &tally{r: r}
+	r.tallies = append(r.tallies, t)
+	return t
+}
+
 // locked counts a grant.
-func (r *recorder) locked(start time.Time) {
-	now := time.Now()
-	if !now.Before(r.end) {
-		r.unfinished(start)
+func (t *tally) locked(start, now time.Time) {
+	if !now.Before(t.r.end) {
+		t.r.unfinished(start)
 		return
 	}
-	if r.measuring(now) {
-		us := min(now.Sub(start), longest).Microseconds()
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		_ = r.all.RecordValue(us)
-		_ = r.recent.RecordValue(us)
+	if t.r.measuring(now) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.times[t.n] = uint32(min(now.Sub(start), longest).Microseconds())
+		if t.n++; t.n == len(t.times) {
+			t.handIn()
+		}
 	}
 }
 
 // unlocked counts a lock that was given back.
-func (r *recorder) unlocked() {
-	if r.measuring(time.Now()) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.pairs++
+func (t *tally) unlocked(now time.Time) {
+	if t.r.measuring(now) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.pairs++
+	}
+}
+
+// handIn empties the tally into the recorder. Needs t.mu.
+func (t *tally) handIn() {
+	r := t.r
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, us := range t.times[:t.n] {
+		_ = r.all.RecordValue(int64(us))
+		_ = r.recent.RecordValue(int64(us))
+	}
+	r.pairs += t.pairs
+	t.n, t.pairs = 0, 0
+}
+
+// collect empties all tallies.
+func (r *recorder) collect() {
+	for _, t := range r.tallies {
+		t.mu.Lock()
+		t.handIn()
+		t.mu.Unlock()
 	}
 }
 
@@ -115,6 +159,7 @@ func (r *recorder) watch(ctx context.Context) {
 }
 
 func (r *recorder) point(now time.Time, took time.Duration) Point {
+	r.collect()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := Point{At: rounded(now.Sub(r.begin).Seconds(), 100), PerS: rounded(float64(r.pairs-r.last)/took.Seconds(), 10), Latency: latency(r.recent)}
@@ -135,6 +180,7 @@ func latency(h *hdrhistogram.Histogram) Latency {
 func rounded(v, parts float64) float64 { return math.Round(v*parts) / parts }
 
 func (r *recorder) result() *Result {
+	r.collect()
 	took := max(0, min(time.Since(r.begin), r.end.Sub(r.begin))).Seconds()
 	res := &Result{Seconds: took, Pairs: r.pairs, Latency: latency(r.all), Series: r.points, Times: r.all, Kinds: r.kinds}
 	if took > 0 {

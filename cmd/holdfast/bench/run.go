@@ -49,7 +49,6 @@ func Run(ctx context.Context, locker func(worker int) Locker, cfg Config) *Resul
 		r.due = make(chan time.Time)
 		wg.Go(r.pace)
 	}
-	wg.Go(func() { r.watch(r.ctx) })
 	name := "bench/" + rand.Text()[:8]
 	for i := range cfg.Workers {
 		key := name
@@ -59,8 +58,10 @@ func Run(ctx context.Context, locker func(worker int) Locker, cfg Config) *Resul
 		case cfg.Keys > 1:
 			key = fmt.Sprintf("%s/%d", name, i%cfg.Keys)
 		}
-		wg.Go(func() { r.work(locker(i), key) })
+		counts := r.newTally()
+		wg.Go(func() { r.work(locker(i), key, counts) })
 	}
+	wg.Go(func() { r.watch(r.ctx) })
 	wg.Wait()
 	return r.result()
 }
@@ -73,41 +74,40 @@ type run struct {
 	due  chan time.Time  // with a rate: when the next lock should begin
 }
 
-func (r *run) work(l Locker, key string) {
+func (r *run) work(l Locker, key string, counts *tally) {
 	// Contexts of its own, as callers have: on one, all would wait in a single list.
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	late, cancelLate := context.WithCancel(r.late)
 	defer cancelLate()
-	for {
-		start, ok := r.next()
+	for now := r.now(); ; {
+		start, ok := r.next(now)
 		if !ok {
 			return
 		}
 		unlock, err := l.Lock(ctx, key)
+		if err != nil && r.ctx.Err() != nil {
+			r.unfinished(start)
+			return
+		}
+		if err == nil {
+			counts.locked(start, r.now())
+			err = unlock(late)
+		}
 		if err != nil {
-			if r.ctx.Err() != nil {
-				r.unfinished(start)
-				return
-			}
 			r.failed(err)
 			r.pause()
-			continue
 		}
-		r.locked(start)
-		if err := unlock(late); err != nil {
-			r.failed(err)
-			r.pause()
-			continue
+		if now = r.now(); err == nil {
+			counts.unlocked(now)
 		}
-		r.unlocked()
 	}
 }
 
 // next waits until a lock should begin, and returns when that was.
-func (r *run) next() (time.Time, bool) {
+func (r *run) next(now time.Time) (time.Time, bool) {
 	if r.due == nil {
-		return time.Now(), r.ctx.Err() == nil
+		return now, r.ctx.Err() == nil
 	}
 	start, ok := <-r.due
 	return start, ok

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -100,6 +101,28 @@ func TestTooHighRate(t *testing.T) {
 	}
 	if r.Max < 190 {
 		t.Errorf("the first waited all the time, not %.1f ms", r.Max)
+	}
+}
+
+// Workers count by themselves, and nothing of that is left out of the result or of the series.
+func TestEveryLockIsCounted(t *testing.T) {
+	for _, locks := range []int{1, 95} { // of each worker: fewer than a tally holds, and more
+		synctest.Test(t, func(t *testing.T) {
+			const workers = 4
+			locker := func(int) Locker {
+				return &fake{hook: func(ctx context.Context, call int) error {
+					if time.Sleep(time.Millisecond); call > locks {
+						<-ctx.Done()
+					}
+					return ctx.Err()
+				}}
+			}
+			r := Run(t.Context(), locker, Config{Workers: workers, Duration: time.Second})
+			// Beyond those there is the first worker's wait for the end.
+			if n, want := r.Times.TotalCount(), int64(workers*locks); r.Pairs != want || n != want+1 || r.Series[0].PerS != float64(10*want) {
+				t.Errorf("%d pairs and %d times of %d, %.0f/s in the first tenth of a second", r.Pairs, n, want, r.Series[0].PerS)
+			}
+		})
 	}
 }
 
