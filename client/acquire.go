@@ -31,7 +31,10 @@ func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption)
 		t.leave(ctx.Err())
 		<-t.call.done
 	}
-	lock, err := t.collect(ctx)
+	lock, err := t.accept(ctx), error(nil)
+	if lock == nil {
+		lock, err = t.collect(ctx)
+	}
 	if lock != nil {
 		c.reuse(t)
 	}

@@ -39,7 +39,7 @@ type call struct {
 	patience  time.Duration // of a call that may be repeated: until the next session is tried
 	done      chan struct{} // signalled when there is something to collect; nil if nobody waits
 	then      func(*call)   // instead of done: called with the outcome, c.mu held
-	lock      *Lock         // of a lock's keep, which is not sent once that is over
+	lock      *Lock         // of a lock's keep or release; of an acquire, the one that was offered
 
 	timer
 	state      callState
@@ -50,7 +50,7 @@ type call struct {
 	left       error         // the caller's context has ended
 	grace      time.Duration // until when the answer to a cancel is awaited
 	session    *session
-	prev, next *call // in a waiting list
+	prev, next *call // in a waiting list; next also while it is posted
 	list       *callList
 
 	sentAt    time.Duration // read right before the bytes went
@@ -179,12 +179,16 @@ func (c *Client) settle(k *call, kind, cause error) {
 			c.giveBack(k.key, k.token, k.horizon) // somebody may be waiting for the key
 		}
 	}
-	c.open--
 	if k.then != nil {
 		k.then(k)
 	}
 	k.tell()
-	if c.closed && c.open == 0 {
+	c.done()
+}
+
+// done counts one open call less. Needs c.mu.
+func (c *Client) done() {
+	if c.open--; c.closed && c.open == 0 {
 		poke(c.idle)
 	}
 }

@@ -36,6 +36,10 @@ type Client struct {
 
 	spare sync.Pool // of *Ticket; see borrow
 
+	_      [64]byte             // callers write to posted, and only read what is above
+	posted atomic.Pointer[call] // see post: the newest call, with the others behind it; nil = nothing may be posted
+	_      [64]byte
+
 	// mu guards all that follows and the state of all sessions, calls, locks and
 	// timers. It is held for moments, never across I/O, and a batch of replies
 	// or of requests takes it once.
@@ -124,7 +128,10 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 
 // submit starts a call. Needs c.mu.
 func (c *Client) submit(k *call) {
-	k.c, k.what = c, k
+	if k.c == nil { // the caller of one that was posted reads it
+		k.c = c
+	}
+	k.what = k
 	c.open++
 	first := k.sendUntil()
 	if k.op != wire.OpAcquire {

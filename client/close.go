@@ -11,13 +11,16 @@ import (
 // closeTime bounds how long Close waits for answers.
 const closeTime = time.Second
 
-// tellFirst has the contexts of finished locks end now: what works under them is told before somebody else
-// may have the keys. The release that follows counts as open meanwhile. Needs c.mu.
-func (c *Client) tellFirst() {
+// afterTelling calls release, with c.mu, once the contexts of the locks that were just finished have ended: what works
+// under them is told before somebody else may have the keys. It counts as an open call meanwhile. Needs c.mu.
+func (c *Client) afterTelling(release func()) {
 	c.open++
-	c.unlock()
-	c.mu.Lock()
-	c.open--
+	c.later(func() {
+		c.lock()
+		defer c.unlock()
+		release()
+		c.done()
+	})
 }
 
 // Close ends the client. Acquires that were not sent fail with ErrClosed; those
@@ -31,25 +34,26 @@ func (c *Client) tellFirst() {
 // be. Close returns within about a second and leaves no goroutine behind; calling it
 // again does nothing.
 func (c *Client) Close() {
-	c.mu.Lock()
+	c.lock()
 	if c.closed {
-		c.mu.Unlock()
+		c.unlock()
 		<-c.over
 		return
 	}
 	c.closed = true
 	now := c.now()
-	locks := slices.Collect(maps.Values(c.locks))
+	locks := slices.DeleteFunc(slices.Collect(maps.Values(c.locks)), (*Lock).retract)
 	for _, l := range locks {
-		l.finish(ErrClosed, true)
+		l.finish(lost)
 	}
 	if c.cfg.releaseOnClose {
-		c.tellFirst()
-		for _, l := range locks {
-			if !l.runs {
-				c.giveBack(l.key, l.token, now+closeTime)
+		c.afterTelling(func() {
+			for _, l := range locks {
+				if !l.runs {
+					c.giveBack(l.key, l.token, now+closeTime)
+				}
 			}
-		}
+		})
 	}
 	c.giveUpWaiting()
 	// Every acquire that is not late has a timer until it is decided, wherever it is: on a
@@ -70,7 +74,7 @@ func (c *Client) Close() {
 		}
 		t.Stop()
 	}
-	c.mu.Lock()
+	c.lock()
 	c.ended = true
 	for len(c.sessions) > 0 {
 		s := c.sessions[0]

@@ -111,9 +111,9 @@ func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) 
 func (c *Client) lookUpNames() {
 	defer c.wg.Done()
 	for {
-		c.mu.Lock()
+		c.lock()
 		names := slices.Collect(maps.Keys(c.addrs))
-		c.mu.Unlock()
+		c.unlock()
 		for _, name := range names {
 			ctx, cancel := context.WithTimeout(c.ctx, lookUpTime)
 			c.cfg.places.LookUp(ctx, name)

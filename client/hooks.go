@@ -73,7 +73,7 @@ func (c *Client) say(level slog.Level, msg string, args ...any) {
 
 // note is say for those who do not have c.mu.
 func (c *Client) note(level slog.Level, msg string, args ...any) {
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
 	c.say(level, msg, args...)
 }
@@ -82,10 +82,10 @@ func (c *Client) note(level slog.Level, msg string, args ...any) {
 func (c *Client) tellNews() {
 	defer close(c.told)
 	for last := false; ; {
-		c.mu.Lock()
+		c.lock()
 		news := c.untold
 		c.untold = nil
-		c.mu.Unlock()
+		c.unlock()
 		for _, f := range news {
 			c.telling.Store(int64(c.now()))
 			c.cfg.turn <- struct{}{}

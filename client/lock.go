@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -25,21 +26,21 @@ type Lock struct {
 	key   string
 	token uint64
 	owner uint64
-	lease uint8 // seconds
+	offer atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.offer
+	lease uint8                // seconds
 
-	// Guarded by Client.mu.
-	timer                // of the renewal and of the end
-	state  lockState     //
-	over   error         // why it is not held: ErrReleased, ErrClosed or ErrLost
-	detail error         // of ErrLost
-	gone   bool          // the servers know that it is over, or are being told
-	end    time.Duration // when the client stops believing
+	// Guarded by Client.mu. The small ones stand together: locks are all that a busy client allocates.
+	state  lockState
+	gone   bool // the servers know that it is over, or are being told
 	renews bool
+	danger bool          // see Hooks.Jeopardy
+	runs   bool          // a function under it, which may outlast it
+	timer                // of the renewal and of the end
+	detail error         // why it was lost; nil = the client was closed
+	end    time.Duration // when the client stops believing
 	next   time.Duration // of renewals
 	keep   *call         // the renewal under way
-	danger bool          // see Hooks.Jeopardy
 	early  func()        // called once, shortly before the end
-	runs   bool          // a function under it, which may outlast it
 	lostCh chan struct{}
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -84,7 +85,7 @@ func (l *Lock) Lease() time.Duration { return seconds(l.lease) }
 // Ask anew instead of keeping the answer: a time.Time does not count suspension.
 func (l *Lock) Expires() time.Time {
 	now := time.Now() // before the client's clock: a pause in between makes the answer too early
-	l.c.mu.Lock()
+	l.c.lock()
 	defer l.c.unlock()
 	left := l.end - l.c.now()
 	if l.state != held {
@@ -97,7 +98,7 @@ func (l *Lock) Expires() time.Time {
 // ran out without a renewal, the servers say that it is over, or the client was
 // closed. It is not closed by Release.
 func (l *Lock) Lost() <-chan struct{} {
-	l.c.mu.Lock()
+	l.c.lock()
 	defer l.c.unlock()
 	if l.lostCh == nil {
 		l.lostCh = make(chan struct{})
@@ -112,10 +113,10 @@ func (l *Lock) Lost() <-chan struct{} {
 // ErrLost or ErrClosed. Unlike Lost it reads the clock, so it is right at once
 // in a process that has been frozen.
 func (l *Lock) Err() error {
-	l.c.mu.Lock()
+	l.c.lock()
 	defer l.c.unlock()
 	l.look(l.c.now())
-	return l.over
+	return l.over()
 }
 
 // Context ends when the lock is lost or released; context.Cause tells which:
@@ -123,12 +124,12 @@ func (l *Lock) Err() error {
 // the end, and does not end with the context that was given to Acquire: Do gives its
 // function one that ends with either.
 func (l *Lock) Context() context.Context {
-	l.c.mu.Lock()
+	l.c.lock()
 	defer l.c.unlock()
 	if l.ctx == nil {
 		l.ctx, l.cancel = context.WithCancelCause(context.WithValue(context.Background(), tokenKey{}, l.token))
 		if l.state != held {
-			cancel, over := l.cancel, l.over
+			cancel, over := l.cancel, l.over()
 			l.c.later(func() { cancel(over) })
 		}
 	}
@@ -145,22 +146,20 @@ func (l *Lock) look(now time.Duration) {
 // lose ends the lock because it can no longer be believed in. Needs c.mu.
 func (l *Lock) lose(why error) {
 	l.detail = why
-	l.finish(ErrLost, true)
+	l.finish(lost)
 	l.c.say(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
 }
 
 // finish ends the lock, once. Needs c.mu.
-func (l *Lock) finish(over error, isLost bool) {
+func (l *Lock) finish(how lockState) {
 	if l.state != held {
 		return
 	}
 	c := l.c
-	l.state, l.over = released, over
-	if isLost {
-		l.state = lost
-		if l.lostCh != nil {
-			close(l.lostCh)
-		}
+	l.state = how
+	isLost, over := how == lost, l.over()
+	if l.lostCh != nil && isLost {
+		close(l.lostCh)
 	}
 	if f := c.cfg.hooks.Lost; f != nil && isLost {
 		why := l.why()
@@ -179,7 +178,7 @@ func (l *Lock) finish(over error, isLost bool) {
 
 // warn has f called once when the lock nears its end, or is lost, for a function that now begins.
 func (l *Lock) warn(f func()) {
-	l.c.mu.Lock()
+	l.c.lock()
 	defer l.c.unlock()
 	if l.state != held {
 		l.c.later(f)
@@ -189,12 +188,25 @@ func (l *Lock) warn(f func()) {
 	l.arm()
 }
 
+// over is what Err says. Needs c.mu.
+func (l *Lock) over() error {
+	switch {
+	case l.state == held:
+		return nil
+	case l.state == released:
+		return ErrReleased
+	case l.detail == nil:
+		return ErrClosed
+	}
+	return ErrLost
+}
+
 // why says why a lock is over. Needs c.mu.
 func (l *Lock) why() error {
 	if l.detail != nil {
-		return joined{l.over, l.detail}
+		return joined{l.over(), l.detail}
 	}
-	return l.over
+	return l.over()
 }
 
 // notHeld is the error of an operation on a lock that is over. Needs c.mu.
@@ -224,35 +236,43 @@ func (l *Lock) Release(ctx context.Context) error {
 func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	c := l.c
 	t := c.borrow()
-	k := t.call.asRelease(l.key, l.token, now, now+transport)
-	c.mu.Lock()
-	if l.look(now); l.state != held {
-		err := l.notHeld("release")
-		if l.state == lost && !l.gone && !c.closed {
-			// The servers may protect it for a moment more; nobody needs that.
-			l.gone = true
-			c.giveBack(l.key, l.token, now+transport)
-		}
-		c.unlock()
-		return err
-	}
-	protected := l.end
-	k.horizon = protected
-	l.finish(ErrReleased, false)
-	if l.cancel != nil {
-		c.tellFirst()
-	}
-	c.submit(k)
-	c.unlock()
+	k := &t.call
+	k.c, k.op, k.lock, k.key, k.token = c, wire.OpRelease, l, l.key, l.token
+	k.start, k.deadline, k.patience = now, now+transport, maxPatience
+	c.post(k)
 	err := c.await(ctx, k)
 	if err == nil {
 		c.reuse(t)
-	} else if errors.Is(err, ErrNotHeld) {
-		c.mu.Lock()
-		defer c.unlock()
-		if k.repeated && k.settledAt < protected {
-			return nil
-		}
+		return nil
+	}
+	c.lock()
+	defer c.unlock()
+	if cancel, over := l.cancel, l.over(); cancel != nil {
+		c.later(func() { cancel(over) }) // who has begun the call may not have come to it yet
+	}
+	if errors.Is(err, ErrNotHeld) && k.repeated && k.settledAt < k.horizon {
+		return nil
 	}
 	return err
+}
+
+// letGo ends the lock and submits its release. Needs c.mu.
+func (l *Lock) letGo(k *call) {
+	c := l.c
+	if l.look(k.start); l.state != held {
+		if l.state == lost && !l.gone && !c.closed {
+			// The servers may protect it for a moment more; nobody needs that.
+			l.gone = true
+			c.giveBack(l.key, l.token, k.deadline)
+		}
+		k.turnAway(ErrNotHeld, l.why())
+		return
+	}
+	k.horizon = l.end
+	l.finish(released)
+	if l.cancel == nil {
+		c.submit(k)
+		return
+	}
+	c.afterTelling(func() { c.submit(k) })
 }

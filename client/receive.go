@@ -19,8 +19,8 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 	for {
 		var reply wire.Reply
 		err := r.Read(&reply)
-		s.c.mu.Lock()
-		s.c.woken = woken // until unlock has signalled them
+		s.c.lock()
+		s.c.woken = append(woken, s.c.woken...) // until unlock has signalled them
 		if err == nil {
 			err = s.receive(r, &reply)
 		}
@@ -106,6 +106,8 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 			c.tooLate(k, k.left)
 		case now >= k.deadline:
 			c.tooLate(k, errLateGrant)
+		case k.borrowed() && !c.closed:
+			c.offer(k)
 		default:
 			k.tell() // the gate is where the caller collects it
 		}

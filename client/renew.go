@@ -27,6 +27,9 @@ func (l *Lock) arm() {
 
 // alarm renews the lock, warns of its end, or ends it.
 func (l *Lock) alarm(now time.Duration) {
+	if l.retract() {
+		return
+	}
 	if l.look(now); l.state != held {
 		return
 	}
@@ -134,9 +137,9 @@ func (l *Lock) disown(why error) {
 
 // disown is that for a grant of which this client may have no Lock.
 func (c *Client) disown(key string, token uint64, why error) {
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
-	if l := c.locks[token]; l != nil && l.key == key {
+	if l := c.lockOf(key, token); l != nil {
 		l.disown(why)
 	}
 }
@@ -154,7 +157,7 @@ func (l *Lock) Keep(ctx context.Context) error {
 
 func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c := l.c
-	c.mu.Lock()
+	c.lock()
 	if l.look(now); l.state != held {
 		defer c.unlock()
 		return l.notHeld("keep")
@@ -172,7 +175,7 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c.unlock()
 	err := c.await(ctx, k)
 	if err == nil {
-		c.mu.Lock()
+		c.lock()
 		defer c.unlock()
 		if l.state == lost { // the answer came after the end
 			return l.notHeld("keep")

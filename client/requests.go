@@ -65,9 +65,9 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 	}
 	lease = seconds(k.lease)
 	end := k.sentAt + lease - margin(lease)
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
-	if l := c.locks[token]; l != nil && l.key == key {
+	if l := c.lockOf(key, token); l != nil {
 		if l.look(c.now()); l.state == held {
 			l.end = max(l.end, end)
 			l.arm()
@@ -95,7 +95,7 @@ func (c *Client) ask(ctx context.Context, k *call, bad error) error {
 	k.owner = newOwner()
 	k.deadline = k.start + transport
 	k.done = make(chan struct{})
-	c.mu.Lock()
+	c.lock()
 	if c.closed {
 		c.unlock()
 		return newError(opName(k.op), k.key, ErrClosed, nil)
@@ -112,7 +112,7 @@ func (c *Client) await(ctx context.Context, k *call) error {
 	case <-k.done:
 	case <-ctx.Done():
 		left := ctx.Err() // a context may be anyone's, and ask this client
-		c.mu.Lock()
+		c.lock()
 		defer c.unlock()
 		if k.state == settled {
 			c.later(func() { <-k.done }) // or it would wake who borrows the call next

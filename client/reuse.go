@@ -11,6 +11,9 @@ func (c *Client) borrow() *Ticket {
 	return &Ticket{call: call{done: make(chan struct{}, 1)}}
 }
 
+// borrowed says that one goroutine waits for the call.
+func (k *call) borrowed() bool { return cap(k.done) > 0 }
+
 // reuse takes back a borrowed ticket whose call has succeeded, and whose signal was received.
 // Nothing refers to such a call. One that failed may still be in a session's queue, or wait for a grant to give back.
 func (c *Client) reuse(t *Ticket) {

@@ -151,10 +151,10 @@ func (c *Client) seekLeader() {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	for {
-		c.mu.Lock()
+		c.lock()
 		if !c.wantsLeader() {
 			c.seeking = false
-			c.mu.Unlock()
+			c.unlock()
 			return
 		}
 		now := c.now()
@@ -170,7 +170,7 @@ func (c *Client) seekLeader() {
 				sleep = min(sleep, a.next-now)
 			}
 		}
-		c.mu.Unlock()
+		c.unlock()
 		t.Reset(sleep)
 		select {
 		case <-t.C:
@@ -184,7 +184,7 @@ func (c *Client) seekLeader() {
 func (c *Client) try(ctx context.Context, address string) {
 	defer c.wg.Done()
 	g, moved, err := c.greet(ctx, address)
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
 	now := c.now()
 	a := c.addrs[address]
@@ -238,7 +238,7 @@ func (c *Client) grow(address string) {
 	go func() {
 		defer c.wg.Done()
 		g, _, err := c.greet(c.ctx, address)
-		c.mu.Lock()
+		c.lock()
 		defer c.unlock()
 		c.growing = false
 		now := c.now()

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -44,8 +43,6 @@ type session struct {
 	addr string
 	wake chan struct{} // the writer has something to do
 	read chan struct{} // closed when the reader has ended
-
-	added atomic.Uint64 // calls, ever
 
 	out       []*call          // not sent, oldest first; those no longer ours are skipped
 	next      int              // out[:next] is sent or skipped
@@ -88,7 +85,6 @@ func (s *session) add(k *call, now time.Duration) {
 		s.acquires++
 	}
 	s.out = append(s.out, k)
-	s.added.Add(1)
 	if s.timer.pos == 0 {
 		s.lastRead = now // nothing was owed until now
 		s.c.schedule(&s.timer, now+quietTime)
@@ -131,15 +127,7 @@ func (s *session) writeLoop() {
 	sent := 0
 	for {
 		<-s.wake
-		// Others that are ready to run are about to queue requests: let them, for as long as
-		// some do, and one Write carries all.
-		for begun := time.Now(); ; {
-			before := s.added.Load()
-			runtime.Gosched()
-			if s.added.Load() == before || time.Since(begun) > maxYield {
-				break
-			}
-		}
+		s.c.gather()
 		var alive bool
 		buf, alive = s.encode(buf[:0])
 		if !alive {
@@ -159,14 +147,32 @@ func (s *session) writeLoop() {
 	}
 }
 
+// gather lets others go first that are ready to run, for as long as some of them post
+// calls: one Write carries all.
+func (c *Client) gather() {
+	c.openPost()
+	for begun := time.Now(); ; {
+		before := c.posted.Load()
+		runtime.Gosched()
+		if c.posted.Load() == before || time.Since(begun) > maxYield {
+			return
+		}
+	}
+}
+
 // encode takes what is due into buf. This is the last moment before the bytes go: waits are
 // recomputed and what is too late is not sent.
 func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	c := s.c
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
+	c.closePost()
 	if s.err != nil {
 		return buf, false
+	}
+	select {
+	case <-s.wake: // for what is taken now
+	default:
 	}
 	s.inWrite = s.inWrite[:0]
 	now := c.now()
@@ -182,7 +188,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 			c.settleUnsent(k, kind, cause)
 			continue
 		}
-		if k.lock != nil && k.lock.state != held {
+		if k.op == wire.OpKeep && k.lock != nil && k.lock.state != held {
 			c.settleUnsent(k, ErrNotHeld, k.lock.why()) // or the key would stay taken for one lease more
 			continue
 		}
@@ -231,7 +237,7 @@ func (s *session) writeFailed(err error) {
 		err = errors.New("short write")
 	}
 	_ = s.conn.SetReadDeadline(time.Now().Add(drainTime))
-	s.c.mu.Lock()
+	s.c.lock()
 	s.fail(fmt.Errorf("write to %s: %w", s.addr, err))
 	s.c.unlock()
 }
@@ -259,7 +265,7 @@ func (s *session) abort(err error) {
 // sent is how many bytes the last Write took.
 func (s *session) finish(sent int) {
 	c := s.c
-	c.mu.Lock()
+	c.lock()
 	now := c.now()
 	s.unqueue()
 	s.unsend(sent) // goes in front of what came later
@@ -269,7 +275,7 @@ func (s *session) finish(sent int) {
 	<-s.read // replies that came before the end still count
 	_ = s.raw.Close()
 
-	c.mu.Lock()
+	c.lock()
 	now = c.now()
 	for _, k := range s.pending {
 		s.drop(k)

@@ -49,7 +49,7 @@ func (t *Ticket) Cancel() { t.leave(context.Canceled) }
 
 func (t *Ticket) leave(why error) {
 	c := t.call.c
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
 	c.leave(&t.call, why, cancelGrace)
 }
@@ -58,25 +58,22 @@ func (t *Ticket) leave(why error) {
 func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []AcquireOption) {
 	now := c.now()
 	k := &t.call
-	k.c, k.op, k.key, k.start, k.state = c, wire.OpAcquire, key, now, settled
+	k.c, k.op, k.key, k.start = c, wire.OpAcquire, key, now
 	a, err := newAcquireConfig(key, opts)
-	k.owner, k.immediate, k.renew, k.lease = newOwner(), a.wait == 0, a.renew, wholeSeconds(a.lease)
+	k.immediate, k.renew, k.lease = a.wait == 0, a.renew, wholeSeconds(a.lease)
 	k.horizon, k.deadline = now+a.wait, now+a.wait+transport
 	left := ctx.Err() // a context may be anyone's, and ask this client
-	c.mu.Lock()
-	defer c.unlock()
-	switch {
-	case err != nil:
-		k.kind, k.cause = ErrRefused, err
-	case left != nil:
-		k.kind = left
-	case c.closed:
-		k.kind = ErrClosed
-	default:
-		c.submit(k)
+	if err == nil && left == nil {
+		c.post(k)
 		return
 	}
-	k.tell()
+	c.lock()
+	defer c.unlock()
+	if err != nil {
+		k.turnAway(ErrRefused, err)
+	} else {
+		k.turnAway(left, nil)
+	}
 }
 
 // collect is the delivery gate. Under the mutex it decides once between handing
@@ -87,8 +84,11 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 	k := &t.call
 	c := k.c
 	left := ctx.Err() // a context may be anyone's, and ask this client
-	c.mu.Lock()
+	c.lock()
 	defer c.unlock()
+	if k.lock != nil {
+		k.lock.retract()
+	}
 	now := c.now()
 	if k.state == granted {
 		switch {

@@ -103,7 +103,7 @@ func (c *Client) runTimers() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
 	for {
-		c.mu.Lock()
+		c.lock()
 		now := c.now()
 		for len(c.ordered()) > 0 && c.timers[0].at <= now {
 			heap.Pop(&c.timers).(*timer).what.alarm(now)
