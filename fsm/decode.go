@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"unsafe"
 )
 
 // DecodeEntry decodes one entry. It returns ErrVersion for a format or an
@@ -13,7 +14,7 @@ import (
 // counts and lengths the input claims. The entry does not refer to b.
 func DecodeEntry(b []byte) (*Entry, error) {
 	e := new(Entry)
-	if err := e.decode(b); err != nil {
+	if err := e.decode(slices.Clone(b)); err != nil {
 		return nil, err
 	}
 	return e, nil
@@ -23,8 +24,8 @@ func DecodeEntry(b []byte) (*Entry, error) {
 // a key of one byte, token.
 const minKeyedOp = 1 + 1 + 1 + 8
 
-// decode sets e from b, using the room that e.Ops has. All texts are cut from
-// one copy of b: keep a Clone of a text that is to outlive the entry.
+// decode sets e from b, using the room that e.Ops has. Its texts are parts of b,
+// which must not change while they are in use: keep a Clone of one that is to outlive the entry.
 func (e *Entry) decode(b []byte) error {
 	e.Ops = e.Ops[:0]
 	if len(b) == 0 {
@@ -33,7 +34,7 @@ func (e *Entry) decode(b []byte) error {
 	if b[0] != entryFormat {
 		return fmt.Errorf("%w: entry format %d, this program knows %d", ErrVersion, b[0], entryFormat)
 	}
-	d := decoder{b: b[1:], whole: string(b)}
+	d := decoder{b: b[1:], whole: unsafe.String(&b[0], len(b))}
 	e.Epoch, e.Stamp = d.u64(), time.Duration(d.u64())
 	n := d.uvarint()
 	if e.Stamp < 0 || e.Stamp > maxStamp {
@@ -49,15 +50,15 @@ func (e *Entry) decode(b []byte) error {
 	// slice as they are read, so a false count costs little.
 	e.Ops = slices.Grow(e.Ops, min(int(n), len(d.b)/minKeyedOp+1))
 	for i := range int(n) {
-		var op Op
-		d.op(&op)
+		e.Ops = append(e.Ops, Op{})
+		op := &e.Ops[i]
+		d.op(op)
 		if d.err == nil {
 			d.err = op.validate(int(n))
 		}
 		if d.err != nil {
 			return fmt.Errorf("operation %d: %w", i, d.err)
 		}
-		e.Ops = append(e.Ops, op)
 	}
 	if len(d.b) != 0 {
 		return fmt.Errorf("%w: %d bytes after the last operation", ErrCorrupt, len(d.b))

@@ -207,3 +207,27 @@ func TestEmptyIdentityIsNone(t *testing.T) {
 		}
 	}
 }
+
+// Apply reads an entry where it is. Nothing in the table may go on referring to it.
+func TestNothingIsKeptOfAnEntrysBytes(t *testing.T) {
+	grant := Op{Kind: KindGrant, Key: "granted", Owner: 1, Lease: time.Minute, Label: "label", Addr: "addr", Identity: "who"}
+	staged := Op{Kind: KindStage, Key: "staged", Token: 1, Lease: time.Minute, Label: "other", Addr: "there", Identity: "else"}
+	keep := Op{Kind: KindKeep, Key: "granted", Token: 1, Lease: time.Minute, Identity: "who"}
+	takeover := func(staged uint64) []Op {
+		return []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1", ClientAddr: "a:1", AdminAddr: "a:2", Staged: staged}}}
+	}
+	intact, wiped := NewTable(fnv1a), NewTable(fnv1a)
+	for i, e := range []Entry{{Ops: takeover(0)}, {Epoch: 1, Ops: []Op{grant, keep, staged}}, {Ops: takeover(1)}} {
+		intact.Apply(uint64(i+1), encode(&e))
+		data := encode(&e)
+		decoded, _ := DecodeEntry(data)
+		wiped.Apply(uint64(i+1), data)
+		clear(data)
+		if intact.Hash() != wiped.Hash() || !bytes.Equal(encode(decoded), encode(&e)) {
+			t.Fatalf("entry %d is still referred to", i+1)
+		}
+	}
+	if wiped.Len() != 2 {
+		t.Errorf("%d grants, want 2", wiped.Len())
+	}
+}

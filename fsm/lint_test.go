@@ -17,7 +17,7 @@ import (
 func TestCoreIsDeterministic(t *testing.T) {
 	forbidden := map[string]bool{"time.Now": true, "time.Since": true, "time.Until": true, "time.After": true, "time.Sleep": true,
 		"time.NewTimer": true, "time.NewTicker": true, "time.AfterFunc": true, "time.Tick": true}
-	imports := map[string]bool{"math/rand": true, "math/rand/v2": true, "crypto/rand": true, "os": true, "unsafe": true, "net": true, "runtime": true, "hash/maphash": true}
+	imports := map[string]bool{"math/rand": true, "math/rand/v2": true, "crypto/rand": true, "os": true, "net": true, "runtime": true, "hash/maphash": true}
 	for _, name := range sources(t) {
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, nil, 0)
@@ -35,7 +35,7 @@ func TestCoreIsDeterministic(t *testing.T) {
 			case *ast.GoStmt:
 				t.Errorf("%s starts a goroutine", fset.Position(n.Pos()))
 			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && forbidden[x.Name+"."+n.Sel.Name] {
+				if x, ok := n.X.(*ast.Ident); ok && (forbidden[x.Name+"."+n.Sel.Name] || x.Name == "unsafe" && n.Sel.Name != "String") { // which shows no address
 					t.Errorf("%s uses %s.%s", fset.Position(n.Pos()), x.Name, n.Sel.Name)
 				}
 			}

@@ -150,7 +150,7 @@ func (t *Table) find(key string) (place, held) {
 // Apply executes one encoded entry. An entry of another epoch than the current
 // one changes nothing (Result.Stale). One that cannot be understood changes
 // nothing either and sets Result.Err, for itself and for all that come after
-// it: an entry is never skipped.
+// it: an entry is never skipped. entry must not change during the call, and is not kept.
 func (t *Table) Apply(index uint64, entry []byte) Result {
 	e := &t.entry
 	err := e.decode(entry)
@@ -192,8 +192,10 @@ func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	if s.clusterID == ([16]byte{}) {
 		s.clusterID = to.ClusterID
 	}
-	s.leader = *to
-	s.leader.Staged, s.leader.Unused = 0, 0 // of this entry alone, not of the leader
+	s.leader = Takeover{ // the rest is of this entry alone, not of the leader
+		NodeID: strings.Clone(to.NodeID), ClientAddr: strings.Clone(to.ClientAddr), AdminAddr: strings.Clone(to.AdminAddr),
+		TokenFloor: to.TokenFloor, ClusterID: to.ClusterID,
+	}
 	staged := t.staged
 	t.staged = nil
 	if to.Staged > 0 && to.Staged == uint64(len(staged)) {
