@@ -1,6 +1,10 @@
 package frontend
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+)
 
 // granting stands for a holder's token that is not known yet, because the
 // grant is proposed and not applied. No real token has this value: the counter
@@ -37,6 +41,25 @@ type keyState struct {
 	holder     uint64
 	head, tail *waiter
 	n          int
+
+	left standing // what the latest settled operation has left in the table
+}
+
+// standing is what the table has of a key, as far as an outcome tells.
+type standing struct {
+	known    bool
+	token    uint64        // 0 = no grant
+	deadline time.Duration // cluster time
+}
+
+func standingAfter(o fsm.Outcome) standing {
+	switch o.Code {
+	case fsm.Granted, fsm.Kept, fsm.Held:
+		return standing{true, o.Token, o.Deadline}
+	case fsm.Released, fsm.Expired:
+		return standing{known: true}
+	}
+	return standing{}
 }
 
 // idle says that the table alone speaks for the key.

@@ -66,8 +66,8 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 	}
 	for i := range e.recs {
 		r := &e.recs[i]
-		if current && r.key != nil && !r.stray {
-			r.key.inflight--
+		if current && r.key != nil {
+			q.noteOutcome(e, r, outcomes[i])
 		}
 		if outcomes[i].Code == fsm.Forbidden {
 			q.forbidden(r)
@@ -96,17 +96,32 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 	q.restAll(e)
 }
 
-// restAll lets the keys of a settled entry rest. Strays name theirs only: the
-// state may have been dropped or made anew meanwhile, and a token that was
+// stateOf returns the state of a record's key, or nil. Strays name theirs only: the
+// state may have been dropped or made anew meanwhile.
+func (q *sequencer) stateOf(r *record) *keyState {
+	if r.stray {
+		return q.keys[r.key.key]
+	}
+	return r.key
+}
+
+// noteOutcome takes an executed operation off its key's account. What it has left spares the next request for
+// that key a look into the table, but only if no later entry can have been settled before.
+func (q *sequencer) noteOutcome(e *entry, r *record, o fsm.Outcome) {
+	if !r.stray {
+		r.key.inflight--
+	}
+	if k := q.stateOf(r); k != nil {
+		k.left = standingAfter(o)
+		k.left.known = k.left.known && e.number == q.proposed
+	}
+}
+
+// restAll lets the keys of a settled entry rest, also those of strays: a token that was
 // guessed right has made the prediction wrong.
 func (q *sequencer) restAll(e *entry) {
 	for i := range e.recs {
-		r := &e.recs[i]
-		k := r.key
-		if r.stray {
-			k = q.keys[k.key]
-		}
-		if k != nil {
+		if k := q.stateOf(&e.recs[i]); k != nil {
 			q.rest(k)
 		}
 	}

@@ -176,6 +176,12 @@ func (h *history) reply(p *tracked, r wire.Reply) {
 	}
 }
 
+// held says whether the table has a grant of the key whose lease goes on.
+func (q *sequencer) held(key string) bool {
+	g, ok := q.table.Lookup(key)
+	return ok && g.Deadline > q.clock.cluster
+}
+
 // noKeyFreeAndWaitedFor: with nothing of the key in flight, a key that somebody
 // waits for is held, unless expiries are put off: until an entry in flight has
 // settled, or because the log has just turned something away.
@@ -184,7 +190,7 @@ func (h *history) noKeyFreeAndWaitedFor() {
 		q := h.srv.q
 		putOff := q.flying > 0 || q.mono < q.retryAt
 		for _, k := range q.keys {
-			if _, held := q.held(k.key); k.inflight == 0 && k.n > 0 && !held && !putOff {
+			if k.inflight == 0 && k.n > 0 && !q.held(k.key) && !putOff {
 				h.t.Errorf("seed %d: %s is free and %d wait for it", h.seed, k.key, k.n)
 			}
 			if k.inflight < 0 || k.idle() && !k.recent {

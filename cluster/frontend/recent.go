@@ -2,7 +2,7 @@ package frontend
 
 // Most keys that are asked for were asked for a moment ago: a release follows its acquire, and the next
 // acquire that. So the latest states stay when their keys are idle, and such a request allocates nothing.
-// Only the room is used again, and for the same key: what an idle state says is never believed.
+// Only the room is used again, and for the same key: what an idle state predicts is never believed.
 
 // keptKeys is how many stay: some 3 MB with the longest keys.
 const keptKeys = 4096
@@ -32,7 +32,7 @@ func (q *sequencer) intern(key []byte) string {
 	return string(key)
 }
 
-// state returns the key's state; that of an idle key is made from the table.
+// state returns the key's state; that of an idle key says what the table has.
 func (q *sequencer) state(key string) *keyState {
 	k := q.keys[key]
 	if k == nil {

@@ -23,10 +23,12 @@ type sequencer struct {
 
 	leading bool
 	epoch   uint64
-	clock   leaderClock
-	moment                // of the latest look
-	stamped time.Duration // monotonic time of the latest stamp
-	retryAt time.Duration // monotonic; nothing is proposed before it
+	// overtaken: the table has entries of a later epoch, whose outcomes nobody tells here. Follow is about to come.
+	overtaken bool
+	clock     leaderClock
+	moment                  // of the latest look
+	stamped   time.Duration // monotonic time of the latest stamp
+	retryAt   time.Duration // monotonic; nothing is proposed before it
 
 	keys     map[string]*keyState
 	recent   recentKeys
@@ -105,6 +107,7 @@ func (q *sequencer) look(at moment) {
 		q.clock.skip(at)
 	}
 	q.clock.now(at)
+	q.overtaken = q.table.Epoch() != q.epoch
 }
 
 // finish proposes what can be proposed and lets the sessions write.
@@ -276,16 +279,15 @@ func (q *sequencer) aim(key string, token uint64, r record) record {
 
 // predict makes the prediction of a key that nothing is on its way for.
 func (q *sequencer) predict(k *keyState) {
-	k.holder = 0
-	if g, held := q.held(k.key); held {
-		k.holder = g.Token
+	now := k.left
+	if !now.known || q.overtaken {
+		g, _ := q.table.Lookup(k.key)
+		now = standing{token: g.Token, deadline: g.Deadline}
 	}
-}
-
-// held looks the key up in the table. A lease that has run out does not count.
-func (q *sequencer) held(key string) (fsm.Grant, bool) {
-	g, ok := q.table.Lookup(key)
-	return g, ok && g.Deadline > q.clock.cluster
+	k.holder = 0
+	if now.deadline > q.clock.cluster {
+		k.holder = now.token
+	}
 }
 
 // rest lets go of the state of a key that the table alone can speak for, and sees

@@ -237,7 +237,10 @@ func (c *simChecker) decided(n *simNode) {
 	n.sealed = nil
 	q := n.q
 	for _, k := range q.keys {
-		if _, held := q.held(k.key); k.inflight == 0 && k.n > 0 && !held && q.flying == 0 && q.mono >= q.retryAt {
+		if g, _ := q.table.Lookup(k.key); k.left.known && q.flying == 0 && !q.overtaken && (k.left.token != g.Token || k.left.deadline != g.Deadline) {
+			c.fail("%s: remembered as %+v, the table has %+v", k.key, k.left, g)
+		}
+		if k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.flying == 0 && q.mono >= q.retryAt {
 			c.fail("n%d: %s is free and %d wait for it", n.id, k.key, k.n)
 		}
 		if k.inflight < 0 || k.idle() && !k.recent || q.flying < 0 || q.grants < 0 {
