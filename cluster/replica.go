@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -62,6 +63,22 @@ type ownSnapshot struct {
 	raft.FSMSnapshot
 	r *replica
 }
+
+func (s ownSnapshot) Persist(sink raft.SnapshotSink) error {
+	return s.FSMSnapshot.Persist(unhurried{sink})
+}
+
+// unhurried pauses after each write of a snapshot, some 64 KiB. Go looks at the network when it has a core with nothing
+// to do, and otherwise every 10 ms: on one core each step of each commit would wait for that.
+type unhurried struct{ raft.SnapshotSink }
+
+func (u unhurried) Write(b []byte) (int, error) {
+	defer time.Sleep(snapshotPause)
+	return u.SnapshotSink.Write(b)
+}
+
+// snapshotPause is about as long as it takes to make what one write brings.
+const snapshotPause = 250 * time.Microsecond
 
 func (s ownSnapshot) Release() {
 	s.r.taking.Store(0)

@@ -1,6 +1,14 @@
 package cluster
 
-import "testing"
+import (
+	"io"
+	"net"
+	"runtime"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
 
 // While a node that was started goes through its log, the leader of an earlier term may be the one
 // of now, and have had another address then. Who took that for "it follows" stopped the next node.
@@ -20,4 +28,52 @@ func TestNoLeaderIsNamedBeforeItsTermIsApplied(t *testing.T) {
 		t.Fatal(got.err)
 	}
 	eventually(t, "the leader to be named", func() bool { return tn.n.LeaderClientAddr() == want })
+}
+
+// busySnapshot is written without ever waiting for anything.
+type busySnapshot struct {
+	raft.FSMSnapshot
+	writes int
+}
+
+func (s busySnapshot) Persist(sink raft.SnapshotSink) (err error) {
+	for i := 0; i < s.writes && err == nil; i++ {
+		_, err = sink.Write(nil)
+	}
+	return err
+}
+
+// On one core the network was looked at every 10 ms while a snapshot was written, and a lock took 300 ms.
+func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	conn, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	echo, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer echo.Close()
+	var trips atomic.Int64
+	go func() { _, _ = io.Copy(echo, echo) }()
+	go func() {
+		for b, err := []byte{0}, error(nil); err == nil; trips.Add(1) {
+			_, _ = conn.Write(b)
+			_, err = conn.Read(b)
+		}
+	}()
+	const writes = 200
+	if err := (ownSnapshot{FSMSnapshot: busySnapshot{writes: writes}}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
+		t.Fatal(err)
+	}
+	if n := trips.Load(); n < writes/4 {
+		t.Errorf("%d round trips beside %d writes", n, writes)
+	}
 }
