@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"runtime"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,7 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// etcd is three members with etcd's own defaults.
+// etcd is three members with etcd's own defaults. They share the cores as the nodes of "holdfast dev" do,
+// which is of use to them too.
 type etcd struct {
 	path string
 	port int
@@ -22,6 +25,9 @@ const members = 3
 
 func (e *etcd) start(_ context.Context, p *processes, port int) error {
 	e.port = port
+	if os.Getenv("GOMAXPROCS") == "" {
+		p.env = []string{fmt.Sprint("GOMAXPROCS=", max(runtime.GOMAXPROCS(0)/members, 1))}
+	}
 	var cluster []string
 	for i := range members {
 		cluster = append(cluster, fmt.Sprintf("e%d=http://127.0.0.1:%d", i, port+members+i))

@@ -13,7 +13,8 @@ import (
 
 // processes are the servers of one system. They end with this program however it ends.
 type processes struct {
-	dir  string // for their logs
+	dir  string   // for their logs
+	env  []string // beyond this program's
 	list []*exec.Cmd
 	gone []chan struct{}
 }
@@ -27,6 +28,7 @@ func (p *processes) start(name string, argv ...string) error {
 	defer log.Close()
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, log, log
+	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -49,7 +50,10 @@ same directory, the cluster goes on where it was.
 
 A node that dies, say by kill -9, is left dead and reported, unless --restart is
 given. "holdfast dev stop" and "holdfast dev start" do that to single nodes from
-another terminal. Arguments after "--" are handed to every "holdfast serve".`,
+another terminal. Arguments after "--" are handed to every "holdfast serve".
+
+Each node computes on a third of the cores, at least one, unless GOMAXPROCS says
+on how many.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); len(args) > 0 && dash != 0 {
 				return usagef("%q is one argument too many; flags for the nodes go after \"--\"", args[0])
@@ -104,7 +108,7 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	defer fleet.stop(cfg.grace, signals)
 	for i := range devNodes {
 		n := newDevNode(exe, dir, cfg, i)
-		n.environ = a.environ
+		n.environ = withShareOfCores(a.environ, runtime.GOMAXPROCS(0))
 		if err := fleet.start(n); err != nil {
 			return failf(ExitFailed, "start %s: %v", n.id, err)
 		}

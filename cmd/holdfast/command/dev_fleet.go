@@ -66,6 +66,16 @@ func newDevNode(exe, dir string, cfg devConfig, i int) *devNode {
 	return n
 }
 
+// withShareOfCores is the environment for a node. Each would take all cores for its own, and pass its work
+// on to threads that only push those of the others aside.
+func withShareOfCores(environ []string, cores int) []string {
+	const name = "GOMAXPROCS="
+	if slices.ContainsFunc(environ, func(v string) bool { return strings.HasPrefix(v, name) && v != name }) {
+		return environ
+	}
+	return append(slices.Clip(environ), name+strconv.Itoa(max(cores/devNodes, 1)))
+}
+
 func (n *devNode) describe(scheme string) string {
 	return fmt.Sprintf("%s  pid %-7d client %s  admin %s%s  log %s", n.id, n.cmd.Process.Pid, n.client, scheme, n.admin, n.logPath)
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -30,5 +31,22 @@ func TestStartRightAfterStop(t *testing.T) {
 			t.Errorf("after %s and start process %d is the node's, before it was %d", signal, now, before)
 		}
 		f.mu.Unlock()
+	}
+}
+
+func TestNodesShareTheCores(t *testing.T) {
+	for _, c := range []struct {
+		environ []string
+		cores   int
+		want    string
+	}{
+		{nil, 2, "GOMAXPROCS=1"},
+		{[]string{"A=1"}, 16, "A=1 GOMAXPROCS=5"},
+		{[]string{"GOMAXPROCS=4"}, 4, "GOMAXPROCS=4"},
+		{[]string{"GOMAXPROCS="}, 6, "GOMAXPROCS= GOMAXPROCS=2"}, // the last one counts
+	} {
+		if got := strings.Join(withShareOfCores(c.environ, c.cores), " "); got != c.want {
+			t.Errorf("%q on %d cores: %q, want %q", c.environ, c.cores, got, c.want)
+		}
 	}
 }
