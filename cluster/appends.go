@@ -146,6 +146,7 @@ const appendBuffer = 64 << 10
 func (t *peerTransport) serveAppends(conn net.Conn) error {
 	in, answers := bufio.NewReaderSize(conn, appendBuffer), make(chan raft.RPCResponse, 1)
 	var out []byte
+	courtesy := newYielder(conn.RemoteAddr())
 	for {
 		body, err := readLogFrame(in)
 		if err != nil {
@@ -165,5 +166,6 @@ func (t *peerTransport) serveAppends(conn net.Conn) error {
 		if _, err := conn.Write(out); err != nil {
 			return err
 		}
+		courtesy.answered(req.Entries)
 	}
 }
