@@ -22,12 +22,13 @@ const (
 // until it is released or lost, so it must be released even when it is not needed
 // any more. Its methods may be called from any goroutine.
 type Lock struct {
-	c     *Client
-	key   string
-	token uint64
-	owner uint64
-	offer atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.offer
-	lease uint8                // seconds
+	c       *Client
+	key     string
+	token   uint64
+	owner   uint64
+	offer   atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.offer
+	watched atomic.Bool          // it has a Context
+	lease   uint8                // seconds
 
 	// Guarded by Client.mu. The small ones stand together: locks are all that a busy client allocates.
 	state  lockState
@@ -127,6 +128,7 @@ func (l *Lock) Context() context.Context {
 	l.c.lock()
 	defer l.c.unlock()
 	if l.ctx == nil {
+		l.watched.Store(true)
 		l.ctx, l.cancel = context.WithCancelCause(context.WithValue(context.Background(), tokenKey{}, l.token))
 		if l.state != held {
 			cancel, over := l.cancel, l.over()
@@ -239,18 +241,15 @@ func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	k := &t.call
 	k.c, k.op, k.lock, k.key, k.token = c, wire.OpRelease, l, l.key, l.token
 	k.start, k.deadline, k.patience = now, now+transport, maxPatience
-	c.post(k)
+	if l.watched.Load() {
+		c.beginNow(k) // its context ends at once, not when a writer gets a core
+	} else {
+		c.post(k)
+	}
 	err := c.await(ctx, k)
 	if err == nil {
 		c.reuse(t)
-		return nil
-	}
-	c.lock()
-	defer c.unlock()
-	if cancel, over := l.cancel, l.over(); cancel != nil {
-		c.later(func() { cancel(over) }) // who has begun the call may not have come to it yet
-	}
-	if errors.Is(err, ErrNotHeld) && k.repeated && k.settledAt < k.horizon {
+	} else if errors.Is(err, ErrNotHeld) && k.repeated && k.settledAt < k.horizon { // it is settled: these stay
 		return nil
 	}
 	return err

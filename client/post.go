@@ -17,6 +17,11 @@ func (c *Client) post(k *call) {
 			return
 		}
 	}
+	c.beginNow(k)
+}
+
+// beginNow is post for a caller who sees to it himself.
+func (c *Client) beginNow(k *call) {
 	c.lock()
 	defer c.unlock()
 	c.begin(k)

@@ -66,22 +66,36 @@ func TestPostedReleaseEndsTheLock(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			cl, p := newNetwork(t, "a:1").open()
 			l := p.held(cl, "k", 7)
-			ctx := l.Context()
 			synctest.Wait()
 			cl.openPost()
 			released := background(func() error { return l.Release(context.Background()) })
 			synctest.Wait()
 			look(l)
 			r := p.expect(wire.OpRelease)
-			if ctx.Err() == nil {
-				t.Errorf("%s: the release is sent, and the lock's context goes on", name)
-			}
 			p.reply(wire.Reply{Op: wire.OpReleased, Owner: r.Owner})
 			if err := <-released; err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		})
 	}
+}
+
+func TestContextOfALockWaitsForNoWriter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open()
+		l := p.held(cl, "k", 7)
+		ctx := l.Context()
+		synctest.Wait()
+		cl.openPost()
+		released := background(func() error { return l.Release(t.Context()) })
+		if synctest.Wait(); ctx.Err() == nil {
+			t.Error("it goes on during Release")
+		}
+		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
+		if err := <-released; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A posted call may have its outcome as it is begun. Its caller is woken by whoever has done that.
