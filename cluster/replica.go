@@ -17,6 +17,7 @@ type replica struct {
 	raft.BatchingFSM
 	self    raft.ServerID
 	applied func()        // called after anything was applied, on raft's FSM goroutine
+	hurry   atomic.Bool   // the node stops, and waits for a snapshot that is being written
 	member  atomic.Bool   // self has been in a committed configuration
 	last    atomic.Uint64 // index of the latest entry seen
 	term    atomic.Uint64 // of the latest entry applied, or of the snapshot taken up
@@ -65,15 +66,20 @@ type ownSnapshot struct {
 }
 
 func (s ownSnapshot) Persist(sink raft.SnapshotSink) error {
-	return s.FSMSnapshot.Persist(unhurried{sink})
+	return s.FSMSnapshot.Persist(unhurried{sink, &s.r.hurry})
 }
 
-// unhurried pauses after each write of a snapshot, some 64 KiB. Go looks at the network when it has a core with nothing
+// unhurried pauses before each write of a snapshot, some 64 KiB. Go looks at the network when it has a core with nothing
 // to do, and otherwise every 10 ms: on one core each step of each commit would wait for that.
-type unhurried struct{ raft.SnapshotSink }
+type unhurried struct {
+	raft.SnapshotSink
+	hurry *atomic.Bool
+}
 
 func (u unhurried) Write(b []byte) (int, error) {
-	defer time.Sleep(snapshotPause)
+	if !u.hurry.Load() {
+		time.Sleep(snapshotPause)
+	}
 	return u.SnapshotSink.Write(b)
 }
 

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -70,10 +72,26 @@ func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
 		}
 	}()
 	const writes = 200
-	if err := (ownSnapshot{FSMSnapshot: busySnapshot{writes: writes}}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
+	if err := (ownSnapshot{busySnapshot{writes: writes}, new(replica)}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := trips.Load(); n < writes/4 {
 		t.Errorf("%d round trips beside %d writes", n, writes)
 	}
+}
+
+// The pauses of a large snapshot add up to more than a node has for stopping.
+func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1).start().leader().n
+	if err := n.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		begun := time.Now()
+		err := ownSnapshot{busySnapshot{writes: 100}, n.replica}.Persist(&raft.DiscardSnapshotSink{})
+		if err != nil || time.Since(begun) > 0 {
+			t.Errorf("%v after %v", err, time.Since(begun))
+		}
+	})
 }

@@ -217,6 +217,7 @@ func (n *Node) stop(ctx context.Context) error {
 	r := n.raft.Load()
 	var f raft.Future
 	if r != nil {
+		n.replica.hurry.Store(true)
 		f = r.Shutdown()
 	}
 	if n.trans != nil {
