@@ -30,6 +30,7 @@ type recorder struct {
 	points []Point
 	last   int64 // pairs at the last point
 	undone int64
+	cutOff int64 // without a rate: the longest of the unfinished, in microseconds
 	kinds  map[string]int
 }
 
@@ -119,11 +120,11 @@ func (r *recorder) unfinished(start time.Time) {
 	us := max(0, min(time.Since(start), r.end.Sub(start), longest)).Microseconds()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.open {
-		r.undone++
-	} else if us <= r.all.Max() {
+	if !r.open {
+		r.cutOff = max(r.cutOff, us)
 		return
 	}
+	r.undone++
 	_ = r.all.RecordValue(us)
 }
 
@@ -180,7 +181,9 @@ func latency(h *hdrhistogram.Histogram) Latency {
 func rounded(v, parts float64) float64 { return math.Round(v*parts) / parts }
 
 func (r *recorder) result() *Result {
-	r.collect()
+	if r.collect(); r.cutOff > r.all.Max() {
+		_ = r.all.RecordValue(r.cutOff)
+	}
 	took := max(0, min(time.Since(r.begin), r.end.Sub(r.begin))).Seconds()
 	res := &Result{Seconds: took, Pairs: r.pairs, Latency: latency(r.all), Series: r.points, Times: r.all, Kinds: r.kinds}
 	if took > 0 {

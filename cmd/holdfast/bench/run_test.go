@@ -118,7 +118,7 @@ func TestEveryLockIsCounted(t *testing.T) {
 				}}
 			}
 			r := Run(t.Context(), locker, Config{Workers: workers, Duration: time.Second})
-			// Beyond those there is the first worker's wait for the end.
+			// Beyond those there is the longest wait for the end.
 			if n, want := r.Times.TotalCount(), int64(workers*locks); r.Pairs != want || n != want+1 || r.Series[0].PerS != float64(10*want) {
 				t.Errorf("%d pairs and %d times of %d, %.0f/s in the first tenth of a second", r.Pairs, n, want, r.Series[0].PerS)
 			}
