@@ -49,7 +49,9 @@ func TestPostedAcquireIsGivenUp(t *testing.T) {
 			_, err := ticket.Result()
 			wantErr(t, err, want)
 			cl.Close()
-			p.gone()
+			if p.gone(); cl.open != 0 {
+				t.Errorf("%d calls are counted as open", cl.open)
+			}
 		})
 	}
 }
