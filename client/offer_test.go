@@ -102,3 +102,17 @@ func TestRetractedOfferIsStillDelivered(t *testing.T) {
 		}
 	})
 }
+
+// Who names the token of a lock that nobody has yet finds no lock to be lost.
+func TestOfferIsNoLockForItsToken(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		o := newOffered(t)
+		released := background(func() error { return o.cl.ReleaseToken(t.Context(), "k", 7) })
+		o.p.reply(wire.Reply{Op: wire.OpReleased, Owner: o.p.expect(wire.OpRelease).Owner})
+		if err := <-released; err != nil {
+			t.Error(err)
+		}
+		o.cancel()
+		wantOnlyIndeterminate(t, o.result().err)
+	})
+}

@@ -289,3 +289,27 @@ func TestKeepTokenKeepsTheLock(t *testing.T) {
 		}
 	})
 }
+
+// What works under a lock is told before somebody else may have the key, however long the telling takes.
+func TestContextEndsBeforeTheReleaseIsSent(t *testing.T) {
+	for _, release := range []func(*Lock){
+		func(l *Lock) { _ = l.Release(context.Background()) },
+		func(l *Lock) { l.c.Close() },
+	} {
+		bubble(t, func(t *testing.T) {
+			cl, p := newNetwork(t, "a:1").open(WithReleaseOnClose())
+			l := p.held(cl, "k", 7)
+			ctx, tell := l.Context(), make(chan struct{})
+			cancel := l.cancel
+			l.cancel = func(why error) { <-tell; cancel(why) }
+			go release(l)
+			p.quiet(100 * time.Millisecond)
+			close(tell)
+			r := p.expect(wire.OpRelease)
+			if ctx.Err() == nil {
+				t.Error("the release is sent, and the context goes on")
+			}
+			p.reply(wire.Reply{Op: wire.OpReleased, Owner: r.Owner})
+		})
+	}
+}
