@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 	"time"
 
@@ -137,6 +138,9 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 		return err
 	}
 	defer cl.Close()
+	// To collect garbage with a goroutine for each of them holds up this process's requests for 30 ms, and their
+	// timeouts would be late by that.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	w := bench.Wait(ctx, cl, n, bench.Usual)
 	defer w.Stop()
 	if err := c.eventually(ctx, func(ctx context.Context) error { return c.queued(ctx, n*9/10) }); err != nil {
