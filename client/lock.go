@@ -211,8 +211,8 @@ func (l *Lock) why() error {
 	return l.over()
 }
 
-// notHeld is the error of an operation on a lock that is over. Needs c.mu.
-func (l *Lock) notHeld(op string) error { return newError(op, l.key, ErrNotHeld, l.why()) }
+// notHeld is the error of a keep of a lock that is over. Needs c.mu.
+func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.why()) }
 
 // Release gives the lock back and ends its Context at once. It tries for 5 s,
 // through whatever leader there is; when ctx or that time ends first, Release returns and the
@@ -238,9 +238,8 @@ func (l *Lock) Release(ctx context.Context) error {
 func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	c := l.c
 	t := c.borrow()
-	k := &t.call
-	k.c, k.op, k.lock, k.key, k.token = c, wire.OpRelease, l, l.key, l.token
-	k.start, k.deadline, k.patience = now, now+transport, maxPatience
+	k := t.call.asRelease(l.key, l.token, now, now+transport)
+	k.c, k.lock = c, l
 	if l.watched.Load() {
 		c.beginNow(k) // its context ends at once, not when a writer gets a core
 	} else {

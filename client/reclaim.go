@@ -72,6 +72,7 @@ func (o *orphan) look(k *call) {
 func (c *Client) giveBack(key string, token uint64, until time.Duration) {
 	now := c.now()
 	k := new(call).asRelease(key, token, now, max(until, now+transport))
+	k.owner = newOwner()
 	if c.closed {
 		k.deadline = now + closeTime
 	}

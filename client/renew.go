@@ -160,7 +160,7 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c.lock()
 	if l.look(now); l.state != held {
 		defer c.unlock()
-		return l.notHeld("keep")
+		return l.notHeld()
 	}
 	k := l.renewal(now, l.end, nil)
 	k.done = make(chan struct{})
@@ -178,7 +178,7 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 		c.lock()
 		defer c.unlock()
 		if l.state == lost { // the answer came after the end
-			return l.notHeld("keep")
+			return l.notHeld()
 		}
 	}
 	return err

@@ -139,9 +139,9 @@ func (c *Client) await(ctx context.Context, k *call) error {
 	return k.failure(0) // only an acquire's error has a time
 }
 
-// asRelease makes an empty call a release of exactly this token.
+// asRelease makes an empty call a release of exactly this token. It has no owner yet.
 func (k *call) asRelease(key string, token uint64, now, deadline time.Duration) *call {
-	k.op, k.key, k.owner, k.token = wire.OpRelease, key, newOwner(), token
+	k.op, k.key, k.token = wire.OpRelease, key, token
 	k.start, k.deadline, k.patience = now, deadline, maxPatience
 	return k
 }

@@ -108,7 +108,7 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	defer fleet.stop(cfg.grace, signals)
 	for i := range devNodes {
 		n := newDevNode(exe, dir, cfg, i)
-		n.environ = withShareOfCores(a.environ, runtime.GOMAXPROCS(0))
+		n.environ = a.withShareOfCores(runtime.GOMAXPROCS(0))
 		if err := fleet.start(n); err != nil {
 			return failf(ExitFailed, "start %s: %v", n.id, err)
 		}

@@ -68,12 +68,11 @@ func newDevNode(exe, dir string, cfg devConfig, i int) *devNode {
 
 // withShareOfCores is the environment for a node. Each would take all cores for its own, and pass its work
 // on to threads that only push those of the others aside.
-func withShareOfCores(environ []string, cores int) []string {
-	const name = "GOMAXPROCS="
-	if slices.ContainsFunc(environ, func(v string) bool { return strings.HasPrefix(v, name) && v != name }) {
-		return environ
+func (a *app) withShareOfCores(cores int) []string {
+	if a.variable("GOMAXPROCS") != "" {
+		return a.environ
 	}
-	return append(slices.Clip(environ), name+strconv.Itoa(max(cores/devNodes, 1)))
+	return append(slices.Clip(a.environ), "GOMAXPROCS="+strconv.Itoa(max(cores/devNodes, 1)))
 }
 
 func (n *devNode) describe(scheme string) string {

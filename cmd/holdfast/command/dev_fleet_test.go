@@ -45,7 +45,7 @@ func TestNodesShareTheCores(t *testing.T) {
 		{[]string{"GOMAXPROCS=4"}, 4, "GOMAXPROCS=4"},
 		{[]string{"GOMAXPROCS="}, 6, "GOMAXPROCS= GOMAXPROCS=2"}, // the last one counts
 	} {
-		if got := strings.Join(withShareOfCores(c.environ, c.cores), " "); got != c.want {
+		if got := strings.Join((&app{environ: c.environ}).withShareOfCores(c.cores), " "); got != c.want {
 			t.Errorf("%q on %d cores: %q, want %q", c.environ, c.cores, got, c.want)
 		}
 	}
