@@ -16,38 +16,28 @@ import (
 // there, and was elsewhere, is called where it was: should all nodes get new addresses
 // at once, nobody leads until they have found each other, and raft knows but the old ones.
 func (s *peerStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	return s.dialServer(purposeRaft, address, timeout)
-}
-
-func (s *peerStream) dialServer(p purpose, address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	to, hostport, err := parseServerAddr(address)
 	if err != nil {
 		return nil, err
 	}
 	if at, ok := s.found.Load(to); ok && at != hostport {
-		if c, err := s.dialAt(p, to, at.(string), timeout); err == nil || unknownPurpose(err) {
-			return c, err
+		if c, err := s.dialAt(to, at.(string), timeout); err == nil {
+			return c, nil
 		}
 		s.found.CompareAndDelete(to, at)
 	}
-	return s.dialAt(p, to, hostport, timeout)
+	return s.dialAt(to, hostport, timeout)
 }
 
-func (s *peerStream) dialAt(p purpose, to serverName, hostport string, timeout time.Duration) (net.Conn, error) {
+func (s *peerStream) dialAt(to serverName, hostport string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, handshakeTimeout))
 	defer cancel()
-	c, _, err := s.connect(ctx, p, to, hostport)
+	c, _, err := s.connect(ctx, purposeRaft, to, hostport)
 	if err != nil {
 		return nil, err
 	}
 	_ = c.SetDeadline(time.Time{})
 	return c, nil
-}
-
-// unknownPurpose says whether a peer has refused a connection because its version has none of that kind.
-func unknownPurpose(err error) bool {
-	r, refused := errors.AsType[*refusal](err)
-	return refused && r.code == refusedPurpose
 }
 
 // connect dials, resolving the name anew, and runs the calling side of the
@@ -60,7 +50,7 @@ func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, host
 	if err != nil {
 		return nil, nil, err
 	}
-	bare, err := s.track(raw, p.forRaft())
+	bare, err := s.track(raw, p == purposeRaft)
 	if err != nil {
 		_ = raw.Close()
 		return nil, nil, err
@@ -79,9 +69,6 @@ func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, host
 	w, err := s.greet(c, &h)
 	if err != nil {
 		_ = c.Close()
-		if p == purposeLog && unknownPurpose(err) {
-			return nil, nil, err // an upgrade is under way: nothing is wrong
-		}
 		s.places.Doubt(hostport)
 		if r := (*refusal)(nil); errors.As(err, &r) {
 			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.node, "addr", hostport, "reason", r.reason)

@@ -31,11 +31,11 @@ const (
 	purposeProbe purpose = 2 // the answer describes the node; then the connection ends
 	purposeJoin  purpose = 3 // a join request and its answer follow
 	purposeRelay purpose = 4 // an operator's request and its answer follow
-	purposeLog   purpose = 5 // raft's log messages follow, in the frames of appendframe.go
-)
 
-// forRaft says whether what comes on such a connection gets to raft.
-func (p purpose) forRaft() bool { return p == purposeRaft || p == purposeLog }
+	// purposeRetired is a separate AppendEntries connection that older leaders ask for once per term.
+	// They fall back to purposeRaft when it is refused, so the refusal is not logged.
+	purposeRetired purpose = 5
+)
 
 // welcomeCode says whether the peer is let in.
 type welcomeCode byte
@@ -203,7 +203,7 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 func (s *peerStream) judge(h *hello) (welcomeCode, string) {
 	own := s.id.clusterID()
 	switch {
-	case h.purpose < purposeRaft || h.purpose > purposeLog || h.purpose == purposeLog && s.appends == nil:
+	case h.purpose < purposeRaft || h.purpose > purposeRelay:
 		return refusedPurpose, fmt.Sprintf("unknown purpose %d", h.purpose)
 	case h.name != s.id.clusterName:
 		return refusedName, fmt.Sprintf("this is a node of cluster %s, not %s", s.id.clusterName, h.name)
@@ -215,7 +215,7 @@ func (s *peerStream) judge(h *hello) (welcomeCode, string) {
 		return refusedSelf, fmt.Sprintf("this node has the same node id %s: give each node its own", h.from.node)
 	case h.to.inc != 0 && h.to.inc != s.id.self.inc:
 		return refusedServer, fmt.Sprintf("this is %s, a data directory other than that of %s", s.id.self, h.to)
-	case h.purpose.forRaft() && (h.to.inc == 0 || h.from.inc == 0):
+	case h.purpose == purposeRaft && (h.to.inc == 0 || h.from.inc == 0):
 		return refusedServer, "a raft connection must name both servers exactly"
 	}
 	return welcomeOK, ""

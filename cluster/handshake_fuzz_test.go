@@ -28,7 +28,7 @@ func (c *said) RemoteAddr() net.Addr        { return &net.TCPAddr{IP: net.IPv4(1
 // anything. Whoever gets through has named this cluster and this node, and reads one welcome.
 func FuzzHandshake(f *testing.F) {
 	self, other := serverName{"n1", 7}, serverName{"n2", 1}
-	for p := range purposeLog + 2 {
+	for p := range purposeRetired + 2 {
 		h := hello{purpose: p, name: "test", from: other, to: self}
 		f.Add(append(h.encode(), `{"addr":"127.0.0.1:1"}`+"\n"...))
 	}
@@ -54,7 +54,6 @@ func FuzzHandshake(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, raft := &said{in: bytes.NewReader(b)}, false
-		s.appends = func(net.Conn) error { raft = true; return nil }
 		s.unproven.Enter(c)
 		s.wg.Add(1)
 		go s.serve(c)
@@ -73,7 +72,7 @@ func FuzzHandshake(f *testing.F) {
 		body, err := readHandshake(bytes.NewReader(b))
 		h, bad := decodeHello(body)
 		meant := err == nil && bad == nil && h.name == "test" && h.to.node == "n1" && h.from.node != "n1"
-		if raft && !(meant && (h.purpose == purposeRaft || h.purpose == purposeLog) && h.to == self && h.from.inc != 0) {
+		if raft && !(meant && h.purpose == purposeRaft && h.to == self && h.from.inc != 0) {
 			t.Errorf("%+v reached raft", h)
 		}
 		if c.out.Len() > 0 {

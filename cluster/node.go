@@ -135,7 +135,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	}
 	n.stream = newPeerStream(n.id, n.id.self.at(n.addr), ln, cfg.MaxPeerConns, n.log)
 	n.stream.probe, n.stream.join, n.stream.relay = n.answerProbe, n.answerJoin, n.answerRelay
-	n.stream.appends = func(c net.Conn) error { return n.peers.Load().serveAppends(c) }
 	n.stream.tls, n.stream.hosts = cfg.PeerTLS, n.hostsOf
 	n.replica = &replica{
 		BatchingFSM: &fsm.Adapter{Table: n.table, Fatal: n.fatalEntry},
@@ -230,7 +229,6 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			covers: n.covers, gone: n.stores.replaced.gone.Load, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
 			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,
-			lines: n.newAppendLines(),
 		})
 		n.peers.Store(peers)
 		var trans raft.Transport = peers

@@ -10,25 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// beatsPerTimeout is how many heartbeats a follower gets within its heartbeat
-// timeout, at the least.
-const beatsPerTimeout = 10.0 / 3
-
 // pooledConns is how many idle connections to each peer raft's transport keeps.
 const pooledConns = 3
 
 // peerTransport is between raft and the connections to peers. What comes in goes through incoming.go. What goes out
 // is paced here:
 //
-// It spaces a leader's heartbeats. Raft sends them every tenth to
-// fifth of the heartbeat timeout; with a timeout of 250 ms these are 60
-// messages a second from a leader that has nothing to do, and waking up for
-// them is nearly all it spends. Every 75 ms leaves a follower three before it
-// campaigns. Raft sends each peer's heartbeats one after another from a
-// goroutine of their own, so waiting here delays nothing else. They go to all peers at
-// the same moments: the process wakes up once for all.
-//
-// It also keeps raft from giving up on a peer that was away. Raft doubles its pause after
+// It keeps raft from giving up on a peer that was away. Raft doubles its pause after
 // each log message that fails, up to ten seconds, and goes on pausing when the peer is
 // back: with another node gone by then, nothing could be committed for that long. So
 // while a peer answers no heartbeats, which have pauses of their own, a failed message
@@ -36,6 +24,7 @@ const pooledConns = 3
 type peerTransport struct {
 	*raft.NetworkTransport
 	nodeSide
+	beats *heartbeater
 	space time.Duration   // between two beats
 	birth time.Time       // of the first
 	done  <-chan struct{} // closed when the node stops
@@ -51,7 +40,6 @@ type peerTransport struct {
 
 // peerPace is how messages to one peer have gone.
 type peerPace struct {
-	beat    int64         // of its latest heartbeat, counted from birth; -1 = it had none
 	back    chan struct{} // closed when it answers a heartbeat again; nil = it answered the latest
 	owes    time.Time     // since when it has answered no log message or snapshot; zero = it owes no answer
 	longest int           // bytes of the log in its next message
@@ -60,7 +48,7 @@ type peerPace struct {
 // peer needs t.mu.
 func (t *peerTransport) peer(id raft.ServerID) *peerPace {
 	if t.peers[id] == nil {
-		t.peers[id] = &peerPace{beat: -1, longest: maxMessage}
+		t.peers[id] = &peerPace{longest: maxMessage}
 	}
 	return t.peers[id]
 }
@@ -80,12 +68,12 @@ type nodeSide struct {
 	patience time.Duration                                  // with a leader that stops in the middle of a snapshot
 
 	isCommitted func(index uint64) bool // see Node.isCommitted
-	lines       *appendLines            // for log messages
 }
 
 func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, done <-chan struct{}, node nodeSide) *peerTransport {
 	return &peerTransport{
-		NetworkTransport: t, nodeSide: node, space: time.Duration(float64(heartbeatTimeout) / beatsPerTimeout), done: done,
+		NetworkTransport: t, nodeSide: node, space: heartbeatInterval(heartbeatTimeout), done: done,
+		beats: newHeartbeater(t, heartbeatTimeout, done),
 		birth: time.Now(), incoming: make(chan raft.RPC), peers: make(map[raft.ServerID]*peerPace),
 	}
 }
@@ -98,7 +86,7 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		}
 		cut := shorten(args, t.longest(id))
 		t.begin(id)
-		err := t.lines.send(id, target, args, resp)
+		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 		t.end(id, err)
 		t.learn(id, len(args.Entries), cut, err)
 		if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {
@@ -107,8 +95,7 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		}
 		return t.patiently(id, err)
 	}
-	time.Sleep(t.wait(id, time.Now()))
-	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+	err := t.beats.send(id, target, args, resp)
 	t.heard(id, err == nil)
 	return err
 }
@@ -280,23 +267,4 @@ func (t *peerTransport) patiently(id raft.ServerID, err error) error {
 		}
 	}
 	return err
-}
-
-// wait says how long the next heartbeat to a peer has to wait, and counts it.
-func (t *peerTransport) wait(id raft.ServerID, now time.Time) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p, beat := t.peer(id), int64(now.Sub(t.birth)/t.space)
-	if p.beat < beat { // this one is late, or the first
-		p.beat = beat
-		return 0
-	}
-	p.beat++
-	return t.birth.Add(time.Duration(p.beat) * t.space).Sub(now)
-}
-
-// isHeartbeat tells raft's heartbeats from its replication messages, as raft's
-// own transport does when it receives them.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
-	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }

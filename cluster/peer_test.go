@@ -48,7 +48,6 @@ func TestHandshakeRefusals(t *testing.T) {
 		{name: "incarnation", from: stranger(t, "n3", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1", inc: 5}, code: refusedServer, reason: "data directory"},
 		{name: "own id", from: stranger(t, "n1", "test", clusterID{}), purpose: purposeJoin, to: serverName{node: "n1"}, code: refusedSelf, reason: "same node id"},
 		{name: "raft without a name", from: stranger(t, "n4", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1"}, code: refusedServer, reason: "exactly"},
-		{name: "log without a name", from: stranger(t, "n5", "test", clusterID{}), purpose: purposeLog, to: serverName{node: "n1"}, code: refusedServer, reason: "exactly"},
 		{name: "purpose", from: stranger(t, "n2", "test", clusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -73,6 +72,19 @@ func TestHandshakeRefusals(t *testing.T) {
 				t.Fatalf("the node did not log %q", tc.reason)
 			}
 		})
+	}
+}
+
+// An older leader asks for the retired connection type in every term and after every failed RPC.
+func TestRetiredPurposeIsRefusedWithoutLogging(t *testing.T) {
+	t.Parallel()
+	tn := newCluster(t, 1).start().leader()
+	_, _, err := stranger(t, "n2", "test", clusterID{}).connect(t.Context(), purposeRetired, tn.n.id.self, tn.n.addr)
+	if r, ok := errors.AsType[*refusal](err); !ok || r.code != refusedPurpose {
+		t.Fatalf("got %v, want the refusal that makes an older leader fall back", err)
+	}
+	if tn.lines.has("unknown purpose") {
+		t.Error("the refusal was logged")
 	}
 }
 

@@ -16,6 +16,9 @@ var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
 const sealLen = 4
 
+// maxWriteBuffer is the largest buffer that write keeps for reuse, in bytes.
+const maxWriteBuffer = 4 << 20
+
 var errSeal = errors.New("checksum does not match: the disk returned other bytes than were written; remove the data directory and let the node rejoin")
 
 // sealedStore keeps a checksum with everything it stores. Neither bbolt nor the
@@ -101,7 +104,7 @@ func (s *sealedStore) write(logs []*raft.Log) error {
 		size += len(l.Data) + sealLen
 	}
 	buf := slices.Grow(s.room, size)
-	if cap(buf) <= maxFrame {
+	if cap(buf) <= maxWriteBuffer {
 		s.room = buf
 	}
 	for i, l := range logs {

@@ -48,10 +48,9 @@ type peerStream struct {
 	hosts func(node string) (listed, heard []string) // see Node.hostsOf
 
 	// These answer the other purposes; set before serve.
-	appends func(net.Conn) error // nil = that purpose is refused
-	probe   func() probeAnswer
-	join    func(context.Context, serverName, joinRequest) joinAnswer
-	relay   func(context.Context, serverName, json.RawMessage) relayAnswer
+	probe func() probeAnswer
+	join  func(context.Context, serverName, joinRequest) joinAnswer
+	relay func(context.Context, serverName, json.RawMessage) relayAnswer
 
 	// claim is the first hello of a cluster's member that came while this node knew of
 	// none; nil = none came.
@@ -140,7 +139,7 @@ func (s *peerStream) serve(raw net.Conn) {
 		s.rejectGarbage(c, err)
 		return
 	}
-	if h.purpose.forRaft() && s.fromNode(c) && h.cluster.known() && h.name == s.id.clusterName && h.to.node == s.id.self.node && !s.id.clusterID().known() {
+	if h.purpose == purposeRaft && s.fromNode(c) && h.cluster.known() && h.name == s.id.clusterName && h.to.node == s.id.self.node && !s.id.clusterID().known() {
 		s.claim.CompareAndSwap(nil, &h)
 	}
 	code, reason := s.judge(&h)
@@ -148,14 +147,14 @@ func (s *peerStream) serve(raw net.Conn) {
 		code, reason = s.vouch(c, &h)
 	}
 	w := welcome{code: code, cluster: s.id.clusterID(), server: s.id.self, reason: reason}
-	if code != welcomeOK {
+	if code != welcomeOK && h.purpose != purposeRetired {
 		s.noteRefusal(c, h.from, &w)
 	}
 	if _, err := c.Write(w.encode()); err != nil || code != welcomeOK {
 		closeGently(c)
 		return
 	}
-	if h.purpose.forRaft() {
+	if h.purpose == purposeRaft {
 		bare.from.Store(&h.from)
 		_ = c.SetDeadline(time.Time{})
 		release()
@@ -172,11 +171,6 @@ func (s *peerStream) handOn(c net.Conn, h *hello, came func()) {
 		case <-s.done:
 			_ = c.Close()
 		}
-	case purposeLog:
-		if err := s.appends(c); errors.Is(err, errFrame) {
-			s.warn("log message", "dropped a peer's connection", "peer", h.from.String(), "from", c.RemoteAddr().String(), "error", err)
-		}
-		_ = c.Close()
 	case purposeProbe:
 		s.answer(c, s.probe())
 	case purposeJoin:

@@ -118,11 +118,6 @@ func TestClusterOverTLS(t *testing.T) {
 // TestOnlyNodesReachRaft: whatever a stranger shows, raft does not get its connection.
 func TestOnlyNodesReachRaft(t *testing.T) {
 	t.Parallel()
-	t.Run("raft's messages", func(t *testing.T) { onlyNodesReachRaft(t, purposeRaft) })
-	t.Run("log messages", func(t *testing.T) { onlyNodesReachRaft(t, purposeLog) })
-}
-
-func onlyNodesReachRaft(t *testing.T, why purpose) {
 	c := newCluster(t, 1)
 	p := newPapers(t, c.nodes[0].cfg.Logger)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -136,7 +131,6 @@ func onlyNodesReachRaft(t *testing.T, why purpose) {
 		return map[string][]string{"n2": {"n2.example"}}[node], map[string][]string{"n4": {"n2.example"}}[node]
 	}
 	reached := make(chan net.Conn, 64)
-	s.appends = func(c net.Conn) error { reached <- c; return nil }
 	s.start()
 	defer func() { _ = s.Close(); s.wg.Wait() }()
 	go func() {
@@ -154,7 +148,7 @@ func onlyNodesReachRaft(t *testing.T, why purpose) {
 		t.Fatal(err)
 	}
 	frameOf := func(node string) []byte {
-		h := hello{purpose: why, name: "test", from: serverName{node, 1}, to: serverName{"n1", 7}}
+		h := hello{purpose: purposeRaft, name: "test", from: serverName{node, 1}, to: serverName{"n1", 7}}
 		return append(h.encode(), []byte("raft's own bytes")...)
 	}
 	frame := frameOf("n2")
@@ -188,7 +182,7 @@ func onlyNodesReachRaft(t *testing.T, why purpose) {
 	default:
 	}
 	// Only a node can keep this one from founding a cluster.
-	claiming := hello{purpose: why, cluster: clusterID{1}, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 7}}
+	claiming := hello{purpose: purposeRaft, cluster: clusterID{1}, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 7}}
 	if sendOverTLS(t, p, ln.Addr().String(), p.must(p.ca.Client("n2", time.Hour)), claiming.encode()); s.claim.Load() != nil {
 		t.Error("a client has claimed this node for a cluster")
 	}

@@ -100,10 +100,6 @@ var mutants = []mutant{
 	{"the log is written and not synced", "cluster/segment.go",
 		"return sync(f.File)", "return nil",
 		"./cluster", "TestEveryAppendFlushesTheDisk"},
-	// An entry is committed that only the leader has.
-	{"a late answer is taken for the next", "cluster/appends.go",
-		"l.close() // a late answer", "a.putBack(target, l) // a late answer",
-		"./cluster", "TestLateAnswerIsNotTakenForTheNext"},
 	// Two nodes have another entry at the same place of their logs, and never notice.
 	{"a heartbeat changes the term under the main loop", "cluster/incoming.go",
 		"!ok || !t.follows(req.Term)", "!ok || req == nil",
