@@ -199,7 +199,7 @@ func (n *Node) bootstrap(res []probed) string {
 	n.log.Info("every founder is fresh, founding the cluster", "servers", len(servers))
 	r := n.raft.Load()
 	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
-		n.lookNow(r) // nobody leads yet, and only this node could
+		n.lookNow() // nobody leads yet, and only this node could
 	} else if !errors.Is(err, context.Canceled) {
 		return fmt.Sprintf("another attempt to found the cluster (%v)", err)
 	}

@@ -78,6 +78,8 @@ type Node struct {
 	upToDate  atomic.Bool  // see replayed
 	evenSince atomic.Int64 // since when, in nanoseconds from started, this node has had all it knows of; 0 = it has not
 
+	reloadMu sync.Mutex // see reloadConfig
+
 	mu       sync.Mutex
 	stopping bool           // guarded by mu: no new goroutines
 	wg       sync.WaitGroup // our own goroutines; Add under mu

@@ -14,7 +14,7 @@ import (
 // A node that is all of its cluster has nobody to hear, and looks when it starts.
 func (n *Node) noticeSilence() {
 	if n.voters() == 1 {
-		n.lookNow(n.raft.Load())
+		n.lookNow()
 	}
 	limit, votes := n.silenceLimit(), slowVotes{}
 	timer := time.NewTimer(limit)
@@ -32,7 +32,7 @@ func (n *Node) noticeSilence() {
 			left = limit
 		} else if left <= 0 {
 			left = limit
-			n.lookNow(r)
+			n.lookNow()
 		}
 		timer.Reset(left)
 	}
@@ -53,16 +53,9 @@ func (n *Node) giveVotesTime(r *raft.Raft, votes *slowVotes) {
 	if leader, _ := r.LeaderWithID(); leader != "" && r.State() != raft.Candidate || votes.raft != r {
 		*votes = now
 	}
-	c := r.ReloadableConfig()
 	lost := max(now.term-votes.term, 1) - 1 // the latest goes on
 	timeout := min(n.cfg.ElectionTimeout<<min(lost, 10), n.cfg.PeerTimeout)
-	if c.ElectionTimeout == timeout {
-		return
-	}
-	c.HeartbeatTimeout, c.ElectionTimeout = n.cfg.HeartbeatTimeout, timeout // lookNow may be in the middle of its work
-	if err := r.ReloadConfig(c); err != nil {
-		n.log.Warn("cannot give elections another time", "timeout", timeout, "error", err)
-	}
+	n.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout })
 }
 
 // silenceLimit is the heartbeat timeout and a part of it for each node before this
@@ -96,16 +89,29 @@ func (n *Node) missing(silence time.Duration) raft.ServerAddress {
 	return leader
 }
 
-// lookNow makes raft look at once: it does when its heartbeat timeout becomes shorter,
-// so it is made longer by nothing to speak of, and set right again.
-func (n *Node) lookNow(r *raft.Raft) {
-	right := r.ReloadableConfig()
-	longer := right
-	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++
-	for _, c := range []raft.ReloadableConfig{longer, right} {
+// lookNow makes raft check its heartbeat timeout at once. Raft does that whenever the timeout is
+// reduced, so it is raised by a nanosecond and restored. The check itself runs in raft's main loop.
+func (n *Node) lookNow() {
+	n.reloadConfig(
+		func(c *raft.ReloadableConfig) { c.HeartbeatTimeout++; c.ElectionTimeout++ },
+		func(c *raft.ReloadableConfig) { c.HeartbeatTimeout--; c.ElectionTimeout-- },
+	)
+}
+
+// reloadConfig applies changes to raft's reloadable configuration one after the other. Raft can only
+// replace the whole configuration, so concurrent callers are serialized here.
+func (n *Node) reloadConfig(changes ...func(*raft.ReloadableConfig)) {
+	n.reloadMu.Lock()
+	defer n.reloadMu.Unlock()
+	r := n.raft.Load()
+	for _, change := range changes {
+		c := r.ReloadableConfig()
+		if change(&c); c == r.ReloadableConfig() {
+			continue
+		}
 		if err := r.ReloadConfig(c); err != nil {
-			n.log.Warn("cannot have raft look for its leader", "error", err) // it looks by itself, later
+			n.log.Warn("failed to reload the raft configuration", "error", err)
+			return
 		}
 	}
 }
