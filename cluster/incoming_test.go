@@ -1,6 +1,9 @@
 package cluster
 
 import (
+	"bytes"
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,125 +11,208 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A heartbeat may be answered beside raft's main loop only where it changes neither term
-// nor role.
-func TestHeartbeatsThatChangeSomethingGoThroughTheMainLoop(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, heartbeatsAndTheMainLoop) // in real time a test that stands still would pass for a busy main loop
+// inbound is a transport whose network and main loop are played by the test. It needs a synctest bubble.
+type inbound struct {
+	*peerTransport
+	network  chan raft.RPC
+	snapshot uint64
 }
 
-func heartbeatsAndTheMainLoop(t *testing.T) {
-	p := newPeerTransport(nil, 250*time.Millisecond, nil, nodeSide{})
-	p.follows = func(term uint64) bool { return term == 7 }
-	lately := true
-	p.lately = func() bool { return lately }
-	beside := 0
-	answer := p.heartbeats(func(raft.RPC) { beside++ })
-	answer(raft.RPC{Command: &raft.AppendEntriesRequest{Term: 7}})
-	if beside != 1 {
-		t.Error("a heartbeat of the leader that is followed had to wait")
-	}
-	passed := make(chan struct{})
-	go func() {
-		defer close(passed)
-		answer(raft.RPC{Command: &raft.AppendEntriesRequest{Term: 8}})
-	}()
+func newInbound(t *testing.T) *inbound {
+	done := make(chan struct{})
+	t.Cleanup(func() { close(done) })
+	in := &inbound{network: make(chan raft.RPC, 8)}
+	in.peerTransport = newPeerTransport(nil, time.Second, done, nodeSide{
+		term:               func() uint64 { return 7 },
+		snapshotIndex:      func() uint64 { return in.snapshot },
+		hasEntry:           func(index, _ uint64) bool { return index <= in.snapshot },
+		votesUnder:         func(leader raft.ServerID) bool { return leader == "leader" },
+		withoutOwnSnapshot: func(_ <-chan struct{}, f func()) { f() },
+		checkConfiguration: func() {},
+		missing:            func() raft.ServerAddress { return "" },
+		eligible:           func(candidate []byte) []byte { return candidate },
+		patience:           time.Hour,
+	})
+	go in.dispatch(in.network)
+	return in
+}
+
+// receive delivers a request from the network and returns where its response arrives.
+func (in *inbound) receive(req any) <-chan raft.RPCResponse {
+	resp := make(chan raft.RPCResponse, 1)
+	in.network <- raft.RPC{Command: req, Reader: bytes.NewReader([]byte("data")), RespChan: resp}
+	synctest.Wait()
+	return resp
+}
+
+// next returns the RPC that is offered to the main loop, if there is one.
+func (in *inbound) next() (raft.RPC, bool) {
+	synctest.Wait()
 	select {
-	case rpc := <-p.incoming:
-		<-passed
-		if rpc.Command.(*raft.AppendEntriesRequest).Term != 8 || beside != 1 {
-			t.Errorf("%+v, and %d were answered beside the main loop", rpc.Command, beside)
-		}
-	case <-passed:
-		t.Error("the first heartbeat of another leader did not go through the main loop")
-	}
-	// After a silence the main loop may be about to campaign, unless it is busy with the disk.
-	lately = false
-	if answer(raft.RPC{Command: &raft.AppendEntriesRequest{Term: 7}}); beside != 2 {
-		t.Error("a leader was not answered while the main loop was busy")
-	}
-	go answer(raft.RPC{Command: &raft.AppendEntriesRequest{Term: 7}})
-	if rpc := <-p.incoming; rpc.Command == nil || beside != 2 {
-		t.Error("a heartbeat after a silence was answered beside a main loop that could take it")
+	case rpc := <-in.incoming:
+		return rpc, true
+	default:
+		return raft.RPC{}, false
 	}
 }
 
-// A message says that what it compares or brings is what the leader has, and nothing of what this
-// node may have behind that.
-func TestCommitIndexReachesNoFartherThanTheMessage(t *testing.T) {
+func appendRequest(prev uint64, entries int, commit uint64) *raft.AppendEntriesRequest {
+	req := &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: prev, PrevLogTerm: min(prev, 1), LeaderCommitIndex: commit}
+	for i := range uint64(entries) {
+		req.Entries = append(req.Entries, &raft.Log{Index: prev + i + 1})
+	}
+	return req
+}
+
+func TestRPCIsPreparedAfterThePreviousOneWasAnswered(t *testing.T) {
 	t.Parallel()
-	p := newPeerTransport(nil, time.Second, nil, nodeSide{})
-	p.covers, p.gone = func(index uint64) bool { return index == 20 }, func() bool { return false }
+	synctest.Test(t, func(t *testing.T) {
+		in := newInbound(t)
+		in.snapshot = 10
+		installed := in.receive(&raft.InstallSnapshotRequest{Term: 7, LastLogIndex: 50})
+		install, _ := in.next()
+		in.receive(appendRequest(10, 5, 15))
+		if rpc, ok := in.next(); ok {
+			t.Fatalf("%+v was passed on during the installation", rpc.Command)
+		}
+		in.snapshot = 50
+		install.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
+		if resp := <-installed; !resp.Response.(*raft.InstallSnapshotResponse).Success {
+			t.Errorf("the sender got %+v", resp)
+		}
+		if rpc, ok := in.next(); !ok || len(rpc.Command.(*raft.AppendEntriesRequest).Entries) != 0 {
+			t.Errorf("raft got entries that the new snapshot covers: %+v", rpc.Command)
+		}
+	})
+}
+
+func TestPrepareAppend(t *testing.T) {
+	t.Parallel()
+	p := newPeerTransport(nil, time.Second, nil, nodeSide{snapshotIndex: func() uint64 { return 20 }})
 	for _, c := range []struct {
 		prev    uint64
 		entries int
 		commit  uint64
-		want    uint64
-	}{{10, 0, 12, 10}, {10, 1, 12, 11}, {10, 3, 12, 12}, {20, 1, 30, 21}, {0, 2, 5, 2}} {
-		req := &raft.AppendEntriesRequest{PrevLogEntry: c.prev, LeaderCommitIndex: c.commit}
-		for i := range c.entries {
-			req.Entries = append(req.Entries, &raft.Log{Index: c.prev + uint64(i) + 1})
+
+		wantPrev, wantCommit uint64
+		wantEntries          []uint64
+	}{
+		{30, 0, 32, 30, 30, nil},
+		{30, 1, 32, 30, 31, []uint64{31}},
+		{30, 3, 32, 30, 32, []uint64{31, 32, 33}},
+		{21, 1, 30, 21, 22, []uint64{22}},
+		{20, 1, 30, 0, 21, []uint64{21}},
+		{18, 4, 30, 0, 22, []uint64{21, 22}},
+		{0, 2, 5, 0, 2, nil},
+	} {
+		req := appendRequest(c.prev, c.entries, c.commit)
+		p.prepareAppend(req)
+		var entries []uint64
+		for _, l := range req.Entries {
+			entries = append(entries, l.Index)
 		}
-		if p.prepare(raft.RPC{Command: req}); req.LeaderCommitIndex != c.want {
-			t.Errorf("%+v: raft is told that %d is committed", c, req.LeaderCommitIndex)
+		if req.PrevLogEntry != c.wantPrev || req.LeaderCommitIndex != c.wantCommit || !slices.Equal(entries, c.wantEntries) {
+			t.Errorf("%+v: raft gets prev %d, commit %d, entries %v", c, req.PrevLogEntry, req.LeaderCommitIndex, entries)
 		}
 		if p.committed.Load() != c.commit {
-			t.Errorf("%+v: %d entries count as committed elsewhere", c, p.committed.Load())
+			t.Errorf("%+v: the leader's commit index is recorded as %d", c, p.committed.Load())
 		}
 	}
 }
 
-func TestFollows(t *testing.T) {
+func TestOnlyHeartbeatsOfTheCurrentTermBypassTheMainLoop(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3).start()
-	c.grant("a")
-	for _, tn := range c.nodes {
-		r := tn.n.raft.Load()
-		term, leads := r.CurrentTerm(), tn == c.leader()
-		if tn.n.follows(term) == leads || tn.n.follows(term+1) || tn.n.follows(term-1) {
-			t.Errorf("%s, leader: %v, term %d: it follows in %v, %v, %v", tn.cfg.NodeID, leads, term,
-				tn.n.follows(term-1), tn.n.follows(term), tn.n.follows(term+1))
+	synctest.Test(t, func(t *testing.T) {
+		in := newInbound(t)
+		heartbeat := func(term uint64) <-chan raft.RPCResponse {
+			resp := make(chan raft.RPCResponse, 1)
+			go in.handleHeartbeat(raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}, RespChan: resp})
+			synctest.Wait()
+			return resp
 		}
+		for _, term := range []uint64{6, 8} {
+			resp := heartbeat(term)
+			rpc, ok := in.next()
+			if len(resp) != 0 || !ok {
+				t.Fatalf("a heartbeat of term %d was not left to the main loop", term)
+			}
+			rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+			<-resp
+		}
+		in.receive(appendRequest(1, 1, 1))
+		busy, _ := in.next()
+		for range 3 {
+			if resp := heartbeat(7); len(resp) == 0 || !(<-resp).Response.(*raft.AppendEntriesResponse).Success {
+				t.Fatal("a heartbeat was not acknowledged while the main loop was busy")
+			}
+		}
+		busy.Respond(&raft.AppendEntriesResponse{}, nil)
+		if rpc, ok := in.next(); !ok || !isHeartbeat(rpc.Command.(*raft.AppendEntriesRequest)) {
+			t.Error("raft did not get a heartbeat to reset its election timer")
+		}
+	})
+}
+
+func TestStaleRequestsDoNotReachRaft(t *testing.T) {
+	t.Parallel()
+	timeoutNow := func(from string) any { return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ID: []byte(from)}} }
+	for name, c := range map[string]struct {
+		req     any
+		reaches bool
+		err     error
+	}{
+		"new snapshot":                 {req: &raft.InstallSnapshotRequest{Term: 7, LastLogIndex: 11}, reaches: true},
+		"stale snapshot":               {req: &raft.InstallSnapshotRequest{Term: 7, LastLogIndex: 10}},
+		"snapshot of a deposed leader": {req: &raft.InstallSnapshotRequest{Term: 6, LastLogIndex: 10}, reaches: true}, // raft rejects it
+		"TimeoutNow of the leader":     {req: timeoutNow("leader"), reaches: true},
+		"TimeoutNow of another node":   {req: timeoutNow("former leader"), err: errNotFromLeader},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			in := newInbound(t)
+			in.snapshot = 10
+			resp := in.receive(c.req)
+			if _, ok := in.next(); ok != c.reaches {
+				t.Fatalf("%s: reached raft: %v", name, ok)
+			}
+			if !c.reaches {
+				if got := <-resp; !errors.Is(got.Error, c.err) {
+					t.Errorf("%s: %v", name, got.Error)
+				}
+			}
+		})
 	}
 }
 
-// A node that misses its leader, and only that, votes as if it had none; and it leaves the
-// field to whom it has let go ahead.
+// Only a node that suspects its leader votes as if it had none, and it records a pre-vote that it granted.
 func TestMissedLeaderHoldsUpNoElection(t *testing.T) {
 	t.Parallel()
-	missed := raft.ServerAddress("")
-	done := make(chan struct{})
-	defer close(done)
-	p := newPeerTransport(nil, time.Second, done, nodeSide{})
-	p.birth = p.birth.Add(-time.Hour)
-	p.missing = func() raft.ServerAddress { return missed }
-	p.eligible = func(candidate []byte) []byte { return candidate }
-	ask := func(granted bool) *raft.RequestPreVoteRequest {
-		req := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n2")}}
-		answer := make(chan raft.RPCResponse, 1)
-		rpc := p.prepare(raft.RPC{Command: req, RespChan: answer})
-		rpc.Respond(&raft.RequestPreVoteResponse{Granted: granted}, nil)
-		if a := <-answer; a.Response.(*raft.RequestPreVoteResponse).Granted != granted {
-			t.Errorf("granted: %v, and the answer was %+v", granted, a)
+	synctest.Test(t, func(t *testing.T) {
+		in := newInbound(t)
+		time.Sleep(time.Hour)
+		from := raft.RPCHeader{Addr: []byte("n2")}
+		exchange := func(req, resp any) {
+			answered := in.receive(req)
+			rpc, _ := in.next()
+			rpc.Respond(resp, nil)
+			<-answered
+			synctest.Wait()
 		}
-		return req
-	}
-	for _, missed = range []raft.ServerAddress{"", "n1"} {
-		unled := missed != ""
-		if by := ask(false).Addr; string(by) == "n1" != unled {
-			t.Errorf("leader missed: %q; a vote was asked for by %s", missed, by)
+		for _, suspected := range []raft.ServerAddress{"", "n1"} {
+			in.missing = func() raft.ServerAddress { return suspected }
+			preVote, vote := &raft.RequestPreVoteRequest{RPCHeader: from}, &raft.RequestVoteRequest{RPCHeader: from}
+			exchange(preVote, &raft.RequestPreVoteResponse{})
+			exchange(vote, &raft.RequestVoteResponse{})
+			if leaderless := suspected != ""; string(preVote.Addr) == "n1" != leaderless || vote.LeadershipTransfer != leaderless || string(vote.Addr) != "n2" {
+				t.Errorf("suspected leader %q: raft got %+v and %+v", suspected, preVote, vote)
+			}
+			if in.backedFor() < time.Hour {
+				t.Error("a denied pre-vote was recorded as granted")
+			}
 		}
-		vote := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n2")}}
-		if p.prepare(raft.RPC{Command: vote}); vote.LeadershipTransfer != unled || string(vote.Addr) != "n2" {
-			t.Errorf("leader missed: %q; %+v", missed, vote)
+		if exchange(&raft.RequestPreVoteRequest{RPCHeader: from}, &raft.RequestPreVoteResponse{Granted: true}); in.backedFor() != 0 {
+			t.Error("a granted pre-vote was not recorded")
 		}
-		if p.backedFor() < time.Minute {
-			t.Error("a candidate was backed that did not get a vote")
-		}
-	}
-	if ask(true); p.backedFor() > time.Minute {
-		t.Error("a candidate that got its vote is not backed")
-	}
+	})
 }
 
 func TestMissing(t *testing.T) {

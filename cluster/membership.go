@@ -113,6 +113,25 @@ func (m *membership) conf() (raft.Configuration, uint64, error) {
 	return conf, index, nil
 }
 
+// configure adds or updates a server, provided that the configuration is still the one at index.
+func (m *membership) configure(ctx context.Context, s raft.Server, index uint64) error {
+	return m.commit(ctx, func(r *raft.Raft) raft.Future {
+		if s.Suffrage == raft.Voter {
+			return r.AddVoter(s.ID, s.Address, index, m.n.cfg.JoinTimeout)
+		}
+		return r.AddNonvoter(s.ID, s.Address, index, m.n.cfg.JoinTimeout)
+	})
+}
+
+// commit makes one configuration change and waits for it, unless leadership is being transferred.
+func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Future) error {
+	if err := m.n.appends.enter(); err != nil {
+		return err
+	}
+	defer m.n.appends.leave()
+	return m.n.wait(ctx, change(m.n.raft.Load()))
+}
+
 // admit takes the next step for one server: add it, retire the identity it had
 // before, promote it. Each change is conditional on the configuration it was
 // decided on.
@@ -187,7 +206,7 @@ func (m *membership) add(ctx context.Context, who serverName, addr string, conf 
 		return err
 	}
 	m.n.log.Info("taking a node in as non-voter", "server", who.String(), "addr", addr)
-	if err := m.n.wait(ctx, m.n.raft.Load().AddNonvoter(who.id(), who.at(addr), index, m.n.cfg.JoinTimeout)); err != nil {
+	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: who.id(), Address: who.at(addr)}, index); err != nil {
 		return fmt.Errorf("add %s: %w", who, err)
 	}
 	m.mu.Lock()
@@ -220,11 +239,7 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 			return joinAnswer{}, err
 		}
 		m.n.log.Info("a node has a new address", "server", from.String(), "addr", req.Addr)
-		add := r.AddNonvoter
-		if s.Suffrage == raft.Voter {
-			add = r.AddVoter
-		}
-		if err := m.n.wait(ctx, add(from.id(), addr, index, m.n.cfg.JoinTimeout)); err != nil {
+		if err := m.configure(ctx, raft.Server{Suffrage: s.Suffrage, ID: s.ID, Address: addr}, index); err != nil {
 			return joinAnswer{}, fmt.Errorf("change the address of %s: %w", from, err)
 		}
 	case s.Suffrage == raft.Voter:
@@ -279,7 +294,7 @@ func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem 
 			return err
 		}
 		n.log.Info("this node leads, and has a new address", "addr", n.addr)
-		return n.wait(ctx, n.raft.Load().AddVoter(own.ID, addr, index, n.cfg.JoinTimeout))
+		return m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: own.ID, Address: addr}, index)
 	})
 	if err != nil {
 		return fmt.Sprintf("its new address to be known to the others (%v)", err)
@@ -289,7 +304,7 @@ func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem 
 
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
 	m.n.log.Info("giving a node its vote: it has caught up", "server", string(s.ID))
-	if err := m.n.wait(ctx, m.n.raft.Load().AddVoter(s.ID, s.Address, index, m.n.cfg.JoinTimeout)); err != nil {
+	if err := m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: s.ID, Address: s.Address}, index); err != nil {
 		return fmt.Errorf("promote %s: %w", s.ID, err)
 	}
 	return nil
@@ -307,7 +322,7 @@ func (m *membership) retire(ctx context.Context, old raft.Server, successor serv
 
 func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) error {
 	m.removed[s.ID] = true
-	if err := m.n.wait(ctx, m.n.raft.Load().RemoveServer(s.ID, index, m.n.cfg.JoinTimeout)); err != nil {
+	if err := m.commit(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.n.cfg.JoinTimeout) }); err != nil {
 		return fmt.Errorf("remove %s: %w", s.ID, err)
 	}
 	return nil

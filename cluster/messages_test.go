@@ -272,9 +272,9 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 	}
 	released, sent := make(chan struct{}), make(chan error, 1)
 	go func() {
-		sent <- lead.install(tn, raft.InstallSnapshotRequest{LastLogIndex: 1, LastLogTerm: 1, Size: 1 << 20}, stuck{released})
+		sent <- lead.install(tn, raft.InstallSnapshotRequest{LastLogIndex: 1 << 20, LastLogTerm: 1, Size: 1 << 20}, stuck{released})
 	}()
-	eventually(t, "the message to be under way", func() bool { return tn.lines.has("failed to create snapshot") })
+	eventually(t, "the follower to read the snapshot", func() bool { return len(tn.n.replica.snapshotting) == 1 })
 	c.grant("b") // it takes both
 	close(released)
 	if err := <-sent; err == nil {

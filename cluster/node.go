@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +53,10 @@ type Node struct {
 	trans *raft.NetworkTransport
 	peers atomic.Pointer[peerTransport] // what raft has for trans
 
+	outbound     raft.Transport // peers, or a test's wrapper around it; set before raft
+	appends      appendGate
+	transferring chan struct{} // held during a leadership transfer
+
 	notify      chan bool             // raft's leadership changes
 	lead        *leadership           // set by Start
 	failed      chan error            // the one fatal error, for Failed
@@ -72,7 +75,6 @@ type Node struct {
 	waiting   atomic.Pointer[string]     // what forming or joining waits for, for Ready
 	heard     sync.Map                   // node id -> []serverInfo: the members by the last answer of each node that is listed here
 	removed   atomic.Bool                // the leader says that an operator removed this node
-	opened    atomic.Uint64              // the last entry in the snapshot that raft read last
 	resign    chan string                // reasons to give up leadership
 	restoring atomic.Bool
 	upToDate  atomic.Bool  // see replayed
@@ -116,6 +118,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, run: rand.Uint64() | 1, table: seeded.NewTable(),
 		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), learntCh: make(chan struct{}, 1), resign: make(chan string, 1),
+		transferring: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	g := &guard{timeout: cfg.StoreTimeout, fail: n.fail, hook: opt.hook}
@@ -127,6 +130,9 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			_ = n.stores.closeNow()
 		}
 	}()
+	if err := checkNotDiverged(cfg.DataDir); err != nil {
+		return nil, err
+	}
 	if n.hadState, err = n.stores.hasState(); err != nil {
 		return nil, err
 	}
@@ -139,17 +145,13 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.stream.probe, n.stream.join, n.stream.relay = n.answerProbe, n.answerJoin, n.answerRelay
 	n.stream.tls, n.stream.hosts = cfg.PeerTLS, n.hostsOf
 	n.replica = &replica{
-		BatchingFSM: &fsm.Adapter{Table: n.table, Fatal: n.fatalEntry},
-		self:        n.id.self.id(),
-		applied:     n.noteIdentity,
+		BatchingFSM:  &fsm.Adapter{Table: n.table, Fatal: n.fatalEntry},
+		self:         n.id.self.id(),
+		applied:      n.noteIdentity,
+		restored:     func(index uint64) { n.stores.replaced.snapshot.Store(index) },
+		snapshotting: make(chan struct{}, 1),
 	}
 	n.stores.early.others = n.needsOthers
-	n.stores.snaps.opened = func(m *raft.SnapshotMeta) {
-		n.opened.Store(m.Index)
-		n.replica.noteConf(m.Configuration, m.ConfigurationIndex)
-		n.replica.noteTerm(m.Term)
-	}
-	n.stores.snaps.own = n.replica.takes
 	return n, nil
 }
 
@@ -226,18 +228,17 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		g.starting.Store(true)
 		defer g.starting.Store(false)
 		peers := newPeerTransport(n.trans, n.cfg.HeartbeatTimeout, n.stream.done, nodeSide{
-			leads: n.leads, follows: n.follows, lately: n.heardLately,
-			inTerm: func(term uint64) bool { r := n.raft.Load(); return r == nil || r.CurrentTerm() == term },
-			covers: n.covers, gone: n.stores.replaced.gone.Load, stored: n.stores.early.waitStored,
+			leads: n.leads, term: n.term, votesUnder: n.votesUnder, hasEntry: n.hasEntry, checkConfiguration: n.checkOwnConfiguration,
+			snapshotIndex: n.stores.replaced.snapshot.Load, withoutOwnSnapshot: n.replica.withoutOwnSnapshot, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
 			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,
 		})
 		n.peers.Store(peers)
-		var trans raft.Transport = peers
+		n.outbound = peers
 		if n.opt.trans != nil {
-			trans = n.opt.trans(peers)
+			n.outbound = n.opt.trans(peers)
 		}
-		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.stores.logs, n.stores.stable, n.stores.snaps, trans)
+		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.stores.logs, n.stores.stable, n.stores.snaps, n.outbound)
 	}()
 	select {
 	case out := <-res:
@@ -251,15 +252,6 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	case <-n.failing:
 		return nil, n.failure()
 	}
-}
-
-// leads says whether raft has this node for the leader, and the peer for a member.
-func (n *Node) leads(peer raft.ServerID) bool {
-	r := n.raft.Load()
-	if r == nil || r.State() != raft.Leader {
-		return false
-	}
-	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == peer })
 }
 
 // Table returns the node's lock table, read-only for callers.

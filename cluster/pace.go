@@ -29,10 +29,13 @@ type peerTransport struct {
 	birth time.Time       // of the first
 	done  <-chan struct{} // closed when the node stops
 
-	committed atomic.Uint64 // how far the leader's last log message said that the log is committed; 0 = none came
-	incoming  chan raft.RPC // to raft's main loop
-	fed       atomic.Int64  // when the last log message came, counted from birth; 0 = none did
-	backed    atomic.Int64  // when this node last let a candidate go ahead, counted from birth
+	committed     atomic.Uint64             // how far the leader's last log message said that the log is committed; 0 = none came
+	incoming      chan raft.RPC             // to raft's main loop
+	responses     chan raft.RPCResponse     // from raft's main loop
+	heartbeats    chan raft.RPC             // received, and not yet seen by raft
+	lastHeartbeat atomic.Pointer[time.Time] // of the current term
+	fed           atomic.Int64              // when the last log message came, counted from birth; 0 = none did
+	backed        atomic.Int64              // when this node last let a candidate go ahead, counted from birth
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]*peerPace // guarded by mu, with what they point to
@@ -40,9 +43,9 @@ type peerTransport struct {
 
 // peerPace is how messages to one peer have gone.
 type peerPace struct {
-	back    chan struct{} // closed when it answers a heartbeat again; nil = it answered the latest
-	owes    time.Time     // since when it has answered no log message or snapshot; zero = it owes no answer
-	longest int           // bytes of the log in its next message
+	back        chan struct{} // closed when it answers a heartbeat again; nil = it answered the latest
+	term, match uint64        // in that term its log matched the leader's up to that index
+	longest     int           // bytes of the log in its next message
 }
 
 // peer needs t.mu.
@@ -55,17 +58,18 @@ func (t *peerTransport) peer(id raft.ServerID) *peerPace {
 
 // nodeSide is what a peerTransport has to know of its node.
 type nodeSide struct {
-	leads    func(raft.ServerID) bool                       // this node is the leader of that peer
-	inTerm   func(term uint64) bool                         // this node is in that term
-	follows  func(term uint64) bool                         // see Node.follows
-	lately   func() bool                                    // see Node.heardLately
-	covers   func(index uint64) bool                        // see Node.covers
-	gone     func() bool                                    // see replacedLog
-	stored   func(index uint64, stop <-chan struct{}) error // see earlyLog.waitStored
-	missing  func() raft.ServerAddress                      // see Node.missing
-	eligible func(candidate []byte) []byte                  // see Node.eligible
-	hangUp   func(raft.ServerID)                            // see peerStream.hangUp
-	patience time.Duration                                  // with a leader that stops in the middle of a snapshot
+	leads              func(raft.ServerID) bool                       // this node is the leader of that peer
+	term               func() uint64                                  // see Node.term
+	votesUnder         func(leader raft.ServerID) bool                // see Node.votesUnder
+	hasEntry           func(index, term uint64) bool                  // see Node.hasEntry
+	snapshotIndex      func() uint64                                  // see replacedLog
+	withoutOwnSnapshot func(stop <-chan struct{}, f func())           // see replica.withoutOwnSnapshot
+	checkConfiguration func()                                         // see Node.checkOwnConfiguration
+	stored             func(index uint64, stop <-chan struct{}) error // see earlyLog.waitStored
+	missing            func() raft.ServerAddress                      // see Node.missing
+	eligible           func(candidate []byte) []byte                  // see Node.eligible
+	hangUp             func(raft.ServerID)                            // see peerStream.hangUp
+	patience           time.Duration                                  // with a leader that stops in the middle of a snapshot
 
 	isCommitted func(index uint64) bool // see Node.isCommitted
 }
@@ -75,25 +79,28 @@ func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, 
 		NetworkTransport: t, nodeSide: node, space: heartbeatInterval(heartbeatTimeout), done: done,
 		beats: newHeartbeater(t, heartbeatTimeout, done),
 		birth: time.Now(), incoming: make(chan raft.RPC), peers: make(map[raft.ServerID]*peerPace),
+		responses: make(chan raft.RPCResponse, 1), heartbeats: make(chan raft.RPC, 1),
 	}
 }
 
 // AppendEntries implements raft.Transport.
 func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !isHeartbeat(args) {
-		if !t.inTerm(args.Term) {
+		if args.Term < t.term() {
 			return errDeposed
 		}
 		cut := shorten(args, t.longest(id))
-		t.begin(id)
 		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
-		t.end(id, err)
 		t.learn(id, len(args.Entries), cut, err)
-		if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {
+		if err != nil || !resp.Success {
+			return t.patiently(id, err)
+		}
+		t.noteMatch(id, args.Term, args.PrevLogEntry+uint64(len(args.Entries)))
+		if sent := len(args.Entries); sent > 0 {
 			err = t.stored(args.Entries[sent-1].Index, t.done)
 			t.rest(args)
 		}
-		return t.patiently(id, err)
+		return err
 	}
 	err := t.beats.send(id, target, args, resp)
 	t.heard(id, err == nil)
@@ -164,6 +171,11 @@ func (t *peerTransport) RequestVote(id raft.ServerID, target raft.ServerAddress,
 	return t.surely(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
+// TimeoutNow implements raft.Transport.
+func (t *peerTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.surely(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
+}
+
 // surely asks again what fails at once. Connections to a peer that was restarted have ended, and
 // the pool does not know: each is found out by the request that it fails. A candidate asks for
 // each vote once, and without one it waits for another election.
@@ -179,51 +191,35 @@ func (t *peerTransport) surely(ask func() error) (err error) {
 
 // InstallSnapshot implements raft.Transport.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.begin(id)
+	if args.Term < t.term() {
+		return errDeposed // the snapshot may be that of a later leader
+	}
 	err := t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
 	if err != nil && err.Error() == saidOvertaken {
 		resp.Success, err = true, nil // or raft would offer it again and again, and nothing behind it
 	}
-	t.end(id, err)
 	return t.patiently(id, err)
 }
 
-// saidOvertaken is how a peer answers that refuses a snapshot because it has all of that.
-var saidOvertaken = "failed to create snapshot: " + errOvertaken.Error()
+// saidOvertaken is the error with which an older release refuses a stale snapshot. It must not change.
+const saidOvertaken = "failed to create snapshot: this node has all that is in the snapshot"
 
-// begin and end note since when a peer has answered nothing that it has to write down.
-func (t *peerTransport) begin(id raft.ServerID) {
+func (t *peerTransport) noteMatch(id raft.ServerID, term, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if p := t.peer(id); p.owes.IsZero() {
-		p.owes = time.Now()
+	if p := t.peer(id); term > p.term || term == p.term && index > p.match {
+		p.term, p.match = term, index
 	}
 }
 
-func (t *peerTransport) end(id raft.ServerID, err error) {
+// matched returns the index up to which a peer has acknowledged this node's log in the given term.
+func (t *peerTransport) matched(id raft.ServerID, term uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err == nil {
-		t.peer(id).owes = time.Time{}
+	if p := t.peer(id); p.term == term {
+		return p.match
 	}
-}
-
-// keptWaiting notes that a hand-over has waited for a peer in vain. What the peer owes now counts from the
-// offer on: sent a moment after it, it would not make the peer busy yet, and a second offer would follow.
-func (t *peerTransport) keptWaiting(id raft.ServerID, offered time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if p := t.peer(id); p.owes.After(offered) {
-		p.owes = offered
-	}
-}
-
-// busy says whether a peer has owed an answer for longer than limit.
-func (t *peerTransport) busy(id raft.ServerID, limit time.Duration) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	since := t.peer(id).owes
-	return !since.IsZero() && time.Since(since) > limit
+	return 0
 }
 
 // heard notes whether a peer answered a heartbeat.

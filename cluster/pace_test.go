@@ -137,8 +137,11 @@ func TestLongEntriesComeInShortMessages(t *testing.T) {
 func TestDeposedLeaderSendsNoLog(t *testing.T) {
 	t.Parallel()
 	p := newPeerTransport(nil, time.Second, nil, nodeSide{})
-	p.inTerm = func(term uint64) bool { return term == 8 }
+	p.term = func() uint64 { return 8 }
 	if err := p.AppendEntries("a", "a", &raft.AppendEntriesRequest{Term: 7, PrevLogEntry: 1}, nil); !errors.Is(err, errDeposed) {
+		t.Error(err)
+	}
+	if err := p.InstallSnapshot("a", "a", &raft.InstallSnapshotRequest{Term: 7}, nil, nil); !errors.Is(err, errDeposed) {
 		t.Error(err)
 	}
 }
@@ -240,24 +243,5 @@ func TestRoomForASuccessor(t *testing.T) {
 	}
 	if others(conf, "n3") != maxPeers-1 || others(conf, "new") != maxPeers {
 		t.Errorf("%d and %d", others(conf, "n3"), others(conf, "new"))
-	}
-}
-
-// A snapshot that was begun and came to nothing lets no old one of the leader's pass for the node's own.
-func TestSnapshotThatCameToNothing(t *testing.T) {
-	t.Parallel()
-	n := newCluster(t, 1).start().leader().n
-	for _, stored := range []bool{true, false} {
-		snap, err := n.replica.Snapshot()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if stored && !n.replica.takes(n.replica.last.Load()) {
-			t.Error("its own is not known")
-		}
-		snap.Release()
-		if n.replica.takes(1 << 40) {
-			t.Error("the leader's passes for its own")
-		}
 	}
 }

@@ -31,6 +31,8 @@ type probeAnswer struct {
 	AdminAddr  string       `json:"admin_addr,omitempty"`
 	Version    string       `json:"version,omitempty"` // of its program
 	Servers    []serverInfo `json:"servers,omitempty"` // its newest configuration
+
+	Configuration *appliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
 }
 
 // serverInfo is one server of a configuration.
@@ -62,10 +64,15 @@ func (n *Node) answerProbe() probeAnswer {
 	ans.Applied, ans.Role = r.AppliedIndex(), n.role(r)
 	addr, id := r.LeaderWithID()
 	ans.LeaderID, ans.LeaderAddr = string(id), string(addr)
-	for _, s := range r.GetConfiguration().Configuration().Servers {
-		ans.Servers = append(ans.Servers, serverInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
-	}
+	ans.Servers, ans.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.appliedConfiguration()
 	return ans
+}
+
+func serverInfos(conf raft.Configuration) (infos []serverInfo) {
+	for _, s := range conf.Servers {
+		infos = append(infos, serverInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
+	}
+	return infos
 }
 
 // probed is the outcome of one probe.
@@ -92,6 +99,7 @@ func (n *Node) probeAll(ctx context.Context) []probed {
 	res := n.probeEach(ctx, slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID }))
 	for _, p := range res {
 		if p.err == nil {
+			n.comparePeerConfiguration(p.ans)
 			n.heard.Store(p.peer.ID, p.ans.Servers)
 			if home[p.ans.server] == p.peer.Addr { // who is in its place counts, whatever copies there are
 				n.stream.found.Delete(p.ans.server)

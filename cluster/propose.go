@@ -39,10 +39,15 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
+	if err := n.appends.enter(); err != nil {
+		go done(fsm.Result{}, classify(err, 0))
+		return
+	}
 	f := r.Apply(entry, enqueueTimeout)
 	var answered atomic.Bool
 	finish := func(res fsm.Result, err error) {
 		if answered.CompareAndSwap(false, true) {
+			n.appends.leave()
 			done(res, err)
 		}
 	}
@@ -69,7 +74,7 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 // classify says what a failed proposal means. Read off raft v1.7.3:
 //   - ErrNotLeader is given by the follower's and candidate's loops, and by a
 //     leader that is about to step down, to entries taken off the queue and dropped;
-//   - ErrLeadershipTransferInProgress likewise by a leader in transfer;
+//   - ErrLeadershipTransferInProgress is given by appendGate instead of entering the queue;
 //   - ErrEnqueueTimeout is given instead of entering the queue;
 //   - ErrRaftShutdown is given instead of entering the queue, or to an entry that
 //     is already committed: only the latter has an index.

@@ -1,54 +1,58 @@
 package cluster
 
 import (
+	"fmt"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
 
-// replacedLog is the log as raft sees it. When a snapshot of the leader's takes its place, raft deletes it, but
-// goes on believing in its end (installSnapshot sets no last entry). If that lies behind the snapshot, as with
-// what a leader wrote that was cut off, raft compares with it what comes next: it would find nothing there, refuse, and
-// be sent the snapshot again, for ever. So what is gone contradicts everything, and is overwritten.
+// replacedLog corrects what raft sees of a log that InstallSnapshot has replaced. Raft deletes the log but
+// keeps its cached last index and term. The corrections depend only on the store's own state, and raft
+// makes the calls that matter from its main loop, so they cannot be out of date.
 type replacedLog struct {
 	*earlyLog
-	gone atomic.Bool // all was deleted, and nothing written since
+	snapshot atomic.Uint64 // last index of the snapshot that the FSM restored last
 }
 
-// contradiction is no type that raft applies.
-const contradiction = raft.LogType(0xff)
+// logConflict is the type of a placeholder entry. Raft would panic rather than apply it.
+const logConflict = raft.LogType(0xff)
 
 // GetLog implements raft.LogStore.
 func (l *replacedLog) GetLog(index uint64, out *raft.Log) error {
-	// Segments may still give what was deleted. A new leader has to hear that it is not there: it would send it to others.
-	if l.gone.Load() && !l.others() {
-		*out = raft.Log{Index: index, Type: contradiction} // of term 0, which has no entries
-		return nil
+	snapshot := l.snapshot.Load()
+	last, err := l.LastIndex()
+	switch {
+	case err != nil:
+		return err
+	case last >= snapshot:
+		return l.earlyLog.GetLog(index, out)
+	case index <= snapshot:
+		// A crash between installing the snapshot and deleting the log can leave uncommitted entries here.
+		return raft.ErrLogNotFound
 	}
-	return l.earlyLog.GetLog(index, out)
+	// The cached last index may lie beyond the snapshot. Raft then compares new entries with ones that no
+	// longer exist, and would reject them forever. Term 0 conflicts with every entry, so raft overwrites it.
+	*out = raft.Log{Index: index, Type: logConflict}
+	return nil
 }
 
-// StoreLogs implements raft.LogStore.
+// StoreLogs implements raft.LogStore. It refuses entries that the snapshot covers. If the cached last index
+// lies before the snapshot, raft takes them for new and would adopt an old configuration among them.
 func (l *replacedLog) StoreLogs(logs []*raft.Log) error {
-	err := l.earlyLog.StoreLogs(logs)
-	if err == nil && l.gone.Load() {
-		l.gone.Store(false)
+	if snapshot := l.snapshot.Load(); logs[0].Index <= snapshot {
+		return fmt.Errorf("entry %d is covered by the snapshot at index %d", logs[0].Index, snapshot)
 	}
-	return err
+	return l.earlyLog.StoreLogs(logs)
 }
 
 // StoreLog implements raft.LogStore.
 func (l *replacedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange implements raft.LogStore. Placeholders are not stored, so there is nothing to delete for them.
 func (l *replacedLog) DeleteRange(lo, hi uint64) error {
-	if l.gone.Load() {
-		return nil
-	}
-	if err := l.earlyLog.DeleteRange(lo, hi); err != nil {
+	if last, err := l.LastIndex(); err != nil || last == 0 || lo > last {
 		return err
 	}
-	last, err := l.LastIndex()
-	l.gone.Store(err == nil && last == 0)
-	return err
+	return l.earlyLog.DeleteRange(lo, hi)
 }

@@ -167,3 +167,43 @@ func TestLogThatContradictsTheSnapshot(t *testing.T) {
 		tn.kill()
 	}
 }
+
+// Whatever reaches raft, the store takes no entry that the snapshot covers and serves none that it replaced.
+func TestLogAfterInstallSnapshot(t *testing.T) {
+	t.Parallel()
+	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
+		for _, deleted := range []bool{true, false} { // false: the process crashed before raft deleted the log
+			t.Run(fmt.Sprint(store, "/deleted=", deleted), func(t *testing.T) {
+				cfg, log := newClusterOn(t, 1, store).nodes[0].cfg, slog.New(slog.DiscardHandler)
+				s, _, err := openStores(&cfg, &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}, newRaftLog(log), log)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer s.closeNow()
+				l := &s.replaced
+				err = l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}})
+				if l.snapshot.Store(10); err == nil && deleted {
+					err = l.DeleteRange(1, 2)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				var got raft.Log
+				for _, index := range []uint64{1, 3, 10} {
+					if err := l.GetLog(index, &got); !errors.Is(err, raft.ErrLogNotFound) {
+						t.Errorf("entry %d: %+v, %v", index, got, err)
+					}
+					if l.StoreLog(&raft.Log{Index: index, Term: 1}) == nil {
+						t.Fatalf("entry %d was stored", index)
+					}
+				}
+				if err := l.GetLog(11, &got); err != nil || got.Term != 0 {
+					t.Errorf("an entry that raft may still count on does not conflict: %+v, %v", got, err)
+				}
+				if err := errors.Join(l.DeleteRange(11, 20), l.StoreLog(&raft.Log{Index: 11, Term: 2}), l.GetLog(11, &got)); err != nil || got.Term != 2 {
+					t.Errorf("the entry after the snapshot: %+v, %v", got, err)
+				}
+			})
+		}
+	}
+}

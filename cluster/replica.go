@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"sync"
@@ -15,13 +16,16 @@ import (
 // membership change cannot be made conditional on the one it was decided on.
 type replica struct {
 	raft.BatchingFSM
-	self    raft.ServerID
-	applied func()        // called after anything was applied, on raft's FSM goroutine
-	hurry   atomic.Bool   // the node stops, and waits for a snapshot that is being written
-	member  atomic.Bool   // self has been in a committed configuration
-	last    atomic.Uint64 // index of the latest entry seen
-	term    atomic.Uint64 // of the latest entry applied, or of the snapshot taken up
-	taking  atomic.Uint64 // last + 1 when a snapshot was begun; 0 = none is
+	self     raft.ServerID
+	applied  func()             // called after anything was applied, on raft's FSM goroutine
+	restored func(index uint64) // called after a snapshot was restored, while raft's main loop waits
+	hurry    atomic.Bool        // the node stops, and waits for a snapshot that is being written
+	member   atomic.Bool        // self has been in a committed configuration
+	last     atomic.Uint64      // index of the latest entry applied, or of the snapshot restored
+	term     atomic.Uint64      // of the latest entry applied, or of the snapshot taken up
+
+	// snapshotting is held while this node takes a snapshot and compacts its log, or installs the leader's.
+	snapshotting chan struct{}
 
 	mu        sync.Mutex
 	conf      raft.Configuration // guarded by mu
@@ -37,29 +41,39 @@ func (r *replica) ApplyBatch(logs []*raft.Log) []any {
 	}
 	res := r.BatchingFSM.ApplyBatch(logs)
 	r.last.Store(logs[len(logs)-1].Index)
-	r.noteTerm(logs[len(logs)-1].Term)
+	r.term.Store(logs[len(logs)-1].Term)
 	r.applied()
 	return res
 }
 
-// noteTerm notes that the table has all of this term that came before.
-func (r *replica) noteTerm(term uint64) {
-	for old := r.term.Load(); old < term && !r.term.CompareAndSwap(old, term); old = r.term.Load() {
+// withoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
+// snapshots outside its main loop. One that finished after a newer snapshot was installed would move raft's
+// snapshot index backwards, and compact the log while the main loop deletes it.
+func (r *replica) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
+	select {
+	case r.snapshotting <- struct{}{}:
+		defer func() { <-r.snapshotting }()
+		f()
+	case <-stop:
 	}
 }
 
-// Snapshot implements raft.FSM.
+// Snapshot implements raft.FSM. It cannot wait for an installation, which needs the FSM goroutine.
 func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
+	select {
+	case r.snapshotting <- struct{}{}:
+	default:
+		return nil, errors.New("the leader's snapshot is being installed")
+	}
 	snap, err := r.BatchingFSM.Snapshot()
 	if err != nil {
+		<-r.snapshotting
 		return nil, err
 	}
-	r.taking.Store(r.last.Load() + 1)
 	return ownSnapshot{snap, r}, nil
 }
 
-// ownSnapshot is one that this node takes. Raft lets go of it also where it stores none after all; the next one may be the
-// leader's then.
+// ownSnapshot is a snapshot that this node takes. Raft releases it after compaction, or when it gives up.
 type ownSnapshot struct {
 	raft.FSMSnapshot
 	r *replica
@@ -87,22 +101,23 @@ func (u unhurried) Write(b []byte) (int, error) {
 const snapshotPause = 250 * time.Microsecond
 
 func (s ownSnapshot) Release() {
-	s.r.taking.Store(0)
 	s.FSMSnapshot.Release()
-}
-
-// takes says whether raft is about to store a snapshot that Snapshot has begun, and not
-// one that the leader has sent.
-func (r *replica) takes(index uint64) bool {
-	begun := r.taking.Swap(0)
-	return begun != 0 && index+1 >= begun
+	<-s.r.snapshotting
 }
 
 // Restore implements raft.FSM.
 func (r *replica) Restore(rc io.ReadCloser) error {
+	meta, err := snapshotMeta(rc)
+	if err != nil {
+		return err
+	}
 	if err := r.BatchingFSM.Restore(rc); err != nil {
 		return err
 	}
+	r.noteConf(meta.Configuration, meta.ConfigurationIndex)
+	r.last.Store(meta.Index)
+	r.term.Store(meta.Term)
+	r.restored(meta.Index)
 	r.applied()
 	return nil
 }
@@ -119,9 +134,9 @@ func (r *replica) noteConf(c raft.Configuration, index uint64) {
 }
 
 // committedConf returns the configuration of the newest committed change that
-// this node has applied, and its index; 0 if there is none yet.
+// this node has applied, and its index; 0 if there is none yet. Callers must not modify it.
 func (r *replica) committedConf() (raft.Configuration, uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.conf.Clone(), r.confIndex
+	return r.conf, r.confIndex
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"runtime"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
 // While a node that was started goes through its log, the leader of an earlier term may be the one
@@ -94,4 +97,55 @@ func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
 			t.Errorf("%v after %v", err, time.Since(begun))
 		}
 	})
+}
+
+func TestOwnSnapshotAndInstallationExcludeEachOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := &replica{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1)}
+		snap, err := r.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var installed atomic.Bool
+		go r.withoutOwnSnapshot(nil, func() {
+			if _, err := r.Snapshot(); err == nil {
+				t.Error("a snapshot was begun during an installation")
+			}
+			installed.Store(true)
+		})
+		if synctest.Wait(); installed.Load() {
+			t.Error("the installation did not wait for the snapshot")
+		}
+		snap.Release()
+		if synctest.Wait(); !installed.Load() {
+			t.Error("the installation did not follow the snapshot")
+		}
+	})
+}
+
+// Raft may open a snapshot to send it just after newer ones have replaced it.
+func TestOpeningAReapedSnapshotIsNoStorageFault(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1).start()
+	n := c.leader().n
+	var oldest string
+	for i := range snapRetain + 1 {
+		c.grant(fmt.Sprint("k", i))
+		if err := n.raft.Load().Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		if snaps, _ := n.stores.snaps.List(); i == 0 {
+			oldest = snaps[0].ID
+		}
+	}
+	result := make(chan error, 1)
+	go func() { // a storage fault would end this goroutine
+		defer close(result)
+		_, _, err := n.stores.snaps.Open(oldest)
+		result <- err
+	}()
+	if err := <-result; err == nil || n.hasFailed() {
+		t.Errorf("open: %v; node failure: %v", err, n.failure())
+	}
 }

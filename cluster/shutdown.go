@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,108 +16,6 @@ const (
 	killLimit     = 10 * time.Second
 	brokenLimit   = time.Second // for raft to stop after a storage failure
 )
-
-// TransferLeadership hands leadership to the most caught-up voter that answers
-// and waits until the new leader's client address is known here, so that
-// waiting clients can be told. It does nothing on a node that is not raft's
-// leader, and fails where no other voter can take over.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.handOver(ctx, "") }
-
-// handOver is TransferLeadership to one node; "" = the most caught-up.
-func (n *Node) handOver(ctx context.Context, to string) error {
-	r := n.raft.Load()
-	if r == nil || n.hasFailed() || r.State() != raft.Leader {
-		return nil
-	}
-	targets := n.heirs(ctx)
-	if to != "" {
-		targets = slices.DeleteFunc(targets, func(s raft.Server) bool {
-			name, err := parseServerID(s.ID)
-			return err != nil || name.node != to
-		})
-	}
-	switch {
-	case len(targets) == 0 && to != "":
-		return fmt.Errorf("%w: %s is no voter that answers at once and has the newest entries", ErrRefused, to)
-	case len(targets) == 0:
-		return fmt.Errorf("%w: no other voter answers that has the newest entries", ErrRefused)
-	}
-	var last error
-	for _, t := range targets {
-		n.log.Info("handing over leadership", "to", string(t.ID))
-		offered := time.Now()
-		last = n.wait(ctx, r.LeadershipTransferToServer(t.ID, t.Address))
-		if r.State() != raft.Leader {
-			n.awaitSuccessor(ctx)
-			return nil
-		}
-		n.peers.Load().keptWaiting(t.ID, offered)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
-	return fmt.Errorf("no voter took over: %w", last)
-}
-
-// voter is another voting member that answers.
-type voter struct {
-	raft.Server
-	ans probeAnswer
-}
-
-// otherVoters returns those of the other voters that answer; it asks only who is worth it.
-func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) (found []voter) {
-	var ask []Peer
-	servers := map[string]raft.Server{}
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter || s.ID == n.id.self.id() || !worth(s.ID) {
-			continue
-		}
-		if _, p, err := serverPeer(s); err == nil {
-			ask, servers[p.ID] = append(ask, p), s
-		}
-	}
-	for _, p := range n.probeEach(ctx, ask) {
-		if s := servers[p.peer.ID]; p.err == nil && p.ans.server.id() == s.ID {
-			found = append(found, voter{s, p.ans})
-		}
-	}
-	return found
-}
-
-// heirs returns the other voters that can take over at once, the most caught-up first: who has just
-// been started may have the whole log, but serves nobody before it is applied. Raft waits until the
-// chosen one has the log. A second transfer to one that is away, behind, or busy with what it was sent, would
-// have raft take no entry until that is done.
-func (n *Node) heirs(ctx context.Context) []raft.Server {
-	last, peers := n.raft.Load().LastIndex(), n.peers.Load()
-	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.isAway(id) && !peers.busy(id, n.cfg.ElectionTimeout) })
-	found = slices.DeleteFunc(found, func(v voter) bool { return v.ans.LastIndex+InFlight < last })
-	slices.SortStableFunc(found, func(a, b voter) int { return cmp.Compare(b.ans.Applied, a.ans.Applied) })
-	res := make([]raft.Server, len(found))
-	for i, v := range found {
-		res[i] = v.Server
-	}
-	return res
-}
-
-// awaitSuccessor waits, a second at most, until the new leader has taken over.
-func (n *Node) awaitSuccessor(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if _, id := n.raft.Load().LeaderWithID(); id != "" && id != n.id.self.id() && n.table.Leader().NodeID != n.cfg.NodeID {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
 
 // Resign gives up leadership in the background: by a transfer or, where that
 // fails, by falling silent until the leader's lease has run out. Where nobody else can

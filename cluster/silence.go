@@ -74,7 +74,7 @@ func (n *Node) silenceLimit() time.Duration {
 // is none. Raft denies every candidate its vote until this node campaigns itself; the
 // candidate then waits for a second election. Where its log was ahead of all others, nobody else
 // could win meanwhile, and no lock was granted for a second. So whoever misses its leader votes as
-// if it had none (see prepare). It asks for a little less than the heartbeat timeout, because
+// if it had none (see deliver). It asks for a little less than the heartbeat timeout, because
 // the leader's last word did not reach all at the same moment.
 func (n *Node) missing(silence time.Duration) raft.ServerAddress {
 	r := n.raft.Load()
@@ -82,7 +82,7 @@ func (n *Node) missing(silence time.Duration) raft.ServerAddress {
 		return ""
 	}
 	// A candidate follows nobody, but raft may still name one: that would deny all others its vote for good.
-	if state := r.State(); state != raft.Candidate && (state != raft.Follower || time.Since(r.LastContact()) < silence) {
+	if state := r.State(); state != raft.Candidate && (state != raft.Follower || time.Since(n.lastContact(r)) < silence) {
 		return ""
 	}
 	leader, _ := r.LeaderWithID()

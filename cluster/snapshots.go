@@ -16,8 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errOvertaken = errors.New("this node has all that is in the snapshot")
-
 // checkSnapshots looks for snapshots whose metadata cannot be read: raft silently acts as if they did
 // not exist. That may be where another is whole and the log, which has the entries from first to last, goes on from
 // there, farther than the damaged one. A snapshot that is older than all that are kept was being removed when
@@ -109,47 +107,11 @@ func (s *stores) dropReplaced(snaps raft.SnapshotStore) error {
 type guardedSnaps struct {
 	g *guard
 	s raft.SnapshotStore
-	// opened is told the metadata of each snapshot that raft reads, to learn the
-	// configuration's index, which raft itself does not give away.
-	opened func(*raft.SnapshotMeta)
-	// own says whether a snapshot about to be created is this node's own.
-	own  func(index uint64) bool
-	logs guardedLog
 	// passed has the IDs of those that could not be read at the start, when an older one and the log were enough.
 	passed *sync.Map
 }
 
-// overtaken says whether the log or the newest snapshot holds all up to an entry.
-func (p *guardedSnaps) overtaken(index, term uint64) (bool, error) {
-	have, err := p.List()
-	if err != nil {
-		return false, err
-	}
-	last, err := p.logs.LastIndex()
-	if err != nil {
-		return false, err
-	}
-	if len(have) > 0 && have[0].Index >= index {
-		// The same one may come again when its answer was lost, but not after more.
-		return have[0].Index > index || last > index, nil
-	}
-	var l raft.Log
-	err = p.logs.GetLog(index, &l)
-	if errors.Is(err, raft.ErrLogNotFound) {
-		return false, nil
-	}
-	return err == nil && l.Term == term, err
-}
-
-// Create refuses a snapshot from the leader that says nothing new: its message was
-// overtaken by later ones. Raft would go back to it, and forget entries behind it that
-// this node has acknowledged.
 func (p *guardedSnaps) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (sink raft.SnapshotSink, err error) {
-	if !p.own(index) {
-		if old, err := p.overtaken(index, term); err != nil || old {
-			return nil, errors.Join(err, errOvertaken)
-		}
-	}
 	err = p.g.do("create a snapshot", p.g.timeout, func() (err error) {
 		sink, err = p.s.Create(version, index, term, conf, confIndex, trans)
 		return err
@@ -173,12 +135,45 @@ func (p *guardedSnaps) Open(id string) (meta *raft.SnapshotMeta, rc io.ReadClose
 			p.passed.Store(id, nil)
 		}
 	} else {
-		err = p.g.do("open a snapshot", slowStore*p.g.timeout, open)
+		var reaped error
+		err = p.g.do("open a snapshot", slowStore*p.g.timeout, func() error {
+			err := open()
+			if err != nil && p.superseded(id) {
+				reaped, err = err, nil
+			}
+			return err
+		})
+		err = cmp.Or(err, reaped)
 	}
-	if err == nil && p.opened != nil {
-		p.opened(meta)
+	if err != nil {
+		return nil, nil, err
 	}
-	return meta, rc, err
+	return meta, openSnapshot{rc, meta}, nil
+}
+
+// openSnapshot carries a snapshot's metadata to FSM.Restore, which raft only gives the data.
+type openSnapshot struct {
+	io.ReadCloser
+	meta *raft.SnapshotMeta
+}
+
+// snapshotMeta returns the metadata of the snapshot that raft passed to FSM.Restore.
+func snapshotMeta(rc io.ReadCloser) (*raft.SnapshotMeta, error) {
+	if w, ok := rc.(raft.ReadCloserWrapper); ok {
+		rc = w.WrappedReadCloser()
+	}
+	s, ok := rc.(openSnapshot)
+	if !ok {
+		return nil, fmt.Errorf("restore snapshot: %T has no metadata", rc)
+	}
+	return s.meta, nil
+}
+
+// superseded reports whether enough newer snapshots exist for the store to have deleted this one. Raft lists
+// the snapshots and opens the newest without a lock, so that is not a storage fault.
+func (p *guardedSnaps) superseded(id string) bool {
+	kept, err := p.s.List()
+	return err == nil && len(kept) == snapRetain && compareSnapshots(id, kept[snapRetain-1].ID) < 0
 }
 
 // guardedSink guards the writes of one snapshot.

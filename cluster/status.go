@@ -74,7 +74,7 @@ func (n *Node) Status() Status {
 			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
 		}
 	}
-	switch last := r.LastContact(); {
+	switch last := n.lastContact(r); {
 	case r.State() == raft.Leader:
 		s.LastContact = 0
 	case !last.IsZero():
@@ -181,7 +181,7 @@ func (n *Node) Ready() error {
 		return errors.New("stopped")
 	}
 	_, id := r.LeaderWithID()
-	last := r.LastContact()
+	last := n.lastContact(r)
 	if id == "" || last.IsZero() {
 		return errors.New("no leader is known")
 	}

@@ -100,7 +100,7 @@ func (s *stores) open(cfg *Config, lg hclog.Logger, log *slog.Logger) (*identity
 		return nil, fmt.Errorf("delete the log in %s, which a snapshot has replaced: %w", cfg.DataDir, err)
 	}
 	g := s.guard
-	s.snaps = &guardedSnaps{g: g, s: files, logs: guardedLog{g: g, s: s.sealed}, own: func(uint64) bool { return true }, passed: new(sync.Map)}
+	s.snaps = &guardedSnaps{g: g, s: files, passed: new(sync.Map)}
 	s.stable = guardedStable{g: g, s: s.sealed}
 	s.early.guardedLog, s.early.others = guardedLog{g: g, s: s.sealed}, func() bool { return false }
 	s.replaced.earlyLog = &s.early

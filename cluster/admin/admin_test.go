@@ -320,3 +320,24 @@ func TestDigest(t *testing.T) {
 		t.Errorf("%+v and %+v of other locks", one, other)
 	}
 }
+
+func TestDigestShowsADivergedConfiguration(t *testing.T) {
+	digest := func(change func(*cluster.Status)) (d Digest) {
+		s := newSite(t)
+		change(&s.node.status)
+		if err := json.Unmarshal([]byte(s.get("/v1/digest", http.StatusOK)), &d); err != nil {
+			t.Fatal(err)
+		}
+		return d
+	}
+	want := digest(func(*cluster.Status) {})
+	for name, change := range map[string]func(*cluster.Status){
+		"member missing":      func(s *cluster.Status) { s.Members = s.Members[:1] },
+		"another voter":       func(s *cluster.Status) { s.Members[1].Voter = true },
+		"another incarnation": func(s *cluster.Status) { s.Members[1].Incarnation = "00000000000000b3" },
+	} {
+		if got := digest(change); got.Configuration == want.Configuration || got.Digest != want.Digest {
+			t.Errorf("%s: %+v, before %+v", name, got, want)
+		}
+	}
+}

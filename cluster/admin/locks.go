@@ -3,6 +3,7 @@ package admin
 import (
 	"container/heap"
 	"fmt"
+	"hash/fnv"
 	"net/http"
 	"slices"
 	"strconv"
@@ -155,6 +156,10 @@ type Digest struct {
 	Node         string `json:"node"`
 	AppliedIndex uint64 `json:"applied_index"`
 	Digest       string `json:"digest"` // of all that is replicated, 16 hex digits
+
+	// Configuration is a hash of the members that raft uses, 16 hex digits. It is the same on all nodes
+	// unless a membership change is in progress.
+	Configuration string `json:"configuration"`
 }
 
 func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
@@ -164,7 +169,14 @@ func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
 	defer end(h.scan)
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
-	writeJSON(w, http.StatusOK, Digest{h.cfg.Node.Status().NodeID, view.Index(), fmt.Sprintf("%016x", view.Hash())})
+	status, members := h.cfg.Node.Status(), fnv.New64a()
+	for _, m := range status.Members {
+		fmt.Fprintln(members, m.NodeID, m.Incarnation, m.PeerAddr, m.Voter)
+	}
+	writeJSON(w, http.StatusOK, Digest{
+		Node: status.NodeID, AppliedIndex: view.Index(),
+		Digest: fmt.Sprintf("%016x", view.Hash()), Configuration: fmt.Sprintf("%016x", members.Sum64()),
+	})
 }
 
 // waiters asks the front end who waits; nil if that is not known.

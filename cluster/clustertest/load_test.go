@@ -183,6 +183,9 @@ func sameState(t *testing.T, c *Cluster) {
 			if d.AppliedIndex != all[0].AppliedIndex {
 				return fmt.Errorf("one node has applied %d entries, another %d", all[0].AppliedIndex, d.AppliedIndex)
 			}
+			if d.Configuration != all[0].Configuration {
+				return fmt.Errorf("at index %d the configuration of %s differs from that of %s", d.AppliedIndex, n.ID, c.Nodes[0].ID)
+			}
 		}
 		return nil
 	})

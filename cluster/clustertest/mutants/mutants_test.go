@@ -100,10 +100,18 @@ var mutants = []mutant{
 	{"the log is written and not synced", "cluster/segment.go",
 		"return sync(f.File)", "return nil",
 		"./cluster", "TestEveryAppendFlushesTheDisk"},
-	// Two nodes have another entry at the same place of their logs, and never notice.
-	{"a heartbeat changes the term under the main loop", "cluster/incoming.go",
-		"!ok || !t.follows(req.Term)", "!ok || req == nil",
-		"./cluster", "TestHeartbeatsThatChangeSomethingGoThroughTheMainLoop"},
+	// A deposed leader keeps its lease.
+	{"a heartbeat of any term is acknowledged", "cluster/incoming.go",
+		"!ok || req.Term != t.term()", "!ok || req == nil",
+		"./cluster", "TestOnlyHeartbeatsOfTheCurrentTermBypassTheMainLoop"},
+	// A delayed AppendEntries brings back an old configuration, and two partitions grant the same key.
+	{"entries below the snapshot are stored", "cluster/replaced.go",
+		"logs[0].Index <= snapshot {", "logs[0].Index <= snapshot && snapshot == 0 {",
+		"./cluster", "TestLogAfterInstallSnapshot"},
+	// A node goes on with other voters than its peers.
+	{"a diverged configuration is not noticed", "cluster/probe.go",
+		"n.comparePeerConfiguration(p.ans)", "_ = p.ans",
+		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 	// Any client with a certificate can append to the log.
 	{"any certificate of the CA is a node's", "cluster/vouch.go",
 		"append(hosts, heard...)); err != nil", "append(hosts, heard...)); err != nil && !secure.IsNode(cert)",

@@ -1,0 +1,132 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+)
+
+// A node that counts other voters than its peers can form a second quorum. Two checks detect that and
+// stop the node, so that it neither reports ready nor campaigns.
+
+// checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
+// log. It runs between inbound RPCs, when only a leader can change either. A restart repairs a mismatch,
+// because raft then reads the configuration from disk.
+func (n *Node) checkOwnConfiguration() {
+	r := n.raft.Load()
+	active := r.GetConfiguration().Configuration()
+	if applied, _ := n.replica.committedConf(); slices.Equal(active.Servers, applied.Servers) {
+		return
+	}
+	want, known := n.newestConfiguration(r)
+	if !known || slices.Equal(active.Servers, want.Servers) {
+		return
+	}
+	if r.State() == raft.Leader || !slices.Equal(active.Servers, r.GetConfiguration().Configuration().Servers) {
+		return // this node was elected and has changed it meanwhile
+	}
+	n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
+		describeServers(serverInfos(active)), describeServers(serverInfos(want))))
+}
+
+// newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
+// entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
+func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
+	applied, last := n.replica.last.Load(), r.LastIndex()
+	if last > applied+InFlight {
+		return raft.Configuration{}, false
+	}
+	for index := last; index > applied; index-- {
+		var l raft.Log
+		if err := n.stores.logs.GetLog(index, &l); err != nil {
+			return raft.Configuration{}, false // applied and compacted meanwhile
+		}
+		if l.Type == raft.LogConfiguration {
+			return raft.DecodeConfiguration(l.Data), true
+		}
+	}
+	conf, _ := n.replica.committedConf()
+	return conf, true
+}
+
+// appliedConfiguration is the last configuration that a node has applied. Nodes exchange it in probes.
+type appliedConfiguration struct {
+	Cluster string       `json:"cluster"` // indexes of different clusters are unrelated
+	Index   uint64       `json:"index"`
+	Servers []serverInfo `json:"servers"`
+}
+
+// appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
+func (n *Node) appliedConfiguration() *appliedConfiguration {
+	cluster := n.id.clusterID()
+	conf, index := n.replica.committedConf()
+	if !cluster.known() || index == 0 {
+		return nil
+	}
+	return &appliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
+}
+
+// contradicts reports whether a peer's configuration proves wrong that of a node which has applied the log
+// up to the given index. Either the node has passed a change without adopting it, or the two disagree about
+// the same change, and then the leader is believed.
+func (peer *appliedConfiguration) contradicts(own *appliedConfiguration, applied uint64, peerLeads bool) bool {
+	switch {
+	case peer == nil || own == nil || peer.Cluster != own.Cluster:
+		return false
+	case peer.Index == own.Index:
+		return peerLeads && !slices.Equal(peer.Servers, own.Servers)
+	}
+	return own.Index < peer.Index && peer.Index <= applied
+}
+
+// divergedFile marks a data directory whose snapshot has a wrong configuration. It holds the diagnosis.
+const divergedFile = "DIVERGED"
+
+// comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
+// is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
+func (n *Node) comparePeerConfiguration(peer probeAnswer) {
+	applied := n.replica.last.Load() // read first: the configuration is updated before it
+	own := n.appliedConfiguration()
+	if !peer.Configuration.contradicts(own, applied, peer.Role == RoleLeader) {
+		return
+	}
+	diagnosis := fmt.Sprintf("at index %d this node has %s (from index %d), but %s has %s (from index %d)",
+		applied, describeServers(own.Servers), own.Index, peer.server.node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
+	n.stream.fence()
+	err := n.stores.guard.call("write "+divergedFile, func() error {
+		return writeFileAtomic(filepath.Join(n.cfg.DataDir, divergedFile), []byte(diagnosis+"\n"))
+	})
+	n.fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
+}
+
+// checkNotDiverged refuses a data directory that comparePeerConfiguration has marked.
+func checkNotDiverged(dir string) error {
+	diagnosis, err := os.ReadFile(filepath.Join(dir, divergedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return divergedError(dir, strings.TrimSpace(string(diagnosis)))
+}
+
+func divergedError(dir, diagnosis string) error {
+	return fmt.Errorf("configuration diverged: %s; remove the data directory %s and let the node rejoin the cluster", diagnosis, dir)
+}
+
+func describeServers(servers []serverInfo) string {
+	names := make([]string, len(servers))
+	for i, s := range servers {
+		if names[i] = s.Addr; !s.Voter {
+			names[i] += " (non-voter)"
+		}
+	}
+	return "[" + strings.Join(names, ", ") + "]"
+}

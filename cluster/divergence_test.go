@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestContradicts(t *testing.T) {
+	t.Parallel()
+	at := func(cluster string, index uint64, server string) *appliedConfiguration {
+		return &appliedConfiguration{Cluster: cluster, Index: index, Servers: []serverInfo{{ID: server}}}
+	}
+	own, applied := at("c", 10, "a"), uint64(20)
+	for name, c := range map[string]struct {
+		peer        *appliedConfiguration
+		leads, want bool
+	}{
+		"older release":              {nil, true, false},
+		"same":                       {at("c", 10, "a"), true, false},
+		"peer lags":                  {at("c", 5, "b"), true, false},
+		"this node lags":             {at("c", 21, "b"), true, false},
+		"another cluster":            {at("d", 15, "b"), true, false},
+		"this node skipped a change": {at("c", 20, "b"), false, true},
+		"the leader disagrees":       {at("c", 10, "b"), true, true},
+		"another follower disagrees": {at("c", 10, "b"), false, false},
+	} {
+		if got := c.peer.contradicts(own, applied, c.leads); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func (tn *testNode) awaitDivergence() {
+	tn.t.Helper()
+	eventually(tn.t, "the node to stop", tn.n.hasFailed)
+	if err := tn.n.Ready(); err == nil || !strings.Contains(err.Error(), "configuration diverged") {
+		tn.t.Fatalf("readiness: %v", err)
+	}
+}
+
+// The snapshot has an outdated configuration, as an older release could write it.
+func TestDivergedSnapshotStopsTheNode(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	tn := c.follower()
+	old, oldIndex := tn.n.replica.committedConf()
+	n4 := c.join("n4").start()
+	c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", n4.cfg.PeerAddr) })
+	c.voters(c.nodes...)
+	c.grant("b")
+	eventually(t, "a snapshot with n4 as a voter", func() bool {
+		_, held := tn.n.Table().Lookup("b")
+		return held && tn.n.raft.Load().Snapshot().Error() == nil
+	})
+	tn.kill()
+
+	snaps := snapshotsOf(t, tn)
+	path := filepath.Join(snaps[len(snaps)-1], "meta.json")
+	var meta struct {
+		raft.SnapshotMeta
+		CRC []byte
+	}
+	raw, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(raw, &meta)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	meta.Configuration, meta.ConfigurationIndex = old, oldIndex
+	raw, _ = json.Marshal(meta)
+	if err := os.WriteFile(path, raw, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	tn.start().awaitDivergence()
+	tn.kill()
+	if err := tn.tryStart(); err == nil || !strings.Contains(err.Error(), "remove the data directory") {
+		t.Fatalf("restart: %v", err)
+	}
+	for _, other := range c.running() {
+		if other.n.hasFailed() {
+			t.Errorf("%s has stopped too: %v", other.cfg.NodeID, other.n.failure())
+		}
+	}
+	tn.wipe()
+	tn.start()
+	c.voters(c.nodes...)
+}
+
+// Raft's configuration is not the one that the node has applied. A restart repairs that.
+func TestConfigurationThatDiffersFromTheLogStopsTheNode(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).steady().start()
+	c.grant("a")
+	tn := c.follower()
+	conf, _ := tn.n.replica.committedConf()
+	tn.n.replica.mu.Lock()
+	tn.n.replica.conf = raft.Configuration{Servers: conf.Servers[:2]}
+	tn.n.replica.mu.Unlock()
+	tn.awaitDivergence()
+	if err := tn.n.failure(); !strings.Contains(err.Error(), "restart this node") {
+		t.Fatal(err)
+	}
+	tn.kill()
+	tn.start()
+	eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
+}

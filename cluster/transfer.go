@@ -1,0 +1,181 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Leadership transfer follows the Raft thesis, 3.10: pause appends, wait until the target has the whole log,
+// send it TimeoutNow. Raft's own LeadershipTransfer is not used. It can block forever on a replication
+// goroutine that has exited, which leaves the node unable to lead until it restarts (hashicorp/raft#696).
+// TimeoutNow only starts an election, so safety does not depend on anything decided here.
+
+// appendGate counts the log appends in flight and rejects new ones during a leadership transfer.
+type appendGate struct {
+	paused   atomic.Bool
+	inFlight atomic.Int64
+}
+
+// enter admits an append, which must call leave when it has been resolved.
+func (g *appendGate) enter() error {
+	if g.inFlight.Add(1); g.paused.Load() {
+		g.leave()
+		return raft.ErrLeadershipTransferInProgress
+	}
+	return nil
+}
+
+func (g *appendGate) leave() { g.inFlight.Add(-1) }
+
+// TransferLeadership transfers leadership to the most caught-up reachable voter and waits until the new
+// leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
+// node that is not raft's leader, and fails if no other voter can take over.
+func (n *Node) TransferLeadership(ctx context.Context) error { return n.handOver(ctx, "") }
+
+// handOver is TransferLeadership to one node; "" = the most caught-up.
+func (n *Node) handOver(ctx context.Context, to string) error {
+	r, term := n.raft.Load(), n.term()
+	if r == nil || n.hasFailed() || r.State() != raft.Leader {
+		return nil
+	}
+	select {
+	case n.transferring <- struct{}{}:
+		defer func() { <-n.transferring }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if n.deposed(term) { // by the transfer that this one has waited for
+		return nil
+	}
+	targets := n.heirs(ctx)
+	if to != "" {
+		targets = slices.DeleteFunc(targets, func(s raft.Server) bool {
+			name, err := parseServerID(s.ID)
+			return err != nil || name.node != to
+		})
+	}
+	switch {
+	case len(targets) == 0 && to != "":
+		return fmt.Errorf("%w: %s is no voter that answers at once and has the newest entries", ErrRefused, to)
+	case len(targets) == 0:
+		return fmt.Errorf("%w: no other voter answers that has the newest entries", ErrRefused)
+	}
+	var last error
+	for _, target := range targets {
+		n.log.Info("handing over leadership", "to", string(target.ID))
+		if last = n.transferTo(ctx, target, term); n.deposed(term) {
+			n.awaitSuccessor(ctx)
+			return nil
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	return fmt.Errorf("no voter took over: %w", last)
+}
+
+// deposed reports whether this node no longer leads in the given term.
+func (n *Node) deposed(term uint64) bool {
+	return n.raft.Load().State() != raft.Leader || n.term() != term
+}
+
+// transferTo makes one attempt. Each of its three steps may take one election timeout.
+func (n *Node) transferTo(ctx context.Context, target raft.Server, term uint64) error {
+	r, peers := n.raft.Load(), n.peers.Load()
+	step := func(ctx context.Context, done func() bool) bool {
+		return poll(ctx, n.cfg.ElectionTimeout, func() bool { return n.deposed(term) || done() }) && !n.deposed(term)
+	}
+	// Appends continue during the first step, so a target with a stalled disk interrupts no client.
+	if last := r.LastIndex(); !step(ctx, func() bool { return peers.matched(target.ID, term) >= last }) {
+		return fmt.Errorf("%w: %s did not catch up within %v", ErrRefused, target.ID, n.cfg.ElectionTimeout)
+	}
+	n.appends.paused.Store(true)
+	defer n.appends.paused.Store(false)
+	if !step(ctx, func() bool { return n.appends.inFlight.Load() == 0 && peers.matched(target.ID, term) >= r.LastIndex() }) {
+		return fmt.Errorf("the last entries were not committed on %s within %v", target.ID, n.cfg.ElectionTimeout)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	n.spawn(func() {
+		self := n.id.self
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(n.addr))}
+		if err := n.outbound.TimeoutNow(target.ID, target.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{}); err != nil {
+			cancel(fmt.Errorf("send TimeoutNow to %s: %w", target.ID, err))
+		}
+	})
+	step(ctx, func() bool { return false }) // until the target's RequestVote deposes this node
+	return cmp.Or(context.Cause(ctx), errNoElection)
+}
+
+var errNoElection = errors.New("the target did not start an election in time")
+
+// poll waits until cond holds, and reports false if limit passes or ctx ends first.
+func poll(ctx context.Context, limit time.Duration, cond func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for !cond() {
+		select {
+		case <-ctx.Done():
+			return cond()
+		case <-tick.C:
+		}
+	}
+	return true
+}
+
+// awaitSuccessor waits up to a second for the new leader's Takeover to be applied here.
+func (n *Node) awaitSuccessor(ctx context.Context) {
+	poll(ctx, time.Second, func() bool {
+		_, id := n.raft.Load().LeaderWithID()
+		return id != "" && id != n.id.self.id() && n.table.Leader().NodeID != n.cfg.NodeID
+	})
+}
+
+// heirs returns the transfer targets: the other voters that are reachable and nearly up to date, by applied
+// index. A node that has just started may have the whole log, but cannot serve until it has applied it.
+func (n *Node) heirs(ctx context.Context) []raft.Server {
+	last, peers := n.raft.Load().LastIndex(), n.peers.Load()
+	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.isAway(id) })
+	found = slices.DeleteFunc(found, func(v voter) bool { return v.ans.LastIndex+InFlight < last })
+	slices.SortStableFunc(found, func(a, b voter) int { return cmp.Compare(b.ans.Applied, a.ans.Applied) })
+	res := make([]raft.Server, len(found))
+	for i, v := range found {
+		res[i] = v.Server
+	}
+	return res
+}
+
+// voter is another voting member that answers.
+type voter struct {
+	raft.Server
+	ans probeAnswer
+}
+
+// otherVoters returns those of the other voters that answer; it asks only who is worth it.
+func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) (found []voter) {
+	var ask []Peer
+	servers := map[string]raft.Server{}
+	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+		if s.Suffrage != raft.Voter || s.ID == n.id.self.id() || !worth(s.ID) {
+			continue
+		}
+		if _, p, err := serverPeer(s); err == nil {
+			ask, servers[p.ID] = append(ask, p), s
+		}
+	}
+	for _, p := range n.probeEach(ctx, ask) {
+		if s := servers[p.peer.ID]; p.err == nil && p.ans.server.id() == s.ID {
+			found = append(found, voter{s, p.ans})
+		}
+	}
+	return found
+}
