@@ -245,3 +245,28 @@ func TestRoomForASuccessor(t *testing.T) {
 		t.Errorf("%d and %d", others(conf, "n3"), others(conf, "new"))
 	}
 }
+
+func TestStaleSnapshotErrorOfAnOlderFollower(t *testing.T) {
+	t.Parallel()
+	var ends [2]*raft.NetworkTransport
+	for i := range ends {
+		trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer trans.Close()
+		ends[i] = trans
+	}
+	leader := newPeerTransport(ends[0], time.Second, nil, nodeSide{term: func() uint64 { return 1 }})
+	for text, want := range map[string]bool{
+		"failed to create snapshot: this node has all that is in the snapshot": true,
+		"failed to create snapshot: no space left on device":                   false,
+	} {
+		go func() { rpc := <-ends[1].Consumer(); rpc.Respond(&raft.InstallSnapshotResponse{}, errors.New(text)) }()
+		var resp raft.InstallSnapshotResponse
+		err := leader.InstallSnapshot("n2", ends[1].LocalAddr(), &raft.InstallSnapshotRequest{Term: 1}, &resp, strings.NewReader(""))
+		if resp.Success != want || (err == nil) != want {
+			t.Errorf("%q: success %v, error %v", text, resp.Success, err)
+		}
+	}
+}
