@@ -103,7 +103,7 @@ func TestConfigurationThatDiffersFromTheLogStopsTheNode(t *testing.T) {
 	tn := c.follower()
 	conf, _ := tn.n.replica.committedConf()
 	tn.n.replica.mu.Lock()
-	tn.n.replica.conf = raft.Configuration{Servers: conf.Servers[:2]}
+	tn.n.replica.conf, tn.n.replica.confIndex = raft.Configuration{Servers: conf.Servers[:2]}, 0 // not compared with peers
 	tn.n.replica.mu.Unlock()
 	tn.awaitDivergence()
 	if err := tn.n.failure(); !strings.Contains(err.Error(), "restart this node") {

@@ -9,10 +9,16 @@ import (
 )
 
 // Inbound RPCs reach raft's main loop one at a time: the next is examined only after raft has answered
-// the previous one. A follower's log, snapshot and configuration change only in response to an RPC, so
-// what deliver reads of them is still true when raft handles the request.
+// the previous one. A follower's configuration and the end of its log change only in response to an RPC,
+// so what deliver reads of them is still true when raft handles the request.
 
-var errNotFromLeader = errors.New("TimeoutNow ignored: this node is not a voter that follows the sender")
+var (
+	errNotFromLeader = errors.New("TimeoutNow ignored: this node is not a voter that follows the sender")
+
+	// Raft computes the quorum size when a candidacy begins. If the configuration changed during the
+	// candidacy, the node could win with a minority of the new voters.
+	errCandidate = errors.New("this node is a candidate and must keep its configuration")
+)
 
 // Consumer implements raft.Transport. Raft calls it once.
 func (t *peerTransport) Consumer() <-chan raft.RPC {
@@ -37,12 +43,9 @@ func (t *peerTransport) dispatch(network <-chan raft.RPC) {
 func (t *peerTransport) deliver(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		t.prepareAppend(req)
-		t.pass(rpc)
-		t.checkConfiguration()
+		t.appendEntries(rpc, req)
 	case *raft.InstallSnapshotRequest:
 		t.installSnapshot(rpc, req)
-		t.checkConfiguration()
 	case *raft.RequestPreVoteRequest:
 		req.ID = t.eligible(req.ID)
 		if leader := t.missing(); leader != "" {
@@ -89,6 +92,21 @@ func (t *peerTransport) pass(rpc raft.RPC) any {
 	}
 }
 
+func (t *peerTransport) appendEntries(rpc raft.RPC, req *raft.AppendEntriesRequest) {
+	// AppendEntries ends a candidacy unless the node has received TimeoutNow. A heartbeat tells the two apart.
+	if req.Term == t.term() && t.isCandidate() {
+		t.pass(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}})
+		if t.isCandidate() {
+			rpc.Respond(&raft.AppendEntriesResponse{}, errCandidate)
+			return
+		}
+	}
+	t.prepareAppend(req)
+	if resp, ok := t.pass(rpc).(*raft.AppendEntriesResponse); ok && resp.Success {
+		t.checkConfiguration()
+	}
+}
+
 func (t *peerTransport) prepareAppend(req *raft.AppendEntriesRequest) {
 	t.committed.Store(req.LeaderCommitIndex)
 	t.fed.Store(int64(time.Since(t.birth)))
@@ -115,7 +133,11 @@ func (t *peerTransport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotR
 		}()
 		return
 	}
-	t.withoutOwnSnapshot(t.done, func() { t.pass(rpc) })
+	t.withoutOwnSnapshot(t.done, func() {
+		if resp, ok := t.pass(rpc).(*raft.InstallSnapshotResponse); ok && resp.Success {
+			t.checkConfiguration()
+		}
+	})
 }
 
 // stallGuard closes the connection when one read of a snapshot takes too long. Raft reads the snapshot in

@@ -24,6 +24,7 @@ func newInbound(t *testing.T) *inbound {
 	in := &inbound{network: make(chan raft.RPC, 8)}
 	in.peerTransport = newPeerTransport(nil, time.Second, done, nodeSide{
 		term:               func() uint64 { return 7 },
+		isCandidate:        func() bool { return false },
 		snapshotIndex:      func() uint64 { return in.snapshot },
 		hasEntry:           func(index, _ uint64) bool { return index <= in.snapshot },
 		votesUnder:         func(leader raft.ServerID) bool { return leader == "leader" },
@@ -232,5 +233,28 @@ func TestMissing(t *testing.T) {
 		if got := tn.n.missing(time.Hour); got != "" {
 			t.Errorf("%s misses %q after less than an hour", tn.cfg.NodeID, got)
 		}
+	}
+}
+
+func TestCandidateGetsNoEntries(t *testing.T) {
+	t.Parallel()
+	for _, stepsDown := range []bool{true, false} { // false: it has received TimeoutNow
+		synctest.Test(t, func(t *testing.T) {
+			in, candidate := newInbound(t), true
+			in.isCandidate = func() bool { return candidate }
+			resp := in.receive(appendRequest(1, 1, 1))
+			first, _ := in.next()
+			if !isHeartbeat(first.Command.(*raft.AppendEntriesRequest)) {
+				t.Fatalf("a candidate got %+v", first.Command)
+			}
+			candidate = !stepsDown
+			first.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
+			if _, delivered := in.next(); delivered != stepsDown {
+				t.Fatalf("stepped down: %v, got the entries: %v", stepsDown, delivered)
+			}
+			if !stepsDown && !errors.Is((<-resp).Error, errCandidate) {
+				t.Error("the leader got no error")
+			}
+		})
 	}
 }

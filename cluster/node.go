@@ -148,10 +148,10 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		BatchingFSM:  &fsm.Adapter{Table: n.table, Fatal: n.fatalEntry},
 		self:         n.id.self.id(),
 		applied:      n.noteIdentity,
-		restored:     func(index uint64) { n.stores.replaced.snapshot.Store(index) },
+		snapshotAt:   func(index uint64) { n.stores.replaced.snapshot.Store(index) },
 		snapshotting: make(chan struct{}, 1),
 	}
-	n.stores.early.others = n.needsOthers
+	n.stores.early.others, n.stores.snaps.isCandidate = n.needsOthers, n.isCandidate
 	return n, nil
 }
 
@@ -228,7 +228,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		g.starting.Store(true)
 		defer g.starting.Store(false)
 		peers := newPeerTransport(n.trans, n.cfg.HeartbeatTimeout, n.stream.done, nodeSide{
-			leads: n.leads, term: n.term, votesUnder: n.votesUnder, hasEntry: n.hasEntry, checkConfiguration: n.checkOwnConfiguration,
+			leads: n.leads, term: n.term, isCandidate: n.isCandidate, votesUnder: n.votesUnder, hasEntry: n.hasEntry, checkConfiguration: n.checkOwnConfiguration,
 			snapshotIndex: n.stores.replaced.snapshot.Load, withoutOwnSnapshot: n.replica.withoutOwnSnapshot, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
 			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,

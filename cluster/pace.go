@@ -60,6 +60,7 @@ func (t *peerTransport) peer(id raft.ServerID) *peerPace {
 type nodeSide struct {
 	leads              func(raft.ServerID) bool                       // this node is the leader of that peer
 	term               func() uint64                                  // see Node.term
+	isCandidate        func() bool                                    // see Node.isCandidate
 	votesUnder         func(leader raft.ServerID) bool                // see Node.votesUnder
 	hasEntry           func(index, term uint64) bool                  // see Node.hasEntry
 	snapshotIndex      func() uint64                                  // see replacedLog

@@ -17,6 +17,11 @@ func (n *Node) term() uint64 {
 	return 0
 }
 
+func (n *Node) isCandidate() bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Candidate
+}
+
 // leads reports whether this node is raft's leader and the peer is in its configuration.
 func (n *Node) leads(peer raft.ServerID) bool {
 	r := n.raft.Load()

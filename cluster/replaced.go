@@ -12,7 +12,7 @@ import (
 // makes the calls that matter from its main loop, so they cannot be out of date.
 type replacedLog struct {
 	*earlyLog
-	snapshot atomic.Uint64 // last index of the snapshot that the FSM restored last
+	snapshot atomic.Uint64 // last index of the snapshot that the FSM restored or began last
 }
 
 // logConflict is the type of a placeholder entry. Raft would panic rather than apply it.
@@ -49,10 +49,19 @@ func (l *replacedLog) StoreLogs(logs []*raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (l *replacedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// DeleteRange implements raft.LogStore. Placeholders are not stored, so there is nothing to delete for them.
+// DeleteRange implements raft.LogStore.
 func (l *replacedLog) DeleteRange(lo, hi uint64) error {
-	if last, err := l.LastIndex(); err != nil || last == 0 || lo > last {
-		return err
+	last, err := l.LastIndex()
+	if err != nil || last == 0 || lo > last {
+		return err // placeholders are not stored
+	}
+	// A replaced log is deleted in chunks from its head. The entries after the snapshot go first: left alone
+	// by a crash, they would appear to follow it.
+	if snapshot := l.snapshot.Load(); lo <= snapshot && snapshot < last && hi >= last {
+		if err := l.earlyLog.DeleteRange(snapshot+1, last); err != nil {
+			return err
+		}
+		hi = snapshot
 	}
 	return l.earlyLog.DeleteRange(lo, hi)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -205,5 +206,66 @@ func TestLogAfterInstallSnapshot(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// An isolated leader with a long uncommitted tail compacts its whole committed log. It must still accept the
+// entries with which its successor overwrites that tail.
+func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
+	t.Parallel()
+	c := newClusterOn(t, 3, LogStoreBolt) // the WAL would still serve the compacted entries
+	for _, tn := range c.nodes {
+		tn.cfg.TrailingLogs = 64
+	}
+	c.start()
+	c.grant("before")
+	old := c.leader()
+	r := old.n.raft.Load()
+	committed := r.LastIndex()
+	old.n.stream.mute(time.Hour)
+	for range 100 {
+		r.Apply([]byte("never committed"), 0)
+	}
+	eventually(t, "the uncommitted tail", func() bool { return r.LastIndex() >= committed+100 })
+	if err := r.Snapshot().Error(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a successor", func() bool {
+		return slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn != old && tn.n.leading.Load() })
+	})
+	c.grant("after")
+	eventually(t, "the former leader to catch up", func() bool { _, held := old.n.Table().Lookup("after"); return held })
+}
+
+// At no point of the deletion does a replaced log consist only of entries after the snapshot.
+func TestReplacedLogLosesItsTailFirst(t *testing.T) {
+	t.Parallel()
+	const snapshot, last = deleteChunk, 2 * deleteChunk
+	cfg, log := newCluster(t, 1).nodes[0].cfg, slog.New(slog.DiscardHandler)
+	g := &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}
+	s, _, err := openStores(&cfg, g, newRaftLog(log), log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.closeNow()
+	var entries []*raft.Log
+	for i := range uint64(last) {
+		entries = append(entries, &raft.Log{Index: i + 1, Term: 1})
+	}
+	if err := s.replaced.StoreLogs(entries); err != nil {
+		t.Fatal(err)
+	}
+	g.hook = func(string, uint64, bool) error {
+		if first, _ := s.sealed.FirstIndex(); first > snapshot {
+			t.Errorf("a crash would leave a log that begins at %d", first)
+		}
+		return nil
+	}
+	s.replaced.snapshot.Store(snapshot)
+	if err := s.replaced.DeleteRange(1, last); err != nil {
+		t.Fatal(err)
+	}
+	if end, _ := s.sealed.LastIndex(); end != 0 {
+		t.Errorf("the log still ends at %d", end)
 	}
 }

@@ -16,13 +16,13 @@ import (
 // membership change cannot be made conditional on the one it was decided on.
 type replica struct {
 	raft.BatchingFSM
-	self     raft.ServerID
-	applied  func()             // called after anything was applied, on raft's FSM goroutine
-	restored func(index uint64) // called after a snapshot was restored, while raft's main loop waits
-	hurry    atomic.Bool        // the node stops, and waits for a snapshot that is being written
-	member   atomic.Bool        // self has been in a committed configuration
-	last     atomic.Uint64      // index of the latest entry applied, or of the snapshot restored
-	term     atomic.Uint64      // of the latest entry applied, or of the snapshot taken up
+	self       raft.ServerID
+	applied    func()             // called after anything was applied, on raft's FSM goroutine
+	snapshotAt func(index uint64) // called when a snapshot was restored or begun, on raft's FSM goroutine
+	hurry      atomic.Bool        // the node stops, and waits for a snapshot that is being written
+	member     atomic.Bool        // self has been in a committed configuration
+	last       atomic.Uint64      // index of the latest entry applied, or of the snapshot restored
+	term       atomic.Uint64      // of the latest entry applied, or of the snapshot taken up
 
 	// snapshotting is held while this node takes a snapshot and compacts its log, or installs the leader's.
 	snapshotting chan struct{}
@@ -70,6 +70,7 @@ func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
 		<-r.snapshotting
 		return nil, err
 	}
+	r.snapshotAt(r.last.Load())
 	return ownSnapshot{snap, r}, nil
 }
 
@@ -117,7 +118,7 @@ func (r *replica) Restore(rc io.ReadCloser) error {
 	r.noteConf(meta.Configuration, meta.ConfigurationIndex)
 	r.last.Store(meta.Index)
 	r.term.Store(meta.Term)
-	r.restored(meta.Index)
+	r.snapshotAt(meta.Index)
 	r.applied()
 	return nil
 }

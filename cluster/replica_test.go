@@ -102,7 +102,7 @@ func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
 func TestOwnSnapshotAndInstallationExcludeEachOther(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := &replica{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1)}
+		r := &replica{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1), snapshotAt: func(uint64) {}}
 		snap, err := r.Snapshot()
 		if err != nil {
 			t.Fatal(err)

@@ -100,18 +100,31 @@ func (s *stores) dropReplaced(snaps raft.SnapshotStore) error {
 	if err := s.sealed.GetLog(have[0].Index, &l); err != nil || l.Term == have[0].Term {
 		return nil // raft reads the entries that it needs, and says then what is wrong with them
 	}
+	last, err := s.sealed.LastIndex()
+	if err == nil && last > l.Index {
+		err = s.sealed.DeleteRange(l.Index+1, last) // first, as in replacedLog.DeleteRange
+	}
+	if err != nil {
+		return err
+	}
 	return s.sealed.clear()
 }
 
 // guardedSnaps is a raft.SnapshotStore under guard.
 type guardedSnaps struct {
-	g *guard
-	s raft.SnapshotStore
+	g           *guard
+	s           raft.SnapshotStore
+	isCandidate func() bool // nil = raft does not run
 	// passed has the IDs of those that could not be read at the start, when an older one and the log were enough.
 	passed *sync.Map
 }
 
+// Create implements raft.SnapshotStore. InstallSnapshot does not end a candidacy of the same term, and raft
+// calls Create from its main loop before it adopts the snapshot's configuration.
 func (p *guardedSnaps) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (sink raft.SnapshotSink, err error) {
+	if p.isCandidate != nil && p.isCandidate() {
+		return nil, errCandidate
+	}
 	err = p.g.do("create a snapshot", p.g.timeout, func() (err error) {
 		sink, err = p.s.Create(version, index, term, conf, confIndex, trans)
 		return err

@@ -1,0 +1,50 @@
+package cluster
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// A candidate that adopted a larger configuration would still count its votes against the old quorum size.
+func TestCandidateInstallsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	lead, tn := c.leader(), c.follower()
+	taken := lead.n.raft.Load().Snapshot()
+	if err := taken.Error(); err != nil {
+		t.Fatal(err)
+	}
+	meta, rc, err := taken.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rc.Close()
+	data, err := io.ReadAll(rc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	self := lead.n.id.self
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(lead.n.addr))}
+	for _, other := range c.nodes {
+		if other != tn {
+			other.kill()
+		}
+	}
+	eventually(t, "a candidacy", tn.n.isCandidate)
+
+	conf := meta.Configuration.Clone()
+	conf.Servers = append(conf.Servers, raft.Server{ID: "n4", Address: "n4"}, raft.Server{ID: "n5", Address: "n5"})
+	resp := make(chan raft.RPCResponse, 1)
+	tn.n.peers.Load().deliver(raft.RPC{RespChan: resp, Reader: bytes.NewReader(data), Command: &raft.InstallSnapshotRequest{
+		RPCHeader: header, SnapshotVersion: meta.Version, Term: tn.n.term(), LastLogIndex: meta.Index + 20, LastLogTerm: meta.Term,
+		Configuration: raft.EncodeConfiguration(conf), ConfigurationIndex: meta.Index + 10, Size: meta.Size,
+	}})
+	if err := (<-resp).Error; err == nil || !strings.Contains(err.Error(), errCandidate.Error()) || tn.n.voters() != 3 {
+		t.Errorf("the candidate counts %d voters; response: %v", tn.n.voters(), err)
+	}
+}
