@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -46,7 +47,7 @@ func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
 	if l.owed == nil || !l.others() || configures(logs) {
 		return l.guardedLog.StoreLogs(logs)
 	}
-	last := logs[len(logs)-1].Index
+	last, start := logs[len(logs)-1].Index, time.Now()
 	l.owed.wanted, l.owed.file = true, nil
 	err := l.g.do("append to the log", l.g.timeout, func() error {
 		if err := l.s.write(logs); err != nil || l.owed.file != nil {
@@ -56,6 +57,7 @@ func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
 	})
 	l.owed.wanted = false
 	if err != nil || l.owed.file == nil {
+		l.g.fsyncs.log.ObserveSince(start)
 		return err
 	}
 	file := l.owed.file
@@ -63,6 +65,7 @@ func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
 	l.latest.Store(b)
 	go func() {
 		defer close(b.done)
+		defer l.g.fsyncs.log.ObserveSince(time.Now())
 		b.err = l.g.do("sync the log", l.g.timeout, func() error {
 			if err := file.flush(dataSync); err != nil {
 				return err

@@ -37,6 +37,8 @@ type guard struct {
 	fail    func(error) // called at most once, must not block
 	hook    storeHook   // nil outside tests
 
+	fsyncs fsyncTimes
+
 	calls  atomic.Uint64
 	inRaft atomic.Bool // callers are raft's goroutines
 	// starting = raft is looking for a snapshot it can read: a damaged one is then
@@ -181,6 +183,7 @@ func (l guardedLog) GetLog(index uint64, log *raft.Log) error {
 func (l guardedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 func (l guardedLog) StoreLogs(logs []*raft.Log) error {
+	defer l.g.fsyncs.log.ObserveSince(time.Now())
 	return l.g.do("append to the log", l.g.timeout, func() error { return l.s.StoreLogs(logs) })
 }
 
@@ -218,6 +221,7 @@ type guardedStable struct {
 }
 
 func (t guardedStable) Set(k, v []byte) error {
+	defer t.g.fsyncs.vote.ObserveSince(time.Now())
 	return t.g.do(writeVote, t.g.timeout, func() error { return t.s.Set(k, v) })
 }
 
@@ -227,6 +231,7 @@ func (t guardedStable) Get(k []byte) (v []byte, err error) {
 }
 
 func (t guardedStable) SetUint64(k []byte, v uint64) error {
+	defer t.g.fsyncs.vote.ObserveSince(time.Now())
 	return t.g.do(writeVote, t.g.timeout, func() error { return t.s.SetUint64(k, v) })
 }
 
