@@ -37,7 +37,8 @@ type guard struct {
 	fail    func(error) // called at most once, must not block
 	hook    storeHook   // nil outside tests
 
-	fsyncs fsyncTimes
+	fsyncs   fsyncTimes
+	progress progress
 
 	calls  atomic.Uint64
 	inRaft atomic.Bool // callers are raft's goroutines
@@ -76,8 +77,10 @@ func (g *guard) do(op string, limit time.Duration, fn func() error) error {
 		g.endCaller()
 		return errStoreClosed
 	}
-	w := g.watch(op, limit)
+	w, work := g.watch(op, limit), g.progress.ofStorageCall(op)
+	work.begin()
 	err := g.call(op, fn)
+	work.end()
 	w.stop()
 	if !benign(err) {
 		err = fmt.Errorf("storage: %s: %w", op, err)

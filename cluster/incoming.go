@@ -133,6 +133,7 @@ func (t *peerTransport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotR
 		}()
 		return
 	}
+	rpc.Reader = t.receiving(rpc.Reader)
 	t.withoutOwnSnapshot(t.done, func() {
 		if resp, ok := t.pass(rpc).(*raft.InstallSnapshotResponse); ok && resp.Success {
 			t.checkConfiguration()

@@ -77,6 +77,7 @@ type Node struct {
 	removed   atomic.Bool                // the leader says that an operator removed this node
 	resign    chan string                // reasons to give up leadership
 	restoring atomic.Bool
+	stuck     atomic.Bool  // see watchMainLoop
 	upToDate  atomic.Bool  // see replayed
 	evenSince atomic.Int64 // since when, in nanoseconds from started, this node has had all it knows of; 0 = it has not
 
@@ -145,7 +146,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.stream.probe, n.stream.join, n.stream.relay = n.answerProbe, n.answerJoin, n.answerRelay
 	n.stream.tls, n.stream.hosts = cfg.PeerTLS, n.hostsOf
 	n.replica = &replica{
-		BatchingFSM:  &fsm.Adapter{Table: n.table, Fatal: n.fatalEntry},
+		BatchingFSM:  g.progress.applying(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
 		self:         n.id.self.id(),
 		applied:      n.noteIdentity,
 		snapshotAt:   func(index uint64) { n.stores.replaced.snapshot.Store(index) },
@@ -177,6 +178,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.stream.start()
 	n.spawn(func() { n.assemble(n.ctx) })
 	n.spawn(n.keepIdentity)
+	n.spawn(n.watchMainLoop)
 	n.spawn(n.noticeSilence)
 	return nil
 }
@@ -231,7 +233,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			leads: n.leads, term: n.term, isCandidate: n.isCandidate, votesUnder: n.votesUnder, hasEntry: n.hasEntry, checkConfiguration: n.checkOwnConfiguration,
 			snapshotIndex: n.stores.replaced.snapshot.Load, withoutOwnSnapshot: n.replica.withoutOwnSnapshot, stored: n.stores.early.waitStored,
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
-			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted,
+			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted, receiving: g.progress.receiving,
 		})
 		n.peers.Store(peers)
 		n.outbound = peers

@@ -72,7 +72,8 @@ type nodeSide struct {
 	hangUp             func(raft.ServerID)                            // see peerStream.hangUp
 	patience           time.Duration                                  // with a leader that stops in the middle of a snapshot
 
-	isCommitted func(index uint64) bool // see Node.isCommitted
+	isCommitted func(index uint64) bool   // see Node.isCommitted
+	receiving   func(io.Reader) io.Reader // see progress.receiving
 }
 
 func newPeerTransport(t *raft.NetworkTransport, heartbeatTimeout time.Duration, done <-chan struct{}, node nodeSide) *peerTransport {
