@@ -23,6 +23,7 @@ func newInbound(t *testing.T) *inbound {
 	t.Cleanup(func() { close(done) })
 	in := &inbound{network: make(chan raft.RPC, 8)}
 	in.peerTransport = newPeerTransport(nil, time.Second, done, nodeSide{
+		receiving:          new(progress).receiving,
 		term:               func() uint64 { return 7 },
 		isCandidate:        func() bool { return false },
 		snapshotIndex:      func() uint64 { return in.snapshot },

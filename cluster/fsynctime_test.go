@@ -1,0 +1,50 @@
+package cluster
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Every durable write is recorded once, with the time its fsync took, on leaders and followers.
+func TestFsyncLatency(t *testing.T) {
+	t.Parallel()
+	const delay = 11 * time.Millisecond
+	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
+		t.Run(store, func(t *testing.T) {
+			c := newClusterOn(t, 3, store)
+			calls := map[*testNode]map[string]*atomic.Uint64{}
+			var syncs atomic.Uint64
+			for _, tn := range c.nodes {
+				own := map[string]*atomic.Uint64{"append to the log": {}, "sync the log": &syncs, writeVote: {}}
+				calls[tn] = own
+				tn.opt.hook = func(op string, _ uint64, after bool) error {
+					if count := own[op]; count != nil && !after {
+						count.Add(1)
+						time.Sleep(delay)
+					}
+					return nil
+				}
+			}
+			c.start()
+			for i := range 5 {
+				c.grant(fmt.Sprint("k", i))
+			}
+			if store == LogStoreWAL && syncs.Load() == 0 {
+				t.Error("the leader ran no fsync in parallel with replication")
+			}
+			for tn, own := range calls {
+				var got FsyncLatency
+				eventually(t, "one value per write on "+tn.cfg.NodeID, func() bool {
+					got = tn.n.FsyncLatency()
+					appends, votes := own["append to the log"].Load(), own[writeVote].Load()
+					return appends > 0 && votes > 0 && got.Log.Count() == appends && got.Vote.Count() == votes
+				})
+				if log, vote := got.Log.Buckets()[0.01], got.Vote.Buckets()[0.01]; log+vote > 0 {
+					t.Errorf("%s: %d log and %d vote writes were recorded as faster than %v", tn.cfg.NodeID, log, vote, delay)
+				}
+			}
+		})
+	}
+}

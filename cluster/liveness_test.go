@@ -1,0 +1,225 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// blockingTransport delivers a test's RPCs to raft along with those of the peers.
+type blockingTransport struct {
+	*peerTransport
+	ctx  context.Context
+	rpcs chan raft.RPC
+}
+
+func (b blockingTransport) Consumer() <-chan raft.RPC {
+	in := b.peerTransport.Consumer()
+	go func() {
+		for {
+			select {
+			case rpc := <-in:
+				select {
+				case b.rpcs <- rpc:
+				case <-b.ctx.Done():
+				}
+			case <-b.ctx.Done():
+				return
+			}
+		}
+	}()
+	return b.rpcs
+}
+
+// blockable prepares the nodes of c, which must not have started, and returns a function that
+// blocks the main loop of one: the loop cannot deliver its response to an RPC until unblock is
+// called or the test ends.
+func blockable(c *testCluster) (block func(*testNode) (unblock func())) {
+	rpcs := map[*testNode]chan raft.RPC{}
+	for _, tn := range c.nodes {
+		in := make(chan raft.RPC)
+		rpcs[tn] = in
+		tn.opt.trans = func(p *peerTransport) raft.Transport { return blockingTransport{p, c.t.Context(), in} }
+	}
+	return func(tn *testNode) func() {
+		response := make(chan raft.RPCResponse)
+		rpcs[tn] <- raft.RPC{Command: "not a raft command", RespChan: response}
+		unblock := sync.OnceFunc(func() { <-response })
+		c.t.Cleanup(unblock)
+		return unblock
+	}
+}
+
+// staysLive fails if the node reports a stuck main loop before stop is closed.
+func (tn *testNode) staysLive(stop <-chan struct{}) {
+	tn.t.Helper()
+	<-stop
+	if err := tn.n.Liveness(); err != nil || tn.lines.has("main loop is stuck") {
+		tn.t.Errorf("%s was reported as not live (now: %v)", tn.cfg.NodeID, err)
+	}
+}
+
+// pastStallLimit returns a context that ends when a stuck main loop would have been reported.
+func (tn *testNode) pastStallLimit() context.Context {
+	ctx, cancel := context.WithTimeout(tn.t.Context(), tn.n.stallLimit()*3/2)
+	tn.t.Cleanup(cancel)
+	return ctx
+}
+
+// repeat calls f every few milliseconds until ctx ends.
+func repeat(ctx context.Context, f func()) {
+	for ctx.Err() == nil {
+		f()
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func TestLivenessNoticesAStuckMainLoop(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).steady()
+	block := blockable(c)
+	c.start().grant("a")
+	leader, follower := c.leader(), c.follower()
+	// Replication goroutines go on reading the log while the leader's main loop is stuck.
+	ctx, stop := context.WithCancel(t.Context())
+	var replication sync.WaitGroup
+	defer replication.Wait()
+	defer stop()
+	replication.Go(func() { repeat(ctx, func() { _ = leader.n.stores.early.GetLog(1, new(raft.Log)) }) })
+
+	nodes, unblock := []*testNode{leader, follower}, []func(){block(leader), block(follower)}
+	for _, tn := range nodes {
+		within(t, time.Minute, tn.cfg.NodeID+" to report its main loop", func() bool {
+			err := tn.n.Liveness()
+			return err != nil && strings.Contains(err.Error(), "raft's main loop")
+		})
+	}
+	for i, tn := range nodes {
+		unblock[i]()
+		eventually(t, tn.cfg.NodeID+" to be live again", func() bool { return tn.n.Liveness() == nil })
+	}
+}
+
+func TestLivenessNeedsNoQuorum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	for _, tn := range c.nodes[1:] {
+		tn.kill()
+	}
+	candidate, forming := c.nodes[0], newCluster(t, 3).nodes[0].start()
+	eventually(t, "a candidate", func() bool { return candidate.n.Status().Role == RoleCandidate })
+	stop := candidate.pastStallLimit().Done()
+	candidate.staysLive(stop)
+	forming.staysLive(stop)
+	if s := forming.n.Status(); s.Term != 0 || s.LastIndex != 0 {
+		t.Errorf("the liveness probe bootstrapped a node: %+v", s)
+	}
+}
+
+// throttled is a reader that pauses before each read until ctx ends, and then fails.
+type throttled struct {
+	io.Reader
+	ctx   context.Context
+	pause time.Duration
+}
+
+func (r throttled) Read(b []byte) (int, error) {
+	select {
+	case <-time.After(r.pause):
+		return r.Reader.Read(b)
+	case <-r.ctx.Done():
+		return 0, r.ctx.Err()
+	}
+}
+
+// The main loop reads a snapshot to its end even if it rejects it, and writes nothing then.
+func TestLivenessDuringASlowSnapshotTransfer(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).steady().start()
+	c.grant("a")
+	leader, ctx := c.leader(), c.leader().pastStallLimit()
+	const size = 1 << 30
+	term := leader.n.Status().Term
+	terms := []uint64{term - 1, term} // rejected and accepted
+	var transfers sync.WaitGroup
+	defer transfers.Wait()
+	for _, tn := range c.nodes {
+		if tn == leader {
+			continue
+		}
+		eventually(t, "the first entry to arrive", func() bool { return tn.n.Status().LastIndex > 0 })
+		self, peer := leader.n.id.self, tn.n.id.self
+		req := raft.InstallSnapshotRequest{
+			RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(leader.n.addr))},
+			SnapshotVersion: raft.SnapshotVersionMax, Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+			Term: terms[0], LastLogIndex: 1 << 20, LastLogTerm: 1, Size: size,
+		}
+		terms = terms[1:]
+		transfers.Go(func() {
+			data := throttled{zeroReader{}, ctx, 200 * time.Millisecond}
+			err := leader.n.trans.InstallSnapshot(peer.id(), peer.at(tn.n.addr), &req, new(raft.InstallSnapshotResponse), data)
+			if ctx.Err() == nil {
+				t.Errorf("the transfer to %s ended early: %v", tn.cfg.NodeID, err)
+			}
+		})
+	}
+	for _, tn := range c.nodes {
+		tn.staysLive(ctx.Done())
+	}
+}
+
+type zeroReader struct{}
+
+func (zeroReader) Read(b []byte) (int, error) { clear(b); return len(b), nil }
+
+// Each case does one kind of work that the main loop can wait for, while the loop does not answer.
+func TestLivenessWhileTheMainLoopWaitsForWork(t *testing.T) {
+	t.Parallel()
+	slowCall := func(op string) func(context.Context, *testNode) {
+		return func(ctx context.Context, tn *testNode) {
+			g := tn.n.stores.guard
+			_ = g.do(op, slowStore*g.timeout, func() error { <-ctx.Done(); return nil })
+		}
+	}
+	var cases sync.WaitGroup
+	defer cases.Wait()
+	for name, work := range map[string]func(context.Context, *testNode){
+		"syncing a snapshot":   slowCall("finish a snapshot"),
+		"verifying a snapshot": slowCall("open a snapshot"),
+		"restoring a snapshot": func(ctx context.Context, tn *testNode) {
+			var snapshot bytes.Buffer
+			frozen := tn.n.table.Freeze()
+			defer frozen.Release()
+			if err := frozen.Persist(&snapshot); err != nil {
+				tn.t.Error(err)
+			}
+			_ = tn.n.replica.BatchingFSM.Restore(io.NopCloser(throttled{iotest.OneByteReader(&snapshot), ctx, time.Second}))
+		},
+		"reading the log": func(ctx context.Context, tn *testNode) {
+			repeat(ctx, func() { _ = tn.n.stores.early.GetLog(1, new(raft.Log)) })
+		},
+		"applying entries": func(ctx context.Context, tn *testNode) {
+			repeat(ctx, func() { tn.n.replica.ApplyBatch([]*raft.Log{{Type: raft.LogBarrier}}) })
+		},
+	} {
+		cases.Go(func() { // not t.Parallel: the cases only wait, and need not queue for a core
+			t.Run(name, func(t *testing.T) {
+				c := newCluster(t, 3)
+				block := blockable(c)
+				tn := c.nodes[0].start()
+				block(tn)
+				ctx := tn.pastStallLimit()
+				work(ctx, tn)
+				tn.staysLive(ctx.Done())
+			})
+		})
+	}
+}
