@@ -20,6 +20,9 @@ type waiter struct {
 	readAt  moment
 	waitEnd time.Duration // monotonic: when its wait ends; at once for wait=0
 
+	enqueuedAt time.Duration // monotonic: when it last entered the key's queue
+	queued     time.Duration // total time spent in that queue; updated on leaving it
+
 	strays uint32 // session.strays when its grant was built
 
 	next, prev *waiter // the key's queue

@@ -25,7 +25,7 @@ func (q *sequencer) settle(f fate) {
 	}
 	switch {
 	case f.err == nil && !f.res.Stale:
-		q.stats.committing.Add(uint64(max(q.mono-f.entry.sealed.mono, 0)))
+		q.stats.observeCommit(q.mono - f.entry.sealed.mono)
 		q.executed(f.entry, f.res.Outcomes, current)
 		if current && q.missing != 0 && f.entry.number > q.missing {
 			// It was made for what the other would have done, and so was what is known of its keys.
@@ -139,6 +139,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 	if o.Code == fsm.Granted {
 		defer q.reuse(w)
 		q.stats.granted.Add(1)
+		q.stats.observeGrant(q.mono-w.readAt.mono, w.queued)
 		ref := grantRef{r.key.key, o.Token}
 		if !q.may(w.sess, r.key.key) { // the rules have changed meanwhile
 			q.denied(w.sess, w.owner, r.key.key)

@@ -41,6 +41,7 @@ func (q *sequencer) enqueue(w *waiter, front bool) {
 		q.stats.queued.Add(1)
 		w.key.pushBack(w)
 	}
+	w.enqueuedAt = q.mono
 	heap.Push(&q.waits, w)
 	if w.sess.waiters == nil {
 		w.sess.waiters = make(map[uint64]*waiter)
@@ -55,6 +56,7 @@ func (q *sequencer) enqueue(w *waiter, front bool) {
 
 // dequeue takes w out of its key's queue, the wait heap and its session.
 func (q *sequencer) dequeue(w *waiter) {
+	w.queued += q.mono - w.enqueuedAt
 	w.key.unlink(w)
 	heap.Remove(&q.waits, w.heapPos)
 	switch {

@@ -3,6 +3,8 @@ package frontend
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 )
 
 // counters are written by the goroutine that knows and read by Stats.
@@ -12,6 +14,22 @@ type counters struct {
 	acquires, queued, granted, timeouts, busy, moved, refused atomic.Uint64
 	released, kept, notHeld, expired, orphans, unknown        atomic.Uint64
 	entries, batched, waited, committing                      atomic.Uint64
+
+	commitLatency, grantLatency, queueLatency latency.Histogram
+}
+
+// observeCommit records the time from proposing an entry until it was applied.
+func (c *counters) observeCommit(d time.Duration) {
+	c.committing.Add(uint64(max(d, 0)))
+	c.commitLatency.Observe(d)
+}
+
+// observeGrant splits the time that a granted acquire took into service time and queueing.
+func (c *counters) observeGrant(total, queued time.Duration) {
+	c.grantLatency.Observe(total - queued)
+	if queued > 0 {
+		c.queueLatency.Observe(queued)
+	}
 }
 
 // Stats is a reading of the front end's gauges and of its counters since the
@@ -42,6 +60,12 @@ type Stats struct {
 	WaitedMS           uint64 // milliseconds from request to grant, summed over all grants
 
 	Committing time.Duration // from the proposal of an entry until it is applied, summed over all entries
+
+	CommitLatency latency.Snapshot // from proposing an entry until it is applied
+	// GrantLatency is the service time of granted acquires: from reading the request until the grant
+	// is applied, minus the time queued behind a holder. It does not grow with contention.
+	GrantLatency latency.Snapshot
+	QueueLatency latency.Snapshot // time queued behind a holder, for granted acquires that queued
 }
 
 // Stats reads the counters; safe from any goroutine.
@@ -55,6 +79,7 @@ func (s *Server) Stats() Stats {
 		Released: c.released.Load(), Kept: c.kept.Load(), NotHeld: c.notHeld.Load(),
 		Expired: c.expired.Load(), Orphans: c.orphans.Load(), Unknown: c.unknown.Load(),
 		Entries: c.entries.Load(), EntryOps: c.batched.Load(), WaitedMS: c.waited.Load(),
-		Committing: time.Duration(c.committing.Load()),
+		Committing:    time.Duration(c.committing.Load()),
+		CommitLatency: c.commitLatency.Snapshot(), GrantLatency: c.grantLatency.Snapshot(), QueueLatency: c.queueLatency.Snapshot(),
 	}
 }
