@@ -284,6 +284,9 @@ func TestProbes(t *testing.T) {
 	// Without a leader a node is alive, only not ready.
 	s.node.ready = errors.New("no leader is known")
 	s.get("/livez", http.StatusOK)
+	if err := s.srv.Live(); err != nil {
+		t.Fatal(err)
+	}
 	if body := s.get("/readyz", http.StatusServiceUnavailable); body != "not ready\n" {
 		t.Fatalf("%q", body)
 	}
@@ -294,7 +297,13 @@ func TestProbes(t *testing.T) {
 	if body := s.get("/livez?verbose", http.StatusServiceUnavailable); body != "[+] node: ok\n[-] clients: has not answered for 2s\nnot alive\n" {
 		t.Fatalf("%q", body)
 	}
+	if err := s.srv.Live(); !errors.Is(err, s.clients.alive) {
+		t.Fatal(err)
+	}
 	s.clients.alive, s.node.live = nil, errors.New("disk\nfailed")
+	if err := s.srv.Live(); !errors.Is(err, s.node.live) {
+		t.Fatal(err)
+	}
 	if body := s.get("/livez?verbose", http.StatusServiceUnavailable); !strings.HasPrefix(body, "[-] node: disk; failed\n") {
 		t.Fatalf("%q", body)
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -15,7 +16,19 @@ type check struct {
 // livez says whether this process still does its work: a supervisor restarts it
 // if not. A node without a quorum is alive, because a restart would not help it.
 func (h *handler) livez(w http.ResponseWriter, r *http.Request) {
-	h.probe(w, r, "not alive", check{"node", h.cfg.Node.Liveness()}, check{"clients", h.cfg.Clients.Alive(aliveWait)})
+	h.probe(w, r, "not alive", h.liveness()...)
+}
+
+func (h *handler) liveness() []check {
+	return []check{{"node", h.cfg.Node.Liveness()}, {"clients", h.cfg.Clients.Alive(aliveWait)}}
+}
+
+// Live returns nil if /livez would answer 200, and otherwise the reasons why not.
+func (s *Server) Live() (err error) {
+	for _, c := range s.h.liveness() {
+		err = errors.Join(err, c.err)
+	}
+	return err
 }
 
 // readyz says whether clients should be sent here: this node leads, or knows who

@@ -19,6 +19,7 @@ type reading struct {
 	ready   bool
 	grants  int
 	clients frontend.Stats
+	fsyncs  cluster.FsyncLatency
 }
 
 // metric is one time series: its value is taken out of the reading at scrape time.
@@ -152,6 +153,9 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, s := range c.series {
 		out <- s.desc
 	}
+	for _, h := range histograms {
+		out <- h.desc
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -160,8 +164,14 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		node: c.cfg.Node.Status(), ready: c.cfg.Node.Ready() == nil,
 		grants: c.cfg.Locks.Len(), clients: c.cfg.Clients.Stats(),
 	}
+	if n, ok := c.cfg.Node.(fsyncTimer); ok {
+		r.fsyncs = n.FsyncLatency()
+	}
 	out <- c.build
 	for _, s := range c.series {
 		out <- prometheus.MustNewConstMetric(s.desc, s.kind, s.value(&r))
+	}
+	for _, h := range histograms {
+		out <- h.collect(&r)
 	}
 }

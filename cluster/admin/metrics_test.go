@@ -8,6 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 )
 
 // documented reads the table of METRICS.md: name, type and labels of each row.
@@ -17,7 +21,7 @@ func documented(t *testing.T) (rows []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	row := regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (gauge|counter) \\|([^|]*)\\|")
+	row := regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (gauge|counter|histogram) \\|([^|]*)\\|")
 	for _, m := range row.FindAllStringSubmatch(string(raw), -1) {
 		labels := strings.ReplaceAll(strings.TrimSpace(m[3]), "`", "")
 		rows = append(rows, strings.TrimSpace(m[1]+" "+m[2]+" "+labels))
@@ -96,6 +100,35 @@ func TestMetricsShowTheReading(t *testing.T) {
 	s.node.ready = fmt.Errorf("no leader is known")
 	body = s.get("/metrics", http.StatusOK)
 	for _, line := range []string{"holdfast_ready 0", "holdfast_leader_contact_age_seconds -1"} {
+		if !strings.Contains(body, "\n"+line+"\n") {
+			t.Errorf("no line %q", line)
+		}
+	}
+}
+
+func observed(values ...time.Duration) latency.Snapshot {
+	var h latency.Histogram
+	for _, d := range values {
+		h.Observe(d)
+	}
+	return h.Snapshot()
+}
+
+func (*fakeNode) FsyncLatency() cluster.FsyncLatency {
+	return cluster.FsyncLatency{Log: observed(time.Millisecond, 3*time.Millisecond), Vote: observed(2 * time.Millisecond)}
+}
+
+func TestHistogramsShowTheReading(t *testing.T) {
+	s := newSite(t)
+	stats := &s.clients.stats
+	stats.CommitLatency, stats.GrantLatency, stats.QueueLatency = observed(5*time.Millisecond), observed(6*time.Millisecond), observed(time.Hour)
+	body := s.get("/metrics", http.StatusOK)
+	for _, line := range []string{
+		`holdfast_fsync_duration_seconds_bucket{write="log",le="0.001"} 1`, `holdfast_fsync_duration_seconds_bucket{write="log",le="0.005"} 2`,
+		`holdfast_fsync_duration_seconds_count{write="log"} 2`, `holdfast_fsync_duration_seconds_sum{write="vote"} 0.002`,
+		"holdfast_commit_duration_seconds_sum 0.005", "holdfast_grant_duration_seconds_sum 0.006",
+		`holdfast_grant_queue_duration_seconds_bucket{le="255"} 0`, `holdfast_grant_queue_duration_seconds_bucket{le="+Inf"} 1`,
+	} {
 		if !strings.Contains(body, "\n"+line+"\n") {
 			t.Errorf("no line %q", line)
 		}
