@@ -23,6 +23,11 @@ func TestUnitFitsTheProgram(t *testing.T) {
 	if !strings.Contains(string(unit), "\nStartLimitIntervalSec=0\n") {
 		t.Error("systemd would give up on a node whose disk is full")
 	}
+	for _, line := range []string{"Type=notify", "WatchdogSec=30s", "Restart=on-failure"} {
+		if !strings.Contains(string(unit), "\n"+line+"\n") {
+			t.Errorf("without %s, systemd would not restart a stuck node as README.md says", line)
+		}
+	}
 	bin := program(t)
 	start := ""
 	for line := range strings.Lines(string(unit)) {

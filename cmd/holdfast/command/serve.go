@@ -134,6 +134,9 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	log.Info("serving", "version", version, "clients", clients.Addr().String(), "peers", cfg.node.PeerAddr,
 		"admin", operators.Addr().String(), "data", cfg.node.DataDir, "pid", os.Getpid())
 	notifySystemd(log, daemon.SdNotifyReady)
+	watchdog, stopWatchdog := context.WithCancel(ctx)
+	defer stopWatchdog()
+	go pingWatchdog(watchdog, log, web.Live)
 
 	select {
 	case err := <-node.Failed():
@@ -145,6 +148,7 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	case <-ctx.Done():
 		log.Info("stopping", "why", ctx.Err())
 	}
+	stopWatchdog() // from here on TimeoutStopSec applies
 	notifySystemd(log, daemon.SdNotifyStopping)
 	stopped := make(chan error, 1)
 	go func() { stopped <- stopServing(cfg.grace, node, front, web) }()
@@ -188,12 +192,4 @@ func stopServing(grace time.Duration, node *cluster.Node, front *frontend.Server
 	defer cancel()
 	errNode := node.Shutdown(rest)
 	return errors.Join(errFront, errNode, web.Close())
-}
-
-// notifySystemd tells a supervising systemd how we are; without one it does
-// nothing.
-func notifySystemd(log *slog.Logger, state string) {
-	if _, err := daemon.SdNotify(false, state); err != nil {
-		log.Warn("cannot notify systemd", "err", err)
-	}
 }
