@@ -13,7 +13,7 @@ import (
 func TestFaults(t *testing.T) {
 	for _, s := range []scenario{
 		{name: "leader killed", rounds: amount{2, 60, 600}, harm: (*nemesis).killLeader, covers: failedOver},
-		{name: "all killed", rounds: amount{1, 20, 200}, harm: (*nemesis).killAll},
+		{name: "all killed", rounds: amount{1, 20, 200}, bothStores: true, harm: (*nemesis).killAll},
 		{name: "rolling restart", rounds: amount{1, 10, 100}, harm: (*nemesis).rollingRestart, covers: failedOver},
 		{name: "leader frozen", rounds: amount{1, 50, 500}, harm: (*nemesis).pauseLeaderLong},
 		{name: "leader frozen for long", rounds: amount{1, 4, 20}, harm: (*nemesis).freezeLeader, covers: failedOver, lease: 8 * time.Second},
@@ -28,13 +28,13 @@ func TestFaults(t *testing.T) {
 		}},
 		{name: "wall clocks", rounds: amount{1, 10, 100}, harm: (*nemesis).wallClocks, covers: failedOver},
 		{name: "disk lost", rounds: amount{1, 10, 200}, harm: (*nemesis).wipe},
-		{name: "disk hangs", rounds: amount{1, 10, 100}, harm: (*nemesis).hangLeader, disks: true, covers: failedOver},
-		{name: "disk fails", rounds: amount{2, 20, 200}, harm: (*nemesis).breakDisk, disks: true},
-		{name: "disk full", rounds: amount{1, 10, 100}, harm: (*nemesis).fillDisk, disks: true, flags: []string{
+		{name: "disk hangs", rounds: amount{1, 10, 100}, bothStores: true, harm: (*nemesis).hangLeader, disks: true, covers: failedOver},
+		{name: "disk fails", rounds: amount{2, 20, 200}, bothStores: true, harm: (*nemesis).breakDisk, disks: true},
+		{name: "disk full", rounds: amount{1, 10, 100}, bothStores: true, harm: (*nemesis).fillDisk, disks: true, flags: []string{
 			"--snapshot-interval", "200ms", "--snapshot-threshold", "50",
 		}},
-		{name: "power cut", rounds: amount{2, 100, 2000}, harm: (*nemesis).cutPower, disks: true},
-		{name: "killed in a snapshot", rounds: amount{1, 20, 200}, harm: (*nemesis).killInSnapshot, flags: []string{
+		{name: "power cut", rounds: amount{2, 100, 2000}, bothStores: true, harm: (*nemesis).cutPower, disks: true},
+		{name: "killed in a snapshot", rounds: amount{1, 20, 200}, bothStores: true, harm: (*nemesis).killInSnapshot, flags: []string{
 			"--snapshot-interval", "100ms", "--snapshot-threshold", "20", "--trailing-logs", "64",
 		}},
 	} {
@@ -50,7 +50,7 @@ var harmFlag = flag.Duration("harm", 6*time.Second, "how long one round of TestN
 // unknown or nobody lost leadership proves too little, and fails.
 func TestNemesis(t *testing.T) {
 	disks := exec.Command("losetup", "-f").Run() == nil // all else is done without too
-	scenario{rounds: amount{1, 20, 1000}, alone: true, disks: disks, harm: (*nemesis).random, covers: func(c check.Coverage) bool {
+	scenario{rounds: amount{1, 20, 1000}, alone: true, disks: disks, bothStores: true, harm: (*nemesis).random, covers: func(c check.Coverage) bool {
 		return c.Expiries > 0 && c.Unknown > 0 && c.FailOvers > 0 && c.Timeouts > 0
 	}}.run(t)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -30,20 +31,36 @@ type scenario struct {
 	flags  []string // of the nodes
 	disks  bool     // each node has a Disk of its own
 	harm   func(*nemesis)
-	alone  bool          // each round has a history of its own
-	lease  time.Duration // of the lock that is renewed all the while; 0 is more than any fault lasts
+	// bothStores runs the scenario once per log store. It is for faults that test recovery from disk.
+	bothStores bool
+	alone      bool          // each round has a history of its own
+	lease      time.Duration // of the lock that is renewed all the while; 0 is more than any fault lasts
 	// covers says what must have happened in each history; nil if nothing has to.
 	covers func(check.Coverage) bool
 }
 
-// run makes the cluster and does the harm. After each batch everything that clients
+// run runs the scenario on each of its log stores. HOLDFAST_TEST_LOG_STORE restricts it to one.
+func (s scenario) run(t *testing.T) {
+	t.Parallel()
+	if !s.bothStores || os.Getenv("HOLDFAST_TEST_LOG_STORE") != "" {
+		s.runWith(t)
+		return
+	}
+	for _, store := range []string{"bolt", "wal"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			s.runWith(t, "--log-store", store)
+		})
+	}
+}
+
+// runWith makes the cluster and does the harm. After each batch everything that clients
 // saw is judged. A lock that is renewed lives through it all, tokens rise from one
 // batch to the next, and in the end all nodes have made the same of the same entries, and
 // what clients were told is what the log says was done.
-func (s scenario) run(t *testing.T) {
-	t.Parallel()
+func (s scenario) runWith(t *testing.T, flags ...string) {
 	start := seed(t)
-	c := newCluster(t, &Cluster{Flags: append(slices.Clone(brisk), s.flags...), proxied: true}, 3)
+	c := newCluster(t, &Cluster{Flags: slices.Concat(brisk, s.flags, flags), proxied: true}, 3)
 	if s.disks {
 		for _, n := range c.Nodes {
 			n.Disk = NewDisk(t, 120)
