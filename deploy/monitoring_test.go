@@ -152,11 +152,11 @@ func TestMetricsExist(t *testing.T) {
 	names := regexp.MustCompile(`\b(holdfast|process|go)_[a-z_]+\b`).FindAllString(series, -1)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if !strings.Contains(page, "\n# TYPE "+name+" ") {
+		if !regexp.MustCompile("\n" + name + "[ {]|\n# TYPE " + name + " histogram").MatchString(page) {
 			t.Errorf("no node has the metric %s", name)
 		}
 	}
-	for _, m := range regexp.MustCompile(`\b(answer|suffrage)=~?"([^"]+)"`).FindAllStringSubmatch(series, -1) {
+	for _, m := range regexp.MustCompile(`\b(answer|suffrage|write)=~?"([^"]+)"`).FindAllStringSubmatch(series, -1) {
 		for value := range strings.SplitSeq(m[2], "|") {
 			if !strings.Contains(page, fmt.Sprintf(`%s="%s"`, m[1], value)) {
 				t.Errorf(`no metric has %s="%s"`, m[1], value)

@@ -112,6 +112,37 @@ groups:
           description: "{{ $value | humanizeDuration }} for one log entry on average. Each lock waits for one at least."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowcommits
 
+      - alert: HoldfastSlowFsync
+        # Each node is judged by itself: one slow disk does not show in commit latency until another node fails.
+        # "for" exceeds the rate window, so that a single stall on an idle node does not fire.
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_fsync_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} has a slow disk
+          description: The p99 fsync latency is {{ $value | humanizeDuration }}. Elections start to time out at about 200ms.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowfsync
+
+      - alert: HoldfastCommitStalls
+        # Catches stalls that the mean in HoldfastSlowCommits hides.
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(holdfast_commit_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Some commits of {{ $labels.job }} stall
+          description: The p99 commit latency is {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcommitstalls
+
+      - alert: HoldfastSlowGrants
+        # Time queued behind a holder is not in this histogram, so lock contention does not fire it.
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(holdfast_grant_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} is slow to grant free locks
+          description: The p99 time to grant is {{ $value | humanizeDuration }}, not counting time queued behind a holder.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowgrants
+
       - alert: HoldfastBusy
         expr: sum by (job) (rate(holdfast_answers_total{answer="busy"}[5m])) > 0
         for: 5m

@@ -323,6 +323,78 @@ tests:
               description: 80ms for one log entry on average. Each lock waits for one at least.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowcommits
 
+  - name: one disk of the cluster has a slow tail
+    interval: 5s
+    input_series:
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="log", le="0.1"}', values: '0+100x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="log", le="0.25"}', values: '0+100x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="log", le="+Inf"}', values: '0+100x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n2", write="log", le="0.1"}', values: '0+97x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n2", write="log", le="0.25"}', values: '0+100x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n2", write="log", le="+Inf"}', values: '0+100x200'}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: HoldfastSlowFsync
+      - eval_time: 15m
+        alertname: HoldfastSlowFsync
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: n2}
+            exp_annotations:
+              summary: Node n2 of holdfast has a slow disk
+              description: The p99 fsync latency is 200ms. Elections start to time out at about 200ms.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowfsync
+
+  - name: three commits and grants in a hundred stall
+    interval: 5s
+    input_series:
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n1", le="0.25"}', values: '0+97x200'}
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n1", le="0.5"}', values: '0+100x200'}
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n1", le="+Inf"}', values: '0+100x200'}
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n2", le="0.25"}', values: '0x200'}
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n2", le="0.5"}', values: '0x200'}
+      - {series: 'holdfast_commit_duration_seconds_bucket{job="holdfast", instance="n2", le="+Inf"}', values: '0x200'}
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="0.5"}', values: '0+97x200'}
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="1"}', values: '0+100x200'}
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="+Inf"}', values: '0+100x200'}
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: HoldfastCommitStalls
+      - eval_time: 15m
+        alertname: HoldfastCommitStalls
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Some commits of holdfast stall
+              description: The p99 commit latency is 416.7ms.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcommitstalls
+      - eval_time: 9m
+        alertname: HoldfastSlowGrants
+      - eval_time: 15m
+        alertname: HoldfastSlowGrants
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: Cluster holdfast is slow to grant free locks
+              description: The p99 time to grant is 833.3ms, not counting time queued behind a holder.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowgrants
+
+  - name: lock contention and a single slow vote set off nothing
+    interval: 5s
+    input_series:
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="0.5"}', values: '0+100x200'}
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="1"}', values: '0+100x200'}
+      - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="+Inf"}', values: '0+100x200'}
+      - {series: 'holdfast_grant_queue_duration_seconds_bucket{job="holdfast", instance="n1", le="30"}', values: '0x200'}
+      - {series: 'holdfast_grant_queue_duration_seconds_bucket{job="holdfast", instance="n1", le="60"}', values: '0+100x200'}
+      - {series: 'holdfast_grant_queue_duration_seconds_bucket{job="holdfast", instance="n1", le="+Inf"}', values: '0+100x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="vote", le="0.1"}', values: '0x200'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="vote", le="0.25"}', values: '0x11 1x188'}
+      - {series: 'holdfast_fsync_duration_seconds_bucket{job="holdfast", instance="n1", write="vote", le="+Inf"}', values: '0x11 1x188'}
+    promql_expr_test:
+      - {eval_time: 5m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
+      - {eval_time: 10m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
+      - {eval_time: 15m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
+
   - name: bounds are reached
     interval: 5s
     input_series:
