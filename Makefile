@@ -63,6 +63,7 @@ test-long:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestClientMutants -v ./cluster/clustertest/mutants -client
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -race -v -run 'TestCancelRacesGrant|TestCutAtEveryByte' ./cluster/clustertest -scale long
 	$(GO) test -tags $(TAGS) -count=1 -timeout 3h -v -parallel 2 ./cluster/clustertest -scale long -harm 30s -slack 500ms
+	$(GO) test -tags $(TAGS) -count=1 -timeout 20m -run TestPacketLoss -v ./cluster/clustertest -loss 1%=10m,2%=2m
 	.ci/shake -count 10 -cpu 1,4 -timeout 30m ./client
 	$(MAKE) drill ROUNDS=60
 	$(MAKE) fuzz FUZZTIME=2m
