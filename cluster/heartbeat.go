@@ -7,6 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// pooledConns is how many idle connections to each peer raft's transport keeps.
+const pooledConns = 3
+
 // heartbeatInterval gives a follower three heartbeats within its heartbeat timeout.
 func heartbeatInterval(timeout time.Duration) time.Duration { return timeout * 3 / 10 }
 

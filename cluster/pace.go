@@ -10,9 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pooledConns is how many idle connections to each peer raft's transport keeps.
-const pooledConns = 3
-
 // peerTransport is between raft and the connections to peers. What comes in goes through incoming.go. What goes out
 // is paced here:
 //
