@@ -235,6 +235,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
 			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted, receiving: g.progress.receiving,
 		})
+		peers.beats.limit = n.heartbeatLimit
 		n.peers.Store(peers)
 		n.outbound = peers
 		if n.opt.trans != nil {
