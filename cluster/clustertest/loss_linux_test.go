@@ -114,7 +114,7 @@ func runLossCase(t *testing.T, lc lossCase, loaded bool) {
 	if loaded {
 		cycles = startFixedLoad(ctx, t, live)
 	}
-	lastTerm, notReady := watchStatus(ctx, live)
+	lastTerm, notReady := watchStatus(ctx, t, live)
 
 	var log string
 	for _, n := range live {
@@ -208,15 +208,22 @@ func startFixedLoad(ctx context.Context, t *testing.T, nodes []*Node) (cycles fu
 }
 
 // watchStatus samples the nodes until ctx ends. It returns the highest term and the number of samples
-// in which a node was not ready.
-func watchStatus(ctx context.Context, nodes []*Node) (term uint64, notReady int) {
-	for tick := time.Tick(100 * time.Millisecond); ; <-tick {
+// in which a node was not ready. No packet of a sample is dropped, so a late one shows that the machine
+// is overloaded, which also causes step-downs. Such stalls are logged to tell the two causes apart.
+func watchStatus(ctx context.Context, t *testing.T, nodes []*Node) (term uint64, notReady int) {
+	const period = 100 * time.Millisecond
+	for {
+		due := time.Now().Add(period)
+		time.Sleep(period)
 		for _, n := range nodes {
 			s, err := n.Status()
 			if err != nil || !s.Ready {
 				notReady++
 			}
 			term = max(term, s.Term)
+		}
+		if late := time.Since(due); late > period {
+			t.Logf("machine stall: the sample due at %s was %s late", due.Format("15:04:05.000"), late.Round(time.Millisecond))
 		}
 		if ctx.Err() != nil {
 			return term, notReady
