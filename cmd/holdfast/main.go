@@ -3,13 +3,9 @@ package main
 
 import (
 	"os"
-	"runtime"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/command"
 )
-
-// init keeps main on the process's first thread, for command.Main.
-func init() { runtime.LockOSThread() }
 
 func main() {
 	// Returning from here ends the process at once, whatever still runs.

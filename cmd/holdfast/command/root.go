@@ -53,13 +53,9 @@ type commandTable struct {
 }
 
 // Main runs the program with the process's own arguments and returns its exit
-// code. It should be called on the process's first thread, see wakeLess.
+// code.
 func Main() int {
 	runtime.MemProfileRate = 0 // nobody looks, but where --admin-pprof says so
-	if len(os.Args) > 1 && os.Args[1] == "serve" {
-		wakeLess()
-	}
-	runtime.UnlockOSThread()
 	a := newApp(os.Environ(), Streams{os.Stdin, os.Stdout, os.Stderr})
 	code := a.run(context.Background(), os.Args[1:])
 	if a.interrupted || a.typed {

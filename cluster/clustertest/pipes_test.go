@@ -2,32 +2,11 @@ package clustertest
 
 import (
 	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 )
-
-// A node begins anew with another setting of the kernel's, to be woken up less often. These
-// tests hold it to what nobody should notice of that.
-
-func TestNodeKeepsItsName(t *testing.T) {
-	t.Parallel()
-	proc := fmt.Sprintf("/proc/%d/", Start(t, 1).Nodes[0].proc.PID())
-	if name, err := os.ReadFile(proc + "comm"); err != nil || strings.TrimSpace(string(name)) != "holdfast" {
-		t.Errorf("the process is called %q, %v", name, err)
-	}
-	slack, err := os.ReadFile(proc + "timerslack_ns")
-	switch {
-	case errors.Is(err, fs.ErrPermission):
-		t.Log("without root's rights nobody can tell whether the setting is there")
-	case err != nil || strings.TrimSpace(string(slack)) != "1000000":
-		t.Errorf("the timer slack is %q ns, %v", slack, err)
-	}
-}
 
 // TestConfigurationFromPipe gives a node a configuration that can be read once, and a data directory
 // that it cannot use: it has to come that far.
