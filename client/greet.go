@@ -44,7 +44,7 @@ func (c *Client) greet(ctx context.Context, address string) (*greeted, *movedErr
 	raw = c.own(raw)
 	places, reached, conn := c.cfg.places, "", raw
 	if c.cfg.dial == nil { // another's dialer finds hosts by itself, and its connections may have no address
-		reached, conn = raw.RemoteAddr().String(), asSocket(raw)
+		reached = raw.RemoteAddr().String()
 	}
 	// The dialer may be someone else's and the TLS handshake knows only ctx: closing
 	// the connection ends whatever is going on.

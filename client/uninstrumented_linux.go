@@ -1,5 +1,0 @@
-//go:build !race && !msan && !asan
-
-package client
-
-const instrumented = false
