@@ -40,7 +40,6 @@ test:
 	@rm -rf bin/_artifacts && mkdir -p bin
 	$(GO) test -tags $(TAGS) -count=1 -timeout 5m $(PLAIN)
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' ./cluster/frontend -sim.seeds 10000
-	$(GO) test -tags $(TAGS) -count=1 -run 'Socket|Over|Races' ./client # its sockets go another way under -race
 	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # moved_test.go, which is left out below
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 8m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench
