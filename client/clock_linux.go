@@ -1,6 +1,7 @@
 package client
 
 import (
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,8 +15,8 @@ import (
 func systemClock() time.Duration { return sinceBoot.now() }
 
 var sinceBoot = unslowed{
-	clock:  (&cheapBoot{goes: goClocks(time.Now()), boot: func() time.Duration { return read(unix.CLOCK_BOOTTIME) }}).now,
-	steady: func() time.Duration { return read(unix.CLOCK_MONOTONIC_RAW) },
+	clock:  (&cheapBoot{goes: goClocks(time.Now()), boot: func() (time.Duration, bool) { return read(unix.CLOCK_BOOTTIME) }}).now,
+	steady: func() (time.Duration, bool) { return read(unix.CLOCK_MONOTONIC_RAW) },
 }
 
 // goClocks reads the wall clock and Go's monotonic one, counted from start. Neither takes a
@@ -31,9 +32,12 @@ func goClocks(start time.Time) func() (wall, mono time.Duration) {
 // of what a client did under load. The clocks run alike but for one thing: a suspension moves
 // the boot clock and the wall clock on, by the same, and leaves the monotonic one where it is. So
 // where the wall clock is as far from the monotonic one as it was, the boot clock is too.
+//
+// If the boot clock cannot be read, it is estimated by the same rule: every forward step of the wall
+// clock counts as a suspension, and backward steps are ignored. A wrong guess ends a lease early.
 type cheapBoot struct {
 	goes func() (wall, mono time.Duration)
-	boot func() time.Duration // asks the system
+	boot func() (_ time.Duration, ok bool) // asks the system
 	seen atomic.Pointer[apart]
 	mu   sync.Mutex // held while the system is asked
 }
@@ -67,12 +71,20 @@ func (b *cheapBoot) look() time.Duration {
 	defer b.mu.Unlock()
 	for tries := 1; ; tries++ {
 		wall, mono := b.goes()
-		boot := b.boot()
-		if _, after := b.goes(); after-mono >= suspended/2 && tries < lookTries {
+		boot, ok := b.boot()
+		wallAfter, after := b.goes()
+		if after-mono >= suspended/2 && tries < lookTries {
 			continue // something came in between
 		}
-		s := &apart{at: mono, wall: wall - mono, boot: boot - mono}
-		if old := b.seen.Load(); old != nil && (s.boot-old.boot).Abs() < suspended {
+		// Go reads the wall clock first, so preemption inside time.Now only lowers the difference.
+		s, old := &apart{at: mono, wall: max(wall-mono, wallAfter-after)}, b.seen.Load()
+		switch {
+		case ok:
+			s.wall, s.boot = wall-mono, boot-mono
+		case old != nil:
+			s.boot = old.boot + max(s.wall-old.wall, 0)
+		}
+		if old != nil && (s.boot-old.boot).Abs() < suspended {
 			s.boot = old.boot // or the clock would go back now and then, by next to nothing
 		}
 		b.seen.Store(s)
@@ -80,14 +92,30 @@ func (b *cheapBoot) look() time.Duration {
 	}
 }
 
-func read(clock int32) time.Duration {
+// clockFailure is the first error of clock_gettime, typically from a seccomp filter.
+var clockFailure atomic.Pointer[error]
+
+// clockError reports why systemClock has fallen back to Go's clocks, or nil if it has not.
+func clockError() error {
+	if err := clockFailure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// read reads a kernel clock. The first failure is final: a filter may apply to some threads only,
+// and alternating between a clock and its estimate could move time backwards.
+func read(clock int32) (_ time.Duration, ok bool) {
+	if clockError() != nil {
+		return 0, false
+	}
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clock, &ts); err != nil {
-		// Every kernel since 2.6.39 has both. Mixing two clocks would be worse
-		// than stopping.
-		panic("holdfast client: the system's clock cannot be read: " + err.Error())
+		failure := os.NewSyscallError("clock_gettime", err)
+		clockFailure.CompareAndSwap(nil, &failure)
+		return 0, false
 	}
-	return time.Duration(ts.Nano())
+	return time.Duration(ts.Nano()), true
 }
 
 const (
@@ -101,9 +129,10 @@ const (
 // for an offset, a time service may have the kernel's clocks run a twelfth too slow
 // for a while, and a lock would be believed in for as much longer.
 type unslowed struct {
-	clock, steady func() time.Duration
-	due           atomic.Int64 // what the clock shows when they are to be compared
-	lost          atomic.Int64 // what is made up for, in all
+	clock  func() time.Duration
+	steady func() (_ time.Duration, ok bool)
+	due    atomic.Int64 // what the clock shows when they are to be compared
+	lost   atomic.Int64 // what is made up for, in all
 
 	mu                    sync.Mutex
 	lastClock, lastSteady time.Duration // guarded by mu
@@ -121,8 +150,9 @@ func (u *unslowed) now() time.Duration {
 func (u *unslowed) compare() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	at, steady := u.clock(), u.steady()
-	if u.lastSteady != 0 {
+	at := u.clock()
+	steady, ok := u.steady()
+	if ok && u.lastSteady != 0 {
 		// Less than nothing after a suspension, and when the steady one was read sooner
 		// after the clock than the last time.
 		u.behind = max(u.behind+(steady-u.lastSteady)-(at-u.lastClock), -steadySlack)

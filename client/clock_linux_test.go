@@ -11,7 +11,7 @@ import (
 // neither case may a lock be believed in for longer.
 func TestClockIsNeverSlow(t *testing.T) {
 	boot, steady := time.Hour, time.Minute
-	u := unslowed{clock: func() time.Duration { return boot }, steady: func() time.Duration { return steady }}
+	u := unslowed{clock: func() time.Duration { return boot }, steady: func() (time.Duration, bool) { return steady, true }}
 	last := u.now()
 	run := func(d time.Duration, speed float64) {
 		t.Helper()
@@ -45,7 +45,7 @@ func TestBootClockIsAskedWhenItMust(t *testing.T) {
 	wall, mono, boot, asked := 50*365*24*time.Hour, time.Minute, time.Hour, 0
 	b := cheapBoot{
 		goes: func() (time.Duration, time.Duration) { return wall, mono },
-		boot: func() time.Duration { asked++; return boot },
+		boot: func() (time.Duration, bool) { asked++; return boot, true },
 	}
 	for _, step := range []struct {
 		what             string
@@ -77,7 +77,10 @@ func TestBootClockIsAskedWhenItMust(t *testing.T) {
 func TestSlowClocks(t *testing.T) {
 	var now time.Duration
 	tick := func() time.Duration { now += time.Millisecond; return now }
-	b := cheapBoot{goes: func() (time.Duration, time.Duration) { return tick(), now }, boot: tick}
+	b := cheapBoot{
+		goes: func() (time.Duration, time.Duration) { return tick(), now },
+		boot: func() (time.Duration, bool) { return tick(), true },
+	}
 	last := b.now()
 	for range 100 {
 		shown := b.now()

@@ -41,6 +41,10 @@
 // the lock protects: it rises with each grant, and a resource that remembers the
 // highest token it has seen can turn a late holder away. Package fence does that.
 //
+// If a sandbox denies clock_gettime, the client falls back to Go's clocks and logs one warning
+// (see WithLogger). It then takes a forward step of the wall clock for a suspension, which may end
+// locks early, and gives up each lock a tenth of its lease before the end.
+//
 // A renewal that gets no answer does not lose the lock: it is tried again, through
 // whatever leader there is, until the end comes near. Hooks say which of the two it
 // is.

@@ -49,8 +49,14 @@ type Lock struct {
 
 // margin is how long before the conservative end of its lease a lock counts as
 // lost: room for clocks that differ in speed, for timers that fire late and for the
-// holder to stop.
-func margin(lease time.Duration) time.Duration { return min(lease/10, 500*time.Millisecond) }
+// holder to stop. The fallback clock cannot detect that a time service slows it down, by up
+// to a twelfth, so there the margin has no upper bound.
+func margin(lease time.Duration) time.Duration {
+	if clockError() != nil {
+		return lease / 10
+	}
+	return min(lease/10, 500*time.Millisecond)
+}
 
 // earlyBy is how long before the end a function run by Do is told.
 func earlyBy(lease time.Duration) time.Duration { return min(lease/5, 2*time.Second) }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"container/heap"
+	"log/slog"
 	"math"
 	"time"
 )
@@ -98,13 +99,21 @@ func (c *Client) overslept(t *timer, now time.Duration) bool {
 	return true
 }
 
+// clockWarning is logged once per Client.
+const clockWarning = "cannot read the kernel's clocks, falling back to Go's: suspension is inferred from the wall clock " +
+	"and clock slewing is not detected; allow clock_gettime in the seccomp profile"
+
 // runTimers is the client's one scheduler goroutine.
 func (c *Client) runTimers() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
-	for {
+	for warned := false; ; {
 		c.lock()
 		now := c.now()
+		if err := clockError(); err != nil && !warned {
+			warned = true
+			c.say(slog.LevelWarn, clockWarning, "err", err)
+		}
 		for len(c.ordered()) > 0 && c.timers[0].at <= now {
 			heap.Pop(&c.timers).(*timer).what.alarm(now)
 		}

@@ -1,0 +1,103 @@
+package client
+
+import (
+	"log/slog"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/seccomptest"
+)
+
+func TestFallbackClock(t *testing.T) {
+	for name, readable := range map[string]bool{"denied at start": false, "denied later": true} {
+		wall, mono := 50*365*24*time.Hour, time.Minute
+		b := cheapBoot{
+			goes: func() (time.Duration, time.Duration) { return wall, mono },
+			boot: func() (time.Duration, bool) { return time.Hour, readable },
+		}
+		u := unslowed{clock: b.now, steady: func() (time.Duration, bool) { return time.Second, readable }}
+		last := u.now()
+		readable = false
+		for _, step := range []struct {
+			what             string
+			wall, mono, want time.Duration
+		}{
+			{"suspended before the denial is noticed", time.Hour, 0, time.Hour},
+			{"a millisecond later", time.Millisecond, time.Millisecond, time.Millisecond},
+			{"a second later", time.Second, time.Second, time.Second},
+			{"wall clock set back", -time.Hour, time.Second, time.Second},
+			{"suspended for less than it was set back", time.Minute, time.Second, time.Minute},
+			{"jitter between the two readings", time.Second + time.Microsecond, time.Second, time.Second},
+		} {
+			wall, mono = wall+step.wall, mono+step.mono
+			now := u.now()
+			if now-last != step.want {
+				t.Errorf("%s, %s: the clock moved by %v, want %v", name, step.what, now-last, step.want)
+			}
+			last = now
+		}
+	}
+}
+
+// TestClockGettimeDenied uses a client under a seccomp filter. The filter cannot be removed, so each
+// case runs in a child process.
+func TestClockGettimeDenied(t *testing.T) {
+	const env = "HOLDFAST_TEST_CLOCK_DENIED"
+	if when := os.Getenv(env); when != "" {
+		holdWithoutClocks(t, when == "later")
+		return
+	}
+	for when, wrapper := range map[string][]string{"at start": seccomptest.Wrapper(), "later": nil} {
+		t.Run(when, func(t *testing.T) {
+			t.Parallel()
+			args := append(wrapper, os.Args[0], "-test.run=^TestClockGettimeDenied$", "-test.timeout=1m")
+			child := exec.Command(args[0], args[1:]...)
+			child.Env = append(os.Environ(), env+"="+when)
+			out, err := child.CombinedOutput()
+			if n := strings.Count(string(out), "clock_gettime: operation not permitted"); err != nil || n != 1 {
+				t.Errorf("error %v and %d warnings, want one warning:\n%s", err, n, out)
+			}
+		})
+	}
+}
+
+func holdWithoutClocks(t *testing.T, denyLater bool) {
+	cl := newGranter(t, nil).client(t, WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil))))
+	const lease = 2 * time.Second
+	l, err := cl.Acquire(t.Context(), "held", WithLease(lease), WithoutRenewal())
+	if err != nil {
+		t.Fatal(err)
+	}
+	granted, first := time.Now(), systemClock()
+	if denyLater {
+		if err := seccomptest.DenyClocks(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for last := first; ; time.Sleep(time.Millisecond) {
+		now, elapsed := systemClock(), time.Since(granted)
+		if now < last || now-first > elapsed+steadyStep {
+			t.Fatalf("after %v the clock moved from %v to %v", elapsed, last-first, now-first)
+		}
+		last = now
+		if l.Err() != nil {
+			break
+		}
+		if elapsed > lease {
+			t.Fatalf("a lease of %v is still valid after %v", lease, elapsed)
+		}
+	}
+	<-l.Lost()
+	pair(t, cl, "next")
+
+	l, err = cl.Acquire(t.Context(), "long", WithLease(time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left := time.Until(l.Expires()); left > time.Minute*11/12 {
+		t.Errorf("a lease of a minute is valid for %v, too long for a clock that may be a twelfth slow", left)
+	}
+}
