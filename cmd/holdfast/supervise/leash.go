@@ -30,16 +30,18 @@ type leash struct {
 	pipe        *os.File
 	from        *os.File // what it says
 	cmd         *exec.Cmd
-	mark        string // for the environment of the command
-	interrupted bool   // known when it is closed: its group got a SIGINT
+	mark        string        // for the environment of the command
+	skew        time.Duration // a lower bound on how far its sinceBoot is ahead of ours
+	interrupted bool          // known when it is closed: its group got a SIGINT
 }
 
 // markName is a variable that a leash and its command have in common, with a random value. The command may
 // leave the group, and we be killed or stopped, before we have said who it is: then the leash finds it by this.
 const markName = "_HOLDFAST_LEASH"
 
-// The leash says that it is ready. We say "held TIME PID", or "ending TIME PID" once the group
-// has got its SIGTERM, with a time of sinceBoot and the command's first process, or 0 before there is one and
+// The leash says "ready TIME EXACT": its sinceBoot, and whether that is the kernel's boot clock.
+// We say "held TIME PID", or "ending TIME PID" once the group
+// has got its SIGTERM, with a time of its sinceBoot and the command's first process, or 0 before there is one and
 // once it has ended. The other groups that it is known to have follow. At last we say "done", and it
 // "interrupted" if its group has got a SIGINT.
 const (
@@ -49,15 +51,6 @@ const (
 	leashDone        = "done"
 	leashInterrupted = "interrupted"
 )
-
-// sinceBoot is a time that means the same to us and to the leash.
-func sinceBoot() time.Duration {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(bootClock, &ts); err != nil {
-		panic("holdfast: the system's clock cannot be read: " + err.Error())
-	}
-	return time.Duration(ts.Nano())
-}
 
 // startLeash returns when the leash is on guard. A nil leash does nothing.
 func startLeash(argv []string, grace time.Duration) (*leash, error) {
@@ -88,9 +81,16 @@ func startLeash(argv []string, grace time.Duration) (*leash, error) {
 		return nil, err
 	}
 	l := &leash{pipe: w, from: r, cmd: cmd, mark: mark}
-	if line, err := bufio.NewReader(r).ReadString('\n'); strings.TrimSpace(line) != leashReady {
+	line, err := bufio.NewReader(r).ReadString('\n')
+	var theirs time.Duration
+	var exact bool
+	if _, malformed := fmt.Sscanf(line, leashReady+" %d %t", &theirs, &exact); malformed != nil {
 		l.close()
 		return nil, fmt.Errorf("it is not ready: %q, %v", line, err)
+	}
+	// Fallback clocks have no common origin. The line's delay makes deadlines early, never late.
+	if ours := sinceBoot(); !exact || clockError() != nil {
+		l.skew = theirs - ours
 	}
 	return l, nil
 }
@@ -108,7 +108,7 @@ func (l *leash) tell(word string, by time.Duration, command *child) {
 	if l == nil || l.pipe == nil {
 		return
 	}
-	about := []any{word, int64(by), 0}
+	about := []any{word, int64(by + l.skew), 0}
 	if command != nil {
 		about[2] = command.first
 		for _, group := range append(command.jobs[:len(command.jobs):len(command.jobs)], command.own) {
@@ -152,7 +152,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	signal.Notify(signals, unix.SIGINT, unix.SIGCHLD)
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2,
 		unix.SIGALRM, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU)
-	if _, err := fmt.Fprintln(out, leashReady); err != nil {
+	if _, err := fmt.Fprintln(out, leashReady, int64(sinceBoot()), clockError() == nil); err != nil {
 		return err
 	}
 	command := groups{started: unix.Getpgrp(), mark: markName + "=" + os.Getenv(markName)}

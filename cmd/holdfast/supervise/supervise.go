@@ -112,6 +112,9 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	}
 	r.told = 0 // the leash has to know the command's process
 	defer r.hush()
+	if err := clockError(); err != nil {
+		r.say("%v; falling back to Go's clocks, which may miss a suspension of the machine; allow clock_gettime in the seccomp profile", err)
+	}
 	result := r.loop()
 	result.Interrupted = r.exited && r.status.Signaled() && r.status.Signal() == unix.SIGINT
 	if had := r.tty.takeBack(r.status.Signaled()); had && r.asked == 0 {

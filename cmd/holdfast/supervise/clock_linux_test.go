@@ -1,0 +1,48 @@
+package supervise
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/seccomptest"
+)
+
+// TestClockDeniedLater runs in a child process, because a seccomp filter cannot be removed. The
+// supervisor has read the boot clock before the denial and the leash has not, so their clocks
+// differ by the machine's uptime.
+func TestClockDeniedLater(t *testing.T) {
+	const role = "clock denied"
+	if os.Getenv(roleEnv) != role {
+		child := exec.Command(os.Args[0], "-test.run=^TestClockDeniedLater$", "-test.timeout=1m")
+		child.Env = append(os.Environ(), roleEnv+"="+role)
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	began, before := time.Now(), sinceBoot()
+	if err := seccomptest.DenyClocks(); err != nil {
+		t.Fatal(err)
+	}
+	if step := sinceBoot() - before; step < 0 || step > time.Since(began) || clockError() == nil {
+		t.Fatalf("the clock moved by %v, error %v", step, clockError())
+	}
+
+	t.Setenv(roleEnv, "leash")
+	l, err := startLeash([]string{os.Args[0]}, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.close()
+	const lease = time.Second
+	l.tell(leashHeld, before+lease, nil)
+	_ = l.from.SetReadDeadline(time.Now().Add(10 * time.Second))
+	if _, err := l.from.Read(make([]byte, 1)); os.IsTimeout(err) { // it dies with its group
+		t.Error("the leash missed its deadline")
+	}
+	if took := time.Since(began); took < lease/2 {
+		t.Errorf("the leash ended its group after %v of %v", took, lease)
+	}
+}
