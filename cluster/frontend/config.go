@@ -61,7 +61,7 @@ type Config struct {
 	// Logger receives what an operator should know; nil discards it.
 	Logger *slog.Logger
 
-	steady func() time.Duration // nil in tests, whose time is made up
+	steady func() (time.Duration, error) // nil in tests, whose time is made up
 }
 
 // replyRoom is more than the longest reply takes of which a whole session can be full. Those

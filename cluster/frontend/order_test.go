@@ -150,7 +150,7 @@ func TestWaitedIsNotSpedUp(t *testing.T) {
 func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 	var begin time.Time
 	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = truth }, func(b *bench) {
+	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = infallible(truth) }, func(b *bench) {
 		time.Sleep(24 * time.Hour)
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 200))
@@ -176,7 +176,7 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 func TestLeaseIsNotSpedUp(t *testing.T) {
 	var begin time.Time
 	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = truth }, func(b *bench) {
+	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = infallible(truth) }, func(b *bench) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
 		p.next(wire.OpAcquired, 1)

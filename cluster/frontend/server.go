@@ -77,7 +77,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, clocks: clocks{birth: time.Now(), steady: cfg.steady},
+		cfg: cfg, log: cfg.Logger, clocks: clocks{birth: time.Now(), steady: withFallback(cfg.steady, cfg.Logger)},
 		inbox: make(chan *inbound, inboxMessages), fates: make(chan fate), control: make(chan func()),
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}),

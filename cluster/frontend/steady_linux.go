@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -8,8 +9,8 @@ import (
 
 // steadyClock reads a clock that nobody speeds up, unlike Go's: a time service that
 // makes up for an offset may have that run a twelfth too fast for a while.
-func steadyClock() time.Duration {
+func steadyClock() (time.Duration, error) {
 	var ts unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, &ts) // every kernel that Go runs on has it
-	return time.Duration(ts.Nano())
+	err := unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, &ts)
+	return time.Duration(ts.Nano()), os.NewSyscallError("clock_gettime", err)
 }

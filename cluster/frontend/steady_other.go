@@ -5,4 +5,4 @@ package frontend
 import "time"
 
 // steadyClock is nil where there is no such clock.
-var steadyClock func() time.Duration
+var steadyClock func() (time.Duration, error)
