@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ type Node struct {
 	Dir                 string   // its data
 	Flags               []string // put behind all others at the next start
 	Env                 []string // of the next start
+	Program             string   // path of the holdfast to start; empty for the working tree's
 	Within              []string // a command that runs the node's, if it needs one
 	Disk                *Disk    // that Dir lies on, if it is one of its own
 
@@ -97,7 +99,7 @@ func (n *Node) TryStart() *Process {
 
 func (n *Node) process() *Process {
 	n.t.Helper()
-	line := append(append(append([]string{}, n.Within...), n.c.binary()), n.args()...)
+	line := append(append(append([]string{}, n.Within...), cmp.Or(n.Program, n.c.binary())), n.args()...)
 	return StartProcess(n.t, n.Env, line[0], line[1:]...)
 }
 
