@@ -7,25 +7,32 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
 
-// build is the program, without and with the race detector.
-var build [2]struct {
+// program is a holdfast binary that is built at most once per test process.
+type program struct {
 	once sync.Once
 	dir  string
-	path string
 	err  error
 }
+
+// The working tree without and with the race detector, and the last release.
+var plain, withRace, released program
+
+// releasedCommit is the last release, from which a rolling upgrade must work.
+const releasedCommit = "374427d8381be95de2f14269a743dc56e54b86ba"
 
 // Main runs a package's tests and removes what Binary has built. Call it from
 // TestMain.
 func Main(m *testing.M) int {
 	code := m.Run()
-	for i := range build {
-		if dir := build[i].dir; dir != "" {
-			_ = os.RemoveAll(dir)
+	for _, p := range []*program{&plain, &withRace, &released} {
+		if p.dir != "" {
+			_ = os.RemoveAll(p.dir)
 		}
 	}
 	return code
@@ -41,22 +48,70 @@ func Binary(t testing.TB) string {
 // binary is Binary, with the race detector if asked for and if the test has it.
 func binary(t testing.TB, raced bool) string {
 	t.Helper()
-	b, args := &build[0], []string{"build", "-tags", "hashicorpmetrics,faults"}
+	p, flags := &plain, []string{"-tags", "hashicorpmetrics,faults"}
 	if raced && raceDetector {
-		b, args = &build[1], append(args, "-race")
+		p, flags = &withRace, append(flags, "-race")
 	}
-	b.once.Do(func() {
-		if b.dir, b.err = os.MkdirTemp("", "holdfast-binary-"); b.err != nil {
-			return
+	return p.path(t, func(out string) error { return goBuild(".", out, flags...) })
+}
+
+// releasedBinary returns the path of the last release's program, built from the git history. It
+// reports releasedCommit as its version. Without the history the test is skipped, or fails in CI.
+func releasedBinary(t testing.TB) string {
+	t.Helper()
+	root, err := runIn(".", "git", "rev-parse", "--show-toplevel")
+	if err == nil {
+		_, err = runIn(root, "git", "cat-file", "-e", releasedCommit+"^{commit}")
+	}
+	if err != nil {
+		stop := t.Skipf
+		if os.Getenv("CI") == "true" {
+			stop = t.Fatalf
 		}
-		b.path = filepath.Join(b.dir, "holdfast")
-		out, err := exec.Command("go", append(args, "-o", b.path, "github.com/holdfast-lock/holdfast/cmd/holdfast")...).CombinedOutput()
-		if err != nil {
-			b.err = fmt.Errorf("go build: %w\n%s", err, out)
+		stop("NOT TESTED: release %.7s is not in the git history; use a full clone or run git fetch --unshallow: %v", releasedCommit, err)
+	}
+	return released.path(t, func(out string) error {
+		dir := filepath.Dir(out)
+		if _, err := runIn(root, "git", "archive", "-o", filepath.Join(dir, "source.tar"), "--prefix", "source/", releasedCommit); err != nil {
+			return err
+		}
+		if _, err := runIn(dir, "tar", "-xf", "source.tar"); err != nil {
+			return err
+		}
+		return goBuild(filepath.Join(dir, "source"), out, "-tags", "hashicorpmetrics", "-buildvcs=false",
+			"-ldflags", "-X "+mainPackage+"/command.version="+releasedCommit)
+	})
+}
+
+// path returns the program's path. The first call has build write it.
+func (p *program) path(t testing.TB, build func(out string) error) string {
+	t.Helper()
+	p.once.Do(func() {
+		if p.dir, p.err = os.MkdirTemp("", "holdfast-binary-"); p.err == nil {
+			p.err = build(filepath.Join(p.dir, "holdfast"))
 		}
 	})
-	if b.err != nil {
-		t.Fatal(b.err)
+	if p.err != nil {
+		t.Fatal(p.err)
 	}
-	return b.path
+	return filepath.Join(p.dir, "holdfast")
+}
+
+const mainPackage = "github.com/holdfast-lock/holdfast/cmd/holdfast"
+
+func goBuild(dir, out string, flags ...string) error {
+	_, err := runIn(dir, "go", slices.Concat([]string{"build", "-o", out}, flags, []string{mainPackage})...)
+	return err
+}
+
+// runIn runs a command in dir and returns its output.
+func runIn(dir, name string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w\n%s", name, args[0], err, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
 }
