@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -59,48 +57,46 @@ func TestEntryOfNewerVersion(t *testing.T) {
 	refuses(t, node, "version", "cannot be executed")
 }
 
-// TestUpgrade starts this version on the data directories of earlier ones. What they held is
-// held, and tokens go on rising.
+// TestUpgrade starts this version on a data directory without identities (snapshot format 1). Its
+// locks are still held, and tokens keep rising.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	releases, err := filepath.Glob("testdata/upgrade/*.tar.gz")
-	if err != nil || len(releases) == 0 {
-		t.Fatalf("no release's data: %v", err)
+	dir := unpack(t, "testdata/upgrade/6485553.tar.gz")
+	c := New(t, 1)
+	node := c.Nodes[0]
+	node.Dir = filepath.Join(dir, "n1")
+	node.Start()
+	c.WaitReady()
+	conn, last := node.Dial(), uint64(0)
+	for _, key := range []string{"kept", "late"} { // in the snapshot, in the log
+		text, err := os.ReadFile(filepath.Join(dir, key))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := fmt.Sscanf(string(text), `  "token": "%d"`, &last); err != nil {
+			t.Fatal(err)
+		}
+		if op := conn.Keep(key, last, 200); op != wire.OpKept {
+			t.Errorf("the holder of %s is told %c", key, op)
+		}
 	}
-	for _, release := range releases {
-		t.Run(strings.TrimSuffix(filepath.Base(release), ".tar.gz"), func(t *testing.T) {
-			t.Parallel()
-			dir := t.TempDir()
-			if out, err := exec.Command("tar", "-C", dir, "-xzf", release).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-			c := New(t, 1)
-			node := c.Nodes[0]
-			node.Dir = filepath.Join(dir, "n1")
-			node.Start()
-			c.WaitReady()
-			conn, last := node.Dial(), uint64(0)
-			for _, key := range []string{"kept", "late"} { // in the snapshot, in the log
-				text, err := os.ReadFile(filepath.Join(dir, key))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if _, err := fmt.Sscanf(string(text), `  "token": "%d"`, &last); err != nil {
-					t.Fatal(err)
-				}
-				if op := conn.Keep(key, last, 200); op != wire.OpKept {
-					t.Errorf("the holder of %s is told %c", key, op)
-				}
-			}
-			if next := conn.Lock("next", 200); next <= last {
-				t.Errorf("token %d after %d", next, last)
-			}
-			node.Stop() // and start on what this version has written
-			node.Start()
-			c.WaitReady()
-			if op := node.Dial().Keep("late", last, 200); op != wire.OpKept {
-				t.Errorf("after a restart the holder is told %c", op)
-			}
-		})
+	if next := conn.Lock("next", 200); next <= last {
+		t.Errorf("token %d after %d", next, last)
 	}
+	node.Stop() // and start on what this version has written
+	node.Start()
+	c.WaitReady()
+	if op := node.Dial().Keep("late", last, 200); op != wire.OpKept {
+		t.Errorf("after a restart the holder is told %c", op)
+	}
+}
+
+// unpack extracts a fixture into a new directory.
+func unpack(t *testing.T, archive string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if _, err := runIn(".", "tar", "-C", dir, "-xzf", archive); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }

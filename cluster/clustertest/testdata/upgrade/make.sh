@@ -1,17 +1,54 @@
 #!/bin/sh
-# Makes a data directory of a release, for TestUpgrade: make.sh HOLDFAST NAME, where HOLDFAST
-# is that release's program. It is a node that stopped with a snapshot, a log behind it, and two locks.
+# Usage: make.sh HOLDFAST NAME, where HOLDFAST is a release's program and NAME its commit.
+# Writes NAME-wal.tar.gz and NAME-bolt.tar.gz for TestReleasedData. Each contains:
+#   n1/           the data directory of a stopped node, with a snapshot and log entries after it
+#                 (lock "kept" is in the snapshot, "late" only in the log, "gone" released in the log)
+#   backup.tar    a backup of the same locks
+#   *.json        what the release reported about the locks, the directory and the backup
 set -eu
-bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) dir=$(mktemp -d)
-export HOLDFAST_ENDPOINTS=127.0.0.1:24420
-"$bin" serve --node-id n1 --data-dir "$dir/n1" --cluster-name test --peers n1=127.0.0.1:24421 \
-  --client-addr 127.0.0.1:24420 --peer-addr 127.0.0.1:24421 --admin-addr 127.0.0.1:24422 \
-  --snapshot-threshold 40 --snapshot-interval 100ms --trailing-logs 10 2>"$dir/log" &
-node=$!
-trap 'kill $node 2>/dev/null || true; rm -rf "$dir"' EXIT
-until "$bin" ping >/dev/null 2>&1; do sleep 0.1; done
-"$bin" acquire kept --lease 255s -o json | grep '"token"' >"$dir/kept"
-until [ -e "$dir"/n1/snapshots/*/state.bin ]; do "$bin" lock fill -- true; done
-"$bin" acquire late --lease 255s -o json | grep '"token"' >"$dir/late"
-kill $node && wait $node
-tar -C "$dir" -czf "$out/$name.tar.gz" n1 kept late
+bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
+trap '[ -z "$node" ] || kill "$node"; rm -rf "$tmp"' EXIT
+export HOLDFAST_ENDPOINTS=127.0.0.1:24420 HOLDFAST_ADMIN_ENDPOINTS=127.0.0.1:24422
+
+echo clients: >"$tmp/access.yaml"
+for who in app other; do
+  hash=$("$bin" secret 2>&1 >"$tmp/$who" | sed 's/.*secrets: //')
+  echo "  $who: {secrets: $hash, acquire: ['*'], query: ['*'], admin: true}" >>"$tmp/access.yaml"
+done
+
+as() {
+  who=$1 command=$2
+  shift 2
+  # shellcheck disable=SC2086 # the command may have two words
+  "$bin" $command --secret-file "$tmp/$who" "$@"
+}
+
+start() {
+  "$bin" serve --node-id n1 --data-dir n1 --cluster-name test --peers n1=127.0.0.1:24421 \
+    --client-addr 127.0.0.1:24420 --peer-addr 127.0.0.1:24421 --admin-addr 127.0.0.1:24422 \
+    --log-store "$store" --access-file "$tmp/access.yaml" --log-level error \
+    --snapshot-threshold 80 --snapshot-interval 100ms --trailing-logs 64 &
+  node=$!
+  until as app ping >/dev/null 2>&1; do kill -0 "$node"; sleep 0.1; done
+}
+
+stop() {
+  kill "$node" && wait "$node"
+  node=
+}
+
+for store in wal bolt; do
+  mkdir "$tmp/$store" && cd "$tmp/$store"
+  start
+  as app acquire kept --lease 255s >/dev/null
+  gone=$(as app acquire gone --lease 255s -o json | grep '"token"' | tr -dc 0-9)
+  until ls n1/snapshots/*[0-9]/state.bin >/dev/null 2>&1; do as app lock fill -- true; done
+  as app release gone "$gone" >/dev/null
+  as other acquire late --lease 255s >/dev/null
+  as app locks -o json >locks.json
+  as app "snapshot save" backup.tar >/dev/null
+  stop
+  "$bin" inspect n1 --entries 0 -o json >inspect.json
+  "$bin" snapshot inspect backup.tar -o json >backup.json
+  tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-$store.tar.gz" -- *
+done
