@@ -65,7 +65,11 @@ func TestClockGettimeDenied(t *testing.T) {
 }
 
 func holdWithoutClocks(t *testing.T, denyLater bool) {
-	cl := newGranter(t, nil).client(t, WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil))))
+	var opts []Option // the warning goes to the default logger
+	if denyLater {
+		opts = append(opts, WithLogger(slog.New(slog.NewTextHandler(os.Stderr, nil))))
+	}
+	cl := newGranter(t, nil).client(t, opts...)
 	const lease = 2 * time.Second
 	l, err := cl.Acquire(t.Context(), "held", WithLease(lease), WithoutRenewal())
 	if err != nil {

@@ -40,6 +40,7 @@ type config struct {
 	label          string
 	secret         func() (string, error) // nil = none
 	log            *slog.Logger
+	hasLogger      bool                 // WithLogger was given
 	now            func() time.Duration // the clock of all deadlines
 	releaseOnClose bool
 	hooks          Hooks
@@ -93,9 +94,9 @@ func WithSecretFrom(f func() (string, error)) Option { return func(c *config) { 
 // bytes; the default is host/program/pid, and "" sends none.
 func WithLabel(label string) Option { return func(c *config) { c.label = label } }
 
-// WithLogger receives what goes on behind the scenes; the default is silence. A slow
-// one delays nothing but its own lines and the Hooks.
-func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log = l } }
+// WithLogger receives what goes on behind the scenes; the default is silence, except for one warning to
+// slog.Default if the kernel's clocks cannot be read. A slow logger delays nothing but its own lines and the Hooks.
+func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log, c.hasLogger = l, true } }
 
 // WithHooks has functions called at what goes on, for metrics and alarms.
 func WithHooks(h Hooks) Option { return func(c *config) { c.hooks = h } }

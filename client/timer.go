@@ -99,6 +99,16 @@ func (c *Client) overslept(t *timer, now time.Duration) bool {
 	return true
 }
 
+// warnOfClock reports the fallback clock. It weakens the lease guarantee, so it is the one message that
+// goes to the default logger if the client has none.
+func (c *Client) warnOfClock(err error) {
+	if c.cfg.hasLogger {
+		c.say(slog.LevelWarn, clockWarning, "err", err)
+		return
+	}
+	c.wg.Go(func() { slog.Warn("holdfast client: "+clockWarning, "err", err) })
+}
+
 // clockWarning is logged once per Client.
 const clockWarning = "cannot read the kernel's clocks, falling back to Go's: suspension is inferred from the wall clock " +
 	"and clock slewing is not detected; allow clock_gettime in the seccomp profile"
@@ -112,7 +122,7 @@ func (c *Client) runTimers() {
 		now := c.now()
 		if err := clockError(); err != nil && !warned {
 			warned = true
-			c.say(slog.LevelWarn, clockWarning, "err", err)
+			c.warnOfClock(err)
 		}
 		for len(c.ordered()) > 0 && c.timers[0].at <= now {
 			heap.Pop(&c.timers).(*timer).what.alarm(now)
