@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client/places"
 	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // Client shares a few connections to the leader among all its users. Open makes
@@ -114,7 +114,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		defer c.wg.Done()
 		c.runTimers()
 	}()
-	if cfg.dial == nil && slices.ContainsFunc(endpoints, places.IsName) {
+	if cfg.dial == nil && slices.ContainsFunc(endpoints, tcp.HasHostname) {
 		c.wg.Add(1)
 		go c.lookUpNames()
 	}

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client/places"
 	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // endOf serves one connection and tells how it ends. A request without an answer gets 0 for its.
@@ -85,11 +85,11 @@ func TestNodeThatDoesNotLeadIsReset(t *testing.T) {
 func TestNextLeaderIsFoundWithoutNameServers(t *testing.T) {
 	nodes := map[string]*granter{"a.test:1": newGranter(t, nil), "b.test:1": newGranter(t, nil)}
 	var silent atomic.Bool
-	p := places.New(nameTime)
+	p := tcp.NewDialer(nameTime)
 	at := map[string]net.IP{"a.test": net.IPv4(127, 0, 0, 2), "b.test": net.IPv4(127, 0, 0, 3)}
 	p.Resolve = func(_ context.Context, host string) ([]net.IPAddr, error) { return []net.IPAddr{{IP: at[host]}}, nil }
 	p.Connect = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if places.IsName(addr) && silent.Load() {
+		if tcp.HasHostname(addr) && silent.Load() {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
@@ -105,7 +105,7 @@ func TestNextLeaderIsFoundWithoutNameServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	for end := time.Now().Add(20 * time.Second); p.Last("a.test:1") == nil || p.Last("b.test:1") == nil; runtime.Gosched() {
+	for end := time.Now().Add(20 * time.Second); p.Cached("a.test:1") == nil || p.Cached("b.test:1") == nil; runtime.Gosched() {
 		if time.Now().After(end) {
 			t.Fatal("the names are not looked up")
 		}

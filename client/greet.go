@@ -65,7 +65,7 @@ func (c *Client) greet(ctx context.Context, address string) (*greeted, *movedErr
 		t := tls.Client(conn, conf)
 		if err := t.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
-			places.Doubt(address)
+			places.Invalidate(address)
 			return nil, nil, err
 		}
 		conn = t
@@ -73,9 +73,9 @@ func (c *Client) greet(ctx context.Context, address string) (*greeted, *movedErr
 	g := &greeted{addr: address, conn: conn, raw: raw, replies: wire.NewReplyReader(conn)}
 	moved, err := c.askLeader(g)
 	if err != nil {
-		places.Doubt(address)
+		places.Invalidate(address)
 	} else if reached != "" {
-		places.Note(address, reached)
+		places.Remember(address, reached)
 	}
 	if err == nil && moved == nil && !unhook() {
 		err = ctx.Err() // closed in the very last moment
@@ -116,7 +116,7 @@ func (c *Client) lookUpNames() {
 		c.unlock()
 		for _, name := range names {
 			ctx, cancel := context.WithTimeout(c.ctx, lookUpTime)
-			c.cfg.places.LookUp(ctx, name)
+			c.cfg.places.Refresh(ctx, name)
 			cancel()
 		}
 		select {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/client/places"
 	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // Limits and defaults.
@@ -35,7 +35,7 @@ type config struct {
 	sessions       int
 	dialTime       time.Duration
 	dial           func(ctx context.Context, network, addr string) (net.Conn, error) // nil = places
-	places         *places.Places
+	places         *tcp.Dialer
 	tls            func() (*tls.Config, error)
 	label          string
 	secret         func() (string, error) // nil = none
@@ -126,7 +126,7 @@ func newConfig(opts []Option) (config, error) {
 		return c, fmt.Errorf("client: WithDialTimeout(%s): use a positive duration", c.dialTime)
 	}
 	if c.places == nil {
-		c.places = places.New(min(nameTime, c.dialTime/3))
+		c.places = tcp.NewDialer(min(nameTime, c.dialTime/3))
 	}
 	if _, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: wire.Version, Text: []byte(c.label)}); err != nil {
 		return c, fmt.Errorf("client: WithLabel(%q): %w", c.label, err)

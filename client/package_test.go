@@ -18,7 +18,7 @@ func TestDependencies(t *testing.T) {
 	}
 	const module = "github.com/holdfast-lock/holdfast/"
 	for _, dep := range strings.Fields(string(out)) {
-		if dep != module+"client" && !strings.HasPrefix(dep, module+"client/") && dep != module+"wire" && !strings.HasPrefix(dep, "golang.org/x/sys/") {
+		if dep != module+"client" && !strings.HasPrefix(dep, module+"client/") && dep != module+"wire" && dep != module+"wire/tcp" && !strings.HasPrefix(dep, "golang.org/x/sys/") {
 			t.Errorf("the client depends on %s", dep)
 		}
 	}

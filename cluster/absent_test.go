@@ -304,8 +304,8 @@ func TestFollowersKnowWhereTheOthersAre(t *testing.T) {
 			if other == tn {
 				continue
 			}
-			eventually(t, "the place of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.stream.places.Last(other.cfg.PeerAddr), other.cfg.PeerAddr) })
-			tn.n.stream.places.Note(other.cfg.PeerAddr, "elsewhere")
+			eventually(t, "the place of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.stream.places.Cached(other.cfg.PeerAddr), other.cfg.PeerAddr) })
+			tn.n.stream.places.Remember(other.cfg.PeerAddr, "elsewhere")
 		}
 	}
 }

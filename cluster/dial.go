@@ -61,7 +61,7 @@ func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, host
 	c, err := s.dialTLS(ctx, bare, hostport)
 	if err != nil {
 		_ = bare.Close()
-		s.places.Doubt(hostport)
+		s.places.Invalidate(hostport)
 		s.warn("tls "+hostport, "no TLS with a peer", "peer", to.node, "addr", hostport, "reason", err)
 		return nil, nil, err
 	}
@@ -69,13 +69,13 @@ func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, host
 	w, err := s.greet(c, &h)
 	if err != nil {
 		_ = c.Close()
-		s.places.Doubt(hostport)
+		s.places.Invalidate(hostport)
 		if r := (*refusal)(nil); errors.As(err, &r) {
 			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.node, "addr", hostport, "reason", r.reason)
 		}
 		return nil, nil, err
 	}
-	s.places.Note(hostport, raw.RemoteAddr().String())
+	s.places.Remember(hostport, raw.RemoteAddr().String())
 	return c, w, nil
 }
 

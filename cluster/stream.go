@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/client/places"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 const (
@@ -41,7 +41,7 @@ type peerStream struct {
 	ln     net.Listener
 	log    *slog.Logger
 	limit  limiter
-	places *places.Places
+	places *tcp.Dialer
 	max    int // connections, both directions
 
 	tls   *secure.Port                               // nil = plain TCP
@@ -71,7 +71,7 @@ type peerStream struct {
 
 func newPeerStream(id *identity, addr raft.ServerAddress, ln net.Listener, maxConns int, log *slog.Logger) *peerStream {
 	return &peerStream{
-		id: id, addr: addr, ln: ln, log: log, max: maxConns, places: places.New(nameTime),
+		id: id, addr: addr, ln: ln, log: log, max: maxConns, places: tcp.NewDialer(nameTime),
 		hosts: func(string) (listed, heard []string) { return nil, nil },
 		ready: make(chan net.Conn),
 		done:  make(chan struct{}), conns: make(map[*peerConn]struct{}),

@@ -1,0 +1,202 @@
+package tcp
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const (
+	// invalidatePeriod is how long cached addresses are ignored after a failed handshake.
+	invalidatePeriod = time.Second
+
+	// maxCacheEntries bounds the cache, because remote peers can supply the endpoints to dial.
+	maxCacheEntries = 256
+)
+
+var errStaleAddr = errors.New("the host name now resolves to a different address")
+
+// A Dialer connects to endpoints (host:port) and caches the last known addresses of each, to fall back on
+// when DNS does not respond. The machine that fails with the leader may also have run a DNS server. Without
+// the cache, every vote request and every client looking for the new leader would wait several seconds for it.
+//
+// A Dialer is safe for concurrent use.
+type Dialer struct {
+	// Connect opens a connection and Resolve looks up a host name. Do not change them after first use.
+	Connect func(ctx context.Context, network, addr string) (net.Conn, error)
+	Resolve func(ctx context.Context, host string) ([]net.IPAddr, error)
+
+	fallbackDelay time.Duration
+
+	mu          sync.Mutex
+	cache       map[string][]string  // guarded by mu: last known addresses by endpoint
+	invalidated map[string]time.Time // guarded by mu: time of the last Invalidate by endpoint
+}
+
+// NewDialer returns a Dialer with an empty cache. It waits fallbackDelay for DNS before it also tries the
+// cached addresses; callers that cannot authenticate the peer should allow more time. Its connections detect
+// a dead peer within about [DeadPeerTimeout].
+func NewDialer(fallbackDelay time.Duration) *Dialer {
+	d := net.Dialer{
+		KeepAliveConfig: KeepAlive,
+		// ControlContext runs once there is an IP address to connect to, so DNS has responded.
+		ControlContext: func(ctx context.Context, network, addr string, c syscall.RawConn) error {
+			if resolved, ok := ctx.Value(resolvedKey{}).(*atomic.Bool); ok {
+				resolved.Store(true)
+			}
+			return SetUserTimeout(network, addr, c)
+		},
+	}
+	return &Dialer{
+		Connect:       d.DialContext,
+		Resolve:       net.DefaultResolver.LookupIPAddr, // LookupHost would outlast its context
+		fallbackDelay: fallbackDelay,
+		cache:         make(map[string][]string),
+		invalidated:   make(map[string]time.Time),
+	}
+}
+
+// resolvedKey is the context key for the *atomic.Bool that Connect sets when DNS has responded.
+type resolvedKey struct{}
+
+// Dial connects to endpoint. Once DNS has responded, cached addresses are not used, because they may have
+// been reassigned to another host. For the same reason Dial does not update the cache: the caller verifies
+// the peer first and then calls [Dialer.Remember].
+func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	type result struct {
+		c      net.Conn
+		err    error
+		byName bool // the attempt dialed endpoint itself, not a cached address
+	}
+	cached := d.Cached(endpoint)
+	ctx, cancel := context.WithCancel(ctx) // aborts the slower attempts
+	defer cancel()
+	results, inFlight := make(chan result, 1+len(cached)), 0
+	try := func(ctx context.Context, addr string) {
+		inFlight++
+		go func() {
+			c, err := d.Connect(ctx, "tcp", addr)
+			results <- result{c, err, addr == endpoint}
+		}()
+	}
+	tryCached := func() { // only the first call has an effect
+		for _, addr := range cached {
+			if addr != endpoint {
+				try(ctx, addr)
+			}
+		}
+		cached = nil
+	}
+	var resolved atomic.Bool
+	try(context.WithValue(ctx, resolvedKey{}, &resolved), endpoint)
+	fallback := time.NewTimer(max(d.fallbackDelay, d.invalidFor(endpoint)))
+	defer fallback.Stop()
+	var failed error // the error to return; that of the attempt by name takes precedence
+	for {
+		select {
+		case <-fallback.C:
+			if !resolved.Load() {
+				tryCached()
+			}
+		case r := <-results:
+			inFlight--
+			dnsErr := (*net.DNSError)(nil)
+			if errors.As(r.err, &dnsErr) && dnsErr.IsNotFound {
+				resolved.Store(true) // "no such host" is a response too
+			}
+			if r.err == nil && !r.byName && resolved.Load() {
+				_ = r.c.Close()
+				r.err = errStaleAddr
+			}
+			if r.err == nil {
+				go func() {
+					for range inFlight {
+						if slower := <-results; slower.err == nil {
+							_ = slower.c.Close()
+						}
+					}
+				}()
+				return r.c, nil
+			}
+			if failed == nil || r.byName {
+				failed = r.err
+			}
+			if dnsErr != nil && !resolved.Load() && d.invalidFor(endpoint) <= 0 {
+				tryCached()
+			}
+			if inFlight == 0 {
+				return nil, failed
+			}
+		}
+	}
+}
+
+// Refresh resolves the host name in endpoint and caches its addresses for use while DNS is unavailable. It
+// does nothing if the host is an IP address or the lookup fails.
+func (d *Dialer) Refresh(ctx context.Context, endpoint string) {
+	if !HasHostname(endpoint) {
+		return
+	}
+	host, port, _ := net.SplitHostPort(endpoint)
+	ips, err := d.Resolve(ctx, host)
+	if err != nil || len(ips) == 0 {
+		return
+	}
+	addrs := make([]string, len(ips))
+	for i, ip := range ips {
+		addrs[i] = net.JoinHostPort(ip.String(), port)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cache[endpoint] = addrs
+}
+
+// HasHostname reports whether the host in endpoint (host:port) is a name rather than an IP address.
+func HasHostname(endpoint string) bool {
+	host, _, err := net.SplitHostPort(endpoint)
+	return err == nil && net.ParseIP(host) == nil
+}
+
+// Cached returns the last known addresses of endpoint, if any. The caller must not modify the slice.
+func (d *Dialer) Cached(endpoint string) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.cache[endpoint]
+}
+
+// Invalidate records a failed handshake with endpoint. Its cached addresses may belong to another host by
+// now, so Dial ignores them for one second. They are not deleted: the peer may merely have been shutting
+// down, and may be back at the same address while DNS is unavailable.
+func (d *Dialer) Invalidate(endpoint string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.invalidated) >= maxCacheEntries {
+		clear(d.invalidated)
+	}
+	d.invalidated[endpoint] = time.Now()
+}
+
+// invalidFor returns how much longer the cached addresses of endpoint are ignored: zero or less if usable.
+func (d *Dialer) invalidFor(endpoint string) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Until(d.invalidated[endpoint].Add(invalidatePeriod))
+}
+
+// Remember caches addr as the address at which endpoint was reached. If addr is one of several addresses
+// already cached for endpoint, the others are kept.
+func (d *Dialer) Remember(endpoint, addr string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !slices.Contains(d.cache[endpoint], addr) {
+		if len(d.cache) >= maxCacheEntries {
+			clear(d.cache)
+		}
+		d.cache[endpoint] = []string{addr}
+	}
+}
