@@ -15,7 +15,7 @@ AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-deploy test-bench test-long soak drill lint fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
 
 run: build
 	$(BIN) dev
@@ -94,6 +94,14 @@ lint:
 	staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' ./...
 	cd deploy && staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' ./...
 	cd deploy/bench && $(GO) vet ./... && staticcheck -checks '$(STATICCHECK_CHECKS)' ./...
+
+# Fails if the Go API has changed incompatibly since RELEASE, which must be in the git history.
+# cluster/clustertest/compat_test.go does the same for commands, flags, JSON, routes and metrics.
+RELEASE := $(shell sed -n 's/^const releasedCommit = "\(.*\)"/\1/p' cluster/clustertest/build.go)
+api:
+	@set -e; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+	  git archive -o "$$old/source.tar" $(RELEASE); tar -xf "$$old/source.tar" -C "$$old"; \
+	  cd .ci/apicheck; $(GO) test .; GOFLAGS="$$GOFLAGS -tags=$(TAGS)" $(GO) run . "$$old" "$(CURDIR)"
 
 # Every fuzz target of every package, FUZZTIME each.
 FUZZTIME ?= 30s
