@@ -160,12 +160,16 @@ func (c *Cluster) Endpoints() string {
 // CLI starts a holdfast command against this cluster.
 func (c *Cluster) CLI(args ...string) *Process {
 	c.t.Helper()
+	return StartProcess(c.t, c.cliEnv(), Binary(c.t), args...)
+}
+
+// cliEnv returns the environment that points a holdfast command at this cluster.
+func (c *Cluster) cliEnv() []string {
 	var admins []string
 	for _, n := range c.Nodes {
 		admins = append(admins, n.Admin)
 	}
-	env := []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints(), "HOLDFAST_ADMIN_ENDPOINTS=" + strings.Join(admins, ",")}
-	return StartProcess(c.t, env, Binary(c.t), args...)
+	return []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints(), "HOLDFAST_ADMIN_ENDPOINTS=" + strings.Join(admins, ",")}
 }
 
 // Leader returns the node that leads now, in the newest term that any node

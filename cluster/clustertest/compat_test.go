@@ -1,0 +1,391 @@
+package clustertest
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The tests in this file fail when something that users of the last release rely on disappears.
+// The baseline is always the release itself, so there is no list to maintain. `make api` does the
+// same for the Go API.
+
+// TestCompatibleSurface runs the same session against the release and the working tree. Every
+// command, flag, exit code, JSON key, route and metric that the release shows must still be there.
+func TestCompatibleSurface(t *testing.T) {
+	t.Parallel()
+	old := recordSurface(t, releasedBinary(t), nil)
+	now := recordSurface(t, Binary(t), old.routes)
+	for _, fact := range slices.Sorted(maps.Keys(old.facts)) {
+		if !now.facts[fact] {
+			t.Errorf("released, but missing now: %s", fact)
+		}
+	}
+	// The comparison proves nothing about what the session failed to observe.
+	wanted := []string{"flag holdfast member list -o, --output", "exit code 75", "route POST /v1/locks/break", "variable HOLDFAST_TOKEN"}
+	walkSource(t, releasedSource(t), func(_ string, n ast.Node) {
+		if lit, ok := n.(*ast.BasicLit); ok && metricLiteral.MatchString(lit.Value) {
+			wanted = append(wanted, "metric "+strings.Trim(lit.Value, `"`))
+		}
+	})
+	for _, fact := range wanted {
+		if !old.facts[fact] {
+			t.Errorf("not observed in the release: %s", fact)
+		}
+	}
+	t.Logf("compared %d facts", len(old.facts))
+}
+
+var (
+	metricLiteral = regexp.MustCompile(`^"holdfast_[a-z_]+"$`)
+	metricLabel   = regexp.MustCompile(`(\w+)="([^"]*)"`)
+)
+
+// surface is what one version of the program was observed to offer.
+type surface struct {
+	t       *testing.T
+	program string
+	env     []string
+	facts   map[string]bool
+	routes  []string
+}
+
+func (s *surface) add(format string, args ...any) { s.facts[fmt.Sprintf(format, args...)] = true }
+
+// recordSurface starts a cluster on a program and uses it. With nil routes it asks a node for them.
+func recordSurface(t *testing.T, program string, routes []string) *surface {
+	s := &surface{t: t, program: program, facts: map[string]bool{}, routes: routes}
+	dir := t.TempDir()
+	s.output("certs", dir, "--peers", "node=127.0.0.1") // one metric exists only with TLS
+	c := New(t, 3, "--admin-pprof", "--peer-tls-ca", dir+"/ca.pem",
+		"--peer-tls-cert", dir+"/node.pem", "--peer-tls-key", dir+"/node-key.pem")
+	for _, n := range c.Nodes {
+		n.Program = program
+	}
+	c.Start()
+	leader := c.WaitReady()
+	s.env = c.cliEnv()
+
+	s.recordCommands()
+	for _, hidden := range []string{"configuration", "exit-codes", "docs", "leash"} {
+		s.add("%s --help exits with %d", hidden, s.run(hidden, "--help").code())
+	}
+	for _, m := range regexp.MustCompile(`(?m)^ +(\d+) `).FindAllStringSubmatch(s.output("help", "exit-codes"), -1) {
+		s.add("exit code %s", m[1])
+	}
+	for _, name := range regexp.MustCompile(`(?m)^HOLDFAST_\w+`).FindAllString(s.output("lock", "env", "--", "env"), -1) {
+		s.add("variable %s", name)
+	}
+
+	var grant struct{ Token string }
+	if err := json.Unmarshal([]byte(s.output("acquire", "k", "--lease", "255s", "-o", "json")), &grant); err != nil {
+		t.Fatal(err)
+	}
+	s.recordLines(strings.NewReplacer("TOKEN", grant.Token, "FILE", dir+"/backup"),
+		"acquire other --lease 255s -o json", "acquire k --wait 0s", "keep k TOKEN -o json", "query k -o json",
+		"query free -o json", "locks -o json", "status -o json", "member list -o json", "ping -o json",
+		"version -o json", "snapshot save FILE -o json", "snapshot inspect FILE -o json", "break other -o json",
+		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
+	s.recordRoutes(leader)
+	s.recordMetrics(leader)
+	follower := c.Others(leader)[0]
+	s.recordLines(strings.NewReplacer("TOKEN", grant.Token, "NODE", follower.ID),
+		"release k TOKEN -o json", "keep k TOKEN", "bench --clients 1 --warmup 0s --duration 200ms -o json",
+		"leader transfer NODE -o json")
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	s.recordLines(strings.NewReplacer("DIR", leader.Dir), "inspect DIR --entries 0 -o json", "status -o json")
+	return s
+}
+
+func (s *surface) run(args ...string) *Process {
+	s.t.Helper()
+	p := StartProcess(s.t, s.env, s.program, args...)
+	p.Wait(Patience)
+	return p
+}
+
+// output runs a command that must succeed.
+func (s *surface) output(args ...string) string {
+	s.t.Helper()
+	p := s.run(args...)
+	if p.code() != 0 {
+		s.t.Fatalf("%s %s: exit code %d\n%s", s.program, strings.Join(args, " "), p.code(), p.Err)
+	}
+	return p.Out.String()
+}
+
+// recordCommands records a command's flags and subcommands, recursively. It asks shell completion,
+// whose format does not depend on the layout of the help text.
+func (s *surface) recordCommands(path ...string) {
+	complete := func(word string) (names []string) {
+		for line := range strings.Lines(s.output(slices.Concat([]string{"__complete"}, path, []string{word})...)) {
+			if name, _, described := strings.Cut(line, "\t"); described {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	command := strings.TrimSpace("holdfast " + strings.Join(path, " "))
+	s.add("command %s", command)
+	long := ""
+	for _, flag := range complete("-") {
+		if strings.HasPrefix(flag, "--") {
+			long = flag
+			s.add("flag %s %s", command, long)
+		} else { // a shorthand follows its flag
+			s.add("flag %s %s, %s", command, flag, long)
+		}
+	}
+	for _, sub := range complete("") {
+		if sub != "help" && !strings.HasPrefix(sub, "-") {
+			s.recordCommands(append(slices.Clip(path), sub)...)
+		}
+	}
+}
+
+// recordLines runs command lines and records their exit codes and JSON output.
+func (s *surface) recordLines(placeholders *strings.Replacer, lines ...string) {
+	for _, line := range lines {
+		p := s.run(strings.Fields(placeholders.Replace(line))...)
+		s.add("%q exits with %d", line, p.code())
+		s.recordJSON(fmt.Sprintf("%q", line), p.Out.String())
+	}
+}
+
+// recordJSON records the path and type of every value in text, if text is JSON.
+func (s *surface) recordJSON(source, text string) {
+	var walk func(path string, v any)
+	walk = func(path string, v any) {
+		s.add("JSON of %s: %s", source, path)
+		switch v := v.(type) {
+		case map[string]any:
+			for key, value := range v {
+				walk(path+"."+key, value)
+			}
+		case []any:
+			for _, value := range v {
+				walk(path+"[]", value)
+			}
+		case nil:
+		default:
+			s.add("JSON of %s: %s is a %T", source, path, v)
+		}
+	}
+	var v any
+	if json.Unmarshal([]byte(text), &v) == nil {
+		walk("$", v)
+	}
+}
+
+func (s *surface) recordRoutes(n *Node) {
+	if s.routes == nil { // the release lists them in its 404 response
+		_, body, _ := n.Get("/unknown")
+		_, list, _ := strings.Cut(body, "[")
+		list, _, _ = strings.Cut(list, "]")
+		s.routes = strings.Fields(list)
+	}
+	for _, path := range s.routes {
+		req, err := http.NewRequest(http.MethodOptions, "http://"+n.Admin+path, nil)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		resp, err := httpClient.Do(req)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		for method := range strings.SplitSeq(resp.Header.Get("Allow"), ", ") {
+			s.add("route %s %s", method, path)
+		}
+	}
+	for _, path := range []string{
+		"/?prefix=k&after=a", "/livez?verbose", "/readyz?verbose", "/v1/status", "/v1/members", "/v1/overview",
+		"/v1/locks?prefix=k&after=a&limit=1", "/v1/digest", "/unknown",
+	} {
+		code, body, err := n.Get(path)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		s.add("GET %s returns %d", path, code)
+		s.recordJSON(path, body)
+	}
+}
+
+// recordMetrics records the name, type and labels of holdfast's own metrics.
+func (s *surface) recordMetrics(n *Node) {
+	_, body, err := n.Get("/metrics")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for line := range strings.Lines(body) {
+		if f := strings.Fields(line); strings.HasPrefix(line, "# TYPE holdfast_") {
+			s.add("metric %s", f[2])
+			s.add("metric %s is a %s", f[2], f[3])
+		} else if name, labels, ok := strings.Cut(line, "{"); ok && strings.HasPrefix(name, "holdfast_") {
+			for _, m := range metricLabel.FindAllStringSubmatch(labels, -1) {
+				s.add("metric %s has label %s", name, m[1])
+				// The values of the remaining labels are enumerations, which alerts match on.
+				if !strings.HasSuffix(name, "_info") && m[1] != "node" && m[1] != "peer" {
+					s.add("metric %s{%s}", name, m[0])
+				}
+			}
+		}
+	}
+}
+
+// TestCompatibleSettings sets every environment variable of the release, and then every key of its
+// configuration file. The working tree must accept them, while it rejects unknown names.
+func TestCompatibleSettings(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old := &surface{t: t, program: releasedBinary(t)}
+	old.output("certs", dir, "--peers", "n1=127.0.0.1")
+	write := func(name, text string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	values := map[string]string{ // for settings without a default, by the end of their name
+		"node-id": "n1", "data-dir": dir + "/data", "peers": "n1=127.0.0.1:7421", "-addr": "127.0.0.1:7421",
+		"tls-cert": dir + "/n1.pem", "tls-key": dir + "/n1-key.pem", "tls-ca": dir + "/ca.pem",
+		"config": write("empty.yaml", ""), "access-file": write("access.yaml", "clients:\n  app: {acquire: ['*']}\n"),
+	}
+	var env []string
+	var yaml bytes.Buffer
+	seen := map[string]bool{}
+	row := regexp.MustCompile("(?m)^\\| `--([\\w-]+)` \\| `(HOLDFAST_\\w+)` \\| .*? \\| (?:`([^`]*)`)? \\|")
+	for section := range strings.SplitSeq(old.output("docs"), "### ") { // serve comes first
+		for _, m := range row.FindAllStringSubmatch(section, -1) {
+			name, variable, value := m[1], m[2], m[3]
+			for suffix, v := range values {
+				if value == "" && strings.HasSuffix(name, suffix) {
+					value = v
+				}
+			}
+			if value == "" {
+				value = "0" // an empty variable counts as not set
+			}
+			if !seen[variable] {
+				seen[variable], env = true, append(env, variable+"="+value)
+			}
+			if strings.HasPrefix(section, "holdfast serve\n") && name != "config" {
+				fmt.Fprintf(&yaml, "%s: %q\n", name, value)
+			}
+		}
+	}
+	if !seen["HOLDFAST_SHUTDOWN_GRACE"] || !seen["HOLDFAST_SECRET_FILE"] {
+		t.Fatalf("failed to read the release's settings: found only %v", env)
+	}
+	for _, tc := range []struct {
+		name string
+		env  []string
+		want int
+	}{
+		{"released variables", env, 0},
+		{"released keys", []string{"HOLDFAST_CONFIG=" + write("all.yaml", yaml.String())}, 0},
+		{"unknown variable", append(slices.Clip(env), "HOLDFAST_UNKNOWN=1"), 78},
+		{"unknown key", []string{"HOLDFAST_CONFIG=" + write("unknown.yaml", yaml.String()+"unknown: 1\n")}, 78},
+	} {
+		p := StartProcess(t, tc.env, Binary(t), "serve", "--check-config")
+		if code := p.Wait(Patience); code != tc.want {
+			t.Errorf("%s: exit code %d, want %d\n%s", tc.name, code, tc.want, p.Err)
+		}
+	}
+}
+
+// TestCompatibleStructTags covers the keys that a session does not show: optional ones, request
+// bodies, the drill report, files and peer messages. All JSON and YAML keys of a released struct
+// must still be together in one struct, whatever its name and package are now.
+func TestCompatibleStructTags(t *testing.T) {
+	t.Parallel()
+	now := slices.Collect(maps.Values(structKeys(t, "../..")))
+	old := structKeys(t, releasedSource(t))
+	if len(old) == 0 {
+		t.Fatal("found no struct tags in the release")
+	}
+	for name, keys := range old {
+		missing := keys // from the closest match
+		for _, candidate := range now {
+			rest := slices.DeleteFunc(slices.Clone(keys), func(k string) bool { return slices.Contains(candidate, k) })
+			if len(rest) < len(missing) {
+				missing = rest
+			}
+		}
+		if len(missing) > 0 {
+			t.Errorf("released, but missing now: %v of the struct in %s", missing, name)
+		}
+	}
+}
+
+// structKeys returns the JSON and YAML keys of each struct that has any.
+func structKeys(t *testing.T, root string) map[string][]string {
+	all := map[string][]string{}
+	walkSource(t, root, func(file string, n ast.Node) {
+		st, ok := n.(*ast.StructType)
+		if !ok {
+			return
+		}
+		for _, f := range st.Fields.List {
+			if f.Tag == nil {
+				continue
+			}
+			for _, format := range []string{"json", "yaml"} {
+				key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get(format), ",")
+				if key != "" && key != "-" {
+					name := fmt.Sprintf("%s at byte %d", file, st.Pos())
+					all[name] = append(all[name], format+":"+key)
+				}
+			}
+		}
+	})
+	return all
+}
+
+// walkSource visits the syntax of the module in root, without tests and nested modules.
+func walkSource(t *testing.T, root string, visit func(file string, n ast.Node)) {
+	t.Helper()
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return err
+		}
+		if d.IsDir() {
+			if _, err := os.Stat(filepath.Join(root, path, "go.mod")); err == nil || path == "bin" || path == ".git" {
+				return fs.SkipDir
+			}
+		}
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return nil
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, path), nil, parser.SkipObjectResolution)
+		if err == nil {
+			for n := range ast.Preorder(f) {
+				visit(path, n)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// releasedSource returns the directory that the release was built in.
+func releasedSource(t *testing.T) string {
+	return filepath.Join(filepath.Dir(releasedBinary(t)), "source")
+}
