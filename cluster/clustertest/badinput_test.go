@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -202,7 +202,7 @@ func (s *samples) add(d time.Duration) {
 func (s *samples) spread() (p99, worst time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p99, worst = check.Percentile(s.all, 99), check.Percentile(s.all, 100)
+	p99, worst = verify.Percentile(s.all, 99), verify.Percentile(s.all, 100)
 	s.all = s.all[:0]
 	return p99, worst
 }

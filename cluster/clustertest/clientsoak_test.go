@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 var clientSoakFlag = flag.Duration("client-soak", 6*time.Second, "how long TestClientSoak goes on")
@@ -28,7 +28,7 @@ func TestClientSoak(t *testing.T) {
 	t.Parallel()
 	s := seed(t)
 	c := StartProxied(t, 3)
-	n := &nemesis{load: &load{t: t, c: c, rec: check.NewRecorder()}, rng: rand.New(rand.NewPCG(s, 1<<33))}
+	n := &nemesis{load: &load{t: t, c: c, rec: verify.NewRecorder()}, rng: rand.New(rand.NewPCG(s, 1<<33))}
 	soak := &soak{t: t, kinds: map[string]int{}}
 	for i := range 8 {
 		soak.keys = append(soak.keys, &soakKey{name: fmt.Sprint("soak", i), locks: map[*client.Lock]bool{}})

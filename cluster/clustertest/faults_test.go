@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // TestFaults is what a cluster has to survive, one kind of harm at a time.
@@ -42,7 +42,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func failedOver(c check.Coverage) bool { return c.FailOvers > 0 }
+func failedOver(c verify.Coverage) bool { return c.FailOvers > 0 }
 
 var harmFlag = flag.Duration("harm", 6*time.Second, "how long one round of TestNemesis lasts")
 
@@ -50,7 +50,7 @@ var harmFlag = flag.Duration("harm", 6*time.Second, "how long one round of TestN
 // unknown or nobody lost leadership proves too little, and fails.
 func TestNemesis(t *testing.T) {
 	disks := exec.Command("losetup", "-f").Run() == nil // all else is done without too
-	scenario{rounds: amount{1, 20, 1000}, alone: true, disks: disks, bothStores: true, harm: (*nemesis).random, covers: func(c check.Coverage) bool {
+	scenario{rounds: amount{1, 20, 1000}, alone: true, disks: disks, bothStores: true, harm: (*nemesis).random, covers: func(c verify.Coverage) bool {
 		return c.Expiries > 0 && c.Unknown > 0 && c.FailOvers > 0 && c.Timeouts > 0
 	}}.run(t)
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // What is done to processes and to the links between them. Each function does one
@@ -68,7 +68,7 @@ func (n *nemesis) rollingRestart() {
 			continue
 		}
 		for _, op := range n.rec.History().Ops {
-			if op.Queued != 0 && op.Result == check.Unknown && op.Return > from {
+			if op.Queued != 0 && op.Result == verify.Unknown && op.Return > from {
 				n.t.Errorf("%v, queued at %v, while %s was restarted in good order", &op, op.Queued, node.ID)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // holderVariable makes this test binary a program that holds a lock: "ENDPOINTS KEY".
@@ -63,7 +63,7 @@ func TestHolderFrozen(t *testing.T) {
 	node := c.Nodes[0]
 	other := node.Dial()
 	proc := StartProcess(t, []string{holderVariable + "=" + node.Client + " job"}, os.Args[0])
-	var resource check.Resource
+	var resource verify.Resource
 	read := 0
 	// lines are what the holder has written since the last call.
 	type line struct {

@@ -13,15 +13,14 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/workload"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // load is a running workload and the history it makes.
 type load struct {
 	t    *testing.T
 	c    *Cluster
-	rec  *check.Recorder
+	rec  *verify.Recorder
 	stop context.CancelFunc
 	done sync.WaitGroup
 
@@ -31,9 +30,9 @@ type load struct {
 // startLoad lets many clients use the cluster, through its proxies if it has any.
 // They end with the test at the latest.
 func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int) *load {
-	l := &load{t: t, c: c, rec: check.NewRecorder()}
-	cfg := workload.Config{
-		Clients: clients, Loners: loners, Seed: seed, Names: map[string]string{}, Recorder: l.rec, Resource: &check.Resource{},
+	l := &load{t: t, c: c, rec: verify.NewRecorder()}
+	cfg := verify.Workload{
+		Clients: clients, Loners: loners, Seed: seed, Names: map[string]string{}, Recorder: l.rec, Resource: &verify.Resource{},
 	}
 	for _, n := range c.Nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.Advertised())
@@ -44,7 +43,7 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int)
 	}
 	var ctx context.Context
 	ctx, l.stop = context.WithCancel(context.Background())
-	l.done.Go(func() { workload.Run(ctx, cfg) })
+	l.done.Go(func() { verify.RunWorkload(ctx, cfg) })
 	t.Cleanup(func() { l.stop(); l.done.Wait() })
 	return l
 }
@@ -58,13 +57,13 @@ func (l *load) healed() {
 
 // calm waits until the cluster is well and grants locks, lets it be so for a moment and
 // returns what the clients have seen.
-func (l *load) calm() *check.History {
+func (l *load) calm() *verify.History {
 	if l.undone == 0 {
 		l.undone = l.rec.Now()
 	}
 	l.c.WaitReady()
 	Eventually(l.t, func() error {
-		for _, v := range check.Recovered(l.rec.History(), l.undone, Patience) {
+		for _, v := range verify.Recovered(l.rec.History(), l.undone, Patience) {
 			return errors.New(v.Text)
 		}
 		return nil
@@ -74,7 +73,7 @@ func (l *load) calm() *check.History {
 }
 
 // end stops the load and returns what it has recorded.
-func (l *load) end() *check.History {
+func (l *load) end() *verify.History {
 	l.stop()
 	l.done.Wait()
 	return l.rec.History()
@@ -84,7 +83,7 @@ func (l *load) end() *check.History {
 // called. Whether it took leadership from somebody is found out by then.
 func (l *load) fault(kind string, n *Node, stalls bool) (over func()) {
 	l.t.Helper()
-	f := check.Fault{Kind: kind, From: l.rec.Now(), Stalls: stalls}
+	f := verify.Fault{Kind: kind, From: l.rec.Now(), Stalls: stalls}
 	if n != nil {
 		f.Node = n.ID
 	}
@@ -100,15 +99,15 @@ func (l *load) term() uint64 { return l.c.WaitLeader().status().Term }
 
 // lateness is the bound that the README and DESIGN.md state: one tick interval. The
 // slack is for machines on which a dozen processes share two cores.
-var lateness = check.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second}
+var lateness = verify.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second}
 
 // judge makes every check on what was recorded. A history with violations is kept.
-func (l *load) judge(h *check.History) check.Coverage {
+func (l *load) judge(h *verify.History) verify.Coverage {
 	l.t.Helper()
-	c := check.Cover(h)
-	worst, looked, _ := check.Late(h, lateness)
+	c := verify.Cover(h)
+	worst, looked, _ := verify.Late(h, lateness)
 	l.t.Logf("%+v; %d ends of leases looked at, at worst %v late", c, looked, worst)
-	found := check.All(h, check.Options{Lateness: lateness, Stopped: l.undone, Recover: soon(5 * time.Second), Limit: time.Minute})
+	found := verify.All(h, verify.Options{Lateness: lateness, Stopped: l.undone, Recover: soon(5 * time.Second), Limit: time.Minute})
 	if len(found) == 0 {
 		return c
 	}
@@ -125,7 +124,7 @@ func (l *load) judge(h *check.History) check.Coverage {
 
 // keep writes the history, and pictures of keys without an order, to the test's
 // artifacts (go test -artifacts keeps them).
-func (l *load) keep(h *check.History, found []check.Violation) {
+func (l *load) keep(h *verify.History, found []verify.Violation) {
 	dir := l.t.ArtifactDir()
 	raw, err := json.Marshal(h)
 	if err == nil {
@@ -137,7 +136,7 @@ func (l *load) keep(h *check.History, found []check.Violation) {
 		}
 		var page *os.File
 		if page, err = os.Create(filepath.Join(dir, v.Key+".html")); err == nil {
-			err = errors.Join(check.Visualize(h, v.Key, 10*time.Second, page), page.Close())
+			err = errors.Join(verify.Visualize(h, v.Key, 10*time.Second, page), page.Close())
 		}
 	}
 	l.t.Logf("history and pictures in %s (error: %v)", dir, err)
@@ -145,7 +144,7 @@ func (l *load) keep(h *check.History, found []check.Violation) {
 
 // executed stops a node and returns what its log says was done, from the beginning on. ok says
 // that it reaches back to there.
-func executed(t *testing.T, n *Node) (all []check.Done, ok bool) {
+func executed(t *testing.T, n *Node) (all []verify.Done, ok bool) {
 	t.Helper()
 	n.Stop()
 	d, err := cluster.OpenStopped(n.Dir)
@@ -153,14 +152,14 @@ func executed(t *testing.T, n *Node) (all []check.Done, ok bool) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	kinds := map[string]check.Kind{"granted": check.Acquire, "released": check.Release, "kept": check.Keep}
+	kinds := map[string]verify.Kind{"granted": verify.Acquire, "released": verify.Release, "kept": verify.Keep}
 	for r := range d.Records {
 		if r.Problem != "" {
 			t.Errorf("%s, log entry %d: %s", n.ID, r.Index, r.Problem)
 		}
 		for _, o := range r.Operations {
 			if kind, done := kinds[o.Outcome]; done {
-				all = append(all, check.Done{Index: r.Index, Kind: kind, Key: o.Key, Token: o.Token, Owner: o.Owner})
+				all = append(all, verify.Done{Index: r.Index, Kind: kind, Key: o.Key, Token: o.Token, Owner: o.Owner})
 			}
 		}
 	}

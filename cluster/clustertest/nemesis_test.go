@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // nemesis does harm to a cluster under load.
@@ -36,7 +36,7 @@ type scenario struct {
 	alone      bool          // each round has a history of its own
 	lease      time.Duration // of the lock that is renewed all the while; 0 is more than any fault lasts
 	// covers says what must have happened in each history; nil if nothing has to.
-	covers func(check.Coverage) bool
+	covers func(verify.Coverage) bool
 }
 
 // run runs the scenario on each of its log stores. HOLDFAST_TEST_LOG_STORE restricts it to one.
@@ -71,7 +71,7 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 	c.WaitReady()
 	kept := hold(t, c, cmp.Or(s.lease, time.Minute))
 	var highest uint64
-	var histories []*check.History
+	var histories []*verify.History
 	var gone []time.Duration
 	together := batch
 	if s.alone {
@@ -99,7 +99,7 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 		t.Errorf("a lock that is believed in: %v", err)
 	}
 	// Who waits for the end of a lease adds to it: the drill measures what the service takes.
-	t.Logf("%d faults; nothing was executed for %v in the median, %v at most", len(gone), check.Percentile(gone, 50), check.Percentile(gone, 100))
+	t.Logf("%d faults; nothing was executed for %v in the median, %v at most", len(gone), verify.Percentile(gone, 50), verify.Percentile(gone, 100))
 	sameState(t, c)
 	log, whole := executed(t, c.Others(c.WaitLeader())[0])
 	if !whole {
@@ -107,15 +107,15 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 		return
 	}
 	for _, h := range histories {
-		for _, v := range check.Log(h, log) {
+		for _, v := range verify.Log(h, log) {
 			t.Error(v)
 		}
 	}
 }
 
 // outages is the longest time without an executed request in each fault of a history.
-func outages(h *check.History) (all []time.Duration) {
-	gaps := check.Gaps(h, 0)
+func outages(h *verify.History) (all []time.Duration) {
+	gaps := verify.Gaps(h, 0)
 	for _, f := range h.Faults {
 		var longest time.Duration
 		for _, g := range gaps {
@@ -148,12 +148,12 @@ func hold(t *testing.T, c *Cluster, lease time.Duration) *client.Lock {
 }
 
 // rising checks that all tokens of a history are higher than those before it.
-func rising(t *testing.T, h *check.History, before uint64) (highest uint64) {
+func rising(t *testing.T, h *verify.History, before uint64) (highest uint64) {
 	t.Helper()
 	highest = before
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Result != check.Acquired {
+		if op.Result != verify.Acquired {
 			continue
 		}
 		if op.Token <= before {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	check "github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 const (

@@ -15,8 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/workload"
+	check "github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // Config says what is done to whom.
@@ -168,7 +167,7 @@ const keptLease = 4 * time.Minute
 
 // load starts all clients; they have ended when stop returns.
 func load(ctx context.Context, f *fleet, rec *check.Recorder) (stop func(), err error) {
-	cfg := workload.Config{
+	cfg := check.Workload{
 		Names: map[string]string{}, Clients: 10, Loners: 3, Seed: rand.Uint64(), Recorder: rec, Resource: &check.Resource{},
 		Dial: f.credentials.dial,
 	}
@@ -202,7 +201,7 @@ func load(ctx context.Context, f *fleet, rec *check.Recorder) (stop func(), err 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { workload.Run(ctx, cfg) })
+	wg.Go(func() { check.RunWorkload(ctx, cfg) })
 	for id := range callers {
 		wg.Go(func() { call(ctx, cl, rec, cfg.Prefix, id) })
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	check "github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // history is ten seconds of one caller with a lock every 50 ms, but for a gap of 700 ms

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	check "github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // Report is the result of a drill.

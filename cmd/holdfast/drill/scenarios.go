@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
+	check "github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // scenario is one kind of harm.

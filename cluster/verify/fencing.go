@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"cmp"
@@ -7,15 +7,14 @@ import (
 	"sync"
 )
 
-// Resource is what locks protect: it accepts a write only with a token that is not
-// older than the newest it has seen for that key. Safe for any number of
-// goroutines.
+// Resource simulates storage that is protected by fencing tokens: it rejects a write whose token is
+// lower than the highest it has seen for the key. It is safe for concurrent use.
 type Resource struct {
 	mu      sync.Mutex
 	highest map[string]uint64
 }
 
-// Write tells whether a write with this token is accepted.
+// Write reports whether a write with this token is accepted.
 func (r *Resource) Write(key string, token uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -29,10 +28,9 @@ func (r *Resource) Write(key string, token uint64) bool {
 	return true
 }
 
-// Fenced checks the writes to a Resource: none was accepted after one with a newer
-// token; none was turned away without such a one; and none was turned away whose
-// client believed in its lock. The last shows that tokens do what they are for: they
-// keep out the late and never the holder.
+// Fenced checks the writes to a Resource. No write may be accepted after one with a higher token,
+// rejected without such a write, or rejected while its client considered the lease valid. The last check
+// shows that fencing stops stale holders and never the current one.
 func Fenced(h *History) (found []Violation) {
 	beliefs := map[uint64][]Belief{}
 	for _, b := range Beliefs(h) {
@@ -42,7 +40,7 @@ func Fenced(h *History) (found []Violation) {
 		writes := slices.DeleteFunc(ops, func(o *Op) bool { return o.Kind != Write })
 		byReturn := slices.Clone(writes)
 		slices.SortStableFunc(byReturn, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
-		var before, called uint64 // highest token accepted before, and called before, the write that is looked at
+		var before, called uint64 // highest token accepted before, and sent before, the current write
 		next := 0
 		for i, w := range writes {
 			for ; next < len(byReturn) && byReturn[next].Return < w.Call; next++ {
@@ -57,18 +55,18 @@ func Fenced(h *History) (found []Violation) {
 			if w.Result != TurnedAway {
 				continue
 			}
-			for _, o := range writes[i+1:] { // those under way at the same time
+			for _, o := range writes[i+1:] { // concurrent writes
 				if o.Call > w.Return {
 					break
 				}
 				called = max(called, o.Token)
 			}
 			if called <= w.Token {
-				found = append(found, Violation{"fenced", key, fmt.Sprintf("%v, but nobody had a newer token", w)})
+				found = append(found, Violation{"fenced", key, fmt.Sprintf("%v, but no write had a higher token", w)})
 			}
 			for _, b := range beliefs[w.Token] {
 				if b.From <= w.Call && w.Return <= b.To {
-					found = append(found, Violation{"fenced", key, fmt.Sprintf("%v, which believed from %v to %v", w, b.From, b.To)})
+					found = append(found, Violation{"fenced", key, fmt.Sprintf("%v, whose lease was considered valid from %v to %v", w, b.From, b.To)})
 				}
 			}
 		}

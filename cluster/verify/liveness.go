@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"cmp"
@@ -10,8 +10,8 @@ import (
 // replyLimit is how much longer than its wait an acquire may take.
 const replyLimit = 5 * time.Second
 
-// Answered checks that every request got a reply, or the end of its session, in time, an acquire by its
-// wait + 5 s, unless the node that it was sent to was made to stall.
+// Answered checks that every request got a reply or had its session closed in time, which for an acquire
+// is its wait plus 5 s. Requests to a node that a fault had stalled are exempt.
 func Answered(h *History) (found []Violation) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -27,11 +27,11 @@ func Answered(h *History) (found []Violation) {
 	return found
 }
 
-// Gap is a time in which no request was executed.
+// Gap is an interval in which no request was executed.
 type Gap struct{ From, To time.Duration }
 
-// Gaps returns the times longer than least between two replies that a log entry was
-// committed for. Whoever had nothing to ask for has gaps too.
+// Gaps returns the intervals longer than least between consecutive replies that required a committed log
+// entry. Idle clients cause gaps too.
 func Gaps(h *History, least time.Duration) (gaps []Gap) {
 	var last time.Duration
 	for i := range h.Ops { // in order of return
@@ -46,36 +46,35 @@ func Gaps(h *History, least time.Duration) (gaps []Gap) {
 	return gaps
 }
 
-// Lateness is what Late allows an ended lease.
+// Lateness bounds how late a lease may expire in Late.
 type Lateness struct {
-	// Calm is how late a lease may end while nothing happens, and once more for each
-	// gap: the clock of leases is written down that often, and what a new leader
-	// does not find written down it counts again.
+	// Calm is the bound without faults, and is added again for each gap. It is the interval at which the
+	// cluster clock is written to the log: a new leader counts the unlogged time again.
 	Calm time.Duration
-	// Slack is for the machine that the test runs on.
+	// Slack allows for a slow test machine.
 	Slack time.Duration
 }
 
-// serviceGap is the least gap in replies that Late counts as a time without service.
+// serviceGap is the shortest gap between replies that Late counts as an outage.
 const serviceGap = 100 * time.Millisecond
 
-// Late checks that whoever was in the queue of a key got it soon after the lease of
-// a grant that was not released: Calm later, the gaps in the service apart. It
-// returns the worst lateness that is not a gap's too, and how many it looked at.
-func Late(h *History, allowed Lateness) (worst time.Duration, looked int, found []Violation) {
+// Late checks that a queued waiter was granted its key within allowed.Calm of the previous lease's
+// expiry, not counting outages. It returns the worst lateness that outages do not explain, and the
+// number of expiries checked.
+func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found []Violation) {
 	gaps := Gaps(h, serviceGap)
 	for key, ops := range h.byKey() {
 		gs := grants(ops)
 		for i := 1; i < len(gs); i++ {
 			held, next := gs[i-1], gs[i]
-			due := held.mustEnd
+			due := held.latestEnd
 			if held.released != nil || due == forever || next.Queued == 0 {
 				continue
 			}
 			for _, op := range ops {
-				// Grants that nobody heard of, and that may have come in between.
+				// An unanswered acquire may have been granted in between.
 				if op.Kind == Acquire && op.Result == Unknown && op.Call < next.Return {
-					due = max(due, min(h.over(op, allowed.Calm), next.granted())+op.Lease)
+					due = max(due, min(h.executableUntil(op, allowed.Calm), next.granted())+op.Lease)
 				}
 			}
 			due = max(due, next.Queued)
@@ -85,7 +84,7 @@ func Late(h *History, allowed Lateness) (worst time.Duration, looked int, found 
 					bound += g.To - g.From + allowed.Calm
 				}
 			}
-			looked++
+			checked++
 			late := next.granted() - due
 			worst = max(worst, late-bound+allowed.Calm)
 			if late > bound+allowed.Slack {
@@ -94,13 +93,12 @@ func Late(h *History, allowed Lateness) (worst time.Duration, looked int, found 
 			}
 		}
 	}
-	return worst, looked, found
+	return worst, checked, found
 }
 
-// over is when a server can no longer execute an acquire without a reply. Its session
-// was ended by then, but what stalled the way to the server kept it until that was
-// over.
-func (h *History) over(op *Op, calm time.Duration) time.Duration {
+// executableUntil returns the last time at which a server can execute an unanswered acquire. The client
+// closed the session at op.Return, but a stall keeps the request in flight until the fault ends.
+func (h *History) executableUntil(op *Op, calm time.Duration) time.Duration {
 	end := op.Return
 	for _, f := range h.Faults {
 		if f.Stalls && f.From < op.Return && op.Call < f.To {
@@ -110,8 +108,7 @@ func (h *History) over(op *Op, calm time.Duration) time.Duration {
 	return end
 }
 
-// Recovered checks that a grant was asked for and given within limit after the time
-// at which the faults had stopped.
+// Recovered checks that a lock was granted within limit after the faults stopped.
 func Recovered(h *History, stopped, limit time.Duration) []Violation {
 	for i := range h.Ops {
 		op := &h.Ops[i]
@@ -128,13 +125,13 @@ func Recovered(h *History, stopped, limit time.Duration) []Violation {
 // Options are the bounds of All.
 type Options struct {
 	Lateness Lateness
-	// Stopped is when the last fault was over. Recovered is not checked if it is 0.
+	// Stopped is when the last fault ended. If it is 0, Recovered is not checked.
 	Stopped time.Duration
-	Recover time.Duration // time to serve again
-	Limit   time.Duration // for the search for an order, for each key
+	Recover time.Duration // the limit for Recovered
+	Limit   time.Duration // the limit for Linear, per key
 }
 
-// All makes every check.
+// All runs every check except Log.
 func All(h *History, o Options) (found []Violation) {
 	for _, text := range h.Strange {
 		found = append(found, Violation{"strange", "", text})
@@ -153,15 +150,15 @@ func All(h *History, o Options) (found []Violation) {
 	return found
 }
 
-// Coverage counts what happened in a history: a run without expiries, unknown
-// results and fail-overs has proved little.
+// Coverage counts the events in a history. A run without expiries, unknown results and failovers proves
+// little.
 type Coverage struct {
 	Ops, Grants, Releases, Keeps, Timeouts, NotHeld, Unknown, Moved, TurnedAway int
 	Expiries                                                                    int // grants that ended without a release, as the next grant shows
 	FailOvers                                                                   int
 }
 
-// Cover counts.
+// Cover counts the events in h.
 func Cover(h *History) (c Coverage) {
 	c.Ops = len(h.Ops)
 	for i := range h.Ops {
@@ -187,7 +184,7 @@ func Cover(h *History) (c Coverage) {
 	for _, ops := range h.byKey() {
 		gs := grants(ops)
 		for i := range max(0, len(gs)-1) {
-			if gs[i].released == nil && gs[i].mustEnd != forever {
+			if gs[i].released == nil && gs[i].latestEnd != forever {
 				c.Expiries++
 			}
 		}
@@ -200,7 +197,7 @@ func Cover(h *History) (c Coverage) {
 	return c
 }
 
-// Percentile returns the p-th percentile, 0 to 100, of what it sorts; 0 of nothing.
+// Percentile sorts all and returns its p-th percentile (0 to 100), or the zero value if it is empty.
 func Percentile[T cmp.Ordered](all []T, p int) (v T) {
 	slices.Sort(all)
 	if len(all) == 0 {

@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"bytes"
@@ -9,17 +9,17 @@ import (
 
 const s, ms = time.Second, time.Millisecond
 
-// story builds histories: each operation of its own client, all of key "k".
-type story struct{ h History }
+// builder builds a history in which every operation has its own client and the key "k".
+type builder struct{ h History }
 
-func (y *story) op(kind Kind, call, ret time.Duration, token uint64, res Result) *Op {
+func (y *builder) op(kind Kind, call, ret time.Duration, token uint64, res Result) *Op {
 	y.h.Ops = append(y.h.Ops, Op{
 		Client: len(y.h.Ops), Kind: kind, Key: "k", Call: call, Return: ret, Token: token, Lease: 2 * s, Wait: 10 * s, Result: res,
 	})
 	return &y.h.Ops[len(y.h.Ops)-1]
 }
 
-func (y *story) history() *History {
+func (y *builder) history() *History {
 	r := Recorder{h: History{Faults: y.h.Faults, Strange: y.h.Strange}}
 	for _, op := range y.h.Ops {
 		r.Add(op)
@@ -29,10 +29,10 @@ func (y *story) history() *History {
 
 var options = Options{Lateness: Lateness{Calm: 500 * ms}, Limit: 10 * s, Recover: 5 * s}
 
-// TestGoodHistories: what a correct service may do is no violation.
+// TestGoodHistories checks that legal behaviour is not reported.
 func TestGoodHistories(t *testing.T) {
-	for name, tell := range map[string]func(y *story){
-		"hand-over": func(y *story) {
+	for name, build := range map[string]func(y *builder){
+		"lock handoff": func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			w := y.op(Acquire, 20*ms, 1010*ms, 2, Acquired)
 			w.Queued, w.Waited = 30*ms, 980*ms
@@ -40,31 +40,31 @@ func TestGoodHistories(t *testing.T) {
 			y.op(Release, 1100*ms, 1110*ms, 1, NotHeld)
 			y.op(Keep, 1100*ms, 1110*ms, 2, Kept)
 		},
-		"expiry in time": func(y *story) {
+		"expiry in time": func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Keep, 1*s, 1100*ms, 1, Kept)
 			w := y.op(Acquire, 20*ms, 3200*ms, 2, Acquired)
 			w.Queued, w.Waited = 30*ms, 3150*ms
 			y.op(Keep, 3300*ms, 3310*ms, 1, NotHeld)
 		},
-		"a release without a reply was executed": func(y *story) {
+		"a release without a reply was executed": func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Release, 20*ms, 30*ms, 1, Unknown)
 			y.op(Acquire, 40*ms, 50*ms, 2, Acquired)
 		},
-		"a release without a reply was not executed": func(y *story) {
+		"a release without a reply was not executed": func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Release, 20*ms, 30*ms, 1, Unknown)
 			y.op(Acquire, 40*ms, 50*ms, 0, Timeout)
 			y.op(Keep, 1*s, 1100*ms, 1, Kept)
 			y.op(Release, 1200*ms, 1210*ms, 1, Released)
 		},
-		"an acquire without a reply holds the key for its lease": func(y *story) {
+		"an acquire without a reply holds the key for its lease": func(y *builder) {
 			y.op(Acquire, 0, 100*ms, 0, Unknown)
 			w := y.op(Acquire, 200*ms, 2300*ms, 5, Acquired)
 			w.Queued, w.Waited = 210*ms, 2050*ms
 		},
-		"a late holder is turned away": func(y *story) {
+		"a stale holder is fenced off": func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Write, 20*ms, 20*ms, 1, Accepted)
 			y.op(Acquire, 2100*ms, 2200*ms, 2, Acquired)
@@ -73,8 +73,8 @@ func TestGoodHistories(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var y story
-			tell(&y)
+			var y builder
+			build(&y)
 			if found := All(y.history(), options); len(found) > 0 {
 				t.Fatal(found)
 			}
@@ -82,88 +82,87 @@ func TestGoodHistories(t *testing.T) {
 	}
 }
 
-// TestBadHistories: each thing that must not happen is found, by the check that is
-// for it.
+// TestBadHistories checks that each kind of violation is found by exactly the expected checks.
 func TestBadHistories(t *testing.T) {
 	for _, bad := range []struct {
-		name, checks string // all that find it
-		tell         func(y *story)
+		name, checks string // the checks that must report it
+		build        func(y *builder)
 	}{
-		{"double grant", "linear exclusive", func(y *story) {
+		{"double grant", "linear exclusive", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Acquire, 100*ms, 110*ms, 2, Acquired)
 			y.op(Release, 200*ms, 210*ms, 1, Released)
 		}},
-		{"early expiry", "linear exclusive", func(y *story) {
+		{"early expiry", "linear exclusive", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Acquire, 1800*ms, 1990*ms, 2, Acquired)
 		}},
-		{"early expiry that only the holder sees", "linear", func(y *story) {
+		{"early expiry that only the holder sees", "linear", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Keep, 1900*ms, 1990*ms, 1, NotHeld)
 		}},
-		{"a renewal is forgotten", "linear exclusive", func(y *story) {
+		{"a renewal is forgotten", "linear exclusive", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Keep, 1*s, 1010*ms, 1, Kept)
 			y.op(Acquire, 2400*ms, 2900*ms, 2, Acquired)
 		}},
-		{"token going back", "linear tokens", func(y *story) {
+		{"token going back", "linear tokens", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 5, Acquired)
 			y.op(Release, 20*ms, 30*ms, 5, Released)
 			y.op(Acquire, 40*ms, 50*ms, 4, Acquired)
 		}},
-		{"token going back between keys", "tokens", func(y *story) {
+		{"token going back between keys", "tokens", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 5, Acquired)
 			y.op(Acquire, 40*ms, 50*ms, 4, Acquired).Key = "other"
 		}},
-		{"token given twice", "tokens", func(y *story) {
+		{"token given twice", "tokens", func(y *builder) {
 			y.op(Acquire, 0, 50*ms, 5, Acquired)
 			y.op(Acquire, 10*ms, 50*ms, 5, Acquired).Key = "other"
 		}},
-		{"release by another", "linear", func(y *story) {
+		{"release by another", "linear", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Release, 20*ms, 30*ms, 77, Released)
 		}},
-		{"release twice", "linear", func(y *story) {
+		{"release twice", "linear", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Release, 20*ms, 30*ms, 1, Released)
 			y.op(Release, 40*ms, 50*ms, 1, Released)
 		}},
-		{"a release that was confirmed and not done", "linear", func(y *story) {
+		{"a release that was confirmed and not done", "linear", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Release, 20*ms, 30*ms, 1, Released)
 			y.op(Keep, 40*ms, 50*ms, 1, Kept)
 		}},
-		{"keep after another's grant", "linear exclusive", func(y *story) {
+		{"keep after another's grant", "linear exclusive", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Acquire, 2100*ms, 2200*ms, 2, Acquired)
 			y.op(Keep, 2300*ms, 2310*ms, 1, Kept)
 		}},
-		{"barging", "fifo", func(y *story) {
+		{"barging", "fifo", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Acquire, 20*ms, 500*ms, 3, Acquired).Queued = 30 * ms
 			y.op(Acquire, 100*ms, 200*ms, 2, Acquired)
 			y.op(Release, 100*ms, 110*ms, 1, Released)
 			y.op(Release, 300*ms, 310*ms, 2, Released)
 		}},
-		{"stale write accepted", "fenced", func(y *story) {
+		{"stale write accepted", "fenced", func(y *builder) {
 			y.op(Write, 0, 10*ms, 2, Accepted)
 			y.op(Write, 20*ms, 30*ms, 1, Accepted)
 		}},
-		{"write turned away for nothing", "fenced", func(y *story) {
+		{"write rejected without cause", "fenced", func(y *builder) {
 			y.op(Write, 0, 10*ms, 2, Accepted)
 			y.op(Write, 20*ms, 30*ms, 2, TurnedAway)
 		}},
-		{"holder turned away", "fenced exclusive linear", func(y *story) {
+		{"holder's write rejected", "fenced exclusive linear", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			y.op(Acquire, 20*ms, 30*ms, 2, Acquired)
 			y.op(Write, 100*ms, 110*ms, 2, Accepted)
 			y.op(Write, 200*ms, 210*ms, 1, TurnedAway)
 		}},
-		{"no reply", "answered", func(y *story) { y.op(Acquire, 0, 15001*ms, 0, Unknown) }},
-		{"the client gave up", "answered", func(y *story) { y.op(Acquire, 0, 15*s, 0, Unknown).GaveUp = true }},
-		{"a release without an answer", "answered", func(y *story) { y.op(Release, 0, 5*s, 7, Unknown).GaveUp = true }},
-		{"late expiry", "late", func(y *story) {
+		{"no reply", "answered", func(y *builder) { y.op(Acquire, 0, 15001*ms, 0, Unknown) }},
+		{"the client gave up", "answered", func(y *builder) { y.op(Acquire, 0, 15*s, 0, Unknown).GaveUp = true }},
+		{"a release without an answer", "answered", func(y *builder) { y.op(Release, 0, 5*s, 7, Unknown).GaveUp = true }},
+		{"late expiry", "late", func(y *builder) {
 			y.op(Acquire, 0, 10*ms, 1, Acquired)
 			w := y.op(Acquire, 20*ms, 2600*ms, 2, Acquired)
 			w.Queued, w.Waited = 30*ms, 2550*ms
@@ -172,16 +171,16 @@ func TestBadHistories(t *testing.T) {
 			}
 			y.h.Ops[1].Token = uint64(2580 * ms)
 		}},
-		{"no recovery", "recovered", func(y *story) {
+		{"no recovery", "recovered", func(y *builder) {
 			y.h.Ops = nil
 			y.op(Acquire, 40*s, 45100*ms, 9, Acquired)
 		}},
-		{"a reply to nothing", "strange", func(y *story) { y.h.Strange = []string{"A 7"} }},
+		{"unsolicited reply", "strange", func(y *builder) { y.h.Strange = []string{"A 7"} }},
 	} {
 		t.Run(bad.name, func(t *testing.T) {
-			var y story
-			tell := bad.tell
-			tell(&y)
+			var y builder
+			build := bad.build
+			build(&y)
 			o := options
 			if bad.checks == "recovered" {
 				o.Stopped = 40 * s
@@ -191,20 +190,20 @@ func TestBadHistories(t *testing.T) {
 			for _, v := range found {
 				got[v.Check] = true
 				if !strings.Contains(bad.checks, v.Check) {
-					t.Errorf("found by %v", v)
+					t.Errorf("unexpected violation: %v", v)
 				}
 			}
 			for _, name := range strings.Fields(bad.checks) {
 				if !got[name] {
-					t.Errorf("%s does not find it; found: %v", name, found)
+					t.Errorf("%s reported nothing; violations: %v", name, found)
 				}
 			}
 		})
 	}
 }
 
-func TestStallExcuses(t *testing.T) {
-	var y story
+func TestStalledNodeIsExempt(t *testing.T) {
+	var y builder
 	op := y.op(Acquire, 1*s, 16*s, 0, Unknown)
 	op.GaveUp, op.Server = true, "n1"
 	for node, want := range map[string]int{"n1": 0, "": 0, "n2": 1} {
@@ -215,9 +214,9 @@ func TestStallExcuses(t *testing.T) {
 	}
 }
 
-// TestUndecided: not to know is not to pass.
+// TestUndecided checks that a search that times out is a violation.
 func TestUndecided(t *testing.T) {
-	var y story
+	var y builder
 	y.op(Acquire, 0, 1000*s, 1, Acquired)
 	for i := range 40 {
 		at := time.Duration(i) * ms
@@ -230,7 +229,7 @@ func TestUndecided(t *testing.T) {
 }
 
 func TestVisualize(t *testing.T) {
-	var y story
+	var y builder
 	y.op(Acquire, 0, 10*ms, 1, Acquired)
 	y.op(Acquire, 20*ms, 30*ms, 2, Acquired).Client = 1000
 	var page bytes.Buffer
@@ -238,12 +237,12 @@ func TestVisualize(t *testing.T) {
 		t.Fatalf("%v: %d bytes", err, page.Len())
 	}
 	if strings.Contains(page.String(), `"ClientId":1000`) {
-		t.Error("the picture has a thousand empty rows")
+		t.Error("the visualization has a thousand empty rows")
 	}
 }
 
 func TestCover(t *testing.T) {
-	var y story
+	var y builder
 	y.op(Acquire, 0, 10*ms, 1, Acquired)
 	y.op(Acquire, 20*ms, 3*s, 2, Acquired)
 	y.op(Release, 4*s, 5*s, 2, Unknown)

@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"cmp"
@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Tokens checks that no token was given twice, and that one grant's token is higher
-// than another's if it surely was the later one, over all keys.
+// Tokens checks that tokens are unique, and that a grant that certainly happened after another has the
+// higher token, across all keys.
 func Tokens(h *History) (found []Violation) {
 	seen := map[uint64]*Op{}
 	var all []placed
@@ -29,17 +29,19 @@ func Tokens(h *History) (found []Violation) {
 	return found
 }
 
-// placed is an operation and its place among others: its token, or the entry that executed it.
+// placed is an operation with its position in some order: its token, or the index of the entry that
+// executed it.
 type placed struct {
 	*Op
 	at uint64
 }
 
-// mismatch is an operation that had returned before another one can have been executed, and has
-// no lower place.
+// mismatch is a pair in which earlier returned before later can have been executed, although its
+// position is not lower.
 type mismatch struct{ earlier, later placed }
 
-// misplaced finds for each operation the mismatch with the highest of those before it.
+// misplaced compares each operation with the highest-placed one that returned before it, and returns the
+// mismatches.
 func misplaced(byStart []placed) (found []mismatch) {
 	byReturn := slices.Clone(byStart)
 	slices.SortFunc(byStart, func(a, b placed) int { return cmp.Compare(a.granted(), b.granted()) })
@@ -59,14 +61,12 @@ func misplaced(byStart []placed) (found []mismatch) {
 	return found
 }
 
-// FIFO checks that of two acquires of one key, of which one was in the queue before
-// the other was sent, that one was granted first, if both were. Changes of leader
-// need no exception: they empty the queue, so that a grant is always of the queue
-// that its acquire was last in, and each acquire is recorded once for each time it
-// was sent.
+// FIFO checks that if one acquire was queued before another on the same key was sent, and both were
+// granted, the first was granted first. Leader changes need no exception: they empty the queue, and
+// every attempt of an acquire is recorded as an operation of its own.
 func FIFO(h *History) (found []Violation) {
 	for key, ops := range h.byKey() {
-		var first *grant // of those with higher tokens, the one known to be queued first
+		var first *grant // among the grants with higher tokens, the one known to be queued first
 		for _, g := range slices.Backward(grants(ops)) {
 			if first != nil && first.Queued < g.Call {
 				found = append(found, Violation{"fifo", key, fmt.Sprintf("%v overtook %v, queued by %v", g, first, first.Queued)})
@@ -79,15 +79,15 @@ func FIFO(h *History) (found []Violation) {
 	return found
 }
 
-// Belief is a time during which a client believed that it held a key.
+// Belief is an interval in which a client considered its lease valid.
 type Belief struct {
 	Key      string
 	Token    uint64
 	From, To time.Duration
 }
 
-// Beliefs are those of the history's clients: from the reply on, until the release
-// is sent or the lease is over as counted from before the request was sent.
+// Beliefs returns the intervals in which the history's clients considered a lease valid: from the reply
+// until the release was sent or the lease ran out, counted from before the request was sent.
 func Beliefs(h *History) (all []Belief) {
 	for _, ops := range h.byKey() {
 		for _, g := range grants(ops) {
@@ -99,9 +99,9 @@ func Beliefs(h *History) (all []Belief) {
 
 func (g *grant) beliefs() (all []Belief) {
 	b := Belief{Key: g.Key, Token: g.Token, From: g.Return, To: g.granted() + g.Lease}
-	shortest := forever // of the renewals without a reply, which may be executed later
+	shortest := forever // shortest lease among the unanswered renewals, which may be executed later
 	for _, k := range g.keeps {
-		// From its call on it may have been executed.
+		// The renewal may have been executed at any time since its call.
 		to := k.Call + min(k.Lease, shortest)
 		b.To = min(b.To, to)
 		switch {
@@ -118,12 +118,12 @@ func (g *grant) beliefs() (all []Belief) {
 	}
 	all = append(all, b)
 	for i := range all {
-		all[i].To = min(all[i].To, g.given) // nothing is believed after a release was sent
+		all[i].To = min(all[i].To, g.releaseSent) // sending a release ends the interval
 	}
 	return slices.DeleteFunc(all, func(b Belief) bool { return b.To <= b.From })
 }
 
-// Exclusive checks that no two beliefs in one key overlap.
+// Exclusive checks that no two clients considered their lease on one key valid at the same time.
 func Exclusive(beliefs []Belief) (found []Violation) {
 	keys := map[string][]Belief{}
 	for _, b := range beliefs {
@@ -131,11 +131,11 @@ func Exclusive(beliefs []Belief) (found []Violation) {
 	}
 	for key, all := range keys {
 		slices.SortFunc(all, func(a, b Belief) int { return cmp.Compare(a.From, b.From) })
-		var last Belief // the one that lasts longest so far
+		var last Belief // the interval with the latest end so far
 		for i, b := range all {
 			if i > 0 && b.From < last.To && b.Token != last.Token {
 				found = append(found, Violation{"exclusive", key, fmt.Sprintf(
-					"token %d believed from %v to %v, token %d from %v to %v", last.Token, last.From, last.To, b.Token, b.From, b.To)})
+					"token %d considered valid from %v to %v, token %d from %v to %v", last.Token, last.From, last.To, b.Token, b.From, b.To)})
 			}
 			if b.To > last.To {
 				last = b

@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"fmt"
@@ -10,27 +10,25 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The model of one key: at most one grant, and tokens in the order of grants.
+// The sequential model of one key: at most one grant at a time, with tokens increasing in grant order.
 //
-// Expiry is an operation of its own, because a step of a model knows no time. It
-// may take effect from mayEnd on and never before, and has done so when the next
-// grant returned. Where a release has no reply, it and the expiry are one operation,
-// "end", that may take effect from the earlier of both: which of them it was makes
-// no difference to anybody.
+// A model step has no notion of time, so lease expiry is an operation of its own. It may take effect
+// from earliestEnd on, never before, and has taken effect when the next grant returns. An unanswered
+// release and the expiry are merged into one operation that starts at the earlier of the two, because no
+// client can tell which of them ended the grant.
 //
-// An acquire without a reply is left out. If it was granted, nobody knows the token:
-// that grant may have ended at any moment (a server takes back a grant it cannot
-// deliver), so there is no history that is correct with it and not without. For the
-// same reason timeouts and refusals are left out: they are always allowed, and
-// whether anybody waits for too long is a matter of Late and Answered.
+// Unanswered acquires are omitted. If one was granted, no client knows its token, and the grant may have
+// ended at any time (a server releases a grant that it cannot deliver), so including it never changes
+// the verdict. Timeouts and refusals are omitted too, because they are always legal. Late and Answered
+// check that clients do not wait too long.
 
-// input is what an operation asks, output what it was told.
+// input is an operation's request. Its output is a Result.
 type input struct {
-	kind Kind // "" is the end of a grant's time
-	rank int  // of its token among those of the key, from 1; 0 is a token that was never seen
+	kind Kind // "" is the end of a grant
+	rank int  // of the token among the key's tokens, from 1; 0 for a token that was never granted
 }
 
-// state is the rank of the holder, 0 for none, and the highest so far.
+// state is the rank of the current holder (0 for none) and the highest rank so far.
 type state struct{ holder, last int }
 
 func step(s, in, out any) (bool, any) {
@@ -60,7 +58,7 @@ func model() porcupine.Model {
 		DescribeOperation: func(in, out any) string {
 			i := in.(input)
 			if i.kind == "" {
-				return fmt.Sprintf("time of #%d is over", i.rank)
+				return fmt.Sprintf("lease of #%d ends", i.rank)
 			}
 			return fmt.Sprintf("%s #%d: %v", i.kind, i.rank, out)
 		},
@@ -74,21 +72,21 @@ func model() porcupine.Model {
 	}
 }
 
-// operations turns what was recorded of one key into what the model knows.
+// operations converts the recorded operations on one key to model operations.
 func operations(ops []*Op) (all []porcupine.Operation) {
 	gs := grants(ops)
 	rank := map[uint64]int{}
 	for i, g := range gs {
 		rank[g.Token] = i + 1
 	}
-	rows := map[int]int{} // of the clients in a picture, without gaps
+	rows := map[int]int{} // dense client numbers, so that the visualization has no empty rows
 	for _, op := range ops {
 		if op.Kind != Acquire && op.Kind != Release && op.Kind != Keep {
 			continue
 		}
 		switch op.Result {
 		case Acquired, Released, Kept, NotHeld:
-			if _, there := rows[op.Client]; !there {
+			if _, ok := rows[op.Client]; !ok {
 				rows[op.Client] = len(rows)
 			}
 			all = append(all, porcupine.Operation{
@@ -98,23 +96,22 @@ func operations(ops []*Op) (all []porcupine.Operation) {
 		}
 	}
 	for i, g := range gs {
-		if g.mayEnd == forever {
+		if g.earliestEnd == forever {
 			continue
 		}
 		end := forever
 		if i+1 < len(gs) {
-			end = max(gs[i+1].Return, g.mayEnd)
+			end = max(gs[i+1].Return, g.earliestEnd)
 		}
 		all = append(all, porcupine.Operation{
-			ClientId: len(rows) + i%8, Call: int64(g.mayEnd), Return: int64(end), Input: input{"", i + 1}, Output: Unknown,
+			ClientId: len(rows) + i%8, Call: int64(g.earliestEnd), Return: int64(end), Input: input{"", i + 1}, Output: Unknown,
 		})
 	}
 	return all
 }
 
-// Linear checks that for each key there is an order of all operations, each within
-// its call and return, in which a server could have executed them one by one. It
-// takes at most limit for each key; not to know the answer by then is a violation.
+// Linear checks that the operations on each key are linearizable. It searches for at most limit per key,
+// and reports an undecided key as a violation.
 func Linear(h *History, limit time.Duration) (found []Violation) {
 	keys := h.byKey()
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
@@ -122,16 +119,16 @@ func Linear(h *History, limit time.Duration) (found []Violation) {
 		switch res := porcupine.CheckOperationsTimeout(model(), ops, limit); res {
 		case porcupine.Ok:
 		case porcupine.Unknown:
-			found = append(found, Violation{"linear", key, fmt.Sprintf("%d operations not decided within %v", len(ops), limit)})
+			found = append(found, Violation{"linear", key, fmt.Sprintf("linearizability of %d operations undecided after %v", len(ops), limit)})
 		default:
-			found = append(found, Violation{"linear", key, fmt.Sprintf("no order of its %d operations explains all replies", len(ops))})
+			found = append(found, Violation{"linear", key, fmt.Sprintf("its %d operations are not linearizable", len(ops))})
 		}
 	}
 	return found
 }
 
-// Visualize writes an HTML page that shows the operations of one key, and how far
-// they can be put in an order.
+// Visualize writes an HTML page that shows the operations on one key and their longest linearizable
+// prefixes.
 func Visualize(h *History, key string, limit time.Duration, w io.Writer) error {
 	m := model()
 	_, info := porcupine.CheckOperationsVerbose(m, operations(h.byKey()[key]), limit)

@@ -1,4 +1,4 @@
-package check
+package verify
 
 import (
 	"slices"
@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// TestLog: a history with the log that explains it, and that log altered in every way that
-// would be a fault of the service.
+// TestLog checks a history against a matching log, and against that log with each kind of defect.
 func TestLog(t *testing.T) {
-	y := &story{}
+	y := &builder{}
 	y.op(Acquire, 0, 10*ms, 1, Acquired)
 	y.op(Keep, 20*ms, 30*ms, 1, Kept)
 	y.op(Acquire, 25*ms, 40*ms, 0, Timeout)
@@ -27,7 +26,7 @@ func TestLog(t *testing.T) {
 		{Index: 5, Kind: Acquire, Key: "k", Token: 1, Owner: 100},
 		{Index: 6, Kind: Keep, Key: "k", Token: 1},
 		{Index: 7, Kind: Release, Key: "k", Token: 1},
-		{Index: 7, Kind: Acquire, Key: "k", Token: 2, Owner: 104}, // never heard of
+		{Index: 7, Kind: Acquire, Key: "k", Token: 2, Owner: 104}, // the unanswered acquire
 		{Index: 8, Kind: Release, Key: "k", Token: 2},
 		{Index: 9, Kind: Acquire, Key: "k", Token: 3, Owner: 106},
 		{Index: 10, Kind: Acquire, Key: "others", Token: 4, Owner: 1},
@@ -42,13 +41,13 @@ func TestLog(t *testing.T) {
 		{"a grant is missing", "is not in the log", func(l []Done) []Done { return slices.Delete(l, 5, 6) }},
 		{"a release is missing", "is not in the log", func(l []Done) []Done { return slices.Delete(l, 2, 3) }},
 		{"a renewal is missing", "is not in the log", func(l []Done) []Done { return slices.Delete(l, 1, 2) }},
-		{"a token falls", "gave token 2 after 3", func(l []Done) []Done { l[3].Token, l[4].Token = 3, 3; l[5].Token = 2; return l }},
+		{"a token falls", "granted token 2 after 3", func(l []Done) []Done { l[3].Token, l[4].Token = 3, 3; l[5].Token = 2; return l }},
 		{"a request was granted twice", "the same request", func(l []Done) []Done { l[6].Owner = 104; return l }},
 		{"a token was released twice", "released token 2", func(l []Done) []Done { return append(l, l[4]) }},
 		{"another's grant", "to owner 7", func(l []Done) []Done { l[0].Owner = 7; return l }},
 		{"granted after its timeout", "granted it", func(l []Done) []Done { l[6].Owner = 102; return l }},
-		{"granted by who had sent it on", "granted it", func(l []Done) []Done { l[6].Owner = 103; return l }},
-		{"what came first is later", "entry 7 has", func(l []Done) []Done { l[0].Index = 8; return l }},
+		{"granted after a redirect", "granted it", func(l []Done) []Done { l[6].Owner = 103; return l }},
+		{"entries out of order", "entry 7 has", func(l []Done) []Done { l[0].Index = 8; return l }},
 	} {
 		found := Log(y.history(), tc.alter(slices.Clone(log)))
 		if !slices.ContainsFunc(found, func(v Violation) bool { return strings.Contains(v.Text, tc.want) }) {
@@ -57,14 +56,14 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// TestSince: what was recorded comes back whole, or from any place on.
+// TestSince reads a history from offsets around the chunk boundaries.
 func TestSince(t *testing.T) {
 	r := NewRecorder()
-	const total = 2*partOps + 5
+	const total = 2*chunkOps + 5
 	for i := range total {
 		r.Add(Op{Client: i, Return: time.Duration(i)})
 	}
-	for _, n := range []int{0, 1, partOps - 1, partOps, partOps + 1, 2 * partOps, total - 1, total} {
+	for _, n := range []int{0, 1, chunkOps - 1, chunkOps, chunkOps + 1, 2 * chunkOps, total - 1, total} {
 		h, all := r.Since(n)
 		if all != total || len(h.Ops) != total-n || n < total && h.Ops[0].Client != n {
 			t.Errorf("since %d: %d of %d operations", n, len(h.Ops), all)

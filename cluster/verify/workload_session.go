@@ -1,4 +1,4 @@
-package workload
+package verify
 
 import (
 	"errors"
@@ -6,28 +6,27 @@ import (
 	"net"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/clustertest/check"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 const dialTimeout = time.Second
 
-// session is one connection, spoken by hand so that each request is sent once and
-// is seen as what it is. It belongs to one goroutine; another one reads.
+// session is one raw connection. Unlike the official client it never retries, so every request is sent
+// once and recorded as sent. It is used by one goroutine, and has another for reading.
 type session struct {
 	conn    net.Conn
 	replies chan wire.Reply // closed at the end of the connection
-	owed    map[uint64]bool // owner numbers that a reply may still come for
+	pending map[uint64]bool // owner numbers that still await a reply
 	done    chan struct{}   // closed by close
 }
 
-func newSession(conn net.Conn, rec *check.Recorder) *session {
-	s := &session{conn: conn, replies: make(chan wire.Reply, 16), owed: map[uint64]bool{}, done: make(chan struct{})}
+func newSession(conn net.Conn, rec *Recorder) *session {
+	s := &session{conn: conn, replies: make(chan wire.Reply, 16), pending: map[uint64]bool{}, done: make(chan struct{})}
 	go s.read(rec)
 	return s
 }
 
-func (s *session) read(rec *check.Recorder) {
+func (s *session) read(rec *Recorder) {
 	defer close(s.replies)
 	r := wire.NewReplyReader(s.conn)
 	for {
@@ -48,7 +47,7 @@ func (s *session) read(rec *check.Recorder) {
 	}
 }
 
-// send writes requests in one go. An error leaves it open what arrived.
+// send writes the requests in one write. After an error, any of them may have arrived.
 func (s *session) send(reqs ...wire.Request) error {
 	var raw []byte
 	for i := range reqs {
@@ -57,7 +56,7 @@ func (s *session) send(reqs ...wire.Request) error {
 			return err
 		}
 		if reqs[i].Op != wire.OpCancel {
-			s.owed[reqs[i].Owner] = true
+			s.pending[reqs[i].Owner] = true
 		}
 	}
 	_ = s.conn.SetWriteDeadline(time.Now().Add(dialTimeout))
@@ -65,16 +64,16 @@ func (s *session) send(reqs ...wire.Request) error {
 	return err
 }
 
-// take says whether a reply is to something that was asked.
-func (s *session) take(rep *wire.Reply) bool {
-	asked := s.owed[rep.Owner]
-	delete(s.owed, rep.Owner)
+// match reports whether a reply belongs to a pending request, and marks that request answered.
+func (s *session) match(rep *wire.Reply) bool {
+	asked := s.pending[rep.Owner]
+	delete(s.pending, rep.Owner)
 	return asked
 }
 
 func (s *session) close() {
 	close(s.done)
 	_ = s.conn.Close()
-	for range s.replies { // until the reader has ended
+	for range s.replies { // wait for the reader to exit
 	}
 }

@@ -1,0 +1,44 @@
+package clustertest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestImportRules checks the layering of the module, including indirect imports. Test files are exempt.
+func TestImportRules(t *testing.T) {
+	t.Parallel()
+	const module = "github.com/holdfast-lock/holdfast/"
+	out, err := runIn("../..", "go", "list", "-tags", "hashicorpmetrics", "-f", `{{.ImportPath}} {{join .Deps " "}}`, "./...")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// match reports whether pkg is the package pattern, or below it if pattern ends in "/...".
+	match := func(pattern, pkg string) bool {
+		root, tree := strings.CutSuffix(module+pattern, "/...")
+		return pkg == root || tree && strings.HasPrefix(pkg, root+"/")
+	}
+	const storage, transport = "cluster/internal/storage/...", "cluster/internal/transport/..."
+	for _, rule := range []struct {
+		why             string
+		from, forbidden []string
+	}{
+		{"storage depends on neither the transport nor the node", []string{storage}, []string{transport, "cluster"}},
+		{"the transport depends on neither storage nor the node", []string{transport}, []string{storage, "cluster"}},
+		{"servers do not depend on the client", []string{"cluster/...", "fsm/...", "wire/..."}, []string{"client/..."}},
+		{"the binary contains no test harness", []string{"cmd/..."}, []string{"cluster/clustertest/..."}},
+	} {
+		for line := range strings.Lines(out) {
+			pkgs := strings.Fields(line) // a package, then its dependencies
+			if !slices.ContainsFunc(rule.from, func(p string) bool { return match(p, pkgs[0]) }) {
+				continue
+			}
+			for _, dep := range pkgs[1:] {
+				if slices.ContainsFunc(rule.forbidden, func(p string) bool { return match(p, dep) }) {
+					t.Errorf("%s imports %s, but %s", pkgs[0], dep, rule.why)
+				}
+			}
+		}
+	}
+}
