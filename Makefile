@@ -1,21 +1,23 @@
-# make run: three nodes on this machine, with Go and make. make test: all tests, with a C compiler too.
+# "make run" starts three nodes on this machine, and needs Go. "make test" runs all tests, and also
+# needs a C compiler for the race detector.
 
 GO      ?= go
 TAGS    := hashicorpmetrics
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -X github.com/holdfast-lock/holdfast/cmd/holdfast/command.version=$(VERSION)
 BIN     := bin/holdfast
+BROWSER := cluster/clustertest/browser
 
-# Where the race detector matters: what has goroutines. fsm and wire have none of
-# their own and run with long loops, so they go without it.
-RACED   := ./client/... ./cluster/... ./cmd/...
-PLAIN   := ./fsm/... ./wire/...
-# Most tests wait for elections and leases: more of them than cores go at a time.
+# Concurrent packages are tested with the race detector. fsm and wire start no goroutines and have
+# long-running tests, so they run without it.
+RACED   := ./wire/tcp ./client/... ./cluster/... ./cmd/...
+PLAIN   := ./fsm/... ./wire
+# Most tests wait for elections and leases, so run more of them in parallel than there are cores.
 AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-deploy test-bench test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-browser test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
 
 run: build
 	$(BIN) dev
@@ -29,29 +31,32 @@ image: build
 	@ctx=$$(mktemp -d) && trap 'rm -rf "$$ctx"' EXIT && mkdir "$$ctx/data" && cp $(BIN) "$$ctx/holdfast" && \
 	  docker build -q -t $(IMAGE) -f deploy/docker/Dockerfile "$$ctx"
 
-# The Debian package. A version has to begin with a digit there, and to rise with each commit.
+# The Debian package. Its version must start with a digit and increase with each commit.
 STAMP = $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 deb: build
 	cd deploy && GOARCH=$$($(GO) env GOARCH) BINARY=$(abspath $(BIN)) $(GO) run ./debian \
 	  $(patsubst v%,%,$(if $(filter v%,$(VERSION)),$(VERSION),0~$(STAMP).$(VERSION))) $(abspath $(BIN)).deb
 
-# Pictures of the status page, and what failures leave, are kept in bin/_artifacts.
+# Screenshots of the status page and the histories of failed tests are saved in bin/_artifacts.
 test:
 	@rm -rf bin/_artifacts && mkdir -p bin
 	$(GO) test -tags $(TAGS) -count=1 -timeout 5m $(PLAIN)
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' ./cluster/frontend -sim.seeds 10000
-	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # moved_test.go, which is left out below
+	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # moved_test.go, which the race build below excludes
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 8m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
-	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench
-	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED, as it takes root and a loop device: power cuts, failing and full disks"
+	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
+	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
 
-# Modules of their own. They mostly wait for clusters to start, so they go side by side.
+# Separate modules. Their tests mostly wait for clusters to start, so they run in parallel.
 test-deploy:
 	cd deploy && $(GO) test -tags $(TAGS) -count=1 -timeout 12m -parallel $(AT_ONCE)
 test-bench:
 	cd deploy/bench && $(GO) test -count=1 -timeout 8m
+test-browser:
+	@mkdir -p bin
+	cd $(BROWSER) && $(GO) test -tags $(TAGS) -count=1 -timeout 8m -v -artifacts -outputdir $(CURDIR)/bin
 
-# The budgets of faults that are too long for every change. Each line is a test in its middle form.
+# The fault tests at a scale that is too slow to run for every change.
 test-long:
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' -v ./cluster/frontend -sim.seeds 100000
 	$(GO) test -tags $(TAGS) -count=1 -run TestPowerCut -v ./cluster -powercuts 100
@@ -67,7 +72,7 @@ test-long:
 	$(MAKE) drill ROUNDS=60
 	$(MAKE) fuzz FUZZTIME=2m
 
-# The same in their long form: hours.
+# The fault tests at full scale. This takes hours.
 soak:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run 'TestSimulation$$' -v ./cluster/frontend -sim.seeds 1000000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run TestPowerCut -v ./cluster -powercuts 2000
@@ -79,7 +84,7 @@ soak:
 	$(MAKE) drill ROUNDS=600
 	$(MAKE) fuzz FUZZTIME=1h
 
-# A failover drill on three nodes of their own, with the report in bin/drill.html.
+# Runs a failover drill on a temporary three-node cluster, and writes bin/drill.html.
 ROUNDS ?= 50
 drill: build
 	@dir=$$(mktemp -d); $(BIN) dev --base-port 17420 --data-dir "$$dir" > "$$dir/out" 2>&1 & dev=$$!; \
@@ -93,6 +98,8 @@ lint:
 	@command -v staticcheck >/dev/null || { echo "staticcheck is missing: go install honnef.co/go/tools/cmd/staticcheck@v0.8.2" >&2; exit 1; }
 	staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' ./...
 	cd deploy && staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' ./...
+	cd $(BROWSER) && $(GO) vet -tags $(TAGS) . && staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' .
+	cd .ci/apicheck && $(GO) vet . && staticcheck -checks '$(STATICCHECK_CHECKS)' .
 	cd deploy/bench && $(GO) vet ./... && staticcheck -checks '$(STATICCHECK_CHECKS)' ./...
 
 # Fails if the Go API has changed incompatibly since RELEASE, which must be in the git history.
@@ -114,14 +121,13 @@ fuzz:
 	  done; \
 	done
 
-# Micro-benchmarks, as benchstat reads them: make bench COUNT=10 > new.txt. Whatever else
-# is said goes to standard error.
+# Microbenchmarks in benchstat's format: make bench COUNT=10 > new.txt. Other output goes to stderr.
 COUNT ?= 1
 bench:
 	@{ $(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(COUNT) ./client ./cluster/frontend ./fsm ./wire; echo "exit $$?"; } | \
 	  awk '/^exit [0-9]+$$/ { exit $$2 } /^(goos|goarch|pkg|cpu|Benchmark)/ { print; fflush(); next } !/^(PASS|ok )/ { print > "/dev/stderr" }'
 
-# The comparison with other systems, what a cluster does as more is asked of it, and what that costs.
+# Cluster benchmarks: comparison with other systems, scaling with load, and cost at the limits.
 compare growth limits:
 	deploy/bench/$@
 

@@ -52,7 +52,14 @@ func binary(t testing.TB, raced bool) string {
 	if raced && raceDetector {
 		p, flags = &withRace, append(flags, "-race")
 	}
-	return p.path(t, func(out string) error { return goBuild(".", out, flags...) })
+	return p.path(t, func(out string) error {
+		// Build in the root module, also for a test in a nested one that lacks its dependencies.
+		root, err := runIn(".", "go", "list", "-m", "-f", "{{.Dir}}", modulePath)
+		if err != nil {
+			return err
+		}
+		return goBuild(root, out, flags...)
+	})
 }
 
 // releasedBinary returns the path of the last release's program, built from the git history. It
@@ -97,7 +104,10 @@ func (p *program) path(t testing.TB, build func(out string) error) string {
 	return filepath.Join(p.dir, "holdfast")
 }
 
-const mainPackage = "github.com/holdfast-lock/holdfast/cmd/holdfast"
+const (
+	modulePath  = "github.com/holdfast-lock/holdfast"
+	mainPackage = modulePath + "/cmd/holdfast"
+)
 
 func goBuild(dir, out string, flags ...string) error {
 	_, err := runIn(dir, "go", slices.Concat([]string{"build", "-o", out}, flags, []string{mainPackage})...)

@@ -9,14 +9,13 @@ import (
 // TestImportRules checks the layering of the module, including indirect imports. Test files are exempt.
 func TestImportRules(t *testing.T) {
 	t.Parallel()
-	const module = "github.com/holdfast-lock/holdfast/"
 	out, err := runIn("../..", "go", "list", "-tags", "hashicorpmetrics", "-f", `{{.ImportPath}} {{join .Deps " "}}`, "./...")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// match reports whether pkg is the package pattern, or below it if pattern ends in "/...".
 	match := func(pattern, pkg string) bool {
-		root, tree := strings.CutSuffix(module+pattern, "/...")
+		root, tree := strings.CutSuffix(modulePath+"/"+pattern, "/...")
 		return pkg == root || tree && strings.HasPrefix(pkg, root+"/")
 	}
 	const storage, transport = "cluster/internal/storage/...", "cluster/internal/transport/..."

@@ -1,4 +1,6 @@
-package clustertest
+// Package browser tests the status page in headless Chromium. It is a separate module to keep
+// chromedp out of the root go.mod.
+package browser
 
 import (
 	"context"
@@ -18,7 +20,9 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"go.uber.org/goleak"
 
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -28,7 +32,7 @@ type browser struct {
 	ctx context.Context
 
 	mu       sync.Mutex
-	problems []string // guarded by mu; what the browser complained about
+	problems []string // guarded by mu; exceptions and console errors
 }
 
 func openBrowser(t *testing.T) *browser {
@@ -51,13 +55,13 @@ func openBrowser(t *testing.T) *browser {
 	ctx, _ = chromedp.NewContext(ctx)
 	t.Cleanup(func() { _ = chromedp.Cancel(ctx) })
 	b := &browser{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, b.note); err != nil {
+	if err := chromedp.Listen(ctx, b.record); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-func (b *browser) note(event any) {
+func (b *browser) record(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {
@@ -85,15 +89,15 @@ func get[T any](b *browser, action chromedp.Action[T]) T {
 	return v
 }
 
-// scripts lets pages run theirs, or not.
-func (b *browser) scripts(run bool) {
+// enableScripts turns JavaScript on or off.
+func (b *browser) enableScripts(run bool) {
 	b.t.Helper()
 	if _, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: !run}); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-// text is what a reader sees of an element.
+// text returns the visible text of an element.
 func (b *browser) text(selector string) string {
 	b.t.Helper()
 	return get(b, chromedp.Evaluate[string](fmt.Sprintf(`document.querySelector(%q)?.innerText ?? ""`, selector)))
@@ -101,7 +105,7 @@ func (b *browser) text(selector string) string {
 
 func (b *browser) shows(selector, want string) {
 	b.t.Helper()
-	Eventually(b.t, func() error {
+	clustertest.Eventually(b.t, func() error {
 		if got := b.text(selector); !strings.Contains(got, want) {
 			return fmt.Errorf("%s shows %q, not %q", selector, got, want)
 		}
@@ -109,8 +113,8 @@ func (b *browser) shows(selector, want string) {
 	})
 }
 
-// shot keeps a picture of the whole page as an artifact of the test.
-func (b *browser) shot(t *testing.T, name, scheme string) {
+// screenshot saves an image of the whole page as a test artifact.
+func (b *browser) screenshot(t *testing.T, name, scheme string) {
 	t.Helper()
 	media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
 	if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
@@ -121,11 +125,11 @@ func (b *browser) shot(t *testing.T, name, scheme string) {
 	if err := os.WriteFile(path, png, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	t.Log("picture:", path)
+	t.Log("screenshot:", path)
 }
 
-// named checks that assistive tools have a name for all that can be used.
-func (b *browser) named() {
+// checkAccessibleNames checks that every control, image and region has an accessible name.
+func (b *browser) checkAccessibleNames() {
 	b.t.Helper()
 	tree, err := chromedp.Call(b.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	if err != nil {
@@ -146,13 +150,14 @@ func (b *browser) named() {
 		}
 	}
 	if seen < 8 {
-		b.t.Errorf("only %d things that can be used", seen)
+		b.t.Errorf("only %d elements were checked", seen)
 	}
 }
 
 func TestStatusPage(t *testing.T) {
 	const search = chromedp.CSS("#prefix")
-	c := Start(t, 3, timeouts("5s")...) // one leader all along
+	// Long timeouts keep one leader throughout.
+	c := clustertest.Start(t, 3, "--heartbeat-timeout", "5s", "--election-timeout", "5s", "--leader-lease-timeout", "5s")
 	b := openBrowser(t)
 	leader := c.WaitLeader()
 	conn := leader.Dial()
@@ -174,7 +179,7 @@ func TestStatusPage(t *testing.T) {
 	b.shows("#locks", hot)
 	b.shows("#locks", "billing/<b>host-7</b>")
 
-	// It updates by itself, and leaves what is typed and focused alone.
+	// The page refreshes itself, and preserves the input and the focus.
 	b.do(chromedp.Focus(search), chromedp.SendKeys(search, "invoices/"))
 	b.shows("#locks-title", "invoices/ 12")
 	conn.Lock("invoices/2026/13", 60)
@@ -189,21 +194,21 @@ func TestStatusPage(t *testing.T) {
 	get(b, chromedp.Evaluate[bool](`document.activeElement.select(), true`))
 	b.do(chromedp.SendKeys(search, kb.Backspace+kb.Enter))
 	b.shows("#locks", hot)
-	b.named()
-	b.shot(t, "leader", "light")
-	b.shot(t, "leader", "dark")
+	b.checkAccessibleNames()
+	b.screenshot(t, "leader", "light")
+	b.screenshot(t, "leader", "dark")
 
-	// A lost node is the first thing that is said.
+	// A lost node appears in the health summary.
 	lost := c.Others(leader)[0]
 	lost.Kill()
 	b.shows(".health", "If one more node fails, the cluster stops.")
 	b.shows("table", "no answer")
-	b.shot(t, "degraded", "light")
+	b.screenshot(t, "degraded", "light")
 	b.checkClean()
 
-	// Another node's page, without any script.
+	// A follower's page, without JavaScript.
 	other := c.Others(leader)[1]
-	b.scripts(false)
+	b.enableScripts(false)
 	b.do(chromedp.Navigate("http://" + other.Admin + "/?prefix=invoices/"))
 	body := get(b, chromedp.OuterHTML(chromedp.CSS("html")))
 	for _, want := range []string{"This node follows", "invoices/2026/13", "Refresh</a>"} {
@@ -211,19 +216,19 @@ func TestStatusPage(t *testing.T) {
 			t.Errorf("without script the page lacks %q", want)
 		}
 	}
-	b.scripts(true)
-	b.shot(t, "follower", "dark")
+	b.enableScripts(true)
+	b.screenshot(t, "follower", "dark")
 	b.checkClean()
 
-	// And one that does not answer any more: the page says so and stays.
+	// When the node stops responding, the page reports that and keeps its content.
 	b.do(chromedp.Navigate("http://" + other.Admin + "/"))
 	other.Kill()
 	b.shows("#lost", "does not answer")
 	b.shows("#locks", "invoices/2026/13")
 }
 
-// checkClean fails if the browser has complained: an error in the script, something
-// the page's own policy forbids.
+// checkClean fails the test if the browser has logged a script error or a Content Security Policy
+// violation.
 func (b *browser) checkClean() {
 	b.t.Helper()
 	b.mu.Lock()
@@ -231,4 +236,13 @@ func (b *browser) checkClean() {
 	if len(b.problems) > 0 {
 		b.t.Error(errors.New(strings.Join(b.problems, "\n")))
 	}
+}
+
+func TestMain(m *testing.M) {
+	code := clustertest.Main(m)
+	if err := goleak.Find(); err != nil && code == 0 {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
 }
