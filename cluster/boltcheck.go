@@ -41,7 +41,7 @@ type boltFile struct {
 	buckets map[string]bool // names at the root
 }
 
-// checkBolt reads every page of the store that is in use. The error says what is
+// checkBolt checks every page of the store that is in use. The error says what is
 // wrong, not where the file is or what to do.
 func checkBolt(path string, wantBuckets ...string) error {
 	f, err := os.Open(path)
@@ -152,10 +152,39 @@ func (c *boltFile) load(pg uint64) ([]byte, error) {
 		c.seen[i] = true
 	}
 	page := make([]byte, (over+1)*size)
-	if _, err := c.f.ReadAt(page, int64(pg*size)); err != nil {
+	if err := c.readStructure(page, int64(pg*size)); err != nil {
 		return nil, fmt.Errorf("page %d: %w", pg, err)
 	}
 	return page, nil
+}
+
+// readStructure fills page from offset at, but skips plain values in a leaf's overflow. Those are log
+// entries, most of the file, and have a checksum that is verified when they are used.
+func (c *boltFile) readStructure(page []byte, at int64) error {
+	size := int(c.meta.pageSize)
+	if _, err := c.f.ReadAt(page[:size], at); err != nil || len(page) == size {
+		return err
+	}
+	flags, count := bo.Uint16(page[8:]), int(bo.Uint16(page[10:]))
+	if flags != boltLeaf || boltHeader+count*boltElem > size {
+		_, err := c.f.ReadAt(page, at)
+		return err
+	}
+	for i := range count {
+		key, value, err := boltElement(page, i, flags)
+		if err != nil {
+			return nil // checkPage reports it
+		}
+		off := boltHeader + i*boltElem
+		start, length := off+int(bo.Uint32(page[off+4:])), len(key)
+		if bo.Uint32(page[off:])&boltBucket != 0 {
+			length += len(value)
+		}
+		if _, err := c.f.ReadAt(page[start:start+length], at+int64(start)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root bool) error {

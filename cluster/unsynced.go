@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,9 @@ func (s *stores) rewriteUnsynced() error {
 	if err := s.doubtVote(); err != nil {
 		return err
 	}
-	paths := []string{filepath.Join(s.dir, boltName)}
+	if err := rewriteBoltMeta(filepath.Join(s.dir, boltName)); err != nil {
+		return err
+	}
 	if s.wal != nil {
 		files, err := os.ReadDir(filepath.Join(s.dir, walName)) // sorted, and so by index
 		if err != nil {
@@ -29,10 +32,7 @@ func (s *stores) rewriteUnsynced() error {
 			return fmt.Errorf("%s has no file with entries", filepath.Join(s.dir, walName))
 		}
 		// Those before the newest were synced when it began.
-		paths = append(paths, filepath.Join(s.dir, walName, files[len(files)-1].Name()))
-	}
-	for _, path := range paths {
-		if err := rewrite(path); err != nil {
+		if err := rewrite(filepath.Join(s.dir, walName, files[len(files)-1].Name())); err != nil {
 			return err
 		}
 	}
@@ -55,7 +55,25 @@ func (s *stores) doubtVote() error {
 
 // rewrite writes a file's content over itself, and syncs it. Pages of nothing but zeros are
 // left alone: nothing was written there.
-func rewrite(path string) error {
+func rewrite(path string) error { return rewritePrefix(path, math.MaxInt64) }
+
+// rewriteBoltMeta rewrites the two meta pages of a bbolt file. The rest is durable already: bbolt
+// writes a meta page only after a successful fsync of every page it refers to.
+func rewriteBoltMeta(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	meta, err := readBoltMeta(f, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	return rewritePrefix(path, 2*int64(meta.pageSize))
+}
+
+// rewritePrefix is rewrite for the first size bytes.
+func rewritePrefix(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -69,7 +87,7 @@ func rewrite(path string) error {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) {
+		if errors.Is(err, io.EOF) || err == nil && at+int64(n) >= size {
 			return f.Sync()
 		}
 		if err != nil {
