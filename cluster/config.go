@@ -60,6 +60,18 @@ type Config struct {
 	TrailingLogs      uint64        // entries kept behind a snapshot, for slow followers and for the snapshot before; >= 64
 	MaxAppendEntries  int           // entries per replication message; 1..1024
 
+	// SnapshotBytes bounds the log in bytes; 0 = in entries only, otherwise 64 KiB..1 TiB. A snapshot is
+	// also due after this many bytes of log, or twice the size of the last snapshot if that is more.
+	// Behind a snapshot the log keeps three times that amount, at most TrailingLogs entries, and always
+	// reaches back to the previous snapshot.
+	SnapshotBytes uint64
+	// StrictSnapshotInterval checks SnapshotBytes only once per SnapshotInterval instead of as the log
+	// grows. A SnapshotInterval other than the default implies it.
+	StrictSnapshotInterval bool
+	// StrictTrailingLogs keeps TrailingLogs entries whatever their size. A TrailingLogs other than the
+	// default implies it.
+	StrictTrailingLogs bool
+
 	StoreTimeout   time.Duration // a storage call that takes longer ends the node; 100 ms..1 min
 	ProposeTimeout time.Duration // after it a proposal's outcome is reported as unknown; >= 100 ms
 	PeerTimeout    time.Duration // I/O deadline of one message to a peer; >= ElectionTimeout; 0 = that, but at least 2 s
@@ -77,13 +89,12 @@ const maxPeers = 9
 // after a kill is well under a second with them on a LAN.
 func DefaultConfig() Config {
 	return Config{
-		LogStore:         LogStoreWAL,
-		ClusterName:      "holdfast",
-		HeartbeatTimeout: 250 * time.Millisecond,
-		CommitTimeout:    200 * time.Millisecond,
-		SnapshotInterval: 10 * time.Second,
-		// The log reaches back to the snapshot before the latest, should that one be damaged: also when
-		// up to 1,600 entries a second come until a due snapshot is noticed, within two intervals.
+		LogStore:          LogStoreWAL,
+		ClusterName:       "holdfast",
+		HeartbeatTimeout:  250 * time.Millisecond,
+		CommitTimeout:     200 * time.Millisecond,
+		SnapshotInterval:  10 * time.Second,
+		SnapshotBytes:     24 << 20,
 		SnapshotThreshold: 48 << 10,
 		TrailingLogs:      80 << 10,
 		MaxAppendEntries:  64,
@@ -100,7 +111,16 @@ func (c *Config) complete() {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, c.HeartbeatTimeout)
 	c.LeaderLeaseTimeout = cmp.Or(c.LeaderLeaseTimeout, c.HeartbeatTimeout)
 	c.PeerTimeout = cmp.Or(c.PeerTimeout, max(c.ElectionTimeout, 2*time.Second))
+	// The byte limits refine the defaults. They never override a value that the caller chose.
+	defaults := DefaultConfig()
+	c.StrictSnapshotInterval = c.StrictSnapshotInterval || c.SnapshotInterval != defaults.SnapshotInterval
+	c.StrictTrailingLogs = c.StrictTrailingLogs || c.TrailingLogs != defaults.TrailingLogs
 }
+
+// minTrailingLogs is the fewest entries that may stay behind a snapshot. With fewer than one
+// AppendEntries RPC carries, a follower whose last response was lost is offered a snapshot older than
+// its log, and raft then looks for the preceding entry in a log that no longer has it.
+func (c *Config) minTrailingLogs() uint64 { return uint64(max(c.MaxAppendEntries, 64)) }
 
 var nameRule = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
@@ -203,9 +223,10 @@ func (c Config) validateTimings() (errs []error) {
 	}
 	count("SnapshotThreshold", c.SnapshotThreshold, 1, 1<<32)
 	count("MaxAppendEntries", uint64(max(c.MaxAppendEntries, 0)), 1, 1024)
-	// Fewer than a message brings, and a node whose last answer was lost is offered a snapshot older than its log:
-	// raft then looks for the entry before in a log that no longer has it. That one is kept too: see raftConfig.
-	count("TrailingLogs", c.TrailingLogs, uint64(max(c.MaxAppendEntries, 64)), 1<<32)
+	count("TrailingLogs", c.TrailingLogs, c.minTrailingLogs(), 1<<32)
+	if b := c.SnapshotBytes; b != 0 && (b < 64<<10 || b > 1<<40) {
+		errs = append(errs, fmt.Errorf("SnapshotBytes is %d: use %d to %d, or 0 to bound the log in entries only", b, 64<<10, uint64(1<<40)))
+	}
 	count("MaxPeerConns", uint64(max(c.MaxPeerConns, 0)), 16, 4096)
 	return errs
 }

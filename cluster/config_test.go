@@ -51,6 +51,7 @@ func TestValidate(t *testing.T) {
 		{"SnapshotInterval", func(c *Config) { c.SnapshotInterval = 0 }},
 		{"SnapshotThreshold", func(c *Config) { c.SnapshotThreshold = 0 }},
 		{"TrailingLogs", func(c *Config) { c.TrailingLogs = 0 }},
+		{"SnapshotBytes", func(c *Config) { c.SnapshotBytes = 24 }},
 		{"MaxAppendEntries", func(c *Config) { c.MaxAppendEntries = -1 }},
 		{"StoreTimeout", func(c *Config) { c.StoreTimeout = 0 }},
 		{"ProposeTimeout", func(c *Config) { c.ProposeTimeout = 0 }},

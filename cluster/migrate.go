@@ -114,8 +114,8 @@ func (s *stores) boltToWAL(ctx context.Context) (n uint64, err error) {
 // leaveBolt puts a new bolt file in the place of the one with the log: that never gets smaller.
 // All in it but the log is kept, and that the log is in the segments.
 func (s *stores) leaveBolt() error {
-	values := map[string][]byte{string(keyLogStore): []byte(LogStoreWAL)}
-	for _, k := range [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand} {
+	values := map[string][]byte{}
+	for _, k := range stableKeys {
 		switch v, err := s.sealed.Get(k); {
 		case err == nil:
 			values[string(k)] = v
@@ -123,6 +123,7 @@ func (s *stores) leaveBolt() error {
 			return err
 		}
 	}
+	values[string(keyLogStore)] = []byte(LogStoreWAL)
 	return createBolt(filepath.Join(s.dir, boltName), values)
 }
 

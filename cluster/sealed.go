@@ -21,11 +21,17 @@ const maxWriteBuffer = 4 << 20
 
 var errSeal = errors.New("checksum does not match: the disk returned other bytes than were written; remove the data directory and let the node rejoin")
 
+// keyValues is the part of raft.StableStore that sealedStore builds on.
+type keyValues interface {
+	Get(k []byte) ([]byte, error)
+	Set(k, v []byte) error
+}
+
 // sealedStore keeps a checksum with everything it stores. Neither bbolt nor the
 // segments of the log have one that is looked at when an entry is read: a flipped bit
 // would come back as another term, vote or grant.
 type sealedStore struct {
-	kv   *raftboltdb.BoltStore
+	kv   keyValues
 	log  raft.LogStore // kv itself, or segments
 	mark *mark         // told of every write
 	room []byte        // for the copies that write makes; the log has one writer, and keeps none of them

@@ -34,6 +34,9 @@ const (
 // raft's own keys in the stable store, needed to see an interrupted bootstrap.
 var keyCurrentTerm, keyLastVoteTerm = []byte("CurrentTerm"), []byte("LastVoteTerm")
 
+// stableKeys lists every key of the stable store. A copy of the bbolt file keeps only these.
+var stableKeys = [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand, keyLogStore}
+
 // stores is everything a node has on disk, under one lock and one guard.
 type stores struct {
 	dir    string
@@ -43,6 +46,9 @@ type stores struct {
 	mark   *mark
 	sealed *sealedStore // what is below the following
 	guard  *guard
+
+	boltLog *boltLog    // takes over bolt if the log is in there; otherwise nil
+	metered *meteredLog // between sealed and the log store
 
 	early    earlyLog
 	replaced replacedLog   // around early
@@ -89,6 +95,12 @@ func (s *stores) open(cfg *Config, lg hclog.Logger, log *slog.Logger) (*identity
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
+	if s.wal == nil {
+		s.boltLog = &boltLog{db: s.bolt}
+		s.sealed.kv, s.sealed.log = s.boltLog, s.boltLog
+	}
+	s.metered = newMeteredLog(s.sealed.log, first, last, cfg.SnapshotBytes/checksPerThreshold, s.guard.starting.Load)
+	s.sealed.log = s.metered
 	if err := checkSnapshots(cfg.DataDir, first, last, log); err != nil {
 		return nil, err
 	}
@@ -104,7 +116,7 @@ func (s *stores) open(cfg *Config, lg hclog.Logger, log *slog.Logger) (*identity
 	s.stable = guardedStable{g: g, s: s.sealed}
 	s.early.guardedLog, s.early.others = guardedLog{g: g, s: s.sealed}, func() bool { return false }
 	s.replaced.earlyLog = &s.early
-	if s.logs, err = raft.NewLogCache(logCacheSize, &s.replaced); err != nil {
+	if s.logs, err = raft.NewLogCache(logCacheSize, trailingLog{&s.replaced, s, cfg}); err != nil {
 		return nil, err
 	}
 	if exists {
@@ -340,7 +352,10 @@ func (s *stores) closeNow() error {
 	if s.wal != nil {
 		errs = append(errs, s.wal.Close())
 	}
-	if s.bolt != nil {
+	if s.boltLog != nil {
+		db, _ := s.boltLog.current()
+		errs = append(errs, db.Close())
+	} else if s.bolt != nil {
 		errs = append(errs, s.bolt.Close())
 	}
 	if s.mark != nil {

@@ -18,6 +18,8 @@ type serveConfig struct {
 	frontend frontend.Config
 	security securityConfig
 
+	table *settings.Table // knows which settings were given
+
 	file       string // path of the configuration file
 	clientAddr string
 	adminAddr  string
@@ -47,6 +49,7 @@ func serveSettings(c *serveConfig) *settings.Table {
 	c.grace = 10 * time.Second
 
 	t := settings.New()
+	c.table = t
 	t.String(&c.file, "config", "file", "YAML file with any of the settings below").NoFile = true
 	identitySettings(t, c)
 	raftSettings(t, &c.node)
@@ -82,9 +85,10 @@ func raftSettings(t *settings.Table, n *cluster.Config) {
 	t.Duration(&n.ElectionTimeout, "election-timeout", "Time without a result after which an election is called again, twice as long each time, up to --peer-timeout; at least --heartbeat-timeout, and 0s is the same")
 	t.Duration(&n.LeaderLeaseTimeout, "leader-lease-timeout", "Time without a majority after which a leader steps down; from half of --heartbeat-timeout to all of it, and 0s is all")
 	t.Duration(&n.CommitTimeout, "commit-timeout", "How often an idle leader tells how far the log is committed")
-	t.Duration(&n.SnapshotInterval, "snapshot-interval", "How often to look whether a snapshot is due")
+	t.Duration(&n.SnapshotInterval, "snapshot-interval", "How often to check whether a snapshot is due. Unless this is set, --snapshot-bytes is also checked as the log grows")
 	t.Uint64(&n.SnapshotThreshold, "snapshot-threshold", "Log entries since the last snapshot that make one due")
-	t.Uint64(&n.TrailingLogs, "trailing-logs", "Log entries kept behind a snapshot, for nodes that lag, and for the snapshot before should this one be damaged: for that more than --snapshot-threshold and what comes in two --snapshot-interval")
+	t.Uint64(&n.SnapshotBytes, "snapshot-bytes", "Bytes of log since the last snapshot that make one due, or twice that snapshot's size if that is more; 0 bounds the log in entries only")
+	t.Uint64(&n.TrailingLogs, "trailing-logs", "Log entries kept behind a snapshot, for lagging followers and for falling back to the previous snapshot. If set, that many are kept whatever their size. Otherwise the log keeps at most three times the bytes that make a snapshot due, but always reaches back to the previous snapshot")
 	t.Int(&n.MaxAppendEntries, "max-append-entries", "Log entries in one replication message")
 	t.Duration(&n.StoreTimeout, "store-timeout", "A disk operation that takes longer ends the process with exit code 70")
 	t.Duration(&n.ProposeTimeout, "propose-timeout", "Time after which the fate of a log entry counts as unknown")
@@ -154,6 +158,7 @@ func (c *serveConfig) finish() error {
 			}
 		}
 	}
+	c.node.StrictSnapshotInterval, c.node.StrictTrailingLogs = !c.table.Assumed("snapshot-interval"), !c.table.Assumed("trailing-logs")
 	if err := c.node.Validate(); err != nil {
 		return configf("%s", flagNames(err.Error()))
 	}
