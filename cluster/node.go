@@ -179,6 +179,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.assemble(n.ctx) })
 	n.spawn(n.keepIdentity)
 	n.spawn(n.watchMainLoop)
+	n.spawn(n.compactLog)
 	n.spawn(n.noticeSilence)
 	return nil
 }
@@ -199,7 +200,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.LocalID = n.id.self.id()
 	c.HeartbeatTimeout, c.ElectionTimeout = n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout, c.CommitTimeout = n.cfg.LeaderLeaseTimeout, n.cfg.CommitTimeout
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = n.cfg.SnapshotInterval, n.cfg.SnapshotThreshold, n.cfg.TrailingLogs+1
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = n.cfg.SnapshotInterval, n.cfg.SnapshotThreshold, n.cfg.raftTrailingLogs()
 	c.MaxAppendEntries = n.cfg.MaxAppendEntries
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false // a removed node says so and waits; it does not vanish

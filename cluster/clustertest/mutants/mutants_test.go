@@ -112,6 +112,14 @@ var mutants = []mutant{
 	{"a diverged configuration is not noticed", "cluster/probe.go",
 		"n.comparePeerConfiguration(p.ans)", "_ = p.ans",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
+	// One corrupt snapshot costs the node its data directory.
+	{"compaction passes the previous snapshot", "cluster/compaction.go",
+		"min(keep, previous, ", "min(keep, max(previous, newest), ",
+		"./cluster", "TestLogReachesThePreviousSnapshot"},
+	// A node comes back with an entry that a new leader had replaced.
+	{"a stale copy replaces the bbolt file", "cluster/boltshrink.go",
+		"b.deletions != deletions", "b.deletions < deletions",
+		"./cluster", "TestShrinkLosesNothing"},
 	// Any client with a certificate can append to the log.
 	{"any certificate of the CA is a node's", "cluster/vouch.go",
 		"append(hosts, heard...)); err != nil", "append(hosts, heard...)); err != nil && !secure.IsNode(cert)",
