@@ -87,7 +87,7 @@ func TestLimits(t *testing.T) {
 	if strings.Contains(out, "| 0 timeouts") || strings.Contains(out, "| 0 grants") {
 		t.Error("nothing that waited was answered")
 	}
-	if n := strings.Count(out, "\n| "); n != 10 {
+	if n := strings.Count(out, "\n| "); n != 17 {
 		t.Errorf("%d rows", n)
 	}
 }

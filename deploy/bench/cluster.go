@@ -22,8 +22,8 @@ func (c cluster) stop() { c.running.stop() }
 
 // startCluster starts three nodes that may hold this many locks, and take any number
 // of sessions from here.
-func startCluster(ctx context.Context, s *setup, held int) (cluster, error) {
-	e := s.holdfast("--max-grants", strconv.Itoa(held+10_000), "--max-sessions-per-address", "0")
+func startCluster(ctx context.Context, s *setup, held int, flags ...string) (cluster, error) {
+	e := s.holdfast(append(flags, "--max-grants", strconv.Itoa(held+10_000), "--max-sessions-per-address", "0")...)
 	r, err := launch(ctx, e, s.dir, s.port, 512)
 	if err != nil {
 		return cluster{}, err

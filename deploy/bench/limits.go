@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -31,6 +32,7 @@ func limits(ctx context.Context, args []string, out, progress io.Writer) error {
 	t.setup.flags(flags)
 	flags.DurationVar(&t.duration, "duration", 10*time.Second, "how long to look at each")
 	flags.IntVar(&t.scale, "scale", 1, "do it with that many times fewer locks, acquires and sessions")
+	only := flags.String("only", "", "run only the parts whose name starts with this: renewed, idle, waiting, flooded, held, recovery-wal, recovery-bolt, lagging")
 	if err := t.parse(flags, args); err != nil {
 		return err
 	}
@@ -39,18 +41,33 @@ func limits(ctx context.Context, args []string, out, progress io.Writer) error {
 	}
 	defer t.clean()
 	dir := t.dir
-	for i, part := range []func(context.Context, cluster) error{t.renewed, t.idle, t.waiting, t.flooded, t.held} {
+	for _, part := range []struct {
+		name  string
+		run   func(context.Context, cluster) error
+		flags []string // of the nodes
+	}{
+		{"renewed", t.renewed, nil}, {"idle", t.idle, nil}, {"waiting", t.waiting, nil}, {"flooded", t.flooded, nil}, {"held", t.held, nil},
+		{"recovery-wal", t.recovered("wal"), []string{"--log-store", "wal"}},
+		{"recovery-bolt", t.recovered("bolt"), []string{"--log-store", "bolt"}},
+		{"lagging", t.lagging, nil},
+	} {
+		if !strings.HasPrefix(part.name, *only) {
+			continue
+		}
 		// Each with a new cluster: memory once used is not given back at once.
-		t.dir = filepath.Join(dir, strconv.Itoa(i))
-		c, err := startCluster(ctx, &t.setup, 1_000_000)
+		t.dir = filepath.Join(dir, part.name)
+		c, err := startCluster(ctx, &t.setup, 1_000_000, part.flags...)
 		if err != nil {
 			return err
 		}
-		err = part(ctx, c)
+		err = part.run(ctx, c)
 		c.stop()
 		if err != nil {
 			return err
 		}
+	}
+	if len(t.table) == 1 {
+		return fmt.Errorf("-only %q matches no part: -help lists them", *only)
 	}
 	markdown(out, t.table)
 	fmt.Fprintf(out, "\n%s\n", machine())
@@ -227,13 +244,26 @@ func (t *trial) held(ctx context.Context, c cluster) error {
 	what := fmt.Sprintf("%d locks held", n)
 	t.add("under 250 MB", what+": largest node", "%.0f MB", most/1e6)
 	t.add("within 20 %", what+": throughput", "%.0f/s, %.0f/s without them", full, empty)
-	took, err := t.restart(ctx, c)
+	down, err := c.killFollower(ctx)
+	if err != nil {
+		return err
+	}
+	took, err := c.startUntilReady(ctx, down)
 	t.add("under 5 s", what+": a killed follower ready again after", "%.1f s", took.Seconds())
 	return err
 }
 
-// restart kills a follower, starts it, and waits until it says that it is ready.
-func (t *trial) restart(ctx context.Context, c cluster) (time.Duration, error) {
+// dev runs a subcommand of "holdfast dev" on the cluster.
+func (c cluster) dev(ctx context.Context, args ...string) error {
+	args = append(append([]string{"dev"}, args...), "--base-port", strconv.Itoa(c.port), "--data-dir", c.data)
+	if out, err := exec.CommandContext(ctx, c.holdfast.path, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("holdfast dev %s: %w: %s", args[1], err, out)
+	}
+	return nil
+}
+
+// killFollower kills a follower and returns its index.
+func (c cluster) killFollower(ctx context.Context) (int, error) {
 	nodes, err := c.nodes(ctx)
 	if err != nil {
 		return 0, err
@@ -242,22 +272,16 @@ func (t *trial) restart(ctx context.Context, c cluster) (time.Duration, error) {
 	for nodes[at].leads {
 		at++
 	}
-	dev := func(args ...string) error {
-		args = append(append([]string{"dev"}, args...), "--base-port", strconv.Itoa(c.port), "--data-dir", c.data)
-		if out, err := exec.CommandContext(ctx, c.holdfast.path, args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("holdfast dev %s: %w: %s", args[1], err, out)
-		}
-		return nil
-	}
-	name := "n" + strconv.Itoa(at+1)
-	if err := dev("stop", name, "--signal", "KILL"); err != nil {
+	return at, c.dev(ctx, "stop", nodeName(at), "--signal", "KILL")
+}
+
+// startUntilReady starts a stopped node and returns how long it took to report ready.
+func (c cluster) startUntilReady(ctx context.Context, at int) (time.Duration, error) {
+	name, start := nodeName(at), time.Now()
+	if err := c.dev(ctx, "start", name); err != nil {
 		return 0, err
 	}
-	start := time.Now()
-	if err := dev("start", name); err != nil {
-		return 0, err
-	}
-	err = c.eventually(ctx, func(ctx context.Context) error {
+	err := c.eventually(ctx, func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.addrs(2)[at]+"/readyz", nil)
 		if err != nil {
 			return err
