@@ -92,15 +92,6 @@ spec:
             # Unused memory is given back before the limit below is reached.
             - name: GOMEMLIMIT
               value: 900MiB
-            # The log is bounded in entries: those since the last snapshot and those kept behind it.
-            # Under full load an entry has 1,024 operations and some 95 kB, so that is 3 GB; it never has
-            # much more than 128 kB.
-            - name: HOLDFAST_SNAPSHOT_INTERVAL
-              value: 5s
-            - name: HOLDFAST_SNAPSHOT_THRESHOLD
-              value: "8192"
-            - name: HOLDFAST_TRAILING_LOGS
-              value: "24576"
           ports:
             - name: client
               containerPort: 7420
@@ -153,4 +144,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi # a full disk ends the node: see HOLDFAST_TRAILING_LOGS
+            storage: 10Gi # a full disk ends the node: see "Sizes" in deploy/README.md
