@@ -1,0 +1,240 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// faultyNode is a testNode that several goroutines stop, start, stall and inspect.
+type faultyNode struct {
+	*testNode // guarded by lifecycle, except cfg
+
+	lifecycle  sync.Mutex   // held from a stop to the next start
+	inspection sync.RWMutex // read-locked while the process's stores are read
+	process    atomic.Pointer[nodeProcess]
+	server     atomic.Value // raft.ServerID of the current data directory
+	stallUntil atomic.Pointer[time.Time]
+}
+
+// nodeProcess is a node from one start to the next stop.
+type nodeProcess struct {
+	*Node
+	front *tracker
+}
+
+func (r *raftFaultRun) startNode(fn *faultyNode) {
+	var node *Node
+	started := make(chan struct{})
+	term := func() uint64 {
+		if <-started; node == nil {
+			return 0
+		}
+		return node.raft.Load().CurrentTerm()
+	}
+	fn.opt.trans = func(p *peerTransport) raft.Transport {
+		return &faultyTransport{peerTransport: p, network: r.network, check: r.check, self: fn.cfg.NodeID, term: term}
+	}
+	fn.opt.hook = func(op string, _ uint64, after bool) error { r.stallDisk(fn, op, after); return nil }
+	err := fn.tryStart()
+	node = fn.n
+	close(started)
+	if err != nil {
+		r.violated("%s does not start: %v", fn.cfg.NodeID, err)
+		return
+	}
+	fn.server.Store(node.id.self.id())
+	fn.process.Store(&nodeProcess{node, fn.f})
+	r.network.signal(fn.cfg.NodeID, onRestart)
+}
+
+func (r *raftFaultRun) stopNode(fn *faultyNode, graceful bool) {
+	fn.inspection.Lock()
+	p := fn.process.Swap(nil)
+	fn.inspection.Unlock()
+	if p == nil {
+		return
+	}
+	if graceful {
+		fn.shutdown()
+	} else {
+		fn.kill()
+	}
+	r.checkNotFailed(p)
+}
+
+func (r *raftFaultRun) checkNotFailed(p *nodeProcess) {
+	select {
+	case err := <-p.Failed():
+		r.violated("%s fail-stopped: %v", p.cfg.NodeID, err)
+	default:
+	}
+}
+
+// stallDisk blocks a write while the node's disk is stalled.
+func (r *raftFaultRun) stallDisk(fn *faultyNode, op string, after bool) {
+	until := fn.stallUntil.Load()
+	if until == nil || time.Now().After(*until) || strings.HasPrefix(op, "read") || strings.HasPrefix(op, "list") {
+		return
+	}
+	if !after {
+		r.covered.add("stalled writes")
+	}
+	r.network.signal(fn.cfg.NodeID, onDiskStall)
+	sleepCtx(r.faults, time.Until(*until))
+}
+
+// inspectNode calls f if the node runs. A failed store ends its caller's goroutine, so f gets its own.
+func (r *raftFaultRun) inspectNode(fn *faultyNode, f func(*Node)) {
+	fn.inspection.RLock()
+	defer fn.inspection.RUnlock()
+	if p := fn.process.Load(); p != nil {
+		var wg sync.WaitGroup
+		wg.Go(func() { f(p.Node) })
+		wg.Wait()
+		r.checkNotFailed(p)
+	}
+}
+
+// leaders returns the nodes that serve. All but one of them are deposed and do not know it yet.
+func (r *raftFaultRun) leaders() (found []*nodeProcess) {
+	for _, fn := range r.nodes {
+		if p := fn.process.Load(); p != nil {
+			if _, leads := p.front.current(); leads {
+				found = append(found, p)
+			}
+		}
+	}
+	return found
+}
+
+// leader returns the serving node with the highest term, or nil.
+func (r *raftFaultRun) leader() (newest *nodeProcess) {
+	for _, p := range r.leaders() {
+		if newest == nil || p.raft.Load().CurrentTerm() > newest.raft.Load().CurrentTerm() {
+			newest = p
+		}
+	}
+	return newest
+}
+
+// execute runs one step of the schedule, and returns when its fault is over.
+func (r *raftFaultRun) execute(s faultStep) {
+	lead := r.leader()
+	if s.node == currentLeader {
+		s.node = slices.IndexFunc(r.nodes, func(fn *faultyNode) bool { return lead != nil && fn.cfg.NodeID == lead.cfg.NodeID })
+		if s.node < 0 {
+			return
+		}
+	}
+	fn := r.nodes[s.node]
+	r.log.Info("fault", "step", s.String())
+	switch s.kind {
+	case stepRPCs, stepPartition:
+		r.network.impose(r.linkFault(s), s.lasts)
+	case stepStall:
+		until := time.Now().Add(s.lasts)
+		fn.stallUntil.Store(&until)
+	case stepKill, stepShutdown:
+		r.restart(fn, s)
+	case stepTransfer:
+		if lead != nil && lead.cfg.NodeID != fn.cfg.NodeID && lead.HandOver(r.faults, fn.cfg.NodeID) == nil {
+			r.covered.add(string(s.kind))
+		}
+	case stepMembership, stepWipe:
+		if lead == nil || !r.operator.TryLock() {
+			return
+		}
+		defer r.operator.Unlock()
+		if s.kind == stepMembership {
+			r.changeMembership(lead, fn)
+		} else if r.survivesWipe(lead) {
+			r.restart(fn, s)
+		}
+	}
+}
+
+func (r *raftFaultRun) linkFault(s faultStep) *linkFault {
+	side := map[string]bool{r.nodes[s.node].cfg.NodeID: true}
+	for _, other := range s.others {
+		side[r.nodes[other].cfg.NodeID] = true
+	}
+	crosses := func(from, to string) bool {
+		return side[from] != side[to] && (s.direction == bothWays || side[to] == (s.direction == inbound))
+	}
+	if s.kind == stepPartition {
+		r.covered.add(string(s.kind))
+		return &linkFault{action: actDropRequest, chance: 1, matches: func(from, to string, _ rpcKind) bool { return crosses(from, to) }}
+	}
+	return &linkFault{action: s.action, chance: s.chance, matches: func(from, to string, kind rpcKind) bool {
+		return crosses(from, to) && slices.Contains(s.rpcs, kind)
+	}}
+}
+
+func (r *raftFaultRun) restart(fn *faultyNode, s faultStep) {
+	if !fn.lifecycle.TryLock() {
+		return
+	}
+	defer fn.lifecycle.Unlock()
+	r.stopNode(fn, s.kind == stepShutdown)
+	if s.kind == stepWipe {
+		fn.wipe()
+	}
+	sleepCtx(r.faults, s.lasts)
+	r.startNode(fn)
+	r.covered.add(string(s.kind))
+}
+
+// minVoters is the fewest voters with which a cluster survives the loss of a data directory.
+const minVoters = 3
+
+// members describes a leader's configuration: each node's suffrage, the number of voters, and
+// whether it still has a server whose data directory was wiped.
+func (r *raftFaultRun) members(lead *nodeProcess) (suffrage map[*faultyNode]raft.ServerSuffrage, voters int, wiped bool) {
+	suffrage = map[*faultyNode]raft.ServerSuffrage{}
+	for _, s := range lead.raft.Load().GetConfiguration().Configuration().Servers {
+		i := slices.IndexFunc(r.nodes, func(fn *faultyNode) bool { return fn.server.Load() == s.ID })
+		if i < 0 {
+			wiped = true
+			continue
+		}
+		if suffrage[r.nodes[i]] = s.Suffrage; s.Suffrage == raft.Voter {
+			voters++
+		}
+	}
+	return suffrage, voters, wiped
+}
+
+// survivesWipe reports whether the committed configuration keeps its quorum without any one node.
+func (r *raftFaultRun) survivesWipe(lead *nodeProcess) bool {
+	term := lead.raft.Load().CurrentTerm()
+	_, voters, wiped := r.members(lead)
+	// An entry that commits in the same term commits the configuration before it.
+	return voters >= minVoters && !wiped && r.clients.propose(r.faults, lead) && lead.raft.Load().CurrentTerm() == term
+}
+
+// changeMembership removes the node if the cluster can spare a voter, and otherwise brings some
+// node one step closer to voting. A refusal is not an error: faults are in progress.
+func (r *raftFaultRun) changeMembership(lead *nodeProcess, fn *faultyNode) {
+	ctx, cancel := context.WithTimeout(r.faults, time.Second)
+	defer cancel()
+	suffrage, voters, _ := r.members(lead)
+	if s, member := suffrage[fn]; member && s == raft.Voter && voters > max(minVoters, r.plan.size-1) {
+		_ = lead.RemoveMember(ctx, fn.cfg.NodeID)
+		return
+	}
+	for _, fn := range append([]*faultyNode{fn}, r.nodes...) {
+		if s, member := suffrage[fn]; !member {
+			_ = lead.AddMember(ctx, fn.cfg.NodeID, fn.cfg.PeerAddr)
+			return
+		} else if s != raft.Voter {
+			_ = lead.PromoteMember(ctx, fn.cfg.NodeID)
+			return
+		}
+	}
+}

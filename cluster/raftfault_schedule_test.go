@@ -1,0 +1,194 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+// faultPlan is all that a seed decides: the cluster, its settings, and the schedule of faults.
+// Each seed enables its own subset of the faults, at its own rates (swarm testing): with all of
+// them always on, the frequent ones would hide the states that the rare ones need.
+type faultPlan struct {
+	seed  uint64
+	size  int // initial voters; one more node joins and leaves
+	store string
+
+	heartbeatTimeout  time.Duration
+	snapshotThreshold uint64
+	maxAppendEntries  int
+	thinkTime         time.Duration // mean pause of a client between proposals
+	padding           int           // no-op operations per entry, to fill WAL segments
+
+	snapshotPause time.Duration // longest pause within a snapshot transfer
+	releaseOn     []netEvent    // what a held RPC may wait for
+
+	steps []faultStep // ordered by time
+}
+
+type stepKind string
+
+const (
+	stepRPCs       stepKind = "rpc fault"
+	stepPartition  stepKind = "partition"
+	stepStall      stepKind = "fsync stall"
+	stepKill       stepKind = "kill"
+	stepShutdown   stepKind = "shutdown"
+	stepTransfer   stepKind = "leadership transfer"
+	stepMembership stepKind = "add or remove"
+	stepWipe       stepKind = "wipe"
+)
+
+// currentLeader as a step's node means the node that leads when the step begins.
+const currentLeader = -1
+
+// faultStep is one fault of the schedule.
+type faultStep struct {
+	at, lasts time.Duration
+	kind      stepKind
+	node      int
+
+	direction linkDirection // stepRPCs, stepPartition
+	rpcs      []rpcKind     // stepRPCs
+	action    rpcAction     // stepRPCs
+	chance    float64       // stepRPCs: that an RPC is affected
+	others    []int         // stepPartition: the nodes on the same side as node
+}
+
+type linkDirection string
+
+const (
+	inbound  linkDirection = "to"
+	outbound linkDirection = "from"
+	bothWays linkDirection = "to and from"
+)
+
+func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// someOf returns a random subset that is not empty.
+func someOf[T any](rng *rand.Rand, choices ...T) []T {
+	for {
+		if some := slices.DeleteFunc(slices.Clone(choices), func(T) bool { return rng.IntN(2) == 0 }); len(some) > 0 {
+			return some
+		}
+	}
+}
+
+// newFaultPlan derives a plan from the seed. Any four consecutive seeds cover both sizes on both
+// log stores, unless store names one. A longer schedule begins with the shorter one.
+func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
+	const ms = time.Millisecond
+	rng := rand.New(rand.NewPCG(seed, 0))
+	p := &faultPlan{
+		seed:              seed,
+		size:              []int{3, 5}[seed/2%2],
+		store:             cmp.Or(store, []string{LogStoreBolt, LogStoreWAL}[seed%2]),
+		heartbeatTimeout:  oneOf(rng, 150*ms, 250*ms),
+		snapshotThreshold: oneOf[uint64](rng, 4, 16, 64),
+		maxAppendEntries:  oneOf(rng, 8, 64, 64),
+		thinkTime:         oneOf(rng, 20*ms, 40*ms, 80*ms),
+		snapshotPause:     oneOf(rng, 0, 30*ms, 100*ms, 400*ms),
+		releaseOn:         someOf(rng, netEvents...),
+	}
+	// raft-wal serves compacted entries until their segment is sealed, so a leader with a small
+	// log rarely has to send a snapshot.
+	if padded := rng.IntN(2) == 0; padded && p.store == LogStoreWAL {
+		p.padding = 48
+	}
+	for i, class := range []struct {
+		kind     stepKind
+		enabled  float64         // share of the seeds
+		interval []time.Duration // mean time between two steps; the seed picks one
+		longest  time.Duration
+	}{
+		{stepRPCs, 1, []time.Duration{200 * ms, 600 * ms}, 3000 * ms},
+		{stepMembership, 0.85, []time.Duration{40 * ms, 150 * ms, 600 * ms}, 0},
+		{stepPartition, 0.5, []time.Duration{1500 * ms, 4000 * ms}, 1500 * ms},
+		{stepStall, 0.5, []time.Duration{700 * ms, 3000 * ms}, 1200 * ms},
+		{stepKill, 0.5, []time.Duration{1000 * ms, 4000 * ms}, 1000 * ms},
+		{stepShutdown, 0.3, []time.Duration{2000 * ms, 5000 * ms}, 1000 * ms},
+		{stepTransfer, 0.6, []time.Duration{300 * ms, 2000 * ms}, 0},
+		{stepWipe, 0.5, []time.Duration{1500 * ms, 4000 * ms}, 300 * ms},
+	} {
+		rng := rand.New(rand.NewPCG(seed, uint64(i+1)))
+		if rng.Float64() < class.enabled {
+			p.addSteps(rng, class.kind, oneOf(rng, class.interval...), class.longest, length)
+		}
+	}
+	slices.SortStableFunc(p.steps, func(a, b faultStep) int { return cmp.Compare(a.at, b.at) })
+	return p
+}
+
+// addSteps adds steps of one kind as a Poisson process.
+func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, interval, longest, length time.Duration) {
+	// Held RPCs reach the most states, so some seeds have no other action.
+	actions := oneOf(rng, []rpcAction{actHold}, someOf(rng, rpcActions...), someOf(rng, rpcActions...))
+	leaderShare := oneOf(rng, 0, 0, 0.2, 0.5)
+	// With few targets, a quorum stays healthy and the targets fall far behind.
+	targets := rng.Perm(p.size + 1)
+	if kind != stepTransfer && kind != stepMembership {
+		targets = targets[:oneOf(rng, 1, 2, p.size+1)]
+	}
+	for at := time.Duration(0); ; {
+		if at += time.Duration(rng.ExpFloat64() * float64(interval)); at >= length {
+			return
+		}
+		s := faultStep{at: at, kind: kind, node: oneOf(rng, targets...), lasts: time.Duration(rng.Float64() * float64(longest))}
+		if rng.Float64() < leaderShare && kind != stepTransfer && kind != stepMembership {
+			s.node = currentLeader
+		}
+		switch kind {
+		case stepRPCs:
+			s.direction, s.action, s.chance = oneOf(rng, inbound, inbound, outbound, bothWays), oneOf(rng, actions...), oneOf(rng, 0.1, 0.5, 1, 1)
+			// AppendEntries alone makes a follower fall behind while it keeps its leader.
+			s.rpcs = oneOf(rng, []rpcKind{rpcAppend}, someOf(rng, rpcKinds...))
+		case stepPartition:
+			s.direction = oneOf(rng, inbound, outbound, bothWays, bothWays)
+			s.others = rng.Perm(p.size + 1)[:rng.IntN(p.size/2+1)]
+		}
+		p.steps = append(p.steps, s)
+	}
+}
+
+func (p *faultPlan) String() string {
+	return fmt.Sprintf("seed %d: %d+1 nodes on %s, heartbeat timeout %v, snapshot threshold %d, %d entries per RPC, "+
+		"think time %v, padding %d, snapshot pauses up to %v, held RPCs released on %q",
+		p.seed, p.size, p.store, p.heartbeatTimeout, p.snapshotThreshold, p.maxAppendEntries, p.thinkTime, p.padding, p.snapshotPause, p.releaseOn)
+}
+
+// schedule lists the steps that begin before the given time.
+func (p *faultPlan) schedule(until time.Duration) string {
+	var b strings.Builder
+	for _, s := range p.steps {
+		if s.at <= until {
+			fmt.Fprintf(&b, "%7.3fs %v\n", s.at.Seconds(), s)
+		}
+	}
+	return b.String()
+}
+
+func (s faultStep) String() string {
+	name := func(node int) string {
+		if node == currentLeader {
+			return "the leader"
+		}
+		return fmt.Sprint("n", node+1)
+	}
+	text := fmt.Sprintf("%s: %s", s.kind, name(s.node))
+	switch s.kind {
+	case stepRPCs:
+		text = fmt.Sprintf("%s: %.0f%% of %v %s %s", s.action, 100*s.chance, s.rpcs, s.direction, name(s.node))
+	case stepPartition:
+		text = fmt.Sprintf("%s: no RPCs %s %s", s.kind, s.direction, name(s.node))
+		for _, other := range s.others {
+			text += "+" + name(other)
+		}
+	}
+	if s.lasts > 0 {
+		text += fmt.Sprint(" for ", s.lasts.Round(time.Millisecond))
+	}
+	return text
+}
