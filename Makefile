@@ -58,6 +58,7 @@ test-long:
 	$(GO) test -tags $(TAGS) -count=1 -run TestHangingDiskOfTheLeader -v ./cluster -diskhangs 10 -parallel 5
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run TestNthStoreOperationFails -v ./cluster -storefaults 200
 	$(GO) test -tags $(TAGS) -count=1 -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30s
+	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 10m -raftfault.length 15s
 	$(GO) test -tags $(TAGS) -count=1 -run TestClientSoak -v -race ./cluster/clustertest -client-soak 60s
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestClientMutants -v ./cluster/clustertest/mutants -client
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -race -v -run 'TestCancelRacesGrant|TestCutAtEveryByte' ./cluster/clustertest -scale long
@@ -73,6 +74,7 @@ soak:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run TestPowerCut -v ./cluster -powercuts 2000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestHangingDiskOfTheLeader -v ./cluster -diskhangs 100 -parallel 5
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30m
+	$(GO) test -tags $(TAGS) -count=1 -timeout 5h -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 4h -raftfault.length 30s
 	$(GO) test -count=1 -timeout 2h -run TestReplicasAgree -v ./fsm -ops 100000000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 12h -race -v -run TestCancelRacesGrant ./cluster/clustertest -scale soak
 	$(GO) test -tags $(TAGS) -count=1 -timeout 72h -v -parallel 2 ./cluster/clustertest -scale soak -harm 30s -slack 500ms
