@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -152,7 +153,7 @@ func (r *raftFaultRun) execute(s faultStep) {
 		}
 		defer r.operator.Unlock()
 		if s.kind == stepMembership {
-			r.changeMembership(lead, fn)
+			r.changeMembership(lead, s.node)
 		} else if r.survivesWipe(lead) {
 			r.restart(fn, s)
 		}
@@ -218,23 +219,28 @@ func (r *raftFaultRun) survivesWipe(lead *nodeProcess) bool {
 	return voters >= minVoters && !wiped && r.clients.propose(r.faults, lead) && lead.raft.Load().CurrentTerm() == term
 }
 
-// changeMembership removes the node if the cluster can spare a voter, and otherwise brings some
-// node one step closer to voting. A refusal is not an error: faults are in progress.
-func (r *raftFaultRun) changeMembership(lead *nodeProcess, fn *faultyNode) {
+// changeMembership adds, promotes or removes the node; if it is a voter that the cluster cannot
+// spare, the next node instead. A refusal is not an error: faults are in progress.
+func (r *raftFaultRun) changeMembership(lead *nodeProcess, node int) {
 	ctx, cancel := context.WithTimeout(r.faults, time.Second)
 	defer cancel()
 	suffrage, voters, _ := r.members(lead)
-	if s, member := suffrage[fn]; member && s == raft.Voter && voters > max(minVoters, r.plan.size-1) {
-		_ = lead.RemoveMember(ctx, fn.cfg.NodeID)
-		return
-	}
-	for _, fn := range append([]*faultyNode{fn}, r.nodes...) {
-		if s, member := suffrage[fn]; !member {
-			_ = lead.AddMember(ctx, fn.cfg.NodeID, fn.cfg.PeerAddr)
-			return
-		} else if s != raft.Voter {
-			_ = lead.PromoteMember(ctx, fn.cfg.NodeID)
-			return
+	for _, fn := range slices.Concat(r.nodes[node:], r.nodes[:node]) {
+		id := fn.cfg.NodeID
+		switch s, member := suffrage[fn]; {
+		case !member:
+			_ = lead.AddMember(ctx, id, fn.cfg.PeerAddr)
+		case s != raft.Voter:
+			if lead.PromoteMember(ctx, id) != nil && rand.N(4) == 0 {
+				_ = lead.RemoveMember(ctx, id)
+			}
+		case voters <= max(minVoters, r.plan.size-1):
+			continue
+		case id == lead.cfg.NodeID && !r.plan.has(stepTransfer):
+			continue // removing the leader would be a leadership transfer
+		default:
+			_ = lead.RemoveMember(ctx, id)
 		}
+		return
 	}
 }

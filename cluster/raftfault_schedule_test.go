@@ -24,7 +24,7 @@ type faultPlan struct {
 	padding           int           // no-op operations per entry, to fill WAL segments
 
 	snapshotPause time.Duration // longest pause within a snapshot transfer
-	releaseOn     []netEvent    // what a held RPC may wait for
+	releaseOn     []netEvent    // a held RPC waits for one of these; duplicates add weight
 
 	steps []faultStep // ordered by time
 }
@@ -90,14 +90,17 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 		snapshotThreshold: oneOf[uint64](rng, 4, 16, 64),
 		maxAppendEntries:  oneOf(rng, 8, 64, 64),
 		thinkTime:         oneOf(rng, 20*ms, 40*ms, 80*ms),
-		snapshotPause:     oneOf(rng, 0, 30*ms, 100*ms, 400*ms),
-		releaseOn:         someOf(rng, netEvents...),
+		snapshotPause:     oneOf(rng, 0, 30*ms, 100*ms, 100*ms, 400*ms),
+		releaseOn:         append(someOf(rng, netEvents...), oneOf(rng, onTimer, onSnapshotArriving, onSnapshotArriving, onNewTerm)),
 	}
 	// raft-wal serves compacted entries until their segment is sealed, so a leader with a small
 	// log rarely has to send a snapshot.
 	if padded := rng.IntN(2) == 0; padded && p.store == LogStoreWAL {
 		p.padding = 48
 	}
+	// With few targets and few kinds of faults, a quorum keeps committing and the targets fall far
+	// behind. With many, the cluster goes from one election to the next.
+	targets, breadth := rng.Perm(p.size + 1)[:oneOf(rng, 1, 1, 2, p.size+1)], oneOf(rng, 0.15, 0.4, 0.8)
 	for i, class := range []struct {
 		kind     stepKind
 		enabled  float64         // share of the seeds
@@ -105,17 +108,17 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 		longest  time.Duration
 	}{
 		{stepRPCs, 1, []time.Duration{200 * ms, 600 * ms}, 3000 * ms},
-		{stepMembership, 0.85, []time.Duration{40 * ms, 150 * ms, 600 * ms}, 0},
-		{stepPartition, 0.5, []time.Duration{1500 * ms, 4000 * ms}, 1500 * ms},
-		{stepStall, 0.5, []time.Duration{700 * ms, 3000 * ms}, 1200 * ms},
-		{stepKill, 0.5, []time.Duration{1000 * ms, 4000 * ms}, 1000 * ms},
-		{stepShutdown, 0.3, []time.Duration{2000 * ms, 5000 * ms}, 1000 * ms},
-		{stepTransfer, 0.6, []time.Duration{300 * ms, 2000 * ms}, 0},
-		{stepWipe, 0.5, []time.Duration{1500 * ms, 4000 * ms}, 300 * ms},
+		{stepMembership, 0.9, []time.Duration{30 * ms, 100 * ms, 500 * ms}, 0},
+		{stepPartition, breadth, []time.Duration{1500 * ms, 4000 * ms}, 1500 * ms},
+		{stepStall, breadth, []time.Duration{700 * ms, 3000 * ms}, 1200 * ms},
+		{stepKill, breadth, []time.Duration{1000 * ms, 4000 * ms}, 1000 * ms},
+		{stepShutdown, breadth, []time.Duration{2000 * ms, 5000 * ms}, 1000 * ms},
+		{stepTransfer, breadth, []time.Duration{300 * ms, 2000 * ms}, 0},
+		{stepWipe, breadth, []time.Duration{1500 * ms, 4000 * ms}, 300 * ms},
 	} {
 		rng := rand.New(rand.NewPCG(seed, uint64(i+1)))
 		if rng.Float64() < class.enabled {
-			p.addSteps(rng, class.kind, oneOf(rng, class.interval...), class.longest, length)
+			p.addSteps(rng, class.kind, targets, oneOf(rng, class.interval...), class.longest, length)
 		}
 	}
 	slices.SortStableFunc(p.steps, func(a, b faultStep) int { return cmp.Compare(a.at, b.at) })
@@ -123,34 +126,39 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 }
 
 // addSteps adds steps of one kind as a Poisson process.
-func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, interval, longest, length time.Duration) {
+func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, targets []int, interval, longest, length time.Duration) {
 	// Held RPCs reach the most states, so some seeds have no other action.
 	actions := oneOf(rng, []rpcAction{actHold}, someOf(rng, rpcActions...), someOf(rng, rpcActions...))
 	leaderShare := oneOf(rng, 0, 0, 0.2, 0.5)
-	// With few targets, a quorum stays healthy and the targets fall far behind.
-	targets := rng.Perm(p.size + 1)
-	if kind != stepTransfer && kind != stepMembership {
-		targets = targets[:oneOf(rng, 1, 2, p.size+1)]
+	// Faults of AppendEntries alone make a follower fall behind while it keeps its leader.
+	appendShare := oneOf(rng, 0, 0.5, 1)
+	if kind == stepTransfer || kind == stepMembership {
+		targets, leaderShare = rng.Perm(p.size+1), 0
 	}
 	for at := time.Duration(0); ; {
 		if at += time.Duration(rng.ExpFloat64() * float64(interval)); at >= length {
 			return
 		}
 		s := faultStep{at: at, kind: kind, node: oneOf(rng, targets...), lasts: time.Duration(rng.Float64() * float64(longest))}
-		if rng.Float64() < leaderShare && kind != stepTransfer && kind != stepMembership {
+		if rng.Float64() < leaderShare {
 			s.node = currentLeader
 		}
 		switch kind {
 		case stepRPCs:
 			s.direction, s.action, s.chance = oneOf(rng, inbound, inbound, outbound, bothWays), oneOf(rng, actions...), oneOf(rng, 0.1, 0.5, 1, 1)
-			// AppendEntries alone makes a follower fall behind while it keeps its leader.
-			s.rpcs = oneOf(rng, []rpcKind{rpcAppend}, someOf(rng, rpcKinds...))
+			if s.rpcs = someOf(rng, rpcKinds...); rng.Float64() < appendShare {
+				s.rpcs = []rpcKind{rpcAppend}
+			}
 		case stepPartition:
 			s.direction = oneOf(rng, inbound, outbound, bothWays, bothWays)
 			s.others = rng.Perm(p.size + 1)[:rng.IntN(p.size/2+1)]
 		}
 		p.steps = append(p.steps, s)
 	}
+}
+
+func (p *faultPlan) has(kind stepKind) bool {
+	return slices.ContainsFunc(p.steps, func(s faultStep) bool { return s.kind == kind })
 }
 
 func (p *faultPlan) String() string {
