@@ -166,7 +166,7 @@ func (r *raftFaultRun) linkFault(s faultStep) *linkFault {
 		side[r.nodes[other].cfg.NodeID] = true
 	}
 	crosses := func(from, to string) bool {
-		return side[from] != side[to] && (s.direction == bothWays || side[to] == (s.direction == inbound))
+		return side[from] != side[to] && (s.direction == bothWays || side[to] == (s.direction == toNode))
 	}
 	if s.kind == stepPartition {
 		r.covered.add(string(s.kind))

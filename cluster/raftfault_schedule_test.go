@@ -61,8 +61,8 @@ type faultStep struct {
 type linkDirection string
 
 const (
-	inbound  linkDirection = "to"
-	outbound linkDirection = "from"
+	toNode   linkDirection = "to"
+	fromNode linkDirection = "from"
 	bothWays linkDirection = "to and from"
 )
 
@@ -88,7 +88,7 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 		store:             cmp.Or(store, []string{LogStoreBolt, LogStoreWAL}[seed%2]),
 		heartbeatTimeout:  oneOf(rng, 150*ms, 250*ms),
 		snapshotThreshold: oneOf[uint64](rng, 4, 16, 64),
-		maxAppendEntries:  oneOf(rng, 8, 64, 64),
+		maxAppendEntries:  oneOf(rng, 8, 64, 64, 64),
 		thinkTime:         oneOf(rng, 20*ms, 40*ms, 80*ms),
 		snapshotPause:     oneOf(rng, 0, 30*ms, 100*ms, 100*ms, 400*ms),
 		releaseOn:         append(someOf(rng, netEvents...), oneOf(rng, onTimer, onSnapshotArriving, onSnapshotArriving, onNewTerm)),
@@ -108,7 +108,7 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 		longest  time.Duration
 	}{
 		{stepRPCs, 1, []time.Duration{200 * ms, 600 * ms}, 3000 * ms},
-		{stepMembership, 0.9, []time.Duration{30 * ms, 100 * ms, 500 * ms}, 0},
+		{stepMembership, 0.9, []time.Duration{30 * ms, 60 * ms, 400 * ms}, 0},
 		{stepPartition, breadth, []time.Duration{1500 * ms, 4000 * ms}, 1500 * ms},
 		{stepStall, breadth, []time.Duration{700 * ms, 3000 * ms}, 1200 * ms},
 		{stepKill, breadth, []time.Duration{1000 * ms, 4000 * ms}, 1000 * ms},
@@ -132,6 +132,8 @@ func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, targets []int, inter
 	leaderShare := oneOf(rng, 0, 0, 0.2, 0.5)
 	// Faults of AppendEntries alone make a follower fall behind while it keeps its leader.
 	appendShare := oneOf(rng, 0, 0.5, 1)
+	directions := oneOf(rng, []linkDirection{toNode}, []linkDirection{toNode, fromNode, bothWays})
+	chances := oneOf(rng, []float64{1}, []float64{0.1, 0.5, 1})
 	if kind == stepTransfer || kind == stepMembership {
 		targets, leaderShare = rng.Perm(p.size+1), 0
 	}
@@ -145,12 +147,12 @@ func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, targets []int, inter
 		}
 		switch kind {
 		case stepRPCs:
-			s.direction, s.action, s.chance = oneOf(rng, inbound, inbound, outbound, bothWays), oneOf(rng, actions...), oneOf(rng, 0.1, 0.5, 1, 1)
+			s.direction, s.action, s.chance = oneOf(rng, directions...), oneOf(rng, actions...), oneOf(rng, chances...)
 			if s.rpcs = someOf(rng, rpcKinds...); rng.Float64() < appendShare {
 				s.rpcs = []rpcKind{rpcAppend}
 			}
 		case stepPartition:
-			s.direction = oneOf(rng, inbound, outbound, bothWays, bothWays)
+			s.direction = oneOf(rng, toNode, fromNode, bothWays, bothWays)
 			s.others = rng.Perm(p.size + 1)[:rng.IntN(p.size/2+1)]
 		}
 		p.steps = append(p.steps, s)
