@@ -260,6 +260,14 @@ func (c *raftChecker) snapshot(owner string, meta *raft.SnapshotMeta) {
 	}
 }
 
+func (c *raftChecker) inspectTable(n *Node) {
+	table := n.Table().Freeze()
+	defer table.Release()
+	if table.Index() > 0 {
+		c.witness(tableFact(table.Index()), table.Hash(), n.id.self.String())
+	}
+}
+
 func (c *raftChecker) inspectSnapshots(n *Node) {
 	metas, err := n.stores.snaps.List()
 	if err != nil {
@@ -277,7 +285,7 @@ func raftStat(stats map[string]string, name string) uint64 {
 	return n
 }
 
-// inspect checks a running node's role, configuration and table. Raft keeps running meanwhile, so
+// inspect checks a running node's role and configuration. Raft keeps running meanwhile, so
 // each check reads its values in an order in which a concurrent change cannot make it fail.
 func (c *raftChecker) inspect(n *Node) {
 	r, self := n.raft.Load(), n.id.self.id()
@@ -289,14 +297,9 @@ func (c *raftChecker) inspect(n *Node) {
 	conf := serverList(r.GetConfiguration().Configuration())
 	after := r.Stats()
 	sameTerm := r.CurrentTerm() == term
-	table := n.Table().Freeze()
-	defer table.Release()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if table.Index() > 0 {
-		c.agree(tableFact(table.Index()), table.Hash(), string(self))
-	}
 	if sameTerm && before["state"] == raft.Leader.String() {
 		c.led(term, self)
 	}

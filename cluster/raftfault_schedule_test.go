@@ -13,9 +13,10 @@ import (
 // Each seed enables its own subset of the faults, at its own rates (swarm testing): with all of
 // them always on, the frequent ones would hide the states that the rare ones need.
 type faultPlan struct {
-	seed  uint64
-	size  int // initial voters; one more node joins and leaves
-	store string
+	seed    uint64
+	profile *faultProfile
+	size    int // initial voters; one more node joins and leaves
+	store   string
 
 	heartbeatTimeout  time.Duration
 	snapshotThreshold uint64
@@ -28,6 +29,32 @@ type faultPlan struct {
 
 	steps []faultStep // ordered by time
 }
+
+// faultProfile biases a seed's choices towards one part of the protocol.
+type faultProfile struct {
+	name       string
+	targets    []int       // choices for the number of nodes that faults hit
+	breadth    float64     // chance of each kind of fault besides RPC faults and membership changes
+	rpcs       [][]rpcKind // choices for the RPCs that a step affects; nil = any subset
+	directions []linkDirection
+	chances    []float64
+}
+
+var (
+	// A quorum keeps committing, while a few followers keep their leader and fall far behind it.
+	replicationFaults = &faultProfile{
+		name: "replication", targets: []int{1, 2}, breadth: 0.15, directions: []linkDirection{toNode}, chances: []float64{0.8, 1, 1, 1},
+		rpcs: [][]rpcKind{{rpcAppend}, {rpcAppend}, {rpcAppend}, {rpcAppend}, {rpcAppend, rpcSnapshot}, {rpcSnapshot}},
+	}
+	// The cluster goes from one election to the next.
+	electionFaults = &faultProfile{
+		name: "election", targets: []int{maxPeers}, breadth: 0.7, directions: []linkDirection{toNode, fromNode, bothWays}, chances: []float64{0.5, 1},
+		rpcs: [][]rpcKind{{rpcVote}, {rpcVote, rpcPreVote}, {rpcTimeoutNow}, {rpcVote, rpcTimeoutNow}, {rpcHeartbeat}, {rpcHeartbeat, rpcAppend}},
+	}
+	mixedFaults = &faultProfile{
+		name: "mixed", targets: []int{1, 2, maxPeers}, breadth: 0.6, directions: []linkDirection{toNode, fromNode, bothWays}, chances: []float64{0.1, 0.5, 1},
+	}
+)
 
 type stepKind string
 
@@ -84,12 +111,13 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	p := &faultPlan{
 		seed:              seed,
+		profile:           oneOf(rng, replicationFaults, replicationFaults, electionFaults, mixedFaults, mixedFaults),
 		size:              []int{3, 5}[seed/2%2],
 		store:             cmp.Or(store, []string{LogStoreBolt, LogStoreWAL}[seed%2]),
 		heartbeatTimeout:  oneOf(rng, 150*ms, 250*ms),
 		snapshotThreshold: oneOf[uint64](rng, 4, 16, 64),
 		maxAppendEntries:  oneOf(rng, 8, 64, 64, 64),
-		thinkTime:         oneOf(rng, 20*ms, 40*ms, 80*ms),
+		thinkTime:         oneOf(rng, 20*ms, 40*ms, 60*ms),
 		snapshotPause:     oneOf(rng, 0, 30*ms, 100*ms, 100*ms, 400*ms),
 		releaseOn:         append(someOf(rng, netEvents...), oneOf(rng, onTimer, onSnapshotArriving, onSnapshotArriving, onNewTerm)),
 	}
@@ -98,9 +126,8 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 	if padded := rng.IntN(2) == 0; padded && p.store == LogStoreWAL {
 		p.padding = 48
 	}
-	// With few targets and few kinds of faults, a quorum keeps committing and the targets fall far
-	// behind. With many, the cluster goes from one election to the next.
-	targets, breadth := rng.Perm(p.size + 1)[:oneOf(rng, 1, 1, 2, p.size+1)], oneOf(rng, 0.15, 0.4, 0.8)
+	targets := rng.Perm(p.size + 1)[:min(oneOf(rng, p.profile.targets...), p.size+1)]
+	breadth := p.profile.breadth
 	for i, class := range []struct {
 		kind     stepKind
 		enabled  float64         // share of the seeds
@@ -128,12 +155,8 @@ func newFaultPlan(seed uint64, store string, length time.Duration) *faultPlan {
 // addSteps adds steps of one kind as a Poisson process.
 func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, targets []int, interval, longest, length time.Duration) {
 	// Held RPCs reach the most states, so some seeds have no other action.
-	actions := oneOf(rng, []rpcAction{actHold}, someOf(rng, rpcActions...), someOf(rng, rpcActions...))
+	actions := oneOf(rng, []rpcAction{actHold}, someOf(rng, rpcActions...))
 	leaderShare := oneOf(rng, 0, 0, 0.2, 0.5)
-	// Faults of AppendEntries alone make a follower fall behind while it keeps its leader.
-	appendShare := oneOf(rng, 0, 0.5, 1)
-	directions := oneOf(rng, []linkDirection{toNode}, []linkDirection{toNode, fromNode, bothWays})
-	chances := oneOf(rng, []float64{1}, []float64{0.1, 0.5, 1})
 	if kind == stepTransfer || kind == stepMembership {
 		targets, leaderShare = rng.Perm(p.size+1), 0
 	}
@@ -147,9 +170,9 @@ func (p *faultPlan) addSteps(rng *rand.Rand, kind stepKind, targets []int, inter
 		}
 		switch kind {
 		case stepRPCs:
-			s.direction, s.action, s.chance = oneOf(rng, directions...), oneOf(rng, actions...), oneOf(rng, chances...)
-			if s.rpcs = someOf(rng, rpcKinds...); rng.Float64() < appendShare {
-				s.rpcs = []rpcKind{rpcAppend}
+			s.direction, s.action, s.chance = oneOf(rng, p.profile.directions...), oneOf(rng, actions...), oneOf(rng, p.profile.chances...)
+			if s.rpcs = someOf(rng, rpcKinds...); p.profile.rpcs != nil {
+				s.rpcs = oneOf(rng, p.profile.rpcs...)
 			}
 		case stepPartition:
 			s.direction = oneOf(rng, toNode, fromNode, bothWays, bothWays)
@@ -164,9 +187,9 @@ func (p *faultPlan) has(kind stepKind) bool {
 }
 
 func (p *faultPlan) String() string {
-	return fmt.Sprintf("seed %d: %d+1 nodes on %s, heartbeat timeout %v, snapshot threshold %d, %d entries per RPC, "+
+	return fmt.Sprintf("seed %d: %s faults, %d+1 nodes on %s, heartbeat timeout %v, snapshot threshold %d, %d entries per RPC, "+
 		"think time %v, padding %d, snapshot pauses up to %v, held RPCs released on %q",
-		p.seed, p.size, p.store, p.heartbeatTimeout, p.snapshotThreshold, p.maxAppendEntries, p.thinkTime, p.padding, p.snapshotPause, p.releaseOn)
+		p.seed, p.profile.name, p.size, p.store, p.heartbeatTimeout, p.snapshotThreshold, p.maxAppendEntries, p.thinkTime, p.padding, p.snapshotPause, p.releaseOn)
 }
 
 // schedule lists the steps that begin before the given time.

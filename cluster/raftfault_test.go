@@ -167,6 +167,7 @@ func (r *raftFaultRun) watch(fn *faultyNode) {
 			if i%10 == 0 {
 				r.check.inspectLog(n, 32)
 				r.check.inspectSnapshots(n)
+				r.check.inspectTable(n)
 			}
 		})
 	}
@@ -232,6 +233,7 @@ func (r *raftFaultRun) checkRecovery() {
 			r.check.inspect(n)
 			r.check.inspectLog(n, n.raft.Load().LastIndex())
 			r.check.inspectSnapshots(n)
+			r.check.inspectTable(n)
 			r.clients.checkHolders(n)
 		})
 	}
