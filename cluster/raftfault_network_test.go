@@ -1,10 +1,9 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -79,6 +78,7 @@ type faultyNetwork struct {
 	plan    *faultPlan
 	faults  context.Context // ends when the network heals
 	covered *faultCoverage
+	log     *slog.Logger
 	pending sync.WaitGroup // held RPCs
 
 	mu    sync.Mutex
@@ -95,8 +95,8 @@ type faultyPort struct {
 	snapshots int    // transfers begun
 }
 
-func newFaultyNetwork(faults context.Context, plan *faultPlan, covered *faultCoverage) *faultyNetwork {
-	return &faultyNetwork{plan: plan, faults: faults, covered: covered, rng: rand.New(rand.NewPCG(plan.seed, 100)), ports: map[string]*faultyPort{}}
+func newFaultyNetwork(faults context.Context, plan *faultPlan, covered *faultCoverage, log *slog.Logger) *faultyNetwork {
+	return &faultyNetwork{plan: plan, faults: faults, covered: covered, log: log, rng: rand.New(rand.NewPCG(plan.seed, 100)), ports: map[string]*faultyPort{}}
 }
 
 // port requires n.mu.
@@ -174,9 +174,10 @@ func (n *faultyNetwork) reached(node string, term uint64) {
 	}
 }
 
-// hold calls deliver after a random event at the receiver, after longestHold, or when the network
+// hold delivers a copy of the RPC after a random event at the receiver, after longestHold, or when the network
 // heals, whichever is first. If too many RPCs are held already, this one is lost.
-func (n *faultyNetwork) hold(to string, kind rpcKind, deliver func() error) {
+func (n *faultyNetwork) hold(from string, rpc faultyRPC) {
+	to, kind := nodeIDOf(rpc.id), rpc.kind
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.port(to)
@@ -199,7 +200,10 @@ func (n *faultyNetwork) hold(to string, kind rpcKind, deliver func() error) {
 		case <-n.faults.Done():
 		}
 		time.Sleep(n.upTo(5 * time.Millisecond)) // shuffles the RPCs that one event releases
-		err := deliver()
+		err := rpc.replay()
+		if kind != rpcHeartbeat && kind != rpcPreVote {
+			n.log.Info("late "+string(kind), "from", from, "to", to, "request", rpc.summary, "waited_for", event, "error", err)
+		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		p.held[kind]--
@@ -213,165 +217,5 @@ func (n *faultyNetwork) hold(to string, kind rpcKind, deliver func() error) {
 		if p.term > term {
 			n.covered.add(coverLateTerm)
 		}
-	})
-}
-
-// faultyTransport is between one node's raft and its peerTransport. It shows the checker what
-// raft sends, and applies the network's faults.
-type faultyTransport struct {
-	*peerTransport
-	network *faultyNetwork
-	check   *raftChecker
-	self    string
-	term    func() uint64 // this node's current term
-}
-
-// faultyRPC is one call.
-type faultyRPC struct {
-	kind   rpcKind
-	id     raft.ServerID
-	target raft.ServerAddress
-	send   func(raft.ServerAddress) error // through peerTransport, into the caller's response
-	replay func() error                   // a copy, straight onto the wire; nil if it must not be sent
-}
-
-func nodeIDOf(id raft.ServerID) string {
-	name, _ := parseServerID(id) // raft has only IDs that a node made
-	return name.node
-}
-
-func (t *faultyTransport) call(rpc faultyRPC) error {
-	n, to := t.network, nodeIDOf(rpc.id)
-	action := n.decide(t.self, to, rpc.kind)
-	if action != actDeliver {
-		n.covered.add("rpc: " + string(action))
-	}
-	if (action == actHold || action == actDuplicate) && rpc.replay != nil {
-		n.hold(to, rpc.kind, rpc.replay)
-	}
-	switch action {
-	case actDropRequest, actHold:
-		return rpc.send(unreachableAddr)
-	case actDropResponse:
-		return errors.Join(rpc.send(rpc.target), errResponseDropped)
-	case actDelay:
-		sleepCtx(n.faults, n.upTo(longestDelay))
-		defer sleepCtx(n.faults, n.upTo(longestDelay))
-	}
-	if rpc.kind == rpcVote {
-		n.signal(to, onVoteRequest)
-	}
-	return rpc.send(rpc.target)
-}
-
-func (t *faultyTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	rpc := faultyRPC{kind: rpcAppend, id: id, target: target}
-	rpc.send = func(addr raft.ServerAddress) error {
-		err := t.peerTransport.AppendEntries(id, addr, req, resp)
-		if err == nil {
-			t.network.reached(nodeIDOf(id), req.Term)
-		}
-		return err
-	}
-	if isHeartbeat(req) {
-		rpc.kind = rpcHeartbeat
-	}
-	// A deposed leader may have read its successor's entries into the request. peerTransport does
-	// not send such a request, so the network cannot have a copy of it.
-	if rpc.kind == rpcHeartbeat || t.term() == req.Term {
-		t.check.sentEntries(req)
-		saved := *req // raft reuses the request
-		saved.Entries = slices.Clone(req.Entries)
-		rpc.replay = func() error {
-			return t.NetworkTransport.AppendEntries(id, target, &saved, new(raft.AppendEntriesResponse))
-		}
-	}
-	return t.call(rpc)
-}
-
-func (t *faultyTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	body, err := io.ReadAll(data)
-	if err != nil {
-		return err
-	}
-	t.check.sentSnapshot(req)
-	saved, to := *req, nodeIDOf(id)
-	type installer func(raft.ServerID, raft.ServerAddress, *raft.InstallSnapshotRequest, *raft.InstallSnapshotResponse, io.Reader) error
-	install := func(via installer, addr raft.ServerAddress, resp *raft.InstallSnapshotResponse) error {
-		req := saved
-		err := via(id, addr, &req, resp, io.MultiReader(bytes.NewReader(body[:len(body)/2]), snapshotGap{t, to}, bytes.NewReader(body[len(body)/2:])))
-		if err == nil && resp.Success {
-			t.check.acceptedSnapshot(id, saved.LastLogIndex)
-			t.network.covered.add(coverSnapshots)
-			t.network.signal(to, onSnapshotInstalled)
-		}
-		return err
-	}
-	return t.call(faultyRPC{
-		kind: rpcSnapshot, id: id, target: target,
-		send: func(addr raft.ServerAddress) error { return install(t.peerTransport.InstallSnapshot, addr, resp) },
-		replay: func() error {
-			return install(t.NetworkTransport.InstallSnapshot, target, new(raft.InstallSnapshotResponse))
-		},
-	})
-}
-
-// snapshotGap is an empty reader in the middle of a snapshot. It pauses the transfer while the
-// receiver's main loop waits for the rest, and breaks it off if the link has failed meanwhile.
-type snapshotGap struct {
-	t  *faultyTransport
-	to string
-}
-
-func (g snapshotGap) Read([]byte) (int, error) {
-	n := g.t.network
-	pause := n.upTo(n.plan.snapshotPause)
-	sleepCtx(n.faults, pause/2)
-	n.signal(g.to, onSnapshotArriving)
-	sleepCtx(n.faults, pause/2)
-	if n.decide(g.t.self, g.to, rpcSnapshot) == actDropRequest {
-		n.covered.add("snapshots broken off")
-		return 0, io.ErrUnexpectedEOF
-	}
-	return 0, io.EOF
-}
-
-func (t *faultyTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	saved := *req
-	note := func(resp *raft.RequestVoteResponse, err error) error {
-		if err == nil && resp.Granted {
-			t.check.voted(id, saved.Term, raft.ServerID(saved.ID))
-		}
-		return err
-	}
-	return t.call(faultyRPC{
-		kind: rpcVote, id: id, target: target,
-		send: func(addr raft.ServerAddress) error {
-			return note(resp, t.peerTransport.RequestVote(id, addr, req, resp))
-		},
-		replay: func() error {
-			resp := new(raft.RequestVoteResponse)
-			return note(resp, t.NetworkTransport.RequestVote(id, target, &saved, resp))
-		},
-	})
-}
-
-func (t *faultyTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	saved := *req
-	return t.call(faultyRPC{
-		kind: rpcPreVote, id: id, target: target,
-		send: func(addr raft.ServerAddress) error { return t.peerTransport.RequestPreVote(id, addr, req, resp) },
-		replay: func() error {
-			return t.NetworkTransport.RequestPreVote(id, target, &saved, new(raft.RequestPreVoteResponse))
-		},
-	})
-}
-
-func (t *faultyTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	saved := *req
-	return t.call(faultyRPC{
-		kind: rpcTimeoutNow, id: id, target: target,
-		send:   func(addr raft.ServerAddress) error { return t.peerTransport.TimeoutNow(id, addr, req, resp) },
-		replay: func() error { return t.NetworkTransport.TimeoutNow(id, target, &saved, new(raft.TimeoutNowResponse)) },
 	})
 }

@@ -101,7 +101,7 @@ func newRaftFaultRun(t *testing.T, plan *faultPlan, total *faultCoverage) *raftF
 	r.ctx, r.abort = context.WithCancel(t.Context())
 	r.faults, r.heal = context.WithCancel(r.ctx)
 	r.log = slog.New(slog.NewTextHandler(io.MultiWriter(r.lines, testLog{t, t.Name()}), nil))
-	r.network = newFaultyNetwork(r.faults, plan, r.covered)
+	r.network = newFaultyNetwork(r.faults, plan, r.covered, r.log)
 	r.check = newRaftChecker(r.violated, r.covered)
 	r.clients = newLockClients(plan, r.check)
 	c := newClusterOn(t, plan.size, plan.store)
@@ -299,7 +299,9 @@ func (r *raftFaultRun) report() {
 		r.t.Error(err)
 	}
 	before, _, _ := strings.Cut(log, violationMark)
-	lines := slices.DeleteFunc(strings.Split(before, "\n"), func(line string) bool { return strings.Contains(line, string(unreachableAddr)) })
+	lines := slices.DeleteFunc(strings.Split(before, "\n"), func(line string) bool {
+		return strings.Contains(line, string(unreachableAddr)) || strings.Contains(line, string(stepMembership))
+	})
 	r.t.Errorf("after %v: %s\n\nrepeat with: -run 'TestRaftFaults$' -raftfault.seed %d -raftfault.rounds 1 -raftfault.length %v -raftfault.store %s -count 10\n\n"+
 		"%v\n%s\nlast log lines (-artifacts keeps all of them in %s):\n%s",
 		v.at.Sub(r.began).Round(time.Millisecond), v.text, r.plan.seed, *raftFaultLength, r.plan.store,
