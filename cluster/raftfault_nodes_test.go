@@ -173,7 +173,8 @@ func (r *raftFaultRun) linkFault(s faultStep) *linkFault {
 		return &linkFault{action: actDropRequest, chance: 1, matches: func(from, to string, _ rpcKind) bool { return crosses(from, to) }}
 	}
 	return &linkFault{action: s.action, chance: s.chance, matches: func(from, to string, kind rpcKind) bool {
-		return crosses(from, to) && slices.Contains(s.rpcs, kind)
+		// TimeoutNow is so rare that its faults apply to every link.
+		return (crosses(from, to) || kind == rpcTimeoutNow) && slices.Contains(s.rpcs, kind)
 	}}
 }
 
