@@ -200,7 +200,7 @@ func (c *raftChecker) apply(l *raft.Log) {
 		c.committed = append(c.committed, conf)
 	case raft.LogCommand:
 		res, _ := c.reference.Apply(l).(fsm.Result)
-		c.agree(tableFact(c.reference.Table.AppliedIndex()), c.reference.Table.Hash(), witness)
+		c.summarize(c.reference.Table, witness)
 		if e, err := fsm.DecodeEntry(l.Data); err == nil && e.Ops[0].Kind == fsm.KindGrant {
 			c.agree(resultFact(l.Index), describeResult(e.Ops[0].Owner, res), witness)
 			c.agree(commitFact(e.Ops[0].Owner), l.Index, witness)
@@ -260,11 +260,24 @@ func (c *raftChecker) snapshot(owner string, meta *raft.SnapshotMeta) {
 	}
 }
 
+// summarize compares a table's counters, which is cheap enough to do at every index. It requires c.mu.
+func (c *raftChecker) summarize(table *fsm.Table, witness string) {
+	index := table.AppliedIndex()
+	summary := [3]uint64{uint64(table.Len()), table.LastToken(), table.Epoch()}
+	if index > 0 && table.AppliedIndex() == index {
+		c.agree(raftFact{"state machine safety", "lock count, last token and epoch at index", index}, summary, witness)
+	}
+}
+
+// inspectTable compares the hashes of a running node's table and the reference with all earlier
+// ones at the same indexes.
 func (c *raftChecker) inspectTable(n *Node) {
-	table := n.Table().Freeze()
-	defer table.Release()
-	if table.Index() > 0 {
-		c.witness(tableFact(table.Index()), table.Hash(), n.id.self.String())
+	for witness, table := range map[string]*fsm.Table{n.id.self.String(): n.Table(), "the committed log": c.reference.Table} {
+		frozen := table.Freeze()
+		if frozen.Index() > 0 {
+			c.witness(tableFact(frozen.Index()), frozen.Hash(), witness)
+		}
+		frozen.Release()
 	}
 }
 
@@ -285,7 +298,7 @@ func raftStat(stats map[string]string, name string) uint64 {
 	return n
 }
 
-// inspect checks a running node's role and configuration. Raft keeps running meanwhile, so
+// inspect checks a running node's role, configuration and table. Raft keeps running meanwhile, so
 // each check reads its values in an order in which a concurrent change cannot make it fail.
 func (c *raftChecker) inspect(n *Node) {
 	r, self := n.raft.Load(), n.id.self.id()
@@ -300,6 +313,7 @@ func (c *raftChecker) inspect(n *Node) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.summarize(n.Table(), string(self))
 	if sameTerm && before["state"] == raft.Leader.String() {
 		c.led(term, self)
 	}

@@ -185,12 +185,15 @@ func (r *raftFaultRun) formed() bool {
 // watch inspects a node until the round ends. It samples often because the next configuration
 // entry or snapshot hides a diverged configuration.
 func (r *raftFaultRun) watch(fn *faultyNode) {
-	for i := 0; sleepCtx(r.ctx, 10*time.Millisecond); i++ {
+	interval := 10 * time.Millisecond * raceSlowdown()
+	for i := 0; sleepCtx(r.ctx, interval); i++ {
 		r.inspectNode(fn, func(n *Node) {
 			r.check.inspect(n)
 			if i%10 == 0 {
 				r.check.inspectLog(n, 32)
 				r.check.inspectSnapshots(n)
+			}
+			if i%100 == 99 {
 				r.check.inspectTable(n)
 			}
 		})
