@@ -9,4 +9,12 @@ var storageMutants = []mutant{
 	{"entries below the snapshot are stored", "cluster/replaced.go",
 		"logs[0].Index <= snapshot {", "logs[0].Index <= snapshot && snapshot == 0 {",
 		"./cluster", "TestLogAfterInstallSnapshot"},
+	// One corrupt snapshot costs the node its data directory.
+	{"compaction passes the previous snapshot", "cluster/compaction.go",
+		"min(keep, previous, ", "min(keep, max(previous, newest), ",
+		"./cluster", "TestLogReachesThePreviousSnapshot"},
+	// A node comes back with an entry that a new leader had replaced.
+	{"a stale copy replaces the bbolt file", "cluster/boltshrink.go",
+		"b.deletions != deletions", "b.deletions < deletions",
+		"./cluster", "TestShrinkLosesNothing"},
 }
