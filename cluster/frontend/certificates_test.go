@@ -15,7 +15,7 @@ import (
 // who is taken out of the rules is cut off.
 func TestRulesForCertificates(t *testing.T) {
 	var caller func(name string) *tls.Config
-	guarded(t, matrixRules, func(c *Config) { // in the bubble, whose clock the certificates go by
+	withRules(t, matrixRules, func(c *Config) { // in the bubble, whose clock the certificates go by
 		ca, err := secure.NewCA("test", 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -41,9 +41,9 @@ func TestRulesForCertificates(t *testing.T) {
 			}
 			return &tls.Config{RootCAs: pool, ServerName: "n1", Certificates: []tls.Certificate{cert}}
 		}
-	}, func(b *bench, g *guards) {
+	}, func(b *harness, g *rulesFile) {
 		dial := func(name string) *peer {
-			p := b.dialSilent()
+			p := b.dialNoRead()
 			p.conn = tls.Client(p.conn, caller(name))
 			go p.read()
 			return p
@@ -74,7 +74,7 @@ func TestRulesForCertificates(t *testing.T) {
 
 		g.write("clients: {auditor: {secrets: SECRET(auditor), query: ['*']}}")
 		g.keeper.Look()
-		p.ended()
+		p.wantClosed()
 		both.send(wire.Request{Op: wire.OpPing, Owner: 3})
 		both.next(wire.OpPong, 3)
 	})

@@ -12,29 +12,29 @@ import (
 )
 
 func TestFrozenLeaderReadsRenewalsBeforeItExpires(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 8))
 		token := p.next(wire.OpAcquired, 1).Token
 		p.send(acquire(2, "k", 200, 8))
 		// The process is frozen for a minute: its clock is not looked at, while
 		// time goes on and a renewal arrives.
-		b.freeze(time.Minute)
+		b.pause(time.Minute)
 		p.send(keep(3, "k", token, 8))
 		p.next(wire.OpKept, 3)
-		p.silent()
+		p.wantNoReply()
 	})
 }
 
-// freeze keeps the sequencer from running for d.
-func (b *bench) freeze(d time.Duration) {
+// pause keeps the sequencer from running for d.
+func (b *harness) pause(d time.Duration) {
 	done := make(chan struct{})
 	go b.srv.do(func() { time.Sleep(d); close(done) })
 	<-done
 }
 
 func TestTickKeepsTheClockYoungWhileGrantsExist(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		time.Sleep(time.Minute)
 		if n := b.log.count(); n != 0 {
 			t.Errorf("%d entries while idle, want none", n)
@@ -58,13 +58,13 @@ func TestTickKeepsTheClockYoungWhileGrantsExist(t *testing.T) {
 
 // TestNothingSpins: whatever state the server is in, its next look lies ahead.
 func TestNothingSpins(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		sleeps := func(state string, atLeast time.Duration) {
 			t.Helper()
 			synctest.Wait()
 			b.srv.do(func() {
 				q := b.srv.q
-				q.finish()
+				q.flush()
 				if wake, ok := q.nextWake(); ok && wake-q.mono < atLeast {
 					t.Errorf("%s: wakes after %s", state, wake-q.mono)
 				}
@@ -82,11 +82,11 @@ func TestNothingSpins(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		sleeps("the log stalls", 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
-		sleeps("the log stalls and leases are over", lookInterval)
+		sleeps("the log stalls and leases are over", clockInterval)
 		b.log.set(false, fsm.ErrNotExecuted)
 		sleeps("the log turns everything away", retryPause)
 		b.log.set(false, nil)
-		b.freeze(time.Minute)
+		b.pause(time.Minute)
 		sleeps("after a stall", time.Millisecond)
 		b.srv.Follow()
 		sleeps("follower", time.Hour)
@@ -95,7 +95,7 @@ func TestNothingSpins(t *testing.T) {
 
 func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 	var c leaderClock
-	c.start(100*time.Second, both(5*time.Second))
+	c.start(100*time.Second, sameTime(5*time.Second))
 	for _, step := range []struct{ mono, want time.Duration }{
 		{5500 * time.Millisecond, 100500 * time.Millisecond},
 		{5400 * time.Millisecond, 100500 * time.Millisecond}, // backwards: no
@@ -104,7 +104,7 @@ func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 		{60200 * time.Millisecond, 101500 * time.Millisecond},
 		{60300 * time.Millisecond, 101550 * time.Millisecond},
 	} {
-		if got := c.now(both(step.mono)); got != step.want {
+		if got := c.advance(sameTime(step.mono)); got != step.want {
 			t.Errorf("at %s the clock shows %s, want %s", step.mono, got, step.want)
 		}
 	}
@@ -113,8 +113,8 @@ func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 	}
 }
 
-// both is a moment of clocks that agree.
-func both(t time.Duration) moment { return moment{t, t} }
+// sameTime is a moment of clocks that agree.
+func sameTime(t time.Duration) timestamp { return timestamp{t, t} }
 
 // TestClockIsNotSpedUp: a time service may have monotonic time run faster to make up for an offset. No
 // time may come out longer than it was, however seldom the clock is looked at and whatever came before.
@@ -122,12 +122,12 @@ func TestClockIsNotSpedUp(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var c leaderClock
-		at, speed := both(time.Hour), 1.083
+		at, speed := sameTime(time.Hour), 1.083
 		c.start(0, at)
-		least := -at.steady // that the clock has been ahead of true time
+		least := -at.raw // that the clock has been ahead of true time
 		for range 200 {
 			step := time.Duration(rnd.Int64N(int64(time.Millisecond) << rnd.IntN(12)))
-			at = moment{at.mono + time.Duration(speed*float64(step)), at.steady + step}
+			at = timestamp{at.mono + time.Duration(speed*float64(step)), at.raw + step}
 			switch rnd.IntN(20) {
 			case 0:
 				speed = []float64{0.917, 1, 1.083}[rnd.IntN(3)]
@@ -136,8 +136,8 @@ func TestClockIsNotSpedUp(t *testing.T) {
 			case 2:
 				c.skip(at)
 			}
-			ahead := c.now(at) - at.steady
-			if least = min(least, ahead); ahead-least > inexact {
+			ahead := c.advance(at) - at.raw
+			if least = min(least, ahead); ahead-least > maxSkew {
 				t.Fatalf("seed %d: a lease would end %s early", seed, ahead-least)
 			}
 		}
@@ -147,15 +147,15 @@ func TestClockIsNotSpedUp(t *testing.T) {
 // TestClockIsNotSlowedDown: neither by two clocks that are not read at once, nor because nobody had a lease for a month.
 func TestClockIsNotSlowedDown(t *testing.T) {
 	var c leaderClock
-	c.start(0, moment{})
+	c.start(0, timestamp{})
 	const month, steps, step = 30 * 24 * time.Hour, 10_000, 2 * time.Millisecond
-	at := moment{month / 1000 * 1001, month}
+	at := timestamp{month / 1000 * 1001, month}
 	c.skip(at)
 	for i := range time.Duration(steps) {
-		at = moment{at.mono + step, at.steady + step}
-		c.now(moment{at.mono + i%2*inexact, at.steady})
+		at = timestamp{at.mono + step, at.raw + step}
+		c.advance(timestamp{at.mono + i%2*maxSkew, at.raw})
 	}
-	if late := steps*step - c.cluster; late > inexact {
+	if late := steps*step - c.cluster; late > maxSkew {
 		t.Errorf("the clock is %s behind", late)
 	}
 }
@@ -167,15 +167,15 @@ func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
 		apart         time.Duration
 	}{{0, 1, 0}, {1, 2, 0}, {100, readTries, pause}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, reads := &clocks{birth: time.Now()}, 0
-			s.steady = func() time.Duration {
+			s, reads := &clocks{start: time.Now()}, 0
+			s.raw = func() time.Duration {
 				read := s.mono()
 				if reads++; reads <= c.pauses {
 					time.Sleep(pause)
 				}
 				return read
 			}
-			if m := s.now(); m.mono-m.steady != c.apart || reads != c.reads {
+			if m := s.now(); m.mono-m.raw != c.apart || reads != c.reads {
 				t.Errorf("%+v: %+v after %d reads", c, m, reads)
 			}
 		})
@@ -185,11 +185,11 @@ func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
 // TestMomentsAreCheapAndExact: however often it is asked for, by a clock that is too fast.
 func TestMomentsAreCheapAndExact(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, reads := &clocks{birth: time.Now()}, 0
+		c, reads := &clocks{start: time.Now()}, 0
 		truth := func() time.Duration { return time.Hour + c.mono()*12/13 }
-		c.steady = func() time.Duration { reads++; return truth() }
+		c.raw = func() time.Duration { reads++; return truth() }
 		for range 10_000 {
-			if off := c.now().steady - truth(); off.Abs() > inexact/2 {
+			if off := c.now().raw - truth(); off.Abs() > maxSkew/2 {
 				t.Fatalf("at %s the steady time is off by %s", c.mono(), off)
 			}
 			time.Sleep(100 * time.Microsecond)

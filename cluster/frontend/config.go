@@ -8,67 +8,66 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// Config bounds everything a client can make the front end hold. Every field
-// is a flag of `holdfast serve`; DefaultConfig has the values used there.
+// Config limits the resources that clients can make the front end hold. Each limit is a flag of
+// `holdfast serve`, and DefaultConfig returns the flags' defaults.
 type Config struct {
-	// MaxSessions is how many client connections are served at once (1 or
-	// more). One more is closed as soon as it is accepted.
+	// MaxSessions is the maximum number of concurrent client connections (1 or more). Further
+	// connections are closed as soon as they are accepted.
 	MaxSessions int
-	// MaxSessionsPerAddress is how many of them may come from one address; 0 = any
-	// number.
+	// MaxSessionsPerAddress is the maximum number of connections from one address; 0 means no limit.
 	MaxSessionsPerAddress int
-	// MaxInflightPerSession is how many requests of one session may be
-	// unanswered (1 or more). Beyond it the server stops reading that session.
+	// MaxInflightPerSession is the maximum number of unanswered requests per session (1 or more). At the
+	// limit the server stops reading from the session.
 	MaxInflightPerSession int
-	// MaxWaitersPerKey and MaxWaiters bound the queues (1 or more): an acquire
-	// beyond either is answered Busy.
+	// MaxWaitersPerKey and MaxWaiters limit the wait queues, per key and in total (1 or more). An
+	// acquire that would exceed either is answered Busy.
 	MaxWaitersPerKey int
 	MaxWaiters       int
-	// MaxGrants is how many grants the table may hold (1 or more): an acquire
-	// beyond it is answered Busy.
+	// MaxGrants is the maximum number of grants in the lock table (1 or more). An acquire that would
+	// exceed it is answered Busy.
 	MaxGrants int
-	// MaxQueue is how many operations may wait to be put into a log entry (1
-	// or more): an acquire beyond it is answered Busy.
+	// MaxQueue is the maximum number of operations waiting to be proposed (1 or more). An acquire that
+	// would exceed it is answered Busy.
 	MaxQueue int
-	// MaxBatchOps is how many operations one log entry carries (2 or more: a
-	// release and the grant that follows it are never parted).
+	// MaxBatchOps is the maximum number of operations per log entry. It must be 2 or more, because a
+	// release and the grant that follows it always share an entry.
 	MaxBatchOps int
-	// MaxEntriesInflight is how many log entries may be proposed and not yet
-	// applied (1 or more). Fewer make larger batches, more hide a long way between nodes.
+	// MaxEntriesInflight is the maximum number of log entries proposed but not yet applied (1 or more).
+	// A lower value gives larger batches; a higher one hides network latency between nodes.
 	MaxEntriesInflight int
-	// WriteBufferBytes is how much unread output one session may have (replyRoom or
-	// more for each request that may be unanswered); a session that has more is closed.
+	// WriteBufferBytes limits the unsent output of one session; a session that exceeds it is closed. It
+	// must be at least 64 bytes (replyReserve) times MaxInflightPerSession.
 	WriteBufferBytes int
-	// WriteTimeout is how long one write to a client may take.
+	// WriteTimeout is the timeout for one write to a client.
 	WriteTimeout time.Duration
-	// FirstFrameTimeout is how long a new session may say nothing.
+	// FirstFrameTimeout is how long a new session has to send its first frame.
 	FirstFrameTimeout time.Duration
 	// FrameTimeout is how long a frame may take from its first byte to its last.
 	FrameTimeout time.Duration
-	// CloseGrace is how long a session lives on after its first Moved, and
-	// again how long it is drained before it is closed.
+	// CloseGrace is how long a session stays open after its first Moved reply, and also how long its
+	// input is then drained before the connection is closed.
 	CloseGrace time.Duration
-	// TickInterval is how long the cluster clock may go unstamped while grants
-	// exist. It bounds how late a lease may end after a change of leader.
+	// TickInterval is the longest time without a timestamped log entry while grants exist. It bounds how
+	// late a lease can expire after a leader change.
 	TickInterval time.Duration
-	// TLS is spoken on every connection; nil = plain TCP.
+	// TLS secures every connection; nil means plain TCP.
 	TLS *secure.Port
-	// Access says who clients are and what they may do; nil lets everybody do
-	// everything.
+	// Access authenticates and authorizes clients; nil allows every request.
 	Access *secure.Access
-	// PlainSecrets accepts secrets that come in the clear from other machines.
+	// PlainSecrets accepts secrets that other hosts send over unencrypted connections.
 	PlainSecrets bool
-	// Logger receives what an operator should know; nil discards it.
+	// Logger receives the server's log output; nil discards it.
 	Logger *slog.Logger
 
-	steady func() (time.Duration, error) // nil in tests, whose time is made up
+	rawClock func() (time.Duration, error) // nil in tests that run in virtual time
 }
 
-// replyRoom is more than the longest reply takes of which a whole session can be full. Those
-// are written when all are answered, so they must fit, or who reads all would be cut off.
-const replyRoom = 64
+// replyReserve is the write buffer needed per in-flight request. It exceeds the size of any reply that
+// all of a session's requests can get at once. Those replies are buffered before the first is written,
+// so they must fit, or a client that reads promptly would be disconnected.
+const replyReserve = 64
 
-// DefaultConfig returns the bounds a server has when nothing is said.
+// DefaultConfig returns the default limits and timeouts.
 func DefaultConfig() Config {
 	return Config{
 		MaxSessions:           20_000,
@@ -86,11 +85,11 @@ func DefaultConfig() Config {
 		FrameTimeout:          5 * time.Second,
 		CloseGrace:            500 * time.Millisecond,
 		TickInterval:          500 * time.Millisecond,
-		steady:                steadyClock,
+		rawClock:              rawClock,
 	}
 }
 
-// Validate reports the first field that is out of bounds, by its flag's name.
+// Validate returns an error for the first invalid field, naming the corresponding flag.
 func (c Config) Validate() error {
 	for _, b := range []struct {
 		flag      string
@@ -109,9 +108,10 @@ func (c Config) Validate() error {
 			return fmt.Errorf("%s is %d: set it to %d or more", b.flag, b.got, b.min_)
 		}
 	}
-	if c.WriteBufferBytes/replyRoom < c.MaxInflightPerSession {
-		return fmt.Errorf("--write-buffer-bytes is %d: all of the %d requests that --max-inflight-per-session allows may be answered at once, so set it to %d or more, or the other to less",
-			c.WriteBufferBytes, c.MaxInflightPerSession, replyRoom*c.MaxInflightPerSession)
+	if c.WriteBufferBytes/replyReserve < c.MaxInflightPerSession {
+		return fmt.Errorf("--write-buffer-bytes is %d: too small for replies to the %d requests that "+
+			"--max-inflight-per-session allows; set it to %d or more, or lower --max-inflight-per-session",
+			c.WriteBufferBytes, c.MaxInflightPerSession, replyReserve*c.MaxInflightPerSession)
 	}
 	for _, d := range []struct {
 		flag string

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// expire proposes the end of the leases that have run out, each with the grant
-// that follows it. Keys with something on their way are seen to when that has
-// settled: it may be the renewal.
+// expire adds an expiry to the batch for each lease that has run out, followed by the grant to the next
+// waiter. It skips keys with an operation in flight until that is resolved, because the operation may be
+// a renewal.
 func (q *sequencer) expire() {
 	if q.mono < q.retryAt {
 		return
@@ -17,20 +17,20 @@ func (q *sequencer) expire() {
 	if deadline, some := q.table.NextDeadline(); !some || deadline > q.clock.cluster {
 		return
 	}
-	// A bound of their own: an overload of other work must not keep them out.
-	room := q.cfg.MaxBatchOps*q.cfg.MaxEntriesInflight - q.expiring
-	if room <= 0 {
+	// Expiries have their own limit, so that overload from other operations cannot starve them.
+	limit := q.cfg.MaxBatchOps*q.cfg.MaxEntriesInflight - q.expiring
+	if limit <= 0 {
 		return
 	}
-	due := q.table.Due(q.clock.cluster, room, func(key string) bool {
+	due := q.table.Due(q.clock.cluster, limit, func(key string) bool {
 		k := q.keys[key]
 		return k != nil && k.inflight > 0
 	})
 	slices.SortFunc(due, func(a, b fsm.Due) int { return cmp.Compare(a.Token, b.Token) }) // the oldest grant first
 	for _, d := range due {
-		k := q.state(d.Key)
+		k := q.stateFor(d.Key)
 		g, _ := q.table.Lookup(d.Key)
-		q.add(fsm.Op{Kind: fsm.KindExpire, Key: d.Key, Token: d.Token}, record{key: k, ended: &g})
+		q.add(fsm.Op{Kind: fsm.KindExpire, Key: d.Key, Token: d.Token}, record{key: k, expired: &g})
 		k.holder = 0
 		if k.n > 0 {
 			q.grantHead(k, true)
@@ -38,10 +38,10 @@ func (q *sequencer) expire() {
 	}
 }
 
-// tick stamps the clock into the log when nothing else has for a while, so
-// that the next leader's clock starts close behind ours.
+// tick proposes a timestamp-only entry if nothing else has been proposed for TickInterval, so that the
+// next leader's clock starts close behind this one's.
 func (q *sequencer) tick() {
-	if len(q.ops) > 0 || q.flying > 0 || q.mono < max(q.stamped+q.cfg.TickInterval, q.retryAt) || q.table.Len() == 0 {
+	if len(q.ops) > 0 || q.inflight > 0 || q.mono < max(q.stamped+q.cfg.TickInterval, q.retryAt) || q.table.Len() == 0 {
 		return
 	}
 	q.add(fsm.Op{Kind: fsm.KindTick}, record{})

@@ -10,12 +10,12 @@ import (
 )
 
 func TestGrantReleaseHandOver(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 10))
 		first := p.next(wire.OpAcquired, 1)
 		p.send(acquire(2, "k", 30, 10), acquire(3, "k", 30, 10))
-		p.silent()
+		p.wantNoReply()
 		before := b.log.count()
 		time.Sleep(100 * time.Millisecond)
 		p.send(release(4, "k", first.Token))
@@ -36,12 +36,12 @@ func TestGrantReleaseHandOver(t *testing.T) {
 		if ops := b.log.last().Ops; len(ops) != 2 || ops[0].Kind != fsm.KindRelease || ops[1].Kind != fsm.KindGrant {
 			t.Errorf("entry %+v", ops)
 		}
-		p.silent() // 3 still waits
+		p.wantNoReply() // 3 still waits
 	})
 }
 
 func TestRequestsOfOneReadShareAnEntry(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		before := b.log.count()
 		p.send(acquire(1, "a", 0, 10), acquire(2, "b", 0, 10), acquire(3, "c", 9, 10))
@@ -55,7 +55,7 @@ func TestRequestsOfOneReadShareAnEntry(t *testing.T) {
 }
 
 func TestPipelinedReleaseAndImmediateAttempt(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 10))
 		first := p.next(wire.OpAcquired, 1)
@@ -66,7 +66,7 @@ func TestPipelinedReleaseAndImmediateAttempt(t *testing.T) {
 }
 
 func TestTimeoutIsNeverEarlyNorForgotten(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 255))
 		p.next(wire.OpAcquired, 1)
@@ -85,7 +85,7 @@ func TestTimeoutIsNeverEarlyNorForgotten(t *testing.T) {
 }
 
 func TestExpiryGrantsTheHeadInTheSameEntry(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 5))
 		p.next(wire.OpAcquired, 1)
@@ -105,7 +105,7 @@ func TestExpiryGrantsTheHeadInTheSameEntry(t *testing.T) {
 }
 
 func TestKeepRestartsTheLease(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 4))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -133,15 +133,15 @@ func TestKeepRestartsTheLease(t *testing.T) {
 }
 
 func TestCancelAnswersTimeoutForQueuedOnly(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, other := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		p.next(wire.OpAcquired, 1)
 		p.send(acquire(7, "k", 60, 10), acquire(7, "k", 60, 10))
 		other.send(wire.Request{Op: wire.OpCancel, Owner: 7}) // not its session
-		p.silent()
+		p.wantNoReply()
 		p.send(wire.Request{Op: wire.OpCancel, Owner: 1}) // granted long ago
-		p.silent()
+		p.wantNoReply()
 		p.send(wire.Request{Op: wire.OpCancel, Owner: 7})
 		p.next(wire.OpTimeout, 7)
 		p.next(wire.OpTimeout, 7)
@@ -152,7 +152,7 @@ func TestCancelAnswersTimeoutForQueuedOnly(t *testing.T) {
 }
 
 func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, dead, next := b.dial(), b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		token := holder.next(wire.OpAcquired, 1).Token
@@ -161,7 +161,7 @@ func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
 		dead.conn.Close()
 		holder.conn.Close()
 		synctest.Wait()
-		next.silent() // the grant outlives its session
+		next.wantNoReply() // the grant outlives its session
 		next.send(release(4, "k", token))
 		ops := map[wire.Op]bool{}
 		for range 2 {
@@ -174,8 +174,8 @@ func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
 }
 
 func TestGrantThatNeverReachedTheSocketIsGivenBack(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
-		p, q := b.dialSilent(), b.dial()
+	inBubble(t, nil, func(b *harness) {
+		p, q := b.dialNoRead(), b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 0, 200))
 		p.conn.Close()
@@ -191,8 +191,8 @@ func TestGrantThatNeverReachedTheSocketIsGivenBack(t *testing.T) {
 }
 
 func TestGrantStuckBehindAClientThatDoesNotReadIsGivenBack(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
-		p, q := b.dialSilent(), b.dial()
+	inBubble(t, nil, func(b *harness) {
+		p, q := b.dialNoRead(), b.dial()
 		p.send(wire.Request{Op: wire.OpPing, Owner: 1}) // its pong blocks the writer
 		p.send(acquire(2, "k", 0, 200))                 // and this one waits behind it
 		time.Sleep(b.srv.cfg.WriteTimeout + time.Millisecond)
@@ -203,8 +203,8 @@ func TestGrantStuckBehindAClientThatDoesNotReadIsGivenBack(t *testing.T) {
 }
 
 func TestGrantWhoseWriteFailedIsGivenBack(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
-		p, q := b.dialSilent(), b.dial()
+	inBubble(t, nil, func(b *harness) {
+		p, q := b.dialNoRead(), b.dial()
 		p.send(acquire(1, "a", 0, 200), acquire(2, "b", 0, 200)) // both in the one write that blocks
 		_, _ = p.conn.Read(make([]byte, 30))                     // the first frame and a part of the second
 		time.Sleep(b.srv.cfg.WriteTimeout + time.Millisecond)
@@ -212,8 +212,8 @@ func TestGrantWhoseWriteFailedIsGivenBack(t *testing.T) {
 		q.next(wire.OpTimeout, 4) // its frame was begun: only the lease ends it
 		q.next(wire.OpTimeout, 5)
 	})
-	inBubble(t, nil, func(b *bench) {
-		p, q := b.dialSilent(), b.dial()
+	inBubble(t, nil, func(b *harness) {
+		p, q := b.dialNoRead(), b.dial()
 		p.send(acquire(1, "a", 0, 200), acquire(2, "b", 0, 200))
 		_, _ = p.conn.Read(make([]byte, 10)) // a part of the first frame
 		time.Sleep(b.srv.cfg.WriteTimeout + time.Millisecond)
@@ -224,7 +224,7 @@ func TestGrantWhoseWriteFailedIsGivenBack(t *testing.T) {
 
 func TestBounds(t *testing.T) {
 	small := func(c *Config) { c.MaxWaitersPerKey, c.MaxWaiters, c.MaxGrants = 2, 3, 2 }
-	inBubble(t, small, func(b *bench) {
+	inBubble(t, small, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "a", 0, 100), acquire(2, "b", 0, 100))
 		p.next(wire.OpAcquired, 1)
@@ -234,13 +234,13 @@ func TestBounds(t *testing.T) {
 		p.send(acquire(4, "c", 5, 100))
 		p.next(wire.OpBusy, 4)
 		p.send(acquire(5, "a", 60, 1), acquire(6, "a", 60, 1))
-		p.silent()
+		p.wantNoReply()
 		p.send(acquire(7, "a", 60, 1))
 		p.next(wire.OpBusy, 7) // queue of the key full
 		p.send(acquire(8, "a", 0, 1))
 		p.next(wire.OpTimeout, 8) // an immediate attempt never queues
 		p.send(acquire(9, "b", 60, 1))
-		p.silent()
+		p.wantNoReply()
 		p.send(acquire(10, "b", 60, 1))
 		p.next(wire.OpBusy, 10) // all queues full
 	})

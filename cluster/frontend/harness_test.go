@@ -126,9 +126,9 @@ func (l *memLog) last() fsm.Entry {
 	return l.entries[len(l.entries)-1]
 }
 
-// bench is a server over a memLog inside a synctest bubble: its time is
+// harness is a server over a memLog inside a synctest bubble: its time is
 // virtual, and synctest.Wait means that everything has settled.
-type bench struct {
+type harness struct {
 	t     *testing.T
 	srv   *Server
 	log   *memLog
@@ -136,11 +136,11 @@ type bench struct {
 }
 
 // inBubble runs f with a leading server of the given bounds.
-func inBubble(t *testing.T, change func(*Config), f func(b *bench)) {
+func inBubble(t *testing.T, change func(*Config), f func(b *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := DefaultConfig()
-		cfg.steady = nil
+		cfg.rawClock = nil
 		if change != nil {
 			change(&cfg)
 		}
@@ -149,7 +149,7 @@ func inBubble(t *testing.T, change func(*Config), f func(b *bench)) {
 		}
 		table := seeded.NewTable()
 		log := &memLog{table: table}
-		b := &bench{t: t, srv: New(cfg, table, log), log: log, table: table}
+		b := &harness{t: t, srv: New(cfg, table, log), log: log, table: table}
 		defer func() { // also when f fails: nothing may outlive the bubble
 			log.set(false, fsm.ErrNotExecuted)
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -164,7 +164,7 @@ func inBubble(t *testing.T, change func(*Config), f func(b *bench)) {
 }
 
 // takeOver commits a Takeover and begins a term of leadership with it.
-func (b *bench) takeOver() {
+func (b *harness) takeOver() {
 	b.t.Helper()
 	b.log.mu.Lock()
 	b.log.index++
@@ -193,14 +193,14 @@ type peer struct {
 }
 
 // dial opens a session whose replies are read as they come.
-func (b *bench) dial() *peer {
-	p := b.dialSilent()
+func (b *harness) dial() *peer {
+	p := b.dialNoRead()
 	go p.read()
 	return p
 }
 
-// dialSilent opens a session that nobody reads.
-func (b *bench) dialSilent() *peer {
+// dialNoRead opens a session that nobody reads.
+func (b *harness) dialNoRead() *peer {
 	client, server := net.Pipe()
 	b.srv.admit(server)
 	b.t.Cleanup(func() { client.Close() })
@@ -250,8 +250,8 @@ func (p *peer) next(op wire.Op, owner uint64) wire.Reply {
 	return reply
 }
 
-// silent checks that nothing has been answered.
-func (p *peer) silent() {
+// wantNoReply checks that nothing has been answered.
+func (p *peer) wantNoReply() {
 	p.t.Helper()
 	synctest.Wait()
 	select {
@@ -261,8 +261,8 @@ func (p *peer) silent() {
 	}
 }
 
-// ended waits for the session to be closed by the server without a reply.
-func (p *peer) ended() {
+// wantClosed waits for the session to be closed by the server without a reply.
+func (p *peer) wantClosed() {
 	p.t.Helper()
 	if r, ok := <-p.got; ok {
 		p.t.Fatalf("got %c for %d, want the session closed", r.Op, r.Owner)
@@ -285,4 +285,4 @@ func query(owner uint64, key string) wire.Request {
 	return wire.Request{Op: wire.OpQuery, Owner: owner, Text: []byte(key)}
 }
 
-var errBroken = errors.New("leadership lost")
+var errLeadershipLost = errors.New("leadership lost")

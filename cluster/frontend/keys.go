@@ -6,9 +6,8 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// granting stands for a holder's token that is not known yet, because the
-// grant is proposed and not applied. No real token has this value: the counter
-// stays under 2^53.
+// granting is the placeholder for a holder's token while its grant is proposed but not yet applied. No
+// real token has this value, because tokens stay below 2^53.
 const granting = ^uint64(0)
 
 // waiter is one acquire from its arrival to its answer.
@@ -17,13 +16,13 @@ type waiter struct {
 	key     *keyState
 	owner   uint64
 	lease   uint8
-	readAt  moment
-	waitEnd time.Duration // monotonic: when its wait ends; at once for wait=0
+	readAt  timestamp
+	waitEnd time.Duration // monotonic: when the wait times out; readAt for wait=0
 
 	enqueuedAt time.Duration // monotonic: when it last entered the key's queue
 	queued     time.Duration // total time spent in that queue; updated on leaving it
 
-	strays uint32 // session.strays when its grant was built
+	unmatchedCancels uint32 // session.unmatchedCancels when its grant was built
 
 	next, prev *waiter // the key's queue
 	// The session's queued acquires with this owner, the newest first.
@@ -31,41 +30,39 @@ type waiter struct {
 	heapPos              int // in the wait heap
 }
 
-// keyState is what the sequencer knows of a key beyond the table. It counts
-// only while the key has waiters or operations on their way through the log;
-// for every other key the table alone is the truth.
+// keyState is what the sequencer knows about a key in addition to the table. It is meaningful only while
+// the key has waiters or operations in flight. For an idle key the table is authoritative.
 type keyState struct {
 	key      string
-	recent   bool // it is among the recentKeys
-	inflight int  // operations built or proposed and not settled, but strays
-	// holder predicts the key's holder once all of those are applied: a token,
-	// 0 for free, or granting. The table decides; a wrong prediction costs one
-	// more log entry and nothing else.
+	cached   bool // the state is in the keyCache
+	inflight int  // unresolved operations, except those with a stale token
+	// holder predicts the key's holder once those operations are applied: a token, 0 for free, or
+	// granting. The table decides; a wrong prediction only costs an extra log entry.
 	holder     uint64
 	head, tail *waiter
 	n          int
 
-	left standing // what the latest settled operation has left in the table
+	applied tableState // the table's state after the latest resolved operation
 }
 
-// standing is what the table has of a key, as far as an outcome tells.
-type standing struct {
+// tableState is a key's state in the table, as far as an operation's outcome reveals it.
+type tableState struct {
 	known    bool
 	token    uint64        // 0 = no grant
 	deadline time.Duration // cluster time
 }
 
-func standingAfter(o fsm.Outcome) standing {
+func tableStateAfter(o fsm.Outcome) tableState {
 	switch o.Code {
 	case fsm.Granted, fsm.Kept, fsm.Held:
-		return standing{true, o.Token, o.Deadline}
+		return tableState{true, o.Token, o.Deadline}
 	case fsm.Released, fsm.Expired:
-		return standing{known: true}
+		return tableState{known: true}
 	}
-	return standing{}
+	return tableState{}
 }
 
-// idle says that the table alone speaks for the key.
+// idle reports whether the key has no waiters and no operations in flight.
 func (k *keyState) idle() bool { return k.inflight == 0 && k.n == 0 }
 
 func (k *keyState) pushBack(w *waiter) {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestNothingIsEarlyOnABusyServer(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, busy := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 4))
 		p.next(wire.OpAcquired, 1)
@@ -25,7 +25,7 @@ func TestNothingIsEarlyOnABusyServer(t *testing.T) {
 			}
 		}
 		work(3*time.Second - time.Millisecond)
-		p.silent()
+		p.wantNoReply()
 		time.Sleep(time.Millisecond)
 		p.next(wire.OpTimeout, 2)
 		work(4*time.Second - time.Millisecond)
@@ -40,7 +40,7 @@ func TestNothingIsEarlyOnABusyServer(t *testing.T) {
 }
 
 func TestHandOverIsNeverCutByTheSizeOfAnEntry(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2, 1 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2, 1 }, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -61,7 +61,7 @@ func TestHandOverIsNeverCutByTheSizeOfAnEntry(t *testing.T) {
 // TestPlaceInTheQueueOutlivesAWrongPrediction: the release that would have made
 // the key free was turned away, the grant built on it was not.
 func TestPlaceInTheQueueOutlivesAWrongPrediction(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -72,7 +72,7 @@ func TestPlaceInTheQueueOutlivesAWrongPrediction(t *testing.T) {
 		p.send(acquire(2, "k", 60, 1), acquire(3, "k", 60, 1))
 		b.log.set(false, nil)
 		other.next(wire.OpMoved, 9)
-		p.silent()
+		p.wantNoReply()
 		last := b.dial()
 		last.send(release(9, "k", token))
 		last.next(wire.OpReleased, 9)
@@ -84,7 +84,7 @@ func TestPlaceInTheQueueOutlivesAWrongPrediction(t *testing.T) {
 // A cancel that comes while an acquire is being granted may have meant that one only if it names it.
 func TestCancelOfAnotherKeepsThePlace(t *testing.T) {
 	for cancelled, op := range map[uint64]wire.Op{9: wire.OpAcquired, 2: wire.OpMoved} {
-		inBubble(t, nil, func(b *bench) {
+		inBubble(t, nil, func(b *harness) {
 			b.log.set(false, fsm.ErrNotExecuted)
 			p := b.dial()
 			p.send(acquire(2, "k", 60, 60))
@@ -99,12 +99,12 @@ func TestCancelOfAnotherKeepsThePlace(t *testing.T) {
 
 // A session that has ended is granted nothing, however many of its acquires wait for the key.
 func TestEndedSessionIsGrantedNothing(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, gone := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 1))
 		holder.next(wire.OpAcquired, 1)
 		gone.send(acquire(2, "k", 60, 60), acquire(3, "k", 60, 60))
-		gone.silent()
+		gone.wantNoReply()
 		time.Sleep(time.Second - retryPause/2)
 		b.log.set(false, fsm.ErrNotExecuted)
 		holder.send(acquire(4, "other", 0, 60)) // turned away: until the log is tried again no lease is ended
@@ -121,7 +121,7 @@ func TestEndedSessionIsGrantedNothing(t *testing.T) {
 }
 
 func TestWaitedEndsWithTheStampAndIsRoundedDown(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -150,7 +150,7 @@ func TestWaitedIsNotSpedUp(t *testing.T) {
 func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 	var begin time.Time
 	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = infallible(truth) }, func(b *bench) {
+	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(truth) }, func(b *harness) {
 		time.Sleep(24 * time.Hour)
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 200))
@@ -158,7 +158,7 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 		sent := truth()
 		p.send(acquire(2, "k", 200, 10))
 		if frozen {
-			b.freeze(65 * time.Second)
+			b.pause(65 * time.Second)
 			time.Sleep(65 * time.Second)
 		} else {
 			time.Sleep(130 * time.Second)
@@ -176,13 +176,13 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 func TestLeaseIsNotSpedUp(t *testing.T) {
 	var begin time.Time
 	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.steady = infallible(truth) }, func(b *bench) {
+	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(truth) }, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
 		p.next(wire.OpAcquired, 1)
 		for truth() < 19*time.Second {
 			time.Sleep(90 * time.Millisecond)
-			b.freeze(950 * time.Millisecond)
+			b.pause(950 * time.Millisecond)
 		}
 		p.next(wire.OpAcquired, 2)
 		if took := truth(); took < 20*time.Second-time.Millisecond || took > 20*time.Second+100*time.Millisecond {
@@ -193,7 +193,7 @@ func TestLeaseIsNotSpedUp(t *testing.T) {
 
 // TestLongKeysMakeNoLongEntries: the log is bounded in entries, so each has to be.
 func TestLongKeysMakeNoLongEntries(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
 		const n = 3000
 		p := b.flood(n, func(i uint64) wire.Request { return keep(i, fmt.Sprintf("%0512d", i), 7, 8) })

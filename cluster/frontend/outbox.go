@@ -15,8 +15,8 @@ type grantRef struct {
 	token uint64
 }
 
-// grantMark remembers that an Acquired frame starts at an offset of a buffer,
-// so that a grant whose frame never reached the socket can be given back.
+// grantMark records the offset of an Acquired frame in a buffer, so that a grant whose frame never
+// reached the socket can be released.
 type grantMark struct {
 	off int
 	grantRef
@@ -26,12 +26,12 @@ type grantMark struct {
 type output struct {
 	buf     []byte
 	marks   []grantMark
-	answers int // replies in it that answer a request
+	replies int // replies in buf that hold an in-flight slot
 }
 
 func (o *output) reset() {
-	clear(o.marks) // or the keys would stay for as long as the session idles
-	o.buf, o.marks, o.answers = o.buf[:0], o.marks[:0], 0
+	clear(o.marks) // otherwise an idle session would retain the keys
+	o.buf, o.marks, o.replies = o.buf[:0], o.marks[:0], 0
 }
 
 // unsent returns the grants whose frame starts at or after offset n.
@@ -46,42 +46,42 @@ func (o *output) unsent(n int) []grantRef {
 }
 
 const (
-	// keepBuf is the largest buffer a session keeps while it has nothing to say.
-	keepBuf = 16 << 10
-	// writeChunk is how much one write, with one write timeout, hands to the
-	// socket: a client that reads, if slowly, makes progress.
+	// maxIdleBuf is the largest buffer that an idle session retains.
+	maxIdleBuf = 16 << 10
+	// writeChunk is the maximum size of one write. Each write gets its own timeout, so a slow reader
+	// still makes progress.
 	writeChunk = 64 << 10
 )
 
-// outbox is the bounded output of one session. Any goroutine may put a reply
-// into it; a writer goroutine exists only while there is something to write, so
-// an idle session costs none, and all replies of one batch leave in one write.
+// outbox is the bounded output buffer of one session. Any goroutine may put a reply into it. The writer
+// goroutine exists only while there is output, so an idle session costs none, and all replies of one
+// batch are sent in one write.
 type outbox struct {
 	conn    net.Conn
 	limit   int
 	timeout time.Duration
-	all     *unread     // of all sessions
-	left    func(n int) // told how many answers have left for the socket
-	fail    func()      // ends the session
+	budget  *replyBudget // shared by all sessions
+	onSent  func(n int)  // called with the number of replies handed to the socket
+	fail    func()       // aborts the session
 
 	mu      sync.Mutex
 	idle    sync.Cond  // signalled when the writer stops
 	pending output     // put and not yet taken by the writer
-	sending int        // bytes that the writer has
+	sending int        // bytes taken by the writer
 	spare   output     // the writer's other buffer
 	writing bool       // a writer goroutine exists
-	closed  bool       // nothing is accepted any more
+	closed  bool       // put accepts no more replies
 	lost    []grantRef // grants whose frame was never handed to the socket
 }
 
-func newOutbox(conn net.Conn, limit int, timeout time.Duration, all *unread, left func(int), fail func()) *outbox {
-	o := &outbox{conn: conn, limit: limit, timeout: timeout, all: all, left: left, fail: fail}
+func newOutbox(conn net.Conn, limit int, timeout time.Duration, budget *replyBudget, onSent func(int), fail func()) *outbox {
+	o := &outbox{conn: conn, limit: limit, timeout: timeout, budget: budget, onSent: onSent, fail: fail}
 	o.idle.L = &o.mu
 	return o
 }
 
-// put appends one reply. It reports false when the session is closed, or is to
-// be closed because its client does not read: then nothing was appended.
+// put appends one reply. It appends nothing and returns false if the session is closed, or must be
+// closed because its client is not reading.
 func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -90,16 +90,16 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	}
 	off := len(o.pending.buf)
 	if r.Op == wire.OpMoved && off >= o.limit/2 {
-		r.Text = nil // the address has been said; what counts is that all are answered
+		r.Text = nil // earlier replies carry the address; leave space to answer every request
 	}
 	buf, err := wire.AppendReply(o.pending.buf, r)
 	if err != nil {
 		return false // a reply we cannot encode is a bug; the session closes
 	}
 	o.pending.buf = buf
-	o.all.add(len(buf) - off)
-	if r.Op != wire.OpHelloOK && r.Op != wire.OpKnown { // which take no room
-		o.pending.answers++
+	o.budget.add(len(buf) - off)
+	if r.Op != wire.OpHelloOK && r.Op != wire.OpKnown { // these hold no in-flight slot
+		o.pending.replies++
 	}
 	if r.Op == wire.OpAcquired {
 		o.pending.marks = append(o.pending.marks, grantMark{off, grant})
@@ -107,21 +107,21 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	return true
 }
 
-// size is how much its client has left unread.
+// size returns the number of bytes not yet written to the socket.
 func (o *outbox) size() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.pending.buf) + o.sending
 }
 
-// bound changes how much may wait to be written.
-func (o *outbox) bound(limit int) {
+// setLimit changes the limit on pending output.
+func (o *outbox) setLimit(limit int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.limit = limit
 }
 
-// flush sees to it that what was put gets written.
+// flush starts the writer if there is pending output and it is not already running.
 func (o *outbox) flush() {
 	o.mu.Lock()
 	start := !o.writing && !o.closed && len(o.pending.buf) > 0
@@ -134,8 +134,8 @@ func (o *outbox) flush() {
 	}
 }
 
-// write is the writer goroutine: it ends when there is nothing left to write
-// or the socket has failed, and then the reader closes the session.
+// write is the writer goroutine. It exits when nothing is left to write or a write fails; after a
+// failure the reader closes the session.
 func (o *outbox) write() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -147,16 +147,16 @@ func (o *outbox) write() {
 		if err != nil {
 			o.fail()
 		}
-		o.left(out.answers)
+		o.onSent(out.replies)
 		o.mu.Lock()
-		o.all.add(-o.sending)
+		o.budget.add(-o.sending)
 		o.sending = 0
 		if err != nil {
 			o.closed = true
 			o.lost = append(o.lost, out.unsent(n)...)
 		}
 		out.reset()
-		if cap(out.buf) > keepBuf {
+		if cap(out.buf) > maxIdleBuf {
 			out = output{}
 		}
 		o.spare = out
@@ -165,7 +165,7 @@ func (o *outbox) write() {
 	o.idle.Broadcast()
 }
 
-// send hands b to the socket and says how much of it went.
+// send writes b to the socket and returns the number of bytes written.
 func (o *outbox) send(b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
 		m := 0
@@ -173,15 +173,15 @@ func (o *outbox) send(b []byte) (n int, err error) {
 		m, err = o.conn.Write(b[n:min(n+writeChunk, len(b))])
 		n += m
 	}
-	if _, encrypted := o.conn.(*tls.Conn); encrypted { // which may have to write while it reads
+	if _, encrypted := o.conn.(*tls.Conn); encrypted { // TLS may need to write during a read
 		_ = o.conn.SetWriteDeadline(time.Time{})
 	}
 	return n, err
 }
 
-// cut closes a connection without saying goodbye. A TLS connection would wait
-// for a client that does not read, and so would everybody who ends a session.
-func cut(conn net.Conn) {
+// forceClose closes the underlying connection without a TLS close_notify. Sending one could block on a
+// client that is not reading, and with it every goroutine that ends a session.
+func forceClose(conn net.Conn) {
 	if c, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = c.NetConn()
 	}
@@ -202,7 +202,7 @@ func (o *outbox) drain() {
 // shut closes the connection and returns the grants whose Acquired frame was
 // never handed to the socket. After it put accepts nothing.
 func (o *outbox) shut() []grantRef {
-	cut(o.conn)
+	forceClose(o.conn)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed = true
@@ -211,7 +211,7 @@ func (o *outbox) shut() []grantRef {
 	}
 	lost := append(o.lost, o.pending.unsent(0)...)
 	o.lost = nil
-	o.all.add(-len(o.pending.buf))
+	o.budget.add(-len(o.pending.buf))
 	o.pending, o.spare = output{}, output{}
 	return lost
 }

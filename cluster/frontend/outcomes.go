@@ -8,121 +8,123 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// fate is what the log said of one entry.
-type fate struct {
+// commitResult is the commit outcome of one entry, as reported by Log.Propose.
+type commitResult struct {
 	entry *entry
 	res   fsm.Result
 	err   error
 }
 
-// settle answers every request of an entry whose fate is known.
-func (q *sequencer) settle(f fate) {
-	current := q.leading && f.entry.epoch == q.epoch
+// resolve answers every request in an entry, given the entry's commit outcome.
+func (q *sequencer) resolve(result commitResult) {
+	current := q.leading && result.entry.epoch == q.epoch
 	if current {
-		q.flying--
-		q.forgetKeeps(f.entry)
-		q.returning.answered(q.mono, f.entry.sealed.mono, f.entry.clients())
+		q.inflight--
+		q.forgetRenewals(result.entry)
+		q.linger.entryResolved(q.mono, result.entry.stampedAt.mono, result.entry.clients())
 	}
 	switch {
-	case f.err == nil && !f.res.Stale:
-		q.stats.observeCommit(q.mono - f.entry.sealed.mono)
-		q.executed(f.entry, f.res.Outcomes, current)
-		if current && q.missing != 0 && f.entry.number > q.missing {
-			// It was made for what the other would have done, and so was what is known of its keys.
-			q.abdicate("the log has turned an entry away and taken the next", nil)
+	case result.err == nil && !result.res.Stale:
+		q.stats.observeCommit(q.mono - result.entry.stampedAt.mono)
+		q.executed(result.entry, result.res.Outcomes, current)
+		if current && q.firstRejected != 0 && result.entry.number > q.firstRejected {
+			// This entry and the predictions for its keys assumed that the rejected entry took effect.
+			q.stepDown("the log rejected an entry but committed a later one", nil)
 		}
-	case f.err == nil || errors.Is(f.err, fsm.ErrNotExecuted):
-		q.notExecuted(f.entry, current)
-		if current && f.res.Stale {
-			q.abdicate("another leader has taken over", nil)
-		} else if current && q.flying > 0 && q.missing == 0 {
-			q.missing = f.entry.number
+	case result.err == nil || errors.Is(result.err, fsm.ErrNotExecuted):
+		q.notExecuted(result.entry, current)
+		if current && result.res.Stale {
+			q.stepDown("another leader has taken over", nil)
+		} else if current && q.inflight > 0 && q.firstRejected == 0 {
+			q.firstRejected = result.entry.number
 		}
 	default:
-		// The entry may take effect later or never. Nobody may be told either,
-		// and nothing can be predicted from here on.
+		// The entry may take effect later or never. Clients must not be told either, and all further
+		// predictions would be unreliable.
 		if current {
-			q.abdicate("the fate of a log entry is unknown", f.err)
+			q.stepDown("the commit outcome of a log entry is unknown", result.err)
 		}
-		q.unknown(f.entry)
+		q.indeterminate(result.entry)
 	}
-	if q.flying == 0 {
-		q.missing = 0
+	if q.inflight == 0 {
+		q.firstRejected = 0
 	}
-	clear(f.entry.recs)
-	q.spare, f.entry.recs = f.entry.recs[:0], nil
+	clear(result.entry.recs)
+	q.spareRecs, result.entry.recs = result.entry.recs[:0], nil
 }
 
-// executed answers from the outcomes. The keys' predictions matter only while
-// the entry is of the current term of leadership.
+// executed answers the requests of an applied entry from its outcomes. current reports whether the entry
+// belongs to the current term of leadership; predictions are updated only if it does.
 func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 	if len(outcomes) != len(e.recs) {
-		q.log.Error("an applied entry has another number of outcomes than operations", "outcomes", len(outcomes), "operations", len(e.recs))
+		q.log.Error("applied entry has a different number of outcomes than operations",
+			"outcomes", len(outcomes), "operations", len(e.recs))
 		if current {
-			q.abdicate("an entry's outcomes cannot be told apart", nil)
+			q.stepDown("an entry's outcomes do not match its operations", nil)
 		}
-		q.unknown(e)
+		q.indeterminate(e)
 		return
 	}
 	for i := range e.recs {
 		r := &e.recs[i]
 		if current && r.key != nil {
-			q.noteOutcome(e, r, outcomes[i])
+			q.recordOutcome(e, r, outcomes[i])
 		}
 		if outcomes[i].Code == fsm.Forbidden {
-			q.forbidden(r)
+			q.replyNotOwner(r)
 			continue
 		}
 		switch r.kind {
 		case fsm.KindGrant:
 			q.granted(e, r, outcomes[i], current)
 		case fsm.KindRelease:
-			q.verdict(r, outcomes[i].Code == fsm.Released, wire.OpReleased)
+			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Released, wire.OpReleased)
 		case fsm.KindKeep:
-			if current && !r.stray && outcomes[i].Code == fsm.NotHeld && r.key.holder == r.token {
-				r.key.holder = 0 // its lease had run out: later keeps are strays, and put off nobody's turn
+			if current && !r.staleToken && outcomes[i].Code == fsm.NotHeld && r.key.holder == r.token {
+				r.key.holder = 0 // lease expired: later keeps are stale and cannot delay the next waiter
 			}
-			q.verdict(r, outcomes[i].Code == fsm.Kept, wire.OpKept)
+			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Kept, wire.OpKept)
 		case fsm.KindExpire:
 			if outcomes[i].Code == fsm.Expired {
 				q.stats.expired.Add(1)
-				q.noteLapsed(r.ended)
+				q.recordExpiry(r.expired)
 			}
 		}
 	}
 	if !current {
 		return
 	}
-	q.restAll(e)
+	q.reconcileKeys(e)
 }
 
-// stateOf returns the state of a record's key, or nil. Strays name theirs only: the
-// state may have been dropped or made anew meanwhile.
-func (q *sequencer) stateOf(r *record) *keyState {
-	if r.stray {
+// recordState returns the current state of a record's key, or nil. A stale-token record does not pin its
+// state, which may have been evicted or recreated since, so it is looked up by key.
+func (q *sequencer) recordState(r *record) *keyState {
+	if r.staleToken {
 		return q.keys[r.key.key]
 	}
 	return r.key
 }
 
-// noteOutcome takes an executed operation off its key's account. What it has left spares the next request for
-// that key a look into the table, but only if no later entry can have been settled before.
-func (q *sequencer) noteOutcome(e *entry, r *record, o fsm.Outcome) {
-	if !r.stray {
+// recordOutcome removes an executed operation from its key's in-flight count and caches the resulting
+// table state, which saves the next request for the key a table lookup. The cached state is valid only
+// if no later entry can have been resolved first.
+func (q *sequencer) recordOutcome(e *entry, r *record, o fsm.Outcome) {
+	if !r.staleToken {
 		r.key.inflight--
 	}
-	if k := q.stateOf(r); k != nil {
-		k.left = standingAfter(o)
-		k.left.known = k.left.known && e.number == q.proposed
+	if k := q.recordState(r); k != nil {
+		k.applied = tableStateAfter(o)
+		k.applied.known = k.applied.known && e.number == q.proposed
 	}
 }
 
-// restAll lets the keys of a settled entry rest, also those of strays: a token that was
-// guessed right has made the prediction wrong.
-func (q *sequencer) restAll(e *entry) {
+// reconcileKeys reconciles every key of a resolved entry. That includes the keys of stale-token
+// operations, because a correctly guessed token invalidates the prediction.
+func (q *sequencer) reconcileKeys(e *entry) {
 	for i := range e.recs {
-		if k := q.stateOf(&e.recs[i]); k != nil {
-			q.rest(k)
+		if k := q.recordState(&e.recs[i]); k != nil {
+			q.reconcileKey(k)
 		}
 	}
 }
@@ -133,66 +135,66 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 	if current {
 		q.grants--
 		if r.key.holder == granting {
-			r.key.holder = o.Token // of the new grant, or of who holds it instead
+			r.key.holder = o.Token // the new grant's token, or the actual holder's
 		}
 	}
 	if o.Code == fsm.Granted {
-		defer q.reuse(w)
+		defer q.freeWaiter(w)
 		q.stats.granted.Add(1)
 		q.stats.observeGrant(q.mono-w.readAt.mono, w.queued)
 		ref := grantRef{r.key.key, o.Token}
-		if !q.may(w.sess, r.key.key) { // the rules have changed meanwhile
-			q.denied(w.sess, w.owner, r.key.key)
-			q.giveBack(ref)
+		if !q.mayAcquire(w.sess, r.key.key) { // the access rules changed while the grant was in flight
+			q.replyRevoked(w.sess, w.owner, r.key.key)
+			q.releaseOrphan(ref)
 			return
 		}
-		waited := e.sealed.since(w.readAt) / time.Millisecond // its client counts the lease from then on
+		waited := e.stampedAt.since(w.readAt) / time.Millisecond // the client adds this to the lease's start
 		q.stats.waited.Add(uint64(waited))
 		reply := wire.Reply{Op: wire.OpAcquired, Owner: w.owner, Token: o.Token, WaitedMS: uint32(waited)}
 		if !q.reply(w.sess, &reply, ref) {
-			q.giveBack(ref)
+			q.releaseOrphan(ref)
 		}
 		return
 	}
-	// The table knew of a holder that the prediction did not. The acquire goes
-	// back where it was: no one behind it has been served meanwhile.
+	// The prediction was wrong: the key is held. The acquire can return to the head of the queue,
+	// because no later waiter has been served in the meantime.
 	switch {
 	case w.sess.closed:
-		w.sess.giveRoom(1)
+		w.sess.releaseSlots(1)
 	case w.waitEnd <= q.mono:
-		q.answer(w.sess, w.owner, wire.OpTimeout)
+		q.failAcquire(w.sess, w.owner, wire.OpTimeout)
 	case !current:
-		q.moved(w.sess, w.owner)
+		q.replyMoved(w.sess, w.owner)
 	default:
-		q.putBack(w)
+		q.requeue(w)
 	}
 }
 
-// putBack has an acquire wait at the head of its queue again, unless something has come while it was being granted that
-// looked for it there: a cancel that may have meant it, or a change of rules.
-func (q *sequencer) putBack(w *waiter) {
-	switch {
-	case w.strays != w.sess.strays && (w.sess.stray == w.owner || w.sess.strays-w.strays > 1):
-		q.moved(w.sess, w.owner)
-	case !q.may(w.sess, w.key.key):
-		q.denied(w.sess, w.owner, w.key.key)
+// requeue returns an acquire to the head of its queue, unless it missed an event while its grant was in
+// flight: a cancel that may have been meant for it, or a change of the access rules.
+func (q *sequencer) requeue(w *waiter) {
+	switch missed := w.sess.unmatchedCancels - w.unmatchedCancels; {
+	case missed > 1 || missed == 1 && w.sess.lastUnmatchedOwner == w.owner:
+		q.replyMoved(w.sess, w.owner)
+	case !q.mayAcquire(w.sess, w.key.key):
+		q.replyRevoked(w.sess, w.owner, w.key.key)
 	default:
 		q.enqueue(w, true)
 	}
 }
 
-// verdict answers a release or a keep; one of our own needs no answer.
-func (q *sequencer) verdict(r *record, done bool, op wire.Op) {
+// replyReleaseOrKeep answers a release or a keep. The leader's own releases need no reply.
+func (q *sequencer) replyReleaseOrKeep(r *record, done bool, op wire.Op) {
 	if done && r.kind == fsm.KindRelease {
 		q.stats.released.Add(1)
 	} else if done {
 		q.stats.kept.Add(1)
 	}
-	if r.told != nil {
+	if r.notify != nil {
 		if done {
-			r.told(nil)
+			r.notify(nil)
 		} else {
-			r.told(ErrNotHeld)
+			r.notify(ErrNotHeld)
 		}
 	}
 	if r.sess == nil {
@@ -205,12 +207,12 @@ func (q *sequencer) verdict(r *record, done bool, op wire.Op) {
 	q.reply(r.sess, &wire.Reply{Op: op, Owner: r.owner}, grantRef{})
 }
 
-// notExecuted deals with an entry that certainly took no effect.
+// notExecuted handles an entry that is known to have had no effect.
 func (q *sequencer) notExecuted(e *entry, current bool) {
 	for i := range e.recs {
 		r := &e.recs[i]
-		q.undo(r, current, current && !e.faulty)
-		if current && r.key != nil && !r.stray {
+		q.rejectRecord(r, current, current && !e.unencodable)
+		if current && r.key != nil && !r.staleToken {
 			r.key.inflight--
 		}
 	}
@@ -218,44 +220,44 @@ func (q *sequencer) notExecuted(e *entry, current bool) {
 		return
 	}
 	q.retryAt = q.mono + retryPause
-	q.restAll(e)
-	for i := range q.recs { // a release that these keeps came behind may have been turned away
-		if r, op := &q.recs[i], &q.ops[i]; r.stray && r.kind == fsm.KindKeep {
-			if *r = q.aim(op.Key, op.Token, *r); !r.stray {
+	q.reconcileKeys(e)
+	for i := range q.recs { // a pending keep may look stale only because of a rejected release
+		if r, op := &q.recs[i], &q.ops[i]; r.staleToken && r.kind == fsm.KindKeep {
+			if *r = q.classify(op.Key, op.Token, *r); !r.staleToken {
 				r.key.inflight++
 			}
 		}
 	}
 	for i := range e.recs {
-		if r := &e.recs[i]; r.kind == fsm.KindRelease && r.sess == nil && r.told == nil {
-			q.release(r.key.key, r.token, record{}) // nobody else will ask for it
+		if r := &e.recs[i]; r.kind == fsm.KindRelease && r.sess == nil && r.notify == nil {
+			q.release(r.key.key, r.token, record{}) // retry an orphan's release: no client will
 		}
 	}
 }
 
-// undo answers Moved to what one record of an unexecuted operation was for. An acquire that may wait goes back to the
-// head of the queue, where it was, if it can be tried again: we may go on leading.
-func (q *sequencer) undo(r *record, current, again bool) {
+// rejectRecord answers Moved for an operation that was not executed. If retry is set, an acquire with
+// wait time left returns to the head of its queue instead, because this node may remain the leader.
+func (q *sequencer) rejectRecord(r *record, current, retry bool) {
 	if w := r.wait; w != nil {
 		if current {
 			q.grants--
 		}
-		if again && w.waitEnd > q.mono && !w.sess.closed && w.sess.movedAt.Load() == 0 {
-			q.putBack(w)
+		if retry && w.waitEnd > q.mono && !w.sess.closed && w.sess.movedAt.Load() == 0 {
+			q.requeue(w)
 			return
 		}
-		q.moved(w.sess, w.owner)
+		q.replyMoved(w.sess, w.owner)
 	} else if r.sess != nil {
-		q.moved(r.sess, r.owner)
-	} else if r.told != nil {
-		r.told(ErrNotLeading)
+		q.replyMoved(r.sess, r.owner)
+	} else if r.notify != nil {
+		r.notify(ErrNotLeading)
 	}
 }
 
-// unknown ends the sessions that wait for an entry of which nothing can be said. What they
-// have in queues was never proposed: that is said before.
-func (q *sequencer) unknown(e *entry) {
-	var ending []*session
+// indeterminate closes the sessions that wait for an entry whose outcome is unknown. Their queued
+// acquires were never proposed, so those are answered Moved first.
+func (q *sequencer) indeterminate(e *entry) {
+	var closing []*session
 	for i := range e.recs {
 		r := &e.recs[i]
 		s := r.sess
@@ -264,18 +266,18 @@ func (q *sequencer) unknown(e *entry) {
 		}
 		if s != nil {
 			q.stats.unknown.Add(1)
-			s.giveRoom(1)
-			if !s.ending {
-				s.ending = true
-				ending = append(ending, s)
+			s.releaseSlots(1)
+			if !s.indeterminate {
+				s.indeterminate = true
+				closing = append(closing, s)
 			}
-		} else if r.told != nil {
-			r.told(fsm.ErrUnknown)
+		} else if r.notify != nil {
+			r.notify(fsm.ErrUnknown)
 		}
 	}
-	q.answerSitting(func(s *session) bool { return s.ending })
-	for _, s := range ending {
-		q.dismiss(s, func(w *waiter) { q.moved(s, w.owner) })
-		s.leave()
+	q.sendRedirects(func(s *session) bool { return s.indeterminate })
+	for _, s := range closing {
+		q.removeSessionWaiters(s, func(w *waiter) { q.replyMoved(s, w.owner) })
+		s.closeAfterFlush()
 	}
 }

@@ -7,14 +7,15 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// keepWaiters is how large a map of its queued acquires a session keeps when it has none.
-const keepWaiters = 64
+// maxIdleWaiterMap is the largest waiters map that a session retains once the map is empty.
+const maxIdleWaiterMap = 64
 
-// newWaiter makes an acquire that is to be granted or queued, in the room of an earlier one if there is any.
+// newWaiter returns a waiter for an acquire that will be granted or queued, from the free list if
+// possible.
 func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
 	var w *waiter
-	if last := len(q.unused) - 1; last >= 0 {
-		w, q.unused[last], q.unused = q.unused[last], nil, q.unused[:last]
+	if last := len(q.freeWaiters) - 1; last >= 0 {
+		w, q.freeWaiters[last], q.freeWaiters = q.freeWaiters[last], nil, q.freeWaiters[:last]
 	} else {
 		w = new(waiter)
 	}
@@ -25,11 +26,12 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
 	return w
 }
 
-// reuse takes back an acquire that was granted: it is in no queue, and its record is settled.
-func (q *sequencer) reuse(w *waiter) {
-	if len(q.unused) < q.cfg.MaxBatchOps {
+// freeWaiter puts a granted waiter on the free list. It must be in no queue, and its record must be
+// resolved.
+func (q *sequencer) freeWaiter(w *waiter) {
+	if len(q.freeWaiters) < q.cfg.MaxBatchOps {
 		*w = waiter{}
-		q.unused = append(q.unused, w)
+		q.freeWaiters = append(q.freeWaiters, w)
 	}
 }
 
@@ -51,7 +53,7 @@ func (q *sequencer) enqueue(w *waiter, front bool) {
 		w.nextOwner.prevOwner = w
 	}
 	w.sess.waiters[w.owner] = w
-	w.sess.most = max(w.sess.most, len(w.sess.waiters))
+	w.sess.peakWaiters = max(w.sess.peakWaiters, len(w.sess.waiters))
 }
 
 // dequeue takes w out of its key's queue, the wait heap and its session.
@@ -66,8 +68,8 @@ func (q *sequencer) dequeue(w *waiter) {
 		w.sess.waiters[w.owner] = w.nextOwner
 	default:
 		delete(w.sess.waiters, w.owner)
-		if len(w.sess.waiters) == 0 && w.sess.most > keepWaiters {
-			w.sess.waiters, w.sess.most = nil, 0
+		if len(w.sess.waiters) == 0 && w.sess.peakWaiters > maxIdleWaiterMap {
+			w.sess.waiters, w.sess.peakWaiters = nil, 0
 		}
 	}
 	if w.nextOwner != nil {
@@ -76,12 +78,12 @@ func (q *sequencer) dequeue(w *waiter) {
 	w.nextOwner, w.prevOwner = nil, nil
 }
 
-// endWaits answers the acquires whose wait is over.
-func (q *sequencer) endWaits() {
+// timeOutWaiters answers Timeout to the acquires whose wait has ended.
+func (q *sequencer) timeOutWaiters() {
 	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
 		w := q.waits[0]
 		q.dequeue(w)
-		q.answer(w.sess, w.owner, wire.OpTimeout)
-		q.rest(w.key)
+		q.failAcquire(w.sess, w.owner, wire.OpTimeout)
+		q.reconcileKey(w.key)
 	}
 }

@@ -32,7 +32,7 @@ func TestRandomHistories(t *testing.T) {
 
 // history is one run and what it has seen.
 type history struct {
-	*bench
+	*harness
 	rnd    *rand.Rand
 	seed   uint64
 	owner  uint64
@@ -49,14 +49,14 @@ type tracked struct {
 }
 
 func randomHistory(t *testing.T, seed uint64) {
-	inBubble(t, func(c *Config) { c.MaxWaitersPerKey, c.MaxBatchOps = 8, 5 }, func(b *bench) {
-		b.srv.do(func() { b.srv.q.recent.ring = b.srv.q.recent.ring[:1+seed%2] }) // or no state would ever go
-		h := &history{bench: b, rnd: rand.New(rand.NewPCG(seed, 3)), seed: seed, tokens: map[string]uint64{}}
+	inBubble(t, func(c *Config) { c.MaxWaitersPerKey, c.MaxBatchOps = 8, 5 }, func(b *harness) {
+		b.srv.do(func() { b.srv.q.keyCache.ring = b.srv.q.keyCache.ring[:1+seed%2] }) // or no state would ever go
+		h := &history{harness: b, rnd: rand.New(rand.NewPCG(seed, 3)), seed: seed, tokens: map[string]uint64{}}
 		for range 200 {
 			h.step()
 			synctest.Wait()
 			h.collect()
-			h.noKeyFreeAndWaitedFor()
+			h.checkNoFreeKeyHasWaiters()
 		}
 		b.log.set(false, nil)
 		leading := false
@@ -182,27 +182,27 @@ func (q *sequencer) held(key string) bool {
 	return ok && g.Deadline > q.clock.cluster
 }
 
-// noKeyFreeAndWaitedFor: with nothing of the key in flight, a key that somebody
+// checkNoFreeKeyHasWaiters: with nothing of the key in flight, a key that somebody
 // waits for is held, unless expiries are put off: until an entry in flight has
 // settled, or because the log has just turned something away.
-func (h *history) noKeyFreeAndWaitedFor() {
+func (h *history) checkNoFreeKeyHasWaiters() {
 	h.srv.do(func() {
 		q := h.srv.q
-		putOff := q.flying > 0 || q.mono < q.retryAt
+		putOff := q.inflight > 0 || q.mono < q.retryAt
 		for _, k := range q.keys {
 			if k.inflight == 0 && k.n > 0 && !q.held(k.key) && !putOff {
 				h.t.Errorf("seed %d: %s is free and %d wait for it", h.seed, k.key, k.n)
 			}
-			if k.inflight < 0 || k.idle() && !k.recent {
+			if k.inflight < 0 || k.idle() && !k.cached {
 				h.t.Errorf("seed %d: %s has a state without a reason: %+v", h.seed, k.key, k)
 			}
 		}
-		q.finish()
+		q.flush()
 		if wake, ok := q.nextWake(); ok && wake <= q.mono {
 			h.t.Errorf("seed %d: it would spin: wakes at %s, now %s", h.seed, wake, q.mono)
 		}
-		if q.flying < 0 || q.grants < 0 {
-			h.t.Errorf("seed %d: %d entries and %d grants in flight", h.seed, q.flying, q.grants)
+		if q.inflight < 0 || q.grants < 0 {
+			h.t.Errorf("seed %d: %d entries and %d grants in flight", h.seed, q.inflight, q.grants)
 		}
 	})
 }

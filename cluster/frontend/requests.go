@@ -10,23 +10,23 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// take decides or proposes everything in one session's input.
-func (q *sequencer) take(in *inbound) {
-	defer q.account(in, q.built)
+// handleRequests answers, queues or batches every request of one inbound.
+func (q *sequencer) handleRequests(in *inbound) {
+	defer q.chargeQuota(in, q.built)
 	for i := range in.reqs {
 		r := &in.reqs[i]
 		switch {
 		case r.op == wire.OpCancel:
 			q.cancel(in.sess, r.owner)
-		case !q.leading || in.sess.movedAt.Load() != 0: // it was told to leave, though we may lead anew
-			q.moved(in.sess, r.owner)
+		case !q.leading || in.sess.movedAt.Load() != 0: // a redirected session is closing, even if we lead again
+			q.replyMoved(in.sess, r.owner)
 		default:
-			q.decide(in.sess, r)
+			q.handleRequest(in.sess, r)
 		}
 	}
 }
 
-func (q *sequencer) decide(s *session, r *request) {
+func (q *sequencer) handleRequest(s *session, r *request) {
 	key := q.intern(r.key)
 	switch r.op {
 	case wire.OpAcquire:
@@ -34,10 +34,10 @@ func (q *sequencer) decide(s *session, r *request) {
 	case wire.OpRelease:
 		q.release(key, r.token, record{sess: s, owner: r.owner})
 	case wire.OpKeep:
-		// Only the log may say that a token is or is not held: a leader that
-		// has been deposed without knowing it would be wrong about both.
-		q.add(fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: time.Duration(r.lease) * time.Second, Identity: s.who},
-			q.aim(key, r.token, record{sess: s, owner: r.owner, token: r.token}))
+		// Only the log can decide whether a token is held. A leader that has been deposed without
+		// knowing it could be wrong either way.
+		q.add(fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: time.Duration(r.lease) * time.Second, Identity: s.identity},
+			q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))
 	case wire.OpQuery:
 		q.query(s, r.owner, key)
 	case wire.OpPing:
@@ -45,26 +45,26 @@ func (q *sequencer) decide(s *session, r *request) {
 	}
 }
 
-// acquire grants, queues or refuses, as the matrix of PROTOCOL.md says.
+// acquire grants, queues or rejects an acquire, as specified in wire/PROTOCOL.md.
 func (q *sequencer) acquire(s *session, r *request, key string) {
-	if s.closed { // its end has overtaken what it had asked for
-		s.giveRoom(1)
+	if s.closed { // the session's close was handled before this request
+		s.releaseSlots(1)
 		return
 	}
-	if !q.may(s, key) {
-		q.denied(s, r.owner, key)
+	if !q.mayAcquire(s, key) {
+		q.replyRevoked(s, r.owner, key)
 		return
 	}
 	q.stats.acquires.Add(1)
-	k := q.state(key)
+	k := q.stateFor(key)
 	free := k.holder == 0 && k.n == 0
 	switch {
 	case !free && r.wait == 0:
-		q.answer(s, r.owner, wire.OpTimeout)
+		q.failAcquire(s, r.owner, wire.OpTimeout)
 	case free && (len(q.ops) >= q.cfg.MaxQueue || q.table.Len()+q.grants >= q.cfg.MaxGrants),
 		!free && (k.n >= q.cfg.MaxWaitersPerKey || len(q.waits) >= q.cfg.MaxWaiters):
-		q.answer(s, r.owner, wire.OpBusy)
-		q.rest(k)
+		q.failAcquire(s, r.owner, wire.OpBusy)
+		q.reconcileKey(k)
 	case free:
 		q.grant(q.newWaiter(s, r, k), false)
 	default:
@@ -72,19 +72,18 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	}
 }
 
-// may says whether the rules of this moment let a session have a key.
-func (q *sequencer) may(s *session, key string) bool {
-	return q.cfg.Access == nil || q.cfg.Access.May(s.who, secure.Acquire, []byte(key))
+// mayAcquire reports whether the current access rules allow the session to acquire key.
+func (q *sequencer) mayAcquire(s *session, key string) bool {
+	return q.cfg.Access == nil || q.cfg.Access.May(s.identity, secure.Acquire, []byte(key))
 }
 
-// release proposes the end of exactly one grant and, in the same entry, the
-// grant that follows it. An empty record is our own release, of a grant that its
-// client never heard of.
+// release adds the release of exactly one grant to the batch, with the grant to the next waiter in the
+// same entry. An empty record marks the leader's own release of an orphan.
 func (q *sequencer) release(key string, token uint64, r record) {
-	r = q.aim(key, token, r)
+	r = q.classify(key, token, r)
 	r.token = token
 	q.add(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token, Identity: identityOf(r.sess)}, r)
-	if r.stray {
+	if r.staleToken {
 		return
 	}
 	r.key.holder = 0
@@ -93,15 +92,15 @@ func (q *sequencer) release(key string, token uint64, r record) {
 	}
 }
 
-// cancel takes a session's queued acquires with this owner out of the queue.
+// cancel removes the session's queued acquires with this owner and answers them Timeout.
 func (q *sequencer) cancel(s *session, owner uint64) {
 	if s.waiters[owner] == nil {
-		s.strays, s.stray = s.strays+1, owner
+		s.unmatchedCancels, s.lastUnmatchedOwner = s.unmatchedCancels+1, owner
 	}
-	q.takeOut(s.queuedAs(owner), func(w *waiter) { q.answer(s, owner, wire.OpTimeout) })
+	q.removeWaiters(s.waitersOf(owner), func(w *waiter) { q.failAcquire(s, owner, wire.OpTimeout) })
 }
 
-// query answers from the applied state, as PROTOCOL.md documents.
+// query answers from the applied state, as specified in wire/PROTOCOL.md.
 func (q *sequencer) query(s *session, owner uint64, key string) {
 	reply := wire.Reply{Op: wire.OpState, Owner: owner}
 	if g, ok := q.table.Lookup(key); ok && g.Deadline > q.clock.cluster {
@@ -114,8 +113,8 @@ func (q *sequencer) query(s *session, owner uint64, key string) {
 	q.reply(s, &reply, grantRef{})
 }
 
-// answer gives an acquire its end without a grant.
-func (q *sequencer) answer(s *session, owner uint64, op wire.Op) {
+// failAcquire answers an acquire with Timeout or Busy.
+func (q *sequencer) failAcquire(s *session, owner uint64, op wire.Op) {
 	switch op {
 	case wire.OpTimeout:
 		q.stats.timeouts.Add(1)
@@ -125,20 +124,20 @@ func (q *sequencer) answer(s *session, owner uint64, op wire.Op) {
 	q.reply(s, &wire.Reply{Op: op, Owner: owner}, grantRef{})
 }
 
-// moved answers a request that was not executed here and never will be.
-func (q *sequencer) moved(s *session, owner uint64) {
+// replyMoved answers Moved to a request that was not executed here and never will be.
+func (q *sequencer) replyMoved(s *session, owner uint64) {
 	q.stats.moved.Add(1)
 	q.reply(s, &wire.Reply{Op: wire.OpMoved, Owner: owner, Text: []byte(q.replicated.LeaderClientAddr())}, grantRef{})
-	if !q.leading { // otherwise the log has turned one entry away, and all else of this session goes on
-		s.move()
+	if !q.leading { // a leader only had one entry rejected, so the session continues
+		s.startGrace()
 	}
 }
 
-// reply hands one reply to a session's outbox. False means that the client
-// will not see it: the session has ended, or does not read and now ends.
+// reply puts one reply into a session's outbox. It returns false if the client will not see the reply:
+// the session has ended, or it is aborted now because the client is not reading.
 func (q *sequencer) reply(s *session, r *wire.Reply, grant grantRef) bool {
 	if s.closed || !s.out.put(r, grant) {
-		s.giveRoom(1)
+		s.releaseSlots(1)
 		s.abort()
 		return false
 	}
@@ -149,50 +148,49 @@ func (q *sequencer) reply(s *session, r *wire.Reply, grant grantRef) bool {
 	return true
 }
 
-// ended forgets a session: its queued acquires leave the queue, and the grants
-// whose reply never reached the socket are given back at once. A grant still
-// on its way is given back when it arrives.
-func (q *sequencer) ended(s *session, lost []grantRef) {
+// sessionEnded removes a closed session's acquires from the queues and releases the grants whose reply
+// never reached the socket. A grant that is still in flight is released when it is resolved.
+func (q *sequencer) sessionEnded(s *session, lost []grantRef) {
 	s.closed = true
-	q.dismiss(s, func(*waiter) {})
+	q.removeSessionWaiters(s, func(*waiter) {})
 	for _, g := range lost {
-		q.giveBack(g)
+		q.releaseOrphan(g)
 	}
 }
 
-// dismiss takes a session's acquires out of all queues.
-func (q *sequencer) dismiss(s *session, each func(*waiter)) {
+// removeSessionWaiters removes all of a session's queued acquires and calls each for every one.
+func (q *sequencer) removeSessionWaiters(s *session, each func(*waiter)) {
 	var out []*waiter
-	// In order: one history is the same each time it is run.
+	// Sorted, so that the simulation is deterministic.
 	for _, owner := range slices.Sorted(maps.Keys(s.waiters)) {
-		out = append(out, s.queuedAs(owner)...)
+		out = append(out, s.waitersOf(owner)...)
 	}
-	q.takeOut(out, each)
+	q.removeWaiters(out, each)
 }
 
-// queuedAs returns the session's queued acquires with this owner.
-func (s *session) queuedAs(owner uint64) (all []*waiter) {
+// waitersOf returns the session's queued acquires with this owner.
+func (s *session) waitersOf(owner uint64) (all []*waiter) {
 	for w := s.waiters[owner]; w != nil; w = w.nextOwner {
 		all = append(all, w)
 	}
 	return all
 }
 
-// takeOut takes acquires out of their queues and has each answered. Only then do the keys go on: none of
-// them is to be granted its key for another that went first.
-func (q *sequencer) takeOut(all []*waiter, answer func(*waiter)) {
+// removeWaiters dequeues the waiters and calls reply for each. It reconciles their keys only afterwards,
+// so that removing one waiter cannot grant the key to another that is about to be removed.
+func (q *sequencer) removeWaiters(all []*waiter, reply func(*waiter)) {
 	for _, w := range all {
 		q.dequeue(w)
-		answer(w)
+		reply(w)
 	}
 	for _, w := range all {
-		q.rest(w.key)
+		q.reconcileKey(w.key)
 	}
 }
 
-// giveBack releases a grant that its client cannot know of. A node that does
-// not lead leaves it to the lease.
-func (q *sequencer) giveBack(g grantRef) {
+// releaseOrphan releases a grant that its client cannot know about. If this node is not the leader, the
+// grant is left to expire.
+func (q *sequencer) releaseOrphan(g grantRef) {
 	if q.leading {
 		q.stats.orphans.Add(1)
 		q.release(g.key, g.token, record{})

@@ -8,78 +8,79 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// sequencer owns all state that only a leader has: queues, timers, what is
-// being built, what is proposed and not yet applied. One goroutine runs its
-// methods; none of them blocks. Time comes in as an argument, so that a
-// simulation can drive it.
+// sequencer owns all leader-only state: wait queues, timers, the batch being built and the entries in
+// flight. Its methods run on one goroutine and never block. Time is passed in (advanceClock), so that
+// the simulation can drive it.
 type sequencer struct {
 	cfg        Config
 	replicated Log
 	table      *fsm.Table
 	stats      *counters
 	log        *slog.Logger
-	// settled is called, from any goroutine, with the fate of an entry.
-	settled func(*entry, fsm.Result, error)
+	// onResult is called, from any goroutine, with the commit outcome of an entry.
+	onResult func(*entry, fsm.Result, error)
 
 	leading bool
 	epoch   uint64
-	// overtaken: the table has entries of a later epoch, whose outcomes nobody tells here. Follow is about to come.
-	overtaken bool
-	clock     leaderClock
-	moment                  // of the latest look
-	stamped   time.Duration // monotonic time of the latest stamp
-	retryAt   time.Duration // monotonic; nothing is proposed before it
+	// superseded is set once the table has applied entries of a later epoch, whose outcomes this
+	// sequencer never sees. A call to Follow is imminent.
+	superseded bool
+	clock      leaderClock
+	timestamp                // time of the latest advanceClock
+	stamped    time.Duration // monotonic time of the latest proposal
+	retryAt    time.Duration // monotonic; nothing is proposed before it
 
-	keys     map[string]*keyState
-	recent   recentKeys
-	keeping  map[uint64]keepEnd // by token: the latest keep in flight
-	unused   []*waiter          // see newWaiter
-	waits    waitHeap
-	ops      []fsm.Op // built, not yet proposed
-	recs     []record // what each of ops is for
-	spare    []record // room for those of an entry; empty
-	encoded  []byte   // room to encode an entry: only then is its length known
-	built    uint64   // operations ever
-	loans    []loan   // of those among ops, in their order
-	expiring int      // expiries among ops
-	flying   int      // entries of this epoch proposed and not settled
-	proposed uint64   // entries ever
-	// missing is the number of the first entry that the log has not taken while others were in flight. Nothing is
-	// proposed until it is known what became of those. With one entry at a time there are none.
-	missing uint64
-	grants  int // grants built or proposed and not settled, this epoch
-	sitting []*waiter
-	dirty   []*session
-	lapsed  []lapse // the latest expiries, for operators
+	keys         map[string]*keyState
+	keyCache     keyCache
+	renewals     map[uint64]pendingRenewal // by token: the latest renewal in flight
+	freeWaiters  []*waiter                 // free list for newWaiter
+	waits        waitHeap
+	ops          []fsm.Op      // built, not yet proposed
+	recs         []record      // parallel to ops
+	spareRecs    []record      // empty buffer for the next entry's records
+	encoded      []byte        // scratch buffer: an entry's size is known only after encoding
+	built        uint64        // total operations built
+	reservations []reservation // quota held by operations in ops, in order
+	expiring     int           // expiries among ops
+	inflight     int           // entries of this epoch that are proposed and unresolved
+	proposed     uint64        // total entries proposed
+	// firstRejected is the number of the first entry that the log rejected while other entries were in
+	// flight, or 0. Nothing is proposed until those are resolved. It is always 0 if MaxEntriesInflight
+	// is 1.
+	firstRejected uint64
+	grants        int // grants of this epoch that are built or in flight
+	redirects     []*waiter
+	dirty         []*session
+	expiries      []expiry // the latest expiries, for View
 
-	returning returning
+	linger linger
 }
 
-// record says what one operation of an entry is for.
+// record holds what the sequencer needs to resolve one operation of an entry.
 type record struct {
-	kind   fsm.Kind
-	joined bool      // belongs in the same entry as the operation before it
-	stray  bool      // a release or keep of a token that should not be the key's
-	key    *keyState // nil for a tick
-	wait   *waiter   // of a grant
-	sess   *session  // of a release or keep that a client asked for
-	owner  uint64    // its correlation number
-	token  uint64    // of a release or keep
+	kind       fsm.Kind
+	joined     bool      // must be in the same entry as the previous operation
+	staleToken bool      // a release or keep whose token is not the predicted holder's
+	key        *keyState // nil for a tick
+	wait       *waiter   // grant: the acquire to answer
+	sess       *session  // release or keep: the requesting session, if any
+	owner      uint64    // release or keep: the request's correlation number
+	token      uint64    // release or keep: the token
 
-	told  func(error) // of a release that an operator asked for: how it went
-	ended *fsm.Grant  // of an expiry: the grant that it ends
+	notify  func(error) // release by an operator: receives the result
+	expired *fsm.Grant  // expiry: the grant that it ends
 }
 
 // entry is one proposed log entry.
 type entry struct {
-	epoch  uint64
-	number uint64 // sequencer.proposed with it
-	sealed moment // of its stamp
-	recs   []record
-	faulty bool // it could not be written, and must not come again
+	epoch       uint64
+	number      uint64    // value of sequencer.proposed, counting this entry
+	stampedAt   timestamp // when the batch was closed and timestamped
+	recs        []record
+	unencodable bool // encoding failed, so its operations must not be retried
 }
 
-// clients is how many clients wait for the entry.
+// clients returns the number of client requests that wait for the entry.
 func (e *entry) clients() (n int) {
 	for i := range e.recs {
 		if e.recs[i].wait != nil || e.recs[i].sess != nil {
@@ -89,40 +90,42 @@ func (e *entry) clients() (n int) {
 	return n
 }
 
-func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, settled func(*entry, fsm.Result, error)) *sequencer {
+func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResult func(*entry, fsm.Result, error)) *sequencer {
 	return &sequencer{
-		cfg: cfg, replicated: log, table: table, stats: stats, log: cfg.Logger, settled: settled,
-		keys: make(map[string]*keyState), keeping: make(map[uint64]keepEnd),
-		recent: recentKeys{ring: make([]*keyState, keptKeys)},
+		cfg: cfg, replicated: log, table: table, stats: stats, log: cfg.Logger, onResult: onResult,
+		keys: make(map[string]*keyState), renewals: make(map[uint64]pendingRenewal),
+		keyCache: keyCache{ring: make([]*keyState, keyCacheSize)},
 	}
 }
 
-// look reads the clocks once for all that is decided until the next look.
-func (q *sequencer) look(at moment) {
-	q.moment = at
+// advanceClock sets the time used for all decisions until the next call, and advances the leader's clock
+// to it.
+func (q *sequencer) advanceClock(at timestamp) {
+	q.timestamp = at
 	if !q.leading {
 		return
 	}
-	if q.flying == 0 && q.table.Len() == 0 {
+	if q.inflight == 0 && q.table.Len() == 0 {
 		q.clock.skip(at)
 	}
-	q.clock.now(at)
-	q.overtaken = q.table.Epoch() != q.epoch
+	q.clock.advance(at)
+	q.superseded = q.table.Epoch() != q.epoch
 }
 
-// finish proposes what can be proposed and lets the sessions write.
-func (q *sequencer) finish() {
+// flush ends one iteration of the sequencer's loop: it handles timeouts and expiries, proposes as many
+// entries as allowed and flushes the sessions' replies.
+func (q *sequencer) flush() {
 	if q.leading {
-		q.endWaits()
+		q.timeOutWaiters()
 		q.expire()
 		q.tick()
-		for len(q.ops) > 0 && q.flying < q.cfg.MaxEntriesInflight && q.missing == 0 && !q.lingers() {
+		for len(q.ops) > 0 && q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0 && !q.shouldDelay() {
 			q.propose()
 		}
 	} else {
-		q.moveSitting()
+		q.pollRedirects()
 	}
-	q.repay()
+	q.releaseReservations()
 	for i, s := range q.dirty {
 		s.dirty = false
 		s.out.flush()
@@ -133,66 +136,67 @@ func (q *sequencer) finish() {
 	q.stats.queue.Store(int64(len(q.ops)))
 }
 
-// lingers says that what is to be proposed had better wait for what is about to come.
-func (q *sequencer) lingers() bool {
-	return q.flying == 0 && (q.mono < q.retryAt || q.mono < q.returning.until() && q.hasRoom())
+// shouldDelay reports whether the next proposal should wait, either to back off after a rejected entry
+// or to collect a larger batch (see linger).
+func (q *sequencer) shouldDelay() bool {
+	return q.inflight == 0 && (q.mono < q.retryAt || q.mono < q.linger.until() && q.batchHasSpace())
 }
 
-// hasRoom says that the next entry takes all that there is, and more.
-func (q *sequencer) hasRoom() bool {
+// batchHasSpace reports whether the next entry can hold all pending operations and more.
+func (q *sequencer) batchHasSpace() bool {
 	n, size := q.batch()
 	return n == len(q.ops) && n < q.cfg.MaxBatchOps && size < maxEntryBytes
 }
 
-// full says that no more input should be taken for now.
+// full reports whether the sequencer should stop taking input (backpressure).
 func (q *sequencer) full() bool { return len(q.ops) >= 2*q.cfg.MaxQueue }
 
-// nextWake is the monotonic time at which there is something to do without any
-// input, and whether there is such a time.
+// nextWake returns the monotonic time at which the sequencer must run even without input, and false if
+// there is no such time.
 func (q *sequencer) nextWake() (time.Duration, bool) {
 	if !q.leading {
-		return q.mono + sittingPoll, len(q.sitting) > 0
+		return q.mono + redirectPoll, len(q.redirects) > 0
 	}
 	wake, ok := time.Duration(0), false
-	earlier := func(t time.Duration) {
+	wakeBy := func(t time.Duration) {
 		if !ok || t < wake {
 			wake, ok = t, true
 		}
 	}
 	if len(q.waits) > 0 {
-		earlier(q.waits[0].waitEnd)
+		wakeBy(q.waits[0].waitEnd)
 	}
-	if len(q.ops) > 0 && q.lingers() {
-		earlier(max(q.returning.until(), q.retryAt))
+	if len(q.ops) > 0 && q.shouldDelay() {
+		wakeBy(max(q.linger.until(), q.retryAt))
 	}
 	if deadline, some := q.table.NextDeadline(); some {
-		if q.flying == 0 && len(q.ops) == 0 {
-			earlier(max(q.stamped+q.cfg.TickInterval, q.retryAt))
+		if q.inflight == 0 && len(q.ops) == 0 {
+			wakeBy(max(q.stamped+q.cfg.TickInterval, q.retryAt))
 		}
-		earlier(q.mono + lookInterval)
-		// A deadline that has passed is either being seen to, and then the
-		// settling of that entry wakes us, or put off until a known time.
+		wakeBy(q.mono + clockInterval)
+		// A deadline in the past needs no timer: either an entry is in flight and its result wakes the
+		// sequencer, or the expiry is deferred until retryAt.
 		if at := max(q.clock.at(deadline), q.retryAt); at > q.mono {
-			earlier(at)
+			wakeBy(at)
 		}
 	}
 	return wake, ok
 }
 
-// maxEntryBytes is about how long an entry gets. The log is kept by the number of entries, and sent by it:
-// with long keys, full ones would fill disks that have room for any number of others.
+// maxEntryBytes is the approximate size limit of an entry. The log is retained and replicated by entry
+// count, so full batches of long keys could otherwise fill a disk that is ample for ordinary entries.
 const maxEntryBytes = 128 << 10
 
-// batch is how many operations the next entry takes, and about how many bytes.
+// batch returns the number of operations in the next entry and their approximate size in bytes.
 func (q *sequencer) batch() (n, size int) {
 	for ; n < len(q.ops) && (n < q.cfg.MaxBatchOps && size < maxEntryBytes || q.recs[n].joined); n++ {
 		op := &q.ops[n]
-		size += len(op.Key) + len(op.Label) + len(op.Addr) + len(op.Identity) + 32 // more than the rest takes
+		size += len(op.Key) + len(op.Label) + len(op.Addr) + len(op.Identity) + 32 // upper bound for the other fields
 	}
 	return n, size
 }
 
-// propose seals one entry and hands it to the log.
+// propose closes the next batch, timestamps it and proposes it as one entry.
 func (q *sequencer) propose() {
 	n, _ := q.batch()
 	q.proposed++
@@ -201,31 +205,31 @@ func (q *sequencer) propose() {
 		case fsm.KindExpire:
 			q.expiring--
 		case fsm.KindKeep:
-			q.sealKeep(op)
+			q.setRenewalLease(op)
 		}
 	}
-	e := &entry{epoch: q.epoch, number: q.proposed, sealed: q.moment, recs: append(q.spare, q.recs[:n]...)}
-	q.spare = nil
+	e := &entry{epoch: q.epoch, number: q.proposed, stampedAt: q.timestamp, recs: append(q.spareRecs, q.recs[:n]...)}
+	q.spareRecs = nil
 	var err error
 	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
 	q.ops = shift(q.ops, n)
 	q.recs = shift(q.recs, n)
-	q.flying++
+	q.inflight++
 	q.stamped = q.mono
 	if err != nil {
-		// Every operation was checked when it was read, so this is a bug; the
-		// entry was not appended, and is answered as such.
-		e.faulty = true
-		q.log.Error("log entry could not be encoded", "err", err)
-		go q.settled(e, fsm.Result{}, fsm.ErrNotExecuted)
+		// Every operation was validated when it was read, so this is a bug. The entry was not appended,
+		// so resolve it as not executed.
+		e.unencodable = true
+		q.log.Error("failed to encode log entry", "err", err)
+		go q.onResult(e, fsm.Result{}, fsm.ErrNotExecuted)
 		return
 	}
 	q.stats.entries.Add(1)
 	q.stats.batched.Add(uint64(n))
-	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.settled(e, res, err) })
+	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.onResult(e, res, err) })
 }
 
-// shift drops the first n elements and lets go of what they refer to.
+// shift drops the first n elements and zeroes them for the garbage collector.
 func shift[T any](s []T, n int) []T {
 	clear(s[:n])
 	if n == len(s) {
@@ -234,10 +238,10 @@ func shift[T any](s []T, n int) []T {
 	return s[n:]
 }
 
-// add appends one operation to what will be proposed.
+// add appends one operation to the pending batch.
 func (q *sequencer) add(op fsm.Op, r record) {
 	r.kind = op.Kind
-	if r.key != nil && !r.stray {
+	if r.key != nil && !r.staleToken {
 		r.key.inflight++
 	}
 	if op.Kind == fsm.KindExpire {
@@ -246,57 +250,57 @@ func (q *sequencer) add(op fsm.Op, r record) {
 	q.built++
 	q.ops = append(q.ops, op)
 	q.recs = append(q.recs, r)
-	q.returning.came(q.mono)
+	q.linger.opArrived(q.mono)
 }
 
-// grant proposes the acquire w, which must not be queued.
+// grant adds a grant for w to the pending batch. w must not be in a wait queue.
 func (q *sequencer) grant(w *waiter, joined bool) {
 	w.key.holder = granting
-	w.strays = w.sess.strays
+	w.unmatchedCancels = w.sess.unmatchedCancels
 	q.grants++
 	q.add(fsm.Op{
 		Kind: fsm.KindGrant, Key: w.key.key, Owner: w.owner, Lease: time.Duration(w.lease) * time.Second,
-		Label: *w.sess.label.Load(), Addr: w.sess.addr, Identity: w.sess.who,
+		Label: *w.sess.label.Load(), Addr: w.sess.addr, Identity: w.sess.identity,
 	}, record{key: w.key, wait: w, joined: joined})
 }
 
-// grantHead proposes the first in the queue of a key that is, or is about to
-// be, free. joined puts the grant into the entry that makes the key free.
+// grantHead grants a key that is free, or about to be, to its first waiter. If joined is set, the grant
+// goes into the same entry as the operation that frees the key.
 func (q *sequencer) grantHead(k *keyState, joined bool) {
 	w := k.head
 	q.dequeue(w)
 	q.grant(w, joined)
 }
 
-// aim completes what a release or keep of one exact grant is for. One that the
-// prediction has no such grant for is a stray: it should change nothing, and
-// does not count as the key being busy, or anybody could put off its expiry.
-func (q *sequencer) aim(key string, token uint64, r record) record {
-	k := q.state(key)
-	r.key, r.stray = k, token != k.holder || token == 0 || token == granting || !q.owns(r.sess, key)
+// classify completes the record of a release or keep by comparing its token with the predicted holder.
+// An operation with a stale token is expected to change nothing. It does not count as in flight for the
+// key, or any client could postpone the key's expiry by sending such operations.
+func (q *sequencer) classify(key string, token uint64, r record) record {
+	k := q.stateFor(key)
+	r.key, r.staleToken = k, token != k.holder || token == 0 || token == granting || !q.owns(r.sess, key)
 	return r
 }
 
-// predict makes the prediction of a key that nothing is on its way for.
+// predict resets the predicted holder from the applied state. No operation on k may be in flight.
 func (q *sequencer) predict(k *keyState) {
-	now := k.left
-	if !now.known || q.overtaken {
+	state := k.applied
+	if !state.known || q.superseded {
 		g, _ := q.table.Lookup(k.key)
-		now = standing{token: g.Token, deadline: g.Deadline}
+		state = tableState{token: g.Token, deadline: g.Deadline}
 	}
 	k.holder = 0
-	if now.deadline > q.clock.cluster {
-		k.holder = now.token
+	if state.deadline > q.clock.cluster {
+		k.holder = state.token
 	}
 }
 
-// rest lets go of the state of a key that the table alone can speak for, and sees
-// to it that no key stays free while somebody waits for it.
-func (q *sequencer) rest(k *keyState) {
+// reconcileKey runs after a key's operations or waiters have changed. Once nothing is in flight, it
+// evicts the state of a key without waiters, and grants a free key to its first waiter.
+func (q *sequencer) reconcileKey(k *keyState) {
 	switch {
 	case k.inflight > 0:
 	case k.n == 0:
-		q.drop(k)
+		q.evictKey(k)
 	default:
 		if q.predict(k); k.holder == 0 {
 			q.grantHead(k, false)

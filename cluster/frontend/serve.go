@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Serve accepts sessions on ln until Shutdown, and returns nil then. Several
-// listeners may be served at once.
+// Serve accepts sessions on ln until Close or Shutdown is called, and then returns nil. It may be called
+// concurrently for several listeners.
 func (s *Server) Serve(ln net.Listener) error {
 	s.mu.Lock()
 	if s.closing {
@@ -20,11 +20,11 @@ func (s *Server) Serve(ln net.Listener) error {
 	s.active.Add(1)
 	s.mu.Unlock()
 	defer s.active.Done()
-	pause := time.Duration(0)
+	backoff := time.Duration(0)
 	for {
 		conn, err := ln.Accept()
 		if err == nil {
-			pause = 0
+			backoff = 0
 			s.admit(conn)
 			continue
 		}
@@ -37,11 +37,11 @@ func (s *Server) Serve(ln net.Listener) error {
 		if errors.Is(err, net.ErrClosed) {
 			return fmt.Errorf("accept clients on %s: %w", ln.Addr(), err)
 		}
-		// Out of file descriptors, most likely: it passes when sessions end.
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-		s.log.Warn("cannot accept a client session; trying again", "addr", ln.Addr(), "err", err, "pause", pause)
+		// Most likely the process is out of file descriptors, which clears as sessions end.
+		backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
+		s.log.Warn("failed to accept a client connection; retrying", "addr", ln.Addr(), "err", err, "pause", backoff)
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff):
 		case <-s.stop:
 			return nil
 		}
@@ -51,8 +51,8 @@ func (s *Server) Serve(ln net.Listener) error {
 func (s *Server) admit(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || !s.room(conn) {
-		s.stats.turnedAway.Add(1)
+	if s.closing || !s.reserveSlot(conn) {
+		s.stats.rejected.Add(1)
 		_ = conn.Close()
 		return
 	}
@@ -60,7 +60,7 @@ func (s *Server) admit(conn net.Conn) {
 		conn = s.cfg.TLS.Server(conn)
 	}
 	if s.cfg.Access != nil || s.cfg.TLS != nil && s.cfg.TLS.Asks() {
-		s.strangers.Join(conn)
+		s.unauthenticated.Join(conn)
 	}
 	sess := newSession(s, conn)
 	s.sessions[sess] = struct{}{}
@@ -69,34 +69,35 @@ func (s *Server) admit(conn net.Conn) {
 	s.active.Go(sess.run)
 }
 
-// room finds a place for a connection, and counts it in. Where there is none left, in all or for its address, the
-// stranger goes who has been there longest: others come and say nothing while a client that is known connects anew.
-func (s *Server) room(conn net.Conn) bool {
+// reserveSlot counts conn against the session limits and reports whether it may be served. If the total
+// or per-address limit is reached, it evicts the oldest unauthenticated session, so that idle anonymous
+// connections cannot lock out a legitimate client that reconnects.
+func (s *Server) reserveSlot(conn net.Conn) bool {
 	if s.hosts.Enter(conn) {
-		if len(s.sessions) < s.cfg.MaxSessions || s.dismissStranger(s.strangers.Oldest()) {
+		if len(s.sessions) < s.cfg.MaxSessions || s.evictUnauthenticated(s.unauthenticated.Oldest()) {
 			return true
 		}
 		s.hosts.Leave(conn)
 		return false
 	}
-	if !s.dismissStranger(s.strangers.OldestLike(conn)) {
+	if !s.evictUnauthenticated(s.unauthenticated.OldestLike(conn)) {
 		return false
 	}
 	s.hosts.Add(conn, 1)
 	return true
 }
 
-func (s *Server) dismissStranger(conn net.Conn) bool {
+func (s *Server) evictUnauthenticated(conn net.Conn) bool {
 	if conn == nil {
 		return false
 	}
-	s.stats.turnedAway.Add(1)
-	cut(conn)
+	s.stats.rejected.Add(1)
+	forceClose(conn)
 	return true
 }
 
-// Close stops accepting sessions; those there are go on. Leadership should be
-// handed over after it, and Shutdown called then.
+// Close stops accepting sessions; existing sessions continue. For a graceful stop, call Close, transfer
+// leadership, then call Shutdown.
 func (s *Server) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,21 +107,21 @@ func (s *Server) Close() {
 	}
 }
 
-// Shutdown stops accepting, answers what waits with Moved, closes every session
-// politely and, when ctx ends first, at once. It then stops the sequencer.
+// Shutdown stops accepting sessions, answers queued requests with Moved and closes every session
+// gracefully. If ctx is done first, it aborts the remaining sessions. It then stops the sequencer.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Close()
 	s.Follow()
 	s.mu.Lock()
 	for sess := range s.sessions {
-		sess.move()
+		sess.startGrace()
 	}
 	s.mu.Unlock()
-	gone := make(chan struct{})
-	go func() { s.active.Wait(); close(gone) }()
+	done := make(chan struct{})
+	go func() { s.active.Wait(); close(done) }()
 	var err error
 	select {
-	case <-gone:
+	case <-done:
 	case <-ctx.Done():
 		err = ctx.Err()
 		s.mu.Lock()
@@ -130,7 +131,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.mu.Unlock()
 	}
 	s.stopOnce.Do(func() { close(s.stop) })
-	<-gone
+	<-done
 	<-s.stopped
 	return err
 }

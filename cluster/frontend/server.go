@@ -1,7 +1,3 @@
-// Package frontend serves clients on the node that leads. Sessions decode
-// requests and write replies; one goroutine, the sequencer, owns the queues and
-// turns what has arrived into log entries. DESIGN.md has the data flow and the
-// invariants; wire/PROTOCOL.md is what it speaks.
 package frontend
 
 import (
@@ -17,30 +13,30 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// Log is all that the front end needs of the replicated log. *cluster.Node
-// implements it. All methods may be called from any goroutine.
+// Log is the front end's view of the replicated log. *cluster.Node implements it. All methods may be
+// called from any goroutine.
 type Log interface {
-	// Propose appends one encoded entry and soon returns. done is called
-	// exactly once, from another goroutine and never from within Propose: with a nil error when the entry is
-	// committed and applied here, with fsm.ErrNotExecuted when it certainly
-	// never will be, and with anything else when that is not known.
+	// Propose appends one encoded entry without waiting for it to commit. done is called exactly once,
+	// from another goroutine and never from within Propose. Its error is nil if the entry was committed
+	// and applied on this node, and fsm.ErrNotExecuted if the entry will never be applied. Any other
+	// error means that the outcome is unknown.
 	Propose(entry []byte, done func(fsm.Result, error))
-	// LeaderClientAddr is the client address of the present leader, or "".
+	// LeaderClientAddr returns the current leader's client address, or "" if it is unknown.
 	LeaderClientAddr() string
-	// Resign gives up leadership, if this node has it.
+	// Resign gives up leadership if this node is the leader.
 	Resign(why string)
 }
 
-// inboxMessages is how many messages of sessions may wait for the sequencer;
-// beyond it sessions stop reading. gatherRequests is about how many requests are taken
-// in one turn, so that a flood cannot keep the sequencer from proposing, answering and being called.
+// inboxSize is the capacity of the channel from the sessions to the sequencer. When it is full, sessions
+// stop reading. gatherRequests is roughly how many requests the sequencer takes per loop iteration, so
+// that a flood cannot starve proposals, replies and control calls.
 const (
-	inboxMessages  = 1024
+	inboxSize      = 1024
 	gatherRequests = 1024
 )
 
-// Server accepts client sessions and serves them while this node leads; while
-// it does not, it answers Moved. Create it with New.
+// Server accepts client sessions. It serves their requests while this node is the leader and answers
+// Moved otherwise. Create it with New.
 type Server struct {
 	cfg   Config
 	log   *slog.Logger
@@ -49,19 +45,20 @@ type Server struct {
 	q *sequencer // owned by run
 
 	inbox    chan *inbound
-	fates    chan fate
+	results  chan commitResult
 	control  chan func()
-	stop     chan struct{} // closed when nothing more is sequenced
+	stop     chan struct{} // closed to stop the sequencer
 	stopOnce sync.Once
 	stopped  chan struct{} // closed when run has returned
 	inbounds sync.Pool
 	hosts    secure.Hosts
-	// strangers are the sessions that have to say who they are, and have not yet: the first to go.
-	strangers secure.Crowd
-	saidAt    atomic.Int64 // monotonic time at which saysAgain last said so
+	// unauthenticated holds the sessions that must authenticate and have not done so yet. They are
+	// evicted first when a session limit is reached.
+	unauthenticated secure.Crowd
+	lastWarningAt   atomic.Int64 // monotonic time at which allowWarning last returned true
 
-	unread    unread
-	relieving atomic.Bool // see relieve
+	replyBudget replyBudget
+	shedding    atomic.Bool // shedSlowReaders is running
 
 	mu        sync.Mutex
 	listeners map[net.Listener]struct{}
@@ -70,29 +67,29 @@ type Server struct {
 	active    sync.WaitGroup // accept loops and sessions
 }
 
-// New makes a server and starts its sequencer. It serves nobody before Lead,
-// and needs Shutdown even when Serve was never called.
+// New creates a server and starts its sequencer. The server answers Moved until Lead is called. The
+// caller must call Shutdown, even if it never calls Serve.
 func New(cfg Config, table *fsm.Table, log Log) *Server {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, clocks: clocks{birth: time.Now(), steady: withFallback(cfg.steady, cfg.Logger)},
-		inbox: make(chan *inbound, inboxMessages), fates: make(chan fate), control: make(chan func()),
+		cfg: cfg, log: cfg.Logger, clocks: clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
+		inbox: make(chan *inbound, inboxSize), results: make(chan commitResult), control: make(chan func()),
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}),
 	}
 	s.hosts.Max = cfg.MaxSessionsPerAddress
-	s.unread.most, s.unread.over = maxUnread, s.relieve
+	s.replyBudget.limit, s.replyBudget.onExceeded = maxUnreadBytes, s.shedSlowReaders
 	s.inbounds.New = func() any { return new(inbound) }
 	s.q = newSequencer(cfg, table, log, &s.stats, func(e *entry, res fsm.Result, err error) {
 		select {
-		case s.fates <- fate{e, res, err}:
+		case s.results <- commitResult{e, res, err}:
 		case <-s.stop:
 		}
 	})
 	if cfg.Access != nil {
-		cfg.Access.OnChange(s.endStrangers)
+		cfg.Access.OnChange(s.enforceRules)
 	}
 	go s.run()
 	return s
@@ -104,11 +101,10 @@ func (s *Server) Lead(epoch uint64, base time.Duration) {
 	s.do(func() { s.q.lead(epoch, base) })
 }
 
-// Follow ends a term of leadership. It returns when no further entry will be
-// proposed for it.
+// Follow ends a term of leadership. After it returns, no further entry is proposed for that term.
 func (s *Server) Follow() { s.do(s.q.follow) }
 
-// Waiters returns how many acquires wait for each of the keys.
+// Waiters returns the number of queued acquires for each of the keys.
 func (s *Server) Waiters(keys []string) []int {
 	counts := make([]int, len(keys))
 	s.do(func() {
@@ -132,7 +128,7 @@ func (s *Server) do(f func()) {
 	}
 }
 
-// Alive reports whether the sequencer answers within d.
+// Alive returns an error unless the sequencer responds within d.
 func (s *Server) Alive(d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -140,9 +136,9 @@ func (s *Server) Alive(d time.Duration) error {
 	case s.control <- func() {}:
 		return nil
 	case <-s.stop:
-		return errors.New("the client front end has stopped")
+		return errors.New("client front end is stopped")
 	case <-timer.C:
-		return fmt.Errorf("the client front end has not answered for %s", d)
+		return fmt.Errorf("client front end did not respond within %s", d)
 	}
 }
 
@@ -154,24 +150,24 @@ func (s *Server) run() {
 	for {
 		inbox := s.inbox
 		if s.q.full() {
-			inbox = nil // sessions wait, and with them their clients
+			inbox = nil // backpressure: sessions block and stop reading their sockets
 		}
 		select {
 		case in := <-inbox:
-			s.accept(in)
-		case f := <-s.fates:
-			s.q.look(s.now())
-			s.q.settle(f)
+			s.handleInbound(in)
+		case f := <-s.results:
+			s.q.advanceClock(s.now())
+			s.q.resolve(f)
 		case f := <-s.control:
-			s.q.look(s.now())
+			s.q.advanceClock(s.now())
 			f()
 		case <-timer.C:
-			s.q.look(s.now())
+			s.q.advanceClock(s.now())
 		case <-s.stop:
 			return
 		}
 		s.gather()
-		s.q.finish()
+		s.q.flush()
 		if wake, ok := s.q.nextWake(); ok {
 			timer.Reset(max(wake-s.mono(), 0))
 		} else {
@@ -180,13 +176,13 @@ func (s *Server) run() {
 	}
 }
 
-// gather takes what else has already arrived, so that it shares an entry.
+// gather handles the input that is already waiting, so that it is batched into the same entry.
 func (s *Server) gather() {
 	for taken := 0; taken < gatherRequests; {
 		select {
-		case f := <-s.fates:
-			s.q.look(s.now())
-			s.q.settle(f)
+		case f := <-s.results:
+			s.q.advanceClock(s.now())
+			s.q.resolve(f)
 			continue
 		default:
 		}
@@ -196,22 +192,22 @@ func (s *Server) gather() {
 		select {
 		case in := <-s.inbox:
 			taken += len(in.reqs)
-			s.accept(in)
+			s.handleInbound(in)
 		default:
 			return
 		}
 	}
 }
 
-func (s *Server) accept(in *inbound) {
-	s.q.look(s.now())
-	s.q.take(in)
+func (s *Server) handleInbound(in *inbound) {
+	s.q.advanceClock(s.now())
+	s.q.handleRequests(in)
 	in.sess = nil
 	clear(in.reqs)
 	s.inbounds.Put(in)
 }
 
-// deliver hands input to the sequencer; false means that the server stops.
+// deliver passes input to the sequencer. It returns false if the server is stopping.
 func (s *Server) deliver(in *inbound) bool {
 	select {
 	case s.inbox <- in:
@@ -221,13 +217,13 @@ func (s *Server) deliver(in *inbound) bool {
 	}
 }
 
-// sessionEnded is a session's last word.
+// sessionEnded unregisters a session. It is the last call of the session's goroutine.
 func (s *Server) sessionEnded(sess *session, lost []grantRef) {
-	s.do(func() { s.q.ended(sess, lost) })
+	s.do(func() { s.q.sessionEnded(sess, lost) })
 	s.mu.Lock()
 	delete(s.sessions, sess)
 	s.mu.Unlock()
 	s.hosts.Leave(sess.conn)
-	s.strangers.Leave(sess.conn)
+	s.unauthenticated.Leave(sess.conn)
 	s.stats.sessions.Add(-1)
 }

@@ -12,11 +12,10 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// readChunk is how many requests that have already arrived are handed to the
-// sequencer in one message.
+// readChunk is the maximum number of buffered requests passed to the sequencer in one message.
 const readChunk = 128
 
-// request is one decoded request on its way to the sequencer.
+// request is a decoded request, as passed to the sequencer.
 type request struct {
 	op     wire.Op
 	wait   uint8
@@ -24,14 +23,14 @@ type request struct {
 	owner  uint64
 	token  uint64
 	key    []byte // part of inbound.keys
-	readAt moment
+	readAt timestamp
 }
 
-// inbound is what one read of one session brought.
+// inbound is one batch of requests from one session.
 type inbound struct {
 	sess *session
 	reqs []request
-	keys []byte // of reqs, one after the other
+	keys []byte // the keys of reqs, concatenated
 }
 
 // session is one client connection. Its reader goroutine decodes requests and
@@ -43,37 +42,37 @@ type session struct {
 	out   *outbox
 	read  *wire.RequestReader
 	label atomic.Pointer[string] // from the hello
-	guest
+	authState
 
-	// Requests read whose answer has not left; the reader waits for room.
-	flow     sync.Mutex
-	room     sync.Cond
-	inflight int
-	bound    int  // of inflight
-	ahead    int  // requests that count against its share
-	gone     bool // the session is ending: nobody waits for room
+	// Flow control. The reader blocks on flowCond at the in-flight limit and at the quota.
+	flowMu      sync.Mutex
+	flowCond    sync.Cond
+	inflight    int
+	maxInflight int  // current limit; lower before authentication
+	quotaUsed   int  // requests that count against sessionQuota
+	closing     bool // the session is closing, so the reader must not block
 
-	movedAt   atomic.Int64 // monotonic time of the first Moved; 0 = none
-	in        *inbound     // owned by the reader: requests to hand on; nil if none
-	greeted   bool         // owned by the reader: a whole frame has come
-	frameFrom time.Time    // owned by the reader: when the unfinished frame began
+	movedAt    atomic.Int64 // monotonic time of the first Moved; 0 = none
+	in         *inbound     // owned by the reader: requests not yet submitted; nil if none
+	gotFrame   bool         // owned by the reader: a complete frame has arrived
+	frameStart time.Time    // owned by the reader: when the unfinished frame began
 
 	// Owned by the sequencer.
-	waiters map[uint64]*waiter // queued acquires by owner, chained
-	most    int                // that waiters has held since it was made
-	strays  uint32             // cancels that met no queued acquire: it was being granted, or had its answer
-	stray   uint64             // owner in the latest of them
-	dirty   bool               // has unflushed output
-	ending  bool               // a request of it is of unknown fate
-	closed  bool               // ended: nothing reaches it any more
+	waiters            map[uint64]*waiter // queued acquires by owner, chained
+	peakWaiters        int                // largest size of waiters since it was allocated
+	unmatchedCancels   uint32             // cancels that found no queued acquire (being granted, or answered)
+	lastUnmatchedOwner uint64             // owner of the latest such cancel
+	dirty              bool               // has unflushed output
+	indeterminate      bool               // one of its requests has an unknown outcome
+	closed             bool               // the session has ended and takes no more replies
 }
 
 func newSession(srv *Server, conn net.Conn) *session {
 	s := &session{srv: srv, conn: conn, addr: conn.RemoteAddr().String()}
-	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.unread, s.giveRoom, s.abort)
+	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.replyBudget, s.releaseSlots, s.abort)
 	s.read = wire.NewRequestReader(sessionReader{s})
-	s.bound = srv.cfg.MaxInflightPerSession
-	s.room.L = &s.flow
+	s.maxInflight = srv.cfg.MaxInflightPerSession
+	s.flowCond.L = &s.flowMu
 	empty := ""
 	s.label.Store(&empty)
 	return s
@@ -81,27 +80,27 @@ func newSession(srv *Server, conn net.Conn) *session {
 
 // run reads until the session ends, then closes it and tells the sequencer.
 func (s *session) run() {
-	err := s.identify()
+	err := s.authenticateTLS()
 	if err == nil {
 		err = s.readLoop()
 	}
 	if err == nil || s.movedAt.Load() != 0 {
-		s.closePolitely()
+		s.closeGracefully()
 	}
-	s.flow.Lock()
-	s.gone = true
-	s.room.Broadcast()
-	s.flow.Unlock()
+	s.flowMu.Lock()
+	s.closing = true
+	s.flowCond.Broadcast()
+	s.flowMu.Unlock()
 	lost := s.out.shut()
 	s.srv.sessionEnded(s, lost)
 }
 
-// readLoop returns nil when the last thing to say is in the outbox and the
-// session should close politely, and an error when the connection is of no use.
+// readLoop returns nil if the final reply is in the outbox and the session should close gracefully, or
+// an error if the connection is unusable.
 func (s *session) readLoop() error {
 	for {
 		err := s.readSome()
-		if !s.handOn() {
+		if !s.submit() {
 			return io.ErrClosedPipe
 		}
 		if err != nil {
@@ -115,29 +114,29 @@ func (s *session) readLoop() error {
 	}
 }
 
-// handOn delivers the requests read so far; false means that the server stops.
-func (s *session) handOn() bool {
+// submit passes the requests read so far to the sequencer. It returns false if the server is stopping.
+func (s *session) submit() bool {
 	in := s.in
 	if in == nil {
 		return true
 	}
 	s.in = nil
-	s.takeShare(len(in.reqs))
+	s.acquireQuota(len(in.reqs))
 	return s.srv.deliver(in)
 }
 
-// readSome reads one request, waiting for it, and those that have already
-// arrived behind it. A session that waits holds no room for requests.
+// readSome blocks for one request, then also reads those already buffered behind it. It takes an inbound
+// from the pool only after the first request, so an idle session holds none.
 func (s *session) readSome() error {
-	var readAt moment // of the first; the others had come by then
+	var readAt timestamp // time of the first request; the others had arrived by then
 	for s.in == nil || (s.read.Buffered() && len(s.in.reqs) < readChunk) {
 		var req wire.Request
 		err := s.read.Read(&req)
-		s.frameFrom = time.Time{}
+		s.frameStart = time.Time{}
 		refusal, refused := errors.AsType[*wire.Refusal](err)
 		switch {
 		case refused:
-			s.greeted = true
+			s.gotFrame = true
 			if err := s.refuse(refusal); err != nil {
 				return err
 			}
@@ -146,19 +145,19 @@ func (s *session) readSome() error {
 			return err
 		}
 		if req.Op == wire.OpHello || req.Op == wire.OpSecret {
-			if err := s.introduce(&req); err != nil {
+			if err := s.handleHandshake(&req); err != nil {
 				return err
 			}
 			continue
 		}
-		s.greeted, s.asked = true, true
-		if s.srv.cfg.Access != nil && !s.may(&req) {
-			if err := s.forbid(&req); err != nil {
+		s.gotFrame, s.gotRequest = true, true
+		if s.srv.cfg.Access != nil && !s.authorized(&req) {
+			if err := s.rejectForbidden(&req); err != nil {
 				return err
 			}
 			continue
 		}
-		if req.Op != wire.OpCancel && !s.needRoom() {
+		if req.Op != wire.OpCancel && !s.waitForSlot() {
 			return net.ErrClosed
 		}
 		if s.in == nil {
@@ -174,15 +173,15 @@ func (s *session) readSome() error {
 	return nil
 }
 
-// introduce answers the frames that say who the client is.
-func (s *session) introduce(req *wire.Request) error {
+// handleHandshake answers a hello or secret frame.
+func (s *session) handleHandshake(req *wire.Request) error {
 	if req.Op == wire.OpSecret {
-		return s.prove(req)
+		return s.authenticateSecret(req)
 	}
-	if s.greeted {
+	if s.gotFrame {
 		return s.refuse(&wire.Refusal{Code: wire.CodeLateHello, Owner: req.Owner, Reason: "hello must be the first frame of a session", Fatal: true})
 	}
-	s.greeted = true
+	s.gotFrame = true
 	label := string(req.Text)
 	s.label.Store(&label)
 	s.out.put(&wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}, grantRef{})
@@ -190,10 +189,10 @@ func (s *session) introduce(req *wire.Request) error {
 	return nil
 }
 
-// refuse answers bad input, and returns r where the session ends with it.
+// refuse replies to invalid input. It returns r if the refusal is fatal to the session.
 func (s *session) refuse(r *wire.Refusal) error {
 	s.srv.stats.refused.Add(1)
-	if !s.needRoom() || !s.out.put(&wire.Reply{Op: wire.OpRefused, Code: r.Code, Owner: r.Owner, Text: []byte(r.Reason)}, grantRef{}) {
+	if !s.waitForSlot() || !s.out.put(&wire.Reply{Op: wire.OpRefused, Code: r.Code, Owner: r.Owner, Text: []byte(r.Reason)}, grantRef{}) {
 		return net.ErrClosed
 	}
 	if r.Fatal {
@@ -210,50 +209,49 @@ func (s *session) flushIfIdle() {
 	}
 }
 
-// needRoom waits for room for one more unanswered request; false means that the
-// session ends. What has been read goes on first, or its answers never come.
-func (s *session) needRoom() bool {
-	if s.takeRoom(false) {
+// waitForSlot blocks until one more request may be in flight, and returns false if the session is
+// closing. Before blocking it submits the requests already read, because only their replies can free a
+// slot.
+func (s *session) waitForSlot() bool {
+	if s.acquireSlot(false) {
 		return true
 	}
-	if !s.handOn() {
+	if !s.submit() {
 		return false
 	}
 	s.out.flush()
-	return s.takeRoom(true)
+	return s.acquireSlot(true)
 }
 
-// takeRoom counts one more unanswered request. Without wait it reports false
-// when the session is at its bound; with wait it waits for an answer to leave,
-// and reports false only when the session ends.
-func (s *session) takeRoom(wait bool) bool {
-	s.flow.Lock()
-	defer s.flow.Unlock()
-	for s.inflight >= s.bound && !s.gone {
+// acquireSlot counts one more request as in flight. At the limit it returns false, or, if wait is set,
+// blocks until a reply has been sent. It also returns false if the session is closing.
+func (s *session) acquireSlot(wait bool) bool {
+	s.flowMu.Lock()
+	defer s.flowMu.Unlock()
+	for s.inflight >= s.maxInflight && !s.closing {
 		if !wait {
 			return false
 		}
-		s.room.Wait()
+		s.flowCond.Wait()
 	}
-	if s.gone {
+	if s.closing {
 		return false
 	}
 	s.inflight++
 	return true
 }
 
-// giveRoom counts n requests whose answer has left or never will.
-func (s *session) giveRoom(n int) {
-	s.flow.Lock()
+// releaseSlots frees the slots of n requests whose replies have been sent or never will be.
+func (s *session) releaseSlots(n int) {
+	s.flowMu.Lock()
 	s.inflight -= n
-	s.room.Signal()
-	s.flow.Unlock()
+	s.flowCond.Signal()
+	s.flowMu.Unlock()
 }
 
-// sessionReader sets the deadline that fits before each read of the socket:
-// none while idle, one for the first frame, one for the rest of a frame that
-// has begun (from its first byte, so that dribbling does not extend it), one for who has
-// to say who he is, and the grace after a Moved.
+// sessionReader sets the applicable deadline before each read from the socket: none while idle, the
+// first-frame timeout, the frame timeout (counted from the frame's first byte, so that trickling does
+// not extend it), the authentication deadline, or the grace period after Moved.
 type sessionReader struct{ s *session }
 
 func (r sessionReader) Read(p []byte) (int, error) {
@@ -261,31 +259,31 @@ func (r sessionReader) Read(p []byte) (int, error) {
 	if err := s.conn.SetReadDeadline(s.readDeadline()); err != nil {
 		return 0, err
 	}
-	// move may have set its deadline just before ours: look again after.
+	// startGrace may have set its deadline just before ours, so check for it afterwards.
 	if s.movedAt.Load() != 0 {
-		_ = s.conn.SetReadDeadline(s.graceEnds())
+		_ = s.conn.SetReadDeadline(s.graceDeadline())
 	}
 	n, err := s.conn.Read(p)
-	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !s.provenBy.IsZero() && s.srv.cfg.Access.Knows(s.who) {
-		return r.Read(p) // it is no stranger any more
+	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity) {
+		return r.Read(p) // the access rules now include its certificate
 	}
 	return n, err
 }
 
 func (s *session) readDeadline() time.Time {
-	if !s.provenBy.IsZero() && s.srv.cfg.Access.Knows(s.who) {
-		s.admit() // the rules have come to know its certificate
+	if !s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity) {
+		s.markAuthenticated() // the access rules now include its certificate
 	}
-	if !s.provenBy.IsZero() { // whatever else it says meanwhile
-		return s.provenBy
+	if !s.authDeadline.IsZero() { // other frames do not extend the authentication deadline
+		return s.authDeadline
 	}
 	if s.read.Partial() {
-		if s.frameFrom.IsZero() {
-			s.frameFrom = time.Now()
+		if s.frameStart.IsZero() {
+			s.frameStart = time.Now()
 		}
-		return s.frameFrom.Add(s.srv.cfg.FrameTimeout)
+		return s.frameStart.Add(s.srv.cfg.FrameTimeout)
 	}
-	if !s.greeted {
+	if !s.gotFrame {
 		return time.Now().Add(s.srv.cfg.FirstFrameTimeout)
 	}
 	return time.Time{}

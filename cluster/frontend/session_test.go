@@ -19,7 +19,7 @@ func (p *peer) raw(b string) {
 }
 
 func TestBadContentIsRefusedAndTheSessionGoesOn(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		owner := "\x00\x00\x00\x00\x00\x00\x00\x07"
 		p.raw("A\x00\x05" + owner + "\n")         // empty key
@@ -51,7 +51,7 @@ func TestBadFramesAreRefusedAndTheSessionCloses(t *testing.T) {
 		"tls attempt": {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, nil, func(b *bench) {
+			inBubble(t, nil, func(b *harness) {
 				p, other := b.dial(), b.dial()
 				p.raw(input.first)
 				if input.first != "" {
@@ -59,7 +59,7 @@ func TestBadFramesAreRefusedAndTheSessionCloses(t *testing.T) {
 				}
 				p.raw(input.bytes)
 				p.next(wire.OpRefused, input.owner)
-				p.ended()
+				p.wantClosed()
 				other.send(acquire(1, "k", 0, 10))
 				other.next(wire.OpAcquired, 1)
 			})
@@ -68,7 +68,7 @@ func TestBadFramesAreRefusedAndTheSessionCloses(t *testing.T) {
 }
 
 func TestTruncatedFrameExecutesNothing(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.raw("A\x00\x05\x00\x00\x00\x00\x00\x00\x00\x09key")
 		p.conn.Close()
@@ -80,7 +80,7 @@ func TestTruncatedFrameExecutesNothing(t *testing.T) {
 }
 
 func TestSilentAndDribblingSessionsAreReaped(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		silent, dribbler, idle := b.dial(), b.dial(), b.dial()
 		idle.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		idle.next(wire.OpPong, 1)
@@ -93,11 +93,11 @@ func TestSilentAndDribblingSessionsAreReaped(t *testing.T) {
 				}
 			}
 		}()
-		dribbler.ended()
+		dribbler.wantClosed()
 		if d := time.Since(start); d > b.srv.cfg.FrameTimeout+2*time.Second {
 			t.Errorf("dribbling session reaped after %s", d)
 		}
-		silent.ended()
+		silent.wantClosed()
 		if d := time.Since(start); d > b.srv.cfg.FirstFrameTimeout+time.Second {
 			t.Errorf("silent session reaped after %s", d)
 		}
@@ -108,7 +108,7 @@ func TestSilentAndDribblingSessionsAreReaped(t *testing.T) {
 }
 
 func TestSteadyStreamIsNotTakenForADribble(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		frame := "P\x00\x00\x00\x00\x00\x00\x00\x01\n"
 		p.raw(frame[:5])
@@ -121,12 +121,12 @@ func TestSteadyStreamIsNotTakenForADribble(t *testing.T) {
 }
 
 func TestSessionAtItsBoundIsNotReadOn(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxInflightPerSession = 2 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxInflightPerSession = 2 }, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
 		p.send(acquire(2, "k", 5, 10), acquire(3, "k", 6, 10), wire.Request{Op: wire.OpPing, Owner: 4})
-		p.silent()
+		p.wantNoReply()
 		p.next(wire.OpTimeout, 2)
 		p.next(wire.OpPong, 4)
 		p.next(wire.OpTimeout, 3)
@@ -134,8 +134,8 @@ func TestSessionAtItsBoundIsNotReadOn(t *testing.T) {
 }
 
 func TestNeverReaderIsClosedAndBounded(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 64 }, func(b *bench) {
-		p, good := b.dialSilent(), b.dial()
+	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 64 }, func(b *harness) {
+		p, good := b.dialNoRead(), b.dial()
 		pings := make([]wire.Request, 200)
 		for i := range pings {
 			pings[i] = wire.Request{Op: wire.OpPing, Owner: uint64(i)}
@@ -159,7 +159,7 @@ func TestNeverReaderIsClosedAndBounded(t *testing.T) {
 }
 
 func TestLabelOfTheHelloIsKeptWithTheGrant(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version, Owner: 1, Text: []byte("host/app/1")}, acquire(2, "k", 0, 10))
 		p.next(wire.OpHelloOK, 1)
@@ -172,9 +172,9 @@ func TestLabelOfTheHelloIsKeptWithTheGrant(t *testing.T) {
 }
 
 func TestSessionsBeyondTheBoundAreClosed(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxSessions = 1 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxSessions = 1 }, func(b *harness) {
 		first, second := b.dial(), b.dial()
-		second.ended()
+		second.wantClosed()
 		first.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		first.next(wire.OpPong, 1)
 	})

@@ -19,7 +19,7 @@ type simChecker struct {
 	holder    map[string]*simGrant // by the log
 	lastToken uint64
 	answered  int                           // the latest entry of which a client has an answer
-	lines     [simNodes]map[string][]uint64 // acquires in the order they were taken, this term
+	queues    [simNodes]map[string][]uint64 // acquires in the order they were taken, this term
 	ledAt     time.Duration                 // when a leader last began to serve
 }
 
@@ -41,21 +41,21 @@ type simRequest struct {
 }
 
 type simGrant struct {
-	key          string
-	token, owner uint64
-	who          string        // the identity that it belongs to
-	index        int           // of the entry
-	sealed       time.Duration // true time of its stamp
-	renewed      time.Duration // true time of the stamp of the latest renewal, or of the grant
-	end          time.Duration // true time at which its lease is over
-	kept         int           // the latest entry that renewed it
-	released     int
-	notHeld      int           // the latest entry that said so of it
-	forbidden    int           // the latest entry that kept somebody else from it
-	over         time.Duration // true time of the stamp that ended it by its lease
-	believed     time.Duration // until when its client may act on it
-	heard        bool          // its client knows of it
-	claimed      bool          // somebody's release of it may have taken effect
+	key            string
+	token, owner   uint64
+	identity       string        // the identity that it belongs to
+	index          int           // of the entry
+	stampedAt      time.Duration // true time of its stamp
+	renewed        time.Duration // true time of the stamp of the latest renewal, or of the grant
+	end            time.Duration // true time at which its lease is over
+	kept           int           // the latest entry that renewed it
+	released       int
+	notHeld        int           // the latest entry that said so of it
+	forbidden      int           // the latest entry that kept somebody else from it
+	expiredAt      time.Duration // true time of the stamp that ended it by its lease
+	clientDeadline time.Duration // until when its client may act on it
+	delivered      bool          // its client knows of it
+	claimed        bool          // somebody's release of it may have taken effect
 }
 
 type simCommit struct {
@@ -71,36 +71,36 @@ func (c *simChecker) fail(format string, args ...any) {
 	panic(simFailure{fmt.Errorf(format, args...)})
 }
 
-func (c *simChecker) note(parts ...uint64) {
+func (c *simChecker) mix(parts ...uint64) {
 	for _, p := range parts {
 		c.digest = (c.digest ^ p) * 0x9e3779b97f4a7c15
 		c.digest ^= c.digest >> 29
 	}
 }
 
-// asked is told of a request that is being sent, and gives it its owner.
-func (c *simChecker) asked(r simRequest) uint64 {
+// onSend is told of a request that is being sent, and gives it its owner.
+func (c *simChecker) onSend(r simRequest) uint64 {
 	r.sent, r.after, r.early = c.w.now, c.answered, r.token > c.lastToken
 	c.requests = append(c.requests, r)
 	return uint64(len(c.requests))
 }
 
-// named returns the grant that a key and a token stand for, if there is one so far.
-func (c *simChecker) named(key string, token uint64) *simGrant {
+// findGrant returns the grant that a key and a token stand for, if there is one so far.
+func (c *simChecker) findGrant(key string, token uint64) *simGrant {
 	if g := c.grants[token]; g != nil && g.key == key {
 		return g
 	}
 	return nil
 }
 
-// led is told of a new term of a front end.
-func (c *simChecker) led(n *simNode) {
-	c.lines[n.id] = map[string][]uint64{}
+// onLead is told of a new term of a front end.
+func (c *simChecker) onLead(n *simNode) {
+	c.queues[n.id] = map[string][]uint64{}
 	c.ledAt = c.w.now
 }
 
-// taken is told of requests right before the sequencer decides them.
-func (c *simChecker) taken(n *simNode, in *inbound) {
+// onInput is told of requests right before the sequencer decides them.
+func (c *simChecker) onInput(n *simNode, in *inbound) {
 	for _, r := range in.reqs {
 		req := &c.requests[r.owner-1]
 		if r.op == wire.OpCancel {
@@ -108,9 +108,9 @@ func (c *simChecker) taken(n *simNode, in *inbound) {
 			continue
 		}
 		req.taken = c.w.now
-		req.read, req.waitEnd = r.readAt.steady+n.birth, n.when(r.readAt.mono+time.Duration(r.wait)*time.Second)
+		req.read, req.waitEnd = r.readAt.raw+n.startedAt, n.trueTime(r.readAt.mono+time.Duration(r.wait)*time.Second)
 		if r.op == wire.OpAcquire && n.q.leading {
-			c.lines[n.id][req.key] = append(c.lines[n.id][req.key], r.owner)
+			c.queues[n.id][req.key] = append(c.queues[n.id][req.key], r.owner)
 		}
 	}
 }
@@ -133,18 +133,18 @@ func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result)
 		return
 	}
 	c.committed = append(c.committed, simCommit{data, res})
-	c.note(uint64(index), uint64(c.w.now), uint64(res.Clock))
+	c.mix(uint64(index), uint64(c.w.now), uint64(res.Clock))
 	if res.Stale {
 		c.w.seen.Stale++
 	}
 	for i, o := range res.Outcomes {
-		c.outcome(index, e.sealed, &e.entry.Ops[i], &o)
+		c.outcome(index, e.proposedAt, &e.entry.Ops[i], &o)
 	}
 }
 
 // outcome checks one operation that took effect, in the order of the log.
 func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm.Outcome) {
-	c.note(uint64(op.Kind), uint64(o.Code), o.Token)
+	c.mix(uint64(op.Kind), uint64(o.Code), o.Token)
 	g := c.holder[op.Key]
 	this := g != nil && (g.token == op.Token || op.Kind == fsm.KindGrant)
 	if op.Kind >= fsm.KindGrant {
@@ -167,7 +167,7 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 			c.fail("acquire %d took effect at entry %d, but was sent after the answer of entry %d", op.Owner, index, req.after)
 		}
 		req.index, c.lastToken = index, o.Token
-		g = &simGrant{key: op.Key, token: o.Token, owner: op.Owner, who: req.sess.who, index: index, sealed: sealed, renewed: sealed, end: sealed + op.Lease}
+		g = &simGrant{key: op.Key, token: o.Token, owner: op.Owner, identity: req.sess.identity, index: index, stampedAt: sealed, renewed: sealed, end: sealed + op.Lease}
 		c.holder[op.Key], c.grants[o.Token] = g, g
 	case fsm.Held:
 		if g == nil || g.token != o.Token {
@@ -190,7 +190,7 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 		g.released = index
 		delete(c.holder, op.Key)
 	case fsm.NotHeld:
-		if named := c.named(op.Key, op.Token); named != nil {
+		if named := c.findGrant(op.Key, op.Token); named != nil {
 			named.notHeld = index
 		}
 		if this && sealed < g.end {
@@ -214,65 +214,65 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 // in calm not late.
 func (c *simChecker) endByLease(g *simGrant, index int, sealed time.Duration) {
 	delete(c.holder, g.key)
-	g.over = sealed
+	g.expiredAt = sealed
 	if sealed < g.end {
 		c.fail("entry %d takes token %d back %v early", index, g.token, g.end-sealed)
 	}
-	if sealed < g.believed {
-		c.fail("entry %d takes token %d back, but its client believes in it for another %v", index, g.token, g.believed-sealed)
+	if sealed < g.clientDeadline {
+		c.fail("entry %d takes token %d back, but its client believes in it for another %v", index, g.token, g.clientDeadline-sealed)
 	}
-	if late := c.w.now - g.end; late > 250*time.Millisecond && g.renewed > max(c.w.calmAt+5*time.Second, c.ledAt) {
+	if late := c.w.now - g.end; late > 250*time.Millisecond && g.renewed > max(c.w.quietAt+5*time.Second, c.ledAt) {
 		c.fail("token %d is taken back %v late in calm", g.token, late)
 	}
 }
 
-// decided looks at what a run of a node's sequencer has answered and proposed.
-func (c *simChecker) decided(n *simNode) {
+// afterRun looks at what a run of a node's sequencer has answered and proposed.
+func (c *simChecker) afterRun(n *simNode) {
 	for _, s := range slices.Clone(n.open) {
-		c.listen(n, s)
+		c.collectReplies(n, s)
 	}
-	for _, e := range n.sealed {
+	for _, e := range n.proposed {
 		c.proposed(n, e)
 	}
-	n.sealed = nil
+	n.proposed = nil
 	q := n.q
 	for _, k := range q.keys {
-		if g, _ := q.table.Lookup(k.key); k.left.known && q.flying == 0 && !q.overtaken && (k.left.token != g.Token || k.left.deadline != g.Deadline) {
-			c.fail("%s: remembered as %+v, the table has %+v", k.key, k.left, g)
+		if g, _ := q.table.Lookup(k.key); k.applied.known && q.inflight == 0 && !q.superseded && (k.applied.token != g.Token || k.applied.deadline != g.Deadline) {
+			c.fail("%s: remembered as %+v, the table has %+v", k.key, k.applied, g)
 		}
-		if k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.flying == 0 && q.mono >= q.retryAt {
+		if k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.inflight == 0 && q.mono >= q.retryAt {
 			c.fail("n%d: %s is free and %d wait for it", n.id, k.key, k.n)
 		}
-		if k.inflight < 0 || k.idle() && !k.recent || q.flying < 0 || q.grants < 0 {
-			c.fail("n%d: it has lost count: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.flying, q.grants)
+		if k.inflight < 0 || k.idle() && !k.cached || q.inflight < 0 || q.grants < 0 {
+			c.fail("n%d: it has lost count: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.inflight, q.grants)
 		}
 	}
 }
 
-// listen takes the replies that a session's outbox has got, and sees to it that
+// collectReplies takes the replies that a session's outbox has got, and sees to it that
 // they are written and that the session ends where it has to.
-func (c *simChecker) listen(n *simNode, s *simSession) {
-	s.fresh = s.out.pending.buf[s.looked:]
-	s.looked = len(s.out.pending.buf)
+func (c *simChecker) collectReplies(n *simNode, s *simSession) {
+	s.fresh = s.out.pending.buf[s.decoded:]
+	s.decoded = len(s.out.pending.buf)
 	for len(s.fresh) > 0 || s.decoder.Buffered() {
 		var r wire.Reply
 		if err := s.decoder.Read(&r); err != nil {
 			c.fail("n%d writes what is no reply: %v", n.id, err)
 		}
 		r.Text = slices.Clone(r.Text)
-		c.said(n, &r)
-		s.said = append(s.said, r)
+		c.checkReply(n, &r)
+		s.decided = append(s.decided, r)
 	}
-	if len(s.said) > 0 && !s.writing {
+	if len(s.decided) > 0 && !s.writing {
 		s.writing = true
-		n.after(c.w.soon()/4, func() { s.writing = false; s.write() })
+		n.after(c.w.shortDelay()/4, func() { s.writing = false; s.write() })
 	}
-	if s.conn.closed && !s.cutOff {
-		s.cutOff = true
+	if s.conn.closed && !s.aborted {
+		s.aborted = true
 		c.w.seen.Unknown++
-		n.after(c.w.soon(), s.end)
+		n.after(c.w.shortDelay(), s.end)
 	}
-	if s.session.ending && !s.leaving {
+	if s.session.indeterminate && !s.leaving {
 		s.leaving = true
 		c.w.seen.Unknown++
 		for i := range c.requests {
@@ -280,7 +280,7 @@ func (c *simChecker) listen(n *simNode, s *simSession) {
 				c.fail("acquire %d only waited, and its session ends without a word on it", i+1)
 			}
 		}
-		n.after(c.w.soon(), func() { s.write(); s.end() })
+		n.after(c.w.shortDelay(), func() { s.write(); s.end() })
 	}
 	if s.movedAt.Load() != 0 && !s.moving {
 		s.moving = true
@@ -298,23 +298,23 @@ func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
 			freed = op.Key
 		case fsm.KindGrant:
 			if op.Key == freed {
-				c.w.seen.HandOvers++
+				c.w.seen.Handoffs++
 			}
 			c.requests[op.Owner-1].proposed = true
-			line := c.lines[n.id][op.Key]
-			for len(line) > 0 && line[0] != op.Owner && c.gone(line[0]) {
+			line := c.queues[n.id][op.Key]
+			for len(line) > 0 && line[0] != op.Owner && c.finished(line[0]) {
 				line = line[1:]
 			}
 			if len(line) == 0 || line[0] != op.Owner {
 				c.fail("n%d proposes acquire %d of %s, but before it came %v", n.id, op.Owner, op.Key, line)
 			}
-			c.lines[n.id][op.Key] = line
+			c.queues[n.id][op.Key] = line
 		}
 	}
 }
 
-// gone says that an acquire needs no grant any more.
-func (c *simChecker) gone(owner uint64) bool {
+// finished says that an acquire needs no grant any more.
+func (c *simChecker) finished(owner uint64) bool {
 	r := &c.requests[owner-1]
-	return r.reply != 0 || r.index != 0 || r.sess.ending
+	return r.reply != 0 || r.index != 0 || r.sess.serverClosed
 }

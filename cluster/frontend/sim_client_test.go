@@ -9,29 +9,29 @@ import (
 
 // simClient is a process with one session at a time, which does what comes to its mind.
 type simClient struct {
-	w    *simWorld
-	id   int
-	node int // where it believes the leader to be
-	sess *simSession
-	held []*simGrant
-	open int           // acquires without an answer
-	rest time.Duration // it asks nothing before
+	w            *simWorld
+	id           int
+	node         int // where it believes the leader to be
+	sess         *simSession
+	held         []*simGrant
+	open         int           // acquires without an answer
+	backoffUntil time.Duration // it asks nothing before
 }
 
 var simKeyNames = [simKeys]string{"k0", "k1", "k2"}
 
 func (c *simClient) act() {
 	w := c.w
-	if w.calm() {
+	if w.quiet() {
 		return
 	}
-	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.pause))), c.act)
+	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.actionInterval))), c.act)
 	if c.sess != nil && c.sess.conn.closed {
 		c.sess = nil
 	}
 	n := w.nodes[c.node]
 	switch {
-	case w.now < c.rest:
+	case w.now < c.backoffUntil:
 	case c.sess == nil && !n.up:
 		c.node = w.rnd.IntN(simNodes)
 	case c.sess == nil:
@@ -39,8 +39,8 @@ func (c *simClient) act() {
 	case w.chance(2):
 		s := c.sess
 		w.logf("c%d leaves n%d", c.id, s.node.id)
-		s.gone, c.sess = true, nil
-		s.node.after(w.soon(), s.end)
+		s.clientClosed, c.sess = true, nil
+		s.node.after(w.shortDelay(), s.end)
 	default:
 		c.requests()
 	}
@@ -96,7 +96,7 @@ func (c *simClient) request(key string, token uint64) {
 		c.open++
 		r.wait, r.lease = uint8(w.rnd.IntN(6)), uint8(w.rnd.IntN(simLease)+1)
 	}
-	owner := w.asked(r)
+	owner := w.onSend(r)
 	w.logf("c%d asks n%d: %c %d of %s token %d wait %d lease %d", c.id, c.sess.node.id, r.op, owner, r.key, r.token, r.wait, r.lease)
 	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease})
 }
@@ -114,11 +114,11 @@ func (c *simClient) cancel() bool {
 
 func (c *simClient) send(r request) {
 	s := c.sess
-	s.flight = append(s.flight, r)
-	c.w.after(c.w.soon(), func() {
-		r := s.flight[0]
-		s.flight = s.flight[1:]
-		if !s.ending && !s.conn.closed {
+	s.inflight = append(s.inflight, r)
+	c.w.after(c.w.shortDelay(), func() {
+		r := s.inflight[0]
+		s.inflight = s.inflight[1:]
+		if !s.serverClosed && !s.conn.closed {
 			s.arrive(r)
 		}
 	})
@@ -126,7 +126,7 @@ func (c *simClient) send(r request) {
 
 // receive reads the replies that have come.
 func (c *simClient) receive(s *simSession) {
-	if s.gone {
+	if s.clientClosed {
 		return
 	}
 	for _, r := range s.written {
@@ -138,7 +138,7 @@ func (c *simClient) receive(s *simSession) {
 		}
 		if r.Op == wire.OpMoved && c.sess == s {
 			c.sess, c.node = nil, c.w.rnd.IntN(simNodes)
-			c.rest = c.w.now + time.Duration(c.w.rnd.IntN(100))*time.Millisecond
+			c.backoffUntil = c.w.now + time.Duration(c.w.rnd.IntN(100))*time.Millisecond
 			if len(r.Text) == 1 {
 				c.node = int(r.Text[0] - 'a')
 			}
@@ -152,7 +152,7 @@ func (c *simClient) hangUp(s *simSession) {
 	if c.w.chance(50) {
 		c.receive(s) // the last words arrived
 	}
-	s.gone = true
+	s.clientClosed = true
 	if c.sess == s {
 		c.sess = nil
 	}

@@ -13,24 +13,24 @@ import (
 
 // simFaults are the kinds of harm; a history has each with even odds.
 var simFaults = []func(*simWorld){
-	(*simWorld).depose, (*simWorld).part, (*simWorld).freeze, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain,
+	(*simWorld).depose, (*simWorld).partition, (*simWorld).pause, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain,
 	(*simWorld).breakLock, (*simWorld).changeRules,
 }
 
 // fault does one of the history's kinds of harm, and goes on until calm.
 func (w *simWorld) fault() {
-	if w.calm() {
+	if w.quiet() {
 		return
 	}
 	w.odds.faults[w.rnd.IntN(len(w.odds.faults))](w)
-	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.every))), w.fault)
+	w.after(time.Duration(w.rnd.Int64N(int64(2*w.odds.faultInterval))), w.fault)
 }
 
 func (w *simWorld) someNode() *simNode { return w.nodes[w.rnd.IntN(simNodes)] }
 
 // depose elects another leader while the present one is well.
 func (w *simWorld) depose() {
-	if n := w.someNode(); n.awake() && !n.leads {
+	if n := w.someNode(); n.running() && !n.isLeader {
 		n.campaign()
 	}
 }
@@ -38,15 +38,15 @@ func (w *simWorld) depose() {
 // regain lets the leader lose and win an election before it can tell.
 func (w *simWorld) regain() {
 	for _, n := range w.nodes {
-		if n.awake() && n.leads {
+		if n.running() && n.isLeader {
 			n.campaign()
 			return
 		}
 	}
 }
 
-// part cuts a link in one direction or both, or a node from the rest.
-func (w *simWorld) part() {
+// partition cuts a link in one direction or both, or a node from the rest.
+func (w *simWorld) partition() {
 	a, b := w.rnd.IntN(simNodes), w.rnd.IntN(simNodes)
 	both, off := w.rnd.IntN(2) == 0, w.rnd.IntN(2) == 0
 	set := func(cut bool) {
@@ -63,16 +63,16 @@ func (w *simWorld) part() {
 	w.after(time.Duration(w.rnd.IntN(3000))*time.Millisecond, func() { set(false); w.logf("links of n%d are whole", a) })
 }
 
-// freeze stops a process for a while, as SIGSTOP does.
-func (w *simWorld) freeze() {
+// pause stops a process for a while, as SIGSTOP does.
+func (w *simWorld) pause() {
 	n, d := w.someNode(), time.Duration(w.rnd.IntN(1000))*time.Millisecond
 	if w.rnd.IntN(3) == 0 {
 		d *= 4
 	}
-	if n.awake() {
+	if n.running() {
 		w.logf("n%d is frozen for %v", n.id, d)
-		w.seen.Freezes++
-		n.thaw = w.now + d
+		w.seen.Pauses++
+		n.resumeAt = w.now + d
 	}
 }
 
@@ -86,7 +86,7 @@ func (w *simWorld) crash() {
 // snapshot keeps a node's state for its next start.
 func (w *simWorld) snapshot() {
 	n := w.someNode()
-	if !n.awake() || n.applied == 0 {
+	if !n.running() || n.applied == 0 {
 		return
 	}
 	var buf bytes.Buffer
@@ -101,24 +101,24 @@ func (w *simWorld) snapshot() {
 // breakLock is an operator who ends a grant, as Server.Break does it. What he is told is checked as
 // the reply to a release, on a session that is nobody's.
 func (w *simWorld) breakLock() {
-	n, g := w.nodes[w.people[0].node], w.holder[w.someKey()]
+	n, g := w.nodes[w.clients[0].node], w.holder[w.someKey()]
 	if !n.up || g == nil {
 		return
 	}
 	s := &simSession{session: &session{}, node: n, gen: n.gen}
-	owner := w.asked(simRequest{op: wire.OpRelease, key: g.key, token: g.token, sess: s})
+	owner := w.onSend(simRequest{op: wire.OpRelease, key: g.key, token: g.token, sess: s})
 	w.logf("an operator asks n%d: %d breaks %s token %d", n.id, owner, g.key, g.token)
 	told := func(err error) {
 		switch {
 		case err == nil:
 			w.seen.Broken++
-			w.said(n, &wire.Reply{Op: wire.OpReleased, Owner: owner})
+			w.checkReply(n, &wire.Reply{Op: wire.OpReleased, Owner: owner})
 		case errors.Is(err, ErrNotHeld):
-			w.said(n, &wire.Reply{Op: wire.OpNotHeld, Owner: owner})
+			w.checkReply(n, &wire.Reply{Op: wire.OpNotHeld, Owner: owner})
 		case errors.Is(err, ErrNotLeading):
-			w.said(n, &wire.Reply{Op: wire.OpMoved, Owner: owner})
+			w.checkReply(n, &wire.Reply{Op: wire.OpMoved, Owner: owner})
 		default:
-			s.ending = true
+			s.serverClosed = true
 		}
 	}
 	n.do(func() {
@@ -126,15 +126,15 @@ func (w *simWorld) breakLock() {
 			told(ErrNotLeading)
 			return
 		}
-		n.q.release(g.key, g.token, record{told: told})
+		n.q.release(g.key, g.token, record{notify: told})
 	})
 }
 
 // changeRules takes a key from one identity, or gives it back. The sequencer goes by new rules at once,
 // and looks at those who wait a little later.
 func (w *simWorld) changeRules() {
-	n := w.nodes[w.people[0].node]
-	if !n.awake() || !w.odds.named {
+	n := w.nodes[w.clients[0].node]
+	if !n.running() || !w.odds.identities {
 		return
 	}
 	if n.q.cfg.Access == nil {
@@ -143,7 +143,7 @@ func (w *simWorld) changeRules() {
 		n.q.cfg.Access = nil
 	}
 	w.logf("n%d has rules: %v", n.id, n.q.cfg.Access != nil)
-	n.after(w.soon(), func() { n.do(n.q.dismissForbidden) })
+	n.after(w.shortDelay(), func() { n.do(n.q.rejectForbiddenWaiters) })
 }
 
 var simRules = sync.OnceValue(func() *secure.Access {

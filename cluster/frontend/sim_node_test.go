@@ -12,32 +12,32 @@ import (
 // simNode is one process: the real sequencer and lock table over the simulated
 // agreement, driven as Server.run drives them.
 type simNode struct {
-	w     *simWorld
-	id    int
-	up    bool
-	gen   int           // of the process: what an earlier one had under way is void
-	birth time.Duration // its monotonic clock began then
-	thaw  time.Duration // it is frozen until then
+	w         *simWorld
+	id        int
+	up        bool
+	gen       int           // of the process: what an earlier one had under way is void
+	startedAt time.Duration // its monotonic clock began then
+	resumeAt  time.Duration // it is frozen until then
 	simRaft
 
-	table   *fsm.Table
-	srv     *Server // never run: the simulation is its goroutine
-	q       *sequencer
-	inbox   []*simSession // with requests that were read
-	fates   []fate
-	control []func()
-	awoken  bool // run is on its way
-	wake    time.Duration
-	open    []*simSession
+	table     *fsm.Table
+	srv       *Server // never run: the simulation is its goroutine
+	q         *sequencer
+	inbox     []*simSession // with requests that were read
+	results   []commitResult
+	control   []func()
+	scheduled bool // run is on its way
+	wake      time.Duration
+	open      []*simSession
 
 	// What cluster/leadership.go keeps.
 	gains   int
 	serving bool
 
-	sealed   []*fsm.Entry  // proposed by the run under way
-	entering []simEntering // proposed, not yet with raft
-	snap     []byte
-	snapAt   int
+	proposed  []*fsm.Entry  // proposed by the run under way
+	proposals []simProposal // proposed, not yet with raft
+	snap      []byte
+	snapAt    int
 }
 
 func newSimNode(w *simWorld, id int) *simNode {
@@ -56,7 +56,7 @@ func (n *simNode) start() {
 	if n.w.odds.small {
 		cfg.MaxGrants, cfg.MaxWaiters, cfg.MaxQueue, cfg.MaxBatchOps = 2, 4, 2, 2
 	}
-	n.up, n.birth = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
+	n.up, n.startedAt = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
 	// No secret hash: it decides which of many leases are ended first, and a seed has to give the same run.
 	n.table = fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) })
 	n.commit, n.applied = 0, 0
@@ -67,16 +67,16 @@ func (n *simNode) start() {
 		}
 		n.commit, n.applied = n.snapAt, n.snapAt
 	}
-	n.srv = &Server{unread: unread{most: 1 << 40}, cfg: cfg, log: cfg.Logger}
+	n.srv = &Server{replyBudget: replyBudget{limit: 1 << 40}, cfg: cfg, log: cfg.Logger}
 	n.q = newSequencer(cfg, n.table, n, &n.srv.stats, func(e *entry, res fsm.Result, err error) {
-		n.fates = append(n.fates, fate{e, res, err})
-		n.stir()
+		n.results = append(n.results, commitResult{e, res, err})
+		n.schedule()
 	})
-	n.q.recent.ring = n.q.recent.ring[:1+n.id%simKeys] // from one state that stays to all of them
+	n.q.keyCache.ring = n.q.keyCache.ring[:1+n.id%simKeys] // from one state that stays to all of them
 	for _, other := range n.w.nodes {
 		if other != n && other.up {
 			other.sending[n.id] = false
-			other.match[n.id], other.told[n.id] = 0, 0
+			other.match[n.id], other.sentCommit[n.id] = 0, 0
 			other.send(n.id)
 		}
 	}
@@ -91,29 +91,29 @@ func (n *simNode) crash() {
 	}
 	n.up, n.gen = false, n.gen+1
 	n.simRaft = simRaft{term: n.term, log: n.log}
-	n.inbox, n.fates, n.control, n.open, n.entering = nil, nil, nil, nil, nil
-	n.awoken, n.wake, n.serving, n.thaw = false, 0, false, 0
+	n.inbox, n.results, n.control, n.open, n.proposals = nil, nil, nil, nil, nil
+	n.scheduled, n.wake, n.serving, n.resumeAt = false, 0, false, 0
 }
 
-func (n *simNode) awake() bool { return n.up && n.w.now >= n.thaw }
+func (n *simNode) running() bool { return n.up && n.w.now >= n.resumeAt }
 
 // mono reads the node's monotonic clock.
 func (n *simNode) mono() time.Duration {
-	age := n.w.now - n.birth
-	if n.w.odds.fast {
+	age := n.w.now - n.startedAt
+	if n.w.odds.fastClock {
 		return age + age/12
 	}
 	return age
 }
 
-func (n *simNode) now() moment { return moment{n.mono(), n.w.now - n.birth} }
+func (n *simNode) now() timestamp { return timestamp{n.mono(), n.w.now - n.startedAt} }
 
-// when is the true time at which the monotonic clock gets to a reading.
-func (n *simNode) when(mono time.Duration) time.Duration {
-	if n.w.odds.fast {
-		return n.birth + mono - mono/13
+// trueTime is the true time at which the monotonic clock gets to a reading.
+func (n *simNode) trueTime(mono time.Duration) time.Duration {
+	if n.w.odds.fastClock {
+		return n.startedAt + mono - mono/13
 	}
-	return n.birth + mono
+	return n.startedAt + mono
 }
 
 // after runs f in the node's process: never if it has crashed by then, and after
@@ -124,8 +124,8 @@ func (n *simNode) after(d time.Duration, f func()) {
 	run = func() {
 		switch {
 		case n.gen != gen:
-		case n.w.now < n.thaw:
-			n.w.after(n.thaw-n.w.now+time.Duration(n.w.rnd.IntN(2000))*time.Microsecond, run)
+		case n.w.now < n.resumeAt:
+			n.w.after(n.resumeAt-n.w.now+time.Duration(n.w.rnd.IntN(2000))*time.Microsecond, run)
 		default:
 			f()
 		}
@@ -133,11 +133,11 @@ func (n *simNode) after(d time.Duration, f func()) {
 	n.w.after(d, run)
 }
 
-// stir sees to it that the sequencer runs soon.
-func (n *simNode) stir() {
-	if !n.awoken {
-		n.awoken = true
-		n.after(n.w.soon()/10, func() { n.awoken = false; n.run() })
+// schedule sees to it that the sequencer runs soon.
+func (n *simNode) schedule() {
+	if !n.scheduled {
+		n.scheduled = true
+		n.after(n.w.shortDelay()/10, func() { n.scheduled = false; n.run() })
 	}
 }
 
@@ -146,7 +146,7 @@ func (n *simNode) stir() {
 func (n *simNode) run() {
 	w, q := n.w, n.q
 	led := q.leading
-	q.look(n.now())
+	q.advanceClock(n.now())
 	switch first := w.rnd.IntN(3); {
 	case first == 0 && len(n.control) > 0:
 		f := n.control[0]
@@ -155,22 +155,22 @@ func (n *simNode) run() {
 	case first == 1 && len(n.inbox) > 0:
 		n.input()
 	}
-	for len(n.fates) > 0 || len(n.inbox) > 0 && !q.full() {
-		if len(n.fates) > 0 {
-			f := n.fates[0]
-			n.fates = n.fates[1:]
-			q.settle(f)
+	for len(n.results) > 0 || len(n.inbox) > 0 && !q.full() {
+		if len(n.results) > 0 {
+			f := n.results[0]
+			n.results = n.results[1:]
+			q.resolve(f)
 		} else {
 			n.input()
 		}
 	}
-	q.finish()
-	w.decided(n)
+	q.flush()
+	w.afterRun(n)
 	if led && !q.leading && n.serving {
-		n.after(w.soon(), n.resign)
+		n.after(w.shortDelay(), n.resign)
 	}
 	if len(n.control) > 0 {
-		n.stir()
+		n.schedule()
 	}
 	n.setTimer()
 }
@@ -183,7 +183,7 @@ func (n *simNode) setTimer() {
 	if wake <= n.mono() {
 		n.w.fail("n%d would spin: it wakes at %v and it is %v", n.id, wake, n.mono())
 	}
-	at := n.when(wake)
+	at := n.trueTime(wake)
 	if n.wake != 0 && n.wake <= at {
 		return // it runs before that, and sets the timer anew
 	}
@@ -201,13 +201,13 @@ func (n *simNode) input() {
 	n.inbox = n.inbox[1:]
 	in := &inbound{sess: s.session, reqs: s.read}
 	s.read = nil
-	n.w.taken(n, in)
-	n.q.take(in)
+	n.w.onInput(n, in)
+	n.q.handleRequests(in)
 }
 
 func (n *simNode) do(f func()) {
 	n.control = append(n.control, f)
-	n.stir()
+	n.schedule()
 }
 
 // Propose implements Log.
@@ -216,25 +216,25 @@ func (n *simNode) Propose(data []byte, done func(fsm.Result, error)) {
 	if err != nil {
 		n.w.fail("n%d proposes what is no entry: %v", n.id, err)
 	}
-	n.sealed = append(n.sealed, e)
+	n.proposed = append(n.proposed, e)
 	if !n.serving {
 		n.answer(done, fsm.Result{}, fsm.ErrNotExecuted)
 		return
 	}
 	// The entry is on its way to Raft's loop, and another term may have begun
 	// when it gets there: for this node, too.
-	n.entering = append(n.entering, simEntering{simEntry{data: data, entry: e, sealed: n.w.now}, done})
-	d := n.w.soon()
-	if !n.w.calm() && n.w.chance(n.w.odds.slow/6) {
+	n.proposals = append(n.proposals, simProposal{simEntry{data: data, entry: e, proposedAt: n.w.now}, done})
+	d := n.w.shortDelay()
+	if !n.w.quiet() && n.w.chance(n.w.odds.slow/6) {
 		d *= 50 // its loop waits for the disk
 	}
-	n.after(d, n.enter)
+	n.after(d, n.appendProposal)
 }
 
-func (n *simNode) enter() {
-	p := n.entering[0]
-	n.entering = n.entering[1:]
-	if !n.leads || !n.w.calm() && n.w.chance(n.w.odds.refuse) {
+func (n *simNode) appendProposal() {
+	p := n.proposals[0]
+	n.proposals = n.proposals[1:]
+	if !n.isLeader || !n.w.quiet() && n.w.chance(n.w.odds.reject) {
 		n.answer(p.done, fsm.Result{}, fsm.ErrNotExecuted)
 		return
 	}
@@ -257,23 +257,23 @@ func (n *simNode) resign() {
 	if !n.serving {
 		return
 	}
-	if other := n.w.nodes[(n.id+1+n.w.rnd.IntN(simNodes-1))%simNodes]; n.leads && (!other.awake() || !other.campaign()) && n.leads {
-		n.change(true) // nobody took it: the term begins anew
+	if other := n.w.nodes[(n.id+1+n.w.rnd.IntN(simNodes-1))%simNodes]; n.isLeader && (!other.running() || !other.campaign()) && n.isLeader {
+		n.leadershipChanged(true) // nobody took it: the term begins anew
 	}
 }
 
 // notify passes on raft's word on leadership. A loss that is followed by a gain may
 // never be seen.
 func (n *simNode) notify(gained bool) {
-	n.after(n.w.soon()/2, func() {
-		if gained == n.leads {
-			n.change(gained)
+	n.after(n.w.shortDelay()/2, func() {
+		if gained == n.isLeader {
+			n.leadershipChanged(gained)
 		}
 	})
 }
 
-// change does what cluster/leadership.go does.
-func (n *simNode) change(gained bool) {
+// leadershipChanged does what cluster/leadership.go does.
+func (n *simNode) leadershipChanged(gained bool) {
 	n.gains++
 	if n.serving {
 		n.serving = false
@@ -285,7 +285,7 @@ func (n *simNode) change(gained bool) {
 }
 
 func (n *simNode) takeOver(gain int) {
-	if n.gains != gain || !n.leads {
+	if n.gains != gain || !n.isLeader {
 		return
 	}
 	e := &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{
@@ -295,8 +295,8 @@ func (n *simNode) takeOver(gain int) {
 	if err != nil {
 		panic(err)
 	}
-	n.append(simEntry{data: data, entry: e, sealed: n.w.now}, func(res fsm.Result, err error) {
-		if n.gains != gain || !n.leads || n.serving {
+	n.append(simEntry{data: data, entry: e, proposedAt: n.w.now}, func(res fsm.Result, err error) {
+		if n.gains != gain || !n.isLeader || n.serving {
 			return
 		}
 		if err != nil {
@@ -304,6 +304,6 @@ func (n *simNode) takeOver(gain int) {
 			return
 		}
 		n.serving = true
-		n.do(func() { n.q.lead(res.Index, res.Clock); n.w.led(n) })
+		n.do(func() { n.q.lead(res.Index, res.Clock); n.w.onLead(n) })
 	})
 }

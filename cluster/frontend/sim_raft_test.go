@@ -15,26 +15,26 @@ import (
 // simEntry is one log entry. Logs share arrays: an entry never changes, and who
 // appends to a log that was cut off copies it.
 type simEntry struct {
-	term   uint64
-	data   []byte        // nil: Raft's own, at the beginning of a term
-	entry  *fsm.Entry    // data, decoded
-	sealed time.Duration // true time at which it was proposed
+	term       uint64
+	data       []byte        // nil: Raft's own, at the beginning of a term
+	entry      *fsm.Entry    // data, decoded
+	proposedAt time.Duration // true time at which it was proposed
 }
 
 // simRaft is a node's part in the agreement. Term, log and vote outlive a crash.
 type simRaft struct {
-	term            uint64
-	log             []simEntry
-	commit, applied int // number of entries
-	leads           bool
-	match, told     [simNodes]int
-	sending         [simNodes]bool
-	pending         []simPending
-	applying        bool
+	term              uint64
+	log               []simEntry
+	commit, applied   int // number of entries
+	isLeader          bool
+	match, sentCommit [simNodes]int
+	sending           [simNodes]bool
+	pending           []simPending
+	applying          bool
 }
 
-// simEntering is an entry before it is in any log.
-type simEntering struct {
+// simProposal is an entry before it is in any log.
+type simProposal struct {
 	simEntry
 	done func(fsm.Result, error)
 }
@@ -53,19 +53,19 @@ func (n *simNode) append(e simEntry, done func(fsm.Result, error)) {
 	n.log = append(n.log, e)
 	if done != nil {
 		n.pending = append(n.pending, simPending{len(n.log), done})
-		index, gone := len(n.log), n.w.soon()*20+2*time.Second
+		index, gone := len(n.log), n.w.shortDelay()*20+2*time.Second
 		n.after(gone, func() { // the answer that takes too long
-			if done := n.take(index); done != nil {
+			if done := n.takePending(index); done != nil {
 				n.answer(done, fsm.Result{}, fsm.ErrUnknown)
 			}
 		})
 	}
 	n.match[n.id] = len(n.log) // its disk
-	n.spread()
+	n.replicate()
 }
 
-// take removes and returns what waits for the fate of an entry.
-func (n *simNode) take(index int) func(fsm.Result, error) {
+// takePending removes and returns what waits for the fate of an entry.
+func (n *simNode) takePending(index int) func(fsm.Result, error) {
 	for i, p := range n.pending {
 		if p.index == index {
 			n.pending = append(n.pending[:i:i], n.pending[i+1:]...)
@@ -75,7 +75,7 @@ func (n *simNode) take(index int) func(fsm.Result, error) {
 	return nil
 }
 
-func (n *simNode) spread() {
+func (n *simNode) replicate() {
 	for f := range simNodes {
 		if f != n.id {
 			n.send(f)
@@ -87,13 +87,13 @@ func (n *simNode) spread() {
 // is on its way.
 func (n *simNode) send(f int) {
 	w := n.w
-	if !n.leads || n.sending[f] || n.match[f] == len(n.log) && n.told[f] == n.commit {
+	if !n.isLeader || n.sending[f] || n.match[f] == len(n.log) && n.sentCommit[f] == n.commit {
 		return
 	}
 	n.sending[f] = true
 	term, log, commit, to := n.term, n.log[:len(n.log):len(n.log)], n.commit, w.nodes[f]
 	retry := func() { n.sending[f] = false; n.send(f) }
-	if !to.up || w.cut[n.id][f] || !w.calm() && w.chance(w.odds.lose) {
+	if !to.up || w.cut[n.id][f] || !w.quiet() && w.chance(w.odds.lose) {
 		n.after(simRetry, retry)
 		return
 	}
@@ -103,21 +103,21 @@ func (n *simNode) send(f int) {
 			n.after(simRetry, retry)
 			return
 		}
-		n.after(w.soon(), func() {
+		n.after(w.shortDelay(), func() {
 			n.sending[f] = false
 			switch {
 			case theirs > n.term:
-				n.adopt(theirs)
-			case ok && n.leads && n.term == term:
-				n.match[f], n.told[f] = max(n.match[f], len(log)), max(n.told[f], commit)
+				n.adoptTerm(theirs)
+			case ok && n.isLeader && n.term == term:
+				n.match[f], n.sentCommit[f] = max(n.match[f], len(log)), max(n.sentCommit[f], commit)
 				n.advance()
 				n.send(f)
 			}
 		})
 	}
-	to.after(w.soon(), deliver) // where it crashes before that, it is sent to when it is back
-	if !w.calm() && w.chance(w.odds.again) {
-		to.after(10*w.soon(), func() { to.receive(term, log, commit) })
+	to.after(w.shortDelay(), deliver) // where it crashes before that, it is sent to when it is back
+	if !w.quiet() && w.chance(w.odds.duplicate) {
+		to.after(10*w.shortDelay(), func() { to.receive(term, log, commit) })
 	}
 }
 
@@ -126,8 +126,8 @@ func (n *simNode) receive(term uint64, log []simEntry, commit int) (uint64, bool
 	if term < n.term {
 		return n.term, false
 	}
-	if term > n.term || n.leads {
-		n.adopt(term)
+	if term > n.term || n.isLeader {
+		n.adoptTerm(term)
 	}
 	same := n.commit
 	for same < min(len(n.log), len(log)) && n.log[same].term == log[same].term {
@@ -147,7 +147,7 @@ func (n *simNode) advance() {
 	median := max(min(a, b), min(max(a, b), c))
 	if median > n.commit && n.log[median-1].term == n.term {
 		n.committed(median)
-		n.after(20*time.Millisecond, n.spread) // tells it, if nothing else does before
+		n.after(20*time.Millisecond, n.replicate) // tells it, if nothing else does before
 	}
 }
 
@@ -159,7 +159,7 @@ func (n *simNode) committed(commit int) {
 	n.commit = commit
 	if !n.applying {
 		n.applying = true
-		n.after(n.w.soon()/10, n.apply)
+		n.after(n.w.shortDelay()/10, n.apply)
 	}
 }
 
@@ -173,7 +173,7 @@ func (n *simNode) apply() {
 			res = n.table.Apply(uint64(n.applied), e.data)
 		}
 		n.w.applied(n, n.applied, e, res)
-		if done := n.take(n.applied); done != nil {
+		if done := n.takePending(n.applied); done != nil {
 			n.answer(done, res, res.Err)
 		}
 	}
@@ -181,16 +181,16 @@ func (n *simNode) apply() {
 
 // answer tells a proposer its entry's fate, each from a goroutine of its own.
 func (n *simNode) answer(done func(fsm.Result, error), res fsm.Result, err error) {
-	n.after(n.w.soon()/4, func() { done(res, err) })
+	n.after(n.w.shortDelay()/4, func() { done(res, err) })
 }
 
-// adopt takes up a later term, and with it ends a term of leadership.
-func (n *simNode) adopt(term uint64) {
+// adoptTerm takes up a later term, and with it ends a term of leadership.
+func (n *simNode) adoptTerm(term uint64) {
 	n.term = term
-	if !n.leads {
+	if !n.isLeader {
 		return
 	}
-	n.leads = false
+	n.isLeader = false
 	n.w.seen.Deposed++
 	n.w.logf("n%d is deposed, %d proposals unanswered", n.id, len(n.pending))
 	for _, p := range n.pending {
@@ -204,21 +204,21 @@ func (n *simNode) adopt(term uint64) {
 func (n *simNode) campaign() bool {
 	w, term, votes := n.w, n.term+1, 1
 	for _, v := range w.nodes {
-		if v == n || !v.awake() || w.cut[n.id][v.id] || w.cut[v.id][n.id] || v.term >= term {
+		if v == n || !v.running() || w.cut[n.id][v.id] || w.cut[v.id][n.id] || v.term >= term {
 			continue
 		}
-		v.adopt(term)
+		v.adoptTerm(term)
 		if lastTerm(v.log) < lastTerm(n.log) || lastTerm(v.log) == lastTerm(n.log) && len(v.log) <= len(n.log) {
 			votes++
 		}
 	}
-	n.adopt(term)
+	n.adoptTerm(term)
 	if votes < 2 {
 		return false
 	}
 	w.logf("n%d leads term %d from entry %d", n.id, term, len(n.log)+1)
 	w.seen.Terms++
-	n.leads, n.match, n.told, n.sending = true, [simNodes]int{}, [simNodes]int{}, [simNodes]bool{}
+	n.isLeader, n.match, n.sentCommit, n.sending = true, [simNodes]int{}, [simNodes]int{}, [simNodes]bool{}
 	n.notify(true)
 	n.append(simEntry{}, nil)
 	return true
@@ -231,28 +231,28 @@ func lastTerm(log []simEntry) uint64 {
 	return log[len(log)-1].term
 }
 
-// watch stands for heartbeats: a leader that reaches no majority steps down, and
+// heartbeat stands for heartbeats: a leader that reaches no majority steps down, and
 // where nobody leads somebody campaigns.
-func (w *simWorld) watch() {
+func (w *simWorld) heartbeat() {
 	led := false
 	for _, n := range w.nodes {
-		if !n.awake() || !n.leads {
+		if !n.running() || !n.isLeader {
 			continue
 		}
 		reached := 1
 		for _, v := range w.nodes {
-			if v != n && v.awake() && !w.cut[n.id][v.id] && !w.cut[v.id][n.id] && v.term <= n.term {
+			if v != n && v.running() && !w.cut[n.id][v.id] && !w.cut[v.id][n.id] && v.term <= n.term {
 				reached++
 			}
 		}
 		if reached < 2 {
-			n.adopt(n.term)
+			n.adoptTerm(n.term)
 		} else {
 			led = true
 		}
 	}
-	if n := w.nodes[w.rnd.IntN(simNodes)]; !led && n.awake() {
+	if n := w.nodes[w.rnd.IntN(simNodes)]; !led && n.running() {
 		n.campaign()
 	}
-	w.after(100*time.Millisecond+time.Duration(w.rnd.IntN(200))*time.Millisecond, w.watch)
+	w.after(100*time.Millisecond+time.Duration(w.rnd.IntN(200))*time.Millisecond, w.heartbeat)
 }

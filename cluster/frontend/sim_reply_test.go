@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// said checks a reply at the moment the server decides on it, before anybody
+// checkReply checks a reply at the moment the server decides on it, before anybody
 // can have read it.
-func (c *simChecker) said(n *simNode, r *wire.Reply) {
+func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 	req := &c.requests[r.Owner-1]
-	c.note(uint64(r.Op), r.Owner)
+	c.mix(uint64(r.Op), r.Owner)
 	c.w.logf("n%d answers %c to %d, token %d %s", n.id, r.Op, r.Owner, r.Token, r.Text)
 	if req.reply != 0 {
 		c.fail("request %d is answered %c and %c", r.Owner, req.reply, r.Op)
 	}
 	req.reply = r.Op
-	g := c.named(req.key, max(r.Token, req.token))
-	may := n.q.cfg.Access.May(req.sess.who, secure.Acquire, []byte(req.key))
+	g := c.findGrant(req.key, max(r.Token, req.token))
+	may := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
 	if req.op == wire.OpAcquire && r.Op == wire.OpRefused {
 		c.w.seen.Denied++
 		if may {
@@ -35,7 +35,7 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 		if g == nil || g.owner != r.Owner {
 			c.fail("acquire %d is answered token %d, which no committed entry has given it", r.Owner, r.Token)
 		}
-		if waited := (g.sealed - req.read) / time.Millisecond; time.Duration(r.WaitedMS) != waited {
+		if waited := (g.stampedAt - req.read) / time.Millisecond; time.Duration(r.WaitedMS) != waited {
 			c.fail("acquire %d is told that it waited %d ms; it was %d", r.Owner, r.WaitedMS, waited)
 		}
 	case wire.OpTimeout:
@@ -47,7 +47,7 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 			c.fail("acquire %d is refused as if the server were full", r.Owner)
 		}
 	case wire.OpReleased, wire.OpKept, wire.OpRefused:
-		c.found(r, req, g)
+		c.checkMatched(r, req, g)
 	case wire.OpNotHeld:
 		// A token that was guessed may have come before its grant, wherever it stands in the log.
 		if g != nil && g.index <= req.after && g.notHeld <= req.after {
@@ -58,13 +58,13 @@ func (c *simChecker) said(n *simNode, r *wire.Reply) {
 	}
 }
 
-// found checks the reply to a release or keep that is said to have met its grant.
-func (c *simChecker) found(r *wire.Reply, req *simRequest, g *simGrant) {
+// checkMatched checks the reply to a release or keep that is said to have met its grant.
+func (c *simChecker) checkMatched(r *wire.Reply, req *simRequest, g *simGrant) {
 	if g == nil {
 		c.fail("%c %d is answered %c, but token %d was never granted for %s", req.op, r.Owner, r.Op, req.token, req.key)
 	}
-	if who := req.sess.who; (who != "" && who != g.who) != (r.Op == wire.OpRefused) {
-		c.fail("%c %d of %q is answered %c, and token %d belongs to %q", req.op, r.Owner, who, r.Op, g.token, g.who)
+	if who := req.sess.identity; (who != "" && who != g.identity) != (r.Op == wire.OpRefused) {
+		c.fail("%c %d of %q is answered %c, and token %d belongs to %q", req.op, r.Owner, who, r.Op, g.token, g.identity)
 	}
 	if req.early {
 		c.w.seen.Guessed++
@@ -96,7 +96,7 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 	if c.w.odds.small {
 		late = min(late, c.w.now-req.taken)
 	}
-	if late > 70*time.Millisecond && !req.proposed && c.w.now-n.thaw > 70*time.Millisecond {
+	if late > 70*time.Millisecond && !req.proposed && c.w.now-n.resumeAt > 70*time.Millisecond {
 		c.fail("acquire %d is timed out %v late", owner, late)
 	}
 }
@@ -104,49 +104,49 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 // received checks a reply when its client reads it, and returns what it then holds.
 func (c *simChecker) received(r *wire.Reply) *simGrant {
 	req := &c.requests[r.Owner-1]
-	g := c.named(req.key, max(r.Token, req.token))
+	g := c.findGrant(req.key, max(r.Token, req.token))
 	switch r.Op {
 	case wire.OpAcquired:
 		c.answered = max(c.answered, g.index)
-		g.heard = true
-		c.believe(g, req.sent+time.Duration(r.WaitedMS)*time.Millisecond, req.lease)
+		g.delivered = true
+		c.extendClientDeadline(g, req.sent+time.Duration(r.WaitedMS)*time.Millisecond, req.lease)
 		return g
 	case wire.OpKept:
-		c.believe(g, req.sent, req.lease)
+		c.extendClientDeadline(g, req.sent, req.lease)
 	case wire.OpReleased:
 		c.answered = max(c.answered, g.released)
 	}
 	return nil
 }
 
-// believe: a client counts the lease from the moment it sent its request (plus the time
+// extendClientDeadline: a client counts the lease from the moment it sent its request (plus the time
 // that the server says it waited), and that must never be longer than it has it.
-func (c *simChecker) believe(g *simGrant, from time.Duration, lease uint8) {
-	g.believed = max(g.believed, from+time.Duration(lease)*time.Second)
-	if g.over != 0 && g.believed > g.over {
-		c.fail("the client of token %d believes in it %v longer than it had it", g.token, g.believed-g.over)
+func (c *simChecker) extendClientDeadline(g *simGrant, from time.Duration, lease uint8) {
+	g.clientDeadline = max(g.clientDeadline, from+time.Duration(lease)*time.Second)
+	if g.expiredAt != 0 && g.clientDeadline > g.expiredAt {
+		c.fail("the client of token %d believes in it %v longer than it had it", g.token, g.clientDeadline-g.expiredAt)
 	}
 }
 
-// atRest: after the faults everything is answered and nothing is left behind.
-func (c *simChecker) atRest() {
+// checkFinalState: after the faults everything is answered and nothing is left behind.
+func (c *simChecker) checkFinalState() {
 	for i := range c.requests {
 		r := &c.requests[i]
 		switch {
-		case r.reply == 0 && !r.sess.ending && r.sess.node.gen == r.sess.gen:
+		case r.reply == 0 && !r.sess.serverClosed && r.sess.node.gen == r.sess.gen:
 			c.fail("%c %d to n%d has no answer and its session is open", r.op, i+1, r.sess.node.id)
 		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired && r.reply != wire.OpRefused: // which is given back
 			c.fail("acquire %d was answered %c and yet took effect at entry %d", i+1, r.reply, r.index)
-		case r.op == wire.OpRelease && r.reply == 0 && c.named(r.key, r.token) != nil:
+		case r.op == wire.OpRelease && r.reply == 0 && c.findGrant(r.key, r.token) != nil:
 			c.grants[r.token].claimed = true // it may have been this one
 		}
 	}
 	for _, g := range c.grants {
 		if g.released != 0 && !g.claimed {
-			if g.heard {
+			if g.delivered {
 				c.fail("token %d was released at entry %d, and who asked for it was told that it was not", g.token, g.released)
 			}
-			c.w.seen.GivenBack++
+			c.w.seen.Orphans++
 		}
 	}
 	hash := c.w.nodes[0].table.Hash()
@@ -159,11 +159,11 @@ func (c *simChecker) atRest() {
 		}
 		busy := 0
 		for _, k := range n.q.keys {
-			if !k.idle() || !slices.Contains(n.q.recent.ring, k) {
+			if !k.idle() || !slices.Contains(n.q.keyCache.ring, k) {
 				busy++
 			}
 		}
-		if q := n.q; len(q.waits)+len(q.ops)+len(q.loans)+busy+len(q.keeping)+len(q.sitting)+q.flying+q.grants+q.expiring != 0 {
+		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring != 0 {
 			c.fail("n%d has something left over: %+v", n.id, q)
 		}
 	}

@@ -30,33 +30,33 @@ func (simAddr) String() string  { return "client" }
 // outbox believes that its writer is at work, and so starts none.
 type simSession struct {
 	*session
-	w       *simWorld
-	node    *simNode
-	client  *simClient
-	conn    *simConn
-	read    []request // on their way to the sequencer
-	arrived []request // in the socket
-	decoder *wire.ReplyReader
-	fresh   []byte       // put into the outbox and not yet looked at
-	looked  int          // bytes of the outbox that were
-	said    []wire.Reply // decided, not yet written
-	written []wire.Reply // not yet received
-	flight  []request    // sent by the client, not yet in the socket
-	gen     int          // of its node's process
-	writing bool         // write is on its way
-	moving  bool         // was told Moved, and ends after the grace
-	leaving bool         // ends, as a request of it is of unknown fate
-	cutOff  bool         // the server has closed the connection
-	ending  bool         // at the server
-	gone    bool         // at the client
+	w            *simWorld
+	node         *simNode
+	client       *simClient
+	conn         *simConn
+	read         []request // on their way to the sequencer
+	arrived      []request // in the socket
+	decoder      *wire.ReplyReader
+	fresh        []byte       // put into the outbox and not yet looked at
+	decoded      int          // bytes of the outbox that were
+	decided      []wire.Reply // decided, not yet written
+	written      []wire.Reply // not yet received
+	inflight     []request    // sent by the client, not yet in the socket
+	gen          int          // of its node's process
+	writing      bool         // write is on its way
+	moving       bool         // was told Moved, and ends after the grace
+	leaving      bool         // ends, as a request of it is of unknown fate
+	aborted      bool         // the server has closed the connection
+	serverClosed bool         // at the server
+	clientClosed bool         // at the client
 }
 
-var errDry = errors.New("no more replies for now")
+var errNoReplies = errors.New("no more replies for now")
 
 // Read implements io.Reader for the decoder.
 func (s *simSession) Read(p []byte) (int, error) {
 	if len(s.fresh) == 0 {
-		return 0, errDry
+		return 0, errNoReplies
 	}
 	n := copy(p, s.fresh)
 	s.fresh = s.fresh[n:]
@@ -68,8 +68,8 @@ var _ io.Reader = (*simSession)(nil)
 func (n *simNode) accept(c *simClient) *simSession {
 	s := &simSession{w: n.w, node: n, client: c, conn: &simConn{}, gen: n.gen}
 	s.session = newSession(n.srv, s.conn)
-	if n.w.odds.named {
-		s.who = string(rune('A' + c.id/2)) // two clients share each
+	if n.w.odds.identities {
+		s.identity = string(rune('A' + c.id/2)) // two clients share each
 	}
 	s.out.writing = true
 	s.decoder = wire.NewReplyReader(s)
@@ -83,14 +83,14 @@ func (s *simSession) arrive(r request) {
 	if len(s.arrived) > 1 {
 		return
 	}
-	s.node.after(s.w.soon()/4, func() {
-		if s.ending {
+	s.node.after(s.w.shortDelay()/4, func() {
+		if s.serverClosed {
 			return
 		}
 		for i := range s.arrived {
 			s.arrived[i].readAt = s.node.now()
 			if s.arrived[i].op != wire.OpCancel {
-				s.takeRoom(false)
+				s.acquireSlot(false)
 			}
 		}
 		if len(s.read) == 0 {
@@ -98,35 +98,35 @@ func (s *simSession) arrive(r request) {
 		}
 		s.read = append(s.read, s.arrived...)
 		s.arrived = nil
-		s.node.stir()
+		s.node.schedule()
 	})
 }
 
 // write hands to the socket what the outbox holds.
 func (s *simSession) write() {
-	if s.ending || s.conn.closed {
+	if s.serverClosed || s.conn.closed {
 		return
 	}
 	o := s.out
-	s.looked = 0
-	answers := o.pending.answers
+	s.decoded = 0
+	answers := o.pending.replies
 	o.pending.reset()
-	o.left(answers)
-	s.written = append(s.written, s.said...)
-	s.said = nil
-	s.w.after(s.w.soon(), func() { s.client.receive(s) })
+	o.onSent(answers)
+	s.written = append(s.written, s.decided...)
+	s.decided = nil
+	s.w.after(s.w.shortDelay(), func() { s.client.receive(s) })
 }
 
 // end is what a session's goroutine does last.
 func (s *simSession) end() {
-	if s.ending {
+	if s.serverClosed {
 		return
 	}
-	s.ending = true
+	s.serverClosed = true
 	s.out.writing = false
 	lost := s.out.shut()
 	s.node.open = slices.DeleteFunc(s.node.open, func(o *simSession) bool { return o == s })
-	s.node.do(func() { s.node.q.ended(s.session, lost) })
+	s.node.do(func() { s.node.q.sessionEnded(s.session, lost) })
 	s.cut()
 }
 
@@ -134,5 +134,5 @@ func (s *simSession) end() {
 // still arrive.
 func (s *simSession) cut() {
 	s.conn.closed = true
-	s.w.after(s.w.soon(), func() { s.client.hangUp(s) })
+	s.w.after(s.w.shortDelay(), func() { s.client.hangUp(s) })
 }

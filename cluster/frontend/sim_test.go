@@ -59,7 +59,7 @@ func TestSimulation(t *testing.T) {
 	wg.Wait()
 	t.Logf("%d histories, %.0f a second: %+v", done.Load(), float64(done.Load())/time.Since(start).Seconds(), seen)
 	if !t.Failed() && *simSeeds >= 300 {
-		seen.complete(t)
+		seen.requireAll(t)
 	}
 }
 
@@ -76,16 +76,16 @@ func TestSimulationReplays(t *testing.T) {
 
 // simSeen counts what happened: a simulation in which nothing does proves nothing.
 type simSeen struct {
-	Grants, Releases, Keeps, Expiries, HandOvers int
-	Timeouts, Moved, Unknown, GivenBack          int
-	Terms, Deposed, Stale, Lost                  int // Lost: entries that no later leader had
-	Crashes, Restores, Freezes                   int
-	Guessed, Forbidden, Broken, Denied, Busy     int // Guessed: tokens that were named before their grant, and found it
+	Grants, Releases, Keeps, Expiries, Handoffs int
+	Timeouts, Moved, Unknown, Orphans           int
+	Terms, Deposed, Stale, Lost                 int // Lost: entries that no later leader had
+	Crashes, Restores, Pauses                   int
+	Guessed, Forbidden, Broken, Denied, Busy    int // Guessed: tokens that were named before their grant, and found it
 }
 
 func (s *simSeen) fields() []*int {
-	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.HandOvers, &s.Timeouts, &s.Moved, &s.Unknown,
-		&s.GivenBack, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Freezes,
+	return []*int{&s.Grants, &s.Releases, &s.Keeps, &s.Expiries, &s.Handoffs, &s.Timeouts, &s.Moved, &s.Unknown,
+		&s.Orphans, &s.Terms, &s.Deposed, &s.Stale, &s.Lost, &s.Crashes, &s.Restores, &s.Pauses,
 		&s.Guessed, &s.Forbidden, &s.Broken, &s.Denied, &s.Busy}
 }
 
@@ -96,7 +96,7 @@ func (s *simSeen) add(o *simSeen) {
 	}
 }
 
-func (s *simSeen) complete(t *testing.T) {
+func (s *simSeen) requireAll(t *testing.T) {
 	for _, n := range s.fields() {
 		if *n == 0 {
 			t.Errorf("something was never seen: %+v", *s)
@@ -146,15 +146,15 @@ func (h *simEvents) pop() simEvent {
 
 // simWorld is one history.
 type simWorld struct {
-	rnd    *rand.Rand
-	now    time.Duration // true time
-	seq    uint64
-	events simEvents
-	nodes  []*simNode
-	people []*simClient
-	calmAt time.Duration // no more faults from then on
-	cut    [simNodes][simNodes]bool
-	odds   simOdds
+	rnd     *rand.Rand
+	now     time.Duration // true time
+	seq     uint64
+	events  simEvents
+	nodes   []*simNode
+	clients []*simClient
+	quietAt time.Duration // no more faults from then on
+	cut     [simNodes][simNodes]bool
+	odds    simOdds
 	simChecker
 	trace func(string)
 	seen  simSeen
@@ -169,31 +169,31 @@ const (
 
 // simOdds are drawn for each history: some have one kind of fault, some have all.
 type simOdds struct {
-	slow    int // of 100 messages and hand-overs between goroutines, how many are late
-	lose    int // of 100 messages between nodes
-	again   int // of 100 messages between nodes, how many come twice
-	refuse  int // of 100 proposals, how many the log turns away
-	guess   int // of 100 requests, how many name a token that their client was not given
-	keys    int // that are asked for
-	burst   int // the most requests that a client sends at once
-	faults  []func(*simWorld)
-	every   time.Duration // between two faults
-	actions int           // of each client
-	pause   time.Duration // between two of them
-	tight   bool          // small queues and batches
-	small   bool          // room for next to nothing
-	named   bool          // clients have identities
-	fast    bool          // a time service has the nodes' monotonic clocks run a twelfth too fast
+	slow           int // of 100 messages and hand-overs between goroutines, how many are late
+	lose           int // of 100 messages between nodes
+	duplicate      int // of 100 messages between nodes, how many come twice
+	reject         int // of 100 proposals, how many the log turns away
+	guess          int // of 100 requests, how many name a token that their client was not given
+	keys           int // that are asked for
+	burst          int // the most requests that a client sends at once
+	faults         []func(*simWorld)
+	faultInterval  time.Duration // between two faults
+	actions        int           // of each client
+	actionInterval time.Duration // between two of them
+	tight          bool          // small queues and batches
+	small          bool          // room for next to nothing
+	identities     bool          // clients have identities
+	fastClock      bool          // a time service has the nodes' monotonic clocks run a twelfth too fast
 }
 
 func newSimWorld(seed uint64) *simWorld {
 	w := &simWorld{rnd: rand.New(rand.NewPCG(seed, 7))}
 	pick := func(n ...int) int { return n[w.rnd.IntN(len(n))] }
 	w.odds = simOdds{
-		slow: pick(0, 5, 30), lose: pick(0, 2, 20), again: pick(0, 10), refuse: pick(0, 0, 5, 25),
-		guess: pick(0, 0, 5, 30), keys: pick(1, simKeys, simKeys), burst: pick(3, 3, 8), named: pick(0, 0, 1) == 1,
-		every: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
-		pause: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, small: pick(0, 0, 0, 1) == 1, fast: pick(0, 0, 0, 1) == 1,
+		slow: pick(0, 5, 30), lose: pick(0, 2, 20), duplicate: pick(0, 10), reject: pick(0, 0, 5, 25),
+		guess: pick(0, 0, 5, 30), keys: pick(1, simKeys, simKeys), burst: pick(3, 3, 8), identities: pick(0, 0, 1) == 1,
+		faultInterval: time.Duration(pick(150, 500, 1500)) * time.Millisecond, actions: pick(10, 25, 60),
+		actionInterval: time.Duration(pick(5, 40, 150)) * time.Millisecond, tight: pick(0, 0, 1) == 1, small: pick(0, 0, 0, 1) == 1, fastClock: pick(0, 0, 0, 1) == 1,
 	}
 	for _, f := range simFaults {
 		if w.rnd.IntN(2) == 0 {
@@ -205,7 +205,7 @@ func newSimWorld(seed uint64) *simWorld {
 		w.nodes = append(w.nodes, newSimNode(w, i))
 	}
 	for i := range simClients {
-		w.people = append(w.people, &simClient{w: w, id: i})
+		w.clients = append(w.clients, &simClient{w: w, id: i})
 	}
 	return w
 }
@@ -226,23 +226,23 @@ func (w *simWorld) run() (err error) {
 		}
 	}()
 	w.nodes[w.rnd.IntN(simNodes)].campaign()
-	w.watch()
-	for _, c := range w.people {
+	w.heartbeat()
+	for _, c := range w.clients {
 		w.after(time.Duration(w.rnd.Int64N(int64(50*time.Millisecond))), c.act)
 	}
-	w.calmAt = time.Duration(w.odds.actions) * w.odds.pause
+	w.quietAt = time.Duration(w.odds.actions) * w.odds.actionInterval
 	if len(w.odds.faults) > 0 {
-		w.after(w.odds.every, w.fault)
+		w.after(w.odds.faultInterval, w.fault)
 	}
 	// Waits end within 6 s and leases within 5; the longest queue of a key is
 	// worked off one lease after another.
-	end := w.calmAt + 25*time.Second
+	end := w.quietAt + 25*time.Second
 	for len(w.events) > 0 && w.now < end {
 		e := w.events.pop()
 		w.now = e.at
 		e.run()
 	}
-	w.atRest()
+	w.checkFinalState()
 	return nil
 }
 
@@ -253,15 +253,15 @@ func (w *simWorld) after(d time.Duration, f func()) {
 
 func (w *simWorld) chance(percent int) bool { return percent > 0 && w.rnd.IntN(100) < percent }
 
-// soon is the time that something short takes: mostly next to none.
-func (w *simWorld) soon() time.Duration {
-	if w.calm() || !w.chance(w.odds.slow) {
+// shortDelay is the time that something short takes: mostly next to none.
+func (w *simWorld) shortDelay() time.Duration {
+	if w.quiet() || !w.chance(w.odds.slow) {
 		return time.Duration(w.rnd.IntN(300)) * time.Microsecond
 	}
 	return time.Duration(w.rnd.IntN(60)) * time.Millisecond
 }
 
-func (w *simWorld) calm() bool { return w.now >= w.calmAt }
+func (w *simWorld) quiet() bool { return w.now >= w.quietAt }
 
 func (w *simWorld) logf(format string, args ...any) {
 	if w.trace != nil {

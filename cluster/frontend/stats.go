@@ -7,10 +7,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 )
 
-// counters are written by the goroutine that knows and read by Stats.
+// counters are updated by the sequencer and the sessions, and read by Stats.
 type counters struct {
 	sessions, waiters, queue                                  atomic.Int64
-	accepted, turnedAway, forbidden                           atomic.Uint64
+	accepted, rejected, forbidden                             atomic.Uint64
 	acquires, queued, granted, timeouts, busy, moved, refused atomic.Uint64
 	released, kept, notHeld, expired, orphans, unknown        atomic.Uint64
 	entries, batched, waited, committing                      atomic.Uint64
@@ -32,8 +32,7 @@ func (c *counters) observeGrant(total, queued time.Duration) {
 	}
 }
 
-// Stats is a reading of the front end's gauges and of its counters since the
-// process began.
+// Stats is a snapshot of the front end's gauges and of its counters since the process started.
 type Stats struct {
 	Sessions int // client sessions open now
 	Waiters  int // acquires queued now
@@ -43,18 +42,18 @@ type Stats struct {
 	SessionsTurnedAway uint64 // connections closed because MaxSessions or MaxSessionsPerAddress was reached
 	Acquires           uint64 // acquires read while leading
 	Queued             uint64 // acquires that had to wait in a queue
-	Granted            uint64 // acquires answered Acquired, or granted and given back
+	Granted            uint64 // acquires answered Acquired, or granted and released as orphans
 	Timeouts           uint64 // acquires answered Timeout
 	Busy               uint64 // acquires answered Busy
 	Moved              uint64 // requests answered Moved
 	Refused            uint64 // requests answered Refused
-	Forbidden          uint64 // of those, or connections closed, because of who asked
+	Forbidden          uint64 // requests refused or connections closed by authentication or authorization
 	Released           uint64 // grants ended by a release
 	Kept               uint64 // leases renewed
 	NotHeld            uint64 // releases and keeps answered Not held
-	Expired            uint64 // grants ended by their lease
-	Orphans            uint64 // grants given back because the client was gone
-	Unknown            uint64 // requests whose session was closed because their fate was unknown
+	Expired            uint64 // grants ended by lease expiry
+	Orphans            uint64 // grants released because their client had disconnected
+	Unknown            uint64 // requests whose session was closed because their outcome was unknown
 	Entries            uint64 // log entries proposed
 	EntryOps           uint64 // operations in those entries
 	WaitedMS           uint64 // milliseconds from request to grant, summed over all grants
@@ -73,7 +72,7 @@ func (s *Server) Stats() Stats {
 	c := &s.stats
 	return Stats{
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
-		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.turnedAway.Load(),
+		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),
 		Busy: c.busy.Load(), Moved: c.moved.Load(), Refused: c.refused.Load(), Forbidden: c.forbidden.Load(),
 		Released: c.released.Load(), Kept: c.kept.Load(), NotHeld: c.notHeld.Load(),

@@ -21,14 +21,14 @@ func wantLatency(t *testing.T, name string, got latency.Snapshot, want ...time.D
 
 const statsCommit = 8 * time.Millisecond
 
-func slowCommits(b *bench) {
+func slowCommits(b *harness) {
 	b.log.mu.Lock()
 	defer b.log.mu.Unlock()
 	b.log.delay = statsCommit
 }
 
 func TestGrantLatencyExcludesQueueing(t *testing.T) {
-	inBubble(t, func(c *Config) { c.TickInterval = time.Second }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.TickInterval = time.Second }, func(b *harness) {
 		slowCommits(b)
 		holder, waiter := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 10))
@@ -48,7 +48,7 @@ func TestGrantLatencyExcludesQueueing(t *testing.T) {
 
 // Waiting for the previous entry to commit is the service's delay, not contention.
 func TestGrantLatencyIncludesWaitingForTheLog(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		slowCommits(b)
 		p := b.dial()
 		p.send(acquire(1, "a", 0, 10))

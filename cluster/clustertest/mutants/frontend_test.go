@@ -2,44 +2,44 @@ package mutants
 
 // Each comment states what a user would suffer.
 var frontendMutants = []mutant{
-	// A crash takes back what was confirmed.
+	// A crash loses an operation that was already acknowledged.
 	{"reply before commit", "cluster/frontend/requests.go",
-		"q.aim(key, r.token, record{sess: s, owner: r.owner, token: r.token}))\n\tcase", "q.aim(key, r.token, record{}))\n\t\tq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})\n\tcase",
+		"q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))\n\tcase", "q.classify(key, r.token, record{}))\n\t\tq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})\n\tcase",
 		"./cluster/frontend", "TestSimulation"},
-	// Leases end at once when a node takes over that has run for longer than the others.
-	{"clock base from the wrong place", "cluster/frontend/lead.go",
-		"q.clock.start(base, q.moment)", "q.clock.start(q.mono, q.moment)",
+	// Leases expire at once when a node with a longer uptime becomes the leader.
+	{"clock base from the wrong place", "cluster/frontend/leadership.go",
+		"q.clock.start(base, q.timestamp)", "q.clock.start(q.mono, q.timestamp)",
 		"./cluster/frontend", "TestSimulation"},
-	// Leases end early while a time service makes up for an offset.
+	// Leases expire early while a time service slews the clock.
 	{"the leader's clock can be sped up", "cluster/frontend/clock.go",
 		"c.cluster += step - late", "c.cluster += step",
 		"./cluster/frontend", "TestSimulation"},
-	// Then, too, who has waited believes in its lock for longer than it has it.
-	{"a wait is measured by one clock", "cluster/frontend/moment.go",
-		"min(m.mono-earlier.mono, m.steady-earlier.steady)", "m.mono-earlier.mono",
+	// While the clock is slewed, a client that waited considers its lease valid for too long.
+	{"a wait is measured by one clock", "cluster/frontend/timestamp.go",
+		"min(t.mono-earlier.mono, t.raw-earlier.raw)", "t.mono-earlier.mono",
 		"./cluster/frontend", "TestSimulation"},
-	// Who comes last is served first.
+	// The last waiter is served first.
 	{"barging", "cluster/frontend/requests.go",
 		"q.enqueue(q.newWaiter(s, r, k), false)", "q.enqueue(q.newWaiter(s, r, k), true)",
 		"./cluster/frontend", "TestSimulation"},
-	// A client that is told "not executed" asks again, and waits for its own grant.
+	// A client that is told "not executed" retries and queues behind its own grant.
 	{"moved for a proposed request", "cluster/frontend/outcomes.go",
-		"q.unknown(f.entry)", "q.notExecuted(f.entry, false)",
+		"q.indeterminate(result.entry)", "q.notExecuted(result.entry, false)",
 		"./cluster/frontend", "TestSimulation"},
-	// A holder renews for a shorter time, hears nothing, and works on when the key is another's.
-	{"a keep takes time away", "cluster/frontend/keep.go",
-		"max(op.Lease, (rest", "max(op.Lease, 0*(rest",
+	// A holder renews with a shorter lease, misses the reply and continues after losing the lock.
+	{"a renewal shortens the lease", "cluster/frontend/renew.go",
+		"max(op.Lease, (remaining", "max(op.Lease, 0*(remaining",
 		"./cluster/frontend", "TestSimulation"},
-	// The same, after the log has turned a release away.
-	{"a keep's length rests on a prediction", "cluster/frontend/sequencer.go",
-		"q.sealKeep(op)", "if !q.recs[i].stray {\n q.sealKeep(op) }",
+	// The same, after the log has rejected a release.
+	{"a renewal's lease depends on a prediction", "cluster/frontend/sequencer.go",
+		"q.setRenewalLease(op)", "if !q.recs[i].staleToken {\n q.setRenewalLease(op) }",
 		"./cluster/frontend", "TestSimulation"},
-	// A client gets a lock after its right to it was taken away.
-	{"rules are not looked at after the commit", "cluster/frontend/outcomes.go",
-		"if !q.may(w.sess, r.key.key) {", "if w.sess == nil {",
+	// A client gets a lock after its permission was revoked.
+	{"access rules are not rechecked after the commit", "cluster/frontend/outcomes.go",
+		"if !q.mayAcquire(w.sess, r.key.key) {", "if w.sess == nil {",
 		"./cluster/frontend", "TestSimulation"},
-	// A request without an identity passes for one that needs none.
-	{"nobody is somebody", "cluster/frontend/session.go",
-		"s.srv.cfg.Access != nil && !s.may(&req)", "s.srv.cfg.Access != nil && s.who != \"\" && !s.may(&req)",
+	// An unauthenticated request bypasses the access rules.
+	{"unauthenticated requests skip authorization", "cluster/frontend/session.go",
+		"s.srv.cfg.Access != nil && !s.authorized(&req)", "s.srv.cfg.Access != nil && s.identity != \"\" && !s.authorized(&req)",
 		"./cluster/frontend", "TestAccessMatrix"},
 }

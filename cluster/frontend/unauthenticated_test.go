@@ -17,8 +17,8 @@ import (
 
 // TestStrangersCostLittle: who has not said who it is may leave 1 KiB unread.
 func TestStrangersCostLittle(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, _ *guards) {
-		p := b.dialSilent()
+	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
+		p := b.dialNoRead()
 		go func() { // the server stops reading, and the pipe holds nothing
 			frame, _ := wire.AppendRequest(nil, &wire.Request{Op: wire.OpQuery, Owner: 1, Text: bytes.Repeat([]byte("k"), 500)})
 			for {
@@ -35,11 +35,11 @@ func TestStrangersCostLittle(t *testing.T) {
 		b.srv.mu.Lock()
 		defer b.srv.mu.Unlock()
 		for s := range b.srv.sessions {
-			s.flow.Lock()
+			s.flowMu.Lock()
 			if held := s.inflight * len(refusal); s.inflight == 0 || held > 1<<10 {
 				t.Errorf("%d replies wait for a stranger", s.inflight)
 			}
-			s.flow.Unlock()
+			s.flowMu.Unlock()
 		}
 	})
 }
@@ -47,7 +47,7 @@ func TestStrangersCostLittle(t *testing.T) {
 // TestStrangersDoNotStay: where clients have to say who they are, one that says anything else keeps its
 // place for no longer than one that says nothing.
 func TestStrangersDoNotStay(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, _ *guards) {
+	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		begin := time.Now()
 		p := b.dial()
 		for owner := uint64(1); time.Since(begin) < b.srv.cfg.FirstFrameTimeout-time.Second; owner++ {
@@ -55,11 +55,11 @@ func TestStrangersDoNotStay(t *testing.T) {
 			p.next(wire.OpPong, owner)
 			time.Sleep(time.Second)
 		}
-		p.ended()
+		p.wantClosed()
 		if took := time.Since(begin); took != b.srv.cfg.FirstFrameTimeout {
 			t.Errorf("it was kept for %v", took)
 		}
-		known := b.as("billing")
+		known := b.dialAs("billing")
 		time.Sleep(time.Hour)
 		known.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		known.next(wire.OpPong, 1)
@@ -85,9 +85,9 @@ func TestNoTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inBubble(t, func(c *Config) { c.TLS = port }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.TLS = port }, func(b *harness) {
 		begin := time.Now()
-		b.dial().ended()
+		b.dial().wantClosed()
 		if took := time.Since(begin); took != b.srv.cfg.FirstFrameTimeout {
 			t.Errorf("a silent connection was kept for %v", took)
 		}
@@ -96,45 +96,45 @@ func TestNoTLS(t *testing.T) {
 		if r := p.next(wire.OpRefused, 0); !strings.Contains(string(r.Text), "TLS") {
 			t.Errorf("told %q", r.Text)
 		}
-		p.ended()
+		p.wantClosed()
 	})
 }
 
 // TestStrangersMakeRoom: however many connections say nothing, a client that is known gets in. One that it has let in
 // stays.
 func TestStrangersMakeRoom(t *testing.T) {
-	guarded(t, matrixRules, func(c *Config) { c.MaxSessions = 3 }, func(b *bench, _ *guards) {
+	withRules(t, matrixRules, func(c *Config) { c.MaxSessions = 3 }, func(b *harness, _ *rulesFile) {
 		silent := []*peer{b.dial(), b.dial(), b.dial()}
 		for range silent {
-			known := b.as("billing")
-			silent[0].ended()
+			known := b.dialAs("billing")
+			silent[0].wantClosed()
 			silent = silent[1:]
 			known.send(wire.Request{Op: wire.OpPing, Owner: 2})
 			known.next(wire.OpPong, 2)
 		}
-		b.dial().ended()
+		b.dial().wantClosed()
 	})
 }
 
 // TestRefusedConnectionCostsNobodyAPlace: an address that has all it may have throws out nobody else's.
 func TestRefusedConnectionCostsNobodyAPlace(t *testing.T) {
-	from := func(host byte) net.Conn { return addressed{addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, host)}} }
+	from := func(host byte) net.Conn { return addrConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, host)}} }
 	s := &Server{sessions: map[*session]struct{}{{}: {}}, cfg: Config{MaxSessions: 1}}
 	s.hosts.Max = 1
 	s.hosts.Add(from(1), 1)
 	other := from(2)
-	s.strangers.Join(other)
-	if s.room(from(1)) || s.strangers.Oldest() != other {
+	s.unauthenticated.Join(other)
+	if s.reserveSlot(from(1)) || s.unauthenticated.Oldest() != other {
 		t.Error("another address has lost its place")
 	}
 }
 
-type addressed struct {
+type addrConn struct {
 	net.Conn
 	addr net.Addr
 }
 
-func (a addressed) RemoteAddr() net.Addr { return a.addr }
+func (a addrConn) RemoteAddr() net.Addr { return a.addr }
 
 func TestOneAddressCannotHaveAllSessions(t *testing.T) {
 	cfg := DefaultConfig()

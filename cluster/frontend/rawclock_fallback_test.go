@@ -28,7 +28,7 @@ func TestLeaseExpiresWhenSteadyClockFails(t *testing.T) {
 				}
 				return 1000*time.Hour + now, nil
 			}
-			inBubble(t, func(c *Config) { begin, c.steady = time.Now(), steady }, func(b *bench) {
+			inBubble(t, func(c *Config) { begin, c.rawClock = time.Now(), steady }, func(b *harness) {
 				p := b.dial()
 				p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
 				p.next(wire.OpAcquired, 1)

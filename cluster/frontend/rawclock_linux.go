@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// steadyClock reads a clock that nobody speeds up, unlike Go's: a time service that
-// makes up for an offset may have that run a twelfth too fast for a while.
-func steadyClock() (time.Duration, error) {
+// rawClock reads CLOCK_MONOTONIC_RAW, which is never slewed. Go's monotonic clock is: a time service
+// that corrects an offset can make it run up to a twelfth too fast for a while.
+func rawClock() (time.Duration, error) {
 	var ts unix.Timespec
 	err := unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, &ts)
 	return time.Duration(ts.Nano()), os.NewSyscallError("clock_gettime", err)

@@ -26,7 +26,7 @@ func TestKeepNeverTakesTimeAway(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(cfg *Config) { cfg.MaxEntriesInflight = 1 }, func(b *bench) {
+			inBubble(t, func(cfg *Config) { cfg.MaxEntriesInflight = 1 }, func(b *harness) {
 				p, waiter := b.dial(), b.dial()
 				p.send(acquire(1, "k", 0, first))
 				start := time.Now()
@@ -51,7 +51,7 @@ func TestKeepNeverTakesTimeAway(t *testing.T) {
 
 // TestShorterLeaseCountsInTheEnd: once the old lease would be over, the new length holds.
 func TestShorterLeaseCountsInTheEnd(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, waiter := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 20))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -71,7 +71,7 @@ func TestShorterLeaseCountsInTheEnd(t *testing.T) {
 
 // Keeps that come too late, one before the answer to the other, do not keep the next holder waiting.
 func TestLateKeepsDoNotPutOffTheExpiry(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, waiter := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 1))
 		start := time.Now()
@@ -97,13 +97,13 @@ func TestLateKeepsDoNotPutOffTheExpiry(t *testing.T) {
 func TestKeepsInAnyOrder(t *testing.T) {
 	for seed := uint64(1); seed <= 150 && !t.Failed(); seed++ {
 		bounds := func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2+int(seed%2)*8, max(1, int(seed%5)-1) }
-		inBubble(t, bounds, func(b *bench) {
-			k := &keeper{bench: b, p: b.dial(), rnd: rand.New(rand.NewPCG(seed, 4)), ends: map[uint64]time.Time{}, lease: 10}
+		inBubble(t, bounds, func(b *harness) {
+			k := &renewer{harness: b, p: b.dial(), rnd: rand.New(rand.NewPCG(seed, 4)), ends: map[uint64]time.Time{}, lease: 10}
 			b.log.set(true, nil)
 			for step := 0; step < 80 && !t.Failed(); step++ {
 				k.step()
 				synctest.Wait()
-				if early := k.early(); early > 0 {
+				if early := k.earlyBy(); early > 0 {
 					t.Errorf("seed %d, step %d: token %d would end %v early", seed, step, k.token, early)
 				}
 			}
@@ -111,66 +111,66 @@ func TestKeepsInAnyOrder(t *testing.T) {
 	}
 }
 
-// keeper is the client of that test, and decides what its log does.
-type keeper struct {
-	*bench
-	p     *peer
-	rnd   *rand.Rand
-	asked []time.Time          // by owner, from 1: the end of the lease, should the request succeed
-	named []uint64             // by owner: the token in it
-	ends  map[uint64]time.Time // by token: what the client believes
-	token uint64               // the latest that it was granted
-	lease uint8                // of the latest long keep; it grows, so that each moves the end
+// renewer is the client of that test, and decides what its log does.
+type renewer struct {
+	*harness
+	p         *peer
+	rnd       *rand.Rand
+	leaseEnds []time.Time          // by owner, from 1: the end of the lease, should the request succeed
+	tokens    []uint64             // by owner: the token in it
+	ends      map[uint64]time.Time // by token: what the client believes
+	token     uint64               // the latest that it was granted
+	lease     uint8                // of the latest long keep; it grows, so that each moves the end
 }
 
-func (k *keeper) ask(r wire.Request) {
-	k.asked, k.named = append(k.asked, time.Now().Add(time.Duration(r.Lease)*time.Second)), append(k.named, r.Token)
-	r.Owner = uint64(len(k.asked))
+func (k *renewer) send(r wire.Request) {
+	k.leaseEnds, k.tokens = append(k.leaseEnds, time.Now().Add(time.Duration(r.Lease)*time.Second)), append(k.tokens, r.Token)
+	r.Owner = uint64(len(k.leaseEnds))
 	k.p.send(r)
 }
 
-// mislead has a release turned away that an acquire counts on: while that is in flight, the holder's keeps seem to be of nobody.
-func (k *keeper) mislead() {
+// causeMisprediction has a release turned away that an acquire counts on: while that is in flight, the holder's keeps seem to be of nobody.
+func (k *renewer) causeMisprediction() {
 	k.log.set(true, fsm.ErrNotExecuted)
-	k.ask(release(0, "k", k.token))
+	k.send(release(0, "k", k.token))
 	k.log.set(true, nil)
-	k.ask(acquire(0, "k", uint8(k.rnd.IntN(2)), 10))
+	k.send(acquire(0, "k", uint8(k.rnd.IntN(2)), 10))
 	k.log.step()
 	time.Sleep(retryPause)
 }
 
-func (k *keeper) step() {
+func (k *renewer) step() {
 	k.log.mu.Lock()
 	busy := len(k.log.held) > 0
 	k.log.mu.Unlock()
 	switch dice := k.rnd.IntN(20); {
 	case !busy && dice < 15 && k.srv.cfg.MaxEntriesInflight == 1: // with more, the leader would give up
-		k.mislead()
+		k.causeMisprediction()
 	case dice < 3:
 		k.lease = min(k.lease, 240) + 10
-		k.ask(keep(0, "k", k.token, k.lease))
+		k.send(keep(0, "k", k.token, k.lease))
 	case dice < 7:
-		k.ask(keep(0, "k", k.token, 1))
+		k.send(keep(0, "k", k.token, 1))
 	case dice < 8:
-		k.ask(keep(0, "k", k.token+1, 1)) // guessed
+		k.send(keep(0, "k", k.token+1, 1)) // guessed
 	case dice < 9:
-		k.ask(release(0, "k", k.token))
+		k.send(release(0, "k", k.token))
 	case dice < 11:
-		k.ask(acquire(0, "k", 0, 10))
+		k.send(acquire(0, "k", 0, 10))
 	case busy:
 		k.log.step()
 	}
 }
 
-// early takes the replies, and says how long before the client's end of its lease the table's is.
-func (k *keeper) early() (by time.Duration) {
+// earlyBy takes the replies, and says how long before the client's end of its lease the table's is.
+func (k *renewer) earlyBy() (by time.Duration) {
 	for len(k.p.got) > 0 {
 		r := <-k.p.got
-		token := k.named[r.Owner-1]
+		token := k.tokens[r.Owner-1]
 		if r.Op == wire.OpAcquired {
 			token, k.token = r.Token, r.Token
 		}
-		if end := k.asked[r.Owner-1]; (r.Op == wire.OpAcquired || r.Op == wire.OpKept) && end.After(k.ends[token]) {
+		if end := k.leaseEnds[r.Owner-1]; (r.Op == wire.OpAcquired || r.Op == wire.OpKept) && end.After(k.ends[token]) {
 			k.ends[token] = end
 		}
 	}
@@ -185,7 +185,7 @@ func (k *keeper) early() (by time.Duration) {
 // A keep that names a token before it is granted finds nothing, though the grant comes first in the log: what it did to
 // the lease could not be known when the next keep is proposed.
 func TestKeepOfAGuessedToken(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxEntriesInflight = 2 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxEntriesInflight = 2 }, func(b *harness) {
 		p := b.dial()
 		guess := b.table.LastToken() + 1
 		b.log.set(true, nil)

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// withFallback returns a steady clock that cannot fail, or nil if read is nil. After the first error
-// it logs a warning and continues from the last reading on Go's monotonic clock, so that leases
-// still expire. The result is not safe for concurrent use.
+// withFallback returns a raw clock that cannot fail, or nil if read is nil. After the first error it
+// logs a warning and continues from the last reading on Go's monotonic clock, so that leases still
+// expire. The result is not safe for concurrent use.
 func withFallback(read func() (time.Duration, error), log *slog.Logger) func() time.Duration {
 	if read == nil {
 		return nil

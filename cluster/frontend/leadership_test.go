@@ -10,12 +10,12 @@ import (
 )
 
 func TestLossOfLeadershipMovesTheQueueAndClosesTheUnknown(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, queued, flying, idle := b.dial(), b.dial(), b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
 		queued.send(acquire(2, "k", 60, 10))
-		b.log.set(true, errBroken)
+		b.log.set(true, errLeadershipLost)
 		flying.send(acquire(3, "other", 0, 10))
 		b.log.mu.Lock()
 		b.log.hint = "n2:7420"
@@ -24,22 +24,22 @@ func TestLossOfLeadershipMovesTheQueueAndClosesTheUnknown(t *testing.T) {
 		if m := queued.next(wire.OpMoved, 2); string(m.Text) != "n2:7420" {
 			t.Errorf("moved to %q", m.Text)
 		}
-		flying.silent()
+		flying.wantNoReply()
 		b.log.set(false, nil)
-		flying.ended()
+		flying.wantClosed()
 		idle.send(acquire(4, "k", 60, 10))
 		idle.next(wire.OpMoved, 4)
-		idle.ended()
+		idle.wantClosed()
 	})
 }
 
 func TestQueuedAcquiresWaitBrieflyForTheNextLeadersAddress(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 60, 10), acquire(3, "k", 60, 10))
 		p.next(wire.OpAcquired, 1)
 		b.srv.Follow()
-		p.silent()
+		p.wantNoReply()
 		start := time.Now()
 		time.Sleep(50 * time.Millisecond)
 		b.log.mu.Lock()
@@ -57,13 +57,13 @@ func TestQueuedAcquiresWaitBrieflyForTheNextLeadersAddress(t *testing.T) {
 }
 
 func TestUnknownFateResigns(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, q := b.dial(), b.dial()
 		q.send(acquire(9, "held", 0, 100), acquire(10, "held", 60, 10))
 		q.next(wire.OpAcquired, 9)
 		b.log.set(false, fsm.ErrUnknown)
 		p.send(acquire(1, "k", 0, 10))
-		p.ended()
+		p.wantClosed()
 		q.next(wire.OpMoved, 10)
 		synctest.Wait()
 		if len(b.log.resigns) != 1 {
@@ -73,7 +73,7 @@ func TestUnknownFateResigns(t *testing.T) {
 }
 
 func TestNotExecutedIsMoved(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		b.log.set(false, fsm.ErrNotExecuted)
 		p.send(acquire(1, "k", 0, 10), release(2, "x", 5), keep(3, "y", 5, 5))
@@ -85,7 +85,7 @@ func TestNotExecutedIsMoved(t *testing.T) {
 
 // TestCancelWhileTheLogRefuses: who gives up an acquire that is being granted does not get back into the queue.
 func TestCancelWhileTheLogRefuses(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, other := b.dial(), b.dial()
 		b.log.set(false, fsm.ErrNotExecuted)
 		p.send(acquire(1, "k", 60, 10))
@@ -101,7 +101,7 @@ func TestCancelWhileTheLogRefuses(t *testing.T) {
 // TestTurnedAwayByTheLeaderThatStays: the answer concerns one request; what else the session has asked
 // goes on waiting.
 func TestTurnedAwayByTheLeaderThatStays(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		token := holder.next(wire.OpAcquired, 1).Token
@@ -121,12 +121,12 @@ func TestTurnedAwayByTheLeaderThatStays(t *testing.T) {
 func TestUnknownFateTellsWhoOnlyWaited(t *testing.T) {
 	for name, noticed := range map[string]bool{"before the node knows": false, "after the node has stepped down": true} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, nil, func(b *bench) {
+			inBubble(t, nil, func(b *harness) {
 				holder, p := b.dial(), b.dial()
 				holder.send(acquire(1, "k", 0, 100))
 				holder.next(wire.OpAcquired, 1)
 				p.send(acquire(2, "k", 60, 10), acquire(3, "k", 60, 10))
-				b.log.set(true, errBroken)
+				b.log.set(true, errLeadershipLost)
 				p.send(acquire(4, "other", 0, 10))
 				if noticed {
 					b.srv.Follow()
@@ -136,14 +136,14 @@ func TestUnknownFateTellsWhoOnlyWaited(t *testing.T) {
 				if !told[2] || !told[3] {
 					t.Errorf("told %v, want the two that waited", told)
 				}
-				p.ended()
+				p.wantClosed()
 			})
 		})
 	}
 }
 
 func TestStaleEpochIsMovedAndEndsTheTerm(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 0, 10))
@@ -167,7 +167,7 @@ func TestStaleEpochIsMovedAndEndsTheTerm(t *testing.T) {
 // TestLeadsAnewBeforeTheMovedHaveLeft: a session that was told Moved is about to be closed. What it
 // asks for meanwhile is not queued, to be dropped without a word.
 func TestLeadsAnewBeforeTheMovedHaveLeft(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
@@ -178,13 +178,13 @@ func TestLeadsAnewBeforeTheMovedHaveLeft(t *testing.T) {
 		p.send(acquire(3, "k", 60, 10), acquire(4, "free", 0, 10))
 		p.next(wire.OpMoved, 3)
 		p.next(wire.OpMoved, 4)
-		p.ended()
+		p.wantClosed()
 	})
 }
 
 // TestEndOvertakesAnAcquire: nobody waits in a queue whose session has ended.
 func TestEndOvertakesAnAcquire(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
@@ -197,7 +197,7 @@ func TestEndOvertakesAnAcquire(t *testing.T) {
 		p.conn.Close()
 		synctest.Wait()
 		b.srv.do(func() {
-			b.srv.accept(&inbound{sess: dead, reqs: []request{{op: wire.OpAcquire, owner: 2, key: []byte("k"), wait: 200, lease: 10, readAt: b.srv.now()}}})
+			b.srv.handleInbound(&inbound{sess: dead, reqs: []request{{op: wire.OpAcquire, owner: 2, key: []byte("k"), wait: 200, lease: 10, readAt: b.srv.now()}}})
 		})
 		if n := b.srv.Waiters([]string{"k"})[0]; n != 0 {
 			t.Errorf("%d wait", n)
@@ -207,12 +207,12 @@ func TestEndOvertakesAnAcquire(t *testing.T) {
 
 // TestOwnReleaseIsTurnedAway: a grant that nobody knows of is given back all the same.
 func TestOwnReleaseIsTurnedAway(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 200))
 		token := p.next(wire.OpAcquired, 1).Token
 		b.log.set(false, fsm.ErrNotExecuted)
-		b.srv.do(func() { b.srv.q.giveBack(grantRef{"k", token}) })
+		b.srv.do(func() { b.srv.q.releaseOrphan(grantRef{"k", token}) })
 		time.Sleep(time.Second)
 		if n := b.log.ops(fsm.KindRelease); n > int(time.Second/retryPause)+1 {
 			t.Errorf("it was proposed %d times within a second", n)
@@ -226,7 +226,7 @@ func TestOwnReleaseIsTurnedAway(t *testing.T) {
 // TestQueueOutlastsARefusal: while the log takes nothing, the queue of a key that has become free
 // stays as it is.
 func TestQueueOutlastsARefusal(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		const waiting = 100
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 1))

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// guarded runs f with a server that has rules. NAME's secret is "secret of NAME".
-func guarded(t *testing.T, rules string, change func(*Config), f func(b *bench, g *guards)) {
+// withRules runs f with a server that has rules. NAME's secret is "secret of NAME".
+func withRules(t *testing.T, rules string, change func(*Config), f func(b *harness, g *rulesFile)) {
 	t.Helper()
-	g := &guards{t: t, path: filepath.Join(t.TempDir(), "access.yaml")}
+	g := &rulesFile{t: t, path: filepath.Join(t.TempDir(), "access.yaml")}
 	g.keeper.Log = slog.New(slog.NewTextHandler(&g.log, nil))
 	g.write(rules)
 	access, err := g.keeper.Access(g.path)
@@ -30,10 +30,10 @@ func guarded(t *testing.T, rules string, change func(*Config), f func(b *bench, 
 		if change != nil {
 			change(c)
 		}
-	}, func(b *bench) { f(b, g) })
+	}, func(b *harness) { f(b, g) })
 }
 
-type guards struct {
+type rulesFile struct {
 	t      *testing.T
 	path   string
 	keeper secure.Keeper
@@ -43,7 +43,7 @@ type guards struct {
 func secretOf(name string) []byte { return []byte("secret of " + name) }
 
 // write replaces the rules; SECRET(name) stands for the proof of a secret.
-func (g *guards) write(rules string) {
+func (g *rulesFile) write(rules string) {
 	g.t.Helper()
 	for {
 		before, rest, found := strings.Cut(rules, "SECRET(")
@@ -62,8 +62,8 @@ func secretFrame(owner uint64, text []byte) wire.Request {
 	return wire.Request{Op: wire.OpSecret, Owner: owner, Text: text}
 }
 
-// as opens a session of an identity; "" is a session that does not say who it is.
-func (b *bench) as(who string) *peer {
+// dialAs opens a session of an identity; "" is a session that does not say who it is.
+func (b *harness) dialAs(who string) *peer {
 	b.t.Helper()
 	p := b.dial()
 	if who != "" {
@@ -117,12 +117,12 @@ func TestAccessMatrix(t *testing.T) {
 			t.Errorf("nobody has said who may send %q", rune(op))
 		}
 	}
-	guarded(t, matrixRules, nil, func(b *bench, _ *guards) {
+	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		owner := uint64(100)
 		for who, keys := range may {
 			for key, rights := range keys {
 				for op, what := range ops {
-					p := b.as(who)
+					p := b.dialAs(who)
 					owner++
 					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, Token: 7, Text: []byte(key)})
 					if what.name != "" && !strings.Contains(" "+rights+" ", " "+what.name+" ") {
@@ -151,11 +151,11 @@ func TestAccessMatrix(t *testing.T) {
 
 func TestGrantBelongsToItsIdentity(t *testing.T) {
 	const rules = "clients: {a: {secrets: SECRET(a), acquire: ['*']}, b: {secrets: SECRET(b), acquire: ['*']}}"
-	guarded(t, rules, nil, func(b *bench, g *guards) {
-		holder, thief := b.as("a"), b.as("b")
+	withRules(t, rules, nil, func(b *harness, g *rulesFile) {
+		holder, thief := b.dialAs("a"), b.dialAs("b")
 		holder.send(acquire(2, "k", 0, 30))
 		token := holder.next(wire.OpAcquired, 2).Token
-		waiter := b.as("b")
+		waiter := b.dialAs("b")
 		waiter.send(acquire(3, "k", 30, 30))
 		for range 3 {
 			thief.send(release(4, "k", token), keep(5, "k", token, 30))
@@ -165,9 +165,9 @@ func TestGrantBelongsToItsIdentity(t *testing.T) {
 				}
 			}
 		}
-		waiter.silent()
+		waiter.wantNoReply()
 		// Another session of the same identity may, as after a restart of the client.
-		again := b.as("a")
+		again := b.dialAs("a")
 		again.send(keep(6, "k", token, 30))
 		again.next(wire.OpKept, 6)
 		again.send(release(7, "k", token))
@@ -176,7 +176,7 @@ func TestGrantBelongsToItsIdentity(t *testing.T) {
 		if got := b.srv.Stats().Forbidden; got != 6 {
 			t.Errorf("%d refusals were counted, want 6", got)
 		}
-		if n := strings.Count(g.log.String(), "refused a client"); n != 1 {
+		if n := strings.Count(g.log.String(), "denied a client request"); n != 1 {
 			t.Errorf("%d lines about one session:\n%s", n, g.log.String())
 		}
 	})
@@ -184,8 +184,8 @@ func TestGrantBelongsToItsIdentity(t *testing.T) {
 
 // TestLostGrantOfAnIdentityIsGivenBack: the leader's own releases are in nobody's name.
 func TestLostGrantOfAnIdentityIsGivenBack(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, _ *guards) {
-		p := b.as("billing")
+	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
+		p := b.dialAs("billing")
 		b.log.set(true, nil)
 		p.send(acquire(2, "billing/a", 0, 30))
 		_ = p.conn.Close()
@@ -199,7 +199,7 @@ func TestLostGrantOfAnIdentityIsGivenBack(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, g *guards) {
+	withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
 		for name, tc := range map[string]struct {
 			before []wire.Request
 			secret string
@@ -220,7 +220,7 @@ func TestSecrets(t *testing.T) {
 			if r := p.next(wire.OpRefused, 2); r.Code != tc.code {
 				t.Errorf("%s: code %d", name, r.Code)
 			}
-			p.ended()
+			p.wantClosed()
 		}
 		// Behind the hello, in one write with what follows, as clients greet.
 		p := b.dial()
@@ -232,14 +232,14 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("a secret in the log:\n%s", g.log.String())
 		}
 	})
-	guarded(t, matrixRules, func(c *Config) { c.PlainSecrets = false }, func(b *bench, _ *guards) {
+	withRules(t, matrixRules, func(c *Config) { c.PlainSecrets = false }, func(b *harness, _ *rulesFile) {
 		p := b.dial() // from no address of this machine, and without TLS
 		p.send(secretFrame(2, secretOf("billing")))
-		if r := p.next(wire.OpRefused, 2); r.Code != wire.CodeBadSecret || !strings.Contains(string(r.Text), "others can read") {
+		if r := p.next(wire.OpRefused, 2); r.Code != wire.CodeBadSecret || !strings.Contains(string(r.Text), "unencrypted connection") {
 			t.Errorf("in the clear: %d %q", r.Code, r.Text)
 		}
 	})
-	inBubble(t, nil, func(b *bench) { // a cluster that asks nobody
+	inBubble(t, nil, func(b *harness) { // a cluster that asks nobody
 		p := b.dial()
 		p.send(secretFrame(2, []byte("any")), acquire(3, "k", 0, 5))
 		p.next(wire.OpKnown, 2)
@@ -248,21 +248,21 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestRulesChangeWhileSessionsLive(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, g *guards) {
-		kept, cut := b.as("billing"), b.as("auditor")
+	withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
+		kept, cut := b.dialAs("billing"), b.dialAs("auditor")
 		kept.send(acquire(2, "billing/a", 0, 60))
 		token := kept.next(wire.OpAcquired, 2).Token
 		// billing loses "shared/", and auditor has another secret.
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/]}, auditor: {secrets: SECRET(new), query: ['*']}}")
 		g.keeper.Look()
-		cut.ended()
+		cut.wantClosed()
 		kept.send(acquire(3, "shared/x", 0, 5), keep(4, "billing/a", token, 60))
 		if r := kept.next(wire.OpRefused, 3); r.Code != wire.CodeForbidden {
 			t.Errorf("code %d", r.Code)
 		}
 		kept.next(wire.OpKept, 4)
 		// Who waits for what he may not have any more gets it no more.
-		holder := b.as("billing")
+		holder := b.dialAs("billing")
 		holder.send(acquire(6, "billing/q", 0, 60), acquire(7, "billing/q", 60, 60))
 		holder.next(wire.OpAcquired, 6)
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/a]}}")
@@ -285,8 +285,8 @@ func TestRulesChangeWhileSessionsLive(t *testing.T) {
 // TestRulesChangeWhileTheLogIsSlow: who may not have a key any more is not granted it by what was on its way.
 func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 	for _, after := range []time.Duration{0, retryPause / 2, retryPause} {
-		guarded(t, matrixRules, nil, func(b *bench, g *guards) {
-			p := b.as("billing")
+		withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
+			p := b.dialAs("billing")
 			b.log.set(false, fsm.ErrNotExecuted)
 			p.send(acquire(2, "shared/x", 60, 60))
 			time.Sleep(after)
@@ -301,17 +301,17 @@ func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 // TestRulesChangeAsALeaseRunsOut: none of those who may not have the key any more is granted it, while the
 // others are sent away.
 func TestRulesChangeAsALeaseRunsOut(t *testing.T) {
-	guarded(t, matrixRules, nil, func(b *bench, g *guards) {
-		p := b.as("billing")
+	withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
+		p := b.dialAs("billing")
 		p.send(acquire(2, "billing/q", 0, 1), acquire(3, "billing/q", 60, 60), acquire(4, "billing/q", 60, 60))
 		p.next(wire.OpAcquired, 2)
 		b.srv.cfg.Access.OnChange(func() {
 			b.srv.do(func() {
 				for d := time.Duration(0); d < 2*time.Second; d += time.Millisecond { // a jump would not count
-					b.srv.q.look(both(b.srv.mono() + d))
+					b.srv.q.advanceClock(sameTime(b.srv.mono() + d))
 				}
 				// The lease is over, and its end not proposed yet.
-				b.srv.q.dismissForbidden()
+				b.srv.q.rejectForbiddenWaiters()
 			})
 		})
 		g.write("clients: {billing: {secrets: SECRET(billing), acquire: [billing/a]}}")

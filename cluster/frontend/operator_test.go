@@ -13,12 +13,12 @@ import (
 )
 
 func TestBreakEndsExactlyOneGrant(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		held := p.next(wire.OpAcquired, 1)
 		p.send(acquire(2, "k", 30, 100))
-		p.silent()
+		p.wantNoReply()
 		ctx := context.Background()
 		if _, err := b.srv.Break(ctx, "k", held.Token+7); !errors.Is(err, ErrNotHeld) {
 			t.Fatalf("another token: %v", err)
@@ -26,7 +26,7 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 		if _, err := b.srv.Break(ctx, "free", held.Token); !errors.Is(err, ErrNotHeld) {
 			t.Fatalf("a free key: %v", err)
 		}
-		p.silent()
+		p.wantNoReply()
 		before := b.log.count()
 		g, err := b.srv.Break(ctx, "k", held.Token)
 		if err != nil || g.Token != held.Token || g.Owner != 1 {
@@ -46,7 +46,7 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 }
 
 func TestBreakSaysWhatIsNotKnown(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		held := p.next(wire.OpAcquired, 1)
@@ -69,7 +69,7 @@ func TestBreakSaysWhatIsNotKnown(t *testing.T) {
 }
 
 func TestViewShowsQueuesAndLapsedLeases(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		for i := range 5 {
 			key := fmt.Sprint("k", i)
@@ -79,7 +79,7 @@ func TestViewShowsQueuesAndLapsedLeases(t *testing.T) {
 				p.send(acquire(uint64(200+10*i+j), key, 60, 1))
 			}
 		}
-		p.silent()
+		p.wantNoReply()
 		v := b.srv.View(3)
 		if fmt.Sprint(v.Hot) != "[{k4 4} {k3 3} {k2 2}]" || len(v.Lapsed) != 0 {
 			t.Fatalf("%+v", v)
@@ -87,7 +87,7 @@ func TestViewShowsQueuesAndLapsedLeases(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		synctest.Wait()
 		v = b.srv.View(3)
-		if len(v.Lapsed) == 0 || len(v.Lapsed) > lapsedKept {
+		if len(v.Lapsed) == 0 || len(v.Lapsed) > maxRecentExpiries {
 			t.Fatalf("%d lapsed", len(v.Lapsed))
 		}
 		for i, l := range v.Lapsed {

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// slow makes every entry take d from proposal to outcome.
-func (l *memLog) slow(d time.Duration) {
+// setDelay makes every entry take d from proposal to outcome.
+func (l *memLog) setDelay(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.delay = d
@@ -26,19 +26,19 @@ func TestWrongTokensDoNotHoldUpAnExpiry(t *testing.T) {
 		"release": func(owner uint64) wire.Request { return release(owner, "k", 5) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, nil, func(b *bench) {
+			inBubble(t, nil, func(b *harness) {
 				p, rude := b.dial(), b.dial()
 				p.send(acquire(1, "k", 0, 2))
 				p.next(wire.OpAcquired, 1)
 				p.send(acquire(2, "k", 60, 9))
-				b.log.slow(10 * time.Millisecond)
+				b.log.setDelay(10 * time.Millisecond)
 				start := time.Now()
 				// Something of the key is on its way through the log at all times.
 				for owner := uint64(1); time.Since(start) < 4*time.Second; owner++ {
 					rude.send(req(owner))
 					time.Sleep(3 * time.Millisecond)
 				}
-				b.log.slow(0)
+				b.log.setDelay(0)
 				if r := p.next(wire.OpAcquired, 2); r.WaitedMS > 2500 {
 					t.Errorf("granted after %d ms, the lease ended after 2000", r.WaitedMS)
 				}
@@ -48,7 +48,7 @@ func TestWrongTokensDoNotHoldUpAnExpiry(t *testing.T) {
 }
 
 func TestGuessedTokenFreesTheKeyForTheQueue(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, rude := b.dial(), b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 200, 100))
@@ -63,7 +63,7 @@ func TestGuessedTokenFreesTheKeyForTheQueue(t *testing.T) {
 }
 
 func TestNoTokenOfAClientMovesTheQueue(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p, rude := b.dial(), b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 9, 100), acquire(2, "k", 9, 100), acquire(3, "k", 9, 100))
@@ -72,7 +72,7 @@ func TestNoTokenOfAClientMovesTheQueue(t *testing.T) {
 		}
 		b.log.set(false, nil)
 		p.next(wire.OpAcquired, 1)
-		p.silent()
+		p.wantNoReply()
 		if n := b.log.ops(fsm.KindGrant); n != 1 {
 			t.Errorf("%d grants proposed while the key was held, want 1", n)
 		}
@@ -80,11 +80,11 @@ func TestNoTokenOfAClientMovesTheQueue(t *testing.T) {
 }
 
 func TestLeasesEndUnderOverload(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 4, 1 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 4, 1 }, func(b *harness) {
 		p, busy := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 2), acquire(2, "k", 60, 9))
 		p.next(wire.OpAcquired, 1)
-		b.log.slow(5 * time.Millisecond)
+		b.log.setDelay(5 * time.Millisecond)
 		ask := func(n int) (reqs []wire.Request) {
 			for range n {
 				reqs = append(reqs, keep(1, "other", 5, 5))
@@ -96,7 +96,7 @@ func TestLeasesEndUnderOverload(t *testing.T) {
 			<-busy.got
 			busy.send(ask(1)...)
 		}
-		b.log.slow(0)
+		b.log.setDelay(0)
 		if r := p.next(wire.OpAcquired, 2); r.WaitedMS > 2500 {
 			t.Errorf("granted after %d ms, the lease ended after 2000", r.WaitedMS)
 		}
@@ -104,7 +104,7 @@ func TestLeasesEndUnderOverload(t *testing.T) {
 }
 
 func TestSameOwnerManyTimes(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "a", 0, 255), acquire(1, "b", 0, 255))
 		p.next(wire.OpAcquired, 1)
@@ -116,19 +116,19 @@ func TestSameOwnerManyTimes(t *testing.T) {
 		for range 5 { // 3, 3, 4, 4, 6
 			p.next(wire.OpTimeout, 7)
 		}
-		p.silent()
+		p.wantNoReply()
 		p.send(wire.Request{Op: wire.OpCancel, Owner: 7})
 		for range 5 {
 			p.next(wire.OpTimeout, 7)
 		}
-		p.silent()
+		p.wantNoReply()
 	})
 }
 
 func TestClientThatReadsSlowerThanItAsksKeepsItsSession(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 6400, 100 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 6400, 100 }, func(b *harness) {
 		const total = 20_000
-		p := b.dialSilent()
+		p := b.dialNoRead()
 		go func() {
 			for i := range uint64(total) {
 				buf, _ := wire.AppendRequest(nil, &wire.Request{Op: wire.OpPing, Owner: i})
@@ -151,9 +151,9 @@ func TestClientThatReadsSlowerThanItAsksKeepsItsSession(t *testing.T) {
 }
 
 func TestRefusalsWaitForTheirReaderToo(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 50 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 50 }, func(b *harness) {
 		const total = 5_000
-		p := b.dialSilent()
+		p := b.dialNoRead()
 		bad := strings.Repeat("Q\x00\x00\x00\x00\x00\x00\x00\x07\n", total)
 		go func() { _, _ = p.conn.Write([]byte(bad)) }()
 		r := wire.NewReplyReader(p.conn)
@@ -170,7 +170,7 @@ func TestRefusalsWaitForTheirReaderToo(t *testing.T) {
 }
 
 func TestLossOfLeadershipAnswersAFullSession(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(0, "a", 0, 255), acquire(0, "b", 0, 255))
 		p.next(wire.OpAcquired, 0)
@@ -204,17 +204,17 @@ func (c stuckConn) Close() error {
 func (c stuckConn) NetConn() net.Conn { return c.Conn }
 
 func TestClosingASessionHoldsUpNobody(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteTimeout = time.Second }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.WriteTimeout = time.Second }, func(b *harness) {
 		good := b.dial()
 		client, server := net.Pipe()
 		defer client.Close()
 		b.srv.admit(stuckConn{server})
 		p := &peer{t: t, conn: client, srv: server}
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 2, 100)) // nobody reads
-		b.log.set(true, errBroken)
+		b.log.set(true, errLeadershipLost)
 		p.send(acquire(3, "other", 0, 100))
 		time.Sleep(999 * time.Millisecond) // the write is about to fail
-		go func() { time.Sleep(5 * time.Millisecond); b.log.set(false, errBroken); b.srv.do(func() {}) }()
+		go func() { time.Sleep(5 * time.Millisecond); b.log.set(false, errLeadershipLost); b.srv.do(func() {}) }()
 		start := time.Now()
 		time.Sleep(10 * time.Millisecond)
 		good.send(wire.Request{Op: wire.OpPing, Owner: 1})
@@ -226,7 +226,7 @@ func TestClosingASessionHoldsUpNobody(t *testing.T) {
 }
 
 func TestShortGraceStillAnswersTheQueue(t *testing.T) {
-	inBubble(t, func(c *Config) { c.CloseGrace = 50 * time.Millisecond }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.CloseGrace = 50 * time.Millisecond }, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 60, 10))
 		p.next(wire.OpAcquired, 1)
@@ -238,8 +238,8 @@ func TestShortGraceStillAnswersTheQueue(t *testing.T) {
 }
 
 func TestShutdownTwiceAndTooLate(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
-		p := b.dialSilent()
+	inBubble(t, nil, func(b *harness) {
+		p := b.dialNoRead()
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 60, 10)) // the writer is stuck
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -259,21 +259,21 @@ func TestShutdownTwiceAndTooLate(t *testing.T) {
 }
 
 func TestFrozenLeaderKeepsShortLeasesToo(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 2))
 		token := p.next(wire.OpAcquired, 1).Token
 		p.send(acquire(2, "k", 200, 8))
 		time.Sleep(1900 * time.Millisecond)
-		b.freeze(time.Minute) // the renewal waits in the socket meanwhile
+		b.pause(time.Minute) // the renewal waits in the socket meanwhile
 		p.send(keep(3, "k", token, 8))
 		p.next(wire.OpKept, 3)
-		p.silent()
+		p.wantNoReply()
 	})
 }
 
 func TestSlowLogIsNotTakenForAFrozenProcess(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 5))
 		p.next(wire.OpAcquired, 1)
@@ -289,7 +289,7 @@ func TestSlowLogIsNotTakenForAFrozenProcess(t *testing.T) {
 
 // TestIdleSessionKeepsLittle: sessions may idle for ever, so what they were busy with has to go.
 func TestIdleSessionKeepsLittle(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		const many = 500
 		for i := range uint64(many) {
@@ -323,7 +323,7 @@ func TestIdleSessionKeepsLittle(t *testing.T) {
 
 // TestFullOfWorkStillQueues: an acquire that has to wait adds nothing to the work that waits for the log.
 func TestFullOfWorkStillQueues(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxQueue, c.MaxBatchOps = 4, 4 }, func(b *bench) {
+	inBubble(t, func(c *Config) { c.MaxQueue, c.MaxBatchOps = 4, 4 }, func(b *harness) {
 		p, busy := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
@@ -333,7 +333,7 @@ func TestFullOfWorkStillQueues(t *testing.T) {
 		}
 		p.send(acquire(2, "free", 0, 10), acquire(3, "k", 60, 10))
 		p.next(wire.OpBusy, 2)
-		p.silent()
+		p.wantNoReply()
 		b.log.set(false, nil)
 		p.send(release(4, "k", token))
 		for _, want := range []wire.Op{wire.OpReleased, wire.OpAcquired} {
@@ -348,12 +348,12 @@ func TestFullOfWorkStillQueues(t *testing.T) {
 // nobody else.
 func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
 	const most = 100 << 10
-	inBubble(t, nil, func(b *bench) {
-		b.srv.unread.most = most
+	inBubble(t, nil, func(b *harness) {
+		b.srv.replyBudget.limit = most
 		good := b.dial()
 		greedy := make([]*peer, 8)
 		for i := range greedy {
-			greedy[i] = b.dialSilent()
+			greedy[i] = b.dialNoRead()
 			for owner := range uint64(1000) {
 				bad := []byte("A\x00\x00........k\n")
 				bad[3] = byte(owner)
@@ -362,7 +362,7 @@ func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
 				}
 			}
 			synctest.Wait()
-			if left := b.srv.unread.bytes.Load(); left > most {
+			if left := b.srv.replyBudget.bytes.Load(); left > most {
 				t.Errorf("%d bytes are unread", left)
 			}
 		}
@@ -372,7 +372,7 @@ func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
 			_ = p.conn.Close()
 		}
 		synctest.Wait()
-		if left := b.srv.unread.bytes.Load(); left != 0 {
+		if left := b.srv.replyBudget.bytes.Load(); left != 0 {
 			t.Errorf("%d bytes count as unread with nobody there", left)
 		}
 	})

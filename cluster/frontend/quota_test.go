@@ -11,7 +11,7 @@ import (
 )
 
 // flood opens a session that sends n requests, with owners from 0 on, as fast as they are read.
-func (b *bench) flood(n int, request func(owner uint64) wire.Request) *peer {
+func (b *harness) flood(n int, request func(owner uint64) wire.Request) *peer {
 	b.t.Helper()
 	var buf []byte
 	for owner := range uint64(n) {
@@ -26,18 +26,18 @@ func (b *bench) flood(n int, request func(owner uint64) wire.Request) *peer {
 	return p
 }
 
-func madeUpRelease(owner uint64) wire.Request { return release(owner, "nobody's", 7) }
+func bogusRelease(owner uint64) wire.Request { return release(owner, "nobody's", 7) }
 
 // Whatever others ask of the log, and however much of it, a renewal waits for their shares only. They lose nothing by that.
 func TestFloodDelaysOthersByItsShare(t *testing.T) {
 	const sessions, each, commit = 4, 4000, 100 * time.Millisecond
 	keys := 0
 	for answer, request := range map[wire.Op]func(uint64) wire.Request{
-		wire.OpNotHeld:  madeUpRelease,
+		wire.OpNotHeld:  bogusRelease,
 		wire.OpKept:     nil, // of the holder's own grant
 		wire.OpAcquired: func(owner uint64) wire.Request { keys++; return acquire(owner, fmt.Sprint(keys), 0, 60) },
 	} {
-		inBubble(t, nil, func(b *bench) {
+		inBubble(t, nil, func(b *harness) {
 			holder := b.dial()
 			holder.send(acquire(1, "held", 0, 1))
 			token := holder.next(wire.OpAcquired, 1).Token
@@ -68,10 +68,10 @@ func TestFloodDelaysOthersByItsShare(t *testing.T) {
 }
 
 func TestLoneSessionFillsEntries(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		full := b.srv.cfg.MaxBatchOps
 		b.log.set(true, nil)
-		b.flood(6*full, madeUpRelease)
+		b.flood(6*full, bogusRelease)
 		for range 4 {
 			b.log.step()
 			synctest.Wait()
@@ -84,9 +84,9 @@ func TestLoneSessionFillsEntries(t *testing.T) {
 
 // What needs no log entry does not wait for one, however long the backlog of others is.
 func TestQueriesPassABacklog(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
-		b.flood(4000, madeUpRelease)
+		b.flood(4000, bogusRelease)
 		p := b.flood(2000, func(owner uint64) wire.Request { return query(owner, "k") })
 		if n := len(p.got); n != 2000 {
 			b.t.Fatalf("%d of 2000 queries are answered", n)
@@ -95,9 +95,9 @@ func TestQueriesPassABacklog(t *testing.T) {
 }
 
 func TestSessionBeyondItsShareHearsOfLostLeadership(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
-		p := b.flood(4000, madeUpRelease)
+		p := b.flood(4000, bogusRelease)
 		b.srv.Follow()
 		for owner := b.log.ops(fsm.KindRelease); owner < 4000; owner++ {
 			p.next(wire.OpMoved, uint64(owner))
@@ -106,9 +106,9 @@ func TestSessionBeyondItsShareHearsOfLostLeadership(t *testing.T) {
 }
 
 func TestSessionBeyondItsShareCanBeEnded(t *testing.T) {
-	inBubble(t, nil, func(b *bench) {
+	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
-		b.flood(4000, madeUpRelease)
+		b.flood(4000, bogusRelease)
 		b.srv.mu.Lock()
 		for s := range b.srv.sessions {
 			s.abort()

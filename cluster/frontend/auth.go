@@ -1,0 +1,234 @@
+package frontend
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// Limits for a session that must authenticate and has not done so yet. It can leave 1 KiB unread in
+// total, because the writer may hold as much again as is pending.
+const (
+	unauthenticatedBytes    = 512
+	unauthenticatedInflight = 8
+)
+
+// authState is a session's authentication state.
+type authState struct {
+	identity   string // set before the first request is submitted, then immutable
+	gotRequest bool   // owned by the reader: a request or a secret has arrived
+	// authDeadline is the time by which the client must authenticate, or zero if it need not. It is
+	// owned by the reader.
+	authDeadline time.Time
+	credential   atomic.Pointer[credential] // the source of identity, if there are access rules
+	denialLogged atomic.Bool                // a denial has been logged
+}
+
+// credential is an authenticated identity. proof is set if the client used a secret, and zero if it used
+// a certificate.
+type credential struct {
+	identity string
+	proof    secure.Proof
+}
+
+func (c *credential) valid(rules *secure.Access) bool {
+	if c.proof == (secure.Proof{}) {
+		return rules.Knows(c.identity)
+	}
+	return rules.Who(c.proof) == c.identity
+}
+
+// authenticateTLS runs the TLS handshake, if TLS is configured, and takes the client's identity from its
+// certificate.
+func (s *session) authenticateTLS() error {
+	cfg := &s.srv.cfg
+	if t, ok := s.conn.(*tls.Conn); ok && cfg.TLS != nil {
+		_ = t.SetDeadline(time.Now().Add(cfg.FirstFrameTimeout))
+		err := secure.Handshake(context.Background(), t)
+		if err == nil {
+			state := t.ConnectionState()
+			s.identity, err = cfg.TLS.Identity(&state)
+		}
+		if err != nil {
+			if !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.EOF) { // health checks connect and close
+				s.srv.rejectHandshake(s, err)
+			}
+			if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) && plain.Conn != nil {
+				// Tell a plaintext client what is wrong, in the wire protocol.
+				b, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte("this port requires TLS")})
+				_, _ = plain.Conn.Write(b)
+			}
+			return err
+		}
+		_ = t.SetDeadline(time.Time{})
+	}
+	if cfg.Access != nil && s.identity != "" {
+		s.credential.Store(&credential{identity: s.identity})
+	}
+	// Check only after storing the credential, because the rules can change at any time.
+	if cfg.Access != nil && !cfg.Access.Knows(s.identity) { // an identity missing from the rules is unauthenticated
+		s.authDeadline = time.Now().Add(cfg.FirstFrameTimeout)
+		s.setLimits(unauthenticatedInflight, unauthenticatedBytes)
+	} else {
+		s.srv.unauthenticated.Leave(s.conn)
+	}
+	return nil
+}
+
+// markAuthenticated lifts the limits of an unauthenticated session.
+func (s *session) markAuthenticated() {
+	s.authDeadline = time.Time{}
+	s.srv.unauthenticated.Leave(s.conn)
+	s.setLimits(s.srv.cfg.MaxInflightPerSession, s.srv.cfg.WriteBufferBytes)
+}
+
+func (s *session) setLimits(inflight, bytes int) {
+	s.flowMu.Lock()
+	s.maxInflight = inflight
+	s.flowMu.Unlock()
+	s.out.setLimit(bytes)
+}
+
+// authenticateSecret answers a secret frame. An unknown secret closes the session, so that each guess
+// costs a new connection.
+func (s *session) authenticateSecret(req *wire.Request) error {
+	refuse := func(code wire.Code, reason string) error {
+		s.recordDenial("", reason)
+		return s.refuse(&wire.Refusal{Code: code, Owner: req.Owner, Reason: reason, Fatal: true})
+	}
+	if s.gotRequest {
+		return refuse(wire.CodeLateHello, "a secret must be sent only once, before any request")
+	}
+	s.gotFrame, s.gotRequest = true, true
+	cfg := &s.srv.cfg
+	if cfg.Access != nil {
+		if _, encrypted := s.conn.(*tls.Conn); !encrypted && !cfg.PlainSecrets && !secure.Local(s.conn) {
+			return refuse(wire.CodeBadSecret, "the secret was sent over an unencrypted connection: use TLS and rotate the secret")
+		}
+		proof := secure.ProofOf(req.Text)
+		identity := cfg.Access.Who(proof)
+		s.credential.Store(&credential{identity, proof})
+		// Check again: the rules may have changed before enforceRules could see the credential.
+		if identity == "" || cfg.Access.Who(proof) != identity {
+			return refuse(wire.CodeBadSecret, "unknown secret")
+		}
+		s.identity = identity
+		s.markAuthenticated()
+	}
+	s.out.put(&wire.Reply{Op: wire.OpKnown, Owner: req.Owner}, grantRef{})
+	s.flushIfIdle()
+	return nil
+}
+
+// authorized reports whether the access rules allow a request.
+func (s *session) authorized(req *wire.Request) bool {
+	right := secure.Acquire
+	switch req.Op {
+	case wire.OpPing, wire.OpCancel:
+		return true
+	case wire.OpQuery:
+		right = secure.Query
+	}
+	return s.srv.cfg.Access.May(s.identity, right, req.Text)
+}
+
+// rejectForbidden answers a request that the access rules do not allow.
+func (s *session) rejectForbidden(req *wire.Request) error {
+	reason := "permission denied for this operation and key"
+	if s.identity == "" {
+		reason = "not authenticated: present a certificate or secret"
+	}
+	s.recordDenial(string(req.Text), reason)
+	return s.refuse(&wire.Refusal{Code: wire.CodeForbidden, Owner: req.Owner, Reason: reason})
+}
+
+// recordDenial counts an authentication or authorization failure and logs the first of each session.
+// Logging is also rate-limited for unauthenticated clients, which can open any number of sessions.
+func (s *session) recordDenial(key, reason string) {
+	s.srv.stats.forbidden.Add(1)
+	if s.denialLogged.CompareAndSwap(false, true) && (s.identity != "" || s.srv.allowWarning()) {
+		s.srv.log.Warn("denied a client request; further denials in this session are counted but not logged",
+			"from", s.addr, "identity", s.identity, "label", *s.label.Load(), "key", key, "reason", reason)
+	}
+}
+
+// rejectHandshake counts a failed TLS handshake. Such clients keep retrying, so logging is rate-limited
+// across all of them.
+func (s *Server) rejectHandshake(sess *session, err error) {
+	s.stats.forbidden.Add(1)
+	if s.allowWarning() {
+		s.log.Warn("rejected a client connection", "from", sess.addr, "reason", err)
+	}
+}
+
+// allowWarning limits warnings that clients can trigger at will to one per second.
+func (s *Server) allowWarning() bool {
+	now, last := int64(s.mono()), s.lastWarningAt.Load()
+	return (last == 0 || now-last > int64(time.Second)) && s.lastWarningAt.CompareAndSwap(last, now)
+}
+
+// enforceRules runs after the access rules change. It rejects queued acquires that are no longer allowed
+// and closes sessions whose secret or certificate is no longer valid.
+func (s *Server) enforceRules() {
+	s.do(s.q.rejectForbiddenWaiters)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for sess := range s.sessions {
+		if c := sess.credential.Load(); c != nil && !c.valid(s.cfg.Access) {
+			s.log.Warn("closing session: its secret or certificate is no longer valid", "from", sess.addr, "identity", c.identity)
+			sess.abort()
+		}
+	}
+}
+
+func (q *sequencer) rejectForbiddenWaiters() {
+	var out []*waiter
+	for _, w := range q.waits {
+		if !q.mayAcquire(w.sess, w.key.key) {
+			out = append(out, w)
+		}
+	}
+	q.removeWaiters(out, func(w *waiter) { q.replyRevoked(w.sess, w.owner, w.key.key) })
+}
+
+// replyRevoked answers an acquire that was allowed when it was read but no longer is.
+func (q *sequencer) replyRevoked(s *session, owner uint64, key string) {
+	const reason = "permission to acquire this lock was revoked"
+	s.recordDenial(key, reason)
+	q.stats.refused.Add(1)
+	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: owner, Text: []byte(reason)}, grantRef{})
+}
+
+// identityOf returns the session's identity, or "" for the leader's own operations (s is nil).
+func identityOf(s *session) string {
+	if s == nil {
+		return ""
+	}
+	return s.identity
+}
+
+// owns predicts whether a session may renew and release the key's grant. Without this check, a client
+// that guessed another identity's token could delay the key's waiters.
+func (q *sequencer) owns(s *session, key string) bool {
+	identity := identityOf(s)
+	if identity == "" {
+		return true
+	}
+	g, _ := q.table.Lookup(key)
+	return g.BelongsTo(identity)
+}
+
+// replyNotOwner answers a release or keep of a grant that belongs to another identity.
+func (q *sequencer) replyNotOwner(r *record) {
+	const reason = "the lock belongs to another client"
+	r.sess.recordDenial(r.key.key, reason)
+	q.stats.refused.Add(1)
+	q.reply(r.sess, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: r.owner, Text: []byte(reason)}, grantRef{})
+}

@@ -1,0 +1,133 @@
+// Package frontend serves lock clients on the leader. It turns client requests into log entries and
+// applied entries into replies. It implements the server side of wire/PROTOCOL.md and reads the lock
+// table (package fsm), but sees Raft only through the [Log] interface.
+//
+// # Data flow
+//
+//	socket -> session reader -> inbox  -> sequencer -> Log.Propose -> Raft, lock table
+//	socket <- outbox writer  <- outbox <- sequencer <- commit results <-'
+//
+// Each session has one reader goroutine. It decodes requests, answers handshakes and invalid input
+// itself, and passes the rest to the sequencer in batches through a bounded channel.
+//
+// The sequencer is a single goroutine that owns the wait queues, the timers and all unresolved
+// operations. It batches operations into entries of at most MaxBatchOps operations and about 128 KiB.
+// While MaxEntriesInflight entries are in flight it only collects input. Afterwards it may delay the
+// next entry by up to 4 ms for the clients that it has just answered (group commit, see linger).
+//
+// Each session's outbox buffers replies and sends each batch with one write.
+//
+// # Backpressure
+//
+// A reader stops reading its socket when the channel is full, when the session has
+// MaxInflightPerSession unanswered requests, or when it has used its quota of 256 requests that wait
+// for the sequencer or are queued beyond the next entry. Under overload sessions therefore take turns,
+// while a single session can still fill every entry.
+//
+// A request counts as unanswered until its reply is handed to the socket, so a client that sends faster
+// than it reads is throttled. It is disconnected only if it stops reading, or if all clients together
+// leave more than 128 MiB unread and it is among those with the largest backlog.
+//
+// # Predictions
+//
+// Only the replicated table decides who holds a key. While a key has waiters or operations in flight,
+// its keyState adds what the table cannot know: the wait queue, and a prediction of the holder once
+// those operations are applied. The sequencer is the only proposer of its epoch and the table is
+// deterministic, so a prediction is rarely wrong, for example after a guessed token or a rejected entry.
+// That costs an extra entry and nothing else, because replies always come from the table's outcome.
+//
+// When nothing is in flight for a key, its prediction is recomputed from the outcome of its latest
+// operation (keyState.applied). The table is consulted instead if that outcome does not reveal the
+// state, if entries were resolved out of order, or if a later leader's entries have been applied.
+//
+// Key states and waiters are reused, so a request for a recently used key allocates nothing between the
+// socket and the log (TestAllocations).
+//
+// # Invariants
+//
+//  1. Acquired, Released, Kept and Not held are sent only after the entry that decides them has been
+//     committed and applied on this node.
+//  2. At most one grant per key is in flight, so wait queues are FIFO without barging.
+//  3. A release or expiry of a key with waiters carries the next grant in the same entry
+//     (record.joined). With nothing in flight, no key is both free and waited for.
+//  4. Every acquire that is read is answered exactly once, or its session is closed. On loss of
+//     leadership, requests that were never proposed are answered Moved. A request with an unknown
+//     outcome closes its session, after the session's queued acquires have been answered Moved.
+//  5. A grant whose Acquired frame was never handed to the socket is released by its exact token
+//     (outbox.lost, releaseOrphan).
+//  6. The leader's clock can be late but never early; see Time.
+//  7. A keep (renewal) never makes a lease expire earlier than it would have without it, however keeps
+//     and releases interleave: a client that asked for a shorter lease and got no reply still relies on
+//     the old deadline. The lease is computed without predictions, and a token that has not been granted
+//     yet is proposed as 0, which matches no grant (setRenewalLease).
+//  8. If the log rejects an entry but commits a later one that was built on it, the leader steps down.
+//  9. Wait timeouts use Go's monotonic clock, and by that clock a Timeout is never early.
+//  10. There is no goroutine, timer or mutex per waiter, and every container is bounded (see [Config]).
+//  11. A request waits for at most the entries in flight, MaxBatchOps pending operations, the leader's own
+//     operations (expiries and releases of orphans) and the quotas of the other sessions.
+//
+// # Time
+//
+// The leader's clock is the cluster time of its Takeover entry plus the time elapsed since, excluding
+// process pauses (leaderClock). A gap of more than 1 s between two readings counts as a pause. The clock
+// then stays stopped for another 250 ms, so that renewals waiting in socket buffers are timestamped
+// before their leases expire.
+//
+// Each reading takes both Go's monotonic clock and CLOCK_MONOTONIC_RAW, which a time service cannot
+// speed up. The slower one counts, for leases and for the wait time reported with a grant. The two
+// cannot be read atomically, so these guarantees hold to within 2 ms. Outside Linux, or if clock_gettime
+// is denied (the node then logs one warning), only Go's clock is used, and a time service that speeds it
+// up shortens leases.
+//
+// # Authentication and authorization
+//
+// A session gets its identity from a certificate or a secret before its first request, and the identity
+// never changes. The reader rejects requests that the access rules forbid. The sequencer checks each
+// acquire again, and rechecks queued acquires when the rules change. At a session limit, the oldest
+// session that has yet to authenticate is evicted.
+//
+// The identity is logged with each grant, release and keep, and the table decides who owns a grant. The
+// leader's own releases, including [Server.Break], carry no identity.
+//
+// # Loss of leadership
+//
+// [Server.Follow] ends the term. Pending and queued requests are answered Moved. Queued acquires first
+// wait up to 300 ms for the next leader's address, which saves their clients a search. Entries in flight
+// are answered as they are resolved. Their records are self-contained, so a new term can begin in the
+// meantime; entry.epoch tells the terms apart.
+//
+// A session that was answered Moved keeps answering Moved for CloseGrace. It is then half-closed and
+// drained for another CloseGrace, because closing with unread input would reset the connection and lose
+// the last replies.
+//
+// # Simulation
+//
+// TestSimulation runs a whole cluster in one goroutine and in virtual time. The sequencer, lock table,
+// outbox and codec are real. The rest is generated from a seed:
+//
+//   - Raft, with entries that are rejected, lost, committed by a later leader or resolved out of order;
+//   - processes that pause, crash and restart from a snapshot, and clocks that run a twelfth too fast;
+//   - links that drop, duplicate and reorder messages;
+//   - operators who break locks and change the access rules;
+//   - clients, with or without identities, that pipeline requests for one grant and guess tokens,
+//     including those of grants still in flight.
+//
+// The checker knows true time. For every reply and every committed entry it verifies that:
+//
+//   - a reply matches the committed log when it is decided, a request takes effect at most once, and one
+//     that is answered Timeout, Busy or Moved never does;
+//   - the log order respects real time, tokens increase, and all replicas compute the same results;
+//   - only the owning identity renews or releases a grant, and no grant violates the current rules;
+//   - acquires are granted in arrival order, and no key is free while it has waiters;
+//   - no lease expires early, by true time or by its client's deadline; without faults it expires at most
+//     250 ms late; and waits time out on schedule;
+//   - once the faults stop, every request is answered or its session closed, and no state is left behind.
+//
+// To run many seeds, or to replay one with a trace:
+//
+//	go test -tags hashicorpmetrics -run 'TestSimulation$' -v ./cluster/frontend -sim.seeds 1000000
+//	go test -tags hashicorpmetrics -run 'TestSimulation$' -v ./cluster/frontend -sim.seed 4097
+//
+// A seed replays only if the sequencer is deterministic, so its output must never depend on map iteration
+// order (TestSimulationReplays).
+package frontend

@@ -1,0 +1,82 @@
+package frontend
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// retryPause is how long the sequencer backs off after the log rejects an entry. Without it, the
+	// waiters of a free key would all be proposed and rejected in quick succession.
+	retryPause = 50 * time.Millisecond
+	// redirectTimeout is how long queued acquires may stay unanswered after leadership is lost, so that
+	// Moved can name the next leader.
+	redirectTimeout = 300 * time.Millisecond
+	// redirectPoll is how often the next leader's address is polled during that time.
+	redirectPoll = 5 * time.Millisecond
+)
+
+// lead begins a term of leadership: epoch is the index of our Takeover, base
+// the cluster time that its Apply returned.
+func (q *sequencer) lead(epoch uint64, base time.Duration) {
+	q.follow()
+	q.sendRedirects(anySession)
+	q.leading, q.epoch = true, epoch
+	q.clock.start(base, q.timestamp)
+	q.stamped, q.retryAt = q.mono, 0
+	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
+}
+
+// follow ends a term of leadership. Queued and pending requests were never proposed, so they are
+// answered Moved. Entries in flight are answered as they are resolved.
+func (q *sequencer) follow() {
+	if !q.leading {
+		return
+	}
+	q.leading = false
+	for i := range q.recs {
+		q.rejectRecord(&q.recs[i], false, false)
+	}
+	q.ops, q.recs, q.expiring = nil, nil, 0
+	for len(q.waits) > 0 {
+		w := q.waits[0]
+		q.dequeue(w)
+		w.waitEnd = q.mono + min(redirectTimeout, q.cfg.CloseGrace/2) // its session's grace period may be running
+		q.redirects = append(q.redirects, w)
+	}
+	q.log.Info("no longer serving clients", "epoch", q.epoch, "moved_waiters", len(q.redirects))
+	clear(q.keys)
+	clear(q.renewals)
+	q.inflight, q.grants, q.firstRejected = 0, 0, 0
+}
+
+// stepDown stops serving and asks the log to give up leadership.
+func (q *sequencer) stepDown(reason string, err error) {
+	q.log.Warn("giving up leadership", "epoch", q.epoch, "why", reason, "err", err)
+	q.follow()
+	go q.replicated.Resign(reason)
+}
+
+// pollRedirects answers Moved to the acquires that were queued when leadership was lost, once the next
+// leader is known or redirectTimeout has passed.
+func (q *sequencer) pollRedirects() {
+	if len(q.redirects) == 0 {
+		return
+	}
+	if q.replicated.LeaderClientAddr() != "" || q.mono >= q.redirects[0].waitEnd {
+		q.sendRedirects(anySession)
+	}
+}
+
+// sendRedirects answers Moved to the waiters in q.redirects whose session matches.
+func (q *sequencer) sendRedirects(match func(*session) bool) {
+	q.redirects = slices.DeleteFunc(q.redirects, func(w *waiter) bool {
+		if !match(w.sess) {
+			return false
+		}
+		q.replyMoved(w.sess, w.owner)
+		return true
+	})
+}
+
+func anySession(*session) bool { return true }

@@ -1,0 +1,57 @@
+package frontend
+
+import "time"
+
+// linger implements adaptive group commit. Clients that have just received a reply usually send their
+// next request at once, while other clients' requests are already pending. Proposing without them splits
+// the clients into two groups that use alternate entries. One entry for both groups costs little more
+// than an entry for one, and the returning clients do not have to wait for an entry that they just
+// missed.
+//
+// linger measures how long it takes until as many operations have arrived as were answered. It delays
+// the next proposal if that is within one commit latency, or two for a large batch.
+type linger struct {
+	resolvedAt time.Duration // monotonic time at which the latest entry was resolved
+	budget     time.Duration // the longest return time that is worth waiting for
+	expected   int           // operations still expected from the clients just answered
+	returnTime time.Duration // how long they took to arrive last time
+}
+
+// maxReturnTime caps the budget, in case a slow fsync inflated the commit latency. A proposal is delayed
+// by at most twice this value.
+const maxReturnTime = 2 * time.Millisecond
+
+// largeBatch is the number of clients at which just waking them takes significant time. If they return
+// within two commit latencies, none of them would be served sooner by alternating entries. If a smaller
+// group takes that long, the operations come from new clients, not returning ones.
+const largeBatch = 64
+
+// entryResolved records that an entry stamped at stampedAt has been resolved and answers n clients.
+func (l *linger) entryResolved(mono, stampedAt time.Duration, n int) {
+	if l.expected > 0 { // the previous clients did not return within a whole commit
+		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt)) // well above the budget
+	}
+	l.resolvedAt, l.budget = mono, mono-stampedAt
+	if n >= largeBatch {
+		l.budget *= 2
+	}
+	l.expected = n - n/8 // a few are always late
+}
+
+// opArrived records one new operation.
+func (l *linger) opArrived(mono time.Duration) {
+	if l.expected == 0 {
+		return
+	}
+	if l.expected--; l.expected == 0 {
+		l.returnTime = mono - l.resolvedAt
+	}
+}
+
+// until returns the monotonic time until which the next proposal should be delayed, or 0.
+func (l *linger) until() time.Duration {
+	if l.expected == 0 || l.returnTime > min(l.budget, maxReturnTime) {
+		return 0
+	}
+	return l.resolvedAt + 2*l.returnTime
+}

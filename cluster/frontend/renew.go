@@ -1,0 +1,46 @@
+package frontend
+
+import (
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// A keep (renewal) sets the lease that it names, even if that is shorter than the time remaining. But a
+// client that has not received the reply still relies on the old deadline. The sequencer therefore sets
+// the lease when it proposes the keep, using only the table and the keeps already in the log. It never
+// uses a prediction, which may be wrong.
+
+// pendingRenewal is the deadline that an in-flight keep will give its grant.
+type pendingRenewal struct {
+	deadline time.Duration // cluster time
+	entry    uint64        // entry.number
+}
+
+// setRenewalLease sets the lease of a keep in the entry being proposed: the requested length, or more if
+// the grant would otherwise expire earlier than without the keep.
+func (q *sequencer) setRenewalLease(op *fsm.Op) {
+	if op.Token > q.table.LastToken() { // check before Lookup: entries are applied concurrently
+		op.Token = 0 // guessed token: the keep precedes that grant and must not match it
+		return
+	}
+	g, ok := q.table.Lookup(op.Key)
+	if !ok || g.Token != op.Token || !g.BelongsTo(op.Identity) {
+		return // the keep will have no effect
+	}
+	remaining := max(g.Deadline, q.renewals[op.Token].deadline) - q.clock.cluster
+	lease := max(op.Lease, (remaining + time.Second - 1).Truncate(time.Second))
+	op.Lease = min(lease, fsm.MaxLease) // the table may already hold a later leader's entries
+	q.renewals[op.Token] = pendingRenewal{q.clock.cluster + op.Lease, q.proposed}
+}
+
+// forgetRenewals drops the pending renewals of a resolved entry; the table is now authoritative for
+// them. If the entry was rejected while earlier ones are in flight, nothing is proposed until those are
+// resolved too (sequencer.firstRejected).
+func (q *sequencer) forgetRenewals(e *entry) {
+	for i := range e.recs {
+		if r := &e.recs[i]; r.kind == fsm.KindKeep && q.renewals[r.token].entry == e.number {
+			delete(q.renewals, r.token)
+		}
+	}
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package frontend
-
-import "time"
-
-// steadyClock is nil where there is no such clock.
-var steadyClock func() (time.Duration, error)
