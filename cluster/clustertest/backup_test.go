@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestBackup saves the locks of one cluster, from a follower that has lost its leader, and
-// brings them back in another: with their tokens where nobody was granted anything yet, and as
-// reservations later. What is held stays.
+// TestBackup saves a backup from a follower that has lost its leader, and restores it into another
+// cluster. Locks keep their tokens while that cluster has granted nothing, and become reservations
+// afterwards. Locks that are held are not touched.
 func TestBackup(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.tar")
@@ -76,7 +76,7 @@ func TestBackup(t *testing.T) {
 	conn = c.WaitReady().Dial()
 	for _, key := range []string{"job0", "job1023", "job1024", "job1099"} {
 		if conn.Keep(key, tokens[key], 200) != wire.OpKept {
-			t.Errorf("the holder of %s could not go on", key)
+			t.Errorf("the holder of %s could not renew", key)
 		}
 	}
 	newer := conn.Lock("new", 200)
@@ -84,14 +84,14 @@ func TestBackup(t *testing.T) {
 		t.Errorf("token %d after %d", newer, tokens["job1099"])
 	}
 
-	// Once more: job0 is held; job1 was given back, and must not come back to who had it.
+	// Restore again. job0 is held. job1 was released, and must not return to its former holder.
 	conn.Release("job1", tokens["job1"])
 	if text := c.operate("snapshot", "restore", file); !strings.Contains(text, "1 of 1100") {
 		t.Errorf("restore says %s", text)
 	}
 	conn = c.WaitReady().Dial()
 	if conn.Keep("job1", tokens["job1"], 200) == wire.OpKept {
-		t.Error("a lock that was given back is held again")
+		t.Error("a lock that was released is held again")
 	}
 	if now := c.lock("job1"); now.Token <= fmt.Sprint(newer) || now.RemainingMS < 190_000 {
 		t.Errorf("job1 is not protected by a new token: %+v", now)
@@ -99,12 +99,12 @@ func TestBackup(t *testing.T) {
 	want := allTokens(c.WaitLeader())
 	for _, n := range c.Nodes {
 		if c.WaitApplied(n); len(want) != 1101 || !maps.Equal(allTokens(n), want) {
-			t.Errorf("%s has other locks than the leader, who has %d", n.ID, len(want))
+			t.Errorf("%s differs from the leader, whose lock count is %d", n.ID, len(want))
 		}
 	}
 }
 
-// allTokens is every lock that a node knows, with its token.
+// allTokens returns the token of every lock on a node, by key.
 func allTokens(n *Node) map[string]string {
 	tokens := map[string]string{}
 	for _, l := range n.Locks("?limit=10000").Locks {
@@ -113,7 +113,7 @@ func allTokens(n *Node) map[string]string {
 	return tokens
 }
 
-// lock is the present grant of a key.
+// lock returns the current grant of a key.
 func (c *Cluster) lock(key string) admin.Lock {
 	c.t.Helper()
 	l := c.WaitReady().Locks("?limit=1&prefix=" + key)
@@ -123,8 +123,8 @@ func (c *Cluster) lock(key string) admin.Lock {
 	return l.Locks[0]
 }
 
-// TestRecoverFromOneSurvivor loses two of three nodes with their disks and goes on from the
-// third. The lost nodes come back empty; one that still has its old data stays out.
+// TestRecoverFromOneSurvivor loses two of three nodes with their disks and recovers from the third. The
+// lost nodes rejoin with empty disks. A node that still has its old data stays out.
 func TestRecoverFromOneSurvivor(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -135,8 +135,8 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
-	ghost := lost[0].Dir + ".old"
-	if err := os.Rename(lost[0].Dir, ghost); err != nil {
+	oldDir := lost[0].Dir + ".old"
+	if err := os.Rename(lost[0].Dir, oldDir); err != nil {
 		t.Fatal(err)
 	}
 	lost[1].WipeDisk()
@@ -155,17 +155,17 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 	c.WaitReady()
 	conn := survivor.Dial()
 	if conn.Keep("job", token, 200) != wire.OpKept {
-		t.Error("the holder could not go on")
+		t.Error("the holder could not renew")
 	}
 	if next := conn.Lock("next", 200); next <= token {
 		t.Errorf("token %d after %d", next, token)
 	}
 
-	// Two of the old cluster with their old data would be its majority; one alone, with the new
-	// cluster beside it, must neither join nor move anything.
+	// Two nodes with their old data would form the old cluster's quorum. One alone must neither join nor
+	// disrupt the new cluster.
 	term := survivor.status().Term
 	empty := lost[0].Dir
-	lost[0].Dir = ghost
+	lost[0].Dir = oldDir
 	lost[0].Start()
 	Eventually(t, func() error {
 		if s, err := lost[0].Status(); err != nil || s.Waiting == "" {
@@ -184,7 +184,7 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 	c.WaitVoters("n1 n2 n3")
 	c.WaitReady()
 	if c.WaitLeader().Dial().Keep("job", token, 200) != wire.OpKept {
-		t.Error("the holder could not go on with all nodes")
+		t.Error("the holder could not renew after all nodes rejoined")
 	}
 	sameState(t, c)
 }

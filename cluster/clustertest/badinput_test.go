@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestBadInput sends every row of the specification's table to a real node, and
-// to one that does not lead: it must not make a difference.
+// TestBadInput sends every row of the specification's bad-input table to a leader and to a non-leader.
+// Both must respond the same way.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
 	one := Start(t, 1)
@@ -54,7 +54,7 @@ func TestBadInput(t *testing.T) {
 						t.Fatalf("after the refusal: %v", r)
 					}
 				default:
-					t.Fatalf("what is %q?", row[5])
+					t.Fatalf("unknown outcome %q in the specification", row[5])
 				}
 			})
 		}
@@ -78,9 +78,8 @@ func TestLateHelloEndsTheSession(t *testing.T) {
 	c.Closed(replyWait)
 }
 
-// TestHostileSessions puts many sessions that misbehave in every known way beside
-// good ones. The bad lose their sessions in time and cost the node little; the good
-// notice nothing.
+// TestHostileSessions runs many misbehaving sessions next to well-behaved ones. The former must be
+// closed in time and cost the node little memory. The latter must be unaffected.
 func TestHostileSessions(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1, "--first-frame-timeout", "1s", "--frame-timeout", "1s", "--write-timeout", "1s",
@@ -91,7 +90,7 @@ func TestHostileSessions(t *testing.T) {
 	stop, stopped := make(chan struct{}), make(chan error, 1)
 	good := node.Dial()
 	go func() { stopped <- goodClient(good, stop, &took) }()
-	calm := beside(&took)
+	calm := baselineP99(&took)
 
 	before := node.memory()
 	asks := node.Dial()
@@ -101,10 +100,10 @@ func TestHostileSessions(t *testing.T) {
 	begin := time.Now()
 	var reaped []*Conn
 	silent := (amount{50, 2500, 5000}).now(t)
-	for range silent { // says nothing at all
+	for range silent { // sends nothing
 		reaped = append(reaped, node.Dial())
 	}
-	for range silent { // begins a frame and never ends it
+	for range silent { // sends a partial frame
 		c := node.Dial()
 		c.SendRaw([]byte("A\x00\x05\x00\x00"))
 		reaped = append(reaped, c)
@@ -113,20 +112,20 @@ func TestHostileSessions(t *testing.T) {
 		c.Closed(10 * time.Second)
 	}
 	if took := time.Since(begin); took < time.Second {
-		t.Errorf("silent sessions were ended after %v: a session has 1 s to say something", took)
+		t.Errorf("silent sessions were closed after %v, before the first-frame timeout of 1 s", took)
 	}
 	dribble(t, node)
-	most := deafen(t, node, before)
+	most := runNonReaders(t, node, before)
 	if err := <-asked; err != nil {
 		t.Error(err)
 	}
 	_ = asks.Close()
-	t.Logf("the node took at most %d MiB more", most>>20)
+	t.Logf("the node's memory grew by at most %d MiB", most>>20)
 	if most > 300<<20 {
-		t.Errorf("the node takes %d MiB more", most>>20)
+		t.Errorf("the node's memory grew by %d MiB", most>>20)
 	}
 
-	// A session that has spoken may be silent for as long as it likes.
+	// A session that has sent a frame may stay idle indefinitely.
 	idle := node.Dial()
 	idle.Quiet()
 	Eventually(t, func() error {
@@ -146,9 +145,9 @@ func TestHostileSessions(t *testing.T) {
 		t.Error(err)
 	}
 	busy, worst := took.spread()
-	t.Logf("a good client had its lock and gave it back within %v in 99 of 100 times, before the others came within %v", busy, calm)
+	t.Logf("p99 of a good client's acquire and release: %v, baseline %v", busy, calm)
 	if busy > soon(2*calm) {
-		t.Errorf("a good client took %v, and %v before the others came", busy, calm)
+		t.Errorf("a good client's p99 is %v, baseline %v", busy, calm)
 	}
 	if worst > 5*time.Second {
 		t.Errorf("a good client waited %v for its lock", worst)
@@ -158,8 +157,8 @@ func TestHostileSessions(t *testing.T) {
 	}
 }
 
-// goodClient locks and unlocks until it is told to stop. It may not use t: it runs
-// beside the test.
+// goodClient acquires and releases until stop is closed. It runs in its own goroutine, so it must not
+// use t.
 func goodClient(c *Conn, stop <-chan struct{}, took *samples) error {
 	for n := uint64(1); ; n += 2 {
 		select {
@@ -187,7 +186,7 @@ func goodClient(c *Conn, stop <-chan struct{}, took *samples) error {
 	}
 }
 
-// samples are how long something took each time since they were last looked at.
+// samples holds the latencies recorded since the last call of spread.
 type samples struct {
 	mu  sync.Mutex
 	all []time.Duration
@@ -207,57 +206,57 @@ func (s *samples) spread() (p99, worst time.Duration) {
 	return p99, worst
 }
 
-// beside is how long a good client takes, 99 of 100 times, beside as many processors' worth of work
-// that is none of the node's: all who test here share one machine.
-func beside(took *samples) time.Duration {
-	var cold atomic.Bool
+// baselineP99 returns a good client's p99 latency while unrelated work keeps every CPU busy. That makes
+// the comparison fair, because the test shares its machine with the node.
+func baselineP99(took *samples) time.Duration {
+	var stop atomic.Bool
 	for range runtime.NumCPU() {
 		go func() {
-			for !cold.Load() {
+			for !stop.Load() {
 				continue
 			}
 		}()
 	}
 	At(time.Now().Add(3 * time.Second))
-	cold.Store(true)
+	stop.Store(true)
 	p99, _ := took.spread()
 	return p99
 }
 
-// deafen lets many clients ask and never read, until the node has ended them all. It returns how much
-// memory the node took more than before, at most.
-func deafen(t *testing.T, node *Node, before int) (most int) {
+// runNonReaders starts many clients that send requests and never read, and waits until the node has
+// closed them all. It returns the node's peak memory growth.
+func runNonReaders(t *testing.T, node *Node, before int) (most int) {
 	t.Helper()
-	var deaf sync.WaitGroup
+	var wg sync.WaitGroup
 	var conns []*Conn
 	for range (amount{5, 1000, 1000}).now(t) {
 		c := node.Dial()
-		_ = c.Conn.(*net.TCPConn).SetReadBuffer(4096) // or the kernel would read some megabytes for it
+		_ = c.Conn.(*net.TCPConn).SetReadBuffer(4096) // otherwise the kernel buffers megabytes
 		conns = append(conns, c)
-		deaf.Go(func() { neverReads(t, c) })
+		wg.Go(func() { neverReads(t, c) })
 	}
 	seen := 0
 	Eventually(t, func() error {
 		most = max(most, node.memory()-before)
-		status, err := node.Status() // which may take long beside other tests
+		status, err := node.Status() // can be slow next to other tests
 		if err != nil {
 			return err
 		}
 		n := status.Sessions
-		if seen = max(seen, n); n > 2 || seen <= 2 { // the good one, and the one that asks
+		if seen = max(seen, n); n > 2 || seen <= 2 { // the good client and the pipelining one
 			return fmt.Errorf("%d sessions, and %d at most, beside clients that never read", n, seen)
 		}
 		return nil
 	})
-	for _, c := range conns { // the news may not reach who has no room for it
+	for _, c := range conns { // a client with a full buffer may never see the close
 		_ = c.Close()
 	}
-	deaf.Wait()
+	wg.Wait()
 	return most
 }
 
-// pipelines sends so many requests as fast as they are taken, and reads the answers. It may not
-// use t.
+// pipelines sends the requests as fast as the node accepts them, and reads the replies. It must not use
+// t.
 func pipelines(c *Conn, requests int) error {
 	sent := make(chan error, 1)
 	go func() {
@@ -297,8 +296,8 @@ func garbage(t *testing.T, node *Node) {
 	}
 }
 
-// dribble sends one frame byte by byte, slower than allowed, and expects to be cut
-// off before it is done.
+// dribble sends one frame byte by byte, slower than the frame timeout allows, and expects the session to
+// be closed.
 func dribble(t *testing.T, node *Node) {
 	c, begin := node.Dial(), time.Now()
 	frame, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpAcquire, Lease: 60, Owner: 5, Text: bytes.Repeat([]byte("d"), 40)})
@@ -311,7 +310,7 @@ func dribble(t *testing.T, node *Node) {
 			return
 		}
 	}
-	// The last write may have gone into a socket that nobody reads any more.
+	// The last write may have succeeded although the server had stopped reading.
 	r, err := c.ReadReply(replyWait)
 	if err == nil {
 		t.Fatalf("a frame that took %v was answered: %v", time.Since(begin), r)

@@ -1,5 +1,3 @@
-// Package clustertest runs real holdfast processes for tests: their own disks,
-// their own sockets, killed and paused like any process. DESIGN.md explains it.
 package clustertest
 
 import (
@@ -26,8 +24,7 @@ var plain, withRace, released program
 // releasedCommit is the last release, from which a rolling upgrade must work.
 const releasedCommit = "374427d8381be95de2f14269a743dc56e54b86ba"
 
-// Main runs a package's tests and removes what Binary has built. Call it from
-// TestMain.
+// Main runs a package's tests and then removes the binaries built for them. Call it from TestMain.
 func Main(m *testing.M) int {
 	code := m.Run()
 	for _, p := range []*program{&plain, &withRace, &released} {
@@ -45,7 +42,7 @@ func Binary(t testing.TB) string {
 	return binary(t, false)
 }
 
-// binary is Binary, with the race detector if asked for and if the test has it.
+// binary is Binary, built with the race detector if raced is set and the test itself uses it.
 func binary(t testing.TB, raced bool) string {
 	t.Helper()
 	p, flags := &plain, []string{"-tags", "hashicorpmetrics,faults"}
@@ -90,7 +87,7 @@ func releasedBinary(t testing.TB) string {
 	})
 }
 
-// path returns the program's path. The first call has build write it.
+// path returns the program's path. The first call runs build to create it.
 func (p *program) path(t testing.TB, build func(out string) error) string {
 	t.Helper()
 	p.once.Do(func() {

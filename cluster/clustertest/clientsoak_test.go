@@ -16,14 +16,13 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-var clientSoakFlag = flag.Duration("client-soak", 6*time.Second, "how long TestClientSoak goes on")
+var clientSoakFlag = flag.Duration("client-soak", 6*time.Second, "duration of TestClientSoak")
 
 const longestSoakLease = 3 * time.Second
 
-// TestClientSoak has 64 goroutines use official clients while the cluster and the
-// network come to harm. No two ever believe in the lock of one key at once, by what
-// the client itself tells them, and nothing is left behind: no grant for longer than
-// its lease, no session, no goroutine (see TestMain).
+// TestClientSoak runs 64 goroutines on official clients while node and network faults are injected. No
+// two clients may report a valid lock on one key at the same time. Nothing may leak: no grant beyond its
+// lease, no session and no goroutine (see TestMain).
 func TestClientSoak(t *testing.T) {
 	t.Parallel()
 	s := seed(t)
@@ -57,7 +56,7 @@ func TestClientSoak(t *testing.T) {
 	n.killLeader()
 	n.cutClients()
 	for time.Now().Before(end) {
-		if n.rng.IntN(4) == 0 { // sessions that nothing answers any more, and nothing ends
+		if n.rng.IntN(4) == 0 { // half-open sessions: no replies and no close
 			c.WaitLeader().ClientLink().End(proxy.HalfOpen)
 		}
 		n.any()
@@ -72,10 +71,10 @@ func TestClientSoak(t *testing.T) {
 	t.Logf("%v", soak.kinds)
 	for _, kind := range []string{"held", "lost", client.ErrTimeout.Error(), client.ErrIndeterminate.Error()} {
 		if soak.kinds[kind] == 0 {
-			t.Errorf("never %q: not tested enough", kind)
+			t.Errorf("never %q: insufficient coverage", kind)
 		}
 	}
-	// The bound of a late end is one tick; the rest is for a loaded machine.
+	// A lease may expire one tick late. The rest allows for a loaded machine.
 	Within(t, time.Until(over.Add(longestSoakLease+5*time.Second)), func() error {
 		if l := c.WaitLeader().Locks(""); len(l.Locks) > 0 {
 			return fmt.Errorf("%d grants are left, %v after the last client: %+v", len(l.Locks), time.Since(over), l.Locks[0])
@@ -92,9 +91,9 @@ func TestClientSoak(t *testing.T) {
 	})
 }
 
-// TestOrphanEndsWithNewLeader: the answer to an acquire is lost, and so is the leader
-// that gave it. The caller is told that nobody knows, and the client gives the grant
-// back as soon as there is somebody to give it to.
+// TestOrphanEndsWithNewLeader loses the reply to an acquire, and then the leader that sent it. The
+// caller gets ErrIndeterminate, and the client releases the orphaned grant as soon as there is a new
+// leader.
 func TestOrphanEndsWithNewLeader(t *testing.T) {
 	t.Parallel()
 	c := StartProxied(t, 3)
@@ -104,7 +103,7 @@ func TestOrphanEndsWithNewLeader(t *testing.T) {
 	}
 	defer cl.Close()
 	old := c.WaitLeader()
-	if err := old.ClientProxy().Refuse(true); err != nil { // or it would be given back at once
+	if err := old.ClientProxy().Refuse(true); err != nil { // otherwise the client releases it at once
 		t.Fatal(err)
 	}
 	old.ClientLink().Set(proxy.Faults{Down: proxy.Flow{CutAfter: 1}})
@@ -125,7 +124,7 @@ func TestOrphanEndsWithNewLeader(t *testing.T) {
 	})
 	took := time.Since(begin)
 	t.Logf("gone %v after the election", took)
-	if took > soon(2*time.Second) { // 0.1 s where nothing else needs the processor
+	if took > soon(2*time.Second) { // 0.1 s on an idle machine
 		t.Errorf("gone %v after the election", took)
 	}
 }
@@ -138,7 +137,7 @@ type soak struct {
 	kinds map[string]int // of outcomes
 }
 
-// soakKey has the locks of one key that somebody may believe in.
+// soakKey tracks the locks on one key that a client may consider valid.
 type soakKey struct {
 	name string
 
@@ -152,7 +151,7 @@ func (s *soak) count(kind string) {
 	s.kinds[kind]++
 }
 
-// turn is one acquire and what follows from it.
+// turn runs one acquire, and holds and releases the lock.
 func (s *soak) turn(ctx context.Context, cl *client.Client, rng *rand.Rand) {
 	upTo := func(most time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(most))) }
 	k := s.keys[rng.IntN(len(s.keys))]
@@ -185,7 +184,7 @@ func (s *soak) turn(ctx context.Context, cl *client.Client, rng *rand.Rand) {
 		}
 		pause(ctx, 5*time.Millisecond)
 		if ctx.Err() != nil {
-			return // as a process that ends without a word
+			return // like a process that exits without releasing
 		}
 	}
 	if lock.Err() != nil {
@@ -225,14 +224,14 @@ func (k *soakKey) leave(l *client.Lock) {
 	delete(k.locks, l)
 }
 
-// alone checks that nobody else believes in the key's lock while mine is held.
+// alone checks that no other lock on the key is valid while mine is.
 func (k *soakKey) alone(mine *client.Lock) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for other := range k.locks {
-		// Mine was held before and after the look at the other one, so at that moment.
+		// If mine is valid before and after the check of the other, both were valid at once.
 		if other != mine && mine.Err() == nil && other.Err() == nil && mine.Err() == nil {
-			return fmt.Errorf("%s: tokens %d and %d are believed in at once", k.name, mine.Token(), other.Token())
+			return fmt.Errorf("%s: tokens %d and %d are both considered valid", k.name, mine.Token(), other.Token())
 		}
 	}
 	return nil

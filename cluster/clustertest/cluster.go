@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 )
 
-// Cluster is a set of nodes that are given the same list of peers.
+// Cluster is a set of nodes that share one peer list.
 type Cluster struct {
 	Name  string
 	Nodes []*Node
@@ -20,11 +20,11 @@ type Cluster struct {
 
 	t       testing.TB
 	proxied bool          // see StartProxied
-	cut     map[path]bool // between nodes; by node ids
+	cut     map[path]bool // paths that are cut between nodes
 }
 
-// New prepares a cluster of nodes n1, n2, ... without starting any. At the end of
-// the test every process is gone, and if the test failed its log is shown.
+// New prepares a cluster of nodes n1, n2, ... without starting them. When the test ends, every process
+// is killed, and if the test failed the nodes' logs are printed.
 func New(t testing.TB, size int, flags ...string) *Cluster {
 	t.Helper()
 	return newCluster(t, &Cluster{Flags: flags}, size)
@@ -43,7 +43,7 @@ func newCluster(t testing.TB, c *Cluster, size int) *Cluster {
 	return c
 }
 
-// Start makes a cluster, starts all its nodes and waits until all are ready.
+// Start creates a cluster, starts its nodes and waits until all are ready.
 func Start(t testing.TB, size int, flags ...string) *Cluster {
 	t.Helper()
 	c := New(t, size, flags...)
@@ -52,7 +52,7 @@ func Start(t testing.TB, size int, flags ...string) *Cluster {
 	return c
 }
 
-// assignPorts gives every node three free ports, and returns what holds them.
+// assignPorts gives every node three free ports and returns the listeners that reserve them.
 func (c *Cluster) assignPorts() []net.Listener {
 	c.t.Helper()
 	held, err := reserve(3 * len(c.Nodes))
@@ -68,11 +68,11 @@ func (c *Cluster) assignPorts() []net.Listener {
 	return held
 }
 
-// Start starts all nodes of a cluster that was never started. Where somebody took
-// one of its ports it begins again with others.
+// Start starts all nodes of a cluster that has never run. If another process has taken one of the ports,
+// it retries with new ones.
 func (c *Cluster) Start() {
 	c.t.Helper()
-	c.binary() // may take a while: not while ports are to be kept free
+	c.binary() // the build is slow, so finish it before the ports are released
 	for range 5 {
 		closeAll(c.assignPorts())
 		err := c.startAll()
@@ -89,11 +89,11 @@ func (c *Cluster) Start() {
 			}
 		}
 	}
-	c.t.Fatal("some port was taken each time")
+	c.t.Fatal("start cluster: a port was in use on every attempt")
 }
 
-// binary is the program of the nodes. Those under load have the race detector, with which a start
-// takes four times the work.
+// binary returns the nodes' program. Only proxied clusters, which run under load, get the race detector,
+// because it makes a start four times as expensive.
 func (c *Cluster) binary() string {
 	c.t.Helper()
 	return binary(c.t, c.proxied)
@@ -116,8 +116,8 @@ func (c *Cluster) peers() string {
 	return strings.Join(list, ",")
 }
 
-// For returns the same cluster for a subtest to talk to: what goes wrong is then
-// the subtest's failure. Nodes are started and ended by the cluster itself only.
+// For returns a view of the cluster that reports failures to the subtest t. Start and stop nodes only
+// through the original cluster.
 func (c *Cluster) For(t testing.TB) *Cluster {
 	view := *c
 	view.t, view.Nodes = t, nil
@@ -129,7 +129,7 @@ func (c *Cluster) For(t testing.TB) *Cluster {
 	return &view
 }
 
-// finish ends what still runs, and shows the logs of a test that failed.
+// finish kills the remaining nodes, and prints the logs if the test failed.
 func (c *Cluster) finish() {
 	for _, n := range c.Nodes {
 		if n.running {
@@ -148,7 +148,7 @@ func (c *Cluster) finish() {
 	_, _ = io.WriteString(c.t.Output(), text.String())
 }
 
-// Endpoints are the client addresses of all nodes, as the CLI takes them.
+// Endpoints returns the client addresses of all nodes, in the format of --endpoints.
 func (c *Cluster) Endpoints() string {
 	var list []string
 	for _, n := range c.Nodes {
@@ -172,8 +172,7 @@ func (c *Cluster) cliEnv() []string {
 	return []string{"HOLDFAST_ENDPOINTS=" + c.Endpoints(), "HOLDFAST_ADMIN_ENDPOINTS=" + strings.Join(admins, ",")}
 }
 
-// Leader returns the node that leads now, in the newest term that any node
-// claims; nil if there is none.
+// Leader returns the node that reports being leader in the highest term, or nil if there is none.
 func (c *Cluster) Leader() *Node {
 	var leader *Node
 	var term uint64
@@ -188,26 +187,25 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// WaitLeader waits for a leader among the nodes that run.
+// WaitLeader waits until a running node is the leader.
 func (c *Cluster) WaitLeader() (leader *Node) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
 		if leader = c.Leader(); leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("no leader")
 		}
 		return nil
 	})
 	return leader
 }
 
-// WaitReady waits until every node that runs is ready and all of them name the
-// same leader, to whose client address they would send a client.
+// WaitReady waits until every running node is ready and redirects clients to the same leader.
 func (c *Cluster) WaitReady() (leader *Node) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
 		leader = c.Leader()
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("no leader")
 		}
 		for _, n := range c.Nodes {
 			if !n.Running() {
@@ -228,13 +226,13 @@ func (c *Cluster) WaitReady() (leader *Node) {
 	return leader
 }
 
-// WaitApplied waits until the node has applied all that the leader has.
+// WaitApplied waits until the node has applied every entry that the leader has applied.
 func (c *Cluster) WaitApplied(n *Node) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
 		leader := c.Leader()
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("no leader")
 		}
 		want, err := leader.Status()
 		if err != nil {
@@ -248,14 +246,13 @@ func (c *Cluster) WaitApplied(n *Node) {
 	})
 }
 
-// WaitVoters waits until the leader's configuration has exactly these voters, as
-// "n1 n2 n3".
+// WaitVoters waits until the leader's configuration has exactly these voters, such as "n1 n2 n3".
 func (c *Cluster) WaitVoters(want string) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
 		leader := c.Leader()
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("no leader")
 		}
 		s, err := leader.Status()
 		if got := voters(s); err == nil && got != want {
@@ -265,7 +262,7 @@ func (c *Cluster) WaitVoters(want string) {
 	})
 }
 
-// Others are the nodes besides the given one.
+// Others returns all nodes except the given one.
 func (c *Cluster) Others(not *Node) (others []*Node) {
 	for _, n := range c.Nodes {
 		if n != not {
@@ -275,7 +272,7 @@ func (c *Cluster) Others(not *Node) (others []*Node) {
 	return others
 }
 
-// status is Status for where a node must answer.
+// status is Status, but fails the test if the node does not respond.
 func (n *Node) status() admin.Status {
 	n.t.Helper()
 	s, err := n.Status()

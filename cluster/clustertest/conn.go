@@ -14,24 +14,24 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Conn is one session spoken by hand: raw frames over a real socket. It belongs to
-// one goroutine.
+// Conn is a client session that sends and receives raw protocol frames. It is not safe for concurrent
+// use.
 type Conn struct {
 	net.Conn
 	t testing.TB
 	r *wire.ReplyReader
 }
 
-// Reply is a reply whose text may be kept.
+// Reply is a wire.Reply whose text remains valid after the next read.
 type Reply struct {
 	wire.Reply
 	Text string
 }
 
-// String writes what counts of a reply, as tests compare it.
+// String returns the op and the owner, which is what tests compare.
 func (r Reply) String() string { return fmt.Sprintf("%c %d", r.Op, r.Owner) }
 
-// replyWait is how long a reply may take that needs no waiting.
+// replyWait is the timeout for a reply that should be immediate.
 const replyWait = 10 * time.Second
 
 // Dial opens a session.
@@ -53,10 +53,10 @@ func dial(t testing.TB, addr string) (*Conn, error) {
 	return &Conn{Conn: nc, t: t, r: wire.NewReplyReader(nc)}, nil
 }
 
-// NewOwner returns a number no other acquire has.
+// NewOwner returns a unique owner number.
 func NewOwner() uint64 { return rand.Uint64() }
 
-// Send writes requests in one go.
+// Send writes the requests in one write.
 func (c *Conn) Send(reqs ...wire.Request) {
 	c.t.Helper()
 	var raw []byte
@@ -69,7 +69,7 @@ func (c *Conn) Send(reqs ...wire.Request) {
 	c.SendRaw(raw)
 }
 
-// SendRaw writes bytes as they are.
+// SendRaw writes raw bytes.
 func (c *Conn) SendRaw(raw []byte) {
 	c.t.Helper()
 	if _, err := c.Write(raw); err != nil {
@@ -88,13 +88,13 @@ func (c *Conn) ReadReply(wait time.Duration) (Reply, error) {
 	return r, err
 }
 
-// Next reads the next reply; it must come soon.
+// Next reads the next reply, which must be immediate.
 func (c *Conn) Next() Reply {
 	c.t.Helper()
 	return c.Await(replyWait)
 }
 
-// Await reads the next reply; it must come within the given time.
+// Await reads the next reply, which must arrive within wait.
 func (c *Conn) Await(wait time.Duration) Reply {
 	c.t.Helper()
 	r, err := c.ReadReply(wait)
@@ -114,8 +114,7 @@ func (c *Conn) Expect(op wire.Op, owner uint64) Reply {
 	return r
 }
 
-// Quiet proves that nothing was sent to this session, by a ping whose pong must be
-// the next frame.
+// Quiet checks that no reply is pending: it sends a ping and requires the pong to be the next frame.
 func (c *Conn) Quiet() {
 	c.t.Helper()
 	owner := NewOwner()
@@ -123,11 +122,11 @@ func (c *Conn) Quiet() {
 	c.Expect(wire.OpPong, owner)
 }
 
-// Vanish makes the session look like one of a machine that has lost its power: the kernel drops what arrives
-// before it looks at it, so that nothing is acknowledged.
+// Vanish simulates a client machine that has lost power. A socket filter drops every incoming packet, so
+// none is acknowledged.
 func (c *Conn) Vanish() {
 	c.t.Helper()
-	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K} // let through 0 bytes of each packet
+	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K} // accept 0 bytes of each packet
 	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
 	if err == nil {
 		if failed := raw.Control(func(fd uintptr) {
@@ -141,7 +140,7 @@ func (c *Conn) Vanish() {
 	}
 }
 
-// Closed waits for the server to end the session; no reply may come before.
+// Closed waits for the server to close the session without sending a reply first.
 func (c *Conn) Closed(wait time.Duration) {
 	c.t.Helper()
 	r, err := c.ReadReply(wait)
@@ -176,20 +175,20 @@ func (c *Conn) Lock(key string, lease uint8) uint64 {
 	return r.Token
 }
 
-// Queue sends an acquire that has to wait, and returns its owner when it is in the
-// queue as the given number of waiters.
+// Queue sends an acquire that must wait, checks that the key then has the given number of waiters, and
+// returns the acquire's owner.
 func (c *Conn) Queue(key string, wait, lease uint8, waiters uint32) uint64 {
 	c.t.Helper()
 	owner := NewOwner()
 	c.Send(wire.Request{Op: wire.OpAcquire, Wait: wait, Lease: lease, Owner: owner, Text: []byte(key)})
 	if s := c.Query(key); s.Waiters != waiters {
-		c.t.Fatalf("%d wait for %q, want %d", s.Waiters, key, waiters)
+		c.t.Fatalf("%d waiters for %q, want %d", s.Waiters, key, waiters)
 	}
 	return owner
 }
 
-// Query asks who holds a key. Requests are taken up in order, so what this session
-// sent before has been.
+// Query returns the state of a key. The server handles requests in order, so the reply reflects
+// everything that this session sent before.
 func (c *Conn) Query(key string) Reply {
 	c.t.Helper()
 	r := c.Ask(wire.Request{Op: wire.OpQuery, Text: []byte(key)})
@@ -199,7 +198,7 @@ func (c *Conn) Query(key string) Reply {
 	return r
 }
 
-// Release gives back a grant and returns the reply's op.
+// Release releases a grant and returns the reply's op.
 func (c *Conn) Release(key string, token uint64) wire.Op {
 	c.t.Helper()
 	return c.Ask(wire.Request{Op: wire.OpRelease, Token: token, Text: []byte(key)}).Op
@@ -211,19 +210,19 @@ func (c *Conn) Keep(key string, token uint64, lease uint8) wire.Op {
 	return c.Ask(wire.Request{Op: wire.OpKeep, Token: token, Lease: lease, Text: []byte(key)}).Op
 }
 
-// errMoved: the node does not lead.
+// errMoved means that the node is not the leader.
 var errMoved = errors.New("moved")
 
-// Ask sends a request to whoever leads, until it is answered by something else
-// than Moved. A session that ends without a reply is tried again too, so an
-// acquire may here be executed twice: use it for what a repetition does not harm.
+// Ask sends a request to the current leader, and retries until the reply is not Moved. It also retries
+// when the session ends without a reply, so an acquire may be executed twice. Use it only where that is
+// harmless.
 func (c *Cluster) Ask(req wire.Request) (reply Reply) {
 	c.t.Helper()
 	req.Owner = NewOwner()
 	Eventually(c.t, func() (err error) {
 		leader := c.Leader()
 		if leader == nil {
-			return errors.New("nobody leads")
+			return errors.New("no leader")
 		}
 		reply, err = askOnce(c.t, leader.Client, req)
 		return err
@@ -254,15 +253,14 @@ func askOnce(t testing.TB, addr string, req wire.Request) (Reply, error) {
 	return r, err
 }
 
-// Query asks whoever leads who holds a key.
+// Query returns the state of a key from the current leader.
 func (c *Cluster) Query(key string) Reply {
 	c.t.Helper()
 	return c.Ask(wire.Request{Op: wire.OpQuery, Text: []byte(key)})
 }
 
-// Obtain acquires a key at whoever leads and returns its token. It queues anew
-// wherever a change of leader sends it; a grant that it loses sight of that way has
-// to run out first.
+// Obtain acquires a key from the current leader and returns its token. It queues again after a leader
+// change. If that loses a grant, Obtain waits for the grant to expire.
 func (c *Cluster) Obtain(key string, lease uint8) uint64 {
 	c.t.Helper()
 	r := c.Ask(wire.Request{Op: wire.OpAcquire, Wait: 60, Lease: lease, Text: []byte(key)})

@@ -16,21 +16,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Disk is a small file system of its own (ext4 on a loop device), for what only a
-// real one can do: be full, hang, fail, and lose what was not synced.
+// Disk is a small ext4 file system on a loop device. Unlike a mock it can really fill up, hang, fail and
+// lose unsynced writes.
 type Disk struct {
 	t            testing.TB
 	image, mount string
 }
 
-// keeper thaws and unmounts a disk when its standard input ends: when the test is over,
-// or when its process is gone, however that came. A disk that stays frozen would hang
-// whoever cleans up the directory.
-const keeper = `cat > /dev/null; fsfreeze -u "$0" 2> /dev/null
+// unmountScript thaws and unmounts a disk when its standard input closes, which happens when the test
+// ends or its process dies. A disk that stayed frozen would hang any process that removes the directory.
+const unmountScript = `cat > /dev/null; fsfreeze -u "$0" 2> /dev/null
 i=0; until umount "$0"; do i=$((i+1)); [ $i -lt 600 ] || exit 1; sleep 0.1; done 2> /dev/null`
 
-// NewDisk makes a disk and mounts it until the end of the test. Where that is not
-// possible (it takes root and a loop device) the test is skipped, and says so.
+// NewDisk creates a disk and mounts it until the end of the test. Without root and a loop device, it
+// skips the test with a message.
 func NewDisk(t testing.TB, megabytes int64) *Disk {
 	t.Helper()
 	dir := t.TempDir()
@@ -40,9 +39,9 @@ func NewDisk(t testing.TB, megabytes int64) *Disk {
 		t.Fatal(err)
 	}
 	if err := runEach([]string{"mkfs.ext4", "-q", "-m", "0", d.image}, []string{"mount", "-o", "loop", d.image, d.mount}); err != nil {
-		t.Skipf("NOT TESTED: a disk that fails needs root and a loop device: %v", err)
+		t.Skipf("NOT TESTED: disk faults need root and a loop device: %v", err)
 	}
-	keep := exec.Command("sh", "-c", keeper, d.mount)
+	keep := exec.Command("sh", "-c", unmountScript, d.mount)
 	keep.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := keep.StdinPipe()
 	if err == nil {
@@ -60,10 +59,10 @@ func NewDisk(t testing.TB, megabytes int64) *Disk {
 	return d
 }
 
-// Path is where a file or directory of this name lies on the disk.
+// Path returns the path of a file or directory on the disk.
 func (d *Disk) Path(name string) string { return filepath.Join(d.mount, name) }
 
-// Fill writes until there is no room, not for a block; Free makes some again.
+// Fill writes files until not one block is free.
 func (d *Disk) Fill() {
 	d.t.Helper()
 	if err := os.Mkdir(d.Path("filler"), 0o755); err != nil {
@@ -82,7 +81,7 @@ func (d *Disk) Fill() {
 		case size == 1:
 			return
 		default:
-			size = 1 // one large file leaves some blocks
+			size = 1 // a large file leaves a few blocks free
 		}
 	}
 }
@@ -100,7 +99,7 @@ type zeroes struct{}
 
 func (zeroes) Read(p []byte) (int, error) { return len(p), nil }
 
-// What linux/fs.h and ext4's ext4.h name FIFREEZE, FITHAW and EXT4_IOC_SHUTDOWN.
+// FIFREEZE and FITHAW from linux/fs.h, and EXT4_IOC_SHUTDOWN from ext4.h.
 const (
 	fiFreeze     = 0xC0045877
 	fiThaw       = 0xC0045878
@@ -119,30 +118,29 @@ func (d *Disk) ioctl(what string, req uint, arg int) {
 	}
 }
 
-// Freeze makes every write hang, until Thaw. A process that writes meanwhile cannot
-// even die: the kernel keeps it, with its sockets, until then.
+// Freeze makes every write hang until Thaw. A process that is blocked in a write cannot even exit: the
+// kernel keeps it, and its sockets, until then.
 func (d *Disk) Freeze() {
 	d.t.Helper()
 	d.ioctl("freeze", fiFreeze, 0)
 }
 
-// Thaw ends what Freeze began.
+// Thaw undoes Freeze.
 func (d *Disk) Thaw() {
 	d.t.Helper()
 	d.ioctl("thaw", fiThaw, 0)
 }
 
-// Break makes everything fail from now on, and forgets what was not synced, as a cut
-// of the power does. The disk is good again after Repair.
+// Break simulates a power failure: it discards unsynced writes and fails all I/O until Repair.
 func (d *Disk) Break() {
 	d.t.Helper()
 	const withoutFlushing = 2
 	d.ioctl("break", ext4Shutdown, withoutFlushing)
 }
 
-// Repair mounts the disk anew. Nothing may use it. What is mounted is a copy of the image: a container that
-// was started meanwhile has all mounts for as long as it lives, and for the same image the kernel would
-// take the broken file system up again.
+// Repair remounts the disk, which must not be in use. It mounts a copy of the image. A process in a
+// mount namespace created meanwhile keeps the old mount alive, and for the same image the kernel would
+// reuse the broken file system.
 func (d *Disk) Repair() {
 	d.t.Helper()
 	d.unmount()
@@ -156,13 +154,13 @@ func (d *Disk) Repair() {
 	}
 }
 
-// unmount waits for the kernel to let go of what a dead process had open.
+// unmount retries until the kernel has closed the files of a dead process.
 func (d *Disk) unmount() {
 	d.t.Helper()
 	Within(d.t, 10*time.Second, func() error { return runEach([]string{"umount", d.mount}) })
 }
 
-// runEach runs commands, up to the first that fails.
+// runEach runs commands in order and stops at the first failure.
 func runEach(cmds ...[]string) error {
 	for _, cmd := range cmds {
 		if out, err := exec.Command(cmd[0], cmd[1:]...).CombinedOutput(); err != nil {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestRepairBesideAContainer: a broken disk comes back with what was synced and nothing else, though a
-// process with mounts of its own, as TestMovedAddresses starts them, has the broken one for as long as it lives.
+// TestRepairBesideAContainer checks that a repaired disk has exactly the synced data, even while a
+// process in its own mount namespace (as in TestMovedAddresses) keeps the broken file system mounted.
 func TestRepairBesideAContainer(t *testing.T) {
 	t.Parallel()
 	disk := NewDisk(t, 16)

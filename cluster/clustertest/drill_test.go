@@ -11,14 +11,14 @@ import (
 	"testing"
 )
 
-// TestDrill holds a drill on a "holdfast dev", as its users do; and one in which the dead node
-// is not started again, which the cluster has to fail.
+// TestDrill runs "holdfast drill" against "holdfast dev". A second drill never restarts the killed node,
+// and must fail.
 func TestDrill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	base := "--base-port=" + strconv.Itoa(reserveRow(t, 30))
 	data := "--data-dir=" + filepath.Join(dir, "data")
-	dev := StartProcess(t, nil, Binary(t), append([]string{"dev", base, data, "--"}, steady...)...)
+	dev := StartProcess(t, nil, Binary(t), append([]string{"dev", base, data, "--"}, steadyTimeouts...)...)
 	Eventually(t, func() error {
 		if dev.Ended() || dev.Out.Has("leads") {
 			return nil
@@ -35,7 +35,7 @@ func TestDrill(t *testing.T) {
 		t.Fatalf("exit code %d\n%s", code, out)
 	}
 	if page, err := os.ReadFile(report); err != nil || !strings.Contains(string(page), "<svg") {
-		t.Errorf("the report has no picture: %v", err)
+		t.Errorf("the report has no chart: %v", err)
 	}
 	if ok := verdict(t, report); !ok {
 		t.Error("the report says that the cluster has failed")
@@ -60,7 +60,7 @@ func verdict(t *testing.T, report string) bool {
 	return v.OK
 }
 
-// reserveRow returns the first of n ports in a row.
+// reserveRow returns the first of n consecutive free ports.
 func reserveRow(t *testing.T, n int) int {
 	t.Helper()
 	for range 100 {

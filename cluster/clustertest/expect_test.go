@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// freeOrHeld says whether a key has the token; 0 is a free key.
+// freeOrHeld returns an error unless the key is held with this token, or is free if token is 0.
 func freeOrHeld(s Reply, token uint64) error {
 	if s.Token != token {
 		return fmt.Errorf("the key has token %d, not %d", s.Token, token)
@@ -14,7 +14,7 @@ func freeOrHeld(s Reply, token uint64) error {
 
 func waiters(s Reply, want int) error {
 	if int(s.Waiters) != want {
-		return fmt.Errorf("%d wait, not %d", s.Waiters, want)
+		return fmt.Errorf("%d waiters, want %d", s.Waiters, want)
 	}
 	return nil
 }

@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestExpiry lets many leases run out at once, each with somebody who waits for the
-// key: the moment at which the waiter is granted is the moment the lease ended.
-// None may end early; how late they are depends on the machine, and is logged.
+// TestExpiry lets many leases expire at once. Each key has a waiter, whose grant shows when the lease
+// ended. No lease may end early. How late they end depends on the machine, and is logged.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	node := Start(t, 1).Nodes[0]
@@ -25,7 +24,7 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// expire has so many leases run out, and returns how late the last of them was.
+// expire lets the given number of leases expire, and returns the worst lateness.
 func expire(t *testing.T, node *Node, round, keys int) (latest time.Duration) {
 	const kept = 3 // every third is renewed once, halfway
 	holder, waiter := node.Dial(), node.Dial()
@@ -41,7 +40,7 @@ func expire(t *testing.T, node *Node, round, keys int) (latest time.Duration) {
 		waits = append(waits, wire.Request{Op: wire.OpAcquire, Wait: 60, Lease: 1, Owner: owner, Text: key(i)})
 	}
 	tokens := make([]uint64, keys)
-	from := make([]time.Time, keys) // no lease begins before it
+	from := make([]time.Time, keys) // lower bound on the start of each lease
 	sent := time.Now()
 	holder.Send(acquires...)
 	for range keys {

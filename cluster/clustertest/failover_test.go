@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestLeaderKilled is the life of one lock through kill -9 of the leader, the
-// return of the dead node and the restart of all three.
+// TestLeaderKilled follows one lock through kill -9 of the leader, that node's return, and a restart of
+// all three nodes.
 func TestLeaderKilled(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -27,13 +27,13 @@ func TestLeaderKilled(t *testing.T) {
 	followersRedirect(t, c, old)
 
 	old.Kill()
-	// The waiter's fate is unknown to it: its session ends without a reply.
+	// The waiter's outcome is indeterminate: its session ends without a reply.
 	waiter.Closed(replyWait)
 
 	leader := c.WaitReady()
 	conn := leader.Dial()
 	if s := conn.Query("job"); s.Token != token || s.Holder != owner || s.Waiters != 0 || s.RemainingMS < 100_000 {
-		t.Fatalf("after the fail-over the lock says %+v, want token %d of %d and an empty queue", s, token, owner)
+		t.Fatalf("after the failover the lock says %+v, want token %d of %d and an empty queue", s, token, owner)
 	}
 	if op := conn.Keep("job", token, 201); op != wire.OpKept {
 		t.Fatalf("keep through the new leader: %c", op)
@@ -74,8 +74,8 @@ func TestLeaderKilled(t *testing.T) {
 	}
 }
 
-// followersRedirect expects every request to be answered by every follower with
-// the leader's address, and the session then to be closed politely.
+// followersRedirect expects every follower to redirect every request to the leader, and then to close
+// the session cleanly.
 func followersRedirect(t *testing.T, c *Cluster, leader *Node) {
 	t.Helper()
 	for _, n := range c.Others(leader) {
@@ -96,8 +96,8 @@ func followersRedirect(t *testing.T, c *Cluster, leader *Node) {
 	}
 }
 
-// TestLeaderStopped: a planned change of leader loses no waiter. Each is told
-// where to go, and the lock is held all the while.
+// TestLeaderStopped checks that a planned leader change redirects every waiter, and that the lock stays
+// held throughout.
 func TestLeaderStopped(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -113,7 +113,7 @@ func TestLeaderStopped(t *testing.T) {
 	leader := c.WaitReady()
 	for i, conn := range conns {
 		r := conn.Expect(wire.OpMoved, owners[i])
-		if r.Text != leader.Client && r.Text != "" { // it does not wait for long to learn who is the next
+		if r.Text != leader.Client && r.Text != "" { // it waits only briefly to learn the new leader
 			t.Fatalf("the waiter is sent to %q, the leader is at %s", r.Text, leader.Client)
 		}
 		moved := leader.Dial()
@@ -132,20 +132,20 @@ func TestLeaderStopped(t *testing.T) {
 	}
 }
 
-// TestFailoversWithinOneLease: leases survive one change of leader after the
-// other, and end in time: never early, and late only by the stated bound.
+// TestFailoversWithinOneLease checks that a lease survives several leader changes, never expires early,
+// and expires late only within the documented bound.
 func TestFailoversWithinOneLease(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3, brisk...)
+	c := Start(t, 3, briskTimeouts...)
 	c.WaitReady()
 	lease := 15 * time.Second
 	for !failoversWithin(t, c, lease) {
-		t.Logf("three fail-overs took longer than %v", lease)
+		t.Logf("three failovers took longer than %v", lease)
 		lease *= 2
 	}
 }
 
-// failoversWithin reports whether the lease was long enough for them.
+// failoversWithin runs three failovers and reports whether they fit into the lease.
 func failoversWithin(t *testing.T, c *Cluster, lease time.Duration) bool {
 	const tickInterval = 500 * time.Millisecond // the default of --tick-interval
 	const busy = 2 * time.Second                // for a loaded machine
@@ -170,11 +170,11 @@ func failoversWithin(t *testing.T, c *Cluster, lease time.Duration) bool {
 			c.WaitReady()
 			return false
 		case s.Token != token:
-			t.Fatalf("after fail-over %d the lock says %+v, want token %d", i+1, s, token)
+			t.Fatalf("after failover %d the lock says %+v, want token %d", i+1, s, token)
 		case rest < lease-time.Since(sent):
-			t.Fatalf("after fail-over %d %v of the lease remain, %v after its start: it would end early", i+1, rest, time.Since(sent))
+			t.Fatalf("after failover %d %v of the lease remain, %v after its start: it would end early", i+1, rest, time.Since(sent))
 		case rest > lease-asked.Sub(granted)+late+busy:
-			t.Fatalf("after fail-over %d %v of the lease remain, %v after its start: more than %v late", i+1, rest, asked.Sub(granted), late)
+			t.Fatalf("after failover %d %v of the lease remain, %v after its start: more than %v late", i+1, rest, asked.Sub(granted), late)
 		}
 		old.Start()
 		c.WaitReady()
@@ -182,9 +182,9 @@ func failoversWithin(t *testing.T, c *Cluster, lease time.Duration) bool {
 	}
 	took := time.Since(sent)
 	if took > lease {
-		return false // nobody asked in time to see the end
+		return false // too late to observe the expiry
 	}
-	At(sent.Add(lease - 10*time.Second)) // who asks waits for 30 s at most
+	At(sent.Add(lease - 10*time.Second)) // Obtain waits for at most 30 s
 	next := c.Obtain(key, 5)
 	ended := time.Now()
 	switch {
@@ -195,12 +195,12 @@ func failoversWithin(t *testing.T, c *Cluster, lease time.Duration) bool {
 	case ended.Sub(granted) > lease+late+busy:
 		t.Fatalf("a lease of %v ended after %v, with a bound of %v for being late", lease, ended.Sub(granted), late)
 	}
-	t.Logf("the lease ended %v late over three fail-overs in %v; the bound was %v", ended.Sub(granted)-lease, took, late)
+	t.Logf("the lease ended %v late over three failovers in %v; the bound was %v", ended.Sub(granted)-lease, took, late)
 	return true
 }
 
-// TestLeaderPaused: a leader that is frozen and thawed takes back nothing early
-// and grants nothing, whatever its sockets hold.
+// TestLeaderPaused checks that a leader that was paused and resumed expires no lease early and grants
+// nothing, whatever is buffered in its sockets.
 func TestLeaderPaused(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -214,7 +214,7 @@ func TestLeaderPaused(t *testing.T) {
 
 	old.Pause()
 	c.WaitReady()
-	// What reaches the frozen leader now waits in its sockets.
+	// These requests stay in the paused leader's socket buffers.
 	late.Send(wire.Request{Op: wire.OpAcquire, Lease: 5, Owner: 7, Text: []byte("free")},
 		wire.Request{Op: wire.OpRelease, Owner: 8, Token: token, Text: []byte("job")})
 	if s := c.Query("job"); s.Token != token || time.Duration(s.RemainingMS)*time.Millisecond < 5*time.Second-time.Since(sent) {
@@ -223,8 +223,8 @@ func TestLeaderPaused(t *testing.T) {
 	taken := c.Obtain("free", 60)
 	old.Continue()
 
-	// Its waiter, and what had waited in its sockets, is not executed there: moved,
-	// or unknown.
+	// The old leader must execute neither its waiter nor the buffered requests. They are redirected, or
+	// their sessions end.
 	for conn, owners := range map[*Conn][]uint64{waiter: {waiterOwner}, late: {7, 8}} {
 		for range owners {
 			r, err := conn.ReadReply(replyWait)
@@ -243,8 +243,8 @@ func TestLeaderPaused(t *testing.T) {
 	}
 }
 
-// TestFrozenNodeReadsRenewalsFirst: after a freeze longer than the lease, a renewal
-// that waited in the socket still finds its lock. The time frozen does not count.
+// TestFrozenNodeReadsRenewalsFirst pauses a node for longer than a lease. A renewal that waited in the
+// socket must still succeed, because the pause does not count against the lease.
 func TestFrozenNodeReadsRenewalsFirst(t *testing.T) {
 	t.Parallel()
 	node := Start(t, 1).Nodes[0]
@@ -264,8 +264,8 @@ func TestFrozenNodeReadsRenewalsFirst(t *testing.T) {
 	waiter.Expect(wire.OpAcquired, owner)
 }
 
-// TestNoQuorum: without a majority nothing is granted, and what waits is told so
-// or cut off; with it the lock is as it was.
+// TestNoQuorum checks that nothing is granted without a quorum, that a pending acquire is redirected or
+// disconnected, and that the lock is unchanged once the quorum is back.
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)

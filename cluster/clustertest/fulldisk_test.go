@@ -8,18 +8,18 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestFullDisk: a leader whose disk is full ends itself with one clear line; the
-// others go on and lose nothing. With room again it comes back.
+// TestFullDisk checks that a leader with a full disk exits with a clear error, that the others continue
+// and lose nothing, and that the node rejoins once there is space.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := NewDisk(t, 80)
-	// The log has some megabytes in reserve. A snapshot has none, and is due soon.
+	// The log has a few megabytes preallocated. A snapshot has none, and is due soon.
 	c := New(t, 3, "--snapshot-interval", "200ms", "--snapshot-threshold", "50")
 	node := c.Nodes[0]
 	node.Dir = disk.Path("n1")
 	c.Start()
 	c.WaitReady()
-	// The node with the small disk shall lead: the others are restarted until it does.
+	// Restart the other nodes until the one with the small disk is the leader.
 	for c.WaitLeader() != node {
 		leader := c.WaitLeader()
 		leader.Stop()
@@ -30,7 +30,7 @@ func TestFullDisk(t *testing.T) {
 	token := conn.Lock("job", 250)
 
 	disk.Fill()
-	// All acquires that are answered are kept.
+	// Every acknowledged grant must survive.
 	type grant struct {
 		key   string
 		token uint64
@@ -54,7 +54,7 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 	if code := node.WaitExit(); code != 70 {
-		t.Errorf("with a full disk the node ended with code %d, want 70", code)
+		t.Errorf("with a full disk the node exited with code %d, want 70", code)
 	}
 	if log := node.Log(); !strings.Contains(log, "no space left on device") {
 		t.Errorf("the node does not say that its disk is full")

@@ -17,12 +17,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// holderVariable makes this test binary a program that holds a lock: "ENDPOINTS KEY".
+// holderVariable, set to "ENDPOINTS KEY", makes the test binary run holder instead of the tests.
 const holderVariable = "CLUSTERTEST_HOLDER"
 
-// holder is that program. It looks at its lock all the time, and writes to its
-// standard output what it would write to a resource: when it looked, on the machine's
-// clock, the token, and whether it believes.
+// holder holds a lock and checks it continuously. For each check it prints what it would write to a
+// resource: the machine's time, the token, and whether it considers the lease valid.
 func holder(args string) error {
 	endpoints, key, _ := strings.Cut(args, " ")
 	cl, err := client.Open(context.Background(), strings.Split(endpoints, ","))
@@ -34,10 +33,10 @@ func holder(args string) error {
 		if err != nil {
 			return err
 		}
-		for believes := true; believes; {
+		for valid := true; valid; {
 			at := machineTime()
-			believes = lock.Err() == nil
-			if _, err := fmt.Println(at, lock.Token(), believes); err != nil {
+			valid = lock.Err() == nil
+			if _, err := fmt.Println(at, lock.Token(), valid); err != nil {
 				return err
 			}
 			<-time.After(5 * time.Millisecond)
@@ -45,7 +44,7 @@ func holder(args string) error {
 	}
 }
 
-// machineTime is the same for all processes.
+// machineTime returns a clock reading that is comparable between processes.
 func machineTime() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
@@ -54,9 +53,9 @@ func machineTime() int64 {
 	return ts.Nano()
 }
 
-// TestHolderFrozen freezes a holder for longer than its lease, while another takes the
-// lock. Its first look afterwards says that the lock is lost; what it had written
-// before and what comes late is turned away by a resource that looks at tokens.
+// TestHolderFrozen pauses a holder for longer than its lease while another client takes the lock. The
+// holder's first check afterwards must report the loss, and a resource that checks tokens must reject
+// its late writes.
 func TestHolderFrozen(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -65,11 +64,11 @@ func TestHolderFrozen(t *testing.T) {
 	proc := StartProcess(t, []string{holderVariable + "=" + node.Client + " job"}, os.Args[0])
 	var resource verify.Resource
 	read := 0
-	// lines are what the holder has written since the last call.
+	// lines returns the holder's output since the last call.
 	type line struct {
-		at       int64
-		token    uint64
-		believes bool
+		at    int64
+		token uint64
+		valid bool
 	}
 	lines := func() (all []line) {
 		text := proc.Out.String()[read:]
@@ -77,7 +76,7 @@ func TestHolderFrozen(t *testing.T) {
 		read += len(text)
 		for s := bufio.NewScanner(strings.NewReader(text)); s.Scan(); {
 			var l line
-			if _, err := fmt.Sscan(s.Text(), &l.at, &l.token, &l.believes); err != nil {
+			if _, err := fmt.Sscan(s.Text(), &l.at, &l.token, &l.valid); err != nil {
 				t.Fatalf("the holder wrote %q: %v", s.Text(), err)
 			}
 			all = append(all, l)
@@ -89,10 +88,10 @@ func TestHolderFrozen(t *testing.T) {
 		Eventually(t, func() error {
 			for _, l := range lines() {
 				held = l.token
-				if !l.believes {
+				if !l.valid {
 					held = 0
 				} else if !resource.Write("job", l.token) {
-					return fmt.Errorf("the holder's write with token %d was turned away", l.token)
+					return fmt.Errorf("the holder's write with token %d was rejected", l.token)
 				}
 			}
 			if held == 0 {
@@ -101,25 +100,25 @@ func TestHolderFrozen(t *testing.T) {
 			return nil
 		})
 		proc.Signal(syscall.SIGSTOP)
-		token := c.Obtain("job", 200) // when the lease is over
+		token := c.Obtain("job", 200) // granted when the lease expires
 		if token <= held || !resource.Write("job", token) {
-			t.Fatalf("token %d after %d, or it was turned away", token, held)
+			t.Fatalf("token %d after %d, or it was rejected", token, held)
 		}
 		thawed := machineTime()
 		proc.Signal(syscall.SIGCONT)
 		Eventually(t, func() error {
 			for _, l := range lines() {
-				if l.believes && resource.Write("job", l.token) {
+				if l.valid && resource.Write("job", l.token) {
 					t.Fatalf("a write with token %d was accepted after one with %d", l.token, token)
 				}
-				if l.believes && l.at > thawed {
-					t.Fatalf("%v after it was thawed the holder still believes in token %d", time.Duration(l.at-thawed), l.token)
+				if l.valid && l.at > thawed {
+					t.Fatalf("%v after it was thawed the holder still considers token %d valid", time.Duration(l.at-thawed), l.token)
 				}
-				if !l.believes {
+				if !l.valid {
 					return nil
 				}
 			}
-			return errors.New("the holder has not looked yet")
+			return errors.New("the holder has not checked its lock yet")
 		})
 		other.Release("job", token)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestCapacity reaches the bounds that the matrix does not: of waiters in all, of
-// sessions, of unanswered requests.
+// TestCapacity reaches the limits that TestMatrix does not: total waiters, sessions, and in-flight
+// requests.
 func TestCapacity(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1, "--max-waiters", "2", "--max-sessions", "6", "--max-inflight-per-session", "8")
@@ -25,17 +25,17 @@ func TestCapacity(t *testing.T) {
 	}
 	conn.Send(wire.Request{Op: wire.OpCancel, Owner: first})
 	conn.Expect(wire.OpTimeout, first)
-	conn.Queue("c", 60, 1, 1) // there is room again
+	conn.Queue("c", 60, 1, 1) // the cancel freed a slot
 
-	// Sessions: what is too many is closed at once, the others go on.
+	// A session over the limit is closed at once. The others are unaffected.
 	for range 4 {
 		node.Dial().Quiet()
 	}
 	node.Dial().Closed(replyWait)
 	conn.Quiet()
 
-	// A session at its bound of unanswered requests is not read, and goes on where it
-	// was when there is room: nothing is lost, nothing is refused.
+	// A session at its in-flight limit gets backpressure: the server stops reading and resumes later. No
+	// request is lost or rejected.
 	var reqs []wire.Request
 	for i := range 200 {
 		reqs = append(reqs, wire.Request{Op: wire.OpQuery, Owner: uint64(i), Text: []byte("a")})
@@ -51,8 +51,8 @@ func TestCapacity(t *testing.T) {
 	}
 }
 
-// TestFramesInPieces sends a conversation full of 0A bytes cut at every byte: the
-// header is binary and is counted, not searched.
+// TestFramesInPieces sends frames full of 0x0A bytes, one byte at a time. The header is binary, so the
+// server must parse it by length and not search it for a newline.
 func TestFramesInPieces(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1).Nodes[0].Dial()
@@ -82,8 +82,7 @@ func TestFramesInPieces(t *testing.T) {
 	}
 }
 
-// TestRebuiltCluster: tokens rise though nothing is left of the cluster that
-// granted the ones before.
+// TestRebuiltCluster checks that tokens keep increasing after the cluster has lost all of its data.
 func TestRebuiltCluster(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -102,7 +101,7 @@ func TestRebuiltCluster(t *testing.T) {
 	}
 }
 
-// TestOperatorsView: what the HTTP side of a real node tells of a lock.
+// TestOperatorsView checks what the admin API of a real node reports about a lock.
 func TestOperatorsView(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)

@@ -7,15 +7,14 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/clustertest/proxy"
 )
 
-// proxies stand before a node; both nil without StartProxied.
+// proxies are in front of a node's ports. Both are nil without StartProxied.
 type proxies struct{ client, peer *proxy.Proxy }
 
-// path is one direction between two nodes, by their ids.
+// path is one direction between two nodes, by node ID.
 type path struct{ from, to string }
 
-// StartProxied is Start with a proxy before every client port and every peer port.
-// The nodes know and name each other by the proxies' addresses; Node.Client is
-// still the node's own, for a test that wants to talk to it past all faults.
+// StartProxied is Start with a proxy in front of every client port and peer port. The nodes advertise
+// the proxies' addresses. Node.Client remains the node's own address, which bypasses all faults.
 func StartProxied(t testing.TB, size int, flags ...string) *Cluster {
 	t.Helper()
 	c := newCluster(t, &Cluster{Flags: flags, proxied: true}, size)
@@ -24,7 +23,7 @@ func StartProxied(t testing.TB, size int, flags ...string) *Cluster {
 	return c
 }
 
-// interpose puts proxies before the addresses the node has now.
+// interpose puts proxies in front of the node's current addresses.
 func (n *Node) interpose() {
 	n.t.Helper()
 	n.closeProxies()
@@ -32,7 +31,7 @@ func (n *Node) interpose() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.via = proxies{client: proxy.New(lns[0], n.Client, nil), peer: proxy.New(lns[1], n.Peer, dialler)}
+	n.via = proxies{client: proxy.New(lns[0], n.Client, nil), peer: proxy.New(lns[1], n.Peer, dialerID)}
 }
 
 func (n *Node) closeProxies() {
@@ -42,7 +41,7 @@ func (n *Node) closeProxies() {
 	}
 }
 
-// Advertised is the client address the node names to others.
+// Advertised returns the client address that the node advertises.
 func (n *Node) Advertised() string {
 	if n.via.client == nil {
 		return n.Client
@@ -57,21 +56,20 @@ func (n *Node) peerAddr() string {
 	return n.via.peer.Addr()
 }
 
-// ClientProxy stands before the node's client port.
+// ClientProxy returns the proxy in front of the node's client port.
 func (n *Node) ClientProxy() *proxy.Proxy { return n.via.client }
 
-// ClientLink is what clients reach the node by.
+// ClientLink returns the link that carries the node's client connections.
 func (n *Node) ClientLink() *proxy.Link { return n.via.client.Link("") }
 
-// CutPath lets nothing of one node reach the other, on connections that either of
-// them made, until HealPaths. What was sent meanwhile arrives then, unless its
-// connection was given up.
+// CutPath blocks traffic from one node to the other until HealPaths, whichever of them dialed the
+// connection. The blocked data is then delivered, unless its connection was closed.
 func (c *Cluster) CutPath(from, to *Node) {
 	c.cut[path{from.ID, to.ID}] = true
 	c.applyPaths(from, to)
 }
 
-// Isolate cuts a node off from all others, in both directions.
+// Isolate partitions a node from all others, in both directions.
 func (c *Cluster) Isolate(n *Node) {
 	for _, other := range c.Nodes {
 		if other.ID != n.ID {
@@ -81,7 +79,7 @@ func (c *Cluster) Isolate(n *Node) {
 	}
 }
 
-// HealPaths ends what CutPath and Isolate did.
+// HealPaths undoes CutPath and Isolate.
 func (c *Cluster) HealPaths() {
 	clear(c.cut)
 	for _, a := range c.Nodes {
@@ -93,18 +91,18 @@ func (c *Cluster) HealPaths() {
 	}
 }
 
-// applyPaths sets the two links between two nodes: each is dialled by one of them
-// and carries both directions.
+// applyPaths configures both links between two nodes. Each node dials one, and each link carries both
+// directions.
 func (c *Cluster) applyPaths(a, b *Node) {
 	ab, ba := c.cut[path{a.ID, b.ID}], c.cut[path{b.ID, a.ID}]
 	b.via.peer.Link(a.ID).Set(proxy.Faults{Up: proxy.Flow{Hold: ab}, Down: proxy.Flow{Hold: ba}})
 	a.via.peer.Link(b.ID).Set(proxy.Faults{Up: proxy.Flow{Hold: ba}, Down: proxy.Flow{Hold: ab}})
 }
 
-// dialler reads in the handshake on a peer port which node dialled. Its layout is
-// in package cluster, handshake.go.
-func dialler(first *bufio.Reader) (string, error) {
-	const clusterName = 7 + 1 + 16 + 8 + 8 // where it begins, with its length
+// dialerID returns the ID of the dialing node from the handshake on a peer port. The layout is defined
+// in cluster/internal/transport/handshake.go.
+func dialerID(first *bufio.Reader) (string, error) {
+	const clusterName = 7 + 1 + 16 + 8 + 8 // offset of its length byte
 	text := func(at int) (string, error) {
 		b, err := first.Peek(at + 1)
 		if err != nil {

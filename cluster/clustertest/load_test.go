@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// load is a running workload and the history it makes.
+// load is a running workload and its history.
 type load struct {
 	t    *testing.T
 	c    *Cluster
@@ -24,11 +24,11 @@ type load struct {
 	stop context.CancelFunc
 	done sync.WaitGroup
 
-	undone time.Duration // when the last harm was
+	undone time.Duration // when the last fault was undone
 }
 
-// startLoad lets many clients use the cluster, through its proxies if it has any.
-// They end with the test at the latest.
+// startLoad runs clients against the cluster, through its proxies if it has any. They stop at the end of
+// the test at the latest.
 func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int) *load {
 	l := &load{t: t, c: c, rec: verify.NewRecorder()}
 	cfg := verify.Workload{
@@ -48,15 +48,15 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int)
 	return l
 }
 
-// healed says that nothing harms the cluster any longer, and waits until it is well.
+// healed records that no fault is active, and waits for the cluster to be ready.
 func (l *load) healed() {
 	l.t.Helper()
 	l.undone = l.rec.Now()
 	l.c.WaitReady()
 }
 
-// calm waits until the cluster is well and grants locks, lets it be so for a moment and
-// returns what the clients have seen.
+// calm waits until the cluster is ready and grants locks, runs for one more second, and returns the
+// history.
 func (l *load) calm() *verify.History {
 	if l.undone == 0 {
 		l.undone = l.rec.Now()
@@ -79,8 +79,8 @@ func (l *load) end() *verify.History {
 	return l.rec.History()
 }
 
-// fault records that something is done to a node, until the returned function is
-// called. Whether it took leadership from somebody is found out by then.
+// fault records a fault that lasts until the returned function is called. That function also determines
+// whether the fault caused a failover.
 func (l *load) fault(kind string, n *Node, stalls bool) (over func()) {
 	l.t.Helper()
 	f := verify.Fault{Kind: kind, From: l.rec.Now(), Stalls: stalls}
@@ -91,22 +91,22 @@ func (l *load) fault(kind string, n *Node, stalls bool) (over func()) {
 	return func() {
 		f.To, f.FailOver = l.rec.Now(), l.term() > term
 		l.rec.AddFault(f)
-		l.t.Logf("%6.2fs to %6.2fs: %s %s, fail-over: %v", f.From.Seconds(), f.To.Seconds(), f.Kind, f.Node, f.FailOver)
+		l.t.Logf("%6.2fs to %6.2fs: %s %s, failover: %v", f.From.Seconds(), f.To.Seconds(), f.Kind, f.Node, f.FailOver)
 	}
 }
 
 func (l *load) term() uint64 { return l.c.WaitLeader().status().Term }
 
-// lateness is the bound that the README and DESIGN.md state: one tick interval. The
-// slack is for machines on which a dozen processes share two cores.
+// lateness is the documented bound on a late expiry: one tick interval. The slack is for machines on
+// which a dozen processes share two cores.
 var lateness = verify.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second}
 
-// judge makes every check on what was recorded. A history with violations is kept.
-func (l *load) judge(h *verify.History) verify.Coverage {
+// verify runs every check on the history, and saves it if there are violations.
+func (l *load) verify(h *verify.History) verify.Coverage {
 	l.t.Helper()
 	c := verify.Cover(h)
 	worst, looked, _ := verify.Late(h, lateness)
-	l.t.Logf("%+v; %d ends of leases looked at, at worst %v late", c, looked, worst)
+	l.t.Logf("%+v; %d lease expiries checked, at worst %v late", c, looked, worst)
 	found := verify.All(h, verify.Options{Lateness: lateness, Stopped: l.undone, Recover: soon(5 * time.Second), Limit: time.Minute})
 	if len(found) == 0 {
 		return c
@@ -118,13 +118,13 @@ func (l *load) judge(h *verify.History) verify.Coverage {
 		}
 		l.t.Error(v)
 	}
-	l.keep(h, found)
+	l.save(h, found)
 	return c
 }
 
-// keep writes the history, and pictures of keys without an order, to the test's
-// artifacts (go test -artifacts keeps them).
-func (l *load) keep(h *verify.History, found []verify.Violation) {
+// save writes the history, and a visualization of each non-linearizable key, to the test's artifact
+// directory. go test -artifacts preserves it.
+func (l *load) save(h *verify.History, found []verify.Violation) {
 	dir := l.t.ArtifactDir()
 	raw, err := json.Marshal(h)
 	if err == nil {
@@ -139,11 +139,11 @@ func (l *load) keep(h *verify.History, found []verify.Violation) {
 			err = errors.Join(verify.Visualize(h, v.Key, 10*time.Second, page), page.Close())
 		}
 	}
-	l.t.Logf("history and pictures in %s (error: %v)", dir, err)
+	l.t.Logf("history and visualizations in %s (error: %v)", dir, err)
 }
 
-// executed stops a node and returns what its log says was done, from the beginning on. ok says
-// that it reaches back to there.
+// executed stops a node and returns the operations in its log. ok reports whether the log is complete,
+// from index 1.
 func executed(t *testing.T, n *Node) (all []verify.Done, ok bool) {
 	t.Helper()
 	n.Stop()
@@ -166,11 +166,11 @@ func executed(t *testing.T, n *Node) (all []verify.Done, ok bool) {
 	return all, d.First == 1
 }
 
-// sameState waits until all nodes have applied the same entries, and compares what
-// they made of them. There must be something to compare.
+// sameState waits until all nodes have applied the same entries, and compares their state. It takes some
+// locks first, so that the state is not empty.
 func sameState(t *testing.T, c *Cluster) {
 	t.Helper()
-	for range 5 { // keys that nobody had: it may be asked again of the same cluster
+	for range 5 { // fresh keys, because it may be called twice on one cluster
 		c.Obtain(fmt.Sprint("state", NewOwner()), 200)
 	}
 	var all []admin.Digest

@@ -15,15 +15,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// command is one "holdfast lock" with a shell script under it. The script finds
-// files of its own in its working directory, $DIR.
+// command is a "holdfast lock" that runs a shell script. The script keeps its files in $DIR.
 type command struct {
 	*Process
 	t   *testing.T
 	dir string
 }
 
-// lockCommand starts it and does not wait.
+// lockCommand starts a command without waiting for it.
 func lockCommand(t *testing.T, c *Cluster, key, script string, flags ...string) *command {
 	t.Helper()
 	dir := t.TempDir()
@@ -65,8 +64,7 @@ func (c *command) pid(name string) int {
 	return pid
 }
 
-// gone waits until a process has ended. One that is dead and not collected yet
-// counts as ended.
+// gone waits until a process has exited. A zombie counts as exited.
 func gone(t *testing.T, pid int) {
 	t.Helper()
 	Eventually(t, func() error {
@@ -81,8 +79,7 @@ func gone(t *testing.T, pid int) {
 	})
 }
 
-// untilStopped is a script that runs until the file "stop" exists and then ends
-// with code 7.
+// untilStopped is a script that runs until the file "stop" exists and then exits with code 7.
 const untilStopped = `echo "$HOLDFAST_TOKEN" >$DIR/token
 while [ ! -e $DIR/stop ]; do sleep 0.05; done
 exit 7`
@@ -134,7 +131,7 @@ func lockHolds(t *testing.T, c *Cluster, conn *Conn) {
 	}
 }
 
-// steal ends the command's grant behind its back, by its exact token.
+// steal releases the command's grant by its token, without the command's knowledge.
 func steal(t *testing.T, cmd *command, conn *Conn, key string) {
 	t.Helper()
 	token, err := strconv.ParseUint(cmd.file("token"), 10, 64)
@@ -175,7 +172,7 @@ while :; do sleep 0.05; done`, "--lease", "3s", "--kill-after", "300ms")
 }
 
 func lockLostQuietly(t *testing.T, c *Cluster, conn *Conn) {
-	// The command ends by itself, with success, before anybody could have noticed.
+	// The command exits successfully before a renewal could detect the loss.
 	cmd := lockCommand(t, c, "quietly", `echo "$HOLDFAST_TOKEN" >$DIR/token
 while [ ! -e $DIR/stop ]; do sleep 0.01; done
 exit 0`, "--lease", "60s")
@@ -187,7 +184,7 @@ exit 0`, "--lease", "60s")
 }
 
 func lockHangup(t *testing.T, c *Cluster, conn *Conn) {
-	if signal.Ignored(syscall.SIGHUP) { // under nohup, and then by the command too: caught is as good as never ignored
+	if signal.Ignored(syscall.SIGHUP) { // under nohup the command would inherit SIG_IGN; a caught signal is reset on exec
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	cmd := lockCommand(t, c, "hangup", `trap 'echo yes >$DIR/hup; exit 9' HUP

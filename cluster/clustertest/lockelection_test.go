@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// TestLockCommandSurvivesElection: an election is no reason to end a command whose
-// lock is still held (Consul 1162).
+// TestLockCommandSurvivesElection checks that an election does not stop a command whose lock is still
+// held (Consul 1162).
 func TestLockCommandSurvivesElection(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3, brisk...)
+	c := Start(t, 3, briskTimeouts...)
 	cmd := lockCommand(t, c, "job", untilStopped, "--lease", "12s")
 	token := cmd.file("token")
 	for range 2 {
@@ -21,7 +21,7 @@ func TestLockCommandSurvivesElection(t *testing.T) {
 		if s := c.Query("job"); fmt.Sprint(s.Token) != token {
 			t.Fatalf("after the election the lock of token %s says %+v", token, s)
 		}
-		// It is renewed at the new leader.
+		// The lock is renewed at the new leader.
 		low := c.Query("job").RemainingMS
 		Eventually(t, func() error {
 			s := c.Query("job")
@@ -46,11 +46,11 @@ func TestLockCommandSurvivesElection(t *testing.T) {
 	}
 }
 
-// TestLockCommandClusterGone: without a cluster the command goes on while the lease
-// surely protects it, and is over before it does not (Consul 9788).
+// TestLockCommandClusterGone checks that without a cluster the command keeps running while its lease is
+// certainly valid, and is stopped before the lease expires (Consul 9788).
 func TestLockCommandClusterGone(t *testing.T) {
 	t.Parallel()
-	const lease = 12 * time.Second // a machine may stand still for a second or two
+	const lease = 12 * time.Second // the machine may stall for a second or two
 	c := Start(t, 3)
 	polite := lockCommand(t, c, "polite", `trap 'date +%s%N >$DIR/term; exit 0' TERM
 echo $$ >$DIR/shell
@@ -79,15 +79,15 @@ while :; do sleep 0.02; done`, "--lease", lease.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The last renewal was at most a third of the lease before the end, so there was
-	// at least half of it left to ride out.
+	// The last renewal was at most a third of the lease before the cluster died, so at least half of the
+	// lease was left.
 	if lasted := time.Unix(0, at).Sub(dead); lasted < lease/4 {
 		t.Errorf("the command got SIGTERM %v after the cluster was gone: too soon with a lease of %v", lasted, lease)
 	}
 }
 
-// TestWaitingCommandMoves: a command that waits in the queue of a leader which hands
-// over goes to the next, and gets the lock there.
+// TestWaitingCommandMoves checks that a queued command follows a leadership transfer and gets the lock
+// from the new leader.
 func TestWaitingCommandMoves(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -106,8 +106,7 @@ func TestWaitingCommandMoves(t *testing.T) {
 	if s.Token <= token || !cmd.Out.Has(`"`+fmt.Sprint(s.Token)+`"`) {
 		t.Fatalf("the key says %+v, the command printed %s", s, cmd.Out)
 	}
-	// The other way: kill -9 of the leader leaves it unknown whether the waiter was
-	// granted, and it says so.
+	// After kill -9 of the leader, the waiter cannot know whether it was granted, and reports that.
 	cmd = c.CLI("acquire", "job", "--wait", "60s")
 	Eventually(t, func() error { return waiters(conn.Query("job"), 1) })
 	c.WaitLeader().Kill()

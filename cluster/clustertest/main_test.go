@@ -15,8 +15,8 @@ func TestMain(m *testing.M) {
 	}
 	code := Main(m)
 	if code == 0 {
-		// TestEntryOfNewerVersion has a node end in this process. Who waits for an entry then is
-		// never told.
+		// TestEntryOfNewerVersion makes a node fail-stop in this process. A goroutine that waits for one
+		// of its entries then blocks forever.
 		if err := goleak.Find(goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error")); err != nil {
 			println(err.Error())
 			code = 1

@@ -31,8 +31,7 @@ func acquireFree(wait uint8) func(*cell) {
 	}
 }
 
-// acquireQueues expects one acquire to be granted in its turn and another, behind
-// it, to be answered when its wait is over.
+// acquireQueues expects one acquire to be granted in its turn, and another behind it to time out.
 func acquireQueues(x *cell) {
 	owner := x.c.Queue(x.key, 60, 30, uint32(len(x.waiting)+1))
 	if len(x.waiting)+1 < maxWaitersPerKey {
@@ -52,8 +51,8 @@ func acquireQueues(x *cell) {
 	x.handedOver()
 }
 
-// acquireServerFull: what would need room in the table is refused. A key that is
-// held needs none: it is handed over in the place it has.
+// acquireServerFull expects an acquire that needs a new table slot to be rejected. A held key needs
+// none, because a lock handoff reuses the slot.
 func acquireServerFull(wait uint8) func(*cell) {
 	return func(x *cell) {
 		x.answered(x.acquire(wait, 0, x.key+"/free"), wire.OpBusy)
@@ -68,7 +67,7 @@ func acquireServerFull(wait uint8) func(*cell) {
 	}
 }
 
-// acquireAgainFree: the owner's first grant is over; the same owner gets a new one.
+// acquireAgainFree expects an owner whose first grant has ended to get a new one.
 func acquireAgainFree(x *cell) {
 	owner := NewOwner()
 	x.c.Send(x.acquire(0, owner, x.key))
@@ -77,7 +76,8 @@ func acquireAgainFree(x *cell) {
 	x.granted(x.c, owner)
 }
 
-// acquireAgain: the holder's own owner neither gets its token again nor renews.
+// acquireAgain expects an acquire with the holder's owner to neither return the token nor renew the
+// lease.
 func acquireAgain(x *cell) {
 	before := x.c.Query(x.key).RemainingMS
 	req := x.acquire(0, x.owner, x.key)
@@ -106,7 +106,7 @@ func releaseExact(x *cell) {
 		x.Fatalf("release: %c", op)
 	}
 	if len(x.waiting) > 0 {
-		// In the same commit: at no time was the key free.
+		// The handoff is in the same commit, so the key was never free.
 		if s := x.c.Query(x.key); s.Holder != x.waiting[0].owner {
 			x.Fatalf("right after the release the key says %+v", s)
 		}
@@ -139,7 +139,7 @@ func cancelQueued(x *cell) {
 		return
 	}
 	owner := x.c.Queue(x.key, 60, 30, uint32(len(x.waiting)+1))
-	// Another session's cancel of the same number is none of its business.
+	// A cancel with the same owner from another session has no effect.
 	x.holder.Send(wire.Request{Op: wire.OpCancel, Owner: owner})
 	x.holder.Quiet()
 	x.c.Quiet()
@@ -149,9 +149,8 @@ func cancelQueued(x *cell) {
 	x.c.Quiet()
 }
 
-// cancelQueuedServerFull: what queued before the server became full is still
-// cancelled as always. The state's fixture has filled it already, so one place is
-// made and filled again.
+// cancelQueuedServerFull expects that an acquire queued before the server filled up can still be
+// cancelled. The fixture has already filled the server, so one slot is freed and refilled.
 func cancelQueuedServerFull(x *cell) {
 	place := x.key + "/0"
 	token := x.c.Query(place).Token
@@ -174,7 +173,7 @@ func cancelNothing(x *cell) {
 	if x.state == follower {
 		op = wire.OpMoved
 	}
-	x.c.Expect(op, owner) // the first reply there is
+	x.c.Expect(op, owner) // the cancels must not have been answered
 	x.untouched()
 }
 

@@ -4,7 +4,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// expectation is what one cell of the specification says and how it is checked.
+// expectation is the text of one cell of the specification and its check.
 type expectation struct {
 	says  string
 	check func(*cell)

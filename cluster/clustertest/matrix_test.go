@@ -20,7 +20,7 @@ const (
 
 var states = []string{free, held, queued, queueFull, serverFull, follower}
 
-// Bounds of the node under test, small enough to be reached.
+// Limits of the node under test, small enough to be reached.
 const (
 	maxWaitersPerKey = 2
 	maxGrants        = 6
@@ -35,9 +35,9 @@ type cell struct {
 	token   uint64 // of its grant
 	owner   uint64 // of its acquire
 	lease   uint8
-	sent    time.Time // right before that
+	sent    time.Time // just before the acquire was sent
 	waiting []waiter
-	c       *Conn // the session that sends the request; nothing was sent on it
+	c       *Conn // the unused session that sends the request
 }
 
 // waiter is a queued acquire and its session.
@@ -48,8 +48,8 @@ type waiter struct {
 
 const otherToken = 1 // below any token that was ever granted
 
-// newCell brings a key of its own into the state. In "server full" the key is
-// held and the rest of the table is full of others.
+// newCell puts a fresh key into the given state. For "server full" the key is held and other keys fill
+// the table.
 func newCell(t *testing.T, leads, forming *Node, state string, lease uint8) *cell {
 	x := &cell{T: t, state: state, key: "matrix/" + t.Name(), lease: lease}
 	if state == follower {
@@ -121,7 +121,7 @@ func (x *cell) granted(c *Conn, owner uint64) {
 	}
 }
 
-// untouched expects that the holder's grant and the queue are as they were.
+// untouched expects the holder's grant and the queue to be unchanged.
 func (x *cell) untouched() {
 	x.Helper()
 	if x.state == follower {
@@ -149,8 +149,8 @@ func (x *cell) answered(req wire.Request, op wire.Op) Reply {
 	return r
 }
 
-// handedOver expects that the queue is granted the key one after the other, in
-// order, each once the one before it has released.
+// handedOver expects the waiters to be granted the key in order, each after the previous one has
+// released it.
 func (x *cell) handedOver() {
 	x.Helper()
 	for len(x.waiting) > 0 {
@@ -166,7 +166,7 @@ func (x *cell) handedOver() {
 func TestMatrix(t *testing.T) {
 	t.Parallel()
 	one := Start(t, 1, "--max-waiters-per-key", fmt.Sprint(maxWaitersPerKey), "--max-grants", fmt.Sprint(maxGrants))
-	// A node of three of which the others never come: it does not lead.
+	// One node of three, whose peers never start, is never the leader.
 	three := New(t, 3)
 	three.Nodes[0].Start()
 
@@ -191,7 +191,7 @@ func TestMatrix(t *testing.T) {
 				continue
 			}
 			if broken >= 5 {
-				t.Fatal("five cells fail; the rest is not tried")
+				t.Fatal("five cells fail; skipping the rest")
 			}
 			ok := t.Run(row[0]+"/"+state, func(t *testing.T) {
 				lease := uint8(30)

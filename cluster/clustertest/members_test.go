@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// operate runs a command for operators, which must succeed. It may be refused while a node
-// stands still for a second: then it does not answer when the leader asks who is there.
+// operate runs an operator command, which must succeed. It retries if the command was refused because a
+// briefly stalled node did not respond to the leader's probe.
 func (c *Cluster) operate(args ...string) (out string) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
@@ -34,14 +34,13 @@ func (c *Cluster) operate(args ...string) (out string) {
 	return out
 }
 
-// TestMembersComeAndGo replaces members under load, some while the network is cut, and
-// checks all that clients saw. A removed node that comes back with all its data must
-// not move a thing.
+// TestMembersComeAndGo replaces members under load, some during a partition, and verifies the history. A
+// removed node that returns with its data must not disrupt the cluster.
 func TestMembersComeAndGo(t *testing.T) {
 	t.Parallel()
 	s := seed(t)
 	c := StartProxied(t, 3)
-	const most = 10 // in one history, which has to stay short enough to be judged
+	const most = 10 // per history, to keep the linearizability check fast
 	for left := (amount{most, 50, 200}).rounds(t); left > 0; left -= most {
 		churn(t, c, s, min(left, most))
 		s++
@@ -54,25 +53,25 @@ func churn(t *testing.T, c *Cluster, seed uint64, replacements int) {
 	for i := range replacements {
 		node := c.Nodes[rng.IntN(len(c.Nodes))]
 		if i == 1 {
-			node = c.WaitLeader() // some fail-over there must be
+			node = c.WaitLeader() // guarantees a failover
 		}
 		if i%3 == 0 {
-			l.ghost(node, i == 0)
+			l.removePartitioned(node, i == 0)
 		} else {
 			l.newDisk(node, rng.IntN(2) == 0)
 		}
 	}
 	h := l.calm()
-	cover := l.judge(h)
+	cover := l.verify(h)
 	if cover.FailOvers == 0 && replacements > 1 {
-		t.Errorf("not tested enough: %+v", cover)
+		t.Errorf("insufficient coverage: %+v", cover)
 	}
 	sameState(t, c)
 }
 
-// ghost removes a node while it is cut off, so that it does not learn of it, and lets
-// it back to the others.
-func (l *load) ghost(node *Node, told bool) {
+// removePartitioned removes a node while it is partitioned, so that it does not learn of its removal,
+// and then heals the partition.
+func (l *load) removePartitioned(node *Node, told bool) {
 	l.t.Helper()
 	over := l.fault("remove while cut off", node, false)
 	l.c.Isolate(node)
@@ -89,7 +88,7 @@ func (l *load) ghost(node *Node, told bool) {
 	} else {
 		At(time.Now().Add(2 * time.Second)) // more than its election timeout
 	}
-	if now := node.status().Term; now > term { // only who campaigns raises its own
+	if now := node.status().Term; now > term { // only a candidate raises its own term
 		l.t.Errorf("%s, which was removed, has moved its term from %d to %d", node.ID, term, now)
 	}
 	l.c.operate("member", "add", node.ID, node.peerAddr())
@@ -97,8 +96,8 @@ func (l *load) ghost(node *Node, told bool) {
 	over()
 }
 
-// newDisk replaces a node by one with an empty disk, which may be cut off while it
-// catches up.
+// newDisk replaces a node with one that has an empty disk, and optionally partitions it while it catches
+// up.
 func (l *load) newDisk(node *Node, cut bool) {
 	l.t.Helper()
 	over := l.fault("lose the disk", node, false)
@@ -115,15 +114,15 @@ func (l *load) newDisk(node *Node, cut bool) {
 	l.c.WaitVoters("n1 n2 n3")
 	l.c.WaitReady()
 	if node.status().Incarnation == was {
-		l.t.Errorf("%s is the server that it was", node.ID)
+		l.t.Errorf("%s kept its incarnation", node.ID)
 	}
 	over()
 }
 
-// TestRollingRestart stops and starts each node in turn under load. No acquire may fail
-// but by its own wait, and each node may cost one change of leader at most.
+// TestRollingRestart restarts each node in turn under load. No acquire may fail, and only the leader's
+// restart may cause a leader change.
 func TestRollingRestart(t *testing.T) {
-	// No stop waits for these timeouts, and an election for lack of a heartbeat would count.
+	// A clean stop does not wait for these timeouts, and a spurious election would count as a change.
 	c := Start(t, 3, timeouts("5s")...)
 	cl, err := client.Open(t.Context(), strings.Split(c.Endpoints(), ","))
 	if err != nil {
@@ -140,7 +139,7 @@ func TestRollingRestart(t *testing.T) {
 	for i := range 12 {
 		key := fmt.Sprint("own", i)
 		if i%2 == 0 {
-			key = "shared" // there is always a queue to be moved
+			key = "shared" // so that there is always a queue to redirect
 		}
 		callers.Go(func() {
 			for ctx.Err() == nil {
@@ -166,9 +165,9 @@ func TestRollingRestart(t *testing.T) {
 		n.Start()
 		c.WaitReady()
 		changes := c.WaitLeader().status().Term - term
-		t.Logf("%s, leader: %v: %d changes of leader", n.ID, leads, changes)
+		t.Logf("%s, leader: %v: %d leader changes", n.ID, leads, changes)
 		if changes > 1 || !leads && changes > 0 {
-			t.Errorf("restarting %s took %d changes of leader", n.ID, changes)
+			t.Errorf("restarting %s took %d leader changes", n.ID, changes)
 		}
 	}
 	stop()

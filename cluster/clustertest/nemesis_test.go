@@ -13,29 +13,28 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// nemesis does harm to a cluster under load.
+// nemesis injects faults into a cluster under load.
 type nemesis struct {
 	*load
 	rng *rand.Rand
 }
 
-// batch is how many rounds share one history where nothing else is said: an order of all
-// operations of a key is looked for, and a long history helps nobody to understand a short
-// fault.
+// batch is the default number of rounds per history. The linearizability search covers all operations on
+// a key, and a long history makes a short fault hard to debug.
 const batch = 8
 
-// scenario is a kind of harm, done again and again to a cluster of three.
+// scenario is one kind of fault, injected repeatedly into a three-node cluster.
 type scenario struct {
 	name   string
 	rounds amount
-	flags  []string // of the nodes
+	flags  []string // extra flags for the nodes
 	disks  bool     // each node has a Disk of its own
-	harm   func(*nemesis)
+	inject func(*nemesis)
 	// bothStores runs the scenario once per log store. It is for faults that test recovery from disk.
 	bothStores bool
-	alone      bool          // each round has a history of its own
-	lease      time.Duration // of the lock that is renewed all the while; 0 is more than any fault lasts
-	// covers says what must have happened in each history; nil if nothing has to.
+	separate   bool          // each round has a history of its own
+	lease      time.Duration // of the continuously renewed lock; 0 outlasts any fault
+	// covers reports whether a history exercised enough. It may be nil.
 	covers func(verify.Coverage) bool
 }
 
@@ -54,13 +53,12 @@ func (s scenario) run(t *testing.T) {
 	}
 }
 
-// runWith makes the cluster and does the harm. After each batch everything that clients
-// saw is judged. A lock that is renewed lives through it all, tokens rise from one
-// batch to the next, and in the end all nodes have made the same of the same entries, and
-// what clients were told is what the log says was done.
+// runWith creates the cluster, injects the faults, and verifies the history after each batch. A
+// continuously renewed lock must survive, and tokens must increase across batches. At the end all nodes
+// must have the same state, and the histories must match the committed log.
 func (s scenario) runWith(t *testing.T, flags ...string) {
 	start := seed(t)
-	c := newCluster(t, &Cluster{Flags: slices.Concat(brisk, s.flags, flags), proxied: true}, 3)
+	c := newCluster(t, &Cluster{Flags: slices.Concat(briskTimeouts, s.flags, flags), proxied: true}, 3)
 	if s.disks {
 		for _, n := range c.Nodes {
 			n.Disk = NewDisk(t, 120)
@@ -74,17 +72,17 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 	var histories []*verify.History
 	var gone []time.Duration
 	together := batch
-	if s.alone {
+	if s.separate {
 		together = 1
 	}
 	for left := s.rounds.rounds(t); left > 0; left -= together {
 		n := &nemesis{load: startLoad(t, c, start, 12, 3, 3), rng: rand.New(rand.NewPCG(start, 1<<32))}
 		for range min(left, together) {
-			s.harm(n)
+			s.inject(n)
 		}
 		h := n.calm()
-		if cover := n.judge(h); s.covers != nil && !s.covers(cover) {
-			t.Errorf("not tested enough: %+v", cover)
+		if cover := n.verify(h); s.covers != nil && !s.covers(cover) {
+			t.Errorf("insufficient coverage: %+v", cover)
 		}
 		highest = rising(t, h, highest)
 		histories, gone = append(histories, h), append(gone, outages(h)...)
@@ -94,16 +92,16 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 		start++
 	}
 	if err := kept.Err(); err != nil {
-		t.Errorf("a lock that was renewed all the while: %v", err)
+		t.Errorf("the continuously renewed lock was lost: %v", err)
 	} else if err := freeOrHeld(c.Query(kept.Key()), kept.Token()); err != nil {
-		t.Errorf("a lock that is believed in: %v", err)
+		t.Errorf("the client considers its lock valid, but the cluster does not: %v", err)
 	}
-	// Who waits for the end of a lease adds to it: the drill measures what the service takes.
-	t.Logf("%d faults; nothing was executed for %v in the median, %v at most", len(gone), verify.Percentile(gone, 50), verify.Percentile(gone, 100))
+	// These gaps include waits for lease expiry. The drill measures the outage alone.
+	t.Logf("%d faults; longest gap per fault: median %v, maximum %v", len(gone), verify.Percentile(gone, 50), verify.Percentile(gone, 100))
 	sameState(t, c)
 	log, whole := executed(t, c.Others(c.WaitLeader())[0])
 	if !whole {
-		t.Log("the log does not reach back to the beginning: what was done is not compared with it")
+		t.Log("the log is compacted: skipping the comparison with the histories")
 		return
 	}
 	for _, h := range histories {
@@ -113,7 +111,7 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 	}
 }
 
-// outages is the longest time without an executed request in each fault of a history.
+// outages returns, for each fault, the longest interval without an executed request.
 func outages(h *verify.History) (all []time.Duration) {
 	gaps := verify.Gaps(h, 0)
 	for _, f := range h.Faults {
@@ -128,7 +126,7 @@ func outages(h *verify.History) (all []time.Duration) {
 	return all
 }
 
-// hold takes a lock as users do.
+// hold takes a lock with the official client.
 func hold(t *testing.T, c *Cluster, lease time.Duration) *client.Lock {
 	t.Helper()
 	var endpoints []string
@@ -147,7 +145,7 @@ func hold(t *testing.T, c *Cluster, lease time.Duration) *client.Lock {
 	return lock
 }
 
-// rising checks that all tokens of a history are higher than those before it.
+// rising checks that every token in a history is higher than before, and returns the highest.
 func rising(t *testing.T, h *verify.History, before uint64) (highest uint64) {
 	t.Helper()
 	highest = before
@@ -157,15 +155,15 @@ func rising(t *testing.T, h *verify.History, before uint64) (highest uint64) {
 			continue
 		}
 		if op.Token <= before {
-			t.Errorf("%v: token %d was given long before", op, before)
+			t.Errorf("%v: token %d was granted in an earlier history", op, before)
 		}
 		highest = max(highest, op.Token)
 	}
 	return highest
 }
 
-// lasting lets some time between least and most pass.
-func (n *nemesis) lasting(least, most time.Duration) {
+// sleepBetween sleeps for a random time between least and most.
+func (n *nemesis) sleepBetween(least, most time.Duration) {
 	At(time.Now().Add(least + time.Duration(n.rng.Int64N(int64(most-least)))))
 }
 
@@ -177,13 +175,13 @@ func (n *nemesis) follower() *Node {
 
 func (n *nemesis) node() *Node { return n.c.Nodes[n.rng.IntN(len(n.c.Nodes))] }
 
-// serves expects that somebody else than the given node grants locks within limit.
+// serves requires a node other than the given one to be a ready leader within limit.
 func (n *nemesis) serves(not *Node, limit time.Duration) {
 	n.t.Helper()
 	n.leads(n.c.Others(not), limit)
 }
 
-// leads expects that one of these nodes grants locks within limit.
+// leads requires one of the nodes to be a ready leader within limit.
 func (n *nemesis) leads(some []*Node, limit time.Duration) {
 	n.t.Helper()
 	began := n.rec.Now()
@@ -201,7 +199,7 @@ func (n *nemesis) leads(some []*Node, limit time.Duration) {
 	})
 }
 
-// promote has a node lead, however many elections that nobody asked for come in between.
+// promote transfers leadership to a node, and retries if an election interferes.
 func (n *nemesis) promote(node *Node) {
 	Eventually(n.t, func() error {
 		if s, err := node.Status(); err == nil && s.Role == "leader" && s.Ready {
@@ -212,8 +210,8 @@ func (n *nemesis) promote(node *Node) {
 	})
 }
 
-// lively expects that clients get something done before anything is done to the cluster.
-func (n *nemesis) lively() {
+// waitForProgress waits until the clients make progress, before any fault is injected.
+func (n *nemesis) waitForProgress() {
 	n.t.Helper()
 	const least = 50
 	Eventually(n.t, func() error {

@@ -18,41 +18,40 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 )
 
-// Node is one holdfast process with its disk, through all its restarts.
+// Node is one holdfast server and its data directory, across restarts.
 type Node struct {
 	ID                  string
 	Client, Peer, Admin string   // addresses
-	Dir                 string   // its data
-	Flags               []string // put behind all others at the next start
-	Env                 []string // of the next start
+	Dir                 string   // data directory
+	Flags               []string // appended to the other flags at the next start
+	Env                 []string // extra environment for the next start
 	Program             string   // path of the holdfast to start; empty for the working tree's
-	Within              []string // a command that runs the node's, if it needs one
-	Disk                *Disk    // that Dir lies on, if it is one of its own
+	Within              []string // optional wrapper command
+	Disk                *Disk    // the file system of Dir, if the node has its own
 
 	t       testing.TB
 	c       *Cluster
 	via     proxies
-	log     *Log // of all its lives
+	log     *Log // output of the processes that have exited
 	proc    *Process
 	running bool
 	paused  bool
 }
 
-// Several clusters share a machine with whatever else runs there.
-// What tests do to a leader they do to the one they have found, and each would be disturbed by
-// an election that nobody asked for.
+// Raft timeouts for tests. Several clusters share a busy machine, and a spurious election would break
+// any test that acts on the leader it has just found.
 var (
-	steady = timeouts("1500ms") // six times the defaults
-	brisk  = timeouts("500ms")  // for tests that take leadership away again and again
-	alone  = timeouts("100ms")  // where nobody else could lead, which founds the cluster sooner
+	steadyTimeouts     = timeouts("1500ms") // six times the defaults
+	briskTimeouts      = timeouts("500ms")  // for tests that force many elections
+	singleNodeTimeouts = timeouts("100ms")  // a single node cannot lose an election, and bootstraps sooner
 )
 
 func timeouts(limit string) []string {
 	return []string{"--heartbeat-timeout", limit, "--election-timeout", limit, "--leader-lease-timeout", limit, "--commit-timeout", "100ms"}
 }
 
-// errPortTaken: somebody else listens on a port of this node.
-var errPortTaken = errors.New("a port is taken")
+// errPortTaken means that another process listens on one of the node's ports.
+var errPortTaken = errors.New("port in use")
 
 func (n *Node) args() []string {
 	args := []string{
@@ -64,9 +63,9 @@ func (n *Node) args() []string {
 		args = append(args, "--peers", n.c.peers())
 	}
 	if len(n.c.Nodes) == 1 {
-		args = append(args, alone...)
+		args = append(args, singleNodeTimeouts...)
 	} else {
-		args = append(args, steady...)
+		args = append(args, steadyTimeouts...)
 	}
 	if store := os.Getenv("HOLDFAST_TEST_LOG_STORE"); store != "" {
 		args = append(args, "--log-store", store)
@@ -74,8 +73,7 @@ func (n *Node) args() []string {
 	return append(append(args, n.c.Flags...), n.Flags...)
 }
 
-// Start starts the node with the data it has, and returns when it serves: that it
-// leads, or knows who does, comes later.
+// Start starts the node on its existing data and returns once it serves. It may not know a leader yet.
 func (n *Node) Start() {
 	n.t.Helper()
 	err := poll(5*time.Second, func() error {
@@ -90,8 +88,7 @@ func (n *Node) Start() {
 	}
 }
 
-// TryStart starts the node and returns its process without waiting for anything:
-// for nodes that are expected to refuse.
+// TryStart starts the node and returns its process at once. Use it when the node should refuse to start.
 func (n *Node) TryStart() *Process {
 	n.t.Helper()
 	return n.process()
@@ -106,21 +103,21 @@ func (n *Node) process() *Process {
 func (n *Node) start() error {
 	n.t.Helper()
 	if n.running {
-		n.t.Fatalf("%s runs already", n.ID)
+		n.t.Fatalf("%s is already running", n.ID)
 	}
 	proc := n.process()
 	err := poll(Patience, func() error {
 		if proc.Ended() || proc.Err.Has("msg=serving") {
 			return nil
 		}
-		return fmt.Errorf("%s does not serve yet:\n%s", n.ID, proc.Err)
+		return fmt.Errorf("%s is not serving yet:\n%s", n.ID, proc.Err)
 	})
 	if err != nil {
 		return err
 	}
 	if proc.Ended() {
 		_, _ = io.WriteString(n.log, proc.Err.String())
-		err := fmt.Errorf("%s ended with code %d instead of serving:\n%s", n.ID, proc.code(), proc.Err)
+		err := fmt.Errorf("%s exited with code %d instead of serving:\n%s", n.ID, proc.code(), proc.Err)
 		if proc.Err.Has("address already in use") {
 			err = fmt.Errorf("%w: %w", errPortTaken, err)
 		}
@@ -130,24 +127,24 @@ func (n *Node) start() error {
 	return nil
 }
 
-// ended takes the node's process for gone.
+// ended records that the node's process has exited, and checks its log.
 func (n *Node) ended() {
 	n.running, n.paused = false, false
 	_, _ = io.WriteString(n.log, n.proc.Err.String())
 	checkClean(n.t, n.ID, n.proc.Err)
 }
 
-// Kill ends the node as kill -9 does.
+// Kill sends the node SIGKILL and waits for it to exit.
 func (n *Node) Kill() {
 	n.t.Helper()
 	if !n.running {
-		n.t.Fatalf("%s does not run", n.ID)
+		n.t.Fatalf("%s is not running", n.ID)
 	}
 	n.proc.Kill()
 	n.ended()
 }
 
-// Stop ends the node with SIGTERM. It must end in good order.
+// Stop sends the node SIGTERM and requires a clean exit.
 func (n *Node) Stop() {
 	n.t.Helper()
 	n.proc.Signal(syscall.SIGTERM)
@@ -156,7 +153,7 @@ func (n *Node) Stop() {
 	}
 }
 
-// WaitExit waits until the node has ended by itself and returns its exit code.
+// WaitExit waits for the node to exit on its own and returns its exit code.
 func (n *Node) WaitExit() int {
 	n.t.Helper()
 	code := n.proc.Wait(Patience)
@@ -164,17 +161,17 @@ func (n *Node) WaitExit() int {
 	return code
 }
 
-// Pause freezes the node with SIGSTOP; Continue thaws it.
+// Pause suspends the node with SIGSTOP until Continue.
 func (n *Node) Pause() { n.proc.Signal(syscall.SIGSTOP); n.paused = true }
 
-// Continue lets a paused node go on.
+// Continue resumes a paused node.
 func (n *Node) Continue() { n.proc.Signal(syscall.SIGCONT); n.paused = false }
 
-// WipeDisk removes all the node's data. It must not run.
+// WipeDisk removes all of the node's data. The node must not be running.
 func (n *Node) WipeDisk() {
 	n.t.Helper()
 	if n.running {
-		n.t.Fatalf("%s still runs", n.ID)
+		n.t.Fatalf("%s is still running", n.ID)
 	}
 	entries, err := os.ReadDir(n.Dir)
 	if err != nil {
@@ -187,10 +184,10 @@ func (n *Node) WipeDisk() {
 	}
 }
 
-// Running tells whether the node's process is there and not paused.
+// Running reports whether the node's process exists and is not paused.
 func (n *Node) Running() bool { return n.running && !n.paused }
 
-// Log is all that the node has written, in all its lives.
+// Log returns everything that the node has logged, across restarts.
 func (n *Node) Log() string {
 	if !n.running {
 		return n.log.String()
@@ -200,7 +197,7 @@ func (n *Node) Log() string {
 
 var httpClient = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// Get fetches a path of the node's HTTP side.
+// Get fetches a path from the node's admin port.
 func (n *Node) Get(path string) (code int, body string, err error) {
 	resp, err := httpClient.Get("http://" + n.Admin + path)
 	if err != nil {
@@ -211,7 +208,7 @@ func (n *Node) Get(path string) (code int, body string, err error) {
 	return resp.StatusCode, string(raw), err
 }
 
-// Status asks the node how it is.
+// Status fetches /v1/status.
 func (n *Node) Status() (s admin.Status, err error) {
 	code, body, err := n.Get("/v1/status")
 	if err != nil {
@@ -223,14 +220,14 @@ func (n *Node) Status() (s admin.Status, err error) {
 	return s, json.Unmarshal([]byte(body), &s)
 }
 
-// Locks lists the locks the node has applied, with a query like "?limit=10".
+// Locks lists the locks that the node has applied. query is empty or of the form "?limit=10".
 func (n *Node) Locks(query string) (l admin.LockList) {
 	n.t.Helper()
 	n.read("/v1/locks"+query, &l)
 	return l
 }
 
-// Digest is what /v1/digest says.
+// Digest fetches /v1/digest.
 func (n *Node) Digest() (d admin.Digest) {
 	n.t.Helper()
 	n.read("/v1/digest", &d)
@@ -254,7 +251,7 @@ func (n *Node) Dial() *Conn {
 	return Dial(n.t, n.Client)
 }
 
-// Voters are the node ids of the voting members, as this node knows them, sorted.
+// voters returns the sorted node IDs of the voters in s, separated by spaces.
 func voters(s admin.Status) string {
 	var ids []string
 	for _, m := range s.Members {

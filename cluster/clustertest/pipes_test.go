@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestConfigurationFromPipe gives a node a configuration that can be read once, and a data directory
-// that it cannot use: it has to come that far.
+// TestConfigurationFromPipe gives a node a configuration that can be read only once, and an unusable
+// data directory. Failing on the directory proves that the configuration was loaded.
 func TestConfigurationFromPipe(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -28,7 +28,7 @@ func TestConfigurationFromPipe(t *testing.T) {
 	}
 }
 
-// TestReaderOfTheLogEnds: a node whose log nobody reads any more goes on.
+// TestReaderOfTheLogEnds checks that a node keeps serving after the reader of its log has exited.
 func TestReaderOfTheLogEnds(t *testing.T) {
 	t.Parallel()
 	c := New(t, 1)
@@ -36,6 +36,6 @@ func TestReaderOfTheLogEnds(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	node.Within = []string{"sh", "-c", `mkfifo "$0" && { sed '/msg=serving/q' <"$0" >&2 & exec "$@" 2>"$0"; }`, pipe}
 	node.Start()
-	c.WaitReady() // it has written more by now
+	c.WaitReady() // it has logged to the broken pipe by now
 	node.Dial().Lock("job", 5)
 }

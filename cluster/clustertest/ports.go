@@ -12,13 +12,12 @@ var lastPort = struct {
 	n int
 }{n: firstPort + os.Getpid()%100*100}
 
-// The ports lie below the range the system gives to outgoing connections: one of
-// those could take the port of a node that is down for a moment.
+// Ports are chosen below the ephemeral range. Otherwise an outgoing connection could take the port of a
+// node that is briefly down.
 const firstPort, endPort = 20_000, 32_000
 
-// reserve returns n listeners on free loopback ports. Close them right before what
-// needs the ports starts; a conflict is then so unlikely that starting again is
-// enough to deal with it.
+// reserve returns n listeners on free loopback ports. Close them just before starting the process that
+// needs the ports. A conflict is then rare enough to handle by retrying.
 func reserve(n int) ([]net.Listener, error) {
 	lastPort.Lock()
 	defer lastPort.Unlock()

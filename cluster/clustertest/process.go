@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Log collects what a process writes; safe for concurrent use.
+// Log collects a process's output. It is safe for concurrent use.
 type Log struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -32,21 +32,21 @@ func (l *Log) String() string {
 	return l.buf.String()
 }
 
-// Has tells whether the text was written.
+// Has reports whether the output contains text.
 func (l *Log) Has(text string) bool { return strings.Contains(l.String(), text) }
 
-// Process is a running program in a process group of its own. It is killed when
-// this test process ends, in whatever way.
+// Process is a running program in its own process group. It is killed when the test process exits for
+// any reason.
 type Process struct {
 	Out, Err *Log
 
 	t    testing.TB
 	cmd  *exec.Cmd
-	done chan struct{} // closed when it has ended
+	done chan struct{} // closed when the process has exited
 }
 
-// StartProcess starts a program with our environment less HOLDFAST_*, plus env.
-// It is killed at the end of the test, if it still runs.
+// StartProcess starts a program with the test's environment, minus HOLDFAST_*, plus env. It is killed at
+// the end of the test if it is still running.
 func StartProcess(t testing.TB, env []string, path string, args ...string) *Process {
 	t.Helper()
 	p := &Process{t: t, Out: &Log{}, Err: &Log{}, cmd: exec.Command(path, args...), done: make(chan struct{})}
@@ -56,7 +56,7 @@ func StartProcess(t testing.TB, env []string, path string, args ...string) *Proc
 			p.cmd.Env = append(p.cmd.Env, pair)
 		}
 	}
-	p.cmd.Env = append(p.cmd.Env, "GORACE=halt_on_error=1 exitcode=66 atexit_sleep_ms=0") // or each would take a second to end
+	p.cmd.Env = append(p.cmd.Env, "GORACE=halt_on_error=1 exitcode=66 atexit_sleep_ms=0") // by default a race build sleeps 1 s at exit
 	p.cmd.Env = append(p.cmd.Env, env...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	// A grandchild that outlives a killed process may hold its output open.
@@ -72,10 +72,10 @@ func StartProcess(t testing.TB, env []string, path string, args ...string) *Proc
 	return p
 }
 
-// PID is the process's id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// memory is how much of it is in the machine's, in bytes; 0 where that is not told.
+// memory returns the node's resident set size in bytes, or 0 if it is unavailable.
 func (n *Node) memory() int {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.proc.PID()))
 	var all, resident int
@@ -85,7 +85,7 @@ func (n *Node) memory() int {
 	return resident * os.Getpagesize()
 }
 
-// Signal sends a signal to the process alone.
+// Signal sends a signal to the process, not to its group.
 func (p *Process) Signal(sig syscall.Signal) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(sig); err != nil {
@@ -93,16 +93,16 @@ func (p *Process) Signal(sig syscall.Signal) {
 	}
 }
 
-// Kill ends the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // it may have ended already
+	_ = p.cmd.Process.Kill() // it may have exited already
 	<-p.done
 }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Ended tells whether the process has ended.
+// Ended reports whether the process has exited.
 func (p *Process) Ended() bool {
 	select {
 	case <-p.done:
@@ -112,7 +112,7 @@ func (p *Process) Ended() bool {
 	}
 }
 
-// Wait returns the exit code, 128+n if signal n ended the process.
+// Wait waits at most limit for the process to exit. It returns the exit code, or 128+n for signal n.
 func (p *Process) Wait(limit time.Duration) int {
 	p.t.Helper()
 	timer := time.NewTimer(limit)
@@ -121,7 +121,7 @@ func (p *Process) Wait(limit time.Duration) int {
 	case <-p.done:
 		return p.code()
 	case <-timer.C:
-		p.t.Fatalf("%v has not ended within %v\nstdout: %s\nstderr: %s", p.cmd.Args, limit, p.Out, p.Err)
+		p.t.Fatalf("%v did not exit within %v\nstdout: %s\nstderr: %s", p.cmd.Args, limit, p.Out, p.Err)
 		return -1
 	}
 }
@@ -133,8 +133,7 @@ func (p *Process) code() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// checkClean reports what no log of ours may hold: a data race, a panic, the
-// trace of a goroutine.
+// checkClean fails the test if the log contains a data race, a panic or a stack trace.
 func checkClean(t testing.TB, name string, log *Log) {
 	t.Helper()
 	text := log.String()
@@ -146,12 +145,12 @@ func checkClean(t testing.TB, name string, log *Log) {
 	}
 }
 
-// dump shows the end of a log.
+// dump writes the end of a log to w.
 func dump(w io.Writer, name string, log *Log) {
-	const most = 12 << 10
+	const limit = 12 << 10
 	text := log.String()
-	if len(text) > most {
-		text = "...\n" + text[len(text)-most:]
+	if len(text) > limit {
+		text = "...\n" + text[len(text)-limit:]
 	}
 	fmt.Fprintf(w, "--- %s\n%s", name, text)
 }

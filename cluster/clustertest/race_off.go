@@ -2,6 +2,5 @@
 
 package clustertest
 
-// raceDetector says that this test, and so the program it drives, is built with
-// the race detector.
+// raceDetector reports whether the test is built with the race detector.
 const raceDetector = false

@@ -9,14 +9,13 @@ import (
 )
 
 var (
-	scaleFlag  = flag.String("scale", "test", "how long tests with faults go on: test, long or soak")
-	roundsFlag = flag.Int("rounds", 0, "how often tests with faults do their harm; 0 is as often as -scale says")
-	slackFlag  = flag.Duration("slack", 4*time.Second, "added to bounds of time, for tests that share a machine; 500ms will do on a quiet one")
+	scaleFlag  = flag.String("scale", "test", "size of the fault tests: test, long or soak")
+	roundsFlag = flag.Int("rounds", 0, "rounds per fault test; 0 uses the number for -scale")
+	slackFlag  = flag.Duration("slack", 4*time.Second, "added to time limits, for a shared machine; 500ms is enough on an idle one")
 	seedFlag   = flag.Uint64("seed", 0, "seed of the tests with random faults; 0 draws one and logs it")
 )
 
-// amount is how much of something there is in a test at each scale: what takes
-// seconds, minutes, hours.
+// amount is a quantity at each -scale, for runs of seconds, minutes and hours.
 type amount struct{ test, long, soak int }
 
 func (a amount) now(t testing.TB) int {
@@ -33,7 +32,7 @@ func (a amount) now(t testing.TB) int {
 	return 0
 }
 
-// rounds is an amount that -rounds sets aside.
+// rounds returns the amount, unless -rounds overrides it.
 func (a amount) rounds(t testing.TB) int {
 	if *roundsFlag > 0 {
 		return *roundsFlag
@@ -41,10 +40,10 @@ func (a amount) rounds(t testing.TB) int {
 	return a.now(t)
 }
 
-// soon is a bound on what a cluster does within limit when nothing disturbs it.
+// soon adds -slack to the time limit of an undisturbed cluster.
 func soon(limit time.Duration) time.Duration { return limit + *slackFlag }
 
-// seed is the flag's, or a new one.
+// seed returns -seed or a random seed, and logs how to reproduce the run.
 func seed(t *testing.T) uint64 {
 	s := *seedFlag
 	if s == 0 {

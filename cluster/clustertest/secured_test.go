@@ -14,8 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// secured is a cluster that speaks TLS and knows its clients by secrets, set up with
-// the commands that users have.
+// secured is a cluster with TLS and client secrets, set up with the documented commands.
 type secured struct {
 	*Cluster
 	t       *testing.T
@@ -52,7 +51,7 @@ func (s *secured) write(name, text string) {
 	}
 }
 
-// run runs a command to its end, which must be the given one.
+// run runs a command and checks its exit code.
 func (s *secured) run(code int, args ...string) *Process {
 	s.t.Helper()
 	p := StartProcess(s.t, nil, Binary(s.t), args...)
@@ -62,7 +61,7 @@ func (s *secured) run(code int, args ...string) *Process {
 	return p
 }
 
-// as runs a command of a client.
+// as runs a command as the given client.
 func (s *secured) as(who string, code int, args ...string) *Process {
 	s.t.Helper()
 	return s.run(code, append(args, s.flags(who)...)...)
@@ -99,11 +98,11 @@ func TestSecuredCluster(t *testing.T) {
 	s.as("app", 0, "keep", "jobs/1", held)
 	s.as("oncall", 0, "query", "jobs/1")
 
-	// Somebody mistypes a secret: that is nearly the secret.
+	// A mistyped secret is nearly the real one, so it must not leak either.
 	s.write("wrong.secret", s.secrets["app"]+"x")
-	one := s.Nodes[0].Client // the refusal is definite when all that were asked have said so
+	one := s.Nodes[0].Client // a refusal is definite only once every endpoint has refused
 	s.run(77, "ping", "--tls-ca", filepath.Join(s.dir, "ca.pem"), "--endpoints", one, "--secret-file", filepath.Join(s.dir, "wrong.secret"))
-	// Another lock is held while we look at the processes.
+	// Hold another lock while the command lines of the processes are searched.
 	lock := StartProcess(t, nil, Binary(t), append(append([]string{"lock", "jobs/3"}, s.flags("app")...), "--", "sh", "-c", "echo held; exec sleep 60")...)
 	Eventually(t, func() error {
 		if !lock.Out.Has("held") {
@@ -131,7 +130,7 @@ func TestSecuredCluster(t *testing.T) {
 	s.as("app", 0, "acquire", "jobs/4")
 }
 
-// expiry is what the first node says of its certificates.
+// expiry returns the first node's certificate expiry metrics.
 func (s *secured) expiry() (lines []string) {
 	s.t.Helper()
 	_, metrics, err := s.Nodes[0].Get("/metrics")
@@ -146,7 +145,7 @@ func (s *secured) expiry() (lines []string) {
 	return lines
 }
 
-// searchForSecrets looks for what clients have sent wherever somebody could read it.
+// searchForSecrets searches logs, HTTP responses, data files and command lines for the clients' secrets.
 func (s *secured) searchForSecrets() {
 	s.t.Helper()
 	places := map[string]string{}
@@ -191,11 +190,12 @@ func (s *secured) searchForSecrets() {
 		}
 	}
 	if !seen {
-		s.t.Error("not even the key was found: the search is no good")
+		s.t.Error("the search is broken: it did not even find a lock's key")
 	}
 }
 
-// TestFilesAreForTheirOwnerAlone starts a node as carelessly as possible.
+// TestFilesAreForTheirOwnerAlone starts a node with umask 000 and checks that only the owner can access
+// its files.
 func TestFilesAreForTheirOwnerAlone(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"wal", "bolt"} {
@@ -223,7 +223,7 @@ func TestFilesAreForTheirOwnerAlone(t *testing.T) {
 		})
 		err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 			if errors.Is(err, fs.ErrNotExist) {
-				return nil // a snapshot is renamed when it is whole, and removed when there is a newer one
+				return nil // a snapshot is renamed when complete, and removed when superseded
 			}
 			if err != nil || path == n.Dir {
 				return err

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// TestGrowPastOneCluster follows a key from one cluster to another, as the list of clusters changes: it
-// is never to be had in both, its tokens rise, and other keys notice nothing.
+// TestGrowPastOneCluster follows a key that moves to another cluster when the shard list changes. It
+// must never be available in both, its tokens must increase, and other keys must be unaffected.
 func TestGrowPastOneCluster(t *testing.T) {
 	t.Parallel()
 	a, b := Start(t, 1), Start(t, 1)
@@ -49,7 +49,7 @@ func TestGrowPastOneCluster(t *testing.T) {
 	if s, err := during.Query(t.Context(), moves); err != nil || s.Token != 0 {
 		t.Errorf("still held: %+v %v", s, err)
 	}
-	b.Nodes[0].Stop() // with a single node, a restart is what handing over leadership is otherwise
+	b.Nodes[0].Stop() // a restart is the single-node equivalent of a leadership transfer
 	b.Nodes[0].Start()
 	for _, s := range []*client.Sharded{during, after} {
 		l, err := s.Acquire(t.Context(), stays)
@@ -68,7 +68,7 @@ func TestGrowPastOneCluster(t *testing.T) {
 		t.Errorf("token %d after %d", next.Token(), lock.Token())
 	}
 
-	// A cluster that is down keeps only its own keys from being had.
+	// A cluster that is down makes only its own keys unavailable.
 	b.Nodes[0].Kill()
 	alone := open(client.Shards{Clusters: two})
 	if _, err := alone.Acquire(t.Context(), stays); err != nil {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// section reads the first table of a section of the protocol's specification, so
-// that what is tested is what is written there. The first row is the header.
+// section reads the first table in a section of wire/PROTOCOL.md, so that the tests follow the
+// specification. The first row is the header.
 func section(t *testing.T, heading string) (rows [][]string) {
 	t.Helper()
 	raw, err := os.ReadFile("../../wire/PROTOCOL.md")

@@ -42,7 +42,7 @@ func TestRollingUpgrade(t *testing.T) {
 			u.step("second follower is upgraded", last, func() { second.Stop(); u.start(second, "") })
 			u.step("leader is upgraded", nil, func() { last.Stop(); u.start(last, "") })
 
-			u.load.judge(u.load.calm())
+			u.load.verify(u.load.calm())
 			for _, lock := range u.held {
 				if err := lock.Release(t.Context()); err != nil {
 					t.Errorf("release %s: %v", lock.Key(), err)

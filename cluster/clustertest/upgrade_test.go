@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// proposer leads once and puts one entry into the log.
+// proposer proposes one entry when its node becomes leader.
 type proposer struct {
 	node  *cluster.Node
 	entry []byte
@@ -22,9 +22,8 @@ type proposer struct {
 func (p *proposer) Lead(uint64, time.Duration) { p.node.Propose(p.entry, func(fsm.Result, error) {}) }
 func (p *proposer) Follow()                    {}
 
-// TestEntryOfNewerVersion: a node that finds an entry in its log which it does not
-// understand ends with one line that says so. To skip it would make its table another
-// than everybody else's.
+// TestEntryOfNewerVersion checks that a node exits with a one-line error on a log entry that it does not
+// understand. Skipping the entry would make its state diverge from the other nodes'.
 func TestEntryOfNewerVersion(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -83,7 +82,7 @@ func TestUpgrade(t *testing.T) {
 	if next := conn.Lock("next", 200); next <= last {
 		t.Errorf("token %d after %d", next, last)
 	}
-	node.Stop() // and start on what this version has written
+	node.Stop() // restart on the data that this version has written
 	node.Start()
 	c.WaitReady()
 	if op := node.Dial().Keep("late", last, 200); op != wire.OpKept {

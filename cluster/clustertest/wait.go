@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Patience is how long tests wait for what must come soon. It is far more than a
-// healthy cluster needs: it bounds a test that fails, on a loaded machine.
+// Patience is the default timeout for waits. It is far longer than a healthy cluster needs, so that only
+// a real failure reaches it, even on a loaded machine.
 const Patience = 30 * time.Second
 
-// Eventually polls until cond returns nil, for at most Patience. cond says what is
-// still missing.
+// Eventually polls until cond returns nil, for at most Patience. cond's last error becomes the failure
+// message.
 func Eventually(t testing.TB, cond func() error) {
 	t.Helper()
 	Within(t, Patience, cond)
@@ -20,12 +20,12 @@ func Eventually(t testing.TB, cond func() error) {
 func Within(t testing.TB, limit time.Duration, cond func() error) {
 	t.Helper()
 	if err := poll(limit, cond); err != nil {
-		t.Fatalf("not within %v: %v", limit, err)
+		t.Fatalf("condition not met within %v: %v", limit, err)
 	}
 }
 
-// poll looks the less often the longer it has waited: what is waited for shares the processor, and most
-// looks ask several nodes over HTTP.
+// poll backs off as it waits: the cluster competes for the same CPUs, and most conditions query several
+// nodes over HTTP.
 func poll(limit time.Duration, cond func() error) error {
 	for begin := time.Now(); ; {
 		err := cond()
@@ -37,8 +37,8 @@ func poll(limit time.Duration, cond func() error) error {
 	}
 }
 
-// At blocks until the moment given: a test uses it where the passing of time is
-// itself what is tested, and never to wait for a state.
+// At sleeps until the given time. Use it only when elapsed time is what the test is about, never to wait
+// for a state.
 func At(moment time.Time) {
 	if d := time.Until(moment); d > 0 {
 		<-time.After(d)

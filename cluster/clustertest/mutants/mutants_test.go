@@ -1,4 +1,4 @@
-// Package mutants breaks the code on purpose and demands that a test notices.
+// Package mutants holds mutation tests: each injects a bug and requires a named test to fail.
 package mutants
 
 import (
@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// mutant is one mistake that somebody could make, and the test that must fail with it.
+// mutant is a plausible bug and the test that must catch it.
 type mutant struct {
 	name     string
-	file     string // from the module's root
+	file     string // relative to the module root
 	old, new string // old occurs exactly once in the file
 	pkg      string
 	test     string
@@ -29,36 +29,35 @@ func TestEveryMutantApplies(t *testing.T) {
 	}
 }
 
-// TestMutants compiles each mutant over the sources, which stay as they are, and
-// runs the named test.
+// TestMutants compiles each mutant with a build overlay, leaving the sources untouched, and runs its
+// test.
 func TestMutants(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it compiles the packages a dozen times")
+		t.Skip("recompiles packages for every mutant")
 	}
 	for _, m := range mutants {
 		t.Run(m.name, m.noticed)
 	}
 }
 
-// noticed demands that the named test fails, and by its own judgement: a mutant that
-// does not compile proves nothing.
+// noticed requires the named test itself to fail. A mutant that does not compile proves nothing.
 func (m mutant) noticed(t *testing.T) {
 	cmd := exec.Command("go", "test", "-tags", "hashicorpmetrics", "-count=1", "-vet=off", "-timeout", "2m",
 		"-overlay", m.overlay(t), "-run", "^"+m.test+"$", m.pkg)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
 	if err == nil {
-		t.Fatalf("%s does not notice", m.test)
+		t.Fatalf("%s passes with the mutant", m.test)
 	}
 	if !strings.Contains(string(out), "--- FAIL: "+m.test) {
-		t.Fatalf("%s did not get to judge: %v\n%s", m.test, err, out)
+		t.Fatalf("%s did not run to a failure: %v\n%s", m.test, err, out)
 	}
-	t.Logf("%s: %s", m.test, firstComplaint(string(out)))
+	t.Logf("%s: %s", m.test, firstFailure(string(out)))
 }
 
 const root = "../../.."
 
-// changed is the file with the mistake in it.
+// changed returns the file's source with the mutation applied.
 func (m mutant) changed(t *testing.T) string {
 	t.Helper()
 	src, err := os.ReadFile(filepath.Join(root, m.file))
@@ -66,12 +65,12 @@ func (m mutant) changed(t *testing.T) string {
 		t.Fatal(err)
 	}
 	if n := strings.Count(string(src), m.old); n != 1 {
-		t.Fatalf("%s: %s has %q %d times, not once: fit the mutant to the code", m.name, m.file, m.old, n)
+		t.Fatalf("%s: %s has %q %d times, not once: update the mutant to match the code", m.name, m.file, m.old, n)
 	}
 	return strings.Replace(string(src), m.old, m.new, 1)
 }
 
-// overlay writes the changed file and the list that tells the go command to take it.
+// overlay writes the mutated file and an overlay for it, and returns the overlay's path.
 func (m mutant) overlay(t *testing.T) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join(root, m.file))
@@ -92,8 +91,8 @@ func (m mutant) overlay(t *testing.T) string {
 	return list
 }
 
-// firstComplaint is the line that says what the test found.
-func firstComplaint(out string) string {
+// firstFailure returns the test's first failure message.
+func firstFailure(out string) string {
 	for line := range strings.Lines(out) {
 		if _, found, ok := strings.Cut(line, "_test.go:"); ok {
 			return strings.TrimSpace(found)

@@ -9,7 +9,7 @@ import (
 
 const (
 	chunkBytes = 16 << 10
-	maxChunks  = 64 // on their way in one direction; beyond it the sender is not read
+	maxChunks  = 64 // in flight per direction; beyond that the sender gets backpressure
 )
 
 // conn is one connection through the proxy.
@@ -18,17 +18,17 @@ type conn struct {
 	client, server *net.TCPConn
 
 	once sync.Once
-	done chan struct{} // closed when nothing is carried any more
+	done chan struct{} // closed when forwarding stops
 }
 
-// chunk is what one read brought, or the end.
+// chunk is the result of one read.
 type chunk struct {
 	data []byte
 	due  time.Time
 	err  error // io.EOF, or what broke the connection
 }
 
-// carry returns when the connection is over. first reads from the client.
+// carry forwards in both directions until the connection ends. first reads from the client.
 func (k *conn) carry(first io.Reader) {
 	var wg sync.WaitGroup
 	for _, up := range []bool{true, false} {
@@ -44,8 +44,8 @@ func (k *conn) carry(first io.Reader) {
 	k.end(Orderly)
 }
 
-// end ends the connection. After HalfOpen the client's side stays, and is ended by
-// the client or by another end.
+// end closes the connection. HalfOpen leaves the client side open until the client closes it or end is
+// called again.
 func (k *conn) end(how How) {
 	k.once.Do(func() { close(k.done) })
 	switch how {
@@ -60,8 +60,8 @@ func (k *conn) end(how How) {
 	}
 }
 
-// read turns one side's bytes into chunks until it ends. It goes on when nothing is
-// carried any more: a side that is left open must not notice by a full buffer.
+// read splits one side's bytes into chunks until that side ends. It keeps draining the client after
+// forwarding has stopped, so that a half-open client cannot detect the fault by a full buffer.
 func (k *conn) read(from io.Reader, up bool, chunks chan<- chunk) {
 	defer close(chunks)
 	for {
@@ -99,8 +99,8 @@ func (k *conn) pass(chunks chan<- chunk, c chunk) bool {
 
 // write delivers chunks when they are due and the link lets them pass.
 func (k *conn) write(to *net.TCPConn, up bool, chunks <-chan chunk) {
-	var left int64 // until the cut
-	seen := -1     // version of the faults that left is of
+	var left int64 // bytes until the cut
+	seen := -1     // version of the faults that left belongs to
 	for c := range chunks {
 		flow, version, ok := k.wait(up, c.due)
 		switch {
@@ -130,7 +130,7 @@ func (k *conn) write(to *net.TCPConn, up bool, chunks <-chan chunk) {
 	}
 }
 
-// wait returns when a chunk may pass, false when the connection is over before.
+// wait blocks until a chunk may pass. It returns false if the connection ends first.
 func (k *conn) wait(up bool, due time.Time) (Flow, int, bool) {
 	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()

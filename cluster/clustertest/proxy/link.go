@@ -6,39 +6,37 @@ import (
 	"time"
 )
 
-// Faults is what a link does to its connections. The zero value does nothing.
+// Faults configures a link. The zero value injects no fault.
 type Faults struct {
-	TurnAway bool // new connections are reset as soon as they are known
-	Up, Down Flow // to the server; back from it
+	TurnAway bool // reset each new connection once it is assigned to the link
+	Up, Down Flow // to the server, and from the server
 }
 
-// Flow is one direction of a link.
+// Flow configures one direction of a link.
 type Flow struct {
-	Delay  time.Duration // added to everything
-	Jitter time.Duration // at most, added at random; the order of bytes stays
-	// Lose is how many of a thousand pieces are lost and sent again: to whoever reads
-	// the stream they come late, with all that is behind them.
+	Delay  time.Duration // fixed latency
+	Jitter time.Duration // maximum extra random latency; bytes stay in order
+	// Lose is the simulated loss rate, per thousand chunks. A lost chunk is retransmitted, so the reader
+	// sees it, and everything after it, late.
 	Lose int
-	// Hold lets nothing through, not even the end of a connection. As in a network
-	// that loses everything, both ends keep sending, and what they sent arrives
-	// when it is lifted.
+	// Hold blocks all data, and even the end of the connection. As in a network partition, both ends
+	// keep sending, and their data arrives when Hold is cleared.
 	Hold bool
-	// CutAfter resets each connection, in both directions, as soon as so many more
-	// bytes have passed this way; 0 is never.
+	// CutAfter resets each connection, in both directions, once this many more bytes have passed in this
+	// direction. 0 means never.
 	CutAfter int64
 }
 
-// resend is the least time after which TCP sends again what was not acknowledged. It
-// doubles each time.
+// resend is TCP's minimum retransmission timeout. It doubles with each attempt.
 const resend = 200 * time.Millisecond
 
-// How a connection is ended.
+// How is a way to end a connection.
 type How int
 
 const (
 	Reset    How = iota // RST to both sides
 	Orderly             // FIN to both sides
-	HalfOpen            // RST to the server only: the client hears nothing, and nothing answers it
+	HalfOpen            // RST to the server only: the client is not notified and gets no more replies
 )
 
 // Link is a set of connections with the same faults.
@@ -55,7 +53,7 @@ func newLink() *Link {
 	return &Link{changed: make(chan struct{}), conns: map[*conn]struct{}{}}
 }
 
-// Set replaces the faults, of connections that are open too.
+// Set replaces the faults, also for open connections.
 func (l *Link) Set(f Faults) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,14 +63,14 @@ func (l *Link) Set(f Faults) {
 	l.changed = make(chan struct{})
 }
 
-// End ends all connections that are open now.
+// End ends all open connections.
 func (l *Link) End(how How) {
 	for _, k := range l.open() {
 		k.end(how)
 	}
 }
 
-// Conns is the number of open connections.
+// Conns returns the number of open connections.
 func (l *Link) Conns() int { return len(l.open()) }
 
 func (l *Link) open() (all []*conn) {
@@ -90,11 +88,11 @@ func (l *Link) close() {
 	l.mu.Unlock()
 	for _, k := range l.open() {
 		k.end(Reset)
-		k.end(Orderly) // the client's side of a half-open one
+		k.end(Orderly) // closes the client side of a half-open connection
 	}
 }
 
-func (l *Link) turnsAway() bool {
+func (l *Link) rejects() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.faults.TurnAway
@@ -116,8 +114,7 @@ func (l *Link) remove(k *conn) {
 	delete(l.conns, k)
 }
 
-// flow returns what holds for one direction now, and a channel that is closed when
-// that changes.
+// flow returns the current faults of one direction, and a channel that is closed when they change.
 func (l *Link) flow(up bool) (f Flow, version int, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

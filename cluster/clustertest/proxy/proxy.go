@@ -1,6 +1,6 @@
-// Package proxy breaks TCP connections on purpose. A Proxy stands before one
-// server; what passes through it can be delayed, held back, cut after so many bytes
-// or turned away, for each direction by itself, and changed at any time.
+// Package proxy is a TCP proxy for fault injection. A Proxy sits in front of one server. It can delay or
+// block traffic, cut a connection after a number of bytes, or reject connections. Faults are set per
+// direction and can change at any time.
 package proxy
 
 import (
@@ -12,44 +12,43 @@ import (
 	"time"
 )
 
-// dialTimeout bounds the proxy's own way to the server.
+// dialTimeout bounds the proxy's dial to the server.
 const dialTimeout = 2 * time.Second
 
-// Proxy passes connections on to one server. All methods are safe for any number
-// of goroutines.
+// Proxy forwards connections to one server. It is safe for concurrent use.
 type Proxy struct {
 	addr, target string
 	name         func(*bufio.Reader) (string, error)
 	wg           sync.WaitGroup
 
-	mu     sync.Mutex
-	ln     net.Listener // nil while refusing
-	links  map[string]*Link
-	greet  map[net.Conn]struct{} // not named yet
-	closed bool
+	mu      sync.Mutex
+	ln      net.Listener // nil while refusing
+	links   map[string]*Link
+	pending map[net.Conn]struct{} // connections not yet assigned to a link
+	closed  bool
 }
 
-// New passes what ln accepts on to target (host:port) and owns ln from now on.
+// New forwards the connections that ln accepts to target (host:port). It takes ownership of ln.
 //
-// A server that several peers dial has a Link for each of them: name tells them
-// apart by the first bytes of a connection, which it may only Peek at; an error
-// ends the connection. With a nil name all connections are of Link("").
+// name assigns each connection to a Link by its first bytes, so that every peer of a server can have its
+// own faults. It may only Peek at the reader, and an error closes the connection. If name is nil, all
+// connections belong to Link("").
 func New(ln net.Listener, target string, name func(*bufio.Reader) (string, error)) *Proxy {
 	if name == nil {
 		name = func(*bufio.Reader) (string, error) { return "", nil }
 	}
 	p := &Proxy{
 		addr: ln.Addr().String(), target: target, name: name, ln: ln,
-		links: map[string]*Link{}, greet: map[net.Conn]struct{}{},
+		links: map[string]*Link{}, pending: map[net.Conn]struct{}{},
 	}
 	p.wg.Go(func() { p.accept(ln) })
 	return p
 }
 
-// Addr is where the proxy listens.
+// Addr returns the address that the proxy listens on.
 func (p *Proxy) Addr() string { return p.addr }
 
-// Link returns the connections of one name, those to come included.
+// Link returns the link with the given name, which covers present and future connections.
 func (p *Proxy) Link(name string) *Link {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,8 +60,8 @@ func (p *Proxy) Link(name string) *Link {
 	return l
 }
 
-// Refuse stops or resumes listening: new connections are refused as where no
-// process listens. It fails if somebody took the port meanwhile.
+// Refuse stops or resumes listening. While it is on, new connections get ECONNREFUSED. Resuming fails if
+// another process has taken the port.
 func (p *Proxy) Refuse(on bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +83,7 @@ func (p *Proxy) Refuse(on bool) error {
 	return nil
 }
 
-// Close ends everything and returns when no goroutine of the proxy is left.
+// Close closes the listener and all connections, and waits for the proxy's goroutines.
 func (p *Proxy) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -96,7 +95,7 @@ func (p *Proxy) Close() {
 	for _, l := range p.links {
 		links = append(links, l)
 	}
-	for c := range p.greet {
+	for c := range p.pending {
 		_ = c.Close()
 	}
 	p.mu.Unlock()
@@ -118,7 +117,7 @@ func (p *Proxy) accept(ln net.Listener) {
 	}
 }
 
-// serve carries one connection to its end.
+// serve forwards one connection until it ends.
 func (p *Proxy) serve(c *net.TCPConn) {
 	p.mu.Lock()
 	if p.closed {
@@ -126,19 +125,19 @@ func (p *Proxy) serve(c *net.TCPConn) {
 		_ = c.Close()
 		return
 	}
-	p.greet[c] = struct{}{}
+	p.pending[c] = struct{}{}
 	p.mu.Unlock()
 	r := bufio.NewReader(c)
 	name, err := p.name(r)
 	p.mu.Lock()
-	delete(p.greet, c)
+	delete(p.pending, c)
 	p.mu.Unlock()
 	if err != nil {
 		_ = c.Close()
 		return
 	}
 	link := p.Link(name)
-	if link.turnsAway() {
+	if link.rejects() {
 		reset(c)
 		return
 	}
@@ -156,7 +155,7 @@ func (p *Proxy) serve(c *net.TCPConn) {
 	link.remove(k)
 }
 
-// reset ends a connection with RST.
+// reset closes a connection with RST.
 func reset(c *net.TCPConn) {
 	_ = c.SetLinger(0)
 	_ = c.Close()

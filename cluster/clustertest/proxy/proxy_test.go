@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const soon, briefly = 10 * time.Second, 150 * time.Millisecond
 
-// rig is a proxy, one connection through it, and the server's end of that.
+// rig is a proxy and both ends of one connection through it.
 type rig struct {
 	t              *testing.T
 	proxy          *Proxy
@@ -75,7 +75,7 @@ func (r *rig) accept() *rig {
 	return r
 }
 
-// established is a connection that is known to be carried.
+// established opens a connection and checks that it is forwarded.
 func (r *rig) established() *rig {
 	r.t.Helper()
 	r.dial().accept()
@@ -84,7 +84,7 @@ func (r *rig) established() *rig {
 	return r
 }
 
-// conns waits until the link has so many connections.
+// conns waits until the link has the given number of connections.
 func (r *rig) conns(want int) {
 	r.t.Helper()
 	tick, end := time.NewTicker(time.Millisecond), time.After(soon)
@@ -98,9 +98,8 @@ func (r *rig) conns(want int) {
 	}
 }
 
-// turnedAway expects a connection to be reset, perhaps before dialling it has
-// returned.
-func turnedAway(t *testing.T, p *Proxy) {
+// expectReset expects a new connection to be reset, possibly before the dial returns.
+func expectReset(t *testing.T, p *Proxy) {
 	t.Helper()
 	c, err := net.Dial("tcp", p.Addr())
 	if err == nil {
@@ -143,7 +142,7 @@ func expectErr(t *testing.T, c net.Conn, wait time.Duration, want error) {
 	}
 }
 
-func TestPassesOn(t *testing.T) {
+func TestForwards(t *testing.T) {
 	r := newRig(t, nil).dial().accept()
 	send(t, r.client, "up")
 	expect(t, r.server, "up")
@@ -169,11 +168,11 @@ func TestDelay(t *testing.T) {
 	send(t, r.client, "up")
 	expect(t, r.server, "up")
 	if took := time.Since(begin); took < delay || back >= delay {
-		t.Fatalf("up took %v, down %v; only up is to take %v", took, back, delay)
+		t.Fatalf("up took %v, down %v; only up should take %v", took, back, delay)
 	}
 }
 
-// TestHold: one direction stops, the other goes on, and nothing is lost.
+// TestHold checks that one direction stops, the other continues, and no data is lost.
 func TestHold(t *testing.T) {
 	r := newRig(t, nil).dial().accept()
 	r.link().Set(Faults{Up: Flow{Hold: true}})
@@ -198,7 +197,7 @@ func TestCutAfter(t *testing.T) {
 				from, to = to, from
 			}
 			send(t, from, "before")
-			expect(t, to, "before") // is not counted
+			expect(t, to, "before") // does not count towards the cut
 			r.link().Set(faults)
 			send(t, from, "abc")
 			expect(t, to, "abc")
@@ -230,7 +229,7 @@ func TestEnd(t *testing.T) {
 func TestTurnAwayAndRefuse(t *testing.T) {
 	r := newRig(t, nil)
 	r.link().Set(Faults{TurnAway: true})
-	turnedAway(t, r.proxy)
+	expectReset(t, r.proxy)
 	r.link().Set(Faults{})
 	if err := r.proxy.Refuse(true); err != nil {
 		t.Fatal(err)
@@ -246,17 +245,16 @@ func TestTurnAwayAndRefuse(t *testing.T) {
 	expect(t, r.server, "again")
 }
 
-// TestServerGone: where nobody listens behind the proxy a connection is reset.
+// TestServerGone checks that a connection is reset when the server is not listening.
 func TestServerGone(t *testing.T) {
 	ln := listen(t)
 	_ = ln.Close()
 	p := New(listen(t), ln.Addr().String(), nil)
 	defer p.Close()
-	turnedAway(t, p)
+	expectReset(t, p)
 }
 
-// TestNames: links are told apart by what a connection says first, and that still
-// reaches the server.
+// TestNames checks that a connection's first bytes select its link and still reach the server.
 func TestNames(t *testing.T) {
 	r := newRig(t, func(first *bufio.Reader) (string, error) {
 		b, err := first.Peek(1)

@@ -12,13 +12,12 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestMovedAddresses restarts all nodes on other addresses with the same names, as
-// containers do: the names are all they may rely on. Each node gets its own
-// /etc/hosts, for which it takes root; without it the test is skipped, and says so.
+// TestMovedAddresses restarts all nodes with the same host names and new IP addresses, as happens to
+// containers. Each node gets its own /etc/hosts. That needs root, and without it the test is skipped.
 func TestMovedAddresses(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("unshare", "-m", "true").CombinedOutput(); err != nil {
-		t.Skipf("NOT TESTED: names that move need a mount namespace: %v %s", err, out)
+		t.Skipf("NOT TESTED: changing addresses needs a mount namespace: %v %s", err, out)
 	}
 	c := New(t, 3)
 	hosts := filepath.Join(t.TempDir(), "hosts")

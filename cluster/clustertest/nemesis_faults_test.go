@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// What is done to processes and to the links between them. Each function does one
-// thing, undoes it, and waits until the cluster is well.
+// Process and network faults. Each function injects one fault, undoes it, and waits for the cluster to
+// recover.
 
 func (n *nemesis) killLeader() { n.down("kill -9", n.leader(), (*Node).Kill) }
 
@@ -20,7 +20,7 @@ func (n *nemesis) stopLeader() { n.down("stop", n.leader(), (*Node).Stop) }
 
 func (n *nemesis) stopFollower() { n.down("stop", n.follower(), (*Node).Stop) }
 
-// down ends a node and starts it again, at times before the others have noticed.
+// down stops a node and restarts it, sometimes before the others have noticed.
 func (n *nemesis) down(kind string, node *Node, end func(*Node)) {
 	over := n.fault(kind, node, false)
 	end(node)
@@ -32,7 +32,7 @@ func (n *nemesis) down(kind string, node *Node, end func(*Node)) {
 	over()
 }
 
-// killAll ends all nodes at once.
+// killAll kills all nodes at once.
 func (n *nemesis) killAll() {
 	over := n.fault("kill -9 of all", nil, false)
 	for _, node := range n.c.Nodes {
@@ -45,10 +45,9 @@ func (n *nemesis) killAll() {
 	over()
 }
 
-// rollingRestart stops and starts one node after the other, as an upgrade does. Each
-// may cost one change of leader, and whoever is in a queue is answered or sent on. On
-// a machine that is too busy for heartbeats there are elections that no restart is to
-// blame for, and these may cost an answer.
+// rollingRestart restarts the nodes one by one, as an upgrade does. Only the leader's restart may cause
+// a leader change, and every queued waiter must be answered or redirected. A machine too busy for
+// heartbeats causes unrelated elections, which may lose a reply.
 func (n *nemesis) rollingRestart() {
 	for _, node := range n.c.Nodes {
 		over := n.fault("restart", node, false)
@@ -61,7 +60,7 @@ func (n *nemesis) rollingRestart() {
 		n.healed()
 		over()
 		if changes := n.term() - term; changes > expected {
-			n.t.Logf("the restart of %s came with %d changes of leader, not %d", node.ID, changes, expected)
+			n.t.Logf("the restart of %s caused %d leader changes, want %d", node.ID, changes, expected)
 			if *slackFlag < time.Second {
 				n.t.Fail()
 			}
@@ -69,7 +68,7 @@ func (n *nemesis) rollingRestart() {
 		}
 		for _, op := range n.rec.History().Ops {
 			if op.Queued != 0 && op.Result == verify.Unknown && op.Return > from {
-				n.t.Errorf("%v, queued at %v, while %s was restarted in good order", &op, op.Queued, node.ID)
+				n.t.Errorf("%v, queued at %v, got no reply during the clean restart of %s", &op, op.Queued, node.ID)
 			}
 		}
 	}
@@ -79,10 +78,10 @@ func (n *nemesis) pauseLeader() { n.pause(n.leader(), 200*time.Millisecond, 3*ti
 
 func (n *nemesis) pauseFollower() { n.pause(n.follower(), 200*time.Millisecond, 3*time.Second) }
 
-// pauseLeaderLong freezes for longer than every lease of the load.
+// pauseLeaderLong pauses the leader for up to 10 s, longer than any lease of the workload.
 func (n *nemesis) pauseLeaderLong() { n.pause(n.leader(), 200*time.Millisecond, 10*time.Second) }
 
-// freezeLeader freezes for longer than the lease of the lock that is renewed all the while.
+// freezeLeader pauses the leader for longer than the lease of the continuously renewed lock.
 func (n *nemesis) freezeLeader() {
 	length := time.Duration((amount{10, 30, 30}).now(n.t)) * time.Second
 	n.pause(n.leader(), length, length+time.Second)
@@ -91,7 +90,7 @@ func (n *nemesis) freezeLeader() {
 func (n *nemesis) pause(node *Node, least, most time.Duration) {
 	over := n.fault("SIGSTOP", node, true)
 	node.Pause()
-	n.lasting(least, most)
+	n.sleepBetween(least, most)
 	node.Continue()
 	n.healed()
 	over()
@@ -105,20 +104,19 @@ func (n *nemesis) cutClients() {
 	for range 5 {
 		link.End([]proxy.How{proxy.Reset, proxy.Orderly}[n.rng.IntN(2)])
 		link.Set(proxy.Faults{Up: proxy.Flow{CutAfter: n.rng.Int64N(300)}, Down: proxy.Flow{CutAfter: n.rng.Int64N(300)}})
-		n.lasting(50*time.Millisecond, 200*time.Millisecond)
+		n.sleepBetween(50*time.Millisecond, 200*time.Millisecond)
 	}
 	link.Set(proxy.Faults{})
 	over()
 }
 
-// holdClients lets nothing through between clients and a node, in one direction or
-// both.
+// holdClients blocks traffic between the clients and a node, in one direction or both.
 func (n *nemesis) holdClients() {
 	node := n.node()
 	over := n.fault("hold sessions", node, true)
 	kind := n.rng.IntN(3)
 	node.ClientLink().Set(proxy.Faults{Up: proxy.Flow{Hold: kind != 0}, Down: proxy.Flow{Hold: kind != 1}})
-	n.lasting(500*time.Millisecond, 2*time.Second)
+	n.sleepBetween(500*time.Millisecond, 2*time.Second)
 	node.ClientLink().Set(proxy.Faults{})
 	over()
 }
@@ -128,26 +126,25 @@ func (n *nemesis) slowClients() {
 	over := n.fault("slow sessions", node, false)
 	slow := proxy.Flow{Delay: 50 * time.Millisecond, Jitter: 100 * time.Millisecond}
 	node.ClientLink().Set(proxy.Faults{Up: slow, Down: slow})
-	n.lasting(200*time.Millisecond, time.Second)
+	n.sleepBetween(200*time.Millisecond, time.Second)
 	node.ClientLink().Set(proxy.Faults{})
 	over()
 }
 
-// isolate cuts a node off from the others; clients still reach it.
+// isolate partitions a node from its peers. Clients still reach it.
 func (n *nemesis) isolate() { n.isolated(n.node()) }
 
 func (n *nemesis) isolated(node *Node) {
 	over := n.fault("isolate", node, false)
 	n.c.Isolate(node)
 	n.serves(node, 1500*time.Millisecond)
-	n.lasting(0, 2*time.Second)
+	n.sleepBetween(0, 2*time.Second)
 	n.c.HealPaths()
 	n.healed()
 	over()
 }
 
-// oneWay lets nothing of one node reach another, or nothing of it any other, or
-// nothing of the others reach it.
+// oneWay creates an asymmetric partition: from or to one peer, or from or to all peers.
 func (n *nemesis) oneWay() {
 	node := n.node()
 	if n.rng.IntN(2) == 0 {
@@ -163,19 +160,19 @@ func (n *nemesis) oneWay() {
 			n.c.CutPath(other, node)
 		}
 	}
-	if kind >= 2 { // the others can reach each other, and nobody else matters
+	if kind >= 2 { // the other two still form a quorum
 		n.serves(node, 1500*time.Millisecond)
-	} else { // one of the three can reach both others
+	} else { // one node still reaches both others
 		n.leads(n.c.Nodes, 1500*time.Millisecond)
 	}
-	n.lasting(0, 2*time.Second)
+	n.sleepBetween(0, 2*time.Second)
 	n.c.HealPaths()
 	n.healed()
 	over()
 }
 
-// flip moves a partition from the leader to one node after the other without a moment
-// of peace: who was in the majority finds itself alone.
+// flip moves a partition from the leader to one node after another without a pause, so that a member of
+// the majority suddenly finds itself alone.
 func (n *nemesis) flip() {
 	node := n.leader()
 	over := n.fault("partitions in turn", nil, false)
@@ -184,14 +181,14 @@ func (n *nemesis) flip() {
 	for range 3 {
 		n.c.HealPaths()
 		n.c.Isolate(n.node())
-		n.lasting(100*time.Millisecond, 1500*time.Millisecond)
+		n.sleepBetween(100*time.Millisecond, 1500*time.Millisecond)
 	}
 	n.c.HealPaths()
 	n.healed()
 	over()
 }
 
-// flap takes leadership away as soon as somebody has it.
+// flap partitions each new leader as soon as it is elected.
 func (n *nemesis) flap() {
 	over := n.fault("flapping leadership", nil, false)
 	for range 5 {
@@ -204,8 +201,8 @@ func (n *nemesis) flap() {
 	over()
 }
 
-// stopCutOff asks a leader to hand over that reaches only one other, or nobody. It
-// ends in good time all the same, and the rest go on without it.
+// stopCutOff stops a leader that reaches one peer or none for its leadership transfer. It must still
+// exit in time, and the others must continue.
 func (n *nemesis) stopCutOff() {
 	leader := n.leader()
 	over := n.fault("stop while cut off", leader, false)
@@ -222,34 +219,34 @@ func (n *nemesis) stopCutOff() {
 	over()
 }
 
-// transfer has another node lead, on an operator's word.
+// transfer runs "holdfast leader transfer".
 func (n *nemesis) transfer() {
-	heir := n.follower()
-	over := n.fault("transfer to "+heir.ID, n.leader(), false)
-	n.c.operate("leader", "transfer", heir.ID)
+	target := n.follower()
+	over := n.fault("transfer to "+target.ID, n.leader(), false)
+	n.c.operate("leader", "transfer", target.ID)
 	n.healed()
 	over()
 }
 
-// transferCutOff cuts the two nodes off from each other while one hands over to the other.
-// Whatever becomes of that, one of them serves on.
+// transferCutOff partitions the leader from the target during a leadership transfer. Whatever the
+// outcome, the cluster must keep serving.
 func (n *nemesis) transferCutOff() {
-	leader, heir := n.leader(), n.follower()
-	over := n.fault("transfer cut off to "+heir.ID, leader, false)
-	// Slow enough for the word to be on its way when the path is cut.
+	leader, target := n.leader(), n.follower()
+	over := n.fault("transfer cut off to "+target.ID, leader, false)
+	// The delay keeps the transfer in flight until the path is cut.
 	slow := proxy.Faults{Up: proxy.Flow{Delay: 50 * time.Millisecond}, Down: proxy.Flow{Delay: 50 * time.Millisecond}}
-	leader.via.peer.Link(heir.ID).Set(slow)
-	heir.via.peer.Link(leader.ID).Set(slow)
+	leader.via.peer.Link(target.ID).Set(slow)
+	target.via.peer.Link(leader.ID).Set(slow)
 	logged := len(leader.Log())
-	cli := n.c.CLI("leader", "transfer", heir.ID)
+	cli := n.c.CLI("leader", "transfer", target.ID)
 	Eventually(n.t, func() error {
 		if !strings.Contains(leader.Log()[logged:], "handing over leadership") && !cli.Ended() {
-			return fmt.Errorf("%s does not hand over", leader.ID)
+			return fmt.Errorf("%s has not started the transfer", leader.ID)
 		}
 		return nil
 	})
-	n.c.CutPath(leader, heir)
-	n.c.CutPath(heir, leader)
+	n.c.CutPath(leader, target)
+	n.c.CutPath(target, leader)
 	cli.Wait(Patience)
 	asked := time.Now()
 	n.c.Obtain(fmt.Sprint("after", NewOwner()), 1)
@@ -261,7 +258,7 @@ func (n *nemesis) transferCutOff() {
 	over()
 }
 
-// wipe replaces a node's disk by an empty one.
+// wipe replaces a follower's disk with an empty one.
 func (n *nemesis) wipe() {
 	node := n.follower()
 	over := n.fault("wipe", node, false)
@@ -273,8 +270,8 @@ func (n *nemesis) wipe() {
 	over()
 }
 
-// wallClocks sets the clock of one node an hour ahead, or back, or has it jump from one to the
-// other each second, and makes it lead.
+// wallClocks sets one node's wall clock an hour ahead or behind, or makes it jump between the two every
+// second, and then makes that node the leader.
 func (n *nemesis) wallClocks() {
 	node := n.follower()
 	skew := []string{"1h", "-1h", "1h,-1h"}[n.rng.IntN(3)]
@@ -283,7 +280,7 @@ func (n *nemesis) wallClocks() {
 	node.Env = []string{"CLUSTERTEST_WALL_CLOCK=" + skew}
 	node.Start()
 	n.healed()
-	for range 3 { // what it reads at the beginning of a term is all that counts
+	for range 3 { // the wall clock matters only at the start of a term
 		n.promote(node)
 		n.c.WaitReady()
 		n.promote(n.c.Others(node)[0])
@@ -292,10 +289,10 @@ func (n *nemesis) wallClocks() {
 	over()
 }
 
-// farAway moves the nodes to different continents, with lines that lose packets. The
-// leader stays the same, or nearly so: with the timings for such a place.
-func (n *nemesis) farAway() {
-	for _, lose := range []int{10, 100, 300} { // of a thousand
+// wideArea simulates lossy intercontinental links. With timeouts to match, 1% loss may cause at most one
+// election.
+func (n *nemesis) wideArea() {
+	for _, lose := range []int{10, 100, 300} { // per thousand
 		over := n.fault(fmt.Sprintf("75 ms and %d %% loss", lose/10), nil, false)
 		far := proxy.Flow{Delay: 25 * time.Millisecond, Jitter: 100 * time.Millisecond, Lose: lose}
 		term := n.term()
@@ -310,7 +307,7 @@ func (n *nemesis) farAway() {
 				n.t.Errorf("%d elections within a minute with 1 %% loss", now-term)
 			}
 		} else {
-			n.lasting(2*time.Second, 4*time.Second)
+			n.sleepBetween(2*time.Second, 4*time.Second)
 		}
 		n.c.HealPaths()
 		n.healed()

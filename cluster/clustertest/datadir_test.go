@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestWipedNode: a node that lost its disk comes back as a member that counts, and
-// nothing that was granted is lost by it.
+// TestWipedNode checks that a node that lost its disk rejoins as a voter, and that no grant is lost.
 func TestWipedNode(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -40,15 +39,15 @@ func TestWipedNode(t *testing.T) {
 	c.WaitVoters("n1 n2 n3")
 	c.WaitApplied(wiped)
 
-	// It counts: with the wiped node and one other there is a majority, and the lock.
+	// The wiped node and one other now form a quorum, which still has the lock.
 	healthy.Kill()
 	if op := c.WaitReady().Dial().Keep("job", token, 200); op != wire.OpKept {
 		t.Fatalf("keep with the wiped node in the majority: %c", op)
 	}
 }
 
-// TestTwoWipedNodes: two nodes without a disk form no new cluster over the third,
-// be it down or up, and what it knows stays.
+// TestTwoWipedNodes checks that two wiped nodes do not bootstrap a new cluster, whether the third is
+// down or up, and that the third keeps its log.
 func TestTwoWipedNodes(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
@@ -68,8 +67,7 @@ func TestTwoWipedNodes(t *testing.T) {
 	refusesToForm(t, c, c.Nodes[:2], 3*time.Second)
 	third.Start()
 	refusesToForm(t, c, c.Nodes, 3*time.Second)
-	// Without a majority it cannot know what was committed, so it shows no locks; but
-	// its log is as long as it was.
+	// Without a quorum it cannot know what was committed, so it shows no locks. Its log must be intact.
 	if now := third.status(); now.LastIndex < before.LastIndex || now.ClusterID != before.ClusterID || len(now.Members) != 3 {
 		t.Fatalf("the node that kept its disk was %+v and is %+v", before, now)
 	}
@@ -79,8 +77,8 @@ func TestTwoWipedNodes(t *testing.T) {
 	}
 }
 
-// refusesToForm looks for a while: nobody may lead, or answer a client with
-// anything but Moved.
+// refusesToForm checks, for the given duration, that no node becomes leader and that every reply is
+// Moved.
 func refusesToForm(t *testing.T, c *Cluster, nodes []*Node, watch time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(watch); time.Now().Before(end); {
@@ -98,8 +96,8 @@ func refusesToForm(t *testing.T, c *Cluster, nodes []*Node, watch time.Duration)
 	}
 }
 
-// refuses starts a node that must end by itself, with a non-zero code and one line
-// that says what is wrong.
+// refuses starts a node that must exit with a non-zero code and one error line that contains each of
+// says.
 func refuses(t *testing.T, n *Node, says ...string) {
 	t.Helper()
 	proc := n.TryStart()
@@ -116,12 +114,13 @@ func refuses(t *testing.T, n *Node, says ...string) {
 	}
 	for _, text := range says {
 		if !strings.Contains(last[0], text) {
-			t.Fatalf("%q does not speak of %q", last[0], text)
+			t.Fatalf("%q does not contain %q", last[0], text)
 		}
 	}
 }
 
-// TestDirectoryRefused: a data directory that is not this node's to use.
+// TestDirectoryRefused checks that a node refuses a data directory that is in use, or belongs to another
+// cluster or node.
 func TestDirectoryRefused(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -130,7 +129,7 @@ func TestDirectoryRefused(t *testing.T) {
 
 	second := New(t, 1).Nodes[0]
 	second.Dir = node.Dir
-	refuses(t, second, node.Dir, "use") // the first one runs
+	refuses(t, second, node.Dir, "use") // locked by the running node
 	if s := node.Dial().Query("job"); s.Token != token {
 		t.Fatalf("beside the refused node the lock says %+v", s)
 	}
@@ -151,8 +150,8 @@ func TestDirectoryRefused(t *testing.T) {
 	}
 }
 
-// TestDamagedStore: damage is reported in one line that names the file.
-func TestDamagedStore(t *testing.T) {
+// TestCorruptStore checks that corruption is reported in one line that names the file.
+func TestCorruptStore(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1, "--log-store", "bolt") // all in one file
 	node := c.Nodes[0]
@@ -173,7 +172,7 @@ func TestDamagedStore(t *testing.T) {
 			b[i] = byte(i*7 + 1)
 		}
 	}
-	for name, damage := range map[string]func(b []byte) []byte{
+	for name, corrupt := range map[string]func(b []byte) []byte{
 		"empty":         func([]byte) []byte { return nil },
 		"cut to a page": func(b []byte) []byte { return b[:page] },
 		"cut in half":   func(b []byte) []byte { return b[:3*page] },
@@ -182,7 +181,7 @@ func TestDamagedStore(t *testing.T) {
 		"pages noise":   func(b []byte) []byte { noise(b[2*page : 12*page]); return b },
 		"no bolt file":  func([]byte) []byte { return []byte("this is not a database\n") },
 	} {
-		if err := os.WriteFile(path, damage(append([]byte(nil), good...)), 0o600); err != nil {
+		if err := os.WriteFile(path, corrupt(append([]byte(nil), good...)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		t.Run(name, func(t *testing.T) { refuses(t, node, "raft.db") })
@@ -197,9 +196,9 @@ func TestDamagedStore(t *testing.T) {
 	}
 }
 
-// TestLyingDisk: a follower's disk had said that it was written, and has lost it. The node would
-// acknowledge anew, and vote, as if it had never had it: it refuses, the others hold all locks,
-// and with an empty disk it is a member again.
+// TestLyingDisk simulates a follower's disk that loses writes after a successful fsync. The node would
+// acknowledge and vote as if it had never stored those entries, so it must refuse to start. The others
+// keep all locks, and the node rejoins with an empty disk.
 func TestLyingDisk(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"bolt", "wal"} {
@@ -217,7 +216,7 @@ func TestLyingDisk(t *testing.T) {
 			held := leader.Dial().Lock("held", 200)
 			c.WaitApplied(node)
 			node.Kill()
-			for _, name := range []string{"raft.db", "wal"} { // the mark beside them was kept
+			for _, name := range []string{"raft.db", "wal"} { // the high-water mark survives
 				err := os.RemoveAll(filepath.Join(node.Dir, name))
 				if old := filepath.Join(before, name); err == nil {
 					err = exec.Command("sh", "-c", `[ ! -e "$0" ] || cp -a "$0" "$1"`, old, node.Dir).Run()
@@ -239,8 +238,8 @@ func TestLyingDisk(t *testing.T) {
 	}
 }
 
-// TestForeignPeer: a node that is pointed at another cluster is turned away, by
-// name and by id, and both sides say so.
+// TestForeignPeer checks that a node pointed at another cluster is rejected, and that both sides report
+// it.
 func TestForeignPeer(t *testing.T) {
 	t.Parallel()
 	home := Start(t, 3)
@@ -250,8 +249,7 @@ func TestForeignPeer(t *testing.T) {
 	incarnation := victim.status().Incarnation
 	victim.Kill()
 
-	// The same list of peers and node id, with an empty disk, in a cluster of
-	// another name.
+	// The same peer list and node ID, but an empty disk and another cluster name.
 	stray := New(t, 3)
 	stray.Name = "elsewhere"
 	for i, n := range home.Nodes {
@@ -273,7 +271,7 @@ func TestForeignPeer(t *testing.T) {
 	})
 	Eventually(t, func() error {
 		if log := leader.Log(); !strings.Contains(log, "elsewhere") {
-			return errors.New("the leader does not log whom it turned away")
+			return errors.New("the leader has not logged the rejected node")
 		}
 		return nil
 	})
@@ -288,6 +286,6 @@ func TestForeignPeer(t *testing.T) {
 	home.WaitReady()
 	home.WaitVoters("n1 n2 n3")
 	if got := victim.status().Incarnation; got != incarnation {
-		t.Fatalf("the true node has incarnation %s, had %s: it was replaced", got, incarnation)
+		t.Fatalf("the original node has incarnation %s, had %s: it was replaced", got, incarnation)
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// What users of other lock services complained about in public; ours must not earn
-// it. The names in parentheses are of those reports.
+// TestComplaints checks for bugs that users have reported in other lock services. The reports are named
+// in parentheses.
 func TestComplaints(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
 	for name, test := range map[string]func(*testing.T, *Cluster, *Node){
-		"a lease does not run while its owner waits (etcd 9921)":             leaseStartsWithGrant,
-		"a retried release ends nobody's newer grant (etcd 22082)":           retriedRelease,
-		"similar keys do not disturb each other (etcd website 710)":          similarKeys,
-		"a waiter whose session closed does not stall (Redisson 4595)":       closedWaiter,
-		"a waiter whose process was killed does not stall (Redisson 4595)":   killedWaiter,
-		"a waiter whose machine lost its power does not stall":               vanishedWaiter,
-		"a waiter that gave up, among others, does not stall":                cancelledWaiters,
-		"a grant nobody can be told of is given back at once":                orphan,
-		"a waiter that timed out keeps no place and the rest keep theirs":    timedOutWaiter,
-		"a lock that was queried, pinged and refused about goes on as it is": lookedAt,
+		"a lease does not run while its owner waits (etcd 9921)":           leaseStartsWithGrant,
+		"a retried release does not end a newer grant (etcd 22082)":        retriedRelease,
+		"similar keys do not disturb each other (etcd website 710)":        similarKeys,
+		"a waiter whose session closed does not stall (Redisson 4595)":     closedWaiter,
+		"a waiter whose process was killed does not stall (Redisson 4595)": killedWaiter,
+		"a waiter whose machine lost its power does not stall":             vanishedWaiter,
+		"a waiter that gave up, among others, does not stall":              cancelledWaiters,
+		"an undeliverable grant is released at once":                       orphan,
+		"a waiter that timed out keeps no place and the rest keep theirs":  timedOutWaiter,
+		"queries, pings and rejected requests do not extend a lease":       leaseNotExtended,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -40,18 +40,18 @@ func leaseStartsWithGrant(t *testing.T, _ *Cluster, node *Node) {
 	const lease = 3 * time.Second
 	begin := time.Now()
 	owner := waiter.Queue("queue-time", 60, uint8(lease/time.Second), 1)
-	// It waits for longer than its lease.
+	// The waiter stays queued for longer than its lease.
 	queued := time.Now()
 	At(queued.Add(lease + 500*time.Millisecond))
 	released := time.Now()
 	holder.Release("queue-time", token)
 	r := waiter.Expect(wire.OpAcquired, owner)
 	waited := time.Duration(r.WaitedMS) * time.Millisecond
-	if waited < released.Sub(queued)-100*time.Millisecond || waited > time.Since(begin) { // it is said to be less rather than more
+	if waited < released.Sub(queued)-100*time.Millisecond || waited > time.Since(begin) { // waited_ms errs on the low side
 		t.Fatalf("waited_ms is %d after %v to %v in the queue", r.WaitedMS, released.Sub(queued), time.Since(begin))
 	}
 	s := waiter.Query("queue-time")
-	if rest := time.Duration(s.RemainingMS) * time.Millisecond; rest < lease-time.Since(released)-100*time.Millisecond { // by the clock of the latest log entry, and whole milliseconds
+	if rest := time.Duration(s.RemainingMS) * time.Millisecond; rest < lease-time.Since(released)-100*time.Millisecond { // measured at the latest log entry, in whole milliseconds
 		t.Fatalf("%v remain of a lease of %v, %v after the release before it", rest, lease, time.Since(released))
 	}
 	if op := waiter.Keep("queue-time", r.Token, 5); op != wire.OpKept {
@@ -68,7 +68,7 @@ func retriedRelease(t *testing.T, _ *Cluster, node *Node) {
 	first.Send(release)
 	first.Expect(wire.OpReleased, 77)
 	token := second.Expect(wire.OpAcquired, owner).Token
-	// The same bytes again, on both sessions, as a client that lost its reply does.
+	// Resend the same bytes on old and new sessions, as a client that lost the reply would.
 	for _, c := range []*Conn{first, second, node.Dial()} {
 		c.Send(release)
 		c.Expect(wire.OpNotHeld, 77)
@@ -90,7 +90,7 @@ func similarKeys(t *testing.T, _ *Cluster, node *Node) {
 	}
 	tokens := map[string]uint64{}
 	for _, key := range keys {
-		tokens[key] = c.Lock(key, 60) // free, whatever others are held
+		tokens[key] = c.Lock(key, 60) // must be free, whichever others are held
 	}
 	waiter := node.Dial()
 	owner := waiter.Queue("a/", 60, 60, 1)
@@ -140,8 +140,8 @@ func killedWaiter(t *testing.T, c *Cluster, node *Node) {
 	next.Release("killed-waiter", next.Expect(wire.OpAcquired, owner).Token)
 }
 
-// vanishedWaiter: a machine that is gone closes nothing and acknowledges nothing, the grant of its first
-// acquire included.
+// vanishedWaiter simulates a machine that has lost power: it closes nothing and acknowledges nothing,
+// not even the grant of its first acquire.
 func vanishedWaiter(t *testing.T, _ *Cluster, node *Node) {
 	holder, dead := node.Dial(), node.Dial()
 	token := holder.Lock("vanished-waiter", 60)
@@ -161,7 +161,7 @@ func cancelledWaiters(t *testing.T, _ *Cluster, node *Node) {
 	for i := range 10 {
 		owners = append(owners, c.Queue("cancelled", 200, 60, uint32(i+1)))
 	}
-	for i := 0; i < 10; i += 2 { // every second, the head among them
+	for i := 0; i < 10; i += 2 { // every other waiter, including the head
 		c.Send(wire.Request{Op: wire.OpCancel, Owner: owners[i]})
 		c.Expect(wire.OpTimeout, owners[i])
 	}
@@ -172,7 +172,7 @@ func cancelledWaiters(t *testing.T, _ *Cluster, node *Node) {
 	}
 }
 
-// orphan: sessions that send an acquire and vanish leave nothing behind.
+// orphan checks that sessions that send an acquire and disconnect leave no grant behind.
 func orphan(t *testing.T, _ *Cluster, node *Node) {
 	watcher := node.Dial()
 	for i := range 50 {
@@ -180,7 +180,7 @@ func orphan(t *testing.T, _ *Cluster, node *Node) {
 		c.Send(wire.Request{Op: wire.OpAcquire, Wait: 100, Lease: 2, Owner: uint64(i), Text: []byte("orphan")})
 		_ = c.Close()
 	}
-	// A grant that was handed to the socket in time lives on for its lease, of 2 s.
+	// A grant that was written to the socket before the close lasts for its lease of 2 s.
 	begin := time.Now()
 	owner := watcher.Ask(wire.Request{Op: wire.OpAcquire, Wait: 100, Lease: 2, Text: []byte("orphan")})
 	if owner.Op != wire.OpAcquired {
@@ -208,7 +208,7 @@ func timedOutWaiter(t *testing.T, _ *Cluster, node *Node) {
 	c.Release("timed-out", c.Expect(wire.OpAcquired, again).Token)
 }
 
-func lookedAt(t *testing.T, _ *Cluster, node *Node) {
+func leaseNotExtended(t *testing.T, _ *Cluster, node *Node) {
 	c := node.Dial()
 	const lease = 2 * time.Second
 	sent := time.Now()
@@ -219,7 +219,7 @@ func lookedAt(t *testing.T, _ *Cluster, node *Node) {
 		other.Ask(wire.Request{Op: wire.OpQuery, Text: []byte("looked-at")})
 		other.Ask(wire.Request{Op: wire.OpPing})
 		r := other.Ask(wire.Request{Op: wire.OpAcquire, Lease: 200, Text: []byte("looked-at")})
-		if r.Op == wire.OpAcquired && time.Since(sent) > lease { // the machine had other things to do
+		if r.Op == wire.OpAcquired && time.Since(sent) > lease { // the machine stalled, and the lease expired
 			other.Release("looked-at", r.Token)
 			return
 		}
@@ -233,7 +233,7 @@ func lookedAt(t *testing.T, _ *Cluster, node *Node) {
 	}
 	Within(t, 3*time.Second, func() error {
 		if s := c.Query("looked-at"); s.Token != 0 {
-			return fmt.Errorf("a lease of 2 s goes on: %d ms remain", s.RemainingMS)
+			return fmt.Errorf("a lease of 2 s has not expired: %d ms remain", s.RemainingMS)
 		}
 		return nil
 	})

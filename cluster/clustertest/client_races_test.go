@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// cutter makes connections that break after so many bytes in one direction.
+// cutter dials connections that break after a number of bytes in one direction.
 type cutter struct {
-	left atomic.Int64 // until the next cut; negative = never
+	left atomic.Int64 // bytes until the next cut; negative means never
 	up   atomic.Bool
 }
 
@@ -35,7 +35,7 @@ type cutConn struct {
 	c *cutter
 }
 
-// pass counts bytes and tells how many of them may pass.
+// pass counts n bytes and returns how many of them may pass.
 func (k *cutConn) pass(n int) (allowed int, cut bool) {
 	left := k.c.left.Load()
 	if left < 0 {
@@ -77,9 +77,8 @@ func (k *cutConn) Read(b []byte) (int, error) {
 	return allowed, nil
 }
 
-// TestCutAtEveryByte breaks the client's connection at every byte of a conversation,
-// both ways. Where an acquire is said to be definitely not granted, it is not and does
-// not come to be.
+// TestCutAtEveryByte breaks the client's connection at every byte of an exchange, in both directions. An
+// acquire that is reported as definitely not granted must never be granted.
 func TestCutAtEveryByte(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -94,7 +93,7 @@ func TestCutAtEveryByte(t *testing.T) {
 	outcomes := map[string]int{}
 	var not []string // keys that were definitely not granted
 	conn := node.Dial()
-	look := func() { // before the lease of a wrong grant could be over
+	checkNotGranted := func() { // call it before a wrong grant could expire
 		for _, key := range not {
 			if s := conn.Query(key); s.Token != 0 {
 				t.Errorf("%s was definitely not granted, and is held with token %d", key, s.Token)
@@ -118,25 +117,25 @@ func TestCutAtEveryByte(t *testing.T) {
 				t.Fatalf("release of %s: %v", key, err)
 			}
 		case errors.Is(err, client.ErrIndeterminate):
-			outcomes["in doubt"]++
+			outcomes["indeterminate"]++
 		default:
 			outcomes["not granted"]++
 			not = append(not, key)
 		}
 		if i%1000 == 999 {
-			look()
+			checkNotGranted()
 		}
 	}
-	look()
+	checkNotGranted()
 	t.Logf("%v", outcomes)
-	if outcomes["granted"] == 0 || outcomes["in doubt"] == 0 {
-		t.Errorf("not tested enough: %v", outcomes)
+	if outcomes["granted"] == 0 || outcomes["indeterminate"] == 0 {
+		t.Errorf("insufficient coverage: %v", outcomes)
 	}
 }
 
-// TestCancelRacesGrant gives up an acquire at about the moment at which it is granted. Whoever
-// wins, the key is free for the next at once: a grant that nobody knows of would hold it for its
-// lease. Now and then the session ends instead: then it is free when that lease is over.
+// TestCancelRacesGrant cancels an acquire at about the time it is granted. Whichever wins, the key must
+// be free for the next client at once: an orphaned grant would block it for a whole lease. Sometimes the
+// session closes instead, and then the key must be free when that lease expires.
 func TestCancelRacesGrant(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 1)
@@ -147,7 +146,7 @@ func TestCancelRacesGrant(t *testing.T) {
 	defer cl.Close()
 	const pairs = 8
 	times := (amount{800, 100_000, 10_000_000}).now(t) / pairs
-	var granted, cancelled, doubtful atomic.Int64
+	var granted, cancelled, indeterminate atomic.Int64
 	var wg sync.WaitGroup
 	for pair := range pairs {
 		wg.Go(func() {
@@ -174,7 +173,7 @@ func TestCancelRacesGrant(t *testing.T) {
 						granted.Add(1)
 						err = lock.Release(context.WithoutCancel(ctx))
 					case errors.Is(err, client.ErrIndeterminate):
-						doubtful.Add(1)
+						indeterminate.Add(1)
 						err = nil
 					case errors.Is(err, context.Canceled):
 						cancelled.Add(1)
@@ -184,7 +183,7 @@ func TestCancelRacesGrant(t *testing.T) {
 						t.Errorf("%s, time %d: %v", key, i, err)
 					}
 				}()
-				<-time.After(rand.N(2 * time.Millisecond)) // so that it is on its way, or in the queue
+				<-time.After(rand.N(2 * time.Millisecond)) // let it get in flight, or into the queue
 				time.AfterFunc(rand.N(4*time.Millisecond), cancel)
 				if err := held.Release(t.Context()); err != nil {
 					t.Errorf("%s, time %d: release: %v", key, i, err)
@@ -195,13 +194,13 @@ func TestCancelRacesGrant(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	t.Logf("%d granted, %d cancelled, %d in doubt", granted.Load(), cancelled.Load(), doubtful.Load())
-	if granted.Load() == 0 || cancelled.Load()+doubtful.Load() == 0 {
-		t.Error("not tested enough: one side has won each time")
+	t.Logf("%d granted, %d cancelled, %d indeterminate", granted.Load(), cancelled.Load(), indeterminate.Load())
+	if granted.Load() == 0 || cancelled.Load()+indeterminate.Load() == 0 {
+		t.Error("insufficient coverage: the same side won every race")
 	}
 }
 
-// disconnectRaces ends the session of whoever is next in the queue as the lock is given back.
+// disconnectRaces closes the next waiter's session while the lock is being released.
 func disconnectRaces(addr, key string, held *client.Lock) error {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

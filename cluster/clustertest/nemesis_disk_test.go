@@ -11,8 +11,8 @@ import (
 // storageFailed is the exit code of a node whose disk failed.
 const storageFailed = 70
 
-// hangLeader makes every write of the leader hang. Its process gives up, though the
-// kernel cannot bury it before the disk goes on, and another leads.
+// hangLeader makes every write on the leader hang. The node must fail-stop and another must take over,
+// although the kernel cannot reap the process until the disk thaws.
 func (n *nemesis) hangLeader() {
 	node := n.leader()
 	over := n.fault("disk hangs", node, true)
@@ -20,13 +20,13 @@ func (n *nemesis) hangLeader() {
 	node.Disk.Freeze()
 	Within(n.t, soon(3*time.Second), func() error {
 		if !strings.Contains(node.Log()[logged:], "hangs") {
-			return errors.New("the node does not say that its disk hangs")
+			return errors.New("the node has not logged the hung disk")
 		}
 		return nil
 	})
-	node.paused = true // it answers nobody
+	node.paused = true // it no longer responds
 	n.serves(node, time.Second)
-	n.lasting(0, time.Second)
+	n.sleepBetween(0, time.Second)
 	node.Disk.Thaw()
 	n.failed(node)
 	node.Start()
@@ -37,12 +37,11 @@ func (n *nemesis) hangLeader() {
 func (n *nemesis) failed(node *Node) {
 	n.t.Helper()
 	if code := node.WaitExit(); code != storageFailed {
-		n.t.Errorf("%s ended with code %d when its disk failed, want %d", node.ID, code, storageFailed)
+		n.t.Errorf("%s exited with code %d when its disk failed, want %d", node.ID, code, storageFailed)
 	}
 }
 
-// breakDisk makes everything fail that a node does with its disk, the leader's in
-// every second case.
+// breakDisk makes all disk I/O of one node fail. Half of the time that node is the leader.
 func (n *nemesis) breakDisk() {
 	node := n.leader()
 	if n.rng.IntN(2) == 0 {
@@ -58,8 +57,8 @@ func (n *nemesis) breakDisk() {
 	over()
 }
 
-// fillDisk leaves no room on a node's disk. What the log has in reserve may last for long, but
-// not for the snapshots of this scenario: the node ends, and the others go on.
+// fillDisk fills a node's disk. The log's preallocated space may last a long time, but this scenario's
+// snapshots fail. The node must exit and the others continue.
 func (n *nemesis) fillDisk() {
 	node := n.leader()
 	if n.rng.IntN(2) == 0 {
@@ -75,7 +74,7 @@ func (n *nemesis) fillDisk() {
 	over()
 }
 
-// cutPower takes the power from all nodes at once: what was not synced is gone.
+// cutPower simulates a power failure on all nodes at once, which loses every unsynced write.
 func (n *nemesis) cutPower() {
 	over := n.fault("power cut", nil, false)
 	for _, i := range n.rng.Perm(len(n.c.Nodes)) {
@@ -92,17 +91,17 @@ func (n *nemesis) cutPower() {
 	over()
 }
 
-// killInSnapshot ends a node in the middle of writing a snapshot. When it is back,
-// nothing of the half is left.
+// killInSnapshot kills a node while it writes a snapshot. The partial snapshot must be gone after the
+// restart.
 func (n *nemesis) killInSnapshot() {
 	node := n.node()
 	over := n.fault("kill -9 in a snapshot", node, false)
-	half := filepath.Join(node.Dir, "snapshots", "*.tmp")
-	// It is there for a millisecond or two. Eventually is for states that last: it looks ten times a second.
-	look := time.NewTicker(500 * time.Microsecond)
-	defer look.Stop()
-	for begin := time.Now(); ; <-look.C {
-		if found, _ := filepath.Glob(half); len(found) > 0 {
+	partial := filepath.Join(node.Dir, "snapshots", "*.tmp")
+	// The file exists for a millisecond or two. Eventually polls too slowly to see it.
+	tick := time.NewTicker(500 * time.Microsecond)
+	defer tick.Stop()
+	for begin := time.Now(); ; <-tick.C {
+		if found, _ := filepath.Glob(partial); len(found) > 0 {
 			break
 		}
 		if time.Since(begin) > Patience {
@@ -111,16 +110,16 @@ func (n *nemesis) killInSnapshot() {
 		}
 	}
 	node.Kill()
-	left, _ := filepath.Glob(half)
+	left, _ := filepath.Glob(partial)
 	node.Start()
 	n.healed()
 	for _, path := range left {
 		if _, err := os.Stat(path); err == nil {
-			n.t.Errorf("%s is still there", path)
+			n.t.Errorf("%s was not removed", path)
 		}
 	}
 	if all, _ := filepath.Glob(filepath.Join(node.Dir, "snapshots", "*")); len(all) > 4 {
-		n.t.Errorf("%d snapshots lie about: %v", len(all), all)
+		n.t.Errorf("%d snapshots were kept: %v", len(all), all)
 	}
 	over()
 }

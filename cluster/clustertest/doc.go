@@ -1,0 +1,62 @@
+// Package clustertest runs clusters of real holdfast processes for tests. Each node has its own
+// process, data directory and loopback ports, and can be killed, paused, partitioned or given a
+// failing disk. The binary is built from the working tree once per test process. A test package that
+// uses the harness calls [Main] from TestMain.
+//
+// Tests control nodes through [Cluster] and [Node], send raw protocol frames through [Conn], and run
+// commands with [Cluster.CLI]. [StartProxied] adds network faults and [Disk] adds storage faults.
+//
+// # Invariants
+//
+//   - No process outlives the test process: each is started with Pdeathsig SIGKILL, and killed when
+//     its test ends. The kernel ties that signal to the starting thread, and Go ends a thread when a
+//     goroutine that is locked to it exits, so do not start nodes from such a goroutine.
+//   - Ports are reserved by listeners until just before a node starts, and lie below the ephemeral
+//     range. A restarted node keeps its ports, because its peers know it by them.
+//   - A node that logs a data race, a panic or a stack trace fails its test.
+//   - Tests never sleep to wait for a state. They poll with [Eventually].
+//   - A failed test prints the end of each node's log.
+//
+// # Fault tests
+//
+// TestFaults is a table of scenarios. Each gets its own three-node cluster with 15 clients, and injects
+// one kind of fault in rounds. TestNemesis injects all kinds at random. After at most eight rounds,
+// package verify checks the recorded history. Among other things, the cluster must serve again within
+// 5 s of the last fault, and a lease may expire at most one tick interval late, plus the outage and
+// another interval for each leader change. At the end:
+//
+//   - tokens must have increased from each history to the next;
+//   - a lock that the official client renewed throughout must still be held;
+//   - all nodes must have the same state at the same log index;
+//   - the histories must match the committed log of a stopped node, unless that log is compacted.
+//
+// The flag -scale (test, long or soak) selects the size for "make test", "make test-long" or
+// "make soak". To run one scenario for longer, or to repeat a run:
+//
+//	go test -tags hashicorpmetrics -v ./cluster/clustertest -run TestFaults/power_cut -rounds 50
+//	go test -tags hashicorpmetrics -v ./cluster/clustertest -run TestNemesis -seed 4711 -artifacts
+//
+// A seed reproduces the sequence of faults, but not the timing. A history with violations is saved as a
+// test artifact, with a visualization of each key that is not linearizable.
+//
+// Scenarios that test recovery from disk run once per log store, and the others use the default.
+// HOLDFAST_TEST_LOG_STORE=bolt (or wal) selects the store of all nodes instead. Nodes are built with
+// the tag "faults", with which CLUSTERTEST_WALL_CLOCK=1h offsets a node's wall clock, and 1h,-1h makes
+// it jump every second. Tests with a [Disk] or a mount namespace need root, and are skipped with a
+// message without it.
+//
+// A new concurrent test should pass ".ci/shake -count 100 -run NAME ./PACKAGE", which perturbs the
+// scheduler at every mutex.
+//
+// # Specification and compatibility tests
+//
+// TestMatrix and TestBadInput read their tables from wire/PROTOCOL.md. TestMatrix fails if a cell is
+// specified but not tested, tested but not specified, or reworded.
+//
+// TestRollingUpgrade and the TestCompatible tests build the last release (releasedCommit in build.go)
+// from the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData
+// opens data directories and backups that releases have written. For a new release, update
+// releasedCommit and add fixtures with "testdata/upgrade/make.sh HOLDFAST COMMIT".
+//
+// Directory mutants holds the mutation tests, and directory browser tests the status page.
+package clustertest
