@@ -25,9 +25,9 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
-// After a refused header net/http itself waits half a second for the client to read why.
+// After rejecting a header, net/http waits half a second for the client to read the response.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
@@ -36,9 +36,9 @@ type fakeNode struct {
 	status      cluster.Status
 	ready, live error
 	roster      cluster.Roster
-	asked       []string // changes, as "add n4 addr"
-	answer      error    // to them
-	leader      *Server  // who takes what is passed on; nil if nobody leads
+	asked       []string // requested changes, as "add n4 addr"
+	answer      error    // returned for every change
+	leader      *Server  // receives forwarded changes; nil if there is no leader
 }
 
 func (n *fakeNode) Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
@@ -84,7 +84,7 @@ type fakeClients struct {
 	view    frontend.View
 	broken  []string // "key token"
 	grant   fsm.Grant
-	answer  error // to a break
+	answer  error // returned by Break
 }
 
 func (c *fakeClients) View(int) frontend.View { return c.view }
@@ -104,7 +104,7 @@ func (c *fakeClients) Waiters(keys []string) []int {
 	return counts
 }
 
-// site is a whole HTTP side over fakes and a real lock table.
+// site is a Server with a fake node, a fake front end and a real lock table.
 type site struct {
 	t       *testing.T
 	node    *fakeNode
@@ -203,7 +203,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Fatalf("%s differs (go test -update writes it anew); got:\n%s", path, got)
+		t.Fatalf("%s differs (go test -update rewrites it); got:\n%s", path, got)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestLocksGolden(t *testing.T) {
 	s.clients.asked = nil
 	golden(t, "locks_follower.json", s.get("/v1/locks?prefix=jobs/", http.StatusOK))
 	if s.clients.asked != nil {
-		t.Fatal("a follower's queues were asked for")
+		t.Fatal("a follower queried its wait queues")
 	}
 	golden(t, "locks_none.json", s.get("/v1/locks?prefix=nothing", http.StatusOK))
 }
@@ -263,9 +263,8 @@ func TestLocksPages(t *testing.T) {
 	}
 }
 
-// A lease that is over on the cluster clock is no lock, though its entry that ends
-// it is still to come.
-func TestLocksLeaveOutWhatIsOver(t *testing.T) {
+// A lease that has expired on the cluster clock is omitted, even before the entry that removes it.
+func TestLocksOmitExpiredLeases(t *testing.T) {
 	s := newSite(t)
 	s.grant(0, "over", time.Second)
 	s.grant(time.Second, "held", time.Second)
@@ -281,7 +280,7 @@ func TestProbes(t *testing.T) {
 			t.Fatalf("%s: %q", path, body)
 		}
 	}
-	// Without a leader a node is alive, only not ready.
+	// Without a leader a node is alive but not ready.
 	s.node.ready = errors.New("no leader is known")
 	s.get("/livez", http.StatusOK)
 	if err := s.srv.Live(); err != nil {
@@ -309,7 +308,7 @@ func TestProbes(t *testing.T) {
 	}
 }
 
-// Two nodes with the same locks have the same digest; any other lock gives another.
+// Nodes with the same locks have the same digest, and different locks give a different one.
 func TestDigest(t *testing.T) {
 	digest := func(keys ...string) (d Digest) {
 		s := newSite(t)
@@ -323,10 +322,10 @@ func TestDigest(t *testing.T) {
 	}
 	one, same, other := digest("a", "b"), digest("a", "b"), digest("a", "c")
 	if one != same || len(one.Digest) != 16 || one.AppliedIndex == 0 {
-		t.Errorf("%+v and %+v of the same locks", one, same)
+		t.Errorf("same locks: got %+v and %+v", one, same)
 	}
 	if one.Digest == other.Digest || one.AppliedIndex != other.AppliedIndex {
-		t.Errorf("%+v and %+v of other locks", one, other)
+		t.Errorf("different locks: got %+v and %+v", one, other)
 	}
 }
 

@@ -15,25 +15,24 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// Change is the body of a request that changes something. Its path decides which
-// fields matter.
+// Change is the body of a mutating request. The path determines which fields are used.
 type Change struct {
 	Node  string `json:"node,omitempty"`
-	Addr  string `json:"addr,omitempty"` // the node's peer address; without it, the node has to be asking to join
+	Addr  string `json:"addr,omitempty"` // the node's peer address; optional for a pending joiner
 	Key   string `json:"key,omitempty"`
 	Token string `json:"token,omitempty"`
 }
 
-// Changed is the answer to a change that was made, or was not needed.
+// Changed is the response to a change that was applied or was already in effect.
 type Changed struct {
-	Done string `json:"done"` // one sentence
+	Done string `json:"done"` // what was done, for display
 	Lock *Lock  `json:"lock,omitempty"`
 }
 
-// changeTimeout bounds one change.
+// changeTimeout limits the duration of one change.
 const changeTimeout = 20 * time.Second
 
-// changeFunc makes one change.
+// changeFunc applies one change.
 type changeFunc func(ctx context.Context, c Change) (Changed, error)
 
 const (
@@ -41,17 +40,19 @@ const (
 	transferPath = "/v1/leader/transfer"
 )
 
-// changes are the paths that change something.
+// changes returns the mutating routes that take a Change, by path.
 func (h *handler) changes() map[string]changeFunc {
 	n := h.cfg.Node
-	member := func(did string, f func(ctx context.Context, c Change) error) changeFunc {
-		return func(ctx context.Context, c Change) (Changed, error) { return Changed{Done: c.Node + did}, f(ctx, c) }
+	member := func(format string, f func(ctx context.Context, c Change) error) changeFunc {
+		return func(ctx context.Context, c Change) (Changed, error) {
+			return Changed{Done: fmt.Sprintf(format, c.Node)}, f(ctx, c)
+		}
 	}
 	return map[string]changeFunc{
-		"/v1/members/add":     member(" is a member", func(ctx context.Context, c Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
-		"/v1/members/replace": member(" is replaced", func(ctx context.Context, c Change) error { return n.ReplaceMember(ctx, c.Node, c.Addr) }),
-		"/v1/members/promote": member(" has a vote", func(ctx context.Context, c Change) error { return n.PromoteMember(ctx, c.Node) }),
-		"/v1/members/remove":  member(" is no member", func(ctx context.Context, c Change) error { return n.RemoveMember(ctx, c.Node) }),
+		"/v1/members/add":     member("added member %s", func(ctx context.Context, c Change) error { return n.AddMember(ctx, c.Node, c.Addr) }),
+		"/v1/members/replace": member("replaced member %s", func(ctx context.Context, c Change) error { return n.ReplaceMember(ctx, c.Node, c.Addr) }),
+		"/v1/members/promote": member("promoted member %s to voter", func(ctx context.Context, c Change) error { return n.PromoteMember(ctx, c.Node) }),
+		"/v1/members/remove":  member("removed member %s", func(ctx context.Context, c Change) error { return n.RemoveMember(ctx, c.Node) }),
 		transferPath:          h.transfer,
 		breakPath:             h.breakLock,
 	}
@@ -59,7 +60,7 @@ func (h *handler) changes() map[string]changeFunc {
 
 func (h *handler) changeEndpoints() (list []endpoint) {
 	for path := range h.changes() {
-		list = append(list, endpoint{path: path, changes: true, serve: h.change})
+		list = append(list, endpoint{path: path, mutates: true, serve: h.change})
 	}
 	return list
 }
@@ -69,97 +70,97 @@ func (h *handler) transfer(ctx context.Context, c Change) (Changed, error) {
 		return Changed{}, err
 	}
 	if leader := h.cfg.Node.Status().LeaderID; leader != "" {
-		return Changed{Done: leader + " leads"}, nil
+		return Changed{Done: "transferred leadership to " + leader}, nil
 	}
-	return Changed{Done: "leadership was handed over"}, nil
+	return Changed{Done: "transferred leadership"}, nil
 }
 
 func (h *handler) breakLock(ctx context.Context, c Change) (Changed, error) {
 	token, err := strconv.ParseUint(c.Token, 10, 64)
 	if err != nil {
-		return Changed{}, fmt.Errorf("%w: the token %s is no number", cluster.ErrRefused, printable(c.Token))
+		return Changed{}, fmt.Errorf("%w: token %s is not a number", cluster.ErrRefused, printable(c.Token))
 	}
 	g, err := h.cfg.Clients.Break(ctx, c.Key, token)
 	if err != nil {
 		return Changed{}, err
 	}
 	lock := newLock(g, h.cfg.Node.Status().Clock)
-	return Changed{Done: fmt.Sprintf("%s is taken from %s, token %d", Visible(c.Key), holder(g), token), Lock: &lock}, nil
+	return Changed{Done: fmt.Sprintf("broke lock %s held by %s, token %d", Visible(c.Key), holder(g), token), Lock: &lock}, nil
 }
 
-// change reads the request, has it authorized and makes the change, or has the leader
-// make it.
+// change authorizes and decodes a mutating request, then applies it locally or forwards it to the
+// leader.
 func (h *handler) change(w http.ResponseWriter, r *http.Request) {
 	who, ok := h.authorize(w, r, "application/json")
 	if !ok {
 		return
 	}
-	o := order{Path: r.URL.Path, Operator: who}
+	cmd := command{Path: r.URL.Path, Operator: who}
 	dec := json.NewDecoder(r.Body)
 	dec.DisallowUnknownFields()
-	err := dec.Decode(&o.Change)
+	err := dec.Decode(&cmd.Change)
 	if err == nil {
 		if _, more := dec.Token(); more != io.EOF {
-			err = errors.New("something follows the object")
+			err = errors.New("unexpected data after the JSON object")
 		}
 	}
 	if err != nil {
-		fail(w, http.StatusBadRequest, "the body is not the JSON object that is expected here: %v", err)
+		writeError(w, http.StatusBadRequest, "decode request body: %v", err)
 		return
 	}
-	if need := h.lacks(o); need != "" {
-		fail(w, http.StatusForbidden, "%s", need)
+	if reason := h.denyReason(cmd); reason != "" {
+		writeError(w, http.StatusForbidden, "%s", reason)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
 	defer cancel()
-	res := h.carryOut(ctx, o)
+	res := h.execute(ctx, cmd)
 	if res.Code == http.StatusMisdirectedRequest {
-		res = h.passOn(ctx, o)
+		res = h.forward(ctx, cmd)
 	}
 	writeJSON(w, res.Code, res.Body)
 }
 
-// order is an authorized change, as members pass it to the leader, and result what
-// comes back.
-type order struct {
+// command is an authorized change, in the form in which members forward it to the leader.
+type command struct {
 	Path     string   `json:"path"`
 	Change   Change   `json:"change"`
 	Operator operator `json:"operator"`
 }
 
+// result is the HTTP response to a command.
 type result struct {
-	Code int `json:"code"` // of HTTP
+	Code int `json:"code"` // HTTP status
 	Body any `json:"body"`
 }
 
-// carryOut makes a change here, and writes down who made it and how it went.
-func (h *handler) carryOut(ctx context.Context, o order) result {
-	f := h.changes()[o.Path]
+// execute applies a change on this node and records the operator and the outcome in the audit log.
+func (h *handler) execute(ctx context.Context, cmd command) result {
+	f := h.changes()[cmd.Path]
 	if f == nil {
-		return result{http.StatusNotFound, failure{Error: "this version knows no change at " + printable(o.Path)}}
+		return result{http.StatusNotFound, errorBody{Error: "unknown change " + printable(cmd.Path) + ": the leader's version does not support it"}}
 	}
-	done, err := f(ctx, o.Change)
+	done, err := f(ctx, cmd.Change)
 	if errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, frontend.ErrNotLeading) {
-		return h.failed(err)
+		return h.errorResult(err)
 	}
-	h.audit(o, done, err)
+	h.audit(cmd, done, err)
 	if err != nil {
-		return h.failed(err)
+		return h.errorResult(err)
 	}
 	return result{http.StatusOK, done}
 }
 
-// passOn has the leader carry the order out, over the port that members have for each
-// other. Where that cannot be, the answer names the leader.
-func (h *handler) passOn(ctx context.Context, o order) result {
-	raw, err := json.Marshal(o)
+// forward sends the command to the leader over the peer port. If that is not possible, the result names
+// the leader.
+func (h *handler) forward(ctx context.Context, cmd command) result {
+	raw, err := json.Marshal(cmd)
 	if err != nil {
-		return h.failed(err)
+		return h.errorResult(err)
 	}
 	answer, err := h.cfg.Node.Relay(ctx, raw)
 	if errors.Is(err, cluster.ErrNotLeader) {
-		return h.failed(err)
+		return h.errorResult(err)
 	}
 	var res struct {
 		Code int             `json:"code"`
@@ -169,24 +170,24 @@ func (h *handler) passOn(ctx context.Context, o order) result {
 		err = json.Unmarshal(answer, &res)
 	}
 	if err != nil || res.Code < 200 || res.Code > 599 {
-		return h.failed(fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
+		return h.errorResult(fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 	}
 	return result{res.Code, res.Body}
 }
 
-// Relayed carries out what an operator asked of another member. That one has found out
-// who it is; what it may do is looked up again here.
+// Relayed executes a change that the member from has forwarded. That member authenticated the operator;
+// this node checks the operator's permissions again.
 func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) json.RawMessage {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	var o order
-	res := result{http.StatusBadRequest, failure{Error: "another member passed on what this one does not understand"}}
-	if json.Unmarshal(raw, &o) == nil {
-		o.Operator.Addr += " through " + from
-		if need := s.h.lacks(o); need != "" {
-			res = result{http.StatusForbidden, failure{Error: need}}
+	var cmd command
+	res := result{http.StatusBadRequest, errorBody{Error: "decode forwarded change: malformed request"}}
+	if json.Unmarshal(raw, &cmd) == nil {
+		cmd.Operator.Addr += " via " + from
+		if reason := s.h.denyReason(cmd); reason != "" {
+			res = result{http.StatusForbidden, errorBody{Error: reason}}
 		} else {
-			res = s.h.carryOut(ctx, o)
+			res = s.h.execute(ctx, cmd)
 		}
 	}
 	answer, err := json.Marshal(res)
@@ -196,9 +197,9 @@ func (s *Server) Relayed(ctx context.Context, from string, raw json.RawMessage) 
 	return answer
 }
 
-func (h *handler) audit(o order, done Changed, err error) {
-	c, who := o.Change, o.Operator
-	args := []any{"change", o.Path, "operator", who.Name, "from", who.Addr}
+func (h *handler) audit(cmd command, done Changed, err error) {
+	c, who := cmd.Change, cmd.Operator
+	args := []any{"change", cmd.Path, "operator", who.Name, "from", who.Addr}
 	for _, f := range [][2]string{{"member", c.Node}, {"addr", c.Addr}, {"key", c.Key}, {"token", c.Token}} {
 		if f[1] != "" {
 			args = append(args, f[0], f[1])
@@ -206,25 +207,25 @@ func (h *handler) audit(o order, done Changed, err error) {
 	}
 	switch {
 	case errors.Is(err, fsm.ErrUnknown), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		h.cfg.Logger.Warn("it is not known whether an operator's change was made", append(args, "reason", err)...)
-		done.Done = "nobody knows whether " + o.Path + " was carried out"
+		h.cfg.Logger.Warn("operator change has an unknown outcome", append(args, "reason", err)...)
+		done.Done = "outcome of " + cmd.Path + " is unknown"
 	case err != nil:
-		h.cfg.Logger.Warn("an operator's change was not made", append(args, "reason", err)...)
+		h.cfg.Logger.Warn("operator change failed", append(args, "reason", err)...)
 		return
 	default:
-		h.cfg.Logger.Warn("an operator's change was made", append(args, "done", done.Done)...)
+		h.cfg.Logger.Warn("operator change applied", append(args, "done", done.Done)...)
 	}
 	name := who.Name
 	if name == "" {
-		name = "somebody"
+		name = "an unnamed operator"
 	}
-	h.journal.add(Event{At: time.Now(), Kind: EventOperator, Text: fmt.Sprintf("%s, by %s from %s", done.Done, name, who.Addr), Key: c.Key, Token: c.Token})
+	h.eventLog.add(Event{At: time.Now(), Kind: EventOperator, Text: fmt.Sprintf("%s, by %s from %s", done.Done, name, who.Addr), Key: c.Key, Token: c.Token})
 }
 
-// failed says what a failed change means: 421, ask the leader; 409, it was
-// refused; 404, no such grant; 504, nobody knows whether it was made; 503, try again.
-func (h *handler) failed(err error) result {
-	code, body := http.StatusServiceUnavailable, failure{Error: err.Error()}
+// errorResult maps the error of a change to a response: 421 not the leader, 409 rejected, 404 no such
+// grant, 504 outcome unknown, 503 retry.
+func (h *handler) errorResult(err error) result {
+	code, body := http.StatusServiceUnavailable, errorBody{Error: err.Error()}
 	switch {
 	case errors.Is(err, cluster.ErrNotLeader), errors.Is(err, frontend.ErrNotLeading):
 		code = http.StatusMisdirectedRequest

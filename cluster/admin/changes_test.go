@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// post sends a change as the command does, from this machine unless from says
-// otherwise; "Name: value" pairs change the headers.
+// post sends a change as the holdfast command does, from the given address. "Name: value" pairs
+// override the headers.
 func (s *site) post(path, body, from string, headers ...string) (int, string) {
 	s.t.Helper()
 	req := httptest.NewRequest(http.MethodPost, path, strings.NewReader(body))
@@ -45,12 +45,12 @@ func TestChangesReachTheNode(t *testing.T) {
 	s := newSite(t)
 	s.clients.grant = fsm.Grant{Key: "k", Token: 7, Label: "web", Addr: "10.1.1.1:4000", Lease: 9 * time.Second}
 	for _, c := range []struct{ path, body, asked, done string }{
-		{"/v1/members/add", `{"node":"n4","addr":"h:1"}`, "add n4 h:1", "n4 is a member"},
-		{"/v1/members/replace", `{"node":"n4"}`, "replace n4 ", "n4 is replaced"},
-		{"/v1/members/promote", `{"node":"n4"}`, "promote n4", "n4 has a vote"},
-		{"/v1/members/remove", `{"node":"n4"}`, "remove n4", "n4 is no member"},
-		{"/v1/leader/transfer", `{}`, "transfer ", "n1 leads"},
-		{"/v1/locks/break", `{"key":"k","token":"7"}`, "k 7", "k is taken from web at 10.1.1.1:4000, token 7"},
+		{"/v1/members/add", `{"node":"n4","addr":"h:1"}`, "add n4 h:1", "added member n4"},
+		{"/v1/members/replace", `{"node":"n4"}`, "replace n4 ", "replaced member n4"},
+		{"/v1/members/promote", `{"node":"n4"}`, "promote n4", "promoted member n4 to voter"},
+		{"/v1/members/remove", `{"node":"n4"}`, "remove n4", "removed member n4"},
+		{"/v1/leader/transfer", `{}`, "transfer ", "transferred leadership to n1"},
+		{"/v1/locks/break", `{"key":"k","token":"7"}`, "k 7", "broke lock k held by web at 10.1.1.1:4000, token 7"},
 	} {
 		s.node.asked, s.clients.broken = nil, nil
 		code, body := s.post(c.path, c.body, here)
@@ -59,16 +59,16 @@ func TestChangesReachTheNode(t *testing.T) {
 			t.Errorf("%s: %d %s, %v", c.path, code, body, err)
 		}
 		if got := fmt.Sprint(s.node.asked, s.clients.broken); got != fmt.Sprint([]string{c.asked}, []string{}) && got != fmt.Sprint([]string{}, []string{c.asked}) {
-			t.Errorf("%s asked for %s", c.path, got)
+			t.Errorf("%s called %s", c.path, got)
 		}
 	}
-	_, events := s.srv.h.journal.read(nil)
+	_, events := s.srv.h.eventLog.read(nil)
 	if len(events) != 6 || !strings.Contains(events[0].Text, "by ann@desk from "+here) || events[0].Token != "7" {
 		t.Errorf("events: %+v", events)
 	}
 }
 
-func TestFailedChangesSayWhatTheyMean(t *testing.T) {
+func TestChangeErrorStatusCodes(t *testing.T) {
 	s := newSite(t)
 	for _, c := range []struct {
 		err  error
@@ -96,15 +96,15 @@ func TestFailedChangesSayWhatTheyMean(t *testing.T) {
 		}
 	}
 	if code, body := s.post("/v1/locks/break", `{"key":"k","token":"x"}`, here); code != 409 {
-		t.Errorf("a token that is none: %d %s", code, body)
+		t.Errorf("non-numeric token: %d %s", code, body)
 	}
-	if _, events := s.srv.h.journal.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "nobody knows whether /v1/locks/break") {
-		t.Errorf("events, but for the one of which nobody knows: %+v", events)
+	if _, events := s.srv.h.eventLog.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "outcome of /v1/locks/break is unknown") {
+		t.Errorf("want only the event for the unknown outcome, got %+v", events)
 	}
 }
 
-// What only the leader can do is passed on to it, and its answer comes back.
-func TestFollowerPassesChangesOn(t *testing.T) {
+// A follower forwards a change to the leader and returns the leader's response.
+func TestFollowerForwardsChanges(t *testing.T) {
 	follower, leader := newSite(t), newSite(t)
 	follower.node.status.NodeID, follower.node.answer = "n2", cluster.ErrNotLeader
 	if code, _ := follower.post("/v1/members/remove", `{"node":"n3"}`, here); code != 421 {
@@ -112,13 +112,13 @@ func TestFollowerPassesChangesOn(t *testing.T) {
 	}
 	follower.node.leader = leader.srv
 	code, body := follower.post("/v1/members/remove", `{"node":"n3"}`, here)
-	if code != 200 || !strings.Contains(body, `"done": "n3 is no member"`) || fmt.Sprint(leader.node.asked) != "[remove n3]" {
-		t.Errorf("%d %s; the leader was asked for %v", code, body, leader.node.asked)
+	if code != 200 || !strings.Contains(body, `"done": "removed member n3"`) || fmt.Sprint(leader.node.asked) != "[remove n3]" {
+		t.Errorf("%d %s; the leader received %v", code, body, leader.node.asked)
 	}
-	if _, events := leader.srv.h.journal.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "by ann@desk from "+here+" through n2") {
+	if _, events := leader.srv.h.eventLog.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "by ann@desk from "+here+" via n2") {
 		t.Errorf("events of the leader: %+v", events)
 	}
-	if _, events := follower.srv.h.journal.read(nil); len(events) != 0 {
+	if _, events := follower.srv.h.eventLog.read(nil); len(events) != 0 {
 		t.Errorf("events of the follower: %+v", events)
 	}
 	leader.node.answer = fmt.Errorf("%w: no quorum", cluster.ErrRefused)
@@ -132,16 +132,16 @@ func TestFollowerPassesChangesOn(t *testing.T) {
 	}
 }
 
-func TestChangesAreKeptFromStrangers(t *testing.T) {
+func TestRemoteAndBrowserChangesAreRejected(t *testing.T) {
 	s := newSite(t)
 	for _, c := range []struct {
 		from, header string
 		code         int
 	}{
-		{here, "Origin: http://127.0.0.1:7422", 403}, // not even a page of ours
+		{here, "Origin: http://127.0.0.1:7422", 403}, // not even from the status page
 		{here, "Origin: null", 403},
 		{here, "Sec-Fetch-Site: cross-site", 403},
-		{here, "Content-Type: text/plain", 415}, // what a form may send
+		{here, "Content-Type: text/plain", 415}, // a type that an HTML form can send
 		{here, "Content-Type: application/x-www-form-urlencoded", 415},
 		{"10.0.0.9:999", "X: y", 403},
 		{here, "X-Forwarded-For: 10.0.0.9", 403}, // through a proxy on this machine
@@ -161,7 +161,7 @@ func TestChangesAreKeptFromStrangers(t *testing.T) {
 	}
 }
 
-// A command on the node's own machine may reach it at an address that others reach too.
+// A command on the node's own machine may connect to a non-loopback address.
 func TestChangesFromTheSameAddress(t *testing.T) {
 	s := newSite(t)
 	s.srv.h.cfg.Addr = "10.0.0.1:7422"
@@ -178,8 +178,8 @@ func TestChangesFromTheSameAddress(t *testing.T) {
 	}
 }
 
-// A stranger's page can point its own name at this machine.
-func TestLoopbackAnswersToItsOwnNamesOnly(t *testing.T) {
+// DNS rebinding: a foreign web page can point its own name at this machine.
+func TestLoopbackRejectsForeignHostNames(t *testing.T) {
 	s := newSite(t)
 	s.srv.h.cfg.Addr = "Locks.example.com:7422"
 	addr := s.serve()

@@ -13,17 +13,17 @@ type check struct {
 	err  error
 }
 
-// livez says whether this process still does its work: a supervisor restarts it
-// if not. A node without a quorum is alive, because a restart would not help it.
+// livez reports whether the process is making progress; a supervisor restarts it if not. A node without
+// a quorum is alive, because a restart would not help it.
 func (h *handler) livez(w http.ResponseWriter, r *http.Request) {
 	h.probe(w, r, "not alive", h.liveness()...)
 }
 
 func (h *handler) liveness() []check {
-	return []check{{"node", h.cfg.Node.Liveness()}, {"clients", h.cfg.Clients.Alive(aliveWait)}}
+	return []check{{"node", h.cfg.Node.Liveness()}, {"clients", h.cfg.Clients.Alive(aliveTimeout)}}
 }
 
-// Live returns nil if /livez would answer 200, and otherwise the reasons why not.
+// Live returns nil if /livez would return 200, and otherwise the errors of the failed checks.
 func (s *Server) Live() (err error) {
 	for _, c := range s.h.liveness() {
 		err = errors.Join(err, c.err)
@@ -31,14 +31,13 @@ func (s *Server) Live() (err error) {
 	return err
 }
 
-// readyz says whether clients should be sent here: this node leads, or knows who
-// does and sends them on.
+// readyz reports whether clients should be sent to this node: it is the leader, or it knows the leader
+// and can redirect them.
 func (h *handler) readyz(w http.ResponseWriter, r *http.Request) {
-	h.probe(w, r, "not ready", check{"cluster", h.cfg.Node.Ready()}, check{"clients", h.cfg.Clients.Alive(aliveWait)})
+	h.probe(w, r, "not ready", check{"cluster", h.cfg.Node.Ready()}, check{"clients", h.cfg.Clients.Alive(aliveTimeout)})
 }
 
-// probe answers in plain text, as tools that show a failed probe to people print
-// its body.
+// probe responds in plain text, because tools that report a failed probe print the body.
 func (h *handler) probe(w http.ResponseWriter, r *http.Request, negative string, checks ...check) {
 	code, verdict := http.StatusOK, "ok"
 	var lines strings.Builder

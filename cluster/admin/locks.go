@@ -15,48 +15,48 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// Bounds of one page of locks.
+// Limits for one page of locks.
 const (
 	defaultLimit = 100
 	maxLimit     = 10_000
-	// A long list takes megabytes until its reader has all of it, so there are only some at a time.
-	longList = 1000
-	maxLarge = 4
+	// A list longer than largeList occupies megabytes until the client has read it, so only
+	// maxLargeLists of them are served at a time.
+	largeList     = 1000
+	maxLargeLists = 4
 )
 
-// LockList is the body of /v1/locks: the first locks by key, of those asked for.
+// LockList is the body of /v1/locks: the first page of matching locks, sorted by key.
 type LockList struct {
 	Node string `json:"node"`
-	// Stale says that this node does not lead: what follows is what it has
-	// applied so far, and Waiters is unknown. The leader's answer is at
-	// LeaderAdminAddr, where that is known.
+	// Stale is true if this node is not the leader. The list then reflects what the node has applied so
+	// far, and Waiters is unknown. LeaderAdminAddr, if known, is where to get the leader's list.
 	Stale           bool   `json:"stale"`
 	LeaderAdminAddr string `json:"leader_admin_addr"`
 	AppliedIndex    uint64 `json:"applied_index"`
 	ClusterClockMS  int64  `json:"cluster_clock_ms"`
-	Total           int    `json:"total"` // locks that match, beyond the limit too
+	Total           int    `json:"total"` // matching locks, including those beyond the limit
 	Truncated       bool   `json:"truncated"`
 	Locks           []Lock `json:"locks"`
 }
 
-// Lock is one held key. Token and owner are strings because JSON numbers are not
-// exact beyond 2^53 in every reader.
+// Lock is one held key. Token and Owner are strings because some JSON parsers lose precision above
+// 2^53.
 type Lock struct {
 	Key            string `json:"key"`
 	Token          string `json:"token"`
 	Owner          string `json:"owner"`
-	HolderIdentity string `json:"holder_identity"` // to which the lock belongs; empty where clients have none
-	HolderLabel    string `json:"holder_label"`    // what the holder's session said of itself; may be empty
+	HolderIdentity string `json:"holder_identity"` // authenticated identity of the holder; empty without authentication
+	HolderLabel    string `json:"holder_label"`    // label of the holder's session; may be empty
 	HolderAddr     string `json:"holder_addr"`
 	LeaseMS        int64  `json:"lease_ms"`
 	RemainingMS    int64  `json:"remaining_ms"` // rounded up, by the applied cluster clock
-	Waiters        *int   `json:"waiters"`      // null where unknown
+	Waiters        *int   `json:"waiters"`      // null if unknown
 }
 
-// Left is the rest of the lease for people.
-func (l Lock) Left() string { return span(time.Duration(l.RemainingMS) * time.Millisecond) }
+// Left returns the remaining lease, formatted for display.
+func (l Lock) Left() string { return formatDuration(time.Duration(l.RemainingMS) * time.Millisecond) }
 
-// Queue is Waiters; 0 where unknown.
+// Queue returns Waiters, or 0 if it is unknown.
 func (l Lock) Queue() int {
 	if l.Waiters == nil {
 		return 0
@@ -72,7 +72,7 @@ func newLock(g fsm.Grant, clock time.Duration) Lock {
 	}
 }
 
-// holder names who holds a grant, for a sentence.
+// holder describes the holder of a grant for use in a message.
 func holder(g fsm.Grant) string {
 	if g.Label == "" {
 		return Visible(g.Addr)
@@ -81,24 +81,24 @@ func holder(g fsm.Grant) string {
 }
 
 func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
-	if n, _ := strconv.Atoi(r.URL.Query().Get("limit")); n > longList {
-		if !begin(h.large, w, r) {
+	if n, _ := strconv.Atoi(r.URL.Query().Get("limit")); n > largeList {
+		if !acquireSlot(h.large, w, r) {
 			return
 		}
-		defer end(h.large)
+		defer releaseSlot(h.large)
 	}
 	if list, ok := h.listLocks(w, r); ok {
 		writeJSON(w, http.StatusOK, list)
 	}
 }
 
-// listLocks answers the query of a request; where it cannot, it has said so.
+// listLocks runs the request's lock query. If it returns false it has written the response.
 func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockList, ok bool) {
 	query := r.URL.Query()
 	prefix, after := query.Get("prefix"), query.Get("after")
 	for name, text := range map[string]string{"prefix": prefix, "after": after} {
 		if !utf8.ValidString(text) || len(text) > fsm.MaxKeyLen {
-			fail(w, http.StatusBadRequest, "the parameter %s must be UTF-8 of at most %d bytes, as keys are", name, fsm.MaxKeyLen)
+			writeError(w, http.StatusBadRequest, "parameter %s must be UTF-8 of at most %d bytes, like a key", name, fsm.MaxKeyLen)
 			return list, false
 		}
 	}
@@ -106,19 +106,21 @@ func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockLi
 	if text := query.Get("limit"); query.Has("limit") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > maxLimit {
-			fail(w, http.StatusBadRequest, "the parameter limit is %s: give a number from 1 to %d", printable(text), maxLimit)
+			writeError(w, http.StatusBadRequest, "parameter limit is %s: use a number from 1 to %d", printable(text), maxLimit)
 			return list, false
 		}
 		limit = n
 	}
-	if !begin(h.scan, w, r) {
+	if !acquireSlot(h.scan, w, r) {
 		return list, false
 	}
-	defer end(h.scan)
-	status := h.cfg.Node.Status() // before the table is looked at: "not stale" is true of a state at least as old
+	defer releaseSlot(h.scan)
+	// Read the status before the table, so that a list marked "not stale" is at least as new as the
+	// moment at which this node was the leader.
+	status := h.cfg.Node.Status()
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
-	grants, total := firstGrants(view, prefix, after, limit, h.sight(r))
+	grants, total := firstGrants(view, prefix, after, limit, h.keyFilter(r))
 	list = LockList{
 		Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, LeaderAdminAddr: status.LeaderAdminAddr,
 		AppliedIndex: view.Index(), ClusterClockMS: view.Clock().Milliseconds(),
@@ -135,27 +137,27 @@ func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockLi
 	return list, true
 }
 
-// begin waits for a place among those who do the same; where that takes too long, it has
-// said so. end must follow.
-func begin(places chan struct{}, w http.ResponseWriter, r *http.Request) bool {
+// acquireSlot takes a slot of a semaphore. If it returns true the caller must call releaseSlot. On a
+// timeout it has written the response.
+func acquireSlot(slots chan struct{}, w http.ResponseWriter, r *http.Request) bool {
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 		return true
 	case <-r.Context().Done():
 	case <-time.After(writeTimeout / 2):
-		fail(w, http.StatusServiceUnavailable, "other requests for locks are still being answered: try again")
+		writeError(w, http.StatusServiceUnavailable, "too many concurrent requests for locks: try again")
 	}
 	return false
 }
 
-func end(places chan struct{}) { <-places }
+func releaseSlot(slots chan struct{}) { <-slots }
 
-// Digest is the body of /v1/digest. Nodes with the same applied index have the same
-// digest, or one of them is damaged.
+// Digest is the body of /v1/digest. Nodes at the same applied index have the same digest, unless the
+// state of one of them is corrupt.
 type Digest struct {
 	Node         string `json:"node"`
 	AppliedIndex uint64 `json:"applied_index"`
-	Digest       string `json:"digest"` // of all that is replicated, 16 hex digits
+	Digest       string `json:"digest"` // of the whole replicated state, 16 hex digits
 
 	// Configuration is a hash of the members that raft uses, 16 hex digits. It is the same on all nodes
 	// unless a membership change is in progress.
@@ -163,10 +165,10 @@ type Digest struct {
 }
 
 func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
-	if !begin(h.scan, w, r) {
+	if !acquireSlot(h.scan, w, r) {
 		return
 	}
-	defer end(h.scan)
+	defer releaseSlot(h.scan)
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
 	status, members := h.cfg.Node.Status(), fnv.New64a()
@@ -179,9 +181,9 @@ func (h *handler) digest(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// waiters asks the front end who waits; nil if that is not known.
+// waiters returns the number of queued acquires for each grant, or nil if that is unknown.
 func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
-	if stale || h.cfg.Clients.Alive(aliveWait) != nil {
+	if stale || h.cfg.Clients.Alive(aliveTimeout) != nil {
 		return nil
 	}
 	keys := make([]string, len(grants))
@@ -191,14 +193,14 @@ func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
 	return h.cfg.Clients.Waiters(keys)
 }
 
-// firstGrants returns the first limit grants by key whose lease goes on, of those
-// with the prefix and after the given key that may be seen, and how many there are in
-// all. It holds no more than limit at a time.
-func firstGrants(view *fsm.Frozen, prefix, after string, limit int, seen func(key string) bool) (grants []fsm.Grant, total int) {
-	var first lastOnTop
+// firstGrants returns the first limit grants in key order, and the total number of matches. A grant
+// matches if it has not expired and its key has the prefix, sorts after the given key and is visible.
+// At most limit grants are held in memory.
+func firstGrants(view *fsm.Frozen, prefix, after string, limit int, visible func(key string) bool) (grants []fsm.Grant, total int) {
+	var first maxKeyHeap
 	view.Grants(func(g fsm.Grant) bool {
 		switch {
-		case !strings.HasPrefix(g.Key, prefix), g.Key <= after, g.Deadline <= view.Clock(), !seen(g.Key):
+		case !strings.HasPrefix(g.Key, prefix), g.Key <= after, g.Deadline <= view.Clock(), !visible(g.Key):
 			return true
 		}
 		total++
@@ -215,15 +217,14 @@ func firstGrants(view *fsm.Frozen, prefix, after string, limit int, seen func(ke
 	return first, total
 }
 
-// lastOnTop is a heap with the greatest key on top: the one to give up for a
-// smaller.
-type lastOnTop []fsm.Grant
+// maxKeyHeap is a max-heap by key: the top is the grant to evict when a smaller key arrives.
+type maxKeyHeap []fsm.Grant
 
-func (h lastOnTop) Len() int           { return len(h) }
-func (h lastOnTop) Less(i, j int) bool { return h[i].Key > h[j].Key }
-func (h lastOnTop) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *lastOnTop) Push(x any)        { *h = append(*h, x.(fsm.Grant)) }
-func (h *lastOnTop) Pop() any {
+func (h maxKeyHeap) Len() int           { return len(h) }
+func (h maxKeyHeap) Less(i, j int) bool { return h[i].Key > h[j].Key }
+func (h maxKeyHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *maxKeyHeap) Push(x any)        { *h = append(*h, x.(fsm.Grant)) }
+func (h *maxKeyHeap) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 )
 
-// reading is what one scrape sees.
-type reading struct {
+// scrapeSample is the node's state at one scrape.
+type scrapeSample struct {
 	node    cluster.Status
 	ready   bool
 	grants  int
@@ -22,12 +22,12 @@ type reading struct {
 	fsyncs  cluster.FsyncLatency
 }
 
-// metric is one time series: its value is taken out of the reading at scrape time.
+// metric is one time series. Its value is taken from the sample at scrape time.
 type metric struct {
 	name, help string
 	kind       prometheus.ValueType
 	label      string // "name=value", or empty
-	value      func(*reading) float64
+	value      func(*scrapeSample) float64
 }
 
 const (
@@ -35,39 +35,40 @@ const (
 	counter = prometheus.CounterValue
 )
 
-func is(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// started is read once. What others reckon from the system's boot time moves with each correction of the clock.
+// started is read once. The process collector derives its start time from the system's boot time, which
+// moves whenever the clock is corrected.
 var started = float64(time.Now().Unix())
 
-// nodeMetrics describe the replica.
+// nodeMetrics describe the Raft node.
 var nodeMetrics = []metric{
-	{"holdfast_start_time_seconds", "When the process was started, by the clock of then.", gauge, "", func(*reading) float64 { return started }},
-	{"holdfast_ready", "1 if the node leads or follows a leader heard lately, as /readyz.", gauge, "", func(r *reading) float64 { return is(r.ready) }},
-	{"holdfast_leader", "1 on the node that leads and serves clients.", gauge, "", func(r *reading) float64 { return is(r.node.Role == cluster.RoleLeader) }},
-	{"holdfast_term", "Raft term; each election raises it.", gauge, "", func(r *reading) float64 { return float64(r.node.Term) }},
-	{"holdfast_epoch", "Log index at which the current leader took over; changes with each change of leader.", gauge, "", func(r *reading) float64 { return float64(r.node.Epoch) }},
-	{"holdfast_applied_index", "Log index up to which the lock table is applied.", gauge, "", func(r *reading) float64 { return float64(r.node.AppliedIndex) }},
-	{"holdfast_commit_index", "Log index up to which the node knows entries to be committed.", gauge, "", func(r *reading) float64 { return float64(r.node.CommitIndex) }},
-	{"holdfast_last_index", "Last log index on this node's disk.", gauge, "", func(r *reading) float64 { return float64(r.node.LastIndex) }},
-	{"holdfast_cluster_clock_seconds", "Cluster time, on which leases are measured, as applied here.", gauge, "", func(r *reading) float64 { return r.node.Clock.Seconds() }},
-	{"holdfast_leader_contact_age_seconds", "Time since the leader was heard; 0 on the leader, -1 if never.", gauge, "", func(r *reading) float64 {
+	{"holdfast_start_time_seconds", "Unix time at which the process started; unaffected by later clock corrections.", gauge, "", func(*scrapeSample) float64 { return started }},
+	{"holdfast_ready", "1 if the node is the leader or has recently heard from one.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.ready) }},
+	{"holdfast_leader", "1 if the node is the leader and serves clients.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.node.Role == cluster.RoleLeader) }},
+	{"holdfast_term", "Current Raft term.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.Term) }},
+	{"holdfast_epoch", "Log index at which the current leader took over; changes with every leader change.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.Epoch) }},
+	{"holdfast_applied_index", "Last log index applied to the lock table.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.AppliedIndex) }},
+	{"holdfast_commit_index", "Highest log index that the node knows to be committed.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.CommitIndex) }},
+	{"holdfast_last_index", "Last index in this node's log.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.LastIndex) }},
+	{"holdfast_cluster_clock_seconds", "Cluster clock, on which leases are measured, as applied on this node.", gauge, "", func(r *scrapeSample) float64 { return r.node.Clock.Seconds() }},
+	{"holdfast_leader_contact_age_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if never.", gauge, "", func(r *scrapeSample) float64 {
 		if r.node.LastContact < 0 {
 			return -1
 		}
 		return r.node.LastContact.Seconds()
 	}},
-	{"holdfast_members", "Members of the newest configuration.", gauge, "suffrage=voter", func(r *reading) float64 { return float64(members(r, true)) }},
-	{"holdfast_members", "Members of the newest configuration.", gauge, "suffrage=nonvoter", func(r *reading) float64 { return float64(members(r, false)) }},
-	{"holdfast_grants", "Locks held, as applied here.", gauge, "", func(r *reading) float64 { return float64(r.grants) }},
+	{"holdfast_members", "Members in the latest Raft configuration.", gauge, "suffrage=voter", func(r *scrapeSample) float64 { return float64(members(r, true)) }},
+	{"holdfast_members", "Members in the latest Raft configuration.", gauge, "suffrage=nonvoter", func(r *scrapeSample) float64 { return float64(members(r, false)) }},
+	{"holdfast_grants", "Locks held, as applied on this node.", gauge, "", func(r *scrapeSample) float64 { return float64(r.grants) }},
 }
 
-func members(r *reading, voters bool) (n int) {
+func members(r *scrapeSample, voters bool) (n int) {
 	for _, m := range r.node.Members {
 		if m.Voter == voters {
 			n++
@@ -76,16 +77,16 @@ func members(r *reading, voters bool) (n int) {
 	return n
 }
 
-// clientMetrics describe the front end. Counters begin with the process.
+// clientMetrics describe the front end. Counters reset when the process restarts.
 var clientMetrics = []metric{
-	{"holdfast_sessions", "Client connections open.", gauge, "", func(r *reading) float64 { return float64(r.clients.Sessions) }},
-	{"holdfast_waiters", "Acquires that wait in a queue.", gauge, "", func(r *reading) float64 { return float64(r.clients.Waiters) }},
-	{"holdfast_queue_operations", "Operations that wait for a log entry.", gauge, "", func(r *reading) float64 { return float64(r.clients.Queue) }},
-	{"holdfast_sessions_accepted_total", "Client connections accepted.", counter, "", func(r *reading) float64 { return float64(r.clients.SessionsAccepted) }},
-	{"holdfast_sessions_turned_away_total", "Client connections closed at once because --max-sessions or --max-sessions-per-address was reached.", counter, "", func(r *reading) float64 { return float64(r.clients.SessionsTurnedAway) }},
-	{"holdfast_acquires_total", "Acquires read while leading.", counter, "", func(r *reading) float64 { return float64(r.clients.Acquires) }},
-	{"holdfast_acquires_queued_total", "Acquires that found their key held and waited for it.", counter, "", func(r *reading) float64 { return float64(r.clients.Queued) }},
-	{"holdfast_forbidden_total", "Requests refused, and connections closed, because of who asked.", counter, "", func(r *reading) float64 { return float64(r.clients.Forbidden) }},
+	{"holdfast_sessions", "Open client connections.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Sessions) }},
+	{"holdfast_waiters", "Acquires queued for a held key.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Waiters) }},
+	{"holdfast_queue_operations", "Operations waiting to be proposed in a log entry.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Queue) }},
+	{"holdfast_sessions_accepted_total", "Client connections accepted.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsAccepted) }},
+	{"holdfast_sessions_turned_away_total", "Client connections rejected because --max-sessions or --max-sessions-per-address was reached.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsTurnedAway) }},
+	{"holdfast_acquires_total", "Acquires received as the leader.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Acquires) }},
+	{"holdfast_acquires_queued_total", "Acquires that queued because their key was held.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Queued) }},
+	{"holdfast_forbidden_total", "Requests rejected and connections closed by authentication or authorization.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Forbidden) }},
 	answer("acquired", func(s *frontend.Stats) uint64 { return s.Granted }),
 	answer("timeout", func(s *frontend.Stats) uint64 { return s.Timeouts }),
 	answer("busy", func(s *frontend.Stats) uint64 { return s.Busy }),
@@ -95,19 +96,19 @@ var clientMetrics = []metric{
 	answer("moved", func(s *frontend.Stats) uint64 { return s.Moved }),
 	answer("refused", func(s *frontend.Stats) uint64 { return s.Refused }),
 	answer("unknown", func(s *frontend.Stats) uint64 { return s.Unknown }),
-	{"holdfast_grants_expired_total", "Grants that ended because their lease did.", counter, "", func(r *reading) float64 { return float64(r.clients.Expired) }},
-	{"holdfast_grants_orphaned_total", "Grants given back at once because their client was gone.", counter, "", func(r *reading) float64 { return float64(r.clients.Orphans) }},
-	{"holdfast_grant_wait_seconds_total", "Time from an acquire to its grant, summed over all grants.", counter, "", func(r *reading) float64 { return float64(r.clients.WaitedMS) / 1000 }},
-	{"holdfast_log_entries_total", "Log entries proposed.", counter, "", func(r *reading) float64 { return float64(r.clients.Entries) }},
-	{"holdfast_log_commit_seconds_total", "Time from the proposal of a log entry until it was applied, summed over all entries.", counter, "", func(r *reading) float64 { return r.clients.Committing.Seconds() }},
-	{"holdfast_log_operations_total", "Operations in the log entries proposed.", counter, "", func(r *reading) float64 { return float64(r.clients.EntryOps) }},
+	{"holdfast_grants_expired_total", "Grants that ended by lease expiry.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Expired) }},
+	{"holdfast_grants_orphaned_total", "Grants released immediately because their client was gone.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Orphans) }},
+	{"holdfast_grant_wait_seconds_total", "Time from an acquire to its grant, summed over all grants.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.WaitedMS) / 1000 }},
+	{"holdfast_log_entries_total", "Log entries proposed.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.Entries) }},
+	{"holdfast_log_commit_seconds_total", "Time from proposing a log entry until it is applied, summed over all entries.", counter, "", func(r *scrapeSample) float64 { return r.clients.Committing.Seconds() }},
+	{"holdfast_log_operations_total", "Operations in proposed log entries.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.EntryOps) }},
 }
 
-// answer is one series of the answers clients got.
+// answer returns one series of holdfast_answers_total.
 func answer(name string, count func(*frontend.Stats) uint64) metric {
 	return metric{
-		"holdfast_answers_total", "Requests by how they ended; unknown: the connection was closed because their fate was not known.",
-		counter, "answer=" + name, func(r *reading) float64 { return float64(count(&r.clients)) },
+		"holdfast_answers_total", "Requests by outcome; unknown means that the connection was closed because the commit outcome was unknown.",
+		counter, "answer=" + name, func(r *scrapeSample) float64 { return float64(count(&r.clients)) },
 	}
 }
 
@@ -125,7 +126,7 @@ type series struct {
 
 func register(cfg Config) error {
 	c := &collector{cfg: cfg}
-	build := prometheus.NewDesc("holdfast_build_info", "Always 1; the labels say which program runs.", nil,
+	build := prometheus.NewDesc("holdfast_build_info", "Always 1; the labels give the holdfast and Go versions.", nil,
 		prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()})
 	c.build = prometheus.MustNewConstMetric(build, gauge, 1)
 	for _, list := range [][]metric{nodeMetrics, clientMetrics} {
@@ -138,7 +139,7 @@ func register(cfg Config) error {
 		}
 	}
 	for _, add := range []prometheus.Collector{
-		c, papers{cfg.Files}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		c, tlsCollector{cfg.Files}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	} {
 		if err := cfg.Registry.Register(add); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
@@ -160,7 +161,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
-	r := reading{
+	r := scrapeSample{
 		node: c.cfg.Node.Status(), ready: c.cfg.Node.Ready() == nil,
 		grants: c.cfg.Locks.Len(), clients: c.cfg.Clients.Stats(),
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 )
 
-// documented reads the table of METRICS.md: name, type and labels of each row.
+// documented returns the name, type and labels of each metric in the reference page.
 func documented(t *testing.T) (rows []string) {
 	t.Helper()
-	raw, err := os.ReadFile("METRICS.md")
+	raw, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,11 +63,11 @@ func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 	}
 	slices.Sort(got)
 	if want := documented(t); !slices.Equal(got, want) {
-		t.Fatalf("METRICS.md and the registry differ:\nregistry:\n  %s\nMETRICS.md:\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
+		t.Fatalf("docs/reference/metrics.md and the registry differ:\nregistry:\n  %s\ndocumented:\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
 	}
 }
 
-func TestMetricsShowTheReading(t *testing.T) {
+func TestMetricValues(t *testing.T) {
 	s := newSite(t)
 	s.grant(0, "a", 1e9)
 	body := s.get("/metrics?collect[]=x", http.StatusOK)
@@ -118,7 +118,7 @@ func (*fakeNode) FsyncLatency() cluster.FsyncLatency {
 	return cluster.FsyncLatency{Log: observed(time.Millisecond, 3*time.Millisecond), Vote: observed(2 * time.Millisecond)}
 }
 
-func TestHistogramsShowTheReading(t *testing.T) {
+func TestHistogramValues(t *testing.T) {
 	s := newSite(t)
 	stats := &s.clients.stats
 	stats.CommitLatency, stats.GrantLatency, stats.QueueLatency = observed(5*time.Millisecond), observed(6*time.Millisecond), observed(time.Hour)

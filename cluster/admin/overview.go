@@ -13,71 +13,71 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 )
 
-// Overview is the body of /v1/overview: all that the status page shows but the locks.
+// Overview is the body of /v1/overview: everything on the status page except the locks.
 type Overview struct {
 	Health  Health   `json:"health"`
 	Status  Status   `json:"status"`
 	Members Members  `json:"members"`
 	Rates   Rates    `json:"rates"`
-	Hot     []HotKey `json:"hot"`    // the keys most waited for; only the leader knows
-	Events  []Event  `json:"events"` // the latest first
+	Hot     []HotKey `json:"hot"`    // the most contended keys; only on the leader
+	Events  []Event  `json:"events"` // newest first
 }
 
-// HotKey is a key that is waited for.
+// HotKey is a key with queued acquires.
 type HotKey struct {
 	Key     string `json:"key"`
 	Waiters int    `json:"waiters"`
 }
 
-// Members is the body of /v1/members: what each member says of itself.
+// Members is the body of /v1/members: the state that each member reports for itself.
 type Members struct {
 	Node        string        `json:"node"`
 	Leader      string        `json:"leader"`
 	CommitIndex uint64        `json:"commit_index"`
 	Members     []MemberState `json:"members"`
-	Asking      []Asker       `json:"asking"` // only the leader knows
+	Asking      []Asker       `json:"asking"` // pending joiners; only on the leader
 }
 
 // MemberState is one member.
 type MemberState struct {
 	Member
-	Role         string `json:"role"`    // as for the status; empty if it does not answer
-	Problem      string `json:"problem"` // why nothing is known of it; empty if it answered
+	Role         string `json:"role"`    // as in Status; empty if the member is unreachable
+	Problem      string `json:"problem"` // why the member's state is unknown; empty if it responded
 	AppliedIndex uint64 `json:"applied_index"`
-	Lag          uint64 `json:"lag"` // committed entries that it has not got yet
+	Lag          uint64 `json:"lag"` // committed entries missing from its log
 	ClientAddr   string `json:"client_addr"`
 	AdminAddr    string `json:"admin_addr"`
-	Version      string `json:"version"` // of its program; they differ during an upgrade
+	Version      string `json:"version"` // program version; members differ during an upgrade
 }
 
-// Asker is a node that asks to join and waits for an operator.
+// Asker is a pending joiner: a node that has asked to join and waits for an operator to add it.
 type Asker struct {
 	Node     string `json:"node"`
 	PeerAddr string `json:"peer_addr"`
 	Removed  bool   `json:"removed"` // it was a member before
 }
 
-// glance is what costs other nodes or the front end something to find out. All who
-// look within glanceFor share one.
-type glance struct {
-	mu     sync.Mutex // held while looking
+// viewCache caches the data that needs a call to the other nodes or to the sequencer. All requests
+// within viewTTL share one lookup.
+type viewCache struct {
+	mu     sync.Mutex // held during a lookup
 	at     time.Time
 	roster cluster.Roster
 	view   frontend.View
 }
 
 const (
-	glanceFor = 500 * time.Millisecond
-	hotKeys   = 10
+	viewTTL = 500 * time.Millisecond
+	hotKeys = 10
 )
 
-func (h *handler) glance(ctx context.Context) (cluster.Roster, frontend.View) {
-	g := &h.seen
+func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View) {
+	g := &h.cache
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if time.Since(g.at) > glanceFor {
+	if time.Since(g.at) > viewTTL {
 		g.roster, g.view = h.cfg.Node.Roster(context.WithoutCancel(ctx)), frontend.View{}
-		if h.cfg.Clients.Alive(aliveWait) == nil {
+		if h.cfg.Clients.Alive(aliveTimeout) == nil {
 			g.view = h.cfg.Clients.View(hotKeys)
 		}
 		g.at = time.Now()
@@ -86,7 +86,7 @@ func (h *handler) glance(ctx context.Context) (cluster.Roster, frontend.View) {
 }
 
 func (h *handler) members(w http.ResponseWriter, r *http.Request) {
-	roster, _ := h.glance(r.Context())
+	roster, _ := h.cachedView(r.Context())
 	writeJSON(w, http.StatusOK, h.newMembers(roster))
 }
 
@@ -115,65 +115,73 @@ func (h *handler) overview(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) newOverview(r *http.Request) Overview {
-	roster, view := h.glance(r.Context())
-	seen := h.sight(r)
+	roster, view := h.cachedView(r.Context())
+	visible := h.keyFilter(r)
 	o := Overview{Status: h.newStatus(), Members: h.newMembers(roster), Hot: []HotKey{}}
 	for _, k := range view.Hot {
-		if seen(k.Key) {
+		if visible(k.Key) {
 			o.Hot = append(o.Hot, HotKey{k.Key, k.Waiters})
 		}
 	}
-	o.Rates, o.Events = h.journal.read(view.Lapsed)
-	o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Key != "" && !seen(e.Key) })
-	o.Health = judge(o)
+	o.Rates, o.Events = h.eventLog.read(view.Lapsed)
+	o.Events = slices.DeleteFunc(o.Events, func(e Event) bool { return e.Key != "" && !visible(e.Key) })
+	o.Health = assessHealth(o)
 	return o
 }
 
-// Health is the first thing to know about a cluster.
+// Health summarizes the state of the cluster, as seen from this node.
 type Health struct {
 	Level string `json:"level"` // ok, warn or bad
 	Title string `json:"title"`
 	Text  string `json:"text"`
 }
 
-func judge(o Overview) Health {
-	voters, alive := 0, 0
-	var missing []string
+// assessHealth counts the voters that are reachable and up to date, and compares them with the quorum.
+func assessHealth(o Overview) Health {
+	voters, healthy := 0, 0
+	var problems []string
 	for _, m := range o.Members.Members {
 		switch {
 		case !m.Voter:
 			continue
 		case m.Problem != "":
-			missing = append(missing, m.Node+" is not answering")
+			problems = append(problems, m.Node+" is unreachable")
 		case m.Lag > cluster.InFlight:
-			missing = append(missing, m.Node+" is catching up")
+			problems = append(problems, m.Node+" is catching up")
 		default:
-			alive++
+			healthy++
 		}
 		voters++
 	}
-	need := voters/2 + 1
-	lost := strings.Join(append(missing, ""), ". ")
-	if len(missing) == 0 {
-		lost = fmt.Sprintf("All %d voting nodes answer. ", voters)
+	quorum := voters/2 + 1
+	detail := strings.Join(append(problems, ""), ". ")
+	if len(problems) == 0 {
+		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
-	leads := o.Status.Leader.Node + " leads"
+	title := o.Status.Leader.Node + " is the leader"
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
-		return Health{"bad", "This node was removed", "It serves nobody. Stop it, or take it back: holdfast member add " + o.Status.Node}
+		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}
 	case voters == 0:
-		return Health{"warn", "No cluster yet", "This node waits for " + o.Status.Waiting}
-	case alive < need:
-		return Health{"bad", "No quorum from here", fmt.Sprintf("%s%s sees %d of %d voting nodes, and %d are needed. The others may be going on without it: look at their pages before you recover anything. "+
-			"Where nobody sees enough, locks are neither given nor taken away until they are back.", lost, o.Status.Node, alive, voters, need)}
+		return Health{"warn", "No cluster yet", "This node is waiting for " + o.Status.Waiting}
+	case healthy < quorum:
+		return Health{"bad", "No quorum visible from this node", fmt.Sprintf("%s%s sees %d of %d voters, and a quorum is %d. The other nodes may still have a quorum: check their status pages before you start a recovery. "+
+			"Without a quorum, locks are neither granted nor revoked.", detail, o.Status.Node, healthy, voters, quorum)}
 	case o.Status.Leader.Node == "":
-		return Health{"bad", "Nobody leads", "An election is under way; it takes a moment."}
+		return Health{"bad", "No leader", "An election is in progress."}
 	case voters == 1:
-		return Health{"ok", leads, "It is the only node: the cluster stops when it does."}
-	case alive == need:
-		return Health{"warn", leads, lost + "If one more node fails, the cluster stops."}
-	case len(missing) > 0:
-		return Health{"warn", leads, fmt.Sprintf("%sThe cluster can lose %d more.", lost, alive-need)}
+		return Health{"ok", title, "It is the only voter: the cluster stops if it fails."}
+	case healthy == quorum:
+		return Health{"warn", title, detail + "If one more node fails, the cluster stops."}
+	case len(problems) > 0:
+		return Health{"warn", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural(healthy-quorum, "more node failure"))}
 	}
-	return Health{"ok", leads, fmt.Sprintf("%sThe cluster can lose %d.", lost, alive-need)}
+	return Health{"ok", title, fmt.Sprintf("%sThe cluster tolerates %s.", detail, plural(healthy-quorum, "node failure"))}
+}
+
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
 }

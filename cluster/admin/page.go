@@ -15,15 +15,15 @@ import (
 var web embed.FS
 
 var pageTemplate = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"visible": Visible, "count": count, "span": span,
+	"visible": Visible, "count": formatCount, "span": formatDuration,
 }).ParseFS(web, "web/page.html"))
 
-// pagePolicy lets the page load its own two files, ask this node again, and nothing
-// else.
+// pagePolicy is the Content-Security-Policy. The page may load its own assets and poll this node, and
+// nothing else.
 const pagePolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// pageFiles are what the page loads.
+// pageFiles returns the endpoints for the page's static assets.
 func pageFiles() (list []endpoint) {
 	for name, kind := range map[string]string{
 		"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml",
@@ -40,24 +40,24 @@ func pageFiles() (list []endpoint) {
 	return list
 }
 
-// pageData is what the template shows.
+// pageData is the template's input.
 type pageData struct {
 	Overview
-	Grants spark
-	Waits  spark
+	Grants sparkline
+	Waits  sparkline
 	Rows   []memberRow
 	Hot    []bar
 	Events []eventRow
 	Locks  LockList
-	Leases []bar // of the locks, in their order
+	Leases []bar // parallel to Locks.Locks
 	Prefix string
-	After  string // the last key of the page before
-	Next   string // the last key shown, where there are more
+	After  string // the last key of the previous page
+	Next   string // the last key shown, if there are more
 	Now    time.Time
 }
 
-// page answers with the status page. It is whole without its script, which only
-// asks for it again and takes over what has changed.
+// page serves the status page. The page is complete without its script, which only polls it and patches
+// in the differences.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	locks, ok := h.listLocks(w, r)
 	if !ok {
@@ -66,30 +66,30 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	o := h.newOverview(r)
 	data := pageData{
 		Overview: o, Locks: locks, Prefix: r.URL.Query().Get("prefix"), After: r.URL.Query().Get("after"), Now: time.Now().UTC(),
-		Grants: newSpark(o.Rates.Grants), Waits: newSpark(o.Rates.Waits), Rows: memberRows(o),
+		Grants: newSparkline(o.Rates.Grants), Waits: newSparkline(o.Rates.Waits), Rows: memberRows(o),
 	}
 	for _, k := range o.Hot {
-		data.Hot = append(data.Hot, bar{Name: k.Key, N: k.Waiters, Share: share(int64(k.Waiters), int64(o.Hot[0].Waiters))})
+		data.Hot = append(data.Hot, bar{Name: k.Key, N: k.Waiters, Share: percent(int64(k.Waiters), int64(o.Hot[0].Waiters))})
 	}
 	for _, e := range o.Events {
-		data.Events = append(data.Events, eventRow{e, span(data.Now.Sub(e.At)) + " ago"})
+		data.Events = append(data.Events, eventRow{e, formatDuration(data.Now.Sub(e.At)) + " ago"})
 	}
 	for _, l := range locks.Locks {
-		data.Leases = append(data.Leases, bar{Share: share(l.RemainingMS, l.LeaseMS)})
+		data.Leases = append(data.Leases, bar{Share: percent(l.RemainingMS, l.LeaseMS)})
 	}
 	if locks.Truncated {
 		data.Next = locks.Locks[len(locks.Locks)-1].Key
 	}
 	var page bytes.Buffer
 	if err := pageTemplate.Execute(&page, data); err != nil {
-		h.cfg.Logger.Error("the status page could not be made", "err", err)
-		fail(w, http.StatusInternalServerError, "the status page could not be made: the log says why; /v1/overview has the same content")
+		h.cfg.Logger.Error("failed to render the status page", "err", err)
+		writeError(w, http.StatusInternalServerError, "render status page: see the node's log for the cause; /v1/overview has the same content")
 		return
 	}
 	head := w.Header()
 	head.Set("Content-Type", "text/html; charset=utf-8")
 	head.Set("Content-Security-Policy", pagePolicy)
-	head.Set("Referrer-Policy", "no-referrer") // keys stand in the address
+	head.Set("Referrer-Policy", "no-referrer") // the URL contains keys
 	_, _ = w.Write(page.Bytes())
 }
 
@@ -97,7 +97,7 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 type memberRow struct {
 	MemberState
 	Self, Leader bool
-	Share        int // of the log that it has applied, in percent
+	Share        int // applied part of the log, in percent
 }
 
 func memberRows(o Overview) (rows []memberRow) {
@@ -105,7 +105,7 @@ func memberRows(o Overview) (rows []memberRow) {
 		rows = append(rows, memberRow{
 			MemberState: m, Self: m.Incarnation == o.Status.Incarnation,
 			Leader: m.Node == o.Status.Leader.Node && m.Problem == "" && m.Voter,
-			Share:  share(int64(m.AppliedIndex), int64(max(o.Members.CommitIndex, m.AppliedIndex))),
+			Share:  percent(int64(m.AppliedIndex), int64(max(o.Members.CommitIndex, m.AppliedIndex))),
 		})
 	}
 	slices.SortStableFunc(rows, func(a, b memberRow) int { return strings.Compare(a.Node, b.Node) })
@@ -117,34 +117,34 @@ type eventRow struct {
 	Ago string
 }
 
-// bar is a number with its share of the greatest, in percent.
+// bar is a number and its percentage of the maximum.
 type bar struct {
 	Name  string
 	N     int
 	Share int
 }
 
-func share(part, whole int64) int {
+func percent(part, whole int64) int {
 	if whole <= 0 {
 		return 0
 	}
 	return int(min(max(part, 0), whole) * 100 / whole)
 }
 
-// spark is a small chart of counts by the second, in a box of sparkWide by sparkHigh.
-type spark struct {
+// sparkline is a chart of per-second counts, sparkWidth by sparkHeight units in size.
+type sparkline struct {
 	Line, Area string
-	Now, Most  uint64
+	Now, Peak  uint64
 }
 
-const sparkWide, sparkHigh = samplesKept - 1, 32
+const sparkWidth, sparkHeight = samplesKept - 1, 32
 
-func newSpark(counts []uint64) (s spark) {
+func newSparkline(counts []uint64) (s sparkline) {
 	if len(counts) == 0 {
 		return s
 	}
-	s.Most = slices.Max(counts)
-	// The last second alone jumps about: the number shown is the mean of the last few.
+	s.Peak = slices.Max(counts)
+	// A single second is noisy, so the number shown is the mean of the last three.
 	few := counts[max(0, len(counts)-3):]
 	for _, n := range few {
 		s.Now += n
@@ -153,19 +153,19 @@ func newSpark(counts []uint64) (s spark) {
 	var line strings.Builder
 	first := samplesKept - len(counts)
 	for i, n := range counts {
-		y := float64(sparkHigh) - 1
-		if s.Most > 0 {
-			y -= float64(n) / float64(s.Most) * (sparkHigh - 2)
+		y := float64(sparkHeight) - 1
+		if s.Peak > 0 {
+			y -= float64(n) / float64(s.Peak) * (sparkHeight - 2)
 		}
 		fmt.Fprintf(&line, "%d,%.1f ", first+i, y)
 	}
 	s.Line = strings.TrimSpace(line.String())
-	s.Area = fmt.Sprintf("%d,%d %s %d,%d", first, sparkHigh, s.Line, sparkWide, sparkHigh)
+	s.Area = fmt.Sprintf("%d,%d %s %d,%d", first, sparkHeight, s.Line, sparkWidth, sparkHeight)
 	return s
 }
 
-// count writes a number with commas: 1,234,567.
-func count(n any) string {
+// formatCount formats a number with thousands separators: 1,234,567.
+func formatCount(n any) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -173,8 +173,8 @@ func count(n any) string {
 	return text
 }
 
-// span writes a time for people: 0.4 s, 12 s, 3 min 5 s, 2 h 10 min, 4 d 3 h.
-func span(d time.Duration) string {
+// formatDuration formats a duration for display: 0.4 s, 12 s, 3 min 5 s, 2 h 10 min, 4 d 3 h.
+func formatDuration(d time.Duration) string {
 	d = max(d, 0)
 	two := func(big, small time.Duration, bigName, smallName string) string {
 		return fmt.Sprintf("%d %s %d %s", d/big, bigName, d%big/small, smallName)

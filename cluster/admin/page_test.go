@@ -15,7 +15,7 @@ import (
 
 const hostile = "<script>alert(1)</script>\"'&\u202e\x1b[2J"
 
-func TestPageEscapesWhatClientsChoose(t *testing.T) {
+func TestPageEscapesClientInput(t *testing.T) {
 	s := newSite(t)
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: hostile, Owner: 1, Lease: 10 * time.Second, Label: hostile, Addr: "10.1.1.1:4"})
 	s.clients.view = frontend.View{
@@ -39,7 +39,7 @@ func TestPageEscapesWhatClientsChoose(t *testing.T) {
 	if !strings.Contains(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 		t.Errorf("policy %q", policy)
 	}
-	// What the policy forbids must not be there to be missed.
+	// The page must not contain anything that the policy would block.
 	for _, bad := range []string{` style="`, "<style", "javascript:", "ZgotmplZ", "<no value>"} {
 		if strings.Contains(body, bad) {
 			t.Errorf("the page has %q", bad)
@@ -53,12 +53,12 @@ func TestPageEscapesWhatClientsChoose(t *testing.T) {
 func TestPageWithoutALeader(t *testing.T) {
 	s := newSite(t)
 	s.node.status = cluster.Status{NodeID: "n3", Role: cluster.RoleForming, LastContact: -1, Waiting: "n1, n2"}
-	if body := s.get("/", http.StatusOK); !strings.Contains(body, "No cluster yet") || !strings.Contains(body, "waits for n1, n2") {
+	if body := s.get("/", http.StatusOK); !strings.Contains(body, "No cluster yet") || !strings.Contains(body, "is waiting for n1, n2") {
 		t.Fatal(body)
 	}
 }
 
-// The locks behind the last one on the page before may be gone by the time somebody looks.
+// The locks after the previous page may have been released by the time the next page is requested.
 func TestPageAfterTheLastLock(t *testing.T) {
 	s := newSite(t)
 	s.grant(0, "a", 10*time.Second)
@@ -67,53 +67,53 @@ func TestPageAfterTheLastLock(t *testing.T) {
 	}
 }
 
-func TestHealthSaysHowMuchCanBeLost(t *testing.T) {
+func TestHealthReportsFaultTolerance(t *testing.T) {
 	for _, c := range []struct {
-		voters, silent int
-		leader, says   string
-		level          string
+		voters, down int
+		leader, want string
+		level        string
 	}{
-		{3, 0, "n1", "The cluster can lose 1.", "ok"},
+		{3, 0, "n1", "The cluster tolerates 1 node failure.", "ok"},
 		{3, 1, "n1", "If one more node fails, the cluster stops.", "warn"},
-		{3, 2, "", "2 are needed. The others may be going on without it", "bad"},
+		{3, 2, "", "a quorum is 2. The other nodes may still have a quorum", "bad"},
 		{2, 0, "n1", "If one more node fails, the cluster stops.", "warn"},
-		{5, 1, "n1", "can lose 1 more", "warn"},
-		{5, 0, "", "An election is under way", "bad"},
-		{1, 0, "n1", "the only node", "ok"},
+		{5, 1, "n1", "tolerates 1 more node failure", "warn"},
+		{5, 0, "", "An election is in progress", "bad"},
+		{1, 0, "n1", "the only voter", "ok"},
 	} {
 		o := Overview{Status: Status{Leader: Leader{Node: c.leader}}}
 		for i := range c.voters {
 			m := MemberState{Member: Member{Node: fmt.Sprint("n", i+1), Voter: true}}
-			if i >= c.voters-c.silent {
-				if m.Problem = "no answer"; i%2 == 0 { // one that has much to catch up with is no better
+			if i >= c.voters-c.down {
+				if m.Problem = "no answer"; i%2 == 0 { // a voter that lags far behind does not count either
 					m.Problem, m.Lag = "", 1000
 				}
 			}
 			o.Members.Members = append(o.Members.Members, m)
 		}
-		if h := judge(o); h.Level != c.level || !strings.Contains(h.Text, c.says) {
+		if h := assessHealth(o); h.Level != c.level || !strings.Contains(h.Text, c.want) {
 			t.Errorf("%+v: %+v", c, h)
 		}
 	}
 }
 
-func TestJournalNoticesChanges(t *testing.T) {
-	var j journal
+func TestEventLogRecordsChanges(t *testing.T) {
+	var j eventLog
 	n := func(id string, voter bool) cluster.Member {
 		return cluster.Member{NodeID: id, Incarnation: id + "-inc", Voter: voter}
 	}
 	at := time.Unix(1000, 0)
-	look := func(leader string, epoch, granted uint64, members ...cluster.Member) {
+	sample := func(leader string, epoch, granted uint64, members ...cluster.Member) {
 		at = at.Add(time.Second)
 		j.sample(at, cluster.Status{LeaderID: leader, Epoch: epoch, Members: members}, frontend.Stats{Granted: granted, Queued: granted / 2})
 	}
-	look("n1", 5, 100, n("n1", true))
-	look("n1", 5, 110, n("n1", true))
-	look("n1", 5, 130, n("n1", true), n("n2", false))
-	look("n1", 5, 130, n("n1", true), n("n2", true))
-	look("", 5, 130, n("n1", true), n("n2", true))
-	look("n2", 9, 130, n("n2", true))
-	look("n2", 9, 130, n("n2", true), n("n3", true))
+	sample("n1", 5, 100, n("n1", true))
+	sample("n1", 5, 110, n("n1", true))
+	sample("n1", 5, 130, n("n1", true), n("n2", false))
+	sample("n1", 5, 130, n("n1", true), n("n2", true))
+	sample("", 5, 130, n("n1", true), n("n2", true))
+	sample("n2", 9, 130, n("n2", true))
+	sample("n2", 9, 130, n("n2", true), n("n3", true))
 	rates, events := j.read(nil)
 	if fmt.Sprint(rates.Grants, rates.Waits) != "[10 20 0 0 0 0] [5 10 0 0 0 0]" {
 		t.Errorf("%+v", rates)
@@ -122,12 +122,12 @@ func TestJournalNoticesChanges(t *testing.T) {
 	for _, e := range events {
 		texts = append(texts, e.Kind+": "+e.Text)
 	}
-	want := "member: n3 is taken in and votes|leader: n2 leads, in term 0|member: n1 (n1-inc) is removed|leader: nobody leads|member: n2 has caught up and votes|member: n2 is taken in, without a vote yet"
+	want := "member: n3 was added as a voter|leader: n2 became leader in term 0|member: n1 (n1-inc) was removed|leader: no leader|member: n2 was promoted to voter|member: n2 was added as a non-voter"
 	if got := strings.Join(texts, "|"); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	for i := range 10 * samplesKept {
-		look("n2", 9, uint64(130+i), n("n2", true))
+		sample("n2", 9, uint64(130+i), n("n2", true))
 		j.add(Event{At: at, Kind: EventOperator})
 	}
 	if rates, events := j.read(nil); len(rates.Grants) != samplesKept || len(j.events) != eventsKept || len(events) != eventsShown {
@@ -146,16 +146,16 @@ func TestVisible(t *testing.T) {
 	}
 }
 
-func TestSpanAndCount(t *testing.T) {
+func TestFormatDurationAndCount(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		400 * time.Millisecond: "0.4 s", 12 * time.Second: "12 s", 185 * time.Second: "3 min 5 s",
 		130 * time.Minute: "2 h 10 min", 99 * time.Hour: "4 d 3 h", -1: "0.0 s",
 	} {
-		if got := span(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("%v: %s", d, got)
 		}
 	}
-	if got := count(1234567) + count(100) + count(uint64(1000)); got != "1,234,567100"+"1,000" {
+	if got := formatCount(1234567) + formatCount(100) + formatCount(uint64(1000)); got != "1,234,567100"+"1,000" {
 		t.Error(got)
 	}
 }

@@ -9,21 +9,20 @@ import (
 	"strings"
 )
 
-// failure is the body of every answer that is not a success, but for the probes,
-// which speak plain text.
-type failure struct {
+// errorBody is the body of every error response except those of the probes, which are plain text.
+type errorBody struct {
 	Error string `json:"error"`
-	// Of a change that only the leader can make: who leads, as far as is known.
+	// For a change that only the leader can make: the leader, if known.
 	Leader          string `json:"leader,omitempty"`
 	LeaderAdminAddr string `json:"leader_admin_addr,omitempty"`
 }
 
-func fail(w http.ResponseWriter, code int, format string, args ...any) {
-	writeJSON(w, code, failure{Error: fmt.Sprintf(format, args...)})
+func writeError(w http.ResponseWriter, code int, format string, args ...any) {
+	writeJSON(w, code, errorBody{Error: fmt.Sprintf(format, args...)})
 }
 
-// writeJSON writes v, indented: people read it as often as programs do. A write
-// that fails means that the reader is gone, and there is nobody to tell.
+// writeJSON writes v indented, because people read it as often as programs do. A write error means that
+// the client has disconnected, so it is ignored.
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
@@ -33,32 +32,32 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	_ = enc.Encode(v)
 }
 
-// checkParams refuses a query that says something this endpoint does not
-// understand: a misspelled limit must not pass for none.
+// checkParams rejects unknown and repeated query parameters, so that a misspelled limit is not silently
+// ignored.
 func checkParams(w http.ResponseWriter, r *http.Request, known []string) bool {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		fail(w, http.StatusBadRequest, "the query is malformed: %v", err)
+		writeError(w, http.StatusBadRequest, "malformed query: %v", err)
 		return false
 	}
 	for name, values := range query {
 		if !slices.Contains(known, name) {
 			what := "this endpoint takes none"
 			if len(known) > 0 {
-				what = "there are " + strings.Join(known, ", ")
+				what = "valid parameters are " + strings.Join(known, ", ")
 			}
-			fail(w, http.StatusBadRequest, "unknown parameter %s: %s", printable(name), what)
+			writeError(w, http.StatusBadRequest, "unknown parameter %s: %s", printable(name), what)
 			return false
 		}
 		if len(values) > 1 {
-			fail(w, http.StatusBadRequest, "the parameter %s is given %d times: give it once", name, len(values))
+			writeError(w, http.StatusBadRequest, "parameter %s appears %d times: pass it once", name, len(values))
 			return false
 		}
 	}
 	return true
 }
 
-// printable quotes and shortens what a stranger sent, for an error text.
+// printable quotes and truncates untrusted input for an error message.
 func printable(s string) string {
 	const most = 80
 	if len(s) > most {

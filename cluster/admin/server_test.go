@@ -106,34 +106,34 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for i := range conns {
 		conns[i] = dialFrom(t, addr, i/maxHostConns+2)
 	}
-	// Others come and say nothing either. Who asks is served all the same, and who waited longest has gone.
+	// More idle connections arrive. They evict the oldest ones, and requests are still served.
 	for i := range 10 {
 		dialFrom(t, addr, 200+i)
 	}
-	// Nor are they shut out who ask from the same address.
+	// Idle connections from the same address do not block a request either.
 	for range maxHostConns {
 		dial(t, addr)
 	}
 	if err := get(dial(t, addr)); err != nil {
-		t.Errorf("with %d silent connections: %v", maxConns+10+maxHostConns, err)
+		t.Errorf("with %d idle connections: %v", maxConns+10+maxHostConns, err)
 	}
-	// Nor by requests that never come to their end.
+	// Nor do requests that never complete.
 	for range maxHostConns {
 		if _, err := fmt.Fprint(dial(t, addr), "GET /livez HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := get(dial(t, addr)); err != nil {
-		t.Errorf("with %d requests without an end: %v", maxHostConns, err)
+		t.Errorf("with %d incomplete requests: %v", maxHostConns, err)
 	}
-	_ = conns[0].SetReadDeadline(time.Now().Add(headerTimeout * 3 / 5)) // before all who say nothing are closed
+	_ = conns[0].SetReadDeadline(time.Now().Add(headerTimeout * 3 / 5)) // before the header timeout closes all idle connections
 	if _, err := conns[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the oldest is still there: %v", err)
+		t.Errorf("the oldest connection is still open: %v", err)
 	}
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	for range 2 * maxConns { // and the places are free again
+	for range 2 * maxConns { // closed connections free their slots
 		if err := get(dial(t, addr)); err != nil {
 			t.Fatal(err)
 		}

@@ -13,23 +13,23 @@ import (
 const (
 	restorePath = "/v1/snapshot/restore"
 	backupType  = "application/x-tar"
-	// backupTimeout bounds the way of a backup to or from a node.
+	// backupTimeout limits the transfer of a backup to or from a node.
 	backupTimeout = 10 * time.Minute
 )
 
-// save sends a backup of what this node has applied. A connection that is cut short is how
-// the reader learns of a failure; a backup that is not whole is not taken for one anywhere.
+// save streams a backup of this node's applied state. It signals a failure by aborting the connection;
+// every reader of backups rejects a truncated one.
 func (h *handler) save(w http.ResponseWriter, r *http.Request) {
 	node := h.cfg.Node.Status()
 	if node.ClusterID == "" {
-		fail(w, http.StatusServiceUnavailable, "%s has not found its cluster yet: there is nothing to save", node.NodeID)
+		writeError(w, http.StatusServiceUnavailable, "%s has not joined a cluster yet: there is nothing to back up", node.NodeID)
 		return
 	}
 	select {
 	case h.saving <- struct{}{}:
 		defer func() { <-h.saving }()
 	default:
-		fail(w, http.StatusServiceUnavailable, "%s is sending a backup to somebody else: try again, or ask another node", node.NodeID)
+		writeError(w, http.StatusServiceUnavailable, "%s is already sending a backup: try again, or use another node", node.NodeID)
 		return
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(backupTimeout))
@@ -41,23 +41,22 @@ func (h *handler) save(w http.ResponseWriter, r *http.Request) {
 	defer view.Release()
 	m := backup.Manifest{Version: h.cfg.Version, Cluster: node.ClusterName, Node: node.NodeID, Taken: time.Now()}
 	if err := backup.Write(w, m, view); err != nil {
-		h.cfg.Logger.Warn("a backup was not sent whole", "to", r.RemoteAddr, "reason", err)
+		h.cfg.Logger.Warn("failed to send backup", "to", r.RemoteAddr, "reason", err)
 		panic(http.ErrAbortHandler)
 	}
-	h.cfg.Logger.Info("sent a backup", "to", r.RemoteAddr, "index", view.Index(), "locks", view.Len())
+	h.cfg.Logger.Info("sent backup", "to", r.RemoteAddr, "index", view.Index(), "locks", view.Len())
 }
 
-// restore takes a backup in. All of it is read and checked before anything happens. Only
-// the leader can restore, and a backup is too large to be passed on; so a follower
-// has leadership handed to it first.
+// restore restores a backup, after reading and verifying all of it. Only the leader can restore, and a
+// backup is too large to forward, so a follower first has leadership transferred to itself.
 func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 	who, ok := h.authorize(w, r, backupType)
 	if !ok {
 		return
 	}
-	o := order{Path: restorePath, Operator: who}
-	if need := h.lacks(o); need != "" {
-		fail(w, http.StatusForbidden, "%s", need)
+	cmd := command{Path: restorePath, Operator: who}
+	if reason := h.denyReason(cmd); reason != "" {
+		writeError(w, http.StatusForbidden, "%s", reason)
 		return
 	}
 	end := time.Now().Add(backupTimeout)
@@ -68,8 +67,8 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 	m, table, err := backup.Read(r.Body)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", cluster.ErrRefused, err)
-	} else if m.Cluster == h.cfg.Node.Status().ClusterName { // another one's is refused below
-		if res := h.takeLead(ctx, who); res.Code != http.StatusOK {
+	} else if m.Cluster == h.cfg.Node.Status().ClusterName { // Restore rejects another cluster's backup
+		if res := h.takeLeadership(ctx, who); res.Code != http.StatusOK {
 			writeJSON(w, res.Code, res.Body)
 			return
 		}
@@ -78,52 +77,52 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		var res cluster.Restoration
 		res, err = h.cfg.Node.Restore(ctx, m, table)
-		done.Done = restored(m, res)
+		done.Done = restoreSummary(m, res)
 	}
-	h.audit(o, done, err)
+	h.audit(cmd, done, err)
 	res := result{http.StatusOK, done}
 	if err != nil {
-		res = h.failed(err)
+		res = h.errorResult(err)
 	}
 	writeJSON(w, res.Code, res.Body)
 }
 
-// takeLead has the leader hand over to this node, if that is not it.
-func (h *handler) takeLead(ctx context.Context, who operator) result {
+// takeLeadership asks the leader to transfer leadership to this node, unless this node is the leader.
+func (h *handler) takeLeadership(ctx context.Context, who operator) result {
 	own := h.cfg.Node.Status()
 	if own.Role == cluster.RoleLeader {
 		return result{Code: http.StatusOK}
 	}
-	asking, cancel := context.WithTimeout(ctx, changeTimeout) // the leader may go meanwhile
+	transferCtx, cancel := context.WithTimeout(ctx, changeTimeout) // the leader may fail in the meantime
 	defer cancel()
-	res := h.passOn(asking, order{Path: transferPath, Change: Change{Node: own.NodeID}, Operator: who})
+	res := h.forward(transferCtx, command{Path: transferPath, Change: Change{Node: own.NodeID}, Operator: who})
 	if res.Code != http.StatusOK {
 		return res
 	}
-	ctx, cancel = context.WithTimeout(ctx, aliveWait)
+	ctx, cancel = context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	for h.cfg.Node.Status().Role != cluster.RoleLeader {
 		select {
 		case <-ctx.Done():
-			return h.failed(cluster.ErrNotLeader)
+			return h.errorResult(cluster.ErrNotLeader)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return res
 }
 
-// restored says in one sentence what a restore has done.
-func restored(m backup.Manifest, res cluster.Restoration) string {
-	text := fmt.Sprintf("%d of %d locks are restored from the backup of %s", res.Restored, res.Locks, m.Taken.Format(time.RFC3339))
+// restoreSummary describes the result of a restore in one sentence.
+func restoreSummary(m backup.Manifest, res cluster.Restoration) string {
+	text := fmt.Sprintf("restored %d of %d locks from the backup of %s", res.Restored, res.Locks, m.Taken.Format(time.RFC3339))
 	if held := res.Locks - res.Restored; held > 0 {
-		text += fmt.Sprintf("; the keys of %d are held and stay with their holders", held)
+		text += fmt.Sprintf("; skipped %d whose keys are currently held", held)
 	}
 	switch {
 	case res.Restored == 0:
 	case res.Tokens:
-		text += "; their holders have one lease to renew them"
+		text += "; their holders have one lease period to renew them"
 	default:
-		text += "; locks were given here before, so these have new tokens, and only keep others out for one lease"
+		text += "; this cluster has already granted locks, so the restored ones have new tokens and only block their keys for one lease period"
 	}
 	return text
 }

@@ -21,7 +21,7 @@ func (s *site) saved() string {
 	return rec.Body.String()
 }
 
-// TestSaveAndRestore: what one node sends, another takes; it is written down who did it.
+// A saved backup can be restored, and the restore is recorded with its operator.
 func TestSaveAndRestore(t *testing.T) {
 	s := newSite(t)
 	s.grant(time.Second, "k", time.Minute)
@@ -35,7 +35,7 @@ func TestSaveAndRestore(t *testing.T) {
 	if code != http.StatusOK || !strings.Contains(body, "1 of 1 locks") || s.node.asked[0] != "restore prod" {
 		t.Errorf("%d %s, asked %v", code, body, s.node.asked)
 	}
-	if _, events := s.srv.h.journal.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "by ann@desk") {
+	if _, events := s.srv.h.eventLog.read(nil); len(events) != 1 || !strings.Contains(events[0].Text, "by ann@desk") {
 		t.Errorf("events: %+v", events)
 	}
 	s.node.asked = nil
@@ -59,7 +59,7 @@ func TestSaveAndRestore(t *testing.T) {
 	}
 }
 
-// TestNothingToSave: a node that has not found its cluster has no locks, and says so.
+// A node that has not joined a cluster returns an error instead of an empty backup.
 func TestNothingToSave(t *testing.T) {
 	s := newSite(t)
 	s.node.status.ClusterID = ""

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Status is the body of /v1/status. Its parts are read one after the other. Sizes
-// are this node's own; waiters and sessions are only known where clients are.
+// Status is the body of /v1/status. It is not an atomic snapshot: its parts are read one after another.
+// All counts are local to this node.
 type Status struct {
 	Node        string `json:"node"`
 	Incarnation string `json:"incarnation"` // of the data directory, 16 hex digits
@@ -15,9 +15,9 @@ type Status struct {
 	ClusterID   string `json:"cluster_id"` // empty while unknown
 
 	Role     string `json:"role"`      // leader, elected, follower, non-voter, candidate, forming, removed or stopped
-	Ready    bool   `json:"ready"`     // as /readyz
-	NotReady string `json:"not_ready"` // why not; empty when ready
-	Waiting  string `json:"waiting"`   // what forming or joining waits for; empty if nothing
+	Ready    bool   `json:"ready"`     // the "cluster" check of /readyz
+	NotReady string `json:"not_ready"` // the reason; empty when ready
+	Waiting  string `json:"waiting"`   // what bootstrap or join is waiting for; empty if nothing
 	Leader   Leader `json:"leader"`
 
 	Term         uint64 `json:"term"`
@@ -27,27 +27,29 @@ type Status struct {
 	LastIndex    uint64 `json:"last_index"`
 
 	ClusterClockMS int64  `json:"cluster_clock_ms"` // leases are measured on it
-	LastContactMS  *int64 `json:"last_contact_ms"`  // since the leader was heard; 0 on the leader, null if never
+	LastContactMS  *int64 `json:"last_contact_ms"`  // since the last contact with the leader; 0 on the leader, null if never
 
 	Members []Member `json:"members"`
 
-	Grants   int `json:"grants"`   // locks held, as applied here
+	Grants   int `json:"grants"`   // locks held, as applied on this node
 	Waiters  int `json:"waiters"`  // acquires queued at this node
 	Sessions int `json:"sessions"` // client connections of this node
 }
 
-// ClockText is the cluster clock for people.
-func (s Status) ClockText() string { return span(time.Duration(s.ClusterClockMS) * time.Millisecond) }
+// ClockText returns the cluster clock, formatted for display.
+func (s Status) ClockText() string {
+	return formatDuration(time.Duration(s.ClusterClockMS) * time.Millisecond)
+}
 
-// Leader says who leads; all empty while nobody is known to. The addresses come
-// with the leader's first log entry, a moment after its name.
+// Leader identifies the leader. All fields are empty while no leader is known. The addresses arrive
+// with the leader's first log entry, shortly after its name.
 type Leader struct {
 	Node       string `json:"node"`
 	ClientAddr string `json:"client_addr"`
 	AdminAddr  string `json:"admin_addr"`
 }
 
-// Member is one server of the newest configuration.
+// Member is one server in the latest Raft configuration.
 type Member struct {
 	Node        string `json:"node"`
 	Incarnation string `json:"incarnation"`

@@ -1,13 +1,12 @@
-// Asks for the page again and takes over what has changed. The server has escaped
-// everything; what has not changed is not touched, so that focus, selection and
-// scrolling stay.
+// Polls the page and patches the differences into the DOM. The server has escaped everything. Unchanged
+// nodes are left alone, which preserves focus, selection and scroll position.
 'use strict';
 
-const least = 2000; // ms between two looks; more where an answer takes long
+const minInterval = 2000; // ms between polls; longer if the server responds slowly
 const pause = document.getElementById('pause');
 const lost = document.getElementById('lost');
 const search = document.getElementById('prefix');
-let paused = false, timer = 0, asking = null;
+let paused = false, timer = 0, inFlight = null;
 
 function patch(have, want) {
   if (have.isEqualNode(want)) return;
@@ -27,41 +26,41 @@ function patch(have, want) {
   old.slice(next.length).forEach(n => n.remove());
 }
 
-async function look() {
+async function poll() {
   clearTimeout(timer);
-  if (asking) asking.abort();
-  const mine = asking = new AbortController();
-  const begun = performance.now();
-  let wait = least;
-  const late = setTimeout(() => mine.abort(), 15000);
+  if (inFlight) inFlight.abort();
+  const request = inFlight = new AbortController();
+  const started = performance.now();
+  let wait = minInterval;
+  const timeout = setTimeout(() => request.abort(), 15000);
   try {
-    const answer = await fetch(location.pathname + location.search, {signal: mine.signal, cache: 'no-store'});
-    if (!answer.ok) throw new Error('answered ' + answer.status);
+    const answer = await fetch(location.pathname + location.search, {signal: request.signal, cache: 'no-store'});
+    if (!answer.ok) throw new Error('HTTP status ' + answer.status);
     const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    if (asking !== mine) return;
+    if (inFlight !== request) return;
     patch(document.querySelector('title'), page.querySelector('title'));
     patch(document.body, page.body);
     lost.hidden = true;
-    wait = Math.max(least, 10 * (performance.now() - begun));
+    wait = Math.max(minInterval, 10 * (performance.now() - started));
   } catch (err) {
-    if (asking !== mine) return; // a newer look has taken over
-    const text = 'This node does not answer. What you see is what it last said.';
+    if (inFlight !== request) return; // superseded by a newer poll
+    const text = 'This node is not responding. The page shows its last known state.';
     if (lost.textContent !== text) lost.textContent = text;
     lost.hidden = false;
   } finally {
-    clearTimeout(late);
+    clearTimeout(timeout);
   }
-  if (asking === mine && !paused) timer = setTimeout(look, wait);
+  if (inFlight === request && !paused) timer = setTimeout(poll, wait);
 }
 
 pause.hidden = false;
 pause.addEventListener('click', () => {
   paused = !paused;
-  pause.textContent = paused ? 'Go on' : 'Pause';
-  if (paused) clearTimeout(timer); else look();
+  pause.textContent = paused ? 'Resume' : 'Pause';
+  if (paused) clearTimeout(timer); else poll();
 });
 document.addEventListener('visibilitychange', () => {
-  if (document.hidden) clearTimeout(timer); else if (!paused) look();
+  if (document.hidden) clearTimeout(timer); else if (!paused) poll();
 });
 
 let typing = 0;
@@ -69,7 +68,7 @@ search.addEventListener('input', () => {
   clearTimeout(typing);
   typing = setTimeout(() => {
     history.replaceState(null, '', search.value ? '/?prefix=' + encodeURIComponent(search.value) : '/');
-    look();
+    poll();
   }, 200);
 });
-timer = setTimeout(look, least);
+timer = setTimeout(poll, minInterval);

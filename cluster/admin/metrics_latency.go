@@ -14,26 +14,26 @@ type fsyncTimer interface {
 
 var _ fsyncTimer = (*cluster.Node)(nil)
 
-// histogram is one latency histogram, taken from the reading at scrape time.
+// histogram is one latency histogram, taken from the sample at scrape time.
 type histogram struct {
 	desc  *prometheus.Desc
-	value func(*reading) latency.Snapshot
+	value func(*scrapeSample) latency.Snapshot
 }
 
 var histograms = []histogram{
-	{fsyncDesc("log"), func(r *reading) latency.Snapshot { return r.fsyncs.Log }},
-	{fsyncDesc("vote"), func(r *reading) latency.Snapshot { return r.fsyncs.Vote }},
+	{fsyncDesc("log"), func(r *scrapeSample) latency.Snapshot { return r.fsyncs.Log }},
+	{fsyncDesc("vote"), func(r *scrapeSample) latency.Snapshot { return r.fsyncs.Vote }},
 	{
 		prometheus.NewDesc("holdfast_commit_duration_seconds", "Time from proposing a log entry until it is applied on the leader.", nil, nil),
-		func(r *reading) latency.Snapshot { return r.clients.CommitLatency },
+		func(r *scrapeSample) latency.Snapshot { return r.clients.CommitLatency },
 	},
 	{
 		prometheus.NewDesc("holdfast_grant_duration_seconds", "Time from reading an acquire until its grant is committed, excluding time queued behind a holder.", nil, nil),
-		func(r *reading) latency.Snapshot { return r.clients.GrantLatency },
+		func(r *scrapeSample) latency.Snapshot { return r.clients.GrantLatency },
 	},
 	{
 		prometheus.NewDesc("holdfast_grant_queue_duration_seconds", "Time queued behind a holder, for granted acquires that had to queue.", nil, nil),
-		func(r *reading) latency.Snapshot { return r.clients.QueueLatency },
+		func(r *scrapeSample) latency.Snapshot { return r.clients.QueueLatency },
 	},
 }
 
@@ -42,7 +42,7 @@ func fsyncDesc(write string) *prometheus.Desc {
 		nil, prometheus.Labels{"write": write})
 }
 
-func (h histogram) collect(r *reading) prometheus.Metric {
+func (h histogram) collect(r *scrapeSample) prometheus.Metric {
 	s := h.value(r)
 	return prometheus.MustNewConstHistogram(h.desc, s.Count(), s.Sum(), s.Buckets())
 }

@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// Visible returns s with everything escaped that a reader does not see or that
-// moves what he sees: control characters, terminal sequences, characters that turn the direction
-// of writing. Keys and labels are chosen by clients.
+// Visible escapes the characters in s that are invisible or that alter the display: control characters,
+// terminal escape sequences and bidirectional overrides. Use it for keys and labels, which clients
+// choose.
 func Visible(s string) string {
 	if strings.IndexFunc(s, hidden) < 0 && utf8.ValidString(s) {
 		return s

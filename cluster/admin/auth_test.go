@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// rules gives the site an access file, in which NAME's secret is its own name.
+// rules gives the site an ACL file in which each client's secret is its name.
 func (s *site) rules() {
 	s.t.Helper()
 	proof := func(name string) string { return "secrets: ['" + secure.ProofOf([]byte(name)).String() + "']" }
@@ -34,8 +34,8 @@ func (s *site) rules() {
 	s.srv.h.cfg.Access = access
 }
 
-// TestChangesNeedTheRight tries every change as everybody.
-func TestChangesNeedTheRight(t *testing.T) {
+// TestChangesRequirePermission tries every change with every identity.
+func TestChangesRequirePermission(t *testing.T) {
 	s := newSite(t)
 	s.rules()
 	bodies := map[string][]string{breakPath: {`{"key":"jobs/1","token":"7"}`, `{"key":"other","token":"7"}`}}
@@ -54,7 +54,7 @@ func TestChangesNeedTheRight(t *testing.T) {
 		for who, allowed := range may {
 			for _, body := range tries {
 				s.node.asked, s.clients.broken = nil, nil
-				// It goes before what the command says of itself.
+				// The authenticated identity overrides the self-reported name.
 				headers := []string{"Holdfast-Operator: boss"}
 				want := http.StatusOK
 				if who != "" {
@@ -73,19 +73,19 @@ func TestChangesNeedTheRight(t *testing.T) {
 			}
 		}
 	}
-	// An identity is as good from elsewhere, but not in the clear.
+	// An identity is also accepted from another machine, but not over an unencrypted connection.
 	if code, _ := s.post("/v1/members/remove", `{"node":"n2"}`, "10.0.0.9:999", "Authorization: Bearer boss"); code != http.StatusUnauthorized {
-		t.Errorf("in the clear from another machine: %d", code)
+		t.Errorf("unencrypted secret from another machine: %d", code)
 	}
 	s.srv.h.cfg.PlainSecrets = true
 	if code, _ := s.post("/v1/members/remove", `{"node":"n2"}`, "10.0.0.9:999", "Authorization: Bearer boss"); code != http.StatusOK {
-		t.Errorf("allowed in the clear: %d", code)
+		t.Errorf("unencrypted secret with PlainSecrets: %d", code)
 	}
 }
 
-// A member that passes a change on has found out who asks; what that one may do the
-// leader looks up itself, and from a member that asks nobody it takes nothing.
-func TestRelayedChangesNeedTheRight(t *testing.T) {
+// The forwarding member authenticates the operator and the leader checks the permissions. The leader
+// rejects changes forwarded by a member that does not authenticate.
+func TestForwardedChangesRequirePermission(t *testing.T) {
 	follower, leader := newSite(t), newSite(t)
 	follower.node.answer, follower.node.leader = cluster.ErrNotLeader, leader.srv
 	leader.rules()
@@ -96,7 +96,7 @@ func TestRelayedChangesNeedTheRight(t *testing.T) {
 			t.Errorf("%s: %d %s, done: %v", who, code, answer, done)
 		}
 	}
-	try("boss", http.StatusForbidden) // the follower asks nobody
+	try("boss", http.StatusForbidden) // the follower does not authenticate
 	follower.rules()
 	try("oncall", http.StatusForbidden)
 	try("boss", http.StatusOK)
@@ -113,8 +113,8 @@ func TestProfilesNeedAFlag(t *testing.T) {
 	s.get("/v1/status", http.StatusOK)
 }
 
-// TestPortWithACA: everything but the probes is for those who show a certificate, also
-// on a connection that was let in before the CA changed.
+// With a CA, every route except the probes requires a valid certificate, even on a connection that was
+// established before the CA changed.
 func TestPortWithACA(t *testing.T) {
 	s := newSite(t)
 	s.clients.view = frontend.View{
@@ -171,30 +171,30 @@ func TestPortWithACA(t *testing.T) {
 			}
 			return
 		}
-		_, _ = io.Copy(io.Discard, resp.Body) // or the connection would not be used again
+		_, _ = io.Copy(io.Discard, resp.Body) // so that the connection is reused
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {
 			t.Errorf("%s: %d, want %d", path, resp.StatusCode, want)
 		}
 	}
-	nobody := caller(secure.Files{CA: filepath.Join(dir, "ca.pem")})
+	anonymous := caller(secure.Files{CA: filepath.Join(dir, "ca.pem")})
 	pair, err = ca.Client("ops", time.Hour)
 	ops := caller(save("ops", pair, err))
 	pair, err = newCA().Client("ops", time.Hour)
 	foreign := caller(save("foreign", pair, err))
 	for _, e := range s.srv.h.endpoints() {
-		if e.changes {
+		if e.mutates {
 			continue
 		}
 		want := http.StatusUnauthorized
 		if e.path == "/livez" || e.path == "/readyz" {
 			want = http.StatusOK
 		}
-		get(nobody, e.path, want)
+		get(anonymous, e.path, want)
 		get(ops, e.path, http.StatusOK)
 		get(foreign, e.path, 0)
 	}
-	// Of the locks, everybody is shown those that they may query or break.
+	// Each identity sees only the locks that it may query or break.
 	s.grant(0, "jobs/1", time.Minute)
 	s.grant(0, "other", time.Minute)
 	s.rules()
@@ -230,7 +230,7 @@ func TestPortWithACA(t *testing.T) {
 	get(ops, "/livez", http.StatusOK)
 }
 
-// clientPort keeps a certificate for the client port, for the metrics.
+// clientPort returns a reloader with a certificate for the client port, for the TLS metrics.
 func clientPort(t *testing.T) *secure.Keeper {
 	t.Helper()
 	ca, err := secure.NewCA("test", time.Hour)

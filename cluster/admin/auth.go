@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/pprof"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+// authEnabled reports whether changes require an authenticated identity.
+func (h *handler) authEnabled() bool {
+	return h.cfg.Access != nil || h.cfg.TLS != nil && h.cfg.TLS.Asks()
+}
+
+// identify returns the client's identity: the name in its certificate or the owner of its secret. It
+// returns "" if the request has no credentials and an error if they are invalid.
+func (h *handler) identify(r *http.Request) (string, error) {
+	secret, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	switch {
+	case h.cfg.Access == nil || !given:
+		if h.cfg.TLS == nil {
+			return "", nil
+		}
+		return h.cfg.TLS.Identity(r.TLS)
+	case r.TLS == nil && !h.cfg.PlainSecrets && !isLocal(r):
+		return "", errors.New("secret was sent over an unencrypted connection (use TLS, and replace the secret)")
+	}
+	if who := h.cfg.Access.Who(secure.ProofOf([]byte(secret))); who != "" {
+		return who, nil
+	}
+	return "", errors.New("unknown secret")
+}
+
+// admit reports whether a request may reach an endpoint; if not, it has written the response. The
+// probes are always open, because supervisors have no certificate.
+func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) bool {
+	if !h.authEnabled() || e.path == "/livez" || e.path == "/readyz" {
+		return true
+	}
+	who, err := h.identify(r)
+	switch {
+	case err != nil:
+		h.unauthorized(w, err.Error())
+	case who == "" && (e.adminOnly || h.cfg.TLS != nil && h.cfg.TLS.Asks()):
+		h.unauthorized(w, "authentication required")
+	case e.adminOnly && !h.cfg.Access.Administers(who):
+		writeError(w, http.StatusForbidden, "%s may not read %s: it requires admin: true in --access-file", printable(who), e.path)
+	default:
+		return true
+	}
+	return false
+}
+
+// keyFilter returns a predicate for the keys that the client may see. If the port does not require
+// authentication for reads, all keys are visible. Otherwise the client sees the keys that --access-file
+// lets it query or break.
+func (h *handler) keyFilter(r *http.Request) func(key string) bool {
+	all := func(string) bool { return true }
+	if h.cfg.Access == nil || h.cfg.TLS == nil || !h.cfg.TLS.Asks() {
+		return all
+	}
+	who, err := h.identify(r)
+	switch {
+	case err != nil: // the CA changed after admit accepted the request
+		return func(string) bool { return false }
+	case h.cfg.Access.Administers(who):
+		return all
+	}
+	return func(key string) bool {
+		return h.cfg.Access.May(who, secure.Query, []byte(key)) || h.cfg.Access.May(who, secure.Break, []byte(key))
+	}
+}
+
+func (h *handler) unauthorized(w http.ResponseWriter, why string) {
+	w.Header().Set("WWW-Authenticate", "Bearer")
+	writeError(w, http.StatusUnauthorized, "%s: provide a client certificate (--tls-cert and --tls-key) or a secret (--secret-file)", why)
+}
+
+// denyReason returns why the operator may not make this change, or "" if it is allowed.
+func (h *handler) denyReason(cmd command) string {
+	who := cmd.Operator
+	need := "admin: true"
+	switch {
+	case !h.authEnabled():
+		return ""
+	case !who.Proven: // forwarded by a member that does not authenticate
+		return "the leader requires authentication, but the node that forwarded the change does not: give both the same settings"
+	case cmd.Path == breakPath:
+		if h.cfg.Access.May(who.Name, secure.Break, []byte(cmd.Change.Key)) {
+			return ""
+		}
+		need = "the break permission for this key"
+	case h.cfg.Access.Administers(who.Name):
+		return ""
+	}
+	h.cfg.Logger.Warn("operator change denied", "change", cmd.Path, "identity", who.Name, "from", who.Addr, "key", cmd.Change.Key)
+	return fmt.Sprintf("%s may not make this change: it requires %s in --access-file", printable(who.Name), need)
+}
+
+// profiles returns the pprof endpoints, if they are enabled.
+func (h *handler) profiles() (list []endpoint) {
+	if !h.cfg.Profiles {
+		return nil
+	}
+	const dir = "/debug/pprof/"
+	add := func(name string, serve http.HandlerFunc) {
+		list = append(list, endpoint{path: dir + name, params: []string{"seconds", "debug", "gc"}, serve: serve, adminOnly: true})
+	}
+	add("profile", pprof.Profile)
+	add("trace", pprof.Trace)
+	for _, name := range []string{"allocs", "block", "goroutine", "heap", "mutex", "threadcreate"} {
+		add(name, pprof.Handler(name).ServeHTTP)
+	}
+	return list
+}

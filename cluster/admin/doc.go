@@ -1,0 +1,47 @@
+// Package admin implements a node's admin HTTP server: the status page, health probes, status and
+// lock queries, metrics, backups and operator changes. docs/reference/http.md specifies the routes
+// and docs/reference/metrics.md the metrics; tests compare both pages with the server.
+//
+// # Data flow
+//
+//	read   -> routes -> Node, Clients, Locks.Freeze -> JSON or the page template
+//	change -> authorize -> Node or Clients -> audit log and event
+//	                    -> Node.Relay -> Server.Relayed on the leader
+//	scrape -> collector (one sample per scrape) -> Prometheus
+//	ticker -> eventLog (rates, leader and membership changes)
+//
+// The server depends only on the interfaces [Node], [Clients] and [Locks]. Its only history is the
+// in-memory event log. Data that needs a call to other nodes or to the sequencer is cached for half
+// a second.
+//
+// # Changes
+//
+// A follower forwards changes over the peer port, because the leader's admin port may listen only
+// on loopback. Only members can forward. The receiving node authenticates the operator, and both it
+// and the leader check the operator's permissions. The leader writes the audit log. Every change is
+// idempotent, so a client can retry when the outcome is unknown.
+//
+// # Reads on a follower
+//
+// A follower serves its own applied state and marks lock lists as stale. It does not redirect: the
+// operator usually wants to see that particular node, especially when there is no leader, and the
+// leader's admin port is often unreachable from the client.
+//
+// # Status page
+//
+// The files in web/ are embedded and need no build step or external resource. The server renders
+// the whole page for every request, so it works without JavaScript. Keys and labels are untrusted:
+// html/template escapes them, [Visible] exposes invisible characters, and the
+// Content-Security-Policy forbids inline scripts and styles.
+//
+// # Invariants
+//
+//   - A read changes nothing, never waits for Raft and holds no lock that the state machine needs.
+//     It scans a copy-on-write snapshot of the lock table.
+//   - At most one scan for a lock list or digest and one for a backup run at a time. A list holds
+//     at most limit locks, so a large table costs time but not memory.
+//   - Every connection has a deadline for each phase. Header size, body size and the number of
+//     connections are limited.
+//   - Tokens and owners are JSON strings, because some parsers lose precision above 2^53.
+//   - Metrics go to Config.Registry, never to the global registry.
+package admin

@@ -1,0 +1,149 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
+)
+
+// Values of Event.Kind.
+const (
+	EventLeader   = "leader"   // the leader changed or was lost
+	EventMember   = "member"   // a member was added, removed or promoted
+	EventExpired  = "expired"  // a lease expired; reported only by the leader
+	EventOperator = "operator" // an operator made a change on this node
+)
+
+// Event is a recent event, as observed by this node.
+type Event struct {
+	At    time.Time `json:"at"`
+	Kind  string    `json:"kind"`
+	Text  string    `json:"text"`
+	Key   string    `json:"key,omitempty"`
+	Token string    `json:"token,omitempty"`
+}
+
+// Rates are per-interval counts of this node's client requests, oldest first.
+type Rates struct {
+	IntervalMS int64    `json:"interval_ms"`
+	Grants     []uint64 `json:"grants"`
+	Waits      []uint64 `json:"waits"` // acquires that had to queue
+}
+
+const (
+	sampleEvery = time.Second
+	samplesKept = 120
+	eventsKept  = 64
+	eventsShown = 20
+)
+
+// eventLog holds the rates of the last two minutes and the recent events of this process.
+type eventLog struct {
+	mu     sync.Mutex
+	events []Event // guarded by mu; oldest first
+	grants []uint64
+	waits  []uint64
+
+	samples int // number of calls of sample
+	last    frontend.Stats
+	status  cluster.Status
+}
+
+func (j *eventLog) add(e Event) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.addLocked(e)
+}
+
+func (j *eventLog) addLocked(e Event) {
+	if len(j.events) == eventsKept {
+		j.events = slices.Delete(j.events, 0, 1)
+	}
+	j.events = append(j.events, e)
+}
+
+// run samples the node until done is closed.
+func (j *eventLog) run(cfg Config, done <-chan struct{}) {
+	tick := time.NewTicker(sampleEvery)
+	defer tick.Stop()
+	for {
+		j.sample(time.Now(), cfg.Node.Status(), cfg.Clients.Stats())
+		select {
+		case <-tick.C:
+		case <-done:
+			return
+		}
+	}
+}
+
+// sample records one observation and derives rates and events from the previous one.
+func (j *eventLog) sample(now time.Time, s cluster.Status, c frontend.Stats) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.samples > 0 {
+		j.grants = appendSample(j.grants, c.Granted-j.last.Granted)
+		j.waits = appendSample(j.waits, c.Queued-j.last.Queued)
+		j.recordChanges(now, s)
+	}
+	j.samples++
+	j.last, j.status = c, s
+}
+
+func appendSample(list []uint64, n uint64) []uint64 {
+	if len(list) == samplesKept {
+		list = slices.Delete(list, 0, 1)
+	}
+	return append(list, n)
+}
+
+func (j *eventLog) recordChanges(now time.Time, s cluster.Status) {
+	was := j.status
+	switch {
+	case s.LeaderID == was.LeaderID && (s.Epoch == was.Epoch || s.LeaderID == ""):
+	case s.LeaderID == "":
+		j.addLocked(Event{At: now, Kind: EventLeader, Text: "no leader"})
+	case s.LeaderID != was.LeaderID:
+		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s became leader in term %d", s.LeaderID, s.Term)})
+	case was.Epoch != 0 && s.Role == cluster.RoleLeader: // a follower learns the leader's name before its Takeover
+		j.addLocked(Event{At: now, Kind: EventLeader, Text: fmt.Sprintf("%s was re-elected in term %d", s.LeaderID, s.Term)})
+	}
+	if len(was.Members) == 0 {
+		return // the node has just bootstrapped or joined
+	}
+	for _, m := range s.Members {
+		i := slices.IndexFunc(was.Members, func(o cluster.Member) bool { return o.Incarnation == m.Incarnation })
+		switch {
+		case i < 0 && m.Voter: // it caught up between two samples
+			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was added as a voter"})
+		case i < 0:
+			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was added as a non-voter"})
+		case m.Voter && !was.Members[i].Voter:
+			j.addLocked(Event{At: now, Kind: EventMember, Text: m.NodeID + " was promoted to voter"})
+		}
+	}
+	for _, m := range was.Members {
+		if !slices.ContainsFunc(s.Members, func(o cluster.Member) bool { return o.Incarnation == m.Incarnation }) {
+			j.addLocked(Event{At: now, Kind: EventMember, Text: fmt.Sprintf("%s (%s) was removed", m.NodeID, m.Incarnation)})
+		}
+	}
+}
+
+// read returns the rates and the events, newest first, merged with the given lease expiries.
+func (j *eventLog) read(expired []frontend.Lapsed) (Rates, []Event) {
+	j.mu.Lock()
+	rates := Rates{IntervalMS: sampleEvery.Milliseconds(), Grants: slices.Clone(j.grants), Waits: slices.Clone(j.waits)}
+	events := slices.Clone(j.events)
+	j.mu.Unlock()
+	for _, l := range expired {
+		events = append(events, Event{
+			At: l.At, Kind: EventExpired, Key: l.Key, Token: fmt.Sprint(l.Token),
+			Text: fmt.Sprintf("lease of %s expired, held by %s", Visible(l.Key), holder(l.Grant)),
+		})
+	}
+	slices.SortStableFunc(events, func(a, b Event) int { return b.At.Compare(a.At) })
+	return rates, events[:min(len(events), eventsShown)]
+}

@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"mime"
+	"net"
+	"net/http"
+	"strings"
+)
+
+// Access control without authentication. If the port authenticates clients (auth.go), the identity
+// decides. Otherwise the only protection is the listen address, and by default changes are accepted
+// only from this machine. A browser on the operator's machine could bypass that in two ways, DNS
+// rebinding and cross-site request forgery; this file blocks both.
+
+// expectedHost reports false for a request that reached a loopback listener under a foreign host name.
+// A web page could otherwise point its own name at 127.0.0.1 and read the responses (DNS rebinding).
+func (h *handler) expectedHost(r *http.Request) bool {
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if local == nil || !local.IP.IsLoopback() {
+		return true
+	}
+	host := hostOf(r.Host)
+	return !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") ||
+		net.ParseIP(host) != nil || host == hostOf(h.cfg.Addr)
+}
+
+func hostOf(addr string) string {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		host = addr
+	}
+	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
+}
+
+// operator is the sender of a change.
+type operator struct {
+	Name   string `json:"name"`   // the authenticated identity or, without authentication, the self-reported name
+	Addr   string `json:"addr"`   // source address of the request
+	Proven bool   `json:"proven"` // Name is authenticated
+}
+
+// authorize checks that a request may make changes at all and returns its operator; denyReason checks
+// the specific change. If it returns false it has written the response. content is the required content
+// type, which must be one that an HTML form cannot send.
+func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content string) (operator, bool) {
+	who := operator{Name: Visible(r.Header.Get("Holdfast-Operator")), Addr: r.RemoteAddr}
+	if len(who.Name) > maxOperatorName {
+		who.Name = who.Name[:maxOperatorName]
+	}
+	authEnabled := h.authEnabled()
+	if authEnabled {
+		var err error
+		if who.Name, err = h.identify(r); err != nil || who.Name == "" {
+			h.unauthorized(w, "changes require authentication")
+			return who, false
+		}
+		who.Proven = true
+	}
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	switch {
+	case r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "":
+		// The status page is read-only, so no legitimate change comes from a browser.
+		writeError(w, http.StatusForbidden, "changes are not accepted from web pages: use the holdfast command")
+	case kind != content:
+		writeError(w, http.StatusUnsupportedMediaType, "unsupported content type: send the header Content-Type: %s", content)
+	case !authEnabled && !h.cfg.RemoteChanges && !isLocal(r):
+		writeError(w, http.StatusForbidden, "changes are accepted from this machine only: run the command on node %s, or start the nodes with --admin-changes any", h.cfg.Node.Status().NodeID)
+	default:
+		return who, true
+	}
+	return who, false
+}
+
+// maxOperatorName limits the length of a self-reported operator name, in bytes.
+const maxOperatorName = 200
+
+// isLocal reports whether a request comes from this machine: over loopback, or with the same IP address
+// at both ends, as when a command runs on a node whose --admin-addr is not loopback.
+func isLocal(r *http.Request) bool {
+	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
+		if r.Header.Get(name) != "" {
+			return false // a local proxy forwarded it, so the client may be anywhere
+		}
+	}
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	ip := net.ParseIP(host)
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return err == nil && ip != nil && (ip.IsLoopback() || local != nil && local.IP.Equal(ip))
+}
