@@ -175,7 +175,7 @@ func TestStatusPage(t *testing.T) {
 	conn.Queue("invoices/2026/01", 120, 10, 1)
 
 	b.do(chromedp.Navigate("http://" + leader.Admin + "/"))
-	b.shows(".health", leader.ID+" leads")
+	b.shows(".health", leader.ID+" is the leader")
 	b.shows("#locks", hot)
 	b.shows("#locks", "billing/<b>host-7</b>")
 
@@ -184,7 +184,7 @@ func TestStatusPage(t *testing.T) {
 	b.shows("#locks-title", "invoices/ 12")
 	conn.Lock("invoices/2026/13", 60)
 	b.shows("#locks", "invoices/2026/13")
-	b.shows(".events", "cache/brief ran out")
+	b.shows(".events", "lease of cache/brief expired")
 	if text := b.text("#locks"); strings.Contains(text, "queue/") {
 		t.Errorf("the search for invoices/ shows %s", text)
 	}
@@ -202,7 +202,7 @@ func TestStatusPage(t *testing.T) {
 	lost := c.Others(leader)[0]
 	lost.Kill()
 	b.shows(".health", "If one more node fails, the cluster stops.")
-	b.shows("table", "no answer")
+	b.shows("table", "unreachable")
 	b.screenshot(t, "degraded", "light")
 	b.checkClean()
 
@@ -211,7 +211,7 @@ func TestStatusPage(t *testing.T) {
 	b.enableScripts(false)
 	b.do(chromedp.Navigate("http://" + other.Admin + "/?prefix=invoices/"))
 	body := get(b, chromedp.OuterHTML(chromedp.CSS("html")))
-	for _, want := range []string{"This node follows", "invoices/2026/13", "Refresh</a>"} {
+	for _, want := range []string{"This node is a follower", "invoices/2026/13", "Refresh</a>"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("without script the page lacks %q", want)
 		}
@@ -223,7 +223,7 @@ func TestStatusPage(t *testing.T) {
 	// When the node stops responding, the page reports that and keeps its content.
 	b.do(chromedp.Navigate("http://" + other.Admin + "/"))
 	other.Kill()
-	b.shows("#lost", "does not answer")
+	b.shows("#lost", "is not responding")
 	b.shows("#locks", "invoices/2026/13")
 }
 

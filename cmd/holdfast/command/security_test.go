@@ -32,7 +32,7 @@ func TestSecurityDocument(t *testing.T) {
 			t.Errorf("there is no flag %s", f)
 		}
 	}
-	metrics, err := os.ReadFile("../../../cluster/admin/METRICS.md")
+	metrics, err := os.ReadFile("../../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
