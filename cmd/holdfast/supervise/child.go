@@ -15,17 +15,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Caught lists the signals to subscribe to for Command.Signals: those that a
-// user or a system sends to a job and that the command should see. SIGHUP and SIGINT, if they
-// were ignored when we were started (nohup, a background job of a script), are left
-// ignored, for the command too. Of the others Go does not tell.
+// Caught returns the signals to subscribe to for Command.Signals: those that a user or the system sends
+// to a job and that the command should receive. If SIGHUP or SIGINT was ignored at startup (nohup, or a
+// script's background job), it stays ignored, for the command too. Go does not report this for the
+// other signals.
 func Caught() []os.Signal {
 	return notIgnored(unix.SIGINT, unix.SIGTERM, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
 }
 
-// catchJobSignals subscribes to what a terminal and a shell send to a job. Run does it, not
-// long before the command starts: until then Ctrl-Z may simply stop us, and a window that is being
-// resized must not fill the channel in which an interrupt waits.
+// catchJobSignals subscribes to the job control and terminal signals. Run calls it just before it
+// starts the command: until then Ctrl-Z may simply stop the supervisor. The signals have their own
+// channel so that a burst of SIGWINCH cannot crowd out an interrupt.
 func catchJobSignals(c chan<- os.Signal) {
 	for _, sig := range notIgnored(unix.SIGTSTP, unix.SIGCONT, unix.SIGWINCH) {
 		signal.Notify(c, sig)
@@ -41,12 +41,12 @@ func notIgnored(signals ...os.Signal) (caught []os.Signal) {
 	return caught
 }
 
-// Stops tells whether the signal asks a process to end.
+// Stops reports whether the signal asks a process to terminate.
 func Stops(sig syscall.Signal) bool {
 	return sig == unix.SIGINT || sig == unix.SIGTERM || sig == unix.SIGHUP || sig == unix.SIGQUIT
 }
 
-// PendingStop looks for a signal that asks us to end, without waiting.
+// PendingStop returns a pending termination signal, or 0 if there is none. It does not block.
 func PendingStop(signals <-chan os.Signal) syscall.Signal {
 	for {
 		select {
@@ -60,19 +60,18 @@ func PendingStop(signals <-chan os.Signal) syscall.Signal {
 	}
 }
 
-// ErrNotFound and ErrNotExecutable tell why a command cannot be run.
+// Errors returned by Find.
 var (
 	ErrNotFound      = errors.New("command not found")
 	ErrNotExecutable = errors.New("command is not executable")
 )
 
-// Find looks up a command as a shell would. The error is, for errors.Is,
-// ErrNotFound or ErrNotExecutable.
+// Find looks up a command as a shell would. It fails with ErrNotFound or ErrNotExecutable.
 func Find(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	switch {
 	case err == nil || errors.Is(err, exec.ErrDot):
-		return path, nil // asked for by PATH: as a shell, we do as it says
+		return path, nil // like a shell, honor "." in PATH
 	case errors.Is(err, os.ErrPermission), strings.Contains(name, "/") && exists(name):
 		return "", ErrNotExecutable
 	default:
@@ -85,11 +84,12 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// isScript tells whether a file is for a shell though it names none: the kernel does not run such a file, but shells do.
+// isScript reports whether a file is a shell script without a shebang line. The kernel cannot execute
+// such a file, but shells run it.
 func isScript(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
-		return false // it may be executable and not readable
+		return false // it may be executable but not readable
 	}
 	defer f.Close()
 	head := make([]byte, 80)
@@ -101,12 +101,13 @@ func isScript(path string) bool {
 type child struct {
 	groups
 	pid     int
-	changes chan unix.WaitStatus // stops, and at last the end
+	changes chan unix.WaitStatus // each stop, then the exit
 }
 
-// startChild starts the command in the leash's group, or in a new one without a leash.
-func startChild(cmd Command, tty *terminal, l *leash) (*child, error) {
-	group := l.group()
+// startChild starts the command in the watchdog's process group, or in a new group if there is no
+// watchdog.
+func startChild(cmd Command, tty *terminal, wd *watchdog) (*child, error) {
+	group := wd.group()
 	if isScript(cmd.Path) {
 		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", cmd.Path}, cmd.Args[1:]...)
 	}
@@ -115,10 +116,10 @@ func startChild(cmd Command, tty *terminal, l *leash) (*child, error) {
 		Stdin: cmd.Stdin, Stdout: cmd.Out, Stderr: cmd.Err,
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Pgid: group},
 	}
-	if l != nil {
-		c.Env = append(c.Environ(), l.mark)
+	if wd != nil {
+		c.Env = append(c.Environ(), wd.mark)
 	}
-	front := tty.handOver()
+	front := tty.startInForeground()
 	if front {
 		c.SysProcAttr.Foreground = true
 		c.SysProcAttr.Ctty = int(tty.file.Fd())
@@ -133,13 +134,13 @@ func startChild(cmd Command, tty *terminal, l *leash) (*child, error) {
 		return nil, err
 	}
 	ch := &child{groups: groups{first: c.Process.Pid, started: group}, pid: c.Process.Pid, changes: make(chan unix.WaitStatus, 1)}
-	// We wait by number, because os.Process does not report stops.
+	// Wait by PID, because os.Process does not report stops.
 	_ = c.Process.Release()
 	go ch.wait(ch.pid)
 	return ch, nil
 }
 
-// wait reports every change until the child has ended.
+// wait reports every state change until the child has exited.
 func (c *child) wait(pid int) {
 	for {
 		var status unix.WaitStatus

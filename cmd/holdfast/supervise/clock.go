@@ -18,7 +18,7 @@ var clock = struct {
 	err  error         // the first failure, which is final
 }{at: time.Now()}
 
-// sinceBoot reads the boot clock, which the supervisor and the leash share. Once clock_gettime has
+// sinceBoot reads the boot clock, which the supervisor and the watchdog share. Once clock_gettime has
 // failed, it continues from the last reading on Go's monotonic clock, which stops during suspension.
 func sinceBoot() time.Duration {
 	clock.Lock()

@@ -2,5 +2,5 @@ package supervise
 
 import "golang.org/x/sys/unix"
 
-// bootClock counts the time for which the machine was suspended.
+// bootClock includes the time during which the machine was suspended.
 const bootClock = unix.CLOCK_BOOTTIME

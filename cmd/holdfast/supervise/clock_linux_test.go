@@ -10,8 +10,8 @@ import (
 )
 
 // TestClockDeniedLater runs in a child process, because a seccomp filter cannot be removed. The
-// supervisor has read the boot clock before the denial and the leash has not, so their clocks
-// differ by the machine's uptime.
+// supervisor has read the boot clock before the denial and the watchdog has not, so their clocks differ
+// by the machine's uptime.
 func TestClockDeniedLater(t *testing.T) {
 	const role = "clock denied"
 	if os.Getenv(roleEnv) != role {
@@ -30,19 +30,19 @@ func TestClockDeniedLater(t *testing.T) {
 		t.Fatalf("the clock moved by %v, error %v", step, clockError())
 	}
 
-	t.Setenv(roleEnv, "leash")
-	l, err := startLeash([]string{os.Args[0]}, 0)
+	t.Setenv(roleEnv, "watchdog")
+	l, err := startWatchdog([]string{os.Args[0]}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.close()
 	const lease = time.Second
-	l.tell(leashHeld, before+lease, nil)
+	l.setDeadline(msgHeld, before+lease, nil)
 	_ = l.from.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := l.from.Read(make([]byte, 1)); os.IsTimeout(err) { // it dies with its group
-		t.Error("the leash missed its deadline")
+		t.Error("the watchdog missed its deadline")
 	}
 	if took := time.Since(began); took < lease/2 {
-		t.Errorf("the leash ended its group after %v of %v", took, lease)
+		t.Errorf("the watchdog killed its group after %v of %v", took, lease)
 	}
 }

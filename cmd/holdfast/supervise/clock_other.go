@@ -4,5 +4,5 @@ package supervise
 
 import "golang.org/x/sys/unix"
 
-// bootClock counts the time for which the machine was suspended on some systems only.
+// bootClock includes suspended time on some systems only.
 const bootClock = unix.CLOCK_MONOTONIC

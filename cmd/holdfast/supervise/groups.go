@@ -9,34 +9,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// groups are the process groups of a command: the one it was started in, and those that its
-// processes have made for themselves.
+// groups tracks the process groups of a command: the one it was started in and those that its processes
+// have created.
 type groups struct {
-	first   int    // its first process, while the number is known to be its own; otherwise 0
-	mark    string // in the environment of its processes; empty once the first has been known
+	first   int    // PID of the command's first process; 0 if unknown or possibly reused
+	mark    string // environment marker of its processes; cleared once first is known
 	started int
-	own     int   // made by the first process: timeout(1) and interactive shells do that; 0 for none
-	jobs    []int // made by others: an interactive shell gives one to each of its jobs
+	own     int   // created by the first process, as timeout(1) and interactive shells do; 0 if none
+	jobs    []int // created by other processes, such as the jobs of an interactive shell
 }
 
-// look finds out which groups there are now. What it found before is forgotten: a group's number may
-// have become another's since.
-func (g *groups) look() {
+// scan finds the command's current groups. It discards earlier results, because their group IDs may
+// have been reused.
+func (g *groups) scan() {
 	if g.first != 0 {
 		g.jobs = nil
 	}
-	g.lookAgain()
+	g.scanMore()
 }
 
-// lookAgain adds what has come since the last look, a short while ago. Who has lost his parent
-// meanwhile is known only from then.
-func (g *groups) lookAgain() {
+// scanMore adds the groups created since a recent scan. It keeps that scan's results, which are the
+// only record of processes that have been orphaned in the meantime.
+func (g *groups) scanMore() {
 	var pids []int
 	switch {
 	case g.first != 0:
-		pids = family(g.first)
+		pids = processTree(g.first)
 	case g.mark != "":
-		pids = marked(g.mark)
+		pids = findByMark(g.mark)
 	}
 	if group := g.current(); group != g.started {
 		g.own = group
@@ -49,7 +49,7 @@ func (g *groups) lookAgain() {
 	}
 }
 
-// current is the group in which the first process is now.
+// current returns the first process's current group.
 func (g *groups) current() int {
 	if g.first != 0 {
 		if group, err := unix.Getpgid(g.first); err == nil && group != unix.Getpgrp() {
@@ -59,8 +59,8 @@ func (g *groups) current() int {
 	return g.started
 }
 
-// signal sends to every process in the groups of the first one. That they are gone already is
-// no error. The group it was started in comes last: the leash is in it.
+// signal signals the first process's groups, ignoring those that no longer exist. The initial group
+// comes last, because the watchdog is in it.
 func (g *groups) signal(sig syscall.Signal) {
 	if group := g.current(); group != g.started {
 		g.own = group
@@ -71,30 +71,30 @@ func (g *groups) signal(sig syscall.Signal) {
 	_ = unix.Kill(-g.started, sig)
 }
 
-// signalJobs sends to the other groups that look has found.
+// signalJobs signals the other groups that scan has found.
 func (g *groups) signalJobs(sig syscall.Signal) {
 	for _, group := range g.jobs {
 		_ = unix.Kill(-group, sig)
 	}
 }
 
-// forget drops the groups that have ended: their numbers may become others'.
-func (g *groups) forget() {
-	g.jobs = slices.DeleteFunc(g.jobs, func(group int) bool { return !answers(group) })
-	if g.first == 0 && g.own != 0 && !answers(g.own) {
+// prune drops the groups that no longer exist, because their IDs may be reused.
+func (g *groups) prune() {
+	g.jobs = slices.DeleteFunc(g.jobs, func(group int) bool { return !groupExists(group) })
+	if g.first == 0 && g.own != 0 && !groupExists(g.own) {
 		g.own = 0
 	}
 }
 
-// answers tells whether a group has a process, be it one that is dead and not collected yet.
-func answers(group int) bool { return unix.Kill(-group, 0) != unix.ESRCH }
+// groupExists reports whether a group contains a process, including a zombie.
+func groupExists(group int) bool { return unix.Kill(-group, 0) != unix.ESRCH }
 
-// gone tells whether the last process has ended, but for the leash, which is in the group that the
-// command was started in. It is asked only after the first one was reaped.
-func (g *groups) gone(leash int) bool {
+// gone reports whether all processes have exited except the watchdog, which is in the initial group.
+// Call it only after the first process has been reaped.
+func (g *groups) gone(watchdog int) bool {
 	all := append(slices.Clone(g.jobs), g.started)
 	if g.own != 0 {
 		all = append(all, g.own)
 	}
-	return !living(all, leash)
+	return !anyAlive(all, watchdog)
 }

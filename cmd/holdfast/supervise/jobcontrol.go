@@ -10,82 +10,84 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// notStopped is how long after asking to be stopped we conclude that we go on, either
-// again or because we never were stopped.
-const notStopped = 100 * time.Millisecond
+// resumeDelay is how long after stopping itself the supervisor concludes that it is running: it has
+// either been continued or was never stopped.
+const resumeDelay = 100 * time.Millisecond
 
-// maxStarved is how many times in a row the command may want a terminal that it cannot have. It is
-// not once, as we may hear of a stop before we hear that we are to go on.
-const maxStarved = 4
+// maxTTYStops is how many consecutive times the command may stop for a terminal that it cannot get. It
+// is more than one because a stop can be reported before the supervisor's own SIGCONT.
+const maxTTYStops = 4
 
-// changed takes in that the child ended or was stopped.
-func (r *run) changed(status unix.WaitStatus) {
+// handleStatus handles an exit or stop of the child.
+func (r *run) handleStatus(status unix.WaitStatus) {
 	if !status.Stopped() {
 		r.exited, r.exitedAt, r.status, r.child.first = true, time.Now(), status, 0
-		r.told = 0 // the leash has to know what is left
-		// One that died of the signal has not seen to its jobs.
-		if r.ending || r.asked != 0 && status.Signaled() {
-			r.child.signalJobs(r.asked)
+		r.sentDeadline = 0 // force an update: the watchdog must know what is left
+		// A process that was killed by the signal has not passed it on to its jobs.
+		if r.terminating || r.stopSignal != 0 && status.Signaled() {
+			r.child.signalJobs(r.stopSignal)
 			r.child.signalJobs(unix.SIGCONT)
 		}
 		return
 	}
-	if r.ending {
+	if r.terminating {
 		r.child.signal(unix.SIGCONT)
 		return
 	}
 	switch status.StopSignal() {
 	case unix.SIGTTIN, unix.SIGTTOU:
-		// It wants the terminal. If that is ours to give, it gets it.
+		// The command needs the terminal. Give it the foreground if possible.
 		if r.tty.give(r.child.current()) {
-			r.starved = 0
+			r.ttyStops = 0
 			r.child.signal(unix.SIGCONT)
 			return
 		}
-		// Where no shell can bring us to the front it would be stopped again and again, while its lock is
-		// renewed. The system ends such a group, but ours has us for a parent.
-		if r.starved++; r.starved == maxStarved {
-			r.say("the command wants the terminal, and nobody can give it that: ending the command")
+		// If no shell can bring the supervisor to the foreground, the command would stop forever while
+		// its lock is renewed. The kernel hangs up an orphaned process group, but this one is not
+		// orphaned: the supervisor is its parent.
+		if r.ttyStops++; r.ttyStops == maxTTYStops {
+			r.logf("the command needs the terminal but cannot get it: terminating the command")
 			r.stop(unix.SIGHUP)
 			r.child.signal(unix.SIGCONT)
 			return
 		}
 	case unix.SIGTSTP:
 	default:
-		// Stopped by hand: whoever did it will let it go on. But who has the terminal may have done it to himself at
-		// Ctrl-Z, as runuser(1) and shells do, and nothing tells the two apart.
-		if !r.tty.with(r.child.current()) {
+		// SIGSTOP: its sender is expected to send SIGCONT. However, a foreground process may have
+		// stopped itself in response to Ctrl-Z, as runuser(1) and shells do. The two cases are
+		// indistinguishable, so a stop in the foreground is treated as Ctrl-Z.
+		if !r.tty.heldBy(r.child.current()) {
 			return
 		}
 	}
-	// Stop like any job, with what else is in our pipeline, so that the shell
-	// sees it. While we are stopped nothing renews the lock, and the leash ends the
-	// command when it must. We catch SIGTSTP, so it has to be another signal that does
-	// the same; where no shell waits for us the kernel discards it.
-	r.child.look()
-	r.child.signalJobs(unix.SIGSTOP) // the terminal reaches only one group
+	// Stop like any other job, together with the rest of the pipeline, so that the shell notices.
+	// Nothing renews the lock meanwhile; the watchdog terminates the command when necessary. SIGTSTP is
+	// caught, so use SIGTTIN, which has the same effect. The kernel discards it if no shell controls
+	// this job.
+	r.child.scan()
+	r.child.signalJobs(unix.SIGSTOP) // the terminal signals only one group
 	r.hadTerminal = r.tty.takeBack(false)
 	r.stoppedAt = time.Now()
 	_ = unix.Kill(0, unix.SIGTTIN)
 }
 
-// followCommand gives the terminal to the group that the command has made for itself since it
-// got it: under timeout(1) Ctrl-C would reach nobody. What already wanted to read was stopped. A
-// shell takes it by itself.
+// followCommand moves the terminal's foreground to a group that the command has created since it got
+// the terminal. Otherwise Ctrl-C would not reach a command under timeout(1). SIGCONT resumes processes
+// that have already stopped on a read. A shell takes the foreground by itself.
 func (r *run) followCommand() {
 	if group := r.child.current(); r.tty.moved(group) && r.tty.foreground() != group && r.tty.give(group) {
 		r.child.signal(unix.SIGCONT)
 	}
 }
 
-// resume lets the command go on after we were stopped together, or were not, unless the
-// lock's time ran out meanwhile: then the next look ends it.
+// resume continues the command after a job control stop. If the lease has run too low meanwhile, it
+// leaves the command stopped, and checkLease terminates it.
 func (r *run) resume() {
 	r.stoppedAt = time.Time{}
 	if r.isLost() || r.lock.Remaining() <= r.lead {
 		return
 	}
-	r.guard() // the leash may have been stopped too, and what it knows be old
+	r.updateWatchdog() // the watchdog may have been stopped too, with an outdated deadline
 	if r.hadTerminal {
 		r.tty.give(r.child.current())
 	}
@@ -93,17 +95,17 @@ func (r *run) resume() {
 	r.child.signal(unix.SIGCONT)
 }
 
-// forward passes one of our signals on to the group. Ctrl-Z reaches only us while the
-// terminal is ours: we stop when the command has, and go on with one that does not.
+// forward passes a signal on to the command's group. While the supervisor is in the foreground, only it
+// receives Ctrl-Z. It stops once the command has stopped, and keeps running if the command does.
 func (r *run) forward(sig os.Signal) {
 	number, ok := sig.(syscall.Signal)
 	if number == unix.SIGCONT {
-		r.starved = 0 // somebody sees to us
+		r.ttyStops = 0 // a shell is controlling this job
 	}
 	switch {
 	case !ok:
-	case number == unix.SIGTSTP && r.ending:
-	case number == unix.SIGCONT && !r.stoppedAt.IsZero(): // resume sees to it
+	case number == unix.SIGTSTP && r.terminating:
+	case number == unix.SIGCONT && !r.stoppedAt.IsZero(): // handled by resume
 	case Stops(number):
 		r.stop(number)
 	default:

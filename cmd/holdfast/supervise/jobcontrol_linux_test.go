@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asShell is the role of a shell with job control whose only job is a supervisor. It tells
-// when the job has stopped, and lets it go on in the foreground when a line is typed.
+// asShell acts as a job control shell whose only job is a supervisor. It reports when the job stops,
+// and continues it in the foreground when a line is typed.
 func asShell(role, script string, background bool) {
 	out := os.Stdout
 	if role == "pipeline" {
@@ -46,14 +46,14 @@ func asShell(role, script string, background bool) {
 		_ = unix.IoctlSetPointerInt(0, unix.TIOCSPGRP, own)
 		fmt.Fprintln(out, "job stopped")
 		if _, err := bufio.NewReader(os.Stdin).ReadString('\n'); err != nil {
-			return // and the system sees to the job
+			return // the kernel hangs up the job
 		}
 		_ = unix.IoctlSetPointerInt(0, unix.TIOCSPGRP, p.Pid)
 		_ = unix.Kill(-p.Pid, unix.SIGCONT)
 	}
 }
 
-// statOf is what the system says of a process: after the name come its state and its parent.
+// statOf returns /proc/PID/stat. The process's state and parent follow its name.
 func statOf(t *testing.T, pid string) string {
 	t.Helper()
 	stat, err := os.ReadFile("/proc/" + pid + "/stat")
@@ -63,7 +63,7 @@ func statOf(t *testing.T, pid string) string {
 	return string(stat)
 }
 
-// awaitStopped gives a process the time to notice its signal.
+// awaitStopped waits until a process is stopped.
 func awaitStopped(t *testing.T, pid string) {
 	t.Helper()
 	for begin := time.Now(); ; <-time.After(time.Millisecond) {
@@ -77,14 +77,13 @@ func awaitStopped(t *testing.T, pid string) {
 	}
 }
 
-// TestCtrlZ stops the command with its supervisor, whichever of them has the terminal:
-// a command must not run on while nothing renews its lock, nor must a job of it that has a
-// group of its own.
+// Ctrl-Z stops both the command and its supervisor, whichever has the terminal. Neither the command nor
+// a job in its own group may keep running while nothing renews the lock.
 func TestCtrlZ(t *testing.T) {
 	for _, role := range []string{"shell terminal", "shell pipeline"} {
-		// It starts no processes meanwhile: a shell that waits for one to begin, and that has
-		// stopped, does not stop.
-		window, lines, wait := session(t, role, leaving(`echo "job $$"; exec sleep 1000`)+` & trap 'kill $!; echo interrupted; exit 5' INT
+		// The script starts no processes after the setup: a shell that is waiting for a stopped child
+		// to exec does not stop.
+		window, lines, wait := session(t, role, inOwnGroup(`echo "job $$"; exec sleep 1000`)+` & trap 'kill $!; echo interrupted; exit 5' INT
 			trap 'echo goes on' CONT; while :; do wait; done`)
 		job := strings.Fields(await(t, lines, "job "))[1]
 		_, stat, _ := strings.Cut(statOf(t, job), ") ")
@@ -106,7 +105,7 @@ func TestCtrlZ(t *testing.T) {
 	}
 }
 
-// TestBackgroundJobLeavesTheTerminalAlone starts it as "holdfast lock ... &" does.
+// The supervisor is started as by "holdfast lock ... &".
 func TestBackgroundJobLeavesTheTerminalAlone(t *testing.T) {
 	for _, script := range []string{"exit 3", "kill -9 $$"} {
 		_, lines, wait := session(t, "background terminal", script)
@@ -117,12 +116,12 @@ func TestBackgroundJobLeavesTheTerminalAlone(t *testing.T) {
 	}
 }
 
-// TestJobsOfAShellEndToo: an interactive shell gives each of its jobs a group.
+// An interactive shell puts each of its jobs into its own process group.
 func TestJobsOfAShellEndToo(t *testing.T) {
-	t.Setenv(roleEnv, "leash")
+	t.Setenv(roleEnv, "watchdog")
 	lock := newFakeLock(time.Minute)
 	tr := startWith(t, lock, Command{Lease: time.Minute, KillAfter: 100 * time.Millisecond, Log: t.Logf, Leash: []string{os.Args[0]}},
-		`trap "" TERM; `+leaving(`echo $$; while :; do sleep 0.01; done`)+` & while :; do wait; done`)
+		`trap "" TERM; `+inOwnGroup(`echo $$; while :; do sleep 0.01; done`)+` & while :; do wait; done`)
 	pid, err := strconv.Atoi(tr.line())
 	if err != nil {
 		t.Fatal(err)
@@ -133,15 +132,14 @@ func TestJobsOfAShellEndToo(t *testing.T) {
 	}
 	if unix.Kill(pid, 0) == nil && !isZombie(pid) {
 		_ = unix.Kill(pid, unix.SIGKILL)
-		t.Error("a job of the command lives on")
+		t.Error("a job of the command is still running")
 	}
 }
 
-// TestStopReachesTheJobsOfAShell: they would run on, and the lock be released when the shell
-// has ended.
+// Otherwise the jobs would keep running after the shell has exited and the lock is released.
 func TestStopReachesTheJobsOfAShell(t *testing.T) {
 	tr := start(t, newFakeLock(time.Minute), time.Minute, time.Second,
-		leaving(`trap "echo job ends; exit 0" TERM; echo ready; while :; do sleep 0.01; done`)+` & wait`)
+		inOwnGroup(`trap "echo job ends; exit 0" TERM; echo ready; while :; do sleep 0.01; done`)+` & wait`)
 	tr.expect("ready")
 	tr.signals <- unix.SIGTERM
 	tr.expect("job ends")
@@ -150,11 +148,11 @@ func TestStopReachesTheJobsOfAShell(t *testing.T) {
 	}
 }
 
-// TestTerminalFollowsTheCommand into the group that it makes for itself: Ctrl-C, Ctrl-Z and
-// what is typed must reach a command under timeout(1).
+// The terminal follows the command into a group that it creates: Ctrl-C, Ctrl-Z and input must reach a
+// command under timeout(1).
 func TestTerminalFollowsTheCommand(t *testing.T) {
 	window, lines, wait := session(t, "shell terminal",
-		leaving(`trap "echo interrupted; exit 5" INT; echo ready; while read word; do echo "got-$word"; done`))
+		inOwnGroup(`trap "echo interrupted; exit 5" INT; echo ready; while read word; do echo "got-$word"; done`))
 	await(t, lines, "ready")
 	fmt.Fprintln(window, "hello")
 	await(t, lines, "got-hello")
@@ -169,8 +167,8 @@ func TestTerminalFollowsTheCommand(t *testing.T) {
 	wait()
 }
 
-// TestShellTakesTheTerminalItself: it has made a group for itself and put it in front. To tell it
-// to go on each time that we look would undo whatever stops it.
+// An interactive shell creates a group and takes the foreground. Sending it SIGCONT on every check
+// would undo any stop.
 func TestShellTakesTheTerminalItself(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -180,7 +178,7 @@ func TestShellTakesTheTerminalItself(t *testing.T) {
 	await(t, lines, "ready")
 	for lines.Scan() && !strings.Contains(lines.Text(), "end") {
 		if strings.Contains(lines.Text(), "told") {
-			t.Error("the shell was told to go on, and had not stopped")
+			t.Error("the shell received SIGCONT although it had not stopped")
 			break
 		}
 	}
@@ -188,9 +186,9 @@ func TestShellTakesTheTerminalItself(t *testing.T) {
 	wait()
 }
 
-// TestEndedGroupsAreForgotten: their numbers may be another's by the time that the lock is lost.
-func TestEndedGroupsAreForgotten(t *testing.T) {
-	cmd := exec.Command("/bin/sh", "-c", leaving("echo ready; read line")+" <&3 & wait; echo over; read line")
+// The ID of a group that has exited may be reused by the time the lock is lost.
+func TestExitedGroupsAreDropped(t *testing.T) {
+	cmd := exec.Command("/bin/sh", "-c", inOwnGroup("echo ready; read line")+" <&3 & wait; echo over; read line")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	end, job, err := os.Pipe()
 	if err != nil {
@@ -212,7 +210,7 @@ func TestEndedGroupsAreForgotten(t *testing.T) {
 		if !lines.Scan() || lines.Text() != want.line {
 			t.Fatalf("%q, want %q", lines.Text(), want.line)
 		}
-		if g.look(); len(g.jobs) != want.jobs {
+		if g.scan(); len(g.jobs) != want.jobs {
 			t.Errorf("%s: %d groups of jobs, want %d", want.line, len(g.jobs), want.jobs)
 		}
 		job.Close()
@@ -221,7 +219,7 @@ func TestEndedGroupsAreForgotten(t *testing.T) {
 	_ = cmd.Wait()
 }
 
-// TestOrphansInAContainer: there the supervisor may be the process that inherits all others.
+// In a container the supervisor may be PID 1 and must reap orphans.
 func TestOrphansInAContainer(t *testing.T) {
 	const script = `for i in 1 2 3 4 5; do sh -c 'sleep 0.1 &'; done; i=0
 		while [ $i -lt 200 ] && { sleep 0.1; grep -ls '^State:.Z' /proc/[0-9]*/status; }; do i=$((i+1)); done; echo $i`
@@ -237,7 +235,7 @@ func TestOrphansInAContainer(t *testing.T) {
 	}
 }
 
-// TestCommandThatStopsItself as runuser(1) and shells do at Ctrl-Z: the shell has to see it.
+// runuser(1) and shells stop themselves on Ctrl-Z. The user's shell must see the job stop.
 func TestCommandThatStopsItself(t *testing.T) {
 	window, lines, wait := session(t, "shell terminal", `trap 'echo goes on; exit 5' CONT; echo ready; kill -STOP $$; while :; do sleep 0.01; done`)
 	await(t, lines, "ready")
@@ -248,12 +246,12 @@ func TestCommandThatStopsItself(t *testing.T) {
 	wait()
 }
 
-// TestCommandInASessionOfItsOwn can have no terminal: Ctrl-C comes to us and is passed on, and the terminal is
-// ours in the end.
+// A command in its own session cannot get the terminal. The supervisor forwards Ctrl-C and has the
+// terminal at the end.
 func TestCommandInASessionOfItsOwn(t *testing.T) {
 	window, lines, wait := session(t, "terminal", `exec setsid sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'`)
 	await(t, lines, "ready")
-	for front, leader := 0, -1; front != leader; <-time.After(10 * time.Millisecond) { // until we have seen that it is elsewhere
+	for front, leader := 0, -1; front != leader; <-time.After(10 * time.Millisecond) { // until the supervisor has taken the terminal back
 		front, _ = unix.IoctlGetInt(int(window.Fd()), unix.TIOCGPGRP)
 		leader, _ = unix.IoctlGetInt(int(window.Fd()), unix.TIOCGSID)
 	}
@@ -262,8 +260,8 @@ func TestCommandInASessionOfItsOwn(t *testing.T) {
 	wait()
 }
 
-// asLeavingShell is the role of a shell in the background that ends before its supervisor: "(holdfast lock ... &)".
-func asLeavingShell(role, script string) {
+// asExitingShell acts as a background shell that exits before its supervisor: "(holdfast lock ... &)".
+func asExitingShell(role, script string) {
 	left := os.Getenv(leftEnv) != ""
 	cmd := exec.Command(os.Args[0], script)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -277,21 +275,21 @@ func asLeavingShell(role, script string) {
 	}
 	if !left {
 		_ = cmd.Wait()
-		_, _ = bufio.NewReader(os.Stdin).ReadString('\n') // or the terminal would be gone
+		_, _ = bufio.NewReader(os.Stdin).ReadString('\n') // keep the terminal open
 	}
 }
 
 const leftEnv = "SUPERVISE_TEST_LEFT"
 
-// TestNobodyGivesTheTerminal: a command that waits for it in vain would keep its lock for ever.
-func TestNobodyGivesTheTerminal(t *testing.T) {
+// A command that waits for a terminal it can never get would otherwise hold its lock forever.
+func TestTerminalUnavailable(t *testing.T) {
 	window, lines, wait := session(t, "orphan terminal", `read word; exit 5`)
 	await(t, lines, fmt.Sprintf("code %d", 128+int(unix.SIGHUP)))
 	fmt.Fprintln(window, "exit")
 	wait()
 }
 
-// TestCtrlZUnderTwoLocks: the shell sees it, and "fg" goes all the way down.
+// With nested supervisors, the shell sees the stop and "fg" reaches the innermost command.
 func TestCtrlZUnderTwoLocks(t *testing.T) {
 	inner := roleEnv + "=terminal " + os.Args[0] + ` 'echo ready; read word; echo "got-$word"; exit 3'`
 	window, lines, wait := session(t, "shell terminal", inner)

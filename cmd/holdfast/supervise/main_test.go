@@ -13,29 +13,27 @@ import (
 	"go.uber.org/goleak"
 )
 
-// The test binary stands in for the program: as the process on the leash, and as
-// a supervisor that is killed.
+// roleEnv makes the test binary act as a helper process, such as the watchdog or a supervisor.
 const roleEnv = "SUPERVISE_TEST_ROLE"
 
-// leaseEnv is the lease of the role "supervisor", which nothing renews. Its script finds
-// the end of it there, in Unix nanoseconds.
+// leaseEnv is the lease of the "supervisor" role, which is never renewed. The script finds the lease's
+// deadline in the same variable, in Unix nanoseconds.
 const leaseEnv = "SUPERVISE_TEST_LEASE"
 
-// terminalRole is set where there are terminals.
+// terminalRole is set on systems with pseudo-terminal tests.
 var terminalRole func(role, script string)
 
 // lostCode is the exit code of the role "supervisor" after a lost lock.
 const lostCode = 3
 
-// leaving is a script that runs another one in a process group of its own, as timeout(1)
-// does.
-func leaving(script string) string {
+// inOwnGroup wraps a script so that it runs in its own process group, as under timeout(1).
+func inOwnGroup(script string) string {
 	return roleEnv + "=leaver exec " + os.Args[0] + " '" + script + "'"
 }
 
 func TestMain(m *testing.M) {
 	switch os.Getenv(roleEnv) {
-	case "leash":
+	case "watchdog":
 		grace, err := time.ParseDuration(os.Args[len(os.Args)-1])
 		if err == nil {
 			err = Leash(os.Stdin, os.Stdout, grace)
@@ -54,7 +52,7 @@ func TestMain(m *testing.M) {
 		}
 		panic(syscall.Exec("/bin/sh", []string{"sh", "-c", os.Args[len(os.Args)-1]}, os.Environ()))
 	case "supervisor":
-		os.Setenv(roleEnv, "leash")
+		os.Setenv(roleEnv, "watchdog")
 		lease, err := time.ParseDuration(os.Getenv(leaseEnv))
 		if err != nil {
 			lease = time.Hour
@@ -76,6 +74,6 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	os.Setenv("GORACE", "atexit_sleep_ms=0") // of the roles above; a second each
+	os.Setenv("GORACE", "atexit_sleep_ms=0") // saves a second per helper process
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("os/signal.loop"), goleak.IgnoreTopFunction("os/signal.signal_recv"))
 }

@@ -1,10 +1,5 @@
 //go:build unix
 
-// Package supervise runs a command for as long as a lock is held, and ends it
-// before the lock can be somebody else's.
-//
-// The command gets a process group of its own, and that group is what is
-// signalled: never only the shell at its head.
 package supervise
 
 import (
@@ -18,71 +13,68 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lock is a held lock as the supervisor sees it. Its methods are called from
-// one goroutine, often, and must not block.
+// Lock is the supervisor's view of a held lock. Its methods are called frequently from one goroutine
+// and must not block.
 type Lock interface {
-	// Remaining is the time until the safe end of the lease: until then nobody
-	// else can have been granted the key. Zero or less once it has passed.
+	// Remaining returns the time until the client-side lease deadline, before which the key cannot have
+	// been granted to another client. It is zero or negative after the deadline.
 	Remaining() time.Duration
 	// Lost is closed once the lock is known to be lost.
 	Lost() <-chan struct{}
 }
 
-// Command is what to run, and how.
+// Command describes the command to run.
 type Command struct {
 	Path  string   // executable, already looked up
-	Args  []string // with the name it is called by first
+	Args  []string // including argv[0]
 	Env   []string
-	Stdin *os.File // passed on as it is, like the two outputs
+	Stdin *os.File // inherited directly, like Out and Err
 	Out   *os.File
 	Err   *os.File
 
-	Lease     time.Duration    // length of the lease, from which the warning time follows
+	Lease     time.Duration    // lease duration; see Lead
 	KillAfter time.Duration    // longest time between SIGTERM and SIGKILL
-	Signals   <-chan os.Signal // what arrived for us; see Caught
-	Leash     []string         // command line that runs Leash in a process of its own; nil for none
+	Signals   <-chan os.Signal // signals received by the supervisor; see Caught
+	Leash     []string         // command line of the watchdog process, which calls Leash; nil for none
 	Log       func(format string, args ...any)
 }
 
-// Result tells how a run ended.
+// Result describes how a run ended.
 type Result struct {
-	// Interrupt is the signal because of which the command was never started.
+	// Interrupt is the signal that prevented the command from starting, if any.
 	Interrupt syscall.Signal
-	// Lost says that the lock was lost, or so close to its end that the command
-	// had to be ended for it.
+	// Lost is true if the lock was lost, or was so close to expiry that the command had to be
+	// terminated.
 	Lost bool
-	// Started says that the command ran; Code is its exit code then, 128+n if
-	// signal n ended it.
+	// Started is true if the command ran. Code is then its exit code, or 128+n if signal n killed it.
 	Started bool
 	Code    int
-	// Interrupted says that it died of SIGINT, and Typed that it got one by Ctrl-C, whatever it made of that, and
-	// nobody else did: it had the terminal to itself.
+	// Interrupted is true if the command died of SIGINT. Typed is true if it received Ctrl-C from the
+	// terminal, whether or not it died. In that case it was the only foreground group, so the
+	// supervisor's own group did not get the signal.
 	Interrupted, Typed bool
-	// Remains says that some process has not ended even after SIGKILL, because
-	// it hangs in the kernel.
+	// Remains is true if a process survived SIGKILL because it is blocked in the kernel.
 	Remains bool
 }
 
-// afterKill bounds the wait for processes to vanish once they got SIGKILL: one
-// that hangs in the kernel does not hold us for ever.
+// afterKill limits the wait for processes to exit after SIGKILL, so that one that is blocked in the
+// kernel cannot hold up the supervisor forever.
 const afterKill = 2 * time.Second
 
-// lookEvery bounds the time between two looks at the lock. A machine that wakes
-// from suspension has timers that are late by the whole sleep; the lock's own
-// reckoning of time is not.
-const lookEvery = 250 * time.Millisecond
+// pollInterval is the longest time between two lease checks. After a suspension of the machine, timers
+// are late by its whole duration, but Lock.Remaining accounts for it.
+const pollInterval = 250 * time.Millisecond
 
-// Lead is how long before the safe end the command gets its SIGTERM, and Margin
-// how long before the end SIGKILL follows at the latest. A sixth of the lease
-// leaves a holder that renews every third more than a third of it to ride out a
-// cluster without a leader.
+// Lead returns how long before the lease deadline the command gets SIGTERM (lead) and, at the latest,
+// SIGKILL (margin). The grace period is limited to a sixth of the lease, so that a holder that renews
+// after each third can still ride out more than a third of the lease without a leader.
 func Lead(lease, killAfter time.Duration) (lead, margin time.Duration) {
 	margin = min(max(lease/20, 50*time.Millisecond), 500*time.Millisecond)
 	return min(killAfter, lease/6) + margin, margin
 }
 
-// Run starts the command unless a signal has come or the lock is gone, and
-// returns when it has ended. The error is non-nil only when it could not start.
+// Run starts the command, unless a termination signal is pending or the lock is lost, and returns when
+// it has exited. It returns an error only if the command could not be started.
 func Run(cmd Command, lock Lock) (Result, error) {
 	r := &run{cmd: cmd, lock: lock, lost: lock.Lost(), jobSignals: make(chan os.Signal, 16)}
 	r.lead, r.margin = Lead(cmd.Lease, cmd.KillAfter)
@@ -90,38 +82,39 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	r.tty = openTerminal(cmd.Stdin, cmd.Out)
 	defer r.tty.close()
 	var err error
-	// Its SIGTERM would come a little later than ours, so that there is only one.
-	if r.leash, err = startLeash(cmd.Leash, max(r.lead-r.margin*3/2, 0)); err != nil {
-		return Result{}, fmt.Errorf("start the process that watches over the command: %w", err)
+	// The watchdog's SIGTERM is due slightly after the supervisor's, so that the command gets only one.
+	if r.watchdog, err = startWatchdog(cmd.Leash, max(r.lead-r.margin*3/2, 0)); err != nil {
+		return Result{}, fmt.Errorf("start watchdog process: %w", err)
 	}
-	defer r.leash.close()
+	defer r.watchdog.close()
 
 	catchJobSignals(r.jobSignals)
 	defer signal.Stop(r.jobSignals)
-	// The last look before the start: what came in the meantime counts.
+	// Check once more right before the start: a signal or the loss of the lock may have arrived
+	// meanwhile.
 	if sig := PendingStop(cmd.Signals); sig != 0 {
 		return Result{Interrupt: sig}, nil
 	}
 	if r.isLost() || lock.Remaining() <= r.lead {
 		return Result{Lost: true}, nil
 	}
-	r.guard()
-	r.child, err = startChild(cmd, r.tty, r.leash)
+	r.updateWatchdog()
+	r.child, err = startChild(cmd, r.tty, r.watchdog)
 	if err != nil {
 		return Result{}, err
 	}
-	r.told = 0 // the leash has to know the command's process
-	defer r.hush()
+	r.sentDeadline = 0 // force an update: the watchdog needs the command's PID
+	defer r.flushLog()
 	if err := clockError(); err != nil {
-		r.say("%v; falling back to Go's clocks, which may miss a suspension of the machine; allow clock_gettime in the seccomp profile", err)
+		r.logf("%v; falling back to Go's clocks, which may miss a suspension of the machine; allow clock_gettime in the seccomp profile", err)
 	}
 	result := r.loop()
 	result.Interrupted = r.exited && r.status.Signaled() && r.status.Signal() == unix.SIGINT
-	if had := r.tty.takeBack(r.status.Signaled()); had && r.asked == 0 {
-		r.leash.close()
-		if r.leash != nil && r.tty.group == r.leash.group() {
-			result.Typed = r.leash.interrupted
-		} else { // it has left the group that the leash is in
+	if had := r.tty.takeBack(r.status.Signaled()); had && r.stopSignal == 0 {
+		r.watchdog.close()
+		if r.watchdog != nil && r.tty.group == r.watchdog.group() {
+			result.Typed = r.watchdog.interrupted
+		} else { // the command has left the watchdog's group
 			result.Typed = result.Interrupted
 		}
 	}
@@ -130,34 +123,34 @@ func Run(cmd Command, lock Lock) (Result, error) {
 
 // run is the state of one supervised command, owned by the goroutine in Run.
 type run struct {
-	cmd    Command
-	lock   Lock
-	lost   <-chan struct{}
-	child  *child
-	tty    *terminal
-	leash  *leash
-	lead   time.Duration
-	margin time.Duration
-	told   time.Duration // to the leash: by when the group has to be gone
+	cmd          Command
+	lock         Lock
+	lost         <-chan struct{}
+	child        *child
+	tty          *terminal
+	watchdog     *watchdog
+	lead         time.Duration
+	margin       time.Duration
+	sentDeadline time.Duration // the last deadline sent to the watchdog
 
 	jobSignals chan os.Signal
 
-	ending   bool           // the group has got its SIGTERM from us
-	termAt   time.Time      // when
-	killedAt time.Time      // when it got SIGKILL; zero before
-	exited   bool           // the child itself has ended
-	exitedAt time.Time      // when
-	tidying  bool           // the lock is held, and only what outlived the command is being ended
-	asked    syscall.Signal // to end, by the last of these; 0 for not yet
-	status   unix.WaitStatus
-	// stoppedAt is when it was stopped together with ourselves, by job control.
+	terminating bool      // the supervisor has sent SIGTERM
+	termAt      time.Time // time of the SIGTERM
+	killedAt    time.Time // time of the SIGKILL; zero before
+	exited      bool      // the child itself has exited
+	exitedAt    time.Time
+	cleaningUp  bool           // the lock is still held; only the command's leftover processes are being terminated
+	stopSignal  syscall.Signal // the last termination signal sent to the command; 0 if none
+	status      unix.WaitStatus
+	// stoppedAt is when job control stopped the command and the supervisor.
 	stoppedAt   time.Time
-	hadTerminal bool // just before that
-	starved     int  // times in a row that it was stopped for want of the terminal, and we were not
+	hadTerminal bool // the command was in the foreground before that stop
+	ttyStops    int  // consecutive stops for the terminal during which the supervisor kept running
 
-	collected time.Time // when the dead of a container were looked for
+	reapedAt time.Time // last call of reapOrphans
 
-	said chan struct{} // closed when the last line of the log is written
+	logged chan struct{} // closed when the latest log line has been written
 }
 
 func (r *run) loop() Result {
@@ -167,139 +160,142 @@ func (r *run) loop() Result {
 	for {
 		select {
 		case status := <-r.child.changes:
-			r.changed(status)
+			r.handleStatus(status)
 		case sig := <-r.cmd.Signals:
 			r.forward(sig)
 		case sig := <-r.jobSignals:
 			r.forward(sig)
 		case <-lost:
 			lost = nil
-			r.end("the lock was lost")
+			r.terminate("the lock was lost")
 		case <-timer.C:
 		}
-		if done, result := r.look(); done {
+		if done, result := r.checkLease(); done {
 			return result
 		}
-		timer.Reset(r.pause())
+		timer.Reset(r.nextCheck())
 	}
 }
 
-// look compares the lock with the clock and acts; it tells when all is over.
-func (r *run) look() (bool, Result) {
+// checkLease compares the remaining lease with the deadlines and signals the command accordingly. It
+// reports whether the run is over.
+func (r *run) checkLease() (bool, Result) {
 	remaining := r.lock.Remaining()
-	r.child.forget()
-	if os.Getpid() == 1 && time.Since(r.collected) > time.Second {
-		r.collected = time.Now()
-		collectOrphans(r.child.pid, r.leash.group())
+	r.child.prune()
+	if os.Getpid() == 1 && time.Since(r.reapedAt) > time.Second {
+		r.reapedAt = time.Now()
+		reapOrphans(r.child.pid, r.watchdog.group())
 	}
-	// A shell dies of a signal at once, while what it ran last may need the lock to come to its end.
-	if r.exited && !r.ending {
+	// A shell dies of a signal immediately, but its child may still need the lock to clean up.
+	if r.exited && !r.terminating {
 		if r.isLost() || remaining <= 0 {
-			r.end("the lock was lost before the command ended")
+			r.terminate("the lock was lost before the command exited")
 		} else if !r.status.Signaled() || r.allGone() {
 			return true, Result{Started: true, Code: r.code()}
 		} else if time.Since(r.exitedAt) >= r.cmd.KillAfter {
-			r.tidying = true
-			r.end("some of its processes go on")
+			r.cleaningUp = true
+			r.terminate("some of its processes are still running")
 		}
 	}
-	if !r.ending && remaining <= r.lead {
-		r.end("the lock could not be renewed and its lease is about to end")
+	if !r.terminating && remaining <= r.lead {
+		r.terminate("the lock could not be renewed and its lease is about to expire")
 	}
 	now := time.Now()
-	if !r.stoppedAt.IsZero() && now.Sub(r.stoppedAt) > notStopped {
+	if !r.stoppedAt.IsZero() && now.Sub(r.stoppedAt) > resumeDelay {
 		r.resume()
 	}
-	if !r.ending {
+	if !r.terminating {
 		r.followCommand()
-		r.guard()
+		r.updateWatchdog()
 		return false, Result{}
 	}
-	if r.told == 0 || r.tidying && !r.isLost() { // in the latter case it is renewed all the while
-		r.guard()
+	if r.sentDeadline == 0 || r.cleaningUp && !r.isLost() { // during cleanup the lock is still renewed
+		r.updateWatchdog()
 	}
 	if r.killedAt.IsZero() && (now.Sub(r.termAt) >= r.cmd.KillAfter || remaining <= r.margin) {
 		r.killedAt = now
-		r.child.lookAgain()
+		r.child.scanMore()
 		r.child.signalJobs(unix.SIGKILL)
 		r.child.signal(unix.SIGKILL)
 	}
 	gone := r.exited && r.allGone()
 	if gone || !r.killedAt.IsZero() && now.Sub(r.killedAt) > afterKill {
 		if !gone {
-			r.say("some process of the command has not ended %v after SIGKILL", afterKill)
+			r.logf("a process of the command is still running %v after SIGKILL", afterKill)
 		}
-		lost := !r.tidying || r.isLost() || remaining <= 0
+		lost := !r.cleaningUp || r.isLost() || remaining <= 0
 		return true, Result{Started: true, Lost: lost, Code: r.code(), Remains: !gone}
 	}
 	return false, Result{}
 }
 
-// allGone tells, once the command itself has ended, whether the rest of its group has.
+// allGone reports whether the command's remaining processes have exited. The child itself must have
+// exited.
 func (r *run) allGone() bool {
-	if !seesGroups {
-		r.leash.close() // or it would be one that remains
+	if !haveProcfs {
+		r.watchdog.close() // otherwise it would count as a remaining process
 	}
-	for range 2 { // who starts another and ends while one looks is not seen, nor is the other
-		if !r.child.gone(r.leash.group()) {
+	for range 2 { // one scan can miss both a process that forks and exits, and its child
+		if !r.child.gone(r.watchdog.group()) {
 			return false
 		}
 	}
 	return true
 }
 
-// stop asks the command to end. Jobs in groups of their own are asked once it has ended of it: who
-// passes signals on, such as sudo(8), waits for them, and asked twice some end in disorder.
+// stop sends a termination signal to the command. Jobs in their own groups get it only after the
+// command has exited: a command that forwards signals, such as sudo(8), waits for its jobs, and some
+// programs skip their cleanup on a second signal.
 func (r *run) stop(sig syscall.Signal) {
-	r.asked = sig
-	r.child.look()
-	r.told = 0 // the leash has to know what it has found, before the command ends of it
-	r.guard()
+	r.stopSignal = sig
+	r.child.scan()
+	r.sentDeadline = 0 // the watchdog must learn the groups before the command exits
+	r.updateWatchdog()
 	r.child.signal(sig)
 	if r.child.first != 0 && errors.Is(unix.Kill(r.child.first, 0), unix.EPERM) {
-		r.say("the command runs as another user and cannot be sent signals; put sudo before holdfast, not behind it")
+		r.logf("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
 	}
 }
 
-// guard tells the leash by when the group has to be gone, if that has changed.
-func (r *run) guard() {
+// updateWatchdog sends the watchdog the deadline by which the command must be gone, if it has changed.
+func (r *run) updateWatchdog() {
 	by := sinceBoot() + r.lock.Remaining() - r.margin
-	if (by - r.told).Abs() > r.margin/10 {
-		r.told = by
-		word := leashHeld
-		if r.ending {
-			word = leashEnding
+	if (by - r.sentDeadline).Abs() > r.margin/10 {
+		r.sentDeadline = by
+		kind := msgHeld
+		if r.terminating {
+			kind = msgEnding
 		}
-		r.leash.tell(word, by, r.child)
+		r.watchdog.setDeadline(kind, by, r.child)
 	}
 }
 
-// pause is how long to wait for events before the next look.
-func (r *run) pause() time.Duration {
-	if r.ending || r.exited {
+// nextCheck returns how long to wait for events before the next lease check.
+func (r *run) nextCheck() time.Duration {
+	if r.terminating || r.exited {
 		return 20 * time.Millisecond
 	}
-	return min(max(r.lock.Remaining()-r.lead, time.Millisecond), lookEvery)
+	return min(max(r.lock.Remaining()-r.lead, time.Millisecond), pollInterval)
 }
 
-// end begins the end of the whole group.
-func (r *run) end(why string) {
-	if r.ending {
+// terminate sends SIGTERM and starts the grace period before SIGKILL.
+func (r *run) terminate(why string) {
+	if r.terminating {
 		return
 	}
-	r.ending, r.termAt = true, time.Now()
+	r.terminating, r.termAt = true, time.Now()
 	r.stop(unix.SIGTERM)
-	r.child.signal(unix.SIGCONT) // a stopped process acts on SIGTERM only when it goes on
-	r.say("%s: ending the command", why)
+	r.child.signal(unix.SIGCONT) // a stopped process handles SIGTERM only once it is continued
+	r.logf("%s: terminating the command", why)
 }
 
-// say writes to the log without waiting for it: a terminal stopped with Ctrl-S, or a full
-// pipe, must not keep a command alive.
-func (r *run) say(format string, args ...any) {
-	before, said := r.said, make(chan struct{})
-	r.said = said
+// logf logs asynchronously and in order: a terminal stopped with Ctrl-S, or a full pipe, must not keep
+// the command alive.
+func (r *run) logf(format string, args ...any) {
+	before, logged := r.logged, make(chan struct{})
+	r.logged = logged
 	go func() {
-		defer close(said)
+		defer close(logged)
 		if before != nil {
 			<-before
 		}
@@ -307,13 +303,13 @@ func (r *run) say(format string, args ...any) {
 	}()
 }
 
-// hush gives what was said last a moment to be written.
-func (r *run) hush() {
-	if r.said == nil {
+// flushLog waits up to a second for pending log lines.
+func (r *run) flushLog() {
+	if r.logged == nil {
 		return
 	}
 	select {
-	case <-r.said:
+	case <-r.logged:
 	case <-time.After(time.Second):
 	}
 }
@@ -329,7 +325,7 @@ func (r *run) isLost() bool {
 
 func (r *run) code() int {
 	switch {
-	case !r.exited: // it survived SIGKILL, hanging in the kernel
+	case !r.exited: // it survived SIGKILL, blocked in the kernel
 		return 128 + int(unix.SIGKILL)
 	case r.status.Signaled():
 		return 128 + int(r.status.Signal())

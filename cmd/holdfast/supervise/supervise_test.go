@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// fakeLock is a lock whose time a test decides.
+// fakeLock is a Lock whose deadline the test controls.
 type fakeLock struct {
 	mu   sync.Mutex
 	end  time.Time
@@ -41,7 +41,7 @@ func (l *fakeLock) renew(d time.Duration) {
 	l.end = time.Now().Add(d)
 }
 
-// trial is one supervised shell script whose output can be read as it comes.
+// trial is one supervised shell script whose output can be read while it runs.
 type trial struct {
 	t       *testing.T
 	lock    *fakeLock
@@ -58,7 +58,7 @@ func start(t *testing.T, lock *fakeLock, lease, killAfter time.Duration, script 
 	return startWith(t, lock, Command{Lease: lease, KillAfter: killAfter, Log: t.Logf}, script)
 }
 
-// startWith is start with more of the command to choose.
+// startWith is like start but takes a Command.
 func startWith(t *testing.T, lock *fakeLock, cmd Command, script string) *trial {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -98,7 +98,7 @@ func (tr *trial) line() string {
 func (tr *trial) expect(want string) {
 	tr.t.Helper()
 	if got := tr.line(); got != want {
-		tr.t.Fatalf("the script said %q, want %q", got, want)
+		tr.t.Fatalf("the script printed %q, want %q", got, want)
 	}
 }
 
@@ -122,11 +122,11 @@ func TestExitCodeIsPassedOn(t *testing.T) {
 
 func TestSignalReachesTheWholeGroup(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1} {
-		if signal.Ignored(sig) { // by nohup or a script, and then by the command too: caught is as good as never ignored
+		if signal.Ignored(sig) { // by nohup or a script; catch it, or the command would inherit SIG_IGN
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
 		name := strconv.Itoa(int(sig))
-		// The inner shell is what a signal to the outer one alone would miss.
+		// A signal sent only to the outer shell would miss the inner one.
 		tr := start(t, newFakeLock(time.Minute), time.Minute, time.Second, `
 			trap : `+name+`
 			sh -c 'trap "echo inner; exit 3" `+name+`; echo ready; while :; do sleep 0.01; done'
@@ -143,7 +143,7 @@ func TestSignalReachesTheWholeGroup(t *testing.T) {
 func TestInterruptBeforeTheStart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "started")
 	signals := make(chan os.Signal, 2)
-	signals <- syscall.SIGWINCH // says nothing
+	signals <- syscall.SIGWINCH // not a termination signal
 	signals <- syscall.SIGINT
 	got, err := Run(Command{
 		Path: "/bin/sh", Args: []string{"sh", "-c", "touch " + path}, Stdin: os.Stdin, Out: os.Stdout, Err: os.Stderr,
@@ -177,17 +177,17 @@ func TestLossEndsTheWholeGroup(t *testing.T) {
 	inner, _ := strconv.Atoi(strings.TrimPrefix(tr.line(), "inner "))
 	close(lock.lost)
 	tr.expect("outer")
-	// The shell obeyed; the process that did not has to be gone as well.
+	// The shell exits on SIGTERM. The process that ignores it must be gone too.
 	if got := tr.finish(); !got.Lost || got.Code != 0 || got.Remains {
 		t.Errorf("%+v", got)
 	}
 	if err := syscall.Kill(inner, 0); err == nil && !isZombie(inner) {
-		t.Error("a process of the command lives on")
+		t.Error("a process of the command is still running")
 	}
 }
 
-// TestLockOutlastsAShellThatWasKilled: a shell dies of SIGTERM at once. What it ran cleans up, and the lock
-// is held for as long; who does not end is ended.
+// A shell dies of SIGTERM immediately. The lock stays held while its child cleans up, and a child that
+// does not exit is killed.
 func TestLockOutlastsAShellThatWasKilled(t *testing.T) {
 	tr := start(t, newFakeLock(time.Minute), time.Minute, time.Minute, `
 		sh -c 'trap "" INT; trap "echo cleaning; sleep 0.5; date +%s%N; exit 0" TERM; echo ready; while :; do sleep 0.01; done'
@@ -195,13 +195,13 @@ func TestLockOutlastsAShellThatWasKilled(t *testing.T) {
 	tr.expect("ready")
 	tr.signals <- syscall.SIGTERM
 	tr.expect("cleaning")
-	tr.signals <- syscall.SIGINT // asked again, in another way
+	tr.signals <- syscall.SIGINT // a second, different signal
 	clean, err := strconv.ParseInt(tr.line(), 10, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := tr.finish(); got != (Result{Started: true, Code: 143}) || tr.ended.Before(time.Unix(0, clean)) {
-		t.Errorf("%+v, given back %v after the end of the work", got, tr.ended.Sub(time.Unix(0, clean)))
+		t.Errorf("%+v, returned %v after the cleanup finished", got, tr.ended.Sub(time.Unix(0, clean)))
 	}
 
 	tr = start(t, newFakeLock(time.Minute), time.Minute, 500*time.Millisecond, `
@@ -213,7 +213,7 @@ func TestLockOutlastsAShellThatWasKilled(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	if err := syscall.Kill(inner, 0); err == nil && !isZombie(inner) {
-		t.Error("a process of the command lives on")
+		t.Error("a process of the command is still running")
 	}
 }
 
@@ -223,7 +223,7 @@ func isZombie(pid int) bool {
 	return strings.HasPrefix(rest, "Z")
 }
 
-func TestLossIsToldEvenIfTheCommandEndsWell(t *testing.T) {
+func TestLossIsReportedEvenIfTheCommandSucceeds(t *testing.T) {
 	lock := newFakeLock(time.Minute)
 	tr := start(t, lock, time.Minute, time.Minute, `trap "exit 0" TERM; echo ready; while :; do sleep 0.01; done`)
 	tr.expect("ready")
@@ -245,8 +245,8 @@ func TestKilledBeforeTheLeaseEnds(t *testing.T) {
 	if !got.Lost || got.Code != 137 {
 		t.Errorf("%+v", got)
 	}
-	// The lock's safe end lies a tenth of the lease before the real one; that is
-	// room enough for a busy machine to deliver the signal.
+	// The client-side deadline is a tenth of the lease before the real expiry, which is enough time for
+	// a busy machine to deliver the signal.
 	if real := end.Add(lease / 10); tr.ended.After(real) {
 		t.Errorf("it ran until %v after the end of the lease", tr.ended.Sub(real))
 	}
@@ -257,7 +257,7 @@ func TestMissedRenewalsAreRiddenOut(t *testing.T) {
 	lock := newFakeLock(lease / 3)
 	tr := start(t, lock, lease, time.Minute, "echo ready; read line < "+fifo(t)+"; exit 5")
 	tr.expect("ready")
-	// Renewed late, but before the warning: what an election looks like.
+	// The renewal is late but comes before SIGTERM is due, as during an election.
 	<-time.After(2 * time.Second)
 	lock.renew(time.Minute)
 	open, err := os.OpenFile(lastFifo, os.O_WRONLY, 0)
@@ -293,7 +293,7 @@ func TestStoppedCommandIsEndedToo(t *testing.T) {
 	}
 }
 
-func TestLeadLeavesRoomForAnElection(t *testing.T) {
+func TestLeadLeavesTimeForAnElection(t *testing.T) {
 	for lease := time.Second; lease <= 255*time.Second; lease += time.Second {
 		lead, margin := Lead(lease, 10*time.Second)
 		if room := lease - lease/3 - lead; room < lease/3 {

@@ -12,24 +12,23 @@ import (
 	"golang.org/x/term"
 )
 
-// terminal is the controlling terminal, if there is one. All methods work on a
-// nil terminal and do nothing.
+// terminal is the controlling terminal. All methods do nothing on a nil terminal.
 //
-// The command runs in a process group of its own, and only the foreground group
-// may read from a terminal and gets its Ctrl-C. So an interactive command is
-// given the foreground from the start, any other as soon as it wants to read
-// (the pager of a pipeline that we are part of keeps it otherwise).
+// The command runs in its own process group, and only the foreground group can read from the terminal
+// and receives Ctrl-C. An interactive command therefore starts in the foreground. Any other command
+// gets the foreground when it first tries to read; until then a pager in the same pipeline keeps it.
 type terminal struct {
-	file  *os.File
-	eager bool // stdin and stdout are the terminal: the command is interactive
-	given bool // by us to group, the command's
-	group int
-	since time.Time
-	own   int // our process group
-	modes *term.State
+	file        *os.File
+	interactive bool // stdin and stdout are the terminal: the command is interactive
+	given       bool // the supervisor has given the foreground to group
+	group       int
+	since       time.Time
+	own         int // the supervisor's process group
+	modes       *term.State
 }
 
-// justGiven is how long after it got the terminal we may hear that the command wants it.
+// justGiven is how long after the command got the terminal an earlier stop for it may still be
+// reported.
 const justGiven = time.Second
 
 func openTerminal(stdin, stdout *os.File) *terminal {
@@ -38,7 +37,7 @@ func openTerminal(stdin, stdout *os.File) *terminal {
 		return nil
 	}
 	t := &terminal{file: file, own: unix.Getpgrp()}
-	t.eager = term.IsTerminal(int(stdin.Fd())) && term.IsTerminal(int(stdout.Fd()))
+	t.interactive = term.IsTerminal(int(stdin.Fd())) && term.IsTerminal(int(stdout.Fd()))
 	t.modes, _ = term.GetState(int(file.Fd()))
 	return t
 }
@@ -49,13 +48,15 @@ func (t *terminal) close() {
 	}
 }
 
-// handOver tells whether the command is to start in the foreground.
-func (t *terminal) handOver() bool { return t != nil && t.eager && t.foreground() == t.own }
+// startInForeground reports whether the command should start in the foreground.
+func (t *terminal) startInForeground() bool {
+	return t != nil && t.interactive && t.foreground() == t.own
+}
 
-// afterStart notes whether the command was started in the foreground, also when that
-// failed: the process that was to become it is in front by then. Taking the terminal back
-// from the background would stop us with SIGTTOU; ignoring it must wait until the command
-// has started, or it would be ignored there too.
+// afterStart records whether the command was started in the foreground. It must also be called after a
+// failed exec, because the forked process has already taken the foreground. Taking the terminal back
+// from the background raises SIGTTOU, so that signal is ignored, but only from now on: the command
+// would otherwise inherit the setting.
 func (t *terminal) afterStart(given bool, group int) {
 	if t == nil {
 		return
@@ -64,38 +65,39 @@ func (t *terminal) afterStart(given bool, group int) {
 	signal.Ignore(unix.SIGTTOU)
 }
 
-// give puts a group of the command into the foreground, if the foreground is ours to give or
-// is with another group of the command's.
+// give moves one of the command's groups to the foreground, if the supervisor or another of the
+// command's groups has it.
 func (t *terminal) give(group int) bool {
 	if t == nil {
 		return false
 	}
 	front := t.foreground()
 	if t.given && front == group {
-		// It wanted to read just before it got the terminal; or it is a supervisor too, and stops itself at Ctrl-Z.
+		// Either it tried to read just before it got the terminal, or it is a nested supervisor that
+		// stops itself on Ctrl-Z.
 		return time.Since(t.since) < justGiven
 	}
 	if front != t.own && !(t.moved(group) && front == t.group) {
 		return false
 	}
 	if unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, group) != nil {
-		t.takeBack(false) // it is in a session of its own: Ctrl-C comes to us, and we pass it on
+		t.takeBack(false) // it is in its own session: the supervisor receives Ctrl-C and forwards it
 		return false
 	}
 	t.group, t.given, t.since = group, true, time.Now()
 	return true
 }
 
-// with tells whether a group of the command has the terminal.
-func (t *terminal) with(group int) bool { return t != nil && t.given && t.foreground() == group }
+// heldBy reports whether this group of the command is in the foreground.
+func (t *terminal) heldBy(group int) bool { return t != nil && t.given && t.foreground() == group }
 
-// moved tells whether the command has the terminal in a group that it has left for this one.
+// moved reports whether the terminal was given to a group that the command has since left for this one.
 func (t *terminal) moved(group int) bool { return t != nil && t.given && t.group != group }
 
-// takeBack makes our group the foreground again if it was given away, and tells so. With
-// restore it also puts back the terminal's modes, for a command that was killed
-// while it had the screen. A terminal that somebody else has now, such as the user's shell, is
-// left alone; what a killed command had put in front itself may have ended with it.
+// takeBack returns the foreground to the supervisor's group if it was given away, and reports whether
+// it did. With restore it also resets the terminal modes, which a killed full-screen command leaves
+// changed. It leaves the terminal alone if another live group, such as the user's shell, has it. A
+// foreground group that no longer exists is taken to be the killed command's.
 func (t *terminal) takeBack(restore bool) bool {
 	if t == nil || !t.given {
 		return false

@@ -16,8 +16,7 @@ import (
 
 func init() { terminalRole = onTerminal }
 
-// openPty makes a pseudo-terminal: what a user's terminal window holds, and what
-// the programs in it see.
+// openPty opens a pseudo-terminal and returns its master (window) and slave (tty) ends.
 func openPty(t *testing.T) (window, tty *os.File) {
 	t.Helper()
 	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -39,25 +38,25 @@ func openPty(t *testing.T) (window, tty *os.File) {
 	return window, tty
 }
 
-// onTerminal is the role of a supervisor with a terminal. It reports the exit
-// code, and whether it has its terminal back.
+// onTerminal acts as a supervisor with a terminal. It prints the exit code and whether it got the
+// terminal back.
 func onTerminal(role, script string) {
 	if parent, role, ok := strings.Cut(role, " "); ok && parent == "orphan" {
-		asLeavingShell(role, script)
+		asExitingShell(role, script)
 		return
 	} else if ok {
 		asShell(role, script, parent == "background")
 		return
 	}
-	os.Setenv(roleEnv, "leash")
+	os.Setenv(roleEnv, "watchdog")
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, Caught()...)
 	out := os.Stdout
-	if role == "pipeline" { // our output goes elsewhere, so we are not plainly interactive
+	if role == "pipeline" { // stdout is not the terminal, so the command is not interactive
 		out = os.Stderr
 	}
 	path := "/bin/sh"
-	if strings.HasPrefix(script, "/") { // a file to be run itself
+	if strings.HasPrefix(script, "/") { // execute the file directly
 		path = script
 	}
 	result, err := Run(Command{
@@ -99,8 +98,7 @@ func session(t *testing.T, role, script string) (window *os.File, lines *bufio.S
 	}
 }
 
-// await reads until a line contains want, and returns it; a terminal also echoes what was
-// typed.
+// await returns the first line that contains want. The terminal also echoes the input.
 func await(t *testing.T, lines *bufio.Scanner, want string) string {
 	t.Helper()
 	var seen []string
@@ -133,8 +131,7 @@ func TestCtrlCReachesTheCommand(t *testing.T) {
 	wait()
 }
 
-// TestCtrlZWithoutAShell stops a command where nobody could let it go on again:
-// it goes on by itself.
+// Without a shell to continue it, a command stopped by Ctrl-Z continues by itself.
 func TestCtrlZWithoutAShell(t *testing.T) {
 	window, lines, wait := session(t, "terminal", `echo ready; read word; echo "got-$word"`)
 	await(t, lines, "ready")
@@ -145,9 +142,8 @@ func TestCtrlZWithoutAShell(t *testing.T) {
 	wait()
 }
 
-// TestFailedStartGivesTheTerminalBack: the process that was to become the command has taken
-// it before the system refuses the file.
-func TestFailedStartGivesTheTerminalBack(t *testing.T) {
+// The forked process takes the terminal before its exec fails.
+func TestFailedStartRestoresTheTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "no-program")
 	if err := os.WriteFile(path, []byte("neither a program nor a script\x00"), 0o700); err != nil {
 		t.Fatal(err)

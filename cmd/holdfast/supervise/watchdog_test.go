@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// TestSupervisorKilled kills the supervisor in the one way it cannot notice.
+// The supervisor cannot catch SIGKILL, so the watchdog must terminate the command.
 func TestSupervisorKilled(t *testing.T) {
 	for name, script := range map[string]string{
-		"obedient":  `sh -c 'echo ready; while :; do sleep 0.01; done'; exit 0`,
-		"leaving":   leaving(`trap "" TERM; echo ready; while :; do sleep 0.01; done`),
-		"obstinate": `trap "" TERM; sh -c 'echo ready; while :; do sleep 0.01; done'; while :; do sleep 0.01; done`,
+		"exits on TERM": `sh -c 'echo ready; while :; do sleep 0.01; done'; exit 0`,
+		"own group":     inOwnGroup(`trap "" TERM; echo ready; while :; do sleep 0.01; done`),
+		"ignores TERM":  `trap "" TERM; sh -c 'echo ready; while :; do sleep 0.01; done'; while :; do sleep 0.01; done`,
 	} {
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -41,20 +41,20 @@ func TestSupervisorKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = p.Wait()
-		// The pipe ends when the last process that could write to it has ended.
+		// The pipe reaches EOF when its last writer has exited.
 		r.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := io.Copy(io.Discard, in); err != nil {
-			t.Errorf("%s: the command lives on: %v", name, err)
+			t.Errorf("%s: the command is still running: %v", name, err)
 		}
 		r.Close()
 	}
 }
 
-// TestSupervisorKilledWhileItWaits: the command has died of SIGTERM, and what it ran has not, when the
-// supervisor is killed.
+// The supervisor is killed after the command has died of SIGTERM, while the command's child is still
+// running.
 func TestSupervisorKilledWhileItWaits(t *testing.T) {
 	const script = `echo $$; sh -c "trap \"\" TERM; echo ready; while :; do sleep 0.01; done"; echo never`
-	for name, script := range map[string]string{"here": script, "in a group of its own": leaving(script)} {
+	for name, script := range map[string]string{"here": script, "in a group of its own": inOwnGroup(script)} {
 		t.Run(name, func(t *testing.T) { killedWhileItWaits(t, script) })
 	}
 }
@@ -86,19 +86,19 @@ func killedWhileItWaits(t *testing.T, script string) {
 	}
 	_ = p.Kill()
 	_, _ = p.Wait()
-	_ = r.SetReadDeadline(time.Now().Add(20 * time.Second)) // the pipe ends with the last who could write to it
+	_ = r.SetReadDeadline(time.Now().Add(20 * time.Second)) // EOF comes when the last writer has exited
 	if _, err := io.Copy(io.Discard, in); err != nil {
-		t.Errorf("what the command ran lives on: %v", err)
+		t.Errorf("the command's child is still running: %v", err)
 	}
 }
 
-// TestSupervisorFrozen stops the supervisor in the one way it cannot notice.
+// The supervisor cannot catch SIGSTOP, so the watchdog must terminate the command.
 func TestSupervisorFrozen(t *testing.T) {
 	const lease = 10 * time.Second
 	for name, script := range map[string]string{
-		"obedient":  `echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`,
-		"leaving":   leaving(`trap "" TERM; echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`),
-		"obstinate": `trap "" TERM; echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`,
+		"exits on TERM": `echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`,
+		"own group":     inOwnGroup(`trap "" TERM; echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`),
+		"ignores TERM":  `trap "" TERM; echo $$ $SUPERVISE_TEST_LEASE; while :; do sleep 0.01; done`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -128,25 +128,25 @@ func TestSupervisorFrozen(t *testing.T) {
 				t.Fatal(err)
 			}
 			if state, err := p.Wait(); err != nil || state.ExitCode() != lostCode {
-				t.Errorf("the supervisor says %v, %v; want code %d for a lost lock", state, err, lostCode)
+				t.Errorf("the supervisor exited with %v, %v; want code %d for a lost lock", state, err, lostCode)
 			}
 		})
 	}
 }
 
-// endsWithin waits for a process to end, which it must before the lease does. The lock's safe
-// end lies a tenth of the lease before the real one.
+// endsWithin waits for a process to exit and fails if it outlives the lease. The client-side deadline
+// is a tenth of the lease before the real expiry.
 func endsWithin(t *testing.T, pid int, safeEnd time.Time, lease time.Duration) {
 	t.Helper()
 	for syscall.Kill(pid, 0) == nil && !isZombie(pid) {
 		if late := time.Since(safeEnd.Add(lease / 10)); late > 0 {
-			t.Fatalf("the command runs %v after the end of the lease", late)
+			t.Fatalf("the command is still running %v after the lease expired", late)
 		}
 		<-time.After(time.Millisecond)
 	}
 }
 
-// TestBlockedLog: a terminal stopped with Ctrl-S, or a full pipe, takes no line.
+// A blocked log (a terminal stopped with Ctrl-S, or a full pipe) must not delay termination.
 func TestBlockedLog(t *testing.T) {
 	const lease = 10 * time.Second
 	unblock := make(chan struct{})
@@ -184,11 +184,10 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 	}
 }
 
-// TestLeashStoppedWithItsGroup stops the whole group by hand for longer than the leash knew
-// the lock to be held. It has been renewed since, so the command goes on; and so does what it
-// leaves behind.
-func TestLeashStoppedWithItsGroup(t *testing.T) {
-	t.Setenv(roleEnv, "leash")
+// The whole group is stopped until after the last deadline that the watchdog has read. The lock was
+// renewed meanwhile, so the command continues, and so does its background process.
+func TestWatchdogStoppedWithItsGroup(t *testing.T) {
+	t.Setenv(roleEnv, "watchdog")
 	const lease = 4 * time.Second
 	lock := newFakeLock(time.Minute)
 	tr := startWith(t, lock, Command{Lease: lease, KillAfter: time.Second, Log: t.Logf, Leash: []string{os.Args[0]}}, `sleep 1000 & trap 'echo $!; exit 6' CONT; echo $$; kill -STOP 0; while :; do sleep 0.01; done`)
@@ -215,17 +214,16 @@ func TestLeashStoppedWithItsGroup(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	if isZombie(left) || syscall.Kill(left, syscall.SIGKILL) != nil {
-		t.Error("what the command left behind has ended with it")
+		t.Error("the command's background process was killed")
 	}
 }
 
-// TestCommandInAGroupOfItsOwn: timeout(1) and interactive shells leave the group that they were
-// started in.
+// timeout(1) and interactive shells leave the process group in which they were started.
 func TestCommandInAGroupOfItsOwn(t *testing.T) {
-	t.Setenv(roleEnv, "leash")
+	t.Setenv(roleEnv, "watchdog")
 	lock := newFakeLock(time.Minute)
 	tr := startWith(t, lock, Command{Lease: time.Minute, KillAfter: 2 * time.Second, Log: t.Logf, Leash: []string{os.Args[0]}},
-		leaving(`trap "echo term" TERM; echo ready; while :; do sleep 0.01; done`))
+		inOwnGroup(`trap "echo term" TERM; echo ready; while :; do sleep 0.01; done`))
 	tr.expect("ready")
 	close(lock.lost)
 	tr.expect("term")

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// seesGroups says that living can leave out one process: with /proc.
-var seesGroups = exists("/proc/self/stat")
+// haveProcfs reports whether /proc is available. anyAlive needs it to exclude one process.
+var haveProcfs = exists("/proc/self/stat")
 
-// process is what /proc says of one.
+// process is the relevant part of /proc/PID/stat.
 type process struct {
 	pid, parent, group int
-	dead               bool // and not collected yet
+	dead               bool // a zombie
 }
 
 func processes() (list []process) {
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range stats {
-		text, _ := os.ReadFile(path) // it may have ended
+		text, _ := os.ReadFile(path) // it may have exited
 		begin, name := strings.IndexByte(string(text), ' '), strings.LastIndexByte(string(text), ')')
 		if name < 0 {
 			continue
@@ -38,20 +38,20 @@ func processes() (list []process) {
 	return list
 }
 
-// living tells whether one of the process groups has a process besides one. What is dead and not collected yet
-// does not count: in a container there may be nobody who does that.
-func living(groups []int, besides int) bool {
-	if !seesGroups {
-		return slices.ContainsFunc(groups, answers)
+// anyAlive reports whether one of the process groups contains a process other than except. Zombies do
+// not count, because a container may have no process that reaps them.
+func anyAlive(groups []int, except int) bool {
+	if !haveProcfs {
+		return slices.ContainsFunc(groups, groupExists)
 	}
 	return slices.ContainsFunc(processes(), func(p process) bool {
-		return !p.dead && p.pid != besides && slices.Contains(groups, p.group)
+		return !p.dead && p.pid != except && slices.Contains(groups, p.group)
 	})
 }
 
-// collectOrphans does what the first process of a container has to do for all who have lost their parent. Others
-// wait for those that are ours.
-func collectOrphans(ours ...int) {
+// reapOrphans reaps zombies that were reparented to this process, as PID 1 of a container must. It
+// skips the PIDs in ours, which are waited for elsewhere.
+func reapOrphans(ours ...int) {
 	for _, p := range processes() {
 		if p.dead && p.parent == os.Getpid() && !slices.Contains(ours, p.pid) {
 			_, _ = unix.Wait4(p.pid, nil, unix.WNOHANG, nil)
@@ -59,8 +59,8 @@ func collectOrphans(ours ...int) {
 	}
 }
 
-// family lists a process and those that descend from it, as far as their parents live.
-func family(pid int) []int {
+// processTree returns pid and its descendants. It misses those whose parent has exited.
+func processTree(pid int) []int {
 	found := []int{pid}
 	for i := 0; i < len(found); i++ {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", found[i]))
@@ -76,10 +76,10 @@ func family(pid int) []int {
 	return found
 }
 
-// marked lists the processes that were started with this NAME=value in their environment.
-func marked(mark string) (found []int) {
+// findByMark returns the processes that were started with mark (NAME=value) in their environment.
+func findByMark(mark string) (found []int) {
 	for _, p := range processes() {
-		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // not that of other users
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // fails for other users' processes
 		if slices.Contains(strings.Split(string(env), "\x00"), mark) {
 			found = append(found, p.pid)
 		}

@@ -1,0 +1,38 @@
+//go:build unix
+
+// Package supervise runs a command while a lock is held, and terminates it before the lock can be
+// granted to another client. It implements "holdfast lock".
+//
+// # Deadlines
+//
+// The command gets SIGTERM when the lock is lost or shortly before the client-side lease deadline,
+// and SIGKILL after Command.KillAfter or just before that deadline, whichever comes first; see
+// [Lead]. It is not started if a termination signal is pending or the lease is already that short.
+//
+// # Process groups
+//
+// The command runs in its own process group, and signals go to the whole group, not only to the
+// shell that leads it. timeout(1) and interactive shells create further groups. On Linux the
+// supervisor finds those through /proc and signals them too. If the command dies of a signal, [Run]
+// returns only when all of its groups are gone, because a shell dies immediately while its child
+// may still need the lock to clean up.
+//
+// # Watchdog
+//
+// A supervisor that is killed or stopped can neither renew the lock nor terminate the command. A
+// second process, the watchdog ([Leash]), therefore leads the command's group and receives the
+// deadline after each renewal. It terminates the command when the deadline passes or the supervisor
+// dies. Deadlines use CLOCK_BOOTTIME on Linux. If clock_gettime is denied, both processes fall back
+// to Go's monotonic clock. The watchdog then misses a suspension of the machine, but a running
+// supervisor still detects it through [Lock].
+//
+// # Job control
+//
+// Ctrl-Z stops the command first and then the supervisor, so the command never keeps running while
+// renewals are stopped. After "fg" the supervisor checks the lease before it continues the command.
+//
+// # Limits
+//
+// Two kinds of process keep running without the lock: one that leaves both its group and its
+// parent, as daemons do, and one that the command leaves in the background when it exits normally.
+package supervise

@@ -1,0 +1,20 @@
+//go:build unix && !linux
+
+package supervise
+
+import "slices"
+
+// haveProcfs is false: anyAlive cannot exclude a process.
+const haveProcfs = false
+
+// anyAlive reports whether one of the process groups contains a process.
+func anyAlive(groups []int, _ int) bool { return slices.ContainsFunc(groups, groupExists) }
+
+// processTree returns only pid: descendants cannot be listed without /proc.
+func processTree(pid int) []int { return []int{pid} }
+
+// reapOrphans does nothing: it is needed only in Linux containers.
+func reapOrphans(...int) {}
+
+// findByMark returns nil: there is no /proc to read environments from.
+func findByMark(string) []int { return nil }
