@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// Held are locks that are held while something is measured.
+// Held is a set of locks that stay held in the background during a benchmark.
 type Held struct {
 	cl    *client.Client
 	opts  []client.AcquireOption
@@ -21,9 +21,10 @@ type Held struct {
 	locks []*client.Lock
 }
 
-// Hold takes n locks; one whose fate a change of leader leaves unknown is replaced by another. Locks
-// that are not renewed cost their client nothing, which is what measures on the same machine, but are held
-// for 255 seconds only. With an error it returns those that it got, to be released.
+// Hold acquires n locks. An acquire whose outcome is unknown after a leader change is replaced by
+// another. Locks that are not renewed cost the client no CPU, which matters when it shares a machine
+// with the cluster, but they expire after 255 seconds. On an error Hold also returns the locks acquired
+// so far, which the caller must release.
 func Hold(ctx context.Context, cl *client.Client, n int, renewed bool) (*Held, error) {
 	h := &Held{cl: cl, name: "held/" + rand.Text()[:8], first: time.Now(), opts: []client.AcquireOption{client.WithWait(client.MaxWait)}}
 	if !renewed {
@@ -37,19 +38,19 @@ func Hold(ctx context.Context, cl *client.Client, n int, renewed bool) (*Held, e
 	return h, nil
 }
 
-// take tries to take n more.
+// take tries to acquire n more locks.
 func (h *Held) take(ctx context.Context, n int) error {
-	under := make(chan *client.Ticket, 4096) // way
+	inFlight := make(chan *client.Ticket, 4096)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
-		defer close(under)
+		defer close(inFlight)
 		for ; n > 0 && ctx.Err() == nil; n-- {
 			h.tried++
-			under <- h.cl.Submit(fmt.Sprintf("%s/%d", h.name, h.tried), h.opts...)
+			inFlight <- h.cl.Submit(fmt.Sprintf("%s/%d", h.name, h.tried), h.opts...)
 		}
 	}()
-	for t := range under {
+	for t := range inFlight {
 		lock, err := t.Result()
 		switch {
 		case err == nil:
@@ -61,15 +62,15 @@ func (h *Held) take(ctx context.Context, n int) error {
 	return context.Cause(ctx)
 }
 
-// Check fails if the first locks may have run out.
+// Check fails if the oldest lock may have expired.
 func (h *Held) Check() error {
 	if len(h.locks) > 0 && h.locks[0].Err() != nil {
-		return fmt.Errorf("of %d held locks the first ran out %v after they were begun: fewer, or a shorter run", len(h.locks), time.Since(h.first).Round(time.Second))
+		return fmt.Errorf("the first of %d held locks expired (%v after the start): hold fewer locks or shorten the run", len(h.locks), time.Since(h.first).Round(time.Second))
 	}
 	return nil
 }
 
-// Release gives all of them back. What cannot be runs out by itself.
+// Release releases all locks. A lock that cannot be released is left to expire.
 func (h *Held) Release(ctx context.Context) {
 	next := make(chan *client.Lock)
 	var wg sync.WaitGroup

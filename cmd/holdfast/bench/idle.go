@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// Idle opens n clients that do nothing, each with a connection of its own.
+// Idle opens n idle clients, each with its own connection.
 func Idle(ctx context.Context, n int, open func(context.Context) (*client.Client, error)) (closeAll func(), err error) {
 	clients := make([]*client.Client, n)
 	closeAll = func() {

@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pauseUntil sleeps in the kernel. The runtime's timers are up to a millisecond late in
-// a process that has little to do, which is longer than a lock takes.
+// pauseUntil sleeps with nanosleep. In a mostly idle process the runtime's timers are up to a
+// millisecond late, which is longer than an acquire takes.
 func pauseUntil(at time.Time) {
 	if time.Now().Before(at) {
-		// A sleep in the kernel keeps the processor, and the worker that was just woken waits for that one.
+		// A goroutine in nanosleep keeps its P, so first yield to the worker that was just woken.
 		runtime.Gosched()
 	}
 	for d := time.Until(at); d > 0; d = time.Until(at) { // signals wake it early

@@ -9,29 +9,29 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// longest is the highest time the histograms tell from others.
-const longest = 10 * time.Minute
+// maxLatency is the highest value that the histograms can record.
+const maxLatency = 10 * time.Minute
 
-func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, longest.Microseconds(), 3) }
+func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxLatency.Microseconds(), 3) }
 
-// recorder counts what happens between begin and end, whenever it began: a service
-// whose locks take longer than that is still given credit for them.
+// recorder counts the operations that complete between begin and end, regardless of when they started.
+// A service whose acquires take longer than the run still gets credit for them.
 type recorder struct {
 	begin, end time.Time
-	open       bool // locks are due at fixed times
+	open       bool // open loop: acquires are due at fixed times
 	step       time.Duration
 	progress   func(Point)
 	tallies    []*tally
 
-	mu     sync.Mutex
-	all    *hdrhistogram.Histogram // microseconds from the start to the grant
-	recent *hdrhistogram.Histogram // the same since the last point
-	pairs  int64
-	points []Point
-	last   int64 // pairs at the last point
-	undone int64
-	cutOff int64 // without a rate: the longest of the unfinished, in microseconds
-	kinds  map[string]int
+	mu              sync.Mutex
+	all             *hdrhistogram.Histogram // acquire latency in microseconds
+	recent          *hdrhistogram.Histogram // the same, since the last point
+	pairs           int64
+	points          []Point
+	last            int64 // pairs at the last point
+	unfinishedCount int64
+	cutOff          int64 // closed loop: the longest unfinished wait, in microseconds
+	kinds           map[string]int
 }
 
 func newRecorder(cfg Config, now time.Time) *recorder {
@@ -43,20 +43,20 @@ func newRecorder(cfg Config, now time.Time) *recorder {
 	}
 }
 
-// now is time.Now for half the price: it reads the monotonic clock alone.
+// now is time.Now at half the cost: it reads only the monotonic clock.
 func (r *recorder) now() time.Time { return r.begin.Add(time.Since(r.begin)) }
 
 func (r *recorder) measuring(now time.Time) bool { return !now.Before(r.begin) && now.Before(r.end) }
 
-// tally is what one worker has counted lately. Were all to count in one place, they would wait
-// for each other there, and most with the fastest service.
+// tally buffers one worker's measurements. Workers would contend for a shared recorder, which would
+// penalize the fastest service most.
 type tally struct {
 	r *recorder
 
-	mu    sync.Mutex // before recorder.mu
+	mu    sync.Mutex // acquired before recorder.mu
 	pairs int64
 	n     int
-	times [32]uint32 // microseconds from the start to the grant
+	times [32]uint32 // acquire latency in microseconds
 }
 
 // newTally must be called before watch.
@@ -75,14 +75,14 @@ func (t *tally) locked(start, now time.Time) {
 	if t.r.measuring(now) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.times[t.n] = uint32(min(now.Sub(start), longest).Microseconds())
+		t.times[t.n] = uint32(min(now.Sub(start), maxLatency).Microseconds())
 		if t.n++; t.n == len(t.times) {
-			t.handIn()
+			t.flush()
 		}
 	}
 }
 
-// unlocked counts a lock that was given back.
+// unlocked counts a release.
 func (t *tally) unlocked(now time.Time) {
 	if t.r.measuring(now) {
 		t.mu.Lock()
@@ -91,8 +91,8 @@ func (t *tally) unlocked(now time.Time) {
 	}
 }
 
-// handIn empties the tally into the recorder. Needs t.mu.
-func (t *tally) handIn() {
+// flush moves the tally's measurements to the recorder. The caller holds t.mu.
+func (t *tally) flush() {
 	r := t.r
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,27 +104,27 @@ func (t *tally) handIn() {
 	t.n, t.pairs = 0, 0
 }
 
-// collect empties all tallies.
+// collect flushes all tallies.
 func (r *recorder) collect() {
 	for _, t := range r.tallies {
 		t.mu.Lock()
-		t.handIn()
+		t.flush()
 		t.mu.Unlock()
 	}
 }
 
-// unfinished counts a lock that was not had by the end. It enters the times with what it had
-// waited until then, for it took at least that long. Without a rate every worker has one under
-// way at the end, as ever: there only a longer wait than any before says something.
+// unfinished records an acquire that was not granted by the end of the run. Its wait so far is a lower
+// bound on its latency and goes into the histogram. In a closed loop every worker normally has one
+// acquire in flight at the end, so such a wait is recorded only if it exceeds the maximum.
 func (r *recorder) unfinished(start time.Time) {
-	us := max(0, min(time.Since(start), r.end.Sub(start), longest)).Microseconds()
+	us := max(0, min(time.Since(start), r.end.Sub(start), maxLatency)).Microseconds()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.open {
 		r.cutOff = max(r.cutOff, us)
 		return
 	}
-	r.undone++
+	r.unfinishedCount++
 	_ = r.all.RecordValue(us)
 }
 
@@ -134,7 +134,7 @@ func (r *recorder) failed(err error) {
 	r.kinds[err.Error()]++
 }
 
-// watch closes a point of the series at each step until the end.
+// watch appends a point to the time series at each step until the run ends.
 func (r *recorder) watch(ctx context.Context) {
 	timer := time.NewTimer(time.Until(r.begin))
 	defer timer.Stop()
@@ -170,7 +170,7 @@ func (r *recorder) point(now time.Time, took time.Duration) Point {
 	return p
 }
 
-// latency sums a histogram up.
+// latency returns the percentiles of a histogram.
 func latency(h *hdrhistogram.Histogram) Latency {
 	ms := func(us int64) float64 { return float64(us) / 1000 }
 	return Latency{
@@ -192,6 +192,6 @@ func (r *recorder) result() *Result {
 	for _, n := range r.kinds {
 		res.Errors += n
 	}
-	res.Unfinished = r.undone
+	res.Unfinished = r.unfinishedCount
 	return res
 }

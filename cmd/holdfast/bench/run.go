@@ -1,6 +1,5 @@
-// Package bench measures lock services: how many locks are taken and given back in a
-// second, and how long taking one lasts. "holdfast bench" and the comparison with other
-// systems in deploy/bench measure with the same code.
+// Package bench measures the throughput and acquire latency of lock services. "holdfast bench" and the
+// comparison with other systems in deploy/bench share this code.
 package bench
 
 import (
@@ -11,37 +10,37 @@ import (
 	"time"
 )
 
-// Locker is a caller of the service that is measured. An error's text says what kind it
-// is and nothing that differs from one request to the next: they are counted by it.
+// Locker is a client of the service under test. Errors are counted by their text, so it must identify
+// the kind of error and contain nothing specific to the request.
 type Locker interface {
-	// Lock waits for the key until ctx ends, and returns what gives it back.
+	// Lock waits for the key until ctx is done and returns a function that releases it.
 	Lock(ctx context.Context, key string) (unlock func(context.Context) error, err error)
 }
 
-// Config says what to do to the service.
+// Config describes the load.
 type Config struct {
-	Workers int     // callers, each with one lock at a time
-	Keys    int     // keys that they share; 0 = each has its own
-	Rate    float64 // locks to begin each second; 0 = the next when the last is given back
+	Workers int     // concurrent callers, each with one lock at a time
+	Keys    int     // number of shared keys; 0 = one key per worker
+	Rate    float64 // acquires per second; 0 = closed loop
 
-	Warmup   time.Duration // before the measuring begins
+	Warmup   time.Duration // before the measurement starts
 	Duration time.Duration
 
 	// Progress, if not nil, is called with each point of Result.Series.
 	Progress func(Point)
 }
 
-// Run measures. locker returns the one for a worker; they may be the same.
+// Run runs the benchmark. locker returns the Locker for a worker; workers may share one.
 //
-// Without a Rate the loop is closed: a service that stalls is asked less, and the stall
-// shows in a few times only. With one, locks are due at fixed times whatever the service
-// does, and their times count from when they were due.
+// Without a Rate the loop is closed: a stalled service receives fewer requests, so the stall shows in
+// only a few samples (coordinated omission). With a Rate, acquires are due at fixed times regardless of
+// the service, and latency is measured from the due time.
 func Run(ctx context.Context, locker func(worker int) Locker, cfg Config) *Result {
 	r := &run{cfg: cfg, recorder: newRecorder(cfg, time.Now())}
 	var cancel, cancelLate context.CancelFunc
 	r.ctx, cancel = context.WithDeadline(ctx, r.end)
 	defer cancel()
-	// Giving back is not cut off, for it would leave the key taken.
+	// Releases outlive the run: cancelling one would leave the key held.
 	r.late, cancelLate = context.WithDeadline(context.WithoutCancel(ctx), r.end.Add(10*time.Second))
 	defer cancelLate()
 	var wg sync.WaitGroup
@@ -69,13 +68,14 @@ func Run(ctx context.Context, locker func(worker int) Locker, cfg Config) *Resul
 type run struct {
 	*recorder
 	cfg  Config
-	ctx  context.Context // ends with the measuring
-	late context.Context // ends somewhat later
-	due  chan time.Time  // with a rate: when the next lock should begin
+	ctx  context.Context // done when the measurement ends
+	late context.Context // done somewhat later; for releases
+	due  chan time.Time  // with a rate: the due time of the next acquire
 }
 
 func (r *run) work(l Locker, key string, counts *tally) {
-	// Contexts of its own, as callers have: on one, all would wait in a single list.
+	// Each worker has its own contexts, as real callers do. With a shared one they would all contend
+	// for its wait list.
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	late, cancelLate := context.WithCancel(r.late)
@@ -104,7 +104,7 @@ func (r *run) work(l Locker, key string, counts *tally) {
 	}
 }
 
-// next waits until a lock should begin, and returns when that was.
+// next waits until the next acquire is due and returns its due time.
 func (r *run) next(now time.Time) (time.Time, bool) {
 	if r.due == nil {
 		return now, r.ctx.Err() == nil
@@ -113,7 +113,7 @@ func (r *run) next(now time.Time) (time.Time, bool) {
 	return start, ok
 }
 
-// pause keeps a service that fails from being asked in a tight loop.
+// pause backs off so that a failing service is not called in a tight loop.
 func (r *run) pause() {
 	select {
 	case <-time.After(10 * time.Millisecond):
@@ -121,13 +121,13 @@ func (r *run) pause() {
 	}
 }
 
-// shortestPause is how far apart the pacer's wake-ups are at least. Woken for each lock of tens of thousands
-// a second, it would take much of a core from a service on the same machine. What is begun late
-// by this counts against the service.
+// shortestPause is the minimum time between the pacer's wake-ups. Waking for each of tens of thousands
+// of acquires per second would take much of a core from a service on the same machine. The resulting
+// delay counts toward the measured latency.
 const shortestPause = 500 * time.Microsecond
 
-// pace hands out the times at which locks are due. While all workers are busy it falls
-// behind, but what it hands out then is the time that was right.
+// pace hands out due times. It falls behind while all workers are busy, but still hands out the
+// originally scheduled times.
 func (r *run) pace() {
 	defer close(r.due)
 	begin := r.begin.Add(-r.cfg.Warmup)

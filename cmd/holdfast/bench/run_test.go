@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is a service whose locks are had at once, but for what hook does.
+// fake is a service that grants every lock immediately, unless hook delays or fails it.
 type fake struct {
 	hook func(ctx context.Context, call int) error
 
@@ -45,8 +45,8 @@ func (f *fake) Lock(ctx context.Context, key string) (func(context.Context) erro
 
 func (f *fake) locker(int) Locker { return f }
 
-// A service that stalls once: a closed loop notices one long time, and so does a user who
-// comes once. Those who came meanwhile are seen with a rate only.
+// When a service stalls once, a closed loop records a single slow acquire. Only a run with a rate also
+// records the requests that would have arrived during the stall.
 func TestStallShowsWithRate(t *testing.T) {
 	const stall = 300 * time.Millisecond
 	f := &fake{hook: func(_ context.Context, call int) error {
@@ -57,26 +57,27 @@ func TestStallShowsWithRate(t *testing.T) {
 	}}
 	r := Run(t.Context(), f.locker, Config{Workers: 1, Rate: 1000, Duration: 600 * time.Millisecond})
 	if n := r.Times.TotalCount(); n != 600 {
-		t.Errorf("%d times of 600 locks that were due", n)
+		t.Errorf("%d samples for 600 acquires that were due", n)
 	}
-	// Locks were due each millisecond of the stall, and waited for what was left of it.
+	// One acquire was due in each millisecond of the stall and waited for the rest of it.
 	if p70 := r.Times.ValueAtQuantile(70) / 1000; p70 < 80 || r.Max < 290 {
 		t.Errorf("p70 %d ms, max %.1f ms after a stall of %v", p70, r.Max, stall)
 	}
 }
 
-// At a high rate locks are begun in bunches: none too soon, none left out, and their times say that they were late.
-func TestBunchesCountAsWaiting(t *testing.T) {
+// At a high rate acquires start in bursts. None starts early, none is skipped, and the delay counts as
+// latency.
+func TestBurstDelayCountsAsLatency(t *testing.T) {
 	r := Run(t.Context(), new(fake).locker, Config{Workers: 16, Rate: 20_000, Duration: 200 * time.Millisecond})
-	if n := r.Times.TotalCount(); n != 4000 { // a time below zero would be missing
-		t.Errorf("%d times of 4000 locks that were due", n)
+	if n := r.Times.TotalCount(); n != 4000 { // a negative latency would be missing
+		t.Errorf("%d samples for 4000 acquires that were due", n)
 	}
 	if p75 := time.Duration(r.Times.ValueAtQuantile(75)) * time.Microsecond; p75 < shortestPause/2 {
-		t.Errorf("p75 %v, with %v between two bunches", p75, shortestPause)
+		t.Errorf("p75 %v, with %v between two bursts", p75, shortestPause)
 	}
 }
 
-// A stall that lasts until the end shows as one that is over, whether there is a rate or not.
+// A stall that lasts until the end of the run is recorded like any other, even without a rate.
 func TestStallAtTheEnd(t *testing.T) {
 	f := &fake{hook: func(ctx context.Context, call int) error {
 		if call < 20 {
@@ -97,16 +98,16 @@ func TestTooHighRate(t *testing.T) {
 	}}
 	r := Run(t.Context(), f.locker, Config{Workers: 3, Rate: 500, Duration: 200 * time.Millisecond})
 	if r.Unfinished != 100 || r.Pairs != 0 || r.Errors != 0 {
-		t.Errorf("%d unfinished, %d pairs, %d errors; 100 were due and none was to be had", r.Unfinished, r.Pairs, r.Errors)
+		t.Errorf("%d unfinished, %d pairs, %d errors; want 100 unfinished and nothing else", r.Unfinished, r.Pairs, r.Errors)
 	}
 	if r.Max < 190 {
-		t.Errorf("the first waited all the time, not %.1f ms", r.Max)
+		t.Errorf("max %.1f ms, but the first acquire waited for the whole run", r.Max)
 	}
 }
 
-// Workers count by themselves, and nothing of that is left out of the result or of the series.
+// The result and the series include everything in the workers' tallies.
 func TestEveryLockIsCounted(t *testing.T) {
-	for _, locks := range []int{1, 95} { // of each worker: fewer than a tally holds, and more
+	for _, locks := range []int{1, 95} { // per worker: below and above the capacity of a tally
 		synctest.Test(t, func(t *testing.T) {
 			const workers = 4
 			locker := func(int) Locker {
@@ -118,9 +119,9 @@ func TestEveryLockIsCounted(t *testing.T) {
 				}}
 			}
 			r := Run(t.Context(), locker, Config{Workers: workers, Duration: time.Second})
-			// Beyond those there is the longest wait for the end.
+			// The extra sample is the longest unfinished wait.
 			if n, want := r.Times.TotalCount(), int64(workers*locks); r.Pairs != want || n != want+1 || r.Series[0].PerS != float64(10*want) {
-				t.Errorf("%d pairs and %d times of %d, %.0f/s in the first tenth of a second", r.Pairs, n, want, r.Series[0].PerS)
+				t.Errorf("%d pairs and %d samples, want %d; %.0f/s in the first 100 ms", r.Pairs, n, want, r.Series[0].PerS)
 			}
 		})
 	}
@@ -129,7 +130,7 @@ func TestEveryLockIsCounted(t *testing.T) {
 func TestKeys(t *testing.T) {
 	for keys, want := range map[int]int{0: 6, 1: 1, 3: 3} {
 		ctx, cancel := context.WithCancel(t.Context())
-		var came sync.WaitGroup // each worker, once
+		var came sync.WaitGroup // done once per worker
 		came.Add(6)
 		go func() {
 			came.Wait()
@@ -143,7 +144,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// first is one worker's way to a fake, and tells when it was first used.
+// first wraps a fake for one worker and reports its first use.
 type first struct {
 	*fake
 	once sync.Once
@@ -181,12 +182,12 @@ func TestInterrupted(t *testing.T) {
 			return nil
 		}}
 		if r := Run(ctx, f.locker, Config{Workers: 2, Rate: rate, Duration: time.Hour}); r.Seconds > 60 {
-			t.Errorf("rate %v: went on for %.0f s", rate, r.Seconds)
+			t.Errorf("rate %v: ran for %.0f s", rate, r.Seconds)
 		}
 	}
 }
 
-func TestForms(t *testing.T) {
+func TestOutputFormats(t *testing.T) {
 	points := 0
 	f := &fake{hook: func(context.Context, int) error { time.Sleep(time.Millisecond); return nil }}
 	r := Run(t.Context(), f.locker, Config{Workers: 2, Duration: 500 * time.Millisecond, Progress: func(Point) { points++ }})

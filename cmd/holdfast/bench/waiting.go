@@ -13,48 +13,49 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// Waiting are acquires that queue while something is measured. Nobody who gets a lock
-// gives it back: it ends with its lease, and the next in the queue should have it then.
-// Whoever waits in vain should hear so when the wait is over, and queues again.
+// Waiting is a set of acquires that queue in the background during a benchmark. Granted locks are never
+// released: each should pass to the next waiter when its lease expires. An acquire that is not granted
+// should time out when its wait ends, and then queues again.
 type Waiting struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	queues []queue
 
 	mu       sync.Mutex
-	timeouts *hdrhistogram.Histogram // microseconds after the end of the wait
-	grants   *hdrhistogram.Histogram // microseconds after the end of the lease before
+	timeouts *hdrhistogram.Histogram // lateness after the end of the wait, in microseconds
+	grants   *hdrhistogram.Histogram // lateness after the previous lease expired, in microseconds
 	errors   int
 }
 
-// queue is one key.
+// queue is the state of one key.
 type queue struct {
 	mu   sync.Mutex
-	free time.Time // when the latest grant runs out
+	free time.Time // when the latest grant expires
 }
 
-// Patience says how long the waiting acquires wait, and how long their leases are. Whole
+// Patience holds the range of wait times and the lease of the waiting acquires. The values are whole
 // seconds, as on the wire.
 type Patience struct{ Shortest, Longest, Lease time.Duration }
 
-// Usual keeps most acquires of a run waiting, and lets some of them end each second.
+// Usual keeps most acquires waiting throughout a run and lets some finish every second.
 var Usual = Patience{5 * time.Second, 45 * time.Second, 5 * time.Second}
 
 const perQueue = 100
 
-// A client has up to 16 connections, with up to 8192 acquires on each. More would wait in the client, and not at the leader.
+// A client has up to 16 connections with up to 8192 acquires each. Further acquires would queue in the
+// client instead of at the leader.
 const (
 	perSession = 8192
 	// MaxWaiting is the most acquires that one client can have in the leader's queues.
 	MaxWaiting = 16 * perSession
 )
 
-// SessionsFor is how many connections a client needs for n waiting acquires, 0 to MaxWaiting.
+// SessionsFor returns how many connections a client needs for n waiting acquires, 0 to MaxWaiting.
 func SessionsFor(n int) int { return max((n+perSession-1)/perSession, 2) }
 
-// Wait begins n acquires, which go on until Stop. The client needs SessionsFor(n).
-// It begins 25,000 a second at most: all at once they would stand in line in this process, and their
-// timeouts would be late by that, whatever the leader does.
+// Wait starts n acquires, which repeat until Stop. The client needs SessionsFor(n) connections. Wait
+// starts at most 25,000 per second: started all at once, they would queue in this process, and their
+// timeouts would be late regardless of the leader.
 func Wait(ctx context.Context, cl *client.Client, n int, p Patience) *Waiting {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Waiting{cancel: cancel, queues: make([]queue, (n+perQueue-1)/perQueue), timeouts: newHistogram(), grants: newHistogram()}
@@ -90,7 +91,7 @@ func (w *Waiting) one(ctx context.Context, cl *client.Client, key string, q *que
 		q.free = now.Add(p.Lease)
 		q.mu.Unlock()
 		if before.IsZero() || start.After(before) {
-			return // it did not wait for the one before
+			return // it did not wait for the previous lease
 		}
 		late = now.Sub(before)
 	case ctx.Err() != nil:
@@ -101,7 +102,7 @@ func (w *Waiting) one(ctx context.Context, cl *client.Client, key string, q *que
 		w.mu.Lock()
 		w.errors++
 		w.mu.Unlock()
-		select { // not in a tight loop
+		select { // back off
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
 		}
@@ -112,7 +113,7 @@ func (w *Waiting) one(ctx context.Context, cl *client.Client, key string, q *que
 	_ = times.RecordValue(max(0, late).Microseconds())
 }
 
-// Lateness is how late the waiting acquires were answered, in milliseconds.
+// Lateness reports how late the replies to the waiting acquires were, in milliseconds.
 type Lateness struct {
 	Timeouts    int64   `json:"timeouts"`
 	TimeoutsP99 float64 `json:"timeouts_late_p99_ms"`
@@ -121,7 +122,7 @@ type Lateness struct {
 	Errors      int     `json:"errors"`
 }
 
-// Late sums up what has been answered since Wait or the last call.
+// Late summarizes the replies since Wait or the previous call.
 func (w *Waiting) Late() Lateness {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -132,7 +133,7 @@ func (w *Waiting) Late() Lateness {
 	return l
 }
 
-// Stop ends all of them.
+// Stop cancels all acquires and waits for them to return.
 func (w *Waiting) Stop() {
 	w.cancel()
 	w.wg.Wait()

@@ -1,5 +1,5 @@
-// Package chart draws lines over a common horizontal axis as one SVG file, which
-// needs nothing else and follows its viewer's light or dark colours.
+// Package chart draws line charts with a shared horizontal axis as a self-contained SVG file that
+// follows the viewer's light or dark color scheme.
 package chart
 
 import (
@@ -11,18 +11,18 @@ import (
 	"strings"
 )
 
-// Chart is one picture: panels below each other.
+// Chart is a vertical stack of panels.
 type Chart struct {
 	Title, Subtitle string
 
 	X      []float64
 	XLabel string
-	XLog   bool // a logarithmic axis, marked at each X
+	XLog   bool // logarithmic axis, with a tick at each X
 
 	Panels []Panel
 }
 
-// Panel is a drawing area with a vertical axis of its own.
+// Panel is a plot area with its own vertical axis.
 type Panel struct {
 	Title string // with the unit
 	Log   bool
@@ -35,7 +35,7 @@ type Line struct {
 	Y    []float64
 }
 
-// The drawing, in units of the SVG. The text beside a panel names its lines.
+// Layout, in SVG units. The right margin holds the line labels.
 const (
 	width      = 900
 	left       = 64
@@ -49,7 +49,7 @@ const (
 //go:embed chart.svg
 var text string
 
-var picture = template.Must(template.New("chart").Parse(text))
+var svgTemplate = template.Must(template.New("chart").Parse(text))
 
 type drawing struct {
 	Chart
@@ -62,11 +62,11 @@ type drawing struct {
 type area struct {
 	Title       string
 	Top, Bottom int
-	Rows, Cols  []mark
+	Rows, Cols  []tick
 	Lines       []path
 }
 
-type mark struct {
+type tick struct {
 	At   float64
 	Text string
 }
@@ -89,7 +89,7 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 	d := drawing{Chart: *c, Width: width, Left: left, Right: width - right}
 	x := newAxis(c.XLog, c.X)
 	if c.XLog {
-		x.marks = c.X
+		x.ticks = c.X
 	} else {
 		x.to = c.X[len(c.X)-1]
 	}
@@ -98,7 +98,7 @@ func (c *Chart) WriteSVG(w io.Writer) error {
 	}
 	d.Foot = head + len(c.Panels)*panelTotal
 	d.Height = d.Foot + 14
-	return picture.Execute(w, d)
+	return svgTemplate.Execute(w, d)
 }
 
 func (c *Chart) area(p *Panel, x axis, top int) area {
@@ -110,15 +110,15 @@ func (c *Chart) area(p *Panel, x axis, top int) area {
 	y := newAxis(p.Log, all)
 	across := func(v float64) float64 { return left + x.place(v)*(width-left-right) }
 	up := func(v float64) float64 { return float64(a.Bottom) - y.place(v)*panelPlot }
-	for _, v := range y.marks {
-		a.Rows = append(a.Rows, mark{up(v), short(v)})
+	for _, v := range y.ticks {
+		a.Rows = append(a.Rows, tick{up(v), compact(v)})
 	}
-	for _, v := range x.marks {
+	for _, v := range x.ticks {
 		if v >= x.from && v <= x.to {
-			a.Cols = append(a.Cols, mark{across(v), short(v)})
+			a.Cols = append(a.Cols, tick{across(v), compact(v)})
 		}
 	}
-	free := math.Inf(1) // names are written from the lowest line up, and not over each other
+	free := math.Inf(1) // labels are placed from the lowest line up, without overlapping
 	for i, l := range p.Lines {
 		one := path{Class: i, Name: l.Name, NameY: float64(a.Bottom)}
 		var d strings.Builder
@@ -132,7 +132,7 @@ func (c *Chart) area(p *Panel, x axis, top int) area {
 			fmt.Fprintf(&d, "%s%.1f %.1f", pen, px, py)
 			pen, one.NameY = "L", py
 			if len(l.Y) <= 30 {
-				one.Dots = append(one.Dots, dot{px, py, fmt.Sprintf("%s: %s", short(c.X[j]), short(v))})
+				one.Dots = append(one.Dots, dot{px, py, fmt.Sprintf("%s: %s", compact(c.X[j]), compact(v))})
 			}
 		}
 		one.D = d.String()
@@ -147,11 +147,11 @@ func (c *Chart) area(p *Panel, x axis, top int) area {
 type axis struct {
 	log      bool
 	from, to float64
-	marks    []float64
+	ticks    []float64
 }
 
-// newAxis makes an axis that has room for the values: a linear one begins at 0, a
-// logarithmic one leaves out what is not above 0.
+// newAxis returns an axis that covers the values. A linear axis starts at 0; a logarithmic one ignores
+// values that are not positive.
 func newAxis(log bool, values []float64) axis {
 	low, high := math.Inf(1), 0.0
 	for _, v := range values {
@@ -163,10 +163,10 @@ func newAxis(log bool, values []float64) axis {
 		low, high = 1, 1
 	}
 	if !log {
-		step := round(high / 4)
+		step := niceCeil(high / 4)
 		a := axis{to: step * math.Ceil(high/step-1e-9)}
 		for v := 0.0; v <= a.to+step/2; v += step {
-			a.marks = append(a.marks, v)
+			a.ticks = append(a.ticks, v)
 		}
 		return a
 	}
@@ -175,13 +175,13 @@ func newAxis(log bool, values []float64) axis {
 		a.to = a.from * 10
 	}
 	for v := a.from; v <= a.to*1.01; v *= 10 {
-		a.marks = append(a.marks, v)
+		a.ticks = append(a.ticks, v)
 	}
 	return a
 }
 
-// round makes 1, 2 or 5 times a power of ten of a number, not below it.
-func round(v float64) float64 {
+// niceCeil rounds v up to 1, 2 or 5 times a power of ten.
+func niceCeil(v float64) float64 {
 	unit := math.Pow(10, math.Floor(math.Log10(v)))
 	for _, n := range []float64{1, 2, 5} {
 		if n*unit >= v*(1-1e-9) {
@@ -201,8 +201,8 @@ func (a axis) place(v float64) float64 {
 	return (v - a.from) / (a.to - a.from)
 }
 
-// short writes a number the way people say it.
-func short(v float64) string {
+// compact formats a number with three significant digits and a k or M suffix.
+func compact(v float64) string {
 	switch {
 	case v >= 1e6:
 		return fmt.Sprintf("%.3gM", v/1e6)

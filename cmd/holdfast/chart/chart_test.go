@@ -11,7 +11,7 @@ func TestAxis(t *testing.T) {
 	for _, c := range []struct {
 		log    bool
 		values []float64
-		marks  []float64
+		ticks  []float64
 	}{
 		{false, []float64{0, 31000}, []float64{0, 10000, 20000, 30000, 40000}},
 		{false, []float64{0.7}, []float64{0, 0.2, 0.4, 0.6, 0.8}},
@@ -20,18 +20,18 @@ func TestAxis(t *testing.T) {
 		{true, []float64{10, 10, math.NaN()}, []float64{10, 100}},
 	} {
 		a := newAxis(c.log, c.values)
-		if !slices.EqualFunc(a.marks, c.marks, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 }) {
-			t.Errorf("%v: marks at %v, want %v", c.values, a.marks, c.marks)
+		if !slices.EqualFunc(a.ticks, c.ticks, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 }) {
+			t.Errorf("%v: marks at %v, want %v", c.values, a.ticks, c.ticks)
 		}
 		for _, v := range c.values {
 			if p := a.place(v); !math.IsNaN(v) && (p < 0 || p > 1) {
-				t.Errorf("%v of %v lies outside, at %v", v, c.values, p)
+				t.Errorf("%v of %v is outside the axis, at %v", v, c.values, p)
 			}
 		}
 	}
 }
 
-// Where there is no value there is no line, and the file asks for nothing else.
+// NaN leaves a gap in the line, and the file references no external resource.
 func TestGap(t *testing.T) {
 	c := Chart{Title: "t", X: []float64{1, 2, 3, 4, 5}, Panels: []Panel{{Lines: []Line{{"a", []float64{1, 2, math.NaN(), 2, 1}}}}}}
 	var svg strings.Builder

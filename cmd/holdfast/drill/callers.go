@@ -7,27 +7,27 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	check "github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 const (
-	callers = 8 // that take and give back a lock of their own all the time
-	// firstCaller is above the ids that package workload gives its clients.
+	callers = 8 // clients that acquire and release their own lock in a loop
+	// firstCaller is above the client IDs that verify.RunWorkload uses.
 	firstCaller = 1000
 	callerWait  = 5 * time.Second
 	callerLease = 5 * time.Second
 	callerPause = 5 * time.Millisecond
 )
 
-// call is a user of the official client: what a service in front of this cluster
-// would notice. What it does is recorded like all else.
-func call(ctx context.Context, cl *client.Client, rec *check.Recorder, prefix string, id int) {
+// runCaller acquires and releases a lock in a loop through the Go client, to measure what an
+// application would observe. Its operations go into the same history as the workload's.
+func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, prefix string, id int) {
 	key := 0
 	for ctx.Err() == nil {
-		// The client takes up to 5 s for the transport, as a server has to answer, and a
-		// moment to say so.
-		op := check.Op{
-			Client: firstCaller + id, Kind: check.Acquire, Key: fmt.Sprintf("%scaller%d/%d", prefix, id, key),
+		// The checker allows 5 s for transport beyond an acquire's wait, as the client does. The
+		// extra second covers the time that the client takes to report a timeout.
+		op := verify.Op{
+			Client: firstCaller + id, Kind: verify.Acquire, Key: fmt.Sprintf("%scaller%d/%d", prefix, id, key),
 			Wait: callerWait + time.Second, Lease: callerLease, Call: rec.Now(),
 		}
 		lock, err := cl.Acquire(ctx, op.Key, client.WithWait(callerWait), client.WithLease(callerLease))
@@ -35,16 +35,16 @@ func call(ctx context.Context, cl *client.Client, rec *check.Recorder, prefix st
 		if err != nil {
 			if ctx.Err() == nil {
 				rec.Add(op)
-				key++ // the old one may stay taken
+				key++ // the old key may still be held
 			}
 			continue
 		}
 		op.Token = lock.Token()
 		rec.Add(op)
-		op = check.Op{Client: op.Client, Kind: check.Release, Key: op.Key, Token: op.Token, Call: rec.Now(), Result: check.Released}
-		// Not cut off at the end: it would leave the key taken.
+		op = verify.Op{Client: op.Client, Kind: verify.Release, Key: op.Key, Token: op.Token, Call: rec.Now(), Result: verify.Released}
+		// The release is not cancelled at the end of the run, which would leave the key held.
 		if err := lock.Release(context.WithoutCancel(ctx)); err != nil {
-			op.Result = check.Unknown
+			op.Result = verify.Unknown
 			key++
 		}
 		op.Return = rec.Now()
@@ -56,16 +56,16 @@ func call(ctx context.Context, cl *client.Client, rec *check.Recorder, prefix st
 	}
 }
 
-func result(err error) check.Result {
+func result(err error) verify.Result {
 	switch {
 	case err == nil:
-		return check.Acquired
+		return verify.Acquired
 	case errors.Is(err, client.ErrIndeterminate):
-		return check.Unknown
+		return verify.Unknown
 	case errors.Is(err, client.ErrTimeout):
-		return check.Timeout
+		return verify.Timeout
 	case errors.Is(err, client.ErrBusy):
-		return check.Busy
+		return verify.Busy
 	}
-	return check.NotExecuted
+	return verify.NotExecuted
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Credentials are what a secured cluster wants to see; none for an open one.
+// Credentials authenticate the drill to a secured cluster. The zero value is for an open cluster.
 type Credentials struct {
-	TLS    *tls.Config // nil speaks without
+	TLS    *tls.Config // nil disables TLS
 	Secret string
 }
 
@@ -29,7 +29,7 @@ func (c *Credentials) options() (opts []client.Option) {
 
 // dial opens a session that is ready for requests.
 func (c *Credentials) dial(ctx context.Context, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
@@ -49,7 +49,7 @@ func (c *Credentials) dial(ctx context.Context, addr string) (net.Conn, error) {
 		conn = secured
 	}
 	if c.Secret != "" {
-		if err := introduce(conn, c.Secret); err != nil {
+		if err := authenticate(conn, c.Secret); err != nil {
 			_ = conn.Close()
 			return nil, err
 		}
@@ -57,9 +57,9 @@ func (c *Credentials) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-// introduce says who we are and waits until that is accepted.
-func introduce(conn net.Conn, secret string) error {
-	_ = conn.SetDeadline(time.Now().Add(askTimeout))
+// authenticate sends the secret and waits until the server accepts it.
+func authenticate(conn net.Conn, secret string) error {
+	_ = conn.SetDeadline(time.Now().Add(pingTimeout))
 	raw, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpSecret, Owner: 1, Text: []byte(secret)})
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func introduce(conn net.Conn, secret string) error {
 		return err
 	}
 	if r.Op != wire.OpKnown {
-		return fmt.Errorf("%s does not accept the secret: %s", conn.RemoteAddr(), r.Text)
+		return fmt.Errorf("%s rejected the secret: %s", conn.RemoteAddr(), r.Text)
 	}
 	return conn.SetDeadline(time.Time{})
 }

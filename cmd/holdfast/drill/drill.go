@@ -1,6 +1,15 @@
-// Package drill does harm to a running cluster on purpose, has clients use it
-// meanwhile, and reports what they noticed: how long no lock was granted, whom it
-// cost an acquire, and whether any promise was broken.
+// Package drill injects faults into a running cluster under load and reports what clients observed:
+// how long no lock was granted, how many acquires failed, and whether any guarantee was violated.
+//
+// It injects faults through two shell commands, so it works with any process manager, and it
+// observes the cluster only as a client: a ping shows whether a node is the leader, a follower or
+// down.
+//
+// Two loads run during a drill. verify.RunWorkload speaks the wire protocol directly and exercises
+// every operation. The callers each acquire and release their own lock through the Go client, and
+// the report's measurements come from them. Both record into one history, which package verify
+// checks. A gap is the longest time between two consecutive grants to any caller that overlaps a
+// fault.
 package drill
 
 import (
@@ -15,29 +24,29 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
-	check "github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// Config says what is done to whom.
+// Config describes the cluster and the scenarios to run.
 type Config struct {
 	Nodes []Node
-	// StopCmd sends {signal} (TERM, KILL, STOP or CONT) to {node}, through the shell.
-	// Without {signal} in it, it stops the node in good order, and only scenarios that
-	// need no more can be run. StartCmd starts {node}; it may come for one that runs.
+	// StopCmd is a shell command that sends {signal} (TERM, KILL, STOP or CONT) to {node}. If it does
+	// not contain {signal}, it must stop the node gracefully, and only the scenarios that need no other
+	// signal can run. StartCmd starts {node}; it may be called for a node that is already running.
 	StopCmd, StartCmd string
 	Scenarios         []string
-	Rounds            int           // of each scenario
-	Allow             time.Duration // added to the gaps that a scenario may have
-	// Patience is how long the cluster may take to be well again. It bounds a drill that
-	// fails; how long it took is measured by its callers.
+	Rounds            int           // per scenario
+	Allow             time.Duration // added to each scenario's gap limits
+	// Patience is the timeout for the cluster to recover. It only bounds a failing drill; the callers
+	// measure the actual recovery time.
 	Patience    time.Duration
 	Progress    io.Writer
 	Credentials Credentials
 }
 
-const calmTime = time.Second
+const settleTime = time.Second
 
-// Possible are the scenarios that a stop command is good for.
+// Possible returns the names of the scenarios that can run with a stop command.
 func Possible(stopCmd string) (names []string) {
 	for _, s := range scenarios {
 		if s.possible(stopCmd) {
@@ -51,47 +60,47 @@ func (s *scenario) possible(stopCmd string) bool {
 	return len(s.signals) == 0 || strings.Contains(stopCmd, "{signal}")
 }
 
-// chosen are the scenarios to run, or what is wrong with the list.
+// chosen returns the scenarios to run, or an error if one is unknown or cannot run.
 func (c *Config) chosen() (list []scenario, err error) {
 	for _, name := range c.Scenarios {
 		i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no scenario %q", name)
+			return nil, fmt.Errorf("unknown scenario %q", name)
 		}
 		if s := &scenarios[i]; !s.possible(c.StopCmd) {
-			return nil, fmt.Errorf("%s needs a stop command that can send %s: put {signal} into it", name, strings.Join(s.signals, " and "))
+			return nil, fmt.Errorf("%s needs a stop command that can send %s: add {signal} to it", name, strings.Join(s.signals, " and "))
 		}
 		list = append(list, scenarios[i])
 	}
 	return list, nil
 }
 
-// Check says what is wrong with the configuration.
+// Check validates the configuration.
 func (c *Config) Check() error {
 	_, err := c.chosen()
 	switch {
 	case err != nil:
 		return err
 	case len(c.Scenarios) == 0:
-		return errors.New("no scenario is chosen")
+		return errors.New("no scenario is selected")
 	case len(c.Nodes) < 3:
-		return fmt.Errorf("%d nodes are named: a cluster that survives anything has three or more", len(c.Nodes))
+		return fmt.Errorf("%d nodes given: a drill needs at least 3, because a smaller cluster tolerates no failure", len(c.Nodes))
 	case c.Rounds < 1:
-		return errors.New("less than one round is no drill")
+		return errors.New("the number of rounds must be at least 1")
 	}
 	return nil
 }
 
-// Run runs the scenarios one after the other. A cluster that fails them is no error
-// but a Report that is not OK; an error is a drill that could not be held.
+// Run runs the scenarios in order. If the cluster fails one, Run returns a Report that is not OK. An
+// error means that the drill itself could not run.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	list, err := cfg.chosen()
 	if err != nil {
 		return nil, err
 	}
-	f := &fleet{nodes: cfg.Nodes, stop: cfg.StopCmd, start: cfg.StartCmd, patience: cfg.Patience, credentials: cfg.Credentials}
-	if err := f.well(ctx); err != nil {
-		return nil, fmt.Errorf("the cluster is not well before the drill: %w", err)
+	f := &fleet{nodes: cfg.Nodes, stop: cfg.StopCmd, start: cfg.StartCmd, timeout: cfg.Patience, credentials: cfg.Credentials}
+	if err := f.waitHealthy(ctx); err != nil {
+		return nil, fmt.Errorf("the cluster is unhealthy before the drill: %w", err)
 	}
 	rep := &Report{Started: time.Now(), Nodes: cfg.Nodes, OK: true}
 	for _, s := range list {
@@ -103,49 +112,49 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		rep.Scenarios = append(rep.Scenarios, res)
 		rep.OK = rep.OK && res.OK
 		fmt.Fprintln(cfg.Progress, "  "+res.verdict())
-		if res.broken {
-			break // the cluster is not well: what came next would say nothing
+		if res.unrecovered {
+			break // further scenarios on an unhealthy cluster would be meaningless
 		}
 	}
 	return rep, nil
 }
 
-// run holds one scenario under load.
+// run runs one scenario under load.
 func run(ctx context.Context, cfg Config, f *fleet, s scenario) (*Result, error) {
-	rec := check.NewRecorder()
-	stop, err := load(ctx, f, rec)
+	rec := verify.NewRecorder()
+	stop, err := startLoad(ctx, f, rec)
 	if err != nil {
 		return nil, err
 	}
 	defer stop()
-	res := &Result{ // lists that are empty are lists in JSON too
+	res := &Result{ // non-nil slices encode as [], not null
 		Name: s.name, About: s.about, Limits: s.limits.with(cfg.Allow),
-		Rounds: []Round{}, Violations: []check.Violation{}, Faults: []Window{},
+		Rounds: []Round{}, Violations: []verify.Violation{}, Faults: []Window{},
 	}
-	var faults []check.Fault
+	var faults []verify.Fault
 	var stopped time.Duration
-	before, now := 0, 0 // operations that were recorded by the end of the last two rounds
-	err = calm(ctx)
+	before, now := 0, 0 // length of the history at the end of the last two rounds
+	err = settle(ctx)
 	for i := 0; i < cfg.Rounds && err == nil; i++ {
-		r := &round{fleet: f, rec: rec, calm: calm}
-		if err = s.harm(ctx, r); err == nil {
-			stopped = rec.Now() - time.Since(f.undone)
-			err = calm(ctx)
+		r := &round{fleet: f, rec: rec, settle: settle}
+		if err = s.inject(ctx, r); err == nil {
+			stopped = rec.Now() - time.Since(f.revertedAt)
+			err = settle(ctx)
 		}
 		if err == nil {
-			err = f.well(ctx) // a node that has just been started may lose sight of its leader while it catches up
+			err = f.waitHealthy(ctx) // a restarted node may lose contact with the leader while it catches up
 		}
 		faults = append(faults, r.faults...)
 		h, all := rec.Since(before)
 		before, now = now, all
 		res.add(h, r.faults)
-		if len(res.Rounds) > i { // it did not fail before anything was done
+		if len(res.Rounds) > i { // a fault was injected
 			fmt.Fprintf(cfg.Progress, "  %*d/%d  %v\n", len(fmt.Sprint(cfg.Rounds)), i+1, cfg.Rounds, res.Rounds[i])
 		}
 	}
-	var sick *notWell
-	if errors.As(err, &sick) {
-		res.broken, err = true, nil
+	var unhealthy *unhealthyError
+	if errors.As(err, &unhealthy) {
+		res.unrecovered, err = true, nil
 	}
 	if err != nil {
 		return nil, err
@@ -154,28 +163,28 @@ func run(ctx context.Context, cfg Config, f *fleet, s scenario) (*Result, error)
 	for _, one := range faults {
 		rec.AddFault(one)
 	}
-	if sick != nil {
+	if unhealthy != nil {
 		stopped = 0
-		res.Violations = append(res.Violations, check.Violation{Check: "recovered", Text: sick.text})
+		res.Violations = append(res.Violations, verify.Violation{Check: "recovered", Text: unhealthy.text})
 	}
-	res.judge(rec.History(), stopped)
+	res.evaluate(rec.History(), stopped)
 	return res, nil
 }
 
-// keptLease is the longest that a cluster grants, but for a little.
-const keptLease = 4 * time.Minute
+// sentinelLease is slightly below the longest lease that a cluster grants.
+const sentinelLease = 4 * time.Minute
 
-// load starts all clients; they have ended when stop returns.
-func load(ctx context.Context, f *fleet, rec *check.Recorder) (stop func(), err error) {
-	cfg := check.Workload{
-		Names: map[string]string{}, Clients: 10, Loners: 3, Seed: rand.Uint64(), Recorder: rec, Resource: &check.Resource{},
+// startLoad starts all clients. They have exited when stop returns.
+func startLoad(ctx context.Context, f *fleet, rec *verify.Recorder) (stop func(), err error) {
+	cfg := verify.Workload{
+		Names: map[string]string{}, Clients: 10, Loners: 3, Seed: rand.Uint64(), Recorder: rec, Resource: &verify.Resource{},
 		Dial: f.credentials.dial,
 	}
 	for _, n := range f.nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.Addr)
 		cfg.Names[n.Addr] = n.Name
 	}
-	// Keys of this drill alone: others may use the cluster, or have used it.
+	// Use a unique prefix: other clients or earlier drills may have used the cluster.
 	cfg.Prefix = fmt.Sprintf("drill/%08x/", rand.Uint32())
 	for i := range 3 {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))
@@ -184,8 +193,9 @@ func load(ctx context.Context, f *fleet, rec *check.Recorder) (stop func(), err 
 	if err != nil {
 		return nil, err
 	}
-	// One lock outlasts every outage: nodes that came back without their locks could be taken for well else.
-	kept, err := cl.Acquire(ctx, cfg.Prefix+"kept", client.WithLease(keptLease))
+	// Hold one lock through every outage. Otherwise nodes that restarted without their locks could pass
+	// as healthy.
+	sentinel, err := cl.Acquire(ctx, cfg.Prefix+"kept", client.WithLease(sentinelLease))
 	if err != nil {
 		cl.Close()
 		return nil, err
@@ -193,25 +203,25 @@ func load(ctx context.Context, f *fleet, rec *check.Recorder) (stop func(), err 
 	end := func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		if s, err := cl.Query(ctx, kept.Key()); err == nil && s.Token != kept.Token() {
-			rec.AddStrange("a lock that nobody gave back is gone: %s had token %d, and has %d", kept.Key(), kept.Token(), s.Token)
+		if s, err := cl.Query(ctx, sentinel.Key()); err == nil && s.Token != sentinel.Token() {
+			rec.AddStrange("a lock that was never released is gone: %s had token %d and now has %d", sentinel.Key(), sentinel.Token(), s.Token)
 		}
-		_ = kept.Release(ctx)
+		_ = sentinel.Release(ctx)
 		cl.Close()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { check.RunWorkload(ctx, cfg) })
+	wg.Go(func() { verify.RunWorkload(ctx, cfg) })
 	for id := range callers {
-		wg.Go(func() { call(ctx, cl, rec, cfg.Prefix, id) })
+		wg.Go(func() { runCaller(ctx, cl, rec, cfg.Prefix, id) })
 	}
 	return sync.OnceFunc(func() { cancel(); wg.Wait(); end() }), nil
 }
 
-// calm lets a moment pass.
-func calm(ctx context.Context) error {
+// settle waits for settleTime.
+func settle(ctx context.Context) error {
 	select {
-	case <-time.After(calmTime):
+	case <-time.After(settleTime):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -9,39 +9,39 @@ import (
 	"testing"
 	"time"
 
-	check "github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// history is ten seconds of one caller with a lock every 50 ms, but for a gap of 700 ms
-// in which one acquire fails.
-func history() *check.Recorder {
-	rec := check.NewRecorder()
+// history returns ten seconds of one caller that gets a lock every 50 ms, except for a gap of 700 ms in
+// which one acquire fails.
+func history() *verify.Recorder {
+	rec := verify.NewRecorder()
 	token := uint64(0)
 	for at := time.Duration(0); at < 10*time.Second; at += 50 * time.Millisecond {
 		if at > 5*time.Second && at < 5700*time.Millisecond {
 			continue
 		}
 		token++
-		op := check.Op{Client: firstCaller, Kind: check.Acquire, Key: "k", Token: token, Lease: 5 * time.Second, Call: at, Return: at + 2*time.Millisecond, Result: check.Acquired}
+		op := verify.Op{Client: firstCaller, Kind: verify.Acquire, Key: "k", Token: token, Lease: 5 * time.Second, Call: at, Return: at + 2*time.Millisecond, Result: verify.Acquired}
 		rec.Add(op)
-		op.Kind, op.Call, op.Return, op.Result = check.Release, at+3*time.Millisecond, at+4*time.Millisecond, check.Released
+		op.Kind, op.Call, op.Return, op.Result = verify.Release, at+3*time.Millisecond, at+4*time.Millisecond, verify.Released
 		rec.Add(op)
 	}
-	rec.Add(check.Op{Client: firstCaller, Kind: check.Acquire, Key: "other", Lease: 5 * time.Second, Call: 5010 * time.Millisecond, Return: 5020 * time.Millisecond, Result: check.Unknown})
+	rec.Add(verify.Op{Client: firstCaller, Kind: verify.Acquire, Key: "other", Lease: 5 * time.Second, Call: 5010 * time.Millisecond, Return: 5020 * time.Millisecond, Result: verify.Unknown})
 	return rec
 }
 
-func result1(rec *check.Recorder, l Limits) *Result {
-	f := check.Fault{Kind: "kill -9", Node: "n1", From: 5 * time.Second, To: 6 * time.Second}
+func singleRound(rec *verify.Recorder, l Limits) *Result {
+	f := verify.Fault{Kind: "kill -9", Node: "n1", From: 5 * time.Second, To: 6 * time.Second}
 	rec.AddFault(f)
 	r := &Result{Name: "test", Limits: l}
-	r.add(rec.History(), []check.Fault{f})
-	r.judge(rec.History(), f.To)
+	r.add(rec.History(), []verify.Fault{f})
+	r.evaluate(rec.History(), f.To)
 	return r
 }
 
 func TestMeasures(t *testing.T) {
-	r := result1(history(), Limits{MedianGap: 700 * ms, MaxGap: 700 * ms})
+	r := singleRound(history(), Limits{MedianGap: 700 * ms, MaxGap: 700 * ms})
 	if !r.OK || r.MaxGap != 700*ms || r.MedianGap != 700*ms || r.Failures != 1 {
 		t.Errorf("%+v", r)
 	}
@@ -55,28 +55,28 @@ func TestMeasures(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	for text, l := range map[string]Limits{
-		"median time without a grant is 700ms; 600ms": {MedianGap: 600 * ms},
-		"longest time without a grant is 700ms":       {MaxGap: 699 * ms},
-		"1 acquire failed or was left in doubt":       {NoFailures: true},
+		"median time without a grant is 700ms; the limit is 600ms": {MedianGap: 600 * ms},
+		"longest time without a grant is 700ms":                    {MaxGap: 699 * ms},
+		"1 acquire failed or had an unknown outcome":               {NoFailures: true},
 	} {
-		r := result1(history(), l)
+		r := singleRound(history(), l)
 		if r.OK || len(r.Violations) != 1 || !strings.Contains(r.Violations[0].Text, text) {
 			t.Errorf("%+v: %v", l, r.Violations)
 		}
 		if l = l.with(time.Second); l.MedianGap == 1000*ms || l.MaxGap == 1000*ms {
-			t.Errorf("a limit that is none became one: %+v", l)
+			t.Errorf("an unset limit became a limit: %+v", l)
 		}
 	}
 }
 
-// TestReport: a cluster that grants a lock twice fails, and the page shows why.
+// A cluster that grants a lock twice fails the drill, and the page shows why.
 func TestReport(t *testing.T) {
 	rec := history()
-	op := check.Op{Client: firstCaller + 1, Kind: check.Acquire, Key: "k", Token: 1_000_000, Lease: 5 * time.Second, Call: 9951 * time.Millisecond, Return: 9952 * time.Millisecond, Result: check.Acquired}
+	op := verify.Op{Client: firstCaller + 1, Kind: verify.Acquire, Key: "k", Token: 1_000_000, Lease: 5 * time.Second, Call: 9951 * time.Millisecond, Return: 9952 * time.Millisecond, Result: verify.Acquired}
 	rec.Add(op)
 	op.Token, op.Call, op.Return = 1_000_001, 9960*time.Millisecond, 9961*time.Millisecond
 	rec.Add(op)
-	r := result1(rec, Limits{})
+	r := singleRound(rec, Limits{})
 	rep := &Report{Nodes: []Node{{"n1", "127.0.0.1:1"}}, Scenarios: []*Result{r}, OK: r.OK}
 	var page bytes.Buffer
 	if err := rep.WriteHTML(&page); err != nil {
@@ -89,7 +89,7 @@ func TestReport(t *testing.T) {
 	}
 	for _, elsewhere := range []string{"src=\"http", "href=\"http", "url(http"} {
 		if strings.Contains(page.String(), elsewhere) {
-			t.Errorf("the page needs something else: %s", elsewhere)
+			t.Errorf("the page loads an external resource: %s", elsewhere)
 		}
 	}
 	raw, err := json.Marshal(rep)
@@ -103,31 +103,31 @@ func TestConfigurationIsChecked(t *testing.T) {
 	if err := good.Check(); err != nil {
 		t.Fatal(err)
 	}
-	for text, spoil := range map[string]func(*Config){
-		`no scenario "kill"`: func(c *Config) { c.Scenarios = []string{"kill"} },
-		"that can send KILL": func(c *Config) { c.Scenarios = []string{"kill-leader"} },
-		"no scenario is":     func(c *Config) { c.Scenarios = nil },
-		"2 nodes are named":  func(c *Config) { c.Nodes = c.Nodes[:2] },
-		"less than one":      func(c *Config) { c.Rounds = 0 },
+	for text, invalidate := range map[string]func(*Config){
+		`unknown scenario "kill"`: func(c *Config) { c.Scenarios = []string{"kill"} },
+		"that can send KILL":      func(c *Config) { c.Scenarios = []string{"kill-leader"} },
+		"no scenario is":          func(c *Config) { c.Scenarios = nil },
+		"2 nodes given":           func(c *Config) { c.Nodes = c.Nodes[:2] },
+		"must be at least 1":      func(c *Config) { c.Rounds = 0 },
 	} {
 		c := good
-		spoil(&c)
+		invalidate(&c)
 		if err := c.Check(); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%v, want %q", err, text)
 		}
 	}
 	if got := strings.Join(Possible(good.StopCmd), " "); got != "stop-leader rolling-restart" {
-		t.Errorf("a command that only stops is good for %s", got)
+		t.Errorf("scenarios for a stop command without {signal}: %s", got)
 	}
 }
 
-func TestCommandsSayWhatFailed(t *testing.T) {
+func TestCommandErrors(t *testing.T) {
 	err := command(context.Background(), "echo no {node} {signal} >&2; exit 3", "n1", "KILL")
 	if err == nil || !strings.Contains(err.Error(), "exit status 3: no n1 KILL") {
 		t.Error(err)
 	}
 	cfg := Config{Nodes: make([]Node, 3), Scenarios: []string{"stop-leader"}, Rounds: 1, Patience: 10 * time.Millisecond, Progress: io.Discard}
-	if _, err := Run(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "not well before the drill") {
+	if _, err := Run(context.Background(), cfg); err == nil || !strings.Contains(err.Error(), "unhealthy before the drill") {
 		t.Error(err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Node is one node as clients reach it, by the name that the commands know it by.
+// Node is one node: its name in the stop and start commands, and its client address.
 type Node struct {
 	Name string `json:"name"`
 	Addr string `json:"addr"`
@@ -27,103 +27,103 @@ const (
 )
 
 const (
-	askTimeout     = 500 * time.Millisecond
+	pingTimeout    = 500 * time.Millisecond
 	commandTimeout = 60 * time.Second
-	// startAgain is how often a node that does not answer is started: the command may
-	// have come while the node was still about to end.
-	startAgain = 500 * time.Millisecond
+	// restartInterval is how often the start command is repeated for a node that does not respond. The
+	// first attempt may have come while the old process was still exiting.
+	restartInterval = 500 * time.Millisecond
 )
 
-// fleet is the cluster, seen and handled from outside.
+// fleet observes and controls the cluster from outside.
 type fleet struct {
 	nodes       []Node
 	stop, start string        // command templates
-	patience    time.Duration // see Config
+	timeout     time.Duration // Config.Patience
 	credentials Credentials
-	undone      time.Time // when the latest harm was
+	revertedAt  time.Time // when the latest fault was reverted
 }
 
-// state is what a node answers to a ping.
+// state is a node's state according to its reply to a ping.
 type state int
 
 const (
-	silent  state = iota // nothing
-	lost                 // it does not lead, and does not know who does
-	follows              // it names the leader
-	leads
+	stateDown     state = iota // no reply
+	stateNoLeader              // not the leader, and knows no leader
+	stateFollower              // redirects to the leader
+	stateLeader
 )
 
-func (f *fleet) ask(ctx context.Context, addr string) state {
+func (f *fleet) ping(ctx context.Context, addr string) state {
 	conn, err := f.credentials.dial(ctx, addr)
 	if err != nil {
-		return silent
+		return stateDown
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(askTimeout))
+	_ = conn.SetDeadline(time.Now().Add(pingTimeout))
 	raw, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpPing, Owner: 1})
 	if err != nil {
-		return silent
+		return stateDown
 	}
 	if _, err := conn.Write(raw); err != nil {
-		return silent
+		return stateDown
 	}
 	var r wire.Reply
 	switch err := wire.NewReplyReader(conn).Read(&r); {
 	case err != nil:
-		return silent
+		return stateDown
 	case r.Op == wire.OpPong:
-		return leads
+		return stateLeader
 	case r.Op == wire.OpMoved && len(r.Text) > 0:
-		return follows
+		return stateFollower
 	}
-	return lost
+	return stateNoLeader
 }
 
-// look asks all nodes at once.
-func (f *fleet) look(ctx context.Context) []state {
+// poll pings all nodes concurrently.
+func (f *fleet) poll(ctx context.Context) []state {
 	states := make([]state, len(f.nodes))
 	var wg sync.WaitGroup
 	for i, n := range f.nodes {
-		wg.Go(func() { states[i] = f.ask(ctx, n.Addr) })
+		wg.Go(func() { states[i] = f.ping(ctx, n.Addr) })
 	}
 	wg.Wait()
 	return states
 }
 
-// until looks again and again until done says so. missing says what is waited for.
-func (f *fleet) until(ctx context.Context, missing string, done func([]state) bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.patience, errLate)
+// until polls until done returns true. On a timeout, the error says that it was waiting for what.
+func (f *fleet) until(ctx context.Context, what string, done func([]state) bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, f.timeout, errRecoveryTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if done(f.look(ctx)) {
+		if done(f.poll(ctx)) {
 			return nil
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			if errors.Is(context.Cause(ctx), errLate) {
-				return &notWell{fmt.Sprintf("%s within %v", missing, f.patience)}
+			if errors.Is(context.Cause(ctx), errRecoveryTimeout) {
+				return &unhealthyError{fmt.Sprintf("timed out after %v waiting for %s", f.timeout, what)}
 			}
 			return ctx.Err()
 		}
 	}
 }
 
-var errLate = errors.New("too late")
+var errRecoveryTimeout = errors.New("recovery timeout")
 
-// notWell says that the cluster did not recover.
-type notWell struct{ text string }
+// unhealthyError reports that the cluster did not recover.
+type unhealthyError struct{ text string }
 
-func (e *notWell) Error() string { return e.text }
+func (e *unhealthyError) Error() string { return e.text }
 
-// leader waits until one node leads, other than not, and returns its place in the
-// list. Pass -1 for any.
+// leader waits until a node other than the one at index not is the leader, and returns its index. Pass
+// -1 to accept any node.
 func (f *fleet) leader(ctx context.Context, not int) (at int, err error) {
-	err = f.until(ctx, "no node leads", func(s []state) bool {
+	err = f.until(ctx, "a leader", func(s []state) bool {
 		for i := range s {
-			if s[i] == leads && i != not {
+			if s[i] == stateLeader && i != not {
 				at = i
 				return true
 			}
@@ -133,11 +133,11 @@ func (f *fleet) leader(ctx context.Context, not int) (at int, err error) {
 	return at, err
 }
 
-// follower is a node that follows.
+// follower waits for a follower and returns its index.
 func (f *fleet) follower(ctx context.Context) (at int, err error) {
-	err = f.until(ctx, "no node follows", func(s []state) bool {
+	err = f.until(ctx, "a follower", func(s []state) bool {
 		for i := range s {
-			if s[i] == follows {
+			if s[i] == stateFollower {
 				at = i
 				return true
 			}
@@ -147,15 +147,15 @@ func (f *fleet) follower(ctx context.Context) (at int, err error) {
 	return at, err
 }
 
-// well waits until one node leads and all others follow.
-func (f *fleet) well(ctx context.Context) error {
-	return f.until(ctx, "not every node follows a leader again", func(s []state) bool {
+// waitHealthy waits until one node is the leader and all others are followers.
+func (f *fleet) waitHealthy(ctx context.Context) error {
+	return f.until(ctx, "all nodes to follow one leader", func(s []state) bool {
 		leaders := 0
 		for _, one := range s {
 			switch one {
-			case leads:
+			case stateLeader:
 				leaders++
-			case follows:
+			case stateFollower:
 			default:
 				return false
 			}
@@ -164,25 +164,25 @@ func (f *fleet) well(ctx context.Context) error {
 	})
 }
 
-// signal has the stop command send a signal to a node.
+// signal sends a signal to a node through the stop command.
 func (f *fleet) signal(ctx context.Context, at int, signal string) error {
 	return command(ctx, f.stop, f.nodes[at].Name, signal)
 }
 
-// revive starts nodes until they answer and all is well.
+// revive starts the nodes, retrying until they respond, and waits until the cluster is healthy.
 func (f *fleet) revive(ctx context.Context, nodes ...int) error {
 	for _, at := range nodes {
 		if err := command(ctx, f.start, f.nodes[at].Name, ""); err != nil {
 			return err
 		}
 	}
-	f.undone = time.Now()
-	again := f.undone.Add(startAgain)
+	f.revertedAt = time.Now()
+	again := f.revertedAt.Add(restartInterval)
 	var failed error
-	err := f.until(ctx, "a node that was started does not answer", func(s []state) bool {
+	err := f.until(ctx, "a restarted node to respond", func(s []state) bool {
 		up := true
 		for _, at := range nodes {
-			if s[at] != silent {
+			if s[at] != stateDown {
 				continue
 			}
 			up = false
@@ -191,25 +191,26 @@ func (f *fleet) revive(ctx context.Context, nodes ...int) error {
 			}
 		}
 		if time.Now().After(again) {
-			again = time.Now().Add(startAgain)
+			again = time.Now().Add(restartInterval)
 		}
 		return up || failed != nil
 	})
 	if err := errors.Join(failed, err); err != nil {
 		return err
 	}
-	if err := f.well(ctx); err != nil {
+	if err := f.waitHealthy(ctx); err != nil {
 		return err
 	}
-	// What it has missed it gets when it has all that it had: without it the next may not go.
+	// A follower receives the entries it missed only after it has replayed its own log. The next node
+	// must not be stopped before then.
 	select {
 	case <-time.After(catchUp):
 	case <-ctx.Done():
 	}
-	return f.well(ctx)
+	return f.waitHealthy(ctx)
 }
 
-// catchUp is how long a node that follows may still lack what the leader has.
+// catchUp is how long a restarted follower may still lag behind the leader.
 const catchUp = 200 * time.Millisecond
 
 // command runs a template through the shell.

@@ -14,17 +14,16 @@ var pageText string
 
 var page = template.Must(template.New("report").Parse(pageText))
 
-// WriteHTML writes the report as one page that needs nothing else.
+// WriteHTML writes the report as a self-contained HTML page.
 func (r *Report) WriteHTML(w io.Writer) error { return page.Execute(w, r) }
 
-// Timeline is the picture of one scenario: grants per 100 ms, with the time of each
-// fault shaded.
+// Timeline is the chart of one scenario: grants per 100 ms, with each fault shaded.
 type Timeline struct {
 	Width, Height int
-	Bars          string // path
+	Bars          string // SVG path
 	Faults        []shade
-	Marks         []mark // of the time axis
-	Most          int    // grants in 100 ms
+	Marks         []mark // ticks of the time axis
+	Most          int    // peak grants per 100 ms
 }
 
 type shade struct {
@@ -42,7 +41,7 @@ const (
 	timelineHeight = 140
 )
 
-// Timeline draws the scenario.
+// Timeline returns the scenario's chart.
 func (r *Result) Timeline() Timeline {
 	t := Timeline{Width: timelineWidth, Height: timelineHeight, Most: 1}
 	for _, n := range r.Grants {
@@ -74,10 +73,10 @@ func (r *Result) Timeline() Timeline {
 	return t
 }
 
-// Picture is the search for an order of one key's operations.
+// Picture is an HTML visualization of the linearizability check of one key.
 type Picture struct{ Key, Page string }
 
-// Pictures are those of the keys for which there is no order.
+// Pictures returns the visualizations for the keys whose history is not linearizable.
 func (r *Result) Pictures() (all []Picture) {
 	for _, v := range r.Violations {
 		if text := r.pictures[v.Key]; v.Check == "linear" && text != "" {

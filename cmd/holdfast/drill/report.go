@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	check "github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // Report is the result of a drill.
@@ -20,29 +20,29 @@ type Report struct {
 	OK        bool      `json:"ok"`
 }
 
-// Result is what one scenario has shown.
+// Result is the outcome of one scenario.
 type Result struct {
-	Name       string            `json:"name"`
-	About      string            `json:"about"`
-	OK         bool              `json:"ok"`
-	Limits     Limits            `json:"limits"`
-	Rounds     []Round           `json:"rounds"`
-	MedianGap  Millis            `json:"median_gap_ms"`
-	MaxGap     Millis            `json:"max_gap_ms"`
-	Failures   int               `json:"failures"` // acquires that failed or were left in doubt, of the callers
-	Before     Latency           `json:"before"`
-	During     Latency           `json:"during"`
-	After      Latency           `json:"after"`
-	Coverage   check.Coverage    `json:"coverage"`
-	Violations []check.Violation `json:"violations"`
-	Grants     []int             `json:"grants_per_100ms"`
-	Faults     []Window          `json:"faults"`
+	Name       string             `json:"name"`
+	About      string             `json:"about"`
+	OK         bool               `json:"ok"`
+	Limits     Limits             `json:"limits"`
+	Rounds     []Round            `json:"rounds"`
+	MedianGap  Millis             `json:"median_gap_ms"`
+	MaxGap     Millis             `json:"max_gap_ms"`
+	Failures   int                `json:"failures"` // callers' acquires that failed or had an unknown outcome
+	Before     Latency            `json:"before"`
+	During     Latency            `json:"during"`
+	After      Latency            `json:"after"`
+	Coverage   verify.Coverage    `json:"coverage"`
+	Violations []verify.Violation `json:"violations"`
+	Grants     []int              `json:"grants_per_100ms"`
+	Faults     []Window           `json:"faults"`
 
-	broken   bool              // the cluster did not recover
-	pictures map[string]string // of keys without an order, as HTML pages
+	unrecovered bool              // the cluster did not recover
+	pictures    map[string]string // HTML visualizations, by non-linearizable key
 }
 
-// Round is one time that harm was done.
+// Round is one injection of a scenario's fault.
 type Round struct {
 	Fault    string `json:"fault"`
 	Gap      Millis `json:"gap_ms"` // the longest time without a grant to any caller
@@ -53,14 +53,14 @@ func (r Round) String() string {
 	return fmt.Sprintf("%s: %v without a grant, %s", r.Fault, r.Gap, plural(r.Failures, "failed acquire"))
 }
 
-// Window is the time that a fault lasted, from the start of the scenario on.
+// Window is the duration of a fault, relative to the start of the scenario.
 type Window struct {
 	Fault string `json:"fault"`
 	From  Millis `json:"from_ms"`
 	To    Millis `json:"to_ms"`
 }
 
-// Latency is how long the callers' acquires took.
+// Latency summarizes the latency of the callers' acquires.
 type Latency struct {
 	Acquires int    `json:"acquires"`
 	P50      Millis `json:"p50_ms"`
@@ -68,7 +68,7 @@ type Latency struct {
 	Max      Millis `json:"max_ms"`
 }
 
-// Millis is a time that JSON shows in milliseconds.
+// Millis is a duration that is encoded in JSON as milliseconds.
 type Millis time.Duration
 
 const ms = Millis(time.Millisecond)
@@ -86,7 +86,7 @@ func (m Millis) String() string {
 	return d.Round(time.Millisecond).String()
 }
 
-// with allows longer gaps.
+// with returns the limits with each gap limit that is set increased by more.
 func (l Limits) with(more time.Duration) Limits {
 	if l.MedianGap > 0 {
 		l.MedianGap += Millis(more)
@@ -97,13 +97,12 @@ func (l Limits) with(more time.Duration) Limits {
 	return l
 }
 
-func isCaller(op *check.Op) bool { return op.Client >= firstCaller && op.Kind == check.Acquire }
+func isCaller(op *verify.Op) bool { return op.Client >= firstCaller && op.Kind == verify.Acquire }
 
-// add measures one round, which has just ended. Its gap may have begun before and end
-// after the fault itself.
-func (r *Result) add(h *check.History, faults []check.Fault) {
+// add measures the round that has just ended. Its gap may start before the fault and end after it.
+func (r *Result) add(h *verify.History, faults []verify.Fault) {
 	if len(faults) == 0 {
-		return // it ended before anything was done
+		return // the round ended before a fault was injected
 	}
 	from, to := faults[0].From, faults[len(faults)-1].To
 	var names []string
@@ -114,11 +113,11 @@ func (r *Result) add(h *check.History, faults []check.Fault) {
 	var last time.Duration
 	for i := range h.Ops { // in order of return
 		op := &h.Ops[i]
-		if !isCaller(op) || op.Return < from && op.Result != check.Acquired {
+		if !isCaller(op) || op.Return < from && op.Result != verify.Acquired {
 			continue
 		}
 		switch {
-		case op.Result != check.Acquired:
+		case op.Result != verify.Acquired:
 			if op.Call <= to {
 				one.Failures++
 			}
@@ -129,50 +128,50 @@ func (r *Result) add(h *check.History, faults []check.Fault) {
 			last = op.Return
 		}
 	}
-	if last <= to { // no grant came after it
+	if last <= to { // no grant followed the fault
 		one.Gap = max(one.Gap, Millis(to-last))
 	}
 	r.Rounds = append(r.Rounds, one)
 }
 
-// judge fills in everything that the whole history decides.
-func (r *Result) judge(h *check.History, stopped time.Duration) {
-	r.Coverage = check.Cover(h)
-	r.Violations = append(r.Violations, check.All(h, check.Options{
-		// One tick interval, and what a staging machine may be late by.
-		Lateness: check.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second},
+// evaluate checks the whole history and the limits, and sets the result's totals and verdict.
+func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
+	r.Coverage = verify.Cover(h)
+	r.Violations = append(r.Violations, verify.All(h, verify.Options{
+		// One tick interval, plus scheduling delay on a staging machine.
+		Lateness: verify.Lateness{Calm: 500 * time.Millisecond, Slack: time.Second},
 		Stopped:  stopped, Recover: 5 * time.Second, Limit: time.Minute,
 	})...)
-	r.draw(h)
+	r.summarize(h)
 	var gaps []Millis
 	for _, one := range r.Rounds {
 		gaps = append(gaps, one.Gap)
 		r.Failures += one.Failures
 	}
-	r.MedianGap, r.MaxGap = check.Percentile(gaps, 50), check.Percentile(gaps, 100)
+	r.MedianGap, r.MaxGap = verify.Percentile(gaps, 50), verify.Percentile(gaps, 100)
 	exceeded := func(what string, got, limit Millis) {
 		if limit > 0 && got > limit {
-			r.Violations = append(r.Violations, check.Violation{Check: "gap", Text: fmt.Sprintf("the %s time without a grant is %v; %v is allowed", what, got, limit)})
+			r.Violations = append(r.Violations, verify.Violation{Check: "gap", Text: fmt.Sprintf("the %s time without a grant is %v; the limit is %v", what, got, limit)})
 		}
 	}
 	exceeded("median", r.MedianGap, r.Limits.MedianGap)
 	exceeded("longest", r.MaxGap, r.Limits.MaxGap)
 	if r.Limits.NoFailures && r.Failures > 0 {
-		r.Violations = append(r.Violations, check.Violation{Check: "failures", Text: plural(r.Failures, "acquire") + " failed or was left in doubt, and none may"})
+		r.Violations = append(r.Violations, verify.Violation{Check: "failures", Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
 	}
 	r.OK = len(r.Violations) == 0
 }
 
-// draw fills in what the report shows as pictures and tables.
-func (r *Result) draw(h *check.History) {
+// summarize computes the data for the report's charts and latency tables.
+func (r *Result) summarize(h *verify.History) {
 	for _, f := range h.Faults {
 		r.Faults = append(r.Faults, Window{strings.TrimSpace(f.Kind + " " + f.Node), Millis(f.From), Millis(f.To)})
 	}
 	slices.SortFunc(r.Faults, func(a, b Window) int { return cmp.Compare(a.From, b.From) })
-	var took [3][]Millis // before the first fault, during any, after the first
+	var took [3][]Millis // before the first fault, during a fault, and the rest
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Result != check.Acquired {
+		if op.Result != verify.Acquired {
 			continue
 		}
 		bin := int(op.Return / (100 * time.Millisecond))
@@ -194,9 +193,9 @@ func (r *Result) draw(h *check.History) {
 		}
 		took[when] = append(took[when], Millis(op.Return-op.Call))
 	}
-	r.Grants = r.Grants[:max(len(r.Grants)-1, 0)] // the last is not a whole 100 ms
+	r.Grants = r.Grants[:max(len(r.Grants)-1, 0)] // the last bin is incomplete
 	for i, l := range []*Latency{&r.Before, &r.During, &r.After} {
-		*l = Latency{len(took[i]), check.Percentile(took[i], 50), check.Percentile(took[i], 99), check.Percentile(took[i], 100)}
+		*l = Latency{len(took[i]), verify.Percentile(took[i], 50), verify.Percentile(took[i], 99), verify.Percentile(took[i], 100)}
 	}
 	r.pictures = map[string]string{}
 	for _, v := range r.Violations {
@@ -204,19 +203,19 @@ func (r *Result) draw(h *check.History) {
 			continue
 		}
 		var page strings.Builder
-		if err := check.Visualize(h, v.Key, 10*time.Second, &page); err == nil {
+		if err := verify.Visualize(h, v.Key, 10*time.Second, &page); err == nil {
 			r.pictures[v.Key] = page.String()
 		}
 	}
 }
 
-// verdict is the result in one line.
+// verdict returns a one-line summary, followed by the first violations.
 func (r *Result) verdict() string {
 	word := "passed"
 	if !r.OK {
 		word = "FAILED"
 	}
-	text := fmt.Sprintf("%s: %v without a grant in the median, %v at most; %s; %s checked",
+	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked",
 		word, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"))
 	for i, v := range r.Violations {
 		if i == 5 {

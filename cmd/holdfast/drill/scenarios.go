@@ -5,55 +5,55 @@ import (
 	"slices"
 	"time"
 
-	check "github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// scenario is one kind of harm.
+// scenario is one kind of fault.
 type scenario struct {
 	name, about string
-	signals     []string // that the stop command has to know; none if it only stops in good order
+	signals     []string // that the stop command must support; empty if a graceful stop is enough
 	limits      Limits
-	// harm does it once, and returns when the cluster is well again.
-	harm func(context.Context, *round) error
+	// inject injects the fault once and returns when the cluster has recovered.
+	inject func(context.Context, *round) error
 }
 
-// Limits are what a scenario may cost; 0 is anything.
+// Limits are the pass criteria of a scenario. Zero means no limit.
 type Limits struct {
 	MedianGap Millis `json:"median_gap_ms,omitempty"`
 	MaxGap    Millis `json:"max_gap_ms,omitempty"`
-	// NoFailures says that no caller may be refused a lock or left in doubt.
+	// NoFailures requires that no acquire by a caller fails or has an unknown outcome.
 	NoFailures bool `json:"no_failures,omitempty"`
 }
 
 var scenarios = []scenario{
 	{
-		name: "kill-leader", about: "kill -9 of the node that leads",
-		signals: []string{sigKill}, harm: killLeader,
+		name: "kill-leader", about: "kill -9 the leader",
+		signals: []string{sigKill}, inject: killLeader,
 		limits: Limits{MedianGap: 600 * ms, MaxGap: 1200 * ms},
 	},
 	{
-		name: "stop-leader", about: "the node that leads is stopped in good order and hands over",
-		harm: stopLeader, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
+		name: "stop-leader", about: "stop the leader gracefully, so that it transfers leadership",
+		inject: stopLeader, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
 	},
 	{
-		name: "kill-follower", about: "kill -9 of a node that follows",
-		signals: []string{sigKill}, harm: killFollower, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
+		name: "kill-follower", about: "kill -9 a follower",
+		signals: []string{sigKill}, inject: killFollower, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
 	},
 	{
-		name: "rolling-restart", about: "each node in turn is stopped in good order and started again",
-		harm: rollingRestart, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
+		name: "rolling-restart", about: "stop and restart each node in turn, gracefully",
+		inject: rollingRestart, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
 	},
 	{
-		name: "freeze-leader", about: "the node that leads stands still for some seconds (SIGSTOP) and goes on as if nothing had happened",
-		signals: []string{sigStop, sigCont}, harm: freezeLeader, limits: Limits{MaxGap: 5000 * ms},
+		name: "freeze-leader", about: "pause the leader for a few seconds (SIGSTOP), then resume it",
+		signals: []string{sigStop, sigCont}, inject: freezeLeader, limits: Limits{MaxGap: 5000 * ms},
 	},
 	{
-		name: "kill-all", about: "kill -9 of all nodes at once",
-		signals: []string{sigKill}, harm: killAll,
+		name: "kill-all", about: "kill -9 all nodes at once",
+		signals: []string{sigKill}, inject: killAll,
 	},
 }
 
-// Scenarios are the names of all there are, with a word on each.
+// Scenarios returns the names of all scenarios and a short description of each.
 func Scenarios() (names []string, about map[string]string) {
 	about = map[string]string{}
 	for _, s := range scenarios {
@@ -62,20 +62,19 @@ func Scenarios() (names []string, about map[string]string) {
 	return names, about
 }
 
-// round is one time that harm is done.
+// round is one injection of a fault.
 type round struct {
 	*fleet
-	rec    *check.Recorder
-	faults []check.Fault
-	calm   func(context.Context) error // lets a moment pass
+	rec    *verify.Recorder
+	faults []verify.Fault
+	settle func(context.Context) error // waits briefly
 }
 
-// during records that something is wrong with a node until the returned function is
-// called.
+// during records a fault on a node that lasts until the returned function is called.
 func (r *round) during(kind, node string, stalls bool) (over func()) {
 	from := r.rec.Now()
 	return func() {
-		r.faults = append(r.faults, check.Fault{Kind: kind, Node: node, From: from, To: r.rec.Now(), Stalls: stalls})
+		r.faults = append(r.faults, verify.Fault{Kind: kind, Node: node, From: from, To: r.rec.Now(), Stalls: stalls})
 	}
 }
 
@@ -91,12 +90,12 @@ func killLeader(ctx context.Context, r *round) error {
 	if _, err := r.leader(ctx, at); err != nil {
 		return err
 	}
-	return r.back(ctx, at)
+	return r.startAfterPause(ctx, at)
 }
 
-// back starts a node that is down, after a moment without it.
-func (r *round) back(ctx context.Context, at int) error {
-	if err := r.calm(ctx); err != nil {
+// startAfterPause lets the cluster run briefly without a stopped node, then starts the node.
+func (r *round) startAfterPause(ctx context.Context, at int) error {
+	if err := r.settle(ctx); err != nil {
 		return err
 	}
 	return r.revive(ctx, at)
@@ -111,7 +110,7 @@ func killFollower(ctx context.Context, r *round) error {
 	if err := r.signal(ctx, at, sigKill); err != nil {
 		return err
 	}
-	return r.back(ctx, at)
+	return r.startAfterPause(ctx, at)
 }
 
 func stopLeader(ctx context.Context, r *round) error {
@@ -127,13 +126,13 @@ func (r *round) restart(ctx context.Context, at int) error {
 	if err := r.signal(ctx, at, sigTerm); err != nil {
 		return err
 	}
-	err := r.until(ctx, r.nodes[at].Name+" has not stopped", func(s []state) bool {
-		return s[at] == silent && slices.Contains(s, leads)
+	err := r.until(ctx, r.nodes[at].Name+" to stop", func(s []state) bool {
+		return s[at] == stateDown && slices.Contains(s, stateLeader)
 	})
 	if err != nil {
 		return err
 	}
-	return r.back(ctx, at)
+	return r.startAfterPause(ctx, at)
 }
 
 func rollingRestart(ctx context.Context, r *round) error {
@@ -156,20 +155,20 @@ func freezeLeader(ctx context.Context, r *round) error {
 	}
 	for range 3 {
 		if err == nil {
-			err = r.calm(ctx)
+			err = r.settle(ctx)
 		}
 	}
-	// Whatever went wrong meanwhile, it is not left frozen: a command that failed may have done it.
+	// Always resume the node, even after an error: a stop command that failed may still have paused it.
 	thaw, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
 	defer cancel()
 	if err := r.signal(thaw, at, sigCont); err != nil {
 		return err
 	}
-	r.undone = time.Now()
+	r.revertedAt = time.Now()
 	if err != nil {
 		return err
 	}
-	return r.well(ctx)
+	return r.waitHealthy(ctx)
 }
 
 func killAll(ctx context.Context, r *round) error {
