@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// withRules runs f with a server that has rules. NAME's secret is "secret of NAME".
+// withRules runs f with a server that has access rules. NAME's secret is "secret of NAME".
 func withRules(t *testing.T, rules string, change func(*Config), f func(b *harness, g *rulesFile)) {
 	t.Helper()
 	g := &rulesFile{t: t, path: filepath.Join(t.TempDir(), "access.yaml")}
@@ -37,7 +37,7 @@ type rulesFile struct {
 	t      *testing.T
 	path   string
 	keeper secure.Keeper
-	log    bytes.Buffer // read only when everything has settled
+	log    bytes.Buffer // read only while the server is idle
 }
 
 func secretOf(name string) []byte { return []byte("secret of " + name) }
@@ -62,12 +62,12 @@ func secretFrame(owner uint64, text []byte) wire.Request {
 	return wire.Request{Op: wire.OpSecret, Owner: owner, Text: text}
 }
 
-// dialAs opens a session of an identity; "" is a session that does not say who it is.
-func (b *harness) dialAs(who string) *peer {
+// dialAs opens a session authenticated as identity, or an unauthenticated one for "".
+func (b *harness) dialAs(identity string) *peer {
 	b.t.Helper()
 	p := b.dial()
-	if who != "" {
-		p.send(secretFrame(1, secretOf(who)))
+	if identity != "" {
+		p.send(secretFrame(1, secretOf(identity)))
 		p.next(wire.OpKnown, 1)
 	}
 	return p
@@ -87,21 +87,21 @@ clients:
     admin: true
 `
 
-// TestAccessMatrix tries every request of every identity on every kind of key. A new
-// request op fails it until somebody has decided who may send it.
+// TestAccessMatrix tries every request with every identity on every kind of key. It fails for a new
+// request op until that op's permissions are added here.
 func TestAccessMatrix(t *testing.T) {
 	const (
 		acquires = "acquire release keep"
 		all      = acquires + " query"
 	)
-	may := map[string]map[string]string{ // identity -> key -> what it may do
+	allowed := map[string]map[string]string{ // identity -> key -> what it may do
 		"":        {"billing/a": "", "billing": "", "shared/x": "", "other": ""},
 		"billing": {"billing/a": all, "billing": "", "shared/x": all, "other": ""},
 		"auditor": {"billing/a": "query", "billing": "query", "shared/x": "query", "other": "query"},
 		"idle":    {"billing/a": "", "billing": "", "shared/x": "", "other": ""},
 	}
 	ops := map[wire.Op]struct {
-		name string // of the right; empty: everybody may
+		name string // the permission required; empty if none
 		done wire.Op
 	}{
 		wire.OpAcquire: {"acquire", wire.OpAcquired},
@@ -114,20 +114,20 @@ func TestAccessMatrix(t *testing.T) {
 	for op := range 256 {
 		_, err := wire.AppendRequest(nil, &wire.Request{Op: wire.Op(op), Lease: 1, Version: 1, Text: []byte("k")})
 		if _, tested := ops[wire.Op(op)]; err == nil && !tested && !unkeyed[wire.Op(op)] {
-			t.Errorf("nobody has said who may send %q", rune(op))
+			t.Errorf("no permission is specified for op %q", rune(op))
 		}
 	}
 	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		owner := uint64(100)
-		for who, keys := range may {
+		for identity, keys := range allowed {
 			for key, rights := range keys {
 				for op, what := range ops {
-					p := b.dialAs(who)
+					p := b.dialAs(identity)
 					owner++
 					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, Token: 7, Text: []byte(key)})
 					if what.name != "" && !strings.Contains(" "+rights+" ", " "+what.name+" ") {
 						if r := p.next(wire.OpRefused, owner); r.Code != wire.CodeForbidden {
-							t.Errorf("%q, %c %s: code %d", who, op, key, r.Code)
+							t.Errorf("%q, %c %s: code %d", identity, op, key, r.Code)
 						}
 						continue
 					}
@@ -142,7 +142,7 @@ func TestAccessMatrix(t *testing.T) {
 		for _, e := range b.log.entries {
 			for _, op := range e.Ops {
 				if op.Key != "" && (op.Identity != "billing" || !strings.HasPrefix(op.Key, "billing/") && !strings.HasPrefix(op.Key, "shared/")) {
-					t.Errorf("something forbidden reached the log: %+v", op)
+					t.Errorf("a forbidden operation reached the log: %+v", op)
 				}
 			}
 		}
@@ -161,12 +161,12 @@ func TestGrantBelongsToItsIdentity(t *testing.T) {
 			thief.send(release(4, "k", token), keep(5, "k", token, 30))
 			for range 2 {
 				if r := <-thief.got; r.Op != wire.OpRefused || r.Code != wire.CodeForbidden {
-					t.Fatalf("a thief with the right token: %c %q", r.Op, r.Text)
+					t.Fatalf("another identity with the right token got %c %q, want Refused", r.Op, r.Text)
 				}
 			}
 		}
 		waiter.wantNoReply()
-		// Another session of the same identity may, as after a restart of the client.
+		// Another session of the same identity is allowed, as after a client restart.
 		again := b.dialAs("a")
 		again.send(keep(6, "k", token, 30))
 		again.next(wire.OpKept, 6)
@@ -177,13 +177,13 @@ func TestGrantBelongsToItsIdentity(t *testing.T) {
 			t.Errorf("%d refusals were counted, want 6", got)
 		}
 		if n := strings.Count(g.log.String(), "denied a client request"); n != 1 {
-			t.Errorf("%d lines about one session:\n%s", n, g.log.String())
+			t.Errorf("%d log lines for one session, want 1:\n%s", n, g.log.String())
 		}
 	})
 }
 
-// TestLostGrantOfAnIdentityIsGivenBack: the leader's own releases are in nobody's name.
-func TestLostGrantOfAnIdentityIsGivenBack(t *testing.T) {
+// The leader's own releases carry no identity, so they can release any identity's grant.
+func TestOrphanOfAnIdentityIsReleased(t *testing.T) {
 	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		p := b.dialAs("billing")
 		b.log.set(true, nil)
@@ -208,7 +208,7 @@ func TestSecrets(t *testing.T) {
 			"wrong":           {nil, "secret of nobody", wire.CodeBadSecret},
 			"shorter":         {nil, "secret of billin", wire.CodeBadSecret},
 			"its proof":       {nil, secure.ProofOf(secretOf("billing")).String(), wire.CodeBadSecret},
-			"behind requests": {[]wire.Request{{Op: wire.OpPing, Owner: 1}}, "secret of billing", wire.CodeLateHello},
+			"after a request": {[]wire.Request{{Op: wire.OpPing, Owner: 1}}, "secret of billing", wire.CodeLateHello},
 			"twice":           {[]wire.Request{secretFrame(1, secretOf("auditor"))}, "secret of billing", wire.CodeLateHello},
 		} {
 			p := b.dial()
@@ -222,7 +222,7 @@ func TestSecrets(t *testing.T) {
 			}
 			p.wantClosed()
 		}
-		// Behind the hello, in one write with what follows, as clients greet.
+		// Hello, secret and the first request in one write, as clients send them.
 		p := b.dial()
 		p.send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte("l")}, secretFrame(2, secretOf("billing")), acquire(3, "billing/a", 0, 5))
 		p.next(wire.OpHelloOK, 1)
@@ -233,13 +233,13 @@ func TestSecrets(t *testing.T) {
 		}
 	})
 	withRules(t, matrixRules, func(c *Config) { c.PlainSecrets = false }, func(b *harness, _ *rulesFile) {
-		p := b.dial() // from no address of this machine, and without TLS
+		p := b.dial() // neither local nor encrypted
 		p.send(secretFrame(2, secretOf("billing")))
 		if r := p.next(wire.OpRefused, 2); r.Code != wire.CodeBadSecret || !strings.Contains(string(r.Text), "unencrypted connection") {
-			t.Errorf("in the clear: %d %q", r.Code, r.Text)
+			t.Errorf("plaintext secret: got %d %q", r.Code, r.Text)
 		}
 	})
-	inBubble(t, nil, func(b *harness) { // a cluster that asks nobody
+	inBubble(t, nil, func(b *harness) { // a cluster without access rules
 		p := b.dial()
 		p.send(secretFrame(2, []byte("any")), acquire(3, "k", 0, 5))
 		p.next(wire.OpKnown, 2)
@@ -247,7 +247,7 @@ func TestSecrets(t *testing.T) {
 	})
 }
 
-func TestRulesChangeWhileSessionsLive(t *testing.T) {
+func TestRulesChangeAppliesToOpenSessions(t *testing.T) {
 	withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
 		kept, cut := b.dialAs("billing"), b.dialAs("auditor")
 		kept.send(acquire(2, "billing/a", 0, 60))
@@ -261,7 +261,7 @@ func TestRulesChangeWhileSessionsLive(t *testing.T) {
 			t.Errorf("code %d", r.Code)
 		}
 		kept.next(wire.OpKept, 4)
-		// Who waits for what he may not have any more gets it no more.
+		// A queued acquire is refused when its permission is revoked.
 		holder := b.dialAs("billing")
 		holder.send(acquire(6, "billing/q", 0, 60), acquire(7, "billing/q", 60, 60))
 		holder.next(wire.OpAcquired, 6)
@@ -277,12 +277,12 @@ func TestRulesChangeWhileSessionsLive(t *testing.T) {
 		kept.send(keep(5, "billing/a", token, 60))
 		kept.next(wire.OpKept, 5)
 		if g.keeper.Stale() != 1 || !strings.Contains(g.log.String(), "what was read before stays in use") {
-			t.Errorf("nobody was told of the bad file:\n%s", g.log.String())
+			t.Errorf("the invalid file was not reported:\n%s", g.log.String())
 		}
 	})
 }
 
-// TestRulesChangeWhileTheLogIsSlow: who may not have a key any more is not granted it by what was on its way.
+// An acquire whose permission is revoked while its grant is in flight is refused.
 func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 	for _, after := range []time.Duration{0, retryPause / 2, retryPause} {
 		withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
@@ -298,8 +298,7 @@ func TestRulesChangeWhileTheLogIsSlow(t *testing.T) {
 	}
 }
 
-// TestRulesChangeAsALeaseRunsOut: none of those who may not have the key any more is granted it, while the
-// others are sent away.
+// Removing one revoked waiter must not grant a just-expired key to the next revoked waiter.
 func TestRulesChangeAsALeaseRunsOut(t *testing.T) {
 	withRules(t, matrixRules, nil, func(b *harness, g *rulesFile) {
 		p := b.dialAs("billing")
@@ -307,10 +306,10 @@ func TestRulesChangeAsALeaseRunsOut(t *testing.T) {
 		p.next(wire.OpAcquired, 2)
 		b.srv.cfg.Access.OnChange(func() {
 			b.srv.do(func() {
-				for d := time.Duration(0); d < 2*time.Second; d += time.Millisecond { // a jump would not count
+				for d := time.Duration(0); d < 2*time.Second; d += time.Millisecond { // one jump would count as a process pause
 					b.srv.q.advanceClock(sameTime(b.srv.mono() + d))
 				}
-				// The lease is over, and its end not proposed yet.
+				// The lease has run out, but its expiry is not proposed yet.
 				b.srv.q.rejectForbiddenWaiters()
 			})
 		})

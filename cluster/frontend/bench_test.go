@@ -31,11 +31,11 @@ func (l *instantLog) Propose(data []byte, done func(fsm.Result, error)) {
 func (*instantLog) LeaderClientAddr() string { return "" }
 func (*instantLog) Resign(string)            {}
 
-// roundLocks is how many locks one session takes at once in a round, and then gives back.
+// roundLocks is the number of locks that one session acquires and then releases in a round.
 const roundLocks = 256
 
-// newRound returns the way of those requests through session, sequencer and lock table, without sockets
-// and disks. Rounds take turns with so many sets of keys.
+// newRound returns a function that runs one round through session, sequencer and lock table, without
+// sockets or disks. Successive rounds rotate through the given number of key sets.
 func newRound(b testing.TB, sets int) func() {
 	table := seeded.NewTable()
 	log := &instantLog{table: table, index: 1}
@@ -58,7 +58,7 @@ func newRound(b testing.TB, sets int) func() {
 	return rounds(b, conn, sets)
 }
 
-// rounds is the client's side of that. It allocates nothing for a request.
+// rounds is the client side of newRound. It allocates nothing per request.
 func rounds(b testing.TB, conn net.Conn, sets int) func() {
 	keys := make([][]byte, sets*roundLocks)
 	for i := range keys {
@@ -102,7 +102,7 @@ func rounds(b testing.TB, conn net.Conn, sets int) func() {
 	}
 }
 
-// BenchmarkSequencer does it with keys that come again at once, and with more than the sequencer remembers.
+// BenchmarkSequencer runs rounds with keys that fit in the key cache, and with keys that do not.
 func BenchmarkSequencer(b *testing.B) {
 	for _, sets := range []int{1, 64} {
 		b.Run(fmt.Sprint("keys=", sets*roundLocks), func(b *testing.B) {
@@ -116,10 +116,10 @@ func BenchmarkSequencer(b *testing.B) {
 	}
 }
 
-// TestAllocations: entries cost some, but a request for a key that was asked for lately costs none. One for each
-// acquire or each release would make more than one for each lock.
+// Entries allocate, but requests for cached keys do not. An allocation per acquire or per release would
+// bring the average above one per lock.
 func TestAllocations(t *testing.T) {
 	if n := testing.AllocsPerRun(20, newRound(t, 1)) / roundLocks; n > 0.8 {
-		t.Errorf("%.2f objects for each lock and unlock", n)
+		t.Errorf("%.2f allocations per lock and unlock, want at most 0.8", n)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestRulesForCertificates: the name in a certificate is who the client is, a secret goes before that, and
-// who is taken out of the rules is cut off.
+// The certificate's name is the client's identity, a secret overrides it, and an identity that is
+// removed from the rules is disconnected.
 func TestRulesForCertificates(t *testing.T) {
 	var caller func(name string) *tls.Config
-	withRules(t, matrixRules, func(c *Config) { // in the bubble, whose clock the certificates go by
+	withRules(t, matrixRules, func(c *Config) { // runs in the bubble, so certificates use its clock
 		ca, err := secure.NewCA("test", 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func TestRulesForCertificates(t *testing.T) {
 		p.next(wire.OpAcquired, 1)
 		p.send(acquire(2, "other", 0, 5))
 		p.next(wire.OpRefused, 2)
-		time.Sleep(time.Hour) // it is no stranger, who would have to go
+		time.Sleep(time.Hour) // the authentication deadline does not apply
 		p.send(wire.Request{Op: wire.OpPing, Owner: 3})
 		p.next(wire.OpPong, 3)
 
@@ -63,7 +63,7 @@ func TestRulesForCertificates(t *testing.T) {
 		both.send(acquire(2, "billing/a", 0, 5))
 		both.next(wire.OpRefused, 2)
 
-		late := dial("late") // the rules come to know it a little later
+		late := dial("late") // added to the rules after it connects
 		late.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		late.next(wire.OpPong, 1)
 		g.write(matrixRules + "  late: {acquire: ['*']}")

@@ -11,14 +11,13 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-func TestFrozenLeaderReadsRenewalsBeforeItExpires(t *testing.T) {
+func TestPausedLeaderReadsRenewalsBeforeExpiring(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 8))
 		token := p.next(wire.OpAcquired, 1).Token
 		p.send(acquire(2, "k", 200, 8))
-		// The process is frozen for a minute: its clock is not looked at, while
-		// time goes on and a renewal arrives.
+		// The process is paused for a minute, during which a renewal arrives.
 		b.pause(time.Minute)
 		p.send(keep(3, "k", token, 8))
 		p.next(wire.OpKept, 3)
@@ -26,14 +25,14 @@ func TestFrozenLeaderReadsRenewalsBeforeItExpires(t *testing.T) {
 	})
 }
 
-// pause keeps the sequencer from running for d.
+// pause blocks the sequencer for d.
 func (b *harness) pause(d time.Duration) {
 	done := make(chan struct{})
 	go b.srv.do(func() { time.Sleep(d); close(done) })
 	<-done
 }
 
-func TestTickKeepsTheClockYoungWhileGrantsExist(t *testing.T) {
+func TestTickAdvancesClusterClockWhileGrantsExist(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		time.Sleep(time.Minute)
 		if n := b.log.count(); n != 0 {
@@ -47,7 +46,7 @@ func TestTickKeepsTheClockYoungWhileGrantsExist(t *testing.T) {
 			time.Sleep(600 * time.Millisecond)
 			synctest.Wait()
 			if b.table.Clock() == before {
-				t.Fatal("the clock stood still")
+				t.Fatal("the cluster clock did not advance")
 			}
 		}
 		if n := b.log.count(); n > 30 {
@@ -56,7 +55,7 @@ func TestTickKeepsTheClockYoungWhileGrantsExist(t *testing.T) {
 	})
 }
 
-// TestNothingSpins: whatever state the server is in, its next look lies ahead.
+// In every state, the sequencer's next wake-up is in the future.
 func TestNothingSpins(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		sleeps := func(state string, atLeast time.Duration) {
@@ -84,23 +83,23 @@ func TestNothingSpins(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		sleeps("the log stalls and leases are over", clockInterval)
 		b.log.set(false, fsm.ErrNotExecuted)
-		sleeps("the log turns everything away", retryPause)
+		sleeps("the log rejects every entry", retryPause)
 		b.log.set(false, nil)
 		b.pause(time.Minute)
-		sleeps("after a stall", time.Millisecond)
+		sleeps("after a pause", time.Millisecond)
 		b.srv.Follow()
 		sleeps("follower", time.Hour)
 	})
 }
 
-func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
+func TestLeaderClockSkipsProcessPauses(t *testing.T) {
 	var c leaderClock
 	c.start(100*time.Second, sameTime(5*time.Second))
 	for _, step := range []struct{ mono, want time.Duration }{
 		{5500 * time.Millisecond, 100500 * time.Millisecond},
-		{5400 * time.Millisecond, 100500 * time.Millisecond}, // backwards: no
+		{5400 * time.Millisecond, 100500 * time.Millisecond}, // never moves backwards
 		{6500 * time.Millisecond, 101500 * time.Millisecond},
-		{60 * time.Second, 101500 * time.Millisecond}, // a stall
+		{60 * time.Second, 101500 * time.Millisecond}, // a process pause
 		{60200 * time.Millisecond, 101500 * time.Millisecond},
 		{60300 * time.Millisecond, 101550 * time.Millisecond},
 	} {
@@ -109,22 +108,22 @@ func TestClockIsNeverFastAndStandsStillAfterAStall(t *testing.T) {
 		}
 	}
 	if at := c.at(c.cluster + time.Second); at != c.last.mono+time.Second {
-		t.Errorf("a second from %s is %s", c.last.mono, at)
+		t.Errorf("one second after %s is reached at %s", c.last.mono, at)
 	}
 }
 
-// sameTime is a moment of clocks that agree.
+// sameTime returns a timestamp on which both clocks agree.
 func sameTime(t time.Duration) timestamp { return timestamp{t, t} }
 
-// TestClockIsNotSpedUp: a time service may have monotonic time run faster to make up for an offset. No
-// time may come out longer than it was, however seldom the clock is looked at and whatever came before.
-func TestClockIsNotSpedUp(t *testing.T) {
+// A time service may speed up the monotonic clock to correct an offset. The leader's clock must never
+// overstate an interval, however rarely it is read and whatever preceded it.
+func TestLeaderClockIgnoresFastClock(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var c leaderClock
 		at, speed := sameTime(time.Hour), 1.083
 		c.start(0, at)
-		least := -at.raw // that the clock has been ahead of true time
+		minAhead := -at.raw // the clock's smallest lead over true time so far
 		for range 200 {
 			step := time.Duration(rnd.Int64N(int64(time.Millisecond) << rnd.IntN(12)))
 			at = timestamp{at.mono + time.Duration(speed*float64(step)), at.raw + step}
@@ -137,15 +136,16 @@ func TestClockIsNotSpedUp(t *testing.T) {
 				c.skip(at)
 			}
 			ahead := c.advance(at) - at.raw
-			if least = min(least, ahead); ahead-least > maxSkew {
-				t.Fatalf("seed %d: a lease would end %s early", seed, ahead-least)
+			if minAhead = min(minAhead, ahead); ahead-minAhead > maxSkew {
+				t.Fatalf("seed %d: a lease would end %s early", seed, ahead-minAhead)
 			}
 		}
 	}
 }
 
-// TestClockIsNotSlowedDown: neither by two clocks that are not read at once, nor because nobody had a lease for a month.
-func TestClockIsNotSlowedDown(t *testing.T) {
+// The leader's clock does not fall behind from skew between the two readings, or after a month without
+// leases.
+func TestLeaderClockDoesNotFallBehind(t *testing.T) {
 	var c leaderClock
 	c.start(0, timestamp{})
 	const month, steps, step = 30 * 24 * time.Hour, 10_000, 2 * time.Millisecond
@@ -160,7 +160,7 @@ func TestClockIsNotSlowedDown(t *testing.T) {
 	}
 }
 
-func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
+func TestClocksAreRereadAfterPreemption(t *testing.T) {
 	const pause = 20 * time.Millisecond
 	for _, c := range []struct {
 		pauses, reads int
@@ -182,15 +182,15 @@ func TestClocksAreReadAgainWhenSomethingComesBetween(t *testing.T) {
 	}
 }
 
-// TestMomentsAreCheapAndExact: however often it is asked for, by a clock that is too fast.
-func TestMomentsAreCheapAndExact(t *testing.T) {
+// Frequent timestamps make few system calls and stay accurate when the monotonic clock is fast.
+func TestTimestampsAreCheapAndAccurate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, reads := &clocks{start: time.Now()}, 0
-		truth := func() time.Duration { return time.Hour + c.mono()*12/13 }
-		c.raw = func() time.Duration { reads++; return truth() }
+		trueTime := func() time.Duration { return time.Hour + c.mono()*12/13 }
+		c.raw = func() time.Duration { reads++; return trueTime() }
 		for range 10_000 {
-			if off := c.now().raw - truth(); off.Abs() > maxSkew/2 {
-				t.Fatalf("at %s the steady time is off by %s", c.mono(), off)
+			if off := c.now().raw - trueTime(); off.Abs() > maxSkew/2 {
+				t.Fatalf("at %s the raw time is off by %s", c.mono(), off)
 			}
 			time.Sleep(100 * time.Microsecond)
 		}

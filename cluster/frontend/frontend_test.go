@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-func TestGrantReleaseHandOver(t *testing.T) {
+func TestReleaseHandsOffToFirstWaiter(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 10))
@@ -31,7 +31,7 @@ func TestGrantReleaseHandOver(t *testing.T) {
 			t.Errorf("waited %d ms, want 100", w)
 		}
 		if n := b.log.count() - before; n != 1 {
-			t.Errorf("hand-over took %d entries, want 1", n)
+			t.Errorf("handoff took %d entries, want 1", n)
 		}
 		if ops := b.log.last().Ops; len(ops) != 2 || ops[0].Kind != fsm.KindRelease || ops[1].Kind != fsm.KindGrant {
 			t.Errorf("entry %+v", ops)
@@ -173,7 +173,7 @@ func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
 	})
 }
 
-func TestGrantThatNeverReachedTheSocketIsGivenBack(t *testing.T) {
+func TestGrantThatNeverReachedTheSocketIsReleased(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, q := b.dialNoRead(), b.dial()
 		b.log.set(true, nil)
@@ -185,12 +185,12 @@ func TestGrantThatNeverReachedTheSocketIsGivenBack(t *testing.T) {
 		q.send(acquire(2, "k", 0, 10))
 		q.next(wire.OpAcquired, 2)
 		if n := b.srv.Stats().Orphans; n != 1 {
-			t.Errorf("%d orphans given back, want 1", n)
+			t.Errorf("%d orphans released, want 1", n)
 		}
 	})
 }
 
-func TestGrantStuckBehindAClientThatDoesNotReadIsGivenBack(t *testing.T) {
+func TestGrantStuckBehindBlockedWriteIsReleased(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, q := b.dialNoRead(), b.dial()
 		p.send(wire.Request{Op: wire.OpPing, Owner: 1}) // its pong blocks the writer
@@ -202,14 +202,14 @@ func TestGrantStuckBehindAClientThatDoesNotReadIsGivenBack(t *testing.T) {
 	})
 }
 
-func TestGrantWhoseWriteFailedIsGivenBack(t *testing.T) {
+func TestGrantWhoseWriteFailedIsReleased(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, q := b.dialNoRead(), b.dial()
 		p.send(acquire(1, "a", 0, 200), acquire(2, "b", 0, 200)) // both in the one write that blocks
 		_, _ = p.conn.Read(make([]byte, 30))                     // the first frame and a part of the second
 		time.Sleep(b.srv.cfg.WriteTimeout + time.Millisecond)
 		q.send(acquire(4, "b", 0, 10), acquire(5, "a", 0, 10))
-		q.next(wire.OpTimeout, 4) // its frame was begun: only the lease ends it
+		q.next(wire.OpTimeout, 4) // its frame was partly sent, so it is left to expire
 		q.next(wire.OpTimeout, 5)
 	})
 	inBubble(t, nil, func(b *harness) {

@@ -18,8 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// memLog is a log of one node in memory: entries are applied to the table in
-// the order proposed. A test can hold them back, and decide their fate.
+// memLog is a single-node in-memory Log that applies entries in the order proposed. A test can hold
+// entries back and choose their outcome.
 type memLog struct {
 	table *fsm.Table
 
@@ -28,8 +28,8 @@ type memLog struct {
 	entries []fsm.Entry // every entry proposed, decoded
 	held    []func()
 	hold    bool
-	delay   time.Duration // how long an entry is under way
-	fail    error         // what the next proposals end with, instead of being applied
+	delay   time.Duration // commit latency
+	fail    error         // if set, proposals fail with it and are not applied
 	hint    string
 	resigns []string
 }
@@ -79,7 +79,8 @@ func (l *memLog) Resign(why string) {
 	l.resigns = append(l.resigns, why)
 }
 
-// set changes the log's behaviour; letting go applies what was held.
+// set sets whether entries are held back and the error they fail with. Clearing hold completes the
+// entries held so far.
 func (l *memLog) set(hold bool, fail error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,8 +127,8 @@ func (l *memLog) last() fsm.Entry {
 	return l.entries[len(l.entries)-1]
 }
 
-// harness is a server over a memLog inside a synctest bubble: its time is
-// virtual, and synctest.Wait means that everything has settled.
+// harness is a server on a memLog inside a synctest bubble. Time is virtual, and synctest.Wait returns
+// once all work is done.
 type harness struct {
 	t     *testing.T
 	srv   *Server
@@ -135,7 +136,7 @@ type harness struct {
 	table *fsm.Table
 }
 
-// inBubble runs f with a leading server of the given bounds.
+// inBubble runs f with a server that is the leader. change, if not nil, adjusts its configuration.
 func inBubble(t *testing.T, change func(*Config), f func(b *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -199,7 +200,7 @@ func (b *harness) dial() *peer {
 	return p
 }
 
-// dialNoRead opens a session that nobody reads.
+// dialNoRead opens a session whose replies are not read.
 func (b *harness) dialNoRead() *peer {
 	client, server := net.Pipe()
 	b.srv.admit(server)
@@ -250,18 +251,18 @@ func (p *peer) next(op wire.Op, owner uint64) wire.Reply {
 	return reply
 }
 
-// wantNoReply checks that nothing has been answered.
+// wantNoReply checks that no reply has arrived.
 func (p *peer) wantNoReply() {
 	p.t.Helper()
 	synctest.Wait()
 	select {
 	case r, ok := <-p.got:
-		p.t.Fatalf("got %c for %d (open %v), want silence", r.Op, r.Owner, ok)
+		p.t.Fatalf("got %c for %d (open %v), want no reply", r.Op, r.Owner, ok)
 	default:
 	}
 }
 
-// wantClosed waits for the session to be closed by the server without a reply.
+// wantClosed waits for the server to close the session without a further reply.
 func (p *peer) wantClosed() {
 	p.t.Helper()
 	if r, ok := <-p.got; ok {

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-func TestLossOfLeadershipMovesTheQueueAndClosesTheUnknown(t *testing.T) {
+func TestLossOfLeadershipRedirectsWaitersAndClosesIndeterminate(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
-		holder, queued, flying, idle := b.dial(), b.dial(), b.dial(), b.dial()
+		holder, queued, inflight, idle := b.dial(), b.dial(), b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
 		queued.send(acquire(2, "k", 60, 10))
 		b.log.set(true, errLeadershipLost)
-		flying.send(acquire(3, "other", 0, 10))
+		inflight.send(acquire(3, "other", 0, 10))
 		b.log.mu.Lock()
 		b.log.hint = "n2:7420"
 		b.log.mu.Unlock()
@@ -24,9 +24,9 @@ func TestLossOfLeadershipMovesTheQueueAndClosesTheUnknown(t *testing.T) {
 		if m := queued.next(wire.OpMoved, 2); string(m.Text) != "n2:7420" {
 			t.Errorf("moved to %q", m.Text)
 		}
-		flying.wantNoReply()
+		inflight.wantNoReply()
 		b.log.set(false, nil)
-		flying.wantClosed()
+		inflight.wantClosed()
 		idle.send(acquire(4, "k", 60, 10))
 		idle.next(wire.OpMoved, 4)
 		idle.wantClosed()
@@ -56,7 +56,7 @@ func TestQueuedAcquiresWaitBrieflyForTheNextLeadersAddress(t *testing.T) {
 	})
 }
 
-func TestUnknownFateResigns(t *testing.T) {
+func TestUnknownOutcomeResigns(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, q := b.dial(), b.dial()
 		q.send(acquire(9, "held", 0, 100), acquire(10, "held", 60, 10))
@@ -83,8 +83,8 @@ func TestNotExecutedIsMoved(t *testing.T) {
 	})
 }
 
-// TestCancelWhileTheLogRefuses: who gives up an acquire that is being granted does not get back into the queue.
-func TestCancelWhileTheLogRefuses(t *testing.T) {
+// An acquire that is cancelled while its grant is in flight is not requeued when the entry is rejected.
+func TestCancelWhileTheLogRejectsEntries(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, other := b.dial(), b.dial()
 		b.log.set(false, fsm.ErrNotExecuted)
@@ -98,9 +98,9 @@ func TestCancelWhileTheLogRefuses(t *testing.T) {
 	})
 }
 
-// TestTurnedAwayByTheLeaderThatStays: the answer concerns one request; what else the session has asked
-// goes on waiting.
-func TestTurnedAwayByTheLeaderThatStays(t *testing.T) {
+// If the leader stays, Moved affects only the rejected request. The session's other acquires stay
+// queued.
+func TestRejectedEntryKeepsSessionOpen(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
@@ -116,9 +116,9 @@ func TestTurnedAwayByTheLeaderThatStays(t *testing.T) {
 	})
 }
 
-// TestUnknownFateTellsWhoOnlyWaited: a session ends with a request of unknown fate, but what was
-// never proposed is known, and said first.
-func TestUnknownFateTellsWhoOnlyWaited(t *testing.T) {
+// A request with an unknown outcome closes its session, but acquires that were never proposed are
+// answered first.
+func TestUnknownOutcomeAnswersQueuedAcquiresFirst(t *testing.T) {
 	for name, noticed := range map[string]bool{"before the node knows": false, "after the node has stepped down": true} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(b *harness) {
@@ -134,7 +134,7 @@ func TestUnknownFateTellsWhoOnlyWaited(t *testing.T) {
 				b.log.set(false, nil)
 				told := map[uint64]bool{(<-p.got).Owner: true, (<-p.got).Owner: true}
 				if !told[2] || !told[3] {
-					t.Errorf("told %v, want the two that waited", told)
+					t.Errorf("answered %v, want the two queued acquires", told)
 				}
 				p.wantClosed()
 			})
@@ -164,9 +164,9 @@ func TestStaleEpochIsMovedAndEndsTheTerm(t *testing.T) {
 	})
 }
 
-// TestLeadsAnewBeforeTheMovedHaveLeft: a session that was told Moved is about to be closed. What it
-// asks for meanwhile is not queued, to be dropped without a word.
-func TestLeadsAnewBeforeTheMovedHaveLeft(t *testing.T) {
+// A session that was answered Moved is about to close. Even if the node leads again, its new acquires
+// are answered Moved, because queued ones would be dropped without a reply.
+func TestRedirectedSessionStaysMovedInNewTerm(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
@@ -182,8 +182,8 @@ func TestLeadsAnewBeforeTheMovedHaveLeft(t *testing.T) {
 	})
 }
 
-// TestEndOvertakesAnAcquire: nobody waits in a queue whose session has ended.
-func TestEndOvertakesAnAcquire(t *testing.T) {
+// An acquire that reaches the sequencer after its session has closed is not queued.
+func TestAcquireAfterSessionClose(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
@@ -200,13 +200,13 @@ func TestEndOvertakesAnAcquire(t *testing.T) {
 			b.srv.handleInbound(&inbound{sess: dead, reqs: []request{{op: wire.OpAcquire, owner: 2, key: []byte("k"), wait: 200, lease: 10, readAt: b.srv.now()}}})
 		})
 		if n := b.srv.Waiters([]string{"k"})[0]; n != 0 {
-			t.Errorf("%d wait", n)
+			t.Errorf("%d waiters, want 0", n)
 		}
 	})
 }
 
-// TestOwnReleaseIsTurnedAway: a grant that nobody knows of is given back all the same.
-func TestOwnReleaseIsTurnedAway(t *testing.T) {
+// The release of an orphan is retried, with backoff, if the log rejects it.
+func TestRejectedOrphanReleaseIsRetried(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 200))
@@ -223,9 +223,8 @@ func TestOwnReleaseIsTurnedAway(t *testing.T) {
 	})
 }
 
-// TestQueueOutlastsARefusal: while the log takes nothing, the queue of a key that has become free
-// stays as it is.
-func TestQueueOutlastsARefusal(t *testing.T) {
+// While the log rejects every entry, the queue of a free key stays intact.
+func TestQueueSurvivesRejectedEntries(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		const waiting = 100
 		p := b.dial()
@@ -246,7 +245,7 @@ func TestQueueOutlastsARefusal(t *testing.T) {
 			moved++
 		}
 		if moved > 0 {
-			t.Errorf("%d of %d were sent away", moved, waiting)
+			t.Errorf("%d of %d waiters were answered without a grant", moved, waiting)
 		}
 	})
 }

@@ -7,59 +7,59 @@ import (
 
 const us = time.Microsecond
 
-func TestEntryWaitsForThoseWhoReturn(t *testing.T) {
-	var r linger
-	if r.until() != 0 {
-		t.Error("something is waited for before anybody was answered")
+func TestLingerWaitsForReturningClients(t *testing.T) {
+	var l linger
+	if l.until() != 0 {
+		t.Error("lingers before any client was answered")
 	}
-	// The first time nothing is known of them.
-	r.entryResolved(1000*us, 0, 8)
-	if r.until() > 1000*us {
-		t.Errorf("it is waited until %v for clients that have never returned", r.until())
+	// There is no return time to go by yet.
+	l.entryResolved(1000*us, 0, 8)
+	if l.until() > 1000*us {
+		t.Errorf("lingers until %v for clients that have never returned", l.until())
 	}
 	for i := range 7 {
-		r.opArrived(time.Duration(1100+10*i) * us)
+		l.opArrived(time.Duration(1100+10*i) * us)
 	}
-	r.entryResolved(3000*us, 2000*us, 8)
+	l.entryResolved(3000*us, 2000*us, 8)
 	for i := range 7 {
-		if got := r.until(); got != 3320*us { // twice the 160 us of before
-			t.Fatalf("with %d of 8 back it is waited until %v", i, got)
+		if got := l.until(); got != 3320*us { // twice the previous return time of 160 us
+			t.Fatalf("with %d of 8 clients back, lingers until %v", i, got)
 		}
-		r.opArrived(3200 * us)
+		l.opArrived(3200 * us)
 	}
-	if got := r.until(); got != 0 {
-		t.Errorf("all but one are back, and it is waited until %v", got)
+	if got := l.until(); got != 0 {
+		t.Errorf("with all but one client back, lingers until %v", got)
 	}
 }
 
-func TestEntryDoesNotWaitInVain(t *testing.T) {
-	fast := func() (r linger) {
-		r.entryResolved(1000*us, 0, 1)
-		r.opArrived(1100 * us)
-		return r
+func TestLingerOnlyWhenWorthwhile(t *testing.T) {
+	fast := func() (l linger) {
+		l.entryResolved(1000*us, 0, 1)
+		l.opArrived(1100 * us)
+		return l
 	}
 	for name, c := range map[string]struct {
-		did  func(*linger)
-		want time.Duration
+		setup func(*linger)
+		want  time.Duration
 	}{
-		"those who did not return the last time": {func(r *linger) {
-			r.entryResolved(2000*us, 1000*us, 1)
-			r.entryResolved(3000*us, 2000*us, 1)
+		"clients did not return last time": {func(l *linger) {
+			l.entryResolved(2000*us, 1000*us, 1)
+			l.entryResolved(3000*us, 2000*us, 1)
 		}, 0},
-		"an entry that takes no longer than they do": {func(r *linger) { r.entryResolved(2000*us, 1901*us, largeBatch-1) }, 0},
-		"a crowd that takes as long as two":          {func(r *linger) { r.entryResolved(2000*us, 1950*us, largeBatch) }, 2200 * us},
-		"a crowd that takes longer":                  {func(r *linger) { r.entryResolved(2000*us, 1951*us, largeBatch) }, 0},
-		"a crowd that did not return": {func(r *linger) {
-			r.entryResolved(2000*us, 1500*us, largeBatch)
-			r.entryResolved(2500*us, 2000*us, largeBatch)
+		"commit is faster than the return":       {func(l *linger) { l.entryResolved(2000*us, 1901*us, largeBatch-1) }, 0},
+		"large batch returns within two commits": {func(l *linger) { l.entryResolved(2000*us, 1950*us, largeBatch) }, 2200 * us},
+		"large batch takes over two commits":     {func(l *linger) { l.entryResolved(2000*us, 1951*us, largeBatch) }, 0},
+		"large batch did not return": {func(l *linger) {
+			l.entryResolved(2000*us, 1500*us, largeBatch)
+			l.entryResolved(2500*us, 2000*us, largeBatch)
 		}, 0},
-		"nobody":                             {func(r *linger) { r.entryResolved(2000*us, 1000*us, 0) }, 0},
-		"who took long, once a disk is slow": {func(r *linger) { r.returnTime = time.Second; r.entryResolved(9*time.Second, 0, 1) }, 0},
-		"who returns":                        {func(r *linger) { r.entryResolved(2000*us, 1000*us, 1) }, 2200 * us},
+		"no clients answered":          {func(l *linger) { l.entryResolved(2000*us, 1000*us, 0) }, 0},
+		"slow clients and a slow disk": {func(l *linger) { l.returnTime = time.Second; l.entryResolved(9*time.Second, 0, 1) }, 0},
+		"client returns promptly":      {func(l *linger) { l.entryResolved(2000*us, 1000*us, 1) }, 2200 * us},
 	} {
-		r := fast()
-		if c.did(&r); r.until() != c.want {
-			t.Errorf("%s: it is waited until %v, not %v", name, r.until(), c.want)
+		l := fast()
+		if c.setup(&l); l.until() != c.want {
+			t.Errorf("%s: lingers until %v, want %v", name, l.until(), c.want)
 		}
 	}
 }

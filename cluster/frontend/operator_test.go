@@ -36,7 +36,7 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 		if next.Token <= held.Token || b.log.count() != before+1 {
 			t.Fatalf("the next grant: %+v, after %d entries", next, b.log.count()-before)
 		}
-		// The first holder learns it with its next word.
+		// The former holder finds out with its next request.
 		p.send(keep(3, "k", held.Token, 100))
 		p.next(wire.OpNotHeld, 3)
 		if _, err := b.srv.Break(ctx, "k", held.Token); !errors.Is(err, ErrNotHeld) {
@@ -45,7 +45,7 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 	})
 }
 
-func TestBreakSaysWhatIsNotKnown(t *testing.T) {
+func TestBreakReportsUnknownOutcome(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
@@ -54,21 +54,21 @@ func TestBreakSaysWhatIsNotKnown(t *testing.T) {
 		defer cancel()
 		b.log.set(true, nil)
 		if _, err := b.srv.Break(ctx, "k", held.Token); !errors.Is(err, fsm.ErrUnknown) {
-			t.Fatalf("an entry that does not end: %v", err)
+			t.Fatalf("entry never resolved: %v", err)
 		}
 		b.log.set(false, nil)
 		synctest.Wait()
 		b.log.set(false, fmt.Errorf("%w: lost", fsm.ErrUnknown))
 		if _, err := b.srv.Break(context.Background(), "k", held.Token); !errors.Is(err, fsm.ErrUnknown) {
-			t.Fatalf("an entry of unknown fate: %v", err)
+			t.Fatalf("entry with an unknown outcome: %v", err)
 		}
 		if _, err := b.srv.Break(context.Background(), "k", held.Token); !errors.Is(err, ErrNotLeading) {
-			t.Fatalf("not the leader any more: %v", err)
+			t.Fatalf("no longer the leader: %v", err)
 		}
 	})
 }
 
-func TestViewShowsQueuesAndLapsedLeases(t *testing.T) {
+func TestViewShowsQueuesAndExpiredLeases(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		for i := range 5 {

@@ -39,14 +39,14 @@ func TestNothingIsEarlyOnABusyServer(t *testing.T) {
 	})
 }
 
-func TestHandOverIsNeverCutByTheSizeOfAnEntry(t *testing.T) {
+func TestHandoffIsNeverSplitAcrossEntries(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2, 1 }, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
 		p.send(acquire(2, "k", 60, 10))
 		b.log.set(true, nil)
-		p.send(keep(3, "k", token, 100)) // fills what is in flight
+		p.send(keep(3, "k", token, 100)) // reaches MaxEntriesInflight
 		p.send(keep(4, "k", token, 100), release(5, "k", token))
 		b.log.set(false, nil)
 		for range 4 {
@@ -58,8 +58,8 @@ func TestHandOverIsNeverCutByTheSizeOfAnEntry(t *testing.T) {
 	})
 }
 
-// TestPlaceInTheQueueOutlivesAWrongPrediction: the release that would have made
-// the key free was turned away, the grant built on it was not.
+// The log rejects the release that would have freed the key, but not the grant built on it. The acquire
+// keeps its place in the queue.
 func TestPlaceInTheQueueOutlivesAWrongPrediction(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
@@ -81,8 +81,8 @@ func TestPlaceInTheQueueOutlivesAWrongPrediction(t *testing.T) {
 	})
 }
 
-// A cancel that comes while an acquire is being granted may have meant that one only if it names it.
-func TestCancelOfAnotherKeepsThePlace(t *testing.T) {
+// A cancel that arrives while an acquire is being granted affects it only if the owner matches.
+func TestCancelOfAnotherOwnerKeepsQueuePosition(t *testing.T) {
 	for cancelled, op := range map[uint64]wire.Op{9: wire.OpAcquired, 2: wire.OpMoved} {
 		inBubble(t, nil, func(b *harness) {
 			b.log.set(false, fsm.ErrNotExecuted)
@@ -107,7 +107,7 @@ func TestEndedSessionIsGrantedNothing(t *testing.T) {
 		gone.wantNoReply()
 		time.Sleep(time.Second - retryPause/2)
 		b.log.set(false, fsm.ErrNotExecuted)
-		holder.send(acquire(4, "other", 0, 60)) // turned away: until the log is tried again no lease is ended
+		holder.send(acquire(4, "other", 0, 60)) // rejected: expiries are deferred during the backoff
 		time.Sleep(retryPause * 3 / 4)
 		_ = gone.conn.Close()
 		synctest.Wait()
@@ -130,7 +130,7 @@ func TestWaitedEndsWithTheStampAndIsRoundedDown(t *testing.T) {
 		b.log.set(true, nil)
 		other := b.dial()
 		other.send(release(3, "k", token))
-		time.Sleep(300 * time.Millisecond) // the lease runs while the entry is under way
+		time.Sleep(300 * time.Millisecond) // the lease already runs while the entry is in flight
 		synctest.Wait()
 		b.log.set(false, nil)
 		if r := p.next(wire.OpAcquired, 2); r.WaitedMS != 100 {
@@ -139,25 +139,25 @@ func TestWaitedEndsWithTheStampAndIsRoundedDown(t *testing.T) {
 	})
 }
 
-// TestWaitedIsNotSpedUp: a time service has monotonic time run a twelfth too fast while an acquire waits,
-// also while the process stands still. What came before, with nobody there, is nobody's.
-func TestWaitedIsNotSpedUp(t *testing.T) {
-	for _, frozen := range []bool{false, true} {
-		t.Run(fmt.Sprintf("frozen=%v", frozen), func(t *testing.T) { waitedIsNotSpedUp(t, frozen) })
+// The reported wait is not overstated when the monotonic clock runs a twelfth too fast, even across a
+// process pause. Drift from the idle time before the acquire does not count.
+func TestWaitedIgnoresFastClock(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		t.Run(fmt.Sprintf("paused=%v", paused), func(t *testing.T) { testWaitedIgnoresFastClock(t, paused) })
 	}
 }
 
-func waitedIsNotSpedUp(t *testing.T, frozen bool) {
+func testWaitedIgnoresFastClock(t *testing.T, paused bool) {
 	var begin time.Time
-	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(truth) }, func(b *harness) {
+	trueTime := func() time.Duration { return time.Since(begin) * 12 / 13 }
+	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(trueTime) }, func(b *harness) {
 		time.Sleep(24 * time.Hour)
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 200))
 		token := p.next(wire.OpAcquired, 1).Token
-		sent := truth()
+		sent := trueTime()
 		p.send(acquire(2, "k", 200, 10))
-		if frozen {
+		if paused {
 			b.pause(65 * time.Second)
 			time.Sleep(65 * time.Second)
 		} else {
@@ -165,34 +165,34 @@ func waitedIsNotSpedUp(t *testing.T, frozen bool) {
 		}
 		p.send(release(3, "k", token))
 		p.next(wire.OpReleased, 3)
-		waited, was := time.Duration(p.next(wire.OpAcquired, 2).WaitedMS)*time.Millisecond, truth()-sent
-		if waited > was || waited < was-time.Second {
-			t.Errorf("said to have waited %v, which were %v", waited, was)
+		waited, actual := time.Duration(p.next(wire.OpAcquired, 2).WaitedMS)*time.Millisecond, trueTime()-sent
+		if waited > actual || waited < actual-time.Second {
+			t.Errorf("reported wait is %v, actual wait was %v", waited, actual)
 		}
 	})
 }
 
-// TestLeaseIsNotSpedUp: nor is a lease, where the process stands still too briefly for a stall.
-func TestLeaseIsNotSpedUp(t *testing.T) {
+// A fast monotonic clock does not shorten a lease, even across pauses below pauseThreshold.
+func TestLeaseIgnoresFastClock(t *testing.T) {
 	var begin time.Time
-	truth := func() time.Duration { return time.Since(begin) * 12 / 13 }
-	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(truth) }, func(b *harness) {
+	trueTime := func() time.Duration { return time.Since(begin) * 12 / 13 }
+	inBubble(t, func(c *Config) { begin = time.Now(); c.rawClock = infallible(trueTime) }, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
 		p.next(wire.OpAcquired, 1)
-		for truth() < 19*time.Second {
+		for trueTime() < 19*time.Second {
 			time.Sleep(90 * time.Millisecond)
 			b.pause(950 * time.Millisecond)
 		}
 		p.next(wire.OpAcquired, 2)
-		if took := truth(); took < 20*time.Second-time.Millisecond || took > 20*time.Second+100*time.Millisecond {
+		if took := trueTime(); took < 20*time.Second-time.Millisecond || took > 20*time.Second+100*time.Millisecond {
 			t.Errorf("a lease of 20 s ended after %v", took)
 		}
 	})
 }
 
-// TestLongKeysMakeNoLongEntries: the log is bounded in entries, so each has to be.
-func TestLongKeysMakeNoLongEntries(t *testing.T) {
+// The log is limited by entry count, so the size of each entry must be limited too.
+func TestEntrySizeIsLimited(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
 		const n = 3000

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// flood opens a session that sends n requests, with owners from 0 on, as fast as they are read.
+// flood opens a session that sends n requests, with owners starting at 0, as fast as the server reads
+// them.
 func (b *harness) flood(n int, request func(owner uint64) wire.Request) *peer {
 	b.t.Helper()
 	var buf []byte
@@ -21,18 +22,19 @@ func (b *harness) flood(n int, request func(owner uint64) wire.Request) *peer {
 		}
 	}
 	p := b.dial()
-	go func() { _, _ = p.conn.Write(buf) }() // what is not written is missed among the answers
+	go func() { _, _ = p.conn.Write(buf) }() // a failed write shows up as missing replies
 	synctest.Wait()
 	return p
 }
 
-func bogusRelease(owner uint64) wire.Request { return release(owner, "nobody's", 7) }
+func bogusRelease(owner uint64) wire.Request { return release(owner, "unheld", 7) }
 
-// Whatever others ask of the log, and however much of it, a renewal waits for their shares only. They lose nothing by that.
-func TestFloodDelaysOthersByItsShare(t *testing.T) {
+// However much other sessions send, a renewal waits only for their quotas, and all of their requests are
+// still answered.
+func TestFloodDelaysOthersOnlyByItsQuota(t *testing.T) {
 	const sessions, each, commit = 4, 4000, 100 * time.Millisecond
 	keys := 0
-	for answer, request := range map[wire.Op]func(uint64) wire.Request{
+	for reply, request := range map[wire.Op]func(uint64) wire.Request{
 		wire.OpNotHeld:  bogusRelease,
 		wire.OpKept:     nil, // of the holder's own grant
 		wire.OpAcquired: func(owner uint64) wire.Request { keys++; return acquire(owner, fmt.Sprint(keys), 0, 60) },
@@ -55,12 +57,12 @@ func TestFloodDelaysOthersByItsShare(t *testing.T) {
 			begin := time.Now()
 			holder.send(keep(2, "held", token, 1))
 			holder.next(wire.OpKept, 2)
-			if took := time.Since(begin); took > 4*commit { // the entry in flight, the next, and two for the shares
-				b.t.Errorf("behind a flood of %c a renewal took %d commits", answer, took/commit)
+			if took := time.Since(begin); took > 4*commit { // the entry in flight, the next one, and two for the quotas
+				b.t.Errorf("behind a flood of %c a renewal took %d commits", reply, took/commit)
 			}
 			for _, p := range greedy {
 				for owner := range uint64(each) {
-					p.next(answer, owner)
+					p.next(reply, owner)
 				}
 			}
 		})
@@ -76,13 +78,13 @@ func TestLoneSessionFillsEntries(t *testing.T) {
 			b.log.step()
 			synctest.Wait()
 			if n := len(b.log.last().Ops); n != full {
-				b.t.Fatalf("an entry of %d operations while there are more to be read", n)
+				b.t.Fatalf("entry has only %d operations while more are waiting to be read", n)
 			}
 		}
 	})
 }
 
-// What needs no log entry does not wait for one, however long the backlog of others is.
+// A request that needs no log entry is not delayed by other sessions' backlog.
 func TestQueriesPassABacklog(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
@@ -94,7 +96,7 @@ func TestQueriesPassABacklog(t *testing.T) {
 	})
 }
 
-func TestSessionBeyondItsShareHearsOfLostLeadership(t *testing.T) {
+func TestSessionOverQuotaIsAnsweredMoved(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
 		p := b.flood(4000, bogusRelease)
@@ -105,7 +107,7 @@ func TestSessionBeyondItsShareHearsOfLostLeadership(t *testing.T) {
 	})
 }
 
-func TestSessionBeyondItsShareCanBeEnded(t *testing.T) {
+func TestSessionOverQuotaCanBeAborted(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		b.log.set(true, nil)
 		b.flood(4000, bogusRelease)

@@ -30,7 +30,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
-// history is one run and what it has seen.
+// history is one run and its observations.
 type history struct {
 	*harness
 	rnd    *rand.Rand
@@ -50,7 +50,7 @@ type tracked struct {
 
 func randomHistory(t *testing.T, seed uint64) {
 	inBubble(t, func(c *Config) { c.MaxWaitersPerKey, c.MaxBatchOps = 8, 5 }, func(b *harness) {
-		b.srv.do(func() { b.srv.q.keyCache.ring = b.srv.q.keyCache.ring[:1+seed%2] }) // or no state would ever go
+		b.srv.do(func() { b.srv.q.keyCache.ring = b.srv.q.keyCache.ring[:1+seed%2] }) // a tiny cache, so that states are evicted
 		h := &history{harness: b, rnd: rand.New(rand.NewPCG(seed, 3)), seed: seed, tokens: map[string]uint64{}}
 		for range 200 {
 			h.step()
@@ -65,7 +65,7 @@ func randomHistory(t *testing.T, seed uint64) {
 			b.srv.Follow()
 			b.takeOver()
 		}
-		// Every wait and every lease ends within 255 s: then nothing may be open.
+		// Every wait and every lease ends within 255 s, so all requests must be answered by now.
 		time.Sleep(520 * time.Second)
 		synctest.Wait()
 		h.collect()
@@ -176,30 +176,29 @@ func (h *history) reply(p *tracked, r wire.Reply) {
 	}
 }
 
-// held says whether the table has a grant of the key whose lease goes on.
+// held reports whether the table has an unexpired grant for the key.
 func (q *sequencer) held(key string) bool {
 	g, ok := q.table.Lookup(key)
 	return ok && g.Deadline > q.clock.cluster
 }
 
-// checkNoFreeKeyHasWaiters: with nothing of the key in flight, a key that somebody
-// waits for is held, unless expiries are put off: until an entry in flight has
-// settled, or because the log has just turned something away.
+// checkNoFreeKeyHasWaiters checks that a key with waiters and no operation in flight is held, unless
+// expiries are deferred by an entry in flight or by the backoff after a rejected entry.
 func (h *history) checkNoFreeKeyHasWaiters() {
 	h.srv.do(func() {
 		q := h.srv.q
-		putOff := q.inflight > 0 || q.mono < q.retryAt
+		deferred := q.inflight > 0 || q.mono < q.retryAt
 		for _, k := range q.keys {
-			if k.inflight == 0 && k.n > 0 && !q.held(k.key) && !putOff {
-				h.t.Errorf("seed %d: %s is free and %d wait for it", h.seed, k.key, k.n)
+			if k.inflight == 0 && k.n > 0 && !q.held(k.key) && !deferred {
+				h.t.Errorf("seed %d: %s is free but has %d waiters", h.seed, k.key, k.n)
 			}
 			if k.inflight < 0 || k.idle() && !k.cached {
-				h.t.Errorf("seed %d: %s has a state without a reason: %+v", h.seed, k.key, k)
+				h.t.Errorf("seed %d: %s has a leaked or inconsistent state: %+v", h.seed, k.key, k)
 			}
 		}
 		q.flush()
 		if wake, ok := q.nextWake(); ok && wake <= q.mono {
-			h.t.Errorf("seed %d: it would spin: wakes at %s, now %s", h.seed, wake, q.mono)
+			h.t.Errorf("seed %d: the sequencer would spin: next wake at %s, now %s", h.seed, wake, q.mono)
 		}
 		if q.inflight < 0 || q.grants < 0 {
 			h.t.Errorf("seed %d: %d entries and %d grants in flight", h.seed, q.inflight, q.grants)

@@ -12,8 +12,8 @@ func infallible(clock func() time.Duration) func() (time.Duration, error) {
 	return func() (time.Duration, error) { return clock(), nil }
 }
 
-// A lease ends on time, whenever the steady clock starts to fail and even if it recovers.
-func TestLeaseExpiresWhenSteadyClockFails(t *testing.T) {
+// A lease expires on time whenever the raw clock starts to fail, and even if it recovers.
+func TestLeaseExpiresWhenRawClockFails(t *testing.T) {
 	for name, denied := range map[string]struct{ from, to time.Duration }{
 		"from the start":   {0, time.Hour},
 		"during the lease": {5 * time.Second, time.Hour},
@@ -21,14 +21,14 @@ func TestLeaseExpiresWhenSteadyClockFails(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var begin time.Time
-			steady := func() (time.Duration, error) {
+			raw := func() (time.Duration, error) {
 				now := time.Since(begin)
 				if denied.from <= now && now < denied.to {
 					return 0, os.ErrPermission
 				}
 				return 1000*time.Hour + now, nil
 			}
-			inBubble(t, func(c *Config) { begin, c.rawClock = time.Now(), steady }, func(b *harness) {
+			inBubble(t, func(c *Config) { begin, c.rawClock = time.Now(), raw }, func(b *harness) {
 				p := b.dial()
 				p.send(acquire(1, "k", 0, 20), acquire(2, "k", 200, 10))
 				p.next(wire.OpAcquired, 1)

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestKeepNeverTakesTimeAway: whoever gets no answer to a keep goes on believing in the lease
-// that it had, so a shorter one may not end before that.
-func TestKeepNeverTakesTimeAway(t *testing.T) {
+// A client that gets no reply to a keep still relies on its old deadline, so a shorter keep must not
+// move that deadline earlier.
+func TestKeepNeverShortensLease(t *testing.T) {
 	const first, longer, short = 100, 200, 1
 	cases := map[string]struct {
 		keeps  []uint8
-		hold   bool // the keeps are under way together
+		hold   bool // the keeps are in flight together
 		lasted time.Duration
 	}{
 		"shorter":                               {keeps: []uint8{short}, lasted: first * time.Second},
@@ -42,15 +42,15 @@ func TestKeepNeverTakesTimeAway(t *testing.T) {
 				}
 				waiter.next(wire.OpAcquired, 2)
 				if d := time.Since(start); d < c.lasted || d > c.lasted+time.Second {
-					t.Errorf("the next one was granted the key after %v, want %v", d, c.lasted)
+					t.Errorf("the waiter was granted the key after %v, want %v", d, c.lasted)
 				}
 			})
 		})
 	}
 }
 
-// TestShorterLeaseCountsInTheEnd: once the old lease would be over, the new length holds.
-func TestShorterLeaseCountsInTheEnd(t *testing.T) {
+// A shorter lease takes effect once the old deadline has passed.
+func TestShorterLeaseAppliesAfterOldDeadline(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, waiter := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 20))
@@ -69,8 +69,8 @@ func TestShorterLeaseCountsInTheEnd(t *testing.T) {
 	})
 }
 
-// Keeps that come too late, one before the answer to the other, do not keep the next holder waiting.
-func TestLateKeepsDoNotPutOffTheExpiry(t *testing.T) {
+// A pipelined stream of keeps for an expired lease does not delay the next holder.
+func TestLateKeepsDoNotDelayExpiry(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, waiter := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 1))
@@ -81,19 +81,20 @@ func TestLateKeepsDoNotPutOffTheExpiry(t *testing.T) {
 		b.log.delay = 5 * time.Millisecond
 		b.log.mu.Unlock()
 		time.Sleep(time.Until(start.Add(time.Second - time.Millisecond)))
-		p.send(keep(5, "other", 77, 1)) // under way as the lease ends
+		p.send(keep(5, "other", 77, 1)) // in flight when the lease expires
 		for owner := uint64(10); time.Since(start) < 10*time.Second; owner++ {
 			p.send(keep(owner, "k", token, 1))
 			time.Sleep(2 * time.Millisecond)
 		}
 		if r := waiter.next(wire.OpAcquired, 2); r.WaitedMS > 1250 {
-			t.Errorf("granted after %d ms, and the lease was over after 1 s", r.WaitedMS)
+			t.Errorf("granted after %d ms, but the lease expired after 1 s", r.WaitedMS)
 		}
 	})
 }
 
-// TestKeepsInAnyOrder: one key, and a log that turns entries away, so that the sequencer is often wrong about who holds it.
-// Whatever it believed of a keep, the table protects each grant for as long as its client was told.
+// TestKeepsInAnyOrder uses one key and a log that rejects entries, so that the sequencer often
+// mispredicts the holder. The table must still hold each grant until the deadline that its client was
+// told.
 func TestKeepsInAnyOrder(t *testing.T) {
 	for seed := uint64(1); seed <= 150 && !t.Failed(); seed++ {
 		bounds := func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 2+int(seed%2)*8, max(1, int(seed%5)-1) }
@@ -111,16 +112,16 @@ func TestKeepsInAnyOrder(t *testing.T) {
 	}
 }
 
-// renewer is the client of that test, and decides what its log does.
+// renewer is the client in TestKeepsInAnyOrder. It also controls the log.
 type renewer struct {
 	*harness
 	p         *peer
 	rnd       *rand.Rand
-	leaseEnds []time.Time          // by owner, from 1: the end of the lease, should the request succeed
-	tokens    []uint64             // by owner: the token in it
-	ends      map[uint64]time.Time // by token: what the client believes
-	token     uint64               // the latest that it was granted
-	lease     uint8                // of the latest long keep; it grows, so that each moves the end
+	leaseEnds []time.Time          // by owner, from 1: the lease deadline if the request succeeds
+	tokens    []uint64             // by owner: the request's token
+	ends      map[uint64]time.Time // by token: the client-side lease deadline
+	token     uint64               // the latest token granted
+	lease     uint8                // lease of the latest long keep; it grows so that each extends the deadline
 }
 
 func (k *renewer) send(r wire.Request) {
@@ -129,7 +130,8 @@ func (k *renewer) send(r wire.Request) {
 	k.p.send(r)
 }
 
-// causeMisprediction has a release turned away that an acquire counts on: while that is in flight, the holder's keeps seem to be of nobody.
+// causeMisprediction makes the log reject a release on which an acquire depends. While that acquire is
+// in flight, the holder's keeps appear stale.
 func (k *renewer) causeMisprediction() {
 	k.log.set(true, fsm.ErrNotExecuted)
 	k.send(release(0, "k", k.token))
@@ -144,7 +146,7 @@ func (k *renewer) step() {
 	busy := len(k.log.held) > 0
 	k.log.mu.Unlock()
 	switch dice := k.rnd.IntN(20); {
-	case !busy && dice < 15 && k.srv.cfg.MaxEntriesInflight == 1: // with more, the leader would give up
+	case !busy && dice < 15 && k.srv.cfg.MaxEntriesInflight == 1: // with more, the leader would step down
 		k.causeMisprediction()
 	case dice < 3:
 		k.lease = min(k.lease, 240) + 10
@@ -162,7 +164,7 @@ func (k *renewer) step() {
 	}
 }
 
-// earlyBy takes the replies, and says how long before the client's end of its lease the table's is.
+// earlyBy reads the replies and returns how far the table's deadline precedes the client's.
 func (k *renewer) earlyBy() (by time.Duration) {
 	for len(k.p.got) > 0 {
 		r := <-k.p.got
@@ -182,8 +184,8 @@ func (k *renewer) earlyBy() (by time.Duration) {
 	return by
 }
 
-// A keep that names a token before it is granted finds nothing, though the grant comes first in the log: what it did to
-// the lease could not be known when the next keep is proposed.
+// A keep that is proposed before its token is granted does not match, even though the grant precedes it
+// in the log. Otherwise its effect on the lease would be unknown when the next keep is proposed.
 func TestKeepOfAGuessedToken(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxEntriesInflight = 2 }, func(b *harness) {
 		p := b.dial()
@@ -193,7 +195,7 @@ func TestKeepOfAGuessedToken(t *testing.T) {
 		p.send(keep(2, "k", guess, 200))
 		b.log.step()
 		if token := p.next(wire.OpAcquired, 1).Token; token != guess {
-			t.Fatalf("token %d, and %d was guessed", token, guess)
+			t.Fatalf("got token %d, want the guessed %d", token, guess)
 		}
 		b.log.step()
 		p.next(wire.OpNotHeld, 2)

@@ -13,29 +13,29 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// setDelay makes every entry take d from proposal to outcome.
+// setDelay sets the commit latency of every entry.
 func (l *memLog) setDelay(d time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.delay = d
 }
 
-func TestWrongTokensDoNotHoldUpAnExpiry(t *testing.T) {
+func TestStaleTokensDoNotDelayExpiry(t *testing.T) {
 	for name, req := range map[string]func(uint64) wire.Request{
 		"keep":    func(owner uint64) wire.Request { return keep(owner, "k", 5, 9) },
 		"release": func(owner uint64) wire.Request { return release(owner, "k", 5) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(b *harness) {
-				p, rude := b.dial(), b.dial()
+				p, other := b.dial(), b.dial()
 				p.send(acquire(1, "k", 0, 2))
 				p.next(wire.OpAcquired, 1)
 				p.send(acquire(2, "k", 60, 9))
 				b.log.setDelay(10 * time.Millisecond)
 				start := time.Now()
-				// Something of the key is on its way through the log at all times.
+				// Keep an operation on the key in flight at all times.
 				for owner := uint64(1); time.Since(start) < 4*time.Second; owner++ {
-					rude.send(req(owner))
+					other.send(req(owner))
 					time.Sleep(3 * time.Millisecond)
 				}
 				b.log.setDelay(0)
@@ -49,26 +49,26 @@ func TestWrongTokensDoNotHoldUpAnExpiry(t *testing.T) {
 
 func TestGuessedTokenFreesTheKeyForTheQueue(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
-		p, rude := b.dial(), b.dial()
+		p, other := b.dial(), b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 200, 100))
-		rude.send(release(9, "k", 1001)) // the token that the grant on its way will have
+		other.send(release(9, "k", 1001)) // the token that the in-flight grant will get
 		b.log.step()
 		synctest.Wait()
 		b.log.set(false, nil)
 		p.next(wire.OpAcquired, 1)
 		p.next(wire.OpAcquired, 2)
-		rude.next(wire.OpReleased, 9)
+		other.next(wire.OpReleased, 9)
 	})
 }
 
-func TestNoTokenOfAClientMovesTheQueue(t *testing.T) {
+func TestPlaceholderTokensDoNotAdvanceTheQueue(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
-		p, rude := b.dial(), b.dial()
+		p, other := b.dial(), b.dial()
 		b.log.set(true, nil)
 		p.send(acquire(1, "k", 9, 100), acquire(2, "k", 9, 100), acquire(3, "k", 9, 100))
 		for owner, token := range []uint64{0, granting, granting, 0} {
-			rude.send(release(uint64(owner), "k", token), keep(uint64(owner)+10, "k", token, 5))
+			other.send(release(uint64(owner), "k", token), keep(uint64(owner)+10, "k", token, 5))
 		}
 		b.log.set(false, nil)
 		p.next(wire.OpAcquired, 1)
@@ -79,7 +79,7 @@ func TestNoTokenOfAClientMovesTheQueue(t *testing.T) {
 	})
 }
 
-func TestLeasesEndUnderOverload(t *testing.T) {
+func TestLeasesExpireUnderOverload(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxBatchOps, c.MaxEntriesInflight = 4, 1 }, func(b *harness) {
 		p, busy := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 2), acquire(2, "k", 60, 9))
@@ -125,7 +125,7 @@ func TestSameOwnerManyTimes(t *testing.T) {
 	})
 }
 
-func TestClientThatReadsSlowerThanItAsksKeepsItsSession(t *testing.T) {
+func TestSlowReaderKeepsItsSession(t *testing.T) {
 	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 6400, 100 }, func(b *harness) {
 		const total = 20_000
 		p := b.dialNoRead()
@@ -150,7 +150,7 @@ func TestClientThatReadsSlowerThanItAsksKeepsItsSession(t *testing.T) {
 	})
 }
 
-func TestRefusalsWaitForTheirReaderToo(t *testing.T) {
+func TestBackpressureAppliesToRefusals(t *testing.T) {
 	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 50 }, func(b *harness) {
 		const total = 5_000
 		p := b.dialNoRead()
@@ -193,8 +193,7 @@ func TestLossOfLeadershipAnswersAFullSession(t *testing.T) {
 	})
 }
 
-// stuckConn is like TLS to a client that does not read: closing it wants to say
-// goodbye first.
+// stuckConn is like a TLS connection to a client that does not read: Close blocks sending close_notify.
 type stuckConn struct{ net.Conn }
 
 func (c stuckConn) Close() error {
@@ -203,14 +202,14 @@ func (c stuckConn) Close() error {
 }
 func (c stuckConn) NetConn() net.Conn { return c.Conn }
 
-func TestClosingASessionHoldsUpNobody(t *testing.T) {
+func TestClosingASessionDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(c *Config) { c.WriteTimeout = time.Second }, func(b *harness) {
 		good := b.dial()
 		client, server := net.Pipe()
 		defer client.Close()
 		b.srv.admit(stuckConn{server})
 		p := &peer{t: t, conn: client, srv: server}
-		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 2, 100)) // nobody reads
+		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 2, 100)) // the replies are never read
 		b.log.set(true, errLeadershipLost)
 		p.send(acquire(3, "other", 0, 100))
 		time.Sleep(999 * time.Millisecond) // the write is about to fail
@@ -220,7 +219,7 @@ func TestClosingASessionHoldsUpNobody(t *testing.T) {
 		good.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		<-good.got
 		if d := time.Since(start); d > 100*time.Millisecond {
-			t.Errorf("everybody waited %s for one session's end", d)
+			t.Errorf("closing one session blocked the others for %s", d)
 		}
 	})
 }
@@ -237,7 +236,7 @@ func TestShortGraceStillAnswersTheQueue(t *testing.T) {
 	})
 }
 
-func TestShutdownTwiceAndTooLate(t *testing.T) {
+func TestConcurrentShutdownWithCanceledContext(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dialNoRead()
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 60, 10)) // the writer is stuck
@@ -258,7 +257,7 @@ func TestShutdownTwiceAndTooLate(t *testing.T) {
 	})
 }
 
-func TestFrozenLeaderKeepsShortLeasesToo(t *testing.T) {
+func TestPausedLeaderKeepsNearlyExpiredLease(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 2))
@@ -272,7 +271,7 @@ func TestFrozenLeaderKeepsShortLeasesToo(t *testing.T) {
 	})
 }
 
-func TestSlowLogIsNotTakenForAFrozenProcess(t *testing.T) {
+func TestSlowLogIsNotAProcessPause(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 5))
@@ -287,8 +286,8 @@ func TestSlowLogIsNotTakenForAFrozenProcess(t *testing.T) {
 	})
 }
 
-// TestIdleSessionKeepsLittle: sessions may idle for ever, so what they were busy with has to go.
-func TestIdleSessionKeepsLittle(t *testing.T) {
+// Sessions can stay idle indefinitely, so they must free the memory they used while busy.
+func TestIdleSessionFreesMemory(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		const many = 500
@@ -310,26 +309,26 @@ func TestIdleSessionKeepsLittle(t *testing.T) {
 			for _, o := range []output{s.out.pending, s.out.spare} {
 				for _, m := range o.marks[:cap(o.marks)] {
 					if m.key != "" {
-						t.Fatalf("it still has the key %q", m.key)
+						t.Fatalf("idle session retains the key %q", m.key)
 					}
 				}
 			}
 			if s.waiters != nil {
-				t.Error("it still has the map of what was queued")
+				t.Error("idle session retains its waiters map")
 			}
 		}
 	})
 }
 
-// TestFullOfWorkStillQueues: an acquire that has to wait adds nothing to the work that waits for the log.
-func TestFullOfWorkStillQueues(t *testing.T) {
+// An acquire for a held key adds no pending operation, so it is queued even when MaxQueue is reached.
+func TestAcquireQueuesAtMaxQueue(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxQueue, c.MaxBatchOps = 4, 4 }, func(b *harness) {
 		p, busy := b.dial(), b.dial()
 		p.send(acquire(1, "k", 0, 100))
 		token := p.next(wire.OpAcquired, 1).Token
 		b.log.set(true, nil)
-		for i := range uint64(6) { // the first is on its way, and with 8 more nothing would be read
-			busy.send(keep(i+1, "nobody's", 1, 1))
+		for i := range uint64(6) { // the first is in flight; 8 pending would stop all reading
+			busy.send(keep(i+1, "unheld", 1, 1))
 		}
 		p.send(acquire(2, "free", 0, 10), acquire(3, "k", 60, 10))
 		p.next(wire.OpBusy, 2)
@@ -344,12 +343,11 @@ func TestFullOfWorkStillQueues(t *testing.T) {
 	})
 }
 
-// Clients that ask and do not read: those that leave the most unread have to go when it is too much in all, and
-// nobody else.
-func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
-	const most = 100 << 10
+// When unread replies exceed the total budget, only the sessions with the largest backlog are closed.
+func TestReplyBudgetShedsSlowReaders(t *testing.T) {
+	const limit = 100 << 10
 	inBubble(t, nil, func(b *harness) {
-		b.srv.replyBudget.limit = most
+		b.srv.replyBudget.limit = limit
 		good := b.dial()
 		greedy := make([]*peer, 8)
 		for i := range greedy {
@@ -358,11 +356,11 @@ func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
 				bad := []byte("A\x00\x00........k\n")
 				bad[3] = byte(owner)
 				if _, err := greedy[i].conn.Write(bad); err != nil {
-					break // it had to go
+					break // the server closed the session
 				}
 			}
 			synctest.Wait()
-			if left := b.srv.replyBudget.bytes.Load(); left > most {
+			if left := b.srv.replyBudget.bytes.Load(); left > limit {
 				t.Errorf("%d bytes are unread", left)
 			}
 		}
@@ -373,7 +371,7 @@ func TestAllClientsTogetherLeaveLittleUnread(t *testing.T) {
 		}
 		synctest.Wait()
 		if left := b.srv.replyBudget.bytes.Load(); left != 0 {
-			t.Errorf("%d bytes count as unread with nobody there", left)
+			t.Errorf("%d bytes still count as unread after the sessions closed", left)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// raw sends bytes as they are.
+// raw sends b unencoded.
 func (p *peer) raw(b string) {
 	p.t.Helper()
 	if _, err := p.conn.Write([]byte(b)); err != nil {
@@ -18,7 +18,7 @@ func (p *peer) raw(b string) {
 	synctest.Wait()
 }
 
-func TestBadContentIsRefusedAndTheSessionGoesOn(t *testing.T) {
+func TestBadContentIsRefusedAndTheSessionStaysOpen(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		owner := "\x00\x00\x00\x00\x00\x00\x00\x07"
@@ -79,7 +79,7 @@ func TestTruncatedFrameExecutesNothing(t *testing.T) {
 	})
 }
 
-func TestSilentAndDribblingSessionsAreReaped(t *testing.T) {
+func TestSilentAndTricklingSessionsTimeOut(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		silent, dribbler, idle := b.dial(), b.dial(), b.dial()
 		idle.send(wire.Request{Op: wire.OpPing, Owner: 1})
@@ -102,12 +102,12 @@ func TestSilentAndDribblingSessionsAreReaped(t *testing.T) {
 			t.Errorf("silent session reaped after %s", d)
 		}
 		time.Sleep(time.Hour)
-		idle.send(wire.Request{Op: wire.OpPing, Owner: 2}) // idle is no offence
+		idle.send(wire.Request{Op: wire.OpPing, Owner: 2}) // idle sessions do not time out
 		idle.next(wire.OpPong, 2)
 	})
 }
 
-func TestSteadyStreamIsNotTakenForADribble(t *testing.T) {
+func TestSteadyStreamDoesNotHitFrameTimeout(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
 		frame := "P\x00\x00\x00\x00\x00\x00\x00\x01\n"
@@ -120,7 +120,7 @@ func TestSteadyStreamIsNotTakenForADribble(t *testing.T) {
 	})
 }
 
-func TestSessionAtItsBoundIsNotReadOn(t *testing.T) {
+func TestReadingStopsAtInflightLimit(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxInflightPerSession = 2 }, func(b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
@@ -171,7 +171,7 @@ func TestLabelOfTheHelloIsKeptWithTheGrant(t *testing.T) {
 	})
 }
 
-func TestSessionsBeyondTheBoundAreClosed(t *testing.T) {
+func TestSessionsOverTheLimitAreClosed(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxSessions = 1 }, func(b *harness) {
 		first, second := b.dial(), b.dial()
 		second.wantClosed()

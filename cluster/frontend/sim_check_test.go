@@ -16,10 +16,10 @@ type simChecker struct {
 	requests  []simRequest // by owner, from 1
 	committed []simCommit
 	grants    map[uint64]*simGrant // by token
-	holder    map[string]*simGrant // by the log
+	holder    map[string]*simGrant // by key, according to the committed log
 	lastToken uint64
-	answered  int                           // the latest entry of which a client has an answer
-	queues    [simNodes]map[string][]uint64 // acquires in the order they were taken, this term
+	answered  int                           // the latest entry for which a client has received a reply
+	queues    [simNodes]map[string][]uint64 // this term's acquires per key, in arrival order
 	ledAt     time.Duration                 // when a leader last began to serve
 }
 
@@ -30,9 +30,9 @@ type simRequest struct {
 	wait, lease uint8
 	sess        *simSession
 	sent, read  time.Duration // true time
-	taken       time.Duration // by the sequencer: later while that is full
-	waitEnd     time.Duration // true time at which its node's clock says so
-	after       int           // an entry that was answered before this was sent
+	taken       time.Duration // when the sequencer took it; delayed while the sequencer is full
+	waitEnd     time.Duration // true time at which the wait ends by its node's clock
+	after       int           // simChecker.answered when it was sent
 	index       int           // the entry that granted it
 	early       bool          // its token was not granted when it was sent
 	proposed    bool
@@ -43,19 +43,19 @@ type simRequest struct {
 type simGrant struct {
 	key            string
 	token, owner   uint64
-	identity       string        // the identity that it belongs to
-	index          int           // of the entry
+	identity       string        // the owning identity
+	index          int           // the entry that granted it
 	stampedAt      time.Duration // true time of its stamp
 	renewed        time.Duration // true time of the stamp of the latest renewal, or of the grant
-	end            time.Duration // true time at which its lease is over
+	end            time.Duration // true time at which its lease ends
 	kept           int           // the latest entry that renewed it
 	released       int
-	notHeld        int           // the latest entry that said so of it
-	forbidden      int           // the latest entry that kept somebody else from it
-	expiredAt      time.Duration // true time of the stamp that ended it by its lease
-	clientDeadline time.Duration // until when its client may act on it
-	delivered      bool          // its client knows of it
-	claimed        bool          // somebody's release of it may have taken effect
+	notHeld        int           // the latest entry that answered Not held for it
+	forbidden      int           // the latest entry that denied it to another identity
+	expiredAt      time.Duration // true time of the stamp that expired it
+	clientDeadline time.Duration // the client-side lease deadline
+	delivered      bool          // its client received Acquired
+	claimed        bool          // a client's release of it may have taken effect
 }
 
 type simCommit struct {
@@ -78,14 +78,14 @@ func (c *simChecker) mix(parts ...uint64) {
 	}
 }
 
-// onSend is told of a request that is being sent, and gives it its owner.
+// onSend records a request that is being sent and returns its owner number.
 func (c *simChecker) onSend(r simRequest) uint64 {
 	r.sent, r.after, r.early = c.w.now, c.answered, r.token > c.lastToken
 	c.requests = append(c.requests, r)
 	return uint64(len(c.requests))
 }
 
-// findGrant returns the grant that a key and a token stand for, if there is one so far.
+// findGrant returns the grant with this key and token, or nil if none has been committed.
 func (c *simChecker) findGrant(key string, token uint64) *simGrant {
 	if g := c.grants[token]; g != nil && g.key == key {
 		return g
@@ -93,13 +93,13 @@ func (c *simChecker) findGrant(key string, token uint64) *simGrant {
 	return nil
 }
 
-// onLead is told of a new term of a front end.
+// onLead is called when a front end begins a term.
 func (c *simChecker) onLead(n *simNode) {
 	c.queues[n.id] = map[string][]uint64{}
 	c.ledAt = c.w.now
 }
 
-// onInput is told of requests right before the sequencer decides them.
+// onInput is called just before the sequencer handles the requests.
 func (c *simChecker) onInput(n *simNode, in *inbound) {
 	for _, r := range in.reqs {
 		req := &c.requests[r.owner-1]
@@ -115,8 +115,8 @@ func (c *simChecker) onInput(n *simNode, in *inbound) {
 	}
 }
 
-// applied is told of every entry that any node has applied. The first to apply it
-// proves it committed; the others must come to the same result.
+// applied is called for every entry that any node applies. The first application proves that the entry
+// is committed; all others must produce the same result.
 func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result) {
 	if res.Err != nil {
 		c.fail("n%d cannot apply entry %d: %v", n.id, index, res.Err)
@@ -128,7 +128,7 @@ func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result)
 	if index <= len(c.committed) {
 		first := &c.committed[index-1]
 		if first.data != data || first.res.Clock != res.Clock || first.res.Stale != res.Stale || !slices.Equal(first.res.Outcomes, res.Outcomes) {
-			c.fail("n%d comes to another result at entry %d: %+v, not %+v", n.id, index, res, first.res)
+			c.fail("n%d diverges at entry %d: got %+v, want %+v", n.id, index, res, first.res)
 		}
 		return
 	}
@@ -142,11 +142,11 @@ func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result)
 	}
 }
 
-// outcome checks one operation that took effect, in the order of the log.
+// outcome checks one applied operation. It is called in log order.
 func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm.Outcome) {
 	c.mix(uint64(op.Kind), uint64(o.Code), o.Token)
 	g := c.holder[op.Key]
-	this := g != nil && (g.token == op.Token || op.Kind == fsm.KindGrant)
+	matches := g != nil && (g.token == op.Token || op.Kind == fsm.KindGrant)
 	if op.Kind >= fsm.KindGrant {
 		c.w.logf("entry %d: %s token %d owner %d: outcome %+v", index, op.Key, op.Token, op.Owner, *o)
 	}
@@ -171,10 +171,10 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 		c.holder[op.Key], c.grants[o.Token] = g, g
 	case fsm.Held:
 		if g == nil || g.token != o.Token {
-			c.fail("entry %d: %s is said to be held by token %d, but is by %+v", index, op.Key, o.Token, g)
+			c.fail("entry %d: %s reported held by token %d, but the holder is %+v", index, op.Key, o.Token, g)
 		}
 	case fsm.Released, fsm.Kept:
-		if !this {
+		if !matches {
 			c.fail("entry %d: %+v took effect on %+v", index, *op, g)
 		}
 		if o.Code == fsm.Kept {
@@ -190,43 +190,43 @@ func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm
 		g.released = index
 		delete(c.holder, op.Key)
 	case fsm.NotHeld:
-		if named := c.findGrant(op.Key, op.Token); named != nil {
-			named.notHeld = index
+		if found := c.findGrant(op.Key, op.Token); found != nil {
+			found.notHeld = index
 		}
-		if this && sealed < g.end {
-			c.fail("entry %d: token %d is said to be over %v early", index, op.Token, g.end-sealed)
+		if matches && sealed < g.end {
+			c.fail("entry %d: token %d reported expired %v early", index, op.Token, g.end-sealed)
 		}
 	case fsm.Forbidden:
-		if !this {
+		if !matches {
 			c.fail("entry %d: %+v is forbidden for %+v", index, *op, g)
 		}
 		g.forbidden = index
 	case fsm.Expired:
 		c.w.seen.Expiries++
-		if !this {
-			c.fail("entry %d: token %d expired, but %+v holds", index, op.Token, g)
+		if !matches {
+			c.fail("entry %d: token %d expired, but the holder is %+v", index, op.Token, g)
 		}
 		c.endByLease(g, index, sealed)
 	}
 }
 
-// endByLease: never early, not by true time and not by the clock of its client; and
-// in calm not late.
+// endByLease checks that a lease does not expire early, by true time or by its client's deadline, and
+// does not expire late in the quiet period.
 func (c *simChecker) endByLease(g *simGrant, index int, sealed time.Duration) {
 	delete(c.holder, g.key)
 	g.expiredAt = sealed
 	if sealed < g.end {
-		c.fail("entry %d takes token %d back %v early", index, g.token, g.end-sealed)
+		c.fail("entry %d expires token %d %v early", index, g.token, g.end-sealed)
 	}
 	if sealed < g.clientDeadline {
-		c.fail("entry %d takes token %d back, but its client believes in it for another %v", index, g.token, g.clientDeadline-sealed)
+		c.fail("entry %d expires token %d %v before its client's deadline", index, g.token, g.clientDeadline-sealed)
 	}
 	if late := c.w.now - g.end; late > 250*time.Millisecond && g.renewed > max(c.w.quietAt+5*time.Second, c.ledAt) {
-		c.fail("token %d is taken back %v late in calm", g.token, late)
+		c.fail("token %d expired %v late without faults", g.token, late)
 	}
 }
 
-// afterRun looks at what a run of a node's sequencer has answered and proposed.
+// afterRun checks the replies, proposals and state left by one run of a node's sequencer.
 func (c *simChecker) afterRun(n *simNode) {
 	for _, s := range slices.Clone(n.open) {
 		c.collectReplies(n, s)
@@ -238,26 +238,26 @@ func (c *simChecker) afterRun(n *simNode) {
 	q := n.q
 	for _, k := range q.keys {
 		if g, _ := q.table.Lookup(k.key); k.applied.known && q.inflight == 0 && !q.superseded && (k.applied.token != g.Token || k.applied.deadline != g.Deadline) {
-			c.fail("%s: remembered as %+v, the table has %+v", k.key, k.applied, g)
+			c.fail("%s: cached as %+v, but the table has %+v", k.key, k.applied, g)
 		}
 		if k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.inflight == 0 && q.mono >= q.retryAt {
-			c.fail("n%d: %s is free and %d wait for it", n.id, k.key, k.n)
+			c.fail("n%d: %s is free but has %d waiters", n.id, k.key, k.n)
 		}
 		if k.inflight < 0 || k.idle() && !k.cached || q.inflight < 0 || q.grants < 0 {
-			c.fail("n%d: it has lost count: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.inflight, q.grants)
+			c.fail("n%d: inconsistent counts: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.inflight, q.grants)
 		}
 	}
 }
 
-// collectReplies takes the replies that a session's outbox has got, and sees to it that
-// they are written and that the session ends where it has to.
+// collectReplies checks the new replies in a session's outbox, schedules their write, and closes the
+// session if the server would.
 func (c *simChecker) collectReplies(n *simNode, s *simSession) {
 	s.fresh = s.out.pending.buf[s.decoded:]
 	s.decoded = len(s.out.pending.buf)
 	for len(s.fresh) > 0 || s.decoder.Buffered() {
 		var r wire.Reply
 		if err := s.decoder.Read(&r); err != nil {
-			c.fail("n%d writes what is no reply: %v", n.id, err)
+			c.fail("n%d wrote an undecodable reply: %v", n.id, err)
 		}
 		r.Text = slices.Clone(r.Text)
 		c.checkReply(n, &r)
@@ -277,7 +277,7 @@ func (c *simChecker) collectReplies(n *simNode, s *simSession) {
 		c.w.seen.Unknown++
 		for i := range c.requests {
 			if r := &c.requests[i]; r.sess == s && r.op == wire.OpAcquire && r.read != 0 && r.reply == 0 && !r.proposed && !n.q.leading {
-				c.fail("acquire %d only waited, and its session ends without a word on it", i+1)
+				c.fail("acquire %d was never proposed, but its session closed without answering it", i+1)
 			}
 		}
 		n.after(c.w.shortDelay(), func() { s.write(); s.end() })
@@ -288,7 +288,7 @@ func (c *simChecker) collectReplies(n *simNode, s *simSession) {
 	}
 }
 
-// proposed: a key's acquires are granted in the order in which they came.
+// proposed checks that a key's acquires are granted in arrival order.
 func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
 	freed := ""
 	for i := range e.Ops {
@@ -301,19 +301,19 @@ func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
 				c.w.seen.Handoffs++
 			}
 			c.requests[op.Owner-1].proposed = true
-			line := c.queues[n.id][op.Key]
-			for len(line) > 0 && line[0] != op.Owner && c.finished(line[0]) {
-				line = line[1:]
+			queue := c.queues[n.id][op.Key]
+			for len(queue) > 0 && queue[0] != op.Owner && c.finished(queue[0]) {
+				queue = queue[1:]
 			}
-			if len(line) == 0 || line[0] != op.Owner {
-				c.fail("n%d proposes acquire %d of %s, but before it came %v", n.id, op.Owner, op.Key, line)
+			if len(queue) == 0 || queue[0] != op.Owner {
+				c.fail("n%d proposed acquire %d of %s out of order; the queue is %v", n.id, op.Owner, op.Key, queue)
 			}
-			c.queues[n.id][op.Key] = line
+			c.queues[n.id][op.Key] = queue
 		}
 	}
 }
 
-// finished says that an acquire needs no grant any more.
+// finished reports whether an acquire no longer waits for a grant.
 func (c *simChecker) finished(owner uint64) bool {
 	r := &c.requests[owner-1]
 	return r.reply != 0 || r.index != 0 || r.sess.serverClosed

@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// simClient is a process with one session at a time, which does what comes to its mind.
+// simClient is a process that has one session at a time and sends random requests.
 type simClient struct {
 	w            *simWorld
 	id           int
-	node         int // where it believes the leader to be
+	node         int // its guess of the leader
 	sess         *simSession
 	held         []*simGrant
 	open         int           // acquires without an answer
-	backoffUntil time.Duration // it asks nothing before
+	backoffUntil time.Duration // it sends nothing before this time
 }
 
 var simKeyNames = [simKeys]string{"k0", "k1", "k2"}
@@ -46,8 +46,8 @@ func (c *simClient) act() {
 	}
 }
 
-// requests sends a few at once. They are mostly about one grant, as those of a program's goroutines may be:
-// what the sequencer makes of one then rests on others that are not settled.
+// requests sends a burst. Most requests are about one grant, as those of a program's goroutines can be,
+// so the handling of each depends on others that are unresolved.
 func (c *simClient) requests() {
 	w := c.w
 	key, token := c.someGrant()
@@ -59,7 +59,8 @@ func (c *simClient) requests() {
 	}
 }
 
-// someGrant returns one that the client has or had, or guesses. The token is 0 if it knows none.
+// someGrant returns a grant that the client holds or held, or a guessed one. The token is 0 if the
+// client knows none.
 func (c *simClient) someGrant() (key string, token uint64) {
 	w := c.w
 	switch {
@@ -70,7 +71,7 @@ func (c *simClient) someGrant() (key string, token uint64) {
 	}
 	i := w.rnd.IntN(len(c.held))
 	g := c.held[i]
-	if w.chance(50) { // else it is named again later, when it may be over
+	if w.chance(50) { // otherwise it is used again later, possibly after it has ended
 		c.held = append(c.held[:i:i], c.held[i+1:]...)
 	}
 	return g.key, g.token
@@ -101,7 +102,7 @@ func (c *simClient) request(key string, token uint64) {
 	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease})
 }
 
-// cancel calls off the session's latest acquire, whether that still waits or not.
+// cancel cancels the session's latest acquire, whether or not that is still queued.
 func (c *simClient) cancel() bool {
 	for i, r := range slices.Backward(c.w.requests) {
 		if r.op == wire.OpAcquire && r.sess == c.sess {
@@ -114,17 +115,17 @@ func (c *simClient) cancel() bool {
 
 func (c *simClient) send(r request) {
 	s := c.sess
-	s.inflight = append(s.inflight, r)
+	s.inTransit = append(s.inTransit, r)
 	c.w.after(c.w.shortDelay(), func() {
-		r := s.inflight[0]
-		s.inflight = s.inflight[1:]
+		r := s.inTransit[0]
+		s.inTransit = s.inTransit[1:]
 		if !s.serverClosed && !s.conn.closed {
 			s.arrive(r)
 		}
 	})
 }
 
-// receive reads the replies that have come.
+// receive reads the replies that have arrived.
 func (c *simClient) receive(s *simSession) {
 	if s.clientClosed {
 		return
@@ -147,10 +148,10 @@ func (c *simClient) receive(s *simSession) {
 	s.written = nil
 }
 
-// hangUp is the end of a connection at the client.
+// hangUp handles the close of a connection on the client's side.
 func (c *simClient) hangUp(s *simSession) {
 	if c.w.chance(50) {
-		c.receive(s) // the last words arrived
+		c.receive(s) // the final replies arrived
 	}
 	s.clientClosed = true
 	if c.sess == s {

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// simFaults are the kinds of harm; a history has each with even odds.
+// simFaults are the kinds of fault. A history enables each with probability 1/2.
 var simFaults = []func(*simWorld){
 	(*simWorld).depose, (*simWorld).partition, (*simWorld).pause, (*simWorld).crash, (*simWorld).snapshot, (*simWorld).regain,
 	(*simWorld).breakLock, (*simWorld).changeRules,
 }
 
-// fault does one of the history's kinds of harm, and goes on until calm.
+// fault injects one of the enabled faults and reschedules itself until the quiet period.
 func (w *simWorld) fault() {
 	if w.quiet() {
 		return
@@ -28,14 +28,14 @@ func (w *simWorld) fault() {
 
 func (w *simWorld) someNode() *simNode { return w.nodes[w.rnd.IntN(simNodes)] }
 
-// depose elects another leader while the present one is well.
+// depose elects another leader while the current one is healthy.
 func (w *simWorld) depose() {
 	if n := w.someNode(); n.running() && !n.isLeader {
 		n.campaign()
 	}
 }
 
-// regain lets the leader lose and win an election before it can tell.
+// regain makes the leader lose and win an election before its front end is notified.
 func (w *simWorld) regain() {
 	for _, n := range w.nodes {
 		if n.running() && n.isLeader {
@@ -45,7 +45,7 @@ func (w *simWorld) regain() {
 	}
 }
 
-// partition cuts a link in one direction or both, or a node from the rest.
+// partition cuts one link, or all links of a node, in one or both directions.
 func (w *simWorld) partition() {
 	a, b := w.rnd.IntN(simNodes), w.rnd.IntN(simNodes)
 	both, off := w.rnd.IntN(2) == 0, w.rnd.IntN(2) == 0
@@ -60,7 +60,7 @@ func (w *simWorld) partition() {
 	}
 	set(true)
 	w.logf("links of n%d are cut", a)
-	w.after(time.Duration(w.rnd.IntN(3000))*time.Millisecond, func() { set(false); w.logf("links of n%d are whole", a) })
+	w.after(time.Duration(w.rnd.IntN(3000))*time.Millisecond, func() { set(false); w.logf("links of n%d are restored", a) })
 }
 
 // pause stops a process for a while, as SIGSTOP does.
@@ -70,7 +70,7 @@ func (w *simWorld) pause() {
 		d *= 4
 	}
 	if n.running() {
-		w.logf("n%d is frozen for %v", n.id, d)
+		w.logf("n%d is paused for %v", n.id, d)
 		w.seen.Pauses++
 		n.resumeAt = w.now + d
 	}
@@ -83,7 +83,7 @@ func (w *simWorld) crash() {
 	}
 }
 
-// snapshot keeps a node's state for its next start.
+// snapshot saves a node's state for its next start.
 func (w *simWorld) snapshot() {
 	n := w.someNode()
 	if !n.running() || n.applied == 0 {
@@ -98,8 +98,8 @@ func (w *simWorld) snapshot() {
 	n.snap, n.snapAt = buf.Bytes(), n.applied
 }
 
-// breakLock is an operator who ends a grant, as Server.Break does it. What he is told is checked as
-// the reply to a release, on a session that is nobody's.
+// breakLock breaks a grant as Server.Break does. The result is checked as the reply to a release, on a
+// session that has no client.
 func (w *simWorld) breakLock() {
 	n, g := w.nodes[w.clients[0].node], w.holder[w.someKey()]
 	if !n.up || g == nil {
@@ -108,7 +108,7 @@ func (w *simWorld) breakLock() {
 	s := &simSession{session: &session{}, node: n, gen: n.gen}
 	owner := w.onSend(simRequest{op: wire.OpRelease, key: g.key, token: g.token, sess: s})
 	w.logf("an operator asks n%d: %d breaks %s token %d", n.id, owner, g.key, g.token)
-	told := func(err error) {
+	notify := func(err error) {
 		switch {
 		case err == nil:
 			w.seen.Broken++
@@ -123,15 +123,15 @@ func (w *simWorld) breakLock() {
 	}
 	n.do(func() {
 		if !n.q.leading {
-			told(ErrNotLeading)
+			notify(ErrNotLeading)
 			return
 		}
-		n.q.release(g.key, g.token, record{notify: told})
+		n.q.release(g.key, g.token, record{notify: notify})
 	})
 }
 
-// changeRules takes a key from one identity, or gives it back. The sequencer goes by new rules at once,
-// and looks at those who wait a little later.
+// changeRules revokes or restores one identity's access to a key. The new rules apply at once, and the
+// sequencer rechecks queued acquires slightly later.
 func (w *simWorld) changeRules() {
 	n := w.nodes[w.clients[0].node]
 	if !n.running() || !w.odds.identities {
@@ -153,8 +153,8 @@ var simRules = sync.OnceValue(func() *secure.Access {
 	}
 	defer os.Remove(f.Name())
 	_, err = f.WriteString(`clients: {A: {acquire: ["*"]}, B: {acquire: [k1, k2]}}`)
-	rules, unread := new(secure.Keeper).Access(f.Name())
-	if err := errors.Join(err, f.Close(), unread); err != nil {
+	rules, loadErr := new(secure.Keeper).Access(f.Name())
+	if err := errors.Join(err, f.Close(), loadErr); err != nil {
 		panic(err)
 	}
 	return rules

@@ -9,33 +9,33 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// simNode is one process: the real sequencer and lock table over the simulated
-// agreement, driven as Server.run drives them.
+// simNode is one process: the real sequencer and lock table on top of the simulated Raft, driven the way
+// Server.run drives them.
 type simNode struct {
 	w         *simWorld
 	id        int
 	up        bool
-	gen       int           // of the process: what an earlier one had under way is void
-	startedAt time.Duration // its monotonic clock began then
-	resumeAt  time.Duration // it is frozen until then
+	gen       int           // process generation: events scheduled by an earlier one are dropped
+	startedAt time.Duration // true time at which its monotonic clock read zero
+	resumeAt  time.Duration // the process is paused until this time
 	simRaft
 
 	table     *fsm.Table
-	srv       *Server // never run: the simulation is its goroutine
+	srv       *Server // never started: the simulation stands in for its goroutine
 	q         *sequencer
-	inbox     []*simSession // with requests that were read
+	inbox     []*simSession // sessions with requests for the sequencer
 	results   []commitResult
 	control   []func()
-	scheduled bool // run is on its way
+	scheduled bool // run is scheduled
 	wake      time.Duration
 	open      []*simSession
 
-	// What cluster/leadership.go keeps.
+	// The leadership state that cluster.Node keeps.
 	gains   int
 	serving bool
 
-	proposed  []*fsm.Entry  // proposed by the run under way
-	proposals []simProposal // proposed, not yet with raft
+	proposed  []*fsm.Entry  // proposed by the current run
+	proposals []simProposal // proposed, not yet in the Raft log
 	snap      []byte
 	snapAt    int
 }
@@ -46,7 +46,7 @@ func newSimNode(w *simWorld, id int) *simNode {
 	return n
 }
 
-// start begins a process with what is on its disk.
+// start starts the process from its persisted state.
 func (n *simNode) start() {
 	cfg := DefaultConfig()
 	cfg.Logger = slog.New(slog.DiscardHandler)
@@ -57,13 +57,14 @@ func (n *simNode) start() {
 		cfg.MaxGrants, cfg.MaxWaiters, cfg.MaxQueue, cfg.MaxBatchOps = 2, 4, 2, 2
 	}
 	n.up, n.startedAt = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
-	// No secret hash: it decides which of many leases are ended first, and a seed has to give the same run.
+	// Use an unseeded hash: it decides which of several leases expires first, and a seed must always
+	// give the same run.
 	n.table = fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) })
 	n.commit, n.applied = 0, 0
 	if n.snap != nil {
 		n.w.seen.Restores++
 		if err := n.table.Restore(bytes.NewReader(n.snap)); err != nil {
-			n.w.fail("n%d does not take its snapshot: %v", n.id, err)
+			n.w.fail("n%d cannot restore its snapshot: %v", n.id, err)
 		}
 		n.commit, n.applied = n.snapAt, n.snapAt
 	}
@@ -72,7 +73,7 @@ func (n *simNode) start() {
 		n.results = append(n.results, commitResult{e, res, err})
 		n.schedule()
 	})
-	n.q.keyCache.ring = n.q.keyCache.ring[:1+n.id%simKeys] // from one state that stays to all of them
+	n.q.keyCache.ring = n.q.keyCache.ring[:1+n.id%simKeys] // cache sizes range from one key to all keys
 	for _, other := range n.w.nodes {
 		if other != n && other.up {
 			other.sending[n.id] = false
@@ -82,7 +83,7 @@ func (n *simNode) start() {
 	}
 }
 
-// crash ends the process. The log, the term and the snapshot stay.
+// crash ends the process. The log, the term and the snapshot survive.
 func (n *simNode) crash() {
 	n.w.logf("n%d crashes", n.id)
 	n.w.seen.Crashes++
@@ -108,7 +109,7 @@ func (n *simNode) mono() time.Duration {
 
 func (n *simNode) now() timestamp { return timestamp{n.mono(), n.w.now - n.startedAt} }
 
-// trueTime is the true time at which the monotonic clock gets to a reading.
+// trueTime returns the true time at which the node's monotonic clock reads mono.
 func (n *simNode) trueTime(mono time.Duration) time.Duration {
 	if n.w.odds.fastClock {
 		return n.startedAt + mono - mono/13
@@ -116,8 +117,8 @@ func (n *simNode) trueTime(mono time.Duration) time.Duration {
 	return n.startedAt + mono
 }
 
-// after runs f in the node's process: never if it has crashed by then, and after
-// the thaw if it is frozen.
+// after runs f in the node's process after d. It drops f if the process has crashed by then, and defers
+// it while the process is paused.
 func (n *simNode) after(d time.Duration, f func()) {
 	gen := n.gen
 	var run func()
@@ -133,7 +134,7 @@ func (n *simNode) after(d time.Duration, f func()) {
 	n.w.after(d, run)
 }
 
-// schedule sees to it that the sequencer runs soon.
+// schedule makes the sequencer run shortly.
 func (n *simNode) schedule() {
 	if !n.scheduled {
 		n.scheduled = true
@@ -141,11 +142,10 @@ func (n *simNode) schedule() {
 	}
 }
 
-// run is one turn of Server.run: one thing that is there, whichever, then what
-// else has arrived.
+// run is one iteration of Server.run: one ready input chosen at random, then whatever else has arrived.
 func (n *simNode) run() {
 	w, q := n.w, n.q
-	led := q.leading
+	wasLeading := q.leading
 	q.advanceClock(n.now())
 	switch first := w.rnd.IntN(3); {
 	case first == 0 && len(n.control) > 0:
@@ -166,7 +166,7 @@ func (n *simNode) run() {
 	}
 	q.flush()
 	w.afterRun(n)
-	if led && !q.leading && n.serving {
+	if wasLeading && !q.leading && n.serving {
 		n.after(w.shortDelay(), n.resign)
 	}
 	if len(n.control) > 0 {
@@ -181,11 +181,11 @@ func (n *simNode) setTimer() {
 		return
 	}
 	if wake <= n.mono() {
-		n.w.fail("n%d would spin: it wakes at %v and it is %v", n.id, wake, n.mono())
+		n.w.fail("n%d would spin: next wake at %v, now %v", n.id, wake, n.mono())
 	}
 	at := n.trueTime(wake)
 	if n.wake != 0 && n.wake <= at {
-		return // it runs before that, and sets the timer anew
+		return // an earlier timer is pending and will set this one again
 	}
 	n.wake = at
 	n.after(at-n.w.now, func() {
@@ -214,19 +214,19 @@ func (n *simNode) do(f func()) {
 func (n *simNode) Propose(data []byte, done func(fsm.Result, error)) {
 	e, err := fsm.DecodeEntry(data)
 	if err != nil {
-		n.w.fail("n%d proposes what is no entry: %v", n.id, err)
+		n.w.fail("n%d proposed an undecodable entry: %v", n.id, err)
 	}
 	n.proposed = append(n.proposed, e)
 	if !n.serving {
 		n.answer(done, fsm.Result{}, fsm.ErrNotExecuted)
 		return
 	}
-	// The entry is on its way to Raft's loop, and another term may have begun
-	// when it gets there: for this node, too.
+	// The entry is in transit to Raft's main loop. By the time it arrives a new term may have begun,
+	// possibly led by this same node.
 	n.proposals = append(n.proposals, simProposal{simEntry{data: data, entry: e, proposedAt: n.w.now}, done})
 	d := n.w.shortDelay()
 	if !n.w.quiet() && n.w.chance(n.w.odds.slow/6) {
-		d *= 50 // its loop waits for the disk
+		d *= 50 // the main loop is blocked on the disk
 	}
 	n.after(d, n.appendProposal)
 }
@@ -241,7 +241,7 @@ func (n *simNode) appendProposal() {
 	n.append(p.simEntry, p.done)
 }
 
-// LeaderClientAddr implements Log: a letter for the leader, or nothing.
+// LeaderClientAddr implements Log. It returns a letter that identifies the leader, or sometimes "".
 func (n *simNode) LeaderClientAddr() string {
 	if n.w.seq%3 == 0 {
 		return ""
@@ -249,8 +249,8 @@ func (n *simNode) LeaderClientAddr() string {
 	return n.table.Leader().ClientAddr
 }
 
-// Resign implements Log. It comes from another goroutine: run notices by itself
-// that the sequencer has given up, so that a history has one order.
+// Resign implements Log as a no-op. It is called from another goroutine, which would make the history
+// nondeterministic, so run detects the step-down itself.
 func (n *simNode) Resign(string) {}
 
 func (n *simNode) resign() {
@@ -258,12 +258,12 @@ func (n *simNode) resign() {
 		return
 	}
 	if other := n.w.nodes[(n.id+1+n.w.rnd.IntN(simNodes-1))%simNodes]; n.isLeader && (!other.running() || !other.campaign()) && n.isLeader {
-		n.leadershipChanged(true) // nobody took it: the term begins anew
+		n.leadershipChanged(true) // the transfer failed: start a new epoch
 	}
 }
 
-// notify passes on raft's word on leadership. A loss that is followed by a gain may
-// never be seen.
+// notify delivers Raft's leadership notification. A loss that is followed by a gain may never be
+// delivered.
 func (n *simNode) notify(gained bool) {
 	n.after(n.w.shortDelay()/2, func() {
 		if gained == n.isLeader {
@@ -272,7 +272,7 @@ func (n *simNode) notify(gained bool) {
 	})
 }
 
-// leadershipChanged does what cluster/leadership.go does.
+// leadershipChanged mirrors how cluster.Node handles a leadership notification.
 func (n *simNode) leadershipChanged(gained bool) {
 	n.gains++
 	if n.serving {

@@ -6,22 +6,22 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// The simulated nodes agree on their logs by Raft's rules, with whole prefixes of
-// a log in each message and an election in one step. What reaches the front end
-// is what the real one may give it: entries that are turned away, lost, committed by
-// a later leader after their proposer was told nothing, or answered out of order;
-// leaders that do not know they are deposed; a loss and a gain that look like a gain.
+// The simulated nodes follow Raft's rules, except that each AppendEntries carries the whole log and an
+// election takes one step. The front end sees everything that real Raft can produce: entries that are
+// rejected, lost, committed by a later leader without their proposer learning of it, or resolved out of
+// order; leaders that do not know they are deposed; and a loss and regain of leadership that is reported
+// as a gain only.
 
-// simEntry is one log entry. Logs share arrays: an entry never changes, and who
-// appends to a log that was cut off copies it.
+// simEntry is one log entry. Entries are immutable, so logs share backing arrays; appending to a
+// truncated log copies it.
 type simEntry struct {
 	term       uint64
-	data       []byte        // nil: Raft's own, at the beginning of a term
+	data       []byte        // nil for the no-op that starts a term
 	entry      *fsm.Entry    // data, decoded
 	proposedAt time.Duration // true time at which it was proposed
 }
 
-// simRaft is a node's part in the agreement. Term, log and vote outlive a crash.
+// simRaft is a node's Raft state. Term and log survive a crash.
 type simRaft struct {
 	term              uint64
 	log               []simEntry
@@ -33,13 +33,13 @@ type simRaft struct {
 	applying          bool
 }
 
-// simProposal is an entry before it is in any log.
+// simProposal is a proposed entry that is not in any log yet.
 type simProposal struct {
 	simEntry
 	done func(fsm.Result, error)
 }
 
-// simPending is a proposal of this node that it has not answered.
+// simPending is a proposal in this node's log whose outcome has not been reported.
 type simPending struct {
 	index int
 	done  func(fsm.Result, error)
@@ -47,24 +47,24 @@ type simPending struct {
 
 const simRetry = 50 * time.Millisecond
 
-// append puts an entry into the leader's log and sends it on.
+// append appends an entry to the leader's log and replicates it.
 func (n *simNode) append(e simEntry, done func(fsm.Result, error)) {
 	e.term = n.term
 	n.log = append(n.log, e)
 	if done != nil {
 		n.pending = append(n.pending, simPending{len(n.log), done})
-		index, gone := len(n.log), n.w.shortDelay()*20+2*time.Second
-		n.after(gone, func() { // the answer that takes too long
+		index, timeout := len(n.log), n.w.shortDelay()*20+2*time.Second
+		n.after(timeout, func() { // the proposal timeout
 			if done := n.takePending(index); done != nil {
 				n.answer(done, fsm.Result{}, fsm.ErrUnknown)
 			}
 		})
 	}
-	n.match[n.id] = len(n.log) // its disk
+	n.match[n.id] = len(n.log) // the leader's own copy is durable
 	n.replicate()
 }
 
-// takePending removes and returns what waits for the fate of an entry.
+// takePending removes and returns the callback that waits for the entry at index, if any.
 func (n *simNode) takePending(index int) func(fsm.Result, error) {
 	for i, p := range n.pending {
 		if p.index == index {
@@ -83,8 +83,8 @@ func (n *simNode) replicate() {
 	}
 }
 
-// send sends the whole log to one follower, unless it has it or a message to it
-// is on its way.
+// send sends the whole log to one follower, unless the follower is up to date or an RPC to it is in
+// flight.
 func (n *simNode) send(f int) {
 	w := n.w
 	if !n.isLeader || n.sending[f] || n.match[f] == len(n.log) && n.sentCommit[f] == n.commit {
@@ -98,7 +98,7 @@ func (n *simNode) send(f int) {
 		return
 	}
 	deliver := func() {
-		theirs, ok := to.receive(term, log, commit)
+		peerTerm, ok := to.receive(term, log, commit)
 		if w.cut[f][n.id] {
 			n.after(simRetry, retry)
 			return
@@ -106,8 +106,8 @@ func (n *simNode) send(f int) {
 		n.after(w.shortDelay(), func() {
 			n.sending[f] = false
 			switch {
-			case theirs > n.term:
-				n.adoptTerm(theirs)
+			case peerTerm > n.term:
+				n.adoptTerm(peerTerm)
 			case ok && n.isLeader && n.term == term:
 				n.match[f], n.sentCommit[f] = max(n.match[f], len(log)), max(n.sentCommit[f], commit)
 				n.advance()
@@ -115,13 +115,14 @@ func (n *simNode) send(f int) {
 			}
 		})
 	}
-	to.after(w.shortDelay(), deliver) // where it crashes before that, it is sent to when it is back
+	to.after(w.shortDelay(), deliver) // if the follower crashes first, start sends again
 	if !w.quiet() && w.chance(w.odds.duplicate) {
 		to.after(10*w.shortDelay(), func() { to.receive(term, log, commit) })
 	}
 }
 
-// receive is a follower's side of a message: its term, and whether it has the log.
+// receive handles AppendEntries on a follower. It returns the follower's term and whether it accepted
+// the log.
 func (n *simNode) receive(term uint64, log []simEntry, commit int) (uint64, bool) {
 	if term < n.term {
 		return n.term, false
@@ -133,7 +134,7 @@ func (n *simNode) receive(term uint64, log []simEntry, commit int) (uint64, bool
 	for same < min(len(n.log), len(log)) && n.log[same].term == log[same].term {
 		same++
 	}
-	if same < len(log) { // longer, or in conflict with what was here
+	if same < len(log) { // the leader's log is longer or conflicts
 		n.w.seen.Lost += max(len(n.log)-same, 0)
 		n.log = log
 	}
@@ -141,17 +142,17 @@ func (n *simNode) receive(term uint64, log []simEntry, commit int) (uint64, bool
 	return n.term, true
 }
 
-// advance commits what a majority has, if it is of the leader's own term.
+// advance commits the entries that a quorum has stored, if the last is from the leader's own term.
 func (n *simNode) advance() {
 	a, b, c := n.match[0], n.match[1], n.match[2]
 	median := max(min(a, b), min(max(a, b), c))
 	if median > n.commit && n.log[median-1].term == n.term {
 		n.committed(median)
-		n.after(20*time.Millisecond, n.replicate) // tells it, if nothing else does before
+		n.after(20*time.Millisecond, n.replicate) // sends the commit index if no other RPC has by then
 	}
 }
 
-// committed lets the state machine apply up to an entry, on its own goroutine.
+// committed raises the commit index and schedules the state machine, which has its own goroutine.
 func (n *simNode) committed(commit int) {
 	if commit <= n.commit {
 		return
@@ -179,12 +180,12 @@ func (n *simNode) apply() {
 	}
 }
 
-// answer tells a proposer its entry's fate, each from a goroutine of its own.
+// answer reports an entry's outcome to its proposer, as if from a separate goroutine.
 func (n *simNode) answer(done func(fsm.Result, error), res fsm.Result, err error) {
 	n.after(n.w.shortDelay()/4, func() { done(res, err) })
 }
 
-// adoptTerm takes up a later term, and with it ends a term of leadership.
+// adoptTerm sets the term and steps down if the node is the leader.
 func (n *simNode) adoptTerm(term uint64) {
 	n.term = term
 	if !n.isLeader {
@@ -231,10 +232,10 @@ func lastTerm(log []simEntry) uint64 {
 	return log[len(log)-1].term
 }
 
-// heartbeat stands for heartbeats: a leader that reaches no majority steps down, and
-// where nobody leads somebody campaigns.
+// heartbeat models heartbeat timeouts: a leader that cannot reach a quorum steps down, and if there is
+// no leader a random node campaigns.
 func (w *simWorld) heartbeat() {
-	led := false
+	hasLeader := false
 	for _, n := range w.nodes {
 		if !n.running() || !n.isLeader {
 			continue
@@ -248,10 +249,10 @@ func (w *simWorld) heartbeat() {
 		if reached < 2 {
 			n.adoptTerm(n.term)
 		} else {
-			led = true
+			hasLeader = true
 		}
 	}
-	if n := w.nodes[w.rnd.IntN(simNodes)]; !led && n.running() {
+	if n := w.nodes[w.rnd.IntN(simNodes)]; !hasLeader && n.running() {
 		n.campaign()
 	}
 	w.after(100*time.Millisecond+time.Duration(w.rnd.IntN(200))*time.Millisecond, w.heartbeat)

@@ -8,35 +8,34 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// checkReply checks a reply at the moment the server decides on it, before anybody
-// can have read it.
+// checkReply checks a reply when the server decides it, before the client can read it.
 func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 	req := &c.requests[r.Owner-1]
 	c.mix(uint64(r.Op), r.Owner)
 	c.w.logf("n%d answers %c to %d, token %d %s", n.id, r.Op, r.Owner, r.Token, r.Text)
 	if req.reply != 0 {
-		c.fail("request %d is answered %c and %c", r.Owner, req.reply, r.Op)
+		c.fail("request %d was answered twice: %c and %c", r.Owner, req.reply, r.Op)
 	}
 	req.reply = r.Op
 	g := c.findGrant(req.key, max(r.Token, req.token))
-	may := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
+	allowed := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
 	if req.op == wire.OpAcquire && r.Op == wire.OpRefused {
 		c.w.seen.Denied++
-		if may {
+		if allowed {
 			c.fail("acquire %d is refused, though the rules allow it", r.Owner)
 		}
 		return
 	}
 	switch r.Op {
 	case wire.OpAcquired:
-		if !may {
+		if !allowed {
 			c.fail("acquire %d is granted against the rules", r.Owner)
 		}
 		if g == nil || g.owner != r.Owner {
 			c.fail("acquire %d is answered token %d, which no committed entry has given it", r.Owner, r.Token)
 		}
 		if waited := (g.stampedAt - req.read) / time.Millisecond; time.Duration(r.WaitedMS) != waited {
-			c.fail("acquire %d is told that it waited %d ms; it was %d", r.Owner, r.WaitedMS, waited)
+			c.fail("acquire %d reports a wait of %d ms, want %d", r.Owner, r.WaitedMS, waited)
 		}
 	case wire.OpTimeout:
 		c.w.seen.Timeouts++
@@ -44,27 +43,27 @@ func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 	case wire.OpBusy:
 		c.w.seen.Busy++
 		if !c.w.odds.tight && !c.w.odds.small {
-			c.fail("acquire %d is refused as if the server were full", r.Owner)
+			c.fail("acquire %d was answered Busy below the limits", r.Owner)
 		}
 	case wire.OpReleased, wire.OpKept, wire.OpRefused:
 		c.checkMatched(r, req, g)
 	case wire.OpNotHeld:
-		// A token that was guessed may have come before its grant, wherever it stands in the log.
+		// A guessed token may have arrived before its grant, wherever it ends up in the log.
 		if g != nil && g.index <= req.after && g.notHeld <= req.after {
-			c.fail("%c %d: token %d is said to be over, but no committed entry says so", req.op, r.Owner, req.token)
+			c.fail("%c %d: token %d answered Not held without a committed entry that says so", req.op, r.Owner, req.token)
 		}
 	case wire.OpMoved:
 		c.w.seen.Moved++
 	}
 }
 
-// checkMatched checks the reply to a release or keep that is said to have met its grant.
+// checkMatched checks a reply that says that a release or keep matched its grant.
 func (c *simChecker) checkMatched(r *wire.Reply, req *simRequest, g *simGrant) {
 	if g == nil {
 		c.fail("%c %d is answered %c, but token %d was never granted for %s", req.op, r.Owner, r.Op, req.token, req.key)
 	}
-	if who := req.sess.identity; (who != "" && who != g.identity) != (r.Op == wire.OpRefused) {
-		c.fail("%c %d of %q is answered %c, and token %d belongs to %q", req.op, r.Owner, who, r.Op, g.token, g.identity)
+	if identity := req.sess.identity; (identity != "" && identity != g.identity) != (r.Op == wire.OpRefused) {
+		c.fail("%c %d of %q is answered %c, and token %d belongs to %q", req.op, r.Owner, identity, r.Op, g.token, g.identity)
 	}
 	if req.early {
 		c.w.seen.Guessed++
@@ -82,12 +81,12 @@ func (c *simChecker) checkMatched(r *wire.Reply, req *simRequest, g *simGrant) {
 	case wire.OpRefused:
 		c.w.seen.Forbidden++
 		if g.forbidden <= req.after {
-			c.fail("%c %d of token %d is refused, but by no committed entry", req.op, r.Owner, req.token)
+			c.fail("%c %d of token %d was refused without a committed entry that says so", req.op, r.Owner, req.token)
 		}
 	}
 }
 
-// timeout: a wait is never cut short, and does not go on.
+// timeout checks that a wait ends neither early nor late.
 func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 	late := c.w.now - req.waitEnd
 	if late < 0 && !req.cancelled {
@@ -101,7 +100,7 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 	}
 }
 
-// received checks a reply when its client reads it, and returns what it then holds.
+// received checks a reply when its client reads it, and returns the grant that it delivers, if any.
 func (c *simChecker) received(r *wire.Reply) *simGrant {
 	req := &c.requests[r.Owner-1]
 	g := c.findGrant(req.key, max(r.Token, req.token))
@@ -119,32 +118,32 @@ func (c *simChecker) received(r *wire.Reply) *simGrant {
 	return nil
 }
 
-// extendClientDeadline: a client counts the lease from the moment it sent its request (plus the time
-// that the server says it waited), and that must never be longer than it has it.
+// extendClientDeadline models the client-side lease deadline, which counts from when the request was
+// sent plus the wait that the server reports. It must never be later than the actual expiry.
 func (c *simChecker) extendClientDeadline(g *simGrant, from time.Duration, lease uint8) {
 	g.clientDeadline = max(g.clientDeadline, from+time.Duration(lease)*time.Second)
 	if g.expiredAt != 0 && g.clientDeadline > g.expiredAt {
-		c.fail("the client of token %d believes in it %v longer than it had it", g.token, g.clientDeadline-g.expiredAt)
+		c.fail("token %d: the client's deadline is %v after the expiry", g.token, g.clientDeadline-g.expiredAt)
 	}
 }
 
-// checkFinalState: after the faults everything is answered and nothing is left behind.
+// checkFinalState checks that every request was answered and no state is left after the quiet period.
 func (c *simChecker) checkFinalState() {
 	for i := range c.requests {
 		r := &c.requests[i]
 		switch {
 		case r.reply == 0 && !r.sess.serverClosed && r.sess.node.gen == r.sess.gen:
 			c.fail("%c %d to n%d has no answer and its session is open", r.op, i+1, r.sess.node.id)
-		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired && r.reply != wire.OpRefused: // which is given back
+		case r.index != 0 && r.reply != 0 && r.reply != wire.OpAcquired && r.reply != wire.OpRefused: // a refused grant is released
 			c.fail("acquire %d was answered %c and yet took effect at entry %d", i+1, r.reply, r.index)
 		case r.op == wire.OpRelease && r.reply == 0 && c.findGrant(r.key, r.token) != nil:
-			c.grants[r.token].claimed = true // it may have been this one
+			c.grants[r.token].claimed = true // this request may have released it
 		}
 	}
 	for _, g := range c.grants {
 		if g.released != 0 && !g.claimed {
 			if g.delivered {
-				c.fail("token %d was released at entry %d, and who asked for it was told that it was not", g.token, g.released)
+				c.fail("token %d was released at entry %d, but every release was answered otherwise", g.token, g.released)
 			}
 			c.w.seen.Orphans++
 		}
@@ -152,10 +151,10 @@ func (c *simChecker) checkFinalState() {
 	hash := c.w.nodes[0].table.Hash()
 	for i, n := range c.w.nodes {
 		if n.applied != len(c.committed) || n.table.Len() != 0 {
-			c.fail("n%d has applied %d of %d entries and has %d grants after all leases", n.id, n.applied, len(c.committed), n.table.Len())
+			c.fail("n%d has applied %d of %d entries and has %d grants after all leases should have expired", n.id, n.applied, len(c.committed), n.table.Len())
 		}
 		if i > 0 && n.table.Hash() != hash {
-			c.fail("n%d and n0 have applied the same and differ", n.id)
+			c.fail("n%d and n0 applied the same entries but their tables differ", n.id)
 		}
 		busy := 0
 		for _, k := range n.q.keys {
@@ -164,7 +163,7 @@ func (c *simChecker) checkFinalState() {
 			}
 		}
 		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring != 0 {
-			c.fail("n%d has something left over: %+v", n.id, q)
+			c.fail("n%d has leftover state: %+v", n.id, q)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// simConn is the server's end of a connection that only says whether it is open.
+// simConn is the server's end of a connection. It only records whether it is closed.
 type simConn struct {
 	net.Conn
 	closed bool
@@ -26,29 +26,29 @@ type simAddr struct{}
 func (simAddr) Network() string { return "sim" }
 func (simAddr) String() string  { return "client" }
 
-// simSession is a session whose reader and writer are the simulation. The real
-// outbox believes that its writer is at work, and so starts none.
+// simSession is a session whose reader and writer are played by the simulation. Its outbox is marked as
+// writing, so that it never starts a real writer.
 type simSession struct {
 	*session
 	w            *simWorld
 	node         *simNode
 	client       *simClient
 	conn         *simConn
-	read         []request // on their way to the sequencer
+	read         []request // read, not yet taken by the sequencer
 	arrived      []request // in the socket
 	decoder      *wire.ReplyReader
-	fresh        []byte       // put into the outbox and not yet looked at
-	decoded      int          // bytes of the outbox that were
+	fresh        []byte       // outbox bytes not yet decoded
+	decoded      int          // number of outbox bytes already decoded
 	decided      []wire.Reply // decided, not yet written
 	written      []wire.Reply // not yet received
-	inflight     []request    // sent by the client, not yet in the socket
-	gen          int          // of its node's process
-	writing      bool         // write is on its way
-	moving       bool         // was told Moved, and ends after the grace
-	leaving      bool         // ends, as a request of it is of unknown fate
+	inTransit    []request    // sent by the client, not yet in the socket
+	gen          int          // generation of its node's process
+	writing      bool         // write is scheduled
+	moving       bool         // answered Moved; closes after the grace period
+	leaving      bool         // closing because a request's outcome is unknown
 	aborted      bool         // the server has closed the connection
-	serverClosed bool         // at the server
-	clientClosed bool         // at the client
+	serverClosed bool         // the server's side has ended
+	clientClosed bool         // the client's side has ended
 }
 
 var errNoReplies = errors.New("no more replies for now")
@@ -77,7 +77,7 @@ func (n *simNode) accept(c *simClient) *simSession {
 	return s
 }
 
-// arrive puts a request into the socket; the reader takes what is there.
+// arrive puts a request into the socket and schedules the reader, which takes all that has arrived.
 func (s *simSession) arrive(r request) {
 	s.arrived = append(s.arrived, r)
 	if len(s.arrived) > 1 {
@@ -102,7 +102,7 @@ func (s *simSession) arrive(r request) {
 	})
 }
 
-// write hands to the socket what the outbox holds.
+// write hands the outbox's contents to the socket.
 func (s *simSession) write() {
 	if s.serverClosed || s.conn.closed {
 		return
@@ -117,7 +117,7 @@ func (s *simSession) write() {
 	s.w.after(s.w.shortDelay(), func() { s.client.receive(s) })
 }
 
-// end is what a session's goroutine does last.
+// end mirrors the end of session.run.
 func (s *simSession) end() {
 	if s.serverClosed {
 		return
@@ -130,8 +130,7 @@ func (s *simSession) end() {
 	s.cut()
 }
 
-// cut is the end of the connection as the client sees it: what was written may
-// still arrive.
+// cut closes the connection as the client sees it. Replies already written may still arrive.
 func (s *simSession) cut() {
 	s.conn.closed = true
 	s.w.after(s.w.shortDelay(), func() { s.client.hangUp(s) })

@@ -13,14 +13,14 @@ import (
 )
 
 var (
-	simSeed  = flag.Uint64("sim.seed", 0, "replay TestSimulation with this one seed and print what happens")
+	simSeed  = flag.Uint64("sim.seed", 0, "replay TestSimulation with this seed and print a trace")
 	simSeeds = flag.Uint64("sim.seeds", 300, "how many seeds TestSimulation runs")
-	simFirst = flag.Uint64("sim.first", 1, "the first of them")
+	simFirst = flag.Uint64("sim.first", 1, "the first seed that TestSimulation runs")
 )
 
-// TestSimulation runs whole clusters, each in one goroutine and in virtual time:
-// the sequencers and lock tables are the real ones; Raft, the network and the
-// clients are made up from a seed. DESIGN.md says what is checked.
+// TestSimulation runs whole clusters, each in one goroutine and in virtual time. The sequencers and lock
+// tables are real; Raft, the network and the clients are generated from a seed. The package
+// documentation lists what is checked.
 func TestSimulation(t *testing.T) {
 	if *simSeed != 0 {
 		w := newSimWorld(*simSeed)
@@ -42,28 +42,28 @@ func TestSimulation(t *testing.T) {
 	start := time.Now()
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
-			var mine simSeen
+			var local simSeen
 			for seed := next.Add(1); seed < *simFirst+*simSeeds && !t.Failed(); seed = next.Add(1) {
 				w := newSimWorld(seed)
 				if err := w.run(); err != nil {
 					t.Errorf("seed %d: %v\nreplay: go test -tags hashicorpmetrics -run 'TestSimulation$' -v ./cluster/frontend -sim.seed %[1]d", seed, err)
 				}
-				mine.add(&w.seen)
+				local.add(&w.seen)
 				done.Add(1)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			seen.add(&mine)
+			seen.add(&local)
 		})
 	}
 	wg.Wait()
-	t.Logf("%d histories, %.0f a second: %+v", done.Load(), float64(done.Load())/time.Since(start).Seconds(), seen)
+	t.Logf("%d histories, %.0f per second: %+v", done.Load(), float64(done.Load())/time.Since(start).Seconds(), seen)
 	if !t.Failed() && *simSeeds >= 300 {
 		seen.requireAll(t)
 	}
 }
 
-// TestSimulationReplays: one seed is one history, whenever it is run.
+// TestSimulationReplays checks that a seed always produces the same history.
 func TestSimulationReplays(t *testing.T) {
 	for seed := uint64(1); seed <= 40; seed++ {
 		a, b := newSimWorld(seed), newSimWorld(seed)
@@ -74,13 +74,13 @@ func TestSimulationReplays(t *testing.T) {
 	}
 }
 
-// simSeen counts what happened: a simulation in which nothing does proves nothing.
+// simSeen counts events by kind, to detect a simulation that no longer exercises one of them.
 type simSeen struct {
 	Grants, Releases, Keeps, Expiries, Handoffs int
 	Timeouts, Moved, Unknown, Orphans           int
-	Terms, Deposed, Stale, Lost                 int // Lost: entries that no later leader had
+	Terms, Deposed, Stale, Lost                 int // Lost: entries overwritten by a later leader
 	Crashes, Restores, Pauses                   int
-	Guessed, Forbidden, Broken, Denied, Busy    int // Guessed: tokens that were named before their grant, and found it
+	Guessed, Forbidden, Broken, Denied, Busy    int // Guessed: tokens sent before their grant that matched it
 }
 
 func (s *simSeen) fields() []*int {
@@ -90,25 +90,25 @@ func (s *simSeen) fields() []*int {
 }
 
 func (s *simSeen) add(o *simSeen) {
-	theirs := o.fields()
+	other := o.fields()
 	for i, n := range s.fields() {
-		*n += *theirs[i]
+		*n += *other[i]
 	}
 }
 
 func (s *simSeen) requireAll(t *testing.T) {
 	for _, n := range s.fields() {
 		if *n == 0 {
-			t.Errorf("something was never seen: %+v", *s)
+			t.Errorf("at least one kind of event never occurred: %+v", *s)
 			return
 		}
 	}
 }
 
-// simEvent is something that happens at a moment of virtual time.
+// simEvent is an action scheduled at a point in virtual time.
 type simEvent struct {
 	at  time.Duration
-	seq uint64 // events of one moment happen in the order they were made
+	seq uint64 // simultaneous events run in the order they were scheduled
 	run func()
 }
 
@@ -144,7 +144,7 @@ func (h *simEvents) pop() simEvent {
 	}
 }
 
-// simWorld is one history.
+// simWorld is the state of one simulated history.
 type simWorld struct {
 	rnd     *rand.Rand
 	now     time.Duration // true time
@@ -152,7 +152,7 @@ type simWorld struct {
 	events  simEvents
 	nodes   []*simNode
 	clients []*simClient
-	quietAt time.Duration // no more faults from then on
+	quietAt time.Duration // faults and new requests stop at this time
 	cut     [simNodes][simNodes]bool
 	odds    simOdds
 	simChecker
@@ -167,23 +167,24 @@ const (
 	simLease   = 3 // seconds, the longest
 )
 
-// simOdds are drawn for each history: some have one kind of fault, some have all.
+// simOdds are the parameters drawn for each history. Some histories have one kind of fault, some have
+// all.
 type simOdds struct {
-	slow           int // of 100 messages and hand-overs between goroutines, how many are late
-	lose           int // of 100 messages between nodes
-	duplicate      int // of 100 messages between nodes, how many come twice
-	reject         int // of 100 proposals, how many the log turns away
-	guess          int // of 100 requests, how many name a token that their client was not given
-	keys           int // that are asked for
+	slow           int // percentage of messages and goroutine handoffs that are delayed
+	lose           int // percentage of messages between nodes that are dropped
+	duplicate      int // percentage of messages between nodes that are duplicated
+	reject         int // percentage of proposals that the log rejects
+	guess          int // percentage of requests with a guessed token
+	keys           int // number of keys in use
 	burst          int // the most requests that a client sends at once
 	faults         []func(*simWorld)
-	faultInterval  time.Duration // between two faults
-	actions        int           // of each client
-	actionInterval time.Duration // between two of them
+	faultInterval  time.Duration // mean time between faults
+	actions        int           // actions per client
+	actionInterval time.Duration // mean time between a client's actions
 	tight          bool          // small queues and batches
-	small          bool          // room for next to nothing
+	small          bool          // minimal limits on grants, waiters and pending operations
 	identities     bool          // clients have identities
-	fastClock      bool          // a time service has the nodes' monotonic clocks run a twelfth too fast
+	fastClock      bool          // the nodes' monotonic clocks are slewed to run a twelfth too fast
 }
 
 func newSimWorld(seed uint64) *simWorld {
@@ -210,11 +211,11 @@ func newSimWorld(seed uint64) *simWorld {
 	return w
 }
 
-// simFailure is what a check that fails panics with.
+// simFailure is the panic value of a failed check.
 type simFailure struct{ error }
 
-// run plays the history to its end: faults and clients first, then a time
-// without either in which everything has to come to rest.
+// run plays the history: first a period with faults and client requests, then a quiet period in which
+// all work must finish.
 func (w *simWorld) run() (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -234,8 +235,7 @@ func (w *simWorld) run() (err error) {
 	if len(w.odds.faults) > 0 {
 		w.after(w.odds.faultInterval, w.fault)
 	}
-	// Waits end within 6 s and leases within 5; the longest queue of a key is
-	// worked off one lease after another.
+	// Waits end within 6 s and leases within 5 s, and the longest wait queue drains one lease at a time.
 	end := w.quietAt + 25*time.Second
 	for len(w.events) > 0 && w.now < end {
 		e := w.events.pop()
@@ -253,7 +253,7 @@ func (w *simWorld) after(d time.Duration, f func()) {
 
 func (w *simWorld) chance(percent int) bool { return percent > 0 && w.rnd.IntN(100) < percent }
 
-// shortDelay is the time that something short takes: mostly next to none.
+// shortDelay returns the duration of a fast operation: usually microseconds, sometimes up to 60 ms.
 func (w *simWorld) shortDelay() time.Duration {
 	if w.quiet() || !w.chance(w.odds.slow) {
 		return time.Duration(w.rnd.IntN(300)) * time.Microsecond

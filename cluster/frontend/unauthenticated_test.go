@@ -15,11 +15,11 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestStrangersCostLittle: who has not said who it is may leave 1 KiB unread.
-func TestStrangersCostLittle(t *testing.T) {
+// An unauthenticated client can leave at most 1 KiB unread.
+func TestUnauthenticatedOutputIsLimited(t *testing.T) {
 	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		p := b.dialNoRead()
-		go func() { // the server stops reading, and the pipe holds nothing
+		go func() { // blocks once the server stops reading: the pipe has no buffer
 			frame, _ := wire.AppendRequest(nil, &wire.Request{Op: wire.OpQuery, Owner: 1, Text: bytes.Repeat([]byte("k"), 500)})
 			for {
 				if _, err := p.conn.Write(frame); err != nil {
@@ -37,16 +37,15 @@ func TestStrangersCostLittle(t *testing.T) {
 		for s := range b.srv.sessions {
 			s.flowMu.Lock()
 			if held := s.inflight * len(refusal); s.inflight == 0 || held > 1<<10 {
-				t.Errorf("%d replies wait for a stranger", s.inflight)
+				t.Errorf("%d replies are buffered for an unauthenticated client", s.inflight)
 			}
 			s.flowMu.Unlock()
 		}
 	})
 }
 
-// TestStrangersDoNotStay: where clients have to say who they are, one that says anything else keeps its
-// place for no longer than one that says nothing.
-func TestStrangersDoNotStay(t *testing.T) {
+// If authentication is required, sending other frames does not extend the deadline for it.
+func TestAuthenticationDeadline(t *testing.T) {
 	withRules(t, matrixRules, nil, func(b *harness, _ *rulesFile) {
 		begin := time.Now()
 		p := b.dial()
@@ -57,7 +56,7 @@ func TestStrangersDoNotStay(t *testing.T) {
 		}
 		p.wantClosed()
 		if took := time.Since(begin); took != b.srv.cfg.FirstFrameTimeout {
-			t.Errorf("it was kept for %v", took)
+			t.Errorf("the session was closed after %v", took)
 		}
 		known := b.dialAs("billing")
 		time.Sleep(time.Hour)
@@ -66,8 +65,7 @@ func TestStrangersDoNotStay(t *testing.T) {
 	})
 }
 
-// TestNoTLS: a connection that never says a word of it is not kept, and one in the clear
-// learns why.
+// On a TLS port, an idle connection times out and a plaintext client is told to use TLS.
 func TestNoTLS(t *testing.T) {
 	ca, err := secure.NewCA("test", time.Hour)
 	if err != nil {
@@ -91,18 +89,18 @@ func TestNoTLS(t *testing.T) {
 		if took := time.Since(begin); took != b.srv.cfg.FirstFrameTimeout {
 			t.Errorf("a silent connection was kept for %v", took)
 		}
-		p := b.dial() // without TLS, like a client that was not told of it
+		p := b.dial() // a client that is not configured for TLS
 		p.send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1}, acquire(2, "k", 0, 5))
 		if r := p.next(wire.OpRefused, 0); !strings.Contains(string(r.Text), "TLS") {
-			t.Errorf("told %q", r.Text)
+			t.Errorf("refusal is %q, want it to mention TLS", r.Text)
 		}
 		p.wantClosed()
 	})
 }
 
-// TestStrangersMakeRoom: however many connections say nothing, a client that is known gets in. One that it has let in
-// stays.
-func TestStrangersMakeRoom(t *testing.T) {
+// Idle unauthenticated connections are evicted for a client that authenticates. Authenticated sessions
+// are never evicted.
+func TestUnauthenticatedSessionsAreEvicted(t *testing.T) {
 	withRules(t, matrixRules, func(c *Config) { c.MaxSessions = 3 }, func(b *harness, _ *rulesFile) {
 		silent := []*peer{b.dial(), b.dial(), b.dial()}
 		for range silent {
@@ -116,8 +114,8 @@ func TestStrangersMakeRoom(t *testing.T) {
 	})
 }
 
-// TestRefusedConnectionCostsNobodyAPlace: an address that has all it may have throws out nobody else's.
-func TestRefusedConnectionCostsNobodyAPlace(t *testing.T) {
+// A connection rejected by the per-address limit does not evict another address's session.
+func TestRejectedConnectionEvictsNoOtherAddress(t *testing.T) {
 	from := func(host byte) net.Conn { return addrConn{addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, host)}} }
 	s := &Server{sessions: map[*session]struct{}{{}: {}}, cfg: Config{MaxSessions: 1}}
 	s.hosts.Max = 1
@@ -125,7 +123,7 @@ func TestRefusedConnectionCostsNobodyAPlace(t *testing.T) {
 	other := from(2)
 	s.unauthenticated.Join(other)
 	if s.reserveSlot(from(1)) || s.unauthenticated.Oldest() != other {
-		t.Error("another address has lost its place")
+		t.Error("a session from another address was evicted")
 	}
 }
 
@@ -152,7 +150,7 @@ func TestOneAddressCannotHaveAllSessions(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	// hello tells whether a connection from 127.0.0.host is served.
+	// hello reports whether a connection from 127.0.0.host is served.
 	hello := func(host byte) (net.Conn, bool) {
 		c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -182,7 +180,7 @@ func TestOneAddressCannotHaveAllSessions(t *testing.T) {
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatal("a place that was left is not free")
+			t.Fatal("closing a session did not free its slot")
 		}
 	}
 }
