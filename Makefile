@@ -133,9 +133,9 @@ bench:
 compare growth limits:
 	deploy/bench/$@
 
-# The flags' tables in the README, from the code.
+# Regenerates the command-line reference from the code.
 docs: build
-	$(BIN) docs README.md
+	$(BIN) docs docs/reference/cli.md
 
 clean:
 	rm -rf bin

@@ -51,30 +51,30 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func TestReadmeHasTheFlags(t *testing.T) {
-	const path = "../../../README.md"
+func TestReferenceIsCurrent(t *testing.T) {
+	const path = "../../../docs/reference/cli.md"
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := newApp(nil, Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
-	want, err := replaceTables(text, a.flagTables())
+	want, err := replaceGenerated(text, newApp(nil, Streams{}).reference())
 	if err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
 	if string(want) != string(text) {
-		t.Errorf("the flags' tables in %s are not those of the code: run make docs", path)
+		t.Errorf("%s is out of date: run make docs", path)
 	}
 }
 
-func TestReadmeHasTheExitCodes(t *testing.T) {
-	text, err := os.ReadFile("../../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestReferenceListsExitCodesAndSharedFlagsOnce(t *testing.T) {
+	text := string(newApp(nil, Streams{}).reference())
+	rows := []string{"| `--endpoints` | `HOLDFAST_ENDPOINTS` | host:port,... | `127.0.0.1:7420,"}
 	for _, c := range exitCodes {
-		if row := fmt.Sprintf("\n| %d | %s |\n", c.code, strings.ReplaceAll(c.meaning, "\n", " ")); !strings.Contains(string(text), row) {
-			t.Errorf("README.md has no row %q", row)
+		rows = append(rows, fmt.Sprintf("| %d | %s |\n", c.code, strings.ReplaceAll(c.meaning, "\n", " ")))
+	}
+	for _, row := range rows {
+		if n := strings.Count(text, "\n"+row); n != 1 {
+			t.Errorf("row %q appears %d times, want 1", row, n)
 		}
 	}
 }

@@ -3,35 +3,43 @@ package command
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// The lines between which the generated tables stand in a document.
+// Marker lines that enclose the generated part of a Markdown file.
 const (
 	docsBegin = "<!-- flags:begin -->"
 	docsEnd   = "<!-- flags:end -->"
 )
 
-// newDocs makes the hidden command that writes the flags' tables.
+// minSharedUses is the number of commands that must declare an identical flag before the reference
+// lists it once, under "Shared flags".
+const minSharedUses = 5
+
+// newDocs returns the hidden command that generates the command-line reference.
 func (a *app) newDocs() *cobra.Command {
 	return &cobra.Command{
 		Use:    "docs [FILE]",
-		Short:  "Print the tables of all flags, or put them into FILE between its markers",
+		Short:  "Print the command-line reference, or write it between the markers in FILE",
 		Hidden: true,
 		Args:   cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			tables := a.flagTables()
+			reference := a.reference()
 			if len(args) == 0 {
-				_, err := a.Out.Write(tables)
+				_, err := a.Out.Write(reference)
 				return err
 			}
 			text, err := os.ReadFile(args[0])
 			if err != nil {
 				return usagef("%v", err)
 			}
-			updated, err := replaceTables(text, tables)
+			updated, err := replaceGenerated(text, reference)
 			if err != nil {
 				return usagef("%s: %v", args[0], err)
 			}
@@ -43,29 +51,112 @@ func (a *app) newDocs() *cobra.Command {
 	}
 }
 
-// flagTables writes the settings of every command as Markdown.
-func (a *app) flagTables() []byte {
+// reference renders every command, the shared flags and the help topics as Markdown.
+func (a *app) reference() []byte {
 	var b bytes.Buffer
-	var last *cobra.Command
-	for _, ct := range a.tables {
-		if ct.cmd.Hidden {
-			continue
-		}
-		if ct.cmd != last {
-			last = ct.cmd
-			fmt.Fprintf(&b, "### %s\n\n%s.\n\n", ct.cmd.CommandPath(), ct.cmd.Short)
-		}
-		ct.table.Markdown(&b)
+	commands := documentedCommands(a.root)
+	b.WriteString("## Commands\n\n| command | purpose |\n|---|---|\n")
+	for _, cmd := range commands {
+		path := cmd.CommandPath()
+		fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", path, strings.ReplaceAll(path, " ", "-"), cmd.Short)
 	}
+	b.WriteString("\n")
+
+	uses := make(map[flagKey]int)
+	for _, ct := range a.tables {
+		for _, s := range ct.table.Rows() {
+			uses[keyOf(s)]++
+		}
+	}
+	shared := func(s *settings.Setting) bool { return uses[keyOf(s)] >= minSharedUses }
+	for _, cmd := range commands {
+		a.writeCommand(&b, cmd, shared)
+	}
+
+	b.WriteString("## Shared flags\n\nEach command lists the ones it accepts.\n\n")
+	listed := make(map[flagKey]bool)
+	writeTables(&b, a.tables, func(s *settings.Setting) bool {
+		first := !listed[keyOf(s)]
+		listed[keyOf(s)] = true
+		return first && shared(s)
+	})
+
+	fmt.Fprintf(&b, "## Configuration\n\n```text\n%s\n```\n\n", strings.TrimSpace(helpConfiguration().Long))
+	b.WriteString("## Exit codes\n\n| code | meaning |\n|---|---|\n")
+	for _, c := range exitCodes {
+		fmt.Fprintf(&b, "| %d | %s |\n", c.code, strings.ReplaceAll(c.meaning, "\n", " "))
+	}
+	fmt.Fprintf(&b, "\n%s\n", lockExitCodes)
 	return b.Bytes()
 }
 
-// replaceTables puts the tables between the markers of a document.
-func replaceTables(text, tables []byte) ([]byte, error) {
+// flagKey identifies a flag that is declared identically by several commands.
+type flagKey struct{ name, kind, def, usage string }
+
+func keyOf(s *settings.Setting) flagKey { return flagKey{s.Name, s.Kind, s.Default, s.Usage} }
+
+// documentedCommands lists the visible descendants of parent, depth first. It omits help topics.
+func documentedCommands(parent *cobra.Command) (list []*cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		if cmd.IsAvailableCommand() {
+			list = append(append(list, cmd), documentedCommands(cmd)...)
+		}
+	}
+	return list
+}
+
+// writeCommand renders one command: its usage, help text and flags. Shared flags are only named.
+func (a *app) writeCommand(w io.Writer, cmd *cobra.Command, shared func(*settings.Setting) bool) {
+	fmt.Fprintf(w, "### %s\n\n%s.\n\n```text\n", cmd.CommandPath(), cmd.Short)
+	// Not cmd.UseLine: its result depends on whether cobra has added --help to the command yet.
+	fmt.Fprintf(w, "Usage: %s %s\n", cmd.Parent().CommandPath(), cmd.Use)
+	if cmd.Long != "" {
+		fmt.Fprintf(w, "\n%s\n", cmd.Long)
+	}
+	if cmd.Example != "" {
+		fmt.Fprintf(w, "\nExamples:\n%s\n", cmd.Example)
+	}
+	fmt.Fprint(w, "```\n\n")
+
+	var tables []commandTable
+	for _, ct := range a.tables {
+		if ct.cmd == cmd {
+			tables = append(tables, ct)
+		}
+	}
+	var sharedNames []string
+	writeTables(w, tables, func(s *settings.Setting) bool {
+		if shared(s) {
+			sharedNames = append(sharedNames, "`--"+s.Name+"`")
+		}
+		return !shared(s)
+	})
+	if len(sharedNames) > 0 {
+		fmt.Fprintf(w, "[Shared flags](#shared-flags): %s.\n\n", strings.Join(sharedNames, ", "))
+	}
+}
+
+// writeTables renders the selected settings: first those that are flags only, then those that also
+// have an environment variable.
+func writeTables(w io.Writer, tables []commandTable, selected func(*settings.Setting) bool) {
+	local, global := settings.NewLocal(), settings.New()
+	for _, ct := range tables {
+		if ct.table.Local() {
+			local.Include(ct.table, selected)
+		} else {
+			global.Include(ct.table, selected)
+		}
+	}
+	local.Markdown(w)
+	global.Markdown(w)
+}
+
+// replaceGenerated replaces the text between the markers of a document.
+func replaceGenerated(text, generated []byte) ([]byte, error) {
 	before, rest, ok := bytes.Cut(text, []byte(docsBegin+"\n"))
 	_, after, ok2 := bytes.Cut(rest, []byte(docsEnd))
 	if !ok || !ok2 {
-		return nil, fmt.Errorf("it lacks the lines %s and %s", docsBegin, docsEnd)
+		return nil, fmt.Errorf("missing the marker lines %s and %s", docsBegin, docsEnd)
 	}
-	return bytes.Join([][]byte{before, []byte(docsBegin + "\n"), tables, []byte(docsEnd), after}, nil), nil
+	return bytes.Join([][]byte{before, []byte(docsBegin + "\n"), generated, []byte(docsEnd), after}, nil), nil
 }

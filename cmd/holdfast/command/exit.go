@@ -48,17 +48,19 @@ var exitCodes = []struct {
 	{ExitNotFound, "lock: the command was not found"},
 }
 
+// lockExitCodes follows the table of exit codes in the help and in the reference.
+const lockExitCodes = `Otherwise "holdfast lock" exits with its command's exit code, or 128+n if signal n
+killed the command. If signal n arrives before the command has started, the command
+is not started and the exit code is also 128+n.
+`
+
 func helpExitCodes() *cobra.Command {
 	var b strings.Builder
 	b.WriteString("Exit codes:\n\n")
 	for _, c := range exitCodes {
 		fmt.Fprintf(&b, "  %3d  %s\n", c.code, strings.ReplaceAll(c.meaning, "\n", "\n       "))
 	}
-	b.WriteString(`
-"holdfast lock" otherwise ends with the exit code of its command: 128+n when
-signal n ended it. It ends with 128+n itself when signal n came before the
-command was started; the command is then never started.
-`)
+	b.WriteString("\n" + lockExitCodes)
 	return &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: b.String()}
 }
 

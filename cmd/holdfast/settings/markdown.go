@@ -6,6 +6,16 @@ import (
 	"strings"
 )
 
+// Include appends the settings of from for which selected returns true. It lets documentation
+// regroup settings; the two tables share them afterwards.
+func (t *Table) Include(from *Table, selected func(*Setting) bool) {
+	for _, s := range from.rows {
+		if selected(s) {
+			t.rows = append(t.rows, s)
+		}
+	}
+}
+
 // Markdown writes the table's rows as Markdown tables, one per group.
 func (t *Table) Markdown(w io.Writer) {
 	group := "\x00"
