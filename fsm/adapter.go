@@ -8,12 +8,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Adapter fits a Table to Raft. The response of every log entry is a Result.
+// Adapter implements raft.BatchingFSM on top of a Table. The response to each command entry is a
+// Result.
 type Adapter struct {
 	Table *Table
-	// Fatal is told, from Raft's goroutine, of an entry that this program cannot
-	// execute, and of a snapshot of a newer one. The process must end: going on
-	// would skip the entry, and the leader would send the snapshot again for ever.
+	// Fatal is called on raft's FSM goroutine when an entry cannot be applied, or when a snapshot was
+	// written by a newer version. It must terminate the process: continuing would skip the entry, or
+	// make the leader resend the snapshot forever.
 	Fatal func(error)
 }
 
@@ -22,25 +23,24 @@ var (
 	_ raft.FSMSnapshot = (*frozenSnapshot)(nil)
 )
 
-// Apply executes one log entry.
+// Apply applies one log entry to the table.
 func (a *Adapter) Apply(l *raft.Log) any {
 	res := a.Table.Apply(l.Index, l.Data)
 	if res.Err != nil && a.Fatal != nil {
-		a.Fatal(fmt.Errorf("log index %d cannot be executed: %w; %s", l.Index, res.Err, advice(res.Err)))
+		a.Fatal(fmt.Errorf("log index %d cannot be executed: %w; %s", l.Index, res.Err, remedy(res.Err)))
 	}
 	return res
 }
 
-// advice says what an operator can do about an entry that was not understood.
-func advice(err error) string {
+// remedy tells the operator what to do about an entry or snapshot that could not be decoded.
+func remedy(err error) string {
 	if errors.Is(err, ErrVersion) {
 		return "it was written by a newer holdfast: start that version on this node; nothing is damaged"
 	}
-	return "the log on this node is damaged: replace the node, empty, from the others"
+	return "this node's log is corrupt: replace the node with an empty one, which catches up from the others"
 }
 
-// ApplyBatch executes a run of log entries. Configuration entries have no
-// meaning here.
+// ApplyBatch applies a batch of log entries. Configuration entries are ignored.
 func (a *Adapter) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
 	for i, l := range logs {
@@ -51,10 +51,10 @@ func (a *Adapter) ApplyBatch(logs []*raft.Log) []any {
 	return out
 }
 
-// Snapshot freezes the table; writing happens later and beside Apply.
+// Snapshot returns a copy-on-write view of the table, which raft persists concurrently with Apply.
 func (a *Adapter) Snapshot() (raft.FSMSnapshot, error) {
 	if a.Table.Staging() {
-		return nil, errors.New("a backup is being restored: no snapshot until that is over") // raft tries again
+		return nil, errors.New("snapshot postponed: a backup restore is in progress") // raft retries
 	}
 	return &frozenSnapshot{a.Table.Freeze()}, nil
 }
@@ -64,7 +64,7 @@ func (a *Adapter) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	err := a.Table.Restore(r)
 	if errors.Is(err, ErrVersion) && a.Fatal != nil {
-		a.Fatal(fmt.Errorf("a snapshot cannot be read: %w; %s", err, advice(err)))
+		a.Fatal(fmt.Errorf("restore snapshot: %w; %s", err, remedy(err)))
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func TestAdapter(t *testing.T) {
 	snap.Release()
 	after := &memSink{}
 	if err := snap.Persist(after); err == nil || after.closed || !after.cancelled {
-		t.Errorf("a view was written after its release: %v %+v", err, after)
+		t.Errorf("a released view was persisted: %v %+v", err, after)
 	}
 	b := &Adapter{Table: NewTable(fnv1a)}
 	if err := b.Restore(io.NopCloser(&sink.Buffer)); err != nil || b.Table.Hash() != a.Table.Hash() {
@@ -56,15 +56,14 @@ func TestAdapter(t *testing.T) {
 		t.Fatalf("result %v, fatal %v", res.Err, fatal)
 	}
 	if res := a.Apply(&raft.Log{Index: 4, Data: takeover}).(Result); !errors.Is(res.Err, ErrVersion) || a.Table.Epoch() != 2 {
-		t.Fatalf("an entry was applied over one that was not understood: %+v", res)
+		t.Fatalf("an entry was applied after an undecodable one: %+v", res)
 	}
 	if !strings.Contains(fatal.Error(), "log index 4") || !strings.Contains(fatal.Error(), "newer holdfast") {
-		t.Errorf("the message helps nobody: %v", fatal)
+		t.Errorf("error lacks the log index or the remedy: %v", fatal)
 	}
 }
 
-// TestAdapterCorruptEntry: damage is told from a newer format, and neither
-// changes the state.
+// A corrupt entry is reported as corruption, not as a newer format, and does not change the state.
 func TestAdapterCorruptEntry(t *testing.T) {
 	var fatal error
 	a := &Adapter{Table: filled(t, 3), Fatal: func(err error) { fatal = err }}
@@ -72,7 +71,7 @@ func TestAdapterCorruptEntry(t *testing.T) {
 	for _, data := range [][]byte{nil, {entryFormat}, []byte("\x01 not an entry at all")} {
 		fatal = nil
 		res := a.Apply(&raft.Log{Index: 99, Data: data}).(Result)
-		if !errors.Is(res.Err, ErrCorrupt) || !errors.Is(fatal, ErrCorrupt) || !strings.Contains(fatal.Error(), "damaged") {
+		if !errors.Is(res.Err, ErrCorrupt) || !errors.Is(fatal, ErrCorrupt) || !strings.Contains(fatal.Error(), "log is corrupt") {
 			t.Errorf("%q: result %v, fatal %v", data, res.Err, fatal)
 		}
 		if res.Outcomes != nil || a.Table.Hash() != before {
@@ -81,7 +80,7 @@ func TestAdapterCorruptEntry(t *testing.T) {
 	}
 }
 
-// TestAdapterFullDisk: a snapshot that cannot be written is cancelled, never closed.
+// A snapshot that cannot be written is cancelled, never closed.
 func TestAdapterFullDisk(t *testing.T) {
 	a := &Adapter{Table: filled(t, 5000)}
 	snap, err := a.Snapshot()

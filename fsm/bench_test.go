@@ -39,8 +39,8 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// TestApplyAllocations: where its shard has room, no operation costs an
-// allocation; an entry costs a handful whatever is in it.
+// An operation does not allocate if its shard has free capacity. An entry costs a few allocations
+// regardless of its content.
 func TestApplyAllocations(t *testing.T) {
 	const n = 100
 	limits := []struct {
@@ -50,7 +50,7 @@ func TestApplyAllocations(t *testing.T) {
 	}{{KindGrant, Granted, 0.2}, {KindKeep, Kept, 0.2}, {KindRelease, Released, 0.2}}
 	table := filled(t, 10_000)
 	index := uint64(1 << 20)
-	for round := range 3 { // the first makes room in maps and slices
+	for round := range 3 { // the first round grows maps and slices
 		first := table.LastToken() + 1
 		for _, l := range limits {
 			e := Entry{Epoch: 1, Stamp: time.Second}
@@ -75,9 +75,9 @@ func TestApplyAllocations(t *testing.T) {
 	}
 }
 
-// BenchmarkMillionGrants reports what a million grants cost in memory, how long
-// Freeze holds up Apply, what the first full entry after it costs
-// (it copies 1,000 shards), and how long a snapshot takes to write and to load.
+// BenchmarkMillionGrants reports the memory used by one million grants, how long Freeze blocks Apply,
+// the cost of the first full entry after a Freeze (which copies about 1,000 shards), and the time to
+// write and to load a snapshot.
 func BenchmarkMillionGrants(b *testing.B) {
 	before := liveBytes()
 	table := filled(b, 1_000_000)
@@ -123,7 +123,7 @@ func BenchmarkMillionGrants(b *testing.B) {
 	b.ReportMetric(float64(restore.Milliseconds()), "restore-ms")
 }
 
-// BenchmarkRestore puts a backup's grants in the table, in the order in which they were made.
+// BenchmarkRestore commits a backup's staged grants, in token order.
 func BenchmarkRestore(b *testing.B) {
 	const grants = 300_000
 	view := filled(b, grants).Freeze()

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// leader is a node that believes it leads: it stamps with its own base and its
-// own monotonic clock, which may lag behind real time but never runs ahead.
+// leader models a current or deposed leader. It stamps entries from its own base and monotonic clock,
+// which may lag behind real time but never runs ahead.
 type leader struct {
 	epoch uint64
-	base  time.Duration // of the cluster clock, when it took over
+	base  time.Duration // cluster clock at its takeover
 	since time.Duration // real time at which it took over
-	lag   time.Duration // time it lost by being frozen
+	lag   time.Duration // time lost to process pauses
 }
 
 func (l *leader) stamp(real time.Duration) time.Duration {
 	return l.base + max(real-l.since-l.lag, 0)
 }
 
-// regrant is an entry that ends a grant if its time has come, and takes the key.
+// regrant returns an entry that expires the given grant, if it is due, and acquires the key.
 func (l *leader) regrant(stamp time.Duration, key string, token uint64, lease time.Duration) []byte {
 	return encode(&Entry{Epoch: l.epoch, Stamp: stamp, Ops: []Op{
 		{Kind: KindExpire, Key: key, Token: token},
@@ -28,9 +28,9 @@ func (l *leader) regrant(stamp time.Duration, key string, token uint64, lease ti
 	}})
 }
 
-// TestClockNeverRunsFast drives the table through leader changes, deposed
-// leaders that go on stamping, delayed entries and frozen nodes, and checks
-// that cluster time never passes real time and that no lease ends early.
+// TestClockNeverRunsFast simulates leader changes, deposed leaders that keep proposing, delayed
+// entries and paused nodes. It checks that cluster time never exceeds real time and that no lease ends
+// early.
 func TestClockNeverRunsFast(t *testing.T) {
 	ended, stale := 0, 0 // the test must see both happen
 	for seed := range uint64(200) {
@@ -98,12 +98,12 @@ func TestClockNeverRunsFast(t *testing.T) {
 		}
 	}
 	if ended < 1000 || stale < 1000 {
-		t.Errorf("only %d leases ended and %d entries were stale: the test shows little", ended, stale)
+		t.Errorf("only %d leases ended and %d entries were stale: too few for a meaningful test", ended, stale)
 	}
 }
 
-// TestEntryOfAnOldEpochIsNotExecuted shows what the epoch is for: a leader
-// that stamped, lost and regained leadership must not have that entry counted.
+// This is the case that epochs exist for: a leader stamps an entry, loses leadership and regains it.
+// The entry must not be executed.
 func TestEntryOfAnOldEpochIsNotExecuted(t *testing.T) {
 	table := NewTable(fnv1a)
 	takeover := encode(&Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1"}}}})
@@ -123,9 +123,9 @@ func TestEntryOfAnOldEpochIsNotExecuted(t *testing.T) {
 	}
 }
 
-// TestTokensRiseAcrossRebuiltClusters: a new table whose leader's floor is the
-// wall clock grants above every token of the table it replaces.
-func TestTokensRiseAcrossRebuiltClusters(t *testing.T) {
+// With a token floor taken from the wall clock, a rebuilt cluster issues tokens above all tokens of
+// the cluster it replaces.
+func TestTokensIncreaseAcrossRebuiltClusters(t *testing.T) {
 	last := uint64(0)
 	for day := range 10 {
 		table := NewTable(fnv1a)
@@ -140,7 +140,7 @@ func TestTokensRiseAcrossRebuiltClusters(t *testing.T) {
 				last = tok
 			}
 		}
-		// A lower floor never lowers the counter, an absurd one is ignored.
+		// A lower floor never lowers the counter, and one above MaxTokenFloor is ignored.
 		for i, f := range []uint64{0, 5, 1 << 60, ^uint64(0)} {
 			table.Apply(uint64(200+i), encode(&Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{TokenFloor: f}}}}))
 			if table.LastToken() != last {

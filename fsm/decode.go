@@ -8,10 +8,9 @@ import (
 	"unsafe"
 )
 
-// DecodeEntry decodes one entry. It returns ErrVersion for a format or an
-// operation this program does not know and ErrCorrupt for anything that is not
-// a whole entry. What it allocates is bounded by the input's size, whatever
-// counts and lengths the input claims. The entry does not refer to b.
+// DecodeEntry decodes one entry. It returns ErrVersion for an unknown format or operation and
+// ErrCorrupt for truncated or malformed input. Allocation is bounded by len(b), regardless of the
+// counts and lengths in the input. The returned entry does not alias b.
 func DecodeEntry(b []byte) (*Entry, error) {
 	e := new(Entry)
 	if err := e.decode(slices.Clone(b)); err != nil {
@@ -20,34 +19,34 @@ func DecodeEntry(b []byte) (*Entry, error) {
 	return e, nil
 }
 
-// minKeyedOp is the least size of an operation that names a key: kind, length,
-// a key of one byte, token.
+// minKeyedOp is the minimum encoded size of an operation with a key: kind, key length, a one-byte key
+// and a token.
 const minKeyedOp = 1 + 1 + 1 + 8
 
-// decode sets e from b, using the room that e.Ops has. Its texts are parts of b,
-// which must not change while they are in use: keep a Clone of one that is to outlive the entry.
+// decode decodes b into e, reusing the capacity of e.Ops. The strings in e alias b, so b must not
+// change while they are in use. Clone any string that must outlive the entry.
 func (e *Entry) decode(b []byte) error {
 	e.Ops = e.Ops[:0]
 	if len(b) == 0 {
 		return fmt.Errorf("%w: empty", ErrCorrupt)
 	}
 	if b[0] != entryFormat {
-		return fmt.Errorf("%w: entry format %d, this program knows %d", ErrVersion, b[0], entryFormat)
+		return fmt.Errorf("%w: entry format %d, supported format is %d", ErrVersion, b[0], entryFormat)
 	}
-	d := decoder{b: b[1:], whole: unsafe.String(&b[0], len(b))}
+	d := decoder{b: b[1:], input: unsafe.String(&b[0], len(b))}
 	e.Epoch, e.Stamp = d.u64(), time.Duration(d.u64())
 	n := d.uvarint()
 	if e.Stamp < 0 || e.Stamp > maxStamp {
 		d.fail("stamp")
 	}
 	if n > uint64(len(d.b)) { // every operation takes at least one byte
-		d.fail("count of operations")
+		d.fail("operation count")
 	}
 	if d.err != nil {
 		return d.err
 	}
-	// Only ticks are shorter than this, and no leader sends many: they grow the
-	// slice as they are read, so a false count costs little.
+	// Preallocate by the input size, so that a bogus count costs little. Only ticks are shorter than
+	// minKeyedOp, and leaders do not batch many of them; append grows the slice if they do.
 	e.Ops = slices.Grow(e.Ops, min(int(n), len(d.b)/minKeyedOp+1))
 	for i := range int(n) {
 		e.Ops = append(e.Ops, Op{})
@@ -61,22 +60,22 @@ func (e *Entry) decode(b []byte) error {
 		}
 	}
 	if len(d.b) != 0 {
-		return fmt.Errorf("%w: %d bytes after the last operation", ErrCorrupt, len(d.b))
+		return fmt.Errorf("%w: %d trailing bytes after the last operation", ErrCorrupt, len(d.b))
 	}
 	return nil
 }
 
-// decoder reads from b; after the first failure everything reads as zero.
-// whole, of which b is the tail, is what text cuts its strings from.
+// decoder consumes fields from b. Errors are sticky: after the first one, every read returns zero.
+// input is the complete input, of which b is the unread suffix; text returns substrings of it.
 type decoder struct {
 	b     []byte
-	whole string
+	input string
 	err   error
 }
 
 func (d *decoder) fail(what string) {
 	if d.err == nil {
-		d.err = fmt.Errorf("%w: bad %s", ErrCorrupt, what)
+		d.err = fmt.Errorf("%w: invalid %s", ErrCorrupt, what)
 	}
 	d.b = nil
 }
@@ -115,7 +114,7 @@ func (d *decoder) uvarint() uint64 {
 	return v
 }
 
-// bytes reads a text as a part of the input.
+// bytes reads a length-prefixed string. The result aliases the input.
 func (d *decoder) bytes() []byte {
 	n := d.uvarint()
 	if n > MaxTextLen {
@@ -130,28 +129,28 @@ func (d *decoder) text() string {
 	if n == 0 {
 		return ""
 	}
-	end := len(d.whole) - len(d.b)
-	return d.whole[end-n : end]
+	end := len(d.input) - len(d.b)
+	return d.input[end-n : end]
 }
 
 func (d *decoder) op(op *Op) {
 	kind := Kind(d.u8())
 	op.Kind = kind
 	switch kind {
-	case kindGrantAs:
+	case kindGrantWithIdentity:
 		op.Kind = KindGrant
-	case kindReleaseAs:
+	case kindReleaseWithIdentity:
 		op.Kind = KindRelease
-	case kindKeepAs:
+	case kindKeepWithIdentity:
 		op.Kind = KindKeep
-	case kindTakeoverWith:
+	case kindTakeoverStaged:
 		op.Kind = KindTakeover
 	}
 	switch op.Kind {
 	case KindTakeover:
 		t := &Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 		copy(t.ClusterID[:], d.take(len(t.ClusterID), "cluster id"))
-		if op.Takeover = t; kind == kindTakeoverWith {
+		if op.Takeover = t; kind == kindTakeoverStaged {
 			if t.Staged, t.Unused = d.u64(), d.u64(); t.Staged == 0 {
 				d.fail("number of staged grants")
 			}
@@ -177,7 +176,7 @@ func (d *decoder) op(op *Op) {
 		op.Token = d.u64()
 	}
 	if op.Kind != kind {
-		// An empty identity would pass for none, and none may do everything.
+		// An empty identity would be treated as no identity, which skips the ownership check.
 		if op.Identity = d.text(); op.Identity == "" {
 			d.fail("identity")
 		}

@@ -7,58 +7,59 @@ import (
 	"time"
 )
 
-// Kind says what an operation does. The numbers are part of the persistent
-// format: a kind is never renumbered and never changes its meaning.
+// Kind is the type of an operation. The values are part of the persistent format: never renumber a
+// kind or change its meaning.
 type Kind uint8
 
 // The operations of a log entry.
 const (
-	KindTakeover Kind = iota + 1 // a node begins to lead
-	KindTick                     // only the stamp matters
+	KindTakeover Kind = iota + 1 // a new leader starts an epoch
+	KindTick                     // only advances the cluster clock
 	KindGrant
 	KindRelease
 	KindKeep
 	KindExpire
-	// A grant, release or keep with an identity, as it is encoded. In an Op their
-	// kind is KindGrant, KindRelease or KindKeep, and Identity is not empty.
-	kindGrantAs
-	kindReleaseAs
-	kindKeepAs
-	KindStage // a grant of a backup, for the next takeover
-	// A takeover that brings staged grants, as it is encoded.
-	kindTakeoverWith
+	// Encoded kinds of a grant, release or renewal that carries an identity. In a decoded Op, Kind is
+	// KindGrant, KindRelease or KindKeep, and Identity is set.
+	kindGrantWithIdentity
+	kindReleaseWithIdentity
+	kindKeepWithIdentity
+	KindStage // stages a grant from a backup for the next takeover
+	// Encoded kind of a takeover that commits staged grants.
+	kindTakeoverStaged
 )
 
-// Limits of an entry's content, in bytes and in lease seconds. They are part of the persistent
-// format: programs with a lower limit take longer content for damage.
+// Limits on the content of an entry. Lengths are in bytes. The limits are part of the persistent
+// format: a version with a lower limit would reject longer content as corrupt.
 const (
 	MaxKeyLen   = 512
 	MaxTextLen  = 1024
 	MaxLease    = 255 * time.Second
 	entryFormat = 1
-	// maxStamp, 146 years, leaves room to add a lease without overflow.
+	// maxStamp is 146 years, which leaves headroom to add a lease without overflow.
 	maxStamp = time.Duration(1 << 62)
 )
 
 var (
-	// ErrVersion: the entry or snapshot was written by a newer holdfast.
+	// ErrVersion means that the entry or snapshot was written by a newer version of holdfast.
 	ErrVersion = errors.New("unknown format version")
-	// ErrCorrupt: the bytes are not an entry.
+	// ErrCorrupt means that an entry is truncated or malformed.
 	ErrCorrupt = errors.New("corrupt log entry")
 )
 
-// Takeover is what a node says of itself when it begins to lead.
+// Takeover is the first operation that a new leader commits. It identifies the leader and starts an
+// epoch.
 type Takeover struct {
 	NodeID     string
 	ClientAddr string
 	AdminAddr  string
-	TokenFloor uint64   // tokens granted from now on are above it
+	TokenFloor uint64   // all later tokens are greater than this
 	ClusterID  [16]byte // adopted only if the table has no id yet
-	// Staged is how many staged grants this takeover puts in the table; it puts in none if
-	// there are not exactly so many.
+	// Staged is the number of staged grants to commit. If a different number is staged, none is
+	// committed.
 	Staged uint64
-	// Unused is what Table.Unused said before: while it is still the last token, the grants
-	// keep their tokens.
+	// Unused is the value that Table.Unused returned to the leader beforehand. If it still equals the
+	// last token, the staged grants keep their original tokens.
 	Unused uint64
 }
 
@@ -69,24 +70,24 @@ type Op struct {
 	Token       uint64        // Release, Keep, Expire, Stage
 	Owner       uint64        // Grant, Stage: the acquire's correlation number
 	Lease       time.Duration // Grant, Keep, Stage: whole seconds, 1 to 255
-	Label, Addr string        // Grant, Stage: who asked, for operators
-	// Identity is who asks, where clients have one. A grant belongs to it, and a
-	// release or keep of another identity is refused. Without one, the token alone
-	// decides: that is for clusters without identities and for the leader itself.
+	Label, Addr string        // Grant, Stage: describe the client, for operators
+	// Identity is the authenticated client, if any. A grant belongs to the identity that acquired it,
+	// and a release or renewal by another identity is rejected. If Identity is empty, the token alone
+	// authorizes the operation: clusters without authentication and the leader itself rely on that.
 	Identity string    // Grant, Release, Keep, Stage
-	Takeover *Takeover // Takeover, which is alone in its entry
+	Takeover *Takeover // Takeover; must be the only operation in its entry
 }
 
 // Entry is one log entry: a batch of operations executed at one instant of the
 // cluster clock.
 type Entry struct {
 	Epoch uint64        // log index of the leader's Takeover; 0 in a Takeover
-	Stamp time.Duration // the leader's cluster time when it proposed this, 0 to 2^62 ns; moves the clock on, never back
+	Stamp time.Duration // the leader's cluster time at proposal, 0 to 2^62 ns
 	Ops   []Op
 }
 
-// AppendEntry appends the encoding of e to dst. It refuses an entry that
-// Apply would not understand, and then returns dst as it was.
+// AppendEntry appends the encoding of e to dst. If Apply would reject the entry, it returns dst
+// unchanged and an error.
 func AppendEntry(dst []byte, e *Entry) ([]byte, error) {
 	if e.Stamp < 0 || e.Stamp > maxStamp {
 		return dst, fmt.Errorf("%w: stamp %d ns, must be 0 to %d", ErrCorrupt, e.Stamp, maxStamp)
@@ -111,11 +112,11 @@ func (op *Op) validate(n int) error {
 		return nil
 	case KindTakeover:
 		if n != 1 || op.Takeover == nil {
-			return fmt.Errorf("%w: a takeover must be alone in its entry", ErrCorrupt)
+			return fmt.Errorf("%w: a takeover must be the only operation in its entry", ErrCorrupt)
 		}
 		t := op.Takeover
 		if len(t.NodeID) > MaxTextLen || len(t.ClientAddr) > MaxTextLen || len(t.AdminAddr) > MaxTextLen {
-			return fmt.Errorf("%w: a takeover's text is longer than %d bytes", ErrCorrupt, MaxTextLen)
+			return fmt.Errorf("%w: takeover node ID or address is longer than %d bytes", ErrCorrupt, MaxTextLen)
 		}
 		return nil
 	case KindGrant, KindKeep, KindRelease, KindExpire, KindStage:
@@ -123,21 +124,21 @@ func (op *Op) validate(n int) error {
 		return fmt.Errorf("%w: operation kind %d", ErrVersion, op.Kind)
 	}
 	if len(op.Key) == 0 || len(op.Key) > MaxKeyLen {
-		return fmt.Errorf("%w: key of %d bytes", ErrCorrupt, len(op.Key))
+		return fmt.Errorf("%w: invalid key length %d", ErrCorrupt, len(op.Key))
 	}
 	if op.Kind == KindStage && op.Token == 0 {
-		return fmt.Errorf("%w: a staged grant has no token", ErrCorrupt)
+		return fmt.Errorf("%w: staged grant has no token", ErrCorrupt)
 	}
 	if op.Kind == KindGrant || op.Kind == KindKeep || op.Kind == KindStage {
 		if op.Lease < time.Second || op.Lease > MaxLease || op.Lease%time.Second != 0 {
-			return fmt.Errorf("%w: lease of %s", ErrCorrupt, op.Lease)
+			return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
 		}
 	}
 	if op.Identity != "" && op.Kind == KindExpire {
-		return fmt.Errorf("%w: an expiry has no identity", ErrCorrupt)
+		return fmt.Errorf("%w: an expiry must not have an identity", ErrCorrupt)
 	}
 	if len(op.Label) > MaxTextLen || len(op.Addr) > MaxTextLen || len(op.Identity) > MaxTextLen {
-		return fmt.Errorf("%w: holder text longer than %d bytes", ErrCorrupt, MaxTextLen)
+		return fmt.Errorf("%w: label, address or identity is longer than %d bytes", ErrCorrupt, MaxTextLen)
 	}
 	return nil
 }
@@ -153,7 +154,7 @@ func (op *Op) append(b []byte) []byte {
 		b = appendText(b, t.AdminAddr)
 		b = binary.BigEndian.AppendUint64(b, t.TokenFloor)
 		b = append(b, t.ClusterID[:]...)
-		if kind == kindTakeoverWith {
+		if kind == kindTakeoverStaged {
 			b = binary.BigEndian.AppendUint64(b, t.Staged)
 			b = binary.BigEndian.AppendUint64(b, t.Unused)
 		}
@@ -186,20 +187,21 @@ func (op *Op) append(b []byte) []byte {
 	return b
 }
 
-// encodedKind is the kind that is written: an identity makes it another one, so
-// that programs which know none do not skip it, and so do staged grants.
+// encodedKind returns the kind byte to write. Operations with an identity and takeovers with staged
+// grants have kinds of their own, so that a version without these features stops at the entry instead
+// of ignoring the extra fields.
 func (op *Op) encodedKind() Kind {
 	if op.Kind == KindTakeover && op.Takeover.Staged > 0 {
-		return kindTakeoverWith
+		return kindTakeoverStaged
 	}
 	if op.Identity != "" {
 		switch op.Kind {
 		case KindGrant:
-			return kindGrantAs
+			return kindGrantWithIdentity
 		case KindRelease:
-			return kindReleaseAs
+			return kindReleaseWithIdentity
 		case KindKeep:
-			return kindKeepAs
+			return kindKeepWithIdentity
 		}
 	}
 	return op.Kind

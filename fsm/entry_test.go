@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// golden is one entry of each kind. testdata/entries.golden holds their bytes:
-// logs outlive programs, so that file only ever grows.
+// golden has one entry of each kind, and testdata/entries.golden has their encodings. Logs outlive
+// releases, so that file is append-only.
 var golden = []struct {
 	name  string
 	entry Entry
@@ -33,9 +33,9 @@ var golden = []struct {
 	{"hand-over", Entry{Epoch: 1 << 33, Stamp: 5 * time.Hour, Ops: []Op{{Kind: KindRelease, Key: "k", Token: 9}, {Kind: KindGrant, Key: "k", Owner: 1, Lease: time.Second}}}},
 }
 
-// Logs outlive programs, and nodes of two versions work side by side: a limit that was
-// changed would make one call the other's entries damaged.
-func TestLimitsStayAsTheyAre(t *testing.T) {
+// Logs outlive releases, and clusters run mixed versions during upgrades. If a limit changed, one
+// version would reject the other's entries as corrupt.
+func TestFormatLimitsAreStable(t *testing.T) {
 	for _, c := range []struct {
 		key, label int
 		want       error
@@ -126,9 +126,8 @@ func TestInvalidEntriesAreNotEncoded(t *testing.T) {
 	}
 }
 
-// TestDecodeAllocatesByContent: a count or a length that the input does not
-// have behind it must not cost memory.
-func TestDecodeAllocatesByContent(t *testing.T) {
+// A count or length that exceeds the input must not cause a large allocation.
+func TestDecodeAllocationIsBounded(t *testing.T) {
 	head := encode(&Entry{Epoch: 1, Ops: []Op{{Kind: KindTick}}})[:17]
 	for name, tail := range map[string][]byte{
 		"operations":                  binary.AppendUvarint(nil, 1<<40),
@@ -150,7 +149,7 @@ func TestDecodeAllocatesByContent(t *testing.T) {
 }
 
 // TestGoldenSnapshot pins the bytes of a snapshot, as TestGoldenEntries does
-// for entries. One grant, because the order of grants is free.
+// for entries. One grant, because their order is unspecified.
 func TestGoldenSnapshot(t *testing.T) {
 	goldenSnapshot(t, "testdata/snapshot.golden", filled(t, 1))
 	table := filled(t, 0)
@@ -196,9 +195,9 @@ func TestUnknownVersions(t *testing.T) {
 	}
 }
 
-// TestEmptyIdentityIsNone: a grant that says it has an identity and names nobody
-// would be everybody's, and a release of that kind could end any grant.
-func TestEmptyIdentityIsNone(t *testing.T) {
+// An operation encoded with an empty identity is corrupt. If it were accepted, the grant would be
+// unprotected, and the release could end the grant of any identity.
+func TestEmptyIdentityIsRejected(t *testing.T) {
 	for _, kind := range []Kind{KindGrant, KindRelease, KindKeep} {
 		e := encode(&Entry{Epoch: 1, Ops: []Op{{Kind: kind, Key: "k", Token: 1, Lease: time.Second, Identity: "x"}}})
 		e = append(e[:len(e)-2], 0) // length and text of the identity
@@ -208,8 +207,8 @@ func TestEmptyIdentityIsNone(t *testing.T) {
 	}
 }
 
-// Apply reads an entry where it is. Nothing in the table may go on referring to it.
-func TestNothingIsKeptOfAnEntrysBytes(t *testing.T) {
+// Apply decodes an entry in place, so the table must not retain references to its bytes.
+func TestTableDoesNotAliasEntry(t *testing.T) {
 	grant := Op{Kind: KindGrant, Key: "granted", Owner: 1, Lease: time.Minute, Label: "label", Addr: "addr", Identity: "who"}
 	staged := Op{Kind: KindStage, Key: "staged", Token: 1, Lease: time.Minute, Label: "other", Addr: "there", Identity: "else"}
 	keep := Op{Kind: KindKeep, Key: "granted", Token: 1, Lease: time.Minute, Identity: "who"}
@@ -224,7 +223,7 @@ func TestNothingIsKeptOfAnEntrysBytes(t *testing.T) {
 		wiped.Apply(uint64(i+1), data)
 		clear(data)
 		if intact.Hash() != wiped.Hash() || !bytes.Equal(encode(decoded), encode(&e)) {
-			t.Fatalf("entry %d is still referred to", i+1)
+			t.Fatalf("entry %d is still referenced", i+1)
 		}
 	}
 	if wiped.Len() != 2 {

@@ -2,15 +2,14 @@ package fsm
 
 import "errors"
 
-// Returned by cluster.Node.Propose, not by this package: they are here because the
-// front end reads them and does not import cluster.
+// These errors are returned by cluster.Node.Propose, not by this package. They are defined here
+// because the front end checks for them and does not import cluster.
 //
-// The two ways in which a proposed entry can end without being known to be
-// applied. Anything that is neither nil nor ErrNotExecuted must be taken for
-// ErrUnknown.
+// They describe the commit outcome of a proposal that is not known to have been applied. Callers must
+// treat any error other than ErrNotExecuted as ErrUnknown.
 var (
-	// ErrNotExecuted: the entry was definitely not appended and never will be.
+	// ErrNotExecuted means that the entry was not appended to the log and never will be.
 	ErrNotExecuted = errors.New("not executed: the entry was not appended to the log")
-	// ErrUnknown: the entry may be applied at any later time, or never.
+	// ErrUnknown means that the entry may be applied at any later time, or never.
 	ErrUnknown = errors.New("unknown outcome: the entry may or may not be applied")
 )

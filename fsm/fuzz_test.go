@@ -17,7 +17,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		e, err := DecodeEntry(data)
 		if err != nil {
 			if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) {
-				t.Fatalf("%v is neither corrupt nor of another version", err)
+				t.Fatalf("%v is neither a corruption error nor a version error", err)
 			}
 			return
 		}
@@ -39,14 +39,14 @@ func FuzzRestore(f *testing.F) {
 				t.Fatal("a restored state does not survive a snapshot")
 			}
 		} else if table.Hash() != before {
-			t.Fatal("a refused snapshot changed the state")
+			t.Fatal("a rejected snapshot changed the state")
 		}
 	})
 }
 
-// FuzzRestoreSealed puts a valid checksum behind the input, so that what lies
-// behind the checksum is tried too. Whatever is accepted must be a whole table.
-func FuzzRestoreSealed(f *testing.F) {
+// FuzzRestoreChecksummed appends a valid checksum to the input, so that the fuzzer gets past the
+// checksum test. Any accepted input must yield a consistent table.
+func FuzzRestoreChecksummed(f *testing.F) {
 	for _, n := range []int{0, 1, 3} {
 		b := persisted(f, filled(f, n))
 		f.Add(b[:len(b)-8])
@@ -57,12 +57,12 @@ func FuzzRestoreSealed(f *testing.F) {
 		err := table.Restore(bytes.NewReader(data))
 		if err != nil {
 			if !errors.Is(err, ErrSnapshotCorrupt) && !errors.Is(err, ErrVersion) {
-				t.Fatalf("%v is neither corrupt nor of another version", err)
+				t.Fatalf("%v is neither a corruption error nor a version error", err)
 			}
 			return
 		}
 		if len(table.Due(1<<63-1, 1<<30, nil)) != table.Len() {
-			t.Fatal("the deadlines are not those of the grants")
+			t.Fatal("the deadline heap does not match the grants")
 		}
 		other := NewTable(fnv1a)
 		if other.Restore(bytes.NewReader(persisted(t, table))) != nil || other.Hash() != table.Hash() {

@@ -2,8 +2,8 @@ package fsm
 
 import "time"
 
-// deadlineHeap is a 4-ary heap of the shards that have grants, earliest deadline first. Four
-// children a node keep it shallow and its comparisons in few cache lines.
+// deadlineHeap is a 4-ary min-heap of the non-empty shards, ordered by earliest deadline. Four
+// children per node keep the heap shallow and its comparisons within few cache lines.
 type deadlineHeap []*shard
 
 func (h deadlineHeap) less(i, j int) bool { return h[i].deadline < h[j].deadline }
@@ -19,13 +19,13 @@ func (h *deadlineHeap) push(sh *shard) {
 	h.up(len(*h) - 1)
 }
 
-// update gives a shard its place after a change, before which its deadline was this.
-func (h *deadlineHeap) update(sh *shard, was time.Duration) {
+// update inserts, moves or removes sh after its deadline has changed from old.
+func (h *deadlineHeap) update(sh *shard, old time.Duration) {
 	switch {
-	case sh.deadline == was:
-	case was == never:
+	case sh.deadline == old:
+	case old == noDeadline:
 		h.push(sh)
-	case sh.deadline == never:
+	case sh.deadline == noDeadline:
 		h.remove(sh)
 	default:
 		h.fix(int(sh.pos))
@@ -82,8 +82,8 @@ func (h deadlineHeap) down(i int) bool {
 	}
 }
 
-// due calls f for shards whose deadline is not after now, until f says stop.
-// It visits no subtree whose root is later.
+// due calls f for each shard in the subtree at i whose deadline is at or before now, until f returns
+// false. It skips subtrees whose root has a later deadline.
 func (h deadlineHeap) due(i int, now time.Duration, f func(*shard) bool) bool {
 	if i >= len(h) || h[i].deadline > now {
 		return true

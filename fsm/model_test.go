@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// model is the lock table as one would write it without a thought for speed.
+// model is a naive reference implementation of the lock table.
 type model struct {
 	clock  time.Duration
 	epoch  uint64
@@ -39,8 +39,8 @@ func (m *model) apply(index uint64, e *Entry) Result {
 }
 
 func (m *model) execute(op Op) Outcome {
-	g, there := m.grants[op.Key]
-	active := there && g.Deadline > m.clock
+	g, exists := m.grants[op.Key]
+	active := exists && g.Deadline > m.clock
 	switch op.Kind {
 	case KindGrant:
 		if active {
@@ -69,7 +69,7 @@ func (m *model) execute(op Op) Outcome {
 		m.grants[op.Key] = g
 		return Outcome{Kept, g.Token, g.Deadline}
 	case KindExpire:
-		if !there || active || g.Token != op.Token {
+		if !exists || active || g.Token != op.Token {
 			return Outcome{Code: NotExpired}
 		}
 		delete(m.grants, op.Key)
@@ -78,8 +78,8 @@ func (m *model) execute(op Op) Outcome {
 	return Outcome{Code: Ticked}
 }
 
-// script makes up a log: operations that mostly make sense, leaders that come
-// and go, and entries of leaders that have gone.
+// script generates a random log: mostly valid operations, leader changes, and entries from deposed
+// leaders.
 type script struct {
 	rnd    *rand.Rand
 	epoch  uint64
@@ -144,9 +144,9 @@ func (s *script) saw(e *Entry, res Result) {
 	}
 }
 
-// TestThreeWaysToTheSameState: replaying the log, restoring a snapshot and
-// replaying the rest, and a naive model agree at every entry.
-func TestThreeWaysToTheSameState(t *testing.T) {
+// Replaying the log, restoring a snapshot and replaying the rest, and the reference model all produce
+// the same state.
+func TestReplayAndSnapshotMatchModel(t *testing.T) {
 	entries := 3000
 	if testing.Short() {
 		entries = 300

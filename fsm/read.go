@@ -7,39 +7,39 @@ import (
 	"time"
 )
 
-// Lookup returns the grant of a key as it is in the table. Its deadline may
-// have passed: compare it with the clock that counts for the caller.
+// Lookup returns the grant stored for key. The grant may have expired without having been removed yet,
+// so the caller must compare Deadline with its own view of the cluster clock.
 func (t *Table) Lookup(key string) (Grant, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if at, g := t.find(key); at.taken() {
+	if at, g := t.find(key); at.occupied() {
 		return g.grant(), true
 	}
 	return Grant{}, false
 }
 
-// Len is the number of grants in the table, run out or not.
+// Len returns the number of grants in the table, including expired ones not yet removed.
 func (t *Table) Len() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.grants }
 
-// Clock is the cluster clock.
+// Clock returns the cluster clock.
 func (t *Table) Clock() time.Duration { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.clock }
 
-// Epoch is the log index of the latest Takeover; 0 before the first.
+// Epoch returns the log index of the latest Takeover, or 0 before the first.
 func (t *Table) Epoch() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.epoch }
 
-// AppliedIndex is the log index of the latest entry applied.
+// AppliedIndex returns the log index of the last applied entry.
 func (t *Table) AppliedIndex() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.applied }
 
-// LastToken is the newest token granted, or the floor that the next is above.
+// LastToken returns the token counter: the last token granted, or the token floor if that is higher.
 func (t *Table) LastToken() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.lastToken }
 
-// Leader is the latest Takeover.
+// Leader returns the latest Takeover.
 func (t *Table) Leader() Takeover { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.leader }
 
-// ClusterID is the cluster's id; zero before the first Takeover.
+// ClusterID returns the cluster ID, which is zero before the first Takeover.
 func (t *Table) ClusterID() [16]byte { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.clusterID }
 
-// NextDeadline is the earliest deadline of all grants; false with none.
+// NextDeadline returns the earliest deadline of any grant, or false if the table is empty.
 func (t *Table) NextDeadline() (time.Duration, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -49,15 +49,15 @@ func (t *Table) NextDeadline() (time.Duration, bool) {
 	return t.heap[0].deadline, true
 }
 
-// Due names one exact grant whose lease has run out.
+// Due identifies a grant whose lease has expired.
 type Due struct {
 	Key   string
 	Token uint64
 }
 
-// Due returns up to limit grants whose deadline is not after now, a cluster time, in no
-// particular order, leaving out the keys for which skip says true. skip runs
-// under the table's read lock and must not call the table.
+// Due returns up to limit grants whose deadline is at or before the cluster time now, in no particular
+// order. It omits keys for which skip returns true. skip runs under the table's read lock and must not
+// call methods of the table.
 func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []Due {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -79,15 +79,15 @@ func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []
 	return due
 }
 
-// Hash is a digest of the whole replicated state. It does not depend on the
-// order in which the state came about.
+// Hash returns a digest of the entire replicated state. It does not depend on the order in which
+// grants were inserted or are stored.
 func (t *Table) Hash() uint64 {
 	f := t.Freeze()
 	defer f.Release()
 	return f.Hash()
 }
 
-// Hash is the digest of the frozen state.
+// Hash returns the digest of the view. See Table.Hash.
 func (f *Frozen) Hash() uint64 {
 	s := &f.state
 	var sum uint64
@@ -96,7 +96,7 @@ func (f *Frozen) Hash() uint64 {
 		h := fnv.New64a()
 		buf = appendGrant(buf[:0], &g)
 		_, _ = h.Write(buf)
-		sum += mix(h.Sum64()) // a sum: grants have no order
+		sum += mix(h.Sum64()) // addition is commutative, and grants are unordered
 		return true
 	})
 	h := fnv.New64a()

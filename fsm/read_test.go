@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// TestDueHonoursLimitAndSkip: never more than limit, never a skipped key, and a
-// skipped key hides no other.
+// Due returns at most limit grants and no skipped key, and skipping a key does not hide others.
 func TestDueHonoursLimitAndSkip(t *testing.T) {
 	table := filled(t, 1000)
-	const now = 101 * time.Second // the first 100 leases of each 255 have run out
+	const now = 101 * time.Second // the first 100 leases of each 255 have expired
 	want := map[string]bool{}
 	for i := range 1000 {
 		if i%255 < 100 {
@@ -27,31 +26,30 @@ func TestDueHonoursLimitAndSkip(t *testing.T) {
 	if got := table.Due(now, 0, nil); len(got) != 0 {
 		t.Errorf("limit 0: %v", got)
 	}
-	// As the expirer works: a few at a time, skipping what is under way.
-	under := map[string]bool{}
+	// Like the leader's expiry loop: fetch a few at a time and skip those in flight.
+	inFlight := map[string]bool{}
 	for {
-		got := table.Due(now, 7, func(key string) bool { return under[key] })
+		got := table.Due(now, 7, func(key string) bool { return inFlight[key] })
 		if len(got) > 7 {
 			t.Fatalf("%d for a limit of 7", len(got))
 		}
 		for _, d := range got {
-			if !want[d.Key] || under[d.Key] {
+			if !want[d.Key] || inFlight[d.Key] {
 				t.Fatalf("%s is not due or was skipped", d.Key)
 			}
-			under[d.Key] = true
+			inFlight[d.Key] = true
 		}
 		if len(got) == 0 {
 			break
 		}
 	}
-	if len(under) != len(want) {
-		t.Errorf("found %d of %d", len(under), len(want))
+	if len(inFlight) != len(want) {
+		t.Errorf("found %d of %d", len(inFlight), len(want))
 	}
 }
 
-// TestHeapAgainstSorting: after any run of changes the heap's first is the
-// earliest, and every shard knows its place.
-func TestHeapAgainstSorting(t *testing.T) {
+// After any sequence of changes, the heap property holds and each shard's pos is its heap index.
+func TestHeapInvariant(t *testing.T) {
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
 		var h deadlineHeap
@@ -77,16 +75,16 @@ func TestHeapAgainstSorting(t *testing.T) {
 			}
 			for i, g := range h {
 				if g.pos != uint32(i) || i > 0 && h.less(i, (i-1)/4) {
-					t.Fatalf("seed %d: place %d is out of order", seed, i)
+					t.Fatalf("seed %d: index %d is out of order", seed, i)
 				}
 			}
 		}
 	}
 }
 
-// TestReadersBesideApply is for the race detector: every way of reading runs
-// beside Apply, freezes and a restore.
-func TestReadersBesideApply(t *testing.T) {
+// TestConcurrentReads runs every read method concurrently with Apply, Freeze and Restore, for the race
+// detector.
+func TestConcurrentReads(t *testing.T) {
 	table := filled(t, 500)
 	snap := persisted(t, table)
 	stop := make(chan struct{})

@@ -10,13 +10,13 @@ import (
 
 var replicaOps = flag.Int("ops", 1_000_000, "how many operations TestReplicasAgree applies")
 
-// TestReplicasAgree: a replica that applies every entry, one that goes through a
-// snapshot of its own now and then, and one that lags, and is brought up by snapshots of
-// the first, come to the same outcomes and the same hash, however they spread the keys.
+// Three replicas reach the same outcomes and hash, regardless of their key hash functions: one applies
+// every entry, one restarts from its own snapshots, and one lags and catches up from snapshots of the
+// first.
 func TestReplicasAgree(t *testing.T) {
 	s := &script{rnd: rand.New(rand.NewPCG(uint64(*replicaOps), 3)), tokens: map[string]uint64{}}
-	first, restarts, lags := NewTable(fnv1a), NewTable(fnv1a), NewTable(crowded)
-	behind := [][]byte{} // what lags has not applied; its index is that of first less their number
+	first, restarts, lags := NewTable(fnv1a), NewTable(fnv1a), NewTable(collidingHash)
+	behind := [][]byte{} // the latest entries, which lags has not applied yet
 	ops, restores := 0, 0
 	for index := uint64(1); ops < *replicaOps; index++ {
 		e := s.entry(index)
@@ -64,7 +64,7 @@ func TestReplicasAgree(t *testing.T) {
 	}
 }
 
-// fnv1a spreads the keys of tables in tests.
+// fnv1a is the deterministic key hash used in tests.
 func fnv1a(key string) uint32 {
 	h := uint32(2166136261)
 	for i := 0; i < len(key); i++ {
@@ -73,5 +73,5 @@ func fnv1a(key string) uint32 {
 	return h
 }
 
-// crowded puts all keys in eight places.
-func crowded(key string) uint32 { return fnv1a(key) & 7 }
+// collidingHash maps all keys to eight shards.
+func collidingHash(key string) uint32 { return fnv1a(key) & 7 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Keys of all lengths crowd a few shards, with equal hashes, and leave them again. After each
-// operation the table is the model, and a view is what the model was when it was taken.
-func TestCrowdedShards(t *testing.T) {
+// Keys of all lengths, with colliding hashes, fill a few shards and drain again. After each operation
+// the table must match the model, and a Frozen view must match the model as of the Freeze.
+func TestHashCollisions(t *testing.T) {
 	for _, shards := range []uint32{1, 3, 40} {
 		rnd := rand.New(rand.NewPCG(uint64(shards), 5))
 		table := NewTable(func(key string) uint32 { return fnv1a(key) % shards })
@@ -23,7 +23,7 @@ func TestCrowdedShards(t *testing.T) {
 		view, then := table.Freeze(), maps.Clone(m.grants)
 		for index := uint64(2); index < 4000; index++ {
 			kinds := []Kind{KindGrant, KindGrant, KindKeep, KindRelease, KindExpire}
-			if ebb := index/1000%2 == 1; ebb {
+			if draining := index/1000%2 == 1; draining {
 				kinds = kinds[2:]
 			}
 			n := rnd.IntN(80)
@@ -48,7 +48,7 @@ func TestCrowdedShards(t *testing.T) {
 	}
 }
 
-func TestMemoryFollowsTheGrants(t *testing.T) {
+func TestMemoryShrinksWithGrants(t *testing.T) {
 	const grants = 500_000
 	before := liveBytes()
 	table := filled(t, grants)
@@ -61,7 +61,7 @@ func TestMemoryFollowsTheGrants(t *testing.T) {
 		table.Apply(index, encode(&e))
 	}
 	if empty := liveBytes() - before; full > 70*grants || empty > full/3 {
-		t.Errorf("%d bytes for a grant, and %d when it is gone", full/grants, empty/grants)
+		t.Errorf("%d bytes per grant, %d after removal", full/grants, empty/grants)
 	}
 	runtime.KeepAlive(table)
 }

@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	// ErrSnapshotCorrupt: the bytes are not a whole, unaltered snapshot.
+	// ErrSnapshotCorrupt means that a snapshot is truncated, modified or inconsistent.
 	ErrSnapshotCorrupt = errors.New("corrupt snapshot")
 )
 
-// snapshotMagic begins a snapshot, followed by a byte that is its version. In
-// version 2 a grant may end with its identity. Without identities version 1 is
-// written, so that a cluster can go back to a program that knows none.
+// A snapshot starts with snapshotMagic and a version byte. In version 2, a grant may end with an
+// identity. Version 1 is written whenever no grant has one, so that the cluster can be downgraded to a
+// release without identities.
 const (
 	snapshotMagic      = "hfsnap\x00"
 	snapshotPlain      = 1
@@ -28,11 +28,11 @@ const (
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-// Frozen is a consistent view of the table at one index. Taking it costs a
-// copy of the list of shards; the table copies a shard before it changes it.
+// Frozen is an immutable view of the table at one log index. Creating it copies only the list of
+// shards; the table copies each shard before modifying it.
 type Frozen struct{ state state }
 
-// Freeze returns a view of the table as it is now.
+// Freeze returns a view of the current state.
 func (t *Table) Freeze() *Frozen {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -42,17 +42,16 @@ func (t *Table) Freeze() *Frozen {
 	return f
 }
 
-// Release lets go of the view's memory. Nothing may be read from it after that,
-// and Persist refuses.
+// Release frees the view's memory. The view must not be read afterwards, and Persist returns an error.
 func (f *Frozen) Release() { f.state.shards = nil }
 
 // Grants calls yield for every grant, shard by shard, until it returns false. Within a
 // shard they come in no particular order.
 func (f *Frozen) Grants(yield func(Grant) bool) {
-	f.each(func(g held) bool { return yield(g.grant()) })
+	f.each(func(g grantRecord) bool { return yield(g.grant()) })
 }
 
-func (f *Frozen) each(yield func(held) bool) {
+func (f *Frozen) each(yield func(grantRecord) bool) {
 	for _, sh := range f.state.shards {
 		if sh == nil {
 			continue
@@ -65,35 +64,34 @@ func (f *Frozen) each(yield func(held) bool) {
 	}
 }
 
-// Len is the number of grants in the view.
+// Len returns the number of grants in the view.
 func (f *Frozen) Len() int { return f.state.grants }
 
-// Clock is the view's cluster clock.
+// Clock returns the view's cluster clock.
 func (f *Frozen) Clock() time.Duration { return f.state.clock }
 
-// Epoch is the view's epoch.
+// Epoch returns the view's epoch.
 func (f *Frozen) Epoch() uint64 { return f.state.epoch }
 
-// Index is the log index of the last entry in the view.
+// Index returns the log index of the last entry applied to the view.
 func (f *Frozen) Index() uint64 { return f.state.applied }
 
-// LastToken is the view's newest token, or the floor that the next is above.
+// LastToken returns the view's token counter. See Table.LastToken.
 func (f *Frozen) LastToken() uint64 { return f.state.lastToken }
 
-// ClusterID is the view's cluster id.
+// ClusterID returns the view's cluster ID.
 func (f *Frozen) ClusterID() [16]byte { return f.state.clusterID }
 
-// Persist writes the view as a snapshot: magic and version, header, each grant
-// behind its length, a zero length, and a checksum over all of it. It may run
-// beside Apply.
+// Persist writes the view in the snapshot format described in the package documentation. It may run
+// concurrently with Apply.
 func (f *Frozen) Persist(w io.Writer) error {
 	if f.state.shards == nil {
-		return errors.New("write snapshot: the view was released before")
+		return errors.New("write snapshot: view already released")
 	}
 	sum := crc64.New(crcTable)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
 	buf := append([]byte(snapshotMagic), snapshotPlain)
-	if f.state.owned > 0 {
+	if f.state.withIdentity > 0 {
 		buf[len(buf)-1] = snapshotIdentities
 	}
 	begin := len(buf) + 2
@@ -155,8 +153,8 @@ func appendGrant(b []byte, g *Grant) []byte {
 	return b
 }
 
-// Restore replaces the table's state by a snapshot. On an error the state is
-// as it was: nothing is taken over before the checksum has been verified.
+// Restore replaces the table's state with a snapshot. On error the state is unchanged: the snapshot is
+// loaded into a separate table and swapped in only after its checksum has been verified.
 func (t *Table) Restore(r io.Reader) error {
 	next := NewTable(t.hash)
 	if err := next.load(r); err != nil {
@@ -164,19 +162,19 @@ func (t *Table) Restore(r io.Reader) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.state, t.heap, t.known = next.state, next.heap, next.known
-	t.staged, t.given = nil, true
+	t.state, t.heap, t.interned = next.state, next.heap, next.interned
+	t.staged, t.hasGranted = nil, true
 	return nil
 }
 
-// summed reads through a checksum.
-type summed struct {
+// checksumReader reads length-prefixed records and adds them to a running checksum.
+type checksumReader struct {
 	r   *bufio.Reader
 	sum hash.Hash64
-	buf []byte // the record, valid until the next
+	buf []byte // the current record; overwritten by the next read
 }
 
-func (s *summed) record() ([]byte, error) {
+func (s *checksumReader) record() ([]byte, error) {
 	var n [2]byte
 	if _, err := io.ReadFull(s.r, n[:]); err != nil {
 		return nil, err
@@ -193,7 +191,7 @@ func (s *summed) record() ([]byte, error) {
 }
 
 func (t *Table) load(r io.Reader) error {
-	in := &summed{r: bufio.NewReaderSize(r, 64<<10), sum: crc64.New(crcTable)}
+	in := &checksumReader{r: bufio.NewReaderSize(r, 64<<10), sum: crc64.New(crcTable)}
 	magic := make([]byte, len(snapshotMagic)+1)
 	if _, err := io.ReadFull(in.r, magic); err != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshotCorrupt, err)
@@ -201,9 +199,9 @@ func (t *Table) load(r io.Reader) error {
 	_, _ = in.sum.Write(magic)
 	version := magic[len(snapshotMagic)]
 	if string(magic[:len(snapshotMagic)]) != snapshotMagic {
-		return fmt.Errorf("%w: it does not begin as one", ErrSnapshotCorrupt)
+		return fmt.Errorf("%w: invalid magic number", ErrSnapshotCorrupt)
 	} else if version != snapshotPlain && version != snapshotIdentities {
-		return fmt.Errorf("%w: snapshot version %d, this program knows %d", ErrVersion, version, snapshotIdentities)
+		return fmt.Errorf("%w: snapshot version %d, latest supported version is %d", ErrVersion, version, snapshotIdentities)
 	}
 	head, err := in.record()
 	if err != nil {
@@ -230,19 +228,19 @@ func (t *Table) load(r io.Reader) error {
 		return fmt.Errorf("%w: checksum: %w", ErrSnapshotCorrupt, err)
 	}
 	if binary.BigEndian.Uint64(sum[:]) != in.sum.Sum64() || uint64(t.state.grants) != want {
-		return fmt.Errorf("%w: checksum or count of grants does not match", ErrSnapshotCorrupt)
+		return fmt.Errorf("%w: checksum or grant count mismatch", ErrSnapshotCorrupt)
 	}
 	switch _, err := in.r.ReadByte(); {
 	case err == nil:
-		return fmt.Errorf("%w: more bytes after its end", ErrSnapshotCorrupt)
+		return fmt.Errorf("%w: trailing data after the checksum", ErrSnapshotCorrupt)
 	case err != io.EOF:
-		return fmt.Errorf("%w: after its end: %w", ErrSnapshotCorrupt, err)
+		return fmt.Errorf("%w: read after the checksum: %w", ErrSnapshotCorrupt, err)
 	}
 	return nil
 }
 
 func (t *Table) loadHeader(b []byte) (grants uint64, err error) {
-	d := decoder{b: b, whole: string(b)}
+	d := decoder{b: b, input: string(b)}
 	s := &t.state
 	s.applied, s.epoch, s.clock, s.lastToken = d.u64(), d.u64(), time.Duration(d.u64()), d.u64()
 	copy(s.clusterID[:], d.take(16, "cluster id"))
@@ -250,7 +248,7 @@ func (t *Table) loadHeader(b []byte) (grants uint64, err error) {
 	s.leader = Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 	copy(s.leader.ClusterID[:], d.take(16, "cluster id"))
 	if d.err != nil || len(d.b) != 0 || s.clock < 0 || s.clock > maxStamp {
-		return 0, fmt.Errorf("%w: bad header", ErrSnapshotCorrupt)
+		return 0, fmt.Errorf("%w: invalid header", ErrSnapshotCorrupt)
 	}
 	return grants, nil
 }
@@ -258,27 +256,27 @@ func (t *Table) loadHeader(b []byte) (grants uint64, err error) {
 func (t *Table) loadGrant(b []byte, version byte) error {
 	s := &t.state
 	d := decoder{b: b}
-	g := &held{key: string(d.bytes()), token: d.u64(), owner: d.u64(), lease: d.u8(), deadline: time.Duration(d.u64())}
+	g := &grantRecord{key: string(d.bytes()), token: d.u64(), owner: d.u64(), lease: d.u8(), deadline: time.Duration(d.u64())}
 	label, addr := d.bytes(), d.bytes()
 	var identity []byte
 	if version >= snapshotIdentities && len(d.b) > 0 {
 		if identity = d.bytes(); len(identity) == 0 {
-			d.fail("identity") // it would pass for none, and the grant be anybody's
+			d.fail("identity") // would be read as no identity, leaving the grant unprotected
 		}
 	}
 	switch {
 	case d.err != nil, len(d.b) != 0, g.key == "", len(g.key) > MaxKeyLen, g.lease == 0:
-		return fmt.Errorf("%w: bad grant after %d", ErrSnapshotCorrupt, s.grants)
+		return fmt.Errorf("%w: invalid record after %d grants", ErrSnapshotCorrupt, s.grants)
 	case g.token == 0, g.token > s.lastToken:
-		return fmt.Errorf("%w: key %q has token %d, the last given was %d", ErrSnapshotCorrupt, g.key, g.token, s.lastToken)
-	case g.deadline < g.span(), g.deadline > s.clock+g.span():
-		return fmt.Errorf("%w: key %q has a deadline that its lease does not explain", ErrSnapshotCorrupt, g.key)
+		return fmt.Errorf("%w: key %q has invalid token %d (last token is %d)", ErrSnapshotCorrupt, g.key, g.token, s.lastToken)
+	case g.deadline < g.leaseDuration(), g.deadline > s.clock+g.leaseDuration():
+		return fmt.Errorf("%w: key %q has a deadline inconsistent with its lease", ErrSnapshotCorrupt, g.key)
 	}
 	at, _ := t.find(g.key)
-	if at.taken() {
-		return fmt.Errorf("%w: key %q twice", ErrSnapshotCorrupt, g.key)
+	if at.occupied() {
+		return fmt.Errorf("%w: duplicate key %q", ErrSnapshotCorrupt, g.key)
 	}
-	g.holder = t.share(holder{string(label), string(addr), string(identity)})
+	g.holder = t.intern(holder{string(label), string(addr), string(identity)})
 	t.put(at, g)
 	return nil
 }

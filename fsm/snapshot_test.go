@@ -2,8 +2,11 @@ package fsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc64"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -38,11 +41,11 @@ func persisted(tb testing.TB, table *Table) []byte {
 	return buf.Bytes()
 }
 
-func TestDamagedSnapshotIsRefusedAndTheStateUntouched(t *testing.T) {
+func TestCorruptSnapshotLeavesStateUnchanged(t *testing.T) {
 	good := persisted(t, filled(t, 20))
 	table := filled(t, 7)
 	before := table.Hash()
-	refused := func(what string, b []byte) {
+	rejected := func(what string, b []byte) {
 		t.Helper()
 		err := table.Restore(bytes.NewReader(b))
 		if !errors.Is(err, ErrSnapshotCorrupt) && !errors.Is(err, ErrVersion) {
@@ -53,12 +56,12 @@ func TestDamagedSnapshotIsRefusedAndTheStateUntouched(t *testing.T) {
 		}
 	}
 	for n := range good {
-		refused(fmt.Sprintf("cut at %d", n), good[:n])
+		rejected(fmt.Sprintf("truncated at %d", n), good[:n])
 		flipped := bytes.Clone(good)
 		flipped[n] ^= 0x40
-		refused(fmt.Sprintf("byte %d flipped", n), flipped)
+		rejected(fmt.Sprintf("byte %d flipped", n), flipped)
 	}
-	refused("longer", append(bytes.Clone(good), 0))
+	rejected("longer", append(bytes.Clone(good), 0))
 	newer := bytes.Clone(good)
 	newer[len(snapshotMagic)] = 3
 	if err := table.Restore(bytes.NewReader(newer)); !errors.Is(err, ErrVersion) {
@@ -68,11 +71,11 @@ func TestDamagedSnapshotIsRefusedAndTheStateUntouched(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want := filled(t, 20); table.Hash() != want.Hash() {
-		t.Error("restored another state")
+		t.Error("the restored state differs")
 	}
 }
 
-func TestFrozenViewStandsStillWhileTheTableGoesOn(t *testing.T) {
+func TestFrozenViewIsImmutable(t *testing.T) {
 	table := filled(t, 5000)
 	want := persisted(t, table)
 	f := table.Freeze()
@@ -98,7 +101,7 @@ func TestFrozenViewStandsStillWhileTheTableGoesOn(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	if got.Len() != len(want) { // the order of grants is free, their bytes are not
+	if got.Len() != len(want) { // the order of grants is unspecified, but their size is fixed
 		t.Errorf("%d bytes, want %d", got.Len(), len(want))
 	}
 	restored := NewTable(fnv1a)
@@ -122,12 +125,62 @@ func (w *failingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestPersistReportsTheWritersError(t *testing.T) {
+func TestPersistReturnsWriteError(t *testing.T) {
 	f := filled(t, 5000).Freeze()
 	defer f.Release()
 	for _, n := range []int{0, 10, 70_000, 200_000} {
 		if err := f.Persist(&failingWriter{n}); !errors.Is(err, errFull) {
 			t.Errorf("after %d bytes: %v", n, err)
 		}
+	}
+}
+
+// A snapshot that violates the table's invariants is rejected even if its checksum is valid.
+func TestInconsistentSnapshotIsRejected(t *testing.T) {
+	good := Grant{Key: "k", Token: 5, Owner: 1, Lease: 10 * time.Second, Deadline: 12 * time.Second}
+	header := state{applied: 9, epoch: 3, clock: 4 * time.Second, lastToken: 5, grants: 1}
+	restore := func(s state, grants ...Grant) error {
+		record := func(b, body []byte) []byte {
+			return append(binary.BigEndian.AppendUint16(b, uint16(len(body))), body...)
+		}
+		b := record(append([]byte(snapshotMagic), snapshotPlain), appendHeader(nil, &s))
+		for i := range grants {
+			b = record(b, appendGrant(nil, &grants[i]))
+		}
+		b = append(b, 0, 0)
+		b = binary.BigEndian.AppendUint64(b, crc64.Checksum(b, crcTable))
+		return NewTable(fnv1a).Restore(bytes.NewReader(b))
+	}
+	if err := restore(header, good); err != nil {
+		t.Fatalf("valid snapshot: %v", err)
+	}
+	with := func(change func(*Grant)) Grant { g := good; change(&g); return g }
+	for name, g := range map[string]Grant{
+		"no key":             with(func(g *Grant) { g.Key = "" }),
+		"long key":           with(func(g *Grant) { g.Key = strings.Repeat("k", MaxKeyLen+1) }),
+		"token 0":            with(func(g *Grant) { g.Token = 0 }),
+		"token too large":    with(func(g *Grant) { g.Token = 6 }),
+		"no lease":           with(func(g *Grant) { g.Lease = 0 }),
+		"deadline too late":  with(func(g *Grant) { g.Deadline = 14*time.Second + 1 }),
+		"deadline too early": with(func(g *Grant) { g.Deadline = 10*time.Second - 1 }),
+		"negative deadline":  with(func(g *Grant) { g.Deadline = -1 }),
+		"unknown identity":   with(func(g *Grant) { g.Identity = "of version 2" }),
+	} {
+		if err := restore(header, g); !errors.Is(err, ErrSnapshotCorrupt) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	two := header
+	two.grants = 2
+	if err := restore(two, good, good); !errors.Is(err, ErrSnapshotCorrupt) {
+		t.Errorf("duplicate key: %v", err)
+	}
+	if err := restore(two, good); !errors.Is(err, ErrSnapshotCorrupt) {
+		t.Errorf("fewer grants than the header declares: %v", err)
+	}
+	negative := header
+	negative.clock = -1
+	if err := restore(negative, good); !errors.Is(err, ErrSnapshotCorrupt) {
+		t.Errorf("a negative clock: %v", err)
 	}
 }

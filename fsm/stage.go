@@ -4,76 +4,81 @@ import (
 	"strings"
 )
 
-// Grants come back from a backup in two steps. The leader stages them, entry by entry,
-// beside the table, where nothing sees them. Then a Takeover that names their
-// number puts them in, all at one index. A Takeover that does not, because the leader
-// changed or gave up in between, drops them. So a backup is restored whole or not at all, and every
-// entry that was decided on the table as it was before belongs to an epoch that is over.
+// A backup is restored in two phases. First the leader stages its grants, over many entries, in a list
+// that readers cannot see. Then a Takeover that carries their count commits them all at one log index.
+// Any other Takeover, such as after a leader change or an aborted restore, discards them. The restore
+// is therefore atomic, and every entry that was built on the earlier state belongs to an old epoch and
+// is ignored.
 
-// stage keeps a grant for the next Takeover.
+// stage records a grant for the next Takeover to commit.
 func (t *Table) stage(op *Op) Outcome {
-	t.staged = append(t.staged, held{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner, lease: seconds(op.Lease),
-		holder: t.share(holder{op.Label, op.Addr, op.Identity})})
+	t.staged = append(t.staged, grantRecord{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner, lease: seconds(op.Lease),
+		holder: t.intern(holder{op.Label, op.Addr, op.Identity})})
 	return Outcome{Code: Staged}
 }
 
-// bring puts the staged grants in the table, each with a full lease from now on. A
-// key that is held stays with its holder. keep says that no token was given since
-// the cluster was founded: then the grants have their old ones, and their
-// holders go on. Otherwise one of the keys may have been given, and given back, since: each
-// grant gets a new token, which nobody has, and only keeps others out for a lease.
-func (t *Table) bring(staged []held, keep bool) Outcome {
+// commitStaged inserts the staged grants, each with a full lease starting now. A key that is currently
+// held stays with its holder.
+//
+// keepTokens means that this cluster has never issued a token. The grants then keep their original
+// tokens, and their holders can continue. Otherwise a key may have been granted and released since the
+// backup, and its old token would follow a newer one. Each grant then gets a new token that no client
+// has, and only blocks the key for one lease.
+func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 	s := &t.state
 	out := Outcome{Code: Restored}
 	for _, g := range staged {
 		at, old := t.find(g.key)
-		if at.taken() && old.deadline > s.clock {
+		if at.occupied() && old.deadline > s.clock {
 			continue
 		}
-		if !keep || g.token > s.lastToken {
+		if !keepTokens || g.token > s.lastToken {
 			s.lastToken++
 			g.token = s.lastToken
 		}
-		g.deadline = s.clock + g.span()
+		g.deadline = s.clock + g.leaseDuration()
 		t.put(at, &g)
-		t.given = true
+		t.hasGranted = true
 		out.Token++
 	}
 	return out
 }
 
-// Staging reports whether grants are staged. No snapshot may be taken then, as it would be
-// without them.
+// Staging reports whether any grants are staged. No snapshot may be taken while they are, because it
+// would omit them.
 func (t *Table) Staging() bool { t.mu.RLock(); defer t.mu.RUnlock(); return len(t.staged) > 0 }
 
-// Unused returns the last token, which is then but a floor, if it is certain that this
-// cluster has never granted anything; else 0. A node that began with a
-// snapshot is not certain.
+// Unused returns the token counter, which is then just the token floor, if this cluster has certainly
+// never granted a lock. Otherwise it returns 0. A table restored from a snapshot cannot be certain and
+// returns 0.
 func (t *Table) Unused() uint64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if t.given {
+	if t.hasGranted {
 		return 0
 	}
 	return t.state.lastToken
 }
 
-// refoundGap is more tokens than are granted in a good while.
+// refoundGap is how far Refound advances the token counter. It is meant to exceed the number of tokens
+// issued in log entries that the surviving node never received.
 const refoundGap = 1 << 26
 
-// Refound returns this table as the first state of another cluster: without an id, and with each
-// lease that goes on whole again. What its holders were told since is not known here; nor
-// which tokens others were given, so the next one is well above the last that is. That is
-// for machines whose wall clock is wrong: otherwise the floor of the next Takeover is higher still.
+// Refound returns a copy of the table to use as the initial state when forcing a new cluster after
+// quorum loss. The copy has no cluster ID.
+//
+// This table may lack the old cluster's last renewals and grants. Every unexpired lease therefore
+// restarts at its full length, and the token counter jumps well past the last known token. The jump
+// matters only if the wall clock is wrong: otherwise the next Takeover's token floor is higher still.
 func (t *Table) Refound() *Table {
 	f := t.Freeze()
 	defer f.Release()
 	next := NewTable(t.hash)
 	s := &next.state
 	s.clock, s.epoch, s.applied, s.lastToken, s.leader = f.state.clock, f.state.epoch, f.state.applied, f.state.lastToken+refoundGap, f.state.leader
-	f.each(func(g held) bool {
+	f.each(func(g grantRecord) bool {
 		if g.deadline > s.clock {
-			g.deadline = s.clock + g.span()
+			g.deadline = s.clock + g.leaseDuration()
 			at, _ := next.find(g.key)
 			next.put(at, &g)
 		}

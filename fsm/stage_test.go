@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// restoring is a table that one leader's entries are applied to.
+// restoring is a table that applies the entries of a single leader.
 type restoring struct {
 	*Table
 	t     *testing.T
@@ -36,9 +36,9 @@ func takeover(floor, staged, unused uint64) Op {
 	return Op{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1", TokenFloor: floor, Staged: staged, Unused: unused}}
 }
 
-// TestStagedGrantsComeAllAtOnce: nothing is seen of them before the takeover that names
-// their number; then they are there with a whole lease, but for keys that are held.
-func TestStagedGrantsComeAllAtOnce(t *testing.T) {
+// Staged grants are invisible until a takeover with their count commits them. Each then has a full
+// lease. Keys that are held stay with their holders.
+func TestStagedGrantsCommitAtomically(t *testing.T) {
 	r := &restoring{Table: NewTable(fnv1a), t: t}
 	r.do(0, takeover(1000, 0, 0))
 	mine := r.do(time.Second, Op{Kind: KindGrant, Key: "held", Lease: 100 * time.Second})[0].Token
@@ -48,7 +48,7 @@ func TestStagedGrantsComeAllAtOnce(t *testing.T) {
 		t.Fatalf("%d grants before the takeover", r.Len())
 	}
 	if _, err := (&Adapter{Table: r.Table}).Snapshot(); err == nil {
-		t.Error("a snapshot without what is staged")
+		t.Error("a snapshot was taken while grants were staged")
 	}
 	if out := r.do(0, takeover(2000, 3, 0)); out[0] != (Outcome{Code: Restored, Token: 2}) {
 		t.Errorf("outcome %+v", out)
@@ -67,7 +67,7 @@ func TestStagedGrantsComeAllAtOnce(t *testing.T) {
 	}
 }
 
-// TestStagedGrantsAreDropped: by any other takeover, and by one that counts otherwise.
+// An ordinary takeover, or one with the wrong count, discards the staged grants.
 func TestStagedGrantsAreDropped(t *testing.T) {
 	for _, claim := range []uint64{0, 1, 3} {
 		r := &restoring{Table: NewTable(fnv1a), t: t}
@@ -81,8 +81,8 @@ func TestStagedGrantsAreDropped(t *testing.T) {
 	}
 }
 
-// TestOldTokens: they come back only where no token was given before.
-func TestOldTokens(t *testing.T) {
+// Restored grants keep their tokens only if the cluster has never issued one.
+func TestRestoreKeepsTokensOnlyIfUnused(t *testing.T) {
 	for _, used := range []bool{false, true} {
 		r := &restoring{Table: NewTable(fnv1a), t: t}
 		r.do(0, takeover(1000, 0, 0))
@@ -90,11 +90,11 @@ func TestOldTokens(t *testing.T) {
 		if unused != 1000 {
 			t.Fatalf("unused: %d", unused)
 		}
-		if used { // after the leader looked
+		if used { // after the leader called Unused
 			token := r.do(0, Op{Kind: KindGrant, Key: "k", Lease: time.Second})[0].Token
 			r.do(0, Op{Kind: KindRelease, Key: "k", Token: token})
 			if r.Unused() != 0 {
-				t.Error("a table that has granted passes for unused")
+				t.Error("Unused is not 0 after a grant")
 			}
 		}
 		r.do(0, stageOp("k", 7), stageOp("above the floor", 5000))
@@ -113,12 +113,12 @@ func TestOldTokens(t *testing.T) {
 			t.Errorf("the next token is %d", next)
 		}
 		if again := NewTable(fnv1a); again.Unused() != 0 || again.Restore(bytes.NewReader(persist(t, r.Table))) != nil || again.Unused() != 0 || again.Hash() != r.Hash() {
-			t.Error("a table from a snapshot is certain of nothing")
+			t.Error("a table restored from a snapshot must have the same hash and report Unused as 0")
 		}
 	}
 }
 
-// TestRefound: another cluster begins with the same locks, each with a whole lease.
+// A forced new cluster starts with the same locks, each with a full lease.
 func TestRefound(t *testing.T) {
 	r := &restoring{Table: NewTable(fnv1a), t: t}
 	r.do(0, Op{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1", TokenFloor: 50, ClusterID: [16]byte{1}}})

@@ -9,15 +9,15 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestStories runs the scripts in testdata/stories: each is a history of a
-// table with the outcomes it must have.
+// TestStories runs the scripts in testdata/stories. Each is a history of a
+// table with its expected outcomes.
 //
 //	takeover [node=n] [floor=n] [id=n]  a leader takes over; its index is the epoch
-//	apply [epoch=n] stamp=d             one entry; the input has one operation a line:
+//	apply [epoch=n] stamp=d             one entry; the input has one operation per line:
 //	                                    tick | grant K LEASE | release K TOKEN | keep K TOKEN LEASE | expire K TOKEN;
-//	                                    "as NAME" behind it gives it an identity
+//	                                    the suffix "as NAME" sets the identity
 //	state                               the table
-//	leader                              who leads which cluster
+//	leader                              the leader and the cluster ID
 //	restart                             the table is persisted and a new one restored from it
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {

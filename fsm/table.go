@@ -1,6 +1,3 @@
-// Package fsm is the replicated state: who holds which key, until when on the
-// cluster clock, and the token counter. It is deterministic and does no I/O;
-// adapter.go fits it to Raft. DESIGN.md has the rules and invariants.
 package fsm
 
 import (
@@ -10,26 +7,26 @@ import (
 	"time"
 )
 
-// Grant is one held key, as it was when it was read from the table.
+// Grant is a copy of a held key's state at the time it was read.
 type Grant struct {
 	Key         string
-	Token       uint64 // exact authority and fencing token; never 0
-	Owner       uint64 // the correlation number of the acquire that got it
+	Token       uint64 // identifies this grant and is its fencing token; never 0
+	Owner       uint64 // correlation number of the acquire request
 	Lease       time.Duration
 	Deadline    time.Duration // on the cluster clock
-	Label, Addr string        // of the holder, for operators
-	Identity    string        // who alone may keep and release it; empty: whoever has the token
+	Label, Addr string        // describe the holder, for operators
+	Identity    string        // the only identity that may renew or release; if empty, the token suffices
 }
 
-// BelongsTo reports whether this identity may keep and release the grant with its
-// token. A grant made without an identity belongs to everybody, and who asks
-// without one is the leader itself or a cluster that knows no identities.
+// BelongsTo reports whether identity may renew or release the grant, given its token. A grant without
+// an identity accepts any caller. An empty identity is always accepted, because it comes from the
+// leader itself or from a cluster without authentication.
 func (g *Grant) BelongsTo(identity string) bool {
 	return g.Identity == "" || identity == "" || g.Identity == identity
 }
 
-// held is a grant on its way into a shard or out of one.
-type held struct {
+// grantRecord is the form in which a grant is passed to and from a shard.
+type grantRecord struct {
 	key      string
 	token    uint64
 	owner    uint64
@@ -38,41 +35,41 @@ type held struct {
 	lease    uint8 // seconds
 }
 
-func (g *held) grant() Grant {
-	return Grant{Key: g.key, Token: g.token, Owner: g.owner, Lease: g.span(), Deadline: g.deadline,
+func (g *grantRecord) grant() Grant {
+	return Grant{Key: g.key, Token: g.token, Owner: g.owner, Lease: g.leaseDuration(), Deadline: g.deadline,
 		Label: g.holder.label, Addr: g.holder.addr, Identity: g.holder.identity}
 }
 
-func (g *held) span() time.Duration { return time.Duration(g.lease) * time.Second }
+func (g *grantRecord) leaseDuration() time.Duration { return time.Duration(g.lease) * time.Second }
 
-// belongsTo is Grant's.
-func (g *held) belongsTo(identity string) bool {
+// belongsTo is Grant.BelongsTo for a grantRecord.
+func (g *grantRecord) belongsTo(identity string) bool {
 	return (&Grant{Identity: g.holder.identity}).BelongsTo(identity)
 }
 
-// OutcomeCode says what one operation did.
+// OutcomeCode is the effect of one operation.
 type OutcomeCode uint8
 
 // The outcomes.
 const (
 	Granted    OutcomeCode = iota + 1
-	Held                   // a grant was refused: Token and Deadline are the holder's
-	Released               // exactly this grant ended
-	NotHeld                // a release or keep of a token that is not the key's active grant
-	Kept                   // the lease began anew
-	Expired                // the lease had run out; the grant ended
-	NotExpired             // not this grant any more, or its lease goes on
+	Held                   // grant rejected: Token and Deadline are the current holder's
+	Released               // the grant with this token was released
+	NotHeld                // release or renewal of a token that is not the key's active grant
+	Kept                   // the lease was renewed
+	Expired                // the lease had expired and the grant was removed
+	NotExpired             // the token does not match, or the lease has not expired
 	Ticked
 	TookOver
-	Forbidden // a release or keep of a grant that belongs to another identity
+	Forbidden // release or renewal of a grant that belongs to another identity
 	Staged
-	Restored // a takeover that put staged grants in the table
+	Restored // a takeover that committed staged grants
 )
 
 // Outcome is the result of one operation.
 type Outcome struct {
 	Code     OutcomeCode
-	Token    uint64        // Granted: the new token; Held: the holder's; Restored: how many grants
+	Token    uint64        // Granted: the new token; Held: the holder's; Restored: the grant count
 	Deadline time.Duration // Granted, Kept, Held
 }
 
@@ -80,92 +77,93 @@ type Outcome struct {
 type Result struct {
 	Index    uint64
 	Clock    time.Duration // the cluster clock after the entry
-	Stale    bool          // of another epoch: nothing was executed
+	Stale    bool          // the entry belongs to another epoch and was not executed
 	Outcomes []Outcome     // one per operation, unless Stale or Err
-	Err      error         // not understood: the node must stop
+	Err      error         // this or an earlier entry could not be decoded; the node must stop
 }
 
-// MaxTokenFloor keeps a leader with an absurd wall clock from using up the
-// tokens that are exact in a JSON number.
+// MaxTokenFloor is the highest token floor that a Takeover can set. Higher floors are ignored, so that
+// a leader with a broken wall clock cannot exhaust the tokens that a JSON number represents exactly.
 const MaxTokenFloor = 1<<53 - 1<<40
 
-// Table is the replicated state. Apply and Restore are called from one
-// goroutine; every other method is safe from any.
+// Table is the replicated lock table. Apply and Restore must be called from a single goroutine. All
+// other methods are safe for concurrent use.
 type Table struct {
 	hash  func(key string) uint32
-	entry Entry // the one being applied; of the goroutine that calls Apply
+	entry Entry // decode buffer, owned by the goroutine that calls Apply
 
-	mu     sync.RWMutex
-	stuck  error // an entry was not understood: nothing after it is applied
-	state  state
-	heap   deadlineHeap
-	known  map[holder]*holder // to be shared
-	latest *holder            // the last one that was
+	mu           sync.RWMutex
+	decodeErr    error // first decode error; no later entry is applied
+	state        state
+	heap         deadlineHeap
+	interned     map[holder]*holder // see intern
+	lastInterned *holder            // most recent result of intern
 
-	staged []held // for the next Takeover; never in a snapshot
-	given  bool   // this cluster has granted something, or may have
+	staged     []grantRecord // awaiting the next Takeover; never part of a snapshot
+	hasGranted bool          // this cluster has granted a lock, or may have
 }
 
-// state is what a snapshot holds.
+// state is the part of a Table that a snapshot captures.
 type state struct {
-	shards    []*shard
-	gen       uint64
-	grants    int
-	owned     int // of them with an identity
-	clock     time.Duration
-	epoch     uint64
-	applied   uint64
-	lastToken uint64
-	leader    Takeover
-	clusterID [16]byte
+	shards       []*shard
+	gen          uint64
+	grants       int
+	withIdentity int // number of grants that have an identity
+	clock        time.Duration
+	epoch        uint64
+	applied      uint64
+	lastToken    uint64
+	leader       Takeover
+	clusterID    [16]byte
 }
 
-// NewTable returns an empty table: clock zero, no leader, no cluster id. Its keys are spread by
-// this hash; replicas may have different ones. See package seeded for keys that clients choose.
+// NewTable returns an empty table with a zero clock, no leader and no cluster ID. hash assigns keys to
+// shards and may differ between replicas. Use package seeded if clients choose the keys.
 func NewTable(hash func(key string) uint32) *Table {
-	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)}, known: make(map[holder]*holder)}
+	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)}, interned: make(map[holder]*holder)}
 }
 
-// place is where a key's grant is, or would be. It is good until the table changes.
-type place struct {
+// slot is where a key's grant is stored, or would be. It is valid until the table changes.
+type slot struct {
 	hash  uint32
-	index int // in the shard; -1 = the key has no grant
+	index int // row in the shard, or -1 if the key has no grant
 }
 
-func (p place) taken() bool { return p.index >= 0 }
+func (p slot) occupied() bool { return p.index >= 0 }
 
-// find returns the place of a key, and its grant if that is taken.
-func (t *Table) find(key string) (place, held) {
+// find returns the slot of key and, if the slot is occupied, its grant.
+func (t *Table) find(key string) (slot, grantRecord) {
 	hash := t.hash(key)
 	sh := t.state.shards[shardOf(hash)]
-	p := place{hash, sh.index(hash, key)}
-	if !p.taken() {
-		return p, held{}
+	p := slot{hash, sh.index(hash, key)}
+	if !p.occupied() {
+		return p, grantRecord{}
 	}
 	g := sh.at(p.index)
 	g.key = key
 	return p, g
 }
 
-// Apply executes one encoded entry. An entry of another epoch than the current
-// one changes nothing (Result.Stale). One that cannot be understood changes
-// nothing either and sets Result.Err, for itself and for all that come after
-// it: an entry is never skipped. entry must not change during the call, and is not kept.
+// Apply executes one encoded entry. An entry from an epoch other than the current one only advances
+// the applied index and sets Result.Stale. An entry that cannot be decoded changes nothing and sets
+// Result.Err, as does every later call, so an entry is never skipped.
+//
+// entry must not be modified during the call. Apply does not retain it.
 func (t *Table) Apply(index uint64, entry []byte) Result {
 	e := &t.entry
 	err := e.decode(entry)
-	defer e.forget()
+	defer e.reset()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stuck == nil && err != nil {
-		t.stuck = fmt.Errorf("log entry %d: %w", index, err)
+	if t.decodeErr == nil && err != nil {
+		t.decodeErr = fmt.Errorf("log entry %d: %w", index, err)
 	}
-	if t.stuck != nil {
-		return Result{Index: index, Err: t.stuck}
+	if t.decodeErr != nil {
+		return Result{Index: index, Err: t.decodeErr}
 	}
 	t.state.applied = index
 	takeover := len(e.Ops) == 1 && e.Ops[0].Kind == KindTakeover
-	if !takeover && (e.Epoch != t.state.epoch || e.Epoch == 0) { // 0: nobody has led yet
+	if !takeover && (e.Epoch != t.state.epoch || e.Epoch == 0) { // 0: no Takeover yet
 		return Result{Index: index, Clock: t.state.clock, Stale: true}
 	}
 	if takeover {
@@ -180,8 +178,8 @@ func (t *Table) Apply(index uint64, entry []byte) Result {
 	return res
 }
 
-// takeOver begins an epoch. The clock does not move: the new leader counts on
-// from what this Apply returns.
+// takeOver starts a new epoch. It does not advance the clock: the new leader measures time from the
+// clock value in this entry's Result.
 func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	s := &t.state
 	unused := to.Unused != 0 && to.Unused == s.lastToken
@@ -192,14 +190,14 @@ func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	if s.clusterID == ([16]byte{}) {
 		s.clusterID = to.ClusterID
 	}
-	s.leader = Takeover{ // the rest is of this entry alone, not of the leader
+	s.leader = Takeover{ // Staged and Unused describe this entry, not the leader
 		NodeID: strings.Clone(to.NodeID), ClientAddr: strings.Clone(to.ClientAddr), AdminAddr: strings.Clone(to.AdminAddr),
 		TokenFloor: to.TokenFloor, ClusterID: to.ClusterID,
 	}
 	staged := t.staged
 	t.staged = nil
 	if to.Staged > 0 && to.Staged == uint64(len(staged)) {
-		return t.bring(staged, unused)
+		return t.commitStaged(staged, unused)
 	}
 	return Outcome{Code: TookOver}
 }
@@ -213,16 +211,16 @@ func (t *Table) execute(op *Op) Outcome {
 		return t.stage(op)
 	}
 	at, old := t.find(op.Key)
-	active := at.taken() && old.deadline > s.clock
+	active := at.occupied() && old.deadline > s.clock
 	switch op.Kind {
 	case KindGrant:
 		if active {
 			return Outcome{Code: Held, Token: old.token, Deadline: old.deadline}
 		}
 		s.lastToken++
-		t.given = true
-		g := &held{key: op.Key, token: s.lastToken, owner: op.Owner, lease: seconds(op.Lease),
-			deadline: s.clock + op.Lease, holder: t.share(holder{op.Label, op.Addr, op.Identity})}
+		t.hasGranted = true
+		g := &grantRecord{key: op.Key, token: s.lastToken, owner: op.Owner, lease: seconds(op.Lease),
+			deadline: s.clock + op.Lease, holder: t.intern(holder{op.Label, op.Addr, op.Identity})}
 		t.put(at, g)
 		return Outcome{Code: Granted, Token: g.token, Deadline: g.deadline}
 	case KindKeep:
@@ -246,87 +244,88 @@ func (t *Table) execute(op *Op) Outcome {
 		t.remove(at)
 		return Outcome{Code: Released}
 	case KindExpire:
-		if !at.taken() || active || old.token != op.Token {
+		if !at.occupied() || active || old.token != op.Token {
 			return Outcome{Code: NotExpired}
 		}
 		t.remove(at)
 		return Outcome{Code: Expired}
 	}
-	panic("fsm: an operation passed validation and has no meaning")
+	panic("fsm: unhandled operation kind passed validation")
 }
 
-// seconds is a lease as held has it. Every lease is of 1 to 255 whole seconds.
+// seconds converts a lease, always 1 to 255 whole seconds, to its stored form.
 func seconds(lease time.Duration) uint8 { return uint8(lease / time.Second) }
 
-// own returns the shard for changing it.
-func (t *Table) own(i uint32) *shard {
+// mutableShard returns shard i for writing. It creates the shard if needed, and copies it if a Frozen
+// view may share it.
+func (t *Table) mutableShard(i uint32) *shard {
 	sh := t.state.shards[i]
 	if sh != nil && sh.gen == t.state.gen {
 		return sh
 	}
-	mine := &shard{deadline: never}
+	writable := &shard{deadline: noDeadline}
 	if sh != nil && len(sh.rows) > 0 {
-		*mine = *sh
-		mine.copyColumns()
-		t.heap.set(int(sh.pos), mine)
+		*writable = *sh
+		writable.copyColumns()
+		t.heap.set(int(sh.pos), writable)
 	} else {
-		mine.text = new(strings.Builder)
+		writable.text = new(strings.Builder)
 	}
-	mine.gen = t.state.gen
-	t.state.shards[i] = mine
-	return mine
+	writable.gen = t.state.gen
+	t.state.shards[i] = writable
+	return writable
 }
 
-// put puts in a grant, instead of the key's old one if there is one.
-func (t *Table) put(at place, g *held) {
-	sh := t.own(shardOf(at.hash))
-	was := sh.deadline
-	if at.taken() {
+// put stores g at the given slot, replacing the key's previous grant, if any.
+func (t *Table) put(at slot, g *grantRecord) {
+	sh := t.mutableShard(shardOf(at.hash))
+	oldDeadline := sh.deadline
+	if at.occupied() {
 		t.state.count(sh.holders[at.index], -1)
 	} else {
 		at.index = sh.add(at.hash, g.key)
 	}
 	t.state.count(g.holder, +1)
 	sh.set(at.index, g)
-	t.heap.update(sh, was)
+	t.heap.update(sh, oldDeadline)
 }
 
-func (t *Table) remove(at place) {
-	sh := t.own(shardOf(at.hash))
-	was := sh.deadline
+func (t *Table) remove(at slot) {
+	sh := t.mutableShard(shardOf(at.hash))
+	oldDeadline := sh.deadline
 	t.state.count(sh.holders[at.index], -1)
 	sh.remove(at.index)
-	t.heap.update(sh, was)
+	t.heap.update(sh, oldDeadline)
 }
 
-func (s *state) count(of *holder, grants int) {
-	s.grants += grants
-	if of.identity != "" {
-		s.owned += grants
+func (s *state) count(h *holder, delta int) {
+	s.grants += delta
+	if h.identity != "" {
+		s.withIdentity += delta
 	}
 }
 
-// share returns the one copy of a holder. The map is dropped when it grows large,
-// because clients long gone would stay in it for ever.
-func (t *Table) share(h holder) *holder {
-	if t.latest != nil && *t.latest == h {
-		return t.latest
+// intern returns the shared copy of h. The map is cleared when it grows large, because it would
+// otherwise retain departed clients forever.
+func (t *Table) intern(h holder) *holder {
+	if t.lastInterned != nil && *t.lastInterned == h {
+		return t.lastInterned
 	}
-	if have, ok := t.known[h]; ok {
-		t.latest = have
+	if have, ok := t.interned[h]; ok {
+		t.lastInterned = have
 		return have
 	}
-	if len(t.known) >= 1<<16 {
-		clear(t.known)
+	if len(t.interned) >= 1<<16 {
+		clear(t.interned)
 	}
-	// Copies: what is in the table must not keep a whole entry in memory.
+	// Clone the strings, which alias the entry, so that the table does not keep the entry in memory.
 	fresh := &holder{strings.Clone(h.label), strings.Clone(h.addr), strings.Clone(h.identity)}
-	t.known[*fresh], t.latest = fresh, fresh
+	t.interned[*fresh], t.lastInterned = fresh, fresh
 	return fresh
 }
 
-// forget empties the entry and keeps its room for the next, unless it is large.
-func (e *Entry) forget() {
+// reset clears the operations. It keeps their capacity for the next entry unless it is large.
+func (e *Entry) reset() {
 	if cap(e.Ops) > 4096 {
 		e.Ops = nil
 	}

@@ -1,7 +1,7 @@
-// Package seeded makes the tables that hold other people's keys. A table places a key by its
-// hash; who could foretell that could choose keys that all fall in one place, which then takes
-// longer with each of them. So the hash has a secret seed, another one for each table. The seed is
-// chance, and package fsm may know none: it comes from here.
+// Package seeded creates lock tables that resist hash flooding. A table assigns each key to a shard by
+// its hash. A client that could predict the hash could choose keys that all land in one shard, where
+// lookups take linear time. Each table therefore uses its own secret random seed. The seed is
+// generated here because package fsm must not use randomness.
 package seeded
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// NewTable returns an empty table: clock zero, no leader, no cluster id.
+// NewTable returns an empty table with a randomly seeded hash function.
 func NewTable() *fsm.Table {
 	seed := maphash.MakeSeed()
 	return fsm.NewTable(func(key string) uint32 { return uint32(maphash.String(seed, key)) })

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// TestPlacesAreSecret: where a key is in one table says nothing of another, and both say the same state.
-func TestPlacesAreSecret(t *testing.T) {
+// Two tables with the same state have the same hash but place their keys differently.
+func TestKeyPlacementDiffersPerTable(t *testing.T) {
 	order := func(table *fsm.Table) (keys []string) {
 		ops := []fsm.Op{}
 		for i := range 100 {
@@ -35,6 +35,6 @@ func TestPlacesAreSecret(t *testing.T) {
 		t.Fatalf("%d grants; hashes %x and %x", len(one), a.Hash(), b.Hash())
 	}
 	if slices.Equal(one, other) {
-		t.Error("100 keys are in the same places of two tables")
+		t.Error("two tables store 100 keys in the same order")
 	}
 }

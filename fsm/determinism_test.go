@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// TestCoreIsDeterministic reads the package's source: the state machine may
-// know no clock, no chance, no environment and no goroutines.
+// TestCoreIsDeterministic checks the package's source: the state machine must not use clocks,
+// randomness, the environment or goroutines.
 func TestCoreIsDeterministic(t *testing.T) {
 	forbidden := map[string]bool{"time.Now": true, "time.Since": true, "time.Until": true, "time.After": true, "time.Sleep": true,
 		"time.NewTimer": true, "time.NewTicker": true, "time.AfterFunc": true, "time.Tick": true}
@@ -35,7 +35,7 @@ func TestCoreIsDeterministic(t *testing.T) {
 			case *ast.GoStmt:
 				t.Errorf("%s starts a goroutine", fset.Position(n.Pos()))
 			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && (forbidden[x.Name+"."+n.Sel.Name] || x.Name == "unsafe" && n.Sel.Name != "String") { // which shows no address
+				if x, ok := n.X.(*ast.Ident); ok && (forbidden[x.Name+"."+n.Sel.Name] || x.Name == "unsafe" && n.Sel.Name != "String") { // unsafe.String exposes no address
 					t.Errorf("%s uses %s.%s", fset.Position(n.Pos()), x.Name, n.Sel.Name)
 				}
 			}
@@ -44,7 +44,7 @@ func TestCoreIsDeterministic(t *testing.T) {
 	}
 }
 
-// TestMapOrderIsNotUsed: the order of a map is chance, and no replica may depend on it.
+// Map iteration order is random, so replicated state must not depend on it.
 func TestMapOrderIsNotUsed(t *testing.T) {
 	fset := token.NewFileSet()
 	var core []*ast.File
@@ -81,7 +81,7 @@ func TestMapOrderIsNotUsed(t *testing.T) {
 	}
 }
 
-// sources names the package's files that are not tests.
+// sources returns the package's non-test files.
 func sources(t *testing.T) []string {
 	t.Helper()
 	all, err := filepath.Glob("*.go")
