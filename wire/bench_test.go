@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// repeat is an endless stream of the same bytes, as full as each read allows.
+// repeat is an endless stream of the same bytes that fills every read.
 type repeat struct {
 	b  []byte
 	at int
@@ -20,7 +20,7 @@ func (r *repeat) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// TestNoAllocationPerFrame covers all frames of both directions, both ways.
+// TestNoAllocationPerFrame encodes and decodes every request and reply.
 func TestNoAllocationPerFrame(t *testing.T) {
 	reqs, reps := sampleRequests(), sampleReplies()
 	rr := NewRequestReader(&repeat{b: encodeRequests(t, reqs)})

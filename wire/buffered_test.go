@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestBufferedAndPartial watches both answers as bytes trickle in.
+// TestBufferedAndPartial checks both methods as a stream arrives in pieces.
 func TestBufferedAndPartial(t *testing.T) {
 	ping := encodeRequests(t, []Request{{Op: OpPing, Owner: 1}})
 	stop := errors.New("stop")
@@ -53,7 +53,7 @@ func TestBufferedAndPartial(t *testing.T) {
 	}
 }
 
-// chunks gives one part per read; err when there is none, or while paused.
+// chunks returns one part per read. It returns err when no part is left or while it is paused.
 type chunks struct {
 	parts [][]byte
 	err   error

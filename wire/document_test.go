@@ -57,7 +57,7 @@ func table(t *testing.T, heading string) []map[string]string {
 
 var inCode = regexp.MustCompile("`([^`]*)`")
 
-// codes returns what stands in code style in a cell.
+// codes returns the Markdown code spans in a cell.
 func codes(cell string) []string {
 	var out []string
 	for _, m := range inCode.FindAllStringSubmatch(cell, -1) {

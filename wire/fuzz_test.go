@@ -9,9 +9,8 @@ import (
 	"testing/iotest"
 )
 
-// FuzzRequests: no input panics a server; what is decoded encodes to the very
-// bytes that were read and decodes to the same again; and the way the network
-// cuts the stream makes no difference.
+// FuzzRequests checks that no input causes a panic, that decoded requests round-trip to the same
+// bytes, and that the result does not depend on how the stream is split into reads.
 func FuzzRequests(f *testing.F) {
 	f.Add(encodeRequests(f, sampleRequests()))
 	for name := range goldenRequests {
@@ -37,7 +36,7 @@ func FuzzRequests(f *testing.F) {
 				if refusal.Fatal {
 					return
 				}
-				// The bad frame is behind us: it had no 0A in its text.
+				// The invalid frame was consumed: it had no 0A in its text.
 				_, n := split(in[used:], &requestLayouts)
 				used += n
 				continue
@@ -61,7 +60,7 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// checkRefusal: every refusal the codec makes must itself be a sendable reply.
+// checkRefusal verifies that a refusal from the codec can be encoded as a reply.
 func checkRefusal(t *testing.T, r *Refusal) {
 	t.Helper()
 	if r.Fatal != r.Code.Fatal() || r.Reason == "" {
@@ -72,7 +71,7 @@ func checkRefusal(t *testing.T, r *Refusal) {
 	}
 }
 
-// FuzzReplies is the same for a client that reads from a hostile server.
+// FuzzReplies is FuzzRequests for a client that reads from a misbehaving server.
 func FuzzReplies(f *testing.F) {
 	f.Add(encodeReplies(f, sampleReplies()))
 	for name := range goldenReplies {
@@ -119,8 +118,8 @@ func FuzzReplies(f *testing.F) {
 	})
 }
 
-// FuzzAppend gives the encoders any field values: what they accept, the peer
-// accepts and reads back; what they refuse leaves dst alone.
+// FuzzAppend passes arbitrary field values to the encoders. What they accept must decode to the same
+// values; what they reject must leave dst unchanged.
 func FuzzAppend(f *testing.F) {
 	f.Add(byte('A'), byte(1), byte(1), byte(1), uint64(1), uint64(1), uint32(1), []byte("k"))
 	f.Add(byte('E'), byte(9), byte(0), byte(0), uint64(all0A), uint64(0), uint32(0), []byte("a\nb"))

@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// Every row is checked with both sets of field values: all bytes 0A where the
-// range allows it, and all bytes different, so that no two fields and no two
-// bytes can change places unseen.
+// Every row is checked with two sets of field values: all bytes 0A where the range allows it, and all
+// bytes distinct, which detects swapped fields and bytes.
 var (
 	valuesAll0A = map[string]uint64{
 		"wait": 0x0a, "lease": 0x0a, "owner": all0A, "token": all0A, "version": Version,
@@ -61,7 +60,7 @@ func textSpan(t *testing.T, layout string) (low, high int) {
 	return -1, -1
 }
 
-// has returns the value of a field that the layout has, else 0.
+// has returns the field's value if the layout contains it, and 0 otherwise.
 func has(layout, field string) uint64 {
 	if strings.Contains(layout, "`"+field+":") {
 		return values[field]
@@ -156,8 +155,8 @@ func TestDocumentLayouts(t *testing.T) {
 	}
 }
 
-// checkRow encodes and decodes the shortest and the longest frame of a row,
-// and whatever is just outside of it must be refused.
+// checkRow encodes and decodes the shortest and longest frame of a row, and checks that frames just
+// outside those limits are rejected.
 func (dir direction) checkRow(t *testing.T, op byte, layout, frameBytes string) {
 	if codes(layout)[0] != string(op) {
 		t.Errorf("layout begins with %s", codes(layout)[0])

@@ -10,7 +10,8 @@ import (
 	"testing/iotest"
 )
 
-// TestDocumentAnswers holds "replies" of one table against "answers" of the other.
+// TestDocumentAnswers checks that the request table's "replies" column agrees with the reply table's
+// "answers" column.
 func TestDocumentAnswers(t *testing.T) {
 	pairs := map[string]int{}
 	for _, row := range table(t, "4. Requests") {
@@ -25,7 +26,7 @@ func TestDocumentAnswers(t *testing.T) {
 	}
 	for pair, in := range pairs {
 		if in != 3 {
-			t.Errorf("%s stands in one table only", pair)
+			t.Errorf("%s appears in only one table", pair)
 		}
 	}
 }
@@ -82,7 +83,7 @@ func TestDocumentCodes(t *testing.T) {
 		if c.Known() != documented[c] || (err == nil) != documented[c] {
 			t.Errorf("code %d: known %v, documented %v, sent: %v", i, c.Known(), documented[c], err)
 		}
-		// A code of a later server is still a refusal to this client.
+		// A client must accept a code from a newer server as a refusal.
 		err = NewReplyReader(bytes.NewReader([]byte{'E', byte(i), 0, 0, 0, 0, 0, 0, 0, 1, '\n'})).Read(&Reply{})
 		if (err == nil) != (i != 0) {
 			t.Errorf("code %d read: %v", i, err)
@@ -127,9 +128,9 @@ func TestDocumentBadInput(t *testing.T) {
 	}
 }
 
-// TestDocumentConversation: each line of the example decodes and encodes to itself.
+// Each frame of the example round-trips through the codec.
 func TestDocumentConversation(t *testing.T) {
-	for _, row := range table(t, "16. A conversation in bytes") {
+	for _, row := range table(t, "16. Example session") {
 		b := unhex(t, codes(row["bytes"])[0])
 		var again []byte
 		var err error

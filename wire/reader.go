@@ -6,45 +6,45 @@ import (
 	"io"
 )
 
-// bufferLen is the most memory that a reader has, in bytes: the longest frame fits
-// several times over, and a peer cannot choose a length. It has firstLen until that is
-// full once, as most of a server's thousands of sessions say one short thing at a time.
+// A reader's buffer starts at initialBufferLen bytes, because most of a server's thousands of sessions
+// send one short frame at a time. It grows to bufferLen the first time it fills up and never beyond:
+// that holds the longest frame several times, and frames have no length field that a peer could
+// inflate.
 const (
-	bufferLen = 4096
-	firstLen  = 256
+	bufferLen        = 4096
+	initialBufferLen = 256
 )
 
-// A reader that could not hold one whole frame would wait for ever; this does
-// not compile then.
+// Compile-time check that the buffer holds a complete frame. A reader would otherwise block forever.
 const _ = uint(bufferLen - 2*max(MaxRequestLen, MaxReplyLen))
 
-// maxEmptyReads is how often an io.Reader may return (0, nil) in a row.
+// maxEmptyReads is how many consecutive (0, nil) results are tolerated from an io.Reader.
 const maxEmptyReads = 100
 
 // layout describes the frame of one op.
 type layout struct {
 	known     bool
 	text      bool // text follows the header
-	versioned bool // the byte after the op is a version that decides the rest
+	versioned bool // the byte after the op is a version, which determines the rest
 	header    int  // bytes between the op and the text or 0A
 	owner     int  // offset of the owner in the frame
 	maxText   int  // longest text in bytes
 }
 
-// verdict is what the bytes at the front of the buffer are.
-type verdict uint8
+// splitResult classifies the bytes at the start of the buffer.
+type splitResult uint8
 
 const (
-	needMore   verdict = iota // the beginning of something
-	whole                     // a frame with its 0A in place; content unchecked
-	unknownOp                 // no op of this direction
-	badVersion                // versioned, and not ours: the rest cannot be understood
-	noNewline                 // a fixed-length frame that does not end in 0A
-	tooLong                   // more text than allowed and still no 0A
+	needMore   splitResult = iota // an incomplete frame
+	complete                      // a complete frame; its content is not validated yet
+	unknownOp                     // not a valid op in this direction
+	badVersion                    // unsupported version, so the rest cannot be parsed
+	noNewline                     // a fixed-length frame that does not end in 0A
+	tooLong                       // the text exceeds its limit before any 0A
 )
 
-// split looks at the front of b. For whole, n is the length of the frame.
-func split(b []byte, layouts *[256]layout) (v verdict, n int) {
+// split finds the end of the first frame in b. If the result is complete, n is the frame's length.
+func split(b []byte, layouts *[256]layout) (v splitResult, n int) {
 	if len(b) == 0 {
 		return needMore, 0
 	}
@@ -55,7 +55,7 @@ func split(b []byte, layouts *[256]layout) (v verdict, n int) {
 	if l.versioned && len(b) > 1 && b[1] != Version {
 		return badVersion, 0
 	}
-	// The header is binary: it is skipped by count before 0A means anything.
+	// The header is binary and may contain 0A, so skip it by length before searching for the newline.
 	if len(b) <= 1+l.header {
 		return needMore, 0
 	}
@@ -64,10 +64,10 @@ func split(b []byte, layouts *[256]layout) (v verdict, n int) {
 		if rest[0] != newline {
 			return noNewline, 0
 		}
-		return whole, 1 + l.header + 1
+		return complete, 1 + l.header + 1
 	}
 	if i := bytes.IndexByte(rest[:min(len(rest), l.maxText+1)], newline); i >= 0 {
-		return whole, 1 + l.header + i + 1
+		return complete, 1 + l.header + i + 1
 	}
 	if len(rest) > l.maxText {
 		return tooLong, 0
@@ -75,34 +75,34 @@ func split(b []byte, layouts *[256]layout) (v verdict, n int) {
 	return needMore, 0
 }
 
-// frames cuts a byte stream into frames inside one bounded buffer.
-type frames struct {
+// frameScanner splits a byte stream into frames using one bounded buffer.
+type frameScanner struct {
 	src        io.Reader
 	layouts    *[256]layout
 	buf        []byte
-	start, end int   // buf[start:end] is read and not yet handed out
-	srcErr     error // came together with bytes; due once they are used up
+	start, end int   // buf[start:end] has been read but not consumed
+	srcErr     error // error that src returned along with data; reported after the data
 }
 
-func newFrames(src io.Reader, layouts *[256]layout) frames {
-	return frames{src: src, layouts: layouts, buf: make([]byte, firstLen)}
+func newFrameScanner(src io.Reader, layouts *[256]layout) frameScanner {
+	return frameScanner{src: src, layouts: layouts, buf: make([]byte, initialBufferLen)}
 }
 
-// next returns the next frame, or the verdict on what is there instead, or the
-// error of the source. After any verdict but whole the stream is out of step
-// and next must not be called again. An error of the source, such as a
-// deadline, loses no bytes: a later call goes on where this one stopped.
-func (f *frames) next() ([]byte, verdict, error) {
+// next returns the next frame, a framing violation with the offending bytes, or an error from the
+// source. After a framing violation the frame boundaries are lost, and next must not be called again.
+// An error from the source, such as a deadline, loses no bytes: a later call resumes where this one
+// stopped.
+func (f *frameScanner) next() ([]byte, splitResult, error) {
 	for {
 		switch v, n := split(f.buf[f.start:f.end], f.layouts); v {
 		case needMore:
 			if err := f.fill(); err != nil {
 				return nil, needMore, err
 			}
-		case whole:
+		case complete:
 			frame := f.buf[f.start : f.start+n : f.start+n]
 			f.start += n
-			return frame, whole, nil
+			return frame, complete, nil
 		default:
 			return f.buf[f.start:f.end], v, nil
 		}
@@ -110,12 +110,12 @@ func (f *frames) next() ([]byte, verdict, error) {
 }
 
 // fill reads once from the source. It returns nil only if it read something.
-func (f *frames) fill() error {
+func (f *frameScanner) fill() error {
 	if f.end == len(f.buf) && len(f.buf) < bufferLen {
 		f.buf = append(make([]byte, 0, bufferLen), f.buf...)[:bufferLen]
 	}
 	if f.start > 0 {
-		// What is left is less than one frame, so this moves little.
+		// Less than one frame remains, so this copy is small.
 		f.end = copy(f.buf, f.buf[f.start:f.end])
 		f.start = 0
 	}
@@ -142,34 +142,33 @@ func (f *frames) fill() error {
 }
 
 // buffered reports whether next will return without reading from the source.
-func (f *frames) buffered() bool {
+func (f *frameScanner) buffered() bool {
 	v, _ := split(f.buf[f.start:f.end], f.layouts)
 	return v != needMore
 }
 
-// RequestReader decodes requests from a byte stream, on the server's side.
-// It allocates only its buffer and for a *Refusal, never holds more than
-// 4 KiB, and belongs to one goroutine.
+// RequestReader decodes requests from a byte stream on the server side. It allocates only its buffer,
+// which is at most 4 KiB, and any *Refusal it returns. It is not safe for concurrent use.
 type RequestReader struct {
-	frames frames
-	fatal  *Refusal // once set, the stream is out of step for good
+	frames frameScanner
+	fatal  *Refusal // sticky: no further frame is decoded
 }
 
 // NewRequestReader returns a reader of the requests in r.
 func NewRequestReader(r io.Reader) *RequestReader {
-	return &RequestReader{frames: newFrames(r, &requestLayouts)}
+	return &RequestReader{frames: newFrameScanner(r, &requestLayouts)}
 }
 
 // Read decodes the next request into req; req.Text is valid until the next
 // Read. It returns
 //
-//   - io.EOF at a clean end between two frames,
-//   - io.ErrUnexpectedEOF when the stream ends inside a frame, of which nothing
+//   - io.EOF if the stream ends between two frames,
+//   - io.ErrUnexpectedEOF if the stream ends inside a frame, no part of which
 //     may be executed,
-//   - a *Refusal for bad input: req is zero then. If it is not Fatal, the next
-//     Read goes on with the following frame; if it is, every later Read returns
+//   - a *Refusal for invalid input, with req zeroed. If it is not Fatal, the next
+//     Read continues with the following frame; if it is, every later Read returns
 //     it again,
-//   - any other error of the source as it is; no byte is lost, so that Read may
+//   - any other error from the source, unwrapped. No bytes are lost, so Read may
 //     be called again after a deadline.
 func (r *RequestReader) Read(req *Request) error {
 	if r.fatal != nil {
@@ -181,22 +180,22 @@ func (r *RequestReader) Read(req *Request) error {
 		*req = Request{}
 		return err
 	}
-	if v != whole {
+	if v != complete {
 		*req = Request{}
-		r.fatal = refuseStream(v, b)
+		r.fatal = framingRefusal(v, b)
 		return r.fatal
 	}
 	req.decode(b)
-	if err := req.check(); err != nil {
+	if err := req.validate(); err != nil {
 		*req = Request{}
 		return err
 	}
 	return nil
 }
 
-// refuseStream turns a verdict that ends the session into its refusal. The
-// owner is echoed only where the frame was understood up to its text.
-func refuseStream(v verdict, b []byte) *Refusal {
+// framingRefusal converts a framing violation into a fatal refusal. It echoes the owner only if the
+// frame's header was valid.
+func framingRefusal(v splitResult, b []byte) *Refusal {
 	switch v {
 	case unknownOp:
 		return refuse(CodeUnknownOp, 0, reasonUnknownOp)
@@ -215,35 +214,32 @@ func refuseStream(v verdict, b []byte) *Refusal {
 	return refuse(CodeKeyTooLong, owner, reasonKeyTooLong)
 }
 
-// Buffered reports whether a whole frame, or input that will be refused, is
-// already here: Read will then return without touching the network. It is
-// false once a fatal refusal was returned.
+// Buffered reports whether the next Read will return without reading from the source, because a
+// complete frame or invalid input is already buffered. It is false after a fatal refusal.
 func (r *RequestReader) Buffered() bool { return r.fatal == nil && r.frames.buffered() }
 
-// Partial reports whether bytes of an unfinished frame are here, so that a
-// caller can put a deadline on a peer that sends a frame too slowly.
+// Partial reports whether an incomplete frame is buffered. A caller can use it to set a deadline for a
+// peer that sends a frame too slowly.
 func (r *RequestReader) Partial() bool {
 	return r.fatal == nil && r.frames.end > r.frames.start && !r.frames.buffered()
 }
 
-// ReplyReader decodes replies from a byte stream, on the client's side. It
-// allocates only its buffer, never holds more than 4 KiB, and belongs to
-// one goroutine.
+// ReplyReader decodes replies from a byte stream on the client side. It allocates only its buffer,
+// which is at most 4 KiB. It is not safe for concurrent use.
 type ReplyReader struct {
-	frames frames
-	fatal  error // once set, the stream is out of step for good
+	frames frameScanner
+	fatal  error // sticky: no further frame is decoded
 }
 
 // NewReplyReader returns a reader of the replies in r.
 func NewReplyReader(r io.Reader) *ReplyReader {
-	return &ReplyReader{frames: newFrames(r, &replyLayouts)}
+	return &ReplyReader{frames: newFrameScanner(r, &replyLayouts)}
 }
 
-// Read decodes the next reply into rep; rep.Text is valid until the next Read.
-// Errors are as for RequestReader.Read, except that bytes that are no reply of
-// this protocol give an error matching ErrMalformedReply. A peer that sent
-// such bytes is not to be trusted with the rest: every later Read returns the
-// same error, and the session must be closed.
+// Read decodes the next reply into rep; rep.Text is valid until the next Read. Errors are as for
+// RequestReader.Read, except that invalid input yields an error matching ErrMalformedReply. The rest
+// of such a stream cannot be trusted: every later Read returns the same error, and the caller must
+// close the session.
 func (r *ReplyReader) Read(rep *Reply) error {
 	if r.fatal != nil {
 		*rep = Reply{}
@@ -255,23 +251,22 @@ func (r *ReplyReader) Read(rep *Reply) error {
 		return err
 	}
 	switch v {
-	case whole:
+	case complete:
 		rep.decode(b)
-		if r.fatal = rep.check(); r.fatal == nil {
+		if r.fatal = rep.validate(); r.fatal == nil {
 			return nil
 		}
 	case noNewline:
 		r.fatal = errReplyNewline
 	case tooLong:
 		r.fatal = errReplyTextLong
-	default: // replies have no versioned layout, so only the op is left
+	default: // replies have no versioned layout, so this is unknownOp
 		r.fatal = errReplyOp
 	}
 	*rep = Reply{}
 	return r.fatal
 }
 
-// Buffered reports whether a whole reply, or bytes that are none, is already
-// here: Read will then return without touching the network. It is false once
-// an error matching ErrMalformedReply was returned.
+// Buffered reports whether the next Read will return without reading from the source, because a
+// complete reply or invalid input is already buffered. It is false after an ErrMalformedReply.
 func (r *ReplyReader) Buffered() bool { return r.fatal == nil && r.frames.buffered() }

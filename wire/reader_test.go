@@ -105,7 +105,7 @@ func expectReplies(t *testing.T, src io.Reader, want []Reply) {
 	}
 }
 
-// TestAnyReads feeds the same stream in every way a network may cut it.
+// TestAnyReads decodes the same stream with different read sizes.
 func TestAnyReads(t *testing.T) {
 	ways := map[string]func(io.Reader) io.Reader{
 		"at once":        func(r io.Reader) io.Reader { return r },
@@ -114,7 +114,7 @@ func TestAnyReads(t *testing.T) {
 		"data with EOF":  iotest.DataErrReader,
 		"bytes with EOF": func(r io.Reader) io.Reader { return iotest.DataErrReader(iotest.OneByteReader(r)) },
 	}
-	// Several times over, so that frames also lie across the buffer's end.
+	// Repeat the stream so that some frames straddle the end of the buffer.
 	var reqs []Request
 	var reps []Reply
 	for range 5 {
@@ -129,7 +129,7 @@ func TestAnyReads(t *testing.T) {
 	}
 }
 
-// TestSplitEverywhere cuts one stream of all frames in two at every byte.
+// TestSplitEverywhere splits a stream of all frames into two reads at every offset.
 func TestSplitEverywhere(t *testing.T) {
 	reqs, reps := sampleRequests(), sampleReplies()
 	b := encodeRequests(t, reqs)
@@ -142,7 +142,7 @@ func TestSplitEverywhere(t *testing.T) {
 	}
 }
 
-// TestTruncatedEverywhere ends each frame after every byte but the last.
+// TestTruncatedEverywhere truncates each frame at every offset.
 func TestTruncatedEverywhere(t *testing.T) {
 	for _, req := range sampleRequests() {
 		b := encodeRequests(t, []Request{req})
@@ -165,9 +165,9 @@ func TestTruncatedEverywhere(t *testing.T) {
 	}
 }
 
-// TestTextLimitPushed stops right after the deciding byte: the reader must
-// answer without asking the source for one byte more.
-func TestTextLimitPushed(t *testing.T) {
+// The input ends right after the first byte over the limit. The reader must reject it without reading
+// further.
+func TestTextLimitDetectedImmediately(t *testing.T) {
 	mustNotRead := iotest.ErrReader(errors.New("read past the deciding byte"))
 	for _, tc := range []struct {
 		head string
@@ -187,7 +187,7 @@ func TestTextLimitPushed(t *testing.T) {
 			t.Errorf("%q with %d bytes of text: %v", tc.head[0], tc.max, err)
 		}
 		r = NewRequestReader(iotest.OneByteReader(io.MultiReader(strings.NewReader(fits+"x"), mustNotRead)))
-		for range 2 { // a fatal refusal stays
+		for range 2 { // a fatal refusal is sticky
 			var refusal *Refusal
 			if err := r.Read(&req); !errors.As(err, &refusal) {
 				t.Fatalf("%q: %v", tc.head[0], err)
@@ -197,7 +197,7 @@ func TestTextLimitPushed(t *testing.T) {
 			}
 		}
 		if r.Buffered() || r.Partial() {
-			t.Errorf("%q: something left to read after a fatal refusal", tc.head[0])
+			t.Errorf("%q: input reported as buffered after a fatal refusal", tc.head[0])
 		}
 	}
 	for _, head := range []string{"M\x00\x00\x00\x00\x00\x00\x00\x0a", "E\x01\x00\x00\x00\x00\x00\x00\x00\x0a"} {
@@ -214,9 +214,8 @@ func TestTextLimitPushed(t *testing.T) {
 	}
 }
 
-// TestNeverMoreThanTheBuffer sends endless text in reads as large as they are
-// asked for.
-func TestNeverMoreThanTheBuffer(t *testing.T) {
+// TestBufferIsBounded sends endless text, filling every read.
+func TestBufferIsBounded(t *testing.T) {
 	n := 0
 	src := readerFunc(func(p []byte) (int, error) {
 		for i := range p {
@@ -230,7 +229,7 @@ func TestNeverMoreThanTheBuffer(t *testing.T) {
 	}
 }
 
-// TestDeadlineLosesNothing interrupts every read by a timeout first.
+// TestDeadlineLosesNothing returns a timeout before every successful read.
 func TestDeadlineLosesNothing(t *testing.T) {
 	reqs := sampleRequests()
 	b := bytes.NewReader(encodeRequests(t, reqs))
@@ -263,7 +262,8 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// Sessions that say little are many, and those that say much must not pay for it with short reads.
+// The buffer starts small because most sessions are quiet, and grows so that busy ones get large
+// reads.
 func TestBufferGrowsOnlyWhenItWasFull(t *testing.T) {
 	ping, err := AppendRequest(nil, &Request{Op: OpPing, Owner: 1})
 	if err != nil {
@@ -271,7 +271,7 @@ func TestBufferGrowsOnlyWhenItWasFull(t *testing.T) {
 	}
 	var src bytes.Buffer
 	r := NewRequestReader(&src)
-	for _, c := range []struct{ atOnce, want int }{{1, firstLen}, {100, bufferLen}} {
+	for _, c := range []struct{ atOnce, want int }{{1, initialBufferLen}, {100, bufferLen}} {
 		for range 100 {
 			src.Write(bytes.Repeat(ping, c.atOnce))
 			for range c.atOnce {

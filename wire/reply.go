@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Reply is one frame from a server. Which fields count is decided by Op; the
+// Reply is one frame from a server. Op determines which fields are used; the
 // others are ignored by AppendReply and zero after a Read.
 //
 //	OpAcquired  Owner Token WaitedMS
@@ -20,13 +20,13 @@ type Reply struct {
 	Op          Op
 	Code        Code
 	Version     uint8
-	Owner       uint64 // of the request that is answered
+	Owner       uint64 // owner of the request being answered
 	Token       uint64 // the grant; never 0 in OpAcquired, 0 = free in OpState
 	Holder      uint64 // owner of the acquire that got the current grant
 	WaitedMS    uint32 // ms from reading the acquire to the stamp of its grant, rounded down
-	RemainingMS uint32 // ms left of the current lease
+	RemainingMS uint32 // ms remaining in the current lease
 	Waiters     uint32 // queued acquires for the key
-	Text        []byte // address or reason; after a Read it is valid until the next Read
+	Text        []byte // address or reason; after a Read, valid until the next Read
 }
 
 // replyLayouts is indexed by the op byte.
@@ -45,28 +45,28 @@ var replyLayouts = [256]layout{
 	OpRefused:  {known: true, header: 1 + 8, owner: 1 + 1, text: true, maxText: MaxTextLen},
 }
 
-// Errors about replies are built once: a peer that sends garbage costs no
-// allocation, and the text never carries the peer's bytes.
+// Reply errors are preallocated, so that garbage from a peer causes no allocation and its bytes never
+// appear in an error message.
 var (
-	errReplyOp       = fmt.Errorf("%w: no such reply op", ErrMalformedReply)
-	errReplyNewline  = fmt.Errorf("%w: 0A is missing at the end of the frame", ErrMalformedReply)
-	errReplyTextLong = fmt.Errorf("%w: text over its limit", ErrMalformedReply)
-	errReplyTextUTF8 = fmt.Errorf("%w: text is not valid UTF-8", ErrMalformedReply)
-	errReplyText0A   = fmt.Errorf("%w: text contains 0A", ErrMalformedReply)
-	errReplyToken    = fmt.Errorf("%w: acquired with token 0", ErrMalformedReply)
-	errReplyVersion  = fmt.Errorf("%w: hello with another version", ErrMalformedReply)
-	errReplyCode     = fmt.Errorf("%w: refused with code 0", ErrMalformedReply)
-	errReplyCodeNew  = fmt.Errorf("%w: refusal code outside the documented list", ErrMalformedReply)
+	errReplyOp          = fmt.Errorf("%w: unknown op", ErrMalformedReply)
+	errReplyNewline     = fmt.Errorf("%w: frame does not end with a newline (0x0A)", ErrMalformedReply)
+	errReplyTextLong    = fmt.Errorf("%w: text is too long", ErrMalformedReply)
+	errReplyTextUTF8    = fmt.Errorf("%w: text is not valid UTF-8", ErrMalformedReply)
+	errReplyText0A      = fmt.Errorf("%w: text contains a newline (0x0A)", ErrMalformedReply)
+	errReplyToken       = fmt.Errorf("%w: acquired with token 0", ErrMalformedReply)
+	errReplyVersion     = fmt.Errorf("%w: hello with an unsupported version", ErrMalformedReply)
+	errReplyCode        = fmt.Errorf("%w: refused with code 0", ErrMalformedReply)
+	errReplyCodeUnknown = fmt.Errorf("%w: unknown refusal code", ErrMalformedReply)
 )
 
-// AppendReply appends the frame of r to dst. A reply that no conforming server
-// may send gives an error that matches ErrMalformedReply, and dst as it was.
+// AppendReply appends the encoding of r to dst. If a conforming server must not send r, it returns dst
+// unchanged and an error matching ErrMalformedReply.
 func AppendReply(dst []byte, r *Reply) ([]byte, error) {
-	if err := r.check(); err != nil {
+	if err := r.validate(); err != nil {
 		return dst, err
 	}
 	if r.Op == OpRefused && !r.Code.Known() {
-		return dst, errReplyCodeNew // stricter than check: a client tolerates what we must not send
+		return dst, errReplyCodeUnknown // stricter than validate: clients accept unknown codes, servers never send them
 	}
 	dst = append(dst, byte(r.Op))
 	switch r.Op {
@@ -91,15 +91,15 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 	return append(dst, newline), nil
 }
 
-// check decides whether a reply's content is allowed, for both directions.
-func (r *Reply) check() error {
+// validate checks the reply's content. The encoder and the decoder both use it.
+func (r *Reply) validate() error {
 	l := &replyLayouts[r.Op]
 	if !l.known {
 		return errReplyOp
 	}
 	switch {
 	case r.Op == OpAcquired && r.Token == 0:
-		return errReplyToken // token 0 means "free"; believing it would be a lock without a fence
+		return errReplyToken // token 0 means "free"; accepting it would yield a lock without a fencing token
 	case r.Op == OpHelloOK && r.Version != Version:
 		return errReplyVersion
 	case r.Op == OpRefused && r.Code == 0:
@@ -116,7 +116,7 @@ func (r *Reply) check() error {
 	return nil
 }
 
-// decode fills r from one whole frame of a known op. Text aliases frame.
+// decode fills r from one complete frame of a known op. Text aliases frame.
 func (r *Reply) decode(frame []byte) {
 	l := &replyLayouts[frame[0]]
 	*r = Reply{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}

@@ -2,7 +2,7 @@ package wire
 
 import "encoding/binary"
 
-// Request is one frame from a client. Which fields count is decided by Op;
+// Request is one frame from a client. Op determines which fields are used;
 // the others are ignored by AppendRequest and zero after a Read.
 //
 //	OpAcquire  Wait Lease Owner Text(key)
@@ -16,11 +16,11 @@ import "encoding/binary"
 type Request struct {
 	Op      Op
 	Wait    uint8  // seconds to queue, 0..255; 0 is one attempt that never queues
-	Lease   uint8  // seconds the grant is protected, 1..255
+	Lease   uint8  // lease length in seconds, 1..255
 	Version uint8  // protocol version of a hello
-	Owner   uint64 // correlates the reply; no authority over anything
-	Token   uint64 // the exact grant that is meant
-	Text    []byte // key, label or secret; after a Read it is valid until the next Read
+	Owner   uint64 // correlates the reply with the request; confers no authority
+	Token   uint64 // identifies the grant to release or renew
+	Text    []byte // key, label or secret; after a Read, valid until the next Read
 }
 
 // requestLayouts is indexed by the op byte.
@@ -35,10 +35,10 @@ var requestLayouts = [256]layout{
 	OpSecret:  {known: true, header: 8, owner: 1, text: true, maxText: MaxSecretLen},
 }
 
-// AppendRequest appends the frame of r to dst. What a server would refuse is
-// refused here with a *Refusal, and dst is returned as it was.
+// AppendRequest appends the encoding of r to dst. If a server would reject r as malformed, it returns
+// dst unchanged and a *Refusal.
 func AppendRequest(dst []byte, r *Request) ([]byte, error) {
-	if err := r.check(); err != nil {
+	if err := r.validate(); err != nil {
 		return dst, err
 	}
 	dst = append(dst, byte(r.Op))
@@ -56,7 +56,7 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	case OpHello:
 		dst = append(dst, r.Version)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
-	default: // OpCancel, OpQuery, OpPing, OpSecret: check let nothing else through
+	default: // OpCancel, OpQuery, OpPing, OpSecret: validate rejects all other ops
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 	}
 	if requestLayouts[r.Op].text {
@@ -65,9 +65,9 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	return append(dst, newline), nil
 }
 
-// check is the one place that decides whether a request's content is allowed;
-// the encoder and the decoder both ask it, so they cannot disagree.
-func (r *Request) check() error {
+// validate checks the request's content. The encoder and the decoder both use it, so they cannot
+// disagree.
+func (r *Request) validate() error {
 	var code Code
 	var reason string
 	switch r.Op {
@@ -94,7 +94,7 @@ func (r *Request) check() error {
 	return nil
 }
 
-// decode fills r from one whole frame of a known op. Text aliases frame.
+// decode fills r from one complete frame of a known op. Text aliases frame.
 func (r *Request) decode(frame []byte) {
 	l := &requestLayouts[frame[0]]
 	*r = Request{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}

@@ -1,16 +1,8 @@
-// Package wire is holdfast's client protocol, version 1: frames, their codec
-// and nothing else. It knows no sockets, locks or clocks; both the server and
-// the official client stand on it. PROTOCOL.md in this folder is the
-// specification, and a test walks its tables against this code.
-//
-// A frame is one op byte, a fixed binary header whose length the op decides,
-// UTF-8 text for some ops, and a final 0A. The header is binary and may hold
-// 0A itself, so it is always consumed by count before a newline is looked for.
-// Requests and replies have separate letter spaces.
 package wire
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"strconv"
 	"strings"
@@ -20,7 +12,7 @@ import (
 // Limits of protocol version 1. Lengths are in bytes and do not count the
 // final 0A.
 const (
-	Version      = 1   // the only version a hello may name
+	Version      = 1   // the only version a hello may request
 	MaxKeyLen    = 512 // longest key; the shortest is 1
 	MaxLabelLen  = 255 // longest label of a hello; it may be empty
 	MaxSecretLen = 255 // longest secret; the shortest is 1
@@ -28,7 +20,7 @@ const (
 	MaxTextLen   = 512 // longest text of a refused reply; it may be empty
 )
 
-// MaxRequestLen and MaxReplyLen bound a whole frame in bytes, 0A included.
+// MaxRequestLen and MaxReplyLen are the maximum frame sizes in bytes, including the final 0A.
 const (
 	MaxRequestLen = 1 + 1 + 8 + 8 + MaxKeyLen + 1 // a keep with the longest key
 	MaxReplyLen   = 1 + 1 + 8 + MaxTextLen + 1    // a refused with the longest text
@@ -69,9 +61,9 @@ const (
 	OpRefused  Op = 'E'
 )
 
-// Code says why a request was refused. The list is closed for version 1: a
-// server sends no other code. A client takes a code it does not know for a
-// plain refusal, because the meaning of E does not depend on its code.
+// Code says why a request was refused. In version 1, a server sends only the codes below. A client
+// treats an unknown code as a generic refusal, because an E reply means "not executed" regardless of
+// its code.
 type Code uint8
 
 // The refusal codes. PROTOCOL.md says when each is sent.
@@ -80,15 +72,15 @@ const (
 	CodeBadLease   Code = 2  // lease of zero
 	CodeBadText    Code = 3  // a label or secret that is not valid UTF-8, or an empty secret
 	CodeKeyTooLong Code = 4  // key, label or secret over its limit before any 0A
-	CodeUnknownOp  Code = 5  // no such request
-	CodeBadVersion Code = 6  // a hello with a version that is not spoken here
+	CodeUnknownOp  Code = 5  // not a request op
+	CodeBadVersion Code = 6  // a hello with an unsupported version
 	CodeBadFrame   Code = 7  // no 0A where a fixed-length frame must end
-	CodeLateHello  Code = 8  // a hello that is not the session's first frame, or a secret behind other requests
-	CodeForbidden  Code = 9  // well formed, but this session may not do that
-	CodeBadSecret  Code = 10 // nobody has that secret, or it may not be sent this way
+	CodeLateHello  Code = 8  // a hello that is not the session's first frame, or a secret after other requests
+	CodeForbidden  Code = 9  // well formed, but not permitted for this session
+	CodeBadSecret  Code = 10 // unknown secret, or one sent over an insecure connection
 )
 
-// codeNames is indexed by Code; a code without a name is not in the list.
+// codeNames is indexed by Code. A code without a name is undefined.
 var codeNames = [...]string{
 	CodeBadKey:     "bad key",
 	CodeBadLease:   "bad lease",
@@ -102,13 +94,12 @@ var codeNames = [...]string{
 	CodeBadSecret:  "bad secret",
 }
 
-// Known reports whether c is in the closed list of version 1.
+// Known reports whether c is defined in protocol version 1.
 func (c Code) Known() bool { return int(c) < len(codeNames) && codeNames[c] != "" }
 
-// Fatal reports whether the server closes the session after a refusal with
-// this code: it does not know where the next frame begins, cannot trust the
-// peer to know what a session is, or lets it guess secrets no faster than it
-// connects.
+// Fatal reports whether the server closes the session after a refusal with this code. It does so when
+// it cannot find the next frame, when the client has violated the handshake order, and after a bad
+// secret, so that each guess costs a new connection.
 func (c Code) Fatal() bool {
 	return c >= CodeKeyTooLong && c <= CodeLateHello || c == CodeBadSecret
 }
@@ -121,35 +112,33 @@ func (c Code) String() string {
 	return "code " + strconv.Itoa(int(c))
 }
 
-// Refusal is the error for a request that has a definitive answer, E: it was
-// not executed and never will be. Sent as a reply it becomes OpRefused with
-// the same Code and Owner, and Reason as its text.
+// Refusal is the error for a request that is answered with E: it was not executed and never will be.
+// On the wire it is an OpRefused reply with the same Code and Owner, and Reason as its text.
 type Refusal struct {
 	Code   Code
-	Owner  uint64 // of the refused request; 0 where the frame itself was not understood
-	Reason string // one short English phrase for people, at most MaxTextLen bytes
+	Owner  uint64 // owner of the refused request; 0 if the frame could not be parsed
+	Reason string // short human-readable explanation, at most MaxTextLen bytes
 	Fatal  bool   // the session must be closed after the reply
 }
 
-// Error implements error.
+// Error returns the reason followed by the name of the code: "the key is empty (bad key)".
 func (r *Refusal) Error() string {
-	return "wire: request refused: " + r.Code.String() + ": " + r.Reason
+	return cmp.Or(r.Reason, "request refused") + " (" + r.Code.String() + ")"
 }
 
-// refuse builds a Refusal whose Fatal follows from its code.
+// refuse returns a Refusal with Fatal set according to the code.
 func refuse(code Code, owner uint64, reason string) *Refusal {
 	return &Refusal{Code: code, Owner: owner, Reason: reason, Fatal: code.Fatal()}
 }
 
-// ErrMalformedReply is matched (errors.Is) by every error that AppendReply
-// returns and by those that ReplyReader.Read returns for bytes that are no
-// reply of this protocol.
-var ErrMalformedReply = errors.New("wire: malformed reply")
+// ErrMalformedReply matches (errors.Is) every error from AppendReply, and the errors that
+// ReplyReader.Read returns for input that is not a valid reply.
+var ErrMalformedReply = errors.New("malformed reply")
 
-// ValidKey returns nil if key may be sent, else a *Refusal (owner 0) that says
-// what a server would answer.
+// ValidKey returns nil if key is valid. Otherwise it returns the *Refusal, with owner 0, that a server
+// would send.
 func ValidKey(key string) error {
-	return keyError(keyFault(len(key), strings.IndexByte(key, newline) >= 0, utf8.ValidString(key)))
+	return keyError(classifyKey(len(key), strings.IndexByte(key, newline) >= 0, utf8.ValidString(key)))
 }
 
 func keyError(code Code, reason string) error {
@@ -159,31 +148,31 @@ func keyError(code Code, reason string) error {
 	return nil
 }
 
-// Reasons are constants so that they cannot carry a peer's bytes back into a
-// terminal or a log.
+// Reasons are constants so that a peer's bytes can never reach a terminal or a log through them.
 const (
 	reasonKeyEmpty      = "the key is empty"
 	reasonKeyTooLong    = "the key is longer than 512 bytes"
 	reasonKeyUTF8       = "the key is not valid UTF-8"
-	reasonKeyNewline    = "the key contains 0A"
+	reasonKeyNewline    = "the key contains a newline (0x0A)"
 	reasonLease         = "the lease must be 1 to 255 seconds"
 	reasonLabelTooLong  = "the label is longer than 255 bytes"
 	reasonLabelUTF8     = "the label is not valid UTF-8"
-	reasonLabelNewline  = "the label contains 0A"
+	reasonLabelNewline  = "the label contains a newline (0x0A)"
 	reasonSecretTooLong = "the secret is longer than 255 bytes"
-	reasonSecret        = "a secret is 1 to 255 bytes of UTF-8 without 0A"
-	reasonUnknownOp     = "no such request op"
-	reasonVersion       = "only protocol version 1 is spoken here"
-	reasonNoNewline     = "0A is missing at the end of the frame"
+	reasonSecret        = "the secret must be 1 to 255 bytes of UTF-8 without a newline (0x0A)"
+	reasonUnknownOp     = "unknown request op"
+	reasonVersion       = "only protocol version 1 is supported"
+	reasonNoNewline     = "the frame does not end with a newline (0x0A)"
 )
 
 // checkKey returns code 0 for a valid key.
 func checkKey(key []byte) (Code, string) {
-	return keyFault(len(key), bytes.IndexByte(key, newline) >= 0, utf8.Valid(key))
+	return classifyKey(len(key), bytes.IndexByte(key, newline) >= 0, utf8.Valid(key))
 }
 
-// keyFault is that for what was found out about a key, so that text and bytes need no copy of each other.
-func keyFault(length int, hasNewline, isUTF8 bool) (Code, string) {
+// classifyKey returns code 0 for a valid key. It takes the key's properties rather than the key, so
+// that string and []byte callers can share it without a conversion.
+func classifyKey(length int, hasNewline, isUTF8 bool) (Code, string) {
 	switch {
 	case length == 0:
 		return CodeBadKey, reasonKeyEmpty
@@ -197,7 +186,7 @@ func keyFault(length int, hasNewline, isUTF8 bool) (Code, string) {
 	return 0, ""
 }
 
-// checkLabel returns code 0 for a valid label of a hello.
+// checkLabel returns code 0 for a valid hello label.
 func checkLabel(label []byte) (Code, string) {
 	switch {
 	case len(label) > MaxLabelLen:

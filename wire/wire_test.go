@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestValidKey: a caller with a string learns what a server would answer.
+// ValidKey returns the refusal that a server would send.
 func TestValidKey(t *testing.T) {
 	for _, tc := range []struct {
 		key  string
@@ -31,8 +31,7 @@ func TestValidKey(t *testing.T) {
 	}
 }
 
-// TestAppendRefuses: the encoder turns down what the peer would, and says the
-// same about it; dst stays as it was.
+// The encoder rejects what the peer would reject, with the same code, and leaves dst unchanged.
 func TestAppendRefuses(t *testing.T) {
 	for name, tc := range map[string]struct {
 		req  Request

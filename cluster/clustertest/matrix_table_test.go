@@ -52,8 +52,8 @@ var matrix = map[string]map[string]expectation{
 		follower:   {"`M X`", answered(wire.Request{Op: wire.OpRelease, Token: otherToken}, wire.OpMoved)},
 	},
 	"`K` exact token": {
-		held:       {"`K X`, the lease starts anew", keepExact},
-		queued:     {"`K X`; the queue goes on waiting", keepExact},
+		held:       {"`K X`, the lease restarts", keepExact},
+		queued:     {"`K X`; the queue keeps waiting", keepExact},
 		queueFull:  {"`K X`", keepExact},
 		serverFull: {"`K X`", keepExact},
 		follower:   {"`M X`", answered(wire.Request{Op: wire.OpKeep, Lease: 9, Token: otherToken}, wire.OpMoved)},
