@@ -1,6 +1,7 @@
-// Package backup is the file that "holdfast snapshot save" writes: a tar archive with the
-// lock table as it was at one log index, a manifest that says what it is, and the
-// SHA-256 sums of both, so that any system's tools can look inside and check it.
+// Package backup reads and writes the file that "holdfast snapshot save" produces. It is a tar archive
+// of a manifest (manifest.json), the lock table at one log index (table.snapshot, in the snapshot
+// format of package fsm), and their checksums (SHA256SUMS), so it can be inspected and verified with
+// tar and sha256sum.
 package backup
 
 import (
@@ -21,7 +22,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// MaxBytes is how long a backup may be that is saved or restored: some ten million locks.
+// MaxBytes is the maximum size of a backup that can be saved or restored: about ten million locks.
 const MaxBytes = 1 << 30
 
 // The archive's members, in this order.
@@ -35,30 +36,32 @@ const (
 	format         = 1
 	maxManifestLen = 64 << 10
 	maxSumsLen     = 4 << 10
-	maxTableLen    = 8 << 30 // a bound for what a damaged header may claim
+	maxTableLen    = 8 << 30 // limits the size that a corrupt header can claim
 )
 
 var (
-	// ErrDamaged: the bytes are not a whole, unaltered backup.
-	ErrDamaged = errors.New("this is no whole backup of holdfast")
-	// ErrVersion: the backup was written by a newer holdfast.
+	// ErrDamaged means that the input is not a backup, or is truncated or modified. The error that
+	// wraps it says what was wrong.
+	ErrDamaged = errors.New("invalid holdfast backup")
+	// ErrVersion means that the backup was written by a newer version of holdfast.
 	ErrVersion = errors.New("the backup was written by a newer holdfast")
 )
 
-// Manifest says what a backup is of.
+// Manifest describes a backup.
 type Manifest struct {
 	Format    int       `json:"format"`
-	Version   string    `json:"version"` // of the program that wrote it
-	Cluster   string    `json:"cluster"` // its name, which --cluster-name gave it
+	Version   string    `json:"version"` // version of holdfast that wrote it
+	Cluster   string    `json:"cluster"` // the value of --cluster-name
 	ClusterID string    `json:"cluster_id"`
-	Node      string    `json:"node"` // where it was taken
+	Node      string    `json:"node"` // the node on which it was taken
 	Taken     time.Time `json:"taken"`
-	Index     uint64    `json:"index"` // the last log entry in it
+	Index     uint64    `json:"index"` // index of the last log entry included
 	Locks     int       `json:"locks"`
-	LastToken uint64    `json:"last_token,string"` // none in it is higher
+	LastToken uint64    `json:"last_token,string"` // no token in the backup is higher
 }
 
-// Write writes a backup of the view. What the view knows is filled in; m says the rest.
+// Write writes a backup of view to w. The caller sets Version, Cluster, Node and Taken in m; Write
+// fills in the other fields.
 func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	id := view.ClusterID()
 	m.Format, m.ClusterID, m.Index, m.Locks, m.LastToken = format, hex.EncodeToString(id[:]), view.Index(), view.Len(), view.LastToken()
@@ -68,32 +71,32 @@ func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 		return err
 	}
 	manifest = append(manifest, '\n')
-	// The archive wants a length before the content. The view's encoding has the same one each
-	// time, whatever the order in which the locks come.
-	var size counter
+	// A tar header needs the size before the content, so encode the view twice. The size does not
+	// depend on the order of the locks.
+	var size countingWriter
 	if err := view.Persist(&size); err != nil {
 		return err
 	}
 	out := tar.NewWriter(w)
-	head := func(name string, size int64) error {
+	writeHeader := func(name string, size int64) error {
 		return out.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: size, ModTime: m.Taken, Format: tar.FormatPAX})
 	}
-	if err := head(manifestName, int64(len(manifest))); err != nil {
+	if err := writeHeader(manifestName, int64(len(manifest))); err != nil {
 		return err
 	}
 	if _, err := out.Write(manifest); err != nil {
 		return err
 	}
-	if err := head(tableName, int64(size)); err != nil {
+	if err := writeHeader(tableName, int64(size)); err != nil {
 		return err
 	}
 	table := sha256.New()
 	if err := view.Persist(io.MultiWriter(out, table)); err != nil {
 		return err
 	}
-	first := sha256.Sum256(manifest)
-	text := sums(first[:], table)
-	if err := head(sumsName, int64(len(text))); err != nil {
+	manifestSum := sha256.Sum256(manifest)
+	text := formatSums(manifestSum[:], table)
+	if err := writeHeader(sumsName, int64(len(text))); err != nil {
 		return err
 	}
 	if _, err := out.Write(text); err != nil {
@@ -102,34 +105,38 @@ func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	return out.Close()
 }
 
-type counter int64
+type countingWriter int64
 
-func (c *counter) Write(b []byte) (int, error) { *c += counter(len(b)); return len(b), nil }
+func (c *countingWriter) Write(b []byte) (int, error) {
+	*c += countingWriter(len(b))
+	return len(b), nil
+}
 
-// sums is what sha256sum -c reads.
-func sums(manifest []byte, table hash.Hash) []byte {
+// formatSums returns the content of SHA256SUMS, in the format that sha256sum -c reads.
+func formatSums(manifest []byte, table hash.Hash) []byte {
 	return fmt.Appendf(nil, "%x  %s\n%x  %s\n", manifest, manifestName, table.Sum(nil), tableName)
 }
 
-// Read reads and checks a whole backup. The table it returns is complete and no node's.
+// Read reads and verifies an entire backup. The returned table is standalone and not attached to any
+// node.
 func Read(r io.Reader) (m Manifest, table *fsm.Table, err error) {
 	in := tar.NewReader(r)
-	manifest, err := member(in, manifestName, maxManifestLen)
+	manifest, err := readMember(in, manifestName, maxManifestLen)
 	if err != nil {
 		return m, nil, err
 	}
 	if err := json.Unmarshal(manifest, &m); err != nil {
 		return m, nil, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
 	}
-	for _, name := range []string{m.Cluster, m.Node, m.Version} { // they become names of files, and are shown
+	for _, name := range []string{m.Cluster, m.Node, m.Version} { // these are used in file names and printed
 		if strings.ContainsFunc(name, func(r rune) bool { return r == '/' || !unicode.IsPrint(r) }) {
-			return m, nil, fmt.Errorf("%w: %s: %q is no name", ErrDamaged, manifestName, name)
+			return m, nil, fmt.Errorf("%w: %s: name %q contains a slash or a non-printable character", ErrDamaged, manifestName, name)
 		}
 	}
 	if m.Format != format {
-		return m, nil, fmt.Errorf("%w: format %d, this program knows %d", ErrVersion, m.Format, format)
+		return m, nil, fmt.Errorf("%w: format %d, supported format is %d", ErrVersion, m.Format, format)
 	}
-	if err := next(in, tableName, maxTableLen); err != nil {
+	if err := nextMember(in, tableName, maxTableLen); err != nil {
 		return m, nil, err
 	}
 	sum := sha256.New()
@@ -138,46 +145,56 @@ func Read(r io.Reader) (m Manifest, table *fsm.Table, err error) {
 	case errors.Is(err, fsm.ErrVersion):
 		return m, nil, fmt.Errorf("%w: %w", ErrVersion, err)
 	case err != nil:
-		return m, nil, fmt.Errorf("%w: %s: %w", ErrDamaged, tableName, err)
+		return m, nil, memberError(tableName, err)
 	}
-	listed, err := member(in, sumsName, maxSumsLen)
+	listed, err := readMember(in, sumsName, maxSumsLen)
 	if err != nil {
 		return m, nil, err
 	}
-	first := sha256.Sum256(manifest)
-	if !bytes.Equal(listed, sums(first[:], sum)) {
-		return m, nil, fmt.Errorf("%w: its SHA-256 sums do not match", ErrDamaged)
+	manifestSum := sha256.Sum256(manifest)
+	if !bytes.Equal(listed, formatSums(manifestSum[:], sum)) {
+		return m, nil, fmt.Errorf("%w: SHA-256 checksum mismatch; the file is corrupt", ErrDamaged)
 	}
 	if id := table.ClusterID(); m.Locks != table.Len() || m.LastToken != table.LastToken() || m.ClusterID != hex.EncodeToString(id[:]) {
-		return m, nil, fmt.Errorf("%w: the manifest does not fit the table", ErrDamaged)
+		return m, nil, fmt.Errorf("%w: the manifest does not match the lock table", ErrDamaged)
 	}
 	if _, err := in.Next(); !errors.Is(err, io.EOF) {
-		return m, nil, fmt.Errorf("%w: something follows the sums", ErrDamaged)
+		return m, nil, fmt.Errorf("%w: unexpected data after %s", ErrDamaged, sumsName)
 	}
 	return m, table, nil
 }
 
-// next goes to the archive's next member, which has to be this one.
-func next(in *tar.Reader, name string, limit int64) error {
+// nextMember advances to the next archive member, which must be a regular file with this name and at
+// most limit bytes.
+func nextMember(in *tar.Reader, name string, limit int64) error {
 	h, err := in.Next()
 	switch {
 	case errors.Is(err, io.EOF):
-		return fmt.Errorf("%w: it ends before %s", ErrDamaged, name)
+		return fmt.Errorf("%w: the file is truncated before %s", ErrDamaged, name)
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: the file is truncated, corrupt or not a tar archive: %w", ErrDamaged, err)
 	case h.Name != name || h.Typeflag != tar.TypeReg || h.Size > limit:
-		return fmt.Errorf("%w: it has %.80q where %s belongs", ErrDamaged, h.Name, name)
+		return fmt.Errorf("%w: unexpected archive member %.80q, want %s", ErrDamaged, h.Name, name)
 	}
 	return nil
 }
 
-func member(in *tar.Reader, name string, limit int64) ([]byte, error) {
-	if err := next(in, name, limit); err != nil {
+func readMember(in *tar.Reader, name string, limit int64) ([]byte, error) {
+	if err := nextMember(in, name, limit); err != nil {
 		return nil, err
 	}
 	b, err := io.ReadAll(in)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
+		return nil, memberError(name, err)
 	}
 	return b, nil
+}
+
+// memberError wraps an error from reading an archive member, and distinguishes truncation from other
+// causes.
+func memberError(name string, err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%w: %s is truncated: %w", ErrDamaged, name, err)
+	}
+	return fmt.Errorf("%w: %s: %w", ErrDamaged, name, err)
 }

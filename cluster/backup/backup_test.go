@@ -54,40 +54,39 @@ func TestWriteRead(t *testing.T) {
 	}
 }
 
-// TestDamage: a byte that is another, or missing, is noticed wherever it matters: it either
-// makes the backup unreadable or changes nothing in it.
-func TestDamage(t *testing.T) {
+// A modified byte or a truncation either makes Read fail or has no effect on what it returns.
+func TestCorruptionIsDetected(t *testing.T) {
 	good := write(t, 2)
 	m, back, err := Read(bytes.NewReader(good))
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused := 0
+	rejected := 0
 	try := func(what string, b []byte) {
 		dm, dt, err := Read(bytes.NewReader(b))
 		switch {
 		case err == nil && (dm != m || dt.Hash() != back.Hash()):
-			t.Errorf("%s: it passes for another backup", what)
+			t.Errorf("%s: accepted with different content", what)
 		case err == nil:
 		case !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrVersion):
 			t.Errorf("%s: %v", what, err)
 		default:
-			refused++
+			rejected++
 		}
 	}
 	for i := 0; i < len(good); i += 7 {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x21
 		try(fmt.Sprint("byte ", i, " altered"), bad)
-		try(fmt.Sprint("cut at ", i), good[:i])
+		try(fmt.Sprint("truncated at ", i), good[:i])
 	}
-	if refused < 400 {
-		t.Errorf("only %d of %d were refused", refused, 2*len(good))
+	if rejected < 400 {
+		t.Errorf("only %d of %d were rejected", rejected, 2*len(good))
 	}
 }
 
-// TestOrdinaryTools: an operator without this program can open and check a backup.
-func TestOrdinaryTools(t *testing.T) {
+// An operator can unpack and verify a backup without holdfast.
+func TestReadableWithTarAndSha256sum(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "tar xf - && sha256sum -c SHA256SUMS")
 	cmd.Dir, cmd.Stdin = t.TempDir(), bytes.NewReader(write(t, 10))
 	out, err := cmd.CombinedOutput()
@@ -96,8 +95,8 @@ func TestOrdinaryTools(t *testing.T) {
 	}
 }
 
-// TestNamesInABackup: whoever made it may not choose where it is saved, nor what a terminal does.
-func TestNamesInABackup(t *testing.T) {
+// Names in the manifest must not allow path traversal or terminal escape sequences.
+func TestUnsafeNamesAreRejected(t *testing.T) {
 	for _, m := range []Manifest{{Cluster: "../elsewhere/x"}, {Node: "n\x1b[2J"}, {Version: "1\n2"}} {
 		var b bytes.Buffer
 		if err := Write(&b, m, table(t, 1).Freeze()); err != nil {

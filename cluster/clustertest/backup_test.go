@@ -60,7 +60,7 @@ func TestBackup(t *testing.T) {
 	if err := os.WriteFile(cut, raw[:len(raw)/2], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused("no whole backup", cut)
+	refused("invalid holdfast backup", cut)
 	other := New(t, 1)
 	other.Name = "elsewhere"
 	other.Start()
