@@ -276,7 +276,7 @@ func TestRulesChangeAppliesToOpenSessions(t *testing.T) {
 		g.keeper.Look()
 		kept.send(keep(5, "billing/a", token, 60))
 		kept.next(wire.OpKept, 5)
-		if g.keeper.Stale() != 1 || !strings.Contains(g.log.String(), "what was read before stays in use") {
+		if g.keeper.Stale() != 1 || !strings.Contains(g.log.String(), "the previous version stays in use") {
 			t.Errorf("the invalid file was not reported:\n%s", g.log.String())
 		}
 	})

@@ -19,28 +19,28 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Right is one thing that an identity may do with a key.
+// Right is a permission that an identity can have on a key.
 type Right uint8
 
 const (
-	Acquire Right = iota // acquire, keep and release; query comes with it
-	Query                // see who holds it
-	Break                // take it from its holder
+	Acquire Right = iota // acquire, renew and release; implies Query
+	Query                // see the key's holder
+	Break                // forcibly release another holder's lock
 	rightCount
 )
 
-// Access is who may do what, as a file says. Without one, which is a nil *Access,
-// everybody may do everything. All methods may be called from any goroutine; none of
-// them locks or allocates.
+// Access is the access control list (ACL) loaded from a rules file. A nil *Access means that no file
+// is configured: May and Administers then allow everything. All methods are safe for concurrent use
+// and neither lock nor allocate.
 type Access struct {
-	rules   atomic.Pointer[rules]
-	changed atomic.Pointer[func()]
+	rules    atomic.Pointer[rules]
+	onChange atomic.Pointer[func()]
 }
 
-// rules are the content of one file. They never change.
+// rules is the parsed, immutable content of one file.
 type rules struct {
 	clients map[string]*client
-	secrets []proof
+	secrets []secretEntry
 }
 
 type client struct {
@@ -48,15 +48,16 @@ type client struct {
 	admin bool
 }
 
-// Proof is what is kept of a secret: its SHA-256.
+// Proof is the SHA-256 hash of a secret. Nodes store only the hash.
 type Proof [sha256.Size]byte
 
-type proof struct {
-	sum Proof
-	who string
+type secretEntry struct {
+	sum      Proof
+	identity string
 }
 
-// accessDoc is the file. Prefixes are as keys begin; "*" alone is every key.
+// accessDoc is the YAML schema of the rules file. Keys are matched by prefix; "*" on its own matches
+// every key.
 type accessDoc struct {
 	Clients map[string]clientDoc `yaml:"clients"`
 }
@@ -69,42 +70,42 @@ type clientDoc struct {
 	Admin   bool     `yaml:"admin"`
 }
 
-// Access reads the file of rules.
+// Access loads the rules file at path and reloads it when it changes.
 func (k *Keeper) Access(path string) (*Access, error) {
 	a := &Access{}
-	return a, k.add(&fileSet{what: "rules for clients", paths: []string{path}, use: a.use})
+	return a, k.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
 }
 
-// OnChange has f called after each change of the rules, from the keeper's goroutine.
-func (a *Access) OnChange(f func()) { a.changed.Store(&f) }
+// OnChange sets a function to call, on the Keeper's goroutine, after each reload of the rules.
+func (a *Access) OnChange(f func()) { a.onChange.Store(&f) }
 
-func (a *Access) use(files [][]byte) error {
+func (a *Access) load(files [][]byte) error {
 	r, err := parseRules(files[0])
 	if err != nil {
 		return err
 	}
 	a.rules.Store(r)
-	if f := a.changed.Load(); f != nil {
+	if f := a.onChange.Load(); f != nil {
 		(*f)()
 	}
 	return nil
 }
 
-var noise = regexp.MustCompile(" ?`[^`]*`| in type secure\\.\\w+|yaml: |unmarshal errors:\n *|\n")
+var yamlErrorNoise = regexp.MustCompile(" ?`[^`]*`| in type secure\\.\\w+|yaml: |unmarshal errors:\n *|\n")
 
 func parseRules(text []byte) (*rules, error) {
 	var doc accessDoc
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	dec.KnownFields(true)
 	if err := dec.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
-		// It quotes the value that does not fit, which may be a secret in the wrong place.
-		return nil, errors.New(noise.ReplaceAllString(err.Error(), ""))
+		// The YAML error quotes the offending value, which may be a misplaced secret. Strip it.
+		return nil, errors.New(yamlErrorNoise.ReplaceAllString(err.Error(), ""))
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("it holds more than one YAML document: keep one")
+		return nil, errors.New("the file contains more than one YAML document; keep only one")
 	}
-	if doc.Clients == nil { // half of a copy, most likely, or one onto a full disk: everybody would lose their locks
-		return nil, errors.New("it names no clients; to refuse everybody write \"clients: {}\"")
+	if doc.Clients == nil { // most likely a partial copy or a full disk; accepting it would cost every client its locks
+		return nil, errors.New("the file lists no clients; to deny all clients, write \"clients: {}\"")
 	}
 	r := &rules{clients: make(map[string]*client)}
 	owners := make(map[Proof]string)
@@ -119,7 +120,7 @@ func parseRules(text []byte) (*rules, error) {
 				case p == "*":
 					p = ""
 				case p == "" || strings.Contains(p, "*"):
-					return nil, fmt.Errorf("client %s: %q is no prefix of keys: write how they begin, as in \"billing/\", or \"*\" for every key", name, p)
+					return nil, fmt.Errorf("client %s: invalid key prefix %q; use a literal prefix such as \"billing/\", or \"*\" for every key", name, p)
 				}
 				c.keys[right] = append(c.keys[right], p)
 			}
@@ -130,10 +131,10 @@ func parseRules(text []byte) (*rules, error) {
 				return nil, fmt.Errorf("client %s: %w", name, err)
 			}
 			if other, taken := owners[sum]; taken {
-				return nil, fmt.Errorf("%s and %s have the same secret: give each its own", other, name)
+				return nil, fmt.Errorf("clients %s and %s have the same secret; give each its own", other, name)
 			}
 			owners[sum] = name
-			r.secrets = append(r.secrets, proof{sum, name})
+			r.secrets = append(r.secrets, secretEntry{sum, name})
 		}
 		r.clients[name] = c
 	}
@@ -146,57 +147,59 @@ func parseProof(text string) (sum Proof, err error) {
 	digits, ok := strings.CutPrefix(text, proofPrefix)
 	raw, err := hex.DecodeString(digits)
 	if !ok || err != nil || len(raw) != len(sum) {
-		// The text may be a secret that somebody wrote down as it is: it is not repeated.
-		return sum, errors.New("a secret is given as sha256: and 64 hexadecimal digits; \"holdfast secret\" makes one")
+		// Do not include the text in the error: it may be a plaintext secret.
+		return sum, errors.New("a secret must be written as \"sha256:\" followed by 64 hexadecimal digits; generate one with \"holdfast secret\"")
 	}
 	return Proof(raw), nil
 }
 
-// ProofOf is what the file has of a secret.
+// ProofOf returns the hash of a secret.
 func ProofOf(secret []byte) Proof { return sha256.Sum256(secret) }
 
-// String is the proof as the file has it.
+// String returns the hash in the form used in the rules file.
 func (p Proof) String() string { return proofPrefix + hex.EncodeToString(p[:]) }
 
 const maxIdentity = 255
 
-// checkIdentity refuses names that are nobody's, or that could pass for another's
-// where people read them.
+// checkIdentity rejects names that are empty, too long, or could be mistaken for another name when
+// displayed.
 func checkIdentity(name string) error {
 	switch {
 	case name == "":
-		return errors.New("an identity is empty: it must name somebody")
+		return errors.New("identity is empty")
 	case len(name) > maxIdentity:
-		return fmt.Errorf("an identity is longer than %d bytes", maxIdentity)
+		return fmt.Errorf("identity is longer than %d bytes", maxIdentity)
 	case !utf8.ValidString(name), strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }),
 		strings.TrimSpace(name) != name:
-		return fmt.Errorf("the identity %q has characters that cannot be seen", name)
+		return fmt.Errorf("identity %q contains non-printable characters or leading or trailing spaces", name)
 	}
 	return nil
 }
 
-// Who returns whose secret this is, or "". The time it takes does not depend on how
-// much of a secret is right.
+// Who returns the identity that has the secret with this hash, or "" if there is none. The comparison
+// takes constant time.
 func (a *Access) Who(sum Proof) string {
-	who := ""
+	identity := ""
 	for _, p := range a.rules.Load().secrets {
 		if subtle.ConstantTimeCompare(p.sum[:], sum[:]) == 1 {
-			who = p.who
+			identity = p.identity
 		}
 	}
-	return who
+	return identity
 }
 
-// Knows reports whether the rules say anything of an identity.
-func (a *Access) Knows(who string) bool { return who != "" && a.rules.Load().clients[who] != nil }
+// Knows reports whether the rules list the identity.
+func (a *Access) Knows(identity string) bool {
+	return identity != "" && a.rules.Load().clients[identity] != nil
+}
 
 // May reports whether an identity has a right on a key.
-func (a *Access) May(who string, right Right, key []byte) bool {
+func (a *Access) May(identity string, right Right, key []byte) bool {
 	if a == nil {
 		return true
 	}
-	c := a.rules.Load().clients[who]
-	if c == nil || who == "" {
+	c := a.rules.Load().clients[identity]
+	if c == nil || identity == "" {
 		return false
 	}
 	for _, p := range c.keys[right] {
@@ -207,17 +210,16 @@ func (a *Access) May(who string, right Right, key []byte) bool {
 	return false
 }
 
-// Administers reports whether an identity may change the cluster: its members, its
-// leader.
-func (a *Access) Administers(who string) bool {
+// Administers reports whether an identity may change the cluster's membership or leader.
+func (a *Access) Administers(identity string) bool {
 	if a == nil {
 		return true
 	}
-	c := a.rules.Load().clients[who]
-	return c != nil && who != "" && c.admin
+	c := a.rules.Load().clients[identity]
+	return c != nil && identity != "" && c.admin
 }
 
-// NewSecret makes a secret that cannot be guessed.
+// NewSecret returns a new secret with 256 random bits.
 func NewSecret() string {
 	var b [32]byte
 	_, _ = rand.Read(b[:]) // never fails

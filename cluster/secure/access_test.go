@@ -11,8 +11,8 @@ import (
 func TestBadRules(t *testing.T) {
 	proof := ProofOf([]byte("s")).String()
 	for text, why := range map[string]string{
-		"clients: {a: {acquire: ['']}}":                                               "no prefix",
-		"clients: {a: {acquire: ['jobs/*']}}":                                         "no prefix",
+		"clients: {a: {acquire: ['']}}":                                               "invalid key prefix",
+		"clients: {a: {acquire: ['jobs/*']}}":                                         "invalid key prefix",
 		"clients: {a: {aquire: [jobs/]}}":                                             "aquire",
 		"clients: {'': {acquire: ['*']}}":                                             "empty",
 		"clients: {a: {secrets: ['hf_in-the-clear']}}":                                "holdfast secret",
@@ -27,14 +27,13 @@ func TestBadRules(t *testing.T) {
 		if _, err := parseRules([]byte(text)); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v, want %q", text, err, why)
 		} else if strings.Contains(err.Error(), "hf_") {
-			t.Errorf("%s: the error repeats a secret: %v", text, err)
+			t.Errorf("%s: the error leaks a secret: %v", text, err)
 		}
 	}
 }
 
-// TestNobodyMayNothing: with rules, who is not named has no rights, whatever the file
-// leaves out.
-func TestNobodyMayNothing(t *testing.T) {
+// With a rules file, an identity has only the rights that the file lists for it.
+func TestDenyByDefault(t *testing.T) {
 	for _, text := range []string{"clients: {}", "clients: {a: }", "clients: {a: {acquire: []}}"} {
 		r, err := parseRules([]byte(text))
 		if err != nil {
@@ -51,19 +50,19 @@ func TestNobodyMayNothing(t *testing.T) {
 			}
 		}
 		if who := a.Who(Proof{}); who != "" {
-			t.Errorf("%q: the empty proof is %q's", text, who)
+			t.Errorf("%q: the zero hash matches %q", text, who)
 		}
 	}
 	var open *Access
 	if !open.May("", Break, nil) || !open.Administers("") {
-		t.Error("without a file somebody was refused")
+		t.Error("access denied without a rules file")
 	}
 }
 
-// An empty file of rules is half of a copy, not an order to refuse everybody. That has to be written.
-func TestEmptiedRulesAreNotUsed(t *testing.T) {
-	o := newOffice(t)
-	path := filepath.Join(o.dir, "rules.yaml")
+// An empty rules file is treated as a partial copy. Denying all clients must be explicit.
+func TestEmptyRulesFileIsRejected(t *testing.T) {
+	fx := newFixture(t)
+	path := filepath.Join(fx.dir, "rules.yaml")
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -71,39 +70,39 @@ func TestEmptiedRulesAreNotUsed(t *testing.T) {
 		}
 	}
 	write("clients: {a: {acquire: [k]}}")
-	a, err := o.keeper.Access(path)
+	a, err := fx.keeper.Access(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	write("")
-	o.keeper.Look()
-	o.keeper.Look()
-	if !a.May("a", Acquire, []byte("k")) || o.keeper.Stale() != 1 {
-		t.Errorf("a may not take k any more; %d files are stale", o.keeper.Stale())
+	fx.keeper.Look()
+	fx.keeper.Look()
+	if !a.May("a", Acquire, []byte("k")) || fx.keeper.Stale() != 1 {
+		t.Errorf("a can no longer acquire k; %d files are stale", fx.keeper.Stale())
 	}
 	write("clients: {b: {acquire: [k]}}\n")
-	o.keeper.Look()
+	fx.keeper.Look()
 	if a.May("a", Acquire, []byte("k")) || !a.May("b", Acquire, []byte("k")) {
 		t.Error("new rules are not used")
 	}
 	write("clients: {}\n")
-	o.keeper.Look()
+	fx.keeper.Look()
 	if a.May("b", Acquire, []byte("k")) {
-		t.Error("the last client cannot be shut out")
+		t.Error("the last client kept its access after removal")
 	}
 	for _, text := range []string{"", "clients:", "# only a comment"} {
 		write(text)
-		if _, err := o.keeper.Access(path); err == nil {
+		if _, err := fx.keeper.Access(path); err == nil {
 			t.Errorf("a node would start with %q", text)
 		}
 	}
 }
 
-// Half a prefix covers more keys than the whole one: who reads a file while it is written waits for the rest. A
-// file may also end without a newline.
-func TestRulesThatAreBeingWritten(t *testing.T) {
-	o := newOffice(t)
-	path := filepath.Join(o.dir, "rules.yaml")
+// A truncated prefix matches more keys than the complete one, so a file that ends mid-line is not
+// applied until it is unchanged for one poll. A complete file need not end with a newline.
+func TestPartiallyWrittenRules(t *testing.T) {
+	fx := newFixture(t)
+	path := filepath.Join(fx.dir, "rules.yaml")
 	const whole = "clients:\n  guest:\n    acquire:\n    - orders/guest/"
 	var a *Access
 	for i, text := range []string{whole + "\n", whole[:len(whole)-len("guest/")], whole} {
@@ -111,19 +110,19 @@ func TestRulesThatAreBeingWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 0 {
-			a, _ = o.keeper.Access(path)
+			a, _ = fx.keeper.Access(path)
 		}
-		o.keeper.Look()
+		fx.keeper.Look()
 		if a.May("guest", Acquire, []byte("orders/42")) || !a.May("guest", Acquire, []byte("orders/guest/1")) {
-			t.Errorf("after %q the guest has other keys", text)
+			t.Errorf("after %q the guest's permissions changed", text)
 		}
 	}
-	if o.keeper.Look(); o.keeper.Stale() != 0 {
-		t.Error("a file without a newline at its end is never used")
+	if fx.keeper.Look(); fx.keeper.Stale() != 0 {
+		t.Error("a file without a final newline was not applied")
 	}
 }
 
-func TestMayCostsNothing(t *testing.T) {
+func TestMayDoesNotAllocate(t *testing.T) {
 	r, err := parseRules([]byte("clients: {a: {acquire: [x/, y/]}}"))
 	if err != nil {
 		t.Fatal(err)
@@ -136,19 +135,21 @@ func TestMayCostsNothing(t *testing.T) {
 			t.Fatal("refused")
 		}
 	}); n != 0 {
-		t.Errorf("%v allocations for one look at the rules", n)
+		t.Errorf("%v allocations per call of May", n)
 	}
 }
 
-type from struct {
+type fakeConn struct {
 	net.Conn
 	addr net.Addr
 }
 
-func (f from) RemoteAddr() net.Addr { return f.addr }
+func (f fakeConn) RemoteAddr() net.Addr { return f.addr }
 
 func TestHosts(t *testing.T) {
-	at := func(ip string, port int) net.Conn { return from{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: port}} }
+	at := func(ip string, port int) net.Conn {
+		return fakeConn{addr: &net.TCPAddr{IP: net.ParseIP(ip), Port: port}}
+	}
 	h := Hosts{Max: 2}
 	for i, tc := range []struct {
 		ip string
@@ -163,7 +164,7 @@ func TestHosts(t *testing.T) {
 	}
 	h.Leave(at("10.0.0.1", 99))
 	if !h.Enter(at("10.0.0.1", 100)) {
-		t.Error("a place that was left is not free")
+		t.Error("Leave did not free a slot")
 	}
 	a, b := net.Pipe()
 	defer a.Close()

@@ -17,51 +17,51 @@ import (
 
 // Files are the PEM files of one side of TLS.
 type Files struct {
-	Cert string // certificate, followed by those between it and the CA
+	Cert string // certificate, followed by any intermediates
 	Key  string // its private key
-	CA   string // certificates of the authorities whose certificates the other side shows
+	CA   string // CA certificates used to verify the other side
 }
 
-// Given reports whether any file is named.
+// Given reports whether any file is set.
 func (f Files) Given() bool { return f != Files{} }
 
-// Demand says what certificate a port asks of those who connect, where it has a CA.
+// Demand is a port's client certificate policy. It applies only if the port has a CA.
 type Demand uint8
 
 const (
-	Required Demand = iota // no connection without one
-	IfGiven                // a connection without one is nobody's; a bad one is refused
+	Required Demand = iota // reject connections without a valid certificate
+	IfGiven                // accept connections without a certificate as unauthenticated; reject invalid ones
 )
 
-// Port is the TLS side of one port of a node. It is made by Keeper.Port.
+// Port holds the reloadable TLS configuration of one of a node's ports. Create it with Keeper.Port.
 type Port struct {
-	name   string
-	keeper *Keeper
-	demand Demand
-	min    uint16
-	used   atomic.Pointer[material]
-	warned time.Time // when the expiry was last warned of
+	name       string
+	keeper     *Keeper
+	demand     Demand
+	minVersion uint16
+	current    atomic.Pointer[credentials]
+	warned     time.Time // time of the last expiry warning
 
 	mu    sync.Mutex
-	conns map[*conn]struct{} // guarded by mu; those whose other side has shown a certificate
+	conns map[*conn]struct{} // guarded by mu; connections whose peer presented a certificate
 }
 
-// material is what a port uses. It never changes.
-type material struct {
-	cert   tls.Certificate
-	ends   *x509.Certificate // the first to run out between cert and its CA, both included
-	cas    *x509.CertPool    // nil: nobody is asked for a certificate
-	config *tls.Config
+// credentials is an immutable version of a port's certificate and CAs.
+type credentials struct {
+	cert     tls.Certificate
+	earliest *x509.Certificate // the first to expire in the chain from cert to its CA, inclusive
+	cas      *x509.CertPool    // nil if client certificates are not requested
+	config   *tls.Config
 }
 
-// Port makes the TLS side of a port. name is the port's, as flags have it: "client".
-// minVersion is tls.VersionTLS13 or VersionTLS12.
+// Port loads a port's TLS files and reloads them when they change. name is the port's name as used in
+// flags, such as "client". minVersion is tls.VersionTLS13 or tls.VersionTLS12.
 func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*Port, error) {
 	if f.Cert == "" || f.Key == "" {
-		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key go together: name both", name, name)
+		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key must be set together", name, name)
 	}
-	p := &Port{name: name, keeper: k, demand: demand, min: minVersion, conns: make(map[*conn]struct{})}
-	if err := k.add(&fileSet{what: "TLS of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA}, use: p.use, tick: p.warn}); err != nil {
+	p := &Port{name: name, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
+	if err := k.add(&fileSet{what: "TLS files of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA}, load: p.load, onPoll: p.warnExpiry}); err != nil {
 		return nil, err
 	}
 	k.mu.Lock()
@@ -70,32 +70,32 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 	return p, nil
 }
 
-// use takes over new files: cert, key and CA.
-func (p *Port) use(files [][]byte) error {
-	m := &material{}
+// load applies new contents of the certificate, key and CA files, in that order.
+func (p *Port) load(files [][]byte) error {
+	m := &credentials{}
 	var err error
 	if m.cert, err = tls.X509KeyPair(files[0], files[1]); err != nil {
 		return err
 	}
 	if time.Now().After(m.cert.Leaf.NotAfter) {
-		return fmt.Errorf("the certificate ran out at %s", m.cert.Leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate expired at %s", m.cert.Leaf.NotAfter.Format(time.RFC3339))
 	}
-	if from := m.cert.Leaf.NotBefore; p.used.Load() != nil && time.Now().Before(from) {
-		return fmt.Errorf("the certificate is not valid before %s, and will be used then", from.Format(time.RFC3339))
+	if from := m.cert.Leaf.NotBefore; p.current.Load() != nil && time.Now().Before(from) {
+		return fmt.Errorf("the certificate is not valid until %s; it will be loaded then", from.Format(time.RFC3339))
 	}
 	if files[2] != nil {
 		m.cas = x509.NewCertPool()
 		if !m.cas.AppendCertsFromPEM(files[2]) {
-			return errors.New("there is no certificate in the file of the CA")
+			return errors.New("no certificate found in the CA file")
 		}
 	}
-	if m.ends, err = firstToEnd(m.cert, files[2]); err != nil {
+	if m.earliest, err = earliestExpiring(m.cert, files[2]); err != nil {
 		return err
 	}
 	m.config = &tls.Config{
-		MinVersion: p.min, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.cas,
-		// A resumed session would skip the look at the client's certificate, whatever
-		// has become of its CA.
+		MinVersion: p.minVersion, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.cas,
+		// A resumed session would skip verification of the client certificate, even if its CA is no
+		// longer trusted.
 		SessionTicketsDisabled: true,
 	}
 	if m.cas != nil {
@@ -104,45 +104,45 @@ func (p *Port) use(files [][]byte) error {
 			m.config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 	}
-	p.used.Store(m)
-	p.cutStrangers()
+	p.current.Store(m)
+	p.closeUntrusted()
 	return nil
 }
 
-// cutStrangers closes the connections whose other side would not be let in any more.
-func (p *Port) cutStrangers() {
+// closeUntrusted closes the connections whose peer certificate the current CAs do not verify.
+func (p *Port) closeUntrusted() {
 	p.mu.Lock()
 	conns := slices.Collect(maps.Keys(p.conns))
 	p.mu.Unlock()
 	for _, c := range conns {
 		err := p.verify(c.certs, c.usage, time.Now())
 		if err != nil && p.verify(c.certs, c.usage, c.since) == nil {
-			continue // it has only run out since then
+			continue // still trusted; it has merely expired since the handshake
 		}
 		if err != nil {
-			p.keeper.Log.Warn("closing a connection: its certificate is not good any more", "port", p.name, "from", c.RemoteAddr().String(), "reason", err)
+			p.keeper.Log.Warn("closing connection: its certificate is no longer trusted", "port", p.name, "from", c.RemoteAddr().String(), "reason", err)
 			_ = c.Close()
 		}
 	}
 }
 
-// verify checks a certificate as of some time against the CAs of this moment.
+// verify checks a certificate chain against the current CAs, as of the given time.
 func (p *Port) verify(certs []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) error {
-	m := p.used.Load()
+	m := p.current.Load()
 	if len(certs) == 0 || m.cas == nil {
 		return errors.New("no certificate")
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	_, err := certs[0].Verify(x509.VerifyOptions{Roots: m.cas, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
+	_, err := certs[0].Verify(x509.VerifyOptions{Roots: m.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
 	return err
 }
 
-// firstToEnd finds the certificate that runs out first of a port's own, those that
-// follow it and the CA that signed the last of them, if the file of CAs has that.
-func firstToEnd(own tls.Certificate, cas []byte) (*x509.Certificate, error) {
+// earliestExpiring returns the certificate that expires first among the port's own, its intermediates,
+// and the CA that signed the last of them, if the CA file contains it.
+func earliestExpiring(own tls.Certificate, cas []byte) (*x509.Certificate, error) {
 	first, last := own.Leaf, own.Leaf
 	for _, raw := range own.Certificate[1:] {
 		c, err := x509.ParseCertificate(raw)
@@ -153,7 +153,7 @@ func firstToEnd(own tls.Certificate, cas []byte) (*x509.Certificate, error) {
 			first = c
 		}
 	}
-	// A CA may be there twice, when it was renewed with the same key: the newer one counts.
+	// A CA that was renewed with the same key may appear twice. Use the one that expires later.
 	var ca *x509.Certificate
 	for b, rest := pem.Decode(cas); b != nil; b, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(b.Bytes)
@@ -167,55 +167,55 @@ func firstToEnd(own tls.Certificate, cas []byte) (*x509.Certificate, error) {
 	return first, nil
 }
 
-// Expires is when the port's certificate is no longer good: it or its CA has run out.
-func (p *Port) Expires() time.Time { return p.used.Load().ends.NotAfter }
+// Expires returns when the port's certificate, or an issuer in its chain, expires.
+func (p *Port) Expires() time.Time { return p.current.Load().earliest.NotAfter }
 
-// Name is the port's name.
+// Name returns the port's name.
 func (p *Port) Name() string { return p.name }
 
-// Asks reports whether those who connect are asked for a certificate.
-func (p *Port) Asks() bool { return p.used.Load().cas != nil }
+// Asks reports whether the port requests client certificates.
+func (p *Port) Asks() bool { return p.current.Load().cas != nil }
 
-const warnEvery = 12 * time.Hour
+const warnInterval = 12 * time.Hour
 
-// warn says that the certificate runs out soon: whoever renews it should have done so
-// when a fifth of its time was left. If its CA runs out first, that is when it ends.
-func (p *Port) warn(now time.Time) {
-	m := p.used.Load()
-	leaf, left := m.cert.Leaf, m.ends.NotAfter.Sub(now)
+// warnExpiry logs a warning once a fifth of the certificate's lifetime or less remains, by which time
+// it should have been renewed. If its CA expires first, the CA's expiry counts.
+func (p *Port) warnExpiry(now time.Time) {
+	m := p.current.Load()
+	leaf, left := m.cert.Leaf, m.earliest.NotAfter.Sub(now)
 	if left > leaf.NotAfter.Sub(leaf.NotBefore)/5 {
 		p.warned = time.Time{}
 		return
 	}
-	if now.Sub(p.warned) < warnEvery {
+	if now.Sub(p.warned) < warnInterval {
 		return
 	}
 	p.warned = now
-	msg, todo := "a certificate runs out soon", "put a new one in its place, it is read by itself"
+	msg, remedy := "certificate expires soon", "replace the file, which is reloaded automatically"
 	if left <= 0 {
-		msg = "a certificate has run out: nobody can connect any more"
+		msg = "certificate has expired and new connections will fail"
 	}
-	if m.ends != leaf {
-		todo = "it is that of a CA: make a new CA, and certificates of it for all who have one of the old"
+	if m.earliest != leaf {
+		remedy = "it is a CA certificate: create a new CA and reissue every certificate that the old one signed"
 	}
-	p.keeper.Log.Warn(msg+"; "+todo, "port", p.name, "certificate", m.ends.Subject.String(), "expires", m.ends.NotAfter.Format(time.RFC3339), "left", left.Round(time.Minute))
+	p.keeper.Log.Warn(msg+"; "+remedy, "port", p.name, "certificate", m.earliest.Subject.String(), "expires", m.earliest.NotAfter.Format(time.RFC3339), "left", left.Round(time.Minute))
 }
 
-// maxHandshake bounds what a stranger may send before it has proven who it is.
+// maxHandshake is the number of bytes that an unauthenticated peer may send during the TLS handshake.
 const maxHandshake = 32 << 10
 
-// conn is a bare connection beneath TLS. It remembers who is at the other end, so that
-// it can be closed when that one is not trusted any more.
+// conn is the raw connection under TLS. It limits the handshake size and records the peer's
+// certificates, so that it can be closed when they are no longer trusted.
 type conn struct {
 	net.Conn
 	port  *Port
-	left  int // bytes that may still be read in the handshake; -1: it is over
+	left  int // remaining handshake budget in bytes; -1 after the handshake
 	certs []*x509.Certificate
 	usage x509.ExtKeyUsage
-	since time.Time // when they were shown
+	since time.Time // when certs were presented
 }
 
-var errLongHandshake = errors.New("the TLS handshake is too long")
+var errLongHandshake = errors.New("TLS handshake exceeds the size limit")
 
 func (c *conn) Read(b []byte) (int, error) {
 	if c.left < 0 {
@@ -236,24 +236,24 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// Server puts TLS on an accepted connection. Handshake has to be called before it is used.
+// Server wraps an accepted connection in TLS. Call Handshake before using it.
 func (p *Port) Server(raw net.Conn) *tls.Conn {
 	c := &conn{Conn: raw, port: p, left: maxHandshake, usage: x509.ExtKeyUsageClientAuth}
-	return tls.Server(c, p.used.Load().config)
+	return tls.Server(c, p.current.Load().config)
 }
 
-// Client puts TLS on a connection to another node, which must answer as host. It shows
-// the port's own certificate. Handshake has to be called before it is used.
+// Client wraps a connection to another node in TLS, presenting the port's own certificate. The peer's
+// certificate must be valid for host. Call Handshake before using the connection.
 func (p *Port) Client(raw net.Conn, host string) *tls.Conn {
-	m := p.used.Load()
+	m := p.current.Load()
 	c := &conn{Conn: raw, port: p, left: maxHandshake, usage: x509.ExtKeyUsageServerAuth}
 	return tls.Client(c, &tls.Config{
-		MinVersion: p.min, Certificates: m.config.Certificates, RootCAs: m.cas, ServerName: host,
+		MinVersion: p.minVersion, Certificates: m.config.Certificates, RootCAs: m.cas, ServerName: host,
 	})
 }
 
-// Handshake runs the handshake of a connection that Server or Client made. From then
-// on it is closed when a change of the CAs makes its other side a stranger.
+// Handshake runs the TLS handshake on a connection from Port.Server or Port.Client. From then on, the
+// connection is closed if a CA reload makes its peer untrusted.
 func Handshake(ctx context.Context, t *tls.Conn) error {
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
@@ -267,17 +267,17 @@ func Handshake(ctx context.Context, t *tls.Conn) error {
 	c.port.mu.Lock()
 	c.port.conns[c] = struct{}{}
 	c.port.mu.Unlock()
-	// The CAs may have changed since the handshake began. Whoever changes them does so
-	// before looking at the connections, and we look after we are among them.
+	// Verify again, because the CAs may have been reloaded during the handshake. load stores the new
+	// CAs before it scans the connections, and this connection is registered before it is verified, so
+	// at least one of the two checks sees both.
 	err := c.port.verify(c.certs, c.usage, c.since)
 	if err != nil {
-		_ = c.Close() // which also forgets it
+		_ = c.Close() // also unregisters it
 	}
 	return err
 }
 
-// Listener speaks TLS on what ln accepts, for servers that run the handshake
-// themselves at the first read, as net/http does.
+// Listener wraps ln in TLS, for servers that run the handshake themselves, as net/http does.
 func (p *Port) Listener(ln net.Listener) net.Listener { return &listener{ln, p} }
 
 type listener struct {
@@ -290,11 +290,11 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tls.Server(c, l.port.used.Load().config), nil
+	return tls.Server(c, l.port.current.Load().config), nil
 }
 
-// Identity is the name in the certificate that the other side of a connection has
-// shown, checked against the CAs of this moment. Without a certificate it is empty.
+// Identity verifies the peer's certificate against the current CAs and returns the name in it. It
+// returns "" if the peer presented no certificate.
 func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	if state == nil || len(state.PeerCertificates) == 0 || !p.Asks() {
 		return "", nil

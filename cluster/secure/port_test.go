@@ -19,8 +19,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// office is a directory with certificates, and a keeper that reads them.
-type office struct {
+// fixture is a directory of certificates and a Keeper that loads them.
+type fixture struct {
 	t      *testing.T
 	dir    string
 	ca     *CA
@@ -28,59 +28,59 @@ type office struct {
 	log    bytes.Buffer
 }
 
-func newOffice(t *testing.T) *office {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	o := &office{t: t, dir: t.TempDir()}
-	o.keeper.Log = slog.New(slog.NewTextHandler(&o.log, nil))
-	o.ca = o.newCA()
-	o.save("ca", o.must(o.ca.Pair()))
-	return o
+	fx := &fixture{t: t, dir: t.TempDir()}
+	fx.keeper.Log = slog.New(slog.NewTextHandler(&fx.log, nil))
+	fx.ca = fx.newCA()
+	fx.save("ca", fx.must(fx.ca.Pair()))
+	return fx
 }
 
-func (o *office) newCA() *CA {
-	o.t.Helper()
+func (fx *fixture) newCA() *CA {
+	fx.t.Helper()
 	ca, err := NewCA("test", 10*time.Hour)
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return ca
 }
 
-func (o *office) must(p Pair, err error) Pair {
-	o.t.Helper()
+func (fx *fixture) must(p Pair, err error) Pair {
+	fx.t.Helper()
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return p
 }
 
-func (o *office) save(name string, p Pair) Files {
-	o.t.Helper()
-	f, err := p.Save(o.dir, name)
+func (fx *fixture) save(name string, p Pair) Files {
+	fx.t.Helper()
+	f, err := p.Save(fx.dir, name)
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	f.CA = filepath.Join(o.dir, "ca.pem")
+	f.CA = filepath.Join(fx.dir, "ca.pem")
 	return f
 }
 
-func (o *office) port(demand Demand) *Port {
-	o.t.Helper()
-	p, err := o.keeper.Port("client", o.save("node", o.must(o.ca.Node("n1", []string{"127.0.0.1"}, time.Hour))), demand, tls.VersionTLS13)
+func (fx *fixture) port(demand Demand) *Port {
+	fx.t.Helper()
+	p, err := fx.keeper.Port("client", fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour))), demand, tls.VersionTLS13)
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return p
 }
 
-// serve echoes one byte at a time over TLS, and sends what handshakes ended with.
-func (o *office) serve(p *Port) (addr string, shakes chan error) {
-	o.t.Helper()
+// serve runs a TLS echo server and sends the result of each handshake on the returned channel.
+func (fx *fixture) serve(p *Port) (addr string, handshakes chan error) {
+	fx.t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
-	shakes = make(chan error, 16)
+	handshakes = make(chan error, 16)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -94,22 +94,22 @@ func (o *office) serve(p *Port) (addr string, shakes chan error) {
 				c := p.Server(raw)
 				defer c.Close()
 				err := Handshake(context.Background(), c)
-				shakes <- err
+				handshakes <- err
 				if err == nil {
 					_, _ = io.Copy(c, c)
 				}
 			}()
 		}
 	}()
-	o.t.Cleanup(func() { _ = ln.Close(); <-done })
-	return ln.Addr().String(), shakes
+	fx.t.Cleanup(func() { _ = ln.Close(); <-done })
+	return ln.Addr().String(), handshakes
 }
 
-func (o *office) caller(name string) *tls.Config {
-	o.t.Helper()
-	conf, err := Caller(o.save(name, o.must(o.ca.Client(name, time.Hour))))
+func (fx *fixture) caller(name string) *tls.Config {
+	fx.t.Helper()
+	conf, err := Caller(fx.save(name, fx.must(fx.ca.Client(name, time.Hour))))
 	if err != nil {
-		o.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	conf.ServerName = "127.0.0.1"
 	return conf
@@ -135,11 +135,11 @@ func connect(t *testing.T, addr string, conf *tls.Config) *tls.Conn {
 	return tls.Client(raw, conf)
 }
 
-// TestLongHandshake: a stranger cannot make the node hold what it likes.
+// An unauthenticated peer cannot make the node buffer an arbitrarily large handshake.
 func TestLongHandshake(t *testing.T) {
-	o := newOffice(t)
-	addr, shakes := o.serve(o.port(Required))
-	big := o.must(o.ca.Client("big", time.Hour))
+	fx := newFixture(t)
+	addr, handshakes := fx.serve(fx.port(Required))
+	big := fx.must(fx.ca.Client("big", time.Hour))
 	cert, err := tls.X509KeyPair(big.Cert, big.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -148,22 +148,22 @@ func TestLongHandshake(t *testing.T) {
 		cert.Certificate = append(cert.Certificate, cert.Certificate[0])
 	}
 	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(o.must(o.ca.Pair()).Cert)
+	pool.AppendCertsFromPEM(fx.must(fx.ca.Pair()).Cert)
 	c := connect(t, addr, &tls.Config{RootCAs: pool, ServerName: "127.0.0.1",
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }})
 	_ = echo(c)
-	if err := <-shakes; !errors.Is(err, errLongHandshake) {
+	if err := <-handshakes; !errors.Is(err, errLongHandshake) {
 		t.Errorf("a handshake of 100 KB ended with %v", err)
 	}
 }
 
 func TestOnlyTLS13(t *testing.T) {
-	o := newOffice(t)
-	addr, shakes := o.serve(o.port(Required))
-	conf := o.caller("old")
+	fx := newFixture(t)
+	addr, handshakes := fx.serve(fx.port(Required))
+	conf := fx.caller("old")
 	conf.MaxVersion = tls.VersionTLS12
-	if err := echo(connect(t, addr, conf)); err == nil || <-shakes == nil {
-		t.Error("TLS 1.2 was spoken")
+	if err := echo(connect(t, addr, conf)); err == nil || <-handshakes == nil {
+		t.Error("TLS 1.2 was accepted")
 	}
 }
 
@@ -174,7 +174,7 @@ func TestNameOf(t *testing.T) {
 	}{
 		"DNS name":  {x509.Certificate{DNSNames: []string{"app.example"}}, "app.example"},
 		"two names": {x509.Certificate{DNSNames: []string{"app.example", "root.example"}}, ""},
-		"nobody":    {x509.Certificate{}, ""},
+		"no name":   {x509.Certificate{}, ""},
 	} {
 		got, err := NameOf(&tc.cert)
 		if got != tc.want || (err == nil) != (tc.want != "") {

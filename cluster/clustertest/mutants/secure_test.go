@@ -1,9 +1,9 @@
 package mutants
 
-// Each comment states what a user would suffer.
+// Each comment states the failure that a user would see.
 var secureMutants = []mutant{
-	// A client whose CA was replaced goes on with its old session.
+	// A client whose CA is no longer trusted resumes its old TLS session.
 	{"sessions are resumed", "cluster/secure/port.go",
 		"SessionTicketsDisabled: true,", "SessionTicketsDisabled: false,",
-		"./cluster/secure", "TestChangedCAEndsOldClients"},
+		"./cluster/secure", "TestCAChangeDisconnectsOldClients"},
 }

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// NameOf is the identity that a client's certificate stands for: its common name or,
-// without one, its only URI or DNS name.
+// NameOf returns the identity in a client certificate: its common name or, if that is empty, its only
+// URI or DNS subject alternative name.
 func NameOf(c *x509.Certificate) (string, error) {
 	name := c.Subject.CommonName
 	if name == "" {
@@ -18,31 +18,32 @@ func NameOf(c *x509.Certificate) (string, error) {
 			names = append(names, u.String())
 		}
 		if names = append(names, c.DNSNames...); len(names) != 1 {
-			return "", fmt.Errorf("the certificate has no common name and %d other names: it must say who the client is", len(names))
+			return "", fmt.Errorf("the certificate has no common name and %d URI or DNS names; it needs a common name or exactly one such name to identify the client", len(names))
 		}
 		name = names[0]
 	}
 	if err := checkIdentity(name); err != nil {
-		return "", fmt.Errorf("the name in the certificate: %w", err)
+		return "", fmt.Errorf("invalid name in certificate: %w", err)
 	}
 	return name, nil
 }
 
-// ValidFor reports whether a certificate is valid for one of the hosts.
+// ValidFor returns an error unless the certificate is valid for at least one of the hosts.
 func ValidFor(c *x509.Certificate, hosts []string) error {
 	if len(hosts) == 0 {
-		return errors.New("it is not known which host it should be valid for")
+		return errors.New("no known host to verify the certificate against")
 	}
 	for _, h := range hosts {
 		if h != "" && c.VerifyHostname(h) == nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("the certificate (%s) is not valid for %s", names(c), strings.Join(hosts, " or "))
+	return fmt.Errorf("the certificate (%s) is not valid for %s", describeHosts(c), strings.Join(hosts, " or "))
 }
 
-// IsNode reports whether a certificate is made to serve as well as to call, as those
-// of nodes are. A client's has no business among them, also where its CA says nothing of uses.
+// IsNode reports whether a certificate can be a node's: it names a host and permits server
+// authentication. This keeps client certificates off the peer port, even if their CA does not set
+// extended key usages.
 func IsNode(c *x509.Certificate) bool {
 	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
 		return false // it is valid for no host
@@ -52,7 +53,7 @@ func IsNode(c *x509.Certificate) bool {
 		slices.Contains(uses, x509.ExtKeyUsageServerAuth) || slices.Contains(uses, x509.ExtKeyUsageAny)
 }
 
-func names(c *x509.Certificate) string {
+func describeHosts(c *x509.Certificate) string {
 	all := append([]string{}, c.DNSNames...)
 	for _, ip := range c.IPAddresses {
 		all = append(all, ip.String())

@@ -7,16 +7,16 @@ import (
 	"fmt"
 )
 
-// SystemCAs stands for the system's own CAs in place of a file.
+// SystemCAs is the value of Files.CA that selects the system's trust store instead of a file.
 const SystemCAs = "system"
 
-// Caller is the TLS side of a client of a cluster: it trusts the servers of f.CA, which
-// may be SystemCAs, and shows the certificate, if there is one. That is read again for
-// each connection, so that a program that runs for long can get a new one.
+// Caller returns the TLS configuration for a client of a cluster. It verifies servers against f.CA,
+// which may be SystemCAs, and presents the client certificate, if one is set. The certificate is
+// reloaded for each connection, so a long-running program picks up a renewed one.
 func Caller(f Files) (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if f.CA == "" {
-		return nil, errors.New("the CA of the servers is missing: name its file, or \"system\" for those that this system trusts")
+		return nil, errors.New("no CA to verify the servers; specify a CA file, or \"system\" for the system's trust store")
 	}
 	if f.CA != SystemCAs {
 		text, err := readFile(f.CA)
@@ -25,11 +25,11 @@ func Caller(f Files) (*tls.Config, error) {
 		}
 		conf.RootCAs = x509.NewCertPool()
 		if !conf.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("there is no certificate in %s", f.CA)
+			return nil, fmt.Errorf("no certificate found in %s", f.CA)
 		}
 	}
 	if (f.Cert == "") != (f.Key == "") {
-		return nil, errors.New("a certificate and its private key go together: name both files")
+		return nil, errors.New("a client certificate and its private key must be specified together")
 	}
 	if f.Cert == "" {
 		return conf, nil

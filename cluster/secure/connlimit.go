@@ -7,16 +7,17 @@ import (
 	"sync"
 )
 
-// Hosts counts the open connections of each address, so that one machine cannot have
-// them all. The zero value with a Max is ready.
+// Hosts limits the open connections per remote address, so that one machine cannot use up all of a
+// node's connections. Set Max before use; no other initialization is needed.
 type Hosts struct {
-	Max int // of one address; 0 = any number
+	Max int // connections per address; 0 means unlimited
 
 	mu   sync.Mutex
 	open map[netip.Addr]int
 }
 
-// Enter counts a connection in, or reports false where its address has too many.
+// Enter counts a new connection. It returns false, without counting it, if its address is at the
+// limit.
 func (h *Hosts) Enter(c net.Conn) bool {
 	if h.Max > 0 && h.Add(c, 1) > h.Max {
 		h.Add(c, -1)
@@ -25,15 +26,15 @@ func (h *Hosts) Enter(c net.Conn) bool {
 	return true
 }
 
-// Leave counts a connection out that Enter has let in.
+// Leave releases a connection that Enter admitted.
 func (h *Hosts) Leave(c net.Conn) {
 	if h.Max > 0 {
 		h.Add(c, -1)
 	}
 }
 
-// Add adds n to the connections of an address and returns how many there are; always
-// 0 for connections that have none.
+// Add adds n to the count for c's remote address and returns the new count. It returns 0 for a
+// connection without a TCP address.
 func (h *Hosts) Add(c net.Conn, n int) int {
 	host, ok := hostOf(c)
 	if !ok {
@@ -51,35 +52,36 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 	return n
 }
 
-// Crowd is connections that wait for something, the oldest first. Where they are too many the
-// oldest has to go: who is quick gets through, however many others come and say nothing.
+// Crowd is a FIFO list of pending connections, such as those that have not completed a handshake. When
+// there are too many, the caller evicts the oldest. A prompt client thus gets through however many
+// idle connections are opened.
 type Crowd struct {
 	mu   sync.Mutex
 	list []net.Conn
 }
 
-// Enter adds a connection and returns how many there are, and how many of them have its address.
-func (w *Crowd) Enter(c net.Conn) (all, alike int) {
+// Enter adds c. It returns the total number of connections and the number from c's address.
+func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
 	host, _ := hostOf(c)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.list = append(w.list, c)
 	for _, c := range w.list {
 		if other, ok := hostOf(c); ok && other == host {
-			alike++
+			sameHost++
 		}
 	}
-	return len(w.list), alike
+	return len(w.list), sameHost
 }
 
-// Join is Enter where nobody counts.
+// Join adds c without computing the counts that Enter returns.
 func (w *Crowd) Join(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.list = append(w.list, c)
 }
 
-// Leave takes a connection out, if it is there.
+// Leave removes c if it is present.
 func (w *Crowd) Leave(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,26 +90,27 @@ func (w *Crowd) Leave(c net.Conn) {
 	}
 }
 
-// Oldest takes the oldest out and returns it; nil if there is none.
+// Oldest removes and returns the oldest connection, or nil if there is none.
 func (w *Crowd) Oldest() net.Conn { return w.oldest(func(net.Conn) bool { return true }) }
 
-// OldestLike is Oldest of those from the same address as c.
+// OldestLike is like Oldest, but considers only connections from the same address as c.
 func (w *Crowd) OldestLike(c net.Conn) net.Conn {
 	host, _ := hostOf(c)
 	return w.oldest(func(c net.Conn) bool { other, _ := hostOf(c); return other == host })
 }
 
-func (w *Crowd) oldest(which func(net.Conn) bool) (c net.Conn) {
+func (w *Crowd) oldest(match func(net.Conn) bool) (c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if i := slices.IndexFunc(w.list, which); i >= 0 {
+	if i := slices.IndexFunc(w.list, match); i >= 0 {
 		c = w.list[i]
 		w.list = slices.Delete(w.list, i, i+1)
 	}
 	return c
 }
 
-// hostOf is the other end's address. One machine has a whole /64 of IPv6.
+// hostOf returns c's remote IP address. An IPv6 address is truncated to its /64 prefix, because a
+// single machine can use the whole prefix.
 func hostOf(c net.Conn) (netip.Addr, bool) {
 	tcp, ok := c.RemoteAddr().(*net.TCPAddr)
 	if !ok {
@@ -121,7 +124,7 @@ func hostOf(c net.Conn) (netip.Addr, bool) {
 	return ip, true
 }
 
-// Local reports whether a connection comes from this machine.
+// Local reports whether c comes from a loopback address.
 func Local(c net.Conn) bool {
 	tcp, ok := c.RemoteAddr().(*net.TCPAddr)
 	return ok && tcp.IP.IsLoopback()

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// CA issues certificates for development and tests. Its key lies in a file without a
-// password, which is not how a CA for production should keep it.
+// CA issues certificates for development and tests. Its private key is stored unencrypted, so it is
+// not suitable for production.
 type CA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -27,7 +27,7 @@ type CA struct {
 // Pair is a certificate and its private key, in PEM.
 type Pair struct{ Cert, Key []byte }
 
-// NewCA makes a CA that lasts for the given time.
+// NewCA creates a self-signed CA with the given lifetime.
 func NewCA(name string, life time.Duration) (*CA, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -44,11 +44,11 @@ func NewCA(name string, life time.Duration) (*CA, error) {
 	return &CA{cert, key, raw}, err
 }
 
-// LoadCA reads a CA as PEM has written it.
+// LoadCA parses a CA that CA.Pair encoded.
 func LoadCA(p Pair) (*CA, error) {
 	cert, key := firstBlock(p.Cert, "CERTIFICATE"), firstBlock(p.Key, "PRIVATE KEY")
 	if cert == nil || key == nil {
-		return nil, errors.New("no certificate or no private key in it")
+		return nil, errors.New("no PEM certificate or private key found")
 	}
 	c, err := x509.ParseCertificate(cert)
 	if err != nil {
@@ -60,7 +60,7 @@ func LoadCA(p Pair) (*CA, error) {
 	}
 	ec, ok := k.(*ecdsa.PrivateKey)
 	if !ok || !c.IsCA || !ec.PublicKey.Equal(c.PublicKey) {
-		return nil, errors.New("the certificate and the key are not those of a CA made here")
+		return nil, errors.New("the certificate and key are not a CA created by holdfast")
 	}
 	return &CA{c, ec, cert}, nil
 }
@@ -77,14 +77,14 @@ func firstBlock(text []byte, kind string) []byte {
 	}
 }
 
-// Pair is the CA's own certificate and key.
+// Pair returns the CA's own certificate and key.
 func (ca *CA) Pair() (Pair, error) { return encodePair(ca.raw, ca.key) }
 
-// Expires is when the CA runs out.
+// Expires returns the CA's expiry time.
 func (ca *CA) Expires() time.Time { return ca.cert.NotAfter }
 
-// Node issues a certificate for a node that is reached at these hosts, names or IP
-// addresses. A node also calls others, so it is good for both sides.
+// Node issues a certificate for a node that is reachable at the given DNS names or IP addresses. Nodes
+// also dial each other, so it is valid for both server and client authentication.
 func (ca *CA) Node(name string, hosts []string, life time.Duration) (Pair, error) {
 	t := template(name, life)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -108,8 +108,7 @@ func (ca *CA) Client(name string, life time.Duration) (Pair, error) {
 	return ca.issue(t)
 }
 
-// issue signs a certificate, which ends with the CA at the latest: it is good for nothing
-// after that.
+// issue signs a certificate. Its expiry is capped at the CA's, after which it could not be verified.
 func (ca *CA) issue(t *x509.Certificate) (Pair, error) {
 	if t.NotAfter.After(ca.cert.NotAfter) {
 		t.NotAfter = ca.cert.NotAfter
@@ -125,8 +124,8 @@ func (ca *CA) issue(t *x509.Certificate) (Pair, error) {
 	return encodePair(raw, key)
 }
 
-// template has begun an hour ago: the clocks of two machines are never the same. A
-// life that is over makes a certificate that has run out, for tests.
+// template returns a certificate template that is backdated by an hour to tolerate clock skew. A
+// negative lifetime yields an expired certificate, for tests.
 func template(name string, life time.Duration) *x509.Certificate {
 	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)) // never fails
 	now := time.Now()
@@ -140,7 +139,7 @@ func template(name string, life time.Duration) *x509.Certificate {
 func encodePair(cert []byte, key *ecdsa.PrivateKey) (Pair, error) {
 	raw, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return Pair{}, fmt.Errorf("encode the key: %w", err)
+		return Pair{}, fmt.Errorf("encode private key: %w", err)
 	}
 	return Pair{
 		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
@@ -148,19 +147,19 @@ func encodePair(cert []byte, key *ecdsa.PrivateKey) (Pair, error) {
 	}, nil
 }
 
-// Save writes the pair as NAME.pem and NAME-key.pem, the key for its owner's eyes
-// only. Each file is replaced at once, so that who reads it never sees half of it.
+// Save writes the pair to NAME.pem and NAME-key.pem in dir. Only the owner can read the key. Each file
+// is replaced atomically, so a reader never sees a partial one.
 func (p Pair) Save(dir, name string) (Files, error) {
 	f := Files{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem")}
-	return f, errors.Join(replace(f.Key, p.Key, 0o600), replace(f.Cert, p.Cert, 0o644))
+	return f, errors.Join(writeFileAtomic(f.Key, p.Key, 0o600), writeFileAtomic(f.Cert, p.Cert, 0o644))
 }
 
-func replace(path string, text []byte, mode os.FileMode) error {
+func writeFileAtomic(path string, text []byte, mode os.FileMode) error {
 	tmp, err := os.CreateTemp(filepath.Dir(path), ".new-*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp.Name()) // fails when all went well
+	defer os.Remove(tmp.Name()) // fails harmlessly after a successful rename
 	_, err = tmp.Write(text)
 	if err = errors.Join(err, tmp.Chmod(mode), tmp.Close()); err != nil {
 		return err

@@ -1,0 +1,168 @@
+package secure
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// pollInterval is how often the files are read. Polling detects every way of replacing a file,
+	// including a swapped symlink, and is cheap because the files are few and small.
+	pollInterval = time.Second
+	maxFileBytes = 1 << 20 // a wrong path must not fill memory
+)
+
+// Keeper reloads certificates and access rules when their files change. If the new content is invalid,
+// it logs the error once and the previous content stays in use. Set Log before use; no other
+// initialization is needed.
+type Keeper struct {
+	Log *slog.Logger
+
+	mu    sync.Mutex
+	sets  []*fileSet
+	ports []*Port
+}
+
+// fileSet is a group of files that are loaded together, such as a certificate and its key.
+type fileSet struct {
+	what   string // description for errors and logs
+	paths  []string
+	load   func(files [][]byte) error // applies the content, or changes nothing on error
+	onPoll func(now time.Time)        // called on every poll; may be nil
+
+	lastSum [sha256.Size]byte // hash of the content last read
+	stale   bool              // that content has not been applied
+	logged  bool              // the failure to apply it has been logged
+}
+
+// add loads the files and registers them for reloading. An empty path is read as an empty file.
+func (k *Keeper) add(s *fileSet) error {
+	files, sum, err := s.read()
+	if err == nil {
+		err = s.load(files)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.what, err)
+	}
+	s.lastSum = sum
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.sets = append(k.sets, s)
+	return nil
+}
+
+// Run polls the files until ctx is done.
+func (k *Keeper) Run(ctx context.Context) {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		k.Look()
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Look polls the files once and reloads those that have changed.
+func (k *Keeper) Look() {
+	now := time.Now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, s := range k.sets {
+		k.reload(s)
+		if s.onPoll != nil {
+			s.onPoll(now)
+		}
+	}
+}
+
+// reload applies a set whose content has changed. The files of a set are replaced one at a time, so an
+// error is logged only if it persists until the next poll.
+func (k *Keeper) reload(s *fileSet) {
+	files, sum, err := s.read()
+	changed := sum != s.lastSum
+	if changed {
+		s.lastSum, s.logged, s.stale = sum, false, true
+	}
+	if !s.stale || changed && slices.ContainsFunc(files, endsMidLine) {
+		return
+	}
+	if err == nil {
+		err = s.load(files) // retried on every poll: a certificate may have become valid since
+	}
+	s.stale = err != nil
+	switch {
+	case !s.stale:
+		k.Log.Info("reloaded security files", "what", s.what, "files", strings.Join(s.paths, " "))
+	case !changed && !s.logged:
+		s.logged = true
+		k.Log.Error("failed to reload security files; the previous version stays in use", "what", s.what, "err", err)
+	}
+}
+
+// endsMidLine reports whether a file lacks its final newline and may thus be partially written. A
+// truncated key prefix would grant more than the complete one.
+func endsMidLine(text []byte) bool { return len(text) > 0 && text[len(text)-1] != '\n' }
+
+// Stale returns the number of file sets whose current content could not be applied, so that an older
+// version is in use.
+func (k *Keeper) Stale() (n int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, s := range k.sets {
+		if s.stale {
+			n++
+		}
+	}
+	return n
+}
+
+// Ports returns the ports created by k.Port.
+func (k *Keeper) Ports() []*Port {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.Clone(k.ports)
+}
+
+// read returns the files' contents and a hash over them. A read error also changes the hash.
+func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
+	h := sha256.New()
+	for _, path := range s.paths {
+		var text []byte
+		if path != "" {
+			var e error
+			if text, e = readFile(path); e != nil {
+				err = errors.Join(err, e)
+				text = []byte(e.Error())
+			}
+		}
+		part := sha256.Sum256(text)
+		h.Write(part[:])
+		files = append(files, text)
+	}
+	return files, [sha256.Size]byte(h.Sum(nil)), err
+}
+
+func readFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if err == nil && len(text) > maxFileBytes {
+		err = fmt.Errorf("%s is larger than %d bytes; check the path", path, maxFileBytes)
+	}
+	return text, err
+}
