@@ -141,7 +141,7 @@ func offerToABusyVoter(t *testing.T, late time.Duration) {
 	busy, release := c.follower(), make(chan struct{})
 	defer close(release)
 	eventually(t, "it has all entries", func() bool { _, a := busy.n.Table().Lookup("a"); return a })
-	slow.Store(busy.n.id.self.id())
+	slow.Store(busy.n.id.Self.ID())
 	hooks[busy].arm(func(op string, _ uint64, after bool) error {
 		if op == "append to the log" && !after {
 			<-release

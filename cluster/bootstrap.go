@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 const (
@@ -88,7 +90,7 @@ func (n *Node) setWaiting(why string) {
 // ownServer returns this server's entry in raft's newest configuration.
 func (n *Node) ownServer() (raft.Server, bool) {
 	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
-		if s.ID == n.id.self.id() {
+		if s.ID == n.id.Self.ID() {
 			return s, true
 		}
 	}
@@ -190,10 +192,10 @@ func shortErr(err error) string {
 
 // bootstrap founds the cluster with exactly the incarnations that answered.
 func (n *Node) bootstrap(res []probed) string {
-	servers := []raft.Server{{Suffrage: raft.Voter, ID: n.id.self.id(), Address: n.id.self.at(n.addr)}}
+	servers := []raft.Server{{Suffrage: raft.Voter, ID: n.id.Self.ID(), Address: n.id.Self.At(n.addr)}}
 	for _, p := range res {
 		if slices.Contains(n.cfg.founders(), p.peer.ID) {
-			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.ans.server.id(), Address: p.ans.server.at(p.peer.Addr)})
+			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.ans.server.ID(), Address: p.ans.server.At(p.peer.Addr)})
 		}
 	}
 	n.log.Info("every founder is fresh, founding the cluster", "servers", len(servers))
@@ -232,10 +234,10 @@ func (n *Node) leftOut(ctx context.Context, res []probed, long bool) string {
 		if p.err != nil || p.ans.LeaderID == "" || p.ans.Role != RoleLeader && !long {
 			continue
 		}
-		addr, other := findServer(p.ans.Servers, n.id.self)
+		addr, other := findServer(p.ans.Servers, n.id.Self)
 		switch {
 		case addr == "" && other != "":
-			return fmt.Sprintf("an operator: the cluster has replaced this server, %s, by %s: remove the data directory %s", n.id.self, other, n.cfg.DataDir)
+			return fmt.Sprintf("an operator: the cluster has replaced this server, %s, by %s: remove the data directory %s", n.id.Self, other, n.cfg.DataDir)
 		case addr != string(n.stream.addr): // removed while away, or moved to another address
 			return n.joinOnce(ctx, []probed{p})
 		case p.ans.Role == RoleLeader:
@@ -251,7 +253,7 @@ func (n *Node) diagnose(res []probed) string {
 	members := n.answerProbe().Servers
 	for _, p := range res {
 		// Who is no member could not vote.
-		if _, id := findServer(members, serverName{node: p.peer.ID}); p.err != nil && id != "" {
+		if _, id := findServer(members, serverid.Name{Node: p.peer.ID}); p.err != nil && id != "" {
 			silent = append(silent, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
 		}
 	}
@@ -263,14 +265,14 @@ func (n *Node) diagnose(res []probed) string {
 
 // findServer looks for name in a configuration and returns its address there, and
 // the id of another incarnation of the same node; empty = not found.
-func findServer(servers []serverInfo, name serverName) (addr, other string) {
+func findServer(servers []serverInfo, name serverid.Name) (addr, other string) {
 	for _, s := range servers {
-		got, err := parseServerID(raft.ServerID(s.ID))
+		got, err := serverid.ParseID(raft.ServerID(s.ID))
 		switch {
 		case err != nil:
 		case got == name:
 			return s.Addr, ""
-		case got.node == name.node:
+		case got.Node == name.Node:
 			other = s.ID
 		}
 	}

@@ -28,8 +28,8 @@ func TestCandidateInstallsNoSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	self := lead.n.id.self
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(lead.n.addr))}
+	self := lead.n.id.Self
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: []byte(self.At(lead.n.addr))}
 	for _, other := range c.nodes {
 		if other != tn {
 			other.kill()

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
@@ -122,18 +122,16 @@ func (c *Config) complete() {
 // its log, and raft then looks for the preceding entry in a log that no longer has it.
 func (c *Config) minTrailingLogs() uint64 { return uint64(max(c.MaxAppendEntries, 64)) }
 
-var nameRule = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
-
 // Validate reports every field that is wrong, each with the fix.
 func (c Config) Validate() error {
 	c.complete()
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
-	if !nameRule.MatchString(c.NodeID) {
+	if !serverid.ValidName(c.NodeID) {
 		bad("NodeID %q: use 1 to 64 letters, digits, '-', '_' or '.', starting and ending with a letter or digit", c.NodeID)
 	}
-	if !nameRule.MatchString(c.ClusterName) {
+	if !serverid.ValidName(c.ClusterName) {
 		bad("ClusterName %q: use 1 to 64 letters, digits, '-', '_' or '.', starting and ending with a letter or digit", c.ClusterName)
 	}
 	if c.DataDir == "" {
@@ -177,7 +175,7 @@ func (c Config) validatePeers() (errs []error) {
 	}
 	ids, addrs := map[string]bool{}, map[string]string{}
 	for _, p := range c.Peers {
-		if !nameRule.MatchString(p.ID) {
+		if !serverid.ValidName(p.ID) {
 			bad("Peers: node id %q: use 1 to 64 letters, digits, '-', '_' or '.'", p.ID)
 		}
 		if ids[p.ID] {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -73,7 +74,7 @@ func TestValidate(t *testing.T) {
 		t.Errorf("the other timeouts do not follow: %v", err)
 	}
 	var n Node
-	n.cfg, n.id, n.notify = good, &identity{self: serverName{"n1", 1}}, nil
+	n.cfg, n.id, n.notify = good, &identity{Self: serverid.Name{Node: "n1", Incarnation: 1}}, nil
 	n.cfg.complete()
 	n.log = newCluster(t, 1).nodes[0].cfg.Logger
 	if err := raft.ValidateConfig(n.raftConfig()); err != nil {
@@ -117,16 +118,16 @@ func TestClassify(t *testing.T) {
 
 func TestServerNames(t *testing.T) {
 	t.Parallel()
-	name := serverName{node: "a.b-c", inc: 0x00ff}
-	id := name.id()
-	if got, err := parseServerID(id); err != nil || got != name {
+	name := serverid.Name{Node: "a.b-c", Incarnation: 0x00ff}
+	id := name.ID()
+	if got, err := serverid.ParseID(id); err != nil || got != name {
 		t.Fatal(got, err)
 	}
-	if got, hp, err := parseServerAddr(name.at("h:1")); err != nil || got != name || hp != "h:1" {
+	if got, hp, err := serverid.ParseAddress(name.At("h:1")); err != nil || got != name || hp != "h:1" {
 		t.Fatal(got, hp, err)
 	}
 	for _, bad := range []raft.ServerID{"", "n1", ".0000000000000001", "n1.1", "n1.zzzzzzzzzzzzzzzz"} {
-		if _, err := parseServerID(bad); err == nil {
+		if _, err := serverid.ParseID(bad); err == nil {
 			t.Errorf("%q parsed", bad)
 		}
 	}

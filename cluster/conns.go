@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // peerConn is a connection that the stream can close.
@@ -16,7 +18,7 @@ type peerConn struct {
 	net.Conn
 	s       *peerStream
 	outRaft bool
-	from    atomic.Pointer[serverName] // who dialled and has proven it; nil for others
+	from    atomic.Pointer[serverid.Name] // who dialled and has proven it; nil for others
 	once    sync.Once
 	err     error
 }
@@ -77,7 +79,7 @@ func all(*peerConn) bool { return true }
 
 // hangUp closes the connections that a server has to us.
 func (s *peerStream) hangUp(server raft.ServerID) {
-	s.closeConns(func(c *peerConn) bool { from := c.from.Load(); return from != nil && from.id() == server })
+	s.closeConns(func(c *peerConn) bool { from := c.from.Load(); return from != nil && from.ID() == server })
 }
 
 // fence ends all traffic with peers for good: a node whose disk fails must not

@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // Dial implements raft.StreamLayer. The address names the server that must answer. One that was not
 // there, and was elsewhere, is called where it was: should all nodes get new addresses
 // at once, nobody leads until they have found each other, and raft knows but the old ones.
 func (s *peerStream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	to, hostport, err := parseServerAddr(address)
+	to, hostport, err := serverid.ParseAddress(address)
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +31,7 @@ func (s *peerStream) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	return s.dialAt(to, hostport, timeout)
 }
 
-func (s *peerStream) dialAt(to serverName, hostport string, timeout time.Duration) (net.Conn, error) {
+func (s *peerStream) dialAt(to serverid.Name, hostport string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, handshakeTimeout))
 	defer cancel()
 	c, _, err := s.connect(ctx, purposeRaft, to, hostport)
@@ -42,7 +44,7 @@ func (s *peerStream) dialAt(to serverName, hostport string, timeout time.Duratio
 
 // connect dials, resolving the name anew, and runs the calling side of the
 // handshake. The connection it returns still has ctx's deadline set.
-func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, hostport string) (net.Conn, *welcome, error) {
+func (s *peerStream) connect(ctx context.Context, p purpose, to serverid.Name, hostport string) (net.Conn, *welcome, error) {
 	if s.isClosed() {
 		return nil, nil, errClosed
 	}
@@ -62,16 +64,16 @@ func (s *peerStream) connect(ctx context.Context, p purpose, to serverName, host
 	if err != nil {
 		_ = bare.Close()
 		s.places.Invalidate(hostport)
-		s.warn("tls "+hostport, "no TLS with a peer", "peer", to.node, "addr", hostport, "reason", err)
+		s.warn("tls "+hostport, "no TLS with a peer", "peer", to.Node, "addr", hostport, "reason", err)
 		return nil, nil, err
 	}
-	h := hello{purpose: p, cluster: s.id.clusterID(), name: s.id.clusterName, from: s.id.self, to: to}
+	h := hello{purpose: p, cluster: s.id.ClusterID(), name: s.id.ClusterName, from: s.id.Self, to: to}
 	w, err := s.greet(c, &h)
 	if err != nil {
 		_ = c.Close()
 		s.places.Invalidate(hostport)
 		if r := (*refusal)(nil); errors.As(err, &r) {
-			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.node, "addr", hostport, "reason", r.reason)
+			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.Node, "addr", hostport, "reason", r.reason)
 		}
 		return nil, nil, err
 	}
@@ -96,13 +98,13 @@ func (s *peerStream) greet(c net.Conn, h *hello) (*welcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := s.id.clusterID()
+	own := s.id.ClusterID()
 	switch {
 	case w.code != welcomeOK:
 		return nil, &refusal{code: w.code, reason: w.reason}
-	case w.server.node != h.to.node || h.to.inc != 0 && w.server.inc != h.to.inc:
+	case w.server.Node != h.to.Node || h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation:
 		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered, not %s", w.server, h.to)}
-	case own.known() && w.cluster.known() && own != w.cluster:
+	case own.Known() && w.cluster.Known() && own != w.cluster:
 		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it is a node of cluster id %s, not %s", w.cluster, own)}
 	}
 	return &w, nil
@@ -110,7 +112,7 @@ func (s *peerStream) greet(c net.Conn, h *hello) (*welcome, error) {
 
 // probePeer asks the node at hostport what it is. Any incarnation may answer.
 func (s *peerStream) probePeer(ctx context.Context, node, hostport string) (ans probeAnswer, err error) {
-	c, w, err := s.connect(ctx, purposeProbe, serverName{node: node}, hostport)
+	c, w, err := s.connect(ctx, purposeProbe, serverid.Name{Node: node}, hostport)
 	if err != nil {
 		return ans, err
 	}
@@ -123,7 +125,7 @@ func (s *peerStream) probePeer(ctx context.Context, node, hostport string) (ans 
 }
 
 // requestJoin asks the leader to take this node in.
-func (s *peerStream) requestJoin(ctx context.Context, leader serverName, hostport string, req joinRequest) (ans joinAnswer, err error) {
+func (s *peerStream) requestJoin(ctx context.Context, leader serverid.Name, hostport string, req joinRequest) (ans joinAnswer, err error) {
 	c, _, err := s.connect(ctx, purposeJoin, leader, hostport)
 	if err != nil {
 		return ans, err
@@ -137,7 +139,7 @@ func (s *peerStream) requestJoin(ctx context.Context, leader serverName, hostpor
 
 // requestRelay hands an operator's request to the leader. It says whether any of it
 // may have been sent.
-func (s *peerStream) requestRelay(ctx context.Context, leader serverName, hostport string, req json.RawMessage) (ans relayAnswer, sent bool, err error) {
+func (s *peerStream) requestRelay(ctx context.Context, leader serverid.Name, hostport string, req json.RawMessage) (ans relayAnswer, sent bool, err error) {
 	greeting, cancel := context.WithTimeout(ctx, probeTimeout) // it may be about to lose its office
 	defer cancel()
 	c, _, err := s.connect(greeting, purposeRelay, leader, hostport)

@@ -64,9 +64,9 @@ type appliedConfiguration struct {
 
 // appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
 func (n *Node) appliedConfiguration() *appliedConfiguration {
-	cluster := n.id.clusterID()
+	cluster := n.id.ClusterID()
 	conf, index := n.replica.committedConf()
-	if !cluster.known() || index == 0 {
+	if !cluster.Known() || index == 0 {
 		return nil
 	}
 	return &appliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
@@ -97,7 +97,7 @@ func (n *Node) comparePeerConfiguration(peer probeAnswer) {
 		return
 	}
 	diagnosis := fmt.Sprintf("at index %d this node has %s (from index %d), but %s has %s (from index %d)",
-		applied, describeServers(own.Servers), own.Index, peer.server.node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
+		applied, describeServers(own.Servers), own.Index, peer.server.Node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
 	n.stream.fence()
 	err := n.stores.guard.call("write "+divergedFile, func() error {
 		return writeFileAtomic(filepath.Join(n.cfg.DataDir, divergedFile), []byte(diagnosis+"\n"))

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 func TestSingleNodeFormsAtOnce(t *testing.T) {
@@ -217,7 +219,7 @@ func TestFounderOutwaitsACallThatHangs(t *testing.T) {
 	first.cfg.PeerTimeout = time.Minute
 	first.start()
 	<-time.After(15 * first.cfg.HeartbeatTimeout) // the fault: for so long the call hangs
-	call := hello{purpose: purposeRaft, cluster: clusterID{1}, name: first.cfg.ClusterName, from: serverName{"n2", 2}, to: serverName{"n1", 1}}
+	call := hello{purpose: purposeRaft, cluster: serverid.ClusterID{1}, name: first.cfg.ClusterName, from: serverid.Name{Node: "n2", Incarnation: 2}, to: serverid.Name{Node: "n1", Incarnation: 1}}
 	conn, err := net.Dial("tcp", first.cfg.PeerAddr)
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // The handshake is the first thing on every peer connection, in both
@@ -55,16 +57,16 @@ const (
 // hello is what the dialling side says of itself and of whom it wants.
 type hello struct {
 	purpose  purpose
-	cluster  clusterID // zero = not yet known
-	name     string    // cluster name
-	from, to serverName
+	cluster  serverid.ClusterID // zero = not yet known
+	name     string             // cluster name
+	from, to serverid.Name
 }
 
 // welcome is the answer.
 type welcome struct {
 	code    welcomeCode
-	cluster clusterID
-	server  serverName
+	cluster serverid.ClusterID
+	server  serverid.Name
 	reason  string // why not; one line, empty if let in
 }
 
@@ -134,10 +136,10 @@ func (r *reader) take(n int) []byte {
 	return v
 }
 
-func (r *reader) byte() byte        { return r.take(1)[0] }
-func (r *reader) uint64() uint64    { return binary.BigEndian.Uint64(r.take(8)) }
-func (r *reader) string() string    { return string(r.take(int(r.byte()))) }
-func (r *reader) id() (c clusterID) { copy(c[:], r.take(len(c))); return c }
+func (r *reader) byte() byte                 { return r.take(1)[0] }
+func (r *reader) uint64() uint64             { return binary.BigEndian.Uint64(r.take(8)) }
+func (r *reader) string() string             { return string(r.take(int(r.byte()))) }
+func (r *reader) id() (c serverid.ClusterID) { copy(c[:], r.take(len(c))); return c }
 
 // end fails if bytes are left.
 func (r *reader) end() error {
@@ -150,11 +152,11 @@ func (r *reader) end() error {
 func (h *hello) encode() []byte {
 	b := []byte{byte(h.purpose)}
 	b = append(b, h.cluster[:]...)
-	b = binary.BigEndian.AppendUint64(b, h.from.inc)
-	b = binary.BigEndian.AppendUint64(b, h.to.inc)
+	b = binary.BigEndian.AppendUint64(b, h.from.Incarnation)
+	b = binary.BigEndian.AppendUint64(b, h.to.Incarnation)
 	b = appendString(b, h.name)
-	b = appendString(b, h.from.node)
-	b = appendString(b, h.to.node)
+	b = appendString(b, h.from.Node)
+	b = appendString(b, h.to.Node)
 	return appendFrame(nil, b)
 }
 
@@ -162,13 +164,13 @@ func decodeHello(body []byte) (h hello, err error) {
 	r := reader{b: body}
 	h.purpose = purpose(r.byte())
 	h.cluster = r.id()
-	h.from.inc, h.to.inc = r.uint64(), r.uint64()
-	h.name, h.from.node, h.to.node = r.string(), r.string(), r.string()
+	h.from.Incarnation, h.to.Incarnation = r.uint64(), r.uint64()
+	h.name, h.from.Node, h.to.Node = r.string(), r.string(), r.string()
 	if err := r.end(); err != nil {
 		return hello{}, err
 	}
 	// These end up in log lines and in the configuration.
-	if !nameRule.MatchString(h.name) || !nameRule.MatchString(h.from.node) || !nameRule.MatchString(h.to.node) {
+	if !serverid.ValidName(h.name) || !serverid.ValidName(h.from.Node) || !serverid.ValidName(h.to.Node) {
 		return hello{}, errHandshake
 	}
 	return h, nil
@@ -177,8 +179,8 @@ func decodeHello(body []byte) (h hello, err error) {
 func (w *welcome) encode() []byte {
 	b := []byte{byte(w.code)}
 	b = append(b, w.cluster[:]...)
-	b = binary.BigEndian.AppendUint64(b, w.server.inc)
-	b = appendString(b, w.server.node)
+	b = binary.BigEndian.AppendUint64(b, w.server.Incarnation)
+	b = appendString(b, w.server.Node)
 	b = appendString(b, w.reason)
 	return appendFrame(nil, b)
 }
@@ -187,12 +189,12 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 	r := reader{b: body}
 	w.code = welcomeCode(r.byte())
 	w.cluster = r.id()
-	w.server.inc = r.uint64()
-	w.server.node, w.reason = r.string(), r.string()
+	w.server.Incarnation = r.uint64()
+	w.server.Node, w.reason = r.string(), r.string()
 	if err := r.end(); err != nil {
 		return welcome{}, err
 	}
-	if w.server.node != "" && !nameRule.MatchString(w.server.node) {
+	if w.server.Node != "" && !serverid.ValidName(w.server.Node) {
 		return welcome{}, errHandshake
 	}
 	w.reason = strings.ToValidUTF8(w.reason, "?")
@@ -201,21 +203,21 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 
 // judge decides whether the caller of a hello may come in.
 func (s *peerStream) judge(h *hello) (welcomeCode, string) {
-	own := s.id.clusterID()
+	own := s.id.ClusterID()
 	switch {
 	case h.purpose < purposeRaft || h.purpose > purposeRelay:
 		return refusedPurpose, fmt.Sprintf("unknown purpose %d", h.purpose)
-	case h.name != s.id.clusterName:
-		return refusedName, fmt.Sprintf("this is a node of cluster %s, not %s", s.id.clusterName, h.name)
-	case own.known() && h.cluster.known() && own != h.cluster:
+	case h.name != s.id.ClusterName:
+		return refusedName, fmt.Sprintf("this is a node of cluster %s, not %s", s.id.ClusterName, h.name)
+	case own.Known() && h.cluster.Known() && own != h.cluster:
 		return refusedID, fmt.Sprintf("this is a node of cluster id %s, not %s", own, h.cluster)
-	case h.to.node != s.id.self.node:
-		return refusedServer, fmt.Sprintf("this is node %s, not %s: check the peer list", s.id.self.node, h.to.node)
-	case h.from.node == s.id.self.node && h.purpose != purposeProbe: // by which a copy of its own directory is found
-		return refusedSelf, fmt.Sprintf("this node has the same node id %s: give each node its own", h.from.node)
-	case h.to.inc != 0 && h.to.inc != s.id.self.inc:
-		return refusedServer, fmt.Sprintf("this is %s, a data directory other than that of %s", s.id.self, h.to)
-	case h.purpose == purposeRaft && (h.to.inc == 0 || h.from.inc == 0):
+	case h.to.Node != s.id.Self.Node:
+		return refusedServer, fmt.Sprintf("this is node %s, not %s: check the peer list", s.id.Self.Node, h.to.Node)
+	case h.from.Node == s.id.Self.Node && h.purpose != purposeProbe: // by which a copy of its own directory is found
+		return refusedSelf, fmt.Sprintf("this node has the same node id %s: give each node its own", h.from.Node)
+	case h.to.Incarnation != 0 && h.to.Incarnation != s.id.Self.Incarnation:
+		return refusedServer, fmt.Sprintf("this is %s, a data directory other than that of %s", s.id.Self, h.to)
+	case h.purpose == purposeRaft && (h.to.Incarnation == 0 || h.from.Incarnation == 0):
 		return refusedServer, "a raft connection must name both servers exactly"
 	}
 	return welcomeOK, ""

@@ -9,6 +9,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // said is a connection on which the peer says these bytes and no more.
@@ -27,12 +29,12 @@ func (c *said) RemoteAddr() net.Addr        { return &net.TCPAddr{IP: net.IPv4(1
 // FuzzHandshake runs both sides of the handshake, and what follows it, against a peer that says
 // anything. Whoever gets through has named this cluster and this node, and reads one welcome.
 func FuzzHandshake(f *testing.F) {
-	self, other := serverName{"n1", 7}, serverName{"n2", 1}
+	self, other := serverid.Name{Node: "n1", Incarnation: 7}, serverid.Name{Node: "n2", Incarnation: 1}
 	for p := range purposeRetired + 2 {
 		h := hello{purpose: p, name: "test", from: other, to: self}
 		f.Add(append(h.encode(), `{"addr":"127.0.0.1:1"}`+"\n"...))
 	}
-	for _, from := range []serverName{other, self} {
+	for _, from := range []serverid.Name{other, self} {
 		w := welcome{server: from}
 		f.Add(w.encode())
 	}
@@ -41,12 +43,12 @@ func FuzzHandshake(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	id := &identity{self: self, clusterName: "test", cluster: clusterID{3}}
-	s := newPeerStream(id, self.at(ln.Addr().String()), ln, 16, slog.New(slog.DiscardHandler))
+	id := &identity{Self: self, ClusterName: "test", cluster: serverid.ClusterID{3}}
+	s := newPeerStream(id, self.At(ln.Addr().String()), ln, 16, slog.New(slog.DiscardHandler))
 	f.Cleanup(func() { _ = s.Close() })
 	s.probe = func() probeAnswer { return probeAnswer{} }
-	s.join = func(context.Context, serverName, joinRequest) joinAnswer { return joinAnswer{} }
-	s.relay = func(_ context.Context, _ serverName, req json.RawMessage) relayAnswer {
+	s.join = func(context.Context, serverid.Name, joinRequest) joinAnswer { return joinAnswer{} }
+	s.relay = func(_ context.Context, _ serverid.Name, req json.RawMessage) relayAnswer {
 		if !json.Valid(req) {
 			f.Errorf("passed on: %q", req)
 		}
@@ -71,8 +73,8 @@ func FuzzHandshake(f *testing.F) {
 		}
 		body, err := readHandshake(bytes.NewReader(b))
 		h, bad := decodeHello(body)
-		meant := err == nil && bad == nil && h.name == "test" && h.to.node == "n1" && h.from.node != "n1"
-		if raft && !(meant && h.purpose == purposeRaft && h.to == self && h.from.inc != 0) {
+		meant := err == nil && bad == nil && h.name == "test" && h.to.Node == "n1" && h.from.Node != "n1"
+		if raft && !(meant && h.purpose == purposeRaft && h.to == self && h.from.Incarnation != 0) {
 			t.Errorf("%+v reached raft", h)
 		}
 		if c.out.Len() > 0 {
@@ -91,7 +93,7 @@ func FuzzHandshake(f *testing.F) {
 
 		c = &said{in: bytes.NewReader(b)}
 		w, err := s.greet(c, &hello{purpose: purposeRaft, cluster: id.cluster, name: "test", from: self, to: other})
-		if err == nil && (w.code != welcomeOK || w.server != other || w.cluster.known() && w.cluster != id.cluster) {
+		if err == nil && (w.code != welcomeOK || w.server != other || w.cluster.Known() && w.cluster != id.cluster) {
 			t.Errorf("%+v passed for %v", w, other)
 		}
 	})

@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -11,73 +9,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
-
-// serverName is who a raft server is: a node id and the incarnation of its data
-// directory. A node that lost its disk has a new incarnation, so it can never
-// speak, and above all never vote, as the server it was.
-type serverName struct {
-	node string
-	inc  uint64 // 0 = any (only in a probe's expectation)
-}
-
-func (s serverName) id() raft.ServerID { return raft.ServerID(s.String()) }
-
-func (s serverName) String() string { return fmt.Sprintf("%s.%016x", s.node, s.inc) }
-
-// at is the raft address: it carries the name, so that a dialler always knows
-// whom it must reach.
-func (s serverName) at(hostport string) raft.ServerAddress {
-	return raft.ServerAddress(s.String() + "@" + hostport)
-}
-
-func parseServerID(id raft.ServerID) (serverName, error) {
-	i := strings.LastIndexByte(string(id), '.')
-	if i <= 0 || len(id)-i-1 != 16 {
-		return serverName{}, fmt.Errorf("server id %q is not of the form node.incarnation", string(id))
-	}
-	raw, err := hex.DecodeString(string(id[i+1:]))
-	if err != nil {
-		return serverName{}, fmt.Errorf("server id %q: %w", string(id), err)
-	}
-	return serverName{node: string(id[:i]), inc: binary.BigEndian.Uint64(raw)}, nil
-}
-
-func parseServerAddr(addr raft.ServerAddress) (serverName, string, error) {
-	id, hostport, ok := strings.Cut(string(addr), "@")
-	if !ok {
-		return serverName{}, "", fmt.Errorf("server address %q is not of the form node.incarnation@host:port", string(addr))
-	}
-	name, err := parseServerID(raft.ServerID(id))
-	return name, hostport, err
-}
-
-// clusterID is the random id of a cluster; zero = not yet known.
-type clusterID [16]byte
-
-func (c clusterID) known() bool    { return c != clusterID{} }
-func (c clusterID) String() string { return hex.EncodeToString(c[:]) }
-
-func newClusterID() (id clusterID) {
-	// crypto/rand.Read never fails: it ends the process where no randomness is to be had.
-	_, _ = rand.Read(id[:])
-	return id
-}
-
-func newIncarnation() uint64 {
-	for {
-		var b [8]byte
-		_, _ = rand.Read(b[:])
-		if inc := binary.BigEndian.Uint64(b[:]); inc != 0 {
-			return inc
-		}
-	}
-}
 
 const (
 	identityFile   = "node.json"
@@ -100,13 +38,13 @@ type identityDoc struct {
 // identity is the running form of node.json.
 type identity struct {
 	dir         string
-	self        serverName
-	clusterName string
+	Self        serverid.Name
+	ClusterName string
 	created     string
 
 	mu      sync.Mutex
-	cluster clusterID // guarded by mu
-	member  bool      // guarded by mu
+	cluster serverid.ClusterID // guarded by mu
+	member  bool               // guarded by mu
 }
 
 // loadIdentity reads node.json and refuses a directory of another node or cluster.
@@ -127,10 +65,10 @@ func loadIdentity(cfg *Config) (*identity, error) {
 	if doc.ClusterName != cfg.ClusterName {
 		return nil, fmt.Errorf("data directory %s belongs to cluster %s, not to %s: start it with that cluster name or name another directory", cfg.DataDir, doc.ClusterName, cfg.ClusterName)
 	}
-	return &identity{dir: cfg.DataDir, self: name, clusterName: doc.ClusterName, created: doc.Created, cluster: cid, member: doc.Member}, nil
+	return &identity{dir: cfg.DataDir, Self: name, ClusterName: doc.ClusterName, created: doc.Created, cluster: cid, member: doc.Member}, nil
 }
 
-func decodeIdentity(raw []byte) (doc identityDoc, name serverName, cid clusterID, err error) {
+func decodeIdentity(raw []byte) (doc identityDoc, name serverid.Name, cid serverid.ClusterID, err error) {
 	err = json.Unmarshal(raw, &doc)
 	switch {
 	case doc.Format > identityFormat:
@@ -140,11 +78,11 @@ func decodeIdentity(raw []byte) (doc identityDoc, name serverName, cid clusterID
 	case doc.Format == 0 || doc.ClusterName == "" || doc.Created == "": // as in a file with an altered letter
 		return doc, name, cid, errors.New("it lacks what every version writes")
 	}
-	name, err = parseServerID(raft.ServerID(doc.NodeID + "." + doc.Incarnation))
+	name, err = serverid.ParseID(raft.ServerID(doc.NodeID + "." + doc.Incarnation))
 	if err != nil {
 		return doc, name, cid, err
 	}
-	if name.inc == 0 {
+	if name.Incarnation == 0 {
 		return doc, name, cid, errors.New("no incarnation")
 	}
 	if doc.ClusterID != "" {
@@ -166,19 +104,19 @@ func decodeIdentity(raw []byte) (doc identityDoc, name serverName, cid clusterID
 func createIdentity(cfg *Config) (*identity, error) {
 	id := &identity{
 		dir:         cfg.DataDir,
-		self:        serverName{node: cfg.NodeID, inc: newIncarnation()},
-		clusterName: cfg.ClusterName,
+		Self:        serverid.Name{Node: cfg.NodeID, Incarnation: serverid.NewIncarnation()},
+		ClusterName: cfg.ClusterName,
 		created:     time.Now().UTC().Format(time.RFC3339),
 	}
-	return id, id.write(clusterID{}, false)
+	return id, id.write(serverid.ClusterID{}, false)
 }
 
-func (id *identity) write(cid clusterID, member bool) error {
+func (id *identity) write(cid serverid.ClusterID, member bool) error {
 	doc := identityDoc{
-		Format: identityFormat, NodeID: id.self.node, Incarnation: fmt.Sprintf("%016x", id.self.inc),
-		ClusterName: id.clusterName, Created: id.created, Member: member,
+		Format: identityFormat, NodeID: id.Self.Node, Incarnation: fmt.Sprintf("%016x", id.Self.Incarnation),
+		ClusterName: id.ClusterName, Created: id.created, Member: member,
 	}
-	if cid.known() {
+	if cid.Known() {
 		doc.ClusterID = cid.String()
 	}
 	raw, err := json.MarshalIndent(doc, "", "  ")
@@ -188,30 +126,30 @@ func (id *identity) write(cid clusterID, member bool) error {
 	return writeFileAtomic(filepath.Join(id.dir, identityFile), append(raw, '\n'))
 }
 
-// clusterID returns the cluster's id, zero while it is not known.
-func (id *identity) clusterID() clusterID {
+// ClusterID returns the cluster's id, zero while it is not known.
+func (id *identity) ClusterID() serverid.ClusterID {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.cluster
 }
 
-// wasMember tells whether the data directory has been a member of its cluster.
-func (id *identity) wasMember() bool {
+// WasMember tells whether the data directory has been a member of its cluster.
+func (id *identity) WasMember() bool {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.member
 }
 
-// adopt stores the cluster's id, and that the directory is a member, the first time
+// Adopt stores the cluster's id, and that the directory is a member, the first time
 // they are seen. It fails if the directory already belongs to another cluster.
-func (id *identity) adopt(cid clusterID, member bool) error {
+func (id *identity) Adopt(cid serverid.ClusterID, member bool) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	member = member || id.member
 	switch {
 	case id.cluster == cid && id.member == member:
 		return nil
-	case id.cluster.known() && id.cluster != cid:
+	case id.cluster.Known() && id.cluster != cid:
 		return fmt.Errorf("data directory %s belongs to cluster id %s but its log is of cluster id %s: it was mixed with another cluster's; remove it and let the node rejoin", id.dir, id.cluster, cid)
 	}
 	if err := id.write(cid, member); err != nil {

@@ -226,7 +226,7 @@ func TestMissing(t *testing.T) {
 		// Whoever leads hears no leader, and is none to be missed.
 		want := raft.ServerAddress("")
 		if tn != leader {
-			want = leader.n.id.self.at(leader.n.addr)
+			want = leader.n.id.Self.At(leader.n.addr)
 		}
 		if got := tn.n.missing(0); got != want {
 			t.Errorf("%s misses %q, not %q", tn.cfg.NodeID, got, want)

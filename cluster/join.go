@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // joinRequest is sent, again and again, by a server that is no voting member:
@@ -54,11 +56,11 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 		}
 		return why
 	}
-	name, hostport, err := parseServerAddr(leader)
+	name, hostport, err := serverid.ParseAddress(leader)
 	if err != nil {
 		return fmt.Sprintf("a leader with a valid address (%v)", err)
 	}
-	if name == n.id.self {
+	if name == n.id.Self {
 		if n.raft.Load().State() != raft.Leader {
 			return "an operator: another process runs with a copy of this node's data directory, and leads the cluster: stop one of the two"
 		}
@@ -66,9 +68,9 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	ans, err := n.stream.requestJoin(ctx, name, hostport, joinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.wasMember()})
+	ans, err := n.stream.requestJoin(ctx, name, hostport, joinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
 	if err != nil {
-		return fmt.Sprintf("the leader %s to answer (%v)", name.node, shortErr(err))
+		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))
 	}
 	n.removed.Store(ans.State == joinRemoved)
 	switch ans.State {
@@ -81,12 +83,12 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 	case joinMoved:
 		return "the new leader to be known"
 	default:
-		return fmt.Sprintf("the leader %s to take this node in: %s", name.node, ans.Reason)
+		return fmt.Sprintf("the leader %s to take this node in: %s", name.Node, ans.Reason)
 	}
 }
 
 // answerJoin hands a join to the leader's membership loop.
-func (n *Node) answerJoin(ctx context.Context, from serverName, req joinRequest) joinAnswer {
+func (n *Node) answerJoin(ctx context.Context, from serverid.Name, req joinRequest) joinAnswer {
 	m := n.member.Load()
 	if m == nil {
 		return joinAnswer{State: joinMoved}

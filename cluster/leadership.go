@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -202,6 +203,6 @@ func tokenFloor(now time.Time) uint64 {
 func (n *Node) newTakeover(now time.Time) *fsm.Takeover {
 	return &fsm.Takeover{
 		NodeID: n.cfg.NodeID, ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr,
-		TokenFloor: tokenFloor(now), ClusterID: newClusterID(),
+		TokenFloor: tokenFloor(now), ClusterID: serverid.NewClusterID(),
 	}
 }

@@ -156,16 +156,16 @@ func TestLivenessDuringASlowSnapshotTransfer(t *testing.T) {
 			continue
 		}
 		eventually(t, "the first entry to arrive", func() bool { return tn.n.Status().LastIndex > 0 })
-		self, peer := leader.n.id.self, tn.n.id.self
+		self, peer := leader.n.id.Self, tn.n.id.Self
 		req := raft.InstallSnapshotRequest{
-			RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(leader.n.addr))},
+			RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: []byte(self.At(leader.n.addr))},
 			SnapshotVersion: raft.SnapshotVersionMax, Configuration: raft.EncodeConfiguration(raft.Configuration{}),
 			Term: terms[0], LastLogIndex: 1 << 20, LastLogTerm: 1, Size: size,
 		}
 		terms = terms[1:]
 		transfers.Go(func() {
 			data := throttled{zeroReader{}, ctx, 200 * time.Millisecond}
-			err := leader.n.trans.InstallSnapshot(peer.id(), peer.at(tn.n.addr), &req, new(raft.InstallSnapshotResponse), data)
+			err := leader.n.trans.InstallSnapshot(peer.ID(), peer.At(tn.n.addr), &req, new(raft.InstallSnapshotResponse), data)
 			if ctx.Err() == nil {
 				t.Errorf("the transfer to %s ended early: %v", tn.cfg.NodeID, err)
 			}

@@ -134,8 +134,8 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	c.grant("a")
 	gone := c.follower()
 	id := gone.cfg.NodeID
-	was := gone.n.id.self
-	eventually(t, "node.json says that it is a member", func() bool { return gone.n.id.wasMember() })
+	was := gone.n.id.Self
+	eventually(t, "node.json says that it is a member", func() bool { return gone.n.id.WasMember() })
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, id) })
 	c.waits(gone, "this node was removed")
 	lead := c.leaderOfRest(gone)
@@ -157,8 +157,8 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	}
 	c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, "") })
 	c.voters(c.nodes...)
-	if gone.n.id.self != was {
-		t.Fatalf("it came back as %s, not as %s", gone.n.id.self, was)
+	if gone.n.id.Self != was {
+		t.Fatalf("it came back as %s, not as %s", gone.n.id.Self, was)
 	}
 	c.grant("b")
 	eventually(t, "it follows", func() bool { _, b := gone.n.Table().Lookup("b"); return b && gone.n.Ready() == nil })
@@ -225,7 +225,7 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "there is nothing to replace") {
 		t.Fatalf("a node that runs: %v", err)
 	}
-	was := victim.n.id.self
+	was := victim.n.id.Self
 	victim.kill()
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "asks to be taken in") {
 		t.Fatalf("nobody to replace it: %v", err)
@@ -245,8 +245,8 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 	}
 	ghost.start()
 	defer ghost.kill()
-	if ghost.n.id.self != was {
-		t.Fatalf("the ghost is %s, not %s", ghost.n.id.self, was)
+	if ghost.n.id.Self != was {
+		t.Fatalf("the ghost is %s, not %s", ghost.n.id.Self, was)
 	}
 	eventually(t, "the ghost knows", func() bool { return strings.Contains(ghost.n.Status().Waiting, "an operator") })
 	c.voters(c.nodes...)
@@ -316,7 +316,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 	// A stranger is no operator.
 	stranger := c.join("n4").start()
 	c.waits(stranger, "'holdfast member add n4'")
-	if ans, _, err := stranger.n.stream.requestRelay(t.Context(), lead.n.id.self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is no member") {
+	if ans, _, err := stranger.n.stream.requestRelay(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is no member") {
 		t.Fatalf("%+v, %v", ans, err)
 	}
 }

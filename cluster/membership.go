@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // membership changes the configuration. It exists only on a leader, from
@@ -30,7 +32,7 @@ type membership struct {
 
 // asker is a node that asks to be taken in and needs an operator's word.
 type asker struct {
-	server serverName
+	server serverid.Name
 	addr   string
 	member bool // it was removed
 	at     time.Time
@@ -90,15 +92,15 @@ const InFlight = 128
 
 // identities finds a node in a configuration: the server itself, and others of
 // the same node id, which are data directories that it had before.
-func identities(conf raft.Configuration, of serverName) (own *raft.Server, others []raft.Server, err error) {
+func identities(conf raft.Configuration, of serverid.Name) (own *raft.Server, others []raft.Server, err error) {
 	for _, s := range conf.Servers {
-		name, err := parseServerID(s.ID)
+		name, err := serverid.ParseID(s.ID)
 		switch {
 		case err != nil:
 			return nil, nil, err
 		case name == of:
 			own = &s
-		case name.node == of.node:
+		case name.Node == of.Node:
 			others = append(others, s)
 		}
 	}
@@ -135,7 +137,7 @@ func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Fu
 // admit takes the next step for one server: add it, retire the identity it had
 // before, promote it. Each change is conditional on the configuration it was
 // decided on.
-func (m *membership) admit(ctx context.Context, from serverName, req joinRequest) (joinAnswer, error) {
+func (m *membership) admit(ctx context.Context, from serverid.Name, req joinRequest) (joinAnswer, error) {
 	conf, index, err := m.conf()
 	if err != nil {
 		return joinAnswer{}, err
@@ -147,15 +149,15 @@ func (m *membership) admit(ctx context.Context, from serverName, req joinRequest
 	if own != nil {
 		return m.advance(ctx, *own, old, from, req, conf, index)
 	}
-	_, listed := m.n.cfg.peer(from.node)
-	req.Member = req.Member || m.removed[from.id()]
+	_, listed := m.n.cfg.peer(from.Node)
+	req.Member = req.Member || m.removed[from.ID()]
 	switch {
 	case req.Member: // only an operator, or its own successor, takes a server out
 		m.ask(from, req)
 		return joinAnswer{State: joinRemoved}, nil
 	case !listed && len(old) == 0:
 		m.ask(from, req)
-		return joinAnswer{State: joinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: 'holdfast member add %s' takes it in", from.node, from.node)}, nil
+		return joinAnswer{State: joinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: 'holdfast member add %s' takes it in", from.Node, from.Node)}, nil
 	}
 	for _, s := range old {
 		if err := m.gone(ctx, s, from); err != nil {
@@ -170,7 +172,7 @@ func (m *membership) admit(ctx context.Context, from serverName, req joinRequest
 }
 
 // ask remembers who was turned away, for the operator to see.
-func (m *membership) ask(from serverName, req joinRequest) {
+func (m *membership) ask(from serverid.Name, req joinRequest) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -179,8 +181,8 @@ func (m *membership) ask(from serverName, req joinRequest) {
 			delete(m.asking, id)
 		}
 	}
-	if _, known := m.asking[from.node]; known || len(m.asking) < maxAskers {
-		m.asking[from.node] = asker{server: from, addr: req.Addr, member: req.Member, at: now}
+	if _, known := m.asking[from.Node]; known || len(m.asking) < maxAskers {
+		m.asking[from.Node] = asker{server: from, addr: req.Addr, member: req.Member, at: now}
 	}
 }
 
@@ -193,32 +195,32 @@ func (m *membership) askers() (list []asker) {
 			list = append(list, a)
 		}
 	}
-	slices.SortFunc(list, func(a, b asker) int { return compare(a.server, b.server) })
+	slices.SortFunc(list, func(a, b asker) int { return serverid.Compare(a.server, b.server) })
 	return list
 }
 
 // add takes a server in as non-voter. It must answer where it says it is.
-func (m *membership) add(ctx context.Context, who serverName, addr string, conf raft.Configuration, index uint64) error {
-	if n := others(conf, who.node); n >= maxPeers {
+func (m *membership) add(ctx context.Context, who serverid.Name, addr string, conf raft.Configuration, index uint64) error {
+	if n := others(conf, who.Node); n >= maxPeers {
 		return fmt.Errorf("%w: the cluster has %d members already, and more only make each commit slower: remove one first", ErrRefused, n)
 	}
 	if _, err := m.answersAs(ctx, who, addr); err != nil {
 		return err
 	}
 	m.n.log.Info("taking a node in as non-voter", "server", who.String(), "addr", addr)
-	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: who.id(), Address: who.at(addr)}, index); err != nil {
+	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: who.ID(), Address: who.At(addr)}, index); err != nil {
 		return fmt.Errorf("add %s: %w", who, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.asking, who.node)
+	delete(m.asking, who.Node)
 	return nil
 }
 
 // others counts the members but a node's own identities: one that has lost its disk is to have its place again.
 func others(conf raft.Configuration, node string) (n int) {
 	for _, s := range conf.Servers {
-		if name, _, err := serverPeer(s); err != nil || name.node != node {
+		if name, _, err := serverPeer(s); err != nil || name.Node != node {
 			n++
 		}
 	}
@@ -227,8 +229,8 @@ func others(conf raft.Configuration, node string) (n int) {
 
 // advance deals with a server that is in the configuration: a changed address is
 // taken over, its former identity removed, and when it has caught up it gets its vote.
-func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverName, req joinRequest, conf raft.Configuration, index uint64) (joinAnswer, error) {
-	r, addr := m.n.raft.Load(), from.at(req.Addr)
+func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req joinRequest, conf raft.Configuration, index uint64) (joinAnswer, error) {
+	r, addr := m.n.raft.Load(), from.At(req.Addr)
 	switch {
 	case s.Address != addr:
 		now, err := m.answersAs(ctx, from, req.Addr)
@@ -258,27 +260,27 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 // makes two processes with one vote, and each would take the address from the other for ever.
 // A process that was found out stays out while this node leads: it asks until the other is slow
 // once, and it lacks what that one has acknowledged since.
-func (m *membership) left(ctx context.Context, who serverName, from raft.Server, to string, run uint64) error {
+func (m *membership) left(ctx context.Context, who serverid.Name, from raft.Server, to string, run uint64) error {
 	_, peer, err := serverPeer(from)
 	if err != nil {
 		return err
 	}
 	if was, err := m.answersAs(ctx, who, peer.Addr); err == nil && was.Run != run {
 		// A leader has all that is committed, whatever it was copied from.
-		if who != m.n.id.self && run != 0 && !slices.Contains(m.copies, run) {
+		if who != m.n.id.Self && run != 0 && !slices.Contains(m.copies, run) {
 			m.copies = append(m.copies[max(len(m.copies)+1-maxAskers, 0):], run)
 		}
-		return fmt.Errorf("%w: two processes run with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, who.node, peer.Addr, to)
+		return fmt.Errorf("%w: two processes run with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, who.Node, peer.Addr, to)
 	}
 	if slices.Contains(m.copies, run) {
-		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has gone on since: stop it; if the other is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, who.node, peer.Addr, who.node)
+		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has gone on since: stop it; if the other is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, who.Node, peer.Addr, who.Node)
 	}
 	return nil
 }
 
 // correctOwnAddress has the configuration say where this node is, if it has come from elsewhere.
 func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem string) {
-	m, addr := n.member.Load(), n.id.self.at(n.addr)
+	m, addr := n.member.Load(), n.id.Self.At(n.addr)
 	switch {
 	case own.Address == addr:
 		return ""
@@ -290,7 +292,7 @@ func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem 
 		if err != nil {
 			return err
 		}
-		if err := m.left(ctx, n.id.self, own, n.addr, n.run); err != nil {
+		if err := m.left(ctx, n.id.Self, own, n.addr, n.run); err != nil {
 			return err
 		}
 		n.log.Info("this node leads, and has a new address", "addr", n.addr)
@@ -312,7 +314,7 @@ func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) e
 
 // retire removes the identity that a node had before it lost its disk. The new one
 // is a member already, but has no vote while the old one has: a node id never has two.
-func (m *membership) retire(ctx context.Context, old raft.Server, successor serverName, conf raft.Configuration, index uint64) error {
+func (m *membership) retire(ctx context.Context, old raft.Server, successor serverid.Name, conf raft.Configuration, index uint64) error {
 	if err := m.keepsQuorum(ctx, old, conf); err != nil {
 		return err
 	}
@@ -331,22 +333,22 @@ func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) er
 // gone checks that an old identity is no more: the address configured for it must
 // answer as its successor. Then the old disk is no longer there, and nothing live
 // is removed.
-func (m *membership) gone(ctx context.Context, old raft.Server, successor serverName) error {
+func (m *membership) gone(ctx context.Context, old raft.Server, successor serverid.Name) error {
 	name, peer, err := serverPeer(old)
 	if err != nil {
 		return err
 	}
 	if _, err := m.answersAs(ctx, successor, peer.Addr); err != nil {
-		return fmt.Errorf("%s is still a member and is not known to be gone: %w; if it is, 'holdfast member replace %s'", name, err, name.node)
+		return fmt.Errorf("%s is still a member and is not known to be gone: %w; if it is, 'holdfast member replace %s'", name, err, name.Node)
 	}
 	return nil
 }
 
 // answersAs checks who answers at an address.
-func (m *membership) answersAs(ctx context.Context, want serverName, hostport string) (probeAnswer, error) {
+func (m *membership) answersAs(ctx context.Context, want serverid.Name, hostport string) (probeAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	ans, err := m.n.stream.probePeer(ctx, want.node, hostport)
+	ans, err := m.n.stream.probePeer(ctx, want.Node, hostport)
 	if err != nil {
 		return ans, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
 	}
@@ -364,13 +366,13 @@ func (m *membership) keepsQuorum(ctx context.Context, gone raft.Server, conf raf
 	}
 	voters, alive, commit := 0, 0, m.n.raft.Load().CommitIndex()
 	var ask []Peer
-	want := map[string]serverName{}
+	want := map[string]serverid.Name{}
 	for _, s := range conf.Servers {
 		if s.Suffrage != raft.Voter || s.ID == gone.ID {
 			continue
 		}
 		voters++
-		if s.ID == m.n.id.self.id() {
+		if s.ID == m.n.id.Self.ID() {
 			alive++
 			continue
 		}

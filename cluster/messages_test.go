@@ -239,15 +239,15 @@ func (tn *testNode) sendSnapshot(to *testNode) error {
 
 // install sends a snapshot as the leader of this node's term.
 func (tn *testNode) install(to *testNode, req raft.InstallSnapshotRequest, data io.Reader) error {
-	self, peer := tn.n.id.self, to.n.id.self
-	addr := tn.n.trans.EncodePeer(self.id(), self.at(tn.n.addr))
-	req.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: addr}
+	self, peer := tn.n.id.Self, to.n.id.Self
+	addr := tn.n.trans.EncodePeer(self.ID(), self.At(tn.n.addr))
+	req.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: addr}
 	req.SnapshotVersion, req.Term, req.Leader = raft.SnapshotVersionMax, tn.n.raft.Load().CurrentTerm(), addr
 	if req.Configuration == nil {
 		req.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 	}
 	resp := new(raft.InstallSnapshotResponse)
-	err := tn.n.peers.Load().InstallSnapshot(peer.id(), peer.at(to.n.addr), &req, resp, data)
+	err := tn.n.peers.Load().InstallSnapshot(peer.ID(), peer.At(to.n.addr), &req, resp, data)
 	if err == nil && !resp.Success {
 		err = errors.New("it was not taken")
 	}

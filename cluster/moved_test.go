@@ -26,7 +26,7 @@ func takeOverAddress(t *testing.T, leads bool) {
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	mover := c.follower()
-	was := mover.n.id.self
+	was := mover.n.id.Self
 	eventually(t, "a log as long as the leader's, or it could not lead", func() bool {
 		return mover.n.raft.Load().LastIndex() == c.leader().n.raft.Load().LastIndex()
 	})
@@ -41,7 +41,7 @@ func takeOverAddress(t *testing.T, leads bool) {
 	}
 	eventually(t, "the new address in the leader's configuration", func() bool {
 		for _, m := range c.leader().n.Status().Members {
-			if m.NodeID == was.node && m.PeerAddr == mover.cfg.PeerAddr && m.Voter {
+			if m.NodeID == was.Node && m.PeerAddr == mover.cfg.PeerAddr && m.Voter {
 				return true
 			}
 		}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
@@ -123,7 +125,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	g := &guard{timeout: cfg.StoreTimeout, fail: n.fail, hook: opt.hook}
-	if n.stores, n.id, err = openStores(&n.cfg, g, newRaftLog(n.log), n.log); err != nil {
+	if n.stores, n.id, err = openStores(&n.cfg, g, logging.NewRaftLogger(n.log), n.log); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -142,12 +144,12 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			return nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	n.stream = newPeerStream(n.id, n.id.self.at(n.addr), ln, cfg.MaxPeerConns, n.log)
+	n.stream = newPeerStream(n.id, n.id.Self.At(n.addr), ln, cfg.MaxPeerConns, n.log)
 	n.stream.probe, n.stream.join, n.stream.relay = n.answerProbe, n.answerJoin, n.answerRelay
 	n.stream.tls, n.stream.hosts = cfg.PeerTLS, n.hostsOf
 	n.replica = &replica{
 		BatchingFSM:  g.progress.applying(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
-		self:         n.id.self.id(),
+		self:         n.id.Self.ID(),
 		applied:      n.noteIdentity,
 		snapshotAt:   func(index uint64) { n.stores.replaced.snapshot.Store(index) },
 		snapshotting: make(chan struct{}, 1),
@@ -160,9 +162,9 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 // and calls f as leadership comes and goes. It is called once; where it fails,
 // the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
-	n.log.Info("starting", "server", n.id.self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.clusterID().String(), "peer_addr", n.addr, "had_state", n.hadState)
+	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.hadState)
 	n.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.stream, MaxPool: pooledConns, Timeout: n.cfg.PeerTimeout, Logger: newRaftLog(n.log),
+		Stream: n.stream, MaxPool: pooledConns, Timeout: n.cfg.PeerTimeout, Logger: logging.NewRaftLogger(n.log),
 	})
 	n.trans.TimeoutScale = 32 << 10 // a snapshot may come at 32 KB/s: raft rounds its size down
 	r, err := n.startRaft()
@@ -197,7 +199,7 @@ func (n *Node) spawn(f func()) bool {
 
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = n.id.self.id()
+	c.LocalID = n.id.Self.ID()
 	c.HeartbeatTimeout, c.ElectionTimeout = n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout, c.CommitTimeout = n.cfg.LeaderLeaseTimeout, n.cfg.CommitTimeout
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = n.cfg.SnapshotInterval, n.cfg.SnapshotThreshold, n.cfg.raftTrailingLogs()
@@ -205,7 +207,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false // a removed node says so and waits; it does not vanish
 	c.NotifyCh = n.notify
-	c.Logger = newRaftLog(n.log)
+	c.Logger = logging.NewRaftLogger(n.log)
 	c.NoLegacyTelemetry = true
 	return c
 }
@@ -299,7 +301,7 @@ func (n *Node) fatalEntry(err error) {
 // known counts what the log has told of who this node is: the cluster's id, and
 // that this data directory is a member.
 func (n *Node) known() (count int32) {
-	if n.table.ClusterID() != (clusterID{}) {
+	if n.table.ClusterID() != (serverid.ClusterID{}) {
 		count++
 		if n.replica.member.Load() {
 			count++
@@ -331,9 +333,9 @@ func (n *Node) keepIdentity() {
 		case <-n.learntCh:
 		}
 		known := n.known()
-		cid := clusterID(n.table.ClusterID())
-		before := n.id.clusterID()
-		err := n.stores.guard.do("write "+identityFile, n.cfg.StoreTimeout, func() error { return n.id.adopt(cid, known == 2) })
+		cid := serverid.ClusterID(n.table.ClusterID())
+		before := n.id.ClusterID()
+		err := n.stores.guard.do("write "+identityFile, n.cfg.StoreTimeout, func() error { return n.id.Adopt(cid, known == 2) })
 		if err != nil {
 			n.fail(err)
 			return

@@ -1,14 +1,14 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // What an operator's change can meet. Both mean that nothing was changed by the
@@ -20,13 +20,9 @@ var (
 	ErrRefused = errors.New("refused")
 )
 
-func compare(a, b serverName) int {
-	return cmp.Or(strings.Compare(a.node, b.node), cmp.Compare(a.inc, b.inc))
-}
-
 // change runs one operator's change in the leader's membership loop.
 func (n *Node) change(ctx context.Context, node string, f func(context.Context, *membership, raft.Configuration, uint64) error) error {
-	if !nameRule.MatchString(node) {
+	if !serverid.ValidName(node) {
 		return fmt.Errorf("%w: %q is no node id", ErrRefused, node)
 	}
 	m := n.member.Load()
@@ -50,7 +46,7 @@ func (n *Node) AddMember(ctx context.Context, node, addr string) error {
 	return n.change(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
 		who, addr, missing := m.find(ctx, node, addr)
 		if missing != nil {
-			if _, members, err := identities(conf, serverName{node: node}); err != nil || len(members) > 0 {
+			if _, members, err := identities(conf, serverid.Name{Node: node}); err != nil || len(members) > 0 {
 				return err // a member need not answer
 			}
 			return missing
@@ -69,23 +65,23 @@ func (n *Node) AddMember(ctx context.Context, node, addr string) error {
 }
 
 // find says which data directory a node has now, and where it answers.
-func (m *membership) find(ctx context.Context, node, addr string) (serverName, string, error) {
+func (m *membership) find(ctx context.Context, node, addr string) (serverid.Name, string, error) {
 	if addr == "" {
 		for _, a := range m.askers() {
-			if a.server.node == node {
+			if a.server.Node == node {
 				return a.server, a.addr, nil
 			}
 		}
-		return serverName{}, "", fmt.Errorf("%w: no node %s asks to be taken in: start it with the members and itself in --peers, or give its peer address", ErrRefused, node)
+		return serverid.Name{}, "", fmt.Errorf("%w: no node %s asks to be taken in: start it with the members and itself in --peers, or give its peer address", ErrRefused, node)
 	}
 	if err := checkAddr(addr, true); err != nil {
-		return serverName{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
+		return serverid.Name{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	ans, err := m.n.stream.probePeer(ctx, node, addr)
 	if err != nil {
-		return serverName{}, "", fmt.Errorf("%w: no node %s answers at %s: %s", ErrRefused, node, addr, shortErr(err))
+		return serverid.Name{}, "", fmt.Errorf("%w: no node %s answers at %s: %s", ErrRefused, node, addr, shortErr(err))
 	}
 	return ans.server, addr, nil
 }
@@ -96,7 +92,7 @@ func (m *membership) find(ctx context.Context, node, addr string) (serverName, s
 // never votes again, also if it comes back.
 func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 	return n.change(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverName{node: node})
+		_, members, err := identities(conf, serverid.Name{Node: node})
 		if err != nil {
 			return err
 		}
@@ -112,7 +108,7 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 			switch {
 			case err == nil && i > 0:
 				return nil // under way: advance does the rest
-			case err == nil || old.ID == n.id.self.id():
+			case err == nil || old.ID == n.id.Self.ID():
 				return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
 			}
 		}
@@ -125,9 +121,9 @@ func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 }
 
 // replace takes a server in, and the identities that its node had before out.
-func (m *membership) replace(ctx context.Context, lost []raft.Server, who serverName, addr string, conf raft.Configuration, index uint64) error {
+func (m *membership) replace(ctx context.Context, lost []raft.Server, who serverid.Name, addr string, conf raft.Configuration, index uint64) error {
 	for _, old := range lost {
-		if old.ID == who.id() { // raft would take it for itself, and out with the one that is to go
+		if old.ID == who.ID() { // raft would take it for itself, and out with the one that is to go
 			return fmt.Errorf("%w: %s runs, with its data, at %s: there is nothing to replace; name that address in its --peers and start it again", ErrRefused, who, addr)
 		}
 		if err := m.keepsQuorum(ctx, old, conf); err != nil {
@@ -153,7 +149,7 @@ func (m *membership) replace(ctx context.Context, lost []raft.Server, who server
 // for that by themselves.
 func (n *Node) PromoteMember(ctx context.Context, node string) error {
 	return n.change(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverName{node: node})
+		_, members, err := identities(conf, serverid.Name{Node: node})
 		switch {
 		case err != nil:
 			return err
@@ -172,7 +168,7 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 		if err != nil {
 			return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, node, peer.Addr, shortErr(err))
 		}
-		if commit := n.raft.Load().CommitIndex(); ans.server.id() != members[0].ID || ans.Applied+InFlight < commit {
+		if commit := n.raft.Load().CommitIndex(); ans.server.ID() != members[0].ID || ans.Applied+InFlight < commit {
 			return fmt.Errorf("%w: %s is at entry %d of %d: it gets its vote when it has caught up", ErrRefused, node, ans.Applied, commit)
 		}
 		return m.promote(ctx, members[0], index)
@@ -185,7 +181,7 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 func (n *Node) RemoveMember(ctx context.Context, node string) error {
 	self := false
 	err := n.change(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverName{node: node})
+		_, members, err := identities(conf, serverid.Name{Node: node})
 		if err != nil {
 			return err
 		}
@@ -193,7 +189,7 @@ func (n *Node) RemoveMember(ctx context.Context, node string) error {
 			if err := m.keepsQuorum(ctx, s, conf); err != nil {
 				return err
 			}
-			if s.ID == n.id.self.id() {
+			if s.ID == n.id.Self.ID() {
 				self = true
 				return nil
 			}

@@ -56,7 +56,7 @@ func (c *testCluster) voters(want ...*testNode) {
 	c.t.Helper()
 	var ids []string
 	for _, tn := range want {
-		ids = append(ids, tn.n.id.self.String())
+		ids = append(ids, tn.n.id.Self.String())
 	}
 	slices.Sort(ids)
 	eventually(c.t, "voters "+strings.Join(ids, " "), func() bool {

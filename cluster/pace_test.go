@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -197,7 +198,7 @@ func TestStarvingFollowerIsNotReady(t *testing.T) {
 	c.grant("a")
 	tn := c.follower()
 	eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
-	whom.Store(tn.n.id.self.id())
+	whom.Store(tn.n.id.Self.ID())
 	eventually(t, "no longer ready", func() bool {
 		err := tn.n.Ready()
 		return err != nil && strings.Contains(err.Error(), "log does not get here")
@@ -219,7 +220,7 @@ func TestRemovalWaitsForWhoLags(t *testing.T) {
 	c.grant("a")
 	lead, lags := c.leader(), c.follower()
 	other := c.nodes[slices.IndexFunc(c.nodes, func(tn *testNode) bool { return tn != lead && tn != lags })]
-	whom.Store(lags.n.id.self.id())
+	whom.Store(lags.n.id.Self.ID())
 	term, _ := lead.f.current()
 	for range 2 * InFlight {
 		if p := lead.propose(term.epoch, term.base, fsm.Op{Kind: fsm.KindTick}); p.err != nil {
@@ -238,8 +239,8 @@ func TestRoomForASuccessor(t *testing.T) {
 	t.Parallel()
 	var conf raft.Configuration
 	for i := range maxPeers {
-		name := serverName{node: fmt.Sprint("n", i), inc: 1}
-		conf.Servers = append(conf.Servers, raft.Server{ID: name.id(), Address: name.at("127.0.0.1:1")})
+		name := serverid.Name{Node: fmt.Sprint("n", i), Incarnation: 1}
+		conf.Servers = append(conf.Servers, raft.Server{ID: name.ID(), Address: name.At("127.0.0.1:1")})
 	}
 	if others(conf, "n3") != maxPeers-1 || others(conf, "new") != maxPeers {
 		t.Errorf("%d and %d", others(conf, "n3"), others(conf, "new"))

@@ -9,18 +9,20 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // stranger is a node's stream with an identity of the test's making.
-func stranger(t *testing.T, node, cluster string, cid clusterID) *peerStream {
+func stranger(t *testing.T, node, cluster string, cid serverid.ClusterID) *peerStream {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := newCluster(t, 1)
-	id := &identity{self: serverName{node: node, inc: newIncarnation()}, clusterName: cluster, cluster: cid}
-	s := newPeerStream(id, id.self.at(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
+	id := &identity{Self: serverid.Name{Node: node, Incarnation: serverid.NewIncarnation()}, ClusterName: cluster, cluster: cid}
+	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -30,25 +32,25 @@ func TestHandshakeRefusals(t *testing.T) {
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	tn := c.nodes[0]
-	eventually(t, "cluster id known", func() bool { return tn.n.id.clusterID().known() })
-	self, addr := tn.n.id.self, tn.n.addr
+	eventually(t, "cluster id known", func() bool { return tn.n.id.ClusterID().Known() })
+	self, addr := tn.n.id.Self, tn.n.addr
 	for _, tc := range []struct {
 		name     string
 		from     *peerStream
 		purpose  purpose
-		to       serverName
+		to       serverid.Name
 		code     welcomeCode
 		reason   string
 		expectOK bool
 	}{
-		{name: "right", from: stranger(t, "n2", "test", clusterID{}), purpose: purposeRaft, to: self, expectOK: true},
-		{name: "cluster name", from: stranger(t, "n2", "other", clusterID{}), purpose: purposeRaft, to: self, code: refusedName, reason: "cluster test, not other"},
-		{name: "cluster id", from: stranger(t, "n2", "test", clusterID{1}), purpose: purposeRaft, to: self, code: refusedID, reason: "cluster id"},
-		{name: "node id", from: stranger(t, "n2", "test", clusterID{}), purpose: purposeProbe, to: serverName{node: "n3"}, code: refusedServer, reason: "node n1, not n3"},
-		{name: "incarnation", from: stranger(t, "n3", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1", inc: 5}, code: refusedServer, reason: "data directory"},
-		{name: "own id", from: stranger(t, "n1", "test", clusterID{}), purpose: purposeJoin, to: serverName{node: "n1"}, code: refusedSelf, reason: "same node id"},
-		{name: "raft without a name", from: stranger(t, "n4", "test", clusterID{}), purpose: purposeRaft, to: serverName{node: "n1"}, code: refusedServer, reason: "exactly"},
-		{name: "purpose", from: stranger(t, "n2", "test", clusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
+		{name: "right", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: purposeRaft, to: self, expectOK: true},
+		{name: "cluster name", from: stranger(t, "n2", "other", serverid.ClusterID{}), purpose: purposeRaft, to: self, code: refusedName, reason: "cluster test, not other"},
+		{name: "cluster id", from: stranger(t, "n2", "test", serverid.ClusterID{1}), purpose: purposeRaft, to: self, code: refusedID, reason: "cluster id"},
+		{name: "node id", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: purposeProbe, to: serverid.Name{Node: "n3"}, code: refusedServer, reason: "node n1, not n3"},
+		{name: "incarnation", from: stranger(t, "n3", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1", Incarnation: 5}, code: refusedServer, reason: "data directory"},
+		{name: "own id", from: stranger(t, "n1", "test", serverid.ClusterID{}), purpose: purposeJoin, to: serverid.Name{Node: "n1"}, code: refusedSelf, reason: "same node id"},
+		{name: "raft without a name", from: stranger(t, "n4", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1"}, code: refusedServer, reason: "exactly"},
+		{name: "purpose", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -79,7 +81,7 @@ func TestHandshakeRefusals(t *testing.T) {
 func TestRetiredPurposeIsRefusedWithoutLogging(t *testing.T) {
 	t.Parallel()
 	tn := newCluster(t, 1).start().leader()
-	_, _, err := stranger(t, "n2", "test", clusterID{}).connect(t.Context(), purposeRetired, tn.n.id.self, tn.n.addr)
+	_, _, err := stranger(t, "n2", "test", serverid.ClusterID{}).connect(t.Context(), purposeRetired, tn.n.id.Self, tn.n.addr)
 	if r, ok := errors.AsType[*refusal](err); !ok || r.code != refusedPurpose {
 		t.Fatalf("got %v, want the refusal that makes an older leader fall back", err)
 	}
@@ -97,8 +99,8 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := &identity{self: serverName{node: "n1", inc: 7}, clusterName: "test"}
-	s := newPeerStream(id, id.self.at(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
+	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
+	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
 	s.start()
 	defer func() { _ = s.Close(); s.wg.Wait() }()
 	reached := make(chan struct{})
@@ -109,7 +111,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	good := hello{purpose: purposeRaft, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 7}}
+	good := hello{purpose: purposeRaft, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
 	frame := good.encode()
 	cases := [][]byte{
 		[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -172,8 +174,8 @@ func TestConnectionCaps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := &identity{self: serverName{node: "n1", inc: 7}, clusterName: "test"}
-	s := newPeerStream(id, id.self.at(ln.Addr().String()), ln, most, c.nodes[0].cfg.Logger)
+	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
+	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, most, c.nodes[0].cfg.Logger)
 	s.start()
 	defer func() { _ = s.Close(); s.wg.Wait() }()
 	begin := time.Now()
@@ -219,7 +221,7 @@ func TestNodeOfAnotherClusterIsTurnedAway(t *testing.T) {
 }
 
 func FuzzHello(f *testing.F) {
-	good := hello{purpose: purposeRaft, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 7}}
+	good := hello{purpose: purposeRaft, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
 	f.Add(good.encode())
 	f.Add([]byte("HFPC\x01\x00\x05abcde"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -242,7 +244,7 @@ func FuzzHello(f *testing.F) {
 }
 
 func FuzzWelcome(f *testing.F) {
-	good := welcome{code: refusedID, cluster: clusterID{3}, server: serverName{"n1", 9}, reason: "why"}
+	good := welcome{code: refusedID, cluster: serverid.ClusterID{3}, server: serverid.Name{Node: "n1", Incarnation: 9}, reason: "why"}
 	f.Add(good.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		body, err := readHandshake(bytes.NewReader(b))

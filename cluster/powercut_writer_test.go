@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 )
 
 func openCutStores(t *testing.T, dir, store string) (*stores, error) {
@@ -21,7 +23,7 @@ func openCutStores(t *testing.T, dir, store string) (*stores, error) {
 	cfg.Peers = []Peer{{ID: "n1", Addr: "127.0.0.1:1"}}
 	log := slog.New(slog.DiscardHandler)
 	g := &guard{timeout: cfg.StoreTimeout, fail: func(err error) { t.Errorf("storage: %v", err) }}
-	s, _, err := openStores(&cfg, g, newRaftLog(log), log)
+	s, _, err := openStores(&cfg, g, logging.NewRaftLogger(log), log)
 	return s, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // probeTimeout bounds one probe: connect, handshake, answer.
@@ -15,7 +17,7 @@ const probeTimeout = time.Second
 // probeAnswer describes a node to a peer that asks. It is data about raft's
 // state at that moment, never a promise.
 type probeAnswer struct {
-	server serverName // from the handshake
+	server serverid.Name // from the handshake
 
 	Run        uint64       `json:"run,omitempty"`     // a random number of this process; 0 = of a version without
 	Fresh      bool         `json:"fresh"`             // no raft state at all, no cluster id
@@ -45,7 +47,7 @@ type serverInfo struct {
 // isFresh says whether this node never took part in a cluster up to now.
 func (n *Node) isFresh() bool {
 	r := n.raft.Load()
-	return r != nil && !n.hadState && !n.id.clusterID().known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
+	return r != nil && !n.hadState && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
 }
 
 func (n *Node) answerProbe() probeAnswer {
@@ -87,7 +89,7 @@ type probed struct {
 // whom they have for members.
 func (n *Node) probeAll(ctx context.Context) []probed {
 	ask := slices.Clone(n.cfg.Peers)
-	home := map[serverName]string{} // by the log
+	home := map[serverid.Name]string{} // by the log
 	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
 		if name, p, err := serverPeer(s); err == nil {
 			home[name] = p.Addr
@@ -131,7 +133,7 @@ func (n *Node) probeEach(ctx context.Context, peers []Peer) []probed {
 }
 
 // serverPeer is where a server of a configuration answers.
-func serverPeer(s raft.Server) (serverName, Peer, error) {
-	name, hostport, err := parseServerAddr(s.Address)
-	return name, Peer{ID: name.node, Addr: hostport}, err
+func serverPeer(s raft.Server) (serverid.Name, Peer, error) {
+	name, hostport, err := serverid.ParseAddress(s.Address)
+	return name, Peer{ID: name.Node, Addr: hostport}, err
 }

@@ -272,7 +272,7 @@ func (c *raftChecker) summarize(table *fsm.Table, witness string) {
 // inspectTable compares the hashes of a running node's table and the reference with all earlier
 // ones at the same indexes.
 func (c *raftChecker) inspectTable(n *Node) {
-	for witness, table := range map[string]*fsm.Table{n.id.self.String(): n.Table(), "the committed log": c.reference.Table} {
+	for witness, table := range map[string]*fsm.Table{n.id.Self.String(): n.Table(), "the committed log": c.reference.Table} {
 		frozen := table.Freeze()
 		if frozen.Index() > 0 {
 			c.witness(tableFact(frozen.Index()), frozen.Hash(), witness)
@@ -289,7 +289,7 @@ func (c *raftChecker) inspectSnapshots(n *Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, meta := range metas {
-		c.snapshot(n.id.self.String(), meta)
+		c.snapshot(n.id.Self.String(), meta)
 	}
 }
 
@@ -301,7 +301,7 @@ func raftStat(stats map[string]string, name string) uint64 {
 // inspect checks a running node's role, configuration and table. Raft keeps running meanwhile, so
 // each check reads its values in an order in which a concurrent change cannot make it fail.
 func (c *raftChecker) inspect(n *Node) {
-	r, self := n.raft.Load(), n.id.self.id()
+	r, self := n.raft.Load(), n.id.Self.ID()
 	c.mu.Lock()
 	reached := c.snapshots[self]
 	c.mu.Unlock()
@@ -346,7 +346,7 @@ func (c *raftChecker) currentConf(server raft.ServerID, conf []string, reached u
 
 // inspectLog compares the newest entries in a running node's log store with the leaders' logs.
 func (c *raftChecker) inspectLog(n *Node, entries uint64) {
-	r, self := n.raft.Load(), n.id.self.String()
+	r, self := n.raft.Load(), n.id.Self.String()
 	commit, last := r.CommitIndex(), r.LastIndex()
 	// What the store still has below the snapshot may be left from a log that the snapshot replaced.
 	first := max(raftStat(r.Stats(), "last_snapshot_index"), last-min(last, entries)) + 1

@@ -49,7 +49,7 @@ func (r *raftFaultRun) startNode(fn *faultyNode) {
 		r.violated("%s does not start: %v", fn.cfg.NodeID, err)
 		return
 	}
-	fn.server.Store(node.id.self.id())
+	fn.server.Store(node.id.Self.ID())
 	fn.process.Store(&nodeProcess{node, fn.f})
 	r.network.signal(fn.cfg.NodeID, onRestart)
 }

@@ -301,7 +301,7 @@ func (r *raftFaultRun) describeNodes() string {
 		if p := fn.process.Load(); p != nil {
 			s := p.raft.Load().Stats()
 			fmt.Fprintf(&b, "%s: %s in term %s, snapshot %s, last entry %s of term %s, commit %s, applied %s, ready: %v, %v\n",
-				p.id.self, s["state"], s["term"], s["last_snapshot_index"], s["last_log_index"], s["last_log_term"], s["commit_index"],
+				p.id.Self, s["state"], s["term"], s["last_snapshot_index"], s["last_log_index"], s["last_log_term"], s["commit_index"],
 				s["applied_index"], p.Ready(), serverList(p.raft.Load().GetConfiguration().Configuration()))
 		}
 	}

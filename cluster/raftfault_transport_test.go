@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // faultyTransport is between one node's raft and its peerTransport. It shows the checker what
@@ -31,8 +33,8 @@ type faultyRPC struct {
 }
 
 func nodeIDOf(id raft.ServerID) string {
-	name, _ := parseServerID(id) // raft has only IDs that a node made
-	return name.node
+	name, _ := serverid.ParseID(id) // raft has only IDs that a node made
+	return name.Node
 }
 
 func (t *faultyTransport) call(rpc faultyRPC) error {

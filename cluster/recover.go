@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
@@ -141,7 +143,7 @@ func (d *Stopped) ownAddr() (string, error) {
 		if strings.HasSuffix(m, noVote) {
 			continue
 		}
-		if name, addr, err := parseServerAddr(raft.ServerAddress(m)); err == nil && name.node == d.NodeID {
+		if name, addr, err := serverid.ParseAddress(raft.ServerAddress(m)); err == nil && name.Node == d.NodeID {
 			return addr, nil
 		}
 	}
@@ -156,7 +158,7 @@ func refound(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term u
 	cfg.StoreTimeout = time.Minute
 	g := &guard{timeout: cfg.StoreTimeout, fail: func(error) {}}
 	log := slog.New(slog.DiscardHandler)
-	s, id, err := openStores(&cfg, g, newRaftLog(log), log)
+	s, id, err := openStores(&cfg, g, logging.NewRaftLogger(log), log)
 	if err != nil {
 		return err
 	}
@@ -164,7 +166,7 @@ func refound(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term u
 	if err := s.stable.SetUint64(keyCurrentTerm, term); err != nil {
 		return err
 	}
-	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: id.self.id(), Address: id.self.at(peerAddr)}}}
+	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: id.Self.ID(), Address: id.Self.At(peerAddr)}}}
 	_, trans := raft.NewInmemTransport("")
 	sink, err := s.snaps.Create(raft.SnapshotVersionMax, index, term, conf, index, trans)
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 func (c *testCluster) follower() *testNode {
@@ -31,14 +33,14 @@ func TestWipedNodeRejoinsUnderANewIdentity(t *testing.T) {
 	c.grant("a")
 	for i, tn := range []*testNode{c.follower(), c.leader()} {
 		key := fmt.Sprint("b", i)
-		was := tn.n.id.self
+		was := tn.n.id.Self
 		tn.kill()
 		c.leader()
 		c.grant(key)
 		tn.wipe()
 		tn.start()
-		if tn.n.id.self == was || tn.n.id.self.node != was.node {
-			t.Fatalf("identity %s after %s", tn.n.id.self, was)
+		if tn.n.id.Self == was || tn.n.id.Self.Node != was.Node {
+			t.Fatalf("identity %s after %s", tn.n.id.Self, was)
 		}
 		c.voters(c.nodes...)
 		eventually(t, "caught up", func() bool {
@@ -57,7 +59,7 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	lead, victim := c.leader(), c.follower()
-	oldName := victim.n.id.self
+	oldName := victim.n.id.Self
 	victim.kill()
 	victim.wipe()
 	// Without the third node there is no quorum that could take the new identity in.
@@ -67,13 +69,13 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 		}
 	}
 	victim.start()
-	_, err := lead.n.stream.Dial(oldName.at(victim.n.addr), time.Second)
+	_, err := lead.n.stream.Dial(oldName.At(victim.n.addr), time.Second)
 	if err == nil || !strings.Contains(err.Error(), oldName.String()) {
 		t.Fatalf("dialling the old identity: %v", err)
 	}
 	var resp raft.RequestVoteResponse
-	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(lead.n.id.self.id()), Addr: []byte(lead.n.stream.addr)}, Term: 99, LastLogIndex: 1 << 40, LastLogTerm: 98}
-	if err := lead.n.trans.RequestVote(oldName.id(), oldName.at(victim.n.addr), req, &resp); err == nil || resp.Granted {
+	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(lead.n.id.Self.ID()), Addr: []byte(lead.n.stream.addr)}, Term: 99, LastLogIndex: 1 << 40, LastLogTerm: 98}
+	if err := lead.n.trans.RequestVote(oldName.ID(), oldName.At(victim.n.addr), req, &resp); err == nil || resp.Granted {
 		t.Fatalf("the old identity voted: %v %+v", err, resp)
 	}
 	if victim.n.raft.Load().CurrentTerm() != 0 {
@@ -201,7 +203,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	// It does not take it as the leader either, if it should come to that.
 	own := newMembership(t.Context(), twin.n)
 	left := func(m *membership, run uint64) error {
-		return m.left(t.Context(), twin.n.id.self, raft.Server{Address: twin.n.id.self.at(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
+		return m.left(t.Context(), twin.n.id.Self, raft.Server{Address: twin.n.id.Self.At(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
 	}
 	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, twin.n.run), ErrRefused) })
 	// Nor does raft speak to it, where a list names its address.
@@ -218,7 +220,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		if !slices.ContainsFunc(third.n.probeAll(t.Context()), func(p probed) bool { return p.err == nil && p.peer.Addr == victim.cfg.PeerAddr }) {
 			continue // it stood still, and raft would be right to look elsewhere
 		}
-		conn, err := third.n.stream.Dial(victim.n.id.self.at(victim.cfg.PeerAddr), time.Second)
+		conn, err := third.n.stream.Dial(victim.n.id.Self.At(victim.cfg.PeerAddr), time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -251,9 +253,9 @@ func TestSuccessorIsReplacedToo(t *testing.T) {
 	victim := c.follower()
 	id := victim.cfg.NodeID
 	victim.kill()
-	lost := serverName{id, 1}
+	lost := serverid.Name{Node: id, Incarnation: 1}
 	eventually(t, "the first successor is taken in", func() bool {
-		return c.leaderOfRest(nil).n.raft.Load().AddNonvoter(lost.id(), lost.at(victim.cfg.PeerAddr), 0, 0).Error() == nil
+		return c.leaderOfRest(nil).n.raft.Load().AddNonvoter(lost.ID(), lost.At(victim.cfg.PeerAddr), 0, 0).Error() == nil
 	})
 	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // RelayFunc answers an operator's request that another member has passed on. What
@@ -28,23 +30,23 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 		return nil, ErrNotLeader
 	}
 	addr, _ := r.LeaderWithID()
-	name, hostport, err := parseServerAddr(addr)
-	if err != nil || name == n.id.self {
+	name, hostport, err := serverid.ParseAddress(addr)
+	if err != nil || name == n.id.Self {
 		return nil, fmt.Errorf("%w, and knows no other that does", ErrNotLeader)
 	}
 	ans, sent, err := n.stream.requestRelay(ctx, name, hostport, request)
 	switch {
 	case err != nil && !sent:
-		return nil, fmt.Errorf("%w; %s, which does, cannot be asked: %s", ErrNotLeader, name.node, shortErr(err))
+		return nil, fmt.Errorf("%w; %s, which does, cannot be asked: %s", ErrNotLeader, name.Node, shortErr(err))
 	case err != nil:
-		return nil, fmt.Errorf("%s, the leader, did not answer: %s", name.node, shortErr(err))
+		return nil, fmt.Errorf("%s, the leader, did not answer: %s", name.Node, shortErr(err))
 	case ans.Refused != "":
-		return nil, fmt.Errorf("%w; %s, which does, turned the request away: %s", ErrNotLeader, name.node, ans.Refused)
+		return nil, fmt.Errorf("%w; %s, which does, turned the request away: %s", ErrNotLeader, name.Node, ans.Refused)
 	}
 	return ans.Answer, nil
 }
 
-func (n *Node) answerRelay(ctx context.Context, from serverName, request json.RawMessage) relayAnswer {
+func (n *Node) answerRelay(ctx context.Context, from serverid.Name, request json.RawMessage) relayAnswer {
 	f := n.onRelay.Load()
 	if f == nil {
 		return relayAnswer{Refused: "it takes no requests from other nodes"}
@@ -52,7 +54,7 @@ func (n *Node) answerRelay(ctx context.Context, from serverName, request json.Ra
 	// A node does not become a member by its own word.
 	conf, _ := n.replica.committedConf()
 	if own, _, err := identities(conf, from); err != nil || own == nil {
-		return relayAnswer{Refused: fmt.Sprintf("%s is no member: ask one", from.node)}
+		return relayAnswer{Refused: fmt.Sprintf("%s is no member: ask one", from.Node)}
 	}
-	return relayAnswer{Answer: (*f)(ctx, from.node, request)}
+	return relayAnswer{Answer: (*f)(ctx, from.Node, request)}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 )
 
 // The leader gives up a message behind a snapshot while its entries are being stored, and sends it again. What
@@ -94,7 +96,7 @@ func (tn *testNode) writeAlone(count int) {
 	tn.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	g := &guard{timeout: tn.cfg.StoreTimeout, fail: func(err error) { tn.t.Error(err) }}
-	s, _, err := openStores(&tn.cfg, g, newRaftLog(log), log)
+	s, _, err := openStores(&tn.cfg, g, logging.NewRaftLogger(log), log)
 	if err != nil {
 		tn.t.Fatal(err)
 	}
@@ -176,7 +178,7 @@ func TestLogAfterInstallSnapshot(t *testing.T) {
 		for _, deleted := range []bool{true, false} { // false: the process crashed before raft deleted the log
 			t.Run(fmt.Sprint(store, "/deleted=", deleted), func(t *testing.T) {
 				cfg, log := newClusterOn(t, 1, store).nodes[0].cfg, slog.New(slog.DiscardHandler)
-				s, _, err := openStores(&cfg, &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}, newRaftLog(log), log)
+				s, _, err := openStores(&cfg, &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}, logging.NewRaftLogger(log), log)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -243,7 +245,7 @@ func TestReplacedLogLosesItsTailFirst(t *testing.T) {
 	const snapshot, last = deleteChunk, 2 * deleteChunk
 	cfg, log := newCluster(t, 1).nodes[0].cfg, slog.New(slog.DiscardHandler)
 	g := &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}
-	s, _, err := openStores(&cfg, g, newRaftLog(log), log)
+	s, _, err := openStores(&cfg, g, logging.NewRaftLogger(log), log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,10 +50,10 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			continue
 		}
 		m := MemberState{
-			Member: Member{NodeID: name.node, Incarnation: fmt.Sprintf("%016x", name.inc), PeerAddr: peer.Addr, Voter: s.Suffrage == raft.Voter},
+			Member: Member{NodeID: name.Node, Incarnation: fmt.Sprintf("%016x", name.Incarnation), PeerAddr: peer.Addr, Voter: s.Suffrage == raft.Voter},
 			Leader: s.ID == leader,
 		}
-		if name == n.id.self {
+		if name == n.id.Self {
 			m.note(n.answerProbe())
 		} else {
 			ask, at = append(ask, peer), append(at, len(res.Members))
@@ -62,7 +62,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	}
 	for i, p := range n.probeEach(ctx, ask) {
 		m := &res.Members[at[i]]
-		switch inc := fmt.Sprintf("%016x", p.ans.server.inc); {
+		switch inc := fmt.Sprintf("%016x", p.ans.server.Incarnation); {
 		case p.err != nil:
 			m.Problem = shortErr(p.err)
 		case inc != m.Incarnation:
@@ -74,7 +74,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	if m := n.member.Load(); m != nil {
 		res.Leading = true
 		for _, a := range m.askers() {
-			res.Asking = append(res.Asking, Asker{a.server.node, a.addr, a.member})
+			res.Asking = append(res.Asking, Asker{a.server.Node, a.addr, a.member})
 		}
 	}
 	return res

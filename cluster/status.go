@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -52,10 +53,10 @@ type Status struct {
 // Status returns a description of the node. It never waits for raft.
 func (n *Node) Status() Status {
 	s := Status{
-		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.self.inc), ClusterName: n.cfg.ClusterName,
+		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LastContact: -1,
 	}
-	if cid := n.id.clusterID(); cid.known() {
+	if cid := n.id.ClusterID(); cid.Known() {
 		s.ClusterID = cid.String()
 	}
 	if w := n.waiting.Load(); w != nil {
@@ -68,9 +69,9 @@ func (n *Node) Status() Status {
 	s.Role = n.role(r)
 	s.Term, s.AppliedIndex, s.CommitIndex, s.LastIndex = r.CurrentTerm(), r.AppliedIndex(), r.CommitIndex(), r.LastIndex()
 	if _, id := r.LeaderWithID(); id != "" {
-		if name, err := parseServerID(id); err == nil {
-			s.LeaderID = name.node
-			t := n.tookOver(r, name.node)
+		if name, err := serverid.ParseID(id); err == nil {
+			s.LeaderID = name.Node
+			t := n.tookOver(r, name.Node)
 			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
 		}
 	}
@@ -82,8 +83,8 @@ func (n *Node) Status() Status {
 	}
 	for _, srv := range r.GetConfiguration().Configuration().Servers {
 		m := Member{Voter: srv.Suffrage == raft.Voter}
-		if name, hostport, err := parseServerAddr(srv.Address); err == nil {
-			m.NodeID, m.Incarnation, m.PeerAddr = name.node, fmt.Sprintf("%016x", name.inc), hostport
+		if name, hostport, err := serverid.ParseAddress(srv.Address); err == nil {
+			m.NodeID, m.Incarnation, m.PeerAddr = name.Node, fmt.Sprintf("%016x", name.Incarnation), hostport
 		}
 		s.Members = append(s.Members, m)
 	}
@@ -128,14 +129,14 @@ func (n *Node) LeaderClientAddr() string {
 		return ""
 	}
 	_, id := r.LeaderWithID()
-	name, err := parseServerID(id)
+	name, err := serverid.ParseID(id)
 	if err != nil { // also: no leader is known
 		return ""
 	}
-	if name == n.id.self && !n.leading.Load() {
+	if name == n.id.Self && !n.leading.Load() {
 		return ""
 	}
-	return n.tookOver(r, name.node).ClientAddr
+	return n.tookOver(r, name.Node).ClientAddr
 }
 
 // tookOver is what the leader of this name said when it took over; nothing until that has been

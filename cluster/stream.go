@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -40,7 +42,7 @@ type peerStream struct {
 	addr   raft.ServerAddress // our own, as raft knows it
 	ln     net.Listener
 	log    *slog.Logger
-	limit  limiter
+	limit  logging.Limiter
 	places *tcp.Dialer
 	max    int // connections, both directions
 
@@ -49,8 +51,8 @@ type peerStream struct {
 
 	// These answer the other purposes; set before serve.
 	probe func() probeAnswer
-	join  func(context.Context, serverName, joinRequest) joinAnswer
-	relay func(context.Context, serverName, json.RawMessage) relayAnswer
+	join  func(context.Context, serverid.Name, joinRequest) joinAnswer
+	relay func(context.Context, serverid.Name, json.RawMessage) relayAnswer
 
 	// claim is the first hello of a cluster's member that came while this node knew of
 	// none; nil = none came.
@@ -139,14 +141,14 @@ func (s *peerStream) serve(raw net.Conn) {
 		s.rejectGarbage(c, err)
 		return
 	}
-	if h.purpose == purposeRaft && s.fromNode(c) && h.cluster.known() && h.name == s.id.clusterName && h.to.node == s.id.self.node && !s.id.clusterID().known() {
+	if h.purpose == purposeRaft && s.fromNode(c) && h.cluster.Known() && h.name == s.id.ClusterName && h.to.Node == s.id.Self.Node && !s.id.ClusterID().Known() {
 		s.claim.CompareAndSwap(nil, &h)
 	}
 	code, reason := s.judge(&h)
 	if code == welcomeOK {
 		code, reason = s.vouch(c, &h)
 	}
-	w := welcome{code: code, cluster: s.id.clusterID(), server: s.id.self, reason: reason}
+	w := welcome{code: code, cluster: s.id.ClusterID(), server: s.id.Self, reason: reason}
 	if code != welcomeOK && h.purpose != purposeRetired {
 		s.noteRefusal(c, h.from, &w)
 	}
@@ -185,10 +187,10 @@ func (s *peerStream) handOn(c net.Conn, h *hello, came func()) {
 	}
 }
 
-func (s *peerStream) noteRefusal(c net.Conn, from serverName, w *welcome) {
+func (s *peerStream) noteRefusal(c net.Conn, from serverid.Name, w *welcome) {
 	key := "refused a stranger" // who can call itself anything, and would have a line for each name
-	if hosts, _ := s.hosts(from.node); len(hosts) > 0 {
-		key = fmt.Sprint("refused ", from.node, w.code)
+	if hosts, _ := s.hosts(from.Node); len(hosts) > 0 {
+		key = fmt.Sprint("refused ", from.Node, w.code)
 	}
 	s.warn(key, "refused a peer", "peer", from.String(), "from", c.RemoteAddr().String(), "reason", w.reason)
 }
@@ -197,7 +199,7 @@ func (s *peerStream) noteRefusal(c net.Conn, from serverName, w *welcome) {
 func (s *peerStream) rejectGarbage(c net.Conn, err error) {
 	var v versionError
 	if errors.As(err, &v) {
-		w := welcome{code: refusedVersion, server: s.id.self, reason: fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(v))}
+		w := welcome{code: refusedVersion, server: s.id.Self, reason: fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(v))}
 		_, _ = c.Write(w.encode())
 		closeGently(c)
 	} else {
@@ -286,7 +288,7 @@ func (s *peerStream) Close() error {
 }
 
 func (s *peerStream) warn(key, msg string, args ...any) {
-	if ok, held := s.limit.allow(key); ok {
+	if ok, held := s.limit.Allow(key); ok {
 		if held > 0 {
 			args = append(args, "repeated", held)
 		}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
 // Leadership transfer follows the Raft thesis, 3.10: pause appends, wait until the target has the whole log,
@@ -57,8 +59,8 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	targets := n.heirs(ctx)
 	if to != "" {
 		targets = slices.DeleteFunc(targets, func(s raft.Server) bool {
-			name, err := parseServerID(s.ID)
-			return err != nil || name.node != to
+			name, err := serverid.ParseID(s.ID)
+			return err != nil || name.Node != to
 		})
 	}
 	switch {
@@ -104,8 +106,8 @@ func (n *Node) transferTo(ctx context.Context, target raft.Server, term uint64) 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	n.spawn(func() {
-		self := n.id.self
-		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.id()), Addr: []byte(self.at(n.addr))}
+		self := n.id.Self
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: []byte(self.At(n.addr))}
 		if err := n.outbound.TimeoutNow(target.ID, target.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{}); err != nil {
 			cancel(fmt.Errorf("send TimeoutNow to %s: %w", target.ID, err))
 		}
@@ -136,7 +138,7 @@ func poll(ctx context.Context, limit time.Duration, cond func() bool) bool {
 func (n *Node) awaitSuccessor(ctx context.Context) {
 	poll(ctx, time.Second, func() bool {
 		_, id := n.raft.Load().LeaderWithID()
-		return id != "" && id != n.id.self.id() && n.table.Leader().NodeID != n.cfg.NodeID
+		return id != "" && id != n.id.Self.ID() && n.table.Leader().NodeID != n.cfg.NodeID
 	})
 }
 
@@ -165,7 +167,7 @@ func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) 
 	var ask []Peer
 	servers := map[string]raft.Server{}
 	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter || s.ID == n.id.self.id() || !worth(s.ID) {
+		if s.Suffrage != raft.Voter || s.ID == n.id.Self.ID() || !worth(s.ID) {
 			continue
 		}
 		if _, p, err := serverPeer(s); err == nil {
@@ -173,7 +175,7 @@ func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) 
 		}
 	}
 	for _, p := range n.probeEach(ctx, ask) {
-		if s := servers[p.peer.ID]; p.err == nil && p.ans.server.id() == s.ID {
+		if s := servers[p.peer.ID]; p.err == nil && p.ans.server.ID() == s.ID {
 			found = append(found, voter{s, p.ans})
 		}
 	}

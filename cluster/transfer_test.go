@@ -19,7 +19,7 @@ func TestTransferToAStalledNodePausesNothing(t *testing.T) {
 	}
 	c.start()
 	lead, stalled := c.leader(), c.follower()
-	whom.Store(stalled.n.id.self.id())
+	whom.Store(stalled.n.id.Self.ID())
 	c.grant("a")
 	term, _ := lead.f.current()
 	for range 2 {

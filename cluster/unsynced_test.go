@@ -17,6 +17,8 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 )
 
 // What a node wrote and perhaps never synced, because it was killed in between, is written
@@ -36,7 +38,7 @@ func TestWhatMayNotBeDurableIsWrittenAnew(t *testing.T) {
 					renewed = true
 					return fail
 				}}
-				s, _, err := openStores(&tn.cfg, g, newRaftLog(log), log)
+				s, _, err := openStores(&tn.cfg, g, logging.NewRaftLogger(log), log)
 				if err == nil {
 					err = s.closeNow()
 				}

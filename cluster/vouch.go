@@ -57,12 +57,12 @@ func (s *peerStream) vouch(c net.Conn, h *hello) (welcomeCode, string) {
 	if cert == nil || !secure.IsNode(cert) {
 		return refusedCert, "its certificate is not made for a node: it must name its host, and be good for servers and for clients"
 	}
-	hosts, heard := s.hosts(h.from.node)
+	hosts, heard := s.hosts(h.from.Node)
 	if len(hosts) == 0 && (h.purpose == purposeProbe || h.purpose == purposeJoin) {
 		return welcomeOK, ""
 	}
 	if err := secure.ValidFor(cert, append(hosts, heard...)); err != nil {
-		return refusedCert, fmt.Sprintf("it is not proven to be %s: %v", h.from.node, err)
+		return refusedCert, fmt.Sprintf("it is not proven to be %s: %v", h.from.Node, err)
 	}
 	return welcomeOK, ""
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
@@ -124,8 +125,8 @@ func TestOnlyNodesReachRaft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := &identity{self: serverName{node: "n1", inc: 7}, clusterName: "test"}
-	s := newPeerStream(id, id.self.at(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
+	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
+	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
 	s.tls = p.port("n1", "127.0.0.1")
 	s.hosts = func(node string) ([]string, []string) {
 		return map[string][]string{"n2": {"n2.example"}}[node], map[string][]string{"n4": {"n2.example"}}[node]
@@ -148,7 +149,7 @@ func TestOnlyNodesReachRaft(t *testing.T) {
 		t.Fatal(err)
 	}
 	frameOf := func(node string) []byte {
-		h := hello{purpose: purposeRaft, name: "test", from: serverName{node, 1}, to: serverName{"n1", 7}}
+		h := hello{purpose: purposeRaft, name: "test", from: serverid.Name{Node: node, Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
 		return append(h.encode(), []byte("raft's own bytes")...)
 	}
 	frame := frameOf("n2")
@@ -182,7 +183,7 @@ func TestOnlyNodesReachRaft(t *testing.T) {
 	default:
 	}
 	// Only a node can keep this one from founding a cluster.
-	claiming := hello{purpose: purposeRaft, cluster: clusterID{1}, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 7}}
+	claiming := hello{purpose: purposeRaft, cluster: serverid.ClusterID{1}, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
 	if sendOverTLS(t, p, ln.Addr().String(), p.must(p.ca.Client("n2", time.Hour)), claiming.encode()); s.claim.Load() != nil {
 		t.Error("a client has claimed this node for a cluster")
 	}
@@ -242,8 +243,8 @@ func TestOneAddressCannotTakeAllPlaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := &identity{self: serverName{node: "n1", inc: 7}, clusterName: "test"}
-	s := newPeerStream(id, id.self.at(ln.Addr().String()), ln, 128, c.nodes[0].cfg.Logger)
+	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
+	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 128, c.nodes[0].cfg.Logger)
 	s.probe = func() probeAnswer { return probeAnswer{} }
 	s.start()
 	defer func() { _ = s.Close(); s.wg.Wait() }()
@@ -256,7 +257,7 @@ func TestOneAddressCannotTakeAllPlaces(t *testing.T) {
 		t.Cleanup(func() { _ = conn.Close() })
 		return conn
 	}
-	h := hello{purpose: purposeProbe, name: "test", from: serverName{"n2", 1}, to: serverName{"n1", 0}}
+	h := hello{purpose: purposeProbe, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 0}}
 	welcome := func(host byte, want bool) {
 		t.Helper()
 		conn := dial(host)

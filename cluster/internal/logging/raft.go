@@ -1,4 +1,4 @@
-package cluster
+package logging
 
 import (
 	"bytes"
@@ -7,63 +7,21 @@ import (
 	"io"
 	"log"
 	"log/slog"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 )
 
-// quietFor is how long a repeated line is held back. An unreachable peer makes
-// raft log several lines a second otherwise.
-const quietFor = 10 * time.Second
-
-// limiter lets one line per key through every quietFor and counts what it held
-// back. The zero value is ready.
-type limiter struct {
-	mu   sync.Mutex
-	last map[string]*limited // guarded by mu
-}
-
-type limited struct {
-	at   time.Time
-	held int
-}
-
-// maxLimited bounds the limiter's memory; past it the oldest knowledge is dropped.
-const maxLimited = 256
-
-// allow says whether to log now, and how many lines were held back since the last.
-func (l *limiter) allow(key string) (ok bool, held int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	if e := l.last[key]; e != nil {
-		if now.Sub(e.at) < quietFor {
-			e.held++
-			return false, 0
-		}
-		held, e.held, e.at = e.held, 0, now
-		return true, held
-	}
-	if l.last == nil || len(l.last) >= maxLimited {
-		l.last = make(map[string]*limited)
-	}
-	l.last[key] = &limited{at: now}
-	return true, 0
-}
-
-// raftLog adapts slog to the logger that raft wants. Raft's own levels are one
-// step too loud for an operator: the node logs gaining and losing leadership
-// itself, and an unreachable peer is not an error of this node.
 type raftLog struct {
 	out     *slog.Logger
-	limit   *limiter
+	limit   *Limiter
 	name    string
 	implied []any
 }
 
-func newRaftLog(out *slog.Logger) hclog.Logger {
-	return &raftLog{out: out, limit: &limiter{}, name: "raft"}
+// NewRaftLogger adapts slog to hclog. It lowers each of raft's levels by one step: the node logs leadership
+// changes itself, and an unreachable peer is not an error of this node.
+func NewRaftLogger(out *slog.Logger) hclog.Logger {
+	return &raftLog{out: out, limit: &Limiter{}, name: "raft"}
 }
 
 func slogLevel(l hclog.Level) slog.Level {
@@ -97,12 +55,12 @@ func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
 		}
 	}
 	if sl > slog.LevelDebug {
-		ok, held := r.limit.allow(key)
+		ok, suppressed := r.limit.Allow(key)
 		if !ok {
 			return
 		}
-		if held > 0 {
-			attrs = append(attrs, "repeated", held)
+		if suppressed > 0 {
+			attrs = append(attrs, "repeated", suppressed)
 		}
 	}
 	r.out.Log(ctx, sl, r.name+": "+msg, attrs...)
