@@ -101,10 +101,16 @@ func recordSurface(t *testing.T, program string, routes []string) *surface {
 		"member promote n9", "lock x -- /no/such/program", "lock x -- /dev/null", "acquire", "serve --check-config")
 	s.recordRoutes(leader)
 	s.recordMetrics(leader)
-	follower := c.Others(leader)[0]
-	s.recordLines(strings.NewReplacer("TOKEN", grant.Token, "NODE", follower.ID),
-		"release k TOKEN -o json", "keep k TOKEN", "bench --clients 1 --warmup 0s --duration 200ms -o json",
-		"leader transfer NODE -o json")
+	s.recordLines(strings.NewReplacer("TOKEN", grant.Token),
+		"release k TOKEN -o json", "keep k TOKEN", "bench --clients 1 --warmup 0s --duration 1s -o json")
+	Eventually(t, func() error { // a busy follower is refused as a transfer target
+		p := s.run("leader", "transfer", c.Others(leader)[0].ID, "-o", "json")
+		if p.code() != 0 {
+			return fmt.Errorf("leader transfer: %s", p.Err)
+		}
+		s.recordJSON("leader transfer", p.Out.String())
+		return nil
+	})
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
