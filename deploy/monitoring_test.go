@@ -51,7 +51,7 @@ func read(t testing.TB, path string) string {
 
 // Each alert is tried in a test, and leads to a section of the runbook.
 func TestEveryAlertIsExplained(t *testing.T) {
-	rules, tests, runbook := read(t, "monitoring/alerts.yaml"), read(t, "monitoring/alerts_test.yaml"), read(t, "README.md")
+	rules, tests, runbook := read(t, "monitoring/alerts.yaml"), read(t, "monitoring/alerts_test.yaml"), read(t, "../docs/alerts.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
 		t.Fatal("no alerts")
@@ -61,11 +61,11 @@ func TestEveryAlertIsExplained(t *testing.T) {
 	}
 	for _, m := range alerts {
 		name := m[1]
-		if !strings.Contains(rules, "/deploy/README.md#"+strings.ToLower(name)+"\n") {
+		if !strings.Contains(rules, "/docs/alerts.md#"+strings.ToLower(name)+"\n") {
 			t.Errorf("%s has no runbook_url of its own", name)
 		}
 		if !strings.Contains(runbook, "\n### "+name+"\n") {
-			t.Errorf("README.md does not explain %s", name)
+			t.Errorf("docs/alerts.md does not explain %s", name)
 		}
 		if !regexp.MustCompile("alertname: " + name + "\n +exp_alerts").MatchString(tests) {
 			t.Errorf("no test lets %s fire", name)
@@ -148,7 +148,7 @@ func TestDashboardShowsSomething(t *testing.T) {
 // asks for: a running node says so.
 func TestMetricsExist(t *testing.T) {
 	_, page := scrape(t)
-	series := strings.ReplaceAll(read(t, "monitoring/dashboard.json"), `\"`, `"`) + read(t, "monitoring/alerts.yaml") + read(t, "monitoring/alerts_test.yaml") + read(t, "README.md")
+	series := strings.ReplaceAll(read(t, "monitoring/dashboard.json"), `\"`, `"`) + read(t, "monitoring/alerts.yaml") + read(t, "monitoring/alerts_test.yaml") + read(t, "../docs/alerts.md")
 	names := regexp.MustCompile(`\b(holdfast|process|go)_[a-z_]+\b`).FindAllString(series, -1)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. Each is explained in deploy/README.md, under its name. A
+# Alerts for Prometheus. Each is explained in docs/alerts.md, under its name. A
 # cluster is told from another by its job, see prometheus.yaml.
 groups:
   - name: holdfast
@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} has no leader
           description: Nothing is granted, kept or released. Locks that are held stay held.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnoleader
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
       - alert: HoldfastNotWatched
         # Pods without an address are not in the DNS, and so no targets: the alerts on their metrics stay silent.
@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: Prometheus finds no node of holdfast
           description: "Either there is none, or it looks in the wrong place: how the cluster fares is unknown."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnotwatched
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
 
       - alert: HoldfastNoSpareNode
         # With a majority and no more, the next failure stops the cluster. A node that was removed and still runs
@@ -36,7 +36,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} stops if it loses one more node
           description: Only {{ $value }} nodes are ready.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnosparenode
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
 
       - alert: HoldfastNodeMissing
         # Also one that Prometheus does not know of, as a pod that waits for a machine.
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} has members that are not ready
           description: Only {{ $value }} nodes are ready, fewer than vote.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodemissing
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodemissing
 
       - alert: HoldfastNodeDown
         expr: up{job=~"holdfast.*"} == 0
@@ -54,7 +54,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} does not answer
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodedown
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodedown
 
       - alert: HoldfastNodeNotReady
         expr: holdfast_ready == 0
@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} runs, but knows no leader
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodenotready
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodenotready
 
       - alert: HoldfastNodeRestarts
         expr: changes(holdfast_start_time_seconds[15m]) > 2
@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} ends again and again
           description: It was started {{ $value }} times within 15 minutes.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnoderestarts
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoderestarts
 
       - alert: HoldfastLeaderUnsteady
         # A rolling restart changes the leader once a node at most.
@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: The leader of {{ $labels.job }} keeps changing
           description: It changed {{ $value }} times within 15 minutes. Each change is a pause for everyone.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastleaderunsteady
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleaderunsteady
 
       - alert: HoldfastNodeLags
         # Nodes are scraped up to 5 s apart, in which a busy cluster writes thousands of entries: so
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} does not catch up
           description: It lacks {{ $value }} log entries that were committed 10 seconds ago.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodelags
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodelags
 
       - alert: HoldfastMemberWithoutVote
         expr: max by (job) (holdfast_members{suffrage="nonvoter"}) > 0
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: A member of {{ $labels.job }} has had no vote for 15 minutes
           description: It does not count when nodes fail.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastmemberwithoutvote
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastmemberwithoutvote
 
       - alert: HoldfastSlowCommits
         expr: |
@@ -110,7 +110,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} takes long to commit
           description: "{{ $value | humanizeDuration }} for one log entry on average. Each lock waits for one at least."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowcommits
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowcommits
 
       - alert: HoldfastSlowFsync
         # Each node is judged by itself: one slow disk does not show in commit latency until another node fails.
@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} has a slow disk
           description: The p99 fsync latency is {{ $value | humanizeDuration }}. Elections start to time out at about 200ms.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowfsync
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowfsync
 
       - alert: HoldfastCommitStalls
         # Catches stalls that the mean in HoldfastSlowCommits hides.
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: Some commits of {{ $labels.job }} stall
           description: The p99 commit latency is {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcommitstalls
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcommitstalls
 
       - alert: HoldfastSlowGrants
         # Time queued behind a holder is not in this histogram, so lock contention does not fire it.
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} is slow to grant free locks
           description: The p99 time to grant is {{ $value | humanizeDuration }}, not counting time queued behind a holder.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowgrants
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowgrants
 
       - alert: HoldfastBusy
         expr: sum by (job) (rate(holdfast_answers_total{answer="busy"}[5m])) > 0
@@ -150,7 +150,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} refuses acquires because a bound is reached
           description: "{{ $value | humanize }} a second are answered Busy."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastbusy
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
 
       - alert: HoldfastConnectionsTurnedAway
         expr: rate(holdfast_sessions_turned_away_total[5m]) > 0
@@ -159,7 +159,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} closes new connections
           description: It has as many as --max-sessions allows, or from one address as many as --max-sessions-per-address.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastconnectionsturnedaway
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastconnectionsturnedaway
 
       - alert: HoldfastFateUnknown
         expr: sum by (job) (rate(holdfast_answers_total{answer="unknown"}[5m])) > 0
@@ -168,7 +168,7 @@ groups:
         annotations:
           summary: Clients of {{ $labels.job }} do not learn what became of their requests
           description: One failure causes a few; these do not end.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastfateunknown
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfateunknown
 
       - alert: HoldfastLeasesRunOut
         # Locks are released; a lease that ends by itself had a holder who died or hung.
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: Many locks of {{ $labels.job }} are never released
           description: "{{ $value | humanize }} leases ran out within 15 minutes, more than one in twenty."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastleasesrunout
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
       - alert: HoldfastCertificateEnds
         expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: A certificate of node {{ $labels.instance }} of {{ $labels.job }} runs out
           description: The {{ $labels.port }} port's is good for another {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcertificateends
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
 
       - alert: HoldfastSecurityFilesStale
         expr: holdfast_security_files_stale > 0
@@ -198,7 +198,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot use its newest certificates or rules
           description: It goes on with the older ones. Its log says what is wrong with the new.
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastsecurityfilesstale
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
       - alert: HoldfastDiskFull
         # From the kubelet, and from node_exporter where the data directory has a file system of its
@@ -211,7 +211,7 @@ groups:
         annotations:
           summary: The disk of a holdfast node runs full, {{ or $labels.persistentvolumeclaim $labels.instance }}
           description: "{{ $value | humanizePercentage }} are free. A node whose disk is full ends."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastdiskfull
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
       - alert: HoldfastBackupOld
         # From kube-state-metrics, which knows no last success before the first.
@@ -221,7 +221,7 @@ groups:
         annotations:
           summary: There is no new backup of the cluster in {{ $labels.namespace }}
           description: "None was made in the last {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastbackupold
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
 
       - alert: HoldfastFewFilesLeft
         expr: process_open_fds{job=~"holdfast.*"} > 0.8 * process_max_fds{job=~"holdfast.*"}
@@ -229,4 +229,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} of {{ $labels.job }} is about to run out of file descriptors
-          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastfewfilesleft
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfewfilesleft

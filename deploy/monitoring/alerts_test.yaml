@@ -70,7 +70,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast has no leader
               description: Nothing is granted, kept or released. Locks that are held stay held.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnoleader
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
   - name: all nodes are gone
     interval: 5s
@@ -87,7 +87,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast has no leader
               description: Nothing is granted, kept or released. Locks that are held stay held.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnoleader
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
   - name: only Prometheus does not reach the leader
     interval: 5s
@@ -120,7 +120,7 @@ tests:
             exp_annotations:
               summary: Prometheus finds no node of holdfast
               description: "Either there is none, or it looks in the wrong place: how the cluster fares is unknown."
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnotwatched
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
 
   - name: one pod of five has no address
     interval: 5s
@@ -143,7 +143,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast has members that are not ready
               description: Only 4 nodes are ready, fewer than vote.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodemissing
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodemissing
 
   - name: two of five were removed, and one of them still runs
     interval: 5s
@@ -183,7 +183,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
               summary: Node n3 of holdfast does not answer
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodedown
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodedown
       - eval_time: 5m
         alertname: HoldfastNoSpareNode
       - eval_time: 8m
@@ -193,7 +193,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast stops if it loses one more node
               description: Only 2 nodes are ready.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnosparenode
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
 
   - name: a cluster of one has no spare node by choice
     interval: 5s
@@ -219,7 +219,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
               summary: Node n3 of holdfast runs, but knows no leader
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodenotready
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodenotready
 
   - name: a node ends again and again
     interval: 5s
@@ -237,7 +237,7 @@ tests:
             exp_annotations:
               summary: Node n3 of holdfast ends again and again
               description: It was started 3 times within 15 minutes.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnoderestarts
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoderestarts
 
   - name: the leader keeps changing
     interval: 5s
@@ -253,7 +253,7 @@ tests:
             exp_annotations:
               summary: The leader of holdfast keeps changing
               description: It changed 6 times within 15 minutes. Each change is a pause for everyone.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastleaderunsteady
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleaderunsteady
 
   - name: a node stays behind
     interval: 5s
@@ -274,7 +274,7 @@ tests:
             exp_annotations:
               summary: Node n3 of holdfast does not catch up
               description: It lacks 18000 log entries that were committed 10 seconds ago.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastnodelags
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodelags
 
   - name: a busy cluster, whose nodes are scraped one after the other
     interval: 5s
@@ -302,7 +302,7 @@ tests:
             exp_annotations:
               summary: A member of holdfast has had no vote for 15 minutes
               description: It does not count when nodes fail.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastmemberwithoutvote
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastmemberwithoutvote
 
   - name: the disks are slow
     interval: 5s
@@ -321,7 +321,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast takes long to commit
               description: 80ms for one log entry on average. Each lock waits for one at least.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowcommits
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowcommits
 
   - name: one disk of the cluster has a slow tail
     interval: 5s
@@ -342,7 +342,7 @@ tests:
             exp_annotations:
               summary: Node n2 of holdfast has a slow disk
               description: The p99 fsync latency is 200ms. Elections start to time out at about 200ms.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowfsync
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowfsync
 
   - name: three commits and grants in a hundred stall
     interval: 5s
@@ -366,7 +366,7 @@ tests:
             exp_annotations:
               summary: Some commits of holdfast stall
               description: The p99 commit latency is 416.7ms.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcommitstalls
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcommitstalls
       - eval_time: 9m
         alertname: HoldfastSlowGrants
       - eval_time: 15m
@@ -376,7 +376,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast is slow to grant free locks
               description: The p99 time to grant is 833.3ms, not counting time queued behind a holder.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastslowgrants
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowgrants
 
   - name: lock contention and a single slow vote set off nothing
     interval: 5s
@@ -412,7 +412,7 @@ tests:
             exp_annotations:
               summary: Cluster holdfast refuses acquires because a bound is reached
               description: 2 a second are answered Busy.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastbusy
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
       - eval_time: 7m
         alertname: HoldfastConnectionsTurnedAway
         exp_alerts:
@@ -420,7 +420,7 @@ tests:
             exp_annotations:
               summary: Node n1 of holdfast closes new connections
               description: It has as many as --max-sessions allows, or from one address as many as --max-sessions-per-address.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastconnectionsturnedaway
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastconnectionsturnedaway
 
   - name: requests end without an answer
     interval: 5s
@@ -438,7 +438,7 @@ tests:
             exp_annotations:
               summary: Clients of holdfast do not learn what became of their requests
               description: One failure causes a few; these do not end.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastfateunknown
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfateunknown
 
   - name: holders die with their locks
     interval: 5s
@@ -457,7 +457,7 @@ tests:
             exp_annotations:
               summary: Many locks of holdfast are never released
               description: 180 leases ran out within 15 minutes, more than one in twenty.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastleasesrunout
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
   - name: certificates and rules need a hand
     interval: 1m
@@ -474,7 +474,7 @@ tests:
             exp_annotations:
               summary: A certificate of node n1 of holdfast runs out
               description: The peer port's is good for another 1d 0h 0m 0s.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastcertificateends
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
       - eval_time: 10m
         alertname: HoldfastSecurityFilesStale
         exp_alerts:
@@ -482,7 +482,7 @@ tests:
             exp_annotations:
               summary: Node n1 of holdfast cannot use its newest certificates or rules
               description: It goes on with the older ones. Its log says what is wrong with the new.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastsecurityfilesstale
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
   - name: disks run full
     interval: 5s
@@ -503,12 +503,12 @@ tests:
             exp_annotations:
               summary: The disk of a holdfast node runs full, data-holdfast-0
               description: 15% are free. A node whose disk is full ends.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastdiskfull
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
           - exp_labels: {severity: critical, job: node, instance: m1, mountpoint: /var/lib/holdfast}
             exp_annotations:
               summary: The disk of a holdfast node runs full, m1
               description: 10% are free. A node whose disk is full ends.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastdiskfull
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
   - name: file descriptors run out
     interval: 5s
@@ -526,7 +526,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: n1}
             exp_annotations:
               summary: Node n1 of holdfast is about to run out of file descriptors
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastfewfilesleft
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfewfilesleft
 
   - name: the backups have stopped
     interval: 1m
@@ -543,9 +543,9 @@ tests:
             exp_annotations:
               summary: There is no new backup of the cluster in holdfast
               description: None was made in the last 4h 0m 0s.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastbackupold
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
           - exp_labels: {severity: warning, cronjob: holdfast-backup, namespace: never}
             exp_annotations:
               summary: There is no new backup of the cluster in never
               description: None was made in the last 4h 0m 0s.
-              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/deploy/README.md#holdfastbackupold
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
