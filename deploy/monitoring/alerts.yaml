@@ -1,51 +1,51 @@
 # Alerts for Prometheus. Each is explained in docs/alerts.md, under its name. A
-# cluster is told from another by its job, see prometheus.yaml.
+# cluster is identified by its job label, see prometheus.yaml.
 groups:
   - name: holdfast
-    interval: 5s # Prometheus' own is a minute, in which a whole outage fits
+    interval: 5s # the default of one minute could miss a whole outage
     rules:
       - alert: HoldfastNoLeader
-        # A node is ready while it leads or hears a leader, which Prometheus itself may not reach.
-        # Where nobody answers at all there is no leader either.
+        # Uses readiness: a follower may hear from a leader that Prometheus cannot reach.
+        # Also fires when no node can be scraped.
         expr: (sum by (job) (holdfast_ready) or 0 * sum by (job) (up{job=~"holdfast.*"})) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: Cluster {{ $labels.job }} has no leader
-          description: Nothing is granted, kept or released. Locks that are held stay held.
+          description: Locks cannot be acquired, renewed or released. Held locks stay held.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
       - alert: HoldfastNotWatched
-        # Pods without an address are not in the DNS, and so no targets: the alerts on their metrics stay silent.
+        # A pod without an IP address is not in DNS and so is not a target: no other alert would fire.
         expr: absent(up{job=~"holdfast.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus finds no node of holdfast
-          description: "Either there is none, or it looks in the wrong place: how the cluster fares is unknown."
+          summary: Prometheus has no holdfast targets
+          description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
 
       - alert: HoldfastNoSpareNode
-        # With a majority and no more, the next failure stops the cluster. A node that was removed and still runs
-        # knows the members of then: only those that are ready are asked.
+        # With a bare quorum, the next failure stops the cluster. Only ready nodes supply the voter count,
+        # because a removed node that is still running reports an outdated configuration.
         expr: |
           sum by (job) (holdfast_ready) <= floor(max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1) / 2) + 1
             and max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1) > 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Cluster {{ $labels.job }} stops if it loses one more node
+          summary: Cluster {{ $labels.job }} loses its quorum if one more node fails
           description: Only {{ $value }} nodes are ready.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
 
       - alert: HoldfastNodeMissing
-        # Also one that Prometheus does not know of, as a pod that waits for a machine.
+        # Also catches a member that is not a Prometheus target, such as a pending pod.
         expr: sum by (job) (holdfast_ready) < max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.job }} has members that are not ready
-          description: Only {{ $value }} nodes are ready, fewer than vote.
+          description: Only {{ $value }} nodes are ready, fewer than the number of voters.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodemissing
 
       - alert: HoldfastNodeDown
@@ -53,7 +53,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} does not answer
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot be scraped
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodedown
 
       - alert: HoldfastNodeNotReady
@@ -61,35 +61,35 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} runs, but knows no leader
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} is running but not ready
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodenotready
 
       - alert: HoldfastNodeRestarts
         expr: changes(holdfast_start_time_seconds[15m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} ends again and again
-          description: It was started {{ $value }} times within 15 minutes.
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} keeps restarting
+          description: It restarted {{ $value }} times in 15 minutes.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoderestarts
 
       - alert: HoldfastLeaderUnsteady
-        # A rolling restart changes the leader once a node at most.
+        # A rolling restart changes the leader at most once per node.
         expr: max by (job) (changes(holdfast_epoch[15m])) > 5
         labels: {severity: warning}
         annotations:
           summary: The leader of {{ $labels.job }} keeps changing
-          description: It changed {{ $value }} times within 15 minutes. Each change is a pause for everyone.
+          description: It changed {{ $value }} times in 15 minutes. Each change pauses all clients.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleaderunsteady
 
       - alert: HoldfastNodeLags
-        # Nodes are scraped up to 5 s apart, in which a busy cluster writes thousands of entries: so
-        # what a node has applied is held against what was committed 10 s ago.
+        # Nodes are scraped up to 5 s apart, and a busy cluster writes thousands of entries in that time.
+        # The applied index is therefore compared with the commit index of 10 s ago.
         expr: max by (job) (holdfast_commit_index offset 10s) - on (job) group_right () holdfast_applied_index > 5000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} does not catch up
-          description: It lacks {{ $value }} log entries that were committed 10 seconds ago.
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} lags behind the log
+          description: It has not applied {{ $value }} log entries that were committed 10 seconds ago.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodelags
 
       - alert: HoldfastMemberWithoutVote
@@ -97,8 +97,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: A member of {{ $labels.job }} has had no vote for 15 minutes
-          description: It does not count when nodes fail.
+          summary: A member of {{ $labels.job }} has been a non-voter for 15 minutes
+          description: A non-voter does not count toward the quorum.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastmemberwithoutvote
 
       - alert: HoldfastSlowCommits
@@ -108,8 +108,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Cluster {{ $labels.job }} takes long to commit
-          description: "{{ $value | humanizeDuration }} for one log entry on average. Each lock waits for one at least."
+          summary: Cluster {{ $labels.job }} has high commit latency
+          description: "{{ $value | humanizeDuration }} per log entry on average. Every grant waits for at least one commit."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowcommits
 
       - alert: HoldfastSlowFsync
@@ -148,8 +148,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Cluster {{ $labels.job }} refuses acquires because a bound is reached
-          description: "{{ $value | humanize }} a second are answered Busy."
+          summary: Cluster {{ $labels.job }} rejects acquires because a limit is reached
+          description: "{{ $value | humanize }} acquires per second get a Busy reply."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
 
       - alert: HoldfastConnectionsTurnedAway
@@ -157,8 +157,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} closes new connections
-          description: It has as many as --max-sessions allows, or from one address as many as --max-sessions-per-address.
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} rejects new connections
+          description: It has reached --max-sessions or --max-sessions-per-address.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastconnectionsturnedaway
 
       - alert: HoldfastFateUnknown
@@ -166,20 +166,20 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Clients of {{ $labels.job }} do not learn what became of their requests
-          description: One failure causes a few; these do not end.
+          summary: Clients of {{ $labels.job }} keep getting unknown request outcomes
+          description: A failover causes a few unknown outcomes, but these have continued for 10 minutes.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfateunknown
 
       - alert: HoldfastLeasesRunOut
-        # Locks are released; a lease that ends by itself had a holder who died or hung.
+        # Locks are normally released. An expired lease means that its holder crashed or hung.
         expr: |
           sum by (job) (increase(holdfast_grants_expired_total[15m])) > 10
             and sum by (job) (increase(holdfast_grants_expired_total[15m]))
               > 0.05 * sum by (job) (increase(holdfast_answers_total{answer="acquired"}[15m]))
         labels: {severity: warning}
         annotations:
-          summary: Many locks of {{ $labels.job }} are never released
-          description: "{{ $value | humanize }} leases ran out within 15 minutes, more than one in twenty."
+          summary: Many locks of {{ $labels.job }} expire instead of being released
+          description: "{{ $value | humanize }} leases expired in 15 minutes, more than 5% of all grants."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
       - alert: HoldfastCertificateEnds
@@ -187,8 +187,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: A certificate of node {{ $labels.instance }} of {{ $labels.job }} runs out
-          description: The {{ $labels.port }} port's is good for another {{ $value | humanizeDuration }}.
+          summary: A certificate of node {{ $labels.instance }} of {{ $labels.job }} expires soon
+          description: The {{ $labels.port }} port's certificate expires in {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
 
       - alert: HoldfastSecurityFilesStale
@@ -196,31 +196,31 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot use its newest certificates or rules
-          description: It goes on with the older ones. Its log says what is wrong with the new.
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} failed to reload a certificate or the access file
+          description: It still uses the previous version. See its log for the cause.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
       - alert: HoldfastDiskFull
         # From the kubelet, and from node_exporter where the data directory has a file system of its
-        # own. All nodes write the same log, so their disks run full together.
+        # own. All nodes write the same log, so their disks fill up together.
         expr: |
           kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-holdfast-.*"} / kubelet_volume_stats_capacity_bytes < 0.2
             or node_filesystem_avail_bytes{mountpoint="/var/lib/holdfast"} / node_filesystem_size_bytes < 0.2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The disk of a holdfast node runs full, {{ or $labels.persistentvolumeclaim $labels.instance }}
-          description: "{{ $value | humanizePercentage }} are free. A node whose disk is full ends."
+          summary: The disk of a holdfast node is almost full, {{ or $labels.persistentvolumeclaim $labels.instance }}
+          description: "{{ $value | humanizePercentage }} is free. A node exits when its disk is full."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
       - alert: HoldfastBackupOld
-        # From kube-state-metrics, which knows no last success before the first.
+        # From kube-state-metrics, which has no last success time until the first backup succeeds.
         expr: |
           time() - (kube_cronjob_status_last_successful_time{cronjob="holdfast-backup"} or kube_cronjob_created{cronjob="holdfast-backup"}) > 3 * 3600
         labels: {severity: warning}
         annotations:
-          summary: There is no new backup of the cluster in {{ $labels.namespace }}
-          description: "None was made in the last {{ $value | humanizeDuration }}."
+          summary: There is no recent backup of the cluster in {{ $labels.namespace }}
+          description: "No backup has succeeded in the last {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
 
       - alert: HoldfastFewFilesLeft

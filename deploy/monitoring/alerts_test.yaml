@@ -1,5 +1,5 @@
-# What "promtool test rules" checks: each alert fires for its reason, and a rolling
-# restart of a healthy cluster under load sets off none.
+# Run by "promtool test rules": each alert fires on its condition, and a rolling
+# restart of a healthy cluster under load fires none.
 rule_files: [alerts.yaml]
 evaluation_interval: 5s
 tests:
@@ -69,7 +69,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Cluster holdfast has no leader
-              description: Nothing is granted, kept or released. Locks that are held stay held.
+              description: Locks cannot be acquired, renewed or released. Held locks stay held.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
   - name: all nodes are gone
@@ -86,7 +86,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Cluster holdfast has no leader
-              description: Nothing is granted, kept or released. Locks that are held stay held.
+              description: Locks cannot be acquired, renewed or released. Held locks stay held.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
 
   - name: only Prometheus does not reach the leader
@@ -118,8 +118,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: Prometheus finds no node of holdfast
-              description: "Either there is none, or it looks in the wrong place: how the cluster fares is unknown."
+              summary: Prometheus has no holdfast targets
+              description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
 
   - name: one pod of five has no address
@@ -142,7 +142,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: Cluster holdfast has members that are not ready
-              description: Only 4 nodes are ready, fewer than vote.
+              description: Only 4 nodes are ready, fewer than the number of voters.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodemissing
 
   - name: two of five were removed, and one of them still runs
@@ -182,7 +182,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
-              summary: Node n3 of holdfast does not answer
+              summary: Node n3 of holdfast cannot be scraped
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodedown
       - eval_time: 5m
         alertname: HoldfastNoSpareNode
@@ -191,7 +191,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
-              summary: Cluster holdfast stops if it loses one more node
+              summary: Cluster holdfast loses its quorum if one more node fails
               description: Only 2 nodes are ready.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
 
@@ -218,10 +218,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
-              summary: Node n3 of holdfast runs, but knows no leader
+              summary: Node n3 of holdfast is running but not ready
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodenotready
 
-  - name: a node ends again and again
+  - name: a node keeps restarting
     interval: 5s
     input_series:
       - {series: 'holdfast_start_time_seconds{job="holdfast", instance="n1"}', values: '5x100'}
@@ -235,8 +235,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
-              summary: Node n3 of holdfast ends again and again
-              description: It was started 3 times within 15 minutes.
+              summary: Node n3 of holdfast keeps restarting
+              description: It restarted 3 times in 15 minutes.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoderestarts
 
   - name: the leader keeps changing
@@ -252,7 +252,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: The leader of holdfast keeps changing
-              description: It changed 6 times within 15 minutes. Each change is a pause for everyone.
+              description: It changed 6 times in 15 minutes. Each change pauses all clients.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleaderunsteady
 
   - name: a node stays behind
@@ -272,8 +272,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n3}
             exp_annotations:
-              summary: Node n3 of holdfast does not catch up
-              description: It lacks 18000 log entries that were committed 10 seconds ago.
+              summary: Node n3 of holdfast lags behind the log
+              description: It has not applied 18000 log entries that were committed 10 seconds ago.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodelags
 
   - name: a busy cluster, whose nodes are scraped one after the other
@@ -286,7 +286,7 @@ tests:
       - eval_time: 5m
         alertname: HoldfastNodeLags
 
-  - name: a member gets no vote
+  - name: a non-voter is not promoted
     interval: 5s
     input_series:
       - {series: 'holdfast_members{job="holdfast", instance="n1", suffrage="nonvoter"}', values: '1x200'}
@@ -300,8 +300,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: A member of holdfast has had no vote for 15 minutes
-              description: It does not count when nodes fail.
+              summary: A member of holdfast has been a non-voter for 15 minutes
+              description: A non-voter does not count toward the quorum.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastmemberwithoutvote
 
   - name: the disks are slow
@@ -319,8 +319,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: Cluster holdfast takes long to commit
-              description: 80ms for one log entry on average. Each lock waits for one at least.
+              summary: Cluster holdfast has high commit latency
+              description: 80ms per log entry on average. Every grant waits for at least one commit.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowcommits
 
   - name: one disk of the cluster has a slow tail
@@ -378,7 +378,7 @@ tests:
               description: The p99 time to grant is 833.3ms, not counting time queued behind a holder.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowgrants
 
-  - name: lock contention and a single slow vote set off nothing
+  - name: lock contention and a single slow vote fire no alert
     interval: 5s
     input_series:
       - {series: 'holdfast_grant_duration_seconds_bucket{job="holdfast", instance="n1", le="0.5"}', values: '0+100x200'}
@@ -395,7 +395,7 @@ tests:
       - {eval_time: 10m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
       - {eval_time: 15m, expr: 'ALERTS{alertstate="firing", alertname!="HoldfastNotWatched"}', exp_samples: []}
 
-  - name: bounds are reached
+  - name: limits are reached
     interval: 5s
     input_series:
       - {series: 'holdfast_answers_total{job="holdfast", instance="n1", answer="busy"}', values: '0+10x100'}
@@ -410,19 +410,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: Cluster holdfast refuses acquires because a bound is reached
-              description: 2 a second are answered Busy.
+              summary: Cluster holdfast rejects acquires because a limit is reached
+              description: 2 acquires per second get a Busy reply.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
       - eval_time: 7m
         alertname: HoldfastConnectionsTurnedAway
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n1}
             exp_annotations:
-              summary: Node n1 of holdfast closes new connections
-              description: It has as many as --max-sessions allows, or from one address as many as --max-sessions-per-address.
+              summary: Node n1 of holdfast rejects new connections
+              description: It has reached --max-sessions or --max-sessions-per-address.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastconnectionsturnedaway
 
-  - name: requests end without an answer
+  - name: request outcomes are unknown
     interval: 5s
     input_series:
       - {series: 'holdfast_answers_total{job="holdfast", instance="n1", answer="unknown"}', values: '0+1x200'}
@@ -436,8 +436,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: Clients of holdfast do not learn what became of their requests
-              description: One failure causes a few; these do not end.
+              summary: Clients of holdfast keep getting unknown request outcomes
+              description: A failover causes a few unknown outcomes, but these have continued for 10 minutes.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfateunknown
 
   - name: holders die with their locks
@@ -455,11 +455,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
-              summary: Many locks of holdfast are never released
-              description: 180 leases ran out within 15 minutes, more than one in twenty.
+              summary: Many locks of holdfast expire instead of being released
+              description: 180 leases expired in 15 minutes, more than 5% of all grants.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
-  - name: certificates and rules need a hand
+  - name: a certificate is about to expire and a reload fails
     interval: 1m
     input_series:
       - {series: 'holdfast_certificate_expiry_timestamp_seconds{job="holdfast", instance="n1", port="peer"}', values: '90000x100'}
@@ -472,19 +472,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n1, port: peer}
             exp_annotations:
-              summary: A certificate of node n1 of holdfast runs out
-              description: The peer port's is good for another 1d 0h 0m 0s.
+              summary: A certificate of node n1 of holdfast expires soon
+              description: The peer port's certificate expires in 1d 0h 0m 0s.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
       - eval_time: 10m
         alertname: HoldfastSecurityFilesStale
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: n1}
             exp_annotations:
-              summary: Node n1 of holdfast cannot use its newest certificates or rules
-              description: It goes on with the older ones. Its log says what is wrong with the new.
+              summary: Node n1 of holdfast failed to reload a certificate or the access file
+              description: It still uses the previous version. See its log for the cause.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
-  - name: disks run full
+  - name: disks fill up
     interval: 5s
     input_series:
       - {series: 'kubelet_volume_stats_available_bytes{job="kubelet", namespace="holdfast", persistentvolumeclaim="data-holdfast-0"}', values: '15x100'}
@@ -501,13 +501,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kubelet, namespace: holdfast, persistentvolumeclaim: data-holdfast-0}
             exp_annotations:
-              summary: The disk of a holdfast node runs full, data-holdfast-0
-              description: 15% are free. A node whose disk is full ends.
+              summary: The disk of a holdfast node is almost full, data-holdfast-0
+              description: 15% is free. A node exits when its disk is full.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
           - exp_labels: {severity: critical, job: node, instance: m1, mountpoint: /var/lib/holdfast}
             exp_annotations:
-              summary: The disk of a holdfast node runs full, m1
-              description: 10% are free. A node whose disk is full ends.
+              summary: The disk of a holdfast node is almost full, m1
+              description: 10% is free. A node exits when its disk is full.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
 
   - name: file descriptors run out
@@ -541,11 +541,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cronjob: holdfast-backup, namespace: holdfast}
             exp_annotations:
-              summary: There is no new backup of the cluster in holdfast
-              description: None was made in the last 4h 0m 0s.
+              summary: There is no recent backup of the cluster in holdfast
+              description: No backup has succeeded in the last 4h 0m 0s.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
           - exp_labels: {severity: warning, cronjob: holdfast-backup, namespace: never}
             exp_annotations:
-              summary: There is no new backup of the cluster in never
-              description: None was made in the last 4h 0m 0s.
+              summary: There is no recent backup of the cluster in never
+              description: No backup has succeeded in the last 4h 0m 0s.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold

@@ -1,12 +1,12 @@
-# What Prometheus needs to know. One job is one cluster, named holdfast or
-# holdfast-SOMETHING: the alerts and the dashboard go by it.
+# Example scrape configuration. One job is one cluster, named holdfast or
+# holdfast-SOMETHING: the alerts and the dashboard select on that name.
 scrape_configs:
   - job_name: holdfast
     scrape_interval: 5s
-    static_configs: # the nodes' admin-addr has to listen there
+    static_configs: # each node's --admin-addr must listen on its target address
       - targets: [10.0.0.1:7422, 10.0.0.2:7422, 10.0.0.3:7422]
 
-  # In Kubernetes: the pods by their names, found through the headless service.
+  # In Kubernetes: discover the pods through the headless service.
   - job_name: holdfast-kubernetes
     scrape_interval: 5s
     dns_sd_configs:
