@@ -198,7 +198,7 @@ func TestPortWithACA(t *testing.T) {
 	s.grant(0, "jobs/1", time.Minute)
 	s.grant(0, "other", time.Minute)
 	s.rules()
-	for who, want := range map[string]int{"boss": 2, "app": 2, "oncall": 1, "stranger": 0} {
+	for who, want := range map[string]int{"boss": 2, "app": 2, "oncall": 1, "unlisted": 0} {
 		pair, err = ca.Client(who, time.Hour)
 		c := caller(save(who, pair, err))
 		read := func(path string) string {

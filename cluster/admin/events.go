@@ -141,7 +141,7 @@ func (j *eventLog) read(expired []frontend.Lapsed) (Rates, []Event) {
 	for _, l := range expired {
 		events = append(events, Event{
 			At: l.At, Kind: EventExpired, Key: l.Key, Token: fmt.Sprint(l.Token),
-			Text: fmt.Sprintf("lease of %s expired, held by %s", Visible(l.Key), holder(l.Grant)),
+			Text: fmt.Sprintf("lease of %s expired (was held by %s)", Visible(l.Key), holder(l.Grant)),
 		})
 	}
 	slices.SortStableFunc(events, func(a, b Event) int { return b.At.Compare(a.At) })

@@ -90,7 +90,7 @@ func (f *fleet) poll(ctx context.Context) []state {
 	return states
 }
 
-// until polls until done returns true. On a timeout, the error says that it was waiting for what.
+// until polls until done returns true. what names the awaited condition in the timeout error.
 func (f *fleet) until(ctx context.Context, what string, done func([]state) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, f.timeout, errRecoveryTimeout)
 	defer cancel()
