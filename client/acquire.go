@@ -4,39 +4,38 @@ import (
 	"context"
 )
 
-// TryAcquire is Acquire with one immediate attempt, which never queues: a key
-// that is held gives ErrTimeout. Looking for a leader may take up to 5 s.
+// TryAcquire is like [Client.Acquire] but makes one immediate attempt and never queues. It returns
+// [ErrTimeout] if the key is held. Finding a leader may take up to 5 s.
 func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOption) (*Lock, error) {
 	return c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], WithWait(0))...)
 }
 
-// Acquire waits for the key, in the order of arrival at the leader, and returns
-// the lock. Each call is an attempt of its own: a key that this client holds
-// already is waited for like any other.
+// Acquire waits until key is free and returns a [Lock], which the caller must release. Waiters are served
+// in the order in which they reach the leader. Locks are not reentrant: if this client already holds the
+// key, Acquire waits like any other caller.
 //
-// The errors, for errors.Is, are ErrTimeout, ErrBusy, ErrRefused, ErrUnavailable,
-// ErrClosed and ctx's own error, which all mean that the lock was definitely not
-// granted, and ErrIndeterminate, which means that it may have been: the caller
-// must not enter the critical section, and Error.TakenUntil says how long the key
-// may stay taken. It matches none of the others, whatever it was brought about by.
+// [ErrTimeout], [ErrBusy], [ErrRefused], [ErrUnavailable], [ErrClosed] and ctx.Err() all mean that the lock
+// was definitely not granted. [ErrIndeterminate] means that it may have been: the caller must not enter the
+// critical section, and [Error.TakenUntil] says how long the key may stay locked. An indeterminate error
+// never matches one of the definite errors, whatever caused it.
 //
-// The call takes no longer than its wait and 5 s for the transport, and ends
-// within half a second after ctx.
+// Acquire returns within the wait (see [WithWait]) plus 5 s for the transport, and within 500 ms after ctx
+// is done.
 func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption) (*Lock, error) {
-	t := c.borrow()
+	t := c.getTicket()
 	c.start(ctx, t, key, opts)
 	select {
 	case <-t.call.done:
 	case <-ctx.Done():
-		t.leave(ctx.Err())
+		t.abandon(ctx.Err())
 		<-t.call.done
 	}
-	lock, err := t.accept(ctx), error(nil)
+	lock, err := t.acceptHandoff(ctx), error(nil)
 	if lock == nil {
 		lock, err = t.collect(ctx)
 	}
 	if lock != nil {
-		c.reuse(t)
+		c.putTicket(t)
 	}
 	return lock, err
 }

@@ -26,7 +26,7 @@ func TestAcquireAndRelease(t *testing.T) {
 			t.Fatalf("got %+v, %v", r.lock, r.err)
 		}
 		if left := time.Until(r.lock.Expires()); left > 3*time.Second || left < 2*time.Second {
-			t.Errorf("believes for %v", left)
+			t.Errorf("valid for %v", left)
 		}
 		ctx := r.lock.Context()
 		done := background(func() error { return r.lock.Release(t.Context()) })
@@ -43,12 +43,12 @@ func TestAcquireAndRelease(t *testing.T) {
 		}
 		select {
 		case <-r.lock.Lost():
-			t.Error("a released lock is not lost")
+			t.Error("Release closed the Lost channel")
 		default:
 		}
-		// Releasing again does nothing and says so.
+		// A second release sends nothing and returns ErrNotHeld.
 		wantErr(t, r.lock.Release(t.Context()), ErrNotHeld, ErrReleased)
-		p.quiet(20 * time.Second) // no renewal goes on
+		p.expectQuiet(20 * time.Second) // renewals have stopped
 	})
 }
 
@@ -57,7 +57,7 @@ func TestRepliesInAnyOrder(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		const n = 20
-		var got [n]<-chan acquiring
+		var got [n]<-chan acquireResult
 		var sent [n]wire.Request
 		for i := range n {
 			got[i] = acquire(t.Context(), cl, fmt.Sprint("k", i))
@@ -105,9 +105,9 @@ func TestRefusedIsDefinitive(t *testing.T) {
 		wantErr(t, r.err, ErrRefused)
 		var refusal *wire.Refusal
 		if !errors.As(r.err, &refusal) || refusal.Code != wire.CodeForbidden {
-			t.Errorf("error %v has no refusal", r.err)
+			t.Errorf("error %v does not wrap the refusal", r.err)
 		}
-		p.quiet(time.Minute)
+		p.expectQuiet(time.Minute)
 	})
 }
 
@@ -116,22 +116,22 @@ func TestBadArgumentsNeverReachTheServer(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		for name, f := range map[string]func() error{
-			"empty key":   func() error { _, err := cl.Acquire(t.Context(), ""); return err },
-			"newline":     func() error { _, err := cl.Acquire(t.Context(), "a\nb"); return err },
-			"long wait":   func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(256*time.Second)); return err },
-			"minus wait":  func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(-1)); return err },
-			"no lease":    func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(0)); return err },
-			"long lease":  func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(256*time.Second)); return err },
-			"query":       func() error { _, err := cl.Query(t.Context(), ""); return err },
-			"release":     func() error { return cl.ReleaseToken(t.Context(), "\xff", 1) },
-			"keep":        func() error { _, err := cl.KeepToken(t.Context(), "", 1, time.Second); return err },
-			"keep, lease": func() error { _, err := cl.KeepToken(t.Context(), "k", 1, time.Hour); return err },
+			"empty key":     func() error { _, err := cl.Acquire(t.Context(), ""); return err },
+			"newline":       func() error { _, err := cl.Acquire(t.Context(), "a\nb"); return err },
+			"long wait":     func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(256*time.Second)); return err },
+			"negative wait": func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(-1)); return err },
+			"no lease":      func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(0)); return err },
+			"long lease":    func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(256*time.Second)); return err },
+			"query":         func() error { _, err := cl.Query(t.Context(), ""); return err },
+			"release":       func() error { return cl.ReleaseToken(t.Context(), "\xff", 1) },
+			"keep":          func() error { _, err := cl.KeepToken(t.Context(), "", 1, time.Second); return err },
+			"keep, lease":   func() error { _, err := cl.KeepToken(t.Context(), "k", 1, time.Hour); return err },
 		} {
 			if err := f(); !errors.Is(err, ErrRefused) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		p.quiet(time.Second)
+		p.expectQuiet(time.Second)
 	})
 }
 
@@ -151,20 +151,19 @@ func TestPossiblySentIsNeverSentAgain(t *testing.T) {
 		if left := time.Until(e.TakenUntil); left < 2*time.Second || left > 40*time.Second {
 			t.Errorf("taken for %v", left)
 		}
-		// What comes instead is the question whether it was granted.
+		// Instead of resending, the client queries whether it was granted.
 		p = w.leader("a:1")
-		for range 1 + len(reclaimPauses) {
+		for range 1 + len(orphanQueryDelays) {
 			q := p.expect(wire.OpQuery)
 			p.reply(wire.Reply{Op: wire.OpState, Owner: q.Owner, Token: 9, Holder: a.Owner + 1, RemainingMS: 1000})
 		}
-		p.quiet(time.Minute)
+		p.expectQuiet(time.Minute)
 	})
 }
 
-// An orphan is recognised by its owner and released by its exact token.
-// That happens within 100 ms of there being a leader again, at any time in an
-// election of ordinary length.
-func TestOrphanIsGivenBack(t *testing.T) {
+// An orphan is recognized by its owner and released by its token. That happens within 100 ms after a leader
+// is available again, at any point in an election of normal length.
+func TestOrphanIsReleased(t *testing.T) {
 	for outage := time.Duration(0); outage < 1500*time.Millisecond; outage += 73 * time.Millisecond {
 		bubble(t, func(t *testing.T) { testOrphan(t, outage) })
 	}
@@ -192,28 +191,27 @@ func testOrphan(t *testing.T, outage time.Duration) {
 		t.Errorf("after an outage of %v it took %v", outage, d)
 	}
 	p.reply(wire.Reply{Op: wire.OpReleased, Owner: rel.Owner})
-	p.quiet(time.Minute)
+	p.expectQuiet(time.Minute)
 }
 
-// One client's callers exclude each other like anybody: each acquire is an attempt of
-// its own, with an owner of its own.
+// Locks are not reentrant: each acquire through one client is a separate attempt with its own owner.
 func TestOneKeyTwiceThroughOneClient(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		p.held(cl, "k", 5)
+		p.mustAcquire(cl, "k", 5)
 		second := acquire(t.Context(), cl, "k")
 		a := p.expect(wire.OpAcquire)
 		third := acquire(t.Context(), cl, "k", WithWait(0))
 		b := p.expect(wire.OpAcquire)
 		if a.Owner == b.Owner {
-			t.Error("two acquires have one owner")
+			t.Error("two acquires have the same owner")
 		}
 		p.reply(wire.Reply{Op: wire.OpTimeout, Owner: b.Owner})
 		wantErr(t, (<-third).err, ErrTimeout)
 		select {
 		case r := <-second:
-			t.Errorf("in without an answer: %+v", r)
+			t.Errorf("Acquire returned without a reply: %+v", r)
 		default:
 		}
 	})
@@ -225,8 +223,8 @@ func TestDeadlineClosesExactlyThatSession(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open(WithSessions(2))
-		// Enough of a load for a second session.
-		var got []<-chan acquiring
+		// Enough load to open a second session.
+		var got []<-chan acquireResult
 		for i := range growLoad + 1 {
 			got = append(got, acquire(t.Context(), cl, fmt.Sprint("old", i), WithWait(MaxWait)))
 			p.expect(wire.OpAcquire)
@@ -236,8 +234,8 @@ func TestDeadlineClosesExactlyThatSession(t *testing.T) {
 		begin := time.Now()
 		late := acquire(t.Context(), cl, "late", WithWait(3*time.Second))
 		second.expect(wire.OpAcquire)
-		go p.serve((*peer).alive) // the first session lives
-		second.gone()             // so does the second, but it does not answer that one acquire
+		go p.serve((*peer).alive) // the first session is healthy
+		second.expectClosed()     // so is the second, but it never answers this acquire
 		wantErr(t, (<-late).err, ErrIndeterminate)
 		if d := time.Since(begin); d != 8*time.Second {
 			t.Errorf("after %v, want the wait and 5 s", d)

@@ -8,81 +8,80 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Where a call is on its way. Only possiblySent has a request that the server
-// may know of; a call goes back from it to waiting by a Moved reply, or when
-// the connection took not one byte of it.
+// callState is the stage that a call has reached. The server can know of a request only from possiblySent
+// on. A call returns from possiblySent to waiting after a Moved reply, or if the connection accepted none
+// of its bytes.
 type callState uint8
 
 const (
-	waiting      callState = iota // in Client.waiting or Client.urgent: no session
-	queued                        // in session.out: not one byte was sent
-	possiblySent                  // handed to the connection; in session.pending
-	granted                       // of an acquire: A is here, the gate has not decided
-	settled                       // decided; nothing changes any more
+	waiting      callState = iota // in Client.waiting or Client.urgent; has no session
+	queued                        // in session.out; no byte has been sent
+	possiblySent                  // passed to Write; in session.pending
+	granted                       // acquire only: the grant has arrived, Ticket.collect has not checked it yet
+	settled                       // the outcome is final
 )
 
-// call is one request of any kind, from its submission to its one outcome. An
-// acquire's call is the handle that a caller waits on. Everything but the first
-// block is guarded by Client.mu.
+// call tracks one request of any kind from submission to its single outcome. All fields after the first
+// block are guarded by Client.mu.
 type call struct {
-	c         *Client
-	op        wire.Op
-	immediate bool  // of an acquire: wait 0 on the wire
-	renew     bool  // of an acquire: the lock will renew itself
-	lease     uint8 // seconds
-	key       string
-	owner     uint64
-	token     uint64
-	start     time.Duration
-	horizon   time.Duration // of an acquire that waits: nothing is sent after it; of a lock's release: the end of the lease
-	deadline  time.Duration // of the whole operation
-	patience  time.Duration // of a call that may be repeated: until the next session is tried
-	done      chan struct{} // signalled when there is something to collect; nil if nobody waits
-	then      func(*call)   // instead of done: called with the outcome, c.mu held
-	lock      *Lock         // of a lock's keep or release; of an acquire, the one that was offered
+	c              *Client
+	op             wire.Op
+	immediate      bool  // acquire only: sent with a wait of 0
+	renew          bool  // acquire only: the lock renews itself
+	lease          uint8 // seconds
+	key            string
+	owner          uint64
+	token          uint64
+	start          time.Duration
+	sendDeadline   time.Duration // queuing acquire: not sent after this; Lock.Release: the lease deadline
+	deadline       time.Duration // of the whole operation
+	attemptTimeout time.Duration // retryable calls: how long to wait before trying another session
+	done           chan struct{} // signaled when there is a result to collect; nil for background calls
+	onSettle       func(*call)   // optional callback for the outcome; runs with c.mu held
+	lock           *Lock         // the lock being renewed or released, or the one handed off to an acquire
 
 	timer
-	state      callState
-	hops       uint8         // Moved replies so far
-	repeated   bool          // an earlier send may have been executed
-	told       bool          // done is signalled
-	scope      Scope         // what ended with it
-	left       error         // the caller's context has ended
-	grace      time.Duration // until when the answer to a cancel is awaited
-	session    *session
-	prev, next *call // in a waiting list; next also while it is posted
-	list       *callList
+	state          callState
+	redirects      uint8         // Moved replies so far
+	retried        bool          // an earlier attempt may have been executed
+	signaled       bool          // done has been signaled
+	scope          Scope         // see Error.Scope
+	abandonErr     error         // why the caller stopped waiting, if it has
+	cancelDeadline time.Duration // how long to wait for the reply to a cancel
+	session        *session
+	prev, next     *call // links in a callList; next also links Client.submitStack
+	list           *callList
 
-	sentAt    time.Duration // read right before the bytes went
-	grantedAt time.Duration // A was read
-	waitSent  uint8         // the wait that went onto the wire, in seconds
+	sentAt    time.Duration // read just before the request was written
+	grantedAt time.Duration // when the grant was read
+	waitSent  uint8         // the wait that was sent, in seconds
 
-	reply     wire.Reply // the confirmed reply; Text is not kept
-	kind      error      // nil, or why there is no confirmed success
-	cause     error
-	settledAt time.Duration // of a release
-	until     time.Duration // with ErrIndeterminate: when a grant is over at the latest
+	reply      wire.Reply // the successful reply, without Text
+	kind       error      // see Error.Kind; nil on success
+	cause      error
+	settledAt  time.Duration // release only
+	takenUntil time.Duration // with ErrIndeterminate: the latest time at which a grant can expire
 }
 
 // sendUntil is the last time at which the request may be sent.
 func (k *call) sendUntil() time.Duration {
 	if k.op == wire.OpAcquire && !k.immediate {
-		return k.horizon
+		return k.sendDeadline
 	}
 	return k.deadline
 }
 
-// wireWait is the rest of the wait at now, rounded up to whole seconds.
+// wireWait returns the remaining wait at now, rounded up to whole seconds.
 func (k *call) wireWait(now time.Duration) uint8 {
 	if k.op != wire.OpAcquire || k.immediate {
 		return 0
 	}
-	return wholeSeconds(k.horizon - now)
+	return wholeSeconds(k.sendDeadline - now)
 }
 
-// alarm acts on the call's next time: the end of sending, of patience, of the
-// grace after a cancel, or of everything.
-func (k *call) alarm(now time.Duration) {
+// onTimer handles whichever deadline is due: the send deadline, the attempt timeout, the cancel deadline or
+// the deadline of the whole operation.
+func (k *call) onTimer(now time.Duration) {
 	c := k.c
 	switch k.state {
 	case waiting, queued:
@@ -90,114 +89,112 @@ func (k *call) alarm(now time.Duration) {
 			c.schedule(&k.timer, k.sendUntil())
 			return
 		}
-		kind, cause := c.notSent(k)
+		kind, cause := c.unsentError(k)
 		c.settleUnsent(k, kind, cause)
 	case possiblySent:
 		if k.op != wire.OpAcquire {
-			k.impatient(now)
+			k.checkAttemptTimeout(now)
 			return
 		}
-		if k.left != nil && k.kind == nil {
-			if now < min(k.grace, k.deadline) {
-				c.schedule(&k.timer, min(k.grace, k.deadline))
+		if k.abandonErr != nil && k.kind == nil {
+			if now < min(k.cancelDeadline, k.deadline) {
+				c.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 				return
 			}
-			// The caller goes. Others wait on this session, so it stays, and a grant that still
-			// comes is given back.
-			k.kind, k.cause, k.until = ErrIndeterminate, k.left, k.latestEnd(max(k.deadline, now+suspectTime/2))
-			k.tell()
+			// Let the caller return. The session stays open because other calls use it; a grant that still
+			// arrives is released.
+			k.kind, k.cause, k.takenUntil = ErrIndeterminate, k.abandonErr, k.latestExpiry(max(k.deadline, now+suspectAfter/2))
+			k.notify()
 		}
 		if now < k.deadline {
 			c.schedule(&k.timer, k.deadline)
 			return
 		}
-		if c.overslept(&k.timer, now) {
+		if c.postponeAfterPause(&k.timer, now) {
 			return
 		}
-		// The protocol's rule for clients: its exact session is closed. What becomes of this
-		// and the other calls is settled when the connection has reported what
-		// it took and what it still brought.
+		// The protocol requires the client to close exactly this session. Its calls, this one included, are
+		// settled once the writer knows which bytes were sent and the reader has drained the replies.
 		k.session.abort(errNoReply)
 	case granted:
 		if now < k.deliverBy() {
 			c.schedule(&k.timer, k.deliverBy())
 			return
 		}
-		c.tooLate(k, errLateGrant)
+		c.discardGrant(k, errLateGrant)
 	}
 }
 
-// impatient deals with a release, keep, query or ping without an answer: it may
-// be repeated, so the session is not closed but only avoided.
-func (k *call) impatient(now time.Duration) {
+// checkAttemptTimeout handles an unanswered release, renewal, query or ping. These can be retried, so the
+// session is only marked as suspected, not closed.
+func (k *call) checkAttemptTimeout(now time.Duration) {
 	c, s := k.c, k.session
 	if now >= k.deadline {
-		if c.overslept(&k.timer, now) {
+		if c.postponeAfterPause(&k.timer, now) {
 			return
 		}
 		s.drop(k)
 		s.suspect(now)
 		c.settleUnanswered(k, errNoReply)
-		c.pump(now)
+		c.assignCalls(now)
 		return
 	}
-	if now < k.sentAt+k.patience {
-		c.schedule(&k.timer, min(k.sentAt+k.patience, k.deadline))
+	if now < k.sentAt+k.attemptTimeout {
+		c.schedule(&k.timer, min(k.sentAt+k.attemptTimeout, k.deadline))
 		return
 	}
 	s.drop(k)
 	s.suspect(now)
-	k.repeat()
-	k.patience *= 2 // or a slow server would never be heard out
-	c.say(slog.LevelDebug, "no answer, trying another session", "op", opName(k.op), "key", k.key, "addr", s.addr)
+	k.prepareRetry()
+	k.attemptTimeout *= 2 // otherwise a slow server's replies would always come too late
+	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr)
 	c.enqueue(k)
-	c.pump(now)
+	c.assignCalls(now)
 }
 
-// repeat makes the next send an attempt of its own. It gets a number of its own,
-// because the next session may be the same: a late answer to the first attempt
-// must not be taken for one to the second, which was sent later and would let a
-// lock be believed in for longer.
-func (k *call) repeat() {
-	k.repeated = !k.asks()
+// prepareRetry gives the next attempt a new owner number, because the retry may use the same session. If a
+// late reply to the first attempt were matched with the second, which was sent later, the client would
+// consider the lease valid for too long.
+func (k *call) prepareRetry() {
+	k.retried = !k.readOnly()
 	k.owner = newOwner()
 }
 
-// asks reports whether the call only asks, and so changes nothing.
-func (k *call) asks() bool { return k.op == wire.OpQuery || k.op == wire.OpPing }
+// readOnly reports whether the call changes nothing on the server.
+func (k *call) readOnly() bool { return k.op == wire.OpQuery || k.op == wire.OpPing }
 
-// settle ends a call. Needs c.mu. Exactly once per call.
+// settle records the call's final outcome. It runs exactly once per call. Requires c.mu.
 func (c *Client) settle(k *call, kind, cause error) {
 	c.unschedule(&k.timer)
 	k.state = settled
-	if k.kind == nil { // otherwise the caller has been told already
+	if k.kind == nil { // otherwise the caller already has its result
 		k.kind, k.cause = kind, cause
 	}
 	if k.op == wire.OpRelease && kind != nil {
 		k.settledAt = c.now()
-		if (kind == ErrUnavailable || kind == ErrIndeterminate) && k.settledAt < k.horizon && !c.closed { //nolint:errorlint // a kind is never wrapped
-			c.giveBack(k.key, k.token, k.horizon) // somebody may be waiting for the key
+		if (kind == ErrUnavailable || kind == ErrIndeterminate) && k.settledAt < k.sendDeadline && !c.closed { //nolint:errorlint // a kind is never wrapped
+			c.releaseInBackground(k.key, k.token, k.sendDeadline) // keep trying: another client may be waiting for the key
 		}
 	}
-	if k.then != nil {
-		k.then(k)
+	if k.onSettle != nil {
+		k.onSettle(k)
 	}
-	k.tell()
-	c.done()
+	k.notify()
+	c.callDone()
 }
 
-// done counts one open call less. Needs c.mu.
-func (c *Client) done() {
-	if c.open--; c.closed && c.open == 0 {
+// callDone decrements openCalls and wakes Close after the last one. Requires c.mu.
+func (c *Client) callDone() {
+	if c.openCalls--; c.closed && c.openCalls == 0 {
 		poke(c.idle)
 	}
 }
 
-// tell lets the waiting caller look. Needs c.mu.
-func (k *call) tell() {
-	if k.done != nil && !k.told {
-		k.told = true
-		k.c.woken = append(k.c.woken, k.done)
+// notify wakes the waiting caller once c.mu is unlocked. Requires c.mu.
+func (k *call) notify() {
+	if k.done != nil && !k.signaled {
+		k.signaled = true
+		k.c.toSignal = append(k.c.toSignal, k.done)
 	}
 }
 
@@ -205,9 +202,9 @@ func (k *call) tell() {
 func (c *Client) settleUnsent(k *call, kind, cause error) {
 	k.list.remove(k)
 	if k.session != nil {
-		k.session.leave(k) // its entry in the session's queue is skipped
+		k.session.detach(k) // its entry in the session's queue is skipped
 	}
-	if k.repeated {
+	if k.retried {
 		// An earlier attempt may have been executed after all.
 		if cause == nil {
 			cause = kind
@@ -215,51 +212,51 @@ func (c *Client) settleUnsent(k *call, kind, cause error) {
 		c.settleUnanswered(k, cause)
 		return
 	}
-	if k.left != nil {
-		kind = k.left
+	if k.abandonErr != nil {
+		kind = k.abandonErr
 	}
 	c.settle(k, kind, cause)
 }
 
 // settleUnanswered ends a call that may or may not have been executed.
 func (c *Client) settleUnanswered(k *call, cause error) {
-	if k.asks() {
+	if k.readOnly() {
 		c.settle(k, ErrUnavailable, cause)
 		return
 	}
 	now := c.now()
 	if k.op == wire.OpAcquire {
-		k.until = k.latestEnd(now)
-		c.reclaim(k.key, k.owner, k.until)
+		k.takenUntil = k.latestExpiry(now)
+		c.trackOrphan(k.key, k.owner, k.takenUntil)
 	}
 	c.settle(k, ErrIndeterminate, cause)
 }
 
-// latestEnd is when a grant that an unanswered acquire may still get is over at the latest, if its
-// session ends at end: the request may arrive until then. The server began its wait after sentAt; a
-// cancel or the session's end takes the request out of its queue as soon as it is noticed.
-func (k *call) latestEnd(end time.Duration) time.Duration {
+// latestExpiry returns the latest time at which a grant to this unanswered acquire can expire. end is when
+// its session closes; the request may arrive until then. The server started the wait after sentAt, and it
+// dequeues the request as soon as it sees a cancel or the end of the session.
+func (k *call) latestExpiry(end time.Duration) time.Duration {
 	return max(end, k.sentAt+seconds(k.waitSent)) + seconds(k.lease)
 }
 
-// failure is a settled call's error; nil if it has succeeded.
+// failure returns the error of a settled call, or nil if it succeeded.
 func (k *call) failure(now time.Duration) error {
 	if k.kind == nil {
 		return nil
 	}
 	cause := k.cause
-	if k.repeated && k.op == wire.OpRelease && errors.Is(k.kind, ErrNotHeld) {
+	if k.retried && k.op == wire.OpRelease && errors.Is(k.kind, ErrNotHeld) {
 		cause = ErrRepeated
 	}
 	e := newError(opName(k.op), k.key, k.kind, cause)
 	e.Scope = max(e.Scope, k.scope)
-	if k.until > 0 && errors.Is(k.kind, ErrIndeterminate) {
-		e.TakenUntil = time.Now().Add(k.until - now)
+	if k.takenUntil > 0 && errors.Is(k.kind, ErrIndeterminate) {
+		e.TakenUntil = time.Now().Add(k.takenUntil - now)
 	}
 	return e
 }
 
-// callList is a FIFO of calls from which any can be taken in constant time.
+// callList is a FIFO queue of calls with constant-time removal.
 type callList struct {
 	first, last *call
 	n           int
@@ -287,7 +284,7 @@ func (l *callList) pushFront(k *call) {
 	l.n++
 }
 
-// remove is harmless on a nil list, which is where a call is that waits in none.
+// remove unlinks k. It does nothing on a nil list, which is k.list for a call that is in no list.
 func (l *callList) remove(k *call) {
 	if l == nil || k.list != l {
 		return

@@ -26,15 +26,15 @@ func TestCancelAnsweredWithTimeout(t *testing.T) {
 		r := <-got
 		wantErr(t, r.err, context.Canceled)
 		if errors.Is(r.err, ErrIndeterminate) || errors.Is(r.err, ErrTimeout) {
-			t.Errorf("definitely not granted, because of the context: %v", r.err)
+			t.Errorf("want only the context's error, got %v", r.err)
 		}
 		if err := pinged(cl, p); err != nil {
-			t.Errorf("the session is gone: %v", err)
+			t.Errorf("the session was closed: %v", err)
 		}
 	})
 }
 
-func TestCancelMeetsGrant(t *testing.T) {
+func TestCancelRacesGrant(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -49,20 +49,20 @@ func TestCancelMeetsGrant(t *testing.T) {
 		}
 		wantOnlyIndeterminate(t, (<-got).err)
 		if err := pinged(cl, p); err != nil {
-			t.Errorf("the session is gone: %v", err)
+			t.Errorf("the session was closed: %v", err)
 		}
 	})
 }
 
-// A caller who gives up goes after a moment, whatever the server does. Others wait on the same
-// session, so it stays until the deadline of the acquire, and a grant that still comes is given back.
+// A cancelled Acquire returns after cancelGrace even if the server does not reply. Other calls share the
+// session, so it stays open until the acquire's deadline, and a late grant is released.
 func TestCancelUnanswered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		other := acquire(t.Context(), cl, "other", WithWait(time.Minute), WithoutRenewal())
 		b := p.expect(wire.OpAcquire)
-		giveUp := func() (a wire.Request) {
+		abandon := func() (a wire.Request) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
@@ -75,14 +75,14 @@ func TestCancelUnanswered(t *testing.T) {
 			})
 			a = p.expect(wire.OpAcquire)
 			p.expect(wire.OpCancel)
-			p.quiet(time.Second)
+			p.expectQuiet(time.Second)
 			wantOnlyIndeterminate(t, <-got)
 			if d := <-took; d != time.Second+cancelGrace {
 				t.Errorf("took %v", d)
 			}
 			return a
 		}
-		p.grant(giveUp(), 7)
+		p.grant(abandon(), 7)
 		rel := p.expect(wire.OpRelease)
 		if rel.Token != 7 || string(rel.Text) != "k" {
 			t.Fatalf("sent %+v", rel)
@@ -93,15 +93,15 @@ func TestCancelUnanswered(t *testing.T) {
 			t.Errorf("another acquire of the session: %v", r.err)
 		}
 		begin := time.Now()
-		giveUp()
-		p.gone()
-		if d := time.Since(begin); d != 2*time.Second+transport {
+		abandon()
+		p.expectClosed()
+		if d := time.Since(begin); d != 2*time.Second+transportTimeout {
 			t.Errorf("the session ended after %v", d)
 		}
 	})
 }
 
-func TestCancelMeetsMoved(t *testing.T) {
+func TestCancelRacesRedirect(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -114,7 +114,7 @@ func TestCancelMeetsMoved(t *testing.T) {
 		r := <-got
 		wantErr(t, r.err, context.Canceled)
 		if errors.Is(r.err, ErrIndeterminate) {
-			t.Errorf("definitely not granted: %v", r.err)
+			t.Errorf("want a definite error, got %v", r.err)
 		}
 	})
 }
@@ -132,12 +132,12 @@ func TestCancelUnsent(t *testing.T) {
 		_, err := cl.Acquire(ctx, "k")
 		wantErr(t, err, context.DeadlineExceeded)
 		if errors.Is(err, ErrIndeterminate) {
-			t.Errorf("definitely not sent: %v", err)
+			t.Errorf("want a definite error for an unsent acquire, got %v", err)
 		}
 		if d := time.Since(begin); d != time.Second {
 			t.Errorf("took %v", d)
 		}
-		_, err = cl.Acquire(ctx, "k") // ended before it began
+		_, err = cl.Acquire(ctx, "k") // ctx is already done
 		wantErr(t, err, context.DeadlineExceeded)
 	})
 }
@@ -146,7 +146,7 @@ func TestCloseSettlesEverything(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "held", 3)
+		lock := p.mustAcquire(cl, "held", 3)
 		ctx := lock.Context()
 		waiting := acquire(t.Context(), cl, "answered")
 		a := p.expect(wire.OpAcquire)
@@ -159,7 +159,7 @@ func TestCloseSettlesEverything(t *testing.T) {
 			}
 		}
 		wantErr(t, (<-waiting).err, ErrClosed)
-		p.gone() // nothing was released
+		p.expectClosed() // nothing was released
 		r := <-silent
 		wantErr(t, r.err, ErrIndeterminate)
 		if errors.Is(r.err, ErrClosed) {
@@ -182,7 +182,7 @@ func TestReleaseOnClose(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open(WithReleaseOnClose())
-		p.held(cl, "k", 3)
+		p.mustAcquire(cl, "k", 3)
 		begin := time.Now()
 		closed := background(func() error { cl.Close(); return nil })
 		rel := p.expect(wire.OpRelease)
@@ -197,7 +197,7 @@ func TestReleaseOnClose(t *testing.T) {
 	})
 }
 
-// The key is free at once also where the leader has changed since the client last spoke to it.
+// Close frees the key promptly even if the leader has changed since the last request.
 func TestReleaseOnCloseAtTheNextLeader(t *testing.T) {
 	for how, leave := range map[string]func(p *peer){
 		"connection lost": func(p *peer) { _ = p.conn.Close() },
@@ -208,7 +208,7 @@ func TestReleaseOnCloseAtTheNextLeader(t *testing.T) {
 				w := newNetwork(t, "a:1")
 				cl, p := w.open(WithReleaseOnClose())
 				w.add("b:1")
-				p.held(cl, "k", 3)
+				p.mustAcquire(cl, "k", 3)
 				closed := background(func() error { cl.Close(); return nil })
 				leave(p)
 				next := "a:1"
@@ -231,8 +231,8 @@ func TestReleaseOnCloseAtTheNextLeader(t *testing.T) {
 	}
 }
 
-// A grant that nobody has fetched when the client is closed frees its key at once.
-func TestCloseGivesBackWhatNobodyFetched(t *testing.T) {
+// Close immediately releases a grant that has not been collected.
+func TestCloseReleasesUncollectedGrant(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -258,15 +258,14 @@ func TestCloseGivesBackWhatNobodyFetched(t *testing.T) {
 	})
 }
 
-// The same for a grant that comes on a session that is ending: it belongs to none that
-// Close could ask.
-func TestCloseMeetsTheLastRepliesOfASession(t *testing.T) {
+// Close also releases a grant that arrives on a failed session, which is no longer in Client.sessions.
+func TestCloseReleasesGrantFromFailedSession(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		var conns []*failing
+		var conns []*failingConn
 		cl, p := w.open(WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c, err := w.dial(ctx, network, addr)
-			conns = append(conns, &failing{Conn: c})
+			conns = append(conns, &failingConn{Conn: c})
 			return conns[len(conns)-1], err
 		}))
 		ticket := cl.Submit("k")

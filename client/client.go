@@ -14,65 +14,68 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// Client shares a few connections to the leader among all its users. Open makes
-// one; Close ends it. All methods are safe for any number of goroutines.
+// A Client acquires locks from one cluster. It multiplexes all requests over a few connections to the
+// leader and follows leader changes. Create one with [Open], share it across the program, and
+// [Client.Close] it when done. A Client is safe for concurrent use.
 type Client struct {
-	cfg  config
-	log  *slog.Logger
-	logs bool // whether the log takes anything
-	now  func() time.Duration
-	wg   sync.WaitGroup // every goroutine of this client
-	hung sync.WaitGroup // but those that wait for a foreign connection to close
-	kick chan struct{}  // the scheduler has an earlier time to wait for
-	seek chan struct{}  // the search for a leader has news
-	idle chan struct{}  // after Close began: no call is open
-	stop chan struct{}  // closed when everything has to end
-	over chan struct{}  // closed when everything has ended
+	cfg           config
+	log           *slog.Logger
+	logEnabled    bool // whether the logger is enabled at any level
+	now           func() time.Duration
+	wg            sync.WaitGroup // the client's goroutines, except closers and eventLoop
+	closers       sync.WaitGroup // goroutines that close an asyncCloseConn
+	wakeScheduler chan struct{}  // a timer is due before wakeAt
+	wakeDiscovery chan struct{}  // leader discovery has something to re-evaluate
+	idle          chan struct{}  // during Close: the last open call has settled
+	stop          chan struct{}  // closed to stop the goroutines
+	stopped       chan struct{}  // closed when they have stopped
 
-	tell chan struct{} // there is news for the hooks
-	told chan struct{} // closed when they have heard the last
-	ctx  context.Context
-	end  context.CancelFunc
+	wakeEvents chan struct{} // pendingEvents is not empty
+	eventsDone chan struct{} // closed when the last event has been delivered
+	ctx        context.Context
+	cancel     context.CancelFunc
 
-	spare sync.Pool // of *Ticket; see borrow
+	ticketPool sync.Pool // of *Ticket; see getTicket
 
-	_      [64]byte             // callers write to posted, and only read what is above
-	posted atomic.Pointer[call] // see post: the newest call, with the others behind it; nil = nothing may be posted
-	_      [64]byte
+	_           [64]byte             // padding: callers write submitStack but only read the fields above
+	submitStack atomic.Pointer[call] // the newest pushed call; nil while pushing is disabled (see pushCall)
+	_           [64]byte
 
-	// mu guards all that follows and the state of all sessions, calls, locks and
-	// timers. It is held for moments, never across I/O, and a batch of replies
-	// or of requests takes it once.
-	mu       sync.Mutex
-	sessions []*session // alive, usable or not
-	urgent   callList   // releases, keeps and questions without a session
-	waiting  callList   // acquires without one
-	open     int        // calls not settled
-	timers   timers
-	fresh    []*timer      // scheduled, and not yet among those
-	wakeAt   time.Duration // when the scheduler looks again
-	addrs    map[string]*addr
-	seeking  bool             // the search for a leader runs
-	growing  bool             // a further session is being opened
-	growAt   time.Duration    // not before this time
-	locks    map[uint64]*Lock // that are held, by token
-	orphans  int              // acquires being looked after by reclaim
-	closed   bool             // only what gives keys back goes on
-	ended    bool             // neither does that
-	after    []func()         // run once mu is free: calls into code that is not ours
-	woken    []chan struct{}  // signalled then: who is woken wants mu
-	untold   []func()         // news that the hooks have not heard
-	telling  atomic.Int64     // since when a hook or the logger has been at work; 0 = not
-	scratch  []byte           // a key on its way into a frame
+	// mu guards the fields below and the state of all sessions, calls, locks and timers. It is held briefly
+	// and never across I/O. The reader and the writer take it once per batch. Use lock and unlock instead
+	// of locking it directly.
+	mu            sync.Mutex
+	sessions      []*session // open sessions, usable or not
+	urgent        callList   // releases, renewals, queries and pings without a session
+	waiting       callList   // acquires without a session
+	openCalls     int        // calls not settled
+	timers        timers
+	newTimers     []*timer      // scheduled, but not yet in the heap
+	wakeAt        time.Duration // when the scheduler next wakes up
+	addrs         map[string]*addr
+	discovering   bool             // discoverLeader is running
+	growing       bool             // an additional session is being opened
+	growAt        time.Duration    // earliest time to open another one
+	locks         map[uint64]*Lock // held locks by token
+	orphans       int              // number of orphans being tracked
+	closed        bool             // Close has begun: only releases continue
+	terminated    bool             // Close has stopped waiting for releases too
+	deferred      []func()         // calls into external code, run by unlock
+	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
+	pendingEvents []func()         // hook calls and log records not yet delivered
+	eventStart    atomic.Int64     // when the running hook or log call began; 0 if none
+	scratch       []byte           // buffer for encoding a key
 }
 
-// Open finds the leader of the cluster whose nodes have these client addresses
-// (host:port). One node is enough; with all of them a dead one does no harm. They
-// are asked at once, and the first one that leads, or that the others point to,
-// is used. It fails with ErrUnavailable when none is found within 5 s, and with
-// ctx's error when that ends first. Names are resolved anew at each connection;
-// while no name server answers, nodes are looked for where they were last. A name that
-// stands for several nodes is one address at a time: give each node its own.
+// Open connects to a cluster and returns once it has reached the leader. endpoints are the client addresses
+// (host:port) of the nodes. One endpoint is sufficient, but list every node so that Open succeeds while one
+// is down. All endpoints are tried in parallel, and redirects to the leader are followed.
+//
+// Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first.
+//
+// Host names are resolved for each connection. If DNS does not respond, the client falls back to the last
+// known addresses of the node. A name that resolves to several nodes counts as one endpoint and reaches one
+// node at a time, so give each node its own name.
 func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, error) {
 	c, err := newClient(endpoints, opts)
 	if err != nil {
@@ -85,30 +88,30 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	return c, nil
 }
 
-// newClient makes a client that has not looked for a leader yet: its first call does.
+// newClient returns a client that is not connected yet. Its first call starts leader discovery.
 func newClient(endpoints []string, opts []Option) (*Client, error) {
 	cfg, err := newConfig(opts)
 	if err != nil {
 		return nil, err
 	}
 	if len(endpoints) == 0 {
-		return nil, fmt.Errorf("client: no endpoints: name at least one node as host:port")
+		return nil, fmt.Errorf("client: no endpoints: specify at least one node as host:port")
 	}
 	c := &Client{
 		cfg: cfg, log: cfg.log, now: cfg.now,
-		kick: make(chan struct{}, 1), seek: make(chan struct{}, 1), idle: make(chan struct{}, 1),
-		stop: make(chan struct{}), over: make(chan struct{}), tell: make(chan struct{}, 1), told: make(chan struct{}),
+		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
+		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
 		addrs: make(map[string]*addr), locks: make(map[uint64]*Lock),
 		scratch: make([]byte, 0, wire.MaxKeyLen),
 	}
 	for _, e := range endpoints {
 		if _, _, err := net.SplitHostPort(e); err != nil {
-			return nil, fmt.Errorf("client: endpoint %q: use host:port: %w", e, err)
+			return nil, fmt.Errorf("client: endpoint %q must be host:port (%w)", e, err)
 		}
 		c.addrs[e] = &addr{endpoint: true}
 	}
-	c.ctx, c.end = context.WithCancel(context.Background())
-	c.logs = c.log.Enabled(c.ctx, slog.LevelError)
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
 	c.wg.Add(1)
 	go func() {
 		defer c.wg.Done()
@@ -116,45 +119,45 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	}()
 	if cfg.dial == nil && slices.ContainsFunc(endpoints, tcp.HasHostname) {
 		c.wg.Add(1)
-		go c.lookUpNames()
+		go c.refreshDNSCache()
 	}
-	if cfg.hooks.any() || c.logs {
-		go c.tellNews()
+	if cfg.hooks.any() || c.logEnabled {
+		go c.eventLoop()
 	} else {
-		close(c.told)
+		close(c.eventsDone)
 	}
 	return c, nil
 }
 
-// submit starts a call. Needs c.mu.
+// submit starts a call. Requires c.mu.
 func (c *Client) submit(k *call) {
-	if k.c == nil { // the caller of one that was posted reads it
+	if k.c == nil { // already set on a pushed call, whose caller reads it concurrently
 		k.c = c
 	}
-	k.what = k
-	c.open++
+	k.handler = k
+	c.openCalls++
 	first := k.sendUntil()
 	if k.op != wire.OpAcquire {
-		first = min(k.start+k.patience, first)
+		first = min(k.start+k.attemptTimeout, first)
 	}
 	c.schedule(&k.timer, first)
-	if s := c.pick(k.op); s != nil && c.urgent.n == 0 && (k.op != wire.OpAcquire || c.waiting.n == 0) {
+	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && (k.op != wire.OpAcquire || c.waiting.n == 0) {
 		s.add(k, k.start)
 		return
 	}
 	c.enqueue(k)
-	c.pump(k.start)
+	c.assignCalls(k.start)
 }
 
-// enqueue lets a call wait for a session, unless its caller has gone or its time
-// has passed. Needs c.mu.
+// enqueue queues a call until a session is available, or settles it if it was abandoned or its send
+// deadline has passed. Requires c.mu.
 func (c *Client) enqueue(k *call) {
 	if l := c.queueFor(k); l != nil {
 		l.push(k)
 	}
 }
 
-// requeue is enqueue for a call that was not sent: it goes back in front.
+// requeue is like enqueue, but puts a call that was not sent back at the front of the queue.
 func (c *Client) requeue(k *call) {
 	if l := c.queueFor(k); l != nil {
 		l.pushFront(k)
@@ -164,18 +167,18 @@ func (c *Client) requeue(k *call) {
 func (c *Client) queueFor(k *call) *callList {
 	k.state = waiting
 	switch {
-	case k.left != nil:
-		c.settleUnsent(k, k.left, nil)
+	case k.abandonErr != nil:
+		c.settleUnsent(k, k.abandonErr, nil)
 		return nil
 	case !c.mayWait(k):
 		c.settleUnsent(k, ErrClosed, nil)
 		return nil
 	case c.now() >= k.sendUntil():
-		kind, cause := c.notSent(k)
+		kind, cause := c.unsentError(k)
 		c.settleUnsent(k, kind, cause)
 		return nil
 	}
-	if k.pos == 0 { // its alarm has gone off: it is what brought the call here
+	if k.pos == 0 { // its timer has just fired, which is why it is being queued
 		c.schedule(&k.timer, k.sendUntil())
 	}
 	if k.op == wire.OpAcquire {
@@ -184,25 +187,25 @@ func (c *Client) queueFor(k *call) *callList {
 	return &c.urgent
 }
 
-// pump gives waiting calls to sessions, and sees to it that there are some.
-// Needs c.mu.
-func (c *Client) pump(now time.Duration) {
+// assignCalls moves waiting calls to sessions, and starts leader discovery if none is usable.
+// Requires c.mu.
+func (c *Client) assignCalls(now time.Duration) {
 	for _, l := range []*callList{&c.urgent, &c.waiting} {
 		for l.n > 0 {
-			s := c.pick(l.first.op)
+			s := c.pickSession(l.first.op)
 			if s == nil {
 				break
 			}
 			s.add(l.pop(), now)
 		}
 	}
-	if c.wantsLeader() {
-		c.startSeeking()
+	if c.needsLeader() {
+		c.startDiscovery()
 	}
 }
 
-// pick returns the usable session with the least to do, or nil. Needs c.mu.
-func (c *Client) pick(op wire.Op) *session {
+// pickSession returns the least loaded usable session, or nil. Requires c.mu.
+func (c *Client) pickSession(op wire.Op) *session {
 	var best *session
 	usable := 0
 	for _, s := range c.sessions {
@@ -223,23 +226,23 @@ func (c *Client) pick(op wire.Op) *session {
 	return best
 }
 
-// wantsLeader reports whether calls wait, for a session or for an answer that is
-// overdue, and no session can take them. Needs c.mu.
-func (c *Client) wantsLeader() bool {
+// needsLeader reports whether no session is usable while calls are waiting for a session or for an overdue
+// reply. Requires c.mu.
+func (c *Client) needsLeader() bool {
 	return (c.urgent.n+c.waiting.n > 0 || !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)) && !c.anyUsable()
 }
 
-// anyUsable reports whether any session takes new calls. Needs c.mu.
+// anyUsable reports whether any session accepts new calls. Requires c.mu.
 func (c *Client) anyUsable() bool { return slices.ContainsFunc(c.sessions, (*session).usable) }
 
-// adopt makes a session of a greeted connection. Needs c.mu.
-func (c *Client) adopt(g *greeted, now time.Duration) {
+// addSession starts a session on a connection that has completed the handshake. Requires c.mu.
+func (c *Client) addSession(g *leaderConn, now time.Duration) {
 	s := &session{
 		c: c, conn: g.conn, raw: g.raw, addr: g.addr,
-		wake: make(chan struct{}, 1), read: make(chan struct{}),
-		pending: make(map[uint64]*call), pingOwner: newOwner(), lastRead: now, heard: now,
+		wake: make(chan struct{}, 1), readerDone: make(chan struct{}),
+		pending: make(map[uint64]*call), pingOwner: newOwner(), lastRead: now, lastHeard: now,
 	}
-	s.what = s
+	s.handler = s
 	alive := 0
 	for _, t := range c.sessions {
 		if !t.draining {
@@ -247,53 +250,53 @@ func (c *Client) adopt(g *greeted, now time.Duration) {
 		}
 	}
 	for _, t := range c.sessions {
-		if alive >= c.cfg.sessions && t.avoided && !t.draining {
+		if alive >= c.cfg.sessions && t.suspected && !t.draining {
 			t.draining = true
 			alive--
-			c.schedule(&t.timer, now) // it may owe nothing already
+			c.schedule(&t.timer, now) // it may already have no outstanding calls
 		}
 	}
 	for _, t := range c.sessions {
 		if t.overdue() && t.addr != s.addr {
-			// If it led once, it can no longer answer what it was asked with anything but that it does
-			// not know. But this may be the same node, under another of its addresses.
+			// A deposed leader can no longer give t's calls a definite outcome, so close t early. Do not
+			// close it at once: the new address may be another address of the same node.
 			t.replaced = true
-			c.schedule(&t.timer, t.pingAt+replacedTime)
+			c.schedule(&t.timer, t.pingAt+replacedTimeout)
 		}
 	}
 	c.sessions = append(c.sessions, s)
 	c.wg.Add(2)
 	go s.writeLoop()
 	go s.readLoop(g.replies)
-	c.say(slog.LevelDebug, "connected to the leader", "addr", s.addr)
+	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr)
 	if f := c.cfg.hooks.Connected; f != nil {
-		c.news(func() { f(s.addr) })
+		c.queueEvent(func() { f(s.addr) })
 	}
-	c.pump(now)
+	c.assignCalls(now)
 }
 
-// forget takes an ended session out. Needs c.mu.
-func (c *Client) forget(s *session) {
+// removeSession removes an ended session from the client. Requires c.mu.
+func (c *Client) removeSession(s *session) {
 	for i, t := range c.sessions {
 		if t == s {
 			c.sessions = append(c.sessions[:i:i], c.sessions[i+1:]...)
 			break
 		}
 	}
-	if !s.draining { // otherwise it has failed before, or ended well
-		c.failed(s.addr, s.err, c.now())
+	if !s.draining { // otherwise the failure is already recorded, or the session ended cleanly
+		c.recordFailure(s.addr, s.err, c.now())
 	}
 }
 
-// later runs f once mu is free. Needs c.mu.
-func (c *Client) later(f func()) { c.after = append(c.after, f) }
+// afterUnlock defers f until c.mu is unlocked. Requires c.mu.
+func (c *Client) afterUnlock(f func()) { c.deferred = append(c.deferred, f) }
 
-// unlock frees mu and then does what must not be done under it.
+// unlock unlocks c.mu, then signals the woken callers and runs the deferred functions.
 func (c *Client) unlock() {
-	after, woken := c.after, c.woken
-	c.after, c.woken = nil, nil
+	after, toSignal := c.deferred, c.toSignal
+	c.deferred, c.toSignal = nil, nil
 	c.mu.Unlock()
-	for _, ch := range woken {
+	for _, ch := range toSignal {
 		signal(ch)
 	}
 	for _, f := range after {

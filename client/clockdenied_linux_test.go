@@ -8,39 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/internal/seccomptest"
 )
-
-func TestFallbackClock(t *testing.T) {
-	for name, readable := range map[string]bool{"denied at start": false, "denied later": true} {
-		wall, mono := 50*365*24*time.Hour, time.Minute
-		b := cheapBoot{
-			goes: func() (time.Duration, time.Duration) { return wall, mono },
-			boot: func() (time.Duration, bool) { return time.Hour, readable },
-		}
-		u := unslowed{clock: b.now, steady: func() (time.Duration, bool) { return time.Second, readable }}
-		last := u.now()
-		readable = false
-		for _, step := range []struct {
-			what             string
-			wall, mono, want time.Duration
-		}{
-			{"suspended before the denial is noticed", time.Hour, 0, time.Hour},
-			{"a millisecond later", time.Millisecond, time.Millisecond, time.Millisecond},
-			{"a second later", time.Second, time.Second, time.Second},
-			{"wall clock set back", -time.Hour, time.Second, time.Second},
-			{"suspended for less than it was set back", time.Minute, time.Second, time.Minute},
-			{"jitter between the two readings", time.Second + time.Microsecond, time.Second, time.Second},
-		} {
-			wall, mono = wall+step.wall, mono+step.mono
-			now := u.now()
-			if now-last != step.want {
-				t.Errorf("%s, %s: the clock moved by %v, want %v", name, step.what, now-last, step.want)
-			}
-			last = now
-		}
-	}
-}
 
 // TestClockGettimeDenied uses a client under a seccomp filter. The filter cannot be removed, so each
 // case runs in a child process.
@@ -75,15 +45,15 @@ func holdWithoutClocks(t *testing.T, denyLater bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	granted, first := time.Now(), systemClock()
+	granted, first := time.Now(), clock.Now()
 	if denyLater {
 		if err := seccomptest.DenyClocks(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for last := first; ; time.Sleep(time.Millisecond) {
-		now, elapsed := systemClock(), time.Since(granted)
-		if now < last || now-first > elapsed+steadyStep {
+		now, elapsed := clock.Now(), time.Since(granted)
+		if now < last || now-first > elapsed+100*time.Millisecond {
 			t.Fatalf("after %v the clock moved from %v to %v", elapsed, last-first, now-first)
 		}
 		last = now
@@ -95,7 +65,7 @@ func holdWithoutClocks(t *testing.T, denyLater bool) {
 		}
 	}
 	<-l.Lost()
-	pair(t, cl, "next")
+	acquireRelease(t, cl, "next")
 
 	l, err = cl.Acquire(t.Context(), "long", WithLease(time.Minute))
 	if err != nil {

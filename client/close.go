@@ -8,66 +8,68 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// closeTime bounds how long Close waits for answers.
-const closeTime = time.Second
+// closeTimeout bounds how long Close waits for replies.
+const closeTimeout = time.Second
 
-// afterTelling calls release, with c.mu, once the contexts of the locks that were just finished have ended: what works
-// under them is told before somebody else may have the keys. It counts as an open call meanwhile. Needs c.mu.
-func (c *Client) afterTelling(release func()) {
-	c.open++
-	c.later(func() {
+// afterContextsDone calls release, with c.mu held, after the contexts of the locks that just ended have
+// been cancelled. Work running under those locks is thus told to stop before another client can acquire the
+// keys. Until then it counts as an open call. Requires c.mu.
+func (c *Client) afterContextsDone(release func()) {
+	c.openCalls++
+	c.afterUnlock(func() {
 		c.lock()
 		defer c.unlock()
 		release()
-		c.done()
+		c.callDone()
 	})
 }
 
-// Close ends the client. Acquires that were not sent fail with ErrClosed; those
-// that may have been are taken out of the server's queues, and fail with
-// ErrClosed or, when no answer comes, with ErrIndeterminate. Grants that nobody
-// has fetched from their Ticket are given back, and are ErrIndeterminate too.
-// Locks that are held are lost to this process at once, but not released: their
-// keys stay taken until their leases end, unless the client was opened with
-// WithReleaseOnClose, which spares those under which a function of Do or Campaign
-// still runs. Releases that are under way go on meanwhile, at the next leader if need
-// be. Close returns within about a second and leaves no goroutine behind; calling it
-// again does nothing.
+// Close shuts the client down. It returns within about a second and leaves no goroutines behind. Calling it
+// again has no effect.
+//
+// Held locks are lost immediately but not released, so their keys stay locked until the leases expire. With
+// [WithReleaseOnClose] they are released, except for those under which a [Client.Do] or [Client.Campaign]
+// function is still running. Releases that are in flight continue while Close waits, at a new leader if
+// necessary.
+//
+// Acquires that have not been sent fail with [ErrClosed]. Those that may have been sent are cancelled on
+// the server and fail with ErrClosed, or with [ErrIndeterminate] if no reply arrives. Grants that have not
+// been collected from their [Ticket] are released and also fail with ErrIndeterminate.
 func (c *Client) Close() {
 	c.lock()
 	if c.closed {
 		c.unlock()
-		<-c.over
+		<-c.stopped
 		return
 	}
 	c.closed = true
 	now := c.now()
-	locks := slices.DeleteFunc(slices.Collect(maps.Values(c.locks)), (*Lock).retract)
+	locks := slices.DeleteFunc(slices.Collect(maps.Values(c.locks)), (*Lock).revokeHandoff)
 	for _, l := range locks {
 		l.finish(lost)
 	}
 	if c.cfg.releaseOnClose {
-		c.afterTelling(func() {
+		c.afterContextsDone(func() {
 			for _, l := range locks {
-				if !l.runs {
-					c.giveBack(l.key, l.token, now+closeTime)
+				if !l.runsFunc {
+					c.releaseInBackground(l.key, l.token, now+closeTimeout)
 				}
 			}
 		})
 	}
-	c.giveUpWaiting()
-	// Every acquire that is not late has a timer until it is decided, wherever it is: on a
-	// session, on one that is ending, or granted and not fetched.
-	for _, t := range slices.Clone(c.ordered()) {
-		if k, ok := t.what.(*call); ok {
-			c.leave(k, ErrClosed, closeTime/2)
+	c.failWaiting()
+	// The timers are the one place that lists every unsettled acquire, whether it is on a live session, on
+	// a closing one, or granted and not yet collected.
+	for _, t := range slices.Clone(c.flushTimers()) {
+		if k, ok := t.handler.(*call); ok {
+			c.abandon(k, ErrClosed, closeTimeout/2)
 		}
 	}
-	open := c.open
+	open := c.openCalls
 	c.unlock()
 
 	if open > 0 {
-		t := time.NewTimer(closeTime)
+		t := time.NewTimer(closeTimeout)
 		select {
 		case <-c.idle:
 		case <-t.C:
@@ -75,44 +77,45 @@ func (c *Client) Close() {
 		t.Stop()
 	}
 	c.lock()
-	c.ended = true
+	c.terminated = true
 	for len(c.sessions) > 0 {
 		s := c.sessions[0]
 		s.fail(ErrClosed)
-		c.later(func() { _ = s.raw.Close() })
+		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
-	c.giveUpWaiting()
+	c.failWaiting()
 	c.unlock()
 	close(c.stop)
-	c.end()
+	c.cancel()
 	c.wg.Wait()
-	close(c.over)
+	close(c.stopped)
 	gone := make(chan struct{})
 	go func() {
-		c.hung.Wait()
+		c.closers.Wait()
 		close(gone)
 	}()
-	t := time.NewTimer(closeTime)
+	t := time.NewTimer(closeTimeout)
 	defer t.Stop()
-	for _, ch := range []<-chan struct{}{gone, c.told} {
+	for _, ch := range []<-chan struct{}{gone, c.eventsDone} {
 		select {
 		case <-ch:
-		case <-t.C: // a connection does not close; or a hook does not return, or is what called Close
+		case <-t.C: // a connection's Close or a hook is blocked, or a hook called Close
 			return
 		}
 	}
 }
 
-// giveUpWaiting settles what waits for a session of a closed client, but for what may. Needs c.mu.
-func (c *Client) giveUpWaiting() {
+// failWaiting fails the calls that wait for a session with ErrClosed, except those that mayWait.
+// Requires c.mu.
+func (c *Client) failWaiting() {
 	c.settleWaiting(ErrClosed, nil, func(k *call) bool { return !c.mayWait(k) })
 }
 
-// mayWait says whether a call may still wait for a session. Once the client is closed only
-// a release may, as there may be a new leader in a moment and somebody who waits for the key.
-func (c *Client) mayWait(k *call) bool { return !c.closed || k.op == wire.OpRelease && !c.ended }
+// mayWait reports whether a call may still wait for a session. After Close only releases may: a new leader
+// may appear shortly, and another client may be waiting for the key.
+func (c *Client) mayWait(k *call) bool { return !c.closed || k.op == wire.OpRelease && !c.terminated }
 
-// settleWaiting settles those of the calls that wait for a session. Needs c.mu.
+// settleWaiting settles the calls that wait for a session and match which. Requires c.mu.
 func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {
 	for _, l := range []*callList{&c.urgent, &c.waiting} {
 		for _, k := range l.all() {
@@ -123,10 +126,10 @@ func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {
 	}
 }
 
-// leave gives up an acquire whose caller goes, because of why. What was sent is
-// cancelled, and the server has grace to answer. Needs c.mu.
-func (c *Client) leave(k *call, why error, grace time.Duration) {
-	if k.op != wire.OpAcquire || k.left != nil {
+// abandon aborts an acquire whose caller has stopped waiting, for the reason why. If the request may have
+// been sent, abandon sends a cancel and waits up to grace for the reply. Requires c.mu.
+func (c *Client) abandon(k *call, why error, grace time.Duration) {
+	if k.op != wire.OpAcquire || k.abandonErr != nil {
 		return
 	}
 	switch k.state {
@@ -135,13 +138,13 @@ func (c *Client) leave(k *call, why error, grace time.Duration) {
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()
 		}
-		k.left = why
+		k.abandonErr = why
 		c.settleUnsent(k, why, cause)
 	case possiblySent:
-		k.left, k.grace = why, c.now()+grace
+		k.abandonErr, k.cancelDeadline = why, c.now()+grace
 		k.session.cancel(k.owner)
-		c.schedule(&k.timer, min(k.grace, k.deadline))
+		c.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 	case granted:
-		c.tooLate(k, why)
+		c.discardGrant(k, why)
 	}
 }

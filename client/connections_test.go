@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// endOf serves one connection and tells how it ends. A request without an answer gets 0 for its.
-func endOf(t *testing.T, answer func(wire.Op) wire.Op) (addr string, ended <-chan error) {
+// serveOnce serves one connection and reports the error that ends it. answer returns 0 to send no reply.
+func serveOnce(t *testing.T, answer func(wire.Op) wire.Op) (addr string, ended <-chan error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,10 +41,10 @@ func endOf(t *testing.T, answer func(wire.Op) wire.Op) (addr string, ended <-cha
 	})
 }
 
-// A request that was given up does not arrive later: its connection is reset, with all that is still on its way.
-func TestGivenUpSessionIsReset(t *testing.T) {
+// An aborted session is reset, which discards data in flight, so an abandoned request cannot arrive later.
+func TestAbortedSessionIsReset(t *testing.T) {
 	came := make(chan struct{})
-	addr, ended := endOf(t, func(op wire.Op) wire.Op {
+	addr, ended := serveOnce(t, func(op wire.Op) wire.Op {
 		switch op {
 		case wire.OpAcquire:
 			close(came)
@@ -64,32 +64,33 @@ func TestGivenUpSessionIsReset(t *testing.T) {
 	cl.sessions[0].abort(errNoReply)
 	cl.unlock()
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the server reads %v", err)
+		t.Errorf("server read error %v, want ECONNRESET", err)
 	}
 }
 
-// Who looks for a leader asks many times a second, and keeps no port of it.
-func TestNodeThatDoesNotLeadIsReset(t *testing.T) {
-	addr, ended := endOf(t, func(wire.Op) wire.Op { return wire.OpMoved })
+// Leader discovery connects many times a second, so it resets connections instead of leaving them in
+// TIME_WAIT.
+func TestFollowerConnectionIsReset(t *testing.T) {
+	addr, ended := serveOnce(t, func(wire.Op) wire.Op { return wire.OpMoved })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	opening := background(func() error { _, err := Open(ctx, []string{addr}, WithLabel("")); return err })
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the server reads %v", err)
+		t.Errorf("server read error %v, want ECONNRESET", err)
 	}
 	cancel()
 	<-opening
 }
 
-// The leader is lost, and with it who could say what the nodes' names stand for.
-func TestNextLeaderIsFoundWithoutNameServers(t *testing.T) {
+// The next leader is found even if DNS fails together with the old one.
+func TestNextLeaderIsFoundWithoutDNS(t *testing.T) {
 	nodes := map[string]*granter{"a.test:1": newGranter(t, nil), "b.test:1": newGranter(t, nil)}
-	var silent atomic.Bool
-	p := tcp.NewDialer(nameTime)
+	var dnsDown atomic.Bool
+	p := tcp.NewDialer(dnsFallbackDelay)
 	at := map[string]net.IP{"a.test": net.IPv4(127, 0, 0, 2), "b.test": net.IPv4(127, 0, 0, 3)}
 	p.Resolve = func(_ context.Context, host string) ([]net.IPAddr, error) { return []net.IPAddr{{IP: at[host]}}, nil }
 	p.Connect = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if tcp.HasHostname(addr) && silent.Load() {
+		if tcp.HasHostname(addr) && dnsDown.Load() {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
@@ -98,36 +99,36 @@ func TestNextLeaderIsFoundWithoutNameServers(t *testing.T) {
 				return (&net.Dialer{}).DialContext(ctx, network, g.ln.Addr().String())
 			}
 		}
-		return nil, fmt.Errorf("nobody is at %s", addr)
+		return nil, fmt.Errorf("no server at %s", addr)
 	}
-	cl, err := Open(t.Context(), slices.Collect(maps.Keys(nodes)), func(c *config) { c.places = p })
+	cl, err := Open(t.Context(), slices.Collect(maps.Keys(nodes)), func(c *config) { c.dialer = p })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
 	for end := time.Now().Add(20 * time.Second); p.Cached("a.test:1") == nil || p.Cached("b.test:1") == nil; runtime.Gosched() {
 		if time.Now().After(end) {
-			t.Fatal("the names are not looked up")
+			t.Fatal("the names were not resolved")
 		}
 	}
-	silent.Store(true)
-	for _, g := range nodes { // whichever was used: its connections end, and only one is there again
+	dnsDown.Store(true)
+	for _, g := range nodes { // close the connections to whichever node was in use
 		g.hangUp()
 	}
-	if err := cl.Ping(t.Context()); err != nil { // an acquire might still go to a connection that ends
+	if err := cl.Ping(t.Context()); err != nil { // Ping, because an acquire could still be sent on a closing connection
 		t.Errorf("the next leader is not found: %v", err)
 	}
 }
 
-// nowhere is a connection that does not know where it leads, as a tunnel's may be.
-type nowhere struct{ net.Conn }
+// addresslessConn is a connection without a remote address, as a tunnel's may be.
+type addresslessConn struct{ net.Conn }
 
-func (nowhere) RemoteAddr() net.Addr { return nil }
+func (addresslessConn) RemoteAddr() net.Addr { return nil }
 
 func TestConnectionsWithoutAddress(t *testing.T) {
 	cl, err := Open(t.Context(), []string{"n1.test:1"}, WithDialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, newGranter(t, nil).ln.Addr().String())
-		return nowhere{c}, err
+		return addresslessConn{c}, err
 	}))
 	if err != nil {
 		t.Fatal(err)

@@ -8,15 +8,17 @@ import (
 	"time"
 )
 
-// Do runs f while holding key. f's context ends when ctx does, and when the lock
-// comes near its end without having been renewed, early enough for f to stop: a
-// fifth of the lease before, at most 2 s. Do waits for f to return, however long
-// that takes, and only then releases. Token tells f the fencing token.
+// Do acquires key, calls f, and releases the lock after f returns, however long that takes. [Token] returns
+// the fencing token from f's context.
 //
-// An error of the acquire is returned as Acquire returns it, and f was not called.
-// Otherwise the error is f's, joined with one that matches ErrNotHeld if the lock
-// was over before f had returned; was it before f could begin, f is not called. That a release found no leader is only logged: f
-// has done its work under the lock, and the lease frees the key.
+// That context is cancelled when ctx is done, or when the lock is about to expire because it could not be
+// renewed. The cancellation comes a fifth of the lease (at most 2 s) before the lock is lost, to give f
+// time to stop.
+//
+// If the acquire fails, Do returns the error of [Client.Acquire] without calling f. Otherwise it returns
+// f's error, joined with one that matches [ErrNotHeld] if the lock was lost before f returned. If the lock
+// is lost before f can start, f is not called. A release that cannot reach a leader is only logged, because
+// f did its work under the lock and lease expiry frees the key.
 func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
 	l, err := c.Acquire(ctx, key, opts...)
 	if err != nil {
@@ -26,16 +28,17 @@ func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context)
 	return err
 }
 
-// Campaign elects a leader: of all who campaign for a key, one at a time has its
-// lead called, with the fencing token of its term. lead's context ends when ctx
-// does, and early enough before the lock's end, as with Do. It has to return soon then, or
-// the next leader begins beside it.
+// Campaign runs a leader election on key. Among all callers that campaign for the same key, one at a time
+// has its lead function called, with the fencing token of its term. As with [Client.Do], lead's context is
+// cancelled when ctx is done or shortly before the lock is lost. lead must then return promptly, or it will
+// overlap with the next leader.
 //
-// When lead returns by itself, or because ctx ended, the lock is released and Campaign returns its error.
-// When lead returns after it was told that its term is over, or fails when it was over, Campaign
-// stands again, whatever lead says. It goes on through times without a leader in the cluster, and
-// ends otherwise only with ctx, whose error it then returns if no lead was running, with ErrRefused or
-// with ErrClosed. WithWait has no effect.
+// If lead returns of its own accord or because ctx is done, Campaign releases the lock and returns lead's
+// error. If lead returns after its context was cancelled because of the lock, or fails after the lock was
+// lost, Campaign discards the result and campaigns again.
+//
+// Campaign keeps trying while the cluster is unavailable. Between terms it returns only ctx.Err(),
+// [ErrRefused] or [ErrClosed]. [WithWait] has no effect.
 func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context.Context, token uint64) error, opts ...AcquireOption) error {
 	opts = append(opts[:len(opts):len(opts)], WithWait(MaxWait))
 	for {
@@ -46,15 +49,15 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 			if !ended || ctx.Err() != nil {
 				return err
 			}
-			c.note(slog.LevelWarn, "no longer elected, standing again", "key", key, "token", l.token, "err", err)
+			c.logUnlocked(slog.LevelWarn, "lost leadership, campaigning again", "key", key, "token", l.token, "err", err)
 		case ctx.Err() != nil:
 			return &Error{Op: "campaign", Key: key, Kind: ctx.Err(), Cause: opaque{err}}
 		case errors.Is(err, ErrRefused) || errors.Is(err, ErrClosed):
 			return err
 		default:
-			c.note(slog.LevelDebug, "not elected yet", "key", key, "err", err)
+			c.logUnlocked(slog.LevelDebug, "not elected yet", "key", key, "err", err)
 		}
-		// A server that is at capacity answers at once: not to be asked in a tight loop.
+		// Pause, because a server at capacity replies immediately and this would become a busy loop.
 		select {
 		case <-time.After(campaignPause/2 + rand.N(campaignPause/2)):
 		case <-ctx.Done():
@@ -64,18 +67,18 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 
 const campaignPause = 200 * time.Millisecond
 
-// run calls f under the lock, waits for it and releases. ended reports whether f
-// was told to stop because of the lock, or failed when that was over.
+// run calls f under the lock and then releases it. ended reports whether f was told to stop because of the
+// lock, or failed after the lock was lost.
 func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ended bool, err error) {
 	inner, cancel := context.WithCancelCause(context.WithValue(ctx, tokenKey{}, l.token))
-	// What f has left running is told before somebody else may have the key. To cancel asks ctx too, and
-	// that may be anyone's.
+	// Cancel whatever f left running before another client can acquire the key. cancel runs on its own
+	// goroutine because it calls into ctx, a caller-supplied implementation that may block.
 	release := func() error {
 		go cancel(nil)
 		<-inner.Done()
 		return l.Release(context.WithoutCancel(ctx))
 	}
-	l.warn(func() { go cancel(ErrLost) })
+	l.notifyNearExpiry(func() { go cancel(ErrLost) })
 	if l.Err() != nil {
 		return true, release()
 	}
@@ -90,18 +93,18 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 	ended = errors.Is(context.Cause(inner), ErrLost)
 	switch released := release(); {
 	case errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated):
-		ended = ended || err != nil // what f was working on may have known of the next holder before us
+		ended = ended || err != nil // the fenced resource may have seen the next holder before this client did
 		err = errors.Join(err, released)
 	case released != nil:
-		l.c.note(slog.LevelWarn, "the lock could not be released and ends with its lease", "key", l.key, "token", l.token, "err", released)
+		l.c.logUnlocked(slog.LevelWarn, "failed to release lock, it will expire with its lease", "key", l.key, "token", l.token, "err", released)
 	}
 	return ended, err
 }
 
 type tokenKey struct{}
 
-// Token returns the fencing token of the lock that a context belongs to: one that
-// Do or Campaign gave to its function, or Lock.Context. It is 0 for any other.
+// Token returns the fencing token stored in ctx by [Client.Do], [Client.Campaign] or [Lock.Context]. It
+// returns 0 for any other context.
 func Token(ctx context.Context) uint64 {
 	token, _ := ctx.Value(tokenKey{}).(uint64)
 	return token

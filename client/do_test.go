@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// A term that ends by itself ends the campaign; one that is lost begins another.
+// Campaign returns when lead returns by itself, and campaigns again when the lock is lost.
 func TestCampaign(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -30,11 +30,11 @@ func TestCampaign(t *testing.T) {
 				return ctx.Err()
 			}, WithLease(3*time.Second), WithWait(0))
 		})
-		// Busy, then a timeout, then a term whose renewal finds that it is over.
+		// Busy, then a timeout, then a term whose renewal finds the lock lost.
 		for _, op := range []wire.Op{wire.OpBusy, wire.OpTimeout} {
 			a := p.expect(wire.OpAcquire)
 			if a.Wait != 255 {
-				t.Errorf("stands in the queue for %d s", a.Wait)
+				t.Errorf("wait is %d s, want 255", a.Wait)
 			}
 			p.reply(wire.Reply{Op: op, Owner: a.Owner})
 		}
@@ -55,12 +55,12 @@ func TestCampaign(t *testing.T) {
 	})
 }
 
-// What a leader works on may know before it does that there is another one: that ends the term, and not the campaign.
-func TestCampaignGoesOnAfterAStaleToken(t *testing.T) {
+// A fenced resource may see the next leader first. lead's failure then ends the term, not the campaign.
+func TestCampaignContinuesAfterStaleToken(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		stale := errors.New("a newer token has been here")
+		stale := errors.New("stale token")
 		done := background(func() error {
 			return cl.Campaign(t.Context(), "k", func(_ context.Context, token uint64) error {
 				if token == 5 {
@@ -91,7 +91,7 @@ func TestCampaignEnds(t *testing.T) {
 		p.expect(wire.OpAcquire)
 		cancel()
 		p.expect(wire.OpCancel)
-		p.gone() // no answer to the cancel: all the same it is the context's end
+		p.expectClosed() // the cancel is unanswered, but Campaign still returns the context's error
 		wantErr(t, <-done, context.Canceled)
 	})
 	bubble(t, func(t *testing.T) {
@@ -109,14 +109,14 @@ func TestTokenOfContexts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7)
+		lock := p.mustAcquire(cl, "k", 7)
 		if Token(lock.Context()) != 7 || Token(t.Context()) != 0 {
 			t.Errorf("%d and %d", Token(lock.Context()), Token(t.Context()))
 		}
 	})
 }
 
-// What a function leaves running is told to stop before somebody else can have the key, also where it panics.
+// Do cancels the function's context before it releases the lock, even if the function panics.
 func TestContextEndsBeforeTheRelease(t *testing.T) {
 	for _, panics := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
@@ -128,7 +128,7 @@ func TestContextEndsBeforeTheRelease(t *testing.T) {
 				return cl.Do(context.Background(), "k", func(ctx context.Context) error {
 					worker = ctx
 					if panics {
-						panic("as it happens")
+						panic("test panic")
 					}
 					return nil
 				})
@@ -136,7 +136,7 @@ func TestContextEndsBeforeTheRelease(t *testing.T) {
 			p.grant(p.expect(wire.OpAcquire), 7)
 			release := p.expect(wire.OpRelease)
 			if worker.Err() == nil {
-				t.Errorf("panics %v: its context goes on while the lock is being released", panics)
+				t.Errorf("panics %v: the context is still active while the lock is being released", panics)
 			}
 			p.reply(wire.Reply{Op: wire.OpReleased, Owner: release.Owner})
 			<-done
@@ -144,30 +144,30 @@ func TestContextEndsBeforeTheRelease(t *testing.T) {
 	}
 }
 
-// A lock that is over before the function could begin keeps it from beginning.
-func TestNothingBeginsWithoutTheLock(t *testing.T) {
+// The function is not called if the lock has already ended.
+func TestRunSkipsFunctionIfLockEnded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		l := p.held(cl, "k", 7)
+		l := p.mustAcquire(cl, "k", 7)
 		cl.Close()
 		ended, err := l.run(t.Context(), func(context.Context) error {
-			t.Error("it began")
+			t.Error("the function was called")
 			return nil
 		})
 		wantErr(t, err, ErrNotHeld)
 		if !ended {
-			t.Error("a campaign would end with it")
+			t.Error("ended is false, so Campaign would return")
 		}
 	})
 }
 
-// Close with WithReleaseOnClose gives back what is held, but not under a function that still runs.
-func TestCloseLeavesWhatDoRuns(t *testing.T) {
+// With WithReleaseOnClose, Close releases held locks except those under which a function is still running.
+func TestCloseDoesNotReleaseUnderRunningDo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open(WithReleaseOnClose())
-		p.held(cl, "idle", 3)
+		p.mustAcquire(cl, "idle", 3)
 		done := background(func() error {
 			return cl.Do(t.Context(), "busy", func(ctx context.Context) error {
 				<-ctx.Done()
@@ -183,32 +183,32 @@ func TestCloseLeavesWhatDoRuns(t *testing.T) {
 			t.Errorf("released %q while its function runs", rel.Text)
 		}
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: rel.Owner})
-		p.gone()
+		p.expectClosed()
 		<-closed
 		wantErr(t, <-done, ErrNotHeld, ErrClosed)
 	})
 }
 
-// stubborn is a context that answers no question once it is told to.
-type stubborn struct {
+// blockingContext is a context whose Value method blocks once from is set.
+type blockingContext struct {
 	context.Context
 	from *atomic.Bool
 	ends chan struct{}
 }
 
-func (c stubborn) Value(key any) any {
+func (c blockingContext) Value(key any) any {
 	if c.from.Load() {
 		<-c.ends
 	}
 	return c.Context.Value(key)
 }
 
-// A context that hangs holds up what asks it, and no other lock.
+// A context that blocks delays only its own callers, not other locks.
 func TestContextThatHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		ctx := stubborn{t.Context(), new(atomic.Bool), make(chan struct{})}
+		ctx := blockingContext{t.Context(), new(atomic.Bool), make(chan struct{})}
 		done := background(func() error {
 			return cl.Do(ctx, "k", func(inner context.Context) error {
 				ctx.from.Store(true)
@@ -217,7 +217,7 @@ func TestContextThatHangs(t *testing.T) {
 			}, WithLease(5*time.Second), WithoutRenewal())
 		})
 		p.grant(p.expect(wire.OpAcquire), 4)
-		other := p.held(cl, "l", 5, WithLease(10*time.Second), WithoutRenewal())
+		other := p.mustAcquire(cl, "l", 5, WithLease(10*time.Second), WithoutRenewal())
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -225,7 +225,7 @@ func TestContextThatHangs(t *testing.T) {
 		select {
 		case <-other.Lost():
 		case <-time.After(time.Minute):
-			t.Error("the end of another lock was not noticed")
+			t.Error("the expiry of another lock was not noticed")
 		}
 		close(ctx.ends)
 	})

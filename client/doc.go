@@ -1,55 +1,123 @@
-// Package client is the official Go client of holdfast, a replicated lock
-// service.
+// Package client is the official Go client for holdfast, a replicated lock service.
 //
-// Open finds the cluster's leader; Acquire waits for a key and returns a Lock
-// that renews itself until it is released or lost:
+// [Open] connects to the cluster's leader. [Client.Acquire] waits for a key and returns a [Lock], which is
+// renewed in the background until it is released or lost:
 //
 //	cl, err := client.Open(ctx, []string{"10.0.0.1:7420", "10.0.0.2:7420", "10.0.0.3:7420"})
-//	...
+//	if err != nil {
+//		return err
+//	}
+//	defer cl.Close()
+//
 //	lock, err := cl.Acquire(ctx, "nightly-report", client.WithWait(30*time.Second))
-//	...
+//	if err != nil {
+//		return err
+//	}
 //	defer lock.Release(ctx)
-//	err = report(lock.Context(), lock.Token())
+//	return report(lock.Context(), lock.Token()) // the context is cancelled if the lock is lost
 //
-// Do holds a lock around a function. Campaign elects a leader. Submit starts an
-// acquire without waiting, for programs with thousands of them under way.
+// [Client.Do] holds a lock while a function runs, and [Client.Campaign] runs a leader election.
+// [Client.Submit] starts an acquire without blocking, for programs with thousands in flight. [OpenSharded]
+// distributes keys over several clusters.
 //
-// # What an error means
+// Clients and Locks are safe for concurrent use. Locks are not reentrant: two acquires of one key exclude
+// each other even on the same Client. Waits and leases are rounded up to whole seconds on the wire.
 //
-// Every failed acquire is one of three things, told apart by errors.Is:
+// # Errors
 //
-//   - definitely not granted: ErrTimeout, ErrBusy, ErrRefused, ErrUnavailable,
-//     ErrClosed, or the context's own error;
-//   - ErrIndeterminate: the request may have been received and nobody knows
-//     whether it was granted. Do not enter the critical section. The key may
-//     stay taken until the lease of that grant ends (Error.TakenUntil); the client
-//     tries in the background to give such a grant back at once;
-//   - nil: granted, and renewed from now on.
+// An acquire has one of three outcomes, which [errors.Is] distinguishes:
 //
-// The errors are of type *Error, which says besides what has ended with the call:
-// nothing else, its connection, or the client.
+//   - nil: the lock was granted.
+//   - [ErrTimeout], [ErrBusy], [ErrRefused], [ErrUnavailable], [ErrClosed] or the context's error: the lock
+//     was definitely not granted.
+//   - [ErrIndeterminate]: the request may have reached the server, and the outcome is unknown. Do not enter
+//     the critical section. If the lock was granted, the client tries to release it in the background;
+//     failing that, the key stays locked until the lease expires ([Error.TakenUntil]).
 //
-// # What a lock is worth
+// These errors have the type [*Error], which also says whether the connection or the client failed.
 //
-// The client stops believing in a lock before the servers stop protecting it:
-// its end is reckoned from before the request was sent, on a clock that on Linux goes
-// on while the machine is suspended. Lost is closed and Context ends at that time, or a quarter
-// of a second after the machine or the process has gone on; Err looks at the clock. A virtual machine
-// that its host pauses does not notice, as all its clocks stand still, nor do some other systems that
-// were suspended. An operator may break a lock, or somebody release it by its token: its holder learns
-// that at the next renewal. And no lease can stop a write that has already left. So give Token to what
-// the lock protects: it rises with each grant, and a resource that remembers the
-// highest token it has seen can turn a late holder away. Package fence does that.
+// # Leases
 //
-// If a sandbox denies clock_gettime, the client falls back to Go's clocks and logs one warning
-// (see WithLogger). It then takes a forward step of the wall clock for a suspension, which may end
-// locks early, and gives up each lock a tenth of its lease before the end.
+// The client considers a lock lost before the cluster lets its lease expire. It measures the lease from
+// before the request was sent and subtracts a margin for clock drift and late timers: a tenth of the lease,
+// at most 500 ms. At that deadline [Lock.Lost] is closed and [Lock.Context] is cancelled.
 //
-// A renewal that gets no answer does not lose the lock: it is tried again, through
-// whatever leader there is, until the end comes near. Hooks say which of the two it
-// is.
+// An unanswered renewal does not lose the lock. The client retries, following leader changes, until the
+// deadline. [Hooks] distinguish a lock in jeopardy from a lost one. A lock that is found expired is not
+// released automatically, so the rest of the server-side lease protects its holder while it stops.
 //
-// All times given to this package are durations; on the wire waits and leases are
-// whole seconds, rounded up. A Client and a Lock are safe for any number of
-// goroutines. Two acquires of one key through one client exclude each other.
+// On Linux the client's clock keeps running while the system is suspended. After a suspend or a process
+// pause, Lost and Context react within 250 ms, and [Lock.Err] is accurate immediately. If a sandbox denies
+// clock_gettime, the client falls back to Go's clocks and logs one warning (see [WithLogger]). It then
+// treats a forward step of the wall clock as a suspend, which may end locks early, and the margin is a full
+// tenth of the lease.
+//
+// # Fencing
+//
+// A lease alone cannot guarantee that a former holder has stopped:
+//
+//   - A write may already be in flight when the lock is lost.
+//   - All clocks of a virtual machine stop while its host pauses it. On some systems other than Linux, they
+//     also stop during a suspend.
+//   - An operator can break a lock, and another process can release it by its token. The holder finds out at
+//     its next renewal.
+//
+// So pass [Lock.Token] to the protected resource. Tokens increase with every grant, and a resource that
+// remembers the highest one can reject a former holder. Package
+// [github.com/holdfast-lock/holdfast/client/fence] implements that check.
+//
+// # Connections and retries
+//
+// The client sends requests only to a server that has confirmed in a handshake that it is the leader. It
+// pings a connection whose replies are 500 ms overdue, and looks for another leader after 500 ms more.
+// Releases, renewals and queries are retried on another connection. An acquire is retried only if it was
+// definitely not executed: none of its bytes were sent, or the server redirected it.
 package client
+
+// Implementation notes.
+//
+// # Path of a request
+//
+//	Acquire/Release/...  ->  call  ->  session.out  ->  writer  ->  server
+//	                          ^                                      |
+//	          collect/await   +----  session.pending  <-  reader  <--+
+//
+// Every request is a call (see callState). Acquire is Submit followed by Ticket.collect; Do and Campaign are
+// Acquire followed by Lock.run. Each decision is made in one place:
+//
+//   - session.encode computes the wait on the wire and enforces the send deadline, just before Write.
+//   - session.finish decides whether a request was sent, from the byte count that Write returned.
+//   - session.dispatch matches replies. A reply that does not fit its request ends the session.
+//   - Ticket.collect checks a grant against the deadline, the context, the lease and Close. An acquire whose
+//     context is done is never delivered, even if its grant has arrived.
+//   - call.onTimer aborts the session of an acquire that is unanswered at its deadline.
+//   - Lock.checkExpiry decides whether a lease is still valid, on access and from the lock's timer.
+//
+// # Concurrency
+//
+// Client.mu guards all calls, sessions, locks and timers. It is never held across I/O or calls into user
+// code. Closing a connection and cancelling a context are deferred to Client.unlock. Hooks and the logger
+// run on their own goroutine, so that a blocked one delays no lock. One scheduler goroutine and one heap hold
+// every deadline, so a pending acquire or a held lock costs no goroutine and no runtime timer.
+//
+// Three optimizations keep callers off the mutex and the allocator without changing any outcome:
+// submitqueue.go, handoff.go and pool.go.
+//
+// # Times
+//
+//	send deadline of an acquire   start + wait (start + 5 s if the wait is 0)
+//	deadline of an acquire        start + wait + 5 s
+//	lease deadline of a grant     time of send + waited_ms + lease - margin
+//	lease deadline of a renewal   time of send + lease - margin
+//	Error.TakenUntil              arrival of the grant + lease; without a reply, the end of the
+//	                              wait that was sent (or of its session, if later) + lease
+//
+// The lease deadline is based on the earliest possible expiry, and TakenUntil on the latest.
+//
+// # Resharding
+//
+// A moving key cannot be acquired at all (see Shards). Acquiring it in both clusters would also be exclusive,
+// but their tokens are not comparable: a holder could get a lower token than its predecessor and be fenced
+// off.
+//
+// rules_test.go lists each rule that the protocol sets for a client, with the tests that enforce it.

@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Each change of leader is noticed as soon as the first one: what an address answered
-// while others led says nothing about the next time.
+// Every leader change is detected as quickly as the first: backoff does not accumulate across elections.
 func TestManyChangesOfLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		addrs := []string{"a:1", "b:1"}
@@ -24,7 +23,8 @@ func TestManyChangesOfLeader(t *testing.T) {
 						go p.serve(func(p *peer, req wire.Request) {
 							switch {
 							case *leader.Load() != addr:
-								// It does not know who leads. The client may have stopped listening.
+								// Redirect without a leader address. The client may have closed the
+								// connection.
 								buf, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpMoved, Owner: req.Owner})
 								_, _ = p.conn.Write(buf)
 							case req.Op == wire.OpPing:
@@ -55,15 +55,15 @@ func TestManyChangesOfLeader(t *testing.T) {
 	})
 }
 
-// Locks that were renewed one after the other are so again after an outage, in which the renewals of all
-// had to wait: else all clients would come at once every few seconds from then on.
-func TestRenewalsKeepTheirTimes(t *testing.T) {
+// Staggered renewals stay staggered after an outage that delayed them all. Otherwise all clients would
+// renew simultaneously every few seconds from then on.
+func TestRenewalsStayStaggered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		begin := time.Now()
 		for i := range uint64(3) {
-			p.held(cl, "k", i+1, WithLease(9*time.Second)) // renewed every 3 s
+			p.mustAcquire(cl, "k", i+1, WithLease(9*time.Second)) // renewed every 3 s
 			time.Sleep(time.Second)
 		}
 		kept(p, p.expect(wire.OpKeep))
@@ -73,7 +73,7 @@ func TestRenewalsKeepTheirTimes(t *testing.T) {
 		w.add("a:1")
 		p = w.leader("a:1")
 		for range 2 {
-			kept(p, p.expect(wire.OpKeep)) // of the second and the third, at once
+			kept(p, p.expect(wire.OpKeep)) // the overdue renewals of the second and third lock
 		}
 		for i := range 6 {
 			k := p.expect(wire.OpKeep)

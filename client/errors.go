@@ -9,79 +9,86 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// The kinds of failure, for errors.Is.
+// Errors returned by this package. Test for them with [errors.Is].
 var (
-	// ErrTimeout: the wait ended. The key was held by others, as a rule; or the request
-	// was still queued in this client, behind thousands. Definitely not granted.
+	// ErrTimeout means that the wait expired and the lock was definitely not granted. Usually the key was
+	// held throughout; the request may also have been queued in this client behind thousands of others.
 	ErrTimeout = errors.New("timed out waiting for the lock")
-	// ErrBusy: the server refused for capacity. Definitely not granted.
+	// ErrBusy means that the server rejected the acquire because it is at capacity. The lock was definitely
+	// not granted.
 	ErrBusy = errors.New("server is at capacity")
-	// ErrIndeterminate: the request may have taken effect. After an acquire: do
-	// not enter the critical section.
+	// ErrIndeterminate means that the request may or may not have taken effect. After an acquire, do not
+	// enter the critical section.
 	ErrIndeterminate = errors.New("outcome unknown")
-	// ErrNotHeld: that exact token is not the key's active grant: it was
-	// released, ran out, or never was.
+	// ErrNotHeld means that the token is not the key's active grant: it was released, has expired, or never
+	// existed.
 	ErrNotHeld = errors.New("not held")
-	// ErrRefused: the server does not execute this request at all.
+	// ErrRefused means that the request is invalid or not permitted, and was not executed. Where the
+	// protocol defines a code for the reason, [errors.As] finds a [*wire.Refusal].
 	ErrRefused = errors.New("refused")
-	// ErrUnavailable: no leader could be reached in time. The request was
-	// definitely not executed.
+	// ErrUnavailable means that no leader could be reached in time. The request was definitely not
+	// executed.
 	ErrUnavailable = errors.New("no leader could be reached")
-	// ErrClosed: the client was closed. Of an acquire: definitely not granted.
+	// ErrClosed means that the client was closed. An acquire was definitely not granted.
 	ErrClosed = errors.New("client is closed")
-	// ErrMoving: of Sharded, the key moves to another cluster, and can be taken
-	// again when the list of clusters has changed everywhere. Definitely not granted.
+	// ErrMoving is returned by [Sharded] for a key that is moving to another cluster. The lock was
+	// definitely not granted. The key can be acquired again once the change of [Shards] is complete.
 	ErrMoving = errors.New("the key is moving to another cluster")
-	// ErrLost is the cause with which a Lock's Context ends when the lock is
-	// not known to be held any longer.
+	// ErrLost is the cause with which [Lock.Context] is cancelled when the lock is no longer known to be
+	// held.
 	ErrLost = errors.New("lock lost")
-	// ErrRepeated is the cause of a Release's ErrNotHeld where an earlier try of
-	// that call may have ended the lock, which was held until then.
-	ErrRepeated = errors.New("an earlier try of this call may have ended it")
-	// ErrReleased is the cause with which a Lock's Context ends at Release.
+	// ErrRepeated accompanies ErrNotHeld from a release that was retried: the lock may have been held until
+	// an earlier attempt of the same call released it.
+	ErrRepeated = errors.New("an earlier attempt of this call may have released it")
+	// ErrReleased is the cause with which [Lock.Context] is cancelled by [Lock.Release].
 	ErrReleased = errors.New("lock released")
 )
 
-// Error says what failed, on which key, and what may have happened.
+// Error describes a failed operation. [errors.Is] matches both its Kind and its Cause.
 type Error struct {
-	Op  string // "acquire", "release", "keep", "query" or "ping"
+	Op  string // "acquire", "release", "keep", "query", "ping" or "campaign"
 	Key string
-	// Kind is one of this package's errors, or a context's.
+	// Kind is one of this package's Err values, or a context's error.
 	Kind error
-	// Cause has the detail; nil if there is none.
+	// Cause is the underlying error, or nil.
 	Cause error
-	// Scope is what has ended with the call.
+	// Scope says whether the connection or the client failed along with the call.
 	Scope Scope
-	// TakenUntil is, for an indeterminate acquire, the time by which a grant
-	// that nobody heard of has ended, as long as the leader stays. Zero otherwise.
+	// TakenUntil is set for an indeterminate acquire and zero otherwise. It is the time by which a grant
+	// that the client never received will have expired, provided that the leader does not change.
 	TakenUntil time.Time
 }
 
-// Scope says how far a failure reaches.
+// Scope is the extent of a failure.
 type Scope uint8
 
 const (
-	ScopeCall    Scope = iota // this call alone
-	ScopeSession              // the connection that carried it; the client opens another
-	ScopeClient               // the client: it was closed
+	ScopeCall    Scope = iota // only this call failed
+	ScopeSession              // its connection was closed; the client opens another
+	ScopeClient               // the client was closed
 )
 
+// Error formats the error as `op "key": kind (cause)`. For [ErrRefused] the cause replaces the kind.
 func (e *Error) Error() string {
 	s := e.Op
 	if e.Key != "" {
 		s += fmt.Sprintf(" %q", e.Key)
 	}
-	s += ": " + e.Kind.Error()
-	if e.Cause != nil {
-		s += ": " + e.Cause.Error()
+	switch {
+	case e.Cause == nil:
+		s += ": " + e.Kind.Error()
+	case errors.Is(e.Kind, ErrRefused):
+		s += ": " + terse{e.Cause}.Error()
+	default:
+		s += ": " + e.Kind.Error() + " (" + e.Cause.Error() + ")"
 	}
 	if !e.TakenUntil.IsZero() {
-		s += fmt.Sprintf(" (the key may stay taken until %s)", e.TakenUntil.Format("15:04:05"))
+		s += "; the key may stay locked until " + e.TakenUntil.Format("15:04:05")
 	}
 	return s
 }
 
-// Unwrap lets errors.Is find both the kind and the cause.
+// Unwrap returns the kind and, if there is one, the cause.
 func (e *Error) Unwrap() []error {
 	if e.Cause == nil {
 		return []error{e.Kind}
@@ -89,21 +96,21 @@ func (e *Error) Unwrap() []error {
 	return []error{e.Kind, e.Cause}
 }
 
-// The details that errors carry.
+// Values of Error.Cause, and reasons for closing a session or losing a lock.
 var (
-	errNoReply    = errors.New("no answer in time")
-	errLateGrant  = errors.New("granted too late; it is being given back")
-	errQueuedLong = errors.New("it was still queued in this client, behind others")
-	errDrained    = errors.New("not needed any more")
-	errSilent     = errors.New("no sign of life")
-	errReplaced   = errors.New("another leader was found, and no sign of life")
-	errLeaseOver  = errors.New("its lease ran out")
-	errNotHolder  = errors.New("the servers say that this token is not the holder")
-	errGivenBack  = errors.New("it was released by its token")
+	errNoReply         = errors.New("no reply in time")
+	errLateGrant       = errors.New("grant arrived too late and is being released")
+	errStillQueued     = errors.New("request was still queued in the client")
+	errDrained         = errors.New("session no longer needed")
+	errUnresponsive    = errors.New("no response")
+	errReplaced        = errors.New("leader found at another address, and no response")
+	errLeaseExpired    = errors.New("lease expired")
+	errNotHolder       = errors.New("the cluster reports that this token no longer holds the key")
+	errReleasedByToken = errors.New("released by ReleaseToken")
 )
 
-// newError keeps the kinds apart: an outcome that is unknown must not also match
-// a kind that says it is known, whatever brought it about.
+// newError builds an Error. If the outcome is indeterminate, it hides a cause that would make errors.Is
+// match a definite outcome as well.
 func newError(op, key string, kind, cause error) *Error {
 	if kind == ErrIndeterminate { //nolint:errorlint // a kind is never wrapped
 		for _, definite := range []error{ErrClosed, ErrUnavailable, ErrTimeout, ErrBusy, ErrRefused, ErrNotHeld, context.Canceled, context.DeadlineExceeded} {
@@ -120,26 +127,43 @@ func newError(op, key string, kind, cause error) *Error {
 	return e
 }
 
-// opaque is an error of which only the text is of use to a caller: the timeout of
-// a dial, say, is not the end of the caller's context.
+// opaque keeps an error's text but hides it from errors.Is. For example, a dial timeout must not look like
+// the expiry of the caller's context.
 type opaque struct{ err error }
 
 func (o opaque) Error() string { return o.err.Error() }
 
-// refusal makes an error of an E reply; errors.As finds a *wire.Refusal.
+// terse formats a *wire.Refusal as "reason (code)", without the wire package's own prefixes. It leaves the
+// text of other errors unchanged and is transparent to errors.Is and errors.As.
+type terse struct{ err error }
+
+func (t terse) Unwrap() error { return t.err }
+
+func (t terse) Error() string {
+	r, ok := t.err.(*wire.Refusal) //nolint:errorlint // a wrapped refusal has context that must be kept
+	switch {
+	case !ok:
+		return t.err.Error()
+	case r.Reason == "":
+		return r.Code.String()
+	}
+	return r.Reason + " (" + r.Code.String() + ")"
+}
+
+// refusal converts a Refused reply into a *wire.Refusal.
 func refusal(reply *wire.Reply) error {
 	return &wire.Refusal{Code: reply.Code, Owner: reply.Owner, Reason: string(reply.Text), Fatal: reply.Code.Fatal()}
 }
 
-// notSent says why a call's time passed before it could be sent. Needs c.mu.
-func (c *Client) notSent(k *call) (kind, cause error) {
+// unsentError explains why a call reached its send deadline without being sent. Requires c.mu.
+func (c *Client) unsentError(k *call) (kind, cause error) {
 	switch here := k.state == queued || c.anyUsable(); {
-	case k.session != nil && k.session.proving:
+	case k.session != nil && k.session.probing:
 		return ErrUnavailable, errNoReply
 	case here && k.op == wire.OpAcquire:
-		return ErrTimeout, errQueuedLong
-	case here: // nobody was waited for
-		return ErrUnavailable, errQueuedLong
+		return ErrTimeout, errStillQueued
+	case here: // not ErrTimeout: the call was not waiting for a lock
+		return ErrUnavailable, errStillQueued
 	}
 	return ErrUnavailable, c.whyNoLeader()
 }

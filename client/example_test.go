@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// nodes() stands for the client addresses of the cluster's nodes, like
-// []string{"10.0.0.1:7420", "10.0.0.2:7420", "10.0.0.3:7420"}.
+// nodes() returns the client addresses of the cluster's nodes, such as []string{"10.0.0.1:7420",
+// "10.0.0.2:7420", "10.0.0.3:7420"}.
 
 func Example() {
 	ctx := context.Background()
@@ -24,8 +24,7 @@ func Example() {
 	lock, err := cl.Acquire(ctx, "nightly-report", client.WithWait(30*time.Second), client.WithLease(10*time.Second))
 	switch {
 	case errors.Is(err, client.ErrIndeterminate):
-		// It may have been granted: do not work, and do not count on the key
-		// being free either.
+		// The lock may have been granted. Do not do the work, and do not assume that the key is free.
 		fmt.Println(err)
 		return
 	case err != nil:
@@ -36,7 +35,7 @@ func Example() {
 
 	writeReport := func(ctx context.Context, fence uint64) error {
 		fmt.Println("writing, with a token:", fence > 0)
-		return ctx.Err() // ends when the lock can no longer be relied on
+		return ctx.Err() // ctx is cancelled when the lock is lost
 	}
 	if err := writeReport(lock.Context(), lock.Token()); err != nil {
 		fmt.Println(err)
@@ -56,7 +55,7 @@ func ExampleClient_TryAcquire() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	_, err = cl.TryAcquire(ctx, "door") // one client or two: it makes no difference
+	_, err = cl.TryAcquire(ctx, "door") // locks are not reentrant, even within one client
 	fmt.Println("taken:", errors.Is(err, client.ErrTimeout))
 	fmt.Println("released:", first.Release(ctx))
 	// Output:
@@ -73,12 +72,12 @@ func ExampleClient_Do() {
 	defer cl.Close()
 
 	err = cl.Do(ctx, "migrate", func(ctx context.Context) error {
-		// ctx ends early enough to stop if the lock cannot be kept.
+		// If the lock cannot be renewed, ctx is cancelled in time to stop.
 		fmt.Println("migrating, with a token:", client.Token(ctx) > 0)
 		return ctx.Err()
 	})
 	if errors.Is(err, client.ErrNotHeld) {
-		fmt.Println("the lock was over before the work was")
+		fmt.Println("the lock was lost before the work finished")
 	}
 	fmt.Println(err)
 	// Output:
@@ -86,7 +85,7 @@ func ExampleClient_Do() {
 	// <nil>
 }
 
-// One goroutine takes all the shards that nobody else has.
+// One goroutine acquires every shard that is free.
 func ExampleClient_Submit() {
 	ctx := context.Background()
 	cl, err := client.Open(ctx, nodes())
@@ -109,7 +108,7 @@ func ExampleClient_Submit() {
 	// Output: 1000 shards
 }
 
-// Of all processes that campaign, one at a time leads.
+// Of all processes that campaign for a key, one at a time is the leader.
 func ExampleClient_Campaign() {
 	ctx, stop := context.WithCancel(context.Background())
 	cl, err := client.Open(ctx, nodes())
@@ -120,7 +119,7 @@ func ExampleClient_Campaign() {
 
 	err = cl.Campaign(ctx, "primary", func(ctx context.Context, token uint64) error {
 		fmt.Println("leading")
-		stop() // the process is asked to end, say
+		stop() // simulate a shutdown
 		<-ctx.Done()
 		return nil
 	})
@@ -134,7 +133,7 @@ func ExampleWithHooks() {
 	ctx := context.Background()
 	cl, err := client.Open(ctx, nodes(), client.WithHooks(client.Hooks{
 		Done: func(op, key string, took time.Duration, err error) {
-			if op == "acquire" { // count it, by errors.Is(err, ...), and observe took
+			if op == "acquire" { // record metrics here: classify err with errors.Is and observe took
 				fmt.Println(op, key, err)
 			}
 		},

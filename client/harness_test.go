@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// network is a set of scripted nodes that a client reaches by a dialer.
+// network is a set of scripted nodes that a client reaches through a custom dialer.
 type network struct {
 	t     *testing.T
 	mu    sync.Mutex
@@ -21,11 +21,11 @@ type network struct {
 	dials map[string]int
 }
 
-// node is one address. Each connection to it is a peer that the test plays.
+// node is one address. Each connection to it is a peer that the test controls.
 type node struct {
-	accept chan *peer
-	hole   bool // connections are never established
-	delay  time.Duration
+	accept    chan *peer
+	blackHole bool // connections are never established
+	delay     time.Duration
 }
 
 func newNetwork(t *testing.T, addrs ...string) *network {
@@ -36,7 +36,7 @@ func newNetwork(t *testing.T, addrs ...string) *network {
 	return w
 }
 
-// add starts a node, after Open one that is no endpoint.
+// add starts a node. A node added after Open is not one of the client's endpoints.
 func (w *network) add(addr string) {
 	w.mu.Lock()
 	w.nodes[addr] = &node{accept: make(chan *peer, 64)}
@@ -61,7 +61,7 @@ func (w *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	if n.accept == nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	if n.hole {
+	if n.blackHole {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -99,12 +99,12 @@ func (w *network) next(addr string) *peer {
 	case p := <-accept:
 		return p
 	case <-time.After(time.Minute):
-		w.t.Fatalf("nobody connected to %s", addr)
+		w.t.Fatalf("no connection to %s", addr)
 		return nil
 	}
 }
 
-// leader accepts the next connection to addr and greets it as the leader.
+// leader accepts the next connection to addr and completes the handshake as the leader.
 func (w *network) leader(addr string) *peer {
 	w.t.Helper()
 	p := w.next(addr)
@@ -124,7 +124,7 @@ func testClock() func() time.Duration {
 	return func() time.Duration { return time.Since(start) + time.Hour }
 }
 
-// opening is Open in the background, so that the test can play the servers.
+// opening calls Open in the background, so that the test can act as the servers.
 func (w *network) opening(opts ...Option) <-chan *Client {
 	ch := make(chan *Client, 1)
 	var endpoints []string
@@ -141,8 +141,8 @@ func (w *network) opening(opts ...Option) <-chan *Client {
 	return ch
 }
 
-// open returns a client and its one session with the node "a:1". The search for it is
-// over by then: a node that the test changes afterwards sees nothing of it.
+// open returns a client and its only session, with the node "a:1". Discovery has finished by then, so it
+// does not reach a node that the test changes afterwards.
 func (w *network) open(opts ...Option) (*Client, *peer) {
 	w.t.Helper()
 	ch := w.opening(opts...)
@@ -158,17 +158,17 @@ func (w *network) open(opts ...Option) (*Client, *peer) {
 	return cl, p
 }
 
-// acquiring is Acquire in the background.
-type acquiring struct {
+// acquireResult is the result of a background Acquire.
+type acquireResult struct {
 	lock *Lock
 	err  error
 }
 
-func acquire(ctx context.Context, cl *Client, key string, opts ...AcquireOption) <-chan acquiring {
-	ch := make(chan acquiring, 1)
+func acquire(ctx context.Context, cl *Client, key string, opts ...AcquireOption) <-chan acquireResult {
+	ch := make(chan acquireResult, 1)
 	go func() {
 		l, err := cl.Acquire(ctx, key, opts...)
-		ch <- acquiring{l, err}
+		ch <- acquireResult{l, err}
 	}()
 	return ch
 }
@@ -191,12 +191,11 @@ func wantErr(t *testing.T, err error, kinds ...error) {
 	}
 	var e *Error
 	if !errors.As(err, &e) {
-		t.Fatalf("error %v is no *Error", err)
+		t.Fatalf("error %v is not an *Error", err)
 	}
 }
 
-// wantOnlyIndeterminate checks that an unknown outcome matches no error that
-// says it is known.
+// wantOnlyIndeterminate checks that err matches ErrIndeterminate and no definite error.
 func wantOnlyIndeterminate(t *testing.T, err error) {
 	t.Helper()
 	wantErr(t, err, ErrIndeterminate)
@@ -207,8 +206,8 @@ func wantOnlyIndeterminate(t *testing.T, err error) {
 	}
 }
 
-// held locks a key through a peer.
-func (p *peer) held(cl *Client, key string, token uint64, opts ...AcquireOption) *Lock {
+// mustAcquire acquires key, with the peer granting the given token.
+func (p *peer) mustAcquire(cl *Client, key string, token uint64, opts ...AcquireOption) *Lock {
 	p.t.Helper()
 	got := acquire(context.Background(), cl, key, opts...)
 	p.grant(p.expect(wire.OpAcquire), token)

@@ -8,104 +8,105 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// Hooks are told what goes on, for metrics and alarms. Any of them may be nil.
+// Hooks are callbacks for metrics and alerting. Any of them may be nil.
 //
-// All but Done are called one at a time, in the order of the events, on a goroutine
-// of their own: a slow one delays those behind it and nothing else, and while one hangs
-// no more than 16384 events are kept. What a program does about a lost lock belongs to
-// Lock.Lost and Lock.Context, which nothing delays.
+// All hooks except Done are called one at a time, in event order, on a dedicated goroutine. A slow hook
+// delays only later hooks and log records. While a hook is blocked, up to 16384 events are buffered and the
+// rest are dropped. To stop work when a lock is lost, use [Lock.Lost] or [Lock.Context], which are never
+// delayed.
 type Hooks struct {
-	// Done: a method has ended that asks the servers for something. op is "acquire",
-	// "release", "keep", "query" or "ping", and err is what the method returns. It is
-	// called on the caller's goroutine, from many at once.
+	// Done is called when a method that sends a request finishes. op is "acquire", "release", "keep",
+	// "query" or "ping", and err is the method's result. Done runs on the caller's goroutine, so calls may
+	// be concurrent.
 	Done func(op, key string, took time.Duration, err error)
 
-	// Jeopardy: a renewal is overdue or has failed. The lock is still held, and
-	// renewing goes on until it is safe again, lost or released.
+	// Jeopardy is called when a renewal is overdue or has failed. The lock is still held, and the client
+	// keeps retrying until the lock is renewed, lost or released.
 	Jeopardy func(l *Lock, why error)
-	// Safe: a lock that was in jeopardy has been renewed.
+	// Safe is called when a lock that was in jeopardy has been renewed.
 	Safe func(l *Lock)
-	// Lost: the lock must no longer be believed in; why is ErrLost, with the
-	// reason, or ErrClosed.
+	// Lost is called when a lock can no longer be relied on. why matches [ErrLost] and includes the reason,
+	// or is [ErrClosed].
 	Lost func(l *Lock, why error)
 
-	// Connected and Disconnected: a session with the leader has begun or ended.
+	// Connected and Disconnected are called when a session with the leader starts and ends.
 	Connected    func(addr string)
 	Disconnected func(addr string, why error)
 }
 
-// any reports whether there is a hook that needs the goroutine.
+// any reports whether a hook is set that needs the event goroutine.
 func (h *Hooks) any() bool {
 	return h.Jeopardy != nil || h.Safe != nil || h.Lost != nil || h.Connected != nil || h.Disconnected != nil
 }
 
-// maxNews bounds what waits for a hook or a logger that has not returned for hungAfter, and mostNews for
-// one that is too slow; more is dropped. Ten thousand locks may well be lost in one moment.
+// Limits of the event queue, beyond which events are dropped. maxEventsWhenHung applies once a hook or the
+// logger has been blocked for hungAfter. maxEvents applies otherwise, and is large because ten thousand
+// locks can be lost at the same instant.
 const (
-	maxNews   = 1 << 14
-	mostNews  = 1 << 20
-	hungAfter = time.Second
+	maxEventsWhenHung = 1 << 14
+	maxEvents         = 1 << 20
+	hungAfter         = time.Second
 )
 
-// news has f called after all that was said before. Needs c.mu.
-func (c *Client) news(f func()) {
-	since := time.Duration(c.telling.Load())
-	if n := len(c.untold); n < maxNews || n < mostNews && (since == 0 || c.now()-since < hungAfter) {
-		c.untold = append(c.untold, f)
-		poke(c.tell)
+// queueEvent queues f to run on the event goroutine after all earlier events. Requires c.mu.
+func (c *Client) queueEvent(f func()) {
+	since := time.Duration(c.eventStart.Load())
+	if n := len(c.pendingEvents); n < maxEventsWhenHung || n < maxEvents && (since == 0 || c.now()-since < hungAfter) {
+		c.pendingEvents = append(c.pendingEvents, f)
+		poke(c.wakeEvents)
 	}
 }
 
-// say logs in the same way: a log that cannot be written must hold up no lock, and may
-// not even say whether it wants the line. Needs c.mu.
-func (c *Client) say(level slog.Level, msg string, args ...any) {
-	if !c.logs {
+// logLocked logs through the event queue, so that a blocked logger cannot delay a lock. Even the handler's
+// Enabled method may block. Requires c.mu.
+func (c *Client) logLocked(level slog.Level, msg string, args ...any) {
+	if !c.logEnabled {
 		return
 	}
 	r := slog.NewRecord(time.Now(), level, msg, 0)
 	r.Add(args...)
-	c.news(func() {
+	c.queueEvent(func() {
 		if h := c.log.Handler(); h.Enabled(context.Background(), level) {
 			_ = h.Handle(context.Background(), r)
 		}
 	})
 }
 
-// note is say for those who do not have c.mu.
-func (c *Client) note(level slog.Level, msg string, args ...any) {
+// logUnlocked is logLocked for callers that do not hold c.mu.
+func (c *Client) logUnlocked(level slog.Level, msg string, args ...any) {
 	c.lock()
 	defer c.unlock()
-	c.say(level, msg, args...)
+	c.logLocked(level, msg, args...)
 }
 
-// tellNews is the goroutine of the hooks and the log.
-func (c *Client) tellNews() {
-	defer close(c.told)
+// eventLoop is the goroutine that runs hooks and writes log records.
+func (c *Client) eventLoop() {
+	defer close(c.eventsDone)
 	for last := false; ; {
 		c.lock()
-		news := c.untold
-		c.untold = nil
+		events := c.pendingEvents
+		c.pendingEvents = nil
 		c.unlock()
-		for _, f := range news {
-			c.telling.Store(int64(c.now()))
-			c.cfg.turn <- struct{}{}
+		for _, f := range events {
+			c.eventStart.Store(int64(c.now()))
+			c.cfg.hookSem <- struct{}{}
 			f()
-			<-c.cfg.turn
-			c.telling.Store(0)
+			<-c.cfg.hookSem
+			c.eventStart.Store(0)
 		}
 		if last {
 			return
 		}
 		select {
-		case <-c.tell:
-		case <-c.over:
+		case <-c.wakeEvents:
+		case <-c.stopped:
 			last = true
 		}
 	}
 }
 
-// report tells Done how a method has ended. Must not have c.mu.
-func (c *Client) report(op wire.Op, key string, start time.Duration, err error) {
+// reportDone calls Hooks.Done. The caller must not hold c.mu.
+func (c *Client) reportDone(op wire.Op, key string, start time.Duration, err error) {
 	if f := c.cfg.hooks.Done; f != nil {
 		f(opName(op), key, c.now()-start, err)
 	}

@@ -14,22 +14,22 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// diary writes down what the hooks are told.
-type diary struct {
+// eventLog records hook calls.
+type eventLog struct {
 	mu    sync.Mutex
 	lines []string
 	why   []error
 }
 
-func (d *diary) add(why error, format string, args ...any) {
+func (d *eventLog) add(why error, format string, args ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lines = append(d.lines, fmt.Sprintf(format, args...))
 	d.why = append(d.why, why)
 }
 
-// take returns what was written since the last time, once nothing goes on.
-func (d *diary) take() (lines []string, why []error) {
+// take waits until the client is idle and returns the events recorded since the last call.
+func (d *eventLog) take() (lines []string, why []error) {
 	synctest.Wait()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -37,7 +37,7 @@ func (d *diary) take() (lines []string, why []error) {
 	return lines, why
 }
 
-func (d *diary) hooks() Hooks {
+func (d *eventLog) hooks() Hooks {
 	return Hooks{
 		Jeopardy:     func(l *Lock, why error) { d.add(why, "jeopardy %s", l.Key()) },
 		Safe:         func(l *Lock) { d.add(nil, "safe %s", l.Key()) },
@@ -47,16 +47,16 @@ func (d *diary) hooks() Hooks {
 	}
 }
 
-// Unreachable for now is told from lost, and an expired lock from a taken one.
+// Hooks distinguish jeopardy from loss, and an expired lease from a grant that the cluster has ended.
 func TestJeopardySafeLost(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		var d diary
+		var d eventLog
 		cl, p := w.open(WithHooks(d.hooks()))
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		kept(p, p.expect(wire.OpKeep)) // after 3 s
 		if got, _ := d.take(); !slices.Equal(got, []string{"connected a:1"}) {
-			t.Fatalf("told %q", got)
+			t.Fatalf("events %q", got)
 		}
 		p.expect(wire.OpKeep) // after 6 s
 		w.remove("a:1")
@@ -64,41 +64,41 @@ func TestJeopardySafeLost(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		got, why := d.take()
 		if !slices.Equal(got, []string{"disconnected a:1", "jeopardy k"}) || !errors.Is(why[1], ErrUnavailable) || lock.Err() != nil {
-			t.Fatalf("told %q, %v; lock: %v", got, why, lock.Err())
+			t.Fatalf("events %q, %v; lock: %v", got, why, lock.Err())
 		}
 		w.add("a:1")
 		p = w.leader("a:1")
 		kept(p, p.expect(wire.OpKeep))
 		if got, _ := d.take(); !slices.Equal(got, []string{"connected a:1", "safe k"}) {
-			t.Fatalf("told %q", got)
+			t.Fatalf("events %q", got)
 		}
 		w.remove("a:1")
 		_ = p.conn.Close()
 		<-lock.Lost()
 		got, why = d.take()
 		if !slices.Equal(got, []string{"disconnected a:1", "jeopardy k", "lost k"}) || !errors.Is(why[2], ErrLost) ||
-			!errors.Is(why[2], errLeaseOver) || errors.Is(why[2], errNotHolder) {
-			t.Fatalf("told %q, %v", got, why)
+			!errors.Is(why[2], errLeaseExpired) || errors.Is(why[2], errNotHolder) {
+			t.Fatalf("events %q, %v", got, why)
 		}
-		for range 2 { // however often it is asked
+		for range 2 { // the result is the same each time
 			err := lock.Release(t.Context())
-			wantErr(t, err, ErrNotHeld, errLeaseOver)
+			wantErr(t, err, ErrNotHeld, errLeaseExpired)
 			if errors.Is(err, errNotHolder) {
-				t.Errorf("expired, and reported as taken: %v", err)
+				t.Errorf("lease expiry reported as ended by the cluster: %v", err)
 			}
 		}
 	})
 }
 
-// Done is told of every outcome, once, as the caller gets it.
+// Done is called once per operation, with the error that the caller gets.
 func TestDoneHook(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		var d diary
+		var d eventLog
 		cl, p := w.open(WithHooks(Hooks{Done: func(op, key string, took time.Duration, err error) {
 			d.add(err, "%s %s after %v", op, key, took)
 		}}))
-		p.held(cl, "held", 7)
+		p.mustAcquire(cl, "held", 7)
 		ticket := cl.Submit("busy")
 		a := p.expect(wire.OpAcquire)
 		time.Sleep(time.Second)
@@ -113,7 +113,7 @@ func TestDoneHook(t *testing.T) {
 		got, errs := d.take()
 		want := []string{"ping  after 0s", "acquire held after 0s", "acquire busy after 1s", "query  after 0s", "release k after 0s"}
 		if !slices.Equal(got, want) {
-			t.Fatalf("told %q, want %q", got, want)
+			t.Fatalf("events %q, want %q", got, want)
 		}
 		for i, kind := range []error{nil, nil, ErrBusy, ErrRefused, ErrNotHeld} {
 			if !errors.Is(errs[i], kind) {
@@ -123,28 +123,27 @@ func TestDoneHook(t *testing.T) {
 	})
 }
 
-// Of locks that are lost at once, however many, the hook hears of each.
+// When many locks are lost at once, the Lost hook is called for each.
 func TestManyLostAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		heard := 0
-		cl, _ := w.open(WithHooks(Hooks{Lost: func(*Lock, error) { heard++ }}))
+		calls := 0
+		cl, _ := w.open(WithHooks(Hooks{Lost: func(*Lock, error) { calls++ }}))
 		cl.mu.Lock()
-		for i := range 2 * maxNews {
+		for i := range 2 * maxEventsWhenHung {
 			l := &Lock{c: cl, token: uint64(i + 1)}
 			cl.locks[l.token] = l
-			l.lose(errLeaseOver)
+			l.lose(errLeaseExpired)
 		}
 		cl.unlock()
 		synctest.Wait()
-		if heard != 2*maxNews {
-			t.Errorf("%d of %d", heard, 2*maxNews)
+		if calls != 2*maxEventsWhenHung {
+			t.Errorf("%d of %d", calls, 2*maxEventsWhenHung)
 		}
 	})
 }
 
-// A hook that hangs delays no lock, and Close only for a moment; it may even be what
-// calls Close.
+// A blocked hook delays no lock, and delays Close only briefly. A hook may even call Close.
 func TestSlowHook(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -152,34 +151,33 @@ func TestSlowHook(t *testing.T) {
 		opened := make(chan struct{})
 		cl, p := w.open(WithHooks(Hooks{Disconnected: func(string, error) { <-opened; cl.Close() }}))
 		close(opened)
-		lock := p.held(cl, "k", 7)
+		lock := p.mustAcquire(cl, "k", 7)
 		_ = p.conn.Close()
 		<-lock.Lost()
 		begin := time.Now()
 		cl.Close()
-		if d := time.Since(begin); d > 2*closeTime {
+		if d := time.Since(begin); d > 2*closeTimeout {
 			t.Errorf("Close took %v", d)
 		}
-		time.Sleep(closeTime) // the hook's own Close waits for the hook
+		time.Sleep(closeTimeout) // the hook's own Close waits for the hook
 	})
 }
 
-// stuck is a log that is never written: standard error is a pipe, say, and its reader
-// stands still.
-type stuck struct{ over chan struct{} }
+// stuckLog is a log handler that blocks, as when standard error is a pipe whose reader has stopped.
+type stuckLog struct{ over chan struct{} }
 
-func (stuck) Enabled(context.Context, slog.Level) bool    { return true }
-func (s stuck) Handle(context.Context, slog.Record) error { <-s.over; return nil }
-func (s stuck) WithAttrs([]slog.Attr) slog.Handler        { return s }
-func (s stuck) WithGroup(string) slog.Handler             { return s }
+func (stuckLog) Enabled(context.Context, slog.Level) bool    { return true }
+func (s stuckLog) Handle(context.Context, slog.Record) error { <-s.over; return nil }
+func (s stuckLog) WithAttrs([]slog.Attr) slog.Handler        { return s }
+func (s stuckLog) WithGroup(string) slog.Handler             { return s }
 
 func TestStuckLog(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		log := stuck{make(chan struct{})}
+		log := stuckLog{make(chan struct{})}
 		cl, p := w.open(WithLogger(slog.New(log)))
 		begin := time.Now()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		w.remove("a:1")
 		_ = p.conn.Close()
 		<-lock.Lost()
@@ -188,18 +186,18 @@ func TestStuckLog(t *testing.T) {
 		}
 		begin = time.Now()
 		cl.Close()
-		if d := time.Since(begin); d > 2*closeTime {
+		if d := time.Since(begin); d > 2*closeTimeout {
 			t.Errorf("Close took %v", d)
 		}
 		close(log.over)
 	})
 }
 
-// Nor does such a log stop one that stands for election, or keep Do from returning.
+// A blocked logger does not stall Campaign or keep Do from returning.
 func TestStuckLogUnderDoAndCampaign(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		log := stuck{make(chan struct{})}
+		log := stuckLog{make(chan struct{})}
 		cl, p := w.open(WithLogger(slog.New(log)))
 		defer close(log.over)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -210,7 +208,7 @@ func TestStuckLogUnderDoAndCampaign(t *testing.T) {
 		p.grant(p.expect(wire.OpAcquire), 1)
 		p.reply(wire.Reply{Op: wire.OpNotHeld, Owner: p.expect(wire.OpKeep).Owner})
 		p.grant(p.expect(wire.OpAcquire), 2)
-		synctest.Wait() // until it leads: a reply that is written has not arrived yet
+		synctest.Wait() // wait until it is elected: the reply may not have been handled yet
 		cancel()
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
 		<-campaign
@@ -233,37 +231,36 @@ func TestStuckLogUnderDoAndCampaign(t *testing.T) {
 	})
 }
 
-// guarded is a log with one lock for all it does: while a line is stuck, so is the question
-// whether the next one is wanted.
-type guarded struct {
-	stuck
+// lockedLog is a handler with a single mutex, so Enabled blocks while Handle does.
+type lockedLog struct {
+	stuckLog
 	t    *testing.T
 	lock chan struct{}
 }
 
-func (g guarded) Enabled(context.Context, slog.Level) bool {
+func (g lockedLog) Enabled(context.Context, slog.Level) bool {
 	select {
 	case g.lock <- struct{}{}:
 		<-g.lock
-	case <-time.After(5 * time.Second): // or the test would hang with the client
+	case <-time.After(5 * time.Second): // fail instead of deadlocking with the client
 		g.t.Error("the client waits for the log")
 	}
 	return true
 }
 
-func (g guarded) Handle(ctx context.Context, r slog.Record) error {
+func (g lockedLog) Handle(ctx context.Context, r slog.Record) error {
 	g.lock <- struct{}{}
 	defer func() { <-g.lock }()
-	return g.stuck.Handle(ctx, r)
+	return g.stuckLog.Handle(ctx, r)
 }
 
 func TestStuckLogWithOneLock(t *testing.T) {
-	log := guarded{stuck{make(chan struct{})}, t, make(chan struct{}, 1)}
+	log := lockedLog{stuckLog{make(chan struct{})}, t, make(chan struct{}, 1)}
 	cl := newGranter(t, nil).client(t, WithLogger(slog.New(log)), WithSessions(1))
 	defer close(log.over)
 	ticket := cl.Submit("k")
 	<-ticket.Done()
-	ticket.Cancel() // gives the grant back, and says so before the next answer
+	ticket.Cancel() // releases the grant, which is logged before the next reply is handled
 	if err := cl.Ping(t.Context()); err != nil {
 		t.Error(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -18,92 +19,92 @@ const (
 	lost
 )
 
-// Lock is one grant. It is renewed in the background every third of its lease
-// until it is released or lost, so it must be released even when it is not needed
-// any more. Its methods may be called from any goroutine.
+// A Lock is a granted lock on one key. The client renews it in the background every third of its lease
+// until it is released or lost, so always call [Lock.Release], even on a lock that is no longer needed. A
+// Lock is safe for concurrent use.
 type Lock struct {
-	c       *Client
-	key     string
-	token   uint64
-	owner   uint64
-	offer   atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.offer
-	watched atomic.Bool          // it has a Context
-	lease   uint8                // seconds
+	c          *Client
+	key        string
+	token      uint64
+	owner      uint64
+	handoff    atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.handOff
+	hasContext atomic.Bool          // Context has been called
+	lease      uint8                // seconds
 
-	// Guarded by Client.mu. The small ones stand together: locks are all that a busy client allocates.
-	state  lockState
-	gone   bool // the servers know that it is over, or are being told
-	renews bool
-	danger bool          // see Hooks.Jeopardy
-	runs   bool          // a function under it, which may outlast it
-	timer                // of the renewal and of the end
-	detail error         // why it was lost; nil = the client was closed
-	end    time.Duration // when the client stops believing
-	next   time.Duration // of renewals
-	keep   *call         // the renewal under way
-	early  func()        // called once, shortly before the end
-	lostCh chan struct{}
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	// Guarded by Client.mu. The small fields are packed together because locks are the only allocation of a
+	// busy client.
+	state         lockState
+	endedOnServer bool // the cluster has ended the grant, or a release is in flight
+	renews        bool
+	inJeopardy    bool          // see Hooks.Jeopardy
+	runsFunc      bool          // a Do or Campaign function runs under it and may outlast it
+	timer                       // for renewal and expiry
+	lostReason    error         // nil if it was lost because the client was closed
+	validUntil    time.Duration // client-side lease deadline
+	nextRenewal   time.Duration // when the next renewal is due
+	renewCall     *call         // the background renewal in flight
+	onNearExpiry  func()        // called once, warningLead before validUntil
+	lostCh        chan struct{}
+	ctx           context.Context
+	cancel        context.CancelCauseFunc
 }
 
-// margin is how long before the conservative end of its lease a lock counts as
-// lost: room for clocks that differ in speed, for timers that fire late and for the
-// holder to stop. The fallback clock cannot detect that a time service slows it down, by up
-// to a twelfth, so there the margin has no upper bound.
+// margin returns how long before the earliest possible expiry of its lease a lock counts as lost. It allows
+// for clock drift, late timers and the time the holder needs to stop. The fallback clock cannot detect NTP
+// slewing, which slows it by up to a twelfth, so with that clock the margin is not capped.
 func margin(lease time.Duration) time.Duration {
-	if clockError() != nil {
+	if clock.Err() != nil {
 		return lease / 10
 	}
 	return min(lease/10, 500*time.Millisecond)
 }
 
-// earlyBy is how long before the end a function run by Do is told.
-func earlyBy(lease time.Duration) time.Duration { return min(lease/5, 2*time.Second) }
+// warningLead returns how long before the lease deadline Do cancels its function's context.
+func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time.Second) }
 
-// hold makes a lock of a grant. Needs c.mu.
-func (c *Client) hold(k *call, end time.Duration) *Lock {
+// newLock creates and registers the Lock for a granted acquire. Requires c.mu.
+func (c *Client) newLock(k *call, end time.Duration) *Lock {
 	l := &Lock{
-		c: c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, end: end,
-		next: k.leaseEnd() - seconds(k.lease)*2/3,
+		c: c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: end,
+		nextRenewal: k.earliestExpiry() - seconds(k.lease)*2/3,
 	}
-	l.what = l
+	l.handler = l
 	c.locks[l.token] = l
 	l.arm()
 	return l
 }
 
-// Key is the key that is held.
+// Key returns the locked key.
 func (l *Lock) Key() string { return l.key }
 
-// Token is the fencing token: it rises with each grant of any key. Hand it to
-// what the lock protects, so that late writers can be turned away.
+// Token returns the fencing token, which increases with every grant of any key. Pass it to the protected
+// resource so that it can reject writes from earlier holders.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Owner is the correlation number of the acquire that got this grant, as
-// operators see it. It is no authority over anything.
+// Owner returns the correlation ID of the acquire that obtained this lock, as shown to operators. It
+// confers no authority over the lock.
 func (l *Lock) Owner() uint64 { return l.owner }
 
-// Lease is how long the servers protect the lock after its latest renewal.
+// Lease returns how long the cluster keeps the lock after its last renewal.
 func (l *Lock) Lease() time.Duration { return seconds(l.lease) }
 
-// Expires is when the client stops believing in the lock unless it is renewed
-// before. It lies before the time at which the servers may grant it to another.
-// Ask anew instead of keeping the answer: a time.Time does not count suspension.
+// Expires returns the time at which the lock will count as lost unless it is renewed first. This is earlier
+// than the time at which the cluster may grant the key to another client. Call Expires again instead of
+// storing the result, because a [time.Time] does not account for system suspend.
 func (l *Lock) Expires() time.Time {
-	now := time.Now() // before the client's clock: a pause in between makes the answer too early
+	now := time.Now() // read first, so that a pause between the two reads makes the result early, not late
 	l.c.lock()
 	defer l.c.unlock()
-	left := l.end - l.c.now()
+	left := l.validUntil - l.c.now()
 	if l.state != held {
 		left = min(left, 0)
 	}
 	return now.Add(left)
 }
 
-// Lost is closed when the lock is not known to be held any longer: its lease
-// ran out without a renewal, the servers say that it is over, or the client was
-// closed. It is not closed by Release.
+// Lost returns a channel that is closed when the lock is no longer known to be held: its lease expired
+// without a renewal, the cluster reported that the grant has ended, or the client was closed.
+// [Lock.Release] does not close it.
 func (l *Lock) Lost() <-chan struct{} {
 	l.c.lock()
 	defer l.c.unlock()
@@ -116,167 +117,169 @@ func (l *Lock) Lost() <-chan struct{} {
 	return l.lostCh
 }
 
-// Err is nil while the lock is held, ErrReleased after Release, and otherwise
-// ErrLost or ErrClosed. Unlike Lost it reads the clock, so it is right at once
-// in a process that has been frozen.
+// Err returns nil while the lock is held, [ErrReleased] after [Lock.Release], and otherwise [ErrLost] or
+// [ErrClosed]. Unlike [Lock.Lost] it reads the clock, so it is accurate immediately after a process pause.
 func (l *Lock) Err() error {
 	l.c.lock()
 	defer l.c.unlock()
-	l.look(l.c.now())
-	return l.over()
+	l.checkExpiry(l.c.now())
+	return l.stateErr()
 }
 
-// Context ends when the lock is lost or released; context.Cause tells which:
-// ErrReleased, ErrLost or ErrClosed. It has no deadline, because renewals move
-// the end, and does not end with the context that was given to Acquire: Do gives its
-// function one that ends with either.
+// Context returns a context that is cancelled when the lock is lost or released. [context.Cause] then
+// returns [ErrReleased], [ErrLost] or [ErrClosed]. The context has no deadline, because renewals extend the
+// lease. It is independent of the context passed to [Client.Acquire]; use [Client.Do] for one that is
+// cancelled with either.
 func (l *Lock) Context() context.Context {
 	l.c.lock()
 	defer l.c.unlock()
 	if l.ctx == nil {
-		l.watched.Store(true)
+		l.hasContext.Store(true)
 		l.ctx, l.cancel = context.WithCancelCause(context.WithValue(context.Background(), tokenKey{}, l.token))
 		if l.state != held {
-			cancel, over := l.cancel, l.over()
-			l.c.later(func() { cancel(over) })
+			cancel, cause := l.cancel, l.stateErr()
+			l.c.afterUnlock(func() { cancel(cause) })
 		}
 	}
 	return l.ctx
 }
 
-// look loses a lock whose end has passed. Needs c.mu.
-func (l *Lock) look(now time.Duration) {
-	if l.state == held && now >= l.end {
-		l.lose(errLeaseOver)
+// checkExpiry marks the lock as lost if its lease deadline has passed. Requires c.mu.
+func (l *Lock) checkExpiry(now time.Duration) {
+	if l.state == held && now >= l.validUntil {
+		l.lose(errLeaseExpired)
 	}
 }
 
-// lose ends the lock because it can no longer be believed in. Needs c.mu.
+// lose marks the lock as lost and logs why. Requires c.mu.
 func (l *Lock) lose(why error) {
-	l.detail = why
+	l.lostReason = why
 	l.finish(lost)
-	l.c.say(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
+	l.c.logLocked(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
 }
 
-// finish ends the lock, once. Needs c.mu.
+// finish moves a held lock to its final state. Later calls do nothing. Requires c.mu.
 func (l *Lock) finish(how lockState) {
 	if l.state != held {
 		return
 	}
 	c := l.c
 	l.state = how
-	isLost, over := how == lost, l.over()
+	isLost, cause := how == lost, l.stateErr()
 	if l.lostCh != nil && isLost {
 		close(l.lostCh)
 	}
 	if f := c.cfg.hooks.Lost; f != nil && isLost {
-		why := l.why()
-		c.news(func() { f(l, why) })
+		why := l.endReason()
+		c.queueEvent(func() { f(l, why) })
 	}
 	delete(c.locks, l.token)
 	c.unschedule(&l.timer)
 	if cancel := l.cancel; cancel != nil {
-		c.later(func() { cancel(over) })
+		c.afterUnlock(func() { cancel(cause) })
 	}
-	if early := l.early; early != nil && isLost {
-		c.later(early)
+	if early := l.onNearExpiry; early != nil && isLost {
+		c.afterUnlock(early)
 	}
-	l.early = nil
+	l.onNearExpiry = nil
 }
 
-// warn has f called once when the lock nears its end, or is lost, for a function that now begins.
-func (l *Lock) warn(f func()) {
+// notifyNearExpiry arranges for f to be called once, when the lock is about to expire or is lost. It also
+// records that a Do or Campaign function is starting under the lock.
+func (l *Lock) notifyNearExpiry(f func()) {
 	l.c.lock()
 	defer l.c.unlock()
 	if l.state != held {
-		l.c.later(f)
+		l.c.afterUnlock(f)
 		return
 	}
-	l.early, l.runs = f, true
+	l.onNearExpiry, l.runsFunc = f, true
 	l.arm()
 }
 
-// over is what Err says. Needs c.mu.
-func (l *Lock) over() error {
+// stateErr returns the result of Err without reading the clock. Requires c.mu.
+func (l *Lock) stateErr() error {
 	switch {
 	case l.state == held:
 		return nil
 	case l.state == released:
 		return ErrReleased
-	case l.detail == nil:
+	case l.lostReason == nil:
 		return ErrClosed
 	}
 	return ErrLost
 }
 
-// why says why a lock is over. Needs c.mu.
-func (l *Lock) why() error {
-	if l.detail != nil {
-		return joined{l.over(), l.detail}
+// endReason returns stateErr together with the reason for a loss. Requires c.mu.
+func (l *Lock) endReason() error {
+	if l.lostReason != nil {
+		return joined{l.stateErr(), l.lostReason}
 	}
-	return l.over()
+	return l.stateErr()
 }
 
-// notHeld is the error of a keep of a lock that is over. Needs c.mu.
-func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.why()) }
+// notHeld returns the error for renewing a lock that has ended. Requires c.mu.
+func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.endReason()) }
 
-// Release gives the lock back and ends its Context at once. It tries for 5 s,
-// through whatever leader there is; when ctx or that time ends first, Release returns and the
-// trying goes on in the background, for as long as the lease runs.
+// Release cancels the lock's [Lock.Context] and releases the lock. It waits up to 5 s, following leader
+// changes. If that time passes or ctx is done first, Release returns and the client keeps trying in the
+// background until the lease expires.
 //
-// nil: the grant was ended by this call. ErrNotHeld: the lock was over before: lost
-// or already released. ErrUnavailable: nothing was sent. ErrIndeterminate: it may
-// have been released. In all cases the lock must not be believed in any more, and
-// the key is free at the latest when its lease ends.
+// Release returns:
+//   - nil if this call ended the grant;
+//   - [ErrNotHeld] if the lock was already lost or released;
+//   - [ErrUnavailable] if nothing could be sent;
+//   - [ErrIndeterminate] if the lock may have been released.
 //
-// A release may have to be repeated, and when the first try was executed but its
-// answer was lost the second finds nothing to release. Within the lease only this
-// call can have ended the grant, but for an operator or somebody else with its token, so
-// that counts as nil; later it is ErrNotHeld, because the lease may have run out before,
-// with the cause ErrRepeated.
+// In every case the caller no longer holds the lock, and the key is free by the end of its lease at the
+// latest.
+//
+// If the reply to a release is lost, the retry finds nothing to release. Within the lease this counts as
+// success, because only this call, an operator or another user of the token can have ended the grant. After
+// that the lease may have expired first, so Release returns ErrNotHeld with the cause [ErrRepeated].
 func (l *Lock) Release(ctx context.Context) error {
 	start := l.c.now()
 	err := l.release(ctx, start)
-	l.c.report(wire.OpRelease, l.key, start, err)
+	l.c.reportDone(wire.OpRelease, l.key, start, err)
 	return err
 }
 
 func (l *Lock) release(ctx context.Context, now time.Duration) error {
 	c := l.c
-	t := c.borrow()
-	k := t.call.asRelease(l.key, l.token, now, now+transport)
+	t := c.getTicket()
+	k := t.call.asRelease(l.key, l.token, now, now+transportTimeout)
 	k.c, k.lock = c, l
-	if l.watched.Load() {
-		c.beginNow(k) // its context ends at once, not when a writer gets a core
+	if l.hasContext.Load() {
+		c.beginNow(k) // cancel its context now, not when a writer is next scheduled
 	} else {
-		c.post(k)
+		c.pushCall(k)
 	}
 	err := c.await(ctx, k)
 	if err == nil {
-		c.reuse(t)
-	} else if errors.Is(err, ErrNotHeld) && k.repeated && k.settledAt < k.horizon { // it is settled: these stay
+		c.putTicket(t)
+	} else if errors.Is(err, ErrNotHeld) && k.retried && k.settledAt < k.sendDeadline { // k is settled, so its fields are stable
 		return nil
 	}
 	return err
 }
 
-// letGo ends the lock and submits its release. Needs c.mu.
-func (l *Lock) letGo(k *call) {
+// beginRelease ends the lock locally and submits its release. Requires c.mu.
+func (l *Lock) beginRelease(k *call) {
 	c := l.c
-	if l.look(k.start); l.state != held {
-		if l.state == lost && !l.gone && !c.closed {
-			// The servers may protect it for a moment more; nobody needs that.
-			l.gone = true
-			c.giveBack(l.key, l.token, k.deadline)
+	if l.checkExpiry(k.start); l.state != held {
+		if l.state == lost && !l.endedOnServer && !c.closed {
+			// The cluster may keep the grant a little longer, so free the key now.
+			l.endedOnServer = true
+			c.releaseInBackground(l.key, l.token, k.deadline)
 		}
-		k.turnAway(ErrNotHeld, l.why())
+		k.reject(ErrNotHeld, l.endReason())
 		return
 	}
-	k.horizon = l.end
+	k.sendDeadline = l.validUntil
 	l.finish(released)
 	if l.cancel == nil {
 		c.submit(k)
 		return
 	}
-	c.afterTelling(func() { c.submit(k) })
+	c.afterContextsDone(func() { c.submit(k) })
 }

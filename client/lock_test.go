@@ -27,7 +27,7 @@ func TestRenewalAtEveryThird(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		begin := time.Now()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		for i := range 5 {
 			k := p.expect(wire.OpKeep)
 			if k.Token != 7 || k.Lease != 9 || string(k.Text) != "k" {
@@ -39,7 +39,7 @@ func TestRenewalAtEveryThird(t *testing.T) {
 			kept(p, k)
 			synctest.Wait()
 			if left := time.Until(lock.Expires()); left != 9*time.Second-margin(9*time.Second) {
-				t.Errorf("believes for %v", left)
+				t.Errorf("valid for %v", left)
 			}
 		}
 		if isLost(lock) || lock.Err() != nil || lock.Context().Err() != nil {
@@ -48,14 +48,14 @@ func TestRenewalAtEveryThird(t *testing.T) {
 	})
 }
 
-// The client stops believing before the server can stop protecting: the lease of
-// the last renewal that was answered, reckoned from before it was sent.
+// The lock is lost before the lease can expire on the server: one lease, less the margin, after the last
+// successful renewal was sent.
 func TestLostAtTheConservativeEnd(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		begin := time.Now()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		ctx := lock.Context()
 		k := p.expect(wire.OpKeep) // after 3 s
 		time.Sleep(500 * time.Millisecond)
@@ -71,7 +71,7 @@ func TestLostAtTheConservativeEnd(t *testing.T) {
 			t.Errorf("lost %v, %v, %v", isLost(lock), lock.Err(), context.Cause(ctx))
 		}
 		err := lock.Release(t.Context())
-		wantErr(t, err, ErrNotHeld, ErrLost, errLeaseOver)
+		wantErr(t, err, ErrNotHeld, ErrLost, errLeaseExpired)
 		wantErr(t, lock.Keep(t.Context()), ErrNotHeld)
 		if time.Until(lock.Expires()) > 0 {
 			t.Error("expires later")
@@ -84,7 +84,7 @@ func TestNotHeldLosesTheLockAtOnce(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		begin := time.Now()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		k := p.expect(wire.OpKeep)
 		p.reply(wire.Reply{Op: wire.OpNotHeld, Owner: k.Owner})
 		<-lock.Lost()
@@ -92,20 +92,20 @@ func TestNotHeldLosesTheLockAtOnce(t *testing.T) {
 			t.Errorf("after %v", d)
 		}
 		wantErr(t, lock.Release(t.Context()), ErrNotHeld, ErrLost, errNotHolder)
-		p.quiet(time.Minute) // nothing is left to give back
+		p.expectQuiet(time.Minute) // no release is sent
 	})
 }
 
-// A change of leader in the middle of a lease is ridden out.
+// A lock survives a leader change in the middle of its lease.
 func TestRenewalAcrossLeaders(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		k := p.expect(wire.OpKeep)
 		w.remove("a:1")
 		_ = p.conn.Close()
-		time.Sleep(4 * time.Second) // an election that takes its time
+		time.Sleep(4 * time.Second) // a slow election
 		w.add("a:1")
 		p = w.leader("a:1")
 		again := p.expect(wire.OpKeep)
@@ -122,13 +122,13 @@ func TestRenewalAcrossLeaders(t *testing.T) {
 	})
 }
 
-// A renewal that waits for a leader is not sent when the lock has been released meanwhile:
-// where the release came to nothing, the key would stay taken for one lease more.
+// A renewal that is waiting for a leader is dropped if the lock is released meanwhile. Otherwise, if the
+// release failed, the key would stay locked for another lease.
 func TestReleasedLockIsNotRenewed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(time.Minute))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(time.Minute))
 		w.remove("a:1")
 		_ = p.conn.Close()
 		time.Sleep(21 * time.Second) // the renewal is due
@@ -138,18 +138,17 @@ func TestReleasedLockIsNotRenewed(t *testing.T) {
 		w.add("a:1")
 		p = w.leader("a:1")
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
-		p.quiet(time.Minute)
+		p.expectQuiet(time.Minute)
 		wantErr(t, <-keep, ErrNotHeld, ErrReleased)
 	})
 }
 
-// A server that takes a keep and says nothing more is left for another session
-// while there is still time.
+// An unanswered renewal is retried on another session before the lease expires.
 func TestRenewalLeavesASilentSession(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(3*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(3*time.Second))
 		p.expect(wire.OpKeep) // after 1 s
 		go p.serve(func(*peer, wire.Request) {})
 		begin := time.Now()
@@ -162,31 +161,30 @@ func TestRenewalLeavesASilentSession(t *testing.T) {
 	})
 }
 
-// A late answer to a keep that was given up says nothing about the later one, not
-// even on the same session.
+// A late reply to an earlier renewal attempt is not matched with the retry, even on the same session.
 func TestLateAnswerToAnEarlierKeep(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(6*time.Second))
-		w.set("a:1", func(n *node) { n.hole = true })
+		lock := p.mustAcquire(cl, "k", 7, WithLease(6*time.Second))
+		w.set("a:1", func(n *node) { n.blackHole = true })
 		first := p.expect(wire.OpKeep) // after 2 s
 		if ping := p.expect(wire.OpPing); ping.Owner == first.Owner {
-			t.Fatal("same number")
-		} // patience is over: the session is asked for a sign of life
+			t.Fatal("the ping reuses the renewal's owner")
+		} // the attempt has timed out, so the session is pinged
 		time.Sleep(100 * time.Millisecond)
-		p.reply(wire.Reply{Op: wire.OpPong, Owner: 1}) // any sign
+		p.reply(wire.Reply{Op: wire.OpPong, Owner: 1}) // any reply will do
 		second := p.expect(wire.OpKeep)
 		before := time.Until(lock.Expires())
 		kept(p, first)
 		synctest.Wait()
 		if after := time.Until(lock.Expires()); after > before {
-			t.Errorf("believed for %v, now for %v", before, after)
+			t.Errorf("was valid for %v, now for %v", before, after)
 		}
 		kept(p, second)
 		synctest.Wait()
 		if after := time.Until(lock.Expires()); after <= before {
-			t.Errorf("believed for %v, still for %v", before, after)
+			t.Errorf("was valid for %v, still for %v", before, after)
 		}
 	})
 }
@@ -195,18 +193,18 @@ func TestWithoutRenewal(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(3*time.Second), WithoutRenewal())
-		p.quiet(2 * time.Second)
+		lock := p.mustAcquire(cl, "k", 7, WithLease(3*time.Second), WithoutRenewal())
+		p.expectQuiet(2 * time.Second)
 		done := background(func() error { return lock.Keep(t.Context()) })
 		kept(p, p.expect(wire.OpKeep))
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 		if left := time.Until(lock.Expires()); left != 3*time.Second-margin(3*time.Second) {
-			t.Errorf("believes for %v", left)
+			t.Errorf("valid for %v", left)
 		}
 		<-lock.Lost()
-		// Released all the same: the servers may protect it a moment longer.
+		// A release is still sent, because the cluster may keep the grant a little longer.
 		done = background(func() error { return lock.Release(t.Context()) })
 		if rel := p.expect(wire.OpRelease); rel.Token != 7 {
 			t.Errorf("sent %+v", rel)
@@ -215,23 +213,23 @@ func TestWithoutRenewal(t *testing.T) {
 	})
 }
 
-// A machine that was suspended: Go's timers stood still, the client's clock did
-// not. The first look says lost, and the alarm follows.
+// During a suspend Go's timers stop but the client's clock runs. Err reports the loss immediately, and the
+// timer follows.
 func TestSuspension(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		var slept atomic.Int64
 		clock := testClock()
 		cl, p := w.open(withClock(func() time.Duration { return clock() + time.Duration(slept.Load()) }))
-		first := p.held(cl, "k", 7, WithLease(20*time.Second))
-		second := p.held(cl, "l", 8, WithLease(20*time.Second))
+		first := p.mustAcquire(cl, "k", 7, WithLease(20*time.Second))
+		second := p.mustAcquire(cl, "l", 8, WithLease(20*time.Second))
 		slept.Store(int64(time.Hour))
 		begin := time.Now()
 		if err := first.Err(); !errors.Is(err, ErrLost) {
-			t.Errorf("first look: %v", err)
+			t.Errorf("first Err after the suspend: %v", err)
 		}
 		if time.Until(second.Expires()) > 0 {
-			t.Error("still believed in")
+			t.Error("Expires is still in the future")
 		}
 		<-second.Lost()
 		if d := time.Since(begin); d > pollInterval {
@@ -240,7 +238,7 @@ func TestSuspension(t *testing.T) {
 	})
 }
 
-// A client that had nothing to do when the machine was suspended renews what it takes afterwards.
+// A client that was idle during a suspend renews the locks that it acquires afterwards.
 func TestIdleSuspension(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -250,7 +248,7 @@ func TestIdleSuspension(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		slept.Store(int64(10 * time.Hour))
-		p.held(cl, "k", 7, WithLease(6*time.Second))
+		p.mustAcquire(cl, "k", 7, WithLease(6*time.Second))
 		begin := time.Now()
 		kept(p, p.expect(wire.OpKeep))
 		if d := time.Since(begin); d > 3*time.Second {
@@ -259,16 +257,15 @@ func TestIdleSuspension(t *testing.T) {
 	})
 }
 
-// What is looked at after a long sleep is judged by the clock, even where the
-// alarm has not gone off yet.
-func TestSuspensionBeforeAnyAlarm(t *testing.T) {
+// After a suspend, every deadline check uses the clock, even if the timer has not fired yet.
+func TestSuspensionBeforeTimersFire(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		var slept atomic.Int64
 		clock := testClock()
 		cl, p := w.open(withClock(func() time.Duration { return clock() + time.Duration(slept.Load()) }))
 
-		// At the gate.
+		// In Ticket.collect.
 		ticket := cl.Submit("k", WithWait(time.Second), WithLease(MaxLease))
 		p.grant(p.expect(wire.OpAcquire), 7)
 		synctest.Wait()
@@ -279,7 +276,7 @@ func TestSuspensionBeforeAnyAlarm(t *testing.T) {
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: rel.Owner})
 
 		// When a renewal is answered.
-		lock := p.held(cl, "k", 8, WithLease(2*time.Second), WithoutRenewal())
+		lock := p.mustAcquire(cl, "k", 8, WithLease(2*time.Second), WithoutRenewal())
 		done := background(func() error { return lock.Keep(t.Context()) })
 		keep := p.expect(wire.OpKeep)
 		slept.Add(int64(1900 * time.Millisecond))
@@ -300,7 +297,7 @@ func TestSuspensionBeforeAnyAlarm(t *testing.T) {
 	})
 }
 
-// A process that is stopped while it looks for the end of a lock gets no later end for it.
+// A process pause inside Expires does not make its result later.
 func TestExpiresWithAPauseInside(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -311,7 +308,7 @@ func TestExpiresWithAPauseInside(t *testing.T) {
 			time.Sleep(time.Duration(pause.Load()))
 			return now
 		}))
-		lock := p.held(cl, "k", 7)
+		lock := p.mustAcquire(cl, "k", 7)
 		synctest.Wait()
 		before := lock.Expires()
 		pause.Store(int64(time.Millisecond)) // shorter than anything else sleeps

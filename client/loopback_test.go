@@ -21,17 +21,17 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// granter is a server on the loopback that grants and releases everything. While
-// it is mute, acquires get no answer.
+// granter is a loopback server that grants and releases everything. While mute is set, it does not answer
+// acquires.
 type granter struct {
-	ln    net.Listener
-	mute  atomic.Bool
-	asked atomic.Int64 // acquires
-	held  atomic.Int64 // grants not given back
-	token atomic.Uint64
-	wg    sync.WaitGroup
-	mu    sync.Mutex
-	conns []net.Conn
+	ln       net.Listener
+	mute     atomic.Bool
+	acquires atomic.Int64 // acquires received
+	held     atomic.Int64 // grants not yet released
+	token    atomic.Uint64
+	wg       sync.WaitGroup
+	mu       sync.Mutex
+	conns    []net.Conn
 }
 
 func newGranter(t testing.TB, conf *tls.Config) *granter {
@@ -93,12 +93,12 @@ func (g *granter) serve(conn net.Conn) {
 	}
 }
 
-// answer makes a reply, without an op if there is none.
+// answer returns the reply to req, with a zero Op if none is to be sent.
 func (g *granter) answer(req *wire.Request) wire.Reply {
 	rep := wire.Reply{Op: req.Op, Owner: req.Owner, Version: req.Version}
 	switch req.Op {
 	case wire.OpAcquire:
-		if g.asked.Add(1); g.mute.Load() {
+		if g.acquires.Add(1); g.mute.Load() {
 			return wire.Reply{}
 		}
 		rep.Token = g.token.Add(1)
@@ -123,7 +123,7 @@ func (g *granter) client(t testing.TB, opts ...Option) *Client {
 	return cl
 }
 
-func pair(t testing.TB, cl *Client, key string) {
+func acquireRelease(t testing.TB, cl *Client, key string) {
 	l, err := cl.Acquire(context.Background(), key)
 	if err == nil {
 		err = l.Release(context.Background())
@@ -140,16 +140,16 @@ func TestOverTCP(t *testing.T) {
 	for range 100 {
 		wg.Go(func() {
 			for range 20 {
-				pair(t, cl, "k")
+				acquireRelease(t, cl, "k")
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// Callers give up while the grant is on its way. Each grant is a lock in somebody's
-// hands or is given back: none is forgotten, none released twice.
-func TestGivingUpRacesTheGrant(t *testing.T) {
+// Callers cancel while their grant is in flight. Every grant is either delivered or released: none is
+// leaked and none is released twice.
+func TestCancellationLeaksNoGrant(t *testing.T) {
 	g := newGranter(t, nil)
 	cl := g.client(t)
 	var wg sync.WaitGroup
@@ -172,8 +172,8 @@ func TestGivingUpRacesTheGrant(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for end := time.Now().Add(transport); g.held.Load() != 0 && time.Now().Before(end); {
-		if err := cl.Ping(context.Background()); err != nil { // behind the releases, on one session at least
+	for end := time.Now().Add(transportTimeout); g.held.Load() != 0 && time.Now().Before(end); {
+		if err := cl.Ping(context.Background()); err != nil { // queues behind the releases on at least one session
 			t.Fatal(err)
 		}
 	}
@@ -193,9 +193,9 @@ func TestOverTLS(t *testing.T) {
 	srv.Close()
 	g := newGranter(t, conf)
 	mine := &tls.Config{RootCAs: pool}
-	pair(t, g.client(t, WithTLS(mine)), "k")
+	acquireRelease(t, g.client(t, WithTLS(mine)), "k")
 	asked := 0
-	pair(t, g.client(t, WithTLSFrom(func() (*tls.Config, error) {
+	acquireRelease(t, g.client(t, WithTLSFrom(func() (*tls.Config, error) {
 		switch asked++; asked {
 		case 1:
 			return nil, errors.New("the CA's file is being replaced")
@@ -204,21 +204,21 @@ func TestOverTLS(t *testing.T) {
 		}
 		return mine, nil
 	})), "k")
-	pair(t, newGranter(t, nil).client(t, WithTLS(nil)), "k")
-	foreign := x509.NewCertPool()
-	foreign.AddCert(otherCA(t))
+	acquireRelease(t, newGranter(t, nil).client(t, WithTLS(nil)), "k")
+	otherPool := x509.NewCertPool()
+	otherPool.AddCert(otherCA(t))
 	for name, conf := range map[string]*tls.Config{
-		"nobody's CA": {}, "another CA": {RootCAs: foreign}, "another name": {RootCAs: pool, ServerName: "elsewhere.example.org"},
+		"system CAs": {}, "another CA": {RootCAs: otherPool}, "another name": {RootCAs: pool, ServerName: "elsewhere.example.org"},
 	} {
 		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 		if _, err := Open(ctx, []string{g.ln.Addr().String()}, WithTLS(conf)); err == nil {
-			t.Errorf("%s: believed the server", name)
+			t.Errorf("%s: accepted the server's certificate", name)
 		}
 		cancel()
 	}
 }
 
-// otherCA is one that has certified no server here.
+// otherCA returns a CA that has signed no server certificate.
 func otherCA(t *testing.T) *x509.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), crand.Reader)
 	if err != nil {
@@ -239,21 +239,21 @@ func otherCA(t *testing.T) *x509.Certificate {
 func TestAllocations(t *testing.T) {
 	g := newGranter(t, nil)
 	cl := g.client(t)
-	n := testing.AllocsPerRun(500, func() { pair(t, cl, "k") })
+	n := testing.AllocsPerRun(500, func() { acquireRelease(t, cl, "k") })
 	t.Logf("%v objects per lock and unlock, the server's among them", n)
-	if n > 5 { // 3, but under the race detector a pool forgets on purpose
+	if n > 5 { // normally 3, but sync.Pool drops items under the race detector
 		t.Errorf("%v objects per lock and unlock", n)
 	}
 }
 
-// What waits costs memory, and little of it: no goroutine, no runtime timer.
+// A pending acquire costs a little memory, but no goroutine and no runtime timer.
 func TestTenThousandPendingAcquires(t *testing.T) {
 	const n = 10_000
 	g := newGranter(t, nil)
 	cl := g.client(t)
-	pair(t, cl, "k")
+	acquireRelease(t, cl, "k")
 	g.mute.Store(true)
-	g.asked.Store(0)
+	g.acquires.Store(0)
 	measure := func() (bytes uint64, goroutines int) {
 		var m runtime.MemStats
 		runtime.GC()
@@ -265,9 +265,9 @@ func TestTenThousandPendingAcquires(t *testing.T) {
 	for i := range tickets {
 		tickets[i] = cl.Submit("k", WithWait(MaxWait))
 	}
-	for end := time.Now().Add(time.Minute); g.asked.Load() < n; runtime.Gosched() {
+	for end := time.Now().Add(time.Minute); g.acquires.Load() < n; runtime.Gosched() {
 		if time.Now().After(end) {
-			t.Fatalf("%d of %d acquires have arrived", g.asked.Load(), n)
+			t.Fatalf("%d of %d acquires have arrived", g.acquires.Load(), n)
 		}
 	}
 	bytesNow, goroutinesNow := measure()
@@ -287,7 +287,7 @@ func BenchmarkPair(b *testing.B) {
 	cl := newGranter(b, nil).client(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		pair(b, cl, "k")
+		acquireRelease(b, cl, "k")
 	}
 }
 
@@ -297,39 +297,39 @@ func BenchmarkPairOf256(b *testing.B) {
 	b.SetParallelism(128)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			pair(b, cl, "k")
+			acquireRelease(b, cl, "k")
 		}
 	})
 }
 
-// ofLock is a context that has ended when a lock is over, however that is found out.
-type ofLock struct {
+// lockContext is a context whose Err calls Lock.Err.
+type lockContext struct {
 	context.Context
 	t *testing.T
 	l *Lock
 }
 
-func (c ofLock) Err() error {
-	told := make(chan error, 1)
-	go func() { told <- c.l.Err() }()
+func (c lockContext) Err() error {
+	result := make(chan error, 1)
+	go func() { result <- c.l.Err() }()
 	select {
-	case err := <-told:
+	case err := <-result:
 		return err
-	case <-time.After(5 * time.Second): // or the test would hang with the client
-		c.t.Error("the client does not answer while it asks a context")
+	case <-time.After(5 * time.Second): // fail instead of deadlocking with the client
+		c.t.Error("the client holds its mutex while calling the context")
 		return nil
 	}
 }
 
-// A context may ask the client: it is not asked under the client's mutex.
-func TestContextThatAsksTheClient(t *testing.T) {
+// A custom context may call into the client, so its methods must not be called under Client.mu.
+func TestContextThatCallsTheClient(t *testing.T) {
 	cl := newGranter(t, nil).client(t)
 	l, err := cl.Acquire(t.Context(), "k")
 	if err != nil {
 		t.Fatal(err)
 	}
 	over, cancel := context.WithCancel(t.Context())
-	ctx := ofLock{over, t, l}
+	ctx := lockContext{over, t, l}
 	other, err := cl.Acquire(ctx, "l")
 	if err != nil {
 		t.Fatal(err)

@@ -26,8 +26,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// node is a real server for the examples, built and started by the first of them: a
-// cluster of one, in a process of its own.
+// node is a real single-node cluster in a separate process. The first example to run builds and starts it.
 var node struct {
 	once sync.Once
 	dir  string
@@ -52,7 +51,7 @@ func startNode() (err error) {
 	if out, err := exec.Command("go", "build", "-tags", "hashicorpmetrics", "-o", bin, "../cmd/holdfast").CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
-	// An address of the loopback that is this process's alone, so that no port is taken.
+	// Use a loopback address derived from the pid, so that the ports are free.
 	pid := os.Getpid()
 	host := fmt.Sprintf("127.%d.%d.%d:", 1+pid>>16, pid>>8&255, pid&255)
 	node.addr = host + "24200"
@@ -77,6 +76,6 @@ func startNode() (err error) {
 	}
 	_ = node.cmd.Process.Kill()
 	_ = node.cmd.Wait()
-	said, _ := os.ReadFile(output.Name())
-	return fmt.Errorf("it does not lead:\n%s", said)
+	logs, _ := os.ReadFile(output.Name())
+	return fmt.Errorf("the node did not become the leader:\n%s", logs)
 }

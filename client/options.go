@@ -10,11 +10,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// Limits and defaults.
+// Limits and defaults for [WithWait] and [WithLease].
 const (
 	MaxWait      = 255 * time.Second
 	MinLease     = time.Second
@@ -22,50 +23,49 @@ const (
 	DefaultWait  = 30 * time.Second
 	DefaultLease = 15 * time.Second
 
-	transport       = 5 * time.Second // of every operation, beyond its wait
-	defaultDial     = time.Second
-	defaultSessions = 2
-	maxSessions     = 16
-	cancelGrace     = 500 * time.Millisecond // for the answer to a cancel
-	maxPatience     = time.Second            // for an answer that may be asked for again
-	minPatience     = 100 * time.Millisecond
+	transportTimeout   = 5 * time.Second // allowed for every operation, in addition to its wait
+	defaultDialTimeout = time.Second
+	defaultSessions    = 2
+	maxSessions        = 16
+	cancelGrace        = 500 * time.Millisecond // for the reply to a cancel
+	maxAttemptTimeout  = time.Second            // for one attempt of a retryable call
+	minAttemptTimeout  = 100 * time.Millisecond
 )
 
 type config struct {
 	sessions       int
-	dialTime       time.Duration
-	dial           func(ctx context.Context, network, addr string) (net.Conn, error) // nil = places
-	places         *tcp.Dialer
+	dialTimeout    time.Duration
+	dial           func(ctx context.Context, network, addr string) (net.Conn, error) // nil: use dialer
+	dialer         *tcp.Dialer
 	tls            func() (*tls.Config, error)
 	label          string
-	secret         func() (string, error) // nil = none
+	secret         func() (string, error) // nil if there is no secret
 	log            *slog.Logger
 	hasLogger      bool                 // WithLogger was given
 	now            func() time.Duration // the clock of all deadlines
 	releaseOnClose bool
 	hooks          Hooks
-	turn           chan struct{} // full while a hook runs
+	hookSem        chan struct{} // held while a hook runs; shared by the clients of a Sharded
 }
 
-// Option changes how a Client works.
+// An Option configures a [Client].
 type Option func(*config)
 
-// WithSessions sets how many connections to the leader all requests may share, 1
-// to 16; the default is 2. Further ones than the first are opened under load.
+// WithSessions sets the maximum number of connections to the leader, from 1 to 16. The default is 2.
+// Connections beyond the first are opened only under load.
 func WithSessions(n int) Option { return func(c *config) { c.sessions = n } }
 
-// WithDialTimeout bounds one attempt to connect and greet; the default is 1 s.
-func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTime = d } }
+// WithDialTimeout limits each connection attempt, including the handshake. The default is 1 s.
+func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTimeout = d } }
 
-// WithDialer replaces the way connections are made. It is given the host name
-// each time, network is "tcp", and it has to heed ctx. Its connections have to heed
-// their deadlines; how long their Close takes does not matter.
+// WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
+// host:port, and must honor ctx. Its connections must honor their deadlines; their Close may block.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(c *config) { c.dial = dial }
 }
 
-// WithTLS speaks TLS on every connection; an empty ServerName becomes the host of
-// the address that is dialled. nil is plain TCP.
+// WithTLS enables TLS on every connection. An empty ServerName defaults to the host being dialed. A nil
+// config selects plain TCP.
 func WithTLS(t *tls.Config) Option {
 	if t == nil {
 		return func(c *config) { c.tls = nil }
@@ -73,12 +73,12 @@ func WithTLS(t *tls.Config) Option {
 	return WithTLSFrom(func() (*tls.Config, error) { return t, nil })
 }
 
-// WithTLSFrom is WithTLS with a configuration that is asked for at each connection, for
-// programs that outlive a CA.
+// WithTLSFrom is like [WithTLS] but calls f for each connection, so that a long-running program can pick up
+// rotated certificates and CAs.
 func WithTLSFrom(f func() (*tls.Config, error)) Option { return func(c *config) { c.tls = f } }
 
-// WithSecret says who this client is, to clusters that know it by a secret and not by
-// a certificate. The secret travels as it is: use it with WithTLS.
+// WithSecret authenticates the client with a secret instead of a client certificate. The secret is sent as
+// is, so use it together with [WithTLS].
 func WithSecret(secret string) Option {
 	if secret == "" {
 		return func(c *config) { c.secret = nil }
@@ -86,23 +86,25 @@ func WithSecret(secret string) Option {
 	return WithSecretFrom(func() (string, error) { return secret, nil })
 }
 
-// WithSecretFrom is WithSecret with a secret that is asked for by Open and at each connection, for
-// programs that outlive it.
+// WithSecretFrom is like [WithSecret] but calls f in [Open] and for each connection, so that a long-running
+// program can pick up a rotated secret.
 func WithSecretFrom(f func() (string, error)) Option { return func(c *config) { c.secret = f } }
 
-// WithLabel sets what operators see beside this client's locks, at most 255
-// bytes; the default is host/program/pid, and "" sends none.
+// WithLabel sets the label that operators see next to this client's locks, at most 255 bytes. The default
+// is host/program/pid. An empty label is not sent.
 func WithLabel(label string) Option { return func(c *config) { c.label = label } }
 
-// WithLogger receives what goes on behind the scenes; the default is silence, except for one warning to
-// slog.Default if the kernel's clocks cannot be read. A slow logger delays nothing but its own lines and the Hooks.
+// WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
+// client logs nothing, except for one warning to [slog.Default] if it cannot read the kernel's clocks. A
+// slow logger delays only its own records and the [Hooks].
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log, c.hasLogger = l, true } }
 
-// WithHooks has functions called at what goes on, for metrics and alarms.
+// WithHooks installs callbacks for metrics and alerting.
 func WithHooks(h Hooks) Option { return func(c *config) { c.hooks = h } }
 
-// WithReleaseOnClose makes Close release the locks that are still held. Those under which a
-// function of Do or Campaign runs end with their leases: it may take a while to stop.
+// WithReleaseOnClose makes [Client.Close] release the locks that are still held. A lock under which a
+// [Client.Do] or [Client.Campaign] function is running is left to expire instead, because the function may
+// need time to stop.
 func WithReleaseOnClose() Option { return func(c *config) { c.releaseOnClose = true } }
 
 // withClock replaces the clock in tests.
@@ -110,8 +112,8 @@ func withClock(now func() time.Duration) Option { return func(c *config) { c.now
 
 func newConfig(opts []Option) (config, error) {
 	c := config{
-		sessions: defaultSessions, dialTime: defaultDial, label: defaultLabel(),
-		log: slog.New(slog.DiscardHandler), now: systemClock, turn: make(chan struct{}, 1),
+		sessions: defaultSessions, dialTimeout: defaultDialTimeout, label: defaultLabel(),
+		log: slog.New(slog.DiscardHandler), now: clock.Now, hookSem: make(chan struct{}, 1),
 	}
 	for _, o := range opts {
 		o(&c)
@@ -122,14 +124,14 @@ func newConfig(opts []Option) (config, error) {
 	if c.sessions < 1 || c.sessions > maxSessions {
 		return c, fmt.Errorf("client: WithSessions(%d): use 1 to %d", c.sessions, maxSessions)
 	}
-	if c.dialTime <= 0 {
-		return c, fmt.Errorf("client: WithDialTimeout(%s): use a positive duration", c.dialTime)
+	if c.dialTimeout <= 0 {
+		return c, fmt.Errorf("client: WithDialTimeout(%s): use a positive duration", c.dialTimeout)
 	}
-	if c.places == nil {
-		c.places = tcp.NewDialer(min(nameTime, c.dialTime/3))
+	if c.dialer == nil {
+		c.dialer = tcp.NewDialer(min(dnsFallbackDelay, c.dialTimeout/3))
 	}
 	if _, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: wire.Version, Text: []byte(c.label)}); err != nil {
-		return c, fmt.Errorf("client: WithLabel(%q): %w", c.label, err)
+		return c, fmt.Errorf("client: WithLabel(%q): %w", c.label, terse{err})
 	}
 	if _, err := c.appendSecret(nil, 0); err != nil {
 		return c, fmt.Errorf("client: %w", err)
@@ -137,7 +139,8 @@ func newConfig(opts []Option) (config, error) {
 	return c, nil
 }
 
-// appendSecret says who this client is, if it has a secret. No error repeats that.
+// appendSecret appends the authentication request, if the client has a secret. Errors never contain the
+// secret.
 func (c *config) appendSecret(buf []byte, owner uint64) ([]byte, error) {
 	if c.secret == nil {
 		return buf, nil
@@ -147,12 +150,13 @@ func (c *config) appendSecret(buf []byte, owner uint64) ([]byte, error) {
 		buf, err = wire.AppendRequest(buf, &wire.Request{Op: wire.OpSecret, Owner: owner, Text: []byte(secret)})
 	}
 	if err != nil {
-		return buf, fmt.Errorf("the secret: %w", err)
+		return buf, fmt.Errorf("cannot use the secret: %w", terse{err})
 	}
 	return buf, nil
 }
 
-// defaultLabel is left out rather than refused where a name is no valid label.
+// defaultLabel returns host/program/pid. If that is not a valid label, it returns "" so that Open does not
+// fail.
 func defaultLabel() string {
 	host, _ := os.Hostname()
 	label := fmt.Sprintf("%s/%s/%d", host, filepath.Base(os.Args[0]), os.Getpid())
@@ -168,26 +172,25 @@ type acquireConfig struct {
 	renew bool
 }
 
-// AcquireOption changes one acquire.
+// An AcquireOption configures one acquire.
 type AcquireOption struct {
-	set   func(a acquireConfig, d time.Duration) acquireConfig // no closure or pointer, so that options cost no allocation
+	set   func(a acquireConfig, d time.Duration) acquireConfig // takes no closure or pointer, so options do not allocate
 	value time.Duration
 }
 
-// WithWait sets how long to wait for the key, 0 to 255 s; the default is 30 s.
-// 0 is one immediate attempt. The servers count in whole seconds, so the end of
-// a wait may be reported up to a second late.
+// WithWait sets how long to wait for the key, from 0 to 255 s. The default is 30 s, and 0 makes one
+// immediate attempt. The cluster counts in whole seconds, so a timeout may be reported up to a second late.
 func WithWait(d time.Duration) AcquireOption {
 	return AcquireOption{func(a acquireConfig, d time.Duration) acquireConfig { a.wait = d; return a }, d}
 }
 
-// WithLease sets how long the servers protect the lock after the last sign of
-// life, 1 to 255 s; the default is 15 s. Parts of a second are rounded up.
+// WithLease sets how long the cluster keeps the lock after its grant or last renewal, from 1 to 255 s,
+// rounded up to whole seconds. The default is 15 s.
 func WithLease(d time.Duration) AcquireOption {
 	return AcquireOption{func(a acquireConfig, d time.Duration) acquireConfig { a.lease = d; return a }, d}
 }
 
-// WithoutRenewal leaves the renewing of the lease to Lock.Keep.
+// WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
 func WithoutRenewal() AcquireOption {
 	return AcquireOption{func(a acquireConfig, _ time.Duration) acquireConfig { a.renew = false; return a }, 0}
 }
@@ -202,7 +205,7 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 	var err error
 	switch {
 	case a.wait < 0 || a.wait > MaxWait:
-		err = fmt.Errorf("wait of %s: use 0 to %s", a.wait, MaxWait)
+		err = fmt.Errorf("wait %s is out of range, use 0 to %s", a.wait, MaxWait)
 	default:
 		err = checkLease(a.lease)
 	}
@@ -214,21 +217,21 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 
 func checkLease(lease time.Duration) error {
 	if lease < MinLease || lease > MaxLease {
-		return fmt.Errorf("lease of %s: use %s to %s", lease, MinLease, MaxLease)
+		return fmt.Errorf("lease %s is out of range, use %s to %s", lease, MinLease, MaxLease)
 	}
 	return nil
 }
 
-// wholeSeconds rounds up to what fits the wire.
+// wholeSeconds rounds d up to seconds and clamps it to the protocol's range of 0 to 255.
 func wholeSeconds(d time.Duration) uint8 {
 	return uint8(min(max((d+time.Second-1)/time.Second, 0), 255))
 }
 
-// seconds is the other way round.
+// seconds converts the protocol's seconds to a Duration.
 func seconds(n uint8) time.Duration { return time.Duration(n) * time.Second }
 
-// patienceFor is how long one try of a keep may go unanswered, so that there is
-// time for others within the lease.
-func patienceFor(lease time.Duration) time.Duration {
-	return min(max(lease/6, minPatience), maxPatience)
+// attemptTimeoutFor returns how long one renewal attempt may go unanswered, leaving time for retries within
+// the lease.
+func attemptTimeoutFor(lease time.Duration) time.Duration {
+	return min(max(lease/6, minAttemptTimeout), maxAttemptTimeout)
 }

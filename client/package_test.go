@@ -8,9 +8,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 )
 
-// The client may be vendored anywhere: it brings nothing but itself.
+// The client depends only on wire and golang.org/x/sys, so that it can be vendored anywhere.
 func TestDependencies(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", "./...").CombinedOutput()
 	if err != nil {
@@ -29,21 +31,21 @@ func TestOwnersAreUnique(t *testing.T) {
 	for range 100_000 {
 		o := newOwner()
 		if o == 0 || seen[o] {
-			t.Fatalf("owner %d again", o)
+			t.Fatalf("owner %d is zero or repeated", o)
 		}
 		seen[o] = true
 	}
 }
 
-// again runs the given test alone in another process, under a command that starts it,
-// and returns what it has said; asked reports whether this is that process.
-func again(t *testing.T, test string, under ...string) (said string, asked bool, err error) {
+// runInChild runs one test in a child process, under the given wrapper command, and returns the first line
+// of its output. isChild reports whether the caller is that child.
+func runInChild(t *testing.T, test string, wrapper ...string) (output string, isChild bool, err error) {
 	t.Helper()
 	const env = "HOLDFAST_TEST_AGAIN"
 	if os.Getenv(env) != "" {
 		return "", true, nil
 	}
-	args := append(under, os.Args[0], "-test.run=^"+test+"$", "-test.count=1")
+	args := append(wrapper, os.Args[0], "-test.run=^"+test+"$", "-test.count=1")
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), env+"=1")
 	out, err := cmd.CombinedOutput()
@@ -51,39 +53,39 @@ func again(t *testing.T, test string, under ...string) (said string, asked bool,
 	return first, false, err
 }
 
-func TestTwoProcessesHaveOtherOwners(t *testing.T) {
-	said, asked, err := again(t, "TestTwoProcessesHaveOtherOwners")
-	if asked {
+func TestOwnersDifferBetweenProcesses(t *testing.T) {
+	output, isChild, err := runInChild(t, "TestOwnersDifferBetweenProcesses")
+	if isChild {
 		fmt.Println(newOwner(), newOwner(), newOwner())
 		return
 	}
-	other, _, _ := again(t, "TestTwoProcessesHaveOtherOwners")
-	if err != nil || len(strings.Fields(said)) != 3 || said == other {
-		t.Errorf("one has %q, another %q (error: %v)", said, other, err)
+	other, _, _ := runInChild(t, "TestOwnersDifferBetweenProcesses")
+	if err != nil || len(strings.Fields(output)) != 3 || output == other {
+		t.Errorf("one has %q, another %q (error: %v)", output, other, err)
 	}
 }
 
-// In a time namespace whose boot lies further back, as after a long suspension, only a
-// clock that counts suspension shows it.
+// A time namespace with an earlier boot time simulates a long suspend. Only CLOCK_BOOTTIME shows the
+// offset.
 func TestClockCountsSuspension(t *testing.T) {
 	const slept = 1000 * time.Hour
-	said, asked, err := again(t, "TestClockCountsSuspension", "unshare", "--time", "--boottime", fmt.Sprint(int(slept.Seconds())))
-	if asked {
-		fmt.Println(int64(systemClock()))
+	output, isChild, err := runInChild(t, "TestClockCountsSuspension", "unshare", "--time", "--boottime", fmt.Sprint(int(slept.Seconds())))
+	if isChild {
+		fmt.Println(int64(clock.Now()))
 		return
 	}
 	if err != nil {
-		t.Skipf("no time namespace can be made here: %v: %s", err, said)
+		t.Skipf("cannot create a time namespace: %v: %s", err, output)
 	}
-	there, err := strconv.ParseInt(said, 10, 64)
-	if d := time.Duration(there) - systemClock(); err != nil || d < slept-time.Minute || d > slept {
+	there, err := strconv.ParseInt(output, 10, 64)
+	if d := time.Duration(there) - clock.Now(); err != nil || d < slept-time.Minute || d > slept {
 		t.Errorf("%v of suspension counted as %v (error: %v)", slept, d, err)
 	}
 }
 
-func TestClockGoesOn(t *testing.T) {
-	a := systemClock()
-	if b := systemClock(); b < a || a <= 0 {
+func TestClockIsMonotonic(t *testing.T) {
+	a := clock.Now()
+	if b := clock.Now(); b < a || a <= 0 {
 		t.Errorf("%v, then %v", a, b)
 	}
 }

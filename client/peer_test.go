@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// peer is the server's side of one connection, played by the test.
+// peer is the server's side of one connection, controlled by the test.
 type peer struct {
 	t        *testing.T
 	conn     net.Conn
@@ -26,9 +26,8 @@ func (p *peer) read() (wire.Request, error) {
 	return req, err
 }
 
-// readPast is read, but answers pings: a server that owes an answer is asked
-// whether it lives.
-func (p *peer) readPast() (wire.Request, error) {
+// readSkippingPings is like read, but answers the client's health-check pings instead of returning them.
+func (p *peer) readSkippingPings() (wire.Request, error) {
 	for {
 		req, err := p.read()
 		if err != nil || req.Op != wire.OpPing {
@@ -38,13 +37,13 @@ func (p *peer) readPast() (wire.Request, error) {
 	}
 }
 
-// pong answers a ping if the client still listens.
+// pong answers a ping, ignoring a closed connection.
 func (p *peer) pong(ping wire.Request) {
 	buf, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpPong, Owner: ping.Owner})
 	_, _ = p.conn.Write(buf)
 }
 
-// alive answers what asks for no change: every key is free.
+// alive answers pings and queries. It reports every key as free.
 func (p *peer) alive(req wire.Request) {
 	switch req.Op {
 	case wire.OpPing:
@@ -58,7 +57,7 @@ func (p *peer) alive(req wire.Request) {
 func (p *peer) expect(op wire.Op) wire.Request {
 	p.t.Helper()
 	_ = p.conn.SetReadDeadline(time.Now().Add(5 * time.Minute))
-	read := p.readPast
+	read := p.readSkippingPings
 	if op == wire.OpPing {
 		read = p.read
 	}
@@ -72,21 +71,21 @@ func (p *peer) expect(op wire.Op) wire.Request {
 	return req
 }
 
-// quiet fails the test if anything but a ping arrives within d.
-func (p *peer) quiet(d time.Duration) {
+// expectQuiet fails the test if anything but a ping arrives within d.
+func (p *peer) expectQuiet(d time.Duration) {
 	p.t.Helper()
 	_ = p.conn.SetReadDeadline(time.Now().Add(d))
-	req, err := p.readPast()
+	req, err := p.readSkippingPings()
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		p.t.Fatalf("got %q %q, %v; want silence", byte(req.Op), req.Text, err)
+		p.t.Fatalf("got %q %q, %v; want no request", byte(req.Op), req.Text, err)
 	}
 }
 
-// gone waits for the client to close the connection without sending anything.
-func (p *peer) gone() {
+// expectClosed waits for the client to close the connection without sending anything.
+func (p *peer) expectClosed() {
 	p.t.Helper()
 	_ = p.conn.SetReadDeadline(time.Now().Add(10 * time.Minute))
-	if req, err := p.readPast(); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if req, err := p.readSkippingPings(); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		p.t.Fatalf("got %q %q, %v; want the end of the session", byte(req.Op), req.Text, err)
 	}
 }

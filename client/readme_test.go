@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client/fence"
 )
 
-// TestReadmeShowsTheseExamples: the README's Go code is the code of this file,
-// so it compiles, and the resource that checks tokens does what is said of it.
+// The README's Go examples are copied from this file, so they are known to compile and the fencing example
+// is tested.
 func TestReadmeShowsTheseExamples(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {
@@ -42,7 +42,7 @@ func TestReadmeShowsTheseExamples(t *testing.T) {
 	}
 }
 
-func TestResourceTurnsALateHolderAway(t *testing.T) {
+func TestResourceRejectsStaleToken(t *testing.T) {
 	r := &Resource{store: func([]byte) error { return nil }}
 	for _, w := range []struct {
 		token uint64

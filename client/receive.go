@@ -8,25 +8,25 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// replyBatch is how many replies that are already here are dealt with in one go.
+// replyBatch is the maximum number of buffered replies handled while holding c.mu once.
 const replyBatch = 256
 
-// readLoop is the session's reader.
+// readLoop is the session's reader goroutine.
 func (s *session) readLoop(r *wire.ReplyReader) {
 	defer s.c.wg.Done()
-	defer close(s.read)
+	defer close(s.readerDone)
 	woken := make([]chan struct{}, 0, replyBatch)
 	for {
 		var reply wire.Reply
 		err := r.Read(&reply)
 		s.c.lock()
-		s.c.woken = append(woken, s.c.woken...) // until unlock has signalled them
+		s.c.toSignal = append(woken, s.c.toSignal...) // reuses the buffer, which is free again once unlock returns
 		if err == nil {
 			err = s.receive(r, &reply)
 		}
 		if err != nil && s.err == nil {
 			s.fail(fmt.Errorf("session with %s: %w", s.addr, err))
-			s.c.later(func() { _ = s.raw.Close() }) // a Write may be stuck
+			s.c.afterUnlock(func() { _ = s.raw.Close() }) // unblocks a pending Write
 		}
 		s.c.unlock()
 		if err != nil {
@@ -35,17 +35,17 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 	}
 }
 
-// receive deals with one reply and with those that are here already. Needs c.mu.
+// receive handles one reply and any others that are already buffered. Requires c.mu.
 func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	c := s.c
 	now := c.now()
-	s.lastRead, s.heard, s.pingAt = now, now, 0
-	if s.proving {
-		s.proving = false
+	s.lastRead, s.lastHeard, s.pingAt = now, now, 0
+	if s.probing {
+		s.probing = false
 		poke(s.wake)
 	}
-	recovered := s.avoided
-	s.avoided, s.replaced = false, false
+	recovered := s.suspected
+	s.suspected, s.replaced = false, false
 	for n := 1; ; n++ {
 		if err := s.dispatch(reply, now); err != nil {
 			return err
@@ -59,16 +59,16 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	}
 	if s.draining && s.load == 0 && s.err == nil {
 		s.fail(errDrained)
-		c.later(func() { _ = s.raw.Close() })
+		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
 	if recovered || c.waiting.n+c.urgent.n > 0 {
-		c.pump(now)
+		c.assignCalls(now)
 	}
 	return nil
 }
 
-// dispatch gives one reply to its call. An error is a violation of the
-// protocol, or the server's refusal of the whole session.
+// dispatch delivers one reply to its call. It returns an error if the server violates the protocol or
+// rejects the whole session.
 func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	k := s.pending[reply.Owner]
 	if k == nil {
@@ -78,16 +78,16 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
 		}
-		return nil // of a ping, or of a call that was given up
+		return nil // reply to a health-check ping or to a dropped call
 	}
 	if !answers(k.op, reply.Op) {
-		return fmt.Errorf("server answered %s with %q", opName(k.op), byte(reply.Op))
+		return fmt.Errorf("unexpected reply to %s: %q", opName(k.op), byte(reply.Op))
 	}
 	c := s.c
 	s.drop(k)
 	if !s.answered && reply.Op != wire.OpMoved {
 		s.answered = true
-		c.proven(s.addr)
+		c.resetBackoff(s.addr)
 	}
 	switch reply.Op {
 	case wire.OpMoved:
@@ -102,14 +102,14 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		k.state, k.reply, k.grantedAt = granted, *reply, now
 		k.reply.Text = nil
 		switch {
-		case k.left != nil:
-			c.tooLate(k, k.left)
+		case k.abandonErr != nil:
+			c.discardGrant(k, k.abandonErr)
 		case now >= k.deadline:
-			c.tooLate(k, errLateGrant)
-		case k.borrowed() && !c.closed:
-			c.offer(k)
+			c.discardGrant(k, errLateGrant)
+		case k.pooled() && !c.closed:
+			c.handOff(k)
 		default:
-			k.tell() // the gate is where the caller collects it
+			k.notify() // the caller runs the final check in Ticket.collect
 		}
 	case wire.OpTimeout:
 		c.settleUngranted(k, ErrTimeout)
@@ -117,7 +117,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		c.settleUngranted(k, ErrBusy)
 	case wire.OpNotHeld:
 		c.settle(k, ErrNotHeld, nil)
-	default: // R, K, S, P
+	default: // Released, Kept, State, Pong
 		k.reply = *reply
 		k.reply.Text = nil
 		c.settle(k, nil, nil)
@@ -127,112 +127,113 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 
 // settleUngranted ends an acquire that was definitely not granted.
 func (c *Client) settleUngranted(k *call, kind error) {
-	if k.left != nil {
-		kind = k.left
+	if k.abandonErr != nil {
+		kind = k.abandonErr
 	}
 	c.settle(k, kind, nil)
 }
 
-// redirect sends a call that was definitely not executed to the leader, with
-// its owner and its deadline. Needs c.mu.
+// redirect requeues a call that received Moved and so was definitely not executed. The call keeps its owner
+// and its deadline. Requires c.mu.
 func (s *session) redirect(k *call) {
-	k.hops++
-	if k.hops > maxHops {
-		s.c.settleUnsent(k, ErrUnavailable, errors.New("redirected too often"))
+	k.redirects++
+	if k.redirects > maxRedirects {
+		s.c.settleUnsent(k, ErrUnavailable, errors.New("too many redirects"))
 		return
 	}
 	s.c.enqueue(k)
 }
 
-// moved deals with the news that the server does not lead. Needs c.mu.
+// moved drains all sessions to a server that is not the leader, and notes the leader it named.
+// Requires c.mu.
 func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
 	if !s.draining {
-		c.failed(s.addr, &movedError{leader}, now)
+		c.recordFailure(s.addr, &movedError{leader}, now)
 	}
 	for _, t := range c.sessions {
 		if t.addr == s.addr && !t.draining {
 			t.draining = true
-			t.unqueue()
-			c.schedule(&t.timer, now) // it may owe nothing
+			t.requeueUnsent()
+			c.schedule(&t.timer, now) // it may have no outstanding calls
 		}
 	}
-	c.hint(leader, s.addr, now)
+	c.addHint(leader, s.addr, now)
 	if c.waiting.n+c.urgent.n > 0 {
-		c.pump(now)
+		c.assignCalls(now)
 	}
 }
 
-// suspect makes calls avoid the session until it answers. Needs c.mu.
+// suspect keeps new calls off the session until the server responds. Requires c.mu.
 func (s *session) suspect(now time.Duration) {
-	if s.err != nil || s.avoided {
+	if s.err != nil || s.suspected {
 		return
 	}
-	s.avoided = true
-	s.unqueue()
+	s.suspected = true
+	s.requeueUnsent()
 	if s.pingAt == 0 {
 		s.ping(now)
 	}
-	for _, t := range s.c.sessions { // or each would be found out by itself, one after the other
-		if t.addr == s.addr && t.usable() && t.pingAt == 0 && now-t.heard > quietTime {
+	for _, t := range s.c.sessions { // ping the others now, or they would time out one after another
+		if t.addr == s.addr && t.usable() && t.pingAt == 0 && now-t.lastHeard > pingAfter {
 			t.ping(now)
 		}
 	}
-	if s.c.wantsLeader() {
-		s.c.startSeeking()
+	if s.c.needsLeader() {
+		s.c.startDiscovery()
 	}
 }
 
 func (s *session) ping(now time.Duration) {
 	s.pingAt, s.pingDue = now, true
 	poke(s.wake)
-	s.c.schedule(&s.timer, now+suspectTime)
+	s.c.schedule(&s.timer, now+suspectAfter)
 }
 
-// alarm is the health check of a session that owes answers.
-func (s *session) alarm(now time.Duration) {
+// onTimer runs the health check of a session with outstanding calls.
+func (s *session) onTimer(now time.Duration) {
 	late := now - s.timer.at
-	patience, why := deadTime, errSilent
+	timeout, why := deadTimeout, errUnresponsive
 	if s.replaced {
-		patience, why = replacedTime, errReplaced
+		timeout, why = replacedTimeout, errReplaced
 	}
 	switch {
 	case s.err != nil || s.load == 0 && s.pingAt == 0:
 		if s.err == nil && s.draining {
 			s.fail(errDrained)
-			s.c.later(func() { _ = s.raw.Close() })
+			s.c.afterUnlock(func() { _ = s.raw.Close() })
 		}
-	case s.pingAt == 0 && now-s.lastRead < quietTime:
-		s.c.schedule(&s.timer, s.lastRead+quietTime)
+	case s.pingAt == 0 && now-s.lastRead < pingAfter:
+		s.c.schedule(&s.timer, s.lastRead+pingAfter)
 	case s.pingAt == 0:
 		s.ping(now)
-	case s.c.overslept(&s.timer, now):
+	case s.c.postponeAfterPause(&s.timer, now):
 		s.pingAt += late
-	case now-s.pingAt < patience:
+	case now-s.pingAt < timeout:
 		s.suspect(now)
-		s.c.pump(now)
-		s.c.schedule(&s.timer, s.pingAt+patience)
+		s.c.assignCalls(now)
+		s.c.schedule(&s.timer, s.pingAt+timeout)
 	default:
 		s.abort(fmt.Errorf("%w for %v", why, (now - s.lastRead).Round(time.Millisecond)))
 	}
 }
 
-// answers reports whether reply may answer op.
+// answers reports whether reply is a valid response to op.
 func answers(op, reply wire.Op) bool {
 	switch reply {
 	case wire.OpMoved, wire.OpRefused:
 		return true
 	case wire.OpAcquired, wire.OpTimeout, wire.OpBusy:
 		return op == wire.OpAcquire
-	case wire.OpReleased: // R
+	case wire.OpReleased:
 		return op == wire.OpRelease
-	case wire.OpKept: // K
+	case wire.OpKept:
 		return op == wire.OpKeep
 	case wire.OpNotHeld:
 		return op == wire.OpRelease || op == wire.OpKeep
 	case wire.OpState:
 		return op == wire.OpQuery
-	case wire.OpPong: // P
+	case wire.OpPong:
 		return op == wire.OpPing
 	}
 	return false

@@ -16,9 +16,9 @@ func TestReleaseIsRetried(t *testing.T) {
 		late   bool
 		want   error
 	}{
-		"released by the second try":       {wire.OpReleased, false, nil},
-		"the first had done it":            {wire.OpNotHeld, false, nil},
-		"nobody knows: the lease was over": {wire.OpNotHeld, true, ErrNotHeld},
+		"released by the second try":        {wire.OpReleased, false, nil},
+		"released by the first try":         {wire.OpNotHeld, false, nil},
+		"unknown because the lease expired": {wire.OpNotHeld, true, ErrNotHeld},
 	} {
 		t.Run(name, func(t *testing.T) {
 			releaseTwice := func(t *testing.T, p *peer, w *network) {
@@ -37,7 +37,7 @@ func TestReleaseIsRetried(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				w := newNetwork(t, "a:1")
 				cl, p := w.open()
-				lock := p.held(cl, "k", 7, WithLease(time.Second), WithoutRenewal())
+				lock := p.mustAcquire(cl, "k", 7, WithLease(time.Second), WithoutRenewal())
 				done := background(func() error { return lock.Release(t.Context()) })
 				releaseTwice(t, p, w)
 				err := <-done
@@ -45,7 +45,7 @@ func TestReleaseIsRetried(t *testing.T) {
 					t.Errorf("%v, want %v", err, tc.want)
 				}
 			})
-			bubble(t, func(t *testing.T) { // in each case the lock was held until the work was done
+			bubble(t, func(t *testing.T) { // Do succeeds in every case: the lock was held until f returned
 				w := newNetwork(t, "a:1")
 				cl, p := w.open()
 				done := background(func() error {
@@ -54,7 +54,7 @@ func TestReleaseIsRetried(t *testing.T) {
 				p.grant(p.expect(wire.OpAcquire), 7)
 				releaseTwice(t, p, w)
 				if err := <-done; err != nil {
-					t.Errorf("good work is called bad: %v", err)
+					t.Errorf("Do failed although the lock was held: %v", err)
 				}
 			})
 		})
@@ -65,14 +65,14 @@ func TestReleaseWithoutAnswer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7)
-		other := p.held(cl, "l", 8)
-		w.set("a:1", func(n *node) { n.hole = true })
+		lock := p.mustAcquire(cl, "k", 7)
+		other := p.mustAcquire(cl, "l", 8)
+		w.set("a:1", func(n *node) { n.blackHole = true })
 		begin := time.Now()
 		done := background(func() error { return lock.Release(t.Context()) })
 		p.expect(wire.OpRelease)
 		wantErr(t, <-done, ErrIndeterminate)
-		if d := time.Since(begin); d != transport {
+		if d := time.Since(begin); d != transportTimeout {
 			t.Errorf("took %v", d)
 		}
 		_ = p.conn.Close()
@@ -81,12 +81,12 @@ func TestReleaseWithoutAnswer(t *testing.T) {
 	})
 }
 
-// The caller of a release may go; the release goes on.
+// A release continues after its context is cancelled.
 func TestReleaseOutlivesItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7)
+		lock := p.mustAcquire(cl, "k", 7)
 		_ = p.conn.Close()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -97,7 +97,7 @@ func TestReleaseOutlivesItsContext(t *testing.T) {
 		}
 		for _, token := range []uint64{8, 9} {
 			if token == 9 {
-				p.held(cl, "k", 9)
+				p.mustAcquire(cl, "k", 9)
 			}
 			wantOnlyIndeterminate(t, cl.ReleaseToken(ctx, "k", token))
 			if rel := p.expect(wire.OpRelease); rel.Token != token {
@@ -144,12 +144,12 @@ func TestReleaseOfAnotherToken(t *testing.T) {
 	})
 }
 
-// A lock whose grant is ended by its token, through the same client, is over for its holder too.
+// Ending a grant by its token also ends this client's Lock for it.
 func TestTokenOfAHeldLock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7)
+		lock := p.mustAcquire(cl, "k", 7)
 		done := background(func() error { return cl.ReleaseToken(t.Context(), "k", 7) })
 		rel := p.expect(wire.OpRelease)
 		if rel.Token != 7 || !isLost(lock) {
@@ -166,11 +166,11 @@ func TestTokenOfAHeldLock(t *testing.T) {
 		synctest.Wait()
 		done = background(func() error { return cl.ReleaseToken(t.Context(), "k", 9) })
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
-		wantErr(t, <-did, ErrNotHeld, ErrLost) // its function was told
+		wantErr(t, <-did, ErrNotHeld, ErrLost) // the function's context was cancelled
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		lock = p.held(cl, "k", 8)
+		lock = p.mustAcquire(cl, "k", 8)
 		done = background(func() error {
 			_, err := cl.KeepToken(t.Context(), "k", 8, 10*time.Second)
 			return err
@@ -178,7 +178,7 @@ func TestTokenOfAHeldLock(t *testing.T) {
 		p.reply(wire.Reply{Op: wire.OpNotHeld, Owner: p.expect(wire.OpKeep).Owner})
 		wantErr(t, <-done, ErrNotHeld)
 		if !isLost(lock) {
-			t.Error("the servers do not know the grant, and the lock is believed in")
+			t.Error("the lock is still valid after the server replied NotHeld")
 		}
 	})
 }
@@ -210,7 +210,8 @@ func TestDo(t *testing.T) {
 	})
 }
 
-// Who was frozen between the grant and its function's start is told at once, not soon.
+// If the lease expires in a process pause between the grant and the call, the function never sees a live
+// context.
 func TestDoWithALostLock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -238,7 +239,7 @@ func TestDoWithALostLock(t *testing.T) {
 	})
 }
 
-// The function is told before the end, waited for, and only then is released.
+// Do cancels the function's context before the lease deadline, waits for it, and only then releases.
 func TestDoWarnsInTime(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -248,8 +249,8 @@ func TestDoWarnsInTime(t *testing.T) {
 			return cl.Do(t.Context(), "k", func(ctx context.Context) error {
 				<-ctx.Done()
 				lease := 5 * time.Second
-				if d, want := time.Since(begin), lease-margin(lease)-earlyBy(lease); d != want {
-					t.Errorf("told after %v, want %v", d, want)
+				if d, want := time.Since(begin), lease-margin(lease)-warningLead(lease); d != want {
+					t.Errorf("cancelled after %v, want %v", d, want)
 				}
 				if !errors.Is(context.Cause(ctx), ErrLost) {
 					t.Errorf("cause %v", context.Cause(ctx))
@@ -267,12 +268,12 @@ func TestDoWarnsInTime(t *testing.T) {
 	})
 }
 
-// A lock whose grant was kept by its token is believed in for as long as the servers protect it.
-func TestKeepTokenKeepsTheLock(t *testing.T) {
+// KeepToken extends this client's Lock for the grant by the new lease, and no further.
+func TestKeepTokenExtendsTheLock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(15*time.Second), WithoutRenewal())
+		lock := p.mustAcquire(cl, "k", 7, WithLease(15*time.Second), WithoutRenewal())
 		time.Sleep(10 * time.Second)
 		kept := background(func() error { _, err := cl.KeepToken(t.Context(), "k", 7, 15*time.Second); return err })
 		p.reply(wire.Reply{Op: wire.OpKept, Owner: p.expect(wire.OpKeep).Owner, Token: 7})
@@ -285,12 +286,12 @@ func TestKeepTokenKeepsTheLock(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if lock.Err() == nil {
-			t.Error("it is believed in for ever")
+			t.Error("the lock is still valid after the renewed lease")
 		}
 	})
 }
 
-// What works under a lock is told before somebody else may have the key, however long the telling takes.
+// The lock's context is cancelled before the release is sent, however long the cancellation takes.
 func TestContextEndsBeforeTheReleaseIsSent(t *testing.T) {
 	for _, release := range []func(*Lock){
 		func(l *Lock) { _ = l.Release(context.Background()) },
@@ -298,16 +299,16 @@ func TestContextEndsBeforeTheReleaseIsSent(t *testing.T) {
 	} {
 		bubble(t, func(t *testing.T) {
 			cl, p := newNetwork(t, "a:1").open(WithReleaseOnClose())
-			l := p.held(cl, "k", 7)
+			l := p.mustAcquire(cl, "k", 7)
 			ctx, tell := l.Context(), make(chan struct{})
 			cancel := l.cancel
 			l.cancel = func(why error) { <-tell; cancel(why) }
 			go release(l)
-			p.quiet(100 * time.Millisecond)
+			p.expectQuiet(100 * time.Millisecond)
 			close(tell)
 			r := p.expect(wire.OpRelease)
 			if ctx.Err() == nil {
-				t.Error("the release is sent, and the context goes on")
+				t.Error("the release was sent before the context was cancelled")
 			}
 			p.reply(wire.Reply{Op: wire.OpReleased, Owner: r.Owner})
 		})

@@ -10,47 +10,47 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// arm schedules what the lock has to do next. Needs c.mu.
+// arm sets the lock's timer to its next event. Requires c.mu.
 func (l *Lock) arm() {
-	at := l.end
-	if l.renews && l.keep == nil {
-		at = min(at, l.next)
+	at := l.validUntil
+	if l.renews && l.renewCall == nil {
+		at = min(at, l.nextRenewal)
 	}
-	if l.keep != nil && !l.danger {
-		at = min(at, l.keep.start+patienceFor(l.Lease()))
+	if l.renewCall != nil && !l.inJeopardy {
+		at = min(at, l.renewCall.start+attemptTimeoutFor(l.Lease()))
 	}
-	if l.early != nil {
-		at = min(at, l.end-earlyBy(l.Lease()))
+	if l.onNearExpiry != nil {
+		at = min(at, l.validUntil-warningLead(l.Lease()))
 	}
 	l.c.schedule(&l.timer, at)
 }
 
-// alarm renews the lock, warns of its end, or ends it.
-func (l *Lock) alarm(now time.Duration) {
-	if l.retract() {
+// onTimer expires the lock, warns that it is about to expire, starts a renewal or reports an overdue one.
+func (l *Lock) onTimer(now time.Duration) {
+	if l.revokeHandoff() {
 		return
 	}
-	if l.look(now); l.state != held {
+	if l.checkExpiry(now); l.state != held {
 		return
 	}
-	if l.early != nil && now >= l.end-earlyBy(l.Lease()) {
-		l.c.later(l.early)
-		l.early = nil
+	if l.onNearExpiry != nil && now >= l.validUntil-warningLead(l.Lease()) {
+		l.c.afterUnlock(l.onNearExpiry)
+		l.onNearExpiry = nil
 	}
-	if l.renews && l.keep == nil && now >= l.next {
-		l.keep = l.renewal(now, l.end, l.renewed)
-		l.c.submit(l.keep)
+	if l.renews && l.renewCall == nil && now >= l.nextRenewal {
+		l.renewCall = l.newRenewCall(now, l.validUntil, l.onRenewalDone)
+		l.c.submit(l.renewCall)
 	}
-	if l.keep != nil && !l.danger && now >= l.keep.start+patienceFor(l.Lease()) {
-		l.endanger(l.overdue())
+	if l.renewCall != nil && !l.inJeopardy && now >= l.renewCall.start+attemptTimeoutFor(l.Lease()) {
+		l.enterJeopardy(l.overdueError())
 	}
 	if l.state == held {
 		l.arm()
 	}
 }
 
-// overdue says why a renewal has had no answer yet. Needs c.mu.
-func (l *Lock) overdue() error {
+// overdueError explains why a renewal has no reply yet. Requires c.mu.
+func (l *Lock) overdueError() error {
 	why := errNoReply
 	if !l.c.anyUsable() {
 		why = l.c.whyNoLeader()
@@ -58,115 +58,117 @@ func (l *Lock) overdue() error {
 	return newError("keep", l.key, ErrUnavailable, why)
 }
 
-// endanger tells that the lock could not be renewed in time but is not lost. Needs
-// c.mu.
-func (l *Lock) endanger(why error) {
-	if l.danger {
+// enterJeopardy reports that a renewal is overdue or has failed while the lock is still held.
+// Requires c.mu.
+func (l *Lock) enterJeopardy(why error) {
+	if l.inJeopardy {
 		return
 	}
-	l.danger = true
-	l.c.say(slog.LevelWarn, "lock in jeopardy: not renewed yet, still trying", "key", l.key, "token", l.token, "left", l.end-l.c.now(), "reason", why)
+	l.inJeopardy = true
+	l.c.logLocked(slog.LevelWarn, "lock in jeopardy: renewal overdue or failed, retrying", "key", l.key, "token", l.token, "left", l.validUntil-l.c.now(), "reason", why)
 	if f := l.c.cfg.hooks.Jeopardy; f != nil {
-		l.c.news(func() { f(l, why) })
+		l.c.queueEvent(func() { f(l, why) })
 	}
 }
 
-// safe ends that. Needs c.mu.
-func (l *Lock) safe() {
-	if !l.danger {
+// leaveJeopardy reports that a lock in jeopardy has been renewed. Requires c.mu.
+func (l *Lock) leaveJeopardy() {
+	if !l.inJeopardy {
 		return
 	}
-	l.danger = false
-	l.c.say(slog.LevelInfo, "lock is safe again", "key", l.key, "token", l.token)
+	l.inJeopardy = false
+	l.c.logLocked(slog.LevelInfo, "lock renewed, no longer in jeopardy", "key", l.key, "token", l.token)
 	if f := l.c.cfg.hooks.Safe; f != nil {
-		l.c.news(func() { f(l) })
+		l.c.queueEvent(func() { f(l) })
 	}
 }
 
-// renewal makes a keep of this lock.
-func (l *Lock) renewal(now, deadline time.Duration, then func(*call)) *call {
+// newRenewCall returns a call that renews this lock.
+func (l *Lock) newRenewCall(now, deadline time.Duration, onSettle func(*call)) *call {
 	return &call{
 		op: wire.OpKeep, key: l.key, owner: newOwner(), token: l.token, lease: l.lease,
-		start: now, deadline: deadline, patience: patienceFor(l.Lease()), then: then, lock: l,
+		start: now, deadline: deadline, attemptTimeout: attemptTimeoutFor(l.Lease()), onSettle: onSettle, lock: l,
 	}
 }
 
-// renewed takes the outcome of a background renewal. Needs c.mu.
-func (l *Lock) renewed(k *call) {
-	l.keep = nil
+// onRenewalDone handles the outcome of a background renewal. Requires c.mu.
+func (l *Lock) onRenewalDone(k *call) {
+	l.renewCall = nil
 	if l.state != held {
 		return
 	}
 	now := l.c.now()
-	l.kept(k, now)
+	l.applyRenewal(k, now)
 	if l.state != held {
 		return
 	}
 	if k.kind != nil {
-		// The call itself has tried every way until its deadline, or was refused.
-		l.next = now + patienceFor(l.Lease())/2 + rand.N(patienceFor(l.Lease())/2)
-		l.endanger(k.failure(now))
+		// The call has already retried until its deadline, or was refused.
+		l.nextRenewal = now + attemptTimeoutFor(l.Lease())/2 + rand.N(attemptTimeoutFor(l.Lease())/2)
+		l.enterJeopardy(k.failure(now))
 	}
 	l.arm()
 }
 
-// kept applies the outcome of any keep of this lock. Needs c.mu.
-func (l *Lock) kept(k *call, now time.Duration) {
-	if l.look(now); l.state != held {
-		return // an answer after the end does not bring a lock back
+// applyRenewal applies the outcome of a background or explicit renewal. Requires c.mu.
+func (l *Lock) applyRenewal(k *call, now time.Duration) {
+	if l.checkExpiry(now); l.state != held {
+		return // a reply after the lease deadline does not revive the lock
 	}
 	switch {
 	case k.kind == nil:
-		l.end = max(l.end, k.sentAt+l.Lease()-margin(l.Lease()))
-		if third := l.Lease() / 3; l.next > k.sentAt {
-			l.next = max(l.next, k.sentAt+third)
-		} else { // in step with what was due: renewals that waited for a leader would else stay together for good
-			l.next += ((k.sentAt-l.next)/third + 1) * third
+		l.validUntil = max(l.validUntil, k.sentAt+l.Lease()-margin(l.Lease()))
+		if third := l.Lease() / 3; l.nextRenewal > k.sentAt {
+			l.nextRenewal = max(l.nextRenewal, k.sentAt+third)
+		} else { // keep the original phase, or renewals delayed by an election would stay synchronized
+			l.nextRenewal += ((k.sentAt-l.nextRenewal)/third + 1) * third
 		}
-		l.safe()
+		l.leaveJeopardy()
 	case errors.Is(k.kind, ErrNotHeld):
-		l.disown(errNotHolder)
+		l.markEnded(errNotHolder)
 	}
 }
 
-// disown ends the lock because the servers know that it is over, or are being told. Needs c.mu.
-func (l *Lock) disown(why error) {
-	l.gone = true
+// markEnded marks the lock as lost because the cluster has ended the grant or is being asked to.
+// Requires c.mu.
+func (l *Lock) markEnded(why error) {
+	l.endedOnServer = true
 	l.lose(why)
 }
 
-// disown is that for a grant of which this client may have no Lock.
-func (c *Client) disown(key string, token uint64, why error) {
+// markEnded calls Lock.markEnded if this client has a Lock for the grant.
+func (c *Client) markEnded(key string, token uint64, why error) {
 	c.lock()
 	defer c.unlock()
 	if l := c.lockOf(key, token); l != nil {
-		l.disown(why)
+		l.markEnded(why)
 	}
 }
 
-// Keep renews the lease now: it begins anew. ErrNotHeld means that the lock is
-// over, and it then counts as lost. After ErrUnavailable (nothing was sent),
-// ErrIndeterminate (it may have been renewed), ErrRefused or ctx's error the lock
-// stays as it was. Keep gives up at the lock's end.
+// Keep renews the lease now, restarting it at its full length. It retries until the lock expires.
+//
+// [ErrNotHeld] means that the lock has ended; if it was not released, it counts as lost. After
+// [ErrUnavailable] (nothing was sent), [ErrIndeterminate] (it may have been renewed), [ErrRefused] or
+// ctx.Err(), the lock is unchanged.
 func (l *Lock) Keep(ctx context.Context) error {
 	start := l.c.now()
 	err := l.keepNow(ctx, start)
-	l.c.report(wire.OpKeep, l.key, start, err)
+	l.c.reportDone(wire.OpKeep, l.key, start, err)
 	return err
 }
 
 func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c := l.c
 	c.lock()
-	if l.look(now); l.state != held {
+	if l.checkExpiry(now); l.state != held {
 		defer c.unlock()
 		return l.notHeld()
 	}
-	k := l.renewal(now, l.end, nil)
+	k := l.newRenewCall(now, l.validUntil, nil)
 	k.done = make(chan struct{})
-	k.then = func(k *call) {
+	k.onSettle = func(k *call) {
 		if l.state == held {
-			if l.kept(k, c.now()); l.state == held {
+			if l.applyRenewal(k, c.now()); l.state == held {
 				l.arm()
 			}
 		}
@@ -177,7 +179,7 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	if err == nil {
 		c.lock()
 		defer c.unlock()
-		if l.state == lost { // the answer came after the end
+		if l.state == lost { // the reply came after the lease deadline
 			return l.notHeld()
 		}
 	}

@@ -8,19 +8,19 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// State is what a query says of a key, as the leader had applied it.
+// State is the state of a key as applied on the leader. See [Client.Query].
 type State struct {
-	Token     uint64        // 0: nobody holds it
-	Owner     uint64        // correlation number of the acquire that got it
-	Remaining time.Duration // of the lease, rounded down to milliseconds
-	Waiters   int           // acquires in the key's queue
+	Token     uint64        // fencing token of the holder; 0 if the key is free
+	Owner     uint64        // correlation ID of the holder's acquire
+	Remaining time.Duration // remaining lease, rounded down to milliseconds
+	Waiters   int           // number of queued acquires
 }
 
-// Query asks who holds a key, for up to 5 s. It says nothing about the next
-// moment: never enter a critical section because of it. The errors are
-// ErrUnavailable, ErrRefused, ErrClosed and ctx's.
+// Query returns the state of key, waiting up to 5 s for a leader. The result may be stale by the time it is
+// returned, so never enter a critical section based on it. The possible errors are [ErrUnavailable],
+// [ErrRefused], [ErrClosed] and ctx.Err().
 func (c *Client) Query(ctx context.Context, key string) (State, error) {
-	k := &call{op: wire.OpQuery, key: key, patience: maxPatience}
+	k := &call{op: wire.OpQuery, key: key, attemptTimeout: maxAttemptTimeout}
 	if err := c.request(ctx, k, wire.ValidKey(key)); err != nil {
 		return State{}, err
 	}
@@ -30,36 +30,38 @@ func (c *Client) Query(ctx context.Context, key string) (State, error) {
 	}, nil
 }
 
-// Ping returns when the leader has answered, within 5 s. The errors are those of
-// Query.
+// Ping waits up to 5 s for a reply from the leader. It returns the same errors as [Client.Query].
 func (c *Client) Ping(ctx context.Context) error {
-	return c.request(ctx, &call{op: wire.OpPing, patience: maxPatience}, nil)
+	return c.request(ctx, &call{op: wire.OpPing, attemptTimeout: maxAttemptTimeout}, nil)
 }
 
-// ReleaseToken gives back exactly one grant, for callers that kept only its
-// token, and tries for 5 s like Lock.Release. The errors are those of Release;
-// ErrNotHeld is also the answer when an earlier try of this same call ended the
-// grant and its answer was lost, and its text says where that may be so. A Lock that
-// this client has of the grant is lost at once.
+// ReleaseToken releases the grant identified by key and token, for callers that have no [Lock]. Like
+// [Lock.Release], it waits up to 5 s and returns the same errors, with one difference: it always returns
+// [ErrNotHeld] if a retry finds the grant gone. That error also matches [ErrRepeated], because an earlier
+// attempt whose reply was lost may have released the grant.
+//
+// If this client has a Lock for the grant, that Lock is lost immediately.
 func (c *Client) ReleaseToken(ctx context.Context, key string, token uint64) error {
-	c.disown(key, token, errGivenBack) // or its holder would go on
-	return c.request(ctx, &call{op: wire.OpRelease, key: key, token: token, patience: maxPatience}, wire.ValidKey(key))
+	c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
+	return c.request(ctx, &call{op: wire.OpRelease, key: key, token: token, attemptTimeout: maxAttemptTimeout}, wire.ValidKey(key))
 }
 
-// KeepToken renews exactly one grant once: its lease begins anew, with this
-// length (1 to 255 s, rounded up to whole seconds); what is left of a longer one
-// is not taken away. It returns the time at which the caller must stop believing
-// in it, which does not count suspension, as with Lock.Expires. A Lock that this client has of the
-// grant believes in it as long. It tries for 5 s; the errors are those of Lock.Keep.
+// KeepToken renews the grant identified by key and token once, for callers that have no [Lock]. The lease
+// restarts with the given length (1 to 255 s, rounded up to whole seconds), but a longer remaining lease is
+// never shortened. KeepToken waits up to 5 s and returns the same errors as [Lock.Keep].
+//
+// The result is the time at which the caller must consider the lock lost. As with [Lock.Expires], it does
+// not account for system suspend. If this client has a Lock for the grant, that Lock is extended to the
+// same time.
 func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease time.Duration) (time.Time, error) {
-	bad := checkLease(lease)
-	if bad == nil {
-		bad = wire.ValidKey(key)
+	argErr := checkLease(lease)
+	if argErr == nil {
+		argErr = wire.ValidKey(key)
 	}
-	k := &call{op: wire.OpKeep, key: key, token: token, lease: wholeSeconds(lease), patience: patienceFor(lease)}
-	if err := c.request(ctx, k, bad); err != nil {
+	k := &call{op: wire.OpKeep, key: key, token: token, lease: wholeSeconds(lease), attemptTimeout: attemptTimeoutFor(lease)}
+	if err := c.request(ctx, k, argErr); err != nil {
 		if errors.Is(err, ErrNotHeld) {
-			c.disown(key, token, errNotHolder)
+			c.markEnded(key, token, errNotHolder)
 		}
 		return time.Time{}, err
 	}
@@ -68,32 +70,32 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 	c.lock()
 	defer c.unlock()
 	if l := c.lockOf(key, token); l != nil {
-		if l.look(c.now()); l.state == held {
-			l.end = max(l.end, end)
+		if l.checkExpiry(c.now()); l.state == held {
+			l.validUntil = max(l.validUntil, end)
 			l.arm()
 		}
 	}
 	return time.Now().Add(end - c.now()), nil
 }
 
-// request submits a call that may be repeated, and waits for its outcome. bad says
-// why its arguments cannot be sent, if so.
-func (c *Client) request(ctx context.Context, k *call, bad error) error {
+// request submits a retryable call and waits for its outcome. If argErr is not nil, the arguments are
+// invalid and the call fails with ErrRefused instead.
+func (c *Client) request(ctx context.Context, k *call, argErr error) error {
 	k.start = c.now()
-	err := c.ask(ctx, k, bad)
-	c.report(k.op, k.key, k.start, err)
+	err := c.roundTrip(ctx, k, argErr)
+	c.reportDone(k.op, k.key, k.start, err)
 	return err
 }
 
-func (c *Client) ask(ctx context.Context, k *call, bad error) error {
-	if bad != nil {
-		return newError(opName(k.op), k.key, ErrRefused, bad)
+func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
+	if argErr != nil {
+		return newError(opName(k.op), k.key, ErrRefused, argErr)
 	}
-	if err := ctx.Err(); err != nil && k.op != wire.OpRelease { // which goes on without its caller
+	if err := ctx.Err(); err != nil && k.op != wire.OpRelease { // a release proceeds even if ctx is done
 		return newError(opName(k.op), k.key, err, nil)
 	}
 	k.owner = newOwner()
-	k.deadline = k.start + transport
+	k.deadline = k.start + transportTimeout
 	k.done = make(chan struct{})
 	c.lock()
 	if c.closed {
@@ -105,28 +107,28 @@ func (c *Client) ask(ctx context.Context, k *call, bad error) error {
 	return c.await(ctx, k)
 }
 
-// await returns a repeatable call's outcome, or ctx's end. A release goes on
-// without its caller; any other call is given up.
+// await waits for the outcome of a retryable call or for ctx. If ctx is done first, a release continues in
+// the background and any other call is dropped.
 func (c *Client) await(ctx context.Context, k *call) error {
 	select {
 	case <-k.done:
 	case <-ctx.Done():
-		left := ctx.Err() // a context may be anyone's, and ask this client
+		ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 		c.lock()
 		defer c.unlock()
 		if k.state == settled {
-			c.later(func() { <-k.done }) // or it would wake who borrows the call next
+			c.afterUnlock(func() { <-k.done }) // drain the signal, or it would wake the next user of the pooled call
 			break
 		}
 		if k.op == wire.OpRelease {
-			return newError("release", k.key, ErrIndeterminate, left)
+			return newError("release", k.key, ErrIndeterminate, ctxErr)
 		}
 		if k.state == possiblySent {
 			k.session.drop(k)
-			if k.asks() {
-				c.settle(k, left, nil) // which says nothing about the cluster
+			if k.readOnly() {
+				c.settle(k, ctxErr, nil) // not ErrUnavailable: the cluster may be healthy
 			} else {
-				c.settleUnanswered(k, left)
+				c.settleUnanswered(k, ctxErr)
 			}
 			break
 		}
@@ -134,14 +136,14 @@ func (c *Client) await(ctx context.Context, k *call) error {
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()
 		}
-		c.settleUnsent(k, left, cause)
+		c.settleUnsent(k, ctxErr, cause)
 	}
-	return k.failure(0) // only an acquire's error has a time
+	return k.failure(0) // the time is used only for acquires
 }
 
-// asRelease makes an empty call a release of exactly this token. It has no owner yet.
+// asRelease initializes an empty call as a release of token. It does not set the owner.
 func (k *call) asRelease(key string, token uint64, now, deadline time.Duration) *call {
 	k.op, k.key, k.token = wire.OpRelease, key, token
-	k.start, k.deadline, k.patience = now, deadline, maxPatience
+	k.start, k.deadline, k.attemptTimeout = now, deadline, maxAttemptTimeout
 	return k
 }

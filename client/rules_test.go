@@ -3,17 +3,77 @@ package client
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
 
-// DESIGN.md names the tests of each rule: they have to exist.
+// protocolRules lists every rule of the protocol about an acquire, with the tests that fail when it is broken.
+// Package cluster/clustertest/mutants breaks the client's guarantees one by one and checks that a test fails.
+var protocolRules = []struct{ rule, tests string }{
+	{"An acquire requests the lock on one key",
+		"TestAcquireAndRelease"},
+	{"A grant lasts for its lease; the cluster frees the key if the lease expires without a release",
+		"TestExpiry TestClientSoak"},
+	{"The wait is bounded and counted in seconds",
+		"TestNoLeader TestBlackHoles"},
+	{"A wait of 0 is one immediate attempt that does not queue",
+		"TestImmediateAttempt TestMatrix"},
+	{"No wait is unbounded",
+		"TestBadArgumentsNeverReachTheServer TestBlackHoles"},
+	{"The replies are acquired, timeout and busy",
+		"TestRepliesInAnyOrder"},
+	{"The owner matches a reply to its attempt, even if replies are reordered",
+		"TestRepliesInAnyOrder"},
+	{"Each call generates a new owner",
+		"TestOwnersAreUnique TestOneKeyTwiceThroughOneClient"},
+	{"The owner is neither authority nor a fencing token; only the token releases or renews a grant",
+		"TestReleaseOfAnotherToken TestOrphanIsReleased"},
+	{"Repeating a key and owner neither returns the token nor renews the lease",
+		"TestMatrix"},
+	{"An unanswered acquire is not resent once a byte of it may have been sent",
+		"TestPossiblySentIsNeverSentAgain TestCutAtEveryByte TestCutInsideAWrite"},
+	{"The result of such an acquire is indeterminate",
+		"TestCutAtEveryByte TestProtocolViolations"},
+	{"The caller does not enter the critical section after an indeterminate result",
+		"TestCutAtEveryByte TestCancelRacesGrant"},
+	{"A grant that the client never received ends with its lease at the latest",
+		"TestPossiblySentIsNeverSentAgain TestClientSoak"},
+	{"One monotonic deadline covers the whole operation",
+		"TestRedirectKeepsOwnerAndDeadline TestDeadlineClosesExactlyThatSession"},
+	{"Deadline and owner are unchanged when a definitely unsent request is retried",
+		"TestRedirectKeepsOwnerAndDeadline TestImmediateAttempt"},
+	{"The wait on the wire is the remaining wait just before sending, rounded up",
+		"TestWaitIsRecomputedAtTheLastMoment"},
+	{"A connection that is established late does not restart the wait",
+		"TestWaitIsRecomputedAtTheLastMoment"},
+	{"A request still queued in the client at its send deadline is not sent",
+		"TestNothingIsSentAfterSendDeadline TestSuspensionBeforeTimersFire"},
+	{"If an acquire may have been sent by its deadline, exactly its session is closed and the result is indeterminate",
+		"TestDeadlineClosesExactlyThatSession"},
+	{"A grant that arrives in time but is collected too late is released by its token and is indeterminate; the session may stay open",
+		"TestGrantCollectedAfterDeadline"},
+	{"A timeout or busy reply stays definite, however late it is collected",
+		"TestDefiniteRepliesCollectedLate"},
+	{"A wait of 0 stays 0 on the wire",
+		"TestImmediateAttempt"},
+	{"An immediate attempt has 5 s for the transport, during which it may change connections with the same owner",
+		"TestImmediateAttempt TestNoLeader"},
+	{"It changes connections only while definitely unsent, so the cluster sees one attempt",
+		"TestImmediateAttemptWithoutAnswer TestCutAtEveryByte"},
+	{"Nothing is resent after a possible send",
+		"TestPossiblySentIsNeverSentAgain"},
+	{"Op, wait, lease, owner and key have fixed offsets and sizes; integers are big-endian",
+		"TestGoldenRequests TestDocumentLayouts"},
+	{"The frame ends with 0A",
+		"TestGoldenRequests TestTruncatedEverywhere"},
+	{"The header may contain 0A, so it is read by length before scanning for the newline",
+		"TestAnyReads TestSplitEverywhere"},
+	{"The outcome of an acquire depends on the state of the key",
+		"TestMatrix"},
+}
+
+// Every test named in protocolRules exists.
 func TestEveryRuleHasItsTests(t *testing.T) {
-	doc, err := os.ReadFile("DESIGN.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var code strings.Builder
 	for _, dir := range []string{".", "../wire", "../cluster/clustertest"} {
 		files, err := filepath.Glob(dir + "/*_test.go")
@@ -28,25 +88,15 @@ func TestEveryRuleHasItsTests(t *testing.T) {
 			code.Write(src)
 		}
 	}
-	_, table, _ := strings.Cut(string(doc), "| rule | tests |\n|---|---|\n")
-	name, rules := regexp.MustCompile(`Test\w+`), 0
-	for line := range strings.Lines(table) {
-		cells := strings.Split(line, "|")
-		if len(cells) != 4 {
-			break
-		}
-		rules++
-		tests := name.FindAllString(cells[2], -1)
+	for _, r := range protocolRules {
+		tests := strings.Fields(r.tests)
 		if len(tests) == 0 {
-			t.Errorf("no test for: %s", cells[1])
+			t.Errorf("no test for rule %q", r.rule)
 		}
 		for _, test := range tests {
 			if !strings.Contains(code.String(), "\nfunc "+test+"(t *testing.T) {") {
-				t.Errorf("%s does not exist; it is named for: %s", test, cells[1])
+				t.Errorf("%s, listed for rule %q, does not exist", test, r.rule)
 			}
 		}
-	}
-	if rules < 30 {
-		t.Errorf("%d rules in DESIGN.md: the table was not found whole", rules)
 	}
 }

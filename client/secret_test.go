@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// doorkeeper leads and lets in who has the secret.
-func doorkeeper(t *testing.T, secret string) string {
+// secretServer starts a fake leader that accepts only clients with the given secret.
+func secretServer(t *testing.T, secret string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -56,9 +56,9 @@ func doorkeeper(t *testing.T, secret string) string {
 	return ln.Addr().String()
 }
 
-// TestSecret: the right one opens, and a wrong one is no reason to go on looking.
+// Open succeeds with the right secret, and fails promptly with a wrong one.
 func TestSecret(t *testing.T) {
-	addrs := []string{doorkeeper(t, "right"), doorkeeper(t, "right")}
+	addrs := []string{secretServer(t, "right"), secretServer(t, "right")}
 	c, err := Open(t.Context(), addrs, WithSecret("right"))
 	if err != nil {
 		t.Fatal(err)
@@ -70,10 +70,10 @@ func TestSecret(t *testing.T) {
 	if !errors.Is(err, ErrRefused) || !errors.As(err, &refusal) || refusal.Code != wire.CodeBadSecret {
 		t.Errorf("with a wrong secret: %v", err)
 	}
-	if took := time.Since(begin); took > transport/2 {
-		t.Errorf("it took %v to say so", took)
+	if took := time.Since(begin); took > transportTimeout/2 {
+		t.Errorf("the refusal took %v", took)
 	}
-	// A program may outlive its secret, and one of the nodes may hear of the new one a little later.
+	// The secret may be rotated, and a node may learn the new one a little later.
 	asked := 0
 	c, err = Open(t.Context(), addrs[:1], WithSecretFrom(func() (string, error) {
 		if asked++; asked < 4 {
@@ -86,6 +86,6 @@ func TestSecret(t *testing.T) {
 	}
 	c.Close()
 	if _, err := Open(t.Context(), addrs, WithSecret("hf_with\na newline")); err == nil || strings.Contains(err.Error(), "hf_") {
-		t.Errorf("an impossible secret: %v", err)
+		t.Errorf("with an invalid secret: %v", err)
 	}
 }

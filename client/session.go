@@ -12,72 +12,73 @@ import (
 )
 
 const (
-	// batchBytes is about how much goes into one Write: large enough for
-	// hundreds of requests, small enough that a wait in it is not stale.
+	// batchBytes is the approximate size of one Write: large enough for hundreds of requests, and small
+	// enough that the waits encoded in it are not stale when they are sent.
 	batchBytes = 64 << 10
-	// maxYield is how long the writer goes on letting others go first. Where many compute,
-	// one time takes long enough.
+	// maxYield limits how long the writer keeps yielding to callers. When many goroutines are CPU-bound, a
+	// single yield already takes that long.
 	maxYield = 100 * time.Microsecond
-	// drainTime is how long replies are still read after a failed write: a
-	// server that closes politely has sent them before.
-	drainTime = 200 * time.Millisecond
-	// quietTime without a byte from a server that owes an answer brings a ping;
-	// suspectTime without an answer to it makes calls avoid the session and look for
-	// another leader. The session is closed deadTime after the ping, or replacedTime if one was
-	// found at another address: by then TCP has tried three times to get through. Half-open connections report no error, and neither does a frozen server.
-	// After provenTime without a word from the server the connection has to prove that it still leads
-	// somewhere, or it would swallow an acquire. All else is repeated if need be.
-	quietTime    = 500 * time.Millisecond
-	provenTime   = time.Second
-	suspectTime  = 500 * time.Millisecond
-	replacedTime = time.Second
-	deadTime     = 5 * time.Second
+	// drainTimeout is how long replies are still read after a failed write. A server that closes gracefully
+	// has sent its replies first.
+	drainTimeout = 200 * time.Millisecond
+	// Health checks. Half-open connections and frozen servers produce no error, so timeouts detect them:
+	//   - A session with outstanding calls is pinged after pingAfter without a reply.
+	//   - If the ping is unanswered for suspectAfter, new calls avoid the session and discovery starts.
+	//   - The session is closed deadTimeout after the ping, or replacedTimeout after it if a leader was
+	//     found at another address. By then TCP has made three attempts to deliver the ping.
+	//   - After probeAfter without a reply, an acquire is held back until the server answers a ping,
+	//     because on a dead connection it would become indeterminate. Other requests can be retried.
+	pingAfter       = 500 * time.Millisecond
+	probeAfter      = time.Second
+	suspectAfter    = 500 * time.Millisecond
+	replacedTimeout = time.Second
+	deadTimeout     = 5 * time.Second
 )
 
-// session is one connection to a leader, shared by any number of calls: a
-// reader and a writer goroutine. Everything below conn is guarded by Client.mu.
+// session is one connection to a leader, shared by any number of calls and served by a reader and a writer
+// goroutine. The fields from out onward are guarded by Client.mu.
 type session struct {
-	c    *Client
-	conn net.Conn
-	raw  net.Conn // conn, or what is under its TLS
-	addr string
-	wake chan struct{} // the writer has something to do
-	read chan struct{} // closed when the reader has ended
+	c          *Client
+	conn       net.Conn
+	raw        net.Conn // conn, or the connection beneath its TLS layer
+	addr       string
+	wake       chan struct{} // wakes the writer
+	readerDone chan struct{} // closed when the reader has exited
 
-	out       []*call          // not sent, oldest first; those no longer ours are skipped
+	out       []*call          // unsent calls, oldest first; those that have left the session are skipped
 	next      int              // out[:next] is sent or skipped
-	inWrite   []frame          // what the running Write carries
+	inWrite   []frame          // the requests in the current Write
 	pending   map[uint64]*call // possibly sent and unanswered, by owner
 	load      int              // calls in out and pending
-	acquires  int              // of them, acquires
+	acquires  int              // how many of those are acquires
 	cancels   []uint64         // owners to cancel
 	pingDue   bool
 	pingOwner uint64
-	pingAt    time.Duration // of an unanswered ping; 0 = none
-	lastRead  time.Duration // or when it began to owe an answer
-	heard     time.Duration // of the last read
-	proving   bool          // it was quiet for long: nothing but a ping goes until that is answered
-	timer                   // of the health check
-	answered  bool          // by any reply since the greeting
-	avoided   bool          // overdue: nothing new goes here until it answers
-	replaced  bool          // overdue, and another address leads
-	draining  bool          // not the leader, or replaced: ends when it owes nothing
-	err       error         // why it has ended; nil while it lives
+	pingAt    time.Duration // time of the unanswered ping; 0 if none
+	lastRead  time.Duration // time of the last read, or when the session last became busy
+	lastHeard time.Duration // time of the last read
+	probing   bool          // calls are held back until a ping is answered; see probeAfter
+	timer                   // for the health check
+	answered  bool          // a call has been answered since the handshake
+	suspected bool          // a reply is overdue: no new calls until the server responds
+	replaced  bool          // suspected, and a leader was found at another address
+	draining  bool          // not the leader, or superseded: closed once it has no calls
+	err       error         // why the session ended; nil while it is open
 }
 
-// frame is where a call's request begins in a written buffer.
+// frame records where a call's request begins in a write buffer.
 type frame struct {
 	off   int
-	owner uint64 // not the call, which may be answered and in use for another request
+	owner uint64 // not a *call, which may already have been answered and reused
 }
 
-// usable reports whether new calls may go here.
-func (s *session) usable() bool { return s.err == nil && !s.avoided && !s.draining }
+// usable reports whether the session accepts new calls.
+func (s *session) usable() bool { return s.err == nil && !s.suspected && !s.draining }
 
-// overdue reports whether calls wait for the answers of a server that seems gone.
-func (s *session) overdue() bool { return s.err == nil && s.avoided && s.load > 0 }
+// overdue reports whether calls are waiting for replies from a suspected server.
+func (s *session) overdue() bool { return s.err == nil && s.suspected && s.load > 0 }
 
-// add queues a call. Needs c.mu.
+// add queues a call. Requires c.mu.
 func (s *session) add(k *call, now time.Duration) {
 	k.state, k.session = queued, s
 	s.load++
@@ -86,11 +87,11 @@ func (s *session) add(k *call, now time.Duration) {
 	}
 	s.out = append(s.out, k)
 	if s.timer.pos == 0 {
-		s.lastRead = now // nothing was owed until now
-		s.c.schedule(&s.timer, now+quietTime)
+		s.lastRead = now // no reply was outstanding until now
+		s.c.schedule(&s.timer, now+pingAfter)
 	}
-	if k.op == wire.OpAcquire && !s.proving && now-s.heard > provenTime {
-		s.proving = true
+	if k.op == wire.OpAcquire && !s.probing && now-s.lastHeard > probeAfter {
+		s.probing = true
 		if s.pingAt == 0 {
 			s.ping(now)
 		}
@@ -98,8 +99,8 @@ func (s *session) add(k *call, now time.Duration) {
 	poke(s.wake)
 }
 
-// leave takes a call off the session's account. Needs c.mu.
-func (s *session) leave(k *call) {
+// detach removes a call from the session's load counts. Requires c.mu.
+func (s *session) detach(k *call) {
 	k.session = nil
 	s.load--
 	if k.op == wire.OpAcquire {
@@ -107,27 +108,27 @@ func (s *session) leave(k *call) {
 	}
 }
 
-// drop forgets a possibly sent call; a late reply to it is ignored. Needs c.mu.
+// drop forgets a possibly sent call; a late reply to it is ignored. Requires c.mu.
 func (s *session) drop(k *call) {
 	delete(s.pending, k.owner)
-	s.leave(k)
+	s.detach(k)
 }
 
-// cancel asks the server to take an acquire out of its queue. Needs c.mu.
+// cancel asks the server to remove an acquire from its queue. Requires c.mu.
 func (s *session) cancel(owner uint64) {
 	s.cancels = append(s.cancels, owner)
 	poke(s.wake)
 }
 
-// writeLoop is the session's writer. Whatever ends a session, it is this
-// goroutine that settles its calls, because it alone knows what was sent.
+// writeLoop is the session's writer goroutine. However the session ends, the writer settles its calls,
+// because only the writer knows which bytes were sent.
 func (s *session) writeLoop() {
 	defer s.c.wg.Done()
 	var buf []byte
 	sent := 0
 	for {
 		<-s.wake
-		s.c.gather()
+		s.c.yieldToCallers()
 		var alive bool
 		buf, alive = s.encode(buf[:0])
 		if !alive {
@@ -137,8 +138,9 @@ func (s *session) writeLoop() {
 		if len(buf) == 0 {
 			continue
 		}
-		// A failed Write ends the session for all, so it has all the time that there is.
-		_ = s.conn.SetWriteDeadline(time.Now().Add(transport))
+		// A failed Write ends the session for every call, so allow the full transport timeout instead of
+		// any one call's deadline.
+		_ = s.conn.SetWriteDeadline(time.Now().Add(transportTimeout))
 		n, err := s.conn.Write(buf)
 		sent = n
 		if err != nil || n < len(buf) {
@@ -147,36 +149,36 @@ func (s *session) writeLoop() {
 	}
 }
 
-// gather lets others go first that are ready to run, for as long as some of them post
-// calls: one Write carries all.
-func (c *Client) gather() {
-	c.openPost()
+// yieldToCallers yields to runnable goroutines for as long as they keep pushing calls, so that one Write
+// carries them all.
+func (c *Client) yieldToCallers() {
+	c.openSubmitQueue()
 	for begun := time.Now(); ; {
-		before := c.posted.Load()
+		before := c.submitStack.Load()
 		runtime.Gosched()
-		if c.posted.Load() == before || time.Since(begun) > maxYield {
+		if c.submitStack.Load() == before || time.Since(begun) > maxYield {
 			return
 		}
 	}
 }
 
-// encode takes what is due into buf. This is the last moment before the bytes go: waits are
-// recomputed and what is too late is not sent.
+// encode appends the pending requests to buf. It runs just before the Write, so this is where waits are
+// recomputed and calls past their send deadline are failed.
 func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	c := s.c
 	c.lock()
 	defer c.unlock()
-	c.closePost()
+	c.closeSubmitQueue()
 	if s.err != nil {
 		return buf, false
 	}
 	select {
-	case <-s.wake: // for what is taken now
+	case <-s.wake: // consume the wake-up for the calls encoded below
 	default:
 	}
 	s.inWrite = s.inWrite[:0]
 	now := c.now()
-	for !s.proving && s.next < len(s.out) && len(buf) < batchBytes {
+	for !s.probing && s.next < len(s.out) && len(buf) < batchBytes {
 		k := s.out[s.next]
 		s.out[s.next] = nil
 		s.next++
@@ -184,12 +186,12 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 			continue
 		}
 		if now >= k.sendUntil() {
-			kind, cause := c.notSent(k)
+			kind, cause := c.unsentError(k)
 			c.settleUnsent(k, kind, cause)
 			continue
 		}
 		if k.op == wire.OpKeep && k.lock != nil && k.lock.state != held {
-			c.settleUnsent(k, ErrNotHeld, k.lock.why()) // or the key would stay taken for one lease more
+			c.settleUnsent(k, ErrNotHeld, k.lock.endReason()) // renewing would keep the key locked for another lease
 			continue
 		}
 		off := len(buf)
@@ -197,14 +199,14 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		k.state, k.sentAt = possiblySent, now
 		s.pending[k.owner] = k
 		s.inWrite = append(s.inWrite, frame{off, k.owner})
-		if k.op != wire.OpAcquire && k.at > now+k.patience {
-			c.schedule(&k.timer, now+k.patience) // it had waited for a session
+		if k.op != wire.OpAcquire && k.at > now+k.attemptTimeout {
+			c.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
 		}
 	}
 	switch {
 	case s.next == len(s.out):
 		s.out, s.next = s.out[:0], 0
-	case !s.proving:
+	case !s.probing:
 		poke(s.wake) // the rest goes with the next Write
 	}
 	for _, owner := range s.cancels {
@@ -218,61 +220,61 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	return buf, true
 }
 
-// append encodes the call's request as of now. Its parts were checked before
-// it was submitted, so it cannot be refused here.
+// append encodes the call's request as of now. The arguments were validated before submission, so encoding
+// cannot fail.
 func (k *call) append(buf []byte, now time.Duration) []byte {
 	k.waitSent = k.wireWait(now)
 	req := wire.Request{Op: k.op, Wait: k.waitSent, Lease: k.lease, Owner: k.owner, Token: k.token}
-	req.Text = append(k.c.scratch[:0], k.key...) // guarded by c.mu like all of this
+	req.Text = append(k.c.scratch[:0], k.key...) // scratch is guarded by c.mu
 	buf, err := wire.AppendRequest(buf, &req)
 	if err != nil {
-		panic(fmt.Sprintf("holdfast client: unchecked request: %v", err))
+		panic(fmt.Sprintf("holdfast client: request was not validated: %v", err))
 	}
 	return buf
 }
 
-// writeFailed ends the session, but reads what the server had already said.
+// writeFailed fails the session, but lets the reader drain the replies that were already sent.
 func (s *session) writeFailed(err error) {
 	if err == nil {
 		err = errors.New("short write")
 	}
-	_ = s.conn.SetReadDeadline(time.Now().Add(drainTime))
+	_ = s.conn.SetReadDeadline(time.Now().Add(drainTimeout))
 	s.c.lock()
 	s.fail(fmt.Errorf("write to %s: %w", s.addr, err))
 	s.c.unlock()
 }
 
-// fail marks the session as ended; the writer does the rest. Needs c.mu.
+// fail marks the session as ended and wakes the writer, which calls finish. Requires c.mu.
 func (s *session) fail(err error) {
 	if s.err != nil {
 		return
 	}
 	s.err = err
 	s.c.unschedule(&s.timer)
-	s.c.forget(s)
+	s.c.removeSession(s)
 	poke(s.wake)
 }
 
-// abort ends the session at once and throws away what its socket has not sent
-// yet, so that a request given up here does not arrive later. Needs c.mu.
+// abort fails the session and resets the connection, discarding unsent data so that an abandoned request
+// cannot arrive later. Requires c.mu.
 func (s *session) abort(err error) {
-	s.fail(fmt.Errorf("session with %s given up: %w", s.addr, err))
-	s.c.later(func() { reset(s.raw) })
+	s.fail(fmt.Errorf("session with %s aborted: %w", s.addr, err))
+	s.c.afterUnlock(func() { reset(s.raw) })
 }
 
-// finish settles every call of an ended session: what the connection did not
-// take moves on, what it may have sent is unknown unless it may be repeated.
-// sent is how many bytes the last Write took.
+// finish disposes of the calls of an ended session. Unsent calls move to another session. Of those that may
+// have been sent, acquires become indeterminate and the others are retried. sent is the number of bytes
+// that the last Write accepted.
 func (s *session) finish(sent int) {
 	c := s.c
 	c.lock()
 	now := c.now()
-	s.unqueue()
-	s.unsend(sent) // goes in front of what came later
-	c.pump(now)
+	s.requeueUnsent()
+	s.requeueUnwritten(sent) // these are older, so they go in front
+	c.assignCalls(now)
 	c.unlock()
 
-	<-s.read // replies that came before the end still count
+	<-s.readerDone // replies that arrived before the failure still count
 	_ = s.raw.Close()
 
 	c.lock()
@@ -282,28 +284,27 @@ func (s *session) finish(sent int) {
 		switch {
 		case k.op == wire.OpAcquire:
 			k.scope = ScopeSession
-			cause := k.left
+			cause := k.abandonErr
 			if cause == nil {
 				cause = s.err
 			}
 			c.settleUnanswered(k, cause)
 		default:
-			k.repeat()
+			k.prepareRetry()
 			c.enqueue(k)
 		}
 	}
-	c.say(slog.LevelDebug, "session ended", "addr", s.addr, "reason", s.err)
+	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr, "reason", s.err)
 	if f := c.cfg.hooks.Disconnected; f != nil {
 		why := s.err
-		c.news(func() { f(s.addr, why) })
+		c.queueEvent(func() { f(s.addr, why) })
 	}
-	c.pump(now)
+	c.assignCalls(now)
 	c.unlock()
 }
 
-// unsend takes back the calls of the last Write of which the connection took
-// not one byte. Needs c.mu.
-func (s *session) unsend(sent int) {
+// requeueUnwritten requeues the calls of the last Write of which no byte was accepted. Requires c.mu.
+func (s *session) requeueUnwritten(sent int) {
 	for i := len(s.inWrite) - 1; i >= 0; i-- {
 		f := s.inWrite[i]
 		if f.off < sent {
@@ -317,11 +318,11 @@ func (s *session) unsend(sent int) {
 	s.inWrite = nil
 }
 
-// unqueue takes back what was not sent. Needs c.mu.
-func (s *session) unqueue() {
+// requeueUnsent requeues the calls that have not been passed to Write. Requires c.mu.
+func (s *session) requeueUnsent() {
 	for i := len(s.out) - 1; i >= s.next; i-- {
 		if k := s.out[i]; k != nil && k.state == queued && k.session == s {
-			s.leave(k)
+			s.detach(k)
 			s.c.requeue(k)
 		}
 	}

@@ -12,59 +12,58 @@ import (
 	"sync"
 )
 
-// Shards is the list of clusters that share the keys, each with a name and the client
-// addresses of its nodes. The name alone decides which keys a cluster has: addresses may
-// change at any time, a name may not.
+// Shards lists the clusters that share a key space, mapping each cluster's name to the client addresses of
+// its nodes. Only the names determine which cluster owns a key, so addresses may change at any time but
+// names may not.
 //
-// Everybody who uses the keys needs the same list. A key must never be held in two
-// clusters, so the list is changed in three steps:
+// Every program that uses the keys needs the same list. A key must never be held in two clusters at once,
+// so change the list in three steps:
 //
-//  1. Give every program the new list as Next, beside the present Clusters. A key that
-//     will move can then not be taken any more (ErrMoving); all others go on.
-//  2. When no program without this Next runs any more, not even one with that of an earlier
-//     change, wait until no lock of a key that moves can be held: until they are released,
-//     or 255 s, the longest lease, after the last such program has ended. Then have each
-//     cluster of the new list hand over its leadership once (holdfast leader transfer): its
-//     tokens are then higher than those that any cluster has given so far, if no leader's
-//     clock has ever been ahead of this one's.
-//  3. Give every program the new list as Clusters, and no Next.
+//  1. Deploy the new list as Next to every program, keeping the current Clusters. Acquiring a key that
+//     will move now fails with [ErrMoving]; other keys are unaffected.
+//  2. Make sure that every running program has this Next, and not one from an earlier change. Wait until
+//     no moving key can still be held: either all have been released, or 255 s (the longest lease) have
+//     passed since the last program without this Next exited. Then run "holdfast leader transfer" once
+//     on each cluster in the new list. Its tokens are then higher than any issued so far by any of the
+//     clusters, provided that no leader's clock has ever been ahead of its new leader's.
+//  3. Deploy the new list as Clusters, without Next, to every program.
 //
-// Programs of step 1 and of either side of it may run at the same time; those of before
-// step 1 and of step 3 may not.
+// Programs at step 1 may run alongside those from before step 1, or alongside those at step 3. Programs
+// from before step 1 must never run alongside those at step 3; the client cannot detect that.
 type Shards struct {
 	Clusters map[string][]string
 	Next     map[string][]string // nil unless the list is changing
 }
 
-// Sharded spreads keys over several clusters, for more locks than one can serve. Each key
-// has one home among them. There is no order and no transaction across clusters: tokens are
-// to be compared for one key only. All methods are safe for any number of goroutines.
+// Sharded distributes keys over several clusters, for workloads that exceed the capacity of one. Each key
+// belongs to exactly one cluster, its home. There is no ordering and there are no transactions across
+// clusters, so compare fencing tokens only for the same key. A Sharded is safe for concurrent use.
 type Sharded struct {
 	clients map[string]*Client
 	names   []string // of the clusters, sorted
 	next    []string // of the new list, sorted; nil unless it is changing
 }
 
-// OpenSharded opens a Client for each cluster, with the same options. It fails if none
-// of them has a leader within 5 s; one that has none for now keeps only its own keys waiting.
+// OpenSharded opens a [Client] for each cluster, all with the same options. It fails only if none of the
+// clusters has a leader within 5 s. A cluster without a leader delays only its own keys.
 func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, error) {
 	s := &Sharded{clients: make(map[string]*Client), names: slices.Sorted(maps.Keys(shards.Clusters))}
 	if shards.Next != nil {
 		s.next = slices.Sorted(maps.Keys(shards.Next))
 		if len(s.next) == 0 {
-			return nil, errors.New("client: Shards.Next names no cluster: leave it nil unless the list changes")
+			return nil, errors.New("client: Shards.Next is empty, leave it nil unless the list is changing")
 		}
 	}
 	if len(s.names) == 0 {
-		return nil, errors.New("client: Shards.Clusters names no cluster")
+		return nil, errors.New("client: Shards.Clusters is empty")
 	}
 	for _, name := range slices.Concat(s.names, s.next) {
 		if name == "" || strings.Contains(name, "\n") {
-			return nil, fmt.Errorf("client: %q is no name for a cluster", name)
+			return nil, fmt.Errorf("client: invalid cluster name %q, use a non-empty name without newlines", name)
 		}
 	}
-	turn := make(chan struct{}, 1) // the hooks are the same for all
-	opts = append(opts[:len(opts):len(opts)], func(c *config) { c.turn = turn })
+	hookSem := make(chan struct{}, 1) // the clients share their hooks, which must run one at a time
+	opts = append(opts[:len(opts):len(opts)], func(c *config) { c.hookSem = hookSem })
 	for _, name := range s.names {
 		c, err := newClient(shards.Clusters[name], opts)
 		if err != nil {
@@ -80,7 +79,7 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 	return s, nil
 }
 
-// ping asks all clusters at once, and fails if none answers.
+// ping pings all clusters in parallel and fails if none responds.
 func (s *Sharded) ping(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -98,22 +97,23 @@ func (s *Sharded) ping(ctx context.Context) error {
 	for range s.names {
 		err := <-answers
 		if err == nil {
-			return nil // the others are looked for when a key of theirs is wanted
+			return nil // the other clusters are contacted when one of their keys is used
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// Home is the name of the cluster that has the key: of all, the one for which the first
-// eight bytes of SHA-256(name, newline, key), as a big-endian number, are the highest. So a new
-// cluster takes an equal share from each of the others, and no other key moves.
+// Home returns the name of the cluster that owns key. It uses rendezvous hashing, with a hash that every
+// language has: the home is the cluster for which the first eight bytes of SHA-256(name + "\n" + key), read
+// as a big-endian integer, are highest. Adding a cluster therefore moves an equal share of keys to it from
+// each of the others, and no other key moves.
 func (s *Sharded) Home(key string) string { return home(s.names, key) }
 
 func home(names []string, key string) (best string) {
 	var highest uint64
 	buf := make([]byte, 0, 128)
-	for _, name := range names { // sorted: the first wins a tie, everywhere
+	for _, name := range names { // sorted, so that every program breaks ties in the same way
 		buf = append(append(append(buf[:0], name...), '\n'), key...)
 		sum := sha256.Sum256(buf)
 		if score := binary.BigEndian.Uint64(sum[:]); best == "" || score > highest {
@@ -123,8 +123,8 @@ func home(names []string, key string) (best string) {
 	return best
 }
 
-// For returns the client of the key's cluster, to take the key with. It fails with
-// ErrMoving while the key moves. Ask for each acquire anew, and use the client for no other key.
+// For returns the client of the cluster that owns key, or [ErrMoving] while the key is moving. Call For
+// before each acquire, and do not use the client for any other key.
 func (s *Sharded) For(key string) (*Client, error) {
 	at := s.Home(key)
 	if s.next != nil {
@@ -135,7 +135,7 @@ func (s *Sharded) For(key string) (*Client, error) {
 	return s.clients[at], nil
 }
 
-// Acquire is Client.Acquire at the key's home, or ErrMoving.
+// Acquire calls [Client.Acquire] on the key's home cluster, or returns [ErrMoving].
 func (s *Sharded) Acquire(ctx context.Context, key string, opts ...AcquireOption) (*Lock, error) {
 	c, err := s.For(key)
 	if err != nil {
@@ -144,7 +144,7 @@ func (s *Sharded) Acquire(ctx context.Context, key string, opts ...AcquireOption
 	return c.Acquire(ctx, key, opts...)
 }
 
-// Do is Client.Do at the key's home, or ErrMoving.
+// Do calls [Client.Do] on the key's home cluster, or returns [ErrMoving].
 func (s *Sharded) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
 	c, err := s.For(key)
 	if err != nil {
@@ -153,18 +153,18 @@ func (s *Sharded) Do(ctx context.Context, key string, f func(ctx context.Context
 	return c.Do(ctx, key, f, opts...)
 }
 
-// ReleaseToken is Client.ReleaseToken at the key's home, also while the key moves.
+// ReleaseToken calls [Client.ReleaseToken] on the key's home cluster, even while the key is moving.
 func (s *Sharded) ReleaseToken(ctx context.Context, key string, token uint64) error {
 	return s.clients[s.Home(key)].ReleaseToken(ctx, key, token)
 }
 
-// Query is Client.Query at the key's home, also while the key moves: it shows whether
-// somebody still holds it.
+// Query calls [Client.Query] on the key's home cluster. It works while the key is moving, to show whether
+// the key is still held.
 func (s *Sharded) Query(ctx context.Context, key string) (State, error) {
 	return s.clients[s.Home(key)].Query(ctx, key)
 }
 
-// Close closes the clients of all clusters, as Client.Close does.
+// Close calls [Client.Close] for every cluster.
 func (s *Sharded) Close() {
 	var wg sync.WaitGroup
 	for _, c := range s.clients {

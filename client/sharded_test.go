@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestHomes: the homes of keys are the same in every version and program, are spread evenly, and
-// a new cluster takes its share from each of the others and moves nothing else.
+// Key placement is stable across versions and programs, and is even. A new cluster takes an equal share
+// from each of the others, and no other key moves.
 func TestHomes(t *testing.T) {
 	for key, want := range map[string]string{"nightly-report": "b", "jobs/7": "b", "ü": "a", "a": "b"} {
 		if got := home([]string{"a", "b", "c"}, key); got != want {
-			t.Errorf("%s is at home in %s, not %s: every client would have to be stopped for that", key, got, want)
+			t.Errorf("home of %s is %s, want %s: changing the hash requires stopping every client", key, got, want)
 		}
 	}
 	const keys = 30_000
@@ -43,8 +43,8 @@ func TestHomes(t *testing.T) {
 	}
 }
 
-// TestNoKeyHasTwoHomes: whatever the list changes to, programs of two neighbouring steps agree on
-// where a key is to be had, or one of them does not take it.
+// Programs at adjacent steps of a change either agree on a key's home, or one of them refuses to acquire
+// it.
 func TestNoKeyHasTwoHomes(t *testing.T) {
 	old, next := []string{"a", "b", "c"}, []string{"b", "c", "d", "e"}
 	steps := []*Sharded{{names: old}, {names: old, next: next}, {names: next}}
@@ -91,8 +91,8 @@ func TestBadShards(t *testing.T) {
 	}
 }
 
-// Hooks are called one at a time, also where there are several clusters.
-func TestHooksOfShardsTakeTurns(t *testing.T) {
+// Hooks are called one at a time, even across clusters.
+func TestShardedHooksAreSerialized(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
 		var inside, calls atomic.Int32
@@ -111,7 +111,7 @@ func TestHooksOfShardsTakeTurns(t *testing.T) {
 			return err
 		})
 		a, b := w.leader("a:1"), w.leader("b:1")
-		synctest.Wait() // the first answer ends the search for the other
+		synctest.Wait() // the first pong cancels the other ping
 		a.reply(wire.Reply{Op: wire.OpPong, Owner: a.expect(wire.OpPing).Owner})
 		if err := <-opened; err != nil {
 			t.Fatal(err)

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// What the servers answered while this process stood still is read before anybody is given up.
+// Replies that arrived during a process pause are read before any call times out.
 func TestAnswersDuringASuspension(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		var slept atomic.Int64
 		clock := testClock()
 		cl, p := w.open(withClock(func() time.Duration { return clock() + time.Duration(slept.Load()) }))
-		lock := p.held(cl, "held", 7, WithLease(MaxLease), WithoutRenewal())
+		lock := p.mustAcquire(cl, "held", 7, WithLease(MaxLease), WithoutRenewal())
 		short := acquire(t.Context(), cl, "short", WithWait(time.Second))
 		first := p.expect(wire.OpAcquire)
 		long := acquire(t.Context(), cl, "long", WithWait(MaxWait), WithLease(MaxLease))
@@ -27,7 +27,7 @@ func TestAnswersDuringASuspension(t *testing.T) {
 		release := p.expect(wire.OpRelease)
 
 		slept.Store(int64(20 * time.Second))
-		time.Sleep(pollInterval + 10*time.Millisecond) // the alarms were first
+		time.Sleep(pollInterval + 10*time.Millisecond) // let the timers fire first
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: release.Owner})
 		p.reply(wire.Reply{Op: wire.OpTimeout, Owner: first.Owner})
 		p.grant(second, 9)
@@ -36,29 +36,29 @@ func TestAnswersDuringASuspension(t *testing.T) {
 			t.Errorf("release: %v", err)
 		}
 		if r := <-long; r.err != nil {
-			t.Errorf("an acquire that has a good wait before it: %v", r.err)
+			t.Errorf("acquire with wait remaining: %v", r.err)
 		}
 	})
 }
 
-// A node may have several addresses: to find a leader at another one costs those nothing who wait at
-// the first, if that only stalled. If it is gone they hear it soon.
+// A node may have several addresses. Finding the leader at a second address does not fail the calls on the
+// first if that connection only stalled. If it is dead, they fail promptly.
 func TestLeaderFoundAtAnotherAddress(t *testing.T) {
-	for _, stall := range []time.Duration{quietTime + replacedTime - 100*time.Millisecond, time.Hour} {
+	for _, stall := range []time.Duration{pingAfter + replacedTimeout - 100*time.Millisecond, time.Hour} {
 		bubble(t, func(t *testing.T) {
 			w := newNetwork(t, "a:1", "b:1")
-			w.set("b:1", func(n *node) { n.hole = true })
+			w.set("b:1", func(n *node) { n.blackHole = true })
 			cl, p := w.open()
 			w.remove("a:1")
-			w.set("b:1", func(n *node) { n.hole = false })
+			w.set("b:1", func(n *node) { n.blackHole = false })
 			got := acquire(t.Context(), cl, "k", WithWait(MaxWait))
 			a := p.expect(wire.OpAcquire)
 			begin := time.Now()
 			go w.leader("b:1").serve((*peer).alive)
 			if stall == time.Hour {
 				wantErr(t, (<-got).err, ErrIndeterminate)
-				if took := time.Since(begin); took > quietTime+replacedTime {
-					t.Errorf("heard after %v", took)
+				if took := time.Since(begin); took > pingAfter+replacedTimeout {
+					t.Errorf("failed after %v", took)
 				}
 				return
 			}
@@ -71,7 +71,7 @@ func TestLeaderFoundAtAnotherAddress(t *testing.T) {
 	}
 }
 
-// An acquire that is given up may still arrive for as long as its session is open.
+// A cancelled acquire may still reach the server for as long as its session is open.
 func TestTakenUntilAfterACancel(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -82,15 +82,15 @@ func TestTakenUntilAfterACancel(t *testing.T) {
 		ticket.Cancel()
 		_, err := ticket.Result()
 		e := new(Error)
-		if !errors.As(err, &e) || !e.TakenUntil.Equal(begin.Add(transport+10*time.Second)) {
-			t.Errorf("%v: taken for %v, want %v", err, e.TakenUntil.Sub(begin), transport+10*time.Second)
+		if !errors.As(err, &e) || !e.TakenUntil.Equal(begin.Add(transportTimeout+10*time.Second)) {
+			t.Errorf("%v: taken for %v, want %v", err, e.TakenUntil.Sub(begin), transportTimeout+10*time.Second)
 		}
 	})
 }
 
-// Who gives up asking says nothing about the cluster, and a release that a process slept over has not waited
-// for anybody.
-func TestWhatWasGivenUpBlamesNobody(t *testing.T) {
+// A cancelled query does not report ErrUnavailable. A release whose deadline passes during a suspend does
+// not report ErrTimeout, because it was not waiting for a lock.
+func TestErrorKindsOfAbandonedCalls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		var slept atomic.Int64
@@ -116,23 +116,23 @@ func TestWhatWasGivenUpBlamesNobody(t *testing.T) {
 	})
 }
 
-// A connection that was quiet for long swallows no acquire, should its server have gone meanwhile.
-// A renewal goes at once: it would only be repeated.
-func TestQuietConnectionProvesItself(t *testing.T) {
+// An idle connection is probed before an acquire is sent, in case its server has died. A renewal is sent
+// immediately, because it can be retried.
+func TestIdleConnectionIsProbed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
-		w.set("b:1", func(n *node) { n.hole = true })
+		w.set("b:1", func(n *node) { n.blackHole = true })
 		cl, p := w.open()
 		time.Sleep(2 * time.Second)
 		go func() { _, _ = cl.KeepToken(t.Context(), "other", 1, MaxLease) }()
 		if req, err := p.read(); err != nil || req.Op != wire.OpKeep {
-			t.Fatalf("first came %q, %v", byte(req.Op), err)
+			t.Fatalf("first request is %q, %v", byte(req.Op), err)
 		}
-		w.set("a:1", func(n *node) { n.hole = true })
-		w.set("b:1", func(n *node) { n.hole = false })
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		w.set("b:1", func(n *node) { n.blackHole = false })
 		got := acquire(t.Context(), cl, "k", WithWait(0))
 		if req, err := p.read(); err != nil || req.Op != wire.OpPing {
-			t.Fatalf("first came %q, %v", byte(req.Op), err)
+			t.Fatalf("first request is %q, %v", byte(req.Op), err)
 		}
 		q := w.leader("b:1")
 		q.grant(q.expect(wire.OpAcquire), 7)
@@ -142,17 +142,17 @@ func TestQuietConnectionProvesItself(t *testing.T) {
 	})
 }
 
-// A key that was released while there was no leader is free when there is one again, and not only at the end of its lease.
-func TestReleaseGoesOnWithoutItsCaller(t *testing.T) {
+// A key released during an outage is freed as soon as there is a leader again, not at the end of its lease.
+func TestReleaseContinuesInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		lock := p.held(cl, "k", 7, WithLease(MaxLease), WithoutRenewal())
-		w.set("a:1", func(n *node) { n.hole = true })
+		lock := p.mustAcquire(cl, "k", 7, WithLease(MaxLease), WithoutRenewal())
+		w.set("a:1", func(n *node) { n.blackHole = true })
 		_ = p.conn.Close()
 		wantErr(t, lock.Release(t.Context()), ErrUnavailable)
 		time.Sleep(time.Minute)
-		w.set("a:1", func(n *node) { n.hole = false })
+		w.set("a:1", func(n *node) { n.blackHole = false })
 		q := w.leader("a:1")
 		if r := q.expect(wire.OpRelease); r.Token != 7 {
 			t.Errorf("released %d", r.Token)
@@ -160,11 +160,11 @@ func TestReleaseGoesOnWithoutItsCaller(t *testing.T) {
 	})
 }
 
-// A leader that has gone is found out by all its connections at once, and not by one after the other.
+// All connections to a dead leader are suspected together, not one after another.
 func TestAllConnectionsToADeadLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
-		w.set("b:1", func(n *node) { n.hole = true })
+		w.set("b:1", func(n *node) { n.blackHole = true })
 		cl, _ := w.open()
 		for range 3 {
 			cl.mu.Lock()
@@ -174,12 +174,12 @@ func TestAllConnectionsToADeadLeader(t *testing.T) {
 			synctest.Wait()
 		}
 		time.Sleep(2 * time.Second)
-		w.set("a:1", func(n *node) { n.hole = true })
-		w.set("b:1", func(n *node) { n.hole = false })
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		w.set("b:1", func(n *node) { n.blackHole = false })
 		begin := time.Now()
 		got := acquire(t.Context(), cl, "k")
 		p := w.leader("b:1")
-		if took := time.Since(begin); took > quietTime+2*suspectTime {
+		if took := time.Since(begin); took > pingAfter+2*suspectAfter {
 			t.Errorf("it took %v to look for another leader", took)
 		}
 		p.grant(p.expect(wire.OpAcquire), 7)
@@ -189,13 +189,13 @@ func TestAllConnectionsToADeadLeader(t *testing.T) {
 	})
 }
 
-// Whose time ends while nobody answers is told that, and not that others have the key.
-func TestNobodyAnswersIsNoTimeout(t *testing.T) {
+// If the wait expires while no server responds, the error is ErrUnavailable, not ErrTimeout.
+func TestUnresponsiveServerIsNotATimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		time.Sleep(2 * time.Second)
-		w.set("a:1", func(n *node) { n.hole = true })
+		w.set("a:1", func(n *node) { n.blackHole = true })
 		_, err := cl.Acquire(t.Context(), "k", WithWait(300*time.Millisecond))
 		wantErr(t, err, ErrUnavailable)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)

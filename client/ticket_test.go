@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// One goroutine has many acquires under way, and fetches them as they come.
+// One goroutine has several acquires in flight and collects them as they finish.
 func TestSubmit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -35,16 +35,16 @@ func TestSubmit(t *testing.T) {
 			t.Fatal(l, err)
 		}
 		if again, err := second.Result(); again != l || err != nil {
-			t.Errorf("asked again: %v, %v", again, err)
+			t.Errorf("second Result: %v, %v", again, err)
 		}
-		second.Cancel() // too late: it is the lock's now
+		second.Cancel() // no effect after Result
 		if l.Err() != nil {
-			t.Errorf("cancelling a ticket that was fetched took the lock: %v", l.Err())
+			t.Errorf("Cancel after Result ended the lock: %v", l.Err())
 		}
 	})
 }
 
-func TestSubmitThatCannotBegin(t *testing.T) {
+func TestSubmitFailsImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -53,12 +53,12 @@ func TestSubmitThatCannotBegin(t *testing.T) {
 		_, err := bad.Result()
 		wantErr(t, err, ErrRefused)
 		bad.Cancel()
-		p.quiet(time.Second)
+		p.expectQuiet(time.Second)
 		cl.Close()
 		_, err = cl.Submit("k").Result()
 		wantErr(t, err, ErrClosed)
 		if e := new(Error); !errors.As(err, &e) || e.Scope != ScopeClient {
-			t.Errorf("%v does not say that the client is what has ended", err)
+			t.Errorf("%v does not have ScopeClient", err)
 		}
 	})
 }
@@ -77,7 +77,7 @@ func TestCancelTicket(t *testing.T) {
 		_, err := ticket.Result()
 		wantErr(t, err, context.Canceled)
 
-		// Granted and not fetched: given back.
+		// Granted but not collected: released.
 		ticket = cl.Submit("k")
 		p.grant(p.expect(wire.OpAcquire), 7)
 		<-ticket.Done()
@@ -99,7 +99,7 @@ func TestCancelTicket(t *testing.T) {
 	})
 }
 
-// What an error says of its reach: a session that was closed, or this call alone.
+// Error.Scope distinguishes a closed session from the failure of one call.
 func TestScope(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -108,7 +108,7 @@ func TestScope(t *testing.T) {
 			t.Helper()
 			e := new(Error)
 			if !errors.As(err, &e) {
-				t.Fatalf("%v is no *Error", err)
+				t.Fatalf("%v is not an *Error", err)
 			}
 			return e.Scope
 		}

@@ -17,16 +17,16 @@ func ExampleChecker() {
 	}
 	fmt.Println(set(33, 100))
 	fmt.Println(set(34, 250)) // the next holder
-	fmt.Println(set(33, 110)) // the first one wakes up
+	fmt.Println(set(33, 110)) // the first holder resumes after a pause
 	fmt.Println(balance)
 	// Output:
 	// <nil>
 	// <nil>
-	// stale fencing token: the lock has passed on: token 33 came after 34
+	// stale fencing token: got 33, already seen 34
 	// 250
 }
 
-// One row per lock guards all that a transaction writes:
+// One row per lock guards every write of a transaction:
 //
 //	CREATE TABLE fences (name TEXT PRIMARY KEY, token BIGINT NOT NULL DEFAULT 0);
 //	INSERT INTO fences (name) VALUES ('settlement');
@@ -37,11 +37,11 @@ func ExampleWritten() {
 			return err
 		}
 		defer tx.Rollback()
-		// The row stays locked until the commit, so that no other holder comes between.
+		// The row stays locked until the commit, so no other holder can interleave.
 		err = fence.Written(tx.ExecContext(ctx,
 			`UPDATE fences SET token = $1 WHERE name = 'settlement' AND token <= $1`, client.Token(ctx)))
 		if err != nil {
-			return err // matches fence.ErrStale if the lock has passed on
+			return err // matches fence.ErrStale if there is a newer holder
 		}
 		if _, err := tx.ExecContext(ctx, `UPDATE accounts SET balance = balance + pending, pending = 0`); err != nil {
 			return err

@@ -1,18 +1,17 @@
-// Package fence is for what a lock protects: it turns away a holder who is late.
+// Package fence lets a resource protected by a lock reject writes from a former holder.
 //
-// No lease can stop a write that has already left when its lock is lost. But each
-// grant has a token that is higher than all before it (client.Token, Lock.Token).
-// Send it along with every write, and let the resource refuse a token that is
-// older than the newest it has seen.
+// A lease cannot stop a write that is already in flight when its lock is lost. But every grant has a
+// fencing token that is higher than all earlier ones (client.Token, client.Lock.Token). Send the token with
+// every write, and have the resource reject any token lower than the highest it has seen.
 //
-// A program in front of the resource uses a Checker. A database does it by itself,
-// in the statement that writes; Written reads the result:
+// A service in front of the resource can use a [Checker]. A SQL database can check the token in the
+// statement that writes, and [Written] interprets the result:
 //
 //	UPDATE totals SET total = $1, fence = $2 WHERE id = $3 AND fence <= $2
 //
-// Where what is written depends on what was read, show the token before the first read, too:
-// inside the Checker's Do, or by a statement of its own (see the example of Written). A late
-// holder could otherwise write between the new one's read and its write.
+// For a read-modify-write, present the token before the first read too: read inside [Checker.Do], or update
+// the token in a separate statement first (see the example for Written). Otherwise a former holder could
+// write between the new holder's read and its write.
 package fence
 
 import (
@@ -23,58 +22,59 @@ import (
 	"sync/atomic"
 )
 
-// ErrStale says that a newer holder has been here: whoever gets it no longer has the lock.
-var ErrStale = errors.New("stale fencing token: the lock has passed on")
+// ErrStale means that the resource has seen a higher token, so the caller no longer holds the lock.
+var ErrStale = errors.New("stale fencing token")
 
-// Checker remembers the newest token of one lock. The zero value has seen none. It
-// may be used from any number of goroutines.
+// A Checker tracks the highest token seen for one lock. The zero value is ready to use and has seen none. A
+// Checker is safe for concurrent use.
 type Checker struct {
 	writing sync.Mutex
-	newest  atomic.Uint64 // changed under writing
+	newest  atomic.Uint64 // modified only while writing is held
 }
 
-// After returns a Checker that has seen a token already. One that has to outlive its
-// process stores Newest before the first write with it, or together with that; where such a write
-// fails the token has been seen all the same.
+// After returns a Checker that has already seen the token newest. Use it to restore a Checker after a
+// restart. For that, persist [Checker.Newest] before the first write with that token, or atomically with
+// it. A token counts as seen even if its write fails.
 func After(newest uint64) *Checker {
 	c := new(Checker)
 	c.newest.Store(newest)
 	return c
 }
 
-// Newest is the newest token seen. In a function under Do it is that of the writer.
+// Newest returns the highest token seen. Inside a [Checker.Do] callback, that is the current writer's
+// token.
 func (c *Checker) Newest() uint64 { return c.newest.Load() }
 
-// Do calls write if token is not older than the newest seen, and returns its error;
-// otherwise an error that matches ErrStale. One write runs at a time: a newer holder
-// cannot come between the check and the write.
+// Do calls write and returns its error if token is at least the highest token seen. Otherwise it returns an
+// error that matches [ErrStale]. Writes run one at a time, so a newer holder cannot slip in between the
+// check and the write.
 func (c *Checker) Do(token uint64, write func() error) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if token == 0 {
-		return errors.New("fence: 0 is no token: the writer holds no lock, or has forgotten to send its token")
+		return errors.New("fence: invalid token 0, the writer holds no lock or did not send its token")
 	}
 	if newest := c.newest.Load(); token < newest {
-		return fmt.Errorf("%w: token %d came after %d", ErrStale, token, newest)
+		return fmt.Errorf("%w: got %d, already seen %d", ErrStale, token, newest)
 	}
 	c.newest.Store(token)
 	return write()
 }
 
-// Written makes an error of a statement that wrote no row because of its condition
-// on the token, and returns err if there is one. It can wrap the call:
+// Written checks the result of a statement that is conditional on the token. It returns err if that is not
+// nil, and an error that matches [ErrStale] if no row was affected. It can wrap the call directly:
 //
 //	err := fence.Written(db.ExecContext(ctx, `UPDATE ... AND fence <= $2`, ...))
 //
-// The row has to exist. MySQL counts rows that were already as they should be only
-// with clientFoundRows=true.
+// The row must exist. With MySQL, set clientFoundRows=true; otherwise rows that match but are unchanged do
+// not count as affected.
 func Written(r sql.Result, err error) error {
 	if err != nil {
 		return err
 	}
 	n, err := r.RowsAffected()
 	if err != nil {
-		return fmt.Errorf("fence: rows written: %w", err)
+		return fmt.Errorf("fence: count affected rows: %w", err)
 	}
 	if n == 0 {
 		return fmt.Errorf("%w: no row was written", ErrStale)

@@ -23,7 +23,7 @@ func TestChecker(t *testing.T) {
 			t.Errorf("token %d: %v, written: %v", w.token, err, written)
 		}
 	}
-	// Who stores the token with what it writes can ask for it there.
+	// Newest can be called inside Do, to persist the token with the write.
 	if err := c.Do(9, func() error { c.Newest(); return nil }); err != nil {
 		t.Error(err)
 	}
@@ -39,11 +39,11 @@ func TestTokenZeroIsRefused(t *testing.T) {
 	}
 }
 
-// No write with an older token runs after or beside one with a newer.
+// No write with an older token runs after, or concurrently with, a write with a newer one.
 func TestNothingBetweenCheckAndWrite(t *testing.T) {
 	var c fence.Checker
 	var wg sync.WaitGroup
-	var last uint64 // guarded by the Checker: the race detector looks
+	var last uint64 // guarded by the Checker, which the race detector verifies
 	for token := range uint64(200) {
 		wg.Go(func() {
 			_ = c.Do(token+1, func() error {

@@ -12,27 +12,27 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// lessor is a server that protects one grant, behind a network that delays and
-// breaks at random. It knows until when it protects it.
-type lessor struct {
+// leaseServer is a fake server for one key, behind a network that delays and drops connections at random.
+// It tracks when the current lease expires.
+type leaseServer struct {
 	w     *network
 	rand  *rand.Rand
 	wg    sync.WaitGroup
-	clock func() time.Duration // the world's; jumps while the client's machine is suspended
-	open  atomic.Bool          // until then nothing is slow
+	clock func() time.Duration // true time; jumps while the client's machine is suspended
+	open  atomic.Bool          // enables delays and pauses
 
 	mu    sync.Mutex
 	token uint64
 	until time.Duration
 }
 
-func (v *lessor) draw(n int) int {
+func (v *leaseServer) draw(n int) int {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.rand.IntN(n)
 }
 
-func (v *lessor) delay() time.Duration {
+func (v *leaseServer) delay() time.Duration {
 	if !v.open.Load() {
 		return 0
 	}
@@ -42,40 +42,40 @@ func (v *lessor) delay() time.Duration {
 	return time.Duration(v.draw(2500)) * time.Millisecond
 }
 
-// protects reports whether nobody else can have the key of this token.
-func (v *lessor) protects(token uint64) bool {
+// protects reports whether token holds an unexpired lease.
+func (v *leaseServer) protects(token uint64) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return token == v.token && v.clock() < v.until
 }
 
-// pausing is the client's end of a connection, in a process that is stopped at
-// random: between reading the clock and sending, and between receiving and looking.
-type pausing struct {
+// pausingConn is the client's end of a connection in a process that pauses at random: between reading the
+// clock and sending, and between receiving a reply and handling it.
+type pausingConn struct {
 	net.Conn
-	v *lessor
+	v *leaseServer
 }
 
-func (p *pausing) pause() {
+func (p *pausingConn) pause() {
 	if p.v.open.Load() && p.v.draw(8) == 0 {
 		time.Sleep(time.Duration(p.v.draw(3000)) * time.Millisecond)
 	}
 }
 
-func (p *pausing) Write(b []byte) (int, error) {
+func (p *pausingConn) Write(b []byte) (int, error) {
 	p.pause()
 	return p.Conn.Write(b)
 }
 
-func (p *pausing) Read(b []byte) (int, error) {
+func (p *pausingConn) Read(b []byte) (int, error) {
 	n, err := p.Conn.Read(b)
 	p.pause()
 	return n, err
 }
 
-// serve plays one connection. Each reply takes its own time.
-func (v *lessor) serve(p *peer) {
-	writing := make(chan struct{}, 1) // in place of the pipe's mutex, at which virtual time would stop
+// serve handles one connection. Each reply is delayed independently.
+func (v *leaseServer) serve(p *peer) {
+	writing := make(chan struct{}, 1) // replaces the pipe's mutex, which would stop virtual time
 	for {
 		req, err := p.read()
 		if err != nil {
@@ -87,7 +87,7 @@ func (v *lessor) serve(p *peer) {
 		}
 		v.wg.Go(func() {
 			read := v.clock()
-			time.Sleep(v.delay()) // in the server, up to the stamp
+			time.Sleep(v.delay()) // server-side delay before the timestamp
 			rep := wire.Reply{Op: req.Op, Owner: req.Owner}
 			now := v.clock()
 			v.mu.Lock()
@@ -129,18 +129,17 @@ func (v *lessor) serve(p *peer) {
 	}
 }
 
-// The client stops believing before the server stops protecting, whatever happens to
-// requests and replies on their way, and whoever is stopped in between. In every other
-// run the client's machine is suspended as well: timers stand still while time goes on,
-// and it is the first look that has to be right.
-func TestNeverBelievesTooLong(t *testing.T) {
-	believed, lostOnes := 0, 0
+// The client never considers a lease valid after it has expired on the server, whatever the delays, drops
+// and process pauses. In every other run the client's machine is also suspended: timers stop while time
+// advances, and the very first check afterwards must be correct.
+func TestLockNeverOutlivesServerLease(t *testing.T) {
+	checks, lostOnes := 0, 0
 	for seed := range uint64(600) {
 		bubble(t, func(t *testing.T) {
 			w := newNetwork(t, "a:1")
 			var slept atomic.Int64
 			clock, suspends := testClock(), seed%2 == 1
-			v := &lessor{w: w, rand: rand.New(rand.NewPCG(seed, 1)), clock: func() time.Duration {
+			v := &leaseServer{w: w, rand: rand.New(rand.NewPCG(seed, 1)), clock: func() time.Duration {
 				return clock() + time.Duration(slept.Load())
 			}}
 			ctx, cancel := context.WithCancel(context.Background())
@@ -158,7 +157,7 @@ func TestNeverBelievesTooLong(t *testing.T) {
 			defer cancel()
 			cl := <-w.opening(WithDialTimeout(20*time.Second), withClock(v.clock), WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 				conn, err := w.dial(ctx, network, addr)
-				return &pausing{conn, v}, err
+				return &pausingConn{conn, v}, err
 			}))
 			if cl == nil {
 				return
@@ -172,15 +171,15 @@ func TestNeverBelievesTooLong(t *testing.T) {
 				}
 				for range 1000 {
 					over := isLost(l)
-					if suspends { // Err looks at the clock, and would hide an alarm that comes too late
+					if suspends { // Err reads the clock, so in the other runs it would hide a late timer
 						over = l.Err() != nil
 					}
 					if over {
 						lostOnes++
 						break
 					}
-					if believed++; !v.protects(l.Token()) {
-						t.Fatalf("seed %d: believes in token %d for %v while token %d is protected for %v",
+					if checks++; !v.protects(l.Token()) {
+						t.Fatalf("seed %d: client considers token %d valid for %v, server holds token %d for %v",
 							seed, l.Token(), time.Until(l.Expires()), v.token, v.until-v.clock())
 					}
 					time.Sleep(10 * time.Millisecond)
@@ -192,8 +191,8 @@ func TestNeverBelievesTooLong(t *testing.T) {
 			}
 		})
 	}
-	if believed < 1000 || lostOnes < 20 {
-		t.Errorf("%d looks, %d locks lost: this tests nothing", believed, lostOnes)
+	if checks < 1000 || lostOnes < 20 {
+		t.Errorf("%d checks, %d locks lost: too few to be meaningful", checks, lostOnes)
 	}
-	t.Logf("%d looks, %d locks lost", believed, lostOnes)
+	t.Logf("%d checks, %d locks lost", checks, lostOnes)
 }

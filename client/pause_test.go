@@ -10,16 +10,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 const frozenEnv = "HOLDFAST_TEST_FROZEN" // the server's address
 
-// A holder that was stopped for longer than its lease finds its lock lost at the first
-// look, before anything in the process has had time to react.
+// After a process pause longer than the lease, the first call of Err reports the lock as lost, before any
+// timer has had a chance to run.
 func TestFrozenHolder(t *testing.T) {
 	if addr := os.Getenv(frozenEnv); addr != "" {
-		holdAndLook(addr)
+		holdAndCheck(addr)
 		return
 	}
 	g := newGranter(t, nil)
@@ -35,23 +36,23 @@ func TestFrozenHolder(t *testing.T) {
 	}
 	defer holder.Wait()
 	defer holder.Process.Kill()
-	said := bufio.NewScanner(out)
+	output := bufio.NewScanner(out)
 	for range 3 {
-		if !said.Scan() || said.Text() != "held" {
-			t.Fatalf("said %q", said.Text())
+		if !output.Scan() || output.Text() != "held" {
+			t.Fatalf("child printed %q", output.Text())
 		}
 		_ = holder.Process.Signal(syscall.SIGSTOP)
 		time.Sleep(MinLease + 100*time.Millisecond)
 		_ = holder.Process.Signal(syscall.SIGCONT)
-		if !said.Scan() || said.Text() != "lost" {
-			t.Fatalf("after a pause longer than its lease: said %q", said.Text())
+		if !output.Scan() || output.Text() != "lost" {
+			t.Fatalf("after a pause longer than its lease: child printed %q", output.Text())
 		}
 	}
 }
 
-// holdAndLook is the holder. A look that comes long after the one before is the first
-// after a pause.
-func holdAndLook(addr string) {
+// holdAndCheck is the child process. A long gap between two checks identifies the first check after a
+// pause.
+func holdAndCheck(addr string) {
 	cl, err := Open(context.Background(), []string{addr})
 	if err != nil {
 		fmt.Println(err)
@@ -63,16 +64,16 @@ func holdAndLook(addr string) {
 			fmt.Println(err)
 			return
 		}
-		last := systemClock()
+		last := clock.Now()
 		fmt.Println("held") // we may be stopped from here on
 		for {
-			now := systemClock()
+			now := clock.Now()
 			err := l.Err()
 			if now-last > MinLease {
 				if err != nil {
 					fmt.Println("lost")
 				} else {
-					fmt.Println("believed")
+					fmt.Println("still valid")
 				}
 				break
 			}
@@ -82,8 +83,8 @@ func holdAndLook(addr string) {
 	}
 }
 
-// A server that does not read for a moment costs nobody the session, however soon the time of one
-// request is over.
+// A server that briefly stops reading does not cause the session to close, however short one request's wait
+// is.
 func TestSlowReaderKeepsItsSession(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -97,7 +98,7 @@ func TestSlowReaderKeepsItsSession(t *testing.T) {
 		wantErr(t, (<-hasty).err, ErrTimeout)
 		p.grant(first, 7)
 		if r := <-patient; r.err != nil {
-			t.Errorf("somebody else's request has cost this one its place: %v", r.err)
+			t.Errorf("another request's timeout failed this acquire: %v", r.err)
 		}
 	})
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// "Possible send" is what the connection's Write reported: of three acquires in
-// one Write that is cut inside the second, the third was definitely not sent.
+// Whether a request may have been sent follows from the byte count that Write returns. If one Write of
+// three acquires fails inside the second, the third was definitely not sent.
 func TestCutInsideAWrite(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
-		cut          int // bytes taken of a Write of three frames
+		cut          int // bytes accepted from a Write of three frames
 		unsent, lost int
 	}{
 		{"nothing taken", 0, 3, 0},
@@ -31,10 +31,10 @@ func TestCutInsideAWrite(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				w := newNetwork(t, "a:1")
 				cl, p := w.open(WithSessions(1))
-				// Hold the writer up so that the three go in one Write.
+				// Block the writer so that the three acquires share one Write.
 				blocked := acquire(t.Context(), cl, "x", WithWait(time.Minute))
 				synctest.Wait()
-				var got []<-chan acquiring
+				var got []<-chan acquireResult
 				for range 3 {
 					got = append(got, acquire(t.Context(), cl, "y", WithWait(time.Minute)))
 				}
@@ -75,8 +75,8 @@ func TestCutInsideAWrite(t *testing.T) {
 	}
 }
 
-// What waits behind a Write when its session ends was not sent, and moves on.
-func TestQueuedCallsMoveOn(t *testing.T) {
+// Calls queued behind a Write when the session ends were not sent, and move to another session.
+func TestQueuedCallsMoveToNextSession(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open(WithSessions(1))
@@ -106,9 +106,8 @@ func TestQueuedCallsMoveOn(t *testing.T) {
 	})
 }
 
-// Replies that came before a session broke still count, also when it is a Write
-// that found it broken.
-func TestLastRepliesCount(t *testing.T) {
+// Replies that arrived before a session broke are still delivered, even if a Write detected the failure.
+func TestRepliesBeforeDisconnectAreDelivered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -124,38 +123,38 @@ func TestLastRepliesCount(t *testing.T) {
 	})
 }
 
-// failing is a connection whose writes can be made to fail.
-type failing struct {
+// failingConn is a connection whose writes can be made to fail.
+type failingConn struct {
 	net.Conn
 	broken atomic.Bool
 }
 
-func (f *failing) Write(b []byte) (int, error) {
+func (f *failingConn) Write(b []byte) (int, error) {
 	if f.broken.Load() {
 		return 0, syscall.EPIPE
 	}
 	return f.Conn.Write(b)
 }
 
-func TestRepliesBehindAFailedWriteCount(t *testing.T) {
+func TestRepliesAfterFailedWriteAreDelivered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		var conns []*failing
+		var conns []*failingConn
 		cl, p := w.open(WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c, err := w.dial(ctx, network, addr)
-			conns = append(conns, &failing{Conn: c})
+			conns = append(conns, &failingConn{Conn: c})
 			return conns[len(conns)-1], err
 		}))
 		first := acquire(t.Context(), cl, "k")
 		a := p.expect(wire.OpAcquire)
 		conns[0].broken.Store(true)
 		second := acquire(t.Context(), cl, "l")
-		q := w.leader("a:1") // not one byte was taken, so it moves at once
+		q := w.leader("a:1") // no byte was accepted, so it moves immediately
 		q.grant(q.expect(wire.OpAcquire), 2)
 		if r := <-second; r.err != nil {
 			t.Fatal(r.err)
 		}
-		time.Sleep(drainTime / 2)
+		time.Sleep(drainTimeout / 2)
 		p.grant(a, 1)
 		if r := <-first; r.err != nil {
 			t.Fatal(r.err)
@@ -163,7 +162,7 @@ func TestRepliesBehindAFailedWriteCount(t *testing.T) {
 	})
 }
 
-// A server that breaks the protocol is not believed any further.
+// A protocol violation ends the session.
 func TestProtocolViolations(t *testing.T) {
 	for name, answer := range map[string]func(p *peer, a wire.Request){
 		"garbage":     func(p *peer, _ wire.Request) { _, _ = p.conn.Write([]byte{0xff}) },
@@ -179,20 +178,20 @@ func TestProtocolViolations(t *testing.T) {
 				got := acquire(t.Context(), cl, "k")
 				answer(p, p.expect(wire.OpAcquire))
 				wantErr(t, (<-got).err, ErrIndeterminate)
-				p.gone()
+				p.expectClosed()
 			})
 		})
 	}
 }
 
-// Nothing hangs when every server is there and silent.
+// No call hangs when every server is unresponsive.
 func TestBlackHoles(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
-		w.set("b:1", func(n *node) { n.hole = true })
+		w.set("b:1", func(n *node) { n.blackHole = true })
 		cl, p := w.open()
-		lock := p.held(cl, "mine", 7)
-		w.set("a:1", func(n *node) { n.hole = true }) // and p reads no more
+		lock := p.mustAcquire(cl, "mine", 7)
+		w.set("a:1", func(n *node) { n.blackHole = true }) // and p stops reading
 		begin := time.Now()
 		within := func(what string, d time.Duration, f func(ctx context.Context) error) <-chan error {
 			return background(func() error {
@@ -233,7 +232,7 @@ func TestBlackHoles(t *testing.T) {
 		<-lock.Lost()
 		closing := time.Now()
 		cl.Close()
-		if d := time.Since(closing); d > 2*closeTime {
+		if d := time.Since(closing); d > 2*closeTimeout {
 			t.Errorf("Close took %v", d)
 		}
 	})

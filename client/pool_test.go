@@ -8,24 +8,25 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// hesitant is a context that says why it has ended only when it is let.
-type hesitant struct {
+// slowErrContext is a context whose Err blocks until let is closed.
+type slowErrContext struct {
 	context.Context
 	let chan struct{}
 }
 
-func (h hesitant) Err() error {
+func (h slowErrContext) Err() error {
 	<-h.let
 	return h.Context.Err()
 }
 
-// A release succeeds just as its caller gives up. That signal must not wake the next call.
+// A release succeeds just as its context is cancelled. Its signal must not wake the next user of the pooled
+// call.
 func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cl, p := newNetwork(t, "a:1").open()
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		for token := uint64(1); token <= 50; token++ { // a pool need not hand out what it was given
+		for token := uint64(1); token <= 50; token++ { // repeat, because sync.Pool may not return the same call
 			got := acquire(t.Context(), cl, "k")
 			a := p.expect(wire.OpAcquire)
 			synctest.Wait()
@@ -39,7 +40,7 @@ func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 			if r.err != nil || r.lock.Token() != token {
 				t.Fatalf("acquire %d: %+v", token, r)
 			}
-			ctx := hesitant{ended, make(chan struct{})}
+			ctx := slowErrContext{ended, make(chan struct{})}
 			released := background(func() error { return r.lock.Release(ctx) })
 			p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
 			synctest.Wait()
@@ -51,8 +52,8 @@ func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 	})
 }
 
-// What a user has in hand is never used for another call.
-func TestTicketsAndLocksStayTheirOwn(t *testing.T) {
+// Tickets and locks that a user holds are never reused for another call.
+func TestTicketsAndLocksAreNotReused(t *testing.T) {
 	cl := newGranter(t, nil).client(t)
 	ticket := cl.Submit("mine")
 	lock, err := ticket.Result()
@@ -63,10 +64,10 @@ func TestTicketsAndLocksStayTheirOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 50 {
-		pair(t, cl, "other")
+		acquireRelease(t, cl, "other")
 	}
 	if again, err := ticket.Result(); again != lock || err != nil || lock.Key() != "mine" {
-		t.Errorf("the ticket now says %v, %v; its lock is of %q", again, err, lock.Key())
+		t.Errorf("the ticket now returns %v, %v; its lock is of %q", again, err, lock.Key())
 	}
 	wantErr(t, lock.Release(t.Context()), ErrNotHeld)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// slowCaller is the context of an Acquire that is woken by its grant, and then gets no further until goOn is closed.
+// slowCaller is a context that stalls Acquire after its grant has woken it, until goOn is closed.
 type slowCaller struct {
 	context.Context
 	granted atomic.Bool
@@ -24,20 +24,20 @@ func (s *slowCaller) Err() error {
 	return s.Context.Err()
 }
 
-// offered is an acquire with a lease of 9 s whose lock is made, and not accepted yet.
-type offered struct {
+// pendingHandoff is an acquire with a 9 s lease whose lock has been handed off but not yet accepted.
+type pendingHandoff struct {
 	cl     *Client
 	p      *peer
 	cancel func()
-	slept  atomic.Int64 // as by a suspension
-	result func() acquiring
+	slept  atomic.Int64 // simulated suspend
+	result func() acquireResult
 }
 
-func newOffered(t *testing.T) *offered {
-	o, clock := new(offered), testClock()
+func newPendingHandoff(t *testing.T) *pendingHandoff {
+	o, clock := new(pendingHandoff), testClock()
 	o.cl, o.p = newNetwork(t, "a:1").open(
 		withClock(func() time.Duration { return clock() + time.Duration(o.slept.Load()) }),
-		WithHooks(Hooks{Lost: func(l *Lock, why error) { t.Errorf("a lock that nobody has is lost: %v", why) }}))
+		WithHooks(Hooks{Lost: func(l *Lock, why error) { t.Errorf("Lost hook called for an undelivered lock: %v", why) }}))
 	ctx := &slowCaller{goOn: make(chan struct{})}
 	ctx.Context, o.cancel = context.WithCancel(t.Context())
 	got := acquire(ctx, o.cl, "k", WithLease(9*time.Second))
@@ -45,47 +45,48 @@ func newOffered(t *testing.T) *offered {
 	ctx.granted.Store(true)
 	o.p.grant(a, 7)
 	if _, locks := o.count(); locks != 1 {
-		t.Fatal("no lock was offered")
+		t.Fatal("no lock was handed off")
 	}
-	o.result = func() acquiring { close(ctx.goOn); return <-got }
+	o.result = func() acquireResult { close(ctx.goOn); return <-got }
 	return o
 }
 
-// count says what the client has once it has come to rest.
-func (o *offered) count() (calls, locks int) {
+// count returns the client's open calls and held locks once it is idle.
+func (o *pendingHandoff) count() (calls, locks int) {
 	synctest.Wait()
 	o.cl.lock()
 	defer o.cl.unlock()
-	return o.cl.open, len(o.cl.locks)
+	return o.cl.openCalls, len(o.cl.locks)
 }
 
-func TestOfferThatComesTooLate(t *testing.T) {
-	for name, meanwhile := range map[string]func(*offered){
-		"the lease runs out":    func(o *offered) { o.p.quiet(8 * time.Second); time.Sleep(time.Second) },
-		"the machine has slept": func(o *offered) { o.slept.Store(int64(9 * time.Second)) },
-		"the context ends":      func(o *offered) { o.cancel() },
-		"the client is closed":  func(o *offered) { go o.cl.Close(); synctest.Wait() },
+func TestHandoffAcceptedTooLate(t *testing.T) {
+	for name, meanwhile := range map[string]func(*pendingHandoff){
+		"the lease runs out":       func(o *pendingHandoff) { o.p.expectQuiet(8 * time.Second); time.Sleep(time.Second) },
+		"the machine is suspended": func(o *pendingHandoff) { o.slept.Store(int64(9 * time.Second)) },
+		"the context ends":         func(o *pendingHandoff) { o.cancel() },
+		"the client is closed":     func(o *pendingHandoff) { go o.cl.Close(); synctest.Wait() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				o := newOffered(t)
+				o := newPendingHandoff(t)
 				meanwhile(o)
 				wantOnlyIndeterminate(t, o.result().err)
 				r := o.p.expect(wire.OpRelease)
 				o.p.reply(wire.Reply{Op: wire.OpReleased, Owner: r.Owner})
 				if calls, locks := o.count(); r.Token != 7 || calls != 0 || locks != 0 {
-					t.Errorf("token %d given back; %d calls and %d locks are left", r.Token, calls, locks)
+					t.Errorf("token %d released; %d calls and %d locks are left", r.Token, calls, locks)
 				}
 			})
 		})
 	}
 }
 
-// Nobody renews what nobody has; who comes late, but in time, gets a lock that is renewed at once.
-func TestRetractedOfferIsStillDelivered(t *testing.T) {
+// An undelivered lock is not renewed. A caller that is slow but within the deadline gets a lock that is
+// renewed immediately.
+func TestRevokedHandoffIsStillDelivered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		o := newOffered(t)
-		o.p.quiet(5 * time.Second)
+		o := newPendingHandoff(t)
+		o.p.expectQuiet(5 * time.Second)
 		got, at := o.result(), time.Now()
 		if got.err != nil || got.lock.Err() != nil {
 			t.Fatalf("%+v", got)
@@ -103,10 +104,10 @@ func TestRetractedOfferIsStillDelivered(t *testing.T) {
 	})
 }
 
-// Who names the token of a lock that nobody has yet finds no lock to be lost.
-func TestOfferIsNoLockForItsToken(t *testing.T) {
+// ReleaseToken does not report an undelivered lock as lost.
+func TestReleaseTokenDuringHandoff(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		o := newOffered(t)
+		o := newPendingHandoff(t)
 		released := background(func() error { return o.cl.ReleaseToken(t.Context(), "k", 7) })
 		o.p.reply(wire.Reply{Op: wire.OpReleased, Owner: o.p.expect(wire.OpRelease).Owner})
 		if err := <-released; err != nil {

@@ -9,20 +9,19 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// "If an A was correlated shortly before the deadline but is discovered late at
-// the delivery gate, a compensating release of the exact token is scheduled and
-// Indeterminate is returned"; the session need not be closed.
-func TestLateAtTheGate(t *testing.T) {
+// A grant that arrives just before the deadline but is collected after it is released by its token, and the
+// result is indeterminate. The session stays open.
+func TestGrantCollectedAfterDeadline(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		ticket := cl.Submit("k", WithWait(time.Second), WithLease(10*time.Second))
 		a := p.expect(wire.OpAcquire)
-		p.quiet(5 * time.Second)
+		p.expectQuiet(5 * time.Second)
 		p.grant(a, 5)
 		synctest.Wait()
 		<-ticket.Done()
-		time.Sleep(1001 * time.Millisecond) // nobody collects it; now it is too late
+		time.Sleep(1001 * time.Millisecond) // the deadline passes before Result is called
 		l, err := ticket.Result()
 		if l != nil {
 			t.Fatal("delivered after the deadline")
@@ -34,13 +33,13 @@ func TestLateAtTheGate(t *testing.T) {
 		}
 		p.reply(wire.Reply{Op: wire.OpReleased, Owner: rel.Owner})
 		if err := pinged(cl, p); err != nil {
-			t.Errorf("the session is gone: %v", err)
+			t.Errorf("the session was closed: %v", err)
 		}
 	})
 }
 
-// What was answered in time with T or B stays definite, however late it is looked at.
-func TestDefiniteAnswersFoundLate(t *testing.T) {
+// A timely Timeout or Busy reply stays definite, however late it is collected.
+func TestDefiniteRepliesCollectedLate(t *testing.T) {
 	for op, want := range map[wire.Op]error{wire.OpTimeout: ErrTimeout, wire.OpBusy: ErrBusy} {
 		bubble(t, func(t *testing.T) {
 			w := newNetwork(t, "a:1")
@@ -51,14 +50,14 @@ func TestDefiniteAnswersFoundLate(t *testing.T) {
 			_, err := ticket.Result()
 			wantErr(t, err, want)
 			if errors.Is(err, ErrIndeterminate) {
-				t.Errorf("%v: it is known", err)
+				t.Errorf("%v: want a definite error", err)
 			}
 		})
 	}
 }
 
-// A grant that is never collected is given back at the deadline.
-func TestUncollectedGrantIsGivenBack(t *testing.T) {
+// A grant that is never collected is released at the deadline.
+func TestUncollectedGrantIsReleased(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -71,7 +70,7 @@ func TestUncollectedGrantIsGivenBack(t *testing.T) {
 	})
 }
 
-// A grant whose lease is nearly over by the time it arrives is worth nothing.
+// A grant whose lease has nearly expired on arrival is discarded.
 func TestGrantWithoutLeaseLeft(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -93,20 +92,20 @@ func TestWaitedCountsForTheLease(t *testing.T) {
 		cl, p := w.open()
 		got := acquire(t.Context(), cl, "k", WithWait(time.Minute), WithLease(10*time.Second), WithoutRenewal())
 		a := p.expect(wire.OpAcquire)
-		p.quiet(40 * time.Second)
+		p.expectQuiet(40 * time.Second)
 		p.reply(wire.Reply{Op: wire.OpAcquired, Owner: a.Owner, Token: 5, WaitedMS: 39_000})
 		r := <-got
 		if r.err != nil {
 			t.Fatal(r.err)
 		}
 		if left := time.Until(r.lock.Expires()); left != 9*time.Second-margin(10*time.Second) {
-			t.Errorf("believes for %v", left)
+			t.Errorf("valid for %v", left)
 		}
 	})
 }
 
-// A server that claims a longer wait than there was makes nobody believe for longer.
-func TestWaitedIsNotBelievedBlindly(t *testing.T) {
+// A server that overstates the wait cannot extend the client's lease deadline.
+func TestOverstatedWaitDoesNotExtendLease(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
@@ -118,26 +117,25 @@ func TestWaitedIsNotBelievedBlindly(t *testing.T) {
 			t.Fatal(r.err)
 		}
 		if left := time.Until(r.lock.Expires()); left != 9500*time.Millisecond {
-			t.Errorf("believes for %v", left)
+			t.Errorf("valid for %v", left)
 		}
 	})
 }
 
-// The margins are promises: a lock is believed in for no longer than this, and a function told so much before.
+// The safety margin and Do's warning time are documented guarantees.
 func TestMargins(t *testing.T) {
 	for lease, want := range map[time.Duration][2]time.Duration{
 		time.Second:      {100 * time.Millisecond, 200 * time.Millisecond},
 		5 * time.Second:  {500 * time.Millisecond, time.Second},
 		60 * time.Second: {500 * time.Millisecond, 2 * time.Second},
 	} {
-		if got := [2]time.Duration{margin(lease), earlyBy(lease)}; got != want {
+		if got := [2]time.Duration{margin(lease), warningLead(lease)}; got != want {
 			t.Errorf("lease %v: %v, want %v", lease, got, want)
 		}
 	}
 }
 
-// The servers may have made the grant right before it arrived: only a lease later is the
-// key free for certain.
+// The grant may have been made just before it arrived, so the key is certainly free only one lease later.
 func TestTakenUntilIsTheLatestEnd(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// A session cut at any byte of an acquire or of its answer: what the client says is
-// definite only where it is. Not one byte of the request gone: it moves on. The whole
-// answer here: it counts. Anything between is unknown, and nothing is sent twice.
+// The connection is cut at every byte of an acquire and of its reply. If no byte of the request was sent,
+// it moves to another session. If the whole reply arrived, it is delivered. Everything in between is
+// indeterminate, and nothing is sent twice.
 func TestCutAtEveryByte(t *testing.T) {
 	const request, reply = 1 + 1 + 1 + 8 + 1 + 1, 1 + 8 + 8 + 4 + 1
 	for cut := range request + reply + 1 {
@@ -34,7 +34,7 @@ func TestCutAtEveryByte(t *testing.T) {
 				_ = p.conn.Close()
 				if cut == request+reply {
 					if r := <-got; r.err != nil || r.lock.Token() != 7 {
-						t.Errorf("the answer was here: %v", r.err)
+						t.Errorf("the whole reply arrived, but got %v", r.err)
 					}
 					return
 				}
@@ -50,19 +50,19 @@ func TestCutAtEveryByte(t *testing.T) {
 				if cut > 0 {
 					wantOnlyIndeterminate(t, r.err)
 				} else if r.err != nil || r.lock.Token() != 8 {
-					t.Errorf("not one byte was sent: %v", r.err)
+					t.Errorf("nothing was sent, but got %v", r.err)
 				}
 				cl.Close()
 				synctest.Wait()
 				if again > 0 != (cut == 0) {
-					t.Errorf("sent %d times more", again)
+					t.Errorf("resent %d times", again)
 				}
 			})
 		})
 	}
 }
 
-// owner is that of an acquire, read from its bytes.
+// owner extracts the owner from an encoded acquire.
 func owner(frame []byte) uint64 {
 	var n uint64
 	for _, b := range frame[3:11] {

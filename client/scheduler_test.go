@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// However timers are set, moved and forgotten, those that are left come up once each, in order.
+// After any sequence of schedule and unschedule, the remaining timers fire exactly once, in order.
 func TestTimersAgainstAModel(t *testing.T) {
-	for seed, n := range []int{1, 2, 3, 50, 3 * maxFresh} {
+	for seed, n := range []int{1, 2, 3, 50, 3 * maxNewTimers} {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		c, all, want := &Client{}, make([]timer, n), map[*timer]time.Duration{}
 		for range 20_000 {
 			switch one := &all[random.IntN(n)]; {
 			case random.IntN(4*n) == 0:
-				c.ordered()
+				c.flushTimers()
 			case random.IntN(3) == 0:
 				c.unschedule(one)
 				delete(want, one)
@@ -23,11 +23,11 @@ func TestTimersAgainstAModel(t *testing.T) {
 				want[one] = time.Duration(random.IntN(1000))
 				c.schedule(one, want[one])
 			}
-			if len(c.fresh) > maxFresh || len(c.fresh)+len(c.timers) != len(want) {
-				t.Fatalf("of %d timers %d are set: %d fresh, %d in the heap", n, len(want), len(c.fresh), len(c.timers))
+			if len(c.newTimers) > maxNewTimers || len(c.newTimers)+len(c.timers) != len(want) {
+				t.Fatalf("of %d timers %d are set: %d new, %d in the heap", n, len(want), len(c.newTimers), len(c.timers))
 			}
 		}
-		for last := time.Duration(0); len(c.ordered()) > 0; {
+		for last := time.Duration(0); len(c.flushTimers()) > 0; {
 			one := heap.Pop(&c.timers).(*timer)
 			if at, set := want[one]; !set || one.at != at || at < last {
 				t.Fatalf("of %d timers one came at %v, after %v; set: %t, for %v", n, one.at, last, set, at)

@@ -9,40 +9,40 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// clinging is a connection whose Close waits for the other side, as a tunnel's may.
-type clinging struct {
+// slowCloseConn is a connection whose Close blocks, as a tunnel's may.
+type slowCloseConn struct {
 	net.Conn
-	let chan struct{}
+	unblock chan struct{}
 }
 
-func (c clinging) Close() error {
-	<-c.let
+func (c slowCloseConn) Close() error {
+	<-c.unblock
 	return c.Conn.Close()
 }
 
-// clings makes the client's connections such ones until let is closed.
-func (w *network) clings(let chan struct{}) Option {
+// slowCloseDialer makes Close block on the client's connections until unblock is closed.
+func (w *network) slowCloseDialer(unblock chan struct{}) Option {
 	return WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := w.dial(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
-		return clinging{conn, let}, nil
+		return slowCloseConn{conn, unblock}, nil
 	})
 }
 
-// A connection that cannot be closed holds up no lock, no call and not the client's end.
+// A connection whose Close blocks delays no lock, no call and not Client.Close.
 func TestCloseOfAConnectionHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		let := make(chan struct{})
-		cl, p := w.open(w.clings(let))
-		defer close(let)
+		unblock := make(chan struct{})
+		cl, p := w.open(w.slowCloseDialer(unblock))
+		defer close(unblock)
 		begin := time.Now()
-		lock := p.held(cl, "k", 7, WithLease(9*time.Second))
+		lock := p.mustAcquire(cl, "k", 7, WithLease(9*time.Second))
 		ctx := lock.Context()
-		w.set("a:1", func(n *node) { n.hole = true })
-		go p.serve(func(*peer, wire.Request) {}) // it takes what is sent and says nothing
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		go p.serve(func(*peer, wire.Request) {}) // reads requests and never replies
 		got := acquire(t.Context(), cl, "l", WithWait(time.Second))
 		for what, ch := range map[string]<-chan struct{}{"Lost": lock.Lost(), "Context": ctx.Done()} {
 			select {
@@ -62,19 +62,19 @@ func TestCloseOfAConnectionHangs(t *testing.T) {
 		}
 		begin = time.Now()
 		cl.Close()
-		if d := time.Since(begin); d > 2*closeTime {
+		if d := time.Since(begin); d > 2*closeTimeout {
 			t.Errorf("Close took %v", d)
 		}
 	})
 }
 
-// An address is tried again though the last connection to it cannot be closed.
+// An address is retried even if Close blocks on the previous connection to it.
 func TestCloseHangsWhileLookingForALeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		let := make(chan struct{})
-		opening := w.opening(w.clings(let))
-		defer close(let)
+		unblock := make(chan struct{})
+		opening := w.opening(w.slowCloseDialer(unblock))
+		defer close(unblock)
 		p := w.next("a:1")
 		p.moved(p.expect(wire.OpPing).Owner, "")
 		q := w.next("a:1")

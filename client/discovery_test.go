@@ -23,7 +23,7 @@ func TestRedirectKeepsOwnerAndDeadline(t *testing.T) {
 		if a.Wait != 20 {
 			t.Fatalf("sent %+v", a)
 		}
-		p.quiet(7500 * time.Millisecond)
+		p.expectQuiet(7500 * time.Millisecond)
 		p.moved(a.Owner, "b:1")
 		q := w.leader("b:1")
 		again := q.expect(wire.OpAcquire)
@@ -34,12 +34,12 @@ func TestRedirectKeepsOwnerAndDeadline(t *testing.T) {
 		if r := <-got; r.err != nil || r.lock.Owner() != a.Owner {
 			t.Fatal(r.err)
 		}
-		p.gone() // a session with a follower ends when nothing is owed on it
+		p.expectClosed() // a session with a follower is closed once it has no calls
 	})
 }
 
-// Nodes that point to each other, and one that says it leads and moves every
-// acquire: bounded work and a definite answer.
+// Two nodes each claim to be the leader but redirect every acquire to the other. The work is bounded and
+// the error is definite.
 func TestRedirectLoop(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -72,7 +72,7 @@ func TestRedirectLoop(t *testing.T) {
 		go play(p, "b:1")
 		r := <-got
 		wantErr(t, r.err, ErrUnavailable)
-		if errors.Is(r.err, ErrIndeterminate) || sends != maxHops+1 {
+		if errors.Is(r.err, ErrIndeterminate) || sends != maxRedirects+1 {
 			t.Errorf("%d sends, %v", sends, r.err)
 		}
 		cl.Close()
@@ -80,7 +80,7 @@ func TestRedirectLoop(t *testing.T) {
 	})
 }
 
-func TestFollowersThatPointInCirclesAreAskedInModeration(t *testing.T) {
+func TestDiscoveryBacksOffInRedirectLoop(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
 		for addr, other := range map[string]string{"a:1": "b:1", "b:1": "a:1"} {
@@ -99,7 +99,7 @@ func TestFollowersThatPointInCirclesAreAskedInModeration(t *testing.T) {
 		begin := time.Now()
 		_, err := Open(t.Context(), []string{"a:1", "b:1"}, WithDialer(w.dial), WithLabel(""), withClock(testClock()))
 		wantErr(t, err, ErrUnavailable)
-		if d := time.Since(begin); d != transport {
+		if d := time.Since(begin); d != transportTimeout {
 			t.Errorf("took %v", d)
 		}
 		if n := w.dialled("a:1"); n < 5 || n > 300 {
@@ -108,11 +108,11 @@ func TestFollowersThatPointInCirclesAreAskedInModeration(t *testing.T) {
 	})
 }
 
-// The first endpoints being dead or silent costs nothing: all are asked at once.
+// Dead or unresponsive endpoints cause no delay, because all are tried in parallel.
 func TestDeadEndpointsDoNotDelay(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "hole:1", "mute:1")
-		w.set("hole:1", func(n *node) { n.hole = true })
+		w.set("hole:1", func(n *node) { n.blackHole = true })
 		begin := time.Now()
 		cl, p := w.open()
 		if d := time.Since(begin); d != 0 {
@@ -128,9 +128,8 @@ func TestDeadEndpointsDoNotDelay(t *testing.T) {
 	})
 }
 
-// A node that comes back somewhere else keeps its name: each connection gets the
-// name, not the address it had.
-func TestNamesAreResolvedAnew(t *testing.T) {
+// A node may restart at another IP address, so the dialer gets the host name for every connection.
+func TestNamesAreResolvedPerConnection(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "10.0.0.1:1", "10.0.0.2:1")
 		var resolved atomic.Value
@@ -161,30 +160,30 @@ func TestNamesAreResolvedAnew(t *testing.T) {
 	})
 }
 
-// One that takes connections and never answers costs a dial time, not more.
+// A connection attempt that hangs costs no more than the dial timeout.
 func TestDialIsBounded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
-		w.set("a:1", func(n *node) { n.hole = true })
-		time.AfterFunc(defaultDial/2, func() { w.set("a:1", func(n *node) { n.hole = false }) })
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		time.AfterFunc(defaultDialTimeout/2, func() { w.set("a:1", func(n *node) { n.blackHole = false }) })
 		begin := time.Now()
 		w.open()
-		if d := time.Since(begin); d > defaultDial+electionBackoff {
+		if d := time.Since(begin); d > defaultDialTimeout+electionBackoff {
 			t.Errorf("took %v", d)
 		}
 	})
 }
 
-// A leader that stands still, as in a machine that is suspended, ends no session. Its
-// clients find the next one all the same, though none of them has anything new to ask.
+// A frozen leader, as on a suspended machine, closes no connections. Its clients still find the next
+// leader, even if they have no new requests.
 func TestFrozenLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
-		w.set("b:1", func(n *node) { n.hole = true })
+		w.set("b:1", func(n *node) { n.blackHole = true })
 		cl, p := w.open()
 		got := acquire(t.Context(), cl, "k", WithWait(time.Minute))
 		p.expect(wire.OpAcquire)
-		go func() { // it takes what is sent and says nothing
+		go func() { // reads requests and never replies
 			for {
 				if _, err := p.read(); err != nil {
 					return
@@ -192,8 +191,8 @@ func TestFrozenLeader(t *testing.T) {
 			}
 		}()
 		begin := time.Now()
-		w.set("a:1", func(n *node) { n.hole = true })
-		w.set("b:1", func(n *node) { n.hole = false })
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		w.set("b:1", func(n *node) { n.blackHole = false })
 		q := w.leader("b:1")
 		go q.serve((*peer).alive)
 		r := <-got
@@ -211,8 +210,8 @@ func TestNoLeader(t *testing.T) {
 	for name, tc := range map[string]struct {
 		wait, after time.Duration
 	}{
-		"immediate: the transport deadline":   {0, 5 * time.Second},
-		"waiting: nothing sent after horizon": {2500 * time.Millisecond, 2500 * time.Millisecond},
+		"immediate: the transport deadline": {0, 5 * time.Second},
+		"waiting: the send deadline":        {2500 * time.Millisecond, 2500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -225,7 +224,7 @@ func TestNoLeader(t *testing.T) {
 				_, err := cl.Acquire(t.Context(), "k", WithWait(tc.wait))
 				wantErr(t, err, ErrUnavailable)
 				if errors.Is(err, ErrIndeterminate) || errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("not exact: %v", err)
+					t.Errorf("error matches another kind too: %v", err)
 				}
 				if d := time.Since(begin); d != tc.after {
 					t.Errorf("took %v", d)
@@ -259,13 +258,13 @@ func TestWaitIsRecomputedAtTheLastMoment(t *testing.T) {
 	})
 }
 
-// An acquire that meets a writer busy until after its horizon is not sent.
-func TestNothingIsSentAfterTheHorizon(t *testing.T) {
+// An acquire is not sent if the writer is busy until after its send deadline.
+func TestNothingIsSentAfterSendDeadline(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		first := acquire(t.Context(), cl, "first", WithWait(100*time.Second))
-		synctest.Wait() // its Write is stuck, for nobody reads
+		synctest.Wait() // its Write blocks, because the peer does not read
 		begin := time.Now()
 		second := acquire(t.Context(), cl, "second", WithWait(500*time.Millisecond))
 		r := <-second
@@ -277,12 +276,11 @@ func TestNothingIsSentAfterTheHorizon(t *testing.T) {
 		if r := <-first; r.err != nil {
 			t.Fatal(r.err)
 		}
-		p.quiet(4 * time.Second)
+		p.expectQuiet(4 * time.Second)
 	})
 }
 
-// wait=0 stays an immediate attempt on the wire, whichever connection it takes
-// and however long finding it took.
+// A wait of 0 stays 0 on the wire, whichever connection is used and however long discovery took.
 func TestImmediateAttempt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -315,7 +313,7 @@ func TestImmediateAttemptWithoutAnswer(t *testing.T) {
 		begin := time.Now()
 		got := background(func() error { _, err := cl.TryAcquire(t.Context(), "k"); return err })
 		p.expect(wire.OpAcquire)
-		p.gone()
+		p.expectClosed()
 		wantErr(t, <-got, ErrIndeterminate)
 		if d := time.Since(begin); d != 5*time.Second {
 			t.Errorf("took %v", d)
@@ -323,26 +321,26 @@ func TestImmediateAttemptWithoutAnswer(t *testing.T) {
 	})
 }
 
-// What a node said of the secret in an earlier search is no word on it in this one.
+// A rejection of the secret in an earlier discovery does not count in this one.
 func TestOldRefusalsAreForgotten(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "b:1")
-		unwelcome := func(addr string) {
+		rejectSecret := func(addr string) {
 			p := w.next(addr)
 			p.reply(wire.Reply{Op: wire.OpRefused, Owner: p.expect(wire.OpPing).Owner, Code: wire.CodeBadSecret})
 			_ = p.conn.Close()
 		}
 		opened := w.opening()
-		unwelcome("b:1") // its rules are not up to date yet
+		rejectSecret("b:1") // its ACL file is out of date
 		p := w.leader("a:1")
 		p.reply(wire.Reply{Op: wire.OpPong, Owner: p.expect(wire.OpPing).Owner})
 		cl := <-opened
 		defer cl.Close()
 		synctest.Wait()
-		w.set("b:1", func(n *node) { n.hole = true })
+		w.set("b:1", func(n *node) { n.blackHole = true })
 		_ = p.conn.Close()
 		got := acquire(t.Context(), cl, "k")
-		unwelcome("a:1")
+		rejectSecret("a:1")
 		p = w.leader("a:1")
 		p.grant(p.expect(wire.OpAcquire), 7)
 		if r := <-got; r.err != nil {
@@ -351,15 +349,15 @@ func TestOldRefusalsAreForgotten(t *testing.T) {
 	})
 }
 
-// One address may stand for several nodes. One of them has not heard of the new secret yet, and the others
-// had no leader for a while: that is no reason to give up.
+// One address may front several nodes. If they have no leader for a while and then one rejects a new
+// secret, the client must keep trying.
 func TestOneRefusalAfterAnElection(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		_ = p.conn.Close()
 		got := acquire(t.Context(), cl, "k")
-		for range refusals {
+		for range maxSecretRefusals {
 			p = w.next("a:1")
 			p.moved(p.expect(wire.OpPing).Owner, "")
 		}

@@ -1,0 +1,84 @@
+package client
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// maxOrphans limits how many indeterminate acquires are tracked at once. Beyond it, only lease expiry frees
+// the key.
+const maxOrphans = 4096
+
+// orphanQueryDelays are the delays between queries for an orphan. One query is not enough: the server may
+// still be executing the acquire, or may not have noticed yet that its session is gone.
+var orphanQueryDelays = [...]time.Duration{50 * time.Millisecond, 200 * time.Millisecond, time.Second, 3 * time.Second}
+
+// orphan is an acquire that failed with ErrIndeterminate and may have been granted. Releasing it is best
+// effort; lease expiry remains the guarantee. Guarded by Client.mu.
+type orphan struct {
+	c       *Client
+	key     string
+	owner   uint64
+	until   time.Duration // any grant has expired by this time
+	queries int
+	timer
+}
+
+// trackOrphan checks in the background whether an indeterminate acquire was granted, and releases it if so.
+// Requires c.mu.
+func (c *Client) trackOrphan(key string, owner uint64, until time.Duration) {
+	if c.closed || c.orphans >= maxOrphans {
+		return
+	}
+	c.orphans++
+	o := &orphan{c: c, key: key, owner: owner, until: until}
+	o.handler = o
+	o.onTimer(c.now())
+}
+
+// onTimer queries the key's holder. The query waits for a leader until o.until, so it is answered as soon
+// as one is elected.
+func (o *orphan) onTimer(now time.Duration) {
+	c := o.c
+	if c.closed || now >= o.until {
+		c.orphans--
+		return
+	}
+	o.queries++
+	c.submit(&call{
+		op: wire.OpQuery, key: o.key, owner: newOwner(), start: now, deadline: o.until, attemptTimeout: maxAttemptTimeout, onSettle: o.handleReply,
+	})
+}
+
+// handleReply releases the grant if its holder is the orphan's owner, and otherwise schedules the next
+// query.
+func (o *orphan) handleReply(k *call) {
+	c := o.c
+	switch {
+	case k.kind == nil && k.reply.Token != 0 && k.reply.Holder == o.owner:
+		c.orphans--
+		c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", o.key, "token", k.reply.Token)
+		c.releaseInBackground(o.key, k.reply.Token, o.until)
+	case o.queries <= len(orphanQueryDelays) && !c.closed:
+		c.schedule(&o.timer, c.now()+orphanQueryDelays[o.queries-1])
+	default:
+		c.orphans--
+	}
+}
+
+// releaseInBackground releases an unused grant by its token. It retries until the given time, but for at
+// least transportTimeout; once the client is closed, for closeTimeout. Requires c.mu.
+func (c *Client) releaseInBackground(key string, token uint64, until time.Duration) {
+	now := c.now()
+	k := new(call).asRelease(key, token, now, max(until, now+transportTimeout))
+	k.owner = newOwner()
+	if c.closed {
+		k.deadline = now + closeTimeout
+	}
+	k.onSettle = func(k *call) {
+		c.logLocked(slog.LevelDebug, "background release finished", "key", key, "token", token, "err", k.kind)
+	}
+	c.submit(k)
+}

@@ -1,0 +1,33 @@
+package client
+
+// Calls would be most of a busy client's allocations, and garbage collection determines its tail latency.
+// So Acquire and Lock.Release, whose calls are never exposed to users, take them from a pool. Locks and the
+// Tickets of Submit, which users keep, are never reused.
+
+// getTicket returns an empty pooled ticket. Exactly one goroutine may wait for its call, once.
+func (c *Client) getTicket() *Ticket {
+	if t, ok := c.ticketPool.Get().(*Ticket); ok {
+		return t
+	}
+	return &Ticket{call: call{done: make(chan struct{}, 1)}}
+}
+
+// pooled reports whether the call came from getTicket, so that exactly one goroutine waits for it.
+func (k *call) pooled() bool { return cap(k.done) > 0 }
+
+// putTicket returns a ticket to the pool. Its call must have succeeded and its signal must have been
+// received; then no queue, timer or session refers to it. A failed call may still be in a session's queue,
+// or be waiting for a late grant to release.
+func (c *Client) putTicket(t *Ticket) {
+	*t = Ticket{call: call{done: t.call.done}}
+	c.ticketPool.Put(t)
+}
+
+// signal wakes a call's waiters. It sends on the reusable channel of a pooled call and closes any other.
+func signal(done chan struct{}) {
+	if cap(done) > 0 {
+		done <- struct{}{}
+	} else {
+		close(done)
+	}
+}
