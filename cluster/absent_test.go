@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // A voter that was down while the members changed knows neither who came nor who went. Its vote
@@ -69,16 +72,16 @@ func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 		t.Run(fmt.Sprintf("lost disk=%v", lost), func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, 3).steady()
-			p := newPapers(t, c.nodes[0].cfg.Logger)
+			p := certtest.New(t, c.nodes[0].cfg.Logger)
 			for _, tn := range c.nodes {
-				tn.cfg.PeerTLS = p.port(tn.cfg.NodeID, "127.0.0.1")
+				tn.cfg.PeerTLS = p.Port(tn.cfg.NodeID, "127.0.0.1")
 			}
 			c.start()
 			c.grant("a")
 			absent := c.nodes[2]
 			absent.kill()
 			added := c.join("n4")
-			added.cfg.PeerTLS = p.port("n4", "127.0.0.1")
+			added.cfg.PeerTLS = p.Port("n4", "127.0.0.1")
 			added.start()
 			for _, change := range []func(context.Context, *Node) error{
 				func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", added.cfg.PeerAddr) },
@@ -111,7 +114,7 @@ func TestBusyVoterIsOfferedNoLeadership(t *testing.T) {
 
 // tardy sends log messages to one peer late.
 type tardy struct {
-	*peerTransport
+	*transport.Transport
 	to  *atomic.Value // raft.ServerID
 	by  time.Duration
 	met *atomic.Bool // there was such a message
@@ -122,7 +125,7 @@ func (d tardy) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft
 		d.met.Store(true)
 		time.Sleep(d.by)
 	}
-	return d.peerTransport.AppendEntries(id, to, args, resp)
+	return d.Transport.AppendEntries(id, to, args, resp)
 }
 
 func offerToABusyVoter(t *testing.T, late time.Duration) {
@@ -134,7 +137,7 @@ func offerToABusyVoter(t *testing.T, late time.Duration) {
 	for _, tn := range c.nodes {
 		hooks[tn] = &armed{}
 		tn.opt.hook, tn.cfg.StoreTimeout, tn.cfg.PeerTimeout = hooks[tn].call, time.Minute, time.Minute
-		tn.opt.trans = func(p *peerTransport) raft.Transport { return tardy{p, &slow, late, &met} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return tardy{p, &slow, late, &met} }
 	}
 	c.start()
 	c.grant("a")
@@ -204,13 +207,13 @@ func TestVoterThatIsBehindIsOfferedNoLeadership(t *testing.T) {
 
 // dribbling sends snapshots slowly.
 type dribbling struct {
-	*peerTransport
+	*transport.Transport
 	takes time.Duration
 }
 
 func (d dribbling) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	half := io.LimitReader(data, args.Size/2)
-	return d.peerTransport.InstallSnapshot(id, to, args, resp, io.MultiReader(half, pause(d.takes), data))
+	return d.Transport.InstallSnapshot(id, to, args, resp, io.MultiReader(half, pause(d.takes), data))
 }
 
 // pause is a reader that has nothing, after a while.
@@ -229,7 +232,7 @@ func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 	snapshotOften(c)
 	for _, tn := range c.nodes {
 		tn.cfg.ProposeTimeout, tn.cfg.PeerTimeout = 300*time.Millisecond, time.Minute
-		tn.opt.trans = func(p *peerTransport) raft.Transport { return dribbling{p, 1500 * time.Millisecond} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return dribbling{p, 1500 * time.Millisecond} }
 	}
 	c.start()
 	c.grant("before")
@@ -261,24 +264,17 @@ func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	p := newPapers(t, c.nodes[0].cfg.Logger)
+	p := certtest.New(t, c.nodes[0].cfg.Logger)
 	for _, tn := range c.nodes {
-		tn.cfg.PeerTLS = p.port(tn.cfg.NodeID, "127.0.0.1")
+		tn.cfg.PeerTLS = p.Port(tn.cfg.NodeID, "127.0.0.1")
 	}
 	c.start()
 	c.grant("a")
 	deaf := c.follower()
 	deaf.kill()
 	c.grant("b")
-	n, err := open(deaf.cfg, deaf.opt)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.stream.hosts = func(string) ([]string, []string) { return nil, nil }
-	deaf.n, deaf.f = n, &tracker{}
-	if err := n.Start(deaf.f); err != nil {
-		t.Fatal(err)
-	}
+	deaf.opt.handler = func(h transport.Handler) transport.Handler { return unlisting{h} }
+	deaf.start()
 	lead := c.leaderOfRest(deaf)
 	for range 3 {
 		if err := lead.n.HandOver(t.Context(), deaf.cfg.NodeID); err == nil {
@@ -304,8 +300,13 @@ func TestFollowersKnowWhereTheOthersAre(t *testing.T) {
 			if other == tn {
 				continue
 			}
-			eventually(t, "the place of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.stream.places.Cached(other.cfg.PeerAddr), other.cfg.PeerAddr) })
-			tn.n.stream.places.Remember(other.cfg.PeerAddr, "elsewhere")
+			eventually(t, "the place of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.dialer.Cached(other.cfg.PeerAddr), other.cfg.PeerAddr) })
+			tn.n.dialer.Remember(other.cfg.PeerAddr, "elsewhere")
 		}
 	}
 }
+
+// unlisting knows no peer's host, so that over TLS the node rejects all Raft connections.
+type unlisting struct{ transport.Handler }
+
+func (unlisting) Hosts(string) (listed, reported []string) { return nil, nil }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 const (
@@ -128,9 +129,9 @@ func (n *Node) seek(ctx context.Context, known bool) string {
 // found a second one beside it. But the members still speak to a node they miss, and each
 // listens for that first.
 func (n *Node) claimed() string {
-	if by := n.stream.claim.Load(); by != nil {
+	if by := n.stream.Claim(); by != nil {
 		return fmt.Sprintf("an operator: %s, of the existing cluster %s, takes this node for a member, so it must not found another: name the members in --peers, or 'holdfast member replace %s %s'; if that cluster is gone for good, restart %s",
-			by.from, by.cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
+			by.By, by.Cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
 	}
 	if quiet := n.listensFor(); time.Since(n.started) < quiet {
 		return fmt.Sprintf("members of an existing cluster to speak up, until %v after the start", quiet)
@@ -195,7 +196,7 @@ func (n *Node) bootstrap(res []probed) string {
 	servers := []raft.Server{{Suffrage: raft.Voter, ID: n.id.Self.ID(), Address: n.id.Self.At(n.addr)}}
 	for _, p := range res {
 		if slices.Contains(n.cfg.founders(), p.peer.ID) {
-			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.ans.server.ID(), Address: p.ans.server.At(p.peer.Addr)})
+			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.ans.Server.ID(), Address: p.ans.Server.At(p.peer.Addr)})
 		}
 	}
 	n.log.Info("every founder is fresh, founding the cluster", "servers", len(servers))
@@ -227,20 +228,20 @@ func (n *Node) wait(ctx context.Context, f raft.Future) error {
 // it gets one. It returns what is waited for. Who follows may have an old list of the members, and is
 // believed only when that has lasted for long.
 func (n *Node) leftOut(ctx context.Context, res []probed, long bool) string {
-	if i := slices.IndexFunc(res, func(p probed) bool { return p.err == nil && p.ans.Role == RoleLeader }); i > 0 {
+	if i := slices.IndexFunc(res, func(p probed) bool { return p.err == nil && Role(p.ans.Role) == RoleLeader }); i > 0 {
 		res = slices.Concat(res[i:i+1], res) // the leader first
 	}
 	for _, p := range res {
-		if p.err != nil || p.ans.LeaderID == "" || p.ans.Role != RoleLeader && !long {
+		if p.err != nil || p.ans.LeaderID == "" || Role(p.ans.Role) != RoleLeader && !long {
 			continue
 		}
 		addr, other := findServer(p.ans.Servers, n.id.Self)
 		switch {
 		case addr == "" && other != "":
 			return fmt.Sprintf("an operator: the cluster has replaced this server, %s, by %s: remove the data directory %s", n.id.Self, other, n.cfg.DataDir)
-		case addr != string(n.stream.addr): // removed while away, or moved to another address
+		case addr != string(n.transport.LocalAddr()): // removed while away, or moved to another address
 			return n.joinOnce(ctx, []probed{p})
-		case p.ans.Role == RoleLeader:
+		case Role(p.ans.Role) == RoleLeader:
 			return ""
 		}
 	}
@@ -265,7 +266,7 @@ func (n *Node) diagnose(res []probed) string {
 
 // findServer looks for name in a configuration and returns its address there, and
 // the id of another incarnation of the same node; empty = not found.
-func findServer(servers []serverInfo, name serverid.Name) (addr, other string) {
+func findServer(servers []transport.ServerInfo, name serverid.Name) (addr, other string) {
 	for _, s := range servers {
 		got, err := serverid.ParseID(raft.ServerID(s.ID))
 		switch {

@@ -3,10 +3,15 @@ package cluster
 import (
 	"bytes"
 	"io"
+	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // A candidate that adopted a larger configuration would still count its votes against the old quorum size.
@@ -39,12 +44,20 @@ func TestCandidateInstallsNoSnapshot(t *testing.T) {
 
 	conf := meta.Configuration.Clone()
 	conf.Servers = append(conf.Servers, raft.Server{ID: "n4", Address: "n4"}, raft.Server{ID: "n5", Address: "n5"})
-	resp := make(chan raft.RPCResponse, 1)
-	tn.n.peers.Load().deliver(raft.RPC{RespChan: resp, Reader: bytes.NewReader(data), Command: &raft.InstallSnapshotRequest{
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	sender := raft.NewNetworkTransport(transport.NewStream(transport.Config{
+		Self: self, ClusterName: lead.cfg.ClusterName, ClusterID: tn.n.id.ClusterID,
+		Listener: ln, Dialer: tcp.NewDialer(time.Second), MaxConns: 1, Logger: lead.cfg.Logger,
+	}), 0, time.Minute, io.Discard)
+	defer sender.Close()
+	err = sender.InstallSnapshot(tn.n.id.Self.ID(), tn.n.transport.LocalAddr(), &raft.InstallSnapshotRequest{
 		RPCHeader: header, SnapshotVersion: meta.Version, Term: tn.n.term(), LastLogIndex: meta.Index + 20, LastLogTerm: meta.Term,
 		Configuration: raft.EncodeConfiguration(conf), ConfigurationIndex: meta.Index + 10, Size: meta.Size,
-	}})
-	if err := (<-resp).Error; err == nil || !strings.Contains(err.Error(), errCandidate.Error()) || tn.n.voters() != 3 {
+	}, new(raft.InstallSnapshotResponse), bytes.NewReader(data))
+	if err == nil || !strings.Contains(err.Error(), "is a candidate") || tn.n.voters() != 3 {
 		t.Errorf("the candidate counts %d voters; response: %v", tn.n.voters(), err)
 	}
 }

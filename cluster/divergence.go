@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // A node that counts other voters than its peers can form a second quorum. Two checks detect that and
@@ -55,27 +57,20 @@ func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
 	return conf, true
 }
 
-// appliedConfiguration is the last configuration that a node has applied. Nodes exchange it in probes.
-type appliedConfiguration struct {
-	Cluster string       `json:"cluster"` // indexes of different clusters are unrelated
-	Index   uint64       `json:"index"`
-	Servers []serverInfo `json:"servers"`
-}
-
 // appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
-func (n *Node) appliedConfiguration() *appliedConfiguration {
+func (n *Node) appliedConfiguration() *transport.AppliedConfiguration {
 	cluster := n.id.ClusterID()
 	conf, index := n.replica.committedConf()
 	if !cluster.Known() || index == 0 {
 		return nil
 	}
-	return &appliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
+	return &transport.AppliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
 }
 
 // contradicts reports whether a peer's configuration proves wrong that of a node which has applied the log
 // up to the given index. Either the node has passed a change without adopting it, or the two disagree about
 // the same change, and then the leader is believed.
-func (peer *appliedConfiguration) contradicts(own *appliedConfiguration, applied uint64, peerLeads bool) bool {
+func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peerLeads bool) bool {
 	switch {
 	case peer == nil || own == nil || peer.Cluster != own.Cluster:
 		return false
@@ -90,15 +85,15 @@ const divergedFile = "DIVERGED"
 
 // comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
-func (n *Node) comparePeerConfiguration(peer probeAnswer) {
+func (n *Node) comparePeerConfiguration(peer transport.ProbeResponse) {
 	applied := n.replica.last.Load() // read first: the configuration is updated before it
 	own := n.appliedConfiguration()
-	if !peer.Configuration.contradicts(own, applied, peer.Role == RoleLeader) {
+	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
 		return
 	}
 	diagnosis := fmt.Sprintf("at index %d this node has %s (from index %d), but %s has %s (from index %d)",
-		applied, describeServers(own.Servers), own.Index, peer.server.Node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
-	n.stream.fence()
+		applied, describeServers(own.Servers), own.Index, peer.Server.Node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
+	n.stream.Fence()
 	err := n.stores.guard.call("write "+divergedFile, func() error {
 		return writeFileAtomic(filepath.Join(n.cfg.DataDir, divergedFile), []byte(diagnosis+"\n"))
 	})
@@ -121,7 +116,7 @@ func divergedError(dir, diagnosis string) error {
 	return fmt.Errorf("configuration diverged: %s; remove the data directory %s and let the node rejoin the cluster", diagnosis, dir)
 }
 
-func describeServers(servers []serverInfo) string {
+func describeServers(servers []transport.ServerInfo) string {
 	names := make([]string, len(servers))
 	for i, s := range servers {
 		if names[i] = s.Addr; !s.Voter {

@@ -9,16 +9,18 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 func TestContradicts(t *testing.T) {
 	t.Parallel()
-	at := func(cluster string, index uint64, server string) *appliedConfiguration {
-		return &appliedConfiguration{Cluster: cluster, Index: index, Servers: []serverInfo{{ID: server}}}
+	at := func(cluster string, index uint64, server string) *transport.AppliedConfiguration {
+		return &transport.AppliedConfiguration{Cluster: cluster, Index: index, Servers: []transport.ServerInfo{{ID: server}}}
 	}
 	own, applied := at("c", 10, "a"), uint64(20)
 	for name, c := range map[string]struct {
-		peer        *appliedConfiguration
+		peer        *transport.AppliedConfiguration
 		leads, want bool
 	}{
 		"older release":              {nil, true, false},
@@ -30,7 +32,7 @@ func TestContradicts(t *testing.T) {
 		"the leader disagrees":       {at("c", 10, "b"), true, true},
 		"another follower disagrees": {at("c", 10, "b"), false, false},
 	} {
-		if got := c.peer.contradicts(own, applied, c.leads); got != c.want {
+		if got := contradicts(c.peer, own, applied, c.leads); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

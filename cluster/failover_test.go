@@ -182,7 +182,7 @@ func TestMuteLosesLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	old := c.leader()
-	old.n.stream.mute(3 * raftTimeout)
+	old.n.stream.Mute(3 * raftTimeout)
 	eventually(t, "another leader", func() bool {
 		for _, tn := range c.nodes {
 			if _, ok := tn.f.current(); ok && tn != old {

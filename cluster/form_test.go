@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"context"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 func TestSingleNodeFormsAtOnce(t *testing.T) {
@@ -219,17 +222,50 @@ func TestFounderOutwaitsACallThatHangs(t *testing.T) {
 	first.cfg.PeerTimeout = time.Minute
 	first.start()
 	<-time.After(15 * first.cfg.HeartbeatTimeout) // the fault: for so long the call hangs
-	call := hello{purpose: purposeRaft, cluster: serverid.ClusterID{1}, name: first.cfg.ClusterName, from: serverid.Name{Node: "n2", Incarnation: 2}, to: serverid.Name{Node: "n1", Incarnation: 1}}
-	conn, err := net.Dial("tcp", first.cfg.PeerAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
 	if s := first.n.Status(); s.Term != 0 {
 		t.Fatalf("it has founded a cluster before the members of another could call again: %+v", s)
 	}
-	if _, err := conn.Write(call.encode()); err != nil {
-		t.Fatal(err)
+	member := transport.NewStream(transport.Config{
+		Self: serverid.Name{Node: "n2", Incarnation: 2}, ClusterName: first.cfg.ClusterName, ClusterID: func() serverid.ClusterID { return serverid.ClusterID{1} },
+		Dialer: tcp.NewDialer(time.Second), MaxConns: 1, Logger: first.cfg.Logger,
+	})
+	if _, err := member.Dial(serverid.Name{Node: "n1", Incarnation: 1}.At(first.cfg.PeerAddr), time.Minute); err == nil {
+		t.Fatal("the node answered as its former incarnation")
 	}
 	c.waits(first, "it must not found another")
+}
+
+func TestMissing(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("a")
+	leader := c.leader()
+	for _, tn := range c.nodes {
+		// Whoever leads hears no leader, and is none to be missed.
+		want := raft.ServerAddress("")
+		if tn != leader {
+			want = leader.n.id.Self.At(leader.n.addr)
+		}
+		if got := tn.n.missing(0); got != want {
+			t.Errorf("%s misses %q, not %q", tn.cfg.NodeID, got, want)
+		}
+		if got := tn.n.missing(time.Hour); got != "" {
+			t.Errorf("%s misses %q after less than an hour", tn.cfg.NodeID, got)
+		}
+	}
+}
+
+func TestNodeOfAnotherClusterIsTurnedAway(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.nodes[2].cfg.ClusterName = "other"
+	c.start()
+	eventually(t, "both sides log it", func() bool {
+		return c.nodes[0].lines.has("cluster test, not other") && c.nodes[2].lines.has("cluster other, not test")
+	})
+	for _, tn := range c.nodes {
+		if s := tn.n.Status(); len(s.Members) != 0 {
+			t.Fatalf("formed: %+v", s)
+		}
+	}
 }

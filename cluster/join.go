@@ -9,32 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
-
-// joinRequest is sent, again and again, by a server that is no voting member:
-// to be taken in as a non-voter, then to report its progress until it is promoted.
-type joinRequest struct {
-	Addr    string `json:"addr"`             // where its peers dial it
-	Applied uint64 `json:"applied"`          // its applied index
-	Member  bool   `json:"member,omitempty"` // its data directory has been a member before
-}
-
-// joinState is the leader's answer to a join.
-type joinState string
-
-const (
-	joinVoter    joinState = "voter"     // it is a voting member, its log will tell it
-	joinNonvoter joinState = "non-voter" // it is catching up
-	joinMoved    joinState = "moved"     // another server is the leader
-	joinRefused  joinState = "refused"   // not without an operator
-	joinRemoved  joinState = "removed"   // it was a member and an operator removed it
-	joinLater    joinState = "later"     // not now; the reason says what stands in the way
-)
-
-type joinAnswer struct {
-	State  joinState `json:"state"`
-	Reason string    `json:"reason,omitempty"`
-}
 
 // joinOnce asks the leader, as the probes know it, once, and returns what this
 // node waits for.
@@ -68,19 +44,19 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	ans, err := n.stream.requestJoin(ctx, name, hostport, joinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
+	ans, err := n.stream.Join(ctx, name, hostport, transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
 	if err != nil {
 		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))
 	}
-	n.removed.Store(ans.State == joinRemoved)
+	n.removed.Store(ans.State == transport.JoinRemoved)
 	switch ans.State {
-	case joinRemoved:
+	case transport.JoinRemoved:
 		return fmt.Sprintf("an operator: this node was removed from the cluster: stop it, or take it back with 'holdfast member add %s'", n.cfg.NodeID)
-	case joinVoter:
+	case transport.JoinVoter:
 		return "the leader's log, to become a voting member"
-	case joinNonvoter:
+	case transport.JoinNonvoter:
 		return "the log to be caught up with the leader's"
-	case joinMoved:
+	case transport.JoinMoved:
 		return "the new leader to be known"
 	default:
 		return fmt.Sprintf("the leader %s to take this node in: %s", name.Node, ans.Reason)
@@ -88,17 +64,17 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 }
 
 // answerJoin hands a join to the leader's membership loop.
-func (n *Node) answerJoin(ctx context.Context, from serverid.Name, req joinRequest) joinAnswer {
+func (n *Node) answerJoin(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
 	m := n.member.Load()
 	if m == nil {
-		return joinAnswer{State: joinMoved}
+		return transport.JoinResponse{State: transport.JoinMoved}
 	}
 	if err := checkAddr(req.Addr, true); err != nil {
-		return joinAnswer{State: joinRefused, Reason: fmt.Sprintf("its address %q: %v", req.Addr, err)}
+		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("its address %q: %v", req.Addr, err)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	var ans joinAnswer
+	var ans transport.JoinResponse
 	err := m.do(ctx, func(ctx context.Context) (err error) {
 		ans, err = m.admit(ctx, from, req)
 		return err
@@ -107,8 +83,8 @@ func (n *Node) answerJoin(ctx context.Context, from serverid.Name, req joinReque
 	case err == nil:
 		return ans
 	case errors.Is(err, ErrNotLeader):
-		return joinAnswer{State: joinMoved}
+		return transport.JoinResponse{State: transport.JoinMoved}
 	}
-	n.stream.warn("join "+from.String(), "cannot take a node in yet", "server", from.String(), "reason", err)
-	return joinAnswer{State: joinLater, Reason: err.Error()}
+	n.warnings.Warn(n.log, "join "+from.String(), "cannot take a node in yet", "server", from.String(), "reason", err)
+	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
 }

@@ -11,17 +11,19 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // blockingTransport delivers a test's RPCs to raft along with those of the peers.
 type blockingTransport struct {
-	*peerTransport
+	*transport.Transport
 	ctx  context.Context
 	rpcs chan raft.RPC
 }
 
 func (b blockingTransport) Consumer() <-chan raft.RPC {
-	in := b.peerTransport.Consumer()
+	in := b.Transport.Consumer()
 	go func() {
 		for {
 			select {
@@ -46,7 +48,7 @@ func blockable(c *testCluster) (block func(*testNode) (unblock func())) {
 	for _, tn := range c.nodes {
 		in := make(chan raft.RPC)
 		rpcs[tn] = in
-		tn.opt.trans = func(p *peerTransport) raft.Transport { return blockingTransport{p, c.t.Context(), in} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return blockingTransport{p, c.t.Context(), in} }
 	}
 	return func(tn *testNode) func() {
 		response := make(chan raft.RPCResponse)
@@ -165,7 +167,7 @@ func TestLivenessDuringASlowSnapshotTransfer(t *testing.T) {
 		terms = terms[1:]
 		transfers.Go(func() {
 			data := throttled{zeroReader{}, ctx, 200 * time.Millisecond}
-			err := leader.n.trans.InstallSnapshot(peer.ID(), peer.At(tn.n.addr), &req, new(raft.InstallSnapshotResponse), data)
+			err := leader.n.transport.NetworkTransport.InstallSnapshot(peer.ID(), peer.At(tn.n.addr), &req, new(raft.InstallSnapshotResponse), data)
 			if ctx.Err() == nil {
 				t.Errorf("the transfer to %s ended early: %v", tn.cfg.NodeID, err)
 			}

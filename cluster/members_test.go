@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // join prepares one more node, started with the others and itself as its peers.
@@ -139,7 +141,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, id) })
 	c.waits(gone, "this node was removed")
 	lead := c.leaderOfRest(gone)
-	if ans := lead.n.answerJoin(t.Context(), was, joinRequest{Addr: gone.n.addr}); ans.State != joinRemoved {
+	if ans := lead.n.answerJoin(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
 		t.Fatalf("what it had asked before it knew that it was a member was answered with %+v", ans)
 	}
 	term := lead.n.raft.Load().CurrentTerm()
@@ -316,7 +318,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 	// A stranger is no operator.
 	stranger := c.join("n4").start()
 	c.waits(stranger, "'holdfast member add n4'")
-	if ans, _, err := stranger.n.stream.requestRelay(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is no member") {
+	if ans, _, err := stranger.n.stream.Forward(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is no member") {
 		t.Fatalf("%+v, %v", ans, err)
 	}
 }

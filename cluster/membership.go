@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // membership changes the configuration. It exists only on a leader, from
@@ -137,14 +138,14 @@ func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Fu
 // admit takes the next step for one server: add it, retire the identity it had
 // before, promote it. Each change is conditional on the configuration it was
 // decided on.
-func (m *membership) admit(ctx context.Context, from serverid.Name, req joinRequest) (joinAnswer, error) {
+func (m *membership) admit(ctx context.Context, from serverid.Name, req transport.JoinRequest) (transport.JoinResponse, error) {
 	conf, index, err := m.conf()
 	if err != nil {
-		return joinAnswer{}, err
+		return transport.JoinResponse{}, err
 	}
 	own, old, err := identities(conf, from)
 	if err != nil {
-		return joinAnswer{}, err
+		return transport.JoinResponse{}, err
 	}
 	if own != nil {
 		return m.advance(ctx, *own, old, from, req, conf, index)
@@ -154,25 +155,25 @@ func (m *membership) admit(ctx context.Context, from serverid.Name, req joinRequ
 	switch {
 	case req.Member: // only an operator, or its own successor, takes a server out
 		m.ask(from, req)
-		return joinAnswer{State: joinRemoved}, nil
+		return transport.JoinResponse{State: transport.JoinRemoved}, nil
 	case !listed && len(old) == 0:
 		m.ask(from, req)
-		return joinAnswer{State: joinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: 'holdfast member add %s' takes it in", from.Node, from.Node)}, nil
+		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: 'holdfast member add %s' takes it in", from.Node, from.Node)}, nil
 	}
 	for _, s := range old {
 		if err := m.gone(ctx, s, from); err != nil {
 			m.ask(from, req)
-			return joinAnswer{}, err
+			return transport.JoinResponse{}, err
 		}
 		if err := m.keepsQuorum(ctx, s, conf); err != nil {
-			return joinAnswer{}, err
+			return transport.JoinResponse{}, err
 		}
 	}
-	return joinAnswer{State: joinNonvoter}, m.add(ctx, from, req.Addr, conf, index)
+	return transport.JoinResponse{State: transport.JoinNonvoter}, m.add(ctx, from, req.Addr, conf, index)
 }
 
 // ask remembers who was turned away, for the operator to see.
-func (m *membership) ask(from serverid.Name, req joinRequest) {
+func (m *membership) ask(from serverid.Name, req transport.JoinRequest) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -229,7 +230,7 @@ func others(conf raft.Configuration, node string) (n int) {
 
 // advance deals with a server that is in the configuration: a changed address is
 // taken over, its former identity removed, and when it has caught up it gets its vote.
-func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req joinRequest, conf raft.Configuration, index uint64) (joinAnswer, error) {
+func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req transport.JoinRequest, conf raft.Configuration, index uint64) (transport.JoinResponse, error) {
 	r, addr := m.n.raft.Load(), from.At(req.Addr)
 	switch {
 	case s.Address != addr:
@@ -238,22 +239,22 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 			err = m.left(ctx, from, s, req.Addr, now.Run)
 		}
 		if err != nil {
-			return joinAnswer{}, err
+			return transport.JoinResponse{}, err
 		}
 		m.n.log.Info("a node has a new address", "server", from.String(), "addr", req.Addr)
 		if err := m.configure(ctx, raft.Server{Suffrage: s.Suffrage, ID: s.ID, Address: addr}, index); err != nil {
-			return joinAnswer{}, fmt.Errorf("change the address of %s: %w", from, err)
+			return transport.JoinResponse{}, fmt.Errorf("change the address of %s: %w", from, err)
 		}
 	case s.Suffrage == raft.Voter:
 	case len(old) > 0:
-		return joinAnswer{State: joinNonvoter}, m.retire(ctx, old[0], from, conf, index)
+		return transport.JoinResponse{State: transport.JoinNonvoter}, m.retire(ctx, old[0], from, conf, index)
 	case req.Applied+InFlight >= r.CommitIndex():
-		return joinAnswer{State: joinVoter}, m.promote(ctx, s, index)
+		return transport.JoinResponse{State: transport.JoinVoter}, m.promote(ctx, s, index)
 	}
 	if s.Suffrage == raft.Voter {
-		return joinAnswer{State: joinVoter}, nil
+		return transport.JoinResponse{State: transport.JoinVoter}, nil
 	}
-	return joinAnswer{State: joinNonvoter}, nil
+	return transport.JoinResponse{State: transport.JoinNonvoter}, nil
 }
 
 // left checks that a server which runs at to is no longer where it was: a data directory that was copied
@@ -345,15 +346,15 @@ func (m *membership) gone(ctx context.Context, old raft.Server, successor server
 }
 
 // answersAs checks who answers at an address.
-func (m *membership) answersAs(ctx context.Context, want serverid.Name, hostport string) (probeAnswer, error) {
+func (m *membership) answersAs(ctx context.Context, want serverid.Name, hostport string) (transport.ProbeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	ans, err := m.n.stream.probePeer(ctx, want.Node, hostport)
+	ans, err := m.n.stream.Probe(ctx, want.Node, hostport)
 	if err != nil {
 		return ans, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
 	}
-	if ans.server != want {
-		return ans, fmt.Errorf("%s answers as %s, not as %s", hostport, ans.server, want)
+	if ans.Server != want {
+		return ans, fmt.Errorf("%s answers as %s, not as %s", hostport, ans.Server, want)
 	}
 	return ans, nil
 }
@@ -383,7 +384,7 @@ func (m *membership) keepsQuorum(ctx context.Context, gone raft.Server, conf raf
 		ask, want[peer.ID] = append(ask, peer), name
 	}
 	for _, p := range m.n.probeEach(ctx, ask) {
-		if p.err == nil && p.ans.server == want[p.peer.ID] && p.ans.LastIndex+InFlight >= commit {
+		if p.err == nil && p.ans.Server == want[p.peer.ID] && p.ans.LastIndex+InFlight >= commit {
 			alive++
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 var messagesFor = flag.Duration("messages", 3*time.Second, "how long TestRepeatedAndReorderedMessages runs")
@@ -22,7 +24,7 @@ var messagesFor = flag.Duration("messages", 3*time.Second, "how long TestRepeate
 // overtake each other, come twice, and take effect although their sender is told that
 // they failed.
 type unruly struct {
-	*peerTransport
+	*transport.Transport
 	late    sync.WaitGroup
 	repeats *counter
 }
@@ -67,12 +69,12 @@ func (u *unruly) send(what string, deliver func() error) error {
 }
 
 func (u *unruly) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(args) {
-		return u.peerTransport.AppendEntries(id, to, args, resp)
+	if transport.IsHeartbeat(args) {
+		return u.Transport.AppendEntries(id, to, args, resp)
 	}
 	msg := *args // raft uses args again
 	return first(u, "append", resp, func(resp *raft.AppendEntriesResponse) error {
-		return u.peerTransport.AppendEntries(id, to, &msg, resp)
+		return u.Transport.AppendEntries(id, to, &msg, resp)
 	})
 }
 
@@ -84,14 +86,14 @@ func (u *unruly) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.
 func (u *unruly) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	msg := *args
 	return first(u, "vote", resp, func(resp *raft.RequestVoteResponse) error {
-		return u.peerTransport.RequestVote(id, to, &msg, resp)
+		return u.Transport.RequestVote(id, to, &msg, resp)
 	})
 }
 
 func (u *unruly) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	msg := *args
 	return first(u, "timeout now", resp, func(resp *raft.TimeoutNowResponse) error {
-		return u.peerTransport.TimeoutNow(id, to, &msg, resp)
+		return u.Transport.TimeoutNow(id, to, &msg, resp)
 	})
 }
 
@@ -102,7 +104,7 @@ func (u *unruly) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *
 	}
 	msg := *args
 	return first(u, "snapshot", resp, func(resp *raft.InstallSnapshotResponse) error {
-		return u.peerTransport.InstallSnapshot(id, to, &msg, resp, bytes.NewReader(all))
+		return u.Transport.InstallSnapshot(id, to, &msg, resp, bytes.NewReader(all))
 	})
 }
 
@@ -135,8 +137,8 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 	var all []*unruly
 	for _, tn := range c.nodes {
 		tn.cfg.SnapshotInterval, tn.cfg.SnapshotThreshold, tn.cfg.TrailingLogs = 100*time.Millisecond, 200, 100
-		tn.opt.trans = func(p *peerTransport) raft.Transport {
-			u := &unruly{peerTransport: p, repeats: repeats}
+		tn.opt.trans = func(p *transport.Transport) raft.Transport {
+			u := &unruly{Transport: p, repeats: repeats}
 			all = append(all, u)
 			return u
 		}
@@ -240,14 +242,14 @@ func (tn *testNode) sendSnapshot(to *testNode) error {
 // install sends a snapshot as the leader of this node's term.
 func (tn *testNode) install(to *testNode, req raft.InstallSnapshotRequest, data io.Reader) error {
 	self, peer := tn.n.id.Self, to.n.id.Self
-	addr := tn.n.trans.EncodePeer(self.ID(), self.At(tn.n.addr))
+	addr := tn.n.transport.NetworkTransport.EncodePeer(self.ID(), self.At(tn.n.addr))
 	req.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID()), Addr: addr}
 	req.SnapshotVersion, req.Term, req.Leader = raft.SnapshotVersionMax, tn.n.raft.Load().CurrentTerm(), addr
 	if req.Configuration == nil {
 		req.Configuration = raft.EncodeConfiguration(raft.Configuration{})
 	}
 	resp := new(raft.InstallSnapshotResponse)
-	err := tn.n.peers.Load().InstallSnapshot(peer.ID(), peer.At(to.n.addr), &req, resp, data)
+	err := tn.n.transport.InstallSnapshot(peer.ID(), peer.At(to.n.addr), &req, resp, data)
 	if err == nil && !resp.Success {
 		err = errors.New("it was not taken")
 	}
@@ -284,12 +286,12 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 
 // forgetful loses the answer to the first entries that follow a snapshot.
 type forgetful struct {
-	*peerTransport
+	*transport.Transport
 	sent, lost atomic.Bool
 }
 
 func (f *forgetful) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := f.peerTransport.InstallSnapshot(id, to, args, resp, data)
+	err := f.Transport.InstallSnapshot(id, to, args, resp, data)
 	if err == nil && resp.Success {
 		f.sent.Store(true)
 	}
@@ -297,7 +299,7 @@ func (f *forgetful) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 }
 
 func (f *forgetful) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := f.peerTransport.AppendEntries(id, to, args, resp)
+	err := f.Transport.AppendEntries(id, to, args, resp)
 	if err == nil && len(args.Entries) > 0 && f.sent.Load() && f.lost.CompareAndSwap(false, true) {
 		return errLostAnswer
 	}
@@ -316,8 +318,8 @@ func TestAnswerLostAfterASnapshot(t *testing.T) {
 			var all []*forgetful
 			for _, tn := range c.nodes {
 				tn.cfg.SnapshotThreshold = threshold
-				tn.opt.trans = func(p *peerTransport) raft.Transport {
-					f := &forgetful{peerTransport: p}
+				tn.opt.trans = func(p *transport.Transport) raft.Transport {
+					f := &forgetful{Transport: p}
 					all = append(all, f)
 					return f
 				}

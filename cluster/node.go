@@ -18,8 +18,10 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // FrontEnd is what serves clients on top of a Node. Its methods are called in
@@ -45,17 +47,18 @@ type Node struct {
 	table *fsm.Table
 
 	stores   *stores
-	stream   *peerStream
 	replica  *replica
 	run      uint64 // tells this process from one with a copy of its data directory
 	hadState bool   // the data directory took part in a cluster before
 	started  time.Time
 
-	raft  atomic.Pointer[raft.Raft] // nil before Start; set after the two below
-	trans *raft.NetworkTransport
-	peers atomic.Pointer[peerTransport] // what raft has for trans
+	raft      atomic.Pointer[raft.Raft] // nil before Start
+	dialer    *tcp.Dialer
+	stream    *transport.Stream
+	transport *transport.Transport
+	warnings  logging.Limiter
 
-	outbound     raft.Transport // peers, or a test's wrapper around it; set before raft
+	outbound     raft.Transport // transport, or a test's wrapper around it
 	appends      appendGate
 	transferring chan struct{} // held during a leadership transfer
 
@@ -75,7 +78,7 @@ type Node struct {
 	member    atomic.Pointer[membership] // nil unless leading
 	onRelay   atomic.Pointer[RelayFunc]  // nil = takes no operators' requests from other members
 	waiting   atomic.Pointer[string]     // what forming or joining waits for, for Ready
-	heard     sync.Map                   // node id -> []serverInfo: the members by the last answer of each node that is listed here
+	heard     sync.Map                   // node id -> []transport.ServerInfo: the members by the last answer of each node that is listed here
 	removed   atomic.Bool                // the leader says that an operator removed this node
 	resign    chan string                // reasons to give up leadership
 	restoring atomic.Bool
@@ -94,8 +97,9 @@ type Node struct {
 
 // options are for this package's tests.
 type options struct {
-	hook  storeHook
-	trans func(*peerTransport) raft.Transport // around what raft sends
+	hook    storeHook
+	trans   func(*transport.Transport) raft.Transport // around what raft sends
+	handler func(transport.Handler) transport.Handler // around what answers peers
 }
 
 // Open checks the configuration and the data directory, creating it if need be,
@@ -144,9 +148,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			return nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	n.stream = newPeerStream(n.id, n.id.Self.At(n.addr), ln, cfg.MaxPeerConns, n.log)
-	n.stream.probe, n.stream.join, n.stream.relay = n.answerProbe, n.answerJoin, n.answerRelay
-	n.stream.tls, n.stream.hosts = cfg.PeerTLS, n.hostsOf
+	n.openTransport(ln)
 	n.replica = &replica{
 		BatchingFSM:  g.progress.applying(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
 		self:         n.id.Self.ID(),
@@ -163,10 +165,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 // the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
 	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.hadState)
-	n.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.stream, MaxPool: pooledConns, Timeout: n.cfg.PeerTimeout, Logger: logging.NewRaftLogger(n.log),
-	})
-	n.trans.TimeoutScale = 32 << 10 // a snapshot may come at 32 KB/s: raft rounds its size down
 	r, err := n.startRaft()
 	if err != nil {
 		_ = n.Kill() // frees the files and the port; the first error says enough
@@ -177,7 +175,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.raft.Store(r)
 	n.spawn(n.lead.run)
 	n.spawn(n.resigning)
-	n.stream.start()
+	n.stream.Start()
 	n.spawn(func() { n.assemble(n.ctx) })
 	n.spawn(n.keepIdentity)
 	n.spawn(n.watchMainLoop)
@@ -232,18 +230,6 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		g.inRaft.Store(true)
 		g.starting.Store(true)
 		defer g.starting.Store(false)
-		peers := newPeerTransport(n.trans, n.cfg.HeartbeatTimeout, n.stream.done, nodeSide{
-			leads: n.leads, term: n.term, isCandidate: n.isCandidate, votesUnder: n.votesUnder, hasEntry: n.hasEntry, checkConfiguration: n.checkOwnConfiguration,
-			snapshotIndex: n.stores.replaced.snapshot.Load, withoutOwnSnapshot: n.replica.withoutOwnSnapshot, stored: n.stores.early.waitStored,
-			missing: func() raft.ServerAddress { return n.missing(n.cfg.HeartbeatTimeout * 15 / 16) }, eligible: n.eligible,
-			hangUp: n.stream.hangUp, patience: 5 * n.cfg.PeerTimeout, isCommitted: n.isCommitted, receiving: g.progress.receiving,
-		})
-		peers.beats.limit = n.heartbeatLimit
-		n.peers.Store(peers)
-		n.outbound = peers
-		if n.opt.trans != nil {
-			n.outbound = n.opt.trans(peers)
-		}
 		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.stores.logs, n.stores.stable, n.stores.snaps, n.outbound)
 	}()
 	select {
@@ -276,7 +262,7 @@ func (n *Node) fail(err error) {
 		if n.stream != nil {
 			// Raft's heartbeats run on other goroutines than the one that failed: without
 			// this a leader with a dead disk would stay leader.
-			go n.stream.fence()
+			go n.stream.Fence()
 		}
 	})
 }

@@ -79,11 +79,11 @@ func (m *membership) find(ctx context.Context, node, addr string) (serverid.Name
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	ans, err := m.n.stream.probePeer(ctx, node, addr)
+	ans, err := m.n.stream.Probe(ctx, node, addr)
 	if err != nil {
 		return serverid.Name{}, "", fmt.Errorf("%w: no node %s answers at %s: %s", ErrRefused, node, addr, shortErr(err))
 	}
-	return ans.server, addr, nil
+	return ans.Server, addr, nil
 }
 
 // ReplaceMember puts a node's new, empty data directory in the place of the one it
@@ -164,11 +164,11 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 		if err != nil {
 			return err
 		}
-		ans, err := m.n.stream.probePeer(ctx, node, peer.Addr)
+		ans, err := m.n.stream.Probe(ctx, node, peer.Addr)
 		if err != nil {
 			return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, node, peer.Addr, shortErr(err))
 		}
-		if commit := n.raft.Load().CommitIndex(); ans.server.ID() != members[0].ID || ans.Applied+InFlight < commit {
+		if commit := n.raft.Load().CommitIndex(); ans.Server.ID() != members[0].ID || ans.Applied+InFlight < commit {
 			return fmt.Errorf("%w: %s is at entry %d of %d: it gets its vote when it has caught up", ErrRefused, node, ans.Applied, commit)
 		}
 		return m.promote(ctx, members[0], index)

@@ -9,40 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
-
-// probeAnswer describes a node to a peer that asks. It is data about raft's
-// state at that moment, never a promise.
-type probeAnswer struct {
-	server serverid.Name // from the handshake
-
-	Run        uint64       `json:"run,omitempty"`     // a random number of this process; 0 = of a version without
-	Fresh      bool         `json:"fresh"`             // no raft state at all, no cluster id
-	Claimed    string       `json:"claimed,omitempty"` // what it waits for before it may take part in founding one
-	Founders   []string     `json:"founders"`          // ids of who founds by its list, sorted
-	LeaderID   string       `json:"leader,omitempty"`  // raft server id; empty = knows none
-	LeaderAddr string       `json:"leader_addr,omitempty"`
-	Term       uint64       `json:"term"`
-	LastIndex  uint64       `json:"last_index"`
-	Applied    uint64       `json:"applied"`
-	Role       Role         `json:"role"`
-	ClientAddr string       `json:"client_addr,omitempty"`
-	AdminAddr  string       `json:"admin_addr,omitempty"`
-	Version    string       `json:"version,omitempty"` // of its program
-	Servers    []serverInfo `json:"servers,omitempty"` // its newest configuration
-
-	Configuration *appliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
-}
-
-// serverInfo is one server of a configuration.
-type serverInfo struct {
-	ID    string `json:"id"`
-	Addr  string `json:"addr"`
-	Voter bool   `json:"voter"`
-}
 
 // isFresh says whether this node never took part in a cluster up to now.
 func (n *Node) isFresh() bool {
@@ -50,9 +21,9 @@ func (n *Node) isFresh() bool {
 	return r != nil && !n.hadState && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
 }
 
-func (n *Node) answerProbe() probeAnswer {
-	ans := probeAnswer{
-		Run: n.run, Founders: n.cfg.founders(), Role: RoleStopped,
+func (n *Node) answerProbe() transport.ProbeResponse {
+	ans := transport.ProbeResponse{
+		Run: n.run, Founders: n.cfg.founders(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
 	}
 	r := n.raft.Load()
@@ -63,16 +34,16 @@ func (n *Node) answerProbe() probeAnswer {
 		ans.Claimed = n.claimed()
 	}
 	ans.Term, ans.LastIndex = r.CurrentTerm(), r.LastIndex()
-	ans.Applied, ans.Role = r.AppliedIndex(), n.role(r)
+	ans.Applied, ans.Role = r.AppliedIndex(), string(n.role(r))
 	addr, id := r.LeaderWithID()
 	ans.LeaderID, ans.LeaderAddr = string(id), string(addr)
 	ans.Servers, ans.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.appliedConfiguration()
 	return ans
 }
 
-func serverInfos(conf raft.Configuration) (infos []serverInfo) {
+func serverInfos(conf raft.Configuration) (infos []transport.ServerInfo) {
 	for _, s := range conf.Servers {
-		infos = append(infos, serverInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
+		infos = append(infos, transport.ServerInfo{ID: string(s.ID), Addr: string(s.Address), Voter: s.Suffrage == raft.Voter})
 	}
 	return infos
 }
@@ -80,7 +51,7 @@ func serverInfos(conf raft.Configuration) (infos []serverInfo) {
 // probed is the outcome of one probe.
 type probed struct {
 	peer Peer
-	ans  probeAnswer
+	ans  transport.ProbeResponse
 	err  error
 }
 
@@ -103,15 +74,15 @@ func (n *Node) probeAll(ctx context.Context) []probed {
 		if p.err == nil {
 			n.comparePeerConfiguration(p.ans)
 			n.heard.Store(p.peer.ID, p.ans.Servers)
-			if home[p.ans.server] == p.peer.Addr { // who is in its place counts, whatever copies there are
-				n.stream.found.Delete(p.ans.server)
-				delete(home, p.ans.server)
+			if home[p.ans.Server] == p.peer.Addr { // who is in its place counts, whatever copies there are
+				n.stream.ClearMoved(p.ans.Server)
+				delete(home, p.ans.Server)
 			}
 		}
 	}
 	for _, p := range res {
-		if _, away := home[p.ans.server]; away && p.err == nil {
-			n.stream.found.Store(p.ans.server, p.peer.Addr)
+		if _, away := home[p.ans.Server]; away && p.err == nil {
+			n.stream.SetMoved(p.ans.Server, p.peer.Addr)
 		}
 	}
 	return res
@@ -124,7 +95,7 @@ func (n *Node) probeEach(ctx context.Context, peers []Peer) []probed {
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			ans, err := n.stream.probePeer(ctx, p.ID, p.Addr)
+			ans, err := n.stream.Probe(ctx, p.ID, p.Addr)
 			res[i] = probed{peer: p, ans: ans, err: err}
 		})
 	}

@@ -61,7 +61,7 @@ const (
 )
 
 // unreachableAddr cannot be parsed, so an RPC sent to it fails in the dialer. Requests are dropped
-// that way because it takes the failure through peerTransport's own error handling.
+// that way because it takes the failure through Transport's own error handling.
 const unreachableAddr raft.ServerAddress = "dropped by the test"
 
 var errResponseDropped = errors.New("response dropped by the test")

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // faultyNode is a testNode that several goroutines stop, start, stall and inspect.
@@ -38,8 +40,8 @@ func (r *raftFaultRun) startNode(fn *faultyNode) {
 		}
 		return node.raft.Load().CurrentTerm()
 	}
-	fn.opt.trans = func(p *peerTransport) raft.Transport {
-		return &faultyTransport{peerTransport: p, network: r.network, check: r.check, self: fn.cfg.NodeID, term: term}
+	fn.opt.trans = func(p *transport.Transport) raft.Transport {
+		return &faultyTransport{Transport: p, network: r.network, check: r.check, self: fn.cfg.NodeID, term: term}
 	}
 	fn.opt.hook = func(op string, _ uint64, after bool) error { r.stallDisk(fn, op, after); return nil }
 	err := fn.tryStart()

@@ -10,12 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// faultyTransport is between one node's raft and its peerTransport. It shows the checker what
+// faultyTransport is between one node's raft and its Transport. It shows the checker what
 // raft sends, and applies the network's faults.
 type faultyTransport struct {
-	*peerTransport
+	*transport.Transport
 	network *faultyNetwork
 	check   *raftChecker
 	self    string
@@ -28,7 +29,7 @@ type faultyRPC struct {
 	id      raft.ServerID
 	target  raft.ServerAddress
 	summary string                         // for the log
-	send    func(raft.ServerAddress) error // through peerTransport, into the caller's response
+	send    func(raft.ServerAddress) error // through Transport, into the caller's response
 	replay  func() error                   // a copy, straight onto the wire; nil if it must not be sent
 }
 
@@ -64,16 +65,16 @@ func (t *faultyTransport) call(rpc faultyRPC) error {
 func (t *faultyTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	rpc := faultyRPC{kind: rpcAppend, id: id, target: target}
 	rpc.send = func(addr raft.ServerAddress) error {
-		err := t.peerTransport.AppendEntries(id, addr, req, resp)
+		err := t.Transport.AppendEntries(id, addr, req, resp)
 		if err == nil {
 			t.network.reached(nodeIDOf(id), req.Term)
 		}
 		return err
 	}
-	if isHeartbeat(req) {
+	if transport.IsHeartbeat(req) {
 		rpc.kind = rpcHeartbeat
 	}
-	// A deposed leader may have read its successor's entries into the request. peerTransport does
+	// A deposed leader may have read its successor's entries into the request. Transport does
 	// not send such a request, so the network cannot have a copy of it.
 	if rpc.kind == rpcHeartbeat || t.term() == req.Term {
 		t.check.sentEntries(req)
@@ -108,7 +109,7 @@ func (t *faultyTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAd
 	}
 	return t.call(faultyRPC{
 		kind: rpcSnapshot, id: id, target: target, summary: fmt.Sprintf("term %d, index %d", req.Term, req.LastLogIndex),
-		send: func(addr raft.ServerAddress) error { return install(t.peerTransport.InstallSnapshot, addr, resp) },
+		send: func(addr raft.ServerAddress) error { return install(t.Transport.InstallSnapshot, addr, resp) },
 		replay: func() error {
 			return install(t.NetworkTransport.InstallSnapshot, target, new(raft.InstallSnapshotResponse))
 		},
@@ -146,7 +147,7 @@ func (t *faultyTransport) RequestVote(id raft.ServerID, target raft.ServerAddres
 	return t.call(faultyRPC{
 		kind: rpcVote, id: id, target: target, summary: fmt.Sprint("term ", req.Term),
 		send: func(addr raft.ServerAddress) error {
-			return note(resp, t.peerTransport.RequestVote(id, addr, req, resp))
+			return note(resp, t.Transport.RequestVote(id, addr, req, resp))
 		},
 		replay: func() error {
 			resp := new(raft.RequestVoteResponse)
@@ -159,7 +160,7 @@ func (t *faultyTransport) RequestPreVote(id raft.ServerID, target raft.ServerAdd
 	saved := *req
 	return t.call(faultyRPC{
 		kind: rpcPreVote, id: id, target: target,
-		send: func(addr raft.ServerAddress) error { return t.peerTransport.RequestPreVote(id, addr, req, resp) },
+		send: func(addr raft.ServerAddress) error { return t.Transport.RequestPreVote(id, addr, req, resp) },
 		replay: func() error {
 			return t.NetworkTransport.RequestPreVote(id, target, &saved, new(raft.RequestPreVoteResponse))
 		},
@@ -170,7 +171,7 @@ func (t *faultyTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress
 	saved := *req
 	return t.call(faultyRPC{
 		kind: rpcTimeoutNow, id: id, target: target,
-		send:   func(addr raft.ServerAddress) error { return t.peerTransport.TimeoutNow(id, addr, req, resp) },
+		send:   func(addr raft.ServerAddress) error { return t.Transport.TimeoutNow(id, addr, req, resp) },
 		replay: func() error { return t.NetworkTransport.TimeoutNow(id, target, &saved, new(raft.TimeoutNowResponse)) },
 	})
 }

@@ -1,13 +1,12 @@
 package cluster
 
 import (
+	"io"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
-
-// This file holds what the transport reads of raft's state.
 
 // term returns raft's current term, or 0 before raft has started.
 func (n *Node) term() uint64 {
@@ -22,53 +21,91 @@ func (n *Node) isCandidate() bool {
 	return r != nil && r.State() == raft.Candidate
 }
 
-// leads reports whether this node is raft's leader and the peer is in its configuration.
-func (n *Node) leads(peer raft.ServerID) bool {
-	r := n.raft.Load()
-	if r == nil || r.State() != raft.Leader {
-		return false
+// servers returns raft's latest configuration, which need not be committed. Callers must not modify it.
+func (n *Node) servers() []raft.Server {
+	if r := n.raft.Load(); r != nil {
+		return r.GetConfiguration().Configuration().Servers
 	}
-	return slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == peer })
-}
-
-// votesUnder reports whether this node is a voter that follows the given leader.
-func (n *Node) votesUnder(leader raft.ServerID) bool {
-	_, current := n.raft.Load().LeaderWithID()
-	own, member := n.ownServer()
-	return current == leader && member && own.Suffrage == raft.Voter
-}
-
-// hasEntry reports whether this node has the given committed entry and all before it, in its log or a snapshot.
-// The log is read first: an entry is compacted only after it was applied.
-func (n *Node) hasEntry(index, term uint64) bool {
-	var l raft.Log
-	return n.stores.logs.GetLog(index, &l) == nil && l.Term == term || index <= n.raft.Load().AppliedIndex()
+	return nil
 }
 
 // lastContact returns when the leader was last heard, including heartbeats that raft has not seen yet.
 func (n *Node) lastContact(r *raft.Raft) time.Time {
 	last := r.LastContact()
-	if beat := n.peers.Load().lastHeartbeat.Load(); beat != nil && beat.After(last) {
-		return *beat
+	if beat := n.transport.LastHeartbeat(); beat.After(last) {
+		return beat
 	}
 	return last
 }
 
-// eligible returns the ID under which raft should check that a candidate is a voter: its own or, if this
-// node does not know it as a voter, that of one. Raft uses the ID for nothing else and would deny the vote.
-// But a node that was down during a membership change does not know the new voters, who may need its vote
-// (Raft thesis, 4.1). A removed node gains nothing: a majority has the entry that removed it and denies it
-// the vote for its shorter log.
-func (n *Node) eligible(candidate []byte) []byte {
+// raftState implements transport.RaftState. Raft may send RPCs before n.raft is set, but receives none.
+type raftState struct{ n *Node }
+
+func (s raftState) Term() uint64      { return s.n.term() }
+func (s raftState) Members() int      { return len(s.n.servers()) }
+func (s raftState) IsCandidate() bool { return s.n.isCandidate() }
+
+func (s raftState) CommitIndex() uint64 {
+	if r := s.n.raft.Load(); r != nil {
+		return r.CommitIndex()
+	}
+	return 0
+}
+
+func (s raftState) Leads(peer raft.ServerID) bool {
+	r := s.n.raft.Load()
+	return r != nil && r.State() == raft.Leader && slices.ContainsFunc(s.n.servers(), func(s raft.Server) bool { return s.ID == peer })
+}
+
+func (s raftState) VotesUnder(leader raft.ServerID) bool {
+	_, current := s.n.raft.Load().LeaderWithID()
+	own, member := s.n.ownServer()
+	return current == leader && member && own.Suffrage == raft.Voter
+}
+
+// SuspectedLeader uses a little less than the heartbeat timeout, because the leader's last heartbeat did not
+// reach all followers at the same instant.
+func (s raftState) SuspectedLeader() raft.ServerAddress {
+	return s.n.missing(s.n.cfg.HeartbeatTimeout * 15 / 16)
+}
+
+// VoterID makes raft grant its vote to a candidate that this node does not know as a voter. Raft uses the ID
+// for nothing else. A node that was down during a membership change does not know the new voters, who may need
+// its vote (Raft thesis, 4.1). A removed node gains nothing: a majority has the entry that removed it and
+// denies it the vote for its shorter log.
+func (s raftState) VoterID(candidate []byte) []byte {
 	voter := candidate
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter {
+	for _, server := range s.n.servers() {
+		if server.Suffrage != raft.Voter {
 			continue
 		}
-		if string(s.ID) == string(candidate) {
+		if string(server.ID) == string(candidate) {
 			return candidate
 		}
-		voter = []byte(s.ID)
+		voter = []byte(server.ID)
 	}
 	return voter
 }
+
+// localLog implements transport.LocalLog.
+type localLog struct{ n *Node }
+
+func (l localLog) SnapshotIndex() uint64 { return l.n.stores.replaced.snapshot.Load() }
+
+// HasEntry reads the log first: an entry is compacted only after it was applied.
+func (l localLog) HasEntry(index, term uint64) bool {
+	var entry raft.Log
+	return l.n.stores.logs.GetLog(index, &entry) == nil && entry.Term == term || index <= l.n.raft.Load().AppliedIndex()
+}
+
+func (l localLog) WaitDurable(index uint64, stop <-chan struct{}) error {
+	return l.n.stores.early.waitStored(index, stop)
+}
+
+func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
+	l.n.replica.withoutOwnSnapshot(stop, f)
+}
+
+func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.stores.guard.progress.receiving(r) }
+
+func (l localLog) CheckConfiguration() { l.n.checkOwnConfiguration() }

@@ -74,8 +74,8 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 		t.Fatalf("dialling the old identity: %v", err)
 	}
 	var resp raft.RequestVoteResponse
-	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(lead.n.id.Self.ID()), Addr: []byte(lead.n.stream.addr)}, Term: 99, LastLogIndex: 1 << 40, LastLogTerm: 98}
-	if err := lead.n.trans.RequestVote(oldName.ID(), oldName.At(victim.n.addr), req, &resp); err == nil || resp.Granted {
+	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(lead.n.id.Self.ID()), Addr: []byte(lead.n.transport.LocalAddr())}, Term: 99, LastLogIndex: 1 << 40, LastLogTerm: 98}
+	if err := lead.n.transport.NetworkTransport.RequestVote(oldName.ID(), oldName.At(victim.n.addr), req, &resp); err == nil || resp.Granted {
 		t.Fatalf("the old identity voted: %v %+v", err, resp)
 	}
 	if victim.n.raft.Load().CurrentTerm() != 0 {

@@ -6,17 +6,12 @@ import (
 	"fmt"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // RelayFunc answers an operator's request that another member has passed on. What
 // the two say is theirs alone.
 type RelayFunc func(ctx context.Context, from string, request json.RawMessage) json.RawMessage
-
-// relayAnswer is the answer, or why there is none.
-type relayAnswer struct {
-	Answer  json.RawMessage `json:"answer,omitempty"`
-	Refused string          `json:"refused,omitempty"`
-}
 
 // OnRelay sets who answers what members pass on.
 func (n *Node) OnRelay(f RelayFunc) { n.onRelay.Store(&f) }
@@ -34,7 +29,7 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 	if err != nil || name == n.id.Self {
 		return nil, fmt.Errorf("%w, and knows no other that does", ErrNotLeader)
 	}
-	ans, sent, err := n.stream.requestRelay(ctx, name, hostport, request)
+	ans, sent, err := n.stream.Forward(ctx, name, hostport, request)
 	switch {
 	case err != nil && !sent:
 		return nil, fmt.Errorf("%w; %s, which does, cannot be asked: %s", ErrNotLeader, name.Node, shortErr(err))
@@ -46,15 +41,15 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 	return ans.Answer, nil
 }
 
-func (n *Node) answerRelay(ctx context.Context, from serverid.Name, request json.RawMessage) relayAnswer {
+func (n *Node) answerRelay(ctx context.Context, from serverid.Name, request json.RawMessage) transport.ForwardResponse {
 	f := n.onRelay.Load()
 	if f == nil {
-		return relayAnswer{Refused: "it takes no requests from other nodes"}
+		return transport.ForwardResponse{Refused: "it takes no requests from other nodes"}
 	}
 	// A node does not become a member by its own word.
 	conf, _ := n.replica.committedConf()
 	if own, _, err := identities(conf, from); err != nil || own == nil {
-		return relayAnswer{Refused: fmt.Sprintf("%s is no member: ask one", from.Node)}
+		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is no member: ask one", from.Node)}
 	}
-	return relayAnswer{Answer: (*f)(ctx, from.Node, request)}
+	return transport.ForwardResponse{Answer: (*f)(ctx, from.Node, request)}
 }

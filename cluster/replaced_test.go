@@ -224,7 +224,7 @@ func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
 	old := c.leader()
 	r := old.n.raft.Load()
 	committed := r.LastIndex()
-	old.n.stream.mute(time.Hour)
+	old.n.stream.Mute(time.Hour)
 	for range 100 {
 		r.Apply([]byte("never committed"), 0)
 	}

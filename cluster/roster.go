@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // MemberState is a member of the newest configuration, with what it says of itself.
@@ -62,7 +64,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	}
 	for i, p := range n.probeEach(ctx, ask) {
 		m := &res.Members[at[i]]
-		switch inc := fmt.Sprintf("%016x", p.ans.server.Incarnation); {
+		switch inc := fmt.Sprintf("%016x", p.ans.Server.Incarnation); {
 		case p.err != nil:
 			m.Problem = shortErr(p.err)
 		case inc != m.Incarnation:
@@ -80,7 +82,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	return res
 }
 
-func (m *MemberState) note(ans probeAnswer) {
-	m.Role, m.AppliedIndex, m.LastIndex = ans.Role, ans.Applied, ans.LastIndex
+func (m *MemberState) note(ans transport.ProbeResponse) {
+	m.Role, m.AppliedIndex, m.LastIndex = Role(ans.Role), ans.Applied, ans.LastIndex
 	m.ClientAddr, m.AdminAddr, m.Version = ans.ClientAddr, ans.AdminAddr, ans.Version
 }

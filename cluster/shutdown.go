@@ -58,7 +58,7 @@ func (n *Node) giveUp(r *raft.Raft) {
 		}
 		if electable {
 			n.log.Warn("leadership could not be handed over, falling silent", "error", err)
-			n.stream.mute(n.cfg.LeaderLeaseTimeout + 2*n.cfg.ElectionTimeout)
+			n.stream.Mute(n.cfg.LeaderLeaseTimeout + 2*n.cfg.ElectionTimeout)
 			return
 		}
 		// Nobody else can be elected. Those who lack what is committed get it from here, and silence would cut that off.
@@ -117,9 +117,7 @@ func (n *Node) stop(ctx context.Context) error {
 		n.replica.hurry.Store(true)
 		f = r.Shutdown()
 	}
-	if n.trans != nil {
-		_ = n.trans.Close()
-	}
+	_ = n.transport.Close()
 	if r != nil {
 		rctx, cancel := ctx, context.CancelFunc(func() {})
 		if n.hasFailed() { // the goroutines that others wait for may have ended at the disk
@@ -135,8 +133,7 @@ func (n *Node) stop(ctx context.Context) error {
 	n.stopping = true
 	n.mu.Unlock()
 	n.cancel()
-	_ = n.stream.Close()
-	if err := await(ctx, func() { n.wg.Wait(); n.stream.wg.Wait() }); err != nil {
+	if err := await(ctx, func() { n.wg.Wait(); n.stream.Wait() }); err != nil {
 		errs = append(errs, fmt.Errorf("the node's loops did not stop: %w", err))
 	}
 	if err := n.stores.close(ctx); err != nil {

@@ -27,7 +27,7 @@ func (n *Node) noticeSilence() {
 		}
 		r := n.raft.Load()
 		n.giveVotesTime(r, &votes)
-		left := max(limit-time.Since(r.LastContact()), n.cfg.HeartbeatTimeout/2-n.peers.Load().backedFor())
+		left := max(limit-time.Since(r.LastContact()), n.cfg.HeartbeatTimeout/2-time.Since(n.transport.LastPreVote()))
 		if r.State() != raft.Follower {
 			left = limit
 		} else if left <= 0 {

@@ -110,6 +110,8 @@ func (s *stores) dropReplaced(snaps raft.SnapshotStore) error {
 	return s.sealed.clear()
 }
 
+var errCandidate = errors.New("this node is a candidate and must keep its configuration")
+
 // guardedSnaps is a raft.SnapshotStore under guard.
 type guardedSnaps struct {
 	g           *guard

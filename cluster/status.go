@@ -194,8 +194,7 @@ func (n *Node) Ready() error {
 	if err := n.replayed(r); err != nil {
 		return err
 	}
-	peers := n.peers.Load()
-	if fed := time.Duration(peers.fed.Load()); fed > 0 && time.Since(peers.birth)-fed > max(unfed, 5*n.cfg.PeerTimeout) {
+	if last := n.transport.LastAppend(); !last.IsZero() && time.Since(last) > max(unfed, 5*n.cfg.PeerTimeout) {
 		return fmt.Errorf("the leader %s is heard, and its log does not get here: is the link too slow?", id)
 	}
 	return nil
@@ -212,7 +211,7 @@ func (n *Node) replayed(r *raft.Raft) error {
 	if !n.hadState || n.upToDate.Load() {
 		return nil
 	}
-	committed, now := n.peers.Load().committed.Load(), int64(time.Since(n.started))
+	committed, now := n.transport.LeaderCommit(), int64(time.Since(n.started))
 	applied, last := r.AppliedIndex(), max(r.LastIndex(), committed)
 	if committed == 0 || applied+InFlight < last {
 		n.evenSince.Store(0)

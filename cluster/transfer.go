@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // Leadership transfer follows the Raft thesis, 3.10: pause appends, wait until the target has the whole log,
@@ -90,17 +91,19 @@ func (n *Node) deposed(term uint64) bool {
 
 // transferTo makes one attempt. Each of its three steps may take one election timeout.
 func (n *Node) transferTo(ctx context.Context, target raft.Server, term uint64) error {
-	r, peers := n.raft.Load(), n.peers.Load()
+	r, peers := n.raft.Load(), n.transport
 	step := func(ctx context.Context, done func() bool) bool {
 		return poll(ctx, n.cfg.ElectionTimeout, func() bool { return n.deposed(term) || done() }) && !n.deposed(term)
 	}
 	// Appends continue during the first step, so a target with a stalled disk interrupts no client.
-	if last := r.LastIndex(); !step(ctx, func() bool { return peers.matched(target.ID, term) >= last }) {
+	if last := r.LastIndex(); !step(ctx, func() bool { return peers.MatchIndex(target.ID, term) >= last }) {
 		return fmt.Errorf("%w: %s did not catch up within %v", ErrRefused, target.ID, n.cfg.ElectionTimeout)
 	}
 	n.appends.paused.Store(true)
 	defer n.appends.paused.Store(false)
-	if !step(ctx, func() bool { return n.appends.inFlight.Load() == 0 && peers.matched(target.ID, term) >= r.LastIndex() }) {
+	if !step(ctx, func() bool {
+		return n.appends.inFlight.Load() == 0 && peers.MatchIndex(target.ID, term) >= r.LastIndex()
+	}) {
 		return fmt.Errorf("the last entries were not committed on %s within %v", target.ID, n.cfg.ElectionTimeout)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -145,8 +148,8 @@ func (n *Node) awaitSuccessor(ctx context.Context) {
 // heirs returns the transfer targets: the other voters that are reachable and nearly up to date, by applied
 // index. A node that has just started may have the whole log, but cannot serve until it has applied it.
 func (n *Node) heirs(ctx context.Context) []raft.Server {
-	last, peers := n.raft.Load().LastIndex(), n.peers.Load()
-	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.isAway(id) })
+	last, peers := n.raft.Load().LastIndex(), n.transport
+	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
 	found = slices.DeleteFunc(found, func(v voter) bool { return v.ans.LastIndex+InFlight < last })
 	slices.SortStableFunc(found, func(a, b voter) int { return cmp.Compare(b.ans.Applied, a.ans.Applied) })
 	res := make([]raft.Server, len(found))
@@ -159,7 +162,7 @@ func (n *Node) heirs(ctx context.Context) []raft.Server {
 // voter is another voting member that answers.
 type voter struct {
 	raft.Server
-	ans probeAnswer
+	ans transport.ProbeResponse
 }
 
 // otherVoters returns those of the other voters that answer; it asks only who is worth it.
@@ -175,7 +178,7 @@ func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) 
 		}
 	}
 	for _, p := range n.probeEach(ctx, ask) {
-		if s := servers[p.peer.ID]; p.err == nil && p.ans.server.ID() == s.ID {
+		if s := servers[p.peer.ID]; p.err == nil && p.ans.Server.ID() == s.ID {
 			found = append(found, voter{s, p.ans})
 		}
 	}

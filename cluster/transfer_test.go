@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // A target that gets no entries is refused however often it is asked for, and no proposal is rejected meanwhile.
@@ -15,7 +17,7 @@ func TestTransferToAStalledNodePausesNothing(t *testing.T) {
 	var whom atomic.Value
 	whom.Store(raft.ServerID(""))
 	for _, tn := range c.nodes {
-		tn.opt.trans = func(p *peerTransport) raft.Transport { return starving{p, &whom} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return starving{p, &whom} }
 	}
 	c.start()
 	lead, stalled := c.leader(), c.follower()

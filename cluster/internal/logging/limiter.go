@@ -2,6 +2,7 @@
 package logging
 
 import (
+	"log/slog"
 	"sync"
 	"time"
 )
@@ -44,4 +45,16 @@ func (l *Limiter) Allow(key string) (ok bool, suppressed int) {
 	}
 	l.keys[key] = &keyState{logged: now}
 	return true, 0
+}
+
+// Warn logs a warning unless one with the same key was logged recently.
+func (l *Limiter) Warn(log *slog.Logger, key, msg string, args ...any) {
+	ok, suppressed := l.Allow(key)
+	if !ok {
+		return
+	}
+	if suppressed > 0 {
+		args = append(args, "repeated", suppressed)
+	}
+	log.Warn(msg, args...)
 }

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"encoding/binary"
@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
-// The handshake is the first thing on every peer connection, in both
-// directions, before raft decodes a byte:
+// The handshake opens every peer connection, before raft decodes a byte:
 //
 //	hello    "HFPC" version:1 length:2 | purpose:1 cluster:16 from-inc:8 to-inc:8 name:s from:s to:s
 //	welcome  "HFPC" version:1 length:2 | code:1 cluster:16 inc:8 node:s reason:s
@@ -29,17 +28,17 @@ const (
 type purpose byte
 
 const (
-	purposeRaft  purpose = 1 // raft's own messages follow
-	purposeProbe purpose = 2 // the answer describes the node; then the connection ends
-	purposeJoin  purpose = 3 // a join request and its answer follow
-	purposeRelay purpose = 4 // an operator's request and its answer follow
+	purposeRaft    purpose = 1 // Raft RPCs follow
+	purposeProbe   purpose = 2 // a ProbeResponse follows
+	purposeJoin    purpose = 3 // a JoinRequest and its response follow
+	purposeForward purpose = 4 // an operator's request and its response follow
 
 	// purposeRetired is a separate AppendEntries connection that older leaders ask for once per term.
 	// They fall back to purposeRaft when it is refused, so the refusal is not logged.
 	purposeRetired purpose = 5
 )
 
-// welcomeCode says whether the peer is let in.
+// welcomeCode says whether the connection is accepted.
 type welcomeCode byte
 
 const (
@@ -47,14 +46,14 @@ const (
 	refusedVersion welcomeCode = 1 // another handshake version
 	refusedName    welcomeCode = 2 // another cluster name
 	refusedID      welcomeCode = 3 // another cluster id
-	refusedServer  welcomeCode = 4 // not the server the caller wants
-	refusedSelf    welcomeCode = 5 // the caller has our own node id
+	refusedServer  welcomeCode = 4 // not the server that the dialer expects
+	refusedSelf    welcomeCode = 5 // the dialer has this node's ID
 	refusedPurpose welcomeCode = 6 // unknown purpose
-	refusedBusy    welcomeCode = 7 // too many connections, or going down
+	refusedBusy    welcomeCode = 7 // too many connections, or shutting down
 	refusedCert    welcomeCode = 8 // the certificate is not that of the node
 )
 
-// hello is what the dialling side says of itself and of whom it wants.
+// hello identifies the dialer and the server that it expects.
 type hello struct {
 	purpose  purpose
 	cluster  serverid.ClusterID // zero = not yet known
@@ -62,24 +61,24 @@ type hello struct {
 	from, to serverid.Name
 }
 
-// welcome is the answer.
+// welcome answers a hello.
 type welcome struct {
 	code    welcomeCode
 	cluster serverid.ClusterID
 	server  serverid.Name
-	reason  string // why not; one line, empty if let in
+	reason  string // one line; empty if accepted
 }
 
 var (
 	errHandshake = errors.New("not a holdfast peer")
-	errShort     = errors.New("handshake is cut short")
+	errShort     = errors.New("truncated handshake")
 )
 
-// versionError is another handshake version on the other side.
+// versionError is the peer's handshake version, if it differs.
 type versionError byte
 
 func (v versionError) Error() string {
-	return fmt.Sprintf("it speaks peer protocol version %d, this node %d: run versions that go together", byte(v), handshakeVersion)
+	return fmt.Sprintf("it speaks peer protocol version %d and this node version %d: run compatible releases", byte(v), handshakeVersion)
 }
 
 func appendFrame(dst []byte, body []byte) []byte {
@@ -89,7 +88,7 @@ func appendFrame(dst []byte, body []byte) []byte {
 	return append(dst, body...)
 }
 
-// readHandshake reads the head and, if it is acceptable, the body.
+// readHandshake reads the header and, if that is valid, the body.
 func readHandshake(r io.Reader) ([]byte, error) {
 	var head [handshakeHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -120,7 +119,7 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
-// reader takes fields off a body; the first short one sticks.
+// reader decodes the fields of a body. The first error is kept.
 type reader struct {
 	b   []byte
 	err error
@@ -201,30 +200,29 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 	return w, nil
 }
 
-// judge decides whether the caller of a hello may come in.
-func (s *peerStream) judge(h *hello) (welcomeCode, string) {
-	own := s.id.ClusterID()
+// checkHello decides whether to accept a connection.
+func (s *Stream) checkHello(h *hello) (welcomeCode, string) {
+	own := s.cfg.ClusterID()
 	switch {
-	case h.purpose < purposeRaft || h.purpose > purposeRelay:
+	case h.purpose < purposeRaft || h.purpose > purposeForward:
 		return refusedPurpose, fmt.Sprintf("unknown purpose %d", h.purpose)
-	case h.name != s.id.ClusterName:
-		return refusedName, fmt.Sprintf("this is a node of cluster %s, not %s", s.id.ClusterName, h.name)
+	case h.name != s.cfg.ClusterName:
+		return refusedName, fmt.Sprintf("this node belongs to cluster %s, not %s", s.cfg.ClusterName, h.name)
 	case own.Known() && h.cluster.Known() && own != h.cluster:
-		return refusedID, fmt.Sprintf("this is a node of cluster id %s, not %s", own, h.cluster)
-	case h.to.Node != s.id.Self.Node:
-		return refusedServer, fmt.Sprintf("this is node %s, not %s: check the peer list", s.id.Self.Node, h.to.Node)
-	case h.from.Node == s.id.Self.Node && h.purpose != purposeProbe: // by which a copy of its own directory is found
-		return refusedSelf, fmt.Sprintf("this node has the same node id %s: give each node its own", h.from.Node)
-	case h.to.Incarnation != 0 && h.to.Incarnation != s.id.Self.Incarnation:
-		return refusedServer, fmt.Sprintf("this is %s, a data directory other than that of %s", s.id.Self, h.to)
+		return refusedID, fmt.Sprintf("this node belongs to cluster ID %s, not %s", own, h.cluster)
+	case h.to.Node != s.cfg.Self.Node:
+		return refusedServer, fmt.Sprintf("this is node %s, not %s: check the peer list", s.cfg.Self.Node, h.to.Node)
+	case h.from.Node == s.cfg.Self.Node && h.purpose != purposeProbe: // a probe is how a node detects a copy of its own directory
+		return refusedSelf, fmt.Sprintf("this node has the same node ID %s: give each node its own", h.from.Node)
+	case h.to.Incarnation != 0 && h.to.Incarnation != s.cfg.Self.Incarnation:
+		return refusedServer, fmt.Sprintf("this is %s, not %s: the data directory was replaced", s.cfg.Self, h.to)
 	case h.purpose == purposeRaft && (h.to.Incarnation == 0 || h.from.Incarnation == 0):
-		return refusedServer, "a raft connection must name both servers exactly"
+		return refusedServer, "a Raft connection must name both servers exactly"
 	}
 	return welcomeOK, ""
 }
 
-// refusal is a peer's definite no. It is an answer about who is there, unlike an
-// unreachable address.
+// refusal is a peer's explicit rejection. Unlike a network error, it says which node is at the address.
 type refusal struct {
 	code   welcomeCode
 	reason string

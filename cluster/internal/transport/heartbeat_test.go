@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestHeartbeatsAreSpaced(t *testing.T) {
+func TestHeartbeatsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	p := newHeartbeater(nil, 250*time.Millisecond, nil)
 	now := p.birth.Add(7 * p.interval)
@@ -39,7 +39,7 @@ func TestHeartbeatsAreSpaced(t *testing.T) {
 	}
 }
 
-func TestOnlyHeartbeatsAreSpaced(t *testing.T) {
+func TestOnlyHeartbeatsAreCoalesced(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		req  raft.AppendEntriesRequest
@@ -51,7 +51,7 @@ func TestOnlyHeartbeatsAreSpaced(t *testing.T) {
 		{raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 1, PrevLogTerm: 1}, false},
 		{raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{}}}, false},
 	} {
-		if got := isHeartbeat(&c.req); got != c.want {
+		if got := IsHeartbeat(&c.req); got != c.want {
 			t.Errorf("%+v: %v", c.req, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"errors"
@@ -21,12 +21,12 @@ var (
 )
 
 // Consumer implements raft.Transport. Raft calls it once.
-func (t *peerTransport) Consumer() <-chan raft.RPC {
+func (t *Transport) Consumer() <-chan raft.RPC {
 	go t.dispatch(t.NetworkTransport.Consumer())
 	return t.incoming
 }
 
-func (t *peerTransport) dispatch(network <-chan raft.RPC) {
+func (t *Transport) dispatch(network <-chan raft.RPC) {
 	for {
 		select {
 		case rpc := <-network:
@@ -40,28 +40,30 @@ func (t *peerTransport) dispatch(network <-chan raft.RPC) {
 }
 
 // deliver applies the workarounds for one RPC and returns when it has been answered.
-func (t *peerTransport) deliver(rpc raft.RPC) {
+func (t *Transport) deliver(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		t.appendEntries(rpc, req)
 	case *raft.InstallSnapshotRequest:
 		t.installSnapshot(rpc, req)
 	case *raft.RequestPreVoteRequest:
-		req.ID = t.eligible(req.ID)
-		if leader := t.missing(); leader != "" {
+		// Raft denies its vote to a candidate outside its own configuration, which may be out of date, and
+		// while it still names a leader, even one that has timed out.
+		req.ID = t.state.VoterID(req.ID)
+		if leader := t.state.SuspectedLeader(); leader != "" {
 			req.Addr = []byte(leader) // raft only compares it with its leader's address
 		}
 		if vote, ok := t.pass(rpc).(*raft.RequestPreVoteResponse); ok && vote.Granted {
-			t.backed.Store(int64(time.Since(t.birth)))
+			t.lastPreVote.mark()
 		}
 	case *raft.RequestVoteRequest:
-		req.ID = t.eligible(req.ID)
-		req.LeadershipTransfer = req.LeadershipTransfer || t.missing() != ""
+		req.ID = t.state.VoterID(req.ID)
+		req.LeadershipTransfer = req.LeadershipTransfer || t.state.SuspectedLeader() != ""
 		t.pass(rpc)
 	case *raft.TimeoutNowRequest:
 		// The request has no term and raft obeys it unconditionally. A delayed one would depose a later
 		// leader, or make a removed node campaign.
-		if !t.votesUnder(raft.ServerID(req.ID)) {
+		if !t.state.VotesUnder(raft.ServerID(req.ID)) {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errNotFromLeader)
 			return
 		}
@@ -73,7 +75,7 @@ func (t *peerTransport) deliver(rpc raft.RPC) {
 
 // pass hands an RPC to raft's main loop, waits for the response, forwards it to the sender and returns it.
 // It returns nil if the node stops first.
-func (t *peerTransport) pass(rpc raft.RPC) any {
+func (t *Transport) pass(rpc raft.RPC) any {
 	sender := rpc.RespChan
 	rpc.RespChan = t.responses
 	select {
@@ -92,31 +94,31 @@ func (t *peerTransport) pass(rpc raft.RPC) any {
 	}
 }
 
-func (t *peerTransport) appendEntries(rpc raft.RPC, req *raft.AppendEntriesRequest) {
+func (t *Transport) appendEntries(rpc raft.RPC, req *raft.AppendEntriesRequest) {
 	// AppendEntries ends a candidacy unless the node has received TimeoutNow. A heartbeat tells the two apart.
-	if req.Term == t.term() && t.isCandidate() {
+	if req.Term == t.state.Term() && t.state.IsCandidate() {
 		t.pass(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}})
-		if t.isCandidate() {
+		if t.state.IsCandidate() {
 			rpc.Respond(&raft.AppendEntriesResponse{}, errCandidate)
 			return
 		}
 	}
 	t.prepareAppend(req)
 	if resp, ok := t.pass(rpc).(*raft.AppendEntriesResponse); ok && resp.Success {
-		t.checkConfiguration()
+		t.log.CheckConfiguration()
 	}
 }
 
-func (t *peerTransport) prepareAppend(req *raft.AppendEntriesRequest) {
-	t.committed.Store(req.LeaderCommitIndex)
-	t.fed.Store(int64(time.Since(t.birth)))
+func (t *Transport) prepareAppend(req *raft.AppendEntriesRequest) {
+	t.leaderCommit.Store(req.LeaderCommitIndex)
+	t.lastAppend.mark()
 	// Raft commits up to its own last index. The request only proves that the logs match up to its last
 	// entry: beyond that may be entries of an earlier term that the leader is about to overwrite.
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	// Raft cannot compare entries that only the snapshot holds. It would reject the request, and the leader
 	// would send the snapshot again, forever. Those entries are committed, so they match the log of any
 	// leader whose term raft accepts.
-	if snapshot := t.snapshotIndex(); req.PrevLogEntry <= snapshot {
+	if snapshot := t.log.SnapshotIndex(); req.PrevLogEntry <= snapshot {
 		req.Entries = req.Entries[min(snapshot-req.PrevLogEntry, uint64(len(req.Entries))):]
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	}
@@ -124,19 +126,19 @@ func (t *peerTransport) prepareAppend(req *raft.AppendEntriesRequest) {
 
 // installSnapshot keeps a stale snapshot from raft, which would install it and delete later entries that
 // this node has acknowledged. The leader is told that it succeeded and continues after the snapshot.
-func (t *peerTransport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
-	rpc.Reader = &stallGuard{rpc.Reader, t.patience, func() { t.hangUp(raft.ServerID(req.ID)) }}
-	if req.Term >= t.term() && t.hasEntry(req.LastLogIndex, req.LastLogTerm) {
+func (t *Transport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	rpc.Reader = &stallGuard{rpc.Reader, t.stallTimeout, func() { t.disconnect(raft.ServerID(req.ID)) }}
+	if req.Term >= t.state.Term() && t.log.HasEntry(req.LastLogIndex, req.LastLogTerm) {
 		go func() {
 			_, err := io.Copy(io.Discard, rpc.Reader)
 			rpc.Respond(&raft.InstallSnapshotResponse{Term: req.Term, Success: err == nil}, err)
 		}()
 		return
 	}
-	rpc.Reader = t.receiving(rpc.Reader)
-	t.withoutOwnSnapshot(t.done, func() {
+	rpc.Reader = t.log.TrackReceive(rpc.Reader)
+	t.log.WithoutOwnSnapshot(t.done, func() {
 		if resp, ok := t.pass(rpc).(*raft.InstallSnapshotResponse); ok && resp.Success {
-			t.checkConfiguration()
+			t.log.CheckConfiguration()
 		}
 	})
 }
@@ -145,44 +147,38 @@ func (t *peerTransport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotR
 // its main loop. If the leader's machine vanished, TCP would wait for minutes and this node could not vote.
 type stallGuard struct {
 	io.Reader
-	timeout time.Duration
-	hangUp  func()
+	timeout    time.Duration
+	disconnect func()
 }
 
 func (g *stallGuard) Read(b []byte) (int, error) {
-	defer time.AfterFunc(g.timeout, g.hangUp).Stop()
+	defer time.AfterFunc(g.timeout, g.disconnect).Stop()
 	return g.Reader.Read(b)
 }
 
 // SetHeartbeatHandler implements raft.Transport and discards raft's handler. That handler runs outside the
 // main loop and can change the term and the role under it, so that a deposed leader writes an entry with
 // its successor's term (hashicorp/raft#695).
-func (t *peerTransport) SetHeartbeatHandler(func(raft.RPC)) {
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(t.handleHeartbeat)
 }
 
 // handleHeartbeat acknowledges a heartbeat of the current term at once, so that a follower's slow fsync does
 // not cost the leader its lease. The response only states the follower's term. Raft sees the heartbeat when
 // its main loop is free, and answers those of other terms itself.
-func (t *peerTransport) handleHeartbeat(rpc raft.RPC) {
+func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || req.Term != t.term() {
+	if !ok || req.Term != t.state.Term() {
 		select {
 		case t.heartbeats <- rpc:
 		case <-t.done:
 		}
 		return
 	}
-	now := time.Now()
-	t.lastHeartbeat.Store(&now)
+	t.lastHeartbeat.mark()
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}, Term: req.Term, Success: true}, nil)
 	select {
 	case t.heartbeats <- raft.RPC{Command: req}:
 	default: // one is already queued
 	}
-}
-
-// backedFor returns the time since this node last granted a pre-vote.
-func (t *peerTransport) backedFor() time.Duration {
-	return time.Since(t.birth) - time.Duration(t.backed.Load())
 }

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"errors"
@@ -63,12 +63,12 @@ func runHeartbeats(t *testing.T, link *fakeLink, f func(*testing.T, *heartbeatRu
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Hour) // lets stalled attempts finish
-		f(t, &heartbeatRun{heartbeater: newHeartbeater(link, DefaultConfig().HeartbeatTimeout, nil), term: 1})
+		f(t, &heartbeatRun{heartbeater: newHeartbeater(link, defaultHeartbeatTimeout, nil), term: 1})
 	})
 }
 
 func (r *heartbeatRun) beat() error {
-	time.Sleep(DefaultConfig().HeartbeatTimeout / 5) // raft's longest pause
+	time.Sleep(defaultHeartbeatTimeout / 5) // raft's longest pause
 	return r.send("peer", "addr", &raft.AppendEntriesRequest{Term: r.term}, &r.resp)
 }
 
@@ -95,7 +95,7 @@ func TestHedgingSurvivesConsecutiveStalls(t *testing.T) {
 			return time.Millisecond, nil
 		}}
 		runHeartbeats(t, link, func(t *testing.T, r *heartbeatRun) {
-			if gap := r.longestGap(t, 3); gap >= DefaultConfig().HeartbeatTimeout {
+			if gap := r.longestGap(t, 3); gap >= defaultHeartbeatTimeout {
 				t.Errorf("%d stalls: no response for %s", stalls, gap)
 			}
 			time.Sleep(time.Second) // late responses must not overwrite the one that raft has
@@ -124,7 +124,7 @@ func TestHedgingKeepsLeaseUnderRandomLoss(t *testing.T) {
 		return roundTrip(minRTO), nil
 	}}
 	runHeartbeats(t, link, func(t *testing.T, r *heartbeatRun) {
-		if gap := r.longestGap(t, int(time.Hour/r.interval)); gap >= DefaultConfig().HeartbeatTimeout {
+		if gap := r.longestGap(t, int(time.Hour/r.interval)); gap >= defaultHeartbeatTimeout {
 			t.Errorf("no response for %s", gap)
 		}
 	})
@@ -203,7 +203,7 @@ func TestHedgingDrainsStaleConnections(t *testing.T) {
 func TestHedgingFitsConnectionLimit(t *testing.T) {
 	t.Parallel()
 	for members := 1; members <= 9; members++ {
-		if got := heartbeatsWithin(DefaultConfig().MaxPeerConns, members); got != maxHeartbeatsInFlight {
+		if got := heartbeatsWithin(defaultMaxConns, members); got != maxHeartbeatsInFlight {
 			t.Errorf("%d members with the default limit: %d heartbeats", members, got)
 		}
 		for maxConns := 16; maxConns <= 256; maxConns++ {

@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"cmp"
@@ -153,15 +153,6 @@ func (h *heartbeater) wait(id raft.ServerID, now time.Time) time.Duration {
 	return max(h.birth.Add(time.Duration(slot)*h.interval).Sub(now), 0)
 }
 
-// heartbeatLimit is heartbeatsWithin for this node's connection limit and current configuration.
-func (n *Node) heartbeatLimit() int {
-	r := n.raft.Load()
-	if r == nil {
-		return 1
-	}
-	return heartbeatsWithin(n.cfg.MaxPeerConns, len(r.GetConfiguration().Configuration().Servers))
-}
-
 // heartbeatsWithin returns how many heartbeats may be in flight per peer without exhausting maxConns.
 // Former leaders keep their pooled connections, so every peer has a share in each direction. Two
 // connections of a share are reserved for replication, votes and control requests.
@@ -170,7 +161,7 @@ func heartbeatsWithin(maxConns, members int) int {
 	return min(max(share-2, 1), maxHeartbeatsInFlight)
 }
 
-// isHeartbeat distinguishes heartbeats from replication, as raft's own transport does on receipt.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+// IsHeartbeat distinguishes heartbeats from replication, as raft's own transport does on receipt.
+func IsHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }

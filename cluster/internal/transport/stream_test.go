@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bytes"
@@ -13,44 +13,35 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
 
-// stranger is a node's stream with an identity of the test's making.
-func stranger(t *testing.T, node, cluster string, cid serverid.ClusterID) *peerStream {
+// dialer returns a Stream of a new incarnation of the given node.
+func dialer(t *testing.T, node, cluster string, id serverid.ClusterID) *Stream {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := newCluster(t, 1)
-	id := &identity{Self: serverid.Name{Node: node, Incarnation: serverid.NewIncarnation()}, ClusterName: cluster, cluster: cid}
-	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
-	t.Cleanup(func() { _ = s.Close() })
-	return s
+	return newTestStream(t, serverid.Name{Node: node, Incarnation: serverid.NewIncarnation()}, cluster, id).Stream
 }
 
 func TestHandshakeRefusals(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3).start()
-	c.grant("a")
-	tn := c.nodes[0]
-	eventually(t, "cluster id known", func() bool { return tn.n.id.ClusterID().Known() })
-	self, addr := tn.n.id.Self, tn.n.addr
+	s := newTestStream(t, n1, "test", serverid.ClusterID{3})
+	s.cfg.Handler = fakeHandler{listed: map[string][]string{"n1": {"a"}, "n2": {"b"}, "n3": {"c"}}} // each gets its own log lines
+	s.Start()
+	self, addr := n1, s.cfg.Addr
 	for _, tc := range []struct {
 		name     string
-		from     *peerStream
+		from     *Stream
 		purpose  purpose
 		to       serverid.Name
 		code     welcomeCode
 		reason   string
 		expectOK bool
 	}{
-		{name: "right", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: purposeRaft, to: self, expectOK: true},
-		{name: "cluster name", from: stranger(t, "n2", "other", serverid.ClusterID{}), purpose: purposeRaft, to: self, code: refusedName, reason: "cluster test, not other"},
-		{name: "cluster id", from: stranger(t, "n2", "test", serverid.ClusterID{1}), purpose: purposeRaft, to: self, code: refusedID, reason: "cluster id"},
-		{name: "node id", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: purposeProbe, to: serverid.Name{Node: "n3"}, code: refusedServer, reason: "node n1, not n3"},
-		{name: "incarnation", from: stranger(t, "n3", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1", Incarnation: 5}, code: refusedServer, reason: "data directory"},
-		{name: "own id", from: stranger(t, "n1", "test", serverid.ClusterID{}), purpose: purposeJoin, to: serverid.Name{Node: "n1"}, code: refusedSelf, reason: "same node id"},
-		{name: "raft without a name", from: stranger(t, "n4", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1"}, code: refusedServer, reason: "exactly"},
-		{name: "purpose", from: stranger(t, "n2", "test", serverid.ClusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
+		{name: "right", from: dialer(t, "n2", "test", serverid.ClusterID{}), purpose: purposeRaft, to: self, expectOK: true},
+		{name: "cluster name", from: dialer(t, "n2", "other", serverid.ClusterID{}), purpose: purposeRaft, to: self, code: refusedName, reason: "cluster test, not other"},
+		{name: "cluster id", from: dialer(t, "n2", "test", serverid.ClusterID{1}), purpose: purposeRaft, to: self, code: refusedID, reason: "cluster ID"},
+		{name: "node id", from: dialer(t, "n2", "test", serverid.ClusterID{}), purpose: purposeProbe, to: serverid.Name{Node: "n3"}, code: refusedServer, reason: "node n1, not n3"},
+		{name: "incarnation", from: dialer(t, "n3", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1", Incarnation: 5}, code: refusedServer, reason: "data directory"},
+		{name: "own id", from: dialer(t, "n1", "test", serverid.ClusterID{}), purpose: purposeJoin, to: serverid.Name{Node: "n1"}, code: refusedSelf, reason: "same node ID"},
+		{name: "raft without a name", from: dialer(t, "n4", "test", serverid.ClusterID{}), purpose: purposeRaft, to: serverid.Name{Node: "n1"}, code: refusedServer, reason: "exactly"},
+		{name: "purpose", from: dialer(t, "n2", "test", serverid.ClusterID{}), purpose: 9, to: self, code: refusedPurpose, reason: "purpose"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -70,7 +61,7 @@ func TestHandshakeRefusals(t *testing.T) {
 			if r.code != tc.code || !strings.Contains(r.reason, tc.reason) {
 				t.Fatalf("code %d, reason %q", r.code, r.reason)
 			}
-			if !tn.lines.has(tc.reason) {
+			if !s.logged(tc.reason) {
 				t.Fatalf("the node did not log %q", tc.reason)
 			}
 		})
@@ -80,29 +71,21 @@ func TestHandshakeRefusals(t *testing.T) {
 // An older leader asks for the retired connection type in every term and after every failed RPC.
 func TestRetiredPurposeIsRefusedWithoutLogging(t *testing.T) {
 	t.Parallel()
-	tn := newCluster(t, 1).start().leader()
-	_, _, err := stranger(t, "n2", "test", serverid.ClusterID{}).connect(t.Context(), purposeRetired, tn.n.id.Self, tn.n.addr)
+	s := newTestStream(t, n1, "test", serverid.ClusterID{})
+	s.Start()
+	_, _, err := dialer(t, "n2", "test", serverid.ClusterID{}).connect(t.Context(), purposeRetired, n1, s.cfg.Addr)
 	if r, ok := errors.AsType[*refusal](err); !ok || r.code != refusedPurpose {
 		t.Fatalf("got %v, want the refusal that makes an older leader fall back", err)
 	}
-	if tn.lines.has("unknown purpose") {
+	if s.logged("unknown purpose") {
 		t.Error("the refusal was logged")
 	}
 }
 
-// Whatever is no handshake ends there.
 func TestGarbageNeverReachesRaft(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
-	lines := c.nodes[0].lines
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
-	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, 32, c.nodes[0].cfg.Logger)
-	s.start()
-	defer func() { _ = s.Close(); s.wg.Wait() }()
+	s := newTestStream(t, n1, "test", serverid.ClusterID{})
+	s.Start()
 	reached := make(chan struct{})
 	go func() {
 		defer close(reached)
@@ -111,7 +94,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	good := hello{purpose: purposeRaft, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
+	good := hello{purpose: purposeRaft, name: "test", from: n2, to: n1}
 	frame := good.encode()
 	cases := [][]byte{
 		[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -124,7 +107,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 		bytes.Replace(frame, []byte("test"), []byte("te\nt"), 1), // a name that would break a log line
 	}
 	for i, b := range cases {
-		conn, err := net.Dial("tcp", ln.Addr().String())
+		conn, err := net.Dial("tcp", s.cfg.Addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +130,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 	}
 	// Cut at every byte.
 	for cut := range len(frame) {
-		conn, err := net.Dial("tcp", ln.Addr().String())
+		conn, err := net.Dial("tcp", s.cfg.Addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +142,7 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	if !lines.has("not of a peer") {
+	if !s.logged("invalid handshake") {
 		t.Error("garbage was not logged")
 	}
 	_ = s.Close()
@@ -169,19 +152,13 @@ func TestGarbageNeverReachesRaft(t *testing.T) {
 func TestConnectionCaps(t *testing.T) {
 	t.Parallel()
 	const most = 8 // fewer than may come from one address
-	c := newCluster(t, 1)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	id := &identity{Self: serverid.Name{Node: "n1", Incarnation: 7}, ClusterName: "test"}
-	s := newPeerStream(id, id.Self.At(ln.Addr().String()), ln, most, c.nodes[0].cfg.Logger)
-	s.start()
-	defer func() { _ = s.Close(); s.wg.Wait() }()
+	s := newTestStream(t, n1, "test", serverid.ClusterID{})
+	s.cfg.MaxConns = most
+	s.Start()
 	begin := time.Now()
 	var open []net.Conn
 	for range 40 {
-		conn, err := net.Dial("tcp", ln.Addr().String())
+		conn, err := net.Dial("tcp", s.cfg.Addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,30 +175,15 @@ func TestConnectionCaps(t *testing.T) {
 		<-closed
 	}
 	if took := time.Since(begin); took >= handshakeTimeout {
-		t.Errorf("those over the cap were closed after %v, as any that say nothing are", took)
+		t.Errorf("connections over the limit were closed only after %v, by the handshake timeout", took)
 	}
 	for _, conn := range open {
 		_ = conn.Close()
 	}
 }
 
-func TestNodeOfAnotherClusterIsTurnedAway(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3)
-	c.nodes[2].cfg.ClusterName = "other"
-	c.start()
-	eventually(t, "both sides log it", func() bool {
-		return c.nodes[0].lines.has("cluster test, not other") && c.nodes[2].lines.has("cluster other, not test")
-	})
-	for _, tn := range c.nodes {
-		if s := tn.n.Status(); len(s.Members) != 0 {
-			t.Fatalf("formed: %+v", s)
-		}
-	}
-}
-
 func FuzzHello(f *testing.F) {
-	good := hello{purpose: purposeRaft, name: "test", from: serverid.Name{Node: "n2", Incarnation: 1}, to: serverid.Name{Node: "n1", Incarnation: 7}}
+	good := hello{purpose: purposeRaft, name: "test", from: n2, to: n1}
 	f.Add(good.encode())
 	f.Add([]byte("HFPC\x01\x00\x05abcde"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -263,4 +225,40 @@ func FuzzWelcome(f *testing.F) {
 			t.Fatalf("%+v became %+v: %v", w, again, err)
 		}
 	})
+}
+
+// Idle connections keep out neither other addresses nor new connections from their own.
+func TestIdleConnectionsDoNotBlockHandshakes(t *testing.T) {
+	t.Parallel()
+	s := newTestStream(t, n1, "test", serverid.ClusterID{})
+	s.Start()
+	dial := func(host byte) net.Conn {
+		t.Helper()
+		conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", s.cfg.Addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn
+	}
+	h := hello{purpose: purposeProbe, name: "test", from: n2, to: serverid.Name{Node: "n1", Incarnation: 0}}
+	welcome := func(host byte, want bool) {
+		t.Helper()
+		conn := dial(host)
+		_, _ = conn.Write(h.encode())
+		if got := welcomed(conn); got != want {
+			t.Errorf("from 127.0.0.%d: welcome %v, want %v", host, got, want)
+		}
+	}
+	for range maxHandshaking / 4 {
+		dial(1)
+	}
+	welcome(1, true)
+	welcome(2, true)
+	for host := range byte(5) { // more than the total limit
+		for range maxHandshaking / 4 {
+			dial(10 + host)
+		}
+	}
+	welcome(2, true)
 }

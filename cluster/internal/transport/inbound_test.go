@@ -1,4 +1,4 @@
-package cluster
+package transport
 
 import (
 	"bytes"
@@ -6,35 +6,22 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
 
 // inbound is a transport whose network and main loop are played by the test. It needs a synctest bubble.
 type inbound struct {
-	*peerTransport
-	network  chan raft.RPC
-	snapshot uint64
+	*Transport
+	node    *fakeNode
+	network chan raft.RPC
 }
 
 func newInbound(t *testing.T) *inbound {
 	done := make(chan struct{})
 	t.Cleanup(func() { close(done) })
-	in := &inbound{network: make(chan raft.RPC, 8)}
-	in.peerTransport = newPeerTransport(nil, time.Second, done, nodeSide{
-		receiving:          new(progress).receiving,
-		term:               func() uint64 { return 7 },
-		isCandidate:        func() bool { return false },
-		snapshotIndex:      func() uint64 { return in.snapshot },
-		hasEntry:           func(index, _ uint64) bool { return index <= in.snapshot },
-		votesUnder:         func(leader raft.ServerID) bool { return leader == "leader" },
-		withoutOwnSnapshot: func(_ <-chan struct{}, f func()) { f() },
-		checkConfiguration: func() {},
-		missing:            func() raft.ServerAddress { return "" },
-		eligible:           func(candidate []byte) []byte { return candidate },
-		patience:           time.Hour,
-	})
+	node := &fakeNode{term: 7}
+	in := &inbound{node.transport(nil, done), node, make(chan raft.RPC, 8)}
 	go in.dispatch(in.network)
 	return in
 }
@@ -70,14 +57,14 @@ func TestRPCIsPreparedAfterThePreviousOneWasAnswered(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		in := newInbound(t)
-		in.snapshot = 10
+		in.node.snapshot = 10
 		installed := in.receive(&raft.InstallSnapshotRequest{Term: 7, LastLogIndex: 50})
 		install, _ := in.next()
 		in.receive(appendRequest(10, 5, 15))
 		if rpc, ok := in.next(); ok {
 			t.Fatalf("%+v was passed on during the installation", rpc.Command)
 		}
-		in.snapshot = 50
+		in.node.snapshot = 50
 		install.Respond(&raft.InstallSnapshotResponse{Success: true}, nil)
 		if resp := <-installed; !resp.Response.(*raft.InstallSnapshotResponse).Success {
 			t.Errorf("the sender got %+v", resp)
@@ -90,7 +77,7 @@ func TestRPCIsPreparedAfterThePreviousOneWasAnswered(t *testing.T) {
 
 func TestPrepareAppend(t *testing.T) {
 	t.Parallel()
-	p := newPeerTransport(nil, time.Second, nil, nodeSide{snapshotIndex: func() uint64 { return 20 }})
+	p := (&fakeNode{snapshot: 20}).transport(nil, nil)
 	for _, c := range []struct {
 		prev    uint64
 		entries int
@@ -116,8 +103,8 @@ func TestPrepareAppend(t *testing.T) {
 		if req.PrevLogEntry != c.wantPrev || req.LeaderCommitIndex != c.wantCommit || !slices.Equal(entries, c.wantEntries) {
 			t.Errorf("%+v: raft gets prev %d, commit %d, entries %v", c, req.PrevLogEntry, req.LeaderCommitIndex, entries)
 		}
-		if p.committed.Load() != c.commit {
-			t.Errorf("%+v: the leader's commit index is recorded as %d", c, p.committed.Load())
+		if p.leaderCommit.Load() != c.commit {
+			t.Errorf("%+v: the leader's commit index is recorded as %d", c, p.leaderCommit.Load())
 		}
 	}
 }
@@ -149,7 +136,7 @@ func TestOnlyHeartbeatsOfTheCurrentTermBypassTheMainLoop(t *testing.T) {
 			}
 		}
 		busy.Respond(&raft.AppendEntriesResponse{}, nil)
-		if rpc, ok := in.next(); !ok || !isHeartbeat(rpc.Command.(*raft.AppendEntriesRequest)) {
+		if rpc, ok := in.next(); !ok || !IsHeartbeat(rpc.Command.(*raft.AppendEntriesRequest)) {
 			t.Error("raft did not get a heartbeat to reset its election timer")
 		}
 	})
@@ -171,7 +158,7 @@ func TestStaleRequestsDoNotReachRaft(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			in := newInbound(t)
-			in.snapshot = 10
+			in.node.snapshot = 10
 			resp := in.receive(c.req)
 			if _, ok := in.next(); ok != c.reaches {
 				t.Fatalf("%s: reached raft: %v", name, ok)
@@ -186,11 +173,10 @@ func TestStaleRequestsDoNotReachRaft(t *testing.T) {
 }
 
 // Only a node that suspects its leader votes as if it had none, and it records a pre-vote that it granted.
-func TestMissedLeaderHoldsUpNoElection(t *testing.T) {
+func TestSuspectedLeaderBlocksNoElection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		in := newInbound(t)
-		time.Sleep(time.Hour)
 		from := raft.RPCHeader{Addr: []byte("n2")}
 		exchange := func(req, resp any) {
 			answered := in.receive(req)
@@ -200,55 +186,35 @@ func TestMissedLeaderHoldsUpNoElection(t *testing.T) {
 			synctest.Wait()
 		}
 		for _, suspected := range []raft.ServerAddress{"", "n1"} {
-			in.missing = func() raft.ServerAddress { return suspected }
+			in.node.suspected = suspected
 			preVote, vote := &raft.RequestPreVoteRequest{RPCHeader: from}, &raft.RequestVoteRequest{RPCHeader: from}
 			exchange(preVote, &raft.RequestPreVoteResponse{})
 			exchange(vote, &raft.RequestVoteResponse{})
 			if leaderless := suspected != ""; string(preVote.Addr) == "n1" != leaderless || vote.LeadershipTransfer != leaderless || string(vote.Addr) != "n2" {
 				t.Errorf("suspected leader %q: raft got %+v and %+v", suspected, preVote, vote)
 			}
-			if in.backedFor() < time.Hour {
+			if !in.LastPreVote().IsZero() {
 				t.Error("a denied pre-vote was recorded as granted")
 			}
 		}
-		if exchange(&raft.RequestPreVoteRequest{RPCHeader: from}, &raft.RequestPreVoteResponse{Granted: true}); in.backedFor() != 0 {
+		if exchange(&raft.RequestPreVoteRequest{RPCHeader: from}, &raft.RequestPreVoteResponse{Granted: true}); in.LastPreVote().IsZero() {
 			t.Error("a granted pre-vote was not recorded")
 		}
 	})
-}
-
-func TestMissing(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3).start()
-	c.grant("a")
-	leader := c.leader()
-	for _, tn := range c.nodes {
-		// Whoever leads hears no leader, and is none to be missed.
-		want := raft.ServerAddress("")
-		if tn != leader {
-			want = leader.n.id.Self.At(leader.n.addr)
-		}
-		if got := tn.n.missing(0); got != want {
-			t.Errorf("%s misses %q, not %q", tn.cfg.NodeID, got, want)
-		}
-		if got := tn.n.missing(time.Hour); got != "" {
-			t.Errorf("%s misses %q after less than an hour", tn.cfg.NodeID, got)
-		}
-	}
 }
 
 func TestCandidateGetsNoEntries(t *testing.T) {
 	t.Parallel()
 	for _, stepsDown := range []bool{true, false} { // false: it has received TimeoutNow
 		synctest.Test(t, func(t *testing.T) {
-			in, candidate := newInbound(t), true
-			in.isCandidate = func() bool { return candidate }
+			in := newInbound(t)
+			in.node.candidate = true
 			resp := in.receive(appendRequest(1, 1, 1))
 			first, _ := in.next()
-			if !isHeartbeat(first.Command.(*raft.AppendEntriesRequest)) {
+			if !IsHeartbeat(first.Command.(*raft.AppendEntriesRequest)) {
 				t.Fatalf("a candidate got %+v", first.Command)
 			}
-			candidate = !stepsDown
+			in.node.candidate = !stepsDown
 			first.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 			if _, delivered := in.next(); delivered != stepsDown {
 				t.Fatalf("stepped down: %v, got the entries: %v", stepsDown, delivered)

@@ -1,0 +1,185 @@
+package transport
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+)
+
+const (
+	handshakeTimeout = 5 * time.Second
+	// maxHandshaking bounds the connections that have not finished their handshake. One address may have
+	// a quarter of them.
+	maxHandshaking = 64
+)
+
+func (s *Stream) acceptLoop() {
+	for {
+		c, err := s.cfg.Listener.Accept()
+		if err != nil {
+			if s.isClosed() {
+				return
+			}
+			s.warn("accept", "failed to accept a peer connection", "error", err)
+			select {
+			case <-s.done:
+				return
+			case <-time.After(50 * time.Millisecond): // out of file descriptors: wait for others to close
+			}
+			continue
+		}
+		total, sameHost := s.handshaking.Enter(c)
+		if sameHost > maxHandshaking/4 {
+			s.warn("handshakes from one host", "too many unfinished peer handshakes from one address, closing the oldest", "from", c.RemoteAddr().String())
+			_ = s.handshaking.OldestLike(c).Close()
+		} else if total > maxHandshaking {
+			s.warn("handshakes", "too many unfinished peer handshakes, closing the oldest", "limit", maxHandshaking)
+			_ = s.handshaking.Oldest().Close()
+		}
+		s.wg.Go(func() { s.serve(c) })
+	}
+}
+
+// serve runs the accepting side of the handshake and dispatches the connection.
+func (s *Stream) serve(raw net.Conn) {
+	established := func() { s.handshaking.Leave(raw) }
+	defer established()
+	tracked, err := s.track(raw, false)
+	if err != nil {
+		s.warn("track", "closing a peer connection", "from", raw.RemoteAddr().String(), "reason", err)
+		_ = raw.Close()
+		return
+	}
+	_ = tracked.SetDeadline(time.Now().Add(handshakeTimeout))
+	c, err := s.acceptTLS(tracked)
+	if err != nil {
+		s.rejectInvalid(tracked, err)
+		return
+	}
+	body, err := readHandshake(c)
+	var h hello
+	if err == nil {
+		h, err = decodeHello(body)
+	}
+	if err != nil {
+		s.rejectInvalid(c, err)
+		return
+	}
+	s.recordClaim(c, &h)
+	code, reason := s.checkHello(&h)
+	if code == welcomeOK {
+		code, reason = s.verifyPeer(c, &h)
+	}
+	w := welcome{code: code, cluster: s.cfg.ClusterID(), server: s.cfg.Self, reason: reason}
+	if code != welcomeOK && h.purpose != purposeRetired {
+		s.logRefusal(c, h.from, &w)
+	}
+	if _, err := c.Write(w.encode()); err != nil || code != welcomeOK {
+		closeGracefully(c)
+		return
+	}
+	if h.purpose == purposeRaft {
+		tracked.from.Store(&h.from)
+		_ = c.SetDeadline(time.Time{})
+		established()
+	}
+	s.dispatch(c, &h, established)
+}
+
+// recordClaim runs before the hello is checked: a node that lost its disk has a new incarnation, so the
+// hellos of its former cluster are refused.
+func (s *Stream) recordClaim(c net.Conn, h *hello) {
+	addressed := h.purpose == purposeRaft && h.name == s.cfg.ClusterName && h.to.Node == s.cfg.Self.Node
+	if addressed && s.fromNode(c) && h.cluster.Known() && !s.cfg.ClusterID().Known() {
+		s.claim.CompareAndSwap(nil, &Claim{By: h.from, Cluster: h.cluster})
+	}
+}
+
+// dispatch hands a connection to whatever its hello asks for. received is called once a control request has
+// been read; until then the connection counts as handshaking.
+func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
+	switch h.purpose {
+	case purposeRaft:
+		select {
+		case s.ready <- c:
+		case <-s.done:
+			_ = c.Close()
+		}
+	case purposeProbe:
+		respond(c, s.cfg.Handler.Probe())
+	case purposeJoin:
+		serveControl(s, c, received, func(ctx context.Context, req JoinRequest) JoinResponse {
+			if err := s.verifyAddr(c, req.Addr); err != nil {
+				return JoinResponse{State: JoinRefused, Reason: err.Error()}
+			}
+			return s.cfg.Handler.Join(ctx, h.from, req)
+		})
+	case purposeForward:
+		serveControl(s, c, received, func(ctx context.Context, req json.RawMessage) ForwardResponse {
+			return s.cfg.Handler.Forward(ctx, h.from, req)
+		})
+	}
+}
+
+func (s *Stream) logRefusal(c net.Conn, from serverid.Name, w *welcome) {
+	key := "refused an unlisted node" // it can claim any name, so the name must not be part of the key
+	if listed, _ := s.cfg.Handler.Hosts(from.Node); len(listed) > 0 {
+		key = fmt.Sprint("refused ", from.Node, w.code)
+	}
+	s.warn(key, "refused a peer", "peer", from.String(), "from", c.RemoteAddr().String(), "reason", w.reason)
+}
+
+// rejectInvalid closes a connection that did not begin with a valid hello.
+func (s *Stream) rejectInvalid(c net.Conn, err error) {
+	if v, ok := errors.AsType[versionError](err); ok {
+		w := welcome{code: refusedVersion, server: s.cfg.Self, reason: fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(v))}
+		_, _ = c.Write(w.encode())
+		closeGracefully(c)
+	} else {
+		_ = c.Close()
+	}
+	if !errors.Is(err, io.EOF) && !s.isClosed() { // TCP health checks connect and send nothing
+		s.warn("invalid", "closed a connection to the peer port: invalid handshake", "from", c.RemoteAddr().String(), "error", err)
+	}
+}
+
+// serveControl reads one request, calls received, and writes the response of handle.
+func serveControl[Req, Resp any](s *Stream, c net.Conn, received func(), handle func(context.Context, Req) Resp) {
+	var req Req
+	if err := readControl(c, &req); err != nil {
+		_ = c.Close()
+		return
+	}
+	received()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go func() {
+		select {
+		case <-s.done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	respond(c, handle(ctx, req))
+}
+
+func respond(c net.Conn, v any) {
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
+	_ = writeControl(c, v)
+	closeGracefully(c)
+}
+
+// closeGracefully half-closes and drains the connection, so that a reset does not discard what was sent.
+func closeGracefully(c net.Conn) {
+	if h, ok := c.(interface{ CloseWrite() error }); ok && h.CloseWrite() == nil {
+		_ = c.SetReadDeadline(time.Now().Add(time.Second))
+		_, _ = io.CopyN(io.Discard, c, maxControl)
+	}
+	_ = c.Close()
+}

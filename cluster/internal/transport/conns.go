@@ -1,0 +1,100 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+)
+
+// peerConn is a connection that the Stream counts and can close.
+type peerConn struct {
+	net.Conn
+	s       *Stream
+	outRaft bool                          // dialed by this node for Raft RPCs
+	from    atomic.Pointer[serverid.Name] // the dialer of an inbound Raft connection; otherwise nil
+	once    sync.Once
+	err     error
+}
+
+func (c *peerConn) Close() error {
+	c.once.Do(func() {
+		c.s.mu.Lock()
+		delete(c.s.conns, c)
+		c.s.mu.Unlock()
+		c.err = c.Conn.Close()
+	})
+	return c.err
+}
+
+// CloseWrite half-closes the connection if it supports that.
+func (c *peerConn) CloseWrite() error {
+	if t, ok := c.Conn.(*net.TCPConn); ok {
+		return t.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+// track registers a connection, or returns why it is not allowed.
+func (s *Stream) track(c net.Conn, outRaft bool) (*peerConn, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed:
+		return nil, errClosed
+	case s.fenced:
+		return nil, errFenced
+	case outRaft && time.Now().Before(s.mutedUntil):
+		return nil, errMuted
+	case len(s.conns) >= s.cfg.MaxConns:
+		return nil, fmt.Errorf("%d peer connections are open, which is the limit set by --max-peer-conns", s.cfg.MaxConns)
+	}
+	pc := &peerConn{Conn: c, s: s, outRaft: outRaft}
+	s.conns[pc] = struct{}{}
+	return pc, nil
+}
+
+// closeConns closes the tracked connections that match.
+func (s *Stream) closeConns(match func(*peerConn) bool) {
+	s.mu.Lock()
+	var victims []*peerConn
+	for c := range s.conns {
+		if match(c) {
+			victims = append(victims, c)
+		}
+	}
+	s.mu.Unlock()
+	for _, c := range victims {
+		_ = c.Close()
+	}
+}
+
+func anyConn(*peerConn) bool { return true }
+
+// disconnect closes the connections that a server has opened to this node.
+func (s *Stream) disconnect(server raft.ServerID) {
+	s.closeConns(func(c *peerConn) bool { from := c.from.Load(); return from != nil && from.ID() == server })
+}
+
+// Fence permanently ends all traffic with peers. A node that has failed must not keep sending heartbeats
+// while its process exits.
+func (s *Stream) Fence() {
+	s.mu.Lock()
+	s.fenced = true
+	s.mu.Unlock()
+	s.closeConns(anyConn)
+}
+
+// Mute blocks outgoing Raft RPCs for d, so that the leader lease expires and the peers elect another leader.
+func (s *Stream) Mute(d time.Duration) {
+	s.mu.Lock()
+	s.mutedUntil = time.Now().Add(d)
+	s.mu.Unlock()
+	s.closeConns(func(c *peerConn) bool { return c.outRaft })
+}

@@ -1,0 +1,162 @@
+package transport
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+)
+
+// forwardDialTimeout bounds connecting to the leader to forward a request. It is short because that node may
+// be about to lose its leadership.
+const forwardDialTimeout = time.Second
+
+// Dial implements raft.StreamLayer. The address names the server that must answer. An address set by
+// SetMoved is tried first, and dropped if it fails.
+func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	to, hostport, err := serverid.ParseAddress(address)
+	if err != nil {
+		return nil, err
+	}
+	if at, ok := s.moved.Load(to); ok && at != hostport {
+		if c, err := s.dialRaft(to, at.(string), timeout); err == nil {
+			return c, nil
+		}
+		s.moved.CompareAndDelete(to, at)
+	}
+	return s.dialRaft(to, hostport, timeout)
+}
+
+// SetMoved records that a server answers at another address than the configuration says.
+func (s *Stream) SetMoved(server serverid.Name, hostport string) { s.moved.Store(server, hostport) }
+
+// ClearMoved records that a server answers at its configured address.
+func (s *Stream) ClearMoved(server serverid.Name) { s.moved.Delete(server) }
+
+func (s *Stream) dialRaft(to serverid.Name, hostport string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, handshakeTimeout))
+	defer cancel()
+	c, _, err := s.connect(ctx, purposeRaft, to, hostport)
+	if err != nil {
+		return nil, err
+	}
+	_ = c.SetDeadline(time.Time{})
+	return c, nil
+}
+
+// connect dials and runs the calling side of the handshake. The returned connection has ctx's deadline.
+func (s *Stream) connect(ctx context.Context, p purpose, to serverid.Name, hostport string) (net.Conn, *welcome, error) {
+	if s.isClosed() {
+		return nil, nil, errClosed
+	}
+	raw, err := s.cfg.Dialer.Dial(ctx, hostport)
+	if err != nil {
+		return nil, nil, err
+	}
+	tracked, err := s.track(raw, p == purposeRaft)
+	if err != nil {
+		_ = raw.Close()
+		return nil, nil, err
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		_ = tracked.SetDeadline(deadline)
+	}
+	c, err := s.dialTLS(ctx, tracked, hostport)
+	if err != nil {
+		_ = tracked.Close()
+		s.cfg.Dialer.Invalidate(hostport)
+		s.warn("tls "+hostport, "TLS handshake with a peer failed", "peer", to.Node, "addr", hostport, "reason", err)
+		return nil, nil, err
+	}
+	w, err := s.sendHello(c, &hello{purpose: p, cluster: s.cfg.ClusterID(), name: s.cfg.ClusterName, from: s.cfg.Self, to: to})
+	if err != nil {
+		_ = c.Close()
+		s.cfg.Dialer.Invalidate(hostport)
+		if r, ok := errors.AsType[*refusal](err); ok {
+			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.Node, "addr", hostport, "reason", r.reason)
+		}
+		return nil, nil, err
+	}
+	s.cfg.Dialer.Remember(hostport, raw.RemoteAddr().String())
+	return c, w, nil
+}
+
+// sendHello sends the hello and checks the welcome: the dialer verifies the identities too.
+func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
+	if _, err := c.Write(h.encode()); err != nil {
+		return nil, err
+	}
+	body, err := readHandshake(c)
+	if v, ok := errors.AsType[versionError](err); ok {
+		return nil, &refusal{code: refusedVersion, reason: v.Error()}
+	}
+	if err != nil {
+		return nil, err
+	}
+	w, err := decodeWelcome(body)
+	if err != nil {
+		return nil, err
+	}
+	own := s.cfg.ClusterID()
+	switch {
+	case w.code != welcomeOK:
+		return nil, &refusal{code: w.code, reason: w.reason}
+	case w.server.Node != h.to.Node || h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation:
+		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered instead of %s", w.server, h.to)}
+	case own.Known() && w.cluster.Known() && own != w.cluster:
+		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it belongs to cluster ID %s, not %s", w.cluster, own)}
+	}
+	return &w, nil
+}
+
+// Probe asks the node at hostport to describe itself. Any incarnation of it may answer.
+func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeResponse, err error) {
+	c, w, err := s.connect(ctx, purposeProbe, serverid.Name{Node: node}, hostport)
+	if err != nil {
+		return resp, err
+	}
+	defer c.Close()
+	if err := readControl(c, &resp); err != nil {
+		return resp, err
+	}
+	resp.Server = w.server
+	return resp, nil
+}
+
+// Join asks the leader to add or promote this node.
+func (s *Stream) Join(ctx context.Context, leader serverid.Name, hostport string, req JoinRequest) (resp JoinResponse, err error) {
+	c, _, err := s.connect(ctx, purposeJoin, leader, hostport)
+	if err != nil {
+		return resp, err
+	}
+	defer c.Close()
+	if err := writeControl(c, req); err != nil {
+		return resp, err
+	}
+	err = readControl(c, &resp)
+	return resp, err
+}
+
+// Forward sends an operator's request to the leader. sent reports whether any of it may have been sent.
+func (s *Stream) Forward(ctx context.Context, leader serverid.Name, hostport string, req json.RawMessage) (resp ForwardResponse, sent bool, err error) {
+	dialCtx, cancel := context.WithTimeout(ctx, forwardDialTimeout)
+	defer cancel()
+	c, _, err := s.connect(dialCtx, purposeForward, leader, hostport)
+	if err != nil {
+		return resp, false, err
+	}
+	defer c.Close()
+	deadline, _ := ctx.Deadline()
+	_ = c.SetDeadline(deadline)
+	if err := writeControl(c, req); err != nil {
+		return resp, true, err
+	}
+	err = readControl(c, &resp)
+	return resp, true, err
+}

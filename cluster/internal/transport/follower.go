@@ -1,0 +1,79 @@
+package transport
+
+import (
+	"github.com/hashicorp/raft"
+)
+
+// follower is what a leader knows about its replication to one peer.
+type follower struct {
+	reachable   chan struct{} // closed when it answers a heartbeat again; nil = it answered the last one
+	term, match uint64        // in that term, its log matched the leader's up to that index
+	batchLimit  int           // bytes of entries in the next AppendEntries
+}
+
+// follower requires t.mu.
+func (t *Transport) follower(id raft.ServerID) *follower {
+	if t.peers[id] == nil {
+		t.peers[id] = &follower{batchLimit: MaxBatchBytes}
+	}
+	return t.peers[id]
+}
+
+func (t *Transport) recordMatch(id raft.ServerID, term, index uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.follower(id); term > f.term || term == f.term && index > f.match {
+		f.term, f.match = term, index
+	}
+}
+
+// MatchIndex returns the index up to which a peer has acknowledged this node's log in the given term.
+func (t *Transport) MatchIndex(id raft.ServerID, term uint64) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.follower(id); f.term == term {
+		return f.match
+	}
+	return 0
+}
+
+// Raft bounds AppendEntries by entry count and gives every RPC the same timeout, so a lagging follower on a
+// slow link might never receive a batch of large entries. The transport also bounds it in bytes, and halves
+// that bound after each failure.
+const (
+	MaxBatchBytes = 1 << 20
+	minBatchBytes = 8 << 10
+)
+
+func (t *Transport) batchLimit(id raft.ServerID) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.follower(id).batchLimit
+}
+
+// adaptBatchLimit records the result of an AppendEntries. Only a truncated one says anything about larger ones.
+func (t *Transport) adaptBatchLimit(id raft.ServerID, entries int, truncated bool, err error) {
+	if entries == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.follower(id); err != nil {
+		f.batchLimit = max(f.batchLimit/2, minBatchBytes)
+	} else if truncated {
+		f.batchLimit = min(2*f.batchLimit, MaxBatchBytes)
+	}
+}
+
+// truncateEntries cuts the request to about limit bytes, keeping at least one entry, and reports whether it
+// removed any. Raft rereads the request afterwards and continues from its last entry.
+func truncateEntries(req *raft.AppendEntriesRequest, limit int) bool {
+	size := 0
+	for i, l := range req.Entries {
+		if size += len(l.Data); size > limit && i > 0 {
+			req.Entries = req.Entries[:i]
+			return true
+		}
+	}
+	return false
+}

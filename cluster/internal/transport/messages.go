@@ -1,0 +1,103 @@
+package transport
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+)
+
+// Handler answers the control requests of peers and says who the peers are. Its methods are called
+// concurrently. Their contexts end when the Stream is closed.
+type Handler interface {
+	// Probe describes this node.
+	Probe() ProbeResponse
+	// Join handles a server's request to become a member.
+	Join(ctx context.Context, from serverid.Name, req JoinRequest) JoinResponse
+	// Forward handles an operator's request that another member has forwarded to the leader.
+	Forward(ctx context.Context, from serverid.Name, req json.RawMessage) ForwardResponse
+	// Hosts returns the hosts for which a node's certificate may be valid: those under which this node
+	// lists it, and those under which authenticated peers do.
+	Hosts(node string) (listed, reported []string)
+}
+
+// ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
+// that they do not know, so a new field is how a node announces a new capability.
+type ProbeResponse struct {
+	Server serverid.Name `json:"-"` // from the handshake
+
+	Run        uint64       `json:"run,omitempty"`     // random ID of the process; 0 = a release without it
+	Fresh      bool         `json:"fresh"`             // it has no Raft state and no cluster ID
+	Claimed    string       `json:"claimed,omitempty"` // what it waits for before it takes part in a bootstrap
+	Founders   []string     `json:"founders"`          // node IDs of the initial members by its peer list, sorted
+	LeaderID   string       `json:"leader,omitempty"`  // Raft server ID; empty = unknown
+	LeaderAddr string       `json:"leader_addr,omitempty"`
+	Term       uint64       `json:"term"`
+	LastIndex  uint64       `json:"last_index"`
+	Applied    uint64       `json:"applied"`
+	Role       string       `json:"role"`
+	ClientAddr string       `json:"client_addr,omitempty"`
+	AdminAddr  string       `json:"admin_addr,omitempty"`
+	Version    string       `json:"version,omitempty"` // of its program
+	Servers    []ServerInfo `json:"servers,omitempty"` // its latest configuration
+
+	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
+}
+
+// ServerInfo is one server of a Raft configuration.
+type ServerInfo struct {
+	ID    string `json:"id"`
+	Addr  string `json:"addr"`
+	Voter bool   `json:"voter"`
+}
+
+// AppliedConfiguration is the last configuration that a node has applied.
+type AppliedConfiguration struct {
+	Cluster string       `json:"cluster"` // indexes of different clusters are unrelated
+	Index   uint64       `json:"index"`
+	Servers []ServerInfo `json:"servers"`
+}
+
+// JoinRequest is sent repeatedly by a server that is not a voter: first to be added as a non-voter, then to
+// report its progress until it is promoted.
+type JoinRequest struct {
+	Addr    string `json:"addr"`             // where peers dial it
+	Applied uint64 `json:"applied"`          // its applied index
+	Member  bool   `json:"member,omitempty"` // its data directory has been a member before
+}
+
+// JoinState is the leader's answer to a JoinRequest.
+type JoinState string
+
+// The values are sent on the wire.
+const (
+	JoinVoter    JoinState = "voter"     // it is a voter, and will learn that from the log
+	JoinNonvoter JoinState = "non-voter" // it is catching up
+	JoinMoved    JoinState = "moved"     // another server is the leader
+	JoinRefused  JoinState = "refused"   // an operator must add it
+	JoinRemoved  JoinState = "removed"   // an operator has removed it
+	JoinLater    JoinState = "later"     // not now; Reason says why
+)
+
+// JoinResponse answers a JoinRequest.
+type JoinResponse struct {
+	State  JoinState `json:"state"`
+	Reason string    `json:"reason,omitempty"`
+}
+
+// ForwardResponse holds the answer to a forwarded request, or the reason it was refused.
+type ForwardResponse struct {
+	Answer  json.RawMessage `json:"answer,omitempty"`
+	Refused string          `json:"refused,omitempty"`
+}
+
+// maxControl bounds a control message, in bytes.
+const maxControl = 64 << 10
+
+// writeControl writes a control message as one line of JSON. They are rare and small.
+func writeControl(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }
+
+func readControl(r io.Reader, v any) error {
+	return json.NewDecoder(io.LimitReader(r, maxControl)).Decode(v)
+}

@@ -1,0 +1,123 @@
+package transport
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+var (
+	errFenced = errors.New("this node has failed")
+	errMuted  = errors.New("this node is stepping down")
+	errClosed = errors.New("the peer transport is closed")
+)
+
+// Config configures a Stream. All fields but TLS are required.
+type Config struct {
+	Self        serverid.Name
+	ClusterName string
+	ClusterID   func() serverid.ClusterID // zero while it is unknown
+	Addr        string                    // host:port at which peers dial this node
+
+	Listener net.Listener // closed by Stream.Close
+	Dialer   *tcp.Dialer
+	TLS      *secure.Port // nil = plain TCP
+	MaxConns int          // in both directions together
+
+	Handler Handler
+	Logger  *slog.Logger
+}
+
+// Stream is the raft.StreamLayer: TCP, optionally TLS, and a handshake on every connection. Accept returns
+// only connections whose cluster and server have been checked.
+type Stream struct {
+	cfg   Config
+	limit logging.Limiter
+
+	claim       atomic.Pointer[Claim]
+	moved       sync.Map      // serverid.Name -> host:port, for servers not at their configured address
+	ready       chan net.Conn // Raft connections that have finished the handshake
+	handshaking secure.Crowd  // connections that have not
+	done        chan struct{} // closed by Close
+	wg          sync.WaitGroup
+
+	mu         sync.Mutex
+	conns      map[*peerConn]struct{} // guarded by mu
+	closed     bool                   // guarded by mu
+	fenced     bool                   // guarded by mu
+	mutedUntil time.Time              // guarded by mu
+}
+
+// NewStream returns a Stream that can dial at once and accepts after Start.
+func NewStream(cfg Config) *Stream {
+	return &Stream{cfg: cfg, ready: make(chan net.Conn), done: make(chan struct{}), conns: make(map[*peerConn]struct{})}
+}
+
+// Start begins to accept connections.
+func (s *Stream) Start() { s.wg.Go(s.acceptLoop) }
+
+// Claim records that a member of an existing cluster takes this node for one of its members.
+type Claim struct {
+	By      serverid.Name
+	Cluster serverid.ClusterID
+}
+
+// Claim returns the first claim received while this node had no cluster ID, or nil.
+func (s *Stream) Claim() *Claim { return s.claim.Load() }
+
+// Accept implements net.Listener.
+func (s *Stream) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.ready:
+		return c, nil
+	case <-s.done:
+		return nil, errClosed
+	}
+}
+
+// Addr implements net.Listener. Raft uses it as the local server address.
+func (s *Stream) Addr() net.Addr { return streamAddr(s.cfg.Self.At(s.cfg.Addr)) }
+
+type streamAddr raft.ServerAddress
+
+func (streamAddr) Network() string  { return "tcp" }
+func (a streamAddr) String() string { return string(a) }
+
+// Close stops accepting and closes every connection. It is idempotent.
+func (s *Stream) Close() error {
+	s.mu.Lock()
+	if s.closed {
+		s.mu.Unlock()
+		return nil
+	}
+	s.closed = true
+	close(s.done)
+	s.mu.Unlock()
+	err := s.cfg.Listener.Close()
+	s.closeConns(anyConn)
+	return err
+}
+
+// Wait returns once the Stream is closed and no Handler method is running.
+func (s *Stream) Wait() { s.wg.Wait() }
+
+func (s *Stream) isClosed() bool {
+	select {
+	case <-s.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *Stream) warn(key, msg string, args ...any) { s.limit.Warn(s.cfg.Logger, key, msg, args...) }

@@ -1,0 +1,185 @@
+package transport
+
+import (
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+)
+
+// RaftState is what a Transport reads of its node's Raft state. The methods do not block. They run outside
+// raft's main loop: docs/raft-workarounds.md says why each use is free of races.
+type RaftState interface {
+	// Term returns the current term.
+	Term() uint64
+	// CommitIndex returns the highest index known to be committed.
+	CommitIndex() uint64
+	// Members returns the size of the latest configuration.
+	Members() int
+	// IsCandidate reports whether the node is campaigning.
+	IsCandidate() bool
+	// Leads reports whether the node is the leader and the peer is in its configuration.
+	Leads(peer raft.ServerID) bool
+	// VotesUnder reports whether the node is a voter that follows the given leader.
+	VotesUnder(leader raft.ServerID) bool
+	// SuspectedLeader returns the node's leader if the heartbeat timeout has expired, otherwise "".
+	SuspectedLeader() raft.ServerAddress
+	// VoterID returns the candidate's ID if it is a known voter, otherwise that of any voter.
+	VoterID(candidate []byte) []byte
+}
+
+// LocalLog is what a Transport needs of its node's log and snapshots.
+type LocalLog interface {
+	// SnapshotIndex returns the last index that a local snapshot covers.
+	SnapshotIndex() uint64
+	// HasEntry reports whether the log or a snapshot holds a committed entry and all before it.
+	HasEntry(index, term uint64) bool
+	// WaitDurable returns once the log is durable up to index. It fails if that will never happen or stop closes.
+	WaitDurable(index uint64, stop <-chan struct{}) error
+	// WithoutOwnSnapshot runs f while the node takes no snapshot, or not at all if stop closes first.
+	WithoutOwnSnapshot(stop <-chan struct{}, f func())
+	// TrackReceive wraps an incoming snapshot so that reading it counts as progress of raft's main loop.
+	TrackReceive(io.Reader) io.Reader
+	// CheckConfiguration is called after each RPC that may have changed the configuration, before the next.
+	CheckConfiguration()
+}
+
+// Timeouts are the timeouts of a Transport.
+type Timeouts struct {
+	Heartbeat time.Duration // raft's HeartbeatTimeout
+	RPC       time.Duration // I/O deadline of one RPC
+}
+
+// Transport implements raft.Transport and raft.WithPreVote. Closing it closes the Stream.
+type Transport struct {
+	*raft.NetworkTransport
+	state RaftState
+	log   LocalLog
+	beats *heartbeater
+
+	interval     time.Duration // between heartbeats
+	stallTimeout time.Duration // for one read of an incoming snapshot
+	disconnect   func(raft.ServerID)
+	done         <-chan struct{} // closed when the node stops
+
+	incoming   chan raft.RPC         // to raft's main loop
+	responses  chan raft.RPCResponse // from raft's main loop
+	heartbeats chan raft.RPC         // received, and not yet seen by raft
+
+	leaderCommit  atomic.Uint64
+	lastAppend    instant
+	lastHeartbeat instant
+	lastPreVote   instant
+
+	mu    sync.Mutex
+	peers map[raft.ServerID]*follower // guarded by mu, including the values
+}
+
+// snapshotBytesPerTimeout extends the RPC timeout of InstallSnapshot once per this many bytes.
+const snapshotBytesPerTimeout = 32 << 10
+
+// New returns a Transport over s.
+func New(s *Stream, timeouts Timeouts, state RaftState, log LocalLog) *Transport {
+	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: s, MaxPool: pooledConns, Timeout: timeouts.RPC, Logger: logging.NewRaftLogger(s.cfg.Logger),
+	})
+	network.TimeoutScale = snapshotBytesPerTimeout
+	t := wrap(network, timeouts, s.done, state, log)
+	t.disconnect = s.disconnect
+	t.beats.limit = func() int { return heartbeatsWithin(s.cfg.MaxConns, state.Members()) }
+	return t
+}
+
+func wrap(network *raft.NetworkTransport, timeouts Timeouts, done <-chan struct{}, state RaftState, log LocalLog) *Transport {
+	return &Transport{
+		NetworkTransport: network, state: state, log: log, beats: newHeartbeater(network, timeouts.Heartbeat, done),
+		interval: heartbeatInterval(timeouts.Heartbeat), stallTimeout: 5 * timeouts.RPC, done: done,
+		incoming: make(chan raft.RPC), responses: make(chan raft.RPCResponse, 1), heartbeats: make(chan raft.RPC, 1),
+		peers: make(map[raft.ServerID]*follower),
+	}
+}
+
+// errDeposed rejects a request built in an earlier term. Raft reads the log and the snapshots for a request
+// without a lock, so a deposed leader may have read its successor's data into it. A node raises its term
+// before it changes its log, so a request of the current term is consistent.
+var errDeposed = errors.New("this node is no longer the leader")
+
+// AppendEntries implements raft.Transport.
+func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if IsHeartbeat(req) {
+		err := t.beats.send(id, target, req, resp)
+		t.setReachable(id, err == nil)
+		return err
+	}
+	if req.Term < t.state.Term() {
+		return errDeposed
+	}
+	truncated := truncateEntries(req, t.batchLimit(id))
+	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+	t.adaptBatchLimit(id, len(req.Entries), truncated, err)
+	if err != nil || !resp.Success {
+		return t.holdUntilReachable(id, err)
+	}
+	last := req.PrevLogEntry + uint64(len(req.Entries))
+	t.recordMatch(id, req.Term, last)
+	if len(req.Entries) > 0 {
+		// Raft already counts the leader's copy, so it must not learn of this one before that is durable.
+		err = t.log.WaitDurable(last, t.done)
+		t.throttle(req)
+	}
+	return err
+}
+
+// AppendEntriesPipeline implements raft.Transport. One request at a time is cheaper: entries accumulate for
+// the next while it is in flight, and a pipeline passes every response through two more goroutines.
+func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+// staleSnapshotError is how an older release refuses a snapshot that it does not need. It must not change.
+const staleSnapshotError = "failed to create snapshot: this node has all that is in the snapshot"
+
+// InstallSnapshot implements raft.Transport.
+func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if req.Term < t.state.Term() {
+		return errDeposed
+	}
+	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
+	if err != nil && err.Error() == staleSnapshotError {
+		resp.Success, err = true, nil // otherwise raft would resend it forever, and no entries after it
+	}
+	return t.holdUntilReachable(id, err)
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.retryStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
+}
+
+// RequestVote implements raft.Transport.
+func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.retryStaleConns(func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) })
+}
+
+// TimeoutNow implements raft.Transport.
+func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.retryStaleConns(func() error { return t.NetworkTransport.TimeoutNow(id, target, req, resp) })
+}
+
+// retryStaleConns retries an RPC that fails immediately, once per pooled connection. After a peer restarts,
+// every pooled connection to it is dead. Raft sends each vote request only once, so without the retry a dead
+// connection would cost a whole election round.
+func (t *Transport) retryStaleConns(rpc func() error) (err error) {
+	for range pooledConns + 1 {
+		start := time.Now()
+		if err = rpc(); err == nil || time.Since(start) > t.interval {
+			return err
+		}
+	}
+	return err
+}

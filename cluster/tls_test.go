@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+func TestClusterOverTLS(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	p := certtest.New(t, c.nodes[0].cfg.Logger)
+	for _, tn := range c.nodes {
+		tn.cfg.PeerTLS = p.Port(tn.cfg.NodeID, "127.0.0.1")
+	}
+	c.start()
+	c.grant("a")
+	c.voters(c.nodes...)
+
+	// A lost disk is replaced over TLS too.
+	lost := c.nodes[2]
+	lost.kill()
+	lost.wipe()
+	lost.start()
+	c.voters(c.nodes...)
+	c.grant("b")
+
+	// The CA and all certificates are replaced while the nodes run: first both CAs are
+	// trusted, then everybody gets a new certificate, then the old CA goes.
+	caFile := filepath.Join(p.Dir, "ca.pem")
+	old, err := os.ReadFile(caFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, err := secure.NewCA("next", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair := p.Must(next.Pair())
+	rotate := func(what string, text []byte) {
+		t.Helper()
+		p.Save("ca", secure.Pair{Cert: text, Key: pair.Key})
+		p.Keeper.Look()
+		c.grant(what)
+	}
+	rotate("both", append(old, pair.Cert...))
+	p.CA = next
+	for _, tn := range c.nodes {
+		p.Save(tn.cfg.NodeID, p.Must(next.Node(tn.cfg.NodeID, []string{"127.0.0.1"}, time.Hour)))
+	}
+	p.Keeper.Look()
+	rotate("new", pair.Cert)
+	c.voters(c.nodes...)
+	if p.Keeper.Stale() != 0 {
+		t.Error("some files are not in use")
+	}
+}
