@@ -8,6 +8,6 @@ import (
 )
 
 func main() {
-	// Returning from here ends the process at once, whatever still runs.
+	// Exit immediately, without waiting for goroutines that are still running.
 	os.Exit(command.Main())
 }

@@ -17,7 +17,7 @@ import (
 // grantInfo is a grant as acquire and keep print it.
 type grantInfo struct {
 	Key         string    `json:"key"`
-	Token       string    `json:"token"` // text, as JSON numbers are not exact everywhere
+	Token       string    `json:"token"` // a string, because some JSON parsers round 64-bit numbers
 	Expires     time.Time `json:"expires"`
 	RemainingMS int64     `json:"remaining_ms"`
 }
@@ -27,16 +27,17 @@ func (a *app) newAcquire() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "acquire KEY",
 		GroupID: "lock",
-		Short:   "Take a lock and print its token",
-		Long: `Take a lock and print its token and the time at which its lease ends. Nothing renews
-it: use "holdfast keep" before that, and "holdfast release" when done. To run a command
-under a lock, "holdfast lock" does all of it.`,
+		Short:   "Acquire a lock and print its token",
+		Long: `Acquire a lock and print its fencing token and the time at which its lease
+expires. The lease is not renewed automatically: renew it with "holdfast keep"
+and release the lock with "holdfast release". To run a command under a lock, use
+"holdfast lock", which does all three.`,
 		Args: exactArgs("KEY"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.Duration(&wait, "wait", "How long to wait for the lock, up to 255s; 0s tries once")
-	t.Duration(&lease, "lease", "How long the lock is held without a sign of life, in whole seconds from 1s to 255s")
+	t.Duration(&wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
+	t.Duration(&lease, "lease", "Lease duration: the lock expires after this time unless renewed; whole seconds from 1s to 255s")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -46,7 +47,7 @@ under a lock, "holdfast lock" does all of it.`,
 		if err := errors.Join(checkWait(wait), checkLease(lease)); err != nil {
 			return err
 		}
-		outliveReaders() // to give back what nobody reads the token of
+		catchSIGPIPE() // so that the lock can be released if the token cannot be printed
 		until := time.Now().Add(wait)
 		return a.withClientUntil(cmd.Context(), *endpoints, until, func(ctx context.Context, cl *client.Client) error {
 			lock, err := cl.Acquire(ctx, args[0], client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithoutRenewal())
@@ -54,7 +55,7 @@ under a lock, "holdfast lock" does all of it.`,
 				return err
 			}
 			if err := a.printGrant(*out, args[0], lock.Token(), lock.Expires()); err != nil {
-				_ = lock.Release(ctx) // nobody knows its token
+				_ = lock.Release(ctx) // the caller never received the token
 				return err
 			}
 			return nil
@@ -76,12 +77,12 @@ func (a *app) printGrant(out, key string, token uint64, expires time.Time) error
 	})
 }
 
-// withClient calls f with a client. A signal ends ctx, and the exit code tells.
+// withClient calls f with a client. A signal cancels ctx and sets the exit code to 128+n.
 func (a *app) withClient(ctx context.Context, endpoints []string, f func(context.Context, *client.Client) error) error {
 	return a.withClientUntil(ctx, endpoints, time.Time{}, f)
 }
 
-// withClientUntil is withClient for who waits for a lock, see dialUntil.
+// withClientUntil is withClient for commands that wait for a lock; see dialUntil.
 func (a *app) withClientUntil(ctx context.Context, endpoints []string, until time.Time, f func(context.Context, *client.Client) error) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
@@ -100,7 +101,7 @@ func (a *app) withClientUntil(ctx context.Context, endpoints []string, until tim
 func parseToken(text string) (uint64, error) {
 	token, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || token == 0 {
-		return 0, usagef("%q is not a token: it is a whole number above 0, as acquire prints it", text)
+		return 0, usagef("invalid token %q: expected a positive integer, as printed by acquire", text)
 	}
 	return token, nil
 }

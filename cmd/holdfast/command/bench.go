@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// benchConfig is one call of "holdfast bench".
+// benchConfig holds the settings of "holdfast bench".
 type benchConfig struct {
 	bench.Config
 	sessions  int
@@ -28,7 +28,7 @@ type benchConfig struct {
 	endpoints []string
 }
 
-// benchResult is what a run measured, and how.
+// benchResult holds a run's parameters and measurements.
 type benchResult struct {
 	Clients  int    `json:"clients"`
 	Sessions int    `json:"sessions"`
@@ -52,19 +52,22 @@ func (a *app) newBench() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "bench",
 		GroupID: "cluster",
-		Short:   "Measure a running cluster: locks per second, and how long one takes",
-		Long: `Take and give back locks through the client library, and print lock+unlock per second
-and how long the lock took. With own keys nobody waits for anybody; with a shared key
-every lock is a hand-over to the next in the queue. Any error makes the exit code 1.
+		Short:   "Measure a running cluster's throughput and latency",
+		Long: `Acquire and release locks through the Go client, and print the throughput
+(lock+unlock per second) and the acquire latency. With --keys own there is no
+contention. With --keys shared, every acquire is a handoff to the next waiter.
+The exit code is 1 if any request fails.
 
-Without --rate each caller takes its next lock when it has given back the last: that finds
-the most that the cluster can do. With --rate locks are due at fixed times whatever
-the cluster does, and each counts from when it was due: that shows how long users wait at
-that load, stalls included. Above 2,000 a second they are begun in bunches, up to 0.5 ms
-late, and that counts too. Locks that were due and not had by the end are counted as
-unfinished; many of them mean that the rate is too high for the cluster or for --clients.
+Without --rate the load is closed-loop: each caller acquires its next lock after
+releasing the last one, which measures peak throughput. With --rate it is
+open-loop: acquires are scheduled at fixed times and latency counts from the
+scheduled time, so it includes stalls. Above 2,000 per second, acquires start in
+batches up to 0.5 ms late, which also counts as latency. Scheduled acquires that
+have not completed by the end are reported as unfinished. Many of them mean that
+the rate is too high for the cluster or for --clients.
 
---held, --waiting and --idle-sessions burden the cluster while it is measured.`,
+--held, --waiting and --idle-sessions add background load during the
+measurement.`,
 		Example: `  holdfast bench --clients 256
   holdfast bench --clients 256 --rate 20000 --plot bench.svg
   holdfast bench --held 500000 -o json`,
@@ -72,16 +75,16 @@ unfinished; many of them mean that the rate is too high for the cluster or for -
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.Int(&cfg.Workers, "clients", "Callers at once, each with one lock at a time")
-	t.Int(&cfg.sessions, "sessions", "Connections that the callers share, 1 to 16")
-	t.String(&cfg.keys, "keys", "own|shared|int", "Whether each caller has its own key, all share one, or all share that many")
-	t.Int(&cfg.rate, "rate", "Locks to begin each second, whether or not earlier ones are done; 0 = as many as the callers can")
-	t.Duration(&cfg.Duration, "duration", "How long to measure")
-	t.Duration(&cfg.Warmup, "warmup", "How long to run before that")
-	t.Int(&cfg.held, "held", "Further locks that are held meanwhile; not renewed, so for 255 s at most")
-	t.Int(&cfg.waiting, "waiting", "Further acquires that wait in queues meanwhile; how late they are answered is measured too")
-	t.Int(&cfg.idle, "idle-sessions", "Further connections that do nothing meanwhile")
-	t.String(&cfg.plot, "plot", "file", "Write throughput and times over the run as a picture, in SVG")
+	t.Int(&cfg.Workers, "clients", "Concurrent callers, each holding one lock at a time")
+	t.Int(&cfg.sessions, "sessions", "Connections shared by the callers, 1 to 16")
+	t.String(&cfg.keys, "keys", "own|shared|int", "Keys to use: one per caller (own), one for all (shared), or this many shared by all")
+	t.Int(&cfg.rate, "rate", "Acquires to start per second, whether or not earlier ones have finished; 0 = as fast as possible")
+	t.Duration(&cfg.Duration, "duration", "Duration of the measurement")
+	t.Duration(&cfg.Warmup, "warmup", "Duration of the warm-up before the measurement")
+	t.Int(&cfg.held, "held", "Background locks to hold; they are not renewed, so they last at most 255s")
+	t.Int(&cfg.waiting, "waiting", "Background acquires to keep waiting; the delay of their replies is also measured")
+	t.Int(&cfg.idle, "idle-sessions", "Idle background connections to keep open")
+	t.String(&cfg.plot, "plot", "file", "Write an SVG chart of throughput and latency over time to this file")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd, outputHDR)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -94,13 +97,13 @@ unfinished; many of them mean that the rate is too high for the cluster or for -
 	return cmd
 }
 
-// check fills in what follows from the flags.
+// check validates the flags and fills in the derived fields.
 func (c *benchConfig) check() error {
 	if c.Workers < 1 || c.Duration <= 0 {
-		return usagef("--clients and --duration have to be more than 0")
+		return usagef("--clients and --duration must be greater than 0")
 	}
 	if c.waiting > bench.MaxWaiting {
-		return usagef("--waiting %d: one client can queue %d at most; run several of these commands", c.waiting, bench.MaxWaiting)
+		return usagef("--waiting %d: one client can queue at most %d; run several bench processes", c.waiting, bench.MaxWaiting)
 	}
 	c.Rate = float64(c.rate)
 	switch c.keys {
@@ -110,7 +113,7 @@ func (c *benchConfig) check() error {
 	default:
 		n, err := strconv.Atoi(c.keys)
 		if err != nil || n < 1 {
-			return usagef("--keys %s: use own, shared or a whole number of 1 or more", c.keys)
+			return usagef("--keys %s: use own, shared or a positive integer", c.keys)
 		}
 		c.Keys = n
 	}
@@ -121,14 +124,14 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 	if err := cfg.check(); err != nil {
 		return err
 	}
-	// Not to find out at the end that there is no place for it.
+	// Open the file now, so that a bad path fails before the run.
 	var plot *resultFile
 	if cfg.plot != "" {
 		var err error
 		if plot, err = newResultFile(cfg.plot); err != nil {
 			return usagef("--plot: %v", err)
 		}
-		defer plot.drop()
+		defer plot.discard()
 	}
 	ctx, stop := interruptible(ctx)
 	defer stop()
@@ -139,7 +142,7 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 	if plot != nil {
 		title := fmt.Sprintf("holdfast bench: %d clients, keys %s", cfg.Workers, cfg.keys)
 		if cfg.rate > 0 {
-			title += fmt.Sprintf(", %d locks/s due", cfg.rate)
+			title += fmt.Sprintf(", target %d locks/s", cfg.rate)
 		}
 		err := result.WritePlot(plot, title)
 		if err == nil {
@@ -166,27 +169,27 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 	return nil
 }
 
-// measure burdens the cluster, measures it, and takes the burden away.
+// measure adds the background load, runs the benchmark, and removes the load.
 func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error) {
 	result := benchResult{
 		Clients: cfg.Workers, Sessions: cfg.sessions, Keys: cfg.keys, Rate: cfg.rate,
 		Held: cfg.held, Idle: cfg.idle, Waiting: cfg.waiting,
 	}
-	say, clean := a.benchProgress()
-	defer clean()
+	report, erase := a.benchProgress()
+	defer erase()
 	cl, err := dial(ctx, cfg.endpoints, client.WithSessions(cfg.sessions))
 	if err != nil {
 		return result, err
 	}
 	defer cl.Close()
-	// The burden has a client of its own, not to slow down the one that measures.
-	other, err := dial(ctx, cfg.endpoints, client.WithSessions(bench.SessionsFor(cfg.waiting)))
+	// The background load uses its own client, so that it does not slow down the measured one.
+	background, err := dial(ctx, cfg.endpoints, client.WithSessions(bench.SessionsFor(cfg.waiting)))
 	if err != nil {
 		return result, err
 	}
-	defer other.Close()
+	defer background.Close()
 	if cfg.idle > 0 {
-		say("opening %d sessions", cfg.idle)
+		report("opening %d sessions", cfg.idle)
 		closeAll, err := bench.Idle(ctx, cfg.idle, func(ctx context.Context) (*client.Client, error) {
 			return dial(ctx, cfg.endpoints, client.WithSessions(1))
 		})
@@ -195,10 +198,10 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 		}
 		defer closeAll()
 	}
-	say("taking %d locks", cfg.held)
-	held, err := bench.Hold(ctx, other, cfg.held, false)
+	report("acquiring %d locks", cfg.held)
+	held, err := bench.Hold(ctx, background, cfg.held, false)
 	defer func() {
-		say("releasing")
+		report("releasing")
 		held.Release(context.WithoutCancel(ctx))
 	}()
 	if err != nil {
@@ -206,11 +209,11 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	}
 	var waiting *bench.Waiting
 	if cfg.waiting > 0 {
-		waiting = bench.Wait(ctx, other, cfg.waiting, bench.Usual)
+		waiting = bench.Wait(ctx, background, cfg.waiting, bench.Usual)
 		defer waiting.Stop()
 	}
 	cfg.Progress = func(p bench.Point) {
-		say("%.0f s of %v: %.0f lock+unlock/s, p99 %.2f ms", p.At, cfg.Duration, p.PerS, p.P99)
+		report("%.0f s of %v: %.0f lock+unlock/s, p99 %.2f ms", p.At, cfg.Duration, p.PerS, p.P99)
 	}
 	result.Result = bench.Run(ctx, bench.Holdfast(cl), cfg.Config)
 	if waiting != nil {
@@ -223,9 +226,9 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	return result, nil
 }
 
-// benchProgress returns what shows how far it is, in one line of a terminal if there
-// is one, and what wipes that line away.
-func (a *app) benchProgress() (say func(format string, args ...any), clean func()) {
+// benchProgress returns functions that show and erase a progress line. They do nothing unless stderr is
+// a terminal.
+func (a *app) benchProgress() (report func(format string, args ...any), erase func()) {
 	if a.terminalOf(a.Err) == nil {
 		return func(string, ...any) {}, func() {}
 	}
@@ -242,10 +245,10 @@ func (a *app) benchTable(r benchResult) error {
 		return err
 	}
 	if r.Unfinished > 0 {
-		fmt.Fprintf(a.Out, "unfinished: %d of the locks that were due\n", r.Unfinished)
+		fmt.Fprintf(a.Out, "unfinished: %d scheduled acquires\n", r.Unfinished)
 	}
 	if l := r.Late; l != nil {
-		fmt.Fprintf(a.Out, "waiting acquires: %d timeouts, p99 %.2f ms late; %d grants after a lease had ended, p99 %.2f ms late; %d errors\n",
+		fmt.Fprintf(a.Out, "waiting acquires: %d timeouts, p99 %.2f ms late; %d grants after lease expiry, p99 %.2f ms late; %d errors\n",
 			l.Timeouts, l.TimeoutsP99, l.Grants, l.GrantsP99, l.Errors)
 	}
 	return nil

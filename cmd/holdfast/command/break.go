@@ -16,18 +16,20 @@ func (a *app) newBreak() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "break KEY",
 		GroupID: "cluster",
-		Short:   "Take a lock away from its holder",
-		Long: `End the present grant of a key against its holder's will; the next in the queue gets
-the lock. Exactly the grant that is found is ended, never one that came after it.
+		Short:   "Force-release a lock",
+		Long: `Force-release the current grant of KEY; the next waiter gets the lock. The
+command looks up the grant's token first and ends only that grant, never a later
+one.
 
-The holder learns of it when it next renews the lock, and may go on until then. Only what
-checks the tokens is safe from it meanwhile. Who broke what, and from where, stands in the
-leader's log and on its status page. The exit code is 1 if the key is free.`,
+The holder finds out at its next renewal and may keep working until then. Only
+resources that check fencing tokens are protected in the meantime. The leader's
+log and status page record who broke the lock and from which address. The exit
+code is 1 if the key is free.`,
 		Args: exactArgs("KEY"),
 	}
-	o, shared := a.operationFlags(cmd)
+	o, shared := a.leaderFlags(cmd)
 	t := settings.NewLocal()
-	t.String(&token, "token", "number", "End the grant only if it has this token")
+	t.String(&token, "token", "number", "Break the lock only if it is held with this token")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -35,7 +37,7 @@ leader's log and on its status page. The exit code is 1 if the key is free.`,
 			return err
 		}
 		if token == "" {
-			lock, err := o.present(cmd.Context(), args[0])
+			lock, err := o.currentGrant(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -45,21 +47,21 @@ leader's log and on its status page. The exit code is 1 if the key is free.`,
 		if err != nil {
 			return err
 		}
-		return a.changed(*out, done)
+		return a.printChange(*out, done)
 	}
 	return cmd
 }
 
-// present is the grant of a key as the leader knows it.
-func (o *operations) present(ctx context.Context, key string) (lock admin.Lock, err error) {
+// currentGrant returns the key's active grant according to the leader.
+func (o *adminClient) currentGrant(ctx context.Context, key string) (lock admin.Lock, err error) {
 	err = o.onLeader(ctx, false, func(ctx context.Context, addr string) (bool, error) {
 		var list admin.LockList
-		// Locks come in the order of their keys, so the key itself is the first.
+		// Locks are sorted by key, so an exact match comes first.
 		if err := o.readFrom(ctx, addr, "/v1/locks?limit=1&prefix="+url.QueryEscape(key), &list); err != nil {
 			return true, err
 		}
 		if len(list.Locks) == 0 || list.Locks[0].Key != key {
-			return false, failf(ExitNotHeld, "%s is free", admin.Visible(key))
+			return false, failf(ExitNotHeld, "%s is not locked", admin.Visible(key))
 		}
 		lock = list.Locks[0]
 		return false, nil
@@ -67,7 +69,7 @@ func (o *operations) present(ctx context.Context, key string) (lock admin.Lock, 
 	return lock, err
 }
 
-// holder names who holds a lock.
+// holder formats a lock's holder for display.
 func holder(l admin.Lock) string {
 	if l.HolderLabel == "" {
 		return admin.Visible(l.HolderAddr)

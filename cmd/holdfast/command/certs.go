@@ -19,11 +19,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// certsConfig is what "holdfast certs" can be told.
+// certsConfig holds the settings of "holdfast certs".
 type certsConfig struct {
 	peers, hosts, clients []string
 	life                  time.Duration
-	notes                 io.Writer // takes what is no error but should be known; may be nil
+	warnings              io.Writer // receives warnings; may be nil
 }
 
 func (a *app) newCerts() *cobra.Command {
@@ -31,25 +31,25 @@ func (a *app) newCerts() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "certs DIR",
 		GroupID: "node",
-		Short:   "Make a CA and certificates for nodes and clients",
-		Long: `Make a CA in a directory, unless there is one, and certificates of it: NAME.pem with
-the private key in NAME-key.pem. Certificates that are there already are made anew,
-and nodes take them over while they run. Nodes get the name that --peers gives them, and
-clients are known to the cluster by theirs.
+		Short:   "Generate a CA and TLS certificates for nodes and clients",
+		Long: `Create a CA in DIR, unless it has one, and issue certificates from it: NAME.pem,
+with the private key in NAME-key.pem. Existing certificates are reissued, and
+running nodes reload them. A node's certificate is named after its ID in
+--peers. A client's name is its identity in the cluster.
 
-The CA's own key, ca-key.pem, lies there without a password. That is right for
-development and small private networks; keep it off the nodes.`,
+The CA's private key, ca-key.pem, is stored unencrypted. That is suitable for
+development and small private networks; do not copy it to the nodes.`,
 		Example: `  holdfast certs certs --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421 --clients billing,ops`,
 		Args:    exactArgs("DIR"),
 	}
 	t := settings.NewLocal()
-	t.List(&cfg.peers, "peers", "id=host:port,...", "Nodes that get a certificate, as in --peers of \"holdfast serve\"; the port may be left out")
-	t.List(&cfg.hosts, "hosts", "host,...", "Names and IP addresses at which all of the nodes are reached, besides their own, localhost and 127.0.0.1")
-	t.List(&cfg.clients, "clients", "name,...", "Clients that get a certificate")
-	t.Duration(&cfg.life, "life", "How long the certificates are good; a new CA is for ten times as long")
+	t.List(&cfg.peers, "peers", "id=host:port,...", "Nodes to issue certificates for, as in --peers of \"holdfast serve\"; the port is optional")
+	t.List(&cfg.hosts, "hosts", "host,...", "Extra DNS names and IP addresses for every node certificate, besides the node's own host, localhost and 127.0.0.1")
+	t.List(&cfg.clients, "clients", "name,...", "Clients to issue certificates for")
+	t.Duration(&cfg.life, "life", "Validity period of the certificates; a new CA is valid ten times as long")
 	a.bind(cmd, t)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		cfg.notes = a.Err
+		cfg.warnings = a.Err
 		made, err := makeCerts(args[0], cfg)
 		for _, name := range made {
 			fmt.Fprintln(a.Out, filepath.Join(args[0], name+".pem"))
@@ -59,42 +59,42 @@ development and small private networks; keep it off the nodes.`,
 	return cmd
 }
 
-// makeCerts returns the names of what it has made.
+// makeCerts issues the certificates and returns the names of those it wrote.
 func makeCerts(dir string, cfg certsConfig) (made []string, err error) {
 	if cfg.life < time.Minute || cfg.life > maxCertLife {
 		return nil, usagef("--life %s: use 1m to %s", cfg.life, settings.FormatDuration(maxCertLife))
 	}
 	if len(cfg.peers)+len(cfg.clients) == 0 {
-		return nil, usagef("name somebody who needs a certificate, with --peers or --clients")
+		return nil, usagef("no certificates requested: set --peers or --clients")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, failf(ExitFailed, "%v", err)
 	}
 	ca, isNew, err := openCA(dir, 10*cfg.life)
 	if err != nil {
-		return nil, failf(ExitFailed, "the CA in %s: %v", dir, err)
+		return nil, failf(ExitFailed, "open the CA in %s: %v", dir, err)
 	}
 	if isNew {
 		made = append(made, caName)
 	}
-	const newCA = "for a new CA, name another directory"
+	const newCA = "to create a new CA, use another directory"
 	switch end := ca.Expires(); {
 	case time.Until(end) <= 0:
-		return nil, failf(ExitFailed, "the CA in %s ran out at %s, and no certificate of it is good any more; %s", dir, end.Format(time.RFC3339), newCA)
-	case time.Until(end) < cfg.life && cfg.notes != nil:
-		fmt.Fprintf(cfg.notes, "holdfast: the certificates are good until %s only, when the CA in %s runs out; %s\n", end.Format(time.RFC3339), dir, newCA)
+		return nil, failf(ExitFailed, "the CA in %s expired at %s, so its certificates are no longer valid; %s", dir, end.Format(time.RFC3339), newCA)
+	case time.Until(end) < cfg.life && cfg.warnings != nil:
+		fmt.Fprintf(cfg.warnings, "holdfast: the certificates are valid only until %s, when the CA in %s expires; %s\n", end.Format(time.RFC3339), dir, newCA)
 	}
 	taken := map[string]bool{caName: true}
 	save := func(name string, pair secure.Pair, err error) error {
 		if name == "" || taken[name] || name != filepath.Base(name) || strings.HasPrefix(name, ".") || strings.HasSuffix(name, keySuffix) {
-			return usagef("%q cannot be the name of a certificate here: it is a file's name, and each has its own; those in %s are of private keys", name, keySuffix)
+			return usagef("invalid certificate name %q: use a unique file name other than \"ca\" that does not start with a dot or end in %s", name, keySuffix)
 		}
 		taken[name] = true
 		if err == nil {
 			_, err = pair.Save(dir, name)
 		}
 		if err != nil {
-			return failf(ExitFailed, "certificate of %s: %v", name, err)
+			return failf(ExitFailed, "issue the certificate for %s: %v", name, err)
 		}
 		made = append(made, name)
 		return nil
@@ -121,15 +121,15 @@ func makeCerts(dir string, cfg certsConfig) (made []string, err error) {
 	return made, nil
 }
 
-// maxCertLife is 25 years: ten times as long, for the CA, is still a duration.
+// maxCertLife is 25 years, so that the CA's tenfold validity still fits in a time.Duration.
 const maxCertLife = 25 * 365 * 24 * time.Hour
 
 const (
 	caName    = "ca"
-	keySuffix = "-key" // of the names under which secure.Pair.Save writes keys
+	keySuffix = "-key" // secure.Pair.Save appends it to the name of a key file
 )
 
-// openCA loads the directory's CA, or makes one.
+// openCA loads the directory's CA, or creates one.
 func openCA(dir string, life time.Duration) (ca *secure.CA, isNew bool, err error) {
 	cert, errCert := os.ReadFile(filepath.Join(dir, caName+".pem"))
 	key, errKey := os.ReadFile(filepath.Join(dir, caName+keySuffix+".pem"))
@@ -154,15 +154,16 @@ func (a *app) newSecret() *cobra.Command {
 	return &cobra.Command{
 		Use:     "secret",
 		GroupID: "node",
-		Short:   "Make a secret by which a client is known",
-		Long: `Make a random secret and print it, for the client's --secret-file. What --access-file of
-the nodes needs goes to standard error: it proves the secret and does not contain it.`,
+		Short:   "Generate a secret for client authentication",
+		Long: `Generate a random secret and print it to stdout, for use in a client's
+--secret-file. The matching entry for the nodes' --access-file is printed to
+stderr. That entry is a hash and does not contain the secret.`,
 		Example: `  (umask 077; holdfast secret > billing.secret)`,
 		Args:    exactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			secret := secure.NewSecret()
 			if _, err := fmt.Fprintln(a.Out, secret); err != nil {
-				return failf(ExitFailed, "the secret could not be written: %v", err)
+				return failf(ExitFailed, "write the secret: %v", err)
 			}
 			fmt.Fprintf(a.Err, "for --access-file: secrets: [\"%s\"]\n", secure.ProofOf([]byte(secret)))
 			return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-func TestNoCertificatesOfAnEndedCA(t *testing.T) {
+func TestExpiredCAIssuesNoCertificates(t *testing.T) {
 	dir := t.TempDir()
 	ca, err := secure.NewCA("old", -time.Minute)
 	if err != nil {
@@ -24,12 +24,12 @@ func TestNoCertificatesOfAnEndedCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	made, err := makeCerts(dir, certsConfig{clients: []string{"ops"}, life: time.Hour})
-	if code, text := explain(err); code != ExitFailed || !strings.Contains(text, "ran out at") || len(made) != 0 {
+	if code, text := exitStatus(err); code != ExitFailed || !strings.Contains(text, "expired at") || len(made) != 0 {
 		t.Errorf("made %v; %d %s", made, code, text)
 	}
 }
 
-// An IPv6 address is one, with a port behind it or not.
+// An IPv6 address is recognized with or without a port.
 func TestCertificateForIPv6(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := makeCerts(dir, certsConfig{peers: []string{"n1=[2001:db8::1]", "n2=[2001:db8::2]:7421"}, life: time.Hour}); err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// clientErrors are the exit codes of the client's errors. An error that is two
-// of them, say timed out because unreachable, gets the first.
+// clientErrors maps client errors to exit codes. An error that matches several, such as a timeout
+// caused by an unreachable cluster, gets the first.
 var clientErrors = []struct {
 	err  error
 	code int
@@ -28,62 +28,63 @@ var clientErrors = []struct {
 	{context.DeadlineExceeded, ExitUnavailable},
 }
 
-// endpointsFlag adds --endpoints to a command; the table has to be loaded.
+// endpointsFlag adds --endpoints and the credential flags to a command. The caller must load the
+// returned table.
 func (a *app) endpointsFlag(cmd *cobra.Command) (*[]string, *settings.Table) {
 	endpoints := devAddrs(devBasePort, 0)
 	t := settings.New()
-	t.List(&endpoints, "endpoints", "host:port,...", "Client addresses of the nodes; any of them will do, but with all of them a dead one does no harm")
+	t.List(&endpoints, "endpoints", "host:port,...", "Client addresses of the nodes; one is enough, but list all so that the command works while a node is down")
 	a.credentialSettings(t)
 	a.bind(cmd, t)
 	return &endpoints, t
 }
 
-// dial opens a client; an address that is none is bad configuration.
+// dial opens a client. A malformed address is a configuration error.
 func dial(ctx context.Context, endpoints []string, opts ...client.Option) (*client.Client, error) {
 	if len(endpoints) == 0 {
-		return nil, configf("--endpoints is empty: name the nodes' client addresses, for example 127.0.0.1:7420")
+		return nil, configf("--endpoints is empty: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
 	for _, addr := range endpoints {
 		if err := checkListen("endpoints", addr); err != nil {
 			return nil, err
 		}
 	}
-	shown, err := credentialsOf(ctx).clientOptions()
+	auth, err := credentialsOf(ctx).clientOptions()
 	if err != nil {
 		return nil, err
 	}
-	return client.Open(ctx, endpoints, append(shown, opts...)...)
+	return client.Open(ctx, endpoints, append(auth, opts...)...)
 }
 
-// dialUntil is dial for who waits for a lock: as long as there is no leader it goes on
-// until then, as the locks' other waiters do, and says so.
+// dialUntil is dial for commands that wait for a lock. While there is no leader it retries until the
+// deadline, as requests that are already waiting do, and prints one notice.
 func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time, opts ...client.Option) (*client.Client, error) {
-	for said := false; ; said = true {
+	for notified := false; ; notified = true {
 		cl, err := dial(ctx, endpoints, opts...)
 		left := time.Until(until)
 		if !errors.Is(err, client.ErrUnavailable) || left <= 0 {
 			return cl, err
 		}
-		if !said {
-			go fmt.Fprintf(a.Err, "holdfast: no leader yet, still trying for %v: %s\n", left.Round(100*time.Millisecond), oneLine(err)) // perhaps nobody reads
+		if !notified {
+			go fmt.Fprintf(a.Err, "holdfast: no leader yet, retrying for up to %v: %s\n", left.Round(100*time.Millisecond), oneLine(err)) // stderr may block
 		}
 	}
 }
 
-// clientLocker is the locker of the real client.
+// clientLocker implements locker with the real client.
 type clientLocker struct{ *client.Client }
 
-// openClient tells the user when a lock cannot be renewed for now. That one is lost is
-// said by whoever ends the command.
+// openClient opens a client that warns when renewals fail. The loss of a lock is reported by the code
+// that terminates the command.
 func (a *app) openClient(ctx context.Context, endpoints []string, until time.Time) (locker, error) {
-	say := func(l *client.Lock, format string, args ...any) {
+	warn := func(l *client.Lock, format string, args ...any) {
 		fmt.Fprintf(a.Err, "holdfast: %s: %s\n", l.Key(), fmt.Sprintf(format, args...))
 	}
 	cl, err := a.dialUntil(ctx, endpoints, until, client.WithHooks(client.Hooks{
 		Jeopardy: func(l *client.Lock, why error) {
-			say(l, "cannot be renewed for now, still trying for %v: %s", time.Until(l.Expires()).Round(100*time.Millisecond), oneLine(why))
+			warn(l, "lease renewal failed, retrying for up to %v: %s", time.Until(l.Expires()).Round(100*time.Millisecond), oneLine(why))
 		},
-		Safe: func(l *client.Lock) { say(l, "renewed again") },
+		Safe: func(l *client.Lock) { warn(l, "lease renewal recovered") },
 	}))
 	if err != nil {
 		return nil, err
@@ -99,7 +100,7 @@ func (l clientLocker) Acquire(ctx context.Context, key string, wait, lease time.
 	return &clientLock{grant: lock}, nil
 }
 
-// grant is what a supervised command needs of a client.Lock.
+// grant is the part of client.Lock that a supervised command needs.
 type grant interface {
 	Token() uint64
 	Expires() time.Time
@@ -108,16 +109,15 @@ type grant interface {
 	Release(ctx context.Context) error
 }
 
-// clientLock is the client's lock as a supervised command needs it: used from
-// one goroutine.
+// clientLock adapts a client.Lock to heldLock. It is not safe for concurrent use.
 type clientLock struct {
 	grant
-	end time.Time // of the lease, as it was when the lock was last held
+	end time.Time // lease deadline as of the last time the lock was held
 }
 
-// Remaining goes on to count the lease of a lock that is lost before its end:
-// the command then still has that long to end in good order. An end that has passed is
-// always believed: Go's clock may have stood still since the last one, with the machine.
+// Remaining returns the time left on the lease. If the lock is lost early, it keeps counting down the
+// old lease so that the command has that long to exit cleanly. A deadline in the past is always
+// accepted, because Go's monotonic clock stops while the machine is suspended.
 func (l *clientLock) Remaining() time.Duration {
 	before := time.Now()
 	if end := l.Expires(); l.end.IsZero() || end.Before(before) || l.Err() == nil {

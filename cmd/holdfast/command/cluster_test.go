@@ -31,7 +31,7 @@ func TestClusterScripts(t *testing.T) {
 			env.Setenv("ADMINS", strings.Join(devAddrs(base, 2), ","))
 			env.Setenv("HOLDFAST_ENDPOINTS", env.Getenv("CLIENTS"))
 			env.Setenv("HOLDFAST_ADMIN_ENDPOINTS", env.Getenv("ADMINS"))
-			// Several clusters share the machine: no leader is to lose its office for that.
+			// Several clusters share the machine; the load must not cause elections.
 			for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} {
 				env.Setenv("HOLDFAST_"+name+"_TIMEOUT", "1500ms")
 			}
@@ -43,16 +43,17 @@ func TestClusterScripts(t *testing.T) {
 	})
 }
 
-// The ports lie below those of the tests of whole clusters, which run at the same time, and
-// those lie below what systems pick by themselves.
+// This port range is below that of package clustertest, which runs concurrently, and both are below the
+// ephemeral range.
 const firstBase, endBase, baseStep = 16_000, 20_000, 40
 
-// lastBase counts from some place on: another run of these tests is likely to be elsewhere.
+// lastBase starts at a random offset, so that concurrent runs of these tests rarely collide.
 var lastBase atomic.Uint32
 
 func init() { lastBase.Store(rand.Uint32N((endBase - firstBase) / baseStep)) }
 
-// freeBasePort returns another port each time: whoever asked before may not listen yet.
+// freeBasePort returns a different port on each call, because an earlier caller may not be listening
+// yet.
 func freeBasePort() (int, error) {
 	var err error
 	for range (endBase - firstBase) / baseStep {
@@ -72,7 +73,7 @@ func TestBasePortsDiffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		if seen[base] {
-			t.Fatalf("%d was given twice", base)
+			t.Fatalf("%d was returned twice", base)
 		}
 		seen[base] = true
 	}
@@ -93,13 +94,13 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// killLeader kills the process of the node that leads: killleader OUTPUT-OF-DEV.
+// killLeader kills the leader's process: killleader OUTPUT-OF-DEV.
 func killLeader(ts *testscript.TestScript, _ bool, args []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	leads := make(chan string, 1)
-	awaitLeader(ctx, strings.Split(ts.Getenv("ADMINS"), ","), leads)
-	leader := <-leads
+	elected := make(chan string, 1)
+	awaitLeader(ctx, strings.Split(ts.Getenv("ADMINS"), ","), elected)
+	leader := <-elected
 	for line := range strings.Lines(ts.ReadFile(args[0])) {
 		var id string
 		var pid int
@@ -110,10 +111,10 @@ func killLeader(ts *testscript.TestScript, _ bool, args []string) {
 			return
 		}
 	}
-	ts.Fatalf("%s does not name the process of %s", args[0], leader)
+	ts.Fatalf("%s has no pid for %s", args[0], leader)
 }
 
-// token puts the token in the JSON of the last command into a variable.
+// token stores the token from the last command's JSON output in a variable.
 func token(ts *testscript.TestScript, _ bool, args []string) {
 	_, rest, _ := strings.Cut(ts.ReadFile("stdout"), `"token": "`)
 	text, _, ok := strings.Cut(rest, `"`)

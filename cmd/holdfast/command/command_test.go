@@ -12,8 +12,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// TestMain lets this binary be the program itself, for scripts and for the
-// processes that the program starts of itself.
+// TestMain lets the test binary act as holdfast, for scripts and for the processes that holdfast
+// spawns.
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"holdfast": func() { os.Exit(Main()) }})
 }
@@ -27,8 +27,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// noRaceDelay spares each program built with the race detector its second of
-// sleep at exit.
+// noRaceDelay disables the race detector's one-second sleep at exit.
 func noRaceDelay(env *testscript.Env) { env.Setenv("GORACE", "atexit_sleep_ms=0") }
 
 // exits runs a command and checks its exit code: exits 64 holdfast lock.
@@ -79,16 +78,16 @@ func TestReferenceListsExitCodesAndSharedFlagsOnce(t *testing.T) {
 	}
 }
 
-// TestEveryServeSettingIsDescribed keeps the table fit for print.
-func TestEveryServeSettingIsDescribed(t *testing.T) {
+// TestEverySettingIsDescribed checks the format of the flag descriptions.
+func TestEverySettingIsDescribed(t *testing.T) {
 	a := newApp(nil, Streams{})
 	for _, ct := range a.tables {
 		for _, s := range ct.table.Rows() {
 			switch {
 			case s.Usage == "" || s.Kind == "":
-				t.Errorf("%s --%s: no usage or no kind of value", ct.cmd.Name(), s.Name)
+				t.Errorf("%s --%s: missing description or value type", ct.cmd.Name(), s.Name)
 			case strings.HasSuffix(s.Usage, ".") || strings.ToUpper(s.Usage[:1]) != s.Usage[:1]:
-				t.Errorf("%s --%s: %q: begin with a capital, end without a full stop", ct.cmd.Name(), s.Name, s.Usage)
+				t.Errorf("%s --%s: %q: must start with a capital and have no trailing period", ct.cmd.Name(), s.Name, s.Usage)
 			}
 		}
 	}

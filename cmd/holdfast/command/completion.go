@@ -29,7 +29,7 @@ func (a *app) newCompletion() *cobra.Command {
 			case "powershell":
 				return a.root.GenPowerShellCompletionWithDesc(a.Out)
 			}
-			return usagef("no completion for %q: use one of %s", args[0], strings.Join(shells, ", "))
+			return usagef("unsupported shell %q: use one of %s", args[0], strings.Join(shells, ", "))
 		},
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// credentials are what a command shows to the nodes it speaks to, on the client port
-// as over HTTP. They travel in its context, because every request needs them.
+// credentials authenticate a command to the nodes, on both the client port and the admin port. They are
+// carried in the context because every request needs them.
 type credentials struct {
 	files      secure.Files
-	secretFile string // a file, so that the secret is in no list of processes
+	secretFile string // a file keeps the secret out of process listings
 }
 
 type credentialsKey struct{}
@@ -35,24 +35,24 @@ func credentialsOf(ctx context.Context) *credentials {
 	return c
 }
 
-// credentialSettings adds the flags that say how to speak to a secured cluster.
+// credentialSettings adds the flags for connecting to a secured cluster.
 func (a *app) credentialSettings(t *settings.Table) {
 	c := &a.credentials
-	t.String(&c.files.CA, "tls-ca", "file", "Speak TLS with nodes whose certificates are of this CA, a PEM file; \"system\" for the CAs that this system trusts")
-	t.String(&c.files.Cert, "tls-cert", "file", "Certificate to show them, PEM")
-	t.String(&c.files.Key, "tls-key", "file", "Private key of that certificate")
-	t.String(&c.secretFile, "secret-file", "file", "File with the secret that says who this is, where it is not a certificate that does")
+	t.String(&c.files.CA, "tls-ca", "file", "Enable TLS and verify the nodes against this CA certificate (PEM); \"system\" uses the system's trusted CAs")
+	t.String(&c.files.Cert, "tls-cert", "file", "Client certificate for mutual TLS (PEM)")
+	t.String(&c.files.Key, "tls-key", "file", "Private key for --tls-cert (PEM)")
+	t.String(&c.secretFile, "secret-file", "file", "File containing the client's secret, for authentication without a client certificate")
 }
 
-// bare reports whether a secret would go to whoever answers.
-func (c *credentials) bare() bool { return c.secretFile != "" && !c.files.Given() }
+// plaintextSecret reports whether a secret would be sent without TLS, to an unverified server.
+func (c *credentials) plaintextSecret() bool { return c.secretFile != "" && !c.files.Given() }
 
-// check finds mistakes before any node is asked. It refuses to show a secret to whoever listens on a port
-// that nobody has named: on a node's machine that may be another user.
+// check validates the credentials before any node is contacted. It refuses to send a plaintext secret
+// to the default addresses, where another local user could be listening.
 func (c *credentials) check(t *settings.Table) error {
 	for _, name := range []string{"endpoints", "admin-endpoints"} {
-		if c.bare() && t.Assumed(name) {
-			return errNobodyNamed(name)
+		if c.plaintextSecret() && t.Assumed(name) {
+			return errSecretNeedsEndpoints(name)
 		}
 	}
 	if _, err := c.tls(); err != nil {
@@ -62,11 +62,11 @@ func (c *credentials) check(t *settings.Table) error {
 	return err
 }
 
-func errNobodyNamed(flag string) error {
-	return configf("--secret-file: without TLS a secret goes to whoever answers, so name the nodes with --%s", flag)
+func errSecretNeedsEndpoints(flag string) error {
+	return configf("--secret-file: refusing to send a secret to the default addresses without TLS; list the nodes with --%s", flag)
 }
 
-// tls is nil where none is spoken.
+// tls returns the TLS configuration, or nil if TLS is disabled.
 func (c *credentials) tls() (*tls.Config, error) {
 	if !c.files.Given() {
 		return nil, nil
@@ -96,7 +96,7 @@ func (c *credentials) secret() (string, error) {
 	return secret, nil
 }
 
-// clientOptions are the credentials as the client takes them.
+// clientOptions returns the credentials as client options.
 func (c *credentials) clientOptions() (opts []client.Option, err error) {
 	secret, err := c.secret()
 	if err != nil {
@@ -107,7 +107,7 @@ func (c *credentials) clientOptions() (opts []client.Option, err error) {
 		opts = append(opts, client.WithSecretFrom(func() (string, error) {
 			mu.Lock()
 			defer mu.Unlock()
-			if newest, err := c.secret(); err == nil { // the file may be gone by now
+			if newest, err := c.secret(); err == nil { // keep the last secret if the file is gone
 				secret = newest
 			}
 			return secret, nil
@@ -120,7 +120,7 @@ func (c *credentials) clientOptions() (opts []client.Option, err error) {
 	return opts, nil
 }
 
-// forDrill are the credentials as a drill takes them.
+// forDrill returns the credentials for a drill.
 func (c *credentials) forDrill() (d drill.Credentials, err error) {
 	if d.Secret, err = c.secret(); err != nil {
 		return d, err
@@ -129,7 +129,7 @@ func (c *credentials) forDrill() (d drill.Credentials, err error) {
 	return d, err
 }
 
-// do sends a request to a node's HTTP side. The URL's scheme follows from the credentials.
+// do sends an authenticated request to a node's admin port.
 func (c *credentials) do(req *http.Request) (*http.Response, error) {
 	conf, err := c.tls()
 	if err != nil {
@@ -142,7 +142,7 @@ func (c *credentials) do(req *http.Request) (*http.Response, error) {
 	if secret != "" {
 		req.Header.Set("Authorization", "Bearer "+secret)
 	}
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf} // each command asks once
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf} // commands are too short-lived to reuse connections
 	return (&http.Client{Transport: transport}).Do(req)
 }
 

@@ -20,18 +20,18 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// devConfig is what "holdfast dev" can be told.
+// devConfig holds the settings of "holdfast dev".
 type devConfig struct {
 	basePort int
 	dataDir  string
 	restart  bool
 	tls      bool
 	grace    time.Duration
-	extra    []string // further arguments for each "holdfast serve"
+	extra    []string // extra arguments for each "holdfast serve"
 }
 
-// The ports of a local cluster: client, peer and admin of the first node from
-// the base on, each further node ten higher.
+// Port layout of a dev cluster: n1 uses the base port and the next two for client, peer and admin. Each
+// further node adds devStride.
 const (
 	devNodes    = 3
 	devBasePort = 7420
@@ -43,30 +43,30 @@ func (a *app) newDev() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "dev [flags] [-- SERVE-FLAG...]",
 		GroupID: "node",
-		Short:   "Run a cluster of three nodes on this machine",
-		Long: `Run a cluster of three nodes on this machine: three "holdfast serve" processes on
-loopback. Ctrl-C stops all of them. Their data outlives them: started again on the
-same directory, the cluster goes on where it was.
+		Short:   "Run a three-node cluster on this machine",
+		Long: `Run a three-node cluster on this machine, as three "holdfast serve" processes on
+loopback. Ctrl-C stops all of them. Their data persists: started again with the
+same directory, the cluster resumes with its previous state.
 
-A node that dies, say by kill -9, is left dead and reported, unless --restart is
-given. "holdfast dev stop" and "holdfast dev start" do that to single nodes from
-another terminal. Arguments after "--" are handed to every "holdfast serve".
+A node that exits, for example after kill -9, is reported and not restarted
+unless --restart is set. Use "holdfast dev stop" and "holdfast dev start" from
+another terminal to stop and start single nodes. Arguments after "--" are passed
+to every "holdfast serve".
 
-Each node computes on a third of the cores, at least one, unless GOMAXPROCS says
-on how many.`,
+Each node uses a third of the CPU cores (at least one) unless GOMAXPROCS is set.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); len(args) > 0 && dash != 0 {
-				return usagef("%q is one argument too many; flags for the nodes go after \"--\"", args[0])
+				return usagef("unexpected argument %q; flags for the nodes go after \"--\"", args[0])
 			}
 			return nil
 		},
 	}
 	t := settings.NewLocal()
-	t.Int(&cfg.basePort, "base-port", "Client port of n1; its peer and admin ports are the next two, n2 is 10 higher, n3 20")
-	t.String(&cfg.dataDir, "data-dir", "dir", "Directory for the nodes' data and logs; one under the system's temporary directory, named by user and port, unless given")
-	t.Bool(&cfg.restart, "restart", "Start a node that died again")
-	t.Bool(&cfg.tls, "tls", "Speak TLS on all ports, with certificates made for it")
-	t.Duration(&cfg.grace, "shutdown-grace", "How long the nodes may take to stop before they are killed")
+	t.Int(&cfg.basePort, "base-port", "Client port of n1; its peer and admin ports are the next two, and n2 and n3 add 10 and 20")
+	t.String(&cfg.dataDir, "data-dir", "dir", "Directory for the nodes' data and logs; defaults to one in the system's temporary directory, named after the user and port")
+	t.Bool(&cfg.restart, "restart", "Restart nodes that exit")
+	t.Bool(&cfg.tls, "tls", "Enable TLS on all ports, with generated certificates")
+	t.Duration(&cfg.grace, "shutdown-grace", "Time that the nodes get to shut down before they are killed")
 	a.bind(cmd, t)
 	cmd.AddCommand(a.newDevStop(), a.newDevStart())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -76,12 +76,12 @@ on how many.`,
 	return cmd
 }
 
-// dev runs the three nodes until a signal comes or all of them are dead.
+// dev runs the three nodes until a signal arrives or all of them have exited.
 func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, stopSignals()...)
 	defer signal.Stop(signals)
-	outliveReaders()
+	catchSIGPIPE()
 
 	if last := cfg.basePort + (devNodes-1)*devStride + 2; cfg.basePort < 1 || last > 65535 {
 		return usagef("--base-port %d: use 1 to %d", cfg.basePort, 65535-(last-cfg.basePort))
@@ -95,7 +95,7 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	}
 	exe, err := os.Executable()
 	if err != nil {
-		return failf(ExitFailed, "find our own executable: %v", err)
+		return failf(ExitFailed, "locate the holdfast executable: %v", err)
 	}
 	fmt.Fprintf(a.Out, "data and logs in %s\n", dir)
 	if cfg.tls {
@@ -108,35 +108,35 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	defer fleet.stop(cfg.grace, signals)
 	for i := range devNodes {
 		n := newDevNode(exe, dir, cfg, i)
-		n.environ = a.withShareOfCores(runtime.GOMAXPROCS(0))
+		n.environ = a.nodeEnviron(runtime.GOMAXPROCS(0))
 		if err := fleet.start(n); err != nil {
 			return failf(ExitFailed, "start %s: %v", n.id, err)
 		}
 		fmt.Fprintln(a.Out, n.describe(a.credentials.scheme()))
 	}
-	unlisten, err := fleet.listen(filepath.Join(dir, controlName))
+	stopListening, err := fleet.listen(filepath.Join(dir, controlName))
 	if err != nil {
-		fmt.Fprintf(a.Err, "holdfast dev stop and start will not work: %v\n", err)
+		fmt.Fprintf(a.Err, "holdfast: \"dev stop\" and \"dev start\" are unavailable: %v\n", err)
 	} else {
-		defer unlisten()
+		defer stopListening()
 	}
 	return a.watchFleet(ctx, cfg, fleet, signals)
 }
 
-// watchFleet reports what happens to the nodes until it is time to stop.
+// watchFleet reports node events until it is time to stop.
 func (a *app) watchFleet(ctx context.Context, cfg devConfig, fleet *fleet, signals <-chan os.Signal) error {
-	lookCtx, cancel := context.WithCancel(ctx)
+	pollCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	leads := make(chan string, 1)
-	go awaitLeader(lookCtx, fleet.adminAddrs(), leads)
+	elected := make(chan string, 1)
+	go awaitLeader(pollCtx, fleet.adminAddrs(), elected)
 	for {
 		select {
-		case id := <-leads:
-			a.greet(cfg, id)
-		case end := <-fleet.ends:
-			fmt.Fprintln(a.Err, end.text)
-			if fleet.over() && !cfg.restart {
-				return failf(ExitFailed, "no node is left")
+		case id := <-elected:
+			a.printReady(cfg, id)
+		case event := <-fleet.events:
+			fmt.Fprintln(a.Err, event.text)
+			if fleet.allExited() && !cfg.restart {
+				return failf(ExitFailed, "all nodes have exited")
 			}
 		case <-signals:
 			fmt.Fprintln(a.Out, "stopping")
@@ -147,8 +147,8 @@ func (a *app) watchFleet(ctx context.Context, cfg devConfig, fleet *fleet, signa
 	}
 }
 
-// greet prints what to do with a cluster that works now.
-func (a *app) greet(cfg devConfig, leader string) {
+// printReady announces the leader and suggests commands to try. Scripts wait for the word "leads".
+func (a *app) printReady(cfg devConfig, leader string) {
 	endpoints := strings.Join(devAddrs(cfg.basePort, 0), ",")
 	flag, admin := "", ""
 	if cfg.basePort != devBasePort {
@@ -161,7 +161,7 @@ func (a *app) greet(cfg devConfig, leader string) {
 		export = fmt.Sprintf("\n  export HOLDFAST_TLS_CA=%s HOLDFAST_TLS_CERT=%s HOLDFAST_TLS_KEY=%s", f.CA, f.Cert, f.Key)
 	}
 	fmt.Fprintf(a.Out, `
-%s leads. Clients may use any of %s
+%s leads. The cluster is ready; client endpoints: %s
 
 Try, in another terminal:%s
   %s lock deploy%s -- sh -c 'echo "I hold deploy with token $HOLDFAST_TOKEN"'
@@ -171,7 +171,7 @@ Ctrl-C stops all nodes.
 `, leader, endpoints, export, self, flag, self, admin)
 }
 
-// devTLS makes certificates for the nodes and for whoever tries them, and has both used.
+// devTLS generates certificates for the nodes and for a client, and configures both to use them.
 func (a *app) devTLS(dir string, cfg *devConfig) error {
 	dir = filepath.Join(dir, "certs")
 	const node, user = "node", "dev"
@@ -194,7 +194,7 @@ func (a *app) devTLS(dir string, cfg *devConfig) error {
 	return nil
 }
 
-// devAddrs are the addresses of all nodes: client for offset 0, peer 1, admin 2.
+// devAddrs returns one address per node: client for offset 0, peer for 1, admin for 2.
 func devAddrs(base, offset int) []string {
 	addrs := make([]string, devNodes)
 	for i := range addrs {
@@ -203,8 +203,8 @@ func devAddrs(base, offset int) []string {
 	return addrs
 }
 
-// devDir makes the data directory, and refuses a predictable name in a shared
-// temporary directory that somebody else made before us.
+// devDir creates the data directory. The default name in the shared temporary directory is predictable,
+// so it is rejected if another user created it first.
 func devDir(cfg devConfig) (string, error) {
 	dir, err := devDirName(cfg)
 	if err != nil {
@@ -221,12 +221,12 @@ func devDir(cfg devConfig) (string, error) {
 		return "", err
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || ok && int(st.Uid) != os.Getuid() {
-		return "", fmt.Errorf("%s belongs to somebody else: name another directory", dir)
+		return "", fmt.Errorf("%s is not a directory owned by this user: choose another directory", dir)
 	}
 	return dir, nil
 }
 
-// devDirName is where the data directory is, or will be.
+// devDirName returns the path of the data directory, which may not exist yet.
 func devDirName(cfg devConfig) (string, error) {
 	if cfg.dataDir == "" {
 		return filepath.Join(os.TempDir(), fmt.Sprintf("holdfast-dev-%d-%d", os.Getuid(), cfg.basePort)), nil
@@ -234,7 +234,7 @@ func devDirName(cfg devConfig) (string, error) {
 	return filepath.Abs(cfg.dataDir)
 }
 
-// checkPortsFree reports every port of the cluster that is taken.
+// checkPortsFree returns an error that lists every port of the cluster that is in use.
 func checkPortsFree(base int) error {
 	var errs []error
 	for offset, use := range []string{"client", "peer", "admin"} {
@@ -251,15 +251,15 @@ func checkPortsFree(base int) error {
 	case 0:
 		return nil
 	case 3 * devNodes:
-		return configf("all ports from %d on are taken: another \"holdfast dev\" seems to run; stop it, or use --base-port", base)
+		return configf("all ports from %d up are in use: another \"holdfast dev\" is probably running; stop it, or use --base-port", base)
 	}
 	var lines []string
 	for _, err := range errs {
-		why := err.Error()
+		text := err.Error()
 		if errors.Is(err, syscall.EADDRINUSE) {
-			why = strings.SplitN(why, ": ", 2)[0] + ", is taken"
+			text = strings.SplitN(text, ": ", 2)[0] + ", is in use"
 		}
-		lines = append(lines, why)
+		lines = append(lines, text)
 	}
-	return configf("%s; stop what uses it, or use --base-port", strings.Join(lines, "; "))
+	return configf("%s; free the port, or use --base-port", strings.Join(lines, "; "))
 }

@@ -25,21 +25,20 @@ type devNode struct {
 	environ []string
 	logPath string
 
-	cmd   *exec.Cmd     // of the present or last run
-	began time.Time     // when that was started
-	short int           // runs in a row that ended soon
-	asked bool          // guarded by fleet.mu; stopped by "holdfast dev stop", and may be started again
-	ended chan struct{} // closed when the present run has ended
+	cmd           *exec.Cmd     // current or last process
+	startedAt     time.Time     // when cmd was started
+	shortRuns     int           // consecutive runs that exited soon after starting
+	stopRequested bool          // guarded by fleet.mu; stopped by "holdfast dev stop", and may be started again
+	ended         chan struct{} // closed when cmd has exited
 }
 
-// pause is how long to wait before the node is started again: longer with every
-// run that ended soon after its start.
-func (n *devNode) pause() time.Duration {
-	if time.Since(n.began) > time.Minute {
-		n.short = 0
+// restartDelay returns the backoff before the next restart. It doubles with each short run.
+func (n *devNode) restartDelay() time.Duration {
+	if time.Since(n.startedAt) > time.Minute {
+		n.shortRuns = 0
 	}
-	n.short++
-	return min(500*time.Millisecond<<min(n.short, 5), 15*time.Second)
+	n.shortRuns++
+	return min(500*time.Millisecond<<min(n.shortRuns, 5), 15*time.Second)
 }
 
 func newDevNode(exe, dir string, cfg devConfig, i int) *devNode {
@@ -66,10 +65,10 @@ func newDevNode(exe, dir string, cfg devConfig, i int) *devNode {
 	return n
 }
 
-// withShareOfCores is the environment for a node. Each would take all cores for its own, and pass its work
-// on to threads that only push those of the others aside.
-func (a *app) withShareOfCores(cores int) []string {
-	if a.variable("GOMAXPROCS") != "" {
+// nodeEnviron returns a node's environment, with GOMAXPROCS set to its share of the cores. Otherwise
+// each node would use all cores, and its extra threads would only preempt those of the other nodes.
+func (a *app) nodeEnviron(cores int) []string {
+	if a.getenv("GOMAXPROCS") != "" {
 		return a.environ
 	}
 	return append(slices.Clip(a.environ), "GOMAXPROCS="+strconv.Itoa(max(cores/devNodes, 1)))
@@ -79,16 +78,16 @@ func (n *devNode) describe(scheme string) string {
 	return fmt.Sprintf("%s  pid %-7d client %s  admin %s%s  log %s", n.id, n.cmd.Process.Pid, n.client, scheme, n.admin, n.logPath)
 }
 
-// fleetEnd reports the end of a node, and what is done about it, in one line.
-type fleetEnd struct{ text string }
+// fleetEvent is a one-line report that a node exited, and whether it will be restarted.
+type fleetEvent struct{ text string }
 
 // fleet starts, watches and stops the nodes.
 type fleet struct {
 	restart bool
-	ends    chan fleetEnd
+	events  chan fleetEvent
 	starts  chan func()   // run on the goroutine that starts processes
-	quit    chan struct{} // closed when nothing more is to be started
-	gone    chan struct{} // closed when every process has ended
+	quit    chan struct{} // closed when no more processes may be started
+	gone    chan struct{} // closed when every process has exited
 	watches sync.WaitGroup
 
 	mu       sync.Mutex
@@ -99,16 +98,16 @@ type fleet struct {
 
 func newFleet(restart bool) *fleet {
 	f := &fleet{
-		restart: restart, ends: make(chan fleetEnd, 16), starts: make(chan func()),
+		restart: restart, events: make(chan fleetEvent, 16), starts: make(chan func()),
 		quit: make(chan struct{}), gone: make(chan struct{}), running: make(map[*devNode]bool),
 	}
 	go f.starter()
 	return f
 }
 
-// starter starts all processes from one thread that lives as long as the fleet:
-// the kernel sends the parent-death signal when the *thread* that started a
-// process ends, so it must not end before the last of them.
+// starter starts all processes from one OS thread that lives as long as the fleet. Linux sends the
+// parent-death signal when the thread that forked a process exits, not the parent process, so this
+// thread must outlive every node.
 func (f *fleet) starter() {
 	runtime.LockOSThread()
 	for {
@@ -133,7 +132,7 @@ func (f *fleet) start(n *devNode) error {
 	defer log.Close()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stopping || f.running[n] { // somebody else was quicker
+	if f.stopping || f.running[n] { // a concurrent stop or start came first
 		return nil
 	}
 	cmd := exec.Command(n.argv[0], n.argv[1:]...)
@@ -151,15 +150,14 @@ func (f *fleet) start(n *devNode) error {
 	if n.cmd == nil {
 		f.nodes = append(f.nodes, n)
 	}
-	n.cmd, n.began, n.asked, n.ended = cmd, time.Now(), false, make(chan struct{})
+	n.cmd, n.startedAt, n.stopRequested, n.ended = cmd, time.Now(), false, make(chan struct{})
 	f.running[n] = true
 	ended := n.ended
 	f.watches.Go(func() { f.watch(n, cmd, ended) })
 	return nil
 }
 
-// watch waits for the end of one run, reports it, and starts the next if that
-// is wanted.
+// watch waits for the process to exit, reports it, and restarts the node if --restart is set.
 func (f *fleet) watch(n *devNode, cmd *exec.Cmd, ended chan struct{}) {
 	_ = cmd.Wait()
 	f.mu.Lock()
@@ -170,38 +168,38 @@ func (f *fleet) watch(n *devNode, cmd *exec.Cmd, ended chan struct{}) {
 	if stopping {
 		return
 	}
-	text := fmt.Sprintf("%s (pid %d) ended: %v", n.id, cmd.Process.Pid, cmd.ProcessState)
+	text := fmt.Sprintf("%s (pid %d) exited: %v", n.id, cmd.Process.Pid, cmd.ProcessState)
 	if cmd.ProcessState.ExitCode() > 0 {
 		text += lastLine(n.logPath)
 	}
 	if !f.restart {
-		f.report(text + "; it is left dead (--restart would start it again)")
+		f.report(text + "; not restarting (use --restart)")
 		return
 	}
-	pause := n.pause()
-	f.report(fmt.Sprintf("%s; it is started again in %v", text, pause))
+	delay := n.restartDelay()
+	f.report(fmt.Sprintf("%s; restarting in %v", text, delay))
 	select {
-	case <-time.After(pause):
+	case <-time.After(delay):
 	case <-f.quit:
 		return
 	}
 	if err := f.start(n); err != nil {
-		f.report(fmt.Sprintf("%s cannot be started again: %v", n.id, err))
+		f.report(fmt.Sprintf("restart %s: %v", n.id, err))
 	}
 }
 
 func (f *fleet) report(text string) {
 	select {
-	case f.ends <- fleetEnd{text}:
+	case f.events <- fleetEvent{text}:
 	case <-f.quit:
 	}
 }
 
-// over tells whether no node runs, and none was stopped to be started again.
-func (f *fleet) over() bool {
+// allExited reports whether no node is running and none is waiting for "dev start".
+func (f *fleet) allExited() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.running) == 0 && !slices.ContainsFunc(f.nodes, func(n *devNode) bool { return n.asked })
+	return len(f.running) == 0 && !slices.ContainsFunc(f.nodes, func(n *devNode) bool { return n.stopRequested })
 }
 
 func (f *fleet) adminAddrs() []string {
@@ -214,9 +212,8 @@ func (f *fleet) adminAddrs() []string {
 	return addrs
 }
 
-// stop ends every node: SIGTERM to all, SIGKILL after the grace or at once when
-// hurry says something.
-func (f *fleet) stop(grace time.Duration, hurry <-chan os.Signal) {
+// stop sends SIGTERM to every node, then SIGKILL after grace or as soon as a signal arrives on force.
+func (f *fleet) stop(grace time.Duration, force <-chan os.Signal) {
 	f.mu.Lock()
 	f.stopping = true
 	f.signalAll(syscall.SIGTERM)
@@ -227,7 +224,7 @@ func (f *fleet) stop(grace time.Duration, hurry <-chan os.Signal) {
 	case <-f.gone:
 		return
 	case <-time.After(grace):
-	case <-hurry:
+	case <-force:
 	}
 	f.mu.Lock()
 	f.signalAll(syscall.SIGKILL)
@@ -235,21 +232,21 @@ func (f *fleet) stop(grace time.Duration, hurry <-chan os.Signal) {
 	<-f.gone
 }
 
-// signalAll signals the group of every running node; f.mu is held.
+// signalAll signals the process group of every running node. The caller holds f.mu.
 func (f *fleet) signalAll(sig syscall.Signal) {
 	for n := range f.running {
 		_ = syscall.Kill(-n.cmd.Process.Pid, sig)
 	}
 }
 
-// awaitLeader asks the nodes until one of them says that it leads.
-func awaitLeader(ctx context.Context, admins []string, leads chan<- string) {
+// awaitLeader polls the nodes until one is the leader, and sends its ID to elected.
+func awaitLeader(ctx context.Context, admins []string, elected chan<- string) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		for _, st := range fetchStatuses(ctx, admins, time.Second) {
-			if st.serves() {
-				leads <- st.Node
+			if st.isLeader() {
+				elected <- st.Node
 				return
 			}
 		}
@@ -261,7 +258,7 @@ func awaitLeader(ctx context.Context, admins []string, leads chan<- string) {
 	}
 }
 
-// lastLine quotes the last line of a log, where a node says why it ended.
+// lastLine returns the last line of a node's log, which gives the reason for its exit.
 func lastLine(path string) string {
 	f, err := os.Open(path)
 	if err != nil {

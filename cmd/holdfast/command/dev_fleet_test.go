@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Who stops a node and starts it again does not wait in between: the old process may
-// still be at its end.
+// A start may follow a stop immediately, while the old process is still exiting.
 func TestStartRightAfterStop(t *testing.T) {
 	f := newFleet(false)
 	defer f.stop(5*time.Second, nil)
@@ -22,13 +21,13 @@ func TestStartRightAfterStop(t *testing.T) {
 	for _, signal := range []string{"TERM", "KILL"} {
 		before := n.cmd.Process.Pid
 		for _, words := range [][]string{{"stop", "n1", signal}, {"start", "n1"}} {
-			if err := f.obey(words); err != nil {
+			if err := f.handleControl(words); err != nil {
 				t.Fatalf("%v: %v", words, err)
 			}
 		}
 		f.mu.Lock()
 		if now := n.cmd.Process.Pid; !f.running[n] || now == before {
-			t.Errorf("after %s and start process %d is the node's, before it was %d", signal, now, before)
+			t.Errorf("after %s and start: pid %d, want a running process other than %d", signal, now, before)
 		}
 		f.mu.Unlock()
 	}
@@ -43,9 +42,9 @@ func TestNodesShareTheCores(t *testing.T) {
 		{nil, 2, "GOMAXPROCS=1"},
 		{[]string{"A=1"}, 16, "A=1 GOMAXPROCS=5"},
 		{[]string{"GOMAXPROCS=4"}, 4, "GOMAXPROCS=4"},
-		{[]string{"GOMAXPROCS="}, 6, "GOMAXPROCS= GOMAXPROCS=2"}, // the last one counts
+		{[]string{"GOMAXPROCS="}, 6, "GOMAXPROCS= GOMAXPROCS=2"}, // the last definition wins
 	} {
-		if got := strings.Join((&app{environ: c.environ}).withShareOfCores(c.cores), " "); got != c.want {
+		if got := strings.Join((&app{environ: c.environ}).nodeEnviron(c.cores), " "); got != c.want {
 			t.Errorf("%q on %d cores: %q, want %q", c.environ, c.cores, got, c.want)
 		}
 	}

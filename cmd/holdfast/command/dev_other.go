@@ -4,8 +4,8 @@ package command
 
 import "syscall"
 
-// childAttributes puts a node into a process group of its own, out of reach of
-// the terminal's Ctrl-C, which is ours to turn into an orderly stop.
+// childAttributes puts a node in its own process group, so that Ctrl-C reaches only "holdfast dev",
+// which then stops the nodes gracefully.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

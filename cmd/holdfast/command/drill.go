@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// drillConfig is one call of "holdfast drill".
+// drillConfig holds the settings of "holdfast drill".
 type drillConfig struct {
 	drill.Config
 	basePort int
@@ -35,15 +35,15 @@ func (a *app) newDrill() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "drill",
 		GroupID: "cluster",
-		Short:   "Hold a failover drill: do harm to a cluster, and report what its clients notice",
-		Long: `Kill, stop and freeze nodes of a cluster while clients use it, check every answer they
-get, and write a report: an HTML page that needs nothing else, and the same as JSON
-beside it. Any violation makes the exit code 1. Not for a cluster that others depend on.
+		Short:   "Run a failover drill: inject faults and report the impact on clients",
+		Long: `Kill, stop and pause nodes while clients use the cluster, check every reply, and
+write a report as a self-contained HTML page and as JSON. The exit code is 1 if
+any check fails. Do not run a drill on a cluster that is in production use.
 
 Scenarios:
 ` + list.String() + `
-Without further flags the cluster is the "holdfast dev" on this machine. Any other is told
-by the commands that stop and start its nodes, which are run by the shell:
+By default the drill uses the "holdfast dev" cluster on this machine. For any
+other cluster, provide shell commands that stop and start its nodes:
 
   holdfast drill --stop-cmd 'docker compose kill -s {signal} {node}' \
     --start-cmd 'docker compose start {node}'
@@ -53,16 +53,16 @@ by the commands that stop and start its nodes, which are run by the shell:
 		Args: exactArgs(),
 	}
 	t := settings.NewLocal()
-	t.List(&cfg.Scenarios, "scenarios", "name,...", "What to do, in this order")
-	t.Int(&cfg.Rounds, "rounds", "How often to do each")
-	t.List(&cfg.nodes, "nodes", "name=host:port,...", "Every node: the name that the commands know it by, and its client address; n1 to n3 on this machine unless given")
-	t.String(&cfg.StopCmd, "stop-cmd", "command", "Sends {signal} (TERM, KILL, STOP or CONT) to {node}; without {signal} it stops the node in good order")
-	t.String(&cfg.StartCmd, "start-cmd", "command", "Starts {node}; does no harm if it runs")
+	t.List(&cfg.Scenarios, "scenarios", "name,...", "Scenarios to run, in order")
+	t.Int(&cfg.Rounds, "rounds", "Number of times to run each scenario")
+	t.List(&cfg.nodes, "nodes", "name=host:port,...", "Name (substituted for {node}) and client address of every node; defaults to n1 to n3 on this machine")
+	t.String(&cfg.StopCmd, "stop-cmd", "command", "Shell command that sends {signal} (TERM, KILL, STOP or CONT) to {node}; without {signal} it must stop the node gracefully")
+	t.String(&cfg.StartCmd, "start-cmd", "command", "Shell command that starts {node}; must be safe to run if the node is already up")
 	t.Int(&cfg.basePort, "base-port", "The --base-port of the \"holdfast dev\" to use")
-	t.String(&cfg.dataDir, "data-dir", "dir", "The --data-dir of the \"holdfast dev\" to use, if it was given one")
-	t.Duration(&cfg.Allow, "allow", "Added to the gaps that a scenario may have, for slower disks and networks")
-	t.Duration(&cfg.Patience, "patience", "How long the cluster may take to be well again before the drill ends")
-	t.String(&cfg.report, "report", "file", "Where to write the HTML page; the JSON has the same name with .json")
+	t.String(&cfg.dataDir, "data-dir", "dir", "The --data-dir of the \"holdfast dev\" to use, if it was set")
+	t.Duration(&cfg.Allow, "allow", "Extra time added to each scenario's allowed gap between grants, for slow disks and networks")
+	t.Duration(&cfg.Patience, "patience", "Maximum time for the cluster to recover before the drill is aborted")
+	t.String(&cfg.report, "report", "file", "Path of the HTML report; the JSON report gets the same name with .json")
 	shared := settings.New()
 	a.credentialSettings(shared)
 	a.bind(cmd, t, shared)
@@ -74,8 +74,8 @@ by the commands that stop and start its nodes, which are run by the shell:
 		if cfg.Credentials, err = a.credentials.forDrill(); err != nil {
 			return err
 		}
-		if a.credentials.bare() && len(cfg.nodes) == 0 {
-			return errNobodyNamed("nodes")
+		if a.credentials.plaintextSecret() && len(cfg.nodes) == 0 {
+			return errSecretNeedsEndpoints("nodes")
 		}
 		return a.drill(cmd, cfg)
 	}
@@ -91,13 +91,13 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 		return usagef("%v; see holdfast drill --help", err)
 	}
 	if filepath.Ext(cfg.report) == ".json" {
-		return usagef("--report %s: that is what the data beside the page is called; name the page, as in drill.html", cfg.report)
+		return usagef("--report %s: .json is reserved for the JSON report; give the HTML path, such as drill.html", cfg.report)
 	}
 	page, err := newResultFile(cfg.report)
 	if err != nil {
 		return usagef("--report: %v", err)
 	}
-	defer page.drop()
+	defer page.discard()
 	ctx, stop := interruptible(cmd.Context())
 	defer stop()
 	rep, err := drill.Run(ctx, cfg.Config)
@@ -105,7 +105,7 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 		if ctx.Err() != nil {
 			return failf(ExitNotHeld, "the drill was interrupted; a node may still be down")
 		}
-		return failf(ExitUnavailable, "no drill: %v", err)
+		return failf(ExitUnavailable, "cannot run the drill: %v", err)
 	}
 	if err := writeReport(rep, page, a.Out); err != nil {
 		return failf(ExitFailed, "write the report: %v", err)
@@ -116,12 +116,12 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 	return nil
 }
 
-// writeReport writes a drill's page, and its data beside it.
+// writeReport writes the HTML report, and the JSON report next to it.
 func writeReport(rep *drill.Report, page *resultFile, out io.Writer) error {
 	if err := rep.WriteHTML(page); err != nil {
 		return err
 	}
-	if err := page.finish(); err != nil || page.keep {
+	if err := page.finish(); err != nil || page.inPlace {
 		return err
 	}
 	data := strings.TrimSuffix(page.path, filepath.Ext(page.path)) + ".json"
@@ -132,9 +132,8 @@ func writeReport(rep *drill.Report, page *resultFile, out io.Writer) error {
 	return err
 }
 
-// complete fills in what follows from the rest: nodes, and the commands for a
-// "holdfast dev".
-func (c *drillConfig) complete(chosen bool) error {
+// complete fills in the defaults: the nodes and the stop and start commands of a "holdfast dev".
+func (c *drillConfig) complete(scenariosSet bool) error {
 	if len(c.nodes) == 0 {
 		for i, addr := range devAddrs(c.basePort, 0) {
 			c.nodes = append(c.nodes, "n"+strconv.Itoa(i+1)+"="+addr)
@@ -149,24 +148,24 @@ func (c *drillConfig) complete(chosen bool) error {
 	}
 	switch {
 	case (c.StopCmd == "") != (c.StartCmd == ""):
-		return usagef("--stop-cmd and --start-cmd belong together: who stops a node has to start it again")
-	case c.StopCmd != "" && !chosen:
+		return usagef("--stop-cmd and --start-cmd must be set together")
+	case c.StopCmd != "" && !scenariosSet:
 		c.Scenarios = drill.Possible(c.StopCmd)
 	case c.StopCmd == "":
 		dir, err := devDirName(devConfig{basePort: c.basePort, dataDir: c.dataDir})
 		if err != nil {
 			return usagef("--data-dir: %v", err)
 		}
-		exe, err := os.Executable() // not /proc/self/exe, which is the shell's own there
+		exe, err := os.Executable() // not /proc/self/exe, which would refer to the shell
 		if err != nil {
-			return failf(ExitFailed, "find our own executable: %v", err)
+			return failf(ExitFailed, "locate the holdfast executable: %v", err)
 		}
-		dev := quote(exe) + " dev %s --data-dir " + quote(dir)
+		dev := shellQuote(exe) + " dev %s --data-dir " + shellQuote(dir)
 		c.StopCmd = fmt.Sprintf(dev, "stop {node} --signal {signal}")
 		c.StartCmd = fmt.Sprintf(dev, "start {node}")
 	}
 	return nil
 }
 
-// quote makes one word of a text for the shell.
-func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+// shellQuote quotes text as a single shell word.
+func shellQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

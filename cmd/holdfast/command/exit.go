@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// The exit codes. Those from 64 on are from sysexits.h, in its spirit.
+// Exit codes. Those from 64 to 78 loosely follow sysexits.h.
 const (
 	ExitOK            = 0
 	ExitNotHeld       = 1
@@ -28,22 +28,22 @@ const (
 	ExitSignal        = 128 // plus the signal's number
 )
 
-// exitCodes is the documentation of the codes, and the order it is printed in.
+// exitCodes documents the codes, in the order in which they are printed.
 var exitCodes = []struct {
 	code    int
 	meaning string
 }{
-	{ExitOK, "done"},
-	{ExitNotHeld, "not held: the token is not the key's active grant; for query, the key is free;\nfor healthcheck, the node is not healthy; for bench, a request failed;\nfor drill, the cluster failed it"},
-	{ExitUsage, "usage: the command line is wrong"},
-	{ExitUnavailable, "no leader could be reached; nothing was done"},
-	{ExitFailed, "a node stopped itself, because its storage failed or it could not go on safely;\nfor other commands, a file or the output could not be read or written"},
-	{ExitBusy, "busy: refused for capacity"},
-	{ExitLost, "the lock was lost while the command ran, whatever the command's own exit code"},
-	{ExitTimeout, "timeout: the key was not to be had within the wait"},
+	{ExitOK, "success"},
+	{ExitNotHeld, "not held: the token is not the key's active grant;\nquery: the key is free; healthcheck: the node is unhealthy;\nbench: a request failed; drill: the cluster failed the drill"},
+	{ExitUsage, "usage: invalid command line"},
+	{ExitUnavailable, "unavailable: no leader could be reached; nothing was changed"},
+	{ExitFailed, "failure: the node stopped after a storage failure or another fatal error;\nother commands: a file or the output could not be read or written"},
+	{ExitBusy, "busy: rejected because a capacity limit was reached"},
+	{ExitLost, "the lock was lost while the command ran, regardless of its exit code"},
+	{ExitTimeout, "timeout: the lock was not acquired within --wait"},
 	{ExitIndeterminate, "indeterminate: the request may or may not have taken effect"},
-	{ExitRefused, "refused: the request was not allowed"},
-	{ExitConfig, "bad configuration"},
+	{ExitRefused, "refused: the request was invalid or not permitted"},
+	{ExitConfig, "invalid configuration"},
 	{ExitCannotRun, "lock: the command is not executable"},
 	{ExitNotFound, "lock: the command was not found"},
 }
@@ -61,10 +61,10 @@ func helpExitCodes() *cobra.Command {
 		fmt.Fprintf(&b, "  %3d  %s\n", c.code, strings.ReplaceAll(c.meaning, "\n", "\n       "))
 	}
 	b.WriteString("\n" + lockExitCodes)
-	return &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: b.String()}
+	return &cobra.Command{Use: "exit-codes", Short: "List of exit codes", Long: b.String()}
 }
 
-// exitError is an error with its exit code. An empty text prints nothing.
+// exitError is an error with an exit code. If text is empty, nothing is printed.
 type exitError struct {
 	code int
 	text string
@@ -84,8 +84,8 @@ func failf(code int, format string, args ...any) error {
 	return &exitError{code, fmt.Sprintf(format, args...)}
 }
 
-// explain gives the exit code and the message for an error of any command.
-func explain(err error) (int, string) {
+// exitStatus maps any command's error to an exit code and a message.
+func exitStatus(err error) (int, string) {
 	if err == nil {
 		return ExitOK, ""
 	}
@@ -105,5 +105,5 @@ func explain(err error) (int, string) {
 	return ExitFailed, oneLine(err)
 }
 
-// oneLine writes an error, which may be several joined, in one line.
+// oneLine formats a possibly joined error as a single line.
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }

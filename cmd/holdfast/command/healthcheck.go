@@ -17,25 +17,27 @@ func (a *app) newHealthcheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "healthcheck",
 		GroupID: "node",
-		Short:   "Ask the local node whether it is healthy",
-		Long: `Ask the local node's HTTP side whether the process is alive, or with --ready whether
-it leads or follows a leader. Exit code 0 if so, 1 if not, 69 if it does not answer.
-The address is that of --admin-addr or HOLDFAST_ADMIN_ADDR, as for "holdfast serve";
-of an address that listens everywhere, loopback is asked.`,
+		Short:   "Check the health of the local node",
+		Long: `Check that the local node is live or, with --ready, that it is the leader or
+follows one. The exit code is 0 if it is, 1 if it is not, and 69 if the node
+does not respond.
+
+The address comes from --admin-addr or HOLDFAST_ADMIN_ADDR, as for "holdfast
+serve". A wildcard address is replaced with loopback.`,
 		Args: exactArgs(),
 	}
 	admin := "127.0.0.1:7422"
 	shared, local := settings.New(), settings.NewLocal()
 	shared.String(&admin, "admin-addr", "host:port", "Admin address of the node")
 	a.credentialSettings(shared)
-	local.Bool(&ready, "ready", "Ask whether it is ready instead of alive")
-	local.Duration(&timeout, "timeout", "How long to wait for the answer")
+	local.Bool(&ready, "ready", "Check readiness (/readyz) instead of liveness (/livez)")
+	local.Duration(&timeout, "timeout", "Maximum time to wait for the response")
 	a.bind(cmd, shared, local)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.load(shared); err != nil {
 			return err
 		}
-		a.credentials.secretFile = "" // nobody asks for it here, and the port may be another's while the node is down
+		a.credentials.secretFile = "" // probes need no secret, and another process may own the port while the node is down
 		if err := checkListen("admin-addr", admin); err != nil {
 			return err
 		}
@@ -45,9 +47,9 @@ of an address that listens everywhere, loopback is asked.`,
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
-		code, body, err := get(ctx, reachable(admin), path)
+		code, body, err := get(ctx, dialAddr(admin), path)
 		if err != nil {
-			return failf(ExitUnavailable, "%s: %v", reachable(admin), err)
+			return failf(ExitUnavailable, "%s: %v", dialAddr(admin), err)
 		}
 		if code != http.StatusOK {
 			return failf(ExitNotHeld, "%s", strings.TrimSpace(string(body)))
@@ -57,8 +59,8 @@ of an address that listens everywhere, loopback is asked.`,
 	return cmd
 }
 
-// reachable turns an address that listens everywhere into one to dial.
-func reachable(addr string) string {
+// dialAddr replaces a wildcard host with loopback.
+func dialAddr(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
 		host = "127.0.0.1"

@@ -6,30 +6,29 @@ func helpConfiguration() *cobra.Command {
 	return &cobra.Command{
 		Use:   "configuration",
 		Short: "Flags, environment variables and the configuration file",
-		Long: `Every setting of "holdfast serve" is a flag, an environment variable and a key of
-a YAML file, all by one name:
+		Long: `Every setting of "holdfast serve" can be set by a flag, an environment variable
+or a key in a YAML file:
 
   flag         --node-id n1
   environment  HOLDFAST_NODE_ID=n1
   file         node-id: n1
 
-A flag goes before the environment, the environment before the file, the file
-before the default. The file is named by --config or HOLDFAST_CONFIG. A list is
-written with commas, or in the file also as a YAML list, or as a mapping:
+Flags override the environment, which overrides the file, which overrides the
+defaults. Name the file with --config or HOLDFAST_CONFIG. Lists are
+comma-separated. In the file, a list may also be a YAML sequence or mapping:
 
   peers:
     n1: 10.0.0.1:7421
     n2: 10.0.0.2:7421
     n3: 10.0.0.3:7421
 
-A name that is unknown, in the file or as a HOLDFAST_* variable, is an error. The
-variables that "holdfast lock" gives its command (HOLDFAST_KEY, HOLDFAST_TOKEN,
-HOLDFAST_LEASE) and those that Kubernetes makes for services (such as
-HOLDFAST_SERVICE_HOST) are passed over. A variable that is set to nothing counts as
-not set.
+An unknown key in the file or an unknown HOLDFAST_* variable is an error. The
+exceptions are the variables that "holdfast lock" sets for its command
+(HOLDFAST_KEY, HOLDFAST_TOKEN, HOLDFAST_LEASE) and those that Kubernetes injects
+for services (such as HOLDFAST_SERVICE_HOST). An empty variable counts as unset.
 
-"holdfast serve --check-config" validates all of it and exits, with 78 if something
-is wrong.
+"holdfast serve --check-config" validates the configuration and exits. The exit
+code is 78 if it is invalid.
 `,
 	}
 }

@@ -35,41 +35,42 @@ type snapshotSummary struct {
 	Index     uint64   `json:"index"`
 	Term      uint64   `json:"term"`
 	Members   []string `json:"members"`
-	Problem   string   `json:"problem"` // why it cannot be used; empty if it can
+	Problem   string   `json:"problem"` // why the snapshot is unusable; empty if it is usable
 	Locks     int      `json:"locks"`
 	LastToken uint64   `json:"last_token,string"`
 }
 
 func (a *app) newInspect() *cobra.Command {
-	most, key := 50, ""
+	limit, key := 50, ""
 	cmd := &cobra.Command{
 		Use:     "inspect DATA-DIR",
 		GroupID: "node",
-		Short:   "Read a stopped node's log and snapshots",
-		Long: `Read the data directory of a stopped node, or a copy of it, and print its log entries and
-snapshots. Nothing is changed. What is damaged is named, the rest is printed all the same;
-the exit code is then 70.
+		Short:   "Show a stopped node's log and snapshots",
+		Long: `Print the log entries and snapshots in the data directory of a stopped node, or
+in a copy of it. The directory is not modified. If parts of it are corrupt, they
+are reported, the rest is still printed, and the exit code is 70.
 
-The log is replayed, so that it shows what became of each operation: who was granted a key,
-with which token, and who was told that it is held. The oldest entries may lack that.`,
+The log is replayed to show the outcome of each operation: which client was
+granted a key, with which token, and which found it held. The outcome may be
+missing for the oldest entries.`,
 		Example: `  holdfast inspect /var/lib/holdfast --key nightly-report --entries 0`,
 		Args:    exactArgs("DATA-DIR"),
 	}
 	t := settings.NewLocal()
-	t.Int(&most, "entries", "How many log entries to print, the latest; 0 = all")
-	t.String(&key, "key", "text", "Only what was done with this key")
+	t.Int(&limit, "entries", "Number of most recent log entries to print; 0 = all")
+	t.String(&key, "key", "text", "Show only operations on this key")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if most < 0 {
-			return usagef("--entries %d: use 0 or more", most)
+		if limit < 0 {
+			return usagef("--entries %d: use 0 or more", limit)
 		}
 		d, err := cluster.OpenStopped(args[0])
 		if err != nil {
 			return failf(ExitFailed, "%v", err)
 		}
 		defer d.Close()
-		v := inspect(d, most, key)
+		v := inspect(d, limit, key)
 		if err := a.print(*out, v, func() error { return v.table(a.Out) }); err != nil {
 			return err
 		}
@@ -81,7 +82,7 @@ with which token, and who was told that it is held. The oldest entries may lack 
 	return cmd
 }
 
-func inspect(d *cluster.Stopped, most int, key string) *inspection {
+func inspect(d *cluster.Stopped, limit int, key string) *inspection {
 	v := &inspection{
 		Node: d.NodeID, Incarnation: d.Incarnation, Cluster: d.ClusterName, ClusterID: d.ClusterID, Term: d.Term,
 		LogStore: d.LogStore, First: d.First, Last: d.Last,
@@ -112,11 +113,11 @@ func inspect(d *cluster.Stopped, most int, key string) *inspection {
 				continue
 			}
 		}
-		if v.Entries = append(v.Entries, r); most > 0 && len(v.Entries) > 2*most {
-			v.Entries = slices.Delete(v.Entries, 0, most)
+		if v.Entries = append(v.Entries, r); limit > 0 && len(v.Entries) > 2*limit {
+			v.Entries = slices.Delete(v.Entries, 0, limit)
 		}
 	}
-	if n := len(v.Entries) - most; most > 0 && n > 0 {
+	if n := len(v.Entries) - limit; limit > 0 && n > 0 {
 		v.Entries = v.Entries[n:]
 	}
 	return v
@@ -133,7 +134,7 @@ func (v *inspection) table(out io.Writer) error {
 	}
 	fmt.Fprintf(out, "log in %s: entries %d to %d\n\n", orDash(v.LogStore), v.First, v.Last)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "INDEX\tTERM\tWRITTEN\tCLOCK\tWHAT\tTOKEN\tOUTCOME")
+	fmt.Fprintln(w, "INDEX\tTERM\tWRITTEN\tCLOCK\tOPERATION\tTOKEN\tOUTCOME")
 	for i := range v.Entries {
 		r := &v.Entries[i]
 		written := "-"
@@ -158,7 +159,7 @@ func (v *inspection) table(out io.Writer) error {
 		for _, o := range r.Operations {
 			outcome := o.Outcome
 			if r.Stale {
-				outcome = "not executed: of a leader before"
+				outcome = "not executed: proposed by a previous leader"
 			}
 			row(describe(&o), tokenText(o.Token), outcome)
 		}
@@ -173,7 +174,7 @@ func tokenText(token uint64) string {
 	return fmt.Sprint(token)
 }
 
-// describe says in a few words what an operation asked for.
+// describe summarizes an operation.
 func describe(o *cluster.Operation) string {
 	text := o.Op
 	if o.Node != "" {

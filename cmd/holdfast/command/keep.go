@@ -15,15 +15,15 @@ func (a *app) newKeep() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "keep KEY TOKEN",
 		GroupID: "lock",
-		Short:   "Renew the lease of exactly this grant",
-		Long: `Renew the lease of the grant of this token: it starts anew, with this length. What is
-left of a longer one is not taken away, so the key may stay taken for longer. The exit code
-is 1 if the token is not the key's active grant.`,
+		Short:   "Renew a lock's lease by its token",
+		Long: `Renew the lease on KEY for --lease from now. A renewal never shortens a lease:
+if more time remains on the current one, the key may stay locked for that long.
+The exit code is 1 if TOKEN is not the key's active grant.`,
 		Args: exactArgs("KEY", "TOKEN"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.Duration(&lease, "lease", "How long the lock is held from now on without a sign of life, in whole seconds from 1s to 255s")
+	t.Duration(&lease, "lease", "New lease duration, counted from now; whole seconds from 1s to 255s")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -9,12 +9,12 @@ import (
 func (a *app) newLeader() *cobra.Command {
 	transfer := &cobra.Command{
 		Use:   "transfer [NODE]",
-		Short: "Make another node lead",
-		Long: `Make another node lead: the one named, or the most caught-up that answers. No lock is
-lost, and who waits goes on waiting at the new leader.`,
+		Short: "Transfer leadership to another node",
+		Long: `Transfer leadership to NODE, or to the most up-to-date reachable voter. No lock
+is lost, and waiting clients continue to wait at the new leader.`,
 		Args: rangeArgs(0, "NODE"),
 	}
-	o, shared := a.operationFlags(transfer)
+	o, shared := a.leaderFlags(transfer)
 	out := a.outputFlag(transfer)
 	transfer.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
@@ -28,7 +28,7 @@ lost, and who waits goes on waiting at the new leader.`,
 		if err != nil {
 			return err
 		}
-		return a.changed(*out, done)
+		return a.printChange(*out, done)
 	}
-	return parent("leader", "cluster", "Decide who leads", "Decide who leads.", transfer)
+	return parent("leader", "cluster", "Manage cluster leadership", "Manage cluster leadership.", transfer)
 }

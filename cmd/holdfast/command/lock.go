@@ -24,29 +24,28 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 )
 
-// What the locked command finds in its environment.
+// Environment variables set for the child command.
 const (
 	envKey   = settings.Prefix + "KEY"
 	envToken = settings.Prefix + "TOKEN"
 	envLease = settings.Prefix + "LEASE"
 )
 
-// heldLock is a lock while its command runs.
+// heldLock is a lock that is held for a running command.
 type heldLock interface {
 	supervise.Lock
 	Token() uint64
-	// Release gives the lock back; the error is client.ErrNotHeld, for
-	// errors.Is, when it was lost before.
+	// Release releases the lock. The error matches client.ErrNotHeld if the lock was already lost.
 	Release(ctx context.Context) error
 }
 
-// locker acquires locks; a test puts its own in place of the client.
+// locker acquires locks. Tests substitute a fake for the client.
 type locker interface {
 	Acquire(ctx context.Context, key string, wait, lease time.Duration) (heldLock, error)
 	Close()
 }
 
-// lockConfig is one call of "holdfast lock".
+// lockConfig holds the arguments of "holdfast lock".
 type lockConfig struct {
 	key       string
 	argv      []string
@@ -61,54 +60,64 @@ func (a *app) newLock() *cobra.Command {
 		Use:     "lock KEY [flags] -- COMMAND ARG...",
 		GroupID: "lock",
 		Short:   "Run a command while holding a lock",
-		Long: `Wait for the lock, run the command while renewing the lease, and release the lock
-when the command ends. Its exit code is passed on.
+		Long: `Wait for the lock, run the command while renewing the lease, and release the
+lock when the command exits. holdfast exits with the command's exit code.
 
-One command runs at a time, and then the next. Where several machines start the same
-job, --wait 0s has those that come while it runs leave it out, with exit code 75; the job
-itself has to see whether one that has ended already did the work.
+Commands that use the same key run one after another. If several machines start
+the same job, --wait 0s makes the others skip it (exit code 75) while it is
+running. The job itself must check whether an earlier run already did the work.
 
-The command finds HOLDFAST_KEY, HOLDFAST_TOKEN (the fencing token: hand it to what
-the lock protects) and HOLDFAST_LEASE (in seconds) in its environment. It runs in a
-process group of its own, and signals are passed on to the whole group. An interrupt
-that comes before the command has started means that it is never started.
+The command's environment contains HOLDFAST_KEY, HOLDFAST_TOKEN (the fencing
+token; pass it to the resource that the lock protects) and HOLDFAST_LEASE (in
+seconds). The command runs in its own process group, and signals are forwarded
+to the whole group. If an interrupt arrives before the command has started, it
+is not started.
 
-Should the lock be lost, the group gets SIGTERM, then SIGKILL after --kill-after. If
-the lease can only not be renewed, because the cluster has no leader for a moment,
-the command goes on until the end of the lease comes near: SIGTERM comes --kill-after
-or a sixth of the lease before that end, whichever is less, and SIGKILL just before
-it. The exit code is 74 then, whatever the command's own. If this process is itself
-killed, its command is ended too, SIGKILL following SIGTERM within the same time.
+Losing the lock:
+  - If the lock is lost, the group gets SIGTERM, then SIGKILL after --kill-after.
+  - If renewals fail, for example during an election, the command keeps running
+    until the lease is about to expire. SIGTERM is sent --kill-after or a sixth
+    of the lease before expiry, whichever is less, and SIGKILL just before it.
+  - In both cases the exit code is 74, regardless of the command's exit code.
+  - If holdfast itself is killed, the command gets SIGTERM and then SIGKILL
+    within the same time.
 
-A process that the command leaves running in the background when it ends goes on
-without the lock: let the command wait for it. Where the command was ended by a signal,
-the lock is kept until the rest of its group has ended too, for --kill-after at most;
-what is left then gets SIGTERM, and SIGKILL. Out of reach of all signals is a daemon, which
-leaves its process group and its parent, and what runs as another user: sudo goes before
-"holdfast lock", not behind it. In a systemd unit set KillMode=mixed: systemd otherwise
-signals the command too, and some programs take a second SIGTERM for an order to
-drop everything. On a terminal pause the command by Ctrl-Z and let it go on by "fg", and not
-by signals from elsewhere; nothing renews the lock meanwhile. A signal that the command is to ignore has to be ignored inside:
--- sh -c 'trap "" TERM; exec ./migrate'.`,
+Child processes:
+  - A background process that outlives the command runs without the lock, so
+    make the command wait for it.
+  - If a signal kills the command, the lock is held until the rest of its group
+    has exited, for at most --kill-after. Remaining processes then get SIGTERM
+    and SIGKILL.
+  - Signals cannot reach a daemon, which leaves its process group and its
+    parent, or a process of another user. Put sudo before "holdfast lock", not
+    in the command.
+
+Signals:
+  - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
+    command, and some programs abort on a second SIGTERM.
+  - On a terminal, suspend the command with Ctrl-Z and resume it with "fg", not
+    with signals from elsewhere. The lease is not renewed while it is suspended.
+  - To ignore a signal, do so inside the command:
+    -- sh -c 'trap "" TERM; exec ./migrate'`,
 		Example: `  holdfast lock nightly-report -- ./report.sh
   holdfast lock db-migration --wait 0s -- sh -c 'migrate --fence $HOLDFAST_TOKEN'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch dash := cmd.ArgsLenAtDash(); {
 			case len(args) == 0 || dash == 0:
-				return usagef("KEY is missing; usage: %s", cmd.UseLine())
+				return usagef("missing KEY; usage: %s", cmd.UseLine())
 			case dash < 0 && len(args) > 1 || dash > 1:
 				return usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
 			case len(args) == 1:
-				return usagef("the command is missing; usage: %s", cmd.UseLine())
+				return usagef("missing COMMAND; usage: %s", cmd.UseLine())
 			}
 			return nil
 		},
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.Duration(&cfg.wait, "wait", "How long to wait for the lock, up to 255s; 0s tries once")
-	t.Duration(&cfg.lease, "lease", "How long the lock outlives this process should it vanish, in whole seconds from 1s to 255s")
-	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command has to end")
+	t.Duration(&cfg.wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
+	t.Duration(&cfg.lease, "lease", "Lease duration: how long the lock stays held if this process dies; whole seconds from 1s to 255s")
+	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	a.bind(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.load(shared); err != nil {
@@ -131,11 +140,11 @@ func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) erro
 	case err != nil:
 		return failf(ExitCannotRun, "%s: %v", cfg.argv[0], err)
 	}
-	// Before anything is asked of the cluster: no interrupt may be missed.
+	// Catch signals before contacting the cluster, so that no interrupt is missed.
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, supervise.Caught()...)
 	defer signal.Stop(signals)
-	outliveReaders()
+	catchSIGPIPE()
 
 	until := time.Now().Add(cfg.wait)
 	locks, err := unlessStopped(ctx, signals, func(ctx context.Context) (locker, error) {
@@ -147,23 +156,23 @@ func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) erro
 	defer locks.Close()
 	lock, err := unlessStopped(ctx, signals, func(ctx context.Context) (heldLock, error) {
 		return locks.Acquire(ctx, cfg.key, max(time.Until(until), 0), cfg.lease)
-	}, giveBack)
+	}, releaseBestEffort)
 	if err != nil {
 		return err
 	}
 	result, err := supervise.Run(supervise.Command{
-		Path: path, Args: cfg.argv, Env: a.lockedEnviron(cfg, lock.Token(), endpoints),
+		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg, lock.Token(), endpoints),
 		Stdin: a.In, Out: fileOr(a.Out, os.Stdout), Err: fileOr(a.Err, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals,
-		Leash: a.leash, Log: func(format string, args ...any) {
+		Leash: a.watchdog, Log: func(format string, args ...any) {
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", cfg.key, fmt.Sprintf(format, args...))
 		},
 	}, lock)
 	return a.finishLock(cfg, lock, result, err)
 }
 
-// unlessStopped waits for what get returns, or for a signal that asks to stop: that ends its
-// context, and what it got all the same is undone.
+// unlessStopped returns the result of get, unless a stop signal arrives first. The signal cancels get's
+// context; if get succeeds anyway, its result is passed to undo.
 func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(context.Context) (T, error), undo func(T)) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -182,7 +191,7 @@ func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(
 		select {
 		case r := <-done:
 			if stop == 0 && r.err != nil {
-				signal.Stop(signals) // after that, all that has come is in the channel
+				signal.Stop(signals) // after Stop returns, every delivered signal is in the channel
 				stop = supervise.PendingStop(signals)
 			}
 			if stop == 0 {
@@ -197,7 +206,7 @@ func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(
 			if !ok || !supervise.Stops(number) {
 				continue
 			}
-			if stop != 0 { // asked twice: do not even wait for the answer
+			if stop != 0 { // second signal: do not wait for get
 				return none, &exitError{code: ExitSignal + int(number)}
 			}
 			stop = number
@@ -210,14 +219,14 @@ func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(
 func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result, err error) error {
 	switch {
 	case err != nil:
-		giveBack(lock)
+		releaseBestEffort(lock)
 		return failf(ExitCannotRun, "%v", err)
 	case result.Interrupt != 0:
-		giveBack(lock)
+		releaseBestEffort(lock)
 		return &exitError{code: ExitSignal + int(result.Interrupt)}
 	case result.Lost:
-		if !result.Remains { // otherwise the lease has to protect what still runs
-			giveBack(lock)
+		if !result.Remains { // otherwise the lease must protect the surviving processes
+			releaseBestEffort(lock)
 		}
 		if !result.Started {
 			return failf(ExitLost, "%s: the lock was lost before the command could be started", cfg.key)
@@ -225,54 +234,54 @@ func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result,
 		return failf(ExitLost, "%s: the lock was lost while the command ran", cfg.key)
 	}
 	a.code, a.interrupted, a.typed = result.Code, result.Interrupted, result.Typed
-	if result.Remains { // the lease has to protect what still runs
-		fmt.Fprintf(a.Err, "holdfast: %s: some process of the command goes on, so the lock stays taken until its lease ends, in %v at most\n", cfg.key, cfg.lease)
+	if result.Remains { // the lease must protect the surviving processes
+		fmt.Fprintf(a.Err, "holdfast: %s: a child process is still running, so the lock stays held until its lease expires (at most %v)\n", cfg.key, cfg.lease)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
 	switch err := lock.Release(ctx); {
-	case err == nil, errors.Is(err, client.ErrRepeated): // it was held to the end
+	case err == nil, errors.Is(err, client.ErrRepeated): // the lock was held to the end
 	case errors.Is(err, client.ErrNotHeld):
 		return failf(ExitLost, "%s: the lock was lost while the command ran", cfg.key)
 	default:
-		// So it was here; the lease takes the key back.
-		fmt.Fprintf(a.Err, "holdfast: %s: could not be released and stays taken until its lease ends, in %v at most: %s\n", cfg.key, cfg.lease, oneLine(err))
+		// The lock was held while the command ran; lease expiry will free the key.
+		fmt.Fprintf(a.Err, "holdfast: %s: release failed, so the lock stays held until its lease expires (at most %v): %s\n", cfg.key, cfg.lease, oneLine(err))
 	}
 	return nil
 }
 
-// releaseTimeout bounds the release at the end; the lease does the rest.
+// releaseTimeout bounds the final release. If it fails, the lease expires instead.
 const releaseTimeout = 5 * time.Second
 
-// giveBack releases a lock that nothing depends on any more, if that is quick.
-func giveBack(lock heldLock) {
+// releaseBestEffort releases a lock that is no longer needed, with a short timeout.
+func releaseBestEffort(lock heldLock) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = lock.Release(ctx)
 }
 
-// lockedEnviron is our environment with what the command is told.
-func (a *app) lockedEnviron(cfg lockConfig, token uint64, endpoints []string) []string {
-	told := [][2]string{
+// childEnviron returns our environment plus the variables set for the child command.
+func (a *app) childEnviron(cfg lockConfig, token uint64, endpoints []string) []string {
+	vars := [][2]string{
 		{envKey, cfg.key},
 		{envToken, strconv.FormatUint(token, 10)},
 		{envLease, strconv.Itoa(int(cfg.lease / time.Second))},
 		{settings.Prefix + "ENDPOINTS", strings.Join(endpoints, ",")},
 	}
-	// What it asks of the cluster goes the same way as what we did: not in the clear where we spoke TLS.
+	// Pass on the credentials, so that the child's own holdfast calls use TLS if we did.
 	c := a.credentials
 	for _, file := range [][2]string{{"TLS_CA", c.files.CA}, {"TLS_CERT", c.files.Cert}, {"TLS_KEY", c.files.Key}, {"SECRET_FILE", c.secretFile}} {
 		if path, err := filepath.Abs(file[1]); err == nil && file[1] != "" && file[1] != secure.SystemCAs {
-			file[1] = path // it may work elsewhere
+			file[1] = path // the child may change its working directory
 		}
-		told = append(told, [2]string{settings.Prefix + file[0], file[1]})
+		vars = append(vars, [2]string{settings.Prefix + file[0], file[1]})
 	}
 	env := slices.DeleteFunc(slices.Clone(a.environ), func(pair string) bool {
 		name, _, _ := strings.Cut(pair, "=")
-		return slices.ContainsFunc(told, func(t [2]string) bool { return t[0] == name })
+		return slices.ContainsFunc(vars, func(t [2]string) bool { return t[0] == name })
 	})
-	for _, pair := range told {
+	for _, pair := range vars {
 		if pair[1] != "" {
 			env = append(env, pair[0]+"="+pair[1])
 		}
@@ -287,7 +296,7 @@ func fileOr(w io.Writer, file *os.File) *os.File {
 	return file
 }
 
-// checkWait and checkLease refuse what the protocol cannot say.
+// checkWait and checkLease reject values that the protocol cannot encode.
 func checkWait(wait time.Duration) error {
 	if wait > 255*time.Second {
 		return usagef("--wait %v: use 0s to 255s", wait)

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// fakeLocker answers acquires as a test tells it.
+// fakeLocker delegates Acquire to a test's function.
 type fakeLocker struct {
 	acquire func(ctx context.Context) (heldLock, error)
 }
@@ -27,7 +27,7 @@ func (l *fakeLocker) Acquire(ctx context.Context, _ string, _, _ time.Duration) 
 
 func (l *fakeLocker) Close() {}
 
-// fakeGrant is a lock that does not end by itself.
+// fakeGrant is a lock that never expires.
 type fakeGrant struct {
 	lost       chan struct{}
 	releaseErr error
@@ -56,7 +56,7 @@ func runLockOpening(t *testing.T, open func(context.Context, []string, time.Time
 	}
 	defer null.Close()
 	a := newApp([]string{"PATH=" + os.Getenv("PATH"), "HOLDFAST_TOKEN=1"}, Streams{In: null, Out: os.Stdout, Err: &errs})
-	a.leash = nil
+	a.watchdog = nil
 	a.openLocker = open
 	code = a.run(context.Background(), []string{"lock", "key", "--", "sh", "-c", script})
 	return code, errs.String()
@@ -66,7 +66,7 @@ func granted(g *fakeGrant) locker {
 	return &fakeLocker{func(context.Context) (heldLock, error) { return g, nil }}
 }
 
-func TestLockReleasesAndPassesTheCodeOn(t *testing.T) {
+func TestLockReleasesAndReturnsExitCode(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	g := newFakeGrant()
 	code, stderr := runLock(t, granted(g), "echo $HOLDFAST_KEY $HOLDFAST_TOKEN $HOLDFAST_LEASE > "+out+"; exit 3")
@@ -78,27 +78,27 @@ func TestLockReleasesAndPassesTheCodeOn(t *testing.T) {
 	}
 }
 
-func TestLockLostOrNot(t *testing.T) {
+func TestLockReleaseErrors(t *testing.T) {
 	for name, c := range map[string]struct {
-		err  client.Error
-		code int
-		says string
+		err     client.Error
+		code    int
+		message string
 	}{
 		"lost":        {client.Error{Kind: client.ErrNotHeld}, ExitLost, "lost while the command ran"},
-		"unreachable": {client.Error{Kind: client.ErrUnavailable}, 0, "stays taken until its lease ends"},
+		"unreachable": {client.Error{Kind: client.ErrUnavailable}, 0, "stays held until its lease expires"},
 		"repeated":    {client.Error{Kind: client.ErrNotHeld, Cause: client.ErrRepeated}, 0, ""},
 	} {
 		g := newFakeGrant()
 		g.releaseErr = &c.err
 		code, stderr := runLock(t, granted(g), "exit 0")
-		if code != c.code || !strings.Contains(stderr, c.says) || c.says == "" && stderr != "" {
+		if code != c.code || !strings.Contains(stderr, c.message) || c.message == "" && stderr != "" {
 			t.Errorf("%s: code %d, stderr %q", name, code, stderr)
 		}
 	}
 }
 
-// TestInterruptWhileWaiting sends the signal while the acquire is under way, and
-// lets the grant win the race as well as lose it.
+// TestInterruptWhileWaiting sends the signal while the acquire is in flight, with the grant both
+// winning and losing the race.
 func TestInterruptWhileWaiting(t *testing.T) {
 	for _, grantWins := range []bool{false, true} {
 		started := filepath.Join(t.TempDir(), "started")
@@ -126,9 +126,9 @@ func TestInterruptWhileWaiting(t *testing.T) {
 	}
 }
 
-// TestLockInterruptWhileLookingForTheLeader: none is found, or the search ends for the signal,
-// which has to be noticed then. A window that is resized meanwhile sends many others.
-func TestLockInterruptWhileLookingForTheLeader(t *testing.T) {
+// A signal during leader discovery determines the exit code, whether discovery fails or is cancelled. A
+// flood of SIGWINCH from a window resize must not displace it.
+func TestLockInterruptDuringLeaderDiscovery(t *testing.T) {
 	for name, open := range map[string]func(ctx context.Context) error{
 		"no leader": func(context.Context) error { return client.ErrUnavailable },
 		"cancelled": func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
@@ -144,7 +144,7 @@ func TestLockInterruptWhileLookingForTheLeader(t *testing.T) {
 			if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 				return nil, err
 			}
-			<-seen // the process has it: the system takes its time
+			<-seen // signal delivery is asynchronous
 			return nil, open(ctx)
 		}, "exit 0")
 		signal.Stop(seen)
@@ -160,7 +160,7 @@ func TestExitCodesOfClientErrors(t *testing.T) {
 		client.ErrIndeterminate: 76, client.ErrRefused: 77,
 	} {
 		err := fmt.Errorf("wrapped: %w", &client.Error{Op: "acquire", Key: "key", Kind: kind, Cause: errors.New("two\nlines")})
-		code, text := explain(err)
+		code, text := exitStatus(err)
 		if code != want || strings.Contains(text, "\n") {
 			t.Errorf("%v: code %d, want %d; %q", kind, code, want, text)
 		}
@@ -171,31 +171,31 @@ func TestExitCodesOfClientErrors(t *testing.T) {
 	}
 }
 
-// sleeper is a client's lock whose machine was suspended.
-type sleeper struct {
+// suspendedGrant is a client lock on a machine that was suspended.
+type suspendedGrant struct {
 	*fakeGrant
 	left time.Duration
 	err  error
 }
 
-func (s *sleeper) Expires() time.Time { return time.Now().Add(s.left) }
-func (s *sleeper) Err() error         { return s.err }
+func (s *suspendedGrant) Expires() time.Time { return time.Now().Add(s.left) }
+func (s *suspendedGrant) Err() error         { return s.err }
 
-// TestLockRemainingAfterSuspension: Go's clock stood still meanwhile and shows the old end of the
-// lease as yet to come.
+// Go's monotonic clock stops during a suspend, so the old lease deadline still appears to be in the
+// future.
 func TestLockRemainingAfterSuspension(t *testing.T) {
-	s := &sleeper{fakeGrant: newFakeGrant(), left: 14 * time.Second}
+	s := &suspendedGrant{fakeGrant: newFakeGrant(), left: 14 * time.Second}
 	l := &clientLock{grant: s}
 	if got := l.Remaining(); got < 10*time.Second {
-		t.Fatalf("%v remain of a lock that is held", got)
+		t.Fatalf("held lock: Remaining() = %v", got)
 	}
-	// Lost before its end: it counts on.
+	// A lock that is lost early keeps counting down.
 	s.left, s.err = 0, client.ErrLost
 	if got := l.Remaining(); got < 10*time.Second {
-		t.Errorf("%v remain of a lock that was lost early", got)
+		t.Errorf("lock lost early: Remaining() = %v", got)
 	}
 	s.left = -time.Hour
 	if got := l.Remaining(); got > 0 {
-		t.Errorf("%v remain of a lease that ended an hour ago", got)
+		t.Errorf("lease expired an hour ago: Remaining() = %v", got)
 	}
 }

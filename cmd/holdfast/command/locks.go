@@ -20,19 +20,20 @@ func (a *app) newLocks() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "locks",
 		GroupID: "cluster",
-		Short:   "Show the locks that are held",
-		Long: `Show the locks that are held, in the order of their keys, as the leader knows them.
-Where nobody leads, any node says what it knows, and the waiters are unknown.
+		Short:   "List the locks that are held",
+		Long: `List the locks that are held, sorted by key, as reported by the leader. If there
+is no leader, another node reports its own state, without waiter counts.
 
-With --watch the table is kept up to date on a terminal. Elsewhere, or with -o json, each
-lock that comes or goes is one line; what comes and goes within a second is not seen.`,
+With --watch, the table is refreshed on a terminal. If stdout is not a terminal,
+or with -o json, one line is printed for each lock that is acquired or ends. The
+cluster is polled once a second, so locks held for less time may be missed.`,
 		Args: exactArgs(),
 	}
-	o, shared := a.lookFlags(cmd)
+	o, shared := a.adminFlags(cmd)
 	t := settings.NewLocal()
-	t.String(&prefix, "prefix", "text", "Only keys that begin with this")
-	t.Int(&limit, "limit", "How many locks to show at most, 1 to 10000")
-	t.Bool(&watch, "watch", "Go on until interrupted")
+	t.String(&prefix, "prefix", "text", "Show only keys with this prefix")
+	t.Int(&limit, "limit", "Maximum number of locks to show, 1 to 10000")
+	t.Bool(&watch, "watch", "Keep watching until interrupted")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -51,7 +52,7 @@ lock that comes or goes is one line; what comes and goes within a second is not 
 				if err != nil {
 					return err
 				}
-				return lockTable(w, shorten(list, s.rows))
+				return lockTable(w, fitRows(list, s.rows))
 			})
 		}
 		if watch {
@@ -66,17 +67,17 @@ lock that comes or goes is one line; what comes and goes within a second is not 
 	return cmd
 }
 
-// shorten leaves as much of a list as lockTable has room for in so many rows, with what it says around them.
-func shorten(list admin.LockList, rows int) admin.LockList {
-	if room := max(rows-3, 1); len(list.Locks) > room {
-		list.Locks, list.Truncated = list.Locks[:room], true
+// fitRows truncates list so that lockTable, with its header and footers, fits in rows lines.
+func fitRows(list admin.LockList, rows int) admin.LockList {
+	if capacity := max(rows-3, 1); len(list.Locks) > capacity {
+		list.Locks, list.Truncated = list.Locks[:capacity], true
 	}
 	return list
 }
 
 func lockTable(out io.Writer, list admin.LockList) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "KEY\tTOKEN\tLEFT\tWAITERS\tHOLDER")
+	fmt.Fprintln(w, "KEY\tTOKEN\tREMAINING\tWAITERS\tHOLDER")
 	for _, l := range list.Locks {
 		waiters := "-"
 		if l.Waiters != nil {
@@ -88,7 +89,7 @@ func lockTable(out io.Writer, list admin.LockList) error {
 		fmt.Fprintf(w, "... %d more\n", list.Total-len(list.Locks))
 	}
 	if list.Stale {
-		fmt.Fprintf(w, "as %s knows it, which does not lead\n", list.Node)
+		fmt.Fprintf(w, "reported by %s, which is not the leader; may be stale\n", list.Node)
 	}
 	return w.Flush()
 }
@@ -100,12 +101,12 @@ type lockEvent struct {
 	Lock  admin.Lock `json:"lock"`
 }
 
-// followLocks prints a line for each lock that comes or goes, until ctx ends or
-// nobody answers any more.
+// followLocks prints a line for each lock that is acquired or ends, until ctx is cancelled or no node
+// responds.
 func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Context) (admin.LockList, error)) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
-	say := func(event string, l admin.Lock) error {
+	emit := func(event string, l admin.Lock) error {
 		e := lockEvent{time.Now().UTC(), event, l}
 		if out == outputJSON {
 			return json.NewEncoder(a.Out).Encode(e)
@@ -114,8 +115,8 @@ func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Co
 		return err
 	}
 	known := map[string]admin.Lock{} // by token
-	seen := uint64(0)                // how far the log was applied in the latest list
-	told := false                    // that there are more
+	seen := uint64(0)                // highest applied index of any list so far
+	warned := false                  // that the list is truncated
 	for {
 		list, err := fetch(ctx)
 		if ctx.Err() != nil {
@@ -124,26 +125,27 @@ func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Co
 		if err != nil {
 			return err
 		}
-		if !list.Stale || list.AppliedIndex >= seen { // a node that follows may lack what another has said
+		if !list.Stale || list.AppliedIndex >= seen { // skip a follower that is behind an earlier response
 			seen = max(seen, list.AppliedIndex)
-			if list.Truncated && !told {
-				told = true
-				fmt.Fprintf(a.Err, "holdfast: only the first %d of %d locks are watched; see --prefix and --limit\n", len(list.Locks), list.Total)
+			if list.Truncated && !warned {
+				warned = true
+				fmt.Fprintf(a.Err, "holdfast: watching only the first %d of %d locks; see --prefix and --limit\n", len(list.Locks), list.Total)
 			}
-			if known, err = tellChanges(known, list, say); err != nil {
+			if known, err = emitChanges(known, list, emit); err != nil {
 				return err
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(frameEvery):
+		case <-time.After(refreshInterval):
 		}
 	}
 }
 
-// tellChanges says what is new in a list and what is over, and returns what is held now.
-func tellChanges(known map[string]admin.Lock, list admin.LockList, say func(event string, l admin.Lock) error) (map[string]admin.Lock, error) {
+// emitChanges emits an event for each lock that ended or was acquired since known, and returns the
+// locks held now.
+func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(event string, l admin.Lock) error) (map[string]admin.Lock, error) {
 	now := make(map[string]admin.Lock, len(list.Locks))
 	for _, l := range list.Locks {
 		now[l.Token] = l
@@ -156,13 +158,13 @@ func tellChanges(known map[string]admin.Lock, list admin.LockList, say func(even
 			now[token] = l
 			continue
 		}
-		if err := say("over", l); err != nil {
+		if err := emit("over", l); err != nil {
 			return nil, err
 		}
 	}
 	for _, l := range list.Locks {
 		if _, old := known[l.Token]; !old {
-			if err := say("held", l); err != nil {
+			if err := emit("held", l); err != nil {
 				return nil, err
 			}
 		}

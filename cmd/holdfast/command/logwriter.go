@@ -8,16 +8,17 @@ import (
 	"time"
 )
 
-// logWriter writes a node's log without anybody waiting for it. Who reads the log may stop: a collector that
-// is down, a terminal after Ctrl-S. Raft and the front end would wait with it, and the leader keep its office.
+// logWriter is a non-blocking log output. The reader of the log may stall, for example a collector that
+// is down or a terminal after Ctrl-S. A blocking write would then stall raft and the front end while
+// the node remains leader.
 type logWriter struct {
 	out     io.Writer
-	lines   chan []byte // nil asks for a word in written
+	lines   chan []byte // nil requests a signal on written
 	dropped atomic.Int64
 	written chan struct{}
 }
 
-// maxLogLines is how many lines wait; later ones are dropped, and counted.
+// maxLogLines is the size of the buffer. Lines that do not fit are dropped and counted.
 const maxLogLines = 4096
 
 func newLogWriter(out io.Writer) *logWriter {
@@ -34,7 +35,7 @@ func (w *logWriter) run() {
 		}
 		_, _ = w.out.Write(line)
 		if n := w.dropped.Swap(0); n > 0 {
-			fmt.Fprintf(w.out, "holdfast: nobody read the log for a while, and %d lines of it are lost\n", n)
+			fmt.Fprintf(w.out, "holdfast: dropped %d log lines because the log output was blocked\n", n)
 		}
 	}
 }
@@ -48,16 +49,16 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// flush gives what was written a moment to come out. It is called once, at the end.
+// flush waits up to a second for buffered lines to be written. It is called once, at exit.
 func (w *logWriter) flush() {
-	late := time.After(time.Second)
+	timeout := time.After(time.Second)
 	select {
 	case w.lines <- nil:
-	case <-late:
+	case <-timeout:
 		return
 	}
 	select {
 	case <-w.written:
-	case <-late:
+	case <-timeout:
 	}
 }

@@ -14,16 +14,21 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// parent makes a command that only has subcommands.
+// parent returns a command that only groups subcommands.
 func parent(use, group, short, long string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, GroupID: group, Short: short, Long: long,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			problem := "missing subcommand"
 			if len(args) > 0 {
-				return usagef("there is no command \"%s %s\"; see %s --help", cmd.CommandPath(), args[0], cmd.CommandPath())
+				problem = fmt.Sprintf("unknown subcommand %q", args[0])
 			}
-			return usagef("which of its commands? see %s --help", cmd.CommandPath())
+			var names []string
+			for _, sub := range subs {
+				names = append(names, sub.Name())
+			}
+			return usagef("%s: use one of %s; see %s --help", problem, strings.Join(names, ", "), cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(subs...)
@@ -31,22 +36,23 @@ func parent(use, group, short, long string, subs ...*cobra.Command) *cobra.Comma
 }
 
 func (a *app) newMember() *cobra.Command {
-	return parent("member", "cluster", "Show and change who is a member of the cluster", `Show and change who is a member of the cluster.
+	return parent("member", "cluster", "List and change the cluster's members", `List and change the cluster's members.
 
-A new node is started with the peers it can find the cluster by, itself among them;
-it then asks to be taken in until "member add" does so. It gets its vote by itself
-when it has caught up. A node that lost its disk comes back by itself, too, when it
-answers at its old address; elsewhere it needs "member replace".`,
+Start a new node with --peers listing the existing members and itself. It then
+waits as a pending joiner until "member add" adds it as a non-voter, and is
+promoted to voter automatically once it has caught up. A node that lost its disk
+rejoins automatically at its old address; at a new address it needs "member
+replace".`,
 		a.newMemberList(), a.newMemberAdd(), a.newMemberPromote(), a.newMemberRemove(), a.newMemberReplace())
 }
 
 func (a *app) newMemberList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "Show the members, and who asks to be one",
+		Short: "List the members and the nodes waiting to join",
 		Args:  exactArgs(),
 	}
-	o, shared := a.lookFlags(cmd)
+	o, shared := a.adminFlags(cmd)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
@@ -61,27 +67,27 @@ func (a *app) newMemberList() *cobra.Command {
 	return cmd
 }
 
-// memberTable shows addresses as nodes give them, which may be strangers: without TLS
-// anybody who reaches the peer port can ask to join.
+// memberTable escapes the addresses because they are untrusted: without TLS, any host that reaches the
+// peer port can request to join.
 func (a *app) memberTable(m admin.Members) error {
 	w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tROLE\tVOTES\tBEHIND\tPEER\tADMIN\tVERSION")
+	fmt.Fprintln(w, "NODE\tROLE\tVOTER\tLAG\tPEER\tADMIN\tVERSION")
 	for _, s := range m.Members {
 		votes := "no"
 		if s.Voter {
 			votes = "yes"
 		}
 		if s.Problem != "" {
-			fmt.Fprintf(w, "%s\tno answer\t%s\t-\t%s\t-\t-\n", s.Node, votes, admin.Visible(s.PeerAddr))
+			fmt.Fprintf(w, "%s\tunreachable\t%s\t-\t%s\t-\t-\n", s.Node, votes, admin.Visible(s.PeerAddr))
 			continue
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Node, s.Role, votes, s.Lag, admin.Visible(s.PeerAddr), orDash(admin.Visible(s.AdminAddr)), orDash(admin.Visible(s.Version)))
 	}
 	for _, s := range m.Asking {
-		fmt.Fprintf(w, "%s\tasks to join\tno\t-\t%s\t-\t-\n", s.Node, admin.Visible(s.PeerAddr))
+		fmt.Fprintf(w, "%s\tpending\tno\t-\t%s\t-\t-\n", s.Node, admin.Visible(s.PeerAddr))
 	}
 	if m.Node != m.Leader {
-		fmt.Fprintf(w, "as %s sees it; %s\n", m.Node, onlyLeader(m.Leader, "asks to join"))
+		fmt.Fprintf(w, "reported by %s; %s\n", m.Node, onlyLeader(m.Leader, "pending joiners"))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -94,12 +100,12 @@ func (a *app) memberTable(m admin.Members) error {
 	return nil
 }
 
-// onlyLeader says where to look for what a node that follows does not know.
+// onlyLeader explains that a follower cannot report what, and where to get it.
 func onlyLeader(leader, what string) string {
 	if leader == "" {
-		return "nobody leads, and only a leader knows who " + what
+		return what + " are unknown because there is no leader"
 	}
-	return fmt.Sprintf("only %s, the leader, knows who %s: ask it, or run this there", leader, what)
+	return fmt.Sprintf("%s are known only to the leader, %s: add it to --admin-endpoints or run this command on its host", what, leader)
 }
 
 func orDash(s string) string {
@@ -109,13 +115,13 @@ func orDash(s string) string {
 	return s
 }
 
-// memberTaking completes a command that brings in NODE [PEER-ADDRESS] by a call of the
-// admin port, and waits until the node has caught up.
-func (a *app) memberTaking(cmd *cobra.Command, path string) *cobra.Command {
-	o, shared := a.operationFlags(cmd)
+// memberJoin completes a command that adds NODE [PEER-ADDRESS] through the admin API and waits until
+// the node has caught up.
+func (a *app) memberJoin(cmd *cobra.Command, path string) *cobra.Command {
+	o, shared := a.leaderFlags(cmd)
 	wait := 10 * time.Minute
 	t := settings.NewLocal()
-	t.Duration(&wait, "wait", "How long to wait until the node has caught up and votes; 0s does not")
+	t.Duration(&wait, "wait", "Maximum time to wait for the node to catch up and become a voter; 0s does not wait")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -126,7 +132,7 @@ func (a *app) memberTaking(cmd *cobra.Command, path string) *cobra.Command {
 		if len(args) > 1 {
 			c.Addr = args[1]
 		}
-		return a.bringIn(cmd.Context(), o, path, c, wait, *out)
+		return a.addAndWait(cmd.Context(), o, path, c, wait, *out)
 	}
 	return cmd
 }
@@ -134,38 +140,41 @@ func (a *app) memberTaking(cmd *cobra.Command, path string) *cobra.Command {
 func (a *app) newMemberAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NODE [PEER-ADDRESS]",
-		Short: "Take a running node into the cluster",
-		Long: `Take a running node into the cluster, without a vote until it has caught up, and show
-how far it is. A node that was started with this cluster in its --peers asks for that
-by itself and needs no address here. A node that was removed comes back with its data.
+		Short: "Add a running node to the cluster",
+		Long: `Add a running node to the cluster and show its progress. It is a non-voter until
+it has caught up. PEER-ADDRESS is not needed if the node was started with this
+cluster in its --peers, because it has then already requested to join. A node
+that was removed can be added again with its data.
 
-Two members tolerate no loss, just as one; four tolerate one, just as three: grow by
-two.`,
+Grow the cluster two nodes at a time: two members tolerate no failure, like one,
+and four tolerate one failure, like three.`,
 		Example: "  holdfast member add n4\n  holdfast member add n4 10.0.0.4:7421",
 		Args:    rangeArgs(1, "NODE", "PEER-ADDRESS"),
 	}
-	return a.memberTaking(cmd, "/v1/members/add")
+	return a.memberJoin(cmd, "/v1/members/add")
 }
 
 func (a *app) newMemberReplace() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replace NODE [PEER-ADDRESS]",
-		Short: "Put a fresh node in the place of one that lost its disk",
-		Long: `Put a node with a new, empty data directory in the place of the one of the same name
-that lost its own. This happens by itself where the node comes back at its old address.
-Elsewhere the cluster cannot know that the old one is gone: by this command you vouch
-for it. Start the new one first; the old identity never votes again, even if it comes back.`,
+		Short: "Replace a member that lost its disk",
+		Long: `Replace a member that lost its disk with a node of the same name that has an
+empty data directory. Start the new node first.
+
+At the member's old address, replacement is automatic. At a new address the
+cluster cannot verify that the old node is gone, and this command confirms that
+it is. The old identity can never vote again, even if it comes back.`,
 		Args: rangeArgs(1, "NODE", "PEER-ADDRESS"),
 	}
-	return a.memberTaking(cmd, "/v1/members/replace")
+	return a.memberJoin(cmd, "/v1/members/replace")
 }
 
 func (a *app) newMemberPromote() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "promote NODE",
-		Short: "Give a member that has caught up its vote now",
-		Long: `Give a member that has caught up its vote. Nodes that run get theirs by themselves;
-this is for one that cannot ask the leader for it.`,
+		Short: "Promote a caught-up non-voter to voter",
+		Long: `Promote a non-voter that has caught up. Running nodes request promotion
+automatically; use this command for one whose request cannot reach the leader.`,
 		Args: exactArgs("NODE"),
 	}
 	return a.memberChange(cmd, "/v1/members/promote")
@@ -174,39 +183,41 @@ this is for one that cannot ask the leader for it.`,
 func (a *app) newMemberRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a node out of the cluster, running or not",
-		Long: `Take a node out of the cluster, running or not. It is refused if the others that
-answer would be no majority of the rest. A leader hands over first.
+		Short: "Remove a member from the cluster",
+		Long: `Remove a member, whether or not it is running. The request is refused if the
+remaining reachable members would not form a quorum. If the member is the
+leader, it transfers leadership first.
 
-A removed node stays out, started again too, until "member add" takes it back. With its data
-directory gone it is a new node: if it is in the others' --peers it then comes back by itself.`,
+A removed node stays out, even after a restart, until "member add" adds it
+again. If its data directory is deleted it counts as a new node, and rejoins
+automatically if the other nodes list it in --peers.`,
 		Args: exactArgs("NODE"),
 	}
 	return a.memberChange(cmd, "/v1/members/remove")
 }
 
-// memberChange completes a command that makes one change to the node it names.
+// memberChange completes a command that makes one change to the named member.
 func (a *app) memberChange(cmd *cobra.Command, path string) *cobra.Command {
-	o, shared := a.operationFlags(cmd)
+	o, shared := a.leaderFlags(cmd)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
 		}
-		if err := o.knows(cmd.Context(), args[0]); err != nil {
+		if err := o.checkMember(cmd.Context(), args[0]); err != nil {
 			return err
 		}
 		done, err := o.change(cmd.Context(), path, admin.Change{Node: args[0]})
 		if err != nil {
 			return err
 		}
-		return a.changed(*out, done)
+		return a.printChange(*out, done)
 	}
 	return cmd
 }
 
-// knows refuses a name that is no member's: most likely it is misspelled.
-func (o *operations) knows(ctx context.Context, node string) error {
+// checkMember rejects a name that is not a member, which is most likely a typo.
+func (o *adminClient) checkMember(ctx context.Context, node string) error {
 	return o.onLeader(ctx, false, func(ctx context.Context, addr string) (bool, error) {
 		var m admin.Members
 		if err := o.readFrom(ctx, addr, "/v1/members", &m); err != nil {
@@ -219,61 +230,61 @@ func (o *operations) knows(ctx context.Context, node string) error {
 			}
 			names = append(names, s.Node)
 		}
-		return false, failf(ExitRefused, "%s is no member; there are %s", node, strings.Join(names, ", "))
+		return false, failf(ExitRefused, "unknown member %s; the members are %s", node, strings.Join(names, ", "))
 	})
 }
 
-// bringIn makes a change that takes a node in, and shows how it catches up.
-func (a *app) bringIn(ctx context.Context, o *operations, path string, c admin.Change, wait time.Duration, out string) error {
+// addAndWait sends a change that adds a node, then reports the node's progress until it is a voter.
+func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c admin.Change, wait time.Duration, out string) error {
 	done, err := o.change(ctx, path, c)
 	if err != nil {
 		return err
 	}
 	if wait == 0 {
-		return a.changed(out, done)
+		return a.printChange(out, done)
 	}
-	end, said := time.Now().Add(wait), ""
+	end, printed := time.Now().Add(wait), ""
 	for {
 		var m admin.Members
-		text := "no leader answers"
+		text := "waiting for a leader"
 		if err := o.read(ctx, "/v1/members", &m); err == nil {
 			i := slices.IndexFunc(m.Members, func(s admin.MemberState) bool { return s.Node == c.Node })
 			switch {
-			case i < 0: // a leader was lost before its change was committed
+			case i < 0: // the leader failed before the change was committed
 				if _, err := o.change(ctx, path, c); err != nil {
 					return err
 				}
-				text = "asked again to take it in"
+				text = "not a member yet; repeated the request"
 			case m.Members[i].Voter && m.Members[i].Problem == "":
-				return a.changed(out, admin.Changed{Done: c.Node + " is a voting member"})
+				return a.printChange(out, admin.Changed{Done: "added " + c.Node + " as a voting member"})
 			default:
 				text = progress(m, m.Members[i])
 			}
 		}
-		if text != said {
-			said = text
+		if text != printed {
+			printed = text
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", c.Node, text)
 		}
 		if time.Now().After(end) {
-			return failf(ExitTimeout, "%s is taken in, but has no vote after %v: it gets it when it has caught up; see holdfast member list", c.Node, wait)
+			return failf(ExitTimeout, "added %s, but it is still a non-voter after %v; it is promoted once it has caught up; see holdfast member list", c.Node, wait)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(askAgain):
+		case <-time.After(retryInterval):
 		}
 	}
 }
 
-// progress says how far a new member is.
+// progress describes how far a new member has caught up.
 func progress(m admin.Members, s admin.MemberState) string {
 	if s.Problem != "" {
 		return admin.Visible(s.Problem)
 	}
 	if s.Lag == 0 || m.CommitIndex == 0 {
-		return "caught up, waiting for its vote"
+		return "caught up, waiting for promotion to voter"
 	}
-	return fmt.Sprintf("%d %% of the log applied, %d entries to go", s.AppliedIndex*100/m.CommitIndex, s.Lag)
+	return fmt.Sprintf("%d%% of the log applied, %d entries behind", s.AppliedIndex*100/m.CommitIndex, s.Lag)
 }
 
 // rangeArgs is exactArgs where only the first least arguments are required.

@@ -14,10 +14,11 @@ func (a *app) newMigrateLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "migrate-log DATA-DIR",
 		GroupID: "node",
-		Short:   "Move a stopped node's log to another log store",
-		Long: `Move the log of a stopped node between the log stores "bolt" and "wal" (see --log-store of
-"holdfast serve"), and read every entry back. Convert one node after the other: the two kinds
-work together in one cluster. An interrupted conversion changes nothing; run it again.`,
+		Short:   "Convert a stopped node's log to another log store",
+		Long: `Convert the log of a stopped node between the "bolt" and "wal" log stores (see
+--log-store of "holdfast serve") and verify every entry. Convert one node at a
+time; a cluster can mix the two stores. An interrupted conversion changes
+nothing, so run it again.`,
 		Args: exactArgs("DATA-DIR"),
 	}
 	t := settings.NewLocal()
@@ -29,9 +30,9 @@ work together in one cluster. An interrupted conversion changes nothing; run it 
 		case err != nil:
 			return failf(ExitFailed, "%v", err)
 		case m.From == m.To:
-			fmt.Fprintf(a.Out, "%s keeps its log in %s already\n", args[0], m.To)
+			fmt.Fprintf(a.Out, "%s already uses the %s log store\n", args[0], m.To)
 		default:
-			fmt.Fprintf(a.Out, "%s: %d log entries moved from %s to %s; start the node again\n", args[0], m.Entries, m.From, m.To)
+			fmt.Fprintf(a.Out, "%s: migrated %d log entries from %s to %s; you can restart the node\n", args[0], m.Entries, m.From, m.To)
 		}
 		return nil
 	}

@@ -13,16 +13,16 @@ const (
 	outputJSON  = "json"
 )
 
-// outputFlag adds -o, --output to a command, with the forms that only this one has.
+// outputFlag adds -o, --output to a command. more lists formats besides table and json.
 func (a *app) outputFlag(cmd *cobra.Command, more ...string) *string {
 	out := outputTable
 	t := settings.NewLocal()
-	t.Choice(&out, "output", "How to print the result", append([]string{outputTable, outputJSON}, more...)...).Short = "o"
+	t.Choice(&out, "output", "Output format", append([]string{outputTable, outputJSON}, more...)...).Short = "o"
 	a.bind(cmd, t)
 	return &out
 }
 
-// print writes the value as JSON if that was asked for, or calls table.
+// print writes value as JSON for -o json, and otherwise calls table.
 func (a *app) print(output string, value any, table func() error) error {
 	if output != outputJSON {
 		return table()

@@ -14,7 +14,7 @@ func (a *app) newPing() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ping",
 		GroupID: "cluster",
-		Short:   "Ask the leader for a sign of life",
+		Short:   "Check that the leader responds",
 		Args:    exactArgs(),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
@@ -33,7 +33,7 @@ func (a *app) newPing() *cobra.Command {
 				RoundTripMS float64 `json:"round_trip_ms"`
 			}{float64(took.Microseconds()) / 1000}
 			return a.print(*out, result, func() error {
-				_, err := fmt.Fprintf(a.Out, "the leader answered in %.2f ms\n", result.RoundTripMS)
+				_, err := fmt.Fprintf(a.Out, "leader responded in %.2f ms\n", result.RoundTripMS)
 				return err
 			})
 		})

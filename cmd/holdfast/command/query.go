@@ -16,8 +16,9 @@ func (a *app) newQuery() *cobra.Command {
 		Use:     "query KEY",
 		GroupID: "lock",
 		Short:   "Show whether a key is held, and for how long",
-		Long:    `Show the key's active grant and how many wait for it. The exit code is 1 if the key is free.`,
-		Args:    exactArgs("KEY"),
+		Long: `Show the key's active grant and the number of waiters. The exit code is 1 if the
+key is free.`,
+		Args: exactArgs("KEY"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	out := a.outputFlag(cmd)

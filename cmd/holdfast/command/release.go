@@ -13,9 +13,9 @@ func (a *app) newRelease() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "release KEY TOKEN",
 		GroupID: "lock",
-		Short:   "Give back exactly this grant",
-		Long: `Give back the grant of this token. The exit code is 1 if that is not the key's active
-grant, because it was given back before, ran out, or never was; nothing changes then.`,
+		Short:   "Release a lock by its token",
+		Long: `Release the lock on KEY if TOKEN is its active grant. If the grant was already
+released, has expired or never existed, nothing changes and the exit code is 1.`,
 		Args: exactArgs("KEY", "TOKEN"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)

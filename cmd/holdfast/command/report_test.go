@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
 )
 
-// What is no file, such as /dev/null, takes a drill's page and stays what it is.
-func TestReportOfADrillIntoAPipe(t *testing.T) {
+// A report path that is not a regular file, such as /dev/null, is written to and not replaced.
+func TestDrillReportToPipe(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -33,18 +33,17 @@ func TestReportOfADrillIntoAPipe(t *testing.T) {
 	if err := writeReport(&drill.Report{}, r, io.Discard); err != nil {
 		t.Error(err)
 	}
-	r.drop()
+	r.discard()
 	if text := <-page; !strings.Contains(text, "</html>") {
 		t.Errorf("the reader got %q", text)
 	}
 	if all, _ := os.ReadDir(filepath.Dir(path)); len(all) != 1 || all[0].Type() != os.ModeNamedPipe {
-		t.Errorf("there are %v", all)
+		t.Errorf("directory contains %v, want only the pipe", all)
 	}
 }
 
-// A lock is over when it is not held any more, and not because the list was too short for it, or came
-// from a node that knows less.
-func TestWatchedLocksThatAreNotShown(t *testing.T) {
+// A lock that is missing from a truncated or stale list is not reported as ended.
+func TestWatchHandlesTruncatedAndStaleLists(t *testing.T) {
 	t.Parallel()
 	list := func(keys string) admin.LockList {
 		var l admin.LockList
@@ -77,8 +76,8 @@ func TestWatchedLocksThatAreNotShown(t *testing.T) {
 	}
 }
 
-// What backups that were killed have left goes with the next one, and nothing else does.
-func TestSweepAfterKilledBackups(t *testing.T) {
+// Only the temporary files of killed backups are removed.
+func TestRemoveStaleTemps(t *testing.T) {
 	dir, long := t.TempDir(), time.Now().Add(-2*time.Hour)
 	for name, at := range map[string]time.Time{".holdfast-123": long, ".holdfast-456": time.Now(), ".holdfast-notes": long, "prod.tar": long} {
 		path := filepath.Join(dir, name)
@@ -86,7 +85,7 @@ func TestSweepAfterKilledBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	sweep(dir)
+	removeStaleTemps(dir)
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 3 || left[0].Name() != ".holdfast-456" {
 		t.Errorf("left: %v, %v", left, err)

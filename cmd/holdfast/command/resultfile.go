@@ -6,21 +6,22 @@ import (
 	"path/filepath"
 )
 
-// resultFile is where the outcome of something long goes. An earlier one stays until there is a new one.
+// resultFile receives the result of a long run. An existing file is replaced only once the new result
+// is complete.
 type resultFile struct {
 	*os.File
-	path string
-	keep bool // path is no file that could be replaced, such as /dev/null
+	path    string
+	inPlace bool // path is not a regular file (such as /dev/null) and is written in place
 }
 
-// newResultFile finds out at the beginning whether there is a place for the result.
+// newResultFile opens the output before the run, so that an unwritable path fails early.
 func newResultFile(path string) (r *resultFile, err error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target // a link stays one
+		path = target // replace the target, not the symlink
 	}
 	r = &resultFile{path: path}
 	if st, err := os.Stat(path); err == nil && !st.Mode().IsRegular() {
-		r.keep = true
+		r.inPlace = true
 		r.File, err = os.OpenFile(path, os.O_WRONLY, 0)
 		return r, err
 	}
@@ -28,9 +29,9 @@ func newResultFile(path string) (r *resultFile, err error) {
 	return r, err
 }
 
-// finish gives what was written its name.
+// finish closes the file and renames it to its final path.
 func (r *resultFile) finish() error {
-	if r.keep {
+	if r.inPlace {
 		return r.Close()
 	}
 	if err := errors.Join(r.Chmod(0o644), r.Close()); err != nil {
@@ -39,10 +40,10 @@ func (r *resultFile) finish() error {
 	return os.Rename(r.Name(), r.path)
 }
 
-// drop leaves nothing behind that was not finished.
-func (r *resultFile) drop() {
+// discard removes the temporary file unless finish has renamed it.
+func (r *resultFile) discard() {
 	_ = r.Close()
-	if !r.keep {
-		_ = os.Remove(r.Name()) // no longer there if all went well
+	if !r.inPlace {
+		_ = os.Remove(r.Name()) // already renamed on success
 	}
 }

@@ -1,6 +1,3 @@
-// Package command is the command line of holdfast, one file per subcommand.
-// Every subcommand declares its settings in a settings.Table and returns its
-// failures as errors; the exit code is made from them in one place, exit.go.
 package command
 
 import (
@@ -21,8 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// Streams is what a command reads and writes instead of the process's own
-// files, so that a test can look.
+// Streams are a command's standard input, output and error. Tests substitute their own.
 type Streams struct {
 	In       *os.File
 	Out, Err io.Writer
@@ -37,16 +33,16 @@ type app struct {
 
 	openLocker  func(ctx context.Context, endpoints []string, until time.Time) (locker, error)
 	credentials credentials
-	leash       []string // command line of the process that watches over a locked command
+	watchdog    []string // command line of the watchdog process for "holdfast lock"
 
-	begun bool // a command runs; until then an error is one of its command line
-	code  int  // exit code of a run without error: "lock" passes its command's on
+	started bool // a command has started; earlier errors come from parsing the command line
+	code    int  // exit code if the command returns no error; "lock" sets its child's
 
-	interrupted bool // SIGINT has ended this command, or the one that "lock" ran
-	typed       bool // Ctrl-C was typed into the command that "lock" ran, and no other process got that
+	interrupted bool // SIGINT ended this command, or the child of "lock"
+	typed       bool // the terminal sent Ctrl-C to the child of "lock" and to no other process
 }
 
-// commandTable is the settings of one command, in the order of declaration.
+// commandTable pairs a command with one of its settings tables.
 type commandTable struct {
 	cmd   *cobra.Command
 	table *settings.Table
@@ -55,11 +51,11 @@ type commandTable struct {
 // Main runs the program with the process's own arguments and returns its exit
 // code.
 func Main() int {
-	runtime.MemProfileRate = 0 // nobody looks, but where --admin-pprof says so
+	runtime.MemProfileRate = 0 // serve enables it again for --admin-pprof
 	a := newApp(os.Environ(), Streams{os.Stdin, os.Stdout, os.Stderr})
 	code := a.run(context.Background(), os.Args[1:])
 	if a.interrupted || a.typed {
-		passInterrupt(a.interrupted, a.typed)
+		propagateInterrupt(a.interrupted, a.typed)
 	}
 	return code
 }
@@ -73,7 +69,7 @@ func Run(ctx context.Context, args, environ []string, std Streams) int {
 func newApp(environ []string, std Streams) *app {
 	a := &app{
 		Streams: std, environ: environ,
-		leash: []string{ownExecutable(), "leash"},
+		watchdog: []string{ownExecutable(), "leash"},
 	}
 	a.openLocker = a.openClient
 	a.root = a.newRoot()
@@ -86,20 +82,20 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return a.code
 	}
-	code, text := explain(err)
-	if code == ExitFailed && !a.begun {
-		code = ExitUsage // it comes from the command-line parser
+	code, text := exitStatus(err)
+	if code == ExitFailed && !a.started {
+		code = ExitUsage // the error came from the command-line parser
 	}
 	a.interrupted = code == ExitSignal+int(syscall.SIGINT)
 	if text != "" {
-		said := make(chan struct{})
+		written := make(chan struct{})
 		go func() {
-			defer close(said)
+			defer close(written)
 			fmt.Fprintln(a.Err, "holdfast: "+text)
 		}()
 		select {
-		case <-said:
-		case <-time.After(5 * time.Second): // nobody reads: that keeps no node from ending
+		case <-written:
+		case <-time.After(5 * time.Second): // a blocked stderr must not keep a node from exiting
 		}
 	}
 	return code
@@ -109,18 +105,18 @@ func (a *app) newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
 		Short: "A replicated lock service: leases with fencing tokens",
-		Long: `holdfast is a replicated lock service. Three nodes agree on who holds which key
-until when; a client at any of them reaches the leader.
+		Long: `holdfast is a replicated lock service with leases and fencing tokens. The nodes
+of a cluster agree on who holds each key; clients may connect to any node.
 
-  holdfast dev                          start three nodes on this machine
+  holdfast dev                          start a three-node cluster on this machine
   holdfast lock KEY -- COMMAND ARG...   run a command while holding a lock`,
 		SilenceErrors:    true,
 		SilenceUsage:     true,
 		Args:             cobra.ArbitraryArgs,
-		PersistentPreRun: func(*cobra.Command, []string) { a.begun = true },
+		PersistentPreRun: func(*cobra.Command, []string) { a.started = true },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usagef("there is no command %q; see holdfast --help", args[0])
+				return usagef("unknown command %q; see holdfast --help", args[0])
 			}
 			cmd.SetOut(a.Err)
 			_ = cmd.Help()
@@ -133,22 +129,22 @@ until when; a client at any of them reaches the leader.
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetFlagErrorFunc(flagError)
 	root.AddGroup(
-		&cobra.Group{ID: "node", Title: "Running nodes:"},
-		&cobra.Group{ID: "lock", Title: "Locks:"},
-		&cobra.Group{ID: "cluster", Title: "Looking after a cluster:"},
+		&cobra.Group{ID: "node", Title: "Node commands:"},
+		&cobra.Group{ID: "lock", Title: "Lock commands:"},
+		&cobra.Group{ID: "cluster", Title: "Cluster administration:"},
 	)
 	root.AddCommand(
 		a.newServe(), a.newDev(), a.newCerts(), a.newSecret(), a.newHealthcheck(), a.newMigrateLog(), a.newInspect(), a.newRecover(),
 		a.newLock(), a.newAcquire(), a.newRelease(), a.newKeep(), a.newQuery(),
 		a.newStatus(), a.newTop(), a.newLocks(), a.newMember(), a.newLeader(), a.newBreak(), a.newSnapshot(), a.newPing(), a.newBench(), a.newDrill(),
-		a.newVersion(), a.newCompletion(), a.newDocs(), a.newLeash(),
+		a.newVersion(), a.newCompletion(), a.newDocs(), a.newWatchdog(),
 		helpExitCodes(), helpConfiguration(),
 	)
 	return root
 }
 
-// flagError sorts what the flag parser refuses: a bad value of a setting is bad
-// configuration, anything else is bad usage.
+// flagError classifies a flag parser error. An invalid value for a configurable command is a
+// configuration error; anything else is a usage error.
 func flagError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
@@ -163,10 +159,10 @@ func flagError(cmd *cobra.Command, err error) error {
 	return usagef("%v", bad)
 }
 
-// configured marks commands that a configuration file and variables can set.
+// configured annotates commands that also read a configuration file and environment variables.
 const configured = "configured"
 
-// bind makes the table's settings flags of the command.
+// bind adds the settings of the tables to cmd as flags.
 func (a *app) bind(cmd *cobra.Command, tables ...*settings.Table) {
 	for _, t := range tables {
 		t.Bind(cmd.Flags())
@@ -175,7 +171,7 @@ func (a *app) bind(cmd *cobra.Command, tables ...*settings.Table) {
 	cmd.Flags().SortFlags = false
 }
 
-// load brings the environment into the table.
+// load applies the environment to the table and validates the credentials.
 func (a *app) load(t *settings.Table) error {
 	if err := t.Load(settings.Sources{Environ: a.environ, Known: a.knownVariables()}); err != nil {
 		return err
@@ -183,17 +179,17 @@ func (a *app) load(t *settings.Table) error {
 	return a.credentials.check(t)
 }
 
-// loadFile brings the file, if flag or environment names one, and the
-// environment into the table.
+// loadFile applies the environment and the configuration file, if --config or HOLDFAST_CONFIG names
+// one.
 func (a *app) loadFile(t *settings.Table, path string) error {
 	if path == "" {
-		path = a.variable("HOLDFAST_CONFIG")
+		path = a.getenv("HOLDFAST_CONFIG")
 	}
 	return t.Load(settings.Sources{Environ: a.environ, Known: a.knownVariables(), File: path})
 }
 
-// variable looks up an environment variable; the last one counts, as for a shell.
-func (a *app) variable(name string) (text string) {
+// getenv looks up an environment variable. The last definition wins, as in a shell.
+func (a *app) getenv(name string) (text string) {
 	for _, pair := range a.environ {
 		if n, value, _ := strings.Cut(pair, "="); n == name {
 			text = value
@@ -202,9 +198,8 @@ func (a *app) variable(name string) (text string) {
 	return text
 }
 
-// knownVariables are the HOLDFAST_* names that are no mistake anywhere: the
-// settings of all commands, since an environment is shared, and what "holdfast
-// lock" gives its command.
+// knownVariables returns the HOLDFAST_* names that every command accepts: the settings of all commands,
+// because they share one environment, and the variables that "holdfast lock" sets for its child.
 func (a *app) knownVariables() []string {
 	known := []string{envKey, envToken, envLease}
 	for _, ct := range a.tables {
@@ -224,16 +219,15 @@ func exactArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < len(names):
-			return usagef("%s is missing; usage: %s", names[len(args)], cmd.UseLine())
+			return usagef("missing %s; usage: %s", names[len(args)], cmd.UseLine())
 		case len(args) > len(names):
-			return usagef("%q is one argument too many; usage: %s", args[len(names)], cmd.UseLine())
+			return usagef("unexpected argument %q; usage: %s", args[len(names)], cmd.UseLine())
 		}
 		return nil
 	}
 }
 
-// ownExecutable is a path to this very program, also after the file was
-// replaced by a newer version.
+// ownExecutable returns a path to the running binary that stays valid if an upgrade replaces the file.
 func ownExecutable() string {
 	const self = "/proc/self/exe"
 	if _, err := os.Stat(self); err == nil {

@@ -30,7 +30,7 @@ func (a *app) newServe() *cobra.Command {
 		Short:   "Run one node of a cluster",
 		Long: `Run one node of a cluster until SIGINT or SIGTERM.
 
-The same --peers is given to every node. See "holdfast help configuration" for
+Give every node the same --peers. See "holdfast help configuration" for
 environment variables and the configuration file.`,
 		Example: `  holdfast serve --node-id n1 --data-dir /var/lib/holdfast \
     --client-addr 10.0.0.1:7420 --peer-addr 10.0.0.1:7421 \
@@ -41,7 +41,7 @@ environment variables and the configuration file.`,
 	var cfg serveConfig
 	var check bool
 	table, local := serveSettings(&cfg), settings.NewLocal()
-	local.Bool(&check, "check-config", "Validate the configuration and exit: 0 if it is good, 78 if not")
+	local.Bool(&check, "check-config", "Validate the configuration and exit with 0 if it is valid, 78 if not")
 	a.bind(cmd, local, table)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadFile(table, cfg.file); err != nil {
@@ -58,14 +58,14 @@ environment variables and the configuration file.`,
 			return err
 		}
 		if check {
-			fmt.Fprintf(a.Out, "the configuration of node %s is good\n", cfg.node.NodeID)
+			fmt.Fprintf(a.Out, "configuration of node %s is valid\n", cfg.node.NodeID)
 			return nil
 		}
 		if cfg.security.profiles {
-			runtime.MemProfileRate = 512 << 10 // as usual
+			runtime.MemProfileRate = 512 << 10 // Go's default
 		}
 		cfg.node.Version = version
-		cfg.node.Logger, cfg.frontend.Logger = plain, logger // the former adds the node's id itself
+		cfg.node.Logger, cfg.frontend.Logger = plain, logger // the node adds its own ID to log lines
 		return serve(cmd.Context(), &cfg, logger)
 	}
 	return cmd
@@ -74,7 +74,7 @@ environment variables and the configuration file.`,
 func newLogger(out io.Writer, format, level string) *slog.Logger {
 	var opts slog.HandlerOptions
 	var l slog.Level
-	_ = l.UnmarshalText([]byte(level)) // one of the choices
+	_ = l.UnmarshalText([]byte(level)) // already validated by the flag
 	opts.Level = l
 	if format == "json" {
 		return slog.New(slog.NewJSONHandler(out, &opts))
@@ -82,26 +82,26 @@ func newLogger(out io.Writer, format, level string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(out, &opts))
 }
 
-// serve runs a node until a signal, the end of ctx, or its own failure. After a
-// failure it returns at once, without waiting for anything: a disk that hangs
-// would otherwise keep the process, and with it a dead leader, alive.
+// serve runs a node until a signal arrives, ctx is cancelled or the node fails. After a failure it
+// returns without any cleanup: a hung disk would otherwise keep the process, and with it a dead leader,
+// alive.
 func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
-	syscall.Umask(0o077) // whatever this process writes is for its own user alone
+	syscall.Umask(0o077) // files are accessible only to the owner
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)
-	defer heedHangups(signals, log)()
-	outliveReaders()
+	defer handleSIGHUP(signals, log)()
+	catchSIGPIPE()
 
-	cfg.leaveFiles(openFiles(), log)
+	cfg.capSessions(openFileLimit(), log)
 	clients, err := frontend.Listen(cfg.clientAddr)
 	if err != nil {
-		return failf(ExitFailed, "listen for clients: %v; change --client-addr or end what uses it", err)
+		return failf(ExitFailed, "listen for clients: %v; change --client-addr or stop the process that uses it", err)
 	}
 	defer clients.Close()
 	operators, err := net.Listen("tcp", cfg.adminAddr)
 	if err != nil {
-		return failf(ExitFailed, "listen for HTTP: %v; change --admin-addr or end what uses it", err)
+		return failf(ExitFailed, "listen on the admin port: %v; change --admin-addr or stop the process that uses it", err)
 	}
 	defer operators.Close()
 	node, err := cluster.Open(cfg.node)
@@ -113,23 +113,23 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 		Node: node, Clients: front, Locks: node.Table(),
 		Registry: prometheus.NewRegistry(), Version: version, Logger: log,
 		TLS: cfg.security.adminPort, Access: cfg.security.access, PlainSecrets: cfg.frontend.PlainSecrets,
-		Files: &cfg.security.keeper, Profiles: cfg.security.profiles,
+		Files: &cfg.security.reloader, Profiles: cfg.security.profiles,
 		Addr: cfg.node.AdvertiseAdminAddr, RemoteChanges: cfg.adminChanges == changesAny,
 	})
 	if err != nil {
-		return failf(ExitFailed, "set up the HTTP side: %v", err)
+		return failf(ExitFailed, "start the admin server: %v", err)
 	}
 
-	cfg.warn(log)
+	cfg.warnIfExposed(log)
 	files, stopFiles := context.WithCancel(context.Background())
 	defer stopFiles()
-	go cfg.security.keeper.Run(files)
+	go cfg.security.reloader.Run(files)
 	node.OnRelay(web.Relayed)
 	ended := make(chan error, 2)
 	go func() { ended <- front.Serve(clients) }()
 	go func() { ended <- web.Serve(operators) }()
 	if err := node.Start(front); err != nil {
-		return failf(ExitFailed, "start: %v", err)
+		return failf(ExitFailed, "start the node: %v", err)
 	}
 	log.Info("serving", "version", version, "clients", clients.Addr().String(), "peers", cfg.node.PeerAddr,
 		"admin", operators.Addr().String(), "data", cfg.node.DataDir, "pid", os.Getpid())
@@ -140,9 +140,9 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 
 	select {
 	case err := <-node.Failed():
-		return failf(ExitFailed, "node %s stops: %v", cfg.node.NodeID, err)
+		return failf(ExitFailed, "node %s stopped: %v", cfg.node.NodeID, err)
 	case err := <-ended:
-		return failf(ExitFailed, "node %s stops: %v", cfg.node.NodeID, err)
+		return failf(ExitFailed, "node %s stopped: %v", cfg.node.NodeID, err)
 	case sig := <-signals:
 		log.Info("stopping", "signal", sig.String(), "grace", cfg.grace)
 	case <-ctx.Done():
@@ -155,27 +155,28 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	return awaitStop(cfg, log, node, stopped, signals)
 }
 
-// awaitStop returns when the node has stopped, or need not be waited for any longer.
+// awaitStop waits until the node has stopped or failed, the grace period expires, or a second signal
+// arrives.
 func awaitStop(cfg *serveConfig, log *slog.Logger, node *cluster.Node, stopped <-chan error, signals <-chan os.Signal) error {
-	late := time.NewTimer(cfg.grace)
-	defer late.Stop()
+	deadline := time.NewTimer(cfg.grace)
+	defer deadline.Stop()
 	select {
 	case err := <-stopped:
 		if err != nil {
-			log.Warn("stopped, but not everything in good order", "err", err)
+			log.Warn("shutdown finished with errors", "err", err)
 		}
-	case <-late.C:
-		log.Warn("the grace is over; stopping at once", "grace", cfg.grace)
+	case <-deadline.C:
+		log.Warn("shutdown grace period expired; exiting immediately", "grace", cfg.grace)
 	case sig := <-signals:
-		log.Warn("stopping at once", "signal", sig.String())
+		log.Warn("received a second signal; exiting immediately", "signal", sig.String())
 	case err := <-node.Failed():
-		return failf(ExitFailed, "node %s failed while it stopped: %v", cfg.node.NodeID, err)
+		return failf(ExitFailed, "node %s failed during shutdown: %v", cfg.node.NodeID, err)
 	}
 	return nil
 }
 
-// stopServing hands over and closes in an order that costs clients least: no new
-// sessions, then a new leader, then everyone who waits is sent to it.
+// stopServing shuts down in the order that disturbs clients least: stop accepting sessions, transfer
+// leadership, redirect waiters to the new leader, close the node.
 func stopServing(grace time.Duration, node *cluster.Node, front *frontend.Server, web *admin.Server) error {
 	begin := time.Now()
 	until := func(share float64) (context.Context, context.CancelFunc) {
@@ -184,7 +185,7 @@ func stopServing(grace time.Duration, node *cluster.Node, front *frontend.Server
 	front.Close()
 	transfer, cancel := until(0.4)
 	defer cancel()
-	_ = node.TransferLeadership(transfer) // the node logs it; alone, it has nobody to hand over to
+	_ = node.TransferLeadership(transfer) // the node logs failures; a single node has no transfer target
 	drain, cancel := until(0.7)
 	defer cancel()
 	errFront := front.Shutdown(drain)

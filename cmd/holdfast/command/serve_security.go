@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// securityConfig is who may speak to a node, and how.
+// securityConfig holds a node's TLS and access control settings.
 type securityConfig struct {
 	client, peer, admin secure.Files
 	minVersion          string
 	accessFile          string
 	profiles            bool
 
-	keeper    secure.Keeper
+	reloader  secure.Keeper
 	adminPort *secure.Port   // nil = plain HTTP
-	access    *secure.Access // nil = everybody may do everything
+	access    *secure.Access // nil = no access control
 }
 
 func securitySettings(t *settings.Table, c *serveConfig) {
@@ -29,23 +29,23 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 		name, ca string
 		files    *secure.Files
 	}{
-		{"client", "CA whose certificates clients must show; without one, none is asked for", &s.client},
-		{"peer", "CA whose certificates the other nodes must show, each one valid for the node's host in --peers", &s.peer},
-		{"admin", "CA whose certificates must be shown for everything but /livez and /readyz; without one, none is asked for", &s.admin},
+		{"client", "CA for verifying client certificates (PEM); if unset, clients need no certificate", &s.client},
+		{"peer", "CA for verifying peer certificates (PEM); each must be valid for the node's host in --peers", &s.peer},
+		{"admin", "CA for verifying client certificates on the admin port (PEM), except for /livez and /readyz; if unset, no certificate is needed", &s.admin},
 	} {
-		t.String(&p.files.Cert, p.name+"-tls-cert", "file", fmt.Sprintf("Certificate of the %s port, PEM; turns TLS on. This and all other files here are read again when they change", p.name))
-		t.String(&p.files.Key, p.name+"-tls-key", "file", "Private key of that certificate")
+		t.String(&p.files.Cert, p.name+"-tls-cert", "file", fmt.Sprintf("Certificate for the %s port (PEM); enables TLS. Certificates, keys and CAs are reloaded when they change", p.name))
+		t.String(&p.files.Key, p.name+"-tls-key", "file", "Private key for --"+p.name+"-tls-cert (PEM)")
 		t.String(&p.files.CA, p.name+"-tls-ca", "file", p.ca)
 	}
-	t.Choice(&s.minVersion, "tls-min-version", "Oldest version of TLS that is spoken", "1.3", "1.2")
-	t.String(&s.accessFile, "access-file", "file", "YAML file that says who clients are and what they may do; without one, everybody may do everything")
-	t.Bool(&s.profiles, "admin-pprof", "Offer profiles of the process at /debug/pprof/ of the admin port")
-	t.Bool(&c.frontend.PlainSecrets, "plain-secrets", "Accept secrets that clients on other machines send without TLS")
+	t.Choice(&s.minVersion, "tls-min-version", "Minimum TLS version", "1.3", "1.2")
+	t.String(&s.accessFile, "access-file", "file", "YAML file of client identities and permissions (ACL), reloaded when it changes; if unset, every request is allowed")
+	t.Bool(&s.profiles, "admin-pprof", "Serve Go profiles at /debug/pprof/ on the admin port")
+	t.Bool(&c.frontend.PlainSecrets, "plain-secrets", "Accept secrets that remote clients send without TLS")
 }
 
-// open reads all files once. They are kept up to date when the keeper runs.
+// open loads the certificates and the access file. Once the reloader runs, it keeps them current.
 func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
-	s.keeper.Log = log
+	s.reloader.Log = log
 	version := uint16(tls.VersionTLS13)
 	if s.minVersion == "1.2" {
 		version = tls.VersionTLS12
@@ -63,19 +63,19 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 		if !p.files.Given() {
 			continue
 		}
-		port, err := s.keeper.Port(p.name, p.files, p.demand, version)
+		port, err := s.reloader.Port(p.name, p.files, p.demand, version)
 		if err != nil {
 			return configf("%v", err)
 		}
 		*p.port = port
 	}
 	if c.node.PeerTLS != nil && s.peer.CA == "" {
-		return configf("--peer-tls-ca is missing: without it anybody could pass for a node")
+		return configf("--peer-tls-ca is missing: without it, any host could impersonate a node")
 	}
 	if s.accessFile == "" {
 		return nil
 	}
-	access, err := s.keeper.Access(s.accessFile)
+	access, err := s.reloader.Access(s.accessFile)
 	if err != nil {
 		return configf("--access-file: %v", err)
 	}
@@ -83,15 +83,15 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 	return nil
 }
 
-// warn says what is open to other machines and could be closed.
-func (c *serveConfig) warn(log *slog.Logger) {
+// warnIfExposed logs a warning for each port that other machines can use without authentication.
+func (c *serveConfig) warnIfExposed(log *slog.Logger) {
 	if c.frontend.Access == nil && (c.frontend.TLS == nil || !c.frontend.TLS.Asks()) && !isLoopback(c.clientAddr) {
-		log.Warn("whoever reaches the client port may take any lock; --client-tls-ca or --access-file would ask who they are", "addr", c.clientAddr)
+		log.Warn("client port is unauthenticated: any host that reaches it can acquire any lock; set --client-tls-ca or --access-file", "addr", c.clientAddr)
 	}
 	if c.security.access == nil && (c.security.adminPort == nil || !c.security.adminPort.Asks()) && c.adminChanges == changesAny && !isLoopback(c.adminAddr) {
-		log.Warn("whoever reaches the admin port may take locks away and remove nodes; --admin-tls-ca or --access-file would ask who they are", "addr", c.adminAddr)
+		log.Warn("admin port is unauthenticated: any host that reaches it can break locks and remove members; set --admin-tls-ca or --access-file", "addr", c.adminAddr)
 	}
 	if c.node.PeerTLS == nil && !isLoopback(c.node.PeerAddr) {
-		log.Warn("whoever reaches the peer port may pass for a node; --peer-tls-cert, --peer-tls-key and --peer-tls-ca would ask for proof", "addr", c.node.PeerAddr)
+		log.Warn("peer port is unauthenticated: any host that reaches it can impersonate a node; set --peer-tls-cert, --peer-tls-key and --peer-tls-ca", "addr", c.node.PeerAddr)
 	}
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// serveConfig is everything that "holdfast serve" can be told.
+// serveConfig holds the settings of "holdfast serve".
 type serveConfig struct {
 	node     cluster.Config
 	frontend frontend.Config
 	security securityConfig
 
-	table *settings.Table // knows which settings were given
+	table *settings.Table // records which settings were set explicitly
 
 	file       string // path of the configuration file
 	clientAddr string
 	adminAddr  string
-	// adminChanges says from where changes are taken over HTTP.
+	// adminChanges selects the hosts that may make changes through the admin API.
 	adminChanges string
 	peers        []string
 
@@ -38,11 +38,10 @@ const (
 	changesAny   = "any"
 )
 
-// serveSettings declares the settings of "holdfast serve" over c, which holds
-// their defaults.
+// serveSettings sets c to its defaults and declares the settings of "holdfast serve" on it.
 func serveSettings(c *serveConfig) *settings.Table {
 	c.node, c.frontend = cluster.DefaultConfig(), frontend.DefaultConfig()
-	// Nothing is offered to the network unless it is asked for.
+	// Listen on loopback unless configured otherwise.
 	c.clientAddr, c.node.PeerAddr, c.adminAddr = "127.0.0.1:7420", "127.0.0.1:7421", "127.0.0.1:7422"
 	c.adminChanges = changesLocal
 	c.logFormat, c.logLevel = "text", "info"
@@ -50,81 +49,81 @@ func serveSettings(c *serveConfig) *settings.Table {
 
 	t := settings.New()
 	c.table = t
-	t.String(&c.file, "config", "file", "YAML file with any of the settings below").NoFile = true
+	t.String(&c.file, "config", "file", "YAML configuration file; its keys are the flag names").NoFile = true
 	identitySettings(t, c)
 	raftSettings(t, &c.node)
-	boundSettings(t, c)
+	limitSettings(t, c)
 	securitySettings(t, c)
 	t.Group("Process")
-	t.Choice(&c.logFormat, "log-format", "How log lines are written to stderr", "text", "json")
-	t.Choice(&c.logLevel, "log-level", "Least severity that is logged", "debug", "info", "warn", "error")
-	t.Duration(&c.grace, "shutdown-grace", "How long a stop by SIGINT or SIGTERM may take: handing over leadership, answering clients, closing files")
+	t.Choice(&c.logFormat, "log-format", "Format of the log on stderr", "text", "json")
+	t.Choice(&c.logLevel, "log-level", "Minimum log level", "debug", "info", "warn", "error")
+	t.Duration(&c.grace, "shutdown-grace", "Maximum time for a graceful shutdown on SIGINT or SIGTERM: transferring leadership, answering clients and closing files")
 	return t
 }
 
 func identitySettings(t *settings.Table, c *serveConfig) {
 	t.Group("Identity and addresses")
-	t.String(&c.node.NodeID, "node-id", "name", "Name of this node, one of those in --peers; required")
-	t.String(&c.node.DataDir, "data-dir", "dir", "Directory for this node's state, used by it alone; required")
-	t.Choice(&c.node.LogStore, "log-store", "How a new --data-dir keeps the log: wal, in segment files, one sync a write; bolt, in one file with everything else, two syncs a write. An existing directory keeps what it has; \"holdfast migrate-log\" converts it", cluster.LogStoreWAL, cluster.LogStoreBolt)
-	t.String(&c.node.ClusterName, "cluster-name", "name", "Name of the cluster; nodes of another name are turned away")
-	t.List(&c.peers, "peers", "id=host:port,...", "Every node of the cluster with its peer address, the same list on each node; a single one makes a cluster of one; required")
-	t.Int(&c.node.Founders, "founders", "How many of --peers, the first ones, found the cluster; those behind them are taken in when they appear, and may be listed long before. More than half of the list; 0 = all")
-	t.String(&c.clientAddr, "client-addr", "host:port", "Address to listen on for clients")
-	t.String(&c.node.PeerAddr, "peer-addr", "host:port", "Address to listen on for the other nodes")
-	t.String(&c.adminAddr, "admin-addr", "host:port", "Address to listen on for HTTP: health, status, metrics")
-	t.Choice(&c.adminChanges, "admin-changes", "Who may change members, leader and locks over HTTP, which has no accounts: processes of this machine, or any that reach --admin-addr", changesLocal, changesAny)
-	t.String(&c.node.AdvertiseClientAddr, "advertise-client-addr", "host:port", "Address that clients are redirected to; needed when --client-addr names no single host, otherwise the same as that")
-	t.String(&c.node.AdvertisePeerAddr, "advertise-peer-addr", "host:port", "Address that the other nodes dial; this node's entry in --peers unless given")
-	t.String(&c.node.AdvertiseAdminAddr, "advertise-admin-addr", "host:port", "Address of the HTTP side that other nodes' status names; the same as --admin-addr unless given")
+	t.String(&c.node.NodeID, "node-id", "name", "ID of this node, as listed in --peers; required")
+	t.String(&c.node.DataDir, "data-dir", "dir", "Data directory, used by this node only; required")
+	t.Choice(&c.node.LogStore, "log-store", "Log store for a new --data-dir: wal (segment files, one fsync per write) or bolt (one file for all state, two fsyncs per write). An existing directory keeps its store; convert it with \"holdfast migrate-log\"", cluster.LogStoreWAL, cluster.LogStoreBolt)
+	t.String(&c.node.ClusterName, "cluster-name", "name", "Name of the cluster; peers with a different name are rejected")
+	t.List(&c.peers, "peers", "id=host:port,...", "ID and peer address of every node, the same list on each node; one entry makes a single-node cluster; required")
+	t.Int(&c.node.Founders, "founders", "Number of initial members: the first N of --peers bootstrap the cluster. The rest are added when they start, and may be listed in advance. Must be more than half of the list; 0 = all")
+	t.String(&c.clientAddr, "client-addr", "host:port", "Listen address for clients")
+	t.String(&c.node.PeerAddr, "peer-addr", "host:port", "Listen address for the other nodes")
+	t.String(&c.adminAddr, "admin-addr", "host:port", "Listen address for the admin API (HTTP): health, status and metrics")
+	t.Choice(&c.adminChanges, "admin-changes", "Hosts that may change members, leadership and locks through the admin API without authenticating: this machine (local) or any host that reaches --admin-addr (any)", changesLocal, changesAny)
+	t.String(&c.node.AdvertiseClientAddr, "advertise-client-addr", "host:port", "Address that clients are redirected to; defaults to --client-addr, and is required if that is a wildcard address")
+	t.String(&c.node.AdvertisePeerAddr, "advertise-peer-addr", "host:port", "Address that the other nodes dial; defaults to this node's entry in --peers")
+	t.String(&c.node.AdvertiseAdminAddr, "advertise-admin-addr", "host:port", "Admin address that other nodes report for this node; defaults to --admin-addr")
 }
 
 func raftSettings(t *settings.Table, n *cluster.Config) {
-	t.Group("Timings and bounds of replication")
-	t.Duration(&n.HeartbeatTimeout, "heartbeat-timeout", "Silence of the leader after which a follower calls an election; raise it on a slow network")
-	t.Duration(&n.ElectionTimeout, "election-timeout", "Time without a result after which an election is called again, twice as long each time, up to --peer-timeout; at least --heartbeat-timeout, and 0s is the same")
-	t.Duration(&n.LeaderLeaseTimeout, "leader-lease-timeout", "Time without a majority after which a leader steps down; from half of --heartbeat-timeout to all of it, and 0s is all")
-	t.Duration(&n.CommitTimeout, "commit-timeout", "How often an idle leader tells how far the log is committed")
-	t.Duration(&n.SnapshotInterval, "snapshot-interval", "How often to check whether a snapshot is due. Unless this is set, --snapshot-bytes is also checked as the log grows")
-	t.Uint64(&n.SnapshotThreshold, "snapshot-threshold", "Log entries since the last snapshot that make one due")
-	t.Uint64(&n.SnapshotBytes, "snapshot-bytes", "Bytes of log since the last snapshot that make one due, or twice that snapshot's size if that is more; 0 bounds the log in entries only")
-	t.Uint64(&n.TrailingLogs, "trailing-logs", "Log entries kept behind a snapshot, for lagging followers and for falling back to the previous snapshot. If set, that many are kept whatever their size. Otherwise the log keeps at most three times the bytes that make a snapshot due, but always reaches back to the previous snapshot")
-	t.Int(&n.MaxAppendEntries, "max-append-entries", "Log entries in one replication message")
-	t.Duration(&n.StoreTimeout, "store-timeout", "A disk operation that takes longer ends the process with exit code 70")
-	t.Duration(&n.ProposeTimeout, "propose-timeout", "Time after which the fate of a log entry counts as unknown")
-	t.Duration(&n.PeerTimeout, "peer-timeout", "Time for one message to another node; at least --election-timeout, and 0s is that, but no less than 2s")
-	t.Duration(&n.JoinTimeout, "join-timeout", "Time for one step of taking back a node that lost its disk")
-	t.Int(&n.MaxPeerConns, "max-peer-conns", "Connections on the peer port")
+	t.Group("Raft timeouts and limits")
+	t.Duration(&n.HeartbeatTimeout, "heartbeat-timeout", "Time without contact from the leader before a follower starts an election; raise it on a slow network")
+	t.Duration(&n.ElectionTimeout, "election-timeout", "Time before an undecided election is retried, doubling each time up to --peer-timeout; at least --heartbeat-timeout; 0s = --heartbeat-timeout")
+	t.Duration(&n.LeaderLeaseTimeout, "leader-lease-timeout", "Time without contact from a quorum before the leader steps down; 50% to 100% of --heartbeat-timeout; 0s = --heartbeat-timeout")
+	t.Duration(&n.CommitTimeout, "commit-timeout", "Interval at which an idle leader sends its commit index to followers")
+	t.Duration(&n.SnapshotInterval, "snapshot-interval", "Interval between checks for whether a snapshot is due. Unless this is set, --snapshot-bytes is also checked as the log grows")
+	t.Uint64(&n.SnapshotThreshold, "snapshot-threshold", "Take a snapshot after this many log entries")
+	t.Uint64(&n.SnapshotBytes, "snapshot-bytes", "Take a snapshot after this many bytes of log, or twice the last snapshot's size if that is more; 0 limits the log by entry count only")
+	t.Uint64(&n.TrailingLogs, "trailing-logs", "Log entries retained after a snapshot, for lagging followers and for falling back to the previous snapshot. If set, that many are retained regardless of size. Otherwise the log retains at most three times the bytes that trigger a snapshot, but always reaches back to the previous snapshot")
+	t.Int(&n.MaxAppendEntries, "max-append-entries", "Maximum log entries per AppendEntries RPC")
+	t.Duration(&n.StoreTimeout, "store-timeout", "Timeout for one disk operation; if it is exceeded, the node exits with code 70")
+	t.Duration(&n.ProposeTimeout, "propose-timeout", "Time after which the outcome of a proposed log entry is reported as indeterminate")
+	t.Duration(&n.PeerTimeout, "peer-timeout", "Timeout for one RPC to another node; at least --election-timeout; 0s = --election-timeout, but at least 2s")
+	t.Duration(&n.JoinTimeout, "join-timeout", "Timeout for each step of replacing a member that lost its disk")
+	t.Int(&n.MaxPeerConns, "max-peer-conns", "Maximum connections on the peer port")
 }
 
-func boundSettings(t *settings.Table, c *serveConfig) {
+func limitSettings(t *settings.Table, c *serveConfig) {
 	f := &c.frontend
 	t.Group("Capacity")
-	t.Int(&f.MaxSessions, "max-sessions", "Client connections at once; one more is closed")
-	t.Int(&f.MaxSessionsPerAddress, "max-sessions-per-address", "Of those, how many may come from one address; 0 = any number")
-	t.Int(&f.MaxInflightPerSession, "max-inflight-per-session", "Unanswered requests of one connection; beyond it the server stops reading it. The official client has up to 8192 acquires on one")
-	t.Int(&f.MaxWaitersPerKey, "max-waiters-per-key", "Acquires in the queue of one key; beyond it Busy")
-	t.Int(&f.MaxWaiters, "max-waiters", "Acquires in all queues; beyond it Busy")
-	t.Int(&f.MaxGrants, "max-grants", "Locks held at once; beyond it Busy")
-	t.Int(&f.MaxQueue, "max-queue", "Operations that wait for a log entry; beyond it Busy")
-	t.Int(&f.MaxBatchOps, "max-batch-ops", "Operations in one log entry")
-	t.Int(&f.MaxEntriesInflight, "max-entries-inflight", "Log entries proposed and not yet applied")
-	t.Int(&f.WriteBufferBytes, "write-buffer-bytes", "Replies a client may leave unread, in bytes; beyond it the connection is closed. At least 64 for each of --max-inflight-per-session")
+	t.Int(&f.MaxSessions, "max-sessions", "Maximum concurrent client connections; further ones are closed")
+	t.Int(&f.MaxSessionsPerAddress, "max-sessions-per-address", "Maximum client connections from one address; 0 = unlimited")
+	t.Int(&f.MaxInflightPerSession, "max-inflight-per-session", "Maximum in-flight requests per connection; at the limit the server stops reading from it. The Go client sends up to 8192 acquires per connection")
+	t.Int(&f.MaxWaitersPerKey, "max-waiters-per-key", "Maximum waiters per key; further acquires are rejected as Busy")
+	t.Int(&f.MaxWaiters, "max-waiters", "Maximum waiters across all keys; further acquires are rejected as Busy")
+	t.Int(&f.MaxGrants, "max-grants", "Maximum locks held at once; further acquires are rejected as Busy")
+	t.Int(&f.MaxQueue, "max-queue", "Maximum operations waiting to be proposed; further acquires are rejected as Busy")
+	t.Int(&f.MaxBatchOps, "max-batch-ops", "Maximum operations per log entry")
+	t.Int(&f.MaxEntriesInflight, "max-entries-inflight", "Maximum log entries proposed but not yet applied")
+	t.Int(&f.WriteBufferBytes, "write-buffer-bytes", "Maximum bytes of replies that a client may leave unread before its connection is closed; at least 64 times --max-inflight-per-session")
 	t.Group("Client connections")
-	t.Duration(&f.WriteTimeout, "write-timeout", "Time for one write to a client")
-	t.Duration(&f.FirstFrameTimeout, "first-frame-timeout", "How long a new connection may say nothing")
-	t.Duration(&f.FrameTimeout, "frame-timeout", "Time from the first byte of a request to its last")
-	t.Duration(&f.CloseGrace, "close-grace", "How long a connection is kept open after a client was redirected, and again while it is drained")
-	t.Duration(&f.TickInterval, "tick-interval", "How often the cluster clock is written to the log while locks are held and nothing else is; bounds how late a lease ends after a change of leader")
+	t.Duration(&f.WriteTimeout, "write-timeout", "Timeout for one write to a client")
+	t.Duration(&f.FirstFrameTimeout, "first-frame-timeout", "Time within which a new connection must send its first request")
+	t.Duration(&f.FrameTimeout, "frame-timeout", "Maximum time from the first byte of a request to its last")
+	t.Duration(&f.CloseGrace, "close-grace", "How long a connection stays open after a redirect, and how long it is then drained")
+	t.Duration(&f.TickInterval, "tick-interval", "Interval at which the cluster clock is written to an otherwise idle log while locks are held; bounds how late a lease expires after a leader change")
 }
 
-// finish derives what follows from other settings and validates the whole.
+// finish fills in derived settings and validates the configuration.
 func (c *serveConfig) finish() error {
 	if c.node.NodeID == "" {
 		return configf("--node-id is missing: name this node, for example --node-id n1")
 	}
 	if c.node.DataDir == "" {
-		return configf("--data-dir is missing: name a directory that this node alone uses, for example --data-dir /var/lib/holdfast")
+		return configf("--data-dir is missing: choose a directory that only this node uses, for example --data-dir /var/lib/holdfast")
 	}
 	if err := c.parsePeers(); err != nil {
 		return err
@@ -143,7 +142,7 @@ func (c *serveConfig) finish() error {
 			continue
 		}
 		if isWildcard(a.listen) {
-			return configf("--%s %s listens on every address, so others cannot be told where this node is: set --advertise-%s to a host:port that they can reach", a.flag, a.listen, a.flag)
+			return configf("--%s %s is a wildcard address and cannot be advertised: set --advertise-%s to a host:port that other machines can reach", a.flag, a.listen, a.flag)
 		}
 		*a.advertise = a.listen
 	}
@@ -154,7 +153,7 @@ func (c *serveConfig) finish() error {
 	for i, a := range ports {
 		for _, b := range ports[:i] {
 			if samePort(a[1], b[1]) {
-				return configf("--%s %s and --%s %s are the same port: give each its own", b[0], b[1], a[0], a[1])
+				return configf("--%s %s and --%s %s use the same port: give each its own", b[0], b[1], a[0], a[1])
 			}
 		}
 	}
@@ -173,7 +172,7 @@ func (c *serveConfig) finish() error {
 
 func (c *serveConfig) parsePeers() error {
 	if len(c.peers) == 0 {
-		return configf("--peers is missing: list every node of the cluster, this one too, for example --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421")
+		return configf("--peers is missing: list every node of the cluster, including this one, for example --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421")
 	}
 	c.node.Peers = nil
 	for _, item := range c.peers {
@@ -193,15 +192,14 @@ func checkListen(flag, addr string) error {
 	return nil
 }
 
-// samePort tells whether nobody can listen on both addresses at once.
+// samePort reports whether listeners on the two addresses would conflict.
 func samePort(a, b string) bool {
 	hostA, portA, _ := net.SplitHostPort(a)
 	hostB, portB, _ := net.SplitHostPort(b)
 	return portA == portB && portA != "0" && (hostA == hostB || isWildcard(a) || isWildcard(b))
 }
 
-// isWildcard tells whether the address listens on all of the machine's addresses
-// or on a port the system picks: neither is an address to give to others.
+// isWildcard reports whether addr has an unspecified host or port 0. Neither can be advertised.
 func isWildcard(addr string) bool {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -219,7 +217,7 @@ func isLoopback(addr string) bool {
 
 var word = regexp.MustCompile(`\b[A-Z][A-Za-z]+\b`)
 
-// flagNames turns the field names in an error of cluster.Config into flags.
+// flagNames replaces cluster.Config field names in an error message with their flag names.
 func flagNames(text string) string {
 	fields := reflect.TypeFor[cluster.Config]()
 	text = word.ReplaceAllStringFunc(text, func(w string) string {
@@ -231,7 +229,7 @@ func flagNames(text string) string {
 	return strings.ReplaceAll(text, "\n", "\nholdfast: ")
 }
 
-// kebab writes NodeID as node-id.
+// kebab converts a field name such as NodeID to node-id.
 func kebab(field string) string {
 	var b strings.Builder
 	for i := range len(field) {

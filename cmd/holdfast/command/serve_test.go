@@ -20,18 +20,18 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 )
 
-// Clients take no files that the node needs itself.
-func TestFilesAreLeftForTheNode(t *testing.T) {
+// Client connections must not use up the file descriptors that the node needs.
+func TestSessionsAreCappedByFileLimit(t *testing.T) {
 	for limit, want := range map[uint64]int{1 << 20: 20_000, 20_000: 19_360, 4096: 3456, 600: 150, unix.RLIM_INFINITY: 20_000} {
 		c := serveConfig{node: cluster.Config{MaxPeerConns: 128}, frontend: frontend.Config{MaxSessions: 20_000}}
-		c.leaveFiles(limit, slog.New(slog.DiscardHandler))
+		c.capSessions(limit, slog.New(slog.DiscardHandler))
 		if c.frontend.MaxSessions != want {
-			t.Errorf("of %d files clients get %d, want %d", limit, c.frontend.MaxSessions, want)
+			t.Errorf("file limit %d: MaxSessions = %d, want %d", limit, c.frontend.MaxSessions, want)
 		}
 	}
 }
 
-// serveAlone runs a cluster of one until cancel is called.
+// serveAlone runs a single-node cluster until ctx is cancelled.
 func serveAlone(ctx context.Context, dir string, base int, stderr io.Writer) <-chan int {
 	done := make(chan int, 1)
 	addr := func(offset int) string { return devAddrs(base, offset)[0] }
@@ -43,7 +43,7 @@ func serveAlone(ctx context.Context, dir string, base int, stderr io.Writer) <-c
 	return done
 }
 
-func TestServeTellsSystemd(t *testing.T) {
+func TestServeNotifiesSystemd(t *testing.T) {
 	base, err := freeBasePort()
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestServeTellsSystemd(t *testing.T) {
 		buf := make([]byte, 256)
 		n, _, err := socket.ReadFrom(buf)
 		if got := string(buf[:n]); err != nil || got != want {
-			t.Fatalf("systemd was told %q (%v), want %q", got, err, want)
+			t.Fatalf("systemd received %q (%v), want %q", got, err, want)
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -71,7 +71,7 @@ func TestServeTellsSystemd(t *testing.T) {
 	done := serveAlone(ctx, dir, base, &first)
 	expect("READY=1")
 
-	// The same directory again, with other ports: one clear line.
+	// A second node on the same directory fails with a one-line error.
 	other, err := freeBasePort()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestServeTellsSystemd(t *testing.T) {
 	}
 }
 
-func TestTakenPortsAreNamed(t *testing.T) {
+func TestPortInUseIsReported(t *testing.T) {
 	base, err := freeBasePort()
 	if err != nil {
 		t.Fatal(err)
@@ -103,31 +103,31 @@ func TestTakenPortsAreNamed(t *testing.T) {
 	}
 	defer ln.Close()
 	err = checkPortsFree(base)
-	if want := fmt.Sprintf("127.0.0.1:%d, the peer address of n3, is taken", base+21); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v does not say %q", err, want)
+	if want := fmt.Sprintf("127.0.0.1:%d, the peer address of n3, is in use", base+21); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%v does not contain %q", err, want)
 	}
 }
 
-// unread is a log that nobody reads.
-type unread chan struct{}
+// blockedWriter blocks every write until it is closed.
+type blockedWriter chan struct{}
 
-func (u unread) Write(b []byte) (int, error) {
+func (u blockedWriter) Write(b []byte) (int, error) {
 	<-u
 	return len(b), nil
 }
 
-func TestLogThatNobodyReads(t *testing.T) {
+func TestServeWithBlockedLogOutput(t *testing.T) {
 	base, err := freeBasePort()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	log := make(unread)
+	log := make(blockedWriter)
 	defer close(log)
 	done := serveAlone(ctx, t.TempDir(), base, log)
 	var cl *client.Client
-	for range 10 { // of 5 s each
+	for range 10 { // each attempt takes up to 5 s
 		if cl, err = client.Open(ctx, devAddrs(base, 0)[:1]); err == nil {
 			break
 		}

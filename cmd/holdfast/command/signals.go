@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stopSignals are those that ask a command to end. One that was ignored when we were started
-// stays so: that is what nohup is for.
+// stopSignals returns the signals that ask a command to exit. A signal that was ignored at startup
+// stays ignored, so that nohup works.
 func stopSignals() (list []os.Signal) {
 	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
 		if !signal.Ignored(sig) {
@@ -23,11 +23,11 @@ func stopSignals() (list []os.Signal) {
 	return list
 }
 
-// interruptible returns a context that a signal ends; see interrupted.
+// interruptible returns a context that is cancelled by a stop signal; see interrupted.
 func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 1)
-	if stops := stopSignals(); len(stops) > 0 { // for none, Notify would subscribe to all
+	if stops := stopSignals(); len(stops) > 0 { // Notify with no signals would subscribe to all
 		signal.Notify(signals, stops...)
 	}
 	go func() {
@@ -41,7 +41,7 @@ func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { signal.Stop(signals); cancel(nil) }
 }
 
-// interrupted is how a command ends whose context was ended by a signal; nil if it was not.
+// interrupted returns the exit error for a context that a signal cancelled, and nil otherwise.
 func interrupted(ctx context.Context) error {
 	if exit := (*exitError)(nil); errors.As(context.Cause(ctx), &exit) {
 		return exit
@@ -49,42 +49,44 @@ func interrupted(ctx context.Context) error {
 	return nil
 }
 
-// outliveReaders lets us go on when nobody reads our output any more. Go otherwise ends a program
-// that writes to such a pipe: a node for a line of its log, or whoever holds a lock for a command.
-// It is caught and not ignored, which those we start would inherit.
-func outliveReaders() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
+// catchSIGPIPE keeps the process alive when the reader of its stdout or stderr exits. By default Go
+// terminates on such a write, which would kill a node over a log line, or a lock holder while its
+// command runs. The signal is caught rather than ignored because child processes inherit ignored
+// signals.
+func catchSIGPIPE() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
 
-// passInterrupt lets the shell around us know of a Ctrl-C at our terminal, as behind any other command. typed: it went
-// to the command that we ran alone, so the rest of our process group, the script's, gets its own now. died: the command
-// died of it, and so do we. Most shells end a script only then, and not if the command has exited, whatever its code.
-func passInterrupt(died, typed bool) {
+// propagateInterrupt lets the calling shell see a Ctrl-C as it would with any other command. If typed
+// is set, only our child received the Ctrl-C, so SIGINT is now sent to our own process group, which
+// includes the calling script. If died is set, SIGINT killed the child and now kills this process too:
+// most shells abort a script only if the command died of the signal, not if it exited with any code.
+func propagateInterrupt(died, typed bool) {
 	tty, err := os.Open("/dev/tty")
-	if err != nil || os.Getpid() == 1 { // which no signal of its own ends
+	if err != nil || os.Getpid() == 1 { // PID 1 cannot kill itself with a signal
 		return
 	}
 	defer tty.Close()
-	if front, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP); err != nil || front != unix.Getpgrp() {
+	if foreground, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP); err != nil || foreground != unix.Getpgrp() {
 		return
 	}
-	whom := os.Getpid()
+	target := os.Getpid()
 	if typed {
-		whom = 0 // our process group
+		target = 0 // our process group
 	}
 	if !died {
 		signal.Ignore(unix.SIGINT)
-		_ = unix.Kill(whom, unix.SIGINT)
+		_ = unix.Kill(target, unix.SIGINT)
 		return
 	}
 	signal.Reset(unix.SIGINT)
-	if unix.Kill(whom, unix.SIGINT) == nil {
-		time.Sleep(time.Second) // it comes sooner, unless it is blocked
+	if unix.Kill(target, unix.SIGINT) == nil {
+		time.Sleep(time.Second) // the signal arrives sooner unless it is blocked
 	}
 }
 
-// heedHangups keeps a node from dying of SIGHUP, by which many daemons are told to read their files
-// again. Where it had a terminal and that one has gone, it goes to stop. The function that it returns
-// ends this.
-func heedHangups(stop chan<- os.Signal, log *slog.Logger) func() {
+// handleSIGHUP keeps a node from dying of SIGHUP, which operators send to many daemons to reload their
+// configuration. If the node had a controlling terminal and lost it, the signal is forwarded to stop.
+// The returned function removes the handler.
+func handleSIGHUP(stop chan<- os.Signal, log *slog.Logger) func() {
 	if signal.Ignored(unix.SIGHUP) {
 		return func() {}
 	}
@@ -96,8 +98,8 @@ func heedHangups(stop chan<- os.Signal, log *slog.Logger) func() {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, unix.SIGHUP)
 	go func() {
-		look := time.NewTicker(time.Minute)
-		defer look.Stop()
+		recheck := time.NewTicker(time.Minute)
+		defer recheck.Stop()
 		for {
 			select {
 			case sig, more := <-hangups:
@@ -105,14 +107,14 @@ func heedHangups(stop chan<- os.Signal, log *slog.Logger) func() {
 					return
 				}
 				if had {
-					time.Sleep(100 * time.Millisecond) // the signal comes a little before the terminal goes
+					time.Sleep(100 * time.Millisecond) // the signal arrives just before the terminal is detached
 					if !attached() {
 						stop <- sig
 						return
 					}
 				}
-				log.Info("SIGHUP changes nothing: certificates, secrets and rules are read again by themselves, all else at the next start")
-			case <-look.C: // one that has long gone does not count
+				log.Info("ignoring SIGHUP: certificates and the access file are reloaded automatically; other settings require a restart")
+			case <-recheck.C: // a terminal that was lost long ago does not explain a later SIGHUP
 				had = had && attached()
 			}
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 )
 
-// TestNohupHolds: a hang-up that was ignored when the program was started stays ignored.
-func TestNohupHolds(t *testing.T) {
+// A SIGHUP that was ignored at startup, as under nohup, stays ignored.
+func TestIgnoredSIGHUPStaysIgnored(t *testing.T) {
 	signal.Ignore(syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
 	if got := stopSignals(); slices.Contains(got, os.Signal(syscall.SIGHUP)) || !slices.Contains(got, os.Signal(syscall.SIGTERM)) {
@@ -24,8 +24,8 @@ func TestNohupHolds(t *testing.T) {
 	}
 }
 
-// TestLeaderVanishesWithTheChange: the only node gets a change and is gone before it has answered.
-func TestLeaderVanishesWithTheChange(t *testing.T) {
+// The only node receives a change and dies before it responds.
+func TestLostResponseIsIndeterminate(t *testing.T) {
 	var gone atomic.Bool
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
@@ -37,9 +37,9 @@ func TestLeaderVanishesWithTheChange(t *testing.T) {
 		_, _ = w.Write([]byte(`{"node": "n1", "role": "leader", "ready": true, "term": 2}`))
 	}))
 	defer srv.Close()
-	o := &operations{admins: []string{srv.Listener.Addr().String()}, timeout: time.Second}
+	o := &adminClient{admins: []string{srv.Listener.Addr().String()}, timeout: time.Second}
 	_, err := o.change(context.Background(), "/v1/break", admin.Change{})
-	if code, text := explain(err); code != ExitIndeterminate {
+	if code, text := exitStatus(err); code != ExitIndeterminate {
 		t.Errorf("code %d, want %d: %s", code, ExitIndeterminate, text)
 	}
 }

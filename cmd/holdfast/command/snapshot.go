@@ -24,28 +24,30 @@ import (
 )
 
 func (a *app) newSnapshot() *cobra.Command {
-	return parent("snapshot", "cluster", "Save all locks to a file, and bring them back", `Save all locks to a file, and bring them back.
+	return parent("snapshot", "cluster", "Back up and restore the locks", `Back up and restore the locks.
 
-A backup is a tar archive with the locks and tokens of one moment, a manifest, and the
-SHA-256 sums of both. Whoever can read it can release the locks in it.`,
+A backup is a tar archive that contains a point-in-time copy of the locks and
+tokens, a manifest, and the SHA-256 checksums of both. Keep it private: its
+tokens are enough to release the locks.`,
 		a.newSnapshotSave(), a.newSnapshotInspect(), a.newSnapshotRestore())
 }
 
 func (a *app) newSnapshotSave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save FILE|DIR",
-		Short: "Save all locks of a running cluster",
-		Long: `Save all locks of a running cluster, without disturbing it. Of the nodes that answer, the
-leader is asked or, if it is not among them, one that follows it. Where nobody leads the one that
-knows the most has to do. The file is checked before it gets its name; one
-that had the name before is replaced. In a directory the file gets a name of its own, from the
-cluster's name and the time.`,
+		Short: "Save a backup of a running cluster's locks",
+		Long: `Save a backup of all locks without interrupting the cluster. The backup comes
+from the leader, or from a follower if the leader is unreachable. If there is no
+leader, it comes from the most up-to-date node.
+
+The backup is verified before it replaces FILE. With DIR, the file is named
+after the cluster and the time.`,
 		Args: exactArgs("FILE"),
 	}
 	keep := 0
-	o, shared := a.lookFlags(cmd)
+	o, shared := a.adminFlags(cmd)
 	t := settings.NewLocal()
-	t.Int(&keep, "keep", "How many files of this cluster to keep in DIR, the latest; 0 = all")
+	t.Int(&keep, "keep", "Keep only this many of the cluster's newest backups in DIR; 0 = all")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -54,17 +56,17 @@ cluster's name and the time.`,
 		}
 		path := args[0]
 		if real, err := filepath.EvalSymlinks(path); err == nil {
-			path = real // or the link would be replaced, which may be /dev/stdout
+			path = real // otherwise the rename would replace the link, which may be /dev/stdout
 		}
 		st, err := os.Stat(path)
 		inDir := err == nil && st.IsDir()
 		if err == nil && !inDir && !st.Mode().IsRegular() {
-			return usagef("%s is neither a file nor a directory: save to a file, and pass that on", args[0])
+			return usagef("%s is not a regular file or a directory: save to a file, then copy it", args[0])
 		}
 		if keep < 0 || keep > 0 && !inDir {
-			return usagef("--keep %d: it needs a directory, and 0 or more", keep)
+			return usagef("--keep %d: requires a directory as the destination and a count of 0 or more", keep)
 		}
-		// Its own name at once: another cluster's backup may be on its way into the same directory.
+		// Rename straight to the final name: another cluster may be saving into the same directory.
 		name := func(backup.Manifest) string { return path }
 		if inDir {
 			name = func(m backup.Manifest) string {
@@ -72,9 +74,9 @@ cluster's name and the time.`,
 			}
 		}
 		if inDir {
-			sweep(path)
+			removeStaleTemps(path)
 		}
-		ctx, stop := interruptible(cmd.Context()) // to leave no half a file behind
+		ctx, stop := interruptible(cmd.Context()) // so that an interrupt removes the partial file
 		defer stop()
 		m, current, err := o.save(ctx, name)
 		if err != nil {
@@ -82,14 +84,14 @@ cluster's name and the time.`,
 		}
 		path = name(m)
 		if !current {
-			fmt.Fprintf(a.Err, "holdfast: no node that answers has a leader: %s has what %s knew, which may be old; no other file is deleted for it\n", path, m.Node)
+			fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so %s may be stale (saved from %s); no old backups were deleted\n", path, m.Node)
 		} else if keep > 0 {
 			if err := prune(path, m.Cluster, keep); err != nil {
 				return failf(ExitFailed, "%v", err)
 			}
 		}
 		return a.print(*out, m, func() error {
-			_, err := fmt.Fprintf(a.Out, "%s: %d locks, as %s knew them at log entry %d\n", path, m.Locks, m.Node, m.Index)
+			_, err := fmt.Fprintf(a.Out, "saved %s: %d locks from node %s at log index %d\n", path, m.Locks, m.Node, m.Index)
 			return err
 		})
 	}
@@ -98,12 +100,12 @@ cluster's name and the time.`,
 
 const backupTime = "20060102T150405Z"
 
-// asideName is what a backup is called until it is whole.
-const asideName = ".holdfast-*"
+// tempPattern names a backup until it is complete.
+const tempPattern = ".holdfast-*"
 
-// sweep deletes what backups have left in a directory that were killed. None takes an hour.
-func sweep(dir string) {
-	old, _ := filepath.Glob(filepath.Join(dir, strings.ReplaceAll(asideName, "*", "[0-9]*")))
+// removeStaleTemps deletes temporary files that killed backups left in dir. No backup takes an hour.
+func removeStaleTemps(dir string) {
+	old, _ := filepath.Glob(filepath.Join(dir, strings.ReplaceAll(tempPattern, "*", "[0-9]*")))
 	for _, path := range old {
 		if st, err := os.Lstat(path); err == nil && st.Mode().IsRegular() && time.Since(st.ModTime()) > time.Hour {
 			_ = os.Remove(path)
@@ -111,10 +113,11 @@ func sweep(dir string) {
 	}
 }
 
-// prune deletes all but the latest of a cluster's backups, newest among them, from its directory.
+// prune deletes all but keep of a cluster's backups from the directory of newest, which it always
+// keeps.
 func prune(newest, cluster string, keep int) error {
 	dir := filepath.Dir(newest)
-	entries, err := os.ReadDir(dir) // sorted, and so by time
+	entries, err := os.ReadDir(dir) // sorted by name, and therefore by time
 	if err != nil {
 		return err
 	}
@@ -125,10 +128,10 @@ func prune(newest, cluster string, keep int) error {
 			own = append(own, filepath.Join(dir, e.Name()))
 		}
 	}
-	// The clocks of nodes differ. What is dated after this one goes first: else it would stay
-	// until that date, and each new backup be deleted as it is made.
+	// Node clocks differ, so delete backups dated after this one first. Otherwise they would stay until
+	// that date, and each new backup would be deleted as soon as it was saved.
 	at := slices.Index(own, newest)
-	if at < 0 { // somebody else cleans up here too
+	if at < 0 { // another process is pruning this directory
 		return nil
 	}
 	first := append(slices.Clone(own[at+1:]), own[:at]...)
@@ -140,11 +143,12 @@ func prune(newest, cluster string, keep int) error {
 	return nil
 }
 
-// save fetches a backup from the leader, or else from the node that has come farthest: of those that follow a
-// leader, if there are any. One that was cut off knows what was. current says whether it was none of these.
-func (o *operations) save(ctx context.Context, name func(backup.Manifest) string) (m backup.Manifest, current bool, err error) {
+// save fetches a backup from the best node: the leader, then followers of a leader, then the rest, each
+// by highest applied index. A partitioned node has stale state, so current reports whether the source
+// was the leader or one of its followers.
+func (o *adminClient) save(ctx context.Context, name func(backup.Manifest) string) (m backup.Manifest, current bool, err error) {
 	statuses, _ := findLeader(ctx, o.admins)
-	err = silent(statuses)
+	err = errNoNodeReachable(statuses)
 	statuses = slices.DeleteFunc(statuses, func(s nodeStatus) bool { return s.Status == nil })
 	slices.SortStableFunc(statuses, func(a, b nodeStatus) int {
 		first := func(x, y bool) int {
@@ -156,33 +160,33 @@ func (o *operations) save(ctx context.Context, name func(backup.Manifest) string
 			}
 			return 1
 		}
-		return cmp.Or(first(a.serves(), b.serves()), first(a.led(), b.led()), cmp.Compare(b.AppliedIndex, a.AppliedIndex))
+		return cmp.Or(first(a.isLeader(), b.isLeader()), first(a.hasLeader(), b.hasLeader()), cmp.Compare(b.AppliedIndex, a.AppliedIndex))
 	})
 	for _, s := range statuses {
-		if m, err = saveFrom(ctx, s.Address, name, s.led()); err == nil {
-			return m, s.led(), nil
+		if m, err = saveFrom(ctx, s.Address, name, s.hasLeader()); err == nil {
+			return m, s.hasLeader(), nil
 		}
-		if code, _ := explain(err); code != ExitUnavailable {
+		if code, _ := exitStatus(err); code != ExitUnavailable {
 			return m, false, err
 		}
 	}
 	return m, false, err
 }
 
-// saveFrom writes aside, reads all of it back, and only then gives the file its name. What may not be current
-// takes the place of nothing newer.
+// saveFrom downloads to a temporary file, verifies it, and then renames it. A backup that may be stale
+// never replaces a newer one.
 func saveFrom(ctx context.Context, addr string, name func(backup.Manifest) string, current bool) (m backup.Manifest, err error) {
-	f, err := os.CreateTemp(filepath.Dir(name(m)), asideName)
+	f, err := os.CreateTemp(filepath.Dir(name(m)), tempPattern)
 	if err != nil {
 		return m, failf(ExitFailed, "%v", err)
 	}
 	defer func() {
 		_ = f.Close()
-		_ = os.Remove(f.Name()) // no longer there if all went well
+		_ = os.Remove(f.Name()) // already renamed on success
 	}()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	resp, err := open(ctx, http.MethodGet, addr, "/v1/snapshot", nil, nil)
+	resp, err := sendRequest(ctx, http.MethodGet, addr, "/v1/snapshot", nil, nil)
 	if err != nil {
 		return m, failf(ExitUnavailable, "%s: %v", addr, err)
 	}
@@ -191,14 +195,14 @@ func saveFrom(ctx context.Context, addr string, name func(backup.Manifest) strin
 		return m, refusedBackup(addr, resp)
 	}
 	if _, err := io.Copy(f, io.LimitReader(resp.Body, backup.MaxBytes)); err != nil {
-		return m, failf(ExitUnavailable, "%s: the backup did not come whole: %v", addr, err)
+		return m, failf(ExitUnavailable, "%s: incomplete backup download: %v", addr, err)
 	}
 	if _, err = f.Seek(0, io.SeekStart); err == nil {
 		m, _, err = backup.Read(f)
 	}
 	if err == nil && !current {
 		if old, _, err := readBackup(name(m)); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
-			return m, failf(ExitUnavailable, "%s: it has no leader, and %s is newer than what it knows: that is left as it is", addr, name(m))
+			return m, failf(ExitUnavailable, "%s: the node has no leader and its state is older than %s; the file was not replaced", addr, name(m))
 		}
 	}
 	if err == nil {
@@ -222,7 +226,7 @@ func refusedBackup(addr string, resp *http.Response) error {
 	return failf(code, "%s: %s", addr, failureText(text))
 }
 
-// readBackup reads and checks a file.
+// readBackup reads and verifies a backup file.
 func readBackup(path string) (m backup.Manifest, raw []byte, err error) {
 	if raw, err = os.ReadFile(path); err != nil {
 		return m, nil, failf(ExitFailed, "%v", err)
@@ -236,7 +240,7 @@ func readBackup(path string) (m backup.Manifest, raw []byte, err error) {
 func (a *app) newSnapshotInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Check a saved file, and say what is in it",
+		Short: "Verify a backup and show its manifest",
 		Args:  exactArgs("FILE"),
 	}
 	out := a.outputFlag(cmd)
@@ -258,19 +262,21 @@ func (a *app) newSnapshotInspect() *cobra.Command {
 func (a *app) newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Bring saved locks back into a running cluster",
-		Long: `Bring saved locks back into a running cluster: all of them at one moment, or none. Each
-gets its whole lease once more. A key that is held now stays with its holder, and all
-tokens from now on are higher than any in the file.
+		Short: "Restore a backup into a running cluster",
+		Long: `Restore the locks in a backup into a running cluster, atomically. Each restored
+lock gets a full lease. A key that is currently held stays with its holder, and
+all future tokens are higher than any in the backup.
 
-In a new cluster that has granted nothing yet, the locks keep their tokens, and their
-holders can renew them. Otherwise a key may have been given to somebody else since the file was
-saved: the locks then get new tokens, which nobody has, and only keep others out for a lease.
+In a new cluster that has not granted any lock yet, the locks keep their tokens
+and their holders can renew them. In any other cluster a key may have been
+granted again since the backup, so the locks get new tokens that no client has.
+They then only block other clients for one lease.
 
-A damaged file, or one of a cluster with another name, is refused before anything happens.`,
+A corrupt backup, or one from a cluster with a different name, is rejected
+before anything changes.`,
 		Args: exactArgs("FILE"),
 	}
-	o, shared := a.operationFlags(cmd)
+	o, shared := a.leaderFlags(cmd)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
@@ -284,16 +290,16 @@ A damaged file, or one of a cluster with another name, is refused before anythin
 		if err != nil {
 			return err
 		}
-		return a.changed(*out, done)
+		return a.printChange(*out, done)
 	}
 	return cmd
 }
 
-// failureText is the error in a node's answer.
-func failureText(answer []byte) string {
+// failureText returns the error message in a response body.
+func failureText(body []byte) string {
 	var f struct{ Error string }
-	if err := json.Unmarshal(answer, &f); err != nil || f.Error == "" {
-		return strings.TrimSpace(string(answer))
+	if err := json.Unmarshal(body, &f); err != nil || f.Error == "" {
+		return strings.TrimSpace(string(body))
 	}
 	return f.Error
 }

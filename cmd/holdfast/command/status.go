@@ -21,21 +21,21 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
 
-// nodeStatus is one node's answer, or why there is none.
+// nodeStatus is one node's status, or the error from fetching it.
 type nodeStatus struct {
-	Address string `json:"address"` // as it was asked
+	Address string `json:"address"` // as given on the command line
 	Error   string `json:"error,omitempty"`
 	*admin.Status
 }
 
-// serves tells whether the node leads and serves clients.
-func (s nodeStatus) serves() bool {
+// isLeader reports whether the node is the leader and serves clients.
+func (s nodeStatus) isLeader() bool {
 	return s.Status != nil && s.Role == string(cluster.RoleLeader)
 }
 
-// led tells whether the node knows a leader that serves: itself, or the one that it follows.
-func (s nodeStatus) led() bool {
-	return s.serves() || s.Status != nil && s.Ready && s.Leader.Node != ""
+// hasLeader reports whether the node is the leader or a ready follower of one.
+func (s nodeStatus) hasLeader() bool {
+	return s.isLeader() || s.Status != nil && s.Ready && s.Leader.Node != ""
 }
 
 func (a *app) newStatus() *cobra.Command {
@@ -44,15 +44,15 @@ func (a *app) newStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		GroupID: "cluster",
-		Short:   "Show how each node is",
-		Long: `Ask each node's HTTP side how it is, and print one row for each; also for those
-that do not answer. The exit code is 69 when no node leads.`,
+		Short:   "Show the status of each node",
+		Long: `Fetch the status from each node's admin port and print one row per node,
+including unreachable ones. The exit code is 69 if there is no leader.`,
 		Args: exactArgs(),
 	}
 	shared, local := settings.New(), settings.NewLocal()
-	shared.List(&admins, "admin-endpoints", "host:port,...", "Admin addresses of the nodes to ask")
+	shared.List(&admins, "admin-endpoints", "host:port,...", "Admin (HTTP) addresses of the nodes")
 	a.credentialSettings(shared)
-	local.Duration(&timeout, "timeout", "How long to wait for a node's answer")
+	local.Duration(&timeout, "timeout", "Maximum time to wait for each node's response")
 	a.bind(cmd, shared, local)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -63,10 +63,10 @@ that do not answer. The exit code is 69 when no node leads.`,
 		if err := a.print(*out, statuses, func() error { return a.statusTable(statuses) }); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(statuses, nodeStatus.led) {
+		if slices.ContainsFunc(statuses, nodeStatus.hasLeader) {
 			return nil
 		}
-		return failf(ExitUnavailable, "no node that answered leads, or follows a leader")
+		return failf(ExitUnavailable, "no reachable node is the leader or follows one")
 	}
 	return cmd
 }
@@ -97,13 +97,13 @@ func (a *app) statusTable(statuses []nodeStatus) error {
 	return nil
 }
 
-// fetchStatuses asks all nodes at once; the order is that of the addresses.
+// fetchStatuses queries all nodes concurrently and returns the results in the order of admins.
 func fetchStatuses(ctx context.Context, admins []string, timeout time.Duration) []nodeStatus {
-	return hearStatuses(ctx, admins, timeout, func(nodeStatus) {})
+	return streamStatuses(ctx, admins, timeout, func(nodeStatus) {})
 }
 
-// hearStatuses is fetchStatuses and tells each answer as it comes.
-func hearStatuses(ctx context.Context, admins []string, timeout time.Duration, told func(nodeStatus)) []nodeStatus {
+// streamStatuses is fetchStatuses with a callback for each status as it arrives.
+func streamStatuses(ctx context.Context, admins []string, timeout time.Duration, onStatus func(nodeStatus)) []nodeStatus {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	statuses := make([]nodeStatus, len(admins))
@@ -116,53 +116,53 @@ func hearStatuses(ctx context.Context, admins []string, timeout time.Duration, t
 				return
 			}
 			statuses[i] = nodeStatus{Address: addr, Status: st}
-			told(statuses[i])
+			onStatus(statuses[i])
 		})
 	}
 	wg.Wait()
 	return statuses
 }
 
-// maxAnswerBytes bounds what is read of a node's answer.
-const maxAnswerBytes = 16 << 20
+// maxResponseBytes limits the size of an admin API response.
+const maxResponseBytes = 16 << 20
 
-// getJSON reads one document from a node's HTTP side.
+// getJSON fetches one JSON document from a node's admin port.
 func getJSON(ctx context.Context, addr, path string, into any) error {
 	code, body, err := get(ctx, addr, path)
 	if err != nil {
 		return err
 	}
 	if code != http.StatusOK {
-		return fmt.Errorf("answered %d: %s", code, reason(body))
+		return fmt.Errorf("HTTP %d: %s", code, errorText(body))
 	}
 	if err := json.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("not the answer of a holdfast node: %w", err)
+		return fmt.Errorf("response is not from a holdfast node: %w", err)
 	}
 	return nil
 }
 
-// reason is why a node did not answer with what was asked for.
-func reason(body []byte) string {
+// errorText extracts the error message from a response body.
+func errorText(body []byte) string {
 	var failure struct{ Error string }
 	if err := json.Unmarshal(body, &failure); err == nil && failure.Error != "" {
 		return failure.Error
 	}
 	text := strings.TrimSpace(string(body))
-	if strings.Contains(text, "HTTP request to an HTTPS server") { // as net/http says it
-		return "it speaks TLS: name its CA with --tls-ca"
+	if strings.Contains(text, "HTTP request to an HTTPS server") { // net/http's wording
+		return "the node requires TLS: set --tls-ca"
 	}
 	return text
 }
 
 func get(ctx context.Context, addr, path string) (int, []byte, error) {
-	return ask(ctx, http.MethodGet, addr, path, nil, nil)
+	return roundTrip(ctx, http.MethodGet, addr, path, nil, nil)
 }
 
-// open sends a request to a node's HTTP side and returns the answer to be read.
-func open(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (*http.Response, error) {
-	shown := credentialsOf(ctx)
+// sendRequest sends a request to a node's admin port. The caller closes the response body.
+func sendRequest(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (*http.Response, error) {
+	creds := credentialsOf(ctx)
 	if !strings.Contains(addr, "://") {
-		addr = shown.scheme() + addr
+		addr = creds.scheme() + addr
 	}
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(addr, "/")+path, body)
 	if err != nil {
@@ -171,22 +171,22 @@ func open(ctx context.Context, method, addr, path string, body io.Reader, header
 	if header != nil {
 		req.Header = header
 	}
-	resp, err := shown.do(req)
+	resp, err := creds.do(req)
 	if u := (*url.Error)(nil); errors.As(err, &u) {
-		err = u.Err // who calls says which address it is
+		err = u.Err // the caller adds the address
 	}
-	if err != nil && strings.Contains(err.Error(), "HTTP response to HTTPS client") { // as net/http says it
-		err = errors.New("it does not speak TLS: leave out --tls-ca, or HOLDFAST_TLS_CA")
+	if err != nil && strings.Contains(err.Error(), "HTTP response to HTTPS client") { // net/http's wording
+		err = errors.New("the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
 	}
 	return resp, err
 }
 
-func ask(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (int, []byte, error) {
-	resp, err := open(ctx, method, addr, path, body, header)
+func roundTrip(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (int, []byte, error) {
+	resp, err := sendRequest(ctx, method, addr, path, body, header)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
-	return resp.StatusCode, answer, err
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	return resp.StatusCode, text, err
 }

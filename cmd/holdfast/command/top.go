@@ -18,13 +18,13 @@ func (a *app) newTop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "top",
 		GroupID: "cluster",
-		Short:   "Watch the cluster: members, rates, queues, locks",
-		Long: `Watch the cluster in the terminal, as its leader sees it: members, grants and waits per
-second, the keys most waited for, what happened lately, and the locks held. q ends it.
-Where the output is no terminal, it is printed once.`,
+		Short:   "Show a live view of members, rates, queues and locks",
+		Long: `Show a live view of the cluster as reported by the leader: members, grants and
+waits per second, the most contended keys, recent events and the locks held.
+Press q to quit. If stdout is not a terminal, the view is printed once.`,
 		Args: exactArgs(),
 	}
-	o, shared := a.lookFlags(cmd)
+	o, shared := a.adminFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
@@ -48,49 +48,48 @@ Where the output is no terminal, it is printed once.`,
 	return cmd
 }
 
-// drawTop draws one frame: the most important first, and locks into the room that
-// is left.
+// drawTop draws one frame, most important information first. Locks fill the remaining rows.
 func drawTop(out io.Writer, s size, all admin.Overview, locks admin.LockList) error {
 	var b bytes.Buffer
 	st := all.Status
 	fmt.Fprintf(&b, "%s: %s. %s\n\n", st.Cluster, all.Health.Title, all.Health.Text)
-	fmt.Fprintf(&b, "%d held   %d waiting   %d sessions   clock %s   as %s sees it\n", st.Grants, st.Waiters, st.Sessions, st.ClockText(), st.Node)
+	fmt.Fprintf(&b, "%d held   %d waiting   %d sessions   clock %s   reported by %s\n", st.Grants, st.Waiters, st.Sessions, st.ClockText(), st.Node)
 	if st.Node != st.Leader.Node {
-		fmt.Fprintln(&b, onlyLeader(st.Leader.Node, "waits"))
+		fmt.Fprintln(&b, onlyLeader(st.Leader.Node, "waiters"))
 	}
-	room := min(max(s.columns-24, 10), 60)
-	fmt.Fprintf(&b, "grants/s %7d  %s\n", last(all.Rates.Grants), sparks(all.Rates.Grants, room))
-	fmt.Fprintf(&b, "waits/s  %7d  %s\n\n", last(all.Rates.Waits), sparks(all.Rates.Waits, room))
+	width := min(max(s.columns-24, 10), 60)
+	fmt.Fprintf(&b, "grants/s %7d  %s\n", last(all.Rates.Grants), sparkline(all.Rates.Grants, width))
+	fmt.Fprintf(&b, "waits/s  %7d  %s\n\n", last(all.Rates.Waits), sparkline(all.Rates.Waits, width))
 
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tROLE\tBEHIND\tPEER")
+	fmt.Fprintln(w, "NODE\tROLE\tLAG\tPEER")
 	for _, m := range all.Members.Members {
 		if m.Problem != "" {
-			fmt.Fprintf(w, "%s\tno answer\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
+			fmt.Fprintf(w, "%s\tunreachable\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
 		} else {
 			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", m.Node, m.Role, m.Lag, admin.Visible(m.PeerAddr))
 		}
 	}
 	for _, m := range all.Members.Asking {
-		fmt.Fprintf(w, "%s\tasks to join\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
+		fmt.Fprintf(w, "%s\tpending\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
 	}
 	_ = w.Flush()
 	if len(all.Hot) > 0 {
-		fmt.Fprintln(w, "\nWAITERS\tMOST WAITED FOR")
+		fmt.Fprintln(w, "\nWAITERS\tMOST CONTENDED KEYS")
 		for _, k := range all.Hot[:min(len(all.Hot), 5)] {
 			fmt.Fprintf(w, "%d\t%s\n", k.Waiters, admin.Visible(k.Key))
 		}
 		_ = w.Flush()
 	}
 	if len(all.Events) > 0 {
-		fmt.Fprintln(&b, "\nLATELY")
+		fmt.Fprintln(&b, "\nRECENT EVENTS")
 		for _, e := range all.Events[:min(len(all.Events), 5)] {
 			fmt.Fprintf(&b, "%s  %s\n", e.At.Local().Format("15:04:05"), admin.Visible(e.Text))
 		}
 	}
 	used := bytes.Count(b.Bytes(), []byte("\n"))
 	fmt.Fprintln(&b)
-	if err := lockTable(&b, shorten(locks, s.rows-used-1)); err != nil {
+	if err := lockTable(&b, fitRows(locks, s.rows-used-1)); err != nil {
 		return err
 	}
 	_, err := out.Write(b.Bytes())
@@ -104,18 +103,18 @@ func last(list []uint64) uint64 {
 	return list[len(list)-1]
 }
 
-// sparks draws the latest counts with one character each.
-func sparks(counts []uint64, room int) string {
+// sparkline draws the latest counts, one character each.
+func sparkline(counts []uint64, width int) string {
 	const levels = "▁▂▃▄▅▆▇█"
 	steps := []rune(levels)
-	counts = counts[max(0, len(counts)-room):]
+	counts = counts[max(0, len(counts)-width):]
 	if len(counts) == 0 {
 		return ""
 	}
-	most := max(slices.Max(counts), 1)
+	peak := max(slices.Max(counts), 1)
 	var b strings.Builder
 	for _, n := range counts {
-		b.WriteRune(steps[int(n*uint64(len(steps)-1)/most)])
+		b.WriteRune(steps[int(n*uint64(len(steps)-1)/peak)])
 	}
 	return b.String()
 }

@@ -16,23 +16,22 @@ import (
 // maxFileBytes bounds a configuration file: a wrong path must not fill memory.
 const maxFileBytes = 1 << 20
 
-// serviceLink matches the variables that Kubernetes gives every pod for each
-// service of its namespace. A service called "holdfast" or "holdfast-peer" makes
-// names with our prefix that nobody wrote; refusing them would keep pods down.
+// serviceLink matches the service link variables that Kubernetes injects into every pod for each
+// service in its namespace. A service named "holdfast" or "holdfast-peer" produces variables with our
+// prefix, and rejecting them would keep pods from starting.
 var serviceLink = regexp.MustCompile(`^HOLDFAST(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 var portOfLink = regexp.MustCompile(`_PORT_[0-9]+_(TCP|UDP|SCTP)_PORT$`)
 
-// Sources is where values come from besides the flags.
+// Sources lists where values come from besides the flags.
 type Sources struct {
-	Environ []string // "NAME=value", as os.Environ gives it
-	Known   []string // further HOLDFAST_* names that are no mistake
+	Environ []string // "NAME=value", as returned by os.Environ
+	Known   []string // other HOLDFAST_* names to accept
 	File    string   // path of the YAML file; empty for none
 }
 
-// Load brings in file and environment, below what the flags said. The first
-// mistake is returned as an *Error; values already stored are then undefined.
-// A variable that is set to nothing counts as not set.
+// Load applies the file and the environment, with flags taking precedence. It returns the first invalid
+// setting as an *Error, after which the stored values are undefined. An empty variable counts as unset.
 func (t *Table) Load(src Sources) error {
 	env, err := t.environment(src)
 	if err != nil {
@@ -60,8 +59,8 @@ func (t *Table) Load(src Sources) error {
 	return nil
 }
 
-// environment picks our variables and refuses those it does not know, in the
-// order of their names so that the message is always the same.
+// environment returns the HOLDFAST_* variables and rejects unknown ones. It reports the first in sorted
+// order, so that the error is deterministic.
 func (t *Table) environment(src Sources) (map[string]string, error) {
 	known := make(map[string]bool)
 	if !t.local {
@@ -88,15 +87,15 @@ func (t *Table) environment(src Sources) (map[string]string, error) {
 		sort.Strings(unknown)
 		fix := "unset it"
 		if near := nearest(unknown[0], known); near != "" {
-			fix = "unset it, or did you mean " + near + "?"
+			fix = "did you mean " + near + "?"
 		}
-		return nil, &Error{Setting: unknown[0], Source: "environment variable " + unknown[0], Reason: "there is no such setting", Fix: fix}
+		return nil, &Error{Setting: unknown[0], Source: "environment variable " + unknown[0], Reason: "unknown setting", Fix: fix}
 	}
 	return ours, nil
 }
 
-// isServiceLink recognises Kubernetes' variables. A bare NAME_PORT is one only
-// when it holds a URL, so that a made-up HOLDFAST_CLIENT_PORT=7420 is reported.
+// isServiceLink reports whether a variable is a Kubernetes service link. A bare NAME_PORT counts only
+// if it holds a URL, so that a mistaken HOLDFAST_CLIENT_PORT=7420 is still reported.
 func isServiceLink(name, text string) bool {
 	if !serviceLink.MatchString(name) {
 		return false
@@ -117,19 +116,19 @@ func (t *Table) loadFile(path string) error {
 	var doc yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil // an empty file says nothing
+		return nil // an empty file sets nothing
 	} else if err != nil {
-		return bad("not valid YAML: "+strings.TrimPrefix(err.Error(), "yaml: "), "")
+		return bad("invalid YAML: "+strings.TrimPrefix(err.Error(), "yaml: "), "")
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return bad("it holds more than one YAML document", "keep one")
+		return bad("contains more than one YAML document", "keep one")
 	}
 	root := doc.Content[0]
 	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" {
 		return nil
 	}
 	if root.Kind != yaml.MappingNode {
-		return bad("it is not a list of \"name: value\" lines", "write for example \"node-id: n1\"")
+		return bad("expected \"name: value\" lines", "for example \"node-id: n1\"")
 	}
 	seen := make(map[string]bool)
 	for i := 0; i+1 < len(root.Content); i += 2 {
@@ -154,17 +153,17 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 		}
 		fix := "remove it"
 		if near := nearest(key.Value, known); near != "" {
-			fix = "remove it, or did you mean " + near + "?"
+			fix = "did you mean " + near + "?"
 		}
-		return bad("there is no such setting", fix)
+		return bad("unknown setting", fix)
 	}
 	if seen[s.Name] {
-		return bad("it is there twice", "keep one")
+		return bad("duplicate key", "keep one")
 	}
 	seen[s.Name] = true
 	text, ok := flatten(value, s.many)
 	if !ok {
-		return bad("it takes a single value", "")
+		return bad("expected a single value", "")
 	}
 	if text == "" {
 		return nil
@@ -176,13 +175,13 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 	return nil
 }
 
-// Assumed reports whether there is such a setting and nobody has said what it is.
+// Assumed reports whether the setting exists and no source has set it, so that it has its default.
 func (t *Table) Assumed(name string) bool {
 	s := t.lookup(name)
 	return s != nil && !s.given
 }
 
-// flatten makes of a YAML value the text that a flag would have got.
+// flatten converts a YAML value to the equivalent flag text.
 func flatten(n *yaml.Node, many bool) (string, bool) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -224,12 +223,12 @@ func readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	if len(text) > maxFileBytes {
-		return nil, fmt.Errorf("the file is larger than %d bytes: is it the right one?", maxFileBytes)
+		return nil, fmt.Errorf("file is larger than %d bytes; check the path", maxFileBytes)
 	}
 	return text, nil
 }
 
-// nearest finds the known name that a wrong one was probably meant to be.
+// nearest returns the known name closest to a misspelled one, or "" if none is close.
 func nearest(wrong string, known map[string]bool) string {
 	best, bestDistance := "", len(strings.TrimPrefix(wrong, Prefix))/4+2
 	for name := range known {
@@ -241,7 +240,7 @@ func nearest(wrong string, known map[string]bool) string {
 	return best
 }
 
-// distance counts the single-letter edits between two names.
+// distance returns the Levenshtein distance between two names.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -22,7 +22,7 @@ func (t *Table) Markdown(w io.Writer) {
 	for _, s := range t.rows {
 		if s.Group != group {
 			if group != "\x00" {
-				fmt.Fprintln(w) // ends the table before
+				fmt.Fprintln(w) // ends the previous table
 			}
 			group = s.Group
 			t.heading(w, group)

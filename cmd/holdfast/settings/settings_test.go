@@ -39,7 +39,7 @@ func (s *sample) table() *Table {
 	return t
 }
 
-// load parses args and brings in the environment and, if not empty, a file.
+// load parses args, then loads the environment and, if not empty, the file contents.
 func (s *sample) load(t *testing.T, args, environ []string, file string) error {
 	t.Helper()
 	table := s.table()
@@ -72,8 +72,8 @@ func TestPrecedence(t *testing.T) {
 		{flag, nil, file, "flag"},
 		{flag, env, "", "flag"},
 		{flag, env, file, "flag"},
-		{nil, []string{"HOLDFAST_NODE_ID="}, file, "file"}, // set to nothing is not set
-		{[]string{"--node-id="}, env, file, ""},            // said to be nothing is nothing
+		{nil, []string{"HOLDFAST_NODE_ID="}, file, "file"}, // an empty variable is unset
+		{[]string{"--node-id="}, env, file, ""},            // an empty flag overrides
 	} {
 		var s sample
 		if err := s.load(t, c.args, c.environ, c.file); err != nil {
@@ -110,14 +110,15 @@ func TestEveryKindFromEverySource(t *testing.T) {
 	}
 }
 
-// A list that is given twice is a mistake: with one half of --peers a node would found a cluster of its own.
-func TestRepeatedListsAreRefused(t *testing.T) {
+// A repeated list flag is an error: with only half of --peers, a node would bootstrap a separate
+// cluster.
+func TestRepeatedListFlagIsRejected(t *testing.T) {
 	var peers []string
 	table := NewLocal()
 	table.List(&peers, "peers", "id=host:port,...", "")
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	table.Bind(flags)
-	if err := flags.Parse([]string{"--peers=n1=h:1", "--peers", "n2=h:2"}); err == nil || !strings.Contains(err.Error(), "--peers: it is given twice; write one list") {
+	if err := flags.Parse([]string{"--peers=n1=h:1", "--peers", "n2=h:2"}); err == nil || !strings.Contains(err.Error(), "--peers: specified more than once; use one comma-separated list") {
 		t.Errorf("%v; %v", err, peers)
 	}
 }
@@ -131,7 +132,7 @@ func TestEmptyFile(t *testing.T) {
 	}
 }
 
-func TestMistakesAreNamed(t *testing.T) {
+func TestErrorsNameSourceAndFix(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		args, environ []string
@@ -141,15 +142,15 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"unknown key", nil, nil, "node-id: a\nnode-idd: b\n", []string{"node-idd", "line 2", "did you mean node-id?"}},
 		{"unknown variable", nil, []string{"HOLDFAST_NODEID=x"}, "", []string{"HOLDFAST_NODEID", "HOLDFAST_NODE_ID?"}},
 		{"made-up port", nil, []string{"HOLDFAST_CLIENT_PORT=7420"}, "", []string{"HOLDFAST_CLIENT_PORT"}},
-		{"the file in the file", nil, nil, "config: x\n", []string{"config"}},
+		{"config key in the file", nil, nil, "config: x\n", []string{"config"}},
 		{"bad duration flag", []string{"--wait-time=5"}, nil, "", []string{"--wait-time", `"5" is not a duration`, "10s"}},
 		{"negative duration", []string{"--wait-time=-5s"}, nil, "", []string{"--wait-time", "negative"}},
 		{"bad number in environment", nil, []string{"HOLDFAST_MAX_THINGS=many"}, "", []string{"HOLDFAST_MAX_THINGS", "many"}},
 		{"negative number", nil, []string{"HOLDFAST_THRESHOLD=-1"}, "", []string{"HOLDFAST_THRESHOLD", "-1"}},
-		{"bad switch in file", nil, nil, "on: maybe\n", []string{"on in ", "line 1", "maybe", "true or false"}},
+		{"bad boolean in file", nil, nil, "on: maybe\n", []string{"on in ", "line 1", "maybe", "true or false"}},
 		{"bad choice", []string{"--level=loud"}, nil, "", []string{"--level", "loud", "info, warn"}},
-		{"bad value below a good flag", []string{"--max-things=1"}, nil, "max-things: many\n", []string{"max-things", "many"}},
-		{"key twice", nil, nil, "on: true\non: false\n", []string{"on", "twice"}},
+		{"bad value overridden by a flag", []string{"--max-things=1"}, nil, "max-things: many\n", []string{"max-things", "many"}},
+		{"duplicate key", nil, nil, "on: true\non: false\n", []string{"on", "duplicate"}},
 		{"a list where a value belongs", nil, nil, "node-id: [a, b]\n", []string{"node-id", "single value"}},
 		{"lists in a list", nil, nil, "peers: [[a]]\n", []string{"peers"}},
 		{"not a mapping", nil, nil, "- a\n", []string{"--config"}},
@@ -166,14 +167,14 @@ func TestMistakesAreNamed(t *testing.T) {
 		}
 		for _, want := range c.want {
 			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: %q does not say %q", c.name, err, want)
+				t.Errorf("%s: %q does not contain %q", c.name, err, want)
 			}
 		}
 	}
 }
 
-// What all variables begin with is no likeness: any short name would be near any other.
-func TestOnlyALikeNameIsSuggested(t *testing.T) {
+// The common prefix must not count as similarity, or every short name would match every other.
+func TestOnlySimilarNamesAreSuggested(t *testing.T) {
 	known := map[string]bool{"HOLDFAST_TOKEN": true, "HOLDFAST_PEERS": true, "HOLDFAST_DATA_DIR": true}
 	for wrong, want := range map[string]string{"NOPE": "", "PORT": "", "USER": "", "PEER": "HOLDFAST_PEERS", "DATADIR": "HOLDFAST_DATA_DIR"} {
 		if got := nearest(Prefix+wrong, known); got != want {
@@ -193,7 +194,7 @@ func TestMissingFile(t *testing.T) {
 func TestToleratedVariables(t *testing.T) {
 	var s sample
 	environ := []string{
-		"HOLDFAST_TOKEN=1", // known to others
+		"HOLDFAST_TOKEN=1", // listed in Sources.Known
 		"PATH=/bin", "OTHER=x",
 		"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_SERVICE_PORT=7420", "HOLDFAST_SERVICE_PORT_CLIENT=7420",
 		"HOLDFAST_PORT=tcp://10.0.0.1:7420", "HOLDFAST_PORT_7420_TCP=tcp://10.0.0.1:7420", "HOLDFAST_PORT_7420_TCP_PROTO=tcp",
@@ -204,7 +205,7 @@ func TestToleratedVariables(t *testing.T) {
 	}
 }
 
-func TestLocalTableKnowsNoVariables(t *testing.T) {
+func TestLocalTableIgnoresEnvironment(t *testing.T) {
 	lease := 15 * time.Second
 	table := NewLocal()
 	table.Duration(&lease, "lease", "Lease")

@@ -1,13 +1,16 @@
 // Package settings turns one table of settings into command-line flags,
 // environment variables, keys of a YAML file, help texts and documentation.
 //
-// Each row of the table is declared once, with its default and its meaning;
-// everything else follows from it. The order of strength is
+// Each setting is declared once, with its default and its description. The order of
+// precedence is
 //
 //	flag > environment > file > default
 //
-// Names are mechanical: the setting "node-id" is the flag --node-id, the
-// environment variable HOLDFAST_NODE_ID and the file's key node-id.
+// Names are derived mechanically: the setting "node-id" is the flag --node-id, the
+// environment variable HOLDFAST_NODE_ID and the YAML key node-id.
+//
+// Every source goes through the same parser, so an invalid value is an error even if a
+// source of higher precedence overrides it.
 package settings
 
 import (
@@ -19,24 +22,24 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Prefix begins the name of every environment variable.
+// Prefix is the prefix of every environment variable.
 const Prefix = "HOLDFAST_"
 
 // Setting is one row of a table.
 type Setting struct {
-	Name    string // flag and key of the file, in kebab-case
+	Name    string // flag name and YAML key, in kebab-case
 	Group   string // heading it is listed under
-	Kind    string // what a value looks like, in one word: "duration", "int", ...
-	Usage   string // meaning, one sentence without a full stop
+	Kind    string // value type in one word: "duration", "int", ...
+	Usage   string // description, without a trailing period
 	Default string // as a user would type it; empty when there is none
-	Short   string // one letter for the flag, if any
-	NoFile  bool   // not a key of the file: the path of the file itself
+	Short   string // one-letter shorthand, if any
+	NoFile  bool   // not allowed in the configuration file; used for the file's own path
 
-	hint     string             // how a correct value looks, for error messages
+	hint     string             // describes a valid value, for error messages
 	many     bool               // a list: the file may give a sequence or a mapping
-	parse    func(string) error // checks the text and stores the value
-	flagText *string            // what the command line said, if anything
-	given    bool               // by any source
+	parse    func(string) error // validates the text and stores the value
+	flagText *string            // value from the command line, if any
+	given    bool               // set explicitly by any source
 }
 
 // Env is the name of the setting's environment variable.
@@ -53,12 +56,12 @@ type Table struct {
 	local bool
 }
 
-// New makes an empty table whose settings come from all sources.
+// New returns an empty table whose settings come from all sources.
 func New() *Table { return &Table{} }
 
-// NewLocal makes an empty table whose settings are flags only. It is for values
-// that belong to one call, not to a process's configuration: a HOLDFAST_LEASE
-// inherited from an outer "holdfast lock" must not set the lease of an inner one.
+// NewLocal returns an empty table whose settings are flags only. Use it for values that belong to one
+// invocation: a HOLDFAST_LEASE inherited from an outer "holdfast lock" must not set the lease of an
+// inner one.
 func NewLocal() *Table { return &Table{local: true} }
 
 // Group begins a new heading for the settings declared after it.
@@ -67,10 +70,10 @@ func (t *Table) Group(title string) { t.group = title }
 // Rows lists the settings in the order of their declaration.
 func (t *Table) Rows() []*Setting { return t.rows }
 
-// Local tells whether the settings of this table are flags only.
+// Local reports whether the table's settings are flags only.
 func (t *Table) Local() bool { return t.local }
 
-// String declares a text setting. The value of *p at this moment is the default.
+// String declares a string setting. The current value of *p is the default.
 func (t *Table) String(p *string, name, kind, usage string) *Setting {
 	return t.add(&Setting{Name: name, Kind: kind, Usage: usage, Default: *p, parse: func(text string) error {
 		*p = text
@@ -78,15 +81,15 @@ func (t *Table) String(p *string, name, kind, usage string) *Setting {
 	}})
 }
 
-// Int declares a whole number of at least 0.
+// Int declares a non-negative integer.
 func (t *Table) Int(p *int, name, usage string) {
 	t.add(&Setting{
 		Name: name, Kind: "int", Usage: usage, Default: strconv.Itoa(*p),
-		hint: "use a whole number of 0 or more, such as " + strconv.Itoa(max(*p, 1)),
+		hint: "use an integer such as " + strconv.Itoa(max(*p, 1)),
 		parse: func(text string) error {
 			n, err := strconv.Atoi(text)
 			if err != nil || n < 0 {
-				return fmt.Errorf("%q is not a whole number of 0 or more", text)
+				return fmt.Errorf("%q is not a non-negative integer", text)
 			}
 			*p = n
 			return nil
@@ -94,15 +97,15 @@ func (t *Table) Int(p *int, name, usage string) {
 	})
 }
 
-// Uint64 declares a whole number of at least 0.
+// Uint64 declares a non-negative 64-bit integer.
 func (t *Table) Uint64(p *uint64, name, usage string) {
 	t.add(&Setting{
 		Name: name, Kind: "int", Usage: usage, Default: strconv.FormatUint(*p, 10),
-		hint: "use a whole number of 0 or more, such as " + strconv.FormatUint(max(*p, 1), 10),
+		hint: "use an integer such as " + strconv.FormatUint(max(*p, 1), 10),
 		parse: func(text string) error {
 			n, err := strconv.ParseUint(text, 10, 64)
 			if err != nil {
-				return fmt.Errorf("%q is not a whole number of 0 or more", text)
+				return fmt.Errorf("%q is not a non-negative integer", text)
 			}
 			*p = n
 			return nil
@@ -110,7 +113,7 @@ func (t *Table) Uint64(p *uint64, name, usage string) {
 	})
 }
 
-// Duration declares a length of time of at least 0.
+// Duration declares a non-negative duration.
 func (t *Table) Duration(p *time.Duration, name, usage string) {
 	t.add(&Setting{
 		Name: name, Kind: "duration", Usage: usage, Default: FormatDuration(*p),
@@ -129,7 +132,7 @@ func (t *Table) Duration(p *time.Duration, name, usage string) {
 	})
 }
 
-// Bool declares a switch; as a flag it needs no value.
+// Bool declares a boolean setting. Its flag needs no value.
 func (t *Table) Bool(p *bool, name, usage string) {
 	t.add(&Setting{
 		Name: name, Kind: "bool", Usage: usage, Default: strconv.FormatBool(*p),
@@ -137,7 +140,7 @@ func (t *Table) Bool(p *bool, name, usage string) {
 		parse: func(text string) error {
 			b, err := strconv.ParseBool(text)
 			if err != nil {
-				return fmt.Errorf("%q is neither true nor false", text)
+				return fmt.Errorf("%q is not a boolean", text)
 			}
 			*p = b
 			return nil
@@ -145,7 +148,7 @@ func (t *Table) Bool(p *bool, name, usage string) {
 	})
 }
 
-// Choice declares a text setting that takes one of a few values.
+// Choice declares a string setting that takes one of the given values.
 func (t *Table) Choice(p *string, name, usage string, choices ...string) *Setting {
 	return t.add(&Setting{
 		Name: name, Kind: strings.Join(choices, "|"), Usage: usage, Default: *p,
@@ -157,7 +160,7 @@ func (t *Table) Choice(p *string, name, usage string, choices ...string) *Settin
 					return nil
 				}
 			}
-			return fmt.Errorf("%q is not a choice", text)
+			return fmt.Errorf("invalid value %q", text)
 		},
 	})
 }
@@ -208,13 +211,14 @@ func (t *Table) Bind(fs *pflag.FlagSet) {
 	}
 }
 
-// flagValue lets a setting be a pflag.Value.
+// flagValue adapts a Setting to pflag.Value.
 type flagValue struct{ s *Setting }
 
 func (v *flagValue) Set(text string) error {
 	if v.s.many && v.s.flagText != nil {
-		// Some programs add up, some take the last: either would send somebody to the wrong nodes.
-		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: "it is given twice", Fix: "write one list, with commas"}
+		// Some programs merge repeated flags and others use the last one. Guessing wrong would select
+		// the wrong nodes, so reject the repetition.
+		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: "specified more than once", Fix: "use one comma-separated list"}
 	}
 	if err := v.s.parse(text); err != nil {
 		return &Error{Setting: v.s.Name, Source: "--" + v.s.Name, Reason: err.Error(), Fix: v.s.hint}
@@ -233,10 +237,10 @@ func (v *flagValue) String() string {
 	return v.s.Default
 }
 
-// Type names the kind of value in a usage text.
+// Type returns the value type shown in the help.
 func (v *flagValue) Type() string { return v.s.Kind }
 
-// FormatDuration writes a duration as a user would type it: "2m", not "2m0s".
+// FormatDuration formats a duration as a user would type it: "2m", not "2m0s".
 func FormatDuration(d time.Duration) string {
 	text := d.String()
 	if strings.HasSuffix(text, "m0s") {
@@ -248,12 +252,12 @@ func FormatDuration(d time.Duration) string {
 	return text
 }
 
-// Error says which setting is wrong, where it was said, why, and what to do.
+// Error describes an invalid setting: where it was set, what is wrong, and how to fix it.
 type Error struct {
 	Setting string // name of the setting, or of the unknown key
 	Source  string // "--node-id", "HOLDFAST_NODE_ID", "node-id in holdfast.yaml, line 3"
 	Reason  string
-	Fix     string // empty when the reason says it all
+	Fix     string // empty if Reason is enough
 }
 
 func (e *Error) Error() string {

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 )
 
-// TestWhoIsAsked: the leader answers at the address it names, but takes changes from its own
-// machine and from other nodes only.
-func TestWhoIsAsked(t *testing.T) {
+// The leader is reachable at its advertised address, but accepts changes only from its own machine and
+// from other nodes.
+func TestAdminRequestRouting(t *testing.T) {
 	node := func(role, leader string) string {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v1/status" {
@@ -39,9 +39,9 @@ func TestWhoIsAsked(t *testing.T) {
 	}{
 		{[]string{follower, leader}, "leader", "leader"},
 		{[]string{removed, follower}, "follower", "leader"},
-		{[]string{removed}, "leader", "leader"}, // no member, so nobody takes anything from it
+		{[]string{removed}, "leader", "leader"}, // a removed node cannot forward changes
 	} {
-		o := &operations{admins: c.admins, timeout: time.Second}
+		o := &adminClient{admins: c.admins, timeout: time.Second}
 		done, err := o.change(t.Context(), "/v1/leader/transfer", admin.Change{})
 		if err != nil || done.Done != c.change {
 			t.Errorf("%v: the change went to %q, want %s: %v", c.admins, done.Done, c.change, err)
@@ -52,8 +52,8 @@ func TestWhoIsAsked(t *testing.T) {
 	}
 }
 
-// TestStrangersAddresses: who asks to join says what its address is.
-func TestStrangersAddresses(t *testing.T) {
+// A pending joiner chooses its own address, so the address must be escaped.
+func TestUntrustedAddressesAreEscaped(t *testing.T) {
 	const bad = "h:1\nn9\x1b[2J"
 	m := admin.Members{
 		Members: []admin.MemberState{{Member: admin.Member{Node: "n1", PeerAddr: bad}, AdminAddr: bad, Version: bad}, {Member: admin.Member{Node: "n2", PeerAddr: bad}, Problem: bad}},
@@ -71,13 +71,13 @@ func TestStrangersAddresses(t *testing.T) {
 	}
 }
 
-// TestBackupOfWhoIsUpToDate: a node that was cut off long ago answers, and must not be asked first.
-func TestBackupOfWhoIsUpToDate(t *testing.T) {
+// A node that has long been partitioned still responds, but must be tried last.
+func TestBackupPrefersUpToDateNode(t *testing.T) {
 	var asked []string
 	var mu sync.Mutex
-	o := &operations{timeout: time.Second}
+	o := &adminClient{timeout: time.Second}
 	for _, status := range []string{
-		`{"node": "cut off", "role": "candidate", "applied_index": 7}`,
+		`{"node": "partitioned", "role": "candidate", "applied_index": 7}`,
 		`{"node": "behind", "role": "follower", "ready": true, "leader": {"node": "n9"}, "applied_index": 8}`,
 		`{"node": "right", "role": "follower", "ready": true, "leader": {"node": "n9"}, "applied_index": 9}`,
 	} {
@@ -95,7 +95,7 @@ func TestBackupOfWhoIsUpToDate(t *testing.T) {
 		o.admins = append(o.admins, srv.Listener.Addr().String())
 	}
 	_, current, err := o.save(t.Context(), func(backup.Manifest) string { return filepath.Join(t.TempDir(), "x") })
-	if want := []string{"right", "behind", "cut off"}; !slices.Equal(asked, want) || current || err == nil {
+	if want := []string{"right", "behind", "partitioned"}; !slices.Equal(asked, want) || current || err == nil {
 		t.Errorf("asked %q, want %q; %v, %v", asked, want, current, err)
 	}
 }

@@ -12,26 +12,24 @@ import (
 	"golang.org/x/term"
 )
 
-// size is that of a terminal, in characters.
+// size is a terminal's size in characters.
 type size struct{ columns, rows int }
 
-const frameEvery = time.Second
+const refreshInterval = time.Second
 
-// terminal is the terminal that output goes to; nil if it does not, or to one that
-// cannot move its cursor.
+// terminal returns stdout if it is a terminal that supports cursor movement, and nil otherwise.
 func (a *app) terminal() *os.File { return a.terminalOf(a.Out) }
 
 func (a *app) terminalOf(w io.Writer) *os.File {
 	f, ok := w.(*os.File)
-	if name := a.variable("TERM"); !ok || name == "" || name == "dumb" || !term.IsTerminal(int(f.Fd())) {
+	if name := a.getenv("TERM"); !ok || name == "" || name == "dumb" || !term.IsTerminal(int(f.Fd())) {
 		return nil
 	}
 	return f
 }
 
-// live draws frame after frame over the whole terminal until q or Ctrl-C. What was on
-// it before is there again afterwards. A frame that fails is not the end: the cluster
-// may come back.
+// live redraws the full screen every second until q or Ctrl-C, then restores its previous contents. It
+// shows errors and keeps going, because the cluster may recover.
 func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, size) error) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
@@ -39,10 +37,10 @@ func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, si
 	if in := a.In; in != nil && term.IsTerminal(int(in.Fd())) {
 		if before, err := term.MakeRaw(int(in.Fd())); err == nil {
 			defer func() { _ = term.Restore(int(in.Fd()), before) }()
-			go keys(in, stop)
+			go readKeys(in, stop)
 		}
 	}
-	const enter, leave = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l" // own screen, no cursor, no wrapping
+	const enter, leave = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l" // alternate screen, hidden cursor, no line wrap
 	if _, err := io.WriteString(out, enter); err != nil {
 		return err
 	}
@@ -55,26 +53,26 @@ func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, si
 		var frame bytes.Buffer
 		if err := draw(ctx, &frame, s); err != nil && ctx.Err() == nil {
 			frame.Reset()
-			_, text := explain(err)
-			fmt.Fprintf(&frame, "%s\n\ntrying again; q ends this\n", text)
+			_, text := exitStatus(err)
+			fmt.Fprintf(&frame, "%s\n\nretrying; press q to quit\n", text)
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := show(out, frame.String(), s); err != nil {
+		if err := writeFrame(out, frame.String(), s); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(frameEvery):
+		case <-time.After(refreshInterval):
 		}
 	}
 }
 
-// keys reads what is typed; it ends with the process. Arrows, and the mouse's wheel with them, come as
-// several characters behind an Escape.
-func keys(in io.Reader, quit func()) {
+// readKeys calls quit when a quit key is pressed; otherwise it runs until the process exits. Arrow keys
+// and the mouse wheel send sequences that start with Escape, which must not quit.
+func readKeys(in io.Reader, quit func()) {
 	b := make([]byte, 64)
 	for {
 		n, err := in.Read(b)
@@ -85,8 +83,8 @@ func keys(in io.Reader, quit func()) {
 	}
 }
 
-// show writes one frame over the last, as far as it fits.
-func show(out io.Writer, frame string, s size) error {
+// writeFrame overwrites the previous frame, dropping lines that do not fit.
+func writeFrame(out io.Writer, frame string, s size) error {
 	lines := strings.Split(strings.TrimRight(frame, "\n"), "\n")
 	if len(lines) > s.rows {
 		lines = lines[:s.rows]

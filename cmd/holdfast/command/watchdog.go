@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 )
 
-// newLeash makes the hidden command that "holdfast lock" runs beside the locked
-// command, to end it should the lock's own process be killed.
-func (a *app) newLeash() *cobra.Command {
+// newWatchdog returns the hidden command that "holdfast lock" runs next to its child. It kills the
+// child if "holdfast lock" itself is killed or stopped.
+func (a *app) newWatchdog() *cobra.Command {
 	return &cobra.Command{
 		Use:    "leash GRACE",
 		Hidden: true,

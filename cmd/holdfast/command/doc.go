@@ -1,0 +1,52 @@
+// Package command implements the holdfast command line, with one file per subcommand.
+//
+// Each subcommand declares its flags in a [settings.Table], from which the help, the environment
+// variables and docs/reference/cli.md are derived. Run "make docs" after changing a help text; a test
+// checks that the page is current.
+//
+// # Errors and exit codes
+//
+// Commands return errors, and only exitStatus maps them to exit codes. An error that is not an
+// exitError, a settings error or a client error gives 70, or 64 if it occurs before the command has
+// started and therefore comes from the command-line parser. Each message on stderr is one line that
+// starts with "holdfast: ".
+//
+// # serve
+//
+// Startup opens the client and admin listeners, calls cluster.Open, creates the front end and the
+// admin server, and calls Node.Start. systemd is sent READY=1 as soon as the listeners are up. Waiting
+// for a quorum instead would keep the first node of a new cluster from ever starting.
+//
+// If the node fails, serve returns without any cleanup, because a hung disk would block it. On a
+// signal, serve sends STOPPING=1, closes the client listener, transfers leadership, redirects waiters
+// to the new leader and closes the node. --shutdown-grace bounds the whole sequence, and a second signal
+// aborts it.
+//
+// # Operator commands
+//
+// Operator commands use the HTTP admin API through adminClient. It looks for the leader among
+// --admin-endpoints and at the address that the nodes advertise, or uses a follower, which forwards
+// changes. It retries while leadership moves. Retries are safe because every change is idempotent: for
+// example, break looks up the token first and then ends exactly that grant.
+//
+// Text that clients control, such as keys and labels, passes through admin.Visible before it reaches a
+// terminal.
+//
+// # dev
+//
+// dev runs three "holdfast serve" children, each in its own process group so that Ctrl-C reaches only
+// dev. Each child's stderr is appended to its log file. "dev stop" and "dev start" connect to the Unix
+// socket DATA-DIR/control. dev exits when no node is running, unless one was stopped through that socket.
+//
+// # lock
+//
+// Signals are caught before the cluster is contacted. A signal during leader discovery or while waiting
+// for the lock cancels the wait, and a grant that wins the race is released. The command is never
+// started if a signal is pending or the lock is lost or about to expire. From then on, package
+// [supervise] is responsible for terminating the command before the lease expires. The lock is released
+// only after the command's process group has exited.
+//
+// # bench and drill
+//
+// These commands parse flags and print results. Packages [bench] and [drill] do the work.
+package command
