@@ -47,7 +47,7 @@ type call struct {
 	signaled       bool          // done has been signaled
 	scope          Scope         // see Error.Scope
 	abandonErr     error         // why the caller stopped waiting, if it has
-	cancelDeadline time.Duration // how long to wait for the reply to a cancel
+	cancelDeadline time.Duration // when to stop waiting for the reply to a cancel
 	session        *session
 	prev, next     *call // links in a callList; next also links Client.submitStack
 	list           *callList

@@ -69,7 +69,7 @@
 // # Connections and retries
 //
 // The client sends requests only to a server that has confirmed in a handshake that it is the leader. It
-// pings a connection whose replies are 500 ms overdue, and looks for another leader after 500 ms more.
+// pings a busy connection after 500 ms without a reply, and looks for another leader after 500 ms more.
 // Releases, renewals and queries are retried on another connection. An acquire is retried only if it was
 // definitely not executed: none of its bytes were sent, or the server redirected it.
 package client

@@ -85,7 +85,7 @@ var clientMutants = []mutant{
 		"max(s.wall-old.wall, 0)", "s.wall - old.wall",
 		"./client/internal/clock", "TestFallbackClock"},
 	{"fallback clock without a wider margin", "client/lock.go",
-		"if clock.Err() != nil {", "if false {",
+		"if clock.Err() != nil {", "if clock.Err() != nil && false {",
 		"./client", "TestClockGettimeDenied"},
 	{"addresses tried sequentially", "client/discovery.go",
 		"go c.tryAddr(ctx, name)", "c.mu.Unlock()\n\t\t\t\tc.tryAddr(ctx, name)\n\t\t\t\tc.mu.Lock()",
