@@ -9,9 +9,9 @@ BIN     := bin/holdfast
 BROWSER := cluster/clustertest/browser
 
 # Concurrent packages are tested with the race detector. fsm and wire start no goroutines and have
-# long-running tests, so they run without it.
+# long-running tests, so they run without it, as do the checks of the manual.
 RACED   := ./wire/tcp ./client/... ./cluster/... ./cmd/...
-PLAIN   := ./fsm/... ./wire
+PLAIN   := ./fsm/... ./wire ./docs
 # Most tests wait for elections and leases, so run more of them in parallel than there are cores.
 AT_ONCE := 5
 

@@ -15,7 +15,7 @@ import (
 )
 
 // Two of three volumes are lost. The pod of kubernetes/recover.yaml makes a new directory from the
-// third, and then all nodes start at once, as deploy/README.md says: they are one cluster, which
+// third, and then all nodes start at once, as docs/kubernetes.md says: they are one cluster, which
 // knows the lock that was held.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
@@ -51,8 +51,8 @@ func TestStatefulSetRecovers(t *testing.T) {
 	docker(t, append([]string{"run", "--rm", "--volume", s.volume(left) + ":" + c.VolumeMounts[0].MountPath, s.image}, c.Args...)...)
 
 	data := "HOLDFAST_DATA_DIR=" + c.Args[len(c.Args)-1]
-	if runbook := read(t, "README.md"); !strings.Contains(runbook, "`"+c.Args[len(c.Args)-1]+"`") {
-		t.Errorf("README.md does not name the new directory, %s", data)
+	if runbook := read(t, "../docs/kubernetes.md"); !strings.Contains(runbook, "`"+c.Args[len(c.Args)-1]+"`") {
+		t.Errorf("docs/kubernetes.md does not name the new directory, %s", data)
 	}
 	s.env = append([]string{data, "HOLDFAST_FOUNDERS=0"}, steady...)
 	for i := range s.size {
@@ -68,7 +68,7 @@ func TestStatefulSetRecovers(t *testing.T) {
 // moved, and no node is started with an empty directory.
 func TestRecoveryEndsAtARefusal(t *testing.T) {
 	t.Parallel()
-	_, block, _ := strings.Cut(read(t, "README.md"), "systemctl stop holdfast")
+	_, block, _ := strings.Cut(read(t, "../docs/recovery.md"), "systemctl stop holdfast")
 	block, _, _ = strings.Cut("systemctl stop holdfast"+block, "```")
 	root := t.TempDir()
 	data := filepath.Join(root, "lib", "holdfast")

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-var sizing = flag.Int("sizing", 0, "hold this many locks and print what the nodes take for them, as README.md shows")
+var sizing = flag.Int("sizing", 0, "hold this many locks and print what the nodes take for them, as docs/performance.md shows")
 
 // TestSizing prints memory and disk per node while many locks are held. It is there
 // for who sizes machines: go test -run Sizing -args -sizing 1000000

@@ -164,7 +164,7 @@ func (s *podSet) incarnation(i int) string {
 	return st.Incarnation
 }
 
-// One node grows to three and five, as deploy/README.md says; a pod comes back with
+// One node grows to three and five, as docs/kubernetes.md says; a pod comes back with
 // another address, one without its volume. A lock is held through all of it.
 func TestStatefulSetScales(t *testing.T) {
 	t.Parallel()

@@ -25,7 +25,7 @@ func TestUnitFitsTheProgram(t *testing.T) {
 	}
 	for _, line := range []string{"Type=notify", "WatchdogSec=30s", "Restart=on-failure"} {
 		if !strings.Contains(string(unit), "\n"+line+"\n") {
-			t.Errorf("without %s, systemd would not restart a stuck node as README.md says", line)
+			t.Errorf("without %s, systemd would not restart a stuck node as docs/operations.md says", line)
 		}
 	}
 	bin := program(t)

@@ -29,8 +29,12 @@ contents:
   - src: debian/needrestart.conf
     dst: /etc/needrestart/conf.d/holdfast.conf
     type: config|noreplace
-  - src: README.md
+  - src: ../README.md
     dst: /usr/share/doc/holdfast/README.md
+  - src: ../docs/*.md
+    dst: /usr/share/doc/holdfast/docs/
+  - src: ../docs/reference/*.md
+    dst: /usr/share/doc/holdfast/docs/reference/
   - src: monitoring/
     dst: /usr/share/doc/holdfast/monitoring
     type: tree

@@ -1,5 +1,5 @@
 # Makes a new data directory from the one of the only node that is left, on its own volume.
-# deploy/README.md, "Recovery from one survivor", says when, and what comes before and after.
+# docs/kubernetes.md, "Recover from one survivor", says when, and what comes before and after.
 apiVersion: v1
 kind: Pod
 metadata:

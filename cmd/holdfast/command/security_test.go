@@ -13,10 +13,10 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// TestSecurityDocument holds deploy/SECURITY.md against the program: its flags and
+// TestSecurityDocument holds docs/security.md against the program: its flags and
 // metrics exist, and its example of rules gives the rights it says.
 func TestSecurityDocument(t *testing.T) {
-	raw, err := os.ReadFile("../../../deploy/SECURITY.md")
+	raw, err := os.ReadFile("../../../docs/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}

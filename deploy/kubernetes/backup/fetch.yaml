@@ -1,5 +1,5 @@
-# A pod with the backups' volume and tar, which "kubectl cp" needs. deploy/README.md, "Backup and
-# restore", says how to use it.
+# A pod with the backups' volume and tar, which "kubectl cp" needs. See "Backups" in
+# docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:

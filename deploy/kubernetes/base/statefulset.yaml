@@ -15,7 +15,7 @@ spec:
   podManagementPolicy: Parallel
   # In a rolling restart the next node goes when this one has caught up, and all machines have heard of its new
   # address: some caches keep names for 30 s, and its clients may have nowhere else to go. (Some versions of
-  # Kubernetes ignore this in parallel sets: see "Rolling restart" in deploy/README.md.)
+  # Kubernetes ignore this in parallel sets: see "Rolling restart" in docs/kubernetes.md.)
   minReadySeconds: 35
   # A volume is a member's vote. None goes away because somebody scaled the set.
   persistentVolumeClaimRetentionPolicy:
@@ -144,4 +144,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi # a full disk ends the node: see "Sizes" in deploy/README.md
+            storage: 10Gi # a full disk ends the node: see "Disk usage" in docs/operations.md

@@ -1,0 +1,192 @@
+package docs
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/client/fence"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
+
+// TestExamples runs the examples of the README and the guide against a real node.
+func TestExamples(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	c.WaitReady()
+	t.Run("shell", func(t *testing.T) { runShellExamples(t, c.Nodes[0]) })
+	t.Run("README program", func(t *testing.T) { runReadmeProgram(t, c.Nodes[0]) })
+	t.Run("guide functions", func(t *testing.T) { runGuideFunctions(t, c.Nodes[0]) })
+}
+
+// runShellExamples runs each shell block that takes a lock. The user's own programs, such as
+// ./migrate, are replaced with a shell command that prints their name.
+func runShellExamples(t *testing.T, node *clustertest.Node) {
+	takesLock := regexp.MustCompile(`holdfast (lock|acquire) `)
+	userProgram := regexp.MustCompile(`\./[\w.-]+`)
+	ran := 0
+	for _, page := range []string{"README.md", "docs/guide.md"} {
+		for _, b := range codeBlocks(read(t, page), "sh", "console") {
+			if !takesLock.MatchString(b.code) {
+				continue
+			}
+			ran++
+			if _, err := exec.LookPath("jq"); err != nil && strings.Contains(b.code, "jq ") {
+				t.Logf("NOT TESTED: an example in %s needs jq", page)
+				continue
+			}
+			script, want := b.code, userProgram.FindAllString(b.code, -1)
+			if b.language == "console" { // one command, then its output with another token
+				command, output, _ := strings.Cut(strings.TrimPrefix(b.code, "$ bin/"), "\n")
+				script, want = command, []string{strings.TrimRight(output, "0123456789\n")}
+			}
+			cmd := exec.CommandContext(t.Context(), "sh", "-ec", userProgram.ReplaceAllString(script, "echo $0"))
+			cmd.Env = []string{
+				"PATH=" + filepath.Dir(clustertest.Binary(t)) + ":" + os.Getenv("PATH"),
+				"HOLDFAST_ENDPOINTS=" + node.Client, "HOLDFAST_ADMIN_ENDPOINTS=" + node.Admin,
+			}
+			out, err := cmd.CombinedOutput()
+			if err != nil || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(string(out), s) }) {
+				t.Errorf("%s:\n%s\nerror %v, want output with %q, got:\n%s", page, b.code, err, want, out)
+			}
+		}
+	}
+	if ran < 5 {
+		t.Errorf("found %d shell examples, want at least 5", ran)
+	}
+}
+
+func runReadmeProgram(t *testing.T, node *clustertest.Node) {
+	const endpoints = `"127.0.0.1:7420", "127.0.0.1:7430", "127.0.0.1:7440"`
+	blocks := codeBlocks(read(t, "README.md"), "go")
+	if len(blocks) != 1 || !strings.Contains(blocks[0].code, endpoints) {
+		t.Fatalf("want one Go program in the README, with the endpoints %s", endpoints)
+	}
+	file := filepath.Join(t.TempDir(), "main.go")
+	source := strings.Replace(blocks[0].code, endpoints, `"`+node.Client+`"`, 1)
+	if err := os.WriteFile(file, []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.CommandContext(t.Context(), "go", "run", file).CombinedOutput()
+	if err != nil || !regexp.MustCompile(`holding with token [1-9]`).Match(out) {
+		t.Errorf("error %v, output:\n%s", err, out)
+	}
+}
+
+func runGuideFunctions(t *testing.T, node *clustertest.Node) {
+	var done []string
+	ctx := context.WithValue(t.Context(), workLog{}, &done)
+	cl, err := client.Open(ctx, []string{node.Client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	if _, err := cl.Acquire(ctx, "jobs/held"); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(runReport(ctx, cl), runScheduler(ctx, cl), work(ctx, cl, []string{"a", "held", "b"})); err != nil {
+		t.Fatal(err)
+	}
+	if want := []string{"schedule", "a", "b"}; !slices.Equal(done, want) {
+		t.Errorf("work done: %q, want %q", done, want)
+	}
+}
+
+func TestFencingExample(t *testing.T) {
+	r := &Resource{store: func([]byte) error { return nil }}
+	for _, w := range []struct {
+		token uint64
+		ok    bool
+	}{{5, true}, {5, true}, {9, true}, {5, false}, {8, false}, {9, true}} {
+		if err := r.Write(w.token, nil); (err == nil) != w.ok {
+			t.Errorf("write with token %d: error %v, want success: %t", w.token, err, w.ok)
+		}
+	}
+}
+
+// TestGoExamplesAreCopies checks that the manual's Go code is the code that this file runs.
+func TestGoExamplesAreCopies(t *testing.T) {
+	source := read(t, "docs/examples_test.go")
+	for _, page := range []string{"docs/guide.md", "docs/guarantees.md"} {
+		blocks := codeBlocks(read(t, page), "go")
+		if len(blocks) == 0 {
+			t.Errorf("%s has no Go example", page)
+		}
+		for _, b := range blocks {
+			if !strings.Contains(source, b.code) {
+				t.Errorf("%s: this example is not in examples_test.go:\n%s", page, b.code)
+			}
+		}
+	}
+}
+
+// Stand-ins for the user's code. workLog is the context key of the list that they append to.
+
+type workLog struct{}
+
+func report(_ context.Context, token uint64) error {
+	if token == 0 {
+		return errors.New("no token")
+	}
+	return nil
+}
+
+func schedule(ctx context.Context, token uint64) error {
+	return processIfPending(ctx, "schedule", token)
+}
+
+func processIfPending(ctx context.Context, job string, token uint64) error {
+	done := ctx.Value(workLog{}).(*[]string)
+	*done = append(*done, job)
+	return report(ctx, token)
+}
+
+// The rest of this file is copied in the manual.
+
+func runReport(ctx context.Context, cl *client.Client) error {
+	lock, err := cl.Acquire(ctx, "report", client.WithWait(5*time.Second), client.WithLease(15*time.Second))
+	if errors.Is(err, client.ErrTimeout) {
+		return nil // another process is running the report
+	}
+	if err != nil {
+		return err
+	}
+	defer lock.Release(ctx)
+	return report(lock.Context(), lock.Token()) // the context is canceled if the lock may be lost
+}
+
+func runScheduler(ctx context.Context, cl *client.Client) error {
+	return cl.Campaign(ctx, "scheduler/leader", func(ctx context.Context, token uint64) error {
+		return schedule(ctx, token) // must return promptly when ctx is canceled
+	})
+}
+
+func work(ctx context.Context, cl *client.Client, jobs []string) error {
+	for _, job := range jobs {
+		err := cl.Do(ctx, "jobs/"+job, func(ctx context.Context) error {
+			return processIfPending(ctx, job, client.Token(ctx))
+		}, client.WithWait(0))
+		if err != nil && !errors.Is(err, client.ErrTimeout) {
+			return err
+		}
+	}
+	return nil
+}
+
+type Resource struct {
+	fence fence.Checker
+	store func([]byte) error
+}
+
+func (r *Resource) Write(token uint64, data []byte) error {
+	return r.fence.Do(token, func() error { return r.store(data) })
+}
