@@ -130,7 +130,7 @@ func (v *inspection) table(out io.Writer) error {
 			fmt.Fprintln(out, s.Problem)
 			continue
 		}
-		fmt.Fprintf(out, "snapshot %s: entry %d, %d locks, last token %d, members %s\n", s.ID, s.Index, s.Locks, s.LastToken, strings.Join(s.Members, ", "))
+		fmt.Fprintf(out, "snapshot %s: log index %d, %s, last token %d, members %s\n", s.ID, s.Index, countLocks(s.Locks), s.LastToken, strings.Join(s.Members, ", "))
 	}
 	fmt.Fprintf(out, "log in %s: entries %d to %d\n\n", orDash(v.LogStore), v.First, v.Last)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
@@ -113,6 +114,12 @@ Signals:
 			return nil
 		},
 	}
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if unknown := (*pflag.NotExistError)(nil); errors.As(err, &unknown) {
+			return usagef("%v; the command and its flags go after \"--\"; see holdfast lock --help", err)
+		}
+		return flagError(cmd, err)
+	})
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
 	t.Duration(&cfg.wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
@@ -299,14 +306,14 @@ func fileOr(w io.Writer, file *os.File) *os.File {
 // checkWait and checkLease reject values that the protocol cannot encode.
 func checkWait(wait time.Duration) error {
 	if wait > 255*time.Second {
-		return usagef("--wait %v: use 0s to 255s", wait)
+		return usagef("--wait %v: use 0s to 255s", settings.FormatDuration(wait))
 	}
 	return nil
 }
 
 func checkLease(lease time.Duration) error {
 	if lease < time.Second || lease > 255*time.Second || lease%time.Second != 0 {
-		return usagef("--lease %v: use whole seconds from 1s to 255s", lease)
+		return usagef("--lease %v: use whole seconds from 1s to 255s", settings.FormatDuration(lease))
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func parent(use, group, short, long string, subs ...*cobra.Command) *cobra.Comma
 			for _, sub := range subs {
 				names = append(names, sub.Name())
 			}
-			return usagef("%s: use one of %s; see %s --help", problem, strings.Join(names, ", "), cmd.CommandPath())
+			return usagef("%s (available: %s); see %s --help", problem, strings.Join(names, ", "), cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(subs...)

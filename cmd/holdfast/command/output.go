@@ -2,6 +2,7 @@ package command
 
 import (
 	"encoding/json"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,14 @@ func (a *app) outputFlag(cmd *cobra.Command, more ...string) *string {
 	t.Choice(&out, "output", "Output format", append([]string{outputTable, outputJSON}, more...)...).Short = "o"
 	a.bind(cmd, t)
 	return &out
+}
+
+// countLocks formats a number of locks: "1 lock", "2 locks".
+func countLocks(n int) string {
+	if n == 1 {
+		return "1 lock"
+	}
+	return strconv.Itoa(n) + " locks"
 }
 
 // print writes value as JSON for -o json, and otherwise calls table.

@@ -43,10 +43,10 @@ directories and --founders 0; they join automatically.`,
 		if err != nil {
 			return failf(ExitFailed, "%s", oneLine(err))
 		}
-		fmt.Fprintf(a.Out, `created %s: node %s of cluster %s at log index %d, with %d locks
+		fmt.Fprintf(a.Out, `created %s: node %s of cluster %s at log index %d, with %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --founders 0. Never start them with their old data.
-`, args[1], r.NodeID, r.ClusterName, r.Index, r.Locks)
+`, args[1], r.NodeID, r.ClusterName, r.Index, countLocks(r.Locks))
 		return nil
 	}
 	return cmd

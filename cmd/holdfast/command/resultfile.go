@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 )
@@ -25,8 +26,17 @@ func newResultFile(path string) (r *resultFile, err error) {
 		r.File, err = os.OpenFile(path, os.O_WRONLY, 0)
 		return r, err
 	}
-	r.File, err = os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	r.File, err = createTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	return r, err
+}
+
+// createTemp is os.CreateTemp with an error that names the directory instead of the random file name.
+func createTemp(dir, pattern string) (*os.File, error) {
+	f, err := os.CreateTemp(dir, pattern)
+	if path := (*os.PathError)(nil); errors.As(err, &path) {
+		err = fmt.Errorf("create a file in directory %q: %w", dir, path.Err)
+	}
+	return f, err
 }
 
 // finish closes the file and renames it to its final path.

@@ -116,6 +116,9 @@ of a cluster agree on who holds each key; clients may connect to any node.
 		PersistentPreRun: func(*cobra.Command, []string) { a.started = true },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
+				if similar := cmd.SuggestionsFor(args[0]); len(similar) > 0 {
+					return usagef("unknown command %q; did you mean %s?", args[0], strings.Join(similar, " or "))
+				}
 				return usagef("unknown command %q; see holdfast --help", args[0])
 			}
 			cmd.SetOut(a.Err)
@@ -123,6 +126,7 @@ of a cluster agree on who holds each key; clients may connect to any node.
 			return &exitError{code: ExitUsage}
 		},
 	}
+	root.SuggestionsMinimumDistance = 2
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
 	root.SetErr(a.Err)

@@ -91,7 +91,7 @@ after the cluster and the time.`,
 			}
 		}
 		return a.print(*out, m, func() error {
-			_, err := fmt.Fprintf(a.Out, "saved %s: %d locks from node %s at log index %d\n", path, m.Locks, m.Node, m.Index)
+			_, err := fmt.Fprintf(a.Out, "saved %s: %s from node %s at log index %d\n", path, countLocks(m.Locks), m.Node, m.Index)
 			return err
 		})
 	}
@@ -176,7 +176,7 @@ func (o *adminClient) save(ctx context.Context, name func(backup.Manifest) strin
 // saveFrom downloads to a temporary file, verifies it, and then renames it. A backup that may be stale
 // never replaces a newer one.
 func saveFrom(ctx context.Context, addr string, name func(backup.Manifest) string, current bool) (m backup.Manifest, err error) {
-	f, err := os.CreateTemp(filepath.Dir(name(m)), tempPattern)
+	f, err := createTemp(filepath.Dir(name(m)), tempPattern)
 	if err != nil {
 		return m, failf(ExitFailed, "%v", err)
 	}

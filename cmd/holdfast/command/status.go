@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -175,10 +176,23 @@ func sendRequest(ctx context.Context, method, addr, path string, body io.Reader,
 	if u := (*url.Error)(nil); errors.As(err, &u) {
 		err = u.Err // the caller adds the address
 	}
-	if err != nil && strings.Contains(err.Error(), "HTTP response to HTTPS client") { // net/http's wording
-		err = errors.New("the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
+	return resp, clarifyTransportError(err)
+}
+
+// clarifyTransportError rewords the errors that a wrong address or TLS flag causes. net/http has no
+// types for them, so they are recognized by their text.
+func clarifyTransportError(err error) error {
+	var op *net.OpError
+	switch {
+	case err == nil:
+	case errors.As(err, &op) && op.Op == "dial":
+		return op.Err // the caller adds the address
+	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
+		return errors.New("the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
+	case strings.Contains(err.Error(), "malformed HTTP"):
+		return errors.New("the response is not HTTP: use the node's admin address, not its client or peer address")
 	}
-	return resp, err
+	return err
 }
 
 func roundTrip(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (int, []byte, error) {
