@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// TestSecurityDocument holds docs/security.md against the program: its flags and
-// metrics exist, and its example of rules gives the rights it says.
+// TestSecurityDocument checks that the flags and metrics in docs/security.md exist, and that its
+// example access file grants the permissions it describes.
 func TestSecurityDocument(t *testing.T) {
 	raw, err := os.ReadFile("../../../docs/security.md")
 	if err != nil {
@@ -56,6 +56,6 @@ func TestSecurityDocument(t *testing.T) {
 	key := []byte("billing/1")
 	if access.Who(secure.ProofOf([]byte("s"))) != "billing" || !access.May("billing", secure.Acquire, key) || access.May("billing", secure.Break, key) ||
 		access.May("auditor", secure.Acquire, key) || !access.May("auditor", secure.Query, key) || !access.May("ops", secure.Break, key) || !access.Administers("ops") {
-		t.Error("the example of rules does not give the rights that its comments say")
+		t.Error("the example access file does not grant the permissions that its comments describe")
 	}
 }
