@@ -156,12 +156,6 @@ func (d *Dialer) Refresh(ctx context.Context, endpoint string) {
 	d.cache[endpoint] = addrs
 }
 
-// HasHostname reports whether the host in endpoint (host:port) is a name rather than an IP address.
-func HasHostname(endpoint string) bool {
-	host, _, err := net.SplitHostPort(endpoint)
-	return err == nil && net.ParseIP(host) == nil
-}
-
 // Cached returns the last known addresses of endpoint, if any. The caller must not modify the slice.
 func (d *Dialer) Cached(endpoint string) []string {
 	d.mu.Lock()
