@@ -59,7 +59,7 @@ test-browser:
 # The fault tests at a scale that is too slow to run for every change.
 test-long:
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' -v ./cluster/frontend -sim.seeds 100000
-	$(GO) test -tags $(TAGS) -count=1 -run TestPowerCut -v ./cluster -powercuts 100
+	$(GO) test -tags $(TAGS) -count=1 -run TestPowerCut -v ./cluster/internal/storage -powercuts 100
 	$(GO) test -tags $(TAGS) -count=1 -run TestHangingDiskOfTheLeader -v ./cluster -diskhangs 10 -parallel 5
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run TestNthStoreOperationFails -v ./cluster -storefaults 200
 	$(GO) test -tags $(TAGS) -count=1 -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30s
@@ -76,7 +76,7 @@ test-long:
 # The fault tests at full scale. This takes hours.
 soak:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run 'TestSimulation$$' -v ./cluster/frontend -sim.seeds 1000000
-	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run TestPowerCut -v ./cluster -powercuts 2000
+	$(GO) test -tags $(TAGS) -count=1 -timeout 2h -run TestPowerCut -v ./cluster/internal/storage -powercuts 2000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestHangingDiskOfTheLeader -v ./cluster -diskhangs 100 -parallel 5
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30m
 	$(GO) test -tags $(TAGS) -count=1 -timeout 5h -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 4h -raftfault.length 30s

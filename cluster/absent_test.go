@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
@@ -145,8 +146,8 @@ func offerToABusyVoter(t *testing.T, late time.Duration) {
 	defer close(release)
 	eventually(t, "it has all entries", func() bool { _, a := busy.n.Table().Lookup("a"); return a })
 	slow.Store(busy.n.id.Self.ID())
-	hooks[busy].arm(func(op string, _ uint64, after bool) error {
-		if op == "append to the log" && !after {
+	hooks[busy].arm(func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpAppend && !after {
 			<-release
 		}
 		return nil
@@ -186,8 +187,8 @@ func TestVoterThatIsBehindIsOfferedNoLeadership(t *testing.T) {
 	for i := range 5 * InFlight {
 		lead.propose(term.epoch, term.base, grantOp(fmt.Sprint("k", i)))
 	}
-	behind.opt.hook = func(op string, _ uint64, after bool) error {
-		if op == "append to the log" && !after {
+	behind.opt.hook = func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpAppend && !after {
 			time.Sleep(30 * time.Millisecond)
 		}
 		return nil

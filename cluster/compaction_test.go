@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -63,7 +64,7 @@ func (c *testCluster) churnChecked(entries, ops int) (taken []*raft.SnapshotMeta
 
 func (tn *testNode) snapshotList() []*raft.SnapshotMeta {
 	tn.t.Helper()
-	snaps, err := tn.n.stores.snaps.List()
+	snaps, err := tn.n.store.Snapshots.List()
 	if err != nil {
 		tn.t.Fatal(err)
 	}
@@ -72,7 +73,7 @@ func (tn *testNode) snapshotList() []*raft.SnapshotMeta {
 
 func (tn *testNode) firstIndex() uint64 {
 	tn.t.Helper()
-	first, err := tn.n.stores.logs.FirstIndex()
+	first, err := tn.n.store.Log.FirstIndex()
 	if err != nil {
 		tn.t.Fatal(err)
 	}
@@ -84,10 +85,10 @@ func (tn *testNode) storedBytes(lo, hi uint64) (sum uint64) {
 	tn.t.Helper()
 	for index := lo; index <= hi; index++ {
 		var entry raft.Log
-		if err := tn.n.stores.metered.LogStore.GetLog(index, &entry); err != nil {
+		if err := tn.n.store.Log.GetLog(index, &entry); err != nil {
 			tn.t.Fatalf("entry %d: %v", index, err)
 		}
-		sum += entrySize(&entry)
+		sum += uint64(len(entry.Data)) + 4 + 64 // with its checksum and the overhead that the store assumes
 	}
 	return sum
 }
@@ -104,10 +105,10 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 				t.Fatalf("%d snapshots for %d entries of 2 KiB, want %d", len(taken), entries, want)
 			}
 			newest := taken[len(taken)-1].Index
-			if got, want := tn.storedBytes(tn.firstIndex(), newest), uint64(trailingRatio*testSnapshotBytes); got+slack < want || got > want+slack {
+			if got, want := tn.storedBytes(tn.firstIndex(), newest), uint64(storage.TrailingRatio*testSnapshotBytes); got+slack < want || got > want+slack {
 				t.Errorf("%d bytes behind the snapshot, want %d", got, want)
 			}
-			if got := tn.storedBytes(newest+1, tn.n.stores.metered.last()); got >= testSnapshotBytes {
+			if got := tn.storedBytes(newest+1, tn.n.store.LastIndex()); got >= testSnapshotBytes {
 				t.Errorf("%d bytes to replay", got)
 			}
 			tn.kill()
@@ -235,7 +236,7 @@ func TestFollowerCatchesUpWhileTheLogIsCompacted(t *testing.T) {
 		}
 		c.start()
 		tn := c.follower()
-		had := tn.n.stores.metered.last()
+		had := tn.n.store.LastIndex()
 		tn.kill()
 		c.grant("missed")
 		eventually(t, "the log to pass the follower", func() bool { c.churn(8); return c.leader().firstIndex() > had+10 })
@@ -265,14 +266,14 @@ func TestOversizedDirectoryShrinks(t *testing.T) {
 		if err := tn.n.raft.Load().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		const limit = 2*walSegmentSize + 1<<20
-		if size := tn.n.stores.logFileBytes(); size < limit+walSegmentSize {
+		const limit = 2*storage.SegmentSize + 1<<20
+		if size := tn.n.store.LogFileBytes(); size < limit+storage.SegmentSize {
 			t.Fatalf("the log has only %d bytes", size)
 		}
 		tn.kill()
 		tn.cfg.SnapshotBytes = testSnapshotBytes
 		c.start()
-		eventually(t, "the files to shrink", func() bool { return tn.n.stores.logFileBytes() < limit })
+		eventually(t, "the files to shrink", func() bool { return tn.n.store.LogFileBytes() < limit })
 		c.grant("after")
 		tn.kill()
 		c.start().leader()

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -74,7 +75,7 @@ func TestValidate(t *testing.T) {
 		t.Errorf("the other timeouts do not follow: %v", err)
 	}
 	var n Node
-	n.cfg, n.id, n.notify = good, &identity{Self: serverid.Name{Node: "n1", Incarnation: 1}}, nil
+	n.cfg, n.id, n.notify = good, &storage.Identity{Self: serverid.Name{Node: "n1", Incarnation: 1}}, nil
 	n.cfg.complete()
 	n.log = newCluster(t, 1).nodes[0].cfg.Logger
 	if err := raft.ValidateConfig(n.raftConfig()); err != nil {

@@ -46,7 +46,7 @@ func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
 	}
 	for index := last; index > applied; index-- {
 		var l raft.Log
-		if err := n.stores.logs.GetLog(index, &l); err != nil {
+		if err := n.store.Log.GetLog(index, &l); err != nil {
 			return raft.Configuration{}, false // applied and compacted meanwhile
 		}
 		if l.Type == raft.LogConfiguration {
@@ -94,9 +94,7 @@ func (n *Node) comparePeerConfiguration(peer transport.ProbeResponse) {
 	diagnosis := fmt.Sprintf("at index %d this node has %s (from index %d), but %s has %s (from index %d)",
 		applied, describeServers(own.Servers), own.Index, peer.Server.Node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
 	n.stream.Fence()
-	err := n.stores.guard.call("write "+divergedFile, func() error {
-		return writeFileAtomic(filepath.Join(n.cfg.DataDir, divergedFile), []byte(diagnosis+"\n"))
-	})
+	err := n.store.WriteFile(divergedFile, []byte(diagnosis+"\n"))
 	n.fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
 }
 

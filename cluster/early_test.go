@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -11,12 +12,12 @@ import (
 // the client nor the others' tables may learn of it.
 func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 	t.Parallel()
-	c, hooks := faultyAt(t, "sync the log")
+	c, hooks := faultyAt(t, storage.OpSync)
 	c.grant("a")
 	lead := c.leader()
 	release, syncing := make(chan struct{}), make(chan struct{}, 1)
-	hooks[lead].arm(func(op string, _ uint64, after bool) error {
-		if op == "sync the log" && !after {
+	hooks[lead].arm(func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpSync && !after {
 			syncing <- struct{}{}
 			<-release
 		}
@@ -35,7 +36,7 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 		close(release)
 		t.Fatalf("answered before its sync began: %+v", p)
 	}
-	index := lead.n.stores.early.latest.Load().first
+	index := lead.n.store.LastIndex()
 	eventually(t, "the entry in the logs of the others", func() bool {
 		for _, tn := range c.nodes {
 			if tn.n.raft.Load().LastIndex() < index {
@@ -57,7 +58,7 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 			t.Errorf("%s has committed it", tn.cfg.NodeID)
 		}
 	}
-	hooks[lead].arm(func(string, uint64, bool) error { return nil })
+	hooks[lead].arm(func(storage.Op, uint64, bool) error { return nil })
 	close(release)
 	if p := <-answered; p.err != nil || p.res.Outcomes[0].Code != fsm.Granted {
 		t.Errorf("answered %+v", p)
@@ -69,8 +70,8 @@ func TestALoneLeaderSyncsFirst(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	a := &armed{}
-	a.arm(func(op string, _ uint64, _ bool) error {
-		if op == "sync the log" {
+	a.arm(func(op storage.Op, _ uint64, _ bool) error {
+		if op == storage.OpSync {
 			t.Error("an entry was to be synced later")
 		}
 		return nil

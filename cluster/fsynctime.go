@@ -2,9 +2,6 @@ package cluster
 
 import "github.com/holdfast-lock/holdfast/cluster/internal/latency"
 
-// fsyncTimes records how long durable writes take.
-type fsyncTimes struct{ log, vote latency.Histogram }
-
 // FsyncLatency holds the durations of a node's durable writes since the process started.
 type FsyncLatency struct {
 	// Log has one value per batch of log entries: the write and its fsync (two with the bolt
@@ -16,6 +13,6 @@ type FsyncLatency struct {
 
 // FsyncLatency may be called from any goroutine.
 func (n *Node) FsyncLatency() FsyncLatency {
-	times := &n.stores.guard.fsyncs
-	return FsyncLatency{Log: times.log.Snapshot(), Vote: times.vote.Snapshot()}
+	log, vote := n.store.FsyncLatency()
+	return FsyncLatency{Log: log, Vote: vote}
 }

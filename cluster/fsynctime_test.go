@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 // Every durable write is recorded once, with the time its fsync took, on leaders and followers.
@@ -14,12 +16,12 @@ func TestFsyncLatency(t *testing.T) {
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
 			c := newClusterOn(t, 3, store)
-			calls := map[*testNode]map[string]*atomic.Uint64{}
+			calls := map[*testNode]map[storage.Op]*atomic.Uint64{}
 			var syncs atomic.Uint64
 			for _, tn := range c.nodes {
-				own := map[string]*atomic.Uint64{"append to the log": {}, "sync the log": &syncs, writeVote: {}}
+				own := map[storage.Op]*atomic.Uint64{storage.OpAppend: {}, storage.OpSync: &syncs, storage.OpWriteVote: {}}
 				calls[tn] = own
-				tn.opt.hook = func(op string, _ uint64, after bool) error {
+				tn.opt.hook = func(op storage.Op, _ uint64, after bool) error {
 					if count := own[op]; count != nil && !after {
 						count.Add(1)
 						time.Sleep(delay)
@@ -38,7 +40,7 @@ func TestFsyncLatency(t *testing.T) {
 				var got FsyncLatency
 				eventually(t, "one value per write on "+tn.cfg.NodeID, func() bool {
 					got = tn.n.FsyncLatency()
-					appends, votes := own["append to the log"].Load(), own[writeVote].Load()
+					appends, votes := own[storage.OpAppend].Load(), own[storage.OpWriteVote].Load()
 					return appends > 0 && votes > 0 && got.Log.Count() == appends && got.Vote.Count() == votes
 				})
 				if log, vote := got.Log.Buckets()[0.01], got.Vote.Buckets()[0.01]; log+vote > 0 {

@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // failAt fails the nth call of an operation, from the first armed call on.
-func failAt(op string, nth int, after bool, err error) storeHook {
+func failAt(op storage.Op, nth int, after bool, err error) storage.Hook {
 	var seen atomic.Int64
-	return func(got string, _ uint64, isAfter bool) error {
+	return func(got storage.Op, _ uint64, isAfter bool) error {
 		if got == op && isAfter == after && seen.Add(1) == int64(nth) {
 			return err
 		}
@@ -23,24 +24,24 @@ func failAt(op string, nth int, after bool, err error) storeHook {
 }
 
 // armed is a hook that does nothing until armed.
-type armed struct{ hook atomic.Pointer[storeHook] }
+type armed struct{ hook atomic.Pointer[storage.Hook] }
 
-func (a *armed) call(op string, n uint64, after bool) error {
+func (a *armed) call(op storage.Op, n uint64, after bool) error {
 	if h := a.hook.Load(); h != nil {
 		return (*h)(op, n, after)
 	}
 	return nil
 }
 
-func (a *armed) arm(h storeHook) { a.hook.Store(&h) }
+func (a *armed) arm(h storage.Hook) { a.hook.Store(&h) }
 
 func faultyCluster(t *testing.T) (*testCluster, map[*testNode]*armed) {
 	return withFaults(newCluster(t, 3))
 }
 
 // faultyAt is faultyCluster with a log store that has this operation: only segments are synced apart from the append.
-func faultyAt(t *testing.T, op string) (*testCluster, map[*testNode]*armed) {
-	if op == "sync the log" {
+func faultyAt(t *testing.T, op storage.Op) (*testCluster, map[*testNode]*armed) {
+	if op == storage.OpSync {
 		return withFaults(newClusterOn(t, 3, LogStoreWAL))
 	}
 	return faultyCluster(t)
@@ -72,13 +73,13 @@ func failedWithin(t *testing.T, tn *testNode, limit time.Duration) error {
 func TestStoreErrorEndsTheLeader(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		op    string
+		op    storage.Op
 		after bool
 	}{
-		"write, not written": {"append to the log", false},
-		"write, written":     {"append to the log", true},
-		"sync, not synced":   {"sync the log", false},
-		"sync, synced":       {"sync the log", true},
+		"write, not written": {storage.OpAppend, false},
+		"write, written":     {storage.OpAppend, true},
+		"sync, not synced":   {storage.OpSync, false},
+		"sync, synced":       {storage.OpSync, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, hooks := faultyAt(t, tc.op)
@@ -91,7 +92,7 @@ func TestStoreErrorEndsTheLeader(t *testing.T) {
 				t.Fatalf("proposal at a failing disk: %+v", p)
 			}
 			err := failedWithin(t, old, time.Second)
-			if !strings.Contains(err.Error(), "input/output error") || !strings.Contains(err.Error(), tc.op) {
+			if !strings.Contains(err.Error(), "input/output error") || !strings.Contains(err.Error(), string(tc.op)) {
 				t.Fatal(err)
 			}
 			eventually(t, "Follow", func() bool { _, ok := old.f.current(); return !ok })
@@ -117,7 +118,7 @@ func TestStoreErrorEndsAFollower(t *testing.T) {
 	c, hooks := faultyCluster(t)
 	c.grant("a")
 	tn := c.follower()
-	hooks[tn].arm(failAt("append to the log", 1, false, errors.New("no space left on device")))
+	hooks[tn].arm(failAt(storage.OpAppend, 1, false, errors.New("no space left on device")))
 	c.grant("b")
 	if err := failedWithin(t, tn, 5*time.Second); !strings.Contains(err.Error(), "no space left") {
 		t.Fatal(err)
@@ -132,7 +133,7 @@ func TestFailedVoteWriteEndsTheNodeWithoutAPanic(t *testing.T) {
 	c, hooks := faultyCluster(t)
 	c.grant("a")
 	tn, lead := c.follower(), c.leader()
-	hooks[tn].arm(failAt(writeVote, 1, false, errors.New("input/output error")))
+	hooks[tn].arm(failAt(storage.OpWriteVote, 1, false, errors.New("input/output error")))
 	lead.kill()
 	if err := failedWithin(t, tn, 10*time.Second); !strings.Contains(err.Error(), "term or vote") {
 		t.Fatal(err)
@@ -146,19 +147,19 @@ func TestHangingDiskOfTheLeader(t *testing.T) {
 	for i := range *diskHangs {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
-			hangDisk(t, []string{"append to the log", "sync the log"}[i%2])
+			hangDisk(t, []storage.Op{storage.OpAppend, storage.OpSync}[i%2])
 		})
 	}
 }
 
-func hangDisk(t *testing.T, what string) {
+func hangDisk(t *testing.T, what storage.Op) {
 	c, hooks := faultyAt(t, what)
 	c.grant("a")
 	old := c.leader()
 	term, _ := old.f.current()
 	release := make(chan struct{})
 	defer close(release)
-	hooks[old].arm(func(op string, _ uint64, after bool) error {
+	hooks[old].arm(func(op storage.Op, _ uint64, after bool) error {
 		if op == what && !after {
 			<-release
 		}

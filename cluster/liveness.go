@@ -50,10 +50,9 @@ func (n *Node) stallLimit() time.Duration {
 // stuck while it makes progress: a supervisor that restarted a node in the middle of a long
 // snapshot transfer or log replay would keep it from ever catching up.
 func (n *Node) watchMainLoop() {
-	r, work := n.raft.Load(), &n.stores.guard.progress
+	r, progress := n.raft.Load(), n.store.WatchProgress()
 	ticker := time.NewTicker(n.stallLimit() / stallChecks)
 	defer ticker.Stop()
-	var driven, reads uint64
 	answered := pingMainLoop(r)
 	for stalls := 0; ; {
 		select {
@@ -61,7 +60,7 @@ func (n *Node) watchMainLoop() {
 			return
 		case <-ticker.C:
 		}
-		working, reading := work.driven.advanced(&driven), work.reads.advanced(&reads)
+		working, reading := progress()
 		select {
 		case <-answered:
 			stalls, answered = 0, pingMainLoop(r)

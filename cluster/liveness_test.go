@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
@@ -94,7 +95,7 @@ func TestLivenessNoticesAStuckMainLoop(t *testing.T) {
 	var replication sync.WaitGroup
 	defer replication.Wait()
 	defer stop()
-	replication.Go(func() { repeat(ctx, func() { _ = leader.n.stores.early.GetLog(1, new(raft.Log)) }) })
+	replication.Go(func() { repeat(ctx, func() { _ = leader.n.store.Log.GetLog(uncachedIndex, new(raft.Log)) }) })
 
 	nodes, unblock := []*testNode{leader, follower}, []func(){block(leader), block(follower)}
 	for _, tn := range nodes {
@@ -178,6 +179,9 @@ func TestLivenessDuringASlowSnapshotTransfer(t *testing.T) {
 	}
 }
 
+// uncachedIndex is beyond every log, so reading it always reaches the store.
+const uncachedIndex = 1 << 40
+
 type zeroReader struct{}
 
 func (zeroReader) Read(b []byte) (int, error) { clear(b); return len(b), nil }
@@ -185,17 +189,36 @@ func (zeroReader) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 // Each case does one kind of work that the main loop can wait for, while the loop does not answer.
 func TestLivenessWhileTheMainLoopWaitsForWork(t *testing.T) {
 	t.Parallel()
-	slowCall := func(op string) func(context.Context, *testNode) {
+	var hooks sync.Map // *testNode -> *armed
+	slowCall := func(op storage.Op) func(context.Context, *testNode) {
 		return func(ctx context.Context, tn *testNode) {
-			g := tn.n.stores.guard
-			_ = g.do(op, slowStore*g.timeout, func() error { <-ctx.Done(); return nil })
+			hook, _ := hooks.Load(tn)
+			hook.(*armed).arm(func(got storage.Op, _ uint64, after bool) error {
+				if got == op && !after {
+					<-ctx.Done()
+				}
+				return nil
+			})
+			snaps := tn.n.store.Snapshots
+			sink, err := snaps.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, tn.n.outbound)
+			if err == nil {
+				err = sink.Close()
+			}
+			if err != nil {
+				tn.t.Fatal(err)
+			}
+			_, data, err := snaps.Open(sink.ID())
+			if err != nil {
+				tn.t.Fatal(err)
+			}
+			_ = data.Close()
 		}
 	}
 	var cases sync.WaitGroup
 	defer cases.Wait()
 	for name, work := range map[string]func(context.Context, *testNode){
-		"syncing a snapshot":   slowCall("finish a snapshot"),
-		"verifying a snapshot": slowCall("open a snapshot"),
+		"syncing a snapshot":   slowCall(storage.OpFinishSnapshot),
+		"verifying a snapshot": slowCall(storage.OpOpenSnapshot),
 		"restoring a snapshot": func(ctx context.Context, tn *testNode) {
 			var snapshot bytes.Buffer
 			frozen := tn.n.table.Freeze()
@@ -206,7 +229,7 @@ func TestLivenessWhileTheMainLoopWaitsForWork(t *testing.T) {
 			_ = tn.n.replica.BatchingFSM.Restore(io.NopCloser(throttled{iotest.OneByteReader(&snapshot), ctx, time.Second}))
 		},
 		"reading the log": func(ctx context.Context, tn *testNode) {
-			repeat(ctx, func() { _ = tn.n.stores.early.GetLog(1, new(raft.Log)) })
+			repeat(ctx, func() { _ = tn.n.store.Log.GetLog(uncachedIndex, new(raft.Log)) })
 		},
 		"applying entries": func(ctx context.Context, tn *testNode) {
 			repeat(ctx, func() { tn.n.replica.ApplyBatch([]*raft.Log{{Type: raft.LogBarrier}}) })
@@ -216,8 +239,10 @@ func TestLivenessWhileTheMainLoopWaitsForWork(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				c := newCluster(t, 3)
 				block := blockable(c)
-				tn := c.nodes[0].start()
-				block(tn)
+				tn, hook := c.nodes[0], &armed{}
+				hooks.Store(tn, hook)
+				tn.opt.hook = hook.call
+				block(tn.start())
 				ctx := tn.pastStallLimit()
 				work(ctx, tn)
 				tn.staysLive(ctx.Done())

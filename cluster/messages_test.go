@@ -205,11 +205,11 @@ func TestOvertakenSnapshotChangesNothing(t *testing.T) {
 				eventually(t, what, func() bool { return tn.n.Table().Hash() == lead.n.Table().Hash() })
 			}
 			same("the follower has it all")
-			before, _ := tn.n.stores.logs.LastIndex()
+			before, _ := tn.n.store.Log.LastIndex()
 			if err := lead.sendSnapshot(tn); err != nil { // the leader is to go on behind it
 				t.Errorf("an old snapshot was answered %v", err)
 			}
-			if last, _ := tn.n.stores.logs.LastIndex(); last < before {
+			if last, _ := tn.n.store.Log.LastIndex(); last < before {
 				t.Errorf("the log ended at entry %d, now at %d", before, last)
 			}
 			write()
@@ -224,11 +224,11 @@ func TestOvertakenSnapshotChangesNothing(t *testing.T) {
 // sendSnapshot sends a node's newest snapshot to another, as raft does.
 func (tn *testNode) sendSnapshot(to *testNode) error {
 	tn.t.Helper()
-	snaps, err := tn.n.stores.snaps.List()
+	snaps, err := tn.n.store.Snapshots.List()
 	if err != nil {
 		tn.t.Fatal(err)
 	}
-	meta, data, err := tn.n.stores.snaps.Open(snaps[0].ID)
+	meta, data, err := tn.n.store.Snapshots.Open(snaps[0].ID)
 	if err != nil {
 		tn.t.Fatal(err)
 	}
@@ -331,7 +331,7 @@ func TestAnswerLostAfterASnapshot(t *testing.T) {
 			tn.wipe()
 			eventually(t, "a few entries behind a snapshot, and no other due soon", func() bool {
 				lead, behind := c.leader(), uint64(0)
-				snaps, err := lead.n.stores.snaps.List()
+				snaps, err := lead.n.store.Snapshots.List()
 				if err != nil {
 					t.Fatal(err)
 				}

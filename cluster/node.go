@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
@@ -42,11 +43,11 @@ type Node struct {
 	cfg   Config
 	opt   options
 	log   *slog.Logger
-	id    *identity
+	id    *storage.Identity
 	addr  string // our peer address as the others dial it
 	table *fsm.Table
 
-	stores   *stores
+	store    *storage.Store
 	replica  *replica
 	run      uint64 // tells this process from one with a copy of its data directory
 	hadState bool   // the data directory took part in a cluster before
@@ -97,7 +98,7 @@ type Node struct {
 
 // options are for this package's tests.
 type options struct {
-	hook    storeHook
+	hook    storage.Hook
 	trans   func(*transport.Transport) raft.Transport // around what raft sends
 	handler func(transport.Handler) transport.Handler // around what answers peers
 }
@@ -128,19 +129,24 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		transferring: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	g := &guard{timeout: cfg.StoreTimeout, fail: n.fail, hook: opt.hook}
-	if n.stores, n.id, err = openStores(&n.cfg, g, logging.NewRaftLogger(n.log), n.log); err != nil {
+	n.store, err = storage.Open(storage.Options{
+		Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore, Retention: cfg.retention(),
+		Timeout: cfg.StoreTimeout, OnFail: n.fail, NeedsFollowers: n.needsOthers, IsCandidate: n.isCandidate,
+		Hook: opt.hook, Logger: n.log,
+	})
+	if err != nil {
 		return nil, err
 	}
+	n.id = n.store.Identity
 	defer func() {
 		if err != nil {
-			_ = n.stores.closeNow()
+			_ = n.store.Close()
 		}
 	}()
 	if err := checkNotDiverged(cfg.DataDir); err != nil {
 		return nil, err
 	}
-	if n.hadState, err = n.stores.hasState(); err != nil {
+	if n.hadState, err = n.store.HasState(); err != nil {
 		return nil, err
 	}
 	if ln == nil {
@@ -150,13 +156,12 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	}
 	n.openTransport(ln)
 	n.replica = &replica{
-		BatchingFSM:  g.progress.applying(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
+		BatchingFSM:  n.store.TrackFSM(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
 		self:         n.id.Self.ID(),
 		applied:      n.noteIdentity,
-		snapshotAt:   func(index uint64) { n.stores.replaced.snapshot.Store(index) },
+		snapshotAt:   n.store.SetSnapshotIndex,
 		snapshotting: make(chan struct{}, 1),
 	}
-	n.stores.early.others, n.stores.snaps.isCandidate = n.needsOthers, n.isCandidate
 	return n, nil
 }
 
@@ -226,11 +231,9 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			}
 			res <- out
 		}()
-		g := n.stores.guard
-		g.inRaft.Store(true)
-		g.starting.Store(true)
-		defer g.starting.Store(false)
-		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.stores.logs, n.stores.stable, n.stores.snaps, n.outbound)
+		started := n.store.AttachRaft()
+		defer started()
+		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
 	}()
 	select {
 	case out := <-res:
@@ -321,8 +324,7 @@ func (n *Node) keepIdentity() {
 		known := n.known()
 		cid := serverid.ClusterID(n.table.ClusterID())
 		before := n.id.ClusterID()
-		err := n.stores.guard.do("write "+identityFile, n.cfg.StoreTimeout, func() error { return n.id.Adopt(cid, known == 2) })
-		if err != nil {
+		if err := n.store.Adopt(cid, known == 2); err != nil {
 			n.fail(err)
 			return
 		}
@@ -331,4 +333,10 @@ func (n *Node) keepIdentity() {
 			n.log.Info("this node is of cluster", "cluster_id", cid.String())
 		}
 	}
+}
+
+// needsOthers says whether this node leads and is not the only one who votes.
+func (n *Node) needsOthers() bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Leader && n.voters() > 1
 }

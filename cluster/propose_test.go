@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -57,8 +58,8 @@ func TestProposeDeadline(t *testing.T) {
 	lead := c.leader()
 	term, _ := lead.f.current()
 	release := make(chan struct{})
-	a.arm(func(op string, _ uint64, after bool) error {
-		if op == "append to the log" && !after {
+	a.arm(func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpAppend && !after {
 			<-release
 		}
 		return nil

@@ -282,7 +282,7 @@ func (c *raftChecker) inspectTable(n *Node) {
 }
 
 func (c *raftChecker) inspectSnapshots(n *Node) {
-	metas, err := n.stores.snaps.List()
+	metas, err := n.store.Snapshots.List()
 	if err != nil {
 		c.violated("list the snapshots of %s: %v", n.cfg.NodeID, err)
 	}
@@ -352,7 +352,7 @@ func (c *raftChecker) inspectLog(n *Node, entries uint64) {
 	first := max(raftStat(r.Stats(), "last_snapshot_index"), last-min(last, entries)) + 1
 	for index := first; index <= last; index++ {
 		var l raft.Log
-		if err := n.stores.logs.GetLog(index, &l); err != nil || l.Term == 0 {
+		if err := n.store.Log.GetLog(index, &l); err != nil || l.Term == 0 {
 			continue // compacted or truncated meanwhile
 		}
 		c.mu.Lock()

@@ -4,13 +4,13 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
@@ -43,7 +43,7 @@ func (r *raftFaultRun) startNode(fn *faultyNode) {
 	fn.opt.trans = func(p *transport.Transport) raft.Transport {
 		return &faultyTransport{Transport: p, network: r.network, check: r.check, self: fn.cfg.NodeID, term: term}
 	}
-	fn.opt.hook = func(op string, _ uint64, after bool) error { r.stallDisk(fn, op, after); return nil }
+	fn.opt.hook = func(op storage.Op, _ uint64, after bool) error { r.stallDisk(fn, op, after); return nil }
 	err := fn.tryStart()
 	node = fn.n
 	close(started)
@@ -80,9 +80,9 @@ func (r *raftFaultRun) checkNotFailed(p *nodeProcess) {
 }
 
 // stallDisk blocks a write while the node's disk is stalled.
-func (r *raftFaultRun) stallDisk(fn *faultyNode, op string, after bool) {
+func (r *raftFaultRun) stallDisk(fn *faultyNode, op storage.Op, after bool) {
 	until := fn.stallUntil.Load()
-	if until == nil || time.Now().After(*until) || strings.HasPrefix(op, "read") || strings.HasPrefix(op, "list") {
+	if until == nil || time.Now().After(*until) || op.IsRead() {
 		return
 	}
 	if !after {

@@ -174,7 +174,7 @@ func (r *raftFaultRun) run() {
 func (r *raftFaultRun) formed() bool {
 	lead := r.leader()
 	var first raft.Log
-	if lead == nil || lead.stores.logs.GetLog(1, &first) != nil {
+	if lead == nil || lead.store.Log.GetLog(1, &first) != nil {
 		return false
 	}
 	r.check.bootstrapped(&first)

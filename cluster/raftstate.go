@@ -90,22 +90,22 @@ func (s raftState) VoterID(candidate []byte) []byte {
 // localLog implements transport.LocalLog.
 type localLog struct{ n *Node }
 
-func (l localLog) SnapshotIndex() uint64 { return l.n.stores.replaced.snapshot.Load() }
+func (l localLog) SnapshotIndex() uint64 { return l.n.store.SnapshotIndex() }
 
 // HasEntry reads the log first: an entry is compacted only after it was applied.
 func (l localLog) HasEntry(index, term uint64) bool {
 	var entry raft.Log
-	return l.n.stores.logs.GetLog(index, &entry) == nil && entry.Term == term || index <= l.n.raft.Load().AppliedIndex()
+	return l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term || index <= l.n.raft.Load().AppliedIndex()
 }
 
 func (l localLog) WaitDurable(index uint64, stop <-chan struct{}) error {
-	return l.n.stores.early.waitStored(index, stop)
+	return l.n.store.WaitDurable(index, stop)
 }
 
 func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
 	l.n.replica.withoutOwnSnapshot(stop, f)
 }
 
-func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.stores.guard.progress.receiving(r) }
+func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }
 
 func (l localLog) CheckConfiguration() { l.n.checkOwnConfiguration() }

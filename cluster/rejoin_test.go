@@ -149,7 +149,7 @@ func TestReplacedGhostStaysOut(t *testing.T) {
 	victim.kill()
 	victim.cfg.DataDir = oldDir
 	victim.start()
-	voted, err := victim.n.stores.sealed.uint64OrZero(keyLastVoteTerm)
+	voted, err := victim.lastVoteTerm()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestReplacedGhostStaysOut(t *testing.T) {
 		w := victim.n.Status().Waiting
 		return strings.Contains(w, "replaced this server")
 	})
-	if now, err := victim.n.stores.sealed.uint64OrZero(keyLastVoteTerm); now != voted || err != nil {
+	if now, err := victim.lastVoteTerm(); now != voted || err != nil {
 		t.Fatalf("the ghost took part in an election: it voted in term %d after %d, %v", now, voted, err)
 	}
 }

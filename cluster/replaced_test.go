@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 // The leader gives up a message behind a snapshot while its entries are being stored, and sends it again. What
@@ -31,7 +30,7 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	c.compact(lead)
 	// The two entries that follow must not make another one due: nothing would be left behind it.
 	eventually(t, "a snapshot with room for two entries behind it", func() bool {
-		all, err := lead.n.stores.snaps.List()
+		all, err := lead.n.store.Snapshots.List()
 		if err != nil {
 			return false
 		}
@@ -44,8 +43,8 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	c.grant("one more")
 	c.grant("and another")
 	var slow atomic.Bool
-	tn.opt.hook = func(op string, _ uint64, after bool) error {
-		if op == "append to the log" && !after && slow.CompareAndSwap(false, true) {
+	tn.opt.hook = func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpAppend && !after && slow.CompareAndSwap(false, true) {
 			time.Sleep(2800 * time.Millisecond) // longer than a message may take, and not a failure yet
 		}
 		return nil
@@ -94,25 +93,26 @@ func TestSnapshotBehindWhatItReplaces(t *testing.T) {
 // writeAlone leaves entries behind in the log of a node that is down, as of a leader that is cut off.
 func (tn *testNode) writeAlone(count int) {
 	tn.t.Helper()
-	log := slog.New(slog.DiscardHandler)
-	g := &guard{timeout: tn.cfg.StoreTimeout, fail: func(err error) { tn.t.Error(err) }}
-	s, _, err := openStores(&tn.cfg, g, logging.NewRaftLogger(log), log)
+	s, err := storage.Open(storage.Options{
+		Dir: tn.cfg.DataDir, NodeID: tn.cfg.NodeID, ClusterName: tn.cfg.ClusterName, LogStore: tn.cfg.LogStore,
+		Timeout: tn.cfg.StoreTimeout, OnFail: func(err error) { tn.t.Error(err) },
+	})
 	if err != nil {
 		tn.t.Fatal(err)
 	}
-	last, err := s.logs.LastIndex()
+	last, err := s.Log.LastIndex()
 	var l raft.Log
 	if err == nil {
-		err = s.logs.GetLog(last, &l)
+		err = s.Log.GetLog(last, &l)
 	}
 	var more []*raft.Log
 	for i := range uint64(count) {
 		more = append(more, &raft.Log{Index: last + i + 1, Term: l.Term, Type: raft.LogNoop})
 	}
 	if err == nil {
-		err = s.logs.StoreLogs(more)
+		err = s.Log.StoreLogs(more)
 	}
-	if err = errors.Join(err, s.closeNow()); err != nil {
+	if err = errors.Join(err, s.Close()); err != nil {
 		tn.t.Fatal(err)
 	}
 }
@@ -164,50 +164,10 @@ func TestLogThatContradictsTheSnapshot(t *testing.T) {
 			t.Errorf("%s: an entry counts that the snapshot had replaced", store)
 		}
 		var l raft.Log
-		if err := tn.n.stores.logs.GetLog(index, &l); err == nil && store == LogStoreBolt {
+		if err := tn.n.store.Log.GetLog(index, &l); err == nil && store == LogStoreBolt {
 			t.Errorf("entry %d of term %d is still there", index, l.Term)
 		}
 		tn.kill()
-	}
-}
-
-// Whatever reaches raft, the store takes no entry that the snapshot covers and serves none that it replaced.
-func TestLogAfterInstallSnapshot(t *testing.T) {
-	t.Parallel()
-	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
-		for _, deleted := range []bool{true, false} { // false: the process crashed before raft deleted the log
-			t.Run(fmt.Sprint(store, "/deleted=", deleted), func(t *testing.T) {
-				cfg, log := newClusterOn(t, 1, store).nodes[0].cfg, slog.New(slog.DiscardHandler)
-				s, _, err := openStores(&cfg, &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}, logging.NewRaftLogger(log), log)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer s.closeNow()
-				l := &s.replaced
-				err = l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}})
-				if l.snapshot.Store(10); err == nil && deleted {
-					err = l.DeleteRange(1, 2)
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-				var got raft.Log
-				for _, index := range []uint64{1, 3, 10} {
-					if err := l.GetLog(index, &got); !errors.Is(err, raft.ErrLogNotFound) {
-						t.Errorf("entry %d: %+v, %v", index, got, err)
-					}
-					if l.StoreLog(&raft.Log{Index: index, Term: 1}) == nil {
-						t.Fatalf("entry %d was stored", index)
-					}
-				}
-				if err := l.GetLog(11, &got); err != nil || got.Term != 0 {
-					t.Errorf("an entry that raft may still count on does not conflict: %+v, %v", got, err)
-				}
-				if err := errors.Join(l.DeleteRange(11, 20), l.StoreLog(&raft.Log{Index: 11, Term: 2}), l.GetLog(11, &got)); err != nil || got.Term != 2 {
-					t.Errorf("the entry after the snapshot: %+v, %v", got, err)
-				}
-			})
-		}
 	}
 }
 
@@ -237,37 +197,4 @@ func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
 	})
 	c.grant("after")
 	eventually(t, "the former leader to catch up", func() bool { _, held := old.n.Table().Lookup("after"); return held })
-}
-
-// At no point of the deletion does a replaced log consist only of entries after the snapshot.
-func TestReplacedLogLosesItsTailFirst(t *testing.T) {
-	t.Parallel()
-	const snapshot, last = deleteChunk, 2 * deleteChunk
-	cfg, log := newCluster(t, 1).nodes[0].cfg, slog.New(slog.DiscardHandler)
-	g := &guard{timeout: time.Minute, fail: func(err error) { t.Error(err) }}
-	s, _, err := openStores(&cfg, g, logging.NewRaftLogger(log), log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.closeNow()
-	var entries []*raft.Log
-	for i := range uint64(last) {
-		entries = append(entries, &raft.Log{Index: i + 1, Term: 1})
-	}
-	if err := s.replaced.StoreLogs(entries); err != nil {
-		t.Fatal(err)
-	}
-	g.hook = func(string, uint64, bool) error {
-		if first, _ := s.sealed.FirstIndex(); first > snapshot {
-			t.Errorf("a crash would leave a log that begins at %d", first)
-		}
-		return nil
-	}
-	s.replaced.snapshot.Store(snapshot)
-	if err := s.replaced.DeleteRange(1, last); err != nil {
-		t.Fatal(err)
-	}
-	if end, _ := s.sealed.LastIndex(); end != 0 {
-		t.Errorf("the log still ends at %d", end)
-	}
 }

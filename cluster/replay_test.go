@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 // A node that was restarted has its log to apply before it could lead. It says so, and
@@ -25,8 +27,8 @@ func TestRestartedNodeIsNoHeirYet(t *testing.T) {
 	}
 	restarted.kill()
 	slow := make(chan struct{})
-	restarted.opt.hook = func(op string, _ uint64, after bool) error {
-		if op == "read a log entry" && !after {
+	restarted.opt.hook = func(op storage.Op, _ uint64, after bool) error {
+		if op == storage.OpReadEntry && !after {
 			select {
 			case <-slow:
 			case <-time.After(5 * time.Millisecond):

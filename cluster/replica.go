@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 // replica stands between raft and the lock table's adapter. It keeps what raft
@@ -108,7 +110,7 @@ func (s ownSnapshot) Release() {
 
 // Restore implements raft.FSM.
 func (r *replica) Restore(rc io.ReadCloser) error {
-	meta, err := snapshotMeta(rc)
+	meta, err := storage.SnapshotMeta(rc)
 	if err != nil {
 		return err
 	}

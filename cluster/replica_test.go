@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
@@ -131,19 +132,19 @@ func TestOpeningAReapedSnapshotIsNoStorageFault(t *testing.T) {
 	c := newCluster(t, 1).start()
 	n := c.leader().n
 	var oldest string
-	for i := range snapRetain + 1 {
+	for i := range storage.RetainedSnapshots + 1 {
 		c.grant(fmt.Sprint("k", i))
 		if err := n.raft.Load().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		if snaps, _ := n.stores.snaps.List(); i == 0 {
+		if snaps, _ := n.store.Snapshots.List(); i == 0 {
 			oldest = snaps[0].ID
 		}
 	}
 	result := make(chan error, 1)
 	go func() { // a storage fault would end this goroutine
 		defer close(result)
-		_, _, err := n.stores.snaps.Open(oldest)
+		_, _, err := n.store.Snapshots.Open(oldest)
 		result <- err
 	}()
 	if err := <-result; err == nil || n.hasFailed() {

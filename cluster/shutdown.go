@@ -136,7 +136,7 @@ func (n *Node) stop(ctx context.Context) error {
 	if err := await(ctx, func() { n.wg.Wait(); n.stream.Wait() }); err != nil {
 		errs = append(errs, fmt.Errorf("the node's loops did not stop: %w", err))
 	}
-	if err := n.stores.close(ctx); err != nil {
+	if err := n.store.Shutdown(ctx); err != nil {
 		errs = append(errs, err)
 	}
 	n.log.Info("stopped")

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
 // Each vote is three writes that must last, on the candidate's disk and then on the voter's.
@@ -14,8 +16,8 @@ func TestSlowDisksElectALeader(t *testing.T) {
 	var slow atomic.Bool
 	for _, tn := range c.nodes {
 		tn.silence(DefaultConfig().HeartbeatTimeout)
-		tn.opt.hook = func(op string, _ uint64, after bool) error {
-			if op == writeVote && !after && slow.Load() {
+		tn.opt.hook = func(op storage.Op, _ uint64, after bool) error {
+			if op == storage.OpWriteVote && !after && slow.Load() {
 				time.Sleep(200 * time.Millisecond)
 			}
 			return nil

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -24,23 +25,23 @@ func snapshotOften(c *testCluster) {
 // snapshotsOf lists the finished ones, oldest first.
 func snapshotsOf(t *testing.T, tn *testNode) []string {
 	t.Helper()
-	all, err := filepath.Glob(filepath.Join(tn.cfg.DataDir, snapshotsName, "*"))
+	all, err := filepath.Glob(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir, "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var whole []string
 	for _, s := range all {
-		if !strings.HasSuffix(s, tmpSuffix) {
+		if !strings.HasSuffix(s, storage.TmpSuffix) {
 			whole = append(whole, s)
 		}
 	}
-	slices.SortFunc(whole, func(a, b string) int { return compareSnapshots(filepath.Base(a), filepath.Base(b)) })
+	slices.SortFunc(whole, func(a, b string) int { return storage.CompareSnapshots(filepath.Base(a), filepath.Base(b)) })
 	return whole
 }
 
 // compacted says that the log does not begin at its beginning any more.
 func (tn *testNode) compacted() bool {
-	first, err := tn.n.stores.logs.FirstIndex()
+	first, err := tn.n.store.Log.FirstIndex()
 	return err == nil && first > 20
 }
 
@@ -99,11 +100,11 @@ func TestEndedBetweenSnapshotAndLog(t *testing.T) {
 			c.start()
 			c.grant("before")
 			c.depose(tn)
-			had, _ := tn.n.stores.logs.LastIndex()
+			had, _ := tn.n.store.Log.LastIndex()
 			tn.kill()
 			lead := c.leader()
 			c.compact(lead)
-			tn.opt.hook = failAt("delete from the log", 1, false, errors.New("the process has ended"))
+			tn.opt.hook = failAt(storage.OpDelete, 1, false, errors.New("the process has ended"))
 			tn.start()
 			_ = failedWithin(t, tn, 10*time.Second)
 			tn.kill()
@@ -118,7 +119,7 @@ func TestEndedBetweenSnapshotAndLog(t *testing.T) {
 			})
 			c.grant("after")
 			eventually(t, "the log to begin anew", func() bool {
-				first, err := tn.n.stores.logs.FirstIndex()
+				first, err := tn.n.store.Log.FirstIndex()
 				return err == nil && first > had
 			})
 		})
@@ -150,7 +151,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	eventually(t, "two snapshots, and a log that begins behind its beginning", func() bool {
 		keys++
 		c.grant(fmt.Sprint("k", keys))
-		return len(snapshotsOf(t, tn)) == snapRetain && tn.compacted()
+		return len(snapshotsOf(t, tn)) == storage.RetainedSnapshots && tn.compacted()
 	})
 	tn.kill()
 	snaps := snapshotsOf(t, tn)
@@ -175,7 +176,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	c.start()
 	keys, taken, newest := 0, 0, uint64(0)
 	eventually(t, "the log to begin behind the first of three snapshots", func() bool {
-		if all, err := tn.n.stores.snaps.List(); err != nil {
+		if all, err := tn.n.store.Snapshots.List(); err != nil {
 			t.Fatal(err)
 		} else if len(all) > 0 && all[0].Index > newest {
 			taken, newest = taken+1, all[0].Index
@@ -249,7 +250,7 @@ func TestLogWithoutItsSnapshot(t *testing.T) {
 		c.grant(fmt.Sprint("k", i))
 	}
 	tn.kill()
-	if err := os.RemoveAll(filepath.Join(tn.cfg.DataDir, snapshotsName)); err != nil {
+	if err := os.RemoveAll(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir)); err != nil {
 		t.Fatal(err)
 	}
 	tn.refuses("damaged", "rejoin", "log not found")
@@ -267,10 +268,10 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 	eventually(t, "two snapshots", func() bool {
 		keys++
 		c.grant(fmt.Sprint("k", keys))
-		return len(snapshotsOf(t, tn)) == snapRetain && tn.compacted()
+		return len(snapshotsOf(t, tn)) == storage.RetainedSnapshots && tn.compacted()
 	})
 	tn.kill()
-	old := filepath.Join(tn.cfg.DataDir, snapshotsName, "1-2-1700000000000")
+	old := filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir, "1-2-1700000000000")
 	if err := os.Mkdir(old, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -292,15 +293,15 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 
 func TestSnapshotWriteErrorEndsTheNode(t *testing.T) {
 	t.Parallel()
-	for _, op := range []string{"create a snapshot", "write a snapshot", "finish a snapshot"} {
-		t.Run(op, func(t *testing.T) {
+	for _, op := range []storage.Op{storage.OpCreateSnapshot, storage.OpWriteSnapshot, storage.OpFinishSnapshot} {
+		t.Run(string(op), func(t *testing.T) {
 			c := newCluster(t, 1)
 			snapshotOften(c)
 			tn := c.nodes[0]
 			tn.opt.hook = failAt(op, 1, false, errors.New("no space left on device"))
 			c.start()
 			tn.proposeUntilFailed("k")
-			if err := <-tn.n.Failed(); !strings.Contains(err.Error(), op) {
+			if err := <-tn.n.Failed(); !strings.Contains(err.Error(), string(op)) {
 				t.Fatal(err)
 			}
 		})
@@ -339,7 +340,7 @@ func TestStoreFailsWhileStarting(t *testing.T) {
 			if !used {
 				tn.cfg.DataDir = filepath.Join(t.TempDir(), "d")
 			}
-			tn.opt.hook = func(_ string, n uint64, after bool) error {
+			tn.opt.hook = func(_ storage.Op, n uint64, after bool) error {
 				if n == nth && !after {
 					return errors.New("fault")
 				}

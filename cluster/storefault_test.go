@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -79,7 +80,7 @@ func (f *faultRun) fail(nth int, leader, after bool) {
 	}
 	what := fmt.Sprintf("operation %d of %s (leader %v, after %v)", nth, tn.cfg.NodeID, leader, after)
 	var calls atomic.Int64
-	f.hooks[tn].arm(func(_ string, _ uint64, isAfter bool) error {
+	f.hooks[tn].arm(func(_ storage.Op, _ uint64, isAfter bool) error {
 		if isAfter == after && calls.Add(1) == int64(nth) {
 			return errors.New("input/output error")
 		}
@@ -93,7 +94,7 @@ func (f *faultRun) fail(nth int, leader, after bool) {
 		f.t.Fatalf("%s: %v", what, err)
 	}
 	tn.kill()
-	f.hooks[tn].arm(func(string, uint64, bool) error { return nil })
+	f.hooks[tn].arm(func(storage.Op, uint64, bool) error { return nil })
 	tn.start()
 	table := f.leader().n.Table()
 	for key, token := range f.acked {

@@ -1,9 +1,0 @@
-//go:build !linux
-
-package cluster
-
-import "os"
-
-func dataSync(f *os.File) error { return f.Sync() }
-
-func openDirect(string) *os.File { return nil }

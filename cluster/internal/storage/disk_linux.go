@@ -1,0 +1,32 @@
+package storage
+
+import (
+	"errors"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// dataSync makes a file's content durable, and of its metadata what reading the
+// content needs. Its times are not worth a second write.
+func dataSync(f *os.File) error {
+	raw, err := f.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var serr error
+	if err := raw.Control(func(fd uintptr) {
+		for serr = unix.EINTR; errors.Is(serr, unix.EINTR); {
+			serr = unix.Fdatasync(int(fd))
+		}
+	}); err != nil {
+		return err
+	}
+	return os.NewSyscallError("fdatasync", serr)
+}
+
+// openDirect opens a file for writes that go past the page cache; nil where that is not to be had.
+func openDirect(path string) *os.File {
+	f, _ := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
+	return f
+}

@@ -1,0 +1,9 @@
+//go:build !linux
+
+package storage
+
+import "os"
+
+func dataSync(f *os.File) error { return f.Sync() }
+
+func openDirect(string) *os.File { return nil }

@@ -1,0 +1,42 @@
+package storage
+
+// Op names a storage operation in error messages and for a [Hook].
+type Op string
+
+// The operations that raft causes.
+const (
+	OpAppend          Op = "append to the log"
+	OpSync            Op = "sync the log"
+	OpDelete          Op = "delete from the log"
+	OpReadEntry       Op = "read a log entry"
+	OpFirstIndex      Op = "read the first log index"
+	OpLastIndex       Op = "read the last log index"
+	OpWriteVote       Op = "write raft's term or vote"
+	OpReadVote        Op = "read raft's term or vote"
+	OpCreateSnapshot  Op = "create a snapshot"
+	OpWriteSnapshot   Op = "write a snapshot"
+	OpFinishSnapshot  Op = "finish a snapshot"
+	OpDiscardSnapshot Op = "discard a snapshot"
+	OpOpenSnapshot    Op = "open a snapshot"
+	OpListSnapshots   Op = "list the snapshots"
+)
+
+// The operations that the store starts by itself.
+const (
+	opOpenBolt       Op = "open the store"
+	opOpenLog        Op = "open the log"
+	opCheckWatermark Op = "compare the store with its mark"
+	opResync         Op = "write anew what may not be durable"
+	opCopyBolt       Op = "copy the log"
+	opReplaceBolt    Op = "replace the log file"
+	opMeasureEntry   Op = "measure a log entry"
+)
+
+// IsRead reports whether the operation reads the log, the term and vote, or the list of snapshots.
+func (op Op) IsRead() bool {
+	switch op {
+	case OpReadEntry, OpFirstIndex, OpLastIndex, OpReadVote, OpListSnapshots:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,141 @@
+package storage
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/fsm/seeded"
+)
+
+// Record is one log entry, decoded, with what it did where that can be known.
+type Record struct {
+	Index      uint64      `json:"index"`
+	Term       uint64      `json:"term"`
+	Type       string      `json:"type"` // entry, members, noop, barrier or unreadable
+	Appended   time.Time   `json:"appended,omitzero"`
+	Epoch      uint64      `json:"epoch,omitempty"`
+	ClockMS    int64       `json:"clock_ms,omitempty"` // its stamp on the cluster clock
+	Stale      bool        `json:"stale,omitempty"`    // of another epoch: not executed
+	Operations []Operation `json:"operations,omitempty"`
+	Members    []string    `json:"members,omitempty"`
+	Problem    string      `json:"problem,omitempty"`
+}
+
+// Operation is one operation of an entry.
+type Operation struct {
+	Op       string `json:"op"`
+	Key      string `json:"key,omitempty"`
+	Token    uint64 `json:"token,omitempty,string"` // asked for, or granted
+	Owner    uint64 `json:"owner,omitempty,string"`
+	LeaseS   int    `json:"lease_s,omitempty"`
+	Label    string `json:"label,omitempty"`
+	Addr     string `json:"addr,omitempty"`
+	Identity string `json:"identity,omitempty"`
+	Node     string `json:"node,omitempty"`    // that took over
+	Outcome  string `json:"outcome,omitempty"` // empty where the log does not reach back far enough to know
+}
+
+var kindNames = map[fsm.Kind]string{
+	fsm.KindTakeover: "takeover", fsm.KindTick: "tick", fsm.KindGrant: "grant", fsm.KindRelease: "release",
+	fsm.KindKeep: "keep", fsm.KindExpire: "expire", fsm.KindStage: "stage",
+}
+
+var outcomeNames = map[fsm.OutcomeCode]string{
+	fsm.Granted: "granted", fsm.Held: "held by another", fsm.Released: "released", fsm.NotHeld: "not held", fsm.Kept: "kept",
+	fsm.Expired: "expired", fsm.NotExpired: "not expired", fsm.Ticked: "", fsm.TookOver: "took over", fsm.Forbidden: "forbidden",
+	fsm.Staged: "staged", fsm.Restored: "restored a backup",
+}
+
+// Records calls yield for every log entry, in order, until it returns false. The
+// log is replayed on the oldest snapshot that it goes on from, so that each operation has its outcome from there on. An
+// entry that cannot be read or decoded is told as such, and from there on outcomes are
+// not known.
+func (d *Stopped) Records(yield func(Record) bool) {
+	if d.s.sealed == nil || d.s.sealed.log == nil || d.Last == 0 {
+		return
+	}
+	table, applied := seeded.NewTable(), uint64(0)
+	for i := range d.Snapshots {
+		if s := &d.Snapshots[i]; s.table != nil && d.First > 1 && s.Index+1 >= d.First {
+			if again, err := readSnapshot(filepath.Join(d.Dir, SnapshotsDir, s.ID)); err == nil {
+				table, applied = again.table, s.Index // not s.table, which stays as it is
+			}
+			break
+		}
+	}
+	for i := d.First; i <= d.Last; i++ {
+		l, err := d.entry(i)
+		rec := Record{Index: i, Type: "unreadable"}
+		if err == nil {
+			err = rec.fill(&l)
+		}
+		switch {
+		case err != nil:
+			rec.Problem, table = err.Error(), nil
+		case table != nil && i == applied+1:
+			if applied = i; l.Type == raft.LogCommand {
+				rec.outcomes(table.Apply(i, l.Data))
+			}
+		}
+		if !yield(rec) {
+			return
+		}
+	}
+}
+
+func (r *Record) fill(l *raft.Log) (err error) {
+	r.Term, r.Appended = l.Term, l.AppendedAt
+	switch l.Type {
+	case raft.LogNoop:
+		r.Type = "noop"
+	case raft.LogBarrier:
+		r.Type = "barrier"
+	case raft.LogConfiguration:
+		defer func() {
+			if p := recover(); p != nil { // raft's decoder panics
+				err = fmt.Errorf("%v", p)
+			}
+		}()
+		r.Type, r.Members = "members", memberAddrs(raft.DecodeConfiguration(l.Data))
+	case raft.LogCommand:
+		e, err := fsm.DecodeEntry(l.Data)
+		if errors.Is(err, fsm.ErrVersion) {
+			return fmt.Errorf("%w: a newer holdfast can read it; its bytes: %s", err, hex.EncodeToString(l.Data[:min(len(l.Data), 64)]))
+		}
+		if err != nil {
+			return err
+		}
+		r.Type, r.Epoch, r.ClockMS = "entry", e.Epoch, e.Stamp.Milliseconds()
+		for i := range e.Ops {
+			r.Operations = append(r.Operations, newOperation(&e.Ops[i]))
+		}
+	default:
+		return fmt.Errorf("unknown type %d", l.Type)
+	}
+	return nil
+}
+
+func newOperation(op *fsm.Op) Operation {
+	o := Operation{Op: kindNames[op.Kind], Key: op.Key, Token: op.Token, Owner: op.Owner, LeaseS: int(op.Lease / time.Second),
+		Label: op.Label, Addr: op.Addr, Identity: op.Identity}
+	if op.Takeover != nil {
+		o.Node, o.Token = op.Takeover.NodeID, op.Takeover.TokenFloor
+	}
+	return o
+}
+
+func (r *Record) outcomes(res fsm.Result) {
+	r.Stale = res.Stale
+	for i, o := range res.Outcomes {
+		r.Operations[i].Outcome = outcomeNames[o.Code]
+		if o.Code == fsm.Granted {
+			r.Operations[i].Token = o.Token
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package storage
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// replacedLog corrects what raft sees of a log that InstallSnapshot has replaced. Raft deletes the log but
+// keeps its cached last index and term. The corrections depend only on the store's own state, and raft
+// makes the calls that matter from its main loop, so they cannot be out of date.
+type replacedLog struct {
+	*earlyLog
+	snapshot atomic.Uint64 // last index of the snapshot that the FSM restored or began last
+}
+
+// logConflict is the type of a placeholder entry. Raft would panic rather than apply it.
+const logConflict = raft.LogType(0xff)
+
+// GetLog implements raft.LogStore.
+func (l *replacedLog) GetLog(index uint64, out *raft.Log) error {
+	snapshot := l.snapshot.Load()
+	last, err := l.LastIndex()
+	switch {
+	case err != nil:
+		return err
+	case last >= snapshot:
+		return l.earlyLog.GetLog(index, out)
+	case index <= snapshot:
+		// A crash between installing the snapshot and deleting the log can leave uncommitted entries here.
+		return raft.ErrLogNotFound
+	}
+	// The cached last index may lie beyond the snapshot. Raft then compares new entries with ones that no
+	// longer exist, and would reject them forever. Term 0 conflicts with every entry, so raft overwrites it.
+	*out = raft.Log{Index: index, Type: logConflict}
+	return nil
+}
+
+// StoreLogs implements raft.LogStore. It refuses entries that the snapshot covers. If the cached last index
+// lies before the snapshot, raft takes them for new and would adopt an old configuration among them.
+func (l *replacedLog) StoreLogs(logs []*raft.Log) error {
+	if snapshot := l.snapshot.Load(); logs[0].Index <= snapshot {
+		return fmt.Errorf("entry %d is covered by the snapshot at index %d", logs[0].Index, snapshot)
+	}
+	return l.earlyLog.StoreLogs(logs)
+}
+
+// StoreLog implements raft.LogStore.
+func (l *replacedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+
+// DeleteRange implements raft.LogStore.
+func (l *replacedLog) DeleteRange(lo, hi uint64) error {
+	last, err := l.LastIndex()
+	if err != nil || last == 0 || lo > last {
+		return err // placeholders are not stored
+	}
+	// A replaced log is deleted in chunks from its head. The entries after the snapshot go first: left alone
+	// by a crash, they would appear to follow it.
+	if snapshot := l.snapshot.Load(); lo <= snapshot && snapshot < last && hi >= last {
+		if err := l.earlyLog.DeleteRange(snapshot+1, last); err != nil {
+			return err
+		}
+		hi = snapshot
+	}
+	return l.earlyLog.DeleteRange(lo, hi)
+}
+
+// SetSnapshotIndex records the last index of a snapshot that the FSM has restored or begun. The log
+// refuses entries up to that index from then on.
+func (s *Store) SetSnapshotIndex(index uint64) { s.replaced.snapshot.Store(index) }
+
+// SnapshotIndex returns the index last passed to SetSnapshotIndex.
+func (s *Store) SnapshotIndex() uint64 { return s.replaced.snapshot.Load() }
