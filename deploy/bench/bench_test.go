@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if out, err := exec.Command("make", "-s", "-C", "../..", "build", "BIN="+binary).CombinedOutput(); err != nil {
 		panic(string(out))
 	}
-	for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} { // or a busy machine brings elections
+	for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} { // avoids spurious elections on a busy machine
 		os.Setenv("HOLDFAST_"+name+"_TIMEOUT", "2s")
 	}
 	code := m.Run()
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// run runs a command on ports that others rarely use.
+// run runs a subcommand with its servers on ports from port upward, and returns its output.
 func run(t *testing.T, c command, port int, args ...string) string {
 	t.Helper()
 	var out, progress bytes.Buffer
@@ -49,13 +49,19 @@ func run(t *testing.T, c command, port int, args ...string) string {
 	return out.String()
 }
 
-// TestCompare does it with those systems that are installed.
+// TestCompare runs the comparison with whichever systems are installed.
 func TestCompare(t *testing.T) {
 	out := run(t, compare, 32_100, "-rounds", "1", "-duration", "300ms", "-warmup", "100ms")
-	for _, w := range works {
+	for _, w := range workloads {
 		if !strings.Contains(out, "| "+w.name+" ") {
 			t.Errorf("no row for %q", w.name)
 		}
+	}
+	if !strings.Contains(out, "\n- holdfast: up to 2, pipelined") {
+		t.Error("the output does not list the connections of each system")
+	}
+	if strings.Contains(out, "x Redis") {
+		t.Error("the output states a target against Redis, whose connections are not comparable")
 	}
 }
 
@@ -85,15 +91,16 @@ func TestLimits(t *testing.T) {
 	bench.Usual = bench.Patience{Shortest: time.Second, Longest: 2 * time.Second, Lease: time.Second}
 	out := run(t, limits, 32_500, "-scale", "1000", "-duration", "2s")
 	if strings.Contains(out, "| 0 timeouts") || strings.Contains(out, "| 0 grants") {
-		t.Error("nothing that waited was answered")
+		t.Error("no waiting acquire timed out, or none was granted")
 	}
 	if n := strings.Count(out, "\n| "); n != 17 {
-		t.Errorf("%d rows", n)
+		t.Errorf("got %d table rows, want 17", n)
 	}
 }
 
-// More acquires than a client's usual connections carry: they have to wait at the leader, or less is measured than is said.
-func TestAllThatWaitReachTheLeader(t *testing.T) {
+// This test starts more acquires than the client's default connections allow in flight. They must queue
+// at the leader, not in the client, or the benchmark measures fewer waiters than it reports.
+func TestAllWaitersReachLeader(t *testing.T) {
 	const n = 20_000
 	run(t, func(ctx context.Context, args []string, _, _ io.Writer) error {
 		var s setup

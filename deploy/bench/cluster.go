@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// cluster is a holdfast to be looked at from inside.
+// cluster is a running three-node holdfast cluster whose metrics the benchmark can read.
 type cluster struct {
 	*running
 	*holdfast
@@ -20,8 +20,7 @@ type cluster struct {
 
 func (c cluster) stop() { c.running.stop() }
 
-// startCluster starts three nodes that may hold this many locks, and take any number
-// of sessions from here.
+// startCluster starts three nodes with capacity for held locks and no per-address session limit.
 func startCluster(ctx context.Context, s *setup, held int, flags ...string) (cluster, error) {
 	e := s.holdfast(append(flags, "--max-grants", strconv.Itoa(held+10_000), "--max-sessions-per-address", "0")...)
 	r, err := launch(ctx, e, s.dir, s.port, 512)
@@ -31,8 +30,8 @@ func startCluster(ctx context.Context, s *setup, held int, flags ...string) (clu
 	return cluster{r, e.system.(*holdfast)}, nil
 }
 
-// fill takes n more locks and leaves them to their leases of 255 s. This process forgets them: otherwise
-// its own collections of garbage would be measured as the cluster's slowness.
+// fill acquires n more locks with 255 s leases and does not renew them. It then drops its references to
+// them, because this process's garbage collection would otherwise be measured as cluster latency.
 func (c cluster) fill(ctx context.Context, n int) error {
 	defer runtime.GC()
 	cl, err := c.open(ctx)
@@ -44,7 +43,7 @@ func (c cluster) fill(ctx context.Context, n int) error {
 	return err
 }
 
-// measure runs the benchmark. A request that fails makes its figures worthless.
+// measure runs the benchmark. Any failed request invalidates the result.
 func (c cluster) measure(ctx context.Context, cfg bench.Config) (*bench.Result, error) {
 	r := bench.Run(ctx, c.locker, cfg)
 	if r.Errors > 0 {
@@ -53,19 +52,19 @@ func (c cluster) measure(ctx context.Context, cfg bench.Config) (*bench.Result, 
 	return r, ctx.Err()
 }
 
-// holds fails if the leader has fewer than n locks.
-func (c cluster) holds(ctx context.Context, n int) error {
+// checkHeld returns an error if the leader has fewer than n locks.
+func (c cluster) checkHeld(ctx context.Context, n int) error {
 	leader, err := c.leader(ctx)
 	if err == nil && leader.grants < n {
-		return fmt.Errorf("of %d locks only %d are still held, as leases have run out: choose a shorter -duration", n, leader.grants)
+		return fmt.Errorf("only %d of %d locks are still held because leases expired: use a shorter -duration", leader.grants, n)
 	}
 	return err
 }
 
-// node is what a node says of itself.
+// node is a node's state as reported by its metrics.
 type node struct {
-	addr     string // for clients
-	leads    bool
+	addr     string // client address
+	isLeader bool
 	grants   int
 	resident float64 // bytes
 	cpu      float64 // seconds used
@@ -88,14 +87,14 @@ func (c cluster) leader(ctx context.Context) (node, error) {
 		return node{}, err
 	}
 	for _, n := range all {
-		if n.leads {
+		if n.isLeader {
 			return n, nil
 		}
 	}
-	return node{}, fmt.Errorf("no node leads")
+	return node{}, fmt.Errorf("the cluster has no leader")
 }
 
-// metrics reads those without labels.
+// metrics scrapes a node and returns its samples by name. Only unlabeled metrics are used.
 func metrics(ctx context.Context, addr string) (map[string]float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
 	if err != nil {
@@ -107,7 +106,7 @@ func metrics(ctx context.Context, addr string) (map[string]float64, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", addr, resp.Status)
+		return nil, fmt.Errorf("get metrics from %s: %s", addr, resp.Status)
 	}
 	values := map[string]float64{}
 	lines := bufio.NewScanner(resp.Body)

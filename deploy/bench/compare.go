@@ -14,33 +14,35 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// work is a row of the comparison. The aims are ratios to other systems.
-type work struct {
+// workload is one row of the comparison.
+type workload struct {
 	name    string
 	workers int
 	keys    int
-	aims    map[string]float64
+	// targets are the throughput ratios that holdfast should reach, by system name. Redis has none: it
+	// uses one unpipelined connection per worker, so its throughput is not comparable.
+	targets map[string]float64
 }
 
-var works = []work{
+var workloads = []workload{
 	{"1 client, own key", 1, 0, map[string]float64{"etcd": 3}},
-	{"256 clients, own keys", 256, 0, map[string]float64{"etcd": 30, "Redis": 2}},
+	{"256 clients, own keys", 256, 0, map[string]float64{"etcd": 30}},
 	{"64 clients, one key", 64, 1, map[string]float64{"etcd": 10, "ZooKeeper": 4}},
 	{"16 keys, 32 clients each", 512, 16, map[string]float64{"etcd": 20}},
 }
 
-// peak is the row whose half is the load at which waiting times are measured.
+// peak is the index of the workload that defines peak throughput. Latency is measured at half of it.
 const peak = 1
 
-// comparison is one call of compare.
+// comparison holds the state of one run of compare.
 type comparison struct {
 	rounds   int
 	duration time.Duration
 	warmup   time.Duration
-	systems  []*running // holdfast is the first
+	systems  []*running // holdfast comes first
 	progress io.Writer
 
-	half, p99 float64 // see waits: locks a second, milliseconds
+	half, p99 float64 // set by measureLatency: offered load in locks/s, latency in ms
 }
 
 func compare(ctx context.Context, args []string, out, progress io.Writer) error {
@@ -48,17 +50,17 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 	var s setup
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
 	s.flags(flags)
-	etcdPath := flags.String("etcd", "etcd", "program of etcd; \"build\" for the version that go.mod names, \"\" for none")
-	zkPath := flags.String("zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "zkServer.sh of ZooKeeper; \"\" for none")
-	redisPath := flags.String("redis", "redis-server", "program of Redis; \"\" for none")
-	flags.IntVar(&c.rounds, "rounds", 5, "how often to do each work with each system; the medians are shown")
-	flags.DurationVar(&c.duration, "duration", 3*time.Second, "how long to measure each time")
-	flags.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "how long to run before that")
+	etcdPath := flags.String("etcd", "etcd", "path of the etcd binary; \"build\" builds the version in go.mod, \"\" skips etcd")
+	zkPath := flags.String("zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "path of ZooKeeper's zkServer.sh; \"\" skips ZooKeeper")
+	redisPath := flags.String("redis", "redis-server", "path of the redis-server binary; \"\" skips Redis")
+	flags.IntVar(&c.rounds, "rounds", 5, "number of runs per workload and system; the median is reported")
+	flags.DurationVar(&c.duration, "duration", 3*time.Second, "duration of each measurement")
+	flags.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time before each measurement")
 	if err := s.parse(flags, args); err != nil {
 		return err
 	}
 	if c.rounds < 1 || c.duration <= 0 {
-		return fmt.Errorf("-rounds and -duration have to be more than 0")
+		return fmt.Errorf("-rounds and -duration must be positive")
 	}
 	defer s.clean()
 	if *etcdPath == "build" {
@@ -71,7 +73,7 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 	others := []entry{
 		{name: "etcd", path: *etcdPath, version: []string{"--version"}, queues: true, system: &etcd{path: *etcdPath}},
 		{name: "ZooKeeper", path: *zkPath, version: []string{"version"}, queues: true, system: &zookeeper{path: *zkPath}},
-		{name: "Redis", path: *redisPath, version: []string{"--version"}, system: &single{path: *redisPath}},
+		{name: "Redis", path: *redisPath, version: []string{"--version"}, system: &redisServer{path: *redisPath}},
 	}
 	defer func() {
 		for _, r := range c.systems {
@@ -83,7 +85,7 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 			continue
 		}
 		if _, err := exec.LookPath(e.path); err != nil {
-			fmt.Fprintf(progress, "%s is left out: %v\n", e.name, err)
+			fmt.Fprintf(progress, "skipping %s: %v\n", e.name, err)
 			continue
 		}
 		fmt.Fprintf(progress, "starting %s\n", e.name)
@@ -92,7 +94,7 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 			return err
 		}
 		if c.systems = append(c.systems, r); i == 0 {
-			if err := c.waits(ctx, r); err != nil {
+			if err := c.measureLatency(ctx, r); err != nil {
 				return err
 			}
 		}
@@ -100,15 +102,15 @@ func compare(ctx context.Context, args []string, out, progress io.Writer) error 
 	return c.run(ctx, out)
 }
 
-// run does each work with each system in turn, round after round, so that what else the
-// machine does meets all of them.
+// run measures every workload on every system. The systems are interleaved within each round, so that
+// background load on the machine affects them equally.
 func (c *comparison) run(ctx context.Context, out io.Writer) error {
-	perS := make([][][]float64, len(works)) // by work and system
+	perS := make([][][]float64, len(workloads)) // indexed by workload, system and round
 	for i := range perS {
 		perS[i] = make([][]float64, len(c.systems))
 	}
 	for round := range c.rounds {
-		for i, w := range works {
+		for i, w := range workloads {
 			fmt.Fprintf(c.progress, "round %d of %d: %-26s", round+1, c.rounds, w.name)
 			for j, s := range c.systems {
 				if w.keys > 0 && !s.queues {
@@ -125,32 +127,39 @@ func (c *comparison) run(ctx context.Context, out io.Writer) error {
 		}
 	}
 	c.print(out, perS)
-	fmt.Fprintf(out, "\nTo get a lock at half of the peak load (%.0f locks/s due, before the others were started): p99 %.2f ms; aim: under 5 ms.\n", c.half, c.p99)
-	fmt.Fprintf(out, "\nMedians of %d rounds of %v, in lock+unlock per second. %s All servers and clients on it, three nodes of each\nbut Redis, every commit on disk but Redis's.\n", c.rounds, c.duration, machine())
+	fmt.Fprintf(out, "\nAcquire latency at half of peak load (%.0f locks/s offered, holdfast running alone): p99 %.2f ms; target: under 5 ms.\n", c.half, c.p99)
+	fmt.Fprintln(out, "\nClient connections differ between the systems, and the ratios include that difference:")
+	for _, s := range c.systems {
+		fmt.Fprintf(out, "- %s: %s\n", s.name, s.connections())
+	}
+	fmt.Fprintf(out, "\nFigures are lock+unlock pairs per second, the median of %d rounds of %v. %s\n"+
+		"All servers and clients share this machine. Redis is one in-memory process; every other system has\n"+
+		"three nodes and fsyncs each commit.\n", c.rounds, c.duration, machine())
 	return ctx.Err()
 }
 
-// waits measures holdfast's peak load, and how long a lock takes at half of it. That is no ratio, so it is done
-// before the others are started. What they do would count against holdfast alone, and so would their end: a virtual
-// machine gives their memory back to its host, and its disk may stand still for 100 ms at a time meanwhile.
-func (c *comparison) waits(ctx context.Context, alone *running) error {
+// measureLatency measures holdfast's peak throughput, then its acquire latency at half of that load.
+// The result is an absolute figure, so it is taken before the other systems start. Their activity would
+// count against holdfast alone, and so would stopping them: while a virtual machine returns their
+// memory to its host, its disk can stall for 100 ms at a time.
+func (c *comparison) measureLatency(ctx context.Context, alone *running) error {
 	var perS, p99 []float64
 	for round := range c.rounds {
-		r, err := c.measure(ctx, alone, bench.Config{Workers: works[peak].workers})
+		r, err := c.measure(ctx, alone, bench.Config{Workers: workloads[peak].workers})
 		if err != nil {
-			return fmt.Errorf("at the peak load: %w", err)
+			return fmt.Errorf("at peak load: %w", err)
 		}
 		perS = append(perS, r.PerS)
-		fmt.Fprintf(c.progress, "round %d of %d at the peak load: %.0f/s\n", round+1, c.rounds, r.PerS)
+		fmt.Fprintf(c.progress, "round %d of %d at peak load: %.0f/s\n", round+1, c.rounds, r.PerS)
 	}
 	c.half = median(perS) / 2
 	for round := range c.rounds {
-		r, err := c.measure(ctx, alone, bench.Config{Workers: works[peak].workers, Rate: c.half})
+		r, err := c.measure(ctx, alone, bench.Config{Workers: workloads[peak].workers, Rate: c.half})
 		if err != nil {
-			return fmt.Errorf("at half of the peak load: %w", err)
+			return fmt.Errorf("at half of peak load: %w", err)
 		}
 		p99 = append(p99, r.P99)
-		fmt.Fprintf(c.progress, "round %d of %d at half of the peak load: p50 %.2f ms, p99 %.2f ms, at most %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
+		fmt.Fprintf(c.progress, "round %d of %d at half of peak load: p50 %.2f ms, p99 %.2f ms, max %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
 	}
 	c.p99 = median(p99)
 	return nil
@@ -163,11 +172,11 @@ func (c *comparison) measure(ctx context.Context, s *running, cfg bench.Config) 
 		return nil, err
 	}
 	for kind, n := range r.Kinds {
-		why := fmt.Sprintf("%d requests failed, such as: %d times %s", r.Errors, n, kind)
+		why := fmt.Sprintf("%d requests failed, %d of them with: %s", r.Errors, n, kind)
 		if s == c.systems[0] {
 			return nil, errors.New(why)
 		}
-		fmt.Fprintf(c.progress, "  (%s: %s)", s.name, why) // a busy machine's disk is enough for it
+		fmt.Fprintf(c.progress, "  (%s: %s)", s.name, why) // not fatal: a busy disk is enough to cause this
 		break
 	}
 	return r, nil
@@ -181,19 +190,19 @@ func median(all []float64) float64 {
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
 }
 
-// print writes the table, in Markdown that can be read as it is.
+// print writes the results as an aligned Markdown table.
 func (c *comparison) print(out io.Writer, perS [][][]float64) {
-	head := []string{"work"}
+	head := []string{"workload"}
 	for _, s := range c.systems {
 		head = append(head, strings.TrimSpace(s.name+" "+s.release))
 	}
 	for _, s := range c.systems[1:] {
-		head = append(head, "to "+s.name)
+		head = append(head, "ratio to "+s.name)
 	}
-	table := [][]string{append(head, "aim")}
-	for i, w := range works {
+	table := [][]string{append(head, "target")}
+	for i, w := range workloads {
 		row := []string{w.name}
-		var ratios, aims []string
+		var ratios, targets []string
 		own := median(perS[i][0])
 		for j, s := range c.systems {
 			got := median(perS[i][j])
@@ -202,15 +211,15 @@ func (c *comparison) print(out io.Writer, perS [][][]float64) {
 				continue
 			}
 			row, ratios = append(row, fmt.Sprintf("%.0f", got)), append(ratios, fmt.Sprintf("%.1f x", own/got))
-			if aim := w.aims[s.name]; aim > 0 {
-				word := "met"
-				if own/got < aim {
-					word = "missed"
+			if target := w.targets[s.name]; target > 0 {
+				verdict := "met"
+				if own/got < target {
+					verdict = "missed"
 				}
-				aims = append(aims, fmt.Sprintf("%g x %s: %s", aim, s.name, word))
+				targets = append(targets, fmt.Sprintf("%g x %s: %s", target, s.name, verdict))
 			}
 		}
-		table = append(table, append(append(row, ratios[1:]...), strings.Join(aims, ", ")))
+		table = append(table, append(append(row, ratios[1:]...), strings.Join(targets, ", ")))
 	}
 	markdown(out, table)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// etcd is three members with etcd's own defaults. They share the cores as the nodes of "holdfast dev" do,
-// which is of use to them too.
+// etcd is a three-member cluster with default settings. Each member gets a third of the cores, like the
+// nodes of "holdfast dev", which makes etcd faster too.
 type etcd struct {
 	path string
 	port int
@@ -44,15 +44,19 @@ func (e *etcd) start(_ context.Context, p *processes, port int) error {
 	return nil
 }
 
-// connections are as many as the callers of etcd and ZooKeeper share.
-const connections = 8
+// sharedClients is the number of client handles that the workers of etcd and ZooKeeper share.
+const sharedClients = 8
 
-// callers gives each worker a session of its own, for a session is what holds a Mutex.
+func (*etcd) connections() string {
+	return fmt.Sprintf("%d gRPC clients, each connected to all %d members, multiplexed", sharedClients, members)
+}
+
+// callers gives each worker its own session, because an etcd Mutex is owned by a session.
 func (e *etcd) callers(ctx context.Context, workers int) (_ func(int) bench.Locker, _ func(), err error) {
 	var clients []*clientv3.Client
 	done := func() {
 		for _, cl := range clients {
-			_ = cl.Close() // the leases of its sessions run out
+			_ = cl.Close() // the sessions' leases are left to expire
 		}
 	}
 	defer func() {
@@ -66,15 +70,16 @@ func (e *etcd) callers(ctx context.Context, workers int) (_ func(int) bench.Lock
 	}
 	sessions := make([]*concurrency.Session, workers)
 	for i := range sessions {
-		if i < connections {
+		if i < sharedClients {
 			cl, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 			if err != nil {
 				return nil, nil, err
 			}
 			clients = append(clients, cl)
 		}
-		// Made with ctx and not WithContext, which would end the session with it.
-		cl := clients[i%connections]
+		// Grant the lease with ctx instead of using WithContext, which would end the session when ctx
+		// ends.
+		cl := clients[i%sharedClients]
 		lease, err := cl.Grant(ctx, 60)
 		if err != nil {
 			return nil, nil, err

@@ -12,13 +12,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// flooded measures one caller while other sessions ask for as many log operations as the leader will read.
+// flooded measures one client's latency while other sessions send replicated operations as fast as the
+// leader reads them.
 func (t *trial) flooded(ctx context.Context, c cluster) error {
 	leader, err := c.leader(ctx)
 	if err != nil {
 		return err
 	}
-	frame, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpRelease, Owner: 1, Token: 1, Text: []byte("nobody's")})
+	frame, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpRelease, Owner: 1, Token: 1, Text: []byte("not-held")})
 	if err != nil {
 		return err
 	}
@@ -38,15 +39,15 @@ func (t *trial) flooded(ctx context.Context, c cluster) error {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				if _, err := conn.Write(frames); err != nil {
-					cancel(fmt.Errorf("a flooding session has ended: %w", err))
+					cancel(fmt.Errorf("write to flooding session: %w", err))
 				}
 			}
 		})
 	}
 	r := bench.Run(ctx, c.locker, bench.Config{Workers: 1, Warmup: t.duration / 10, Duration: t.duration / 2})
 	if r.Errors > 0 {
-		return fmt.Errorf("requests failed beside a flood: %v", r.Kinds)
+		return fmt.Errorf("requests failed during the flood: %v", r.Kinds)
 	}
-	t.add("a few commits", fmt.Sprintf("%d sessions flood the log: another's lock takes", n), "p50 %.1f ms, p99 %.1f ms", r.P50, r.P99)
+	t.add("a few commits", fmt.Sprintf("%d sessions flood the log: acquire latency of another client", n), "p50 %.1f ms, p99 %.1f ms", r.P50, r.P99)
 	return context.Cause(ctx)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/chart"
 )
 
-// curve is how holdfast does as one thing grows.
+// curve records holdfast's performance as one parameter grows.
 type curve struct {
 	Machine string  `json:"machine"`
 	Of      string  `json:"of"`
@@ -33,9 +33,9 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 	var s setup
 	flags := flag.NewFlagSet("growth", flag.ContinueOnError)
 	s.flags(flags)
-	duration := flags.Duration("duration", 3*time.Second, "how long to measure each step")
-	most := flags.Int("held", 1_000_000, "locks held at most")
-	results := flags.String("results", filepath.Join(here(), "results"), "directory to write to")
+	duration := flags.Duration("duration", 3*time.Second, "duration of the measurement at each step")
+	maxHeld := flags.Int("held", 1_000_000, "maximum number of held locks")
+	results := flags.String("results", filepath.Join(sourceDir(), "results"), "output directory for the JSON data and SVG charts")
 	if err := s.parse(flags, args); err != nil {
 		return err
 	}
@@ -43,12 +43,12 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 	if err := os.MkdirAll(*results, 0o755); err != nil {
 		return err
 	}
-	c, err := startCluster(ctx, &s, *most)
+	c, err := startCluster(ctx, &s, *maxHeld)
 	if err != nil {
 		return err
 	}
 	defer c.stop()
-	take := func(to *curve, n, workers int) error {
+	measureStep := func(to *curve, n, workers int) error {
 		r, err := c.measure(ctx, bench.Config{Workers: workers, Duration: *duration, Warmup: *duration / 6})
 		if err != nil {
 			return err
@@ -68,30 +68,30 @@ func growth(ctx context.Context, args []string, out, progress io.Writer) (err er
 
 	clients := &curve{machine(), "clients", nil}
 	for n := 1; n <= 512; n *= 2 {
-		if err := take(clients, n, n); err != nil {
+		if err := measureStep(clients, n, n); err != nil {
 			return err
 		}
 	}
 	locks := &curve{machine(), "held locks", nil}
 	held := 0
 	for _, n := range []int{10, 1000, 100_000, 1_000_000} {
-		if n > *most {
+		if n > *maxHeld {
 			break
 		}
 		if err := c.fill(ctx, n-held); err != nil {
 			return err
 		}
 		held = n
-		if err := errors.Join(take(locks, n, 64), c.holds(ctx, n)); err != nil {
+		if err := errors.Join(measureStep(locks, n, 64), c.checkHeld(ctx, n)); err != nil {
 			return err
 		}
 	}
 	return errors.Join(
-		clients.write(out, *results, "growth-clients", "Clients at once, each with a key of its own"),
-		locks.write(out, *results, "growth-held", "Locks held meanwhile, with 64 clients at work"))
+		clients.write(out, *results, "growth-clients", "Concurrent clients, one key each"),
+		locks.write(out, *results, "growth-held", "Held locks, with 64 active clients"))
 }
 
-// write prints a curve and leaves it as data and picture.
+// write prints the curve as a table and saves it in dir as JSON and SVG.
 func (c *curve) write(out io.Writer, dir, name, title string) error {
 	raw, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
@@ -99,15 +99,15 @@ func (c *curve) write(out io.Writer, dir, name, title string) error {
 	}
 	table := [][]string{{c.Of, "lock+unlock/s", "lock p50", "p99", "largest node"}}
 	rate, p50, p99 := chart.Line{Name: "locks/s"}, chart.Line{Name: "p50"}, chart.Line{Name: "p99"}
-	picture := chart.Chart{Title: title, Subtitle: c.Machine, XLabel: c.Of, XLog: true}
+	plot := chart.Chart{Title: title, Subtitle: c.Machine, XLabel: c.Of, XLog: true}
 	for _, s := range c.Steps {
 		table = append(table, []string{fmt.Sprint(s.N), fmt.Sprintf("%.0f", s.PerS), fmt.Sprintf("%.2f ms", s.P50), fmt.Sprintf("%.2f ms", s.P99), fmt.Sprintf("%.0f MB", s.NodeMB)})
-		picture.X = append(picture.X, float64(s.N))
+		plot.X = append(plot.X, float64(s.N))
 		rate.Y, p50.Y, p99.Y = append(rate.Y, s.PerS), append(p50.Y, s.P50), append(p99.Y, s.P99)
 	}
-	picture.Panels = []chart.Panel{
+	plot.Panels = []chart.Panel{
 		{Title: "lock+unlock per second", Lines: []chart.Line{rate}},
-		{Title: "time to get a lock, ms", Log: true, Lines: []chart.Line{p50, p99}},
+		{Title: "acquire latency, ms", Log: true, Lines: []chart.Line{p50, p99}},
 	}
 	markdown(out, table)
 	fmt.Fprintln(out)
@@ -115,5 +115,5 @@ func (c *curve) write(out io.Writer, dir, name, title string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(picture.WriteSVG(file), file.Close(), os.WriteFile(filepath.Join(dir, name+".json"), append(raw, '\n'), 0o644))
+	return errors.Join(plot.WriteSVG(file), file.Close(), os.WriteFile(filepath.Join(dir, name+".json"), append(raw, '\n'), 0o644))
 }

@@ -17,44 +17,45 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// trial is one call of limits: what a cluster costs while it has much on its hands.
+// trial holds the state of one run of limits, which measures a cluster's resource use under heavy load.
 type trial struct {
 	setup
 	duration time.Duration
-	scale    int // divides what the aims are about
+	scale    int // divides the numbers of locks, acquires and sessions
 	progress io.Writer
 	table    [][]string
 }
 
 func limits(ctx context.Context, args []string, out, progress io.Writer) error {
-	t := trial{progress: progress, table: [][]string{{"what", "measured", "aim"}}}
+	t := trial{progress: progress, table: [][]string{{"measurement", "result", "target"}}}
 	flags := flag.NewFlagSet("limits", flag.ContinueOnError)
 	t.setup.flags(flags)
-	flags.DurationVar(&t.duration, "duration", 10*time.Second, "how long to look at each")
-	flags.IntVar(&t.scale, "scale", 1, "do it with that many times fewer locks, acquires and sessions")
+	flags.DurationVar(&t.duration, "duration", 10*time.Second, "duration of each measurement")
+	flags.IntVar(&t.scale, "scale", 1, "divide the numbers of locks, acquires and sessions by this factor")
 	only := flags.String("only", "", "run only the parts whose name starts with this: renewed, idle, waiting, flooded, held, recovery-wal, recovery-bolt, lagging")
 	if err := t.parse(flags, args); err != nil {
 		return err
 	}
 	if t.scale < 1 || t.duration <= 0 {
-		return fmt.Errorf("-scale and -duration have to be more than 0")
+		return fmt.Errorf("-scale and -duration must be positive")
 	}
 	defer t.clean()
 	dir := t.dir
 	for _, part := range []struct {
 		name  string
 		run   func(context.Context, cluster) error
-		flags []string // of the nodes
+		flags []string // extra node flags
 	}{
 		{"renewed", t.renewed, nil}, {"idle", t.idle, nil}, {"waiting", t.waiting, nil}, {"flooded", t.flooded, nil}, {"held", t.held, nil},
-		{"recovery-wal", t.recovered("wal"), []string{"--log-store", "wal"}},
-		{"recovery-bolt", t.recovered("bolt"), []string{"--log-store", "bolt"}},
+		{"recovery-wal", t.recovery("wal"), []string{"--log-store", "wal"}},
+		{"recovery-bolt", t.recovery("bolt"), []string{"--log-store", "bolt"}},
 		{"lagging", t.lagging, nil},
 	} {
 		if !strings.HasPrefix(part.name, *only) {
 			continue
 		}
-		// Each with a new cluster: memory once used is not given back at once.
+		// Each part gets a new cluster, because a node does not return freed memory to the OS
+		// immediately.
 		t.dir = filepath.Join(dir, part.name)
 		c, err := startCluster(ctx, &t.setup, 1_000_000, part.flags...)
 		if err != nil {
@@ -74,13 +75,13 @@ func limits(ctx context.Context, args []string, out, progress io.Writer) error {
 	return nil
 }
 
-func (t *trial) add(aim, what, format string, args ...any) {
-	t.table = append(t.table, []string{what, fmt.Sprintf(format, args...), aim})
+func (t *trial) add(target, what, format string, args ...any) {
+	t.table = append(t.table, []string{what, fmt.Sprintf(format, args...), target})
 	fmt.Fprintf(t.progress, "%s: %s\n", what, fmt.Sprintf(format, args...))
 }
 
-// busy is the share of a core that the busiest node uses.
-func (t *trial) busy(ctx context.Context, c cluster) (float64, error) {
+// maxCPU returns the CPU use of the busiest node over t.duration, in percent of one core.
+func (t *trial) maxCPU(ctx context.Context, c cluster) (float64, error) {
 	before, err := c.nodes(ctx)
 	if err != nil {
 		return 0, err
@@ -93,11 +94,11 @@ func (t *trial) busy(ctx context.Context, c cluster) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	most := 0.0
+	highest := 0.0
 	for i := range after {
-		most = max(most, (after[i].cpu-before[i].cpu)/time.Since(start).Seconds())
+		highest = max(highest, (after[i].cpu-before[i].cpu)/time.Since(start).Seconds())
 	}
-	return 100 * most, nil
+	return 100 * highest, nil
 }
 
 func (t *trial) renewed(ctx context.Context, c cluster) error {
@@ -110,8 +111,8 @@ func (t *trial) renewed(ctx context.Context, c cluster) error {
 	if _, err := bench.Hold(ctx, cl, n, true); err != nil {
 		return err
 	}
-	share, err := t.busy(ctx, c)
-	t.add("under 5 %", fmt.Sprintf("%d locks renewed, nothing else: busiest node", n), "%.1f %% of a core", share)
+	cpu, err := t.maxCPU(ctx, c)
+	t.add("under 5 %", fmt.Sprintf("%d locks being renewed, otherwise idle: CPU of the busiest node", n), "%.1f %% of a core", cpu)
 	return err
 }
 
@@ -120,7 +121,7 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	calm, err := t.busy(ctx, c)
+	baseline, err := t.maxCPU(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -130,17 +131,18 @@ func (t *trial) idle(ctx context.Context, c cluster) error {
 		return err
 	}
 	defer closeAll()
-	// What it took to open them is not what they cost: its garbage is collected and given back in the first seconds.
+	// Opening the sessions is not part of their steady-state cost. Wait until that garbage has been
+	// collected and returned to the OS, which takes a few seconds.
 	if err := pause(ctx, t.duration); err != nil {
 		return err
 	}
-	share, err := t.busy(ctx, c)
+	cpu, err := t.maxCPU(ctx, c)
 	if err != nil {
 		return err
 	}
 	after, err := c.leader(ctx)
-	t.add("under 8 KB", fmt.Sprintf("%d idle sessions: leader's memory for each", n), "%.1f KB", (after.resident-before.resident)/float64(n)/1000)
-	t.add("none to be seen", fmt.Sprintf("%d idle sessions: busiest node", n), "%.1f %% of a core, %.1f %% without them", share, calm)
+	t.add("under 8 KB", fmt.Sprintf("%d idle sessions: leader memory for each", n), "%.1f KB", (after.resident-before.resident)/float64(n)/1000)
+	t.add("negligible", fmt.Sprintf("%d idle sessions: CPU of the busiest node", n), "%.1f %% of a core, %.1f %% without them", cpu, baseline)
 	return err
 }
 
@@ -155,8 +157,8 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 		return err
 	}
 	defer cl.Close()
-	// To collect garbage with a goroutine for each of them holds up this process's requests for 30 ms, and their
-	// timeouts would be late by that.
+	// Disable GC: with one goroutine per waiter, a collection delays this process's requests by 30 ms,
+	// which would be measured as late timeouts.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	w := bench.Wait(ctx, cl, n, bench.Usual)
 	defer w.Stop()
@@ -167,7 +169,7 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	w.Late() // not what was late while they all came at once
+	w.Late() // discard the delays from the initial burst
 	if err := pause(ctx, t.duration); err != nil {
 		return err
 	}
@@ -175,36 +177,38 @@ func (t *trial) waiting(ctx context.Context, c cluster) error {
 	if late.Errors > 0 {
 		return fmt.Errorf("%d of the waiting acquires failed", late.Errors)
 	}
-	t.add("under 1 KB", fmt.Sprintf("%d waiting acquires: leader's memory for each", n), "%.2f KB", (after.resident-before.resident)/float64(n)/1000)
-	t.add("under 20 ms", fmt.Sprintf("%d timeouts among them: p99 late by", late.Timeouts), "%.1f ms", late.TimeoutsP99)
-	t.add("under 20 ms", fmt.Sprintf("%d grants after a lease: p99 late by", late.Grants), "%.1f ms", late.GrantsP99)
+	t.add("under 1 KB", fmt.Sprintf("%d waiting acquires: leader memory for each", n), "%.2f KB", (after.resident-before.resident)/float64(n)/1000)
+	t.add("under 20 ms", fmt.Sprintf("%d timeouts among them: p99 delay", late.Timeouts), "%.1f ms", late.TimeoutsP99)
+	t.add("under 20 ms", fmt.Sprintf("%d grants after lease expiry: p99 delay", late.Grants), "%.1f ms", late.GrantsP99)
 	return nil
 }
 
+// queued returns an error unless a node reports at least want waiters.
 func (c cluster) queued(ctx context.Context, want int) error {
-	most := 0.0
+	highest := 0.0
 	for _, addr := range c.addrs(2) {
 		values, err := metrics(ctx, addr)
 		if err != nil {
 			return err
 		}
-		most = max(most, values["holdfast_waiters"])
+		highest = max(highest, values["holdfast_waiters"])
 	}
-	if int(most) < want {
-		return fmt.Errorf("%.0f acquires wait, not yet %d", most, want)
+	if int(highest) < want {
+		return fmt.Errorf("%.0f acquires are waiting, want at least %d", highest, want)
 	}
 	return nil
 }
 
-// turns is how often each of two clusters is measured.
-const turns = 5
+// throughputRounds is how many times each of the two clusters is measured.
+const throughputRounds = 5
 
-// inTurns returns the median throughput of each cluster. What else the machine does meets them alike.
-func (t *trial) inTurns(ctx context.Context, a, b cluster) (ofA, ofB float64, err error) {
+// interleaved returns the median throughput of each cluster. It alternates between them so that
+// background load on the machine affects both equally.
+func (t *trial) interleaved(ctx context.Context, a, b cluster) (ofA, ofB float64, err error) {
 	var perS [2][]float64
-	for range turns {
+	for range throughputRounds {
 		for i, c := range []cluster{a, b} {
-			r, err := c.measure(ctx, bench.Config{Workers: 64, Warmup: t.duration / 50, Duration: t.duration / turns})
+			r, err := c.measure(ctx, bench.Config{Workers: 64, Warmup: t.duration / 50, Duration: t.duration / throughputRounds})
 			if err != nil {
 				return 0, 0, err
 			}
@@ -215,9 +219,9 @@ func (t *trial) inTurns(ctx context.Context, a, b cluster) (ofA, ofB float64, er
 }
 
 func (t *trial) held(ctx context.Context, c cluster) error {
-	beside := t.setup
-	beside.dir, beside.port = filepath.Join(t.dir, "empty"), t.port+30
-	other, err := startCluster(ctx, &beside, 0)
+	emptySetup := t.setup
+	emptySetup.dir, emptySetup.port = filepath.Join(t.dir, "empty"), t.port+30
+	other, err := startCluster(ctx, &emptySetup, 0)
 	if err != nil {
 		return err
 	}
@@ -226,30 +230,30 @@ func (t *trial) held(ctx context.Context, c cluster) error {
 	if err := c.fill(ctx, n); err != nil {
 		return err
 	}
-	full, empty, err := t.inTurns(ctx, c, other)
+	full, empty, err := t.interleaved(ctx, c, other)
 	if err != nil {
 		return err
 	}
-	if err := c.holds(ctx, n); err != nil {
+	if err := c.checkHeld(ctx, n); err != nil {
 		return err
 	}
 	nodes, err := c.nodes(ctx)
 	if err != nil {
 		return err
 	}
-	most := 0.0
+	highest := 0.0
 	for _, one := range nodes {
-		most = max(most, one.resident)
+		highest = max(highest, one.resident)
 	}
 	what := fmt.Sprintf("%d locks held", n)
-	t.add("under 250 MB", what+": largest node", "%.0f MB", most/1e6)
+	t.add("under 250 MB", what+": memory of the largest node", "%.0f MB", highest/1e6)
 	t.add("within 20 %", what+": throughput", "%.0f/s, %.0f/s without them", full, empty)
 	down, err := c.killFollower(ctx)
 	if err != nil {
 		return err
 	}
 	took, err := c.startUntilReady(ctx, down)
-	t.add("under 5 s", what+": a killed follower ready again after", "%.1f s", took.Seconds())
+	t.add("under 5 s", what+": time until a killed follower is ready", "%.1f s", took.Seconds())
 	return err
 }
 
@@ -269,7 +273,7 @@ func (c cluster) killFollower(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	at := 0
-	for nodes[at].leads {
+	for nodes[at].isLeader {
 		at++
 	}
 	return at, c.dev(ctx, "stop", nodeName(at), "--signal", "KILL")
@@ -299,7 +303,7 @@ func (c cluster) startUntilReady(ctx context.Context, at int) (time.Duration, er
 	return time.Since(start), err
 }
 
-// pause lets d pass, unless ctx ends.
+// pause sleeps for d or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -1,5 +1,6 @@
-// Command bench compares holdfast with other systems, and finds out how it behaves as
-// more is asked of it. The scripts beside it build and run it: compare, growth, limits.
+// Command bench compares holdfast with etcd, ZooKeeper and Redis (compare), measures how it scales with
+// clients and held locks (growth), and measures its resource use at its limits (limits). The scripts of
+// the same names in this directory build and run it.
 package main
 
 import (
@@ -38,17 +39,17 @@ func main() {
 	}
 }
 
-// setup is what all commands need.
+// setup holds the options that all subcommands share.
 type setup struct {
 	binary string
 	dir    string
 	port   int
-	temp   string // to remove
+	temp   string // temporary directory that clean removes
 }
 
 func (s *setup) flags(flags *flag.FlagSet) {
-	flags.StringVar(&s.binary, "holdfast", "bin/holdfast", "program of holdfast")
-	flags.StringVar(&s.dir, "dir", "", "directory for the servers' data, on the disk to be measured; removed at the end unless given")
+	flags.StringVar(&s.binary, "holdfast", "bin/holdfast", "path of the holdfast binary")
+	flags.StringVar(&s.dir, "dir", "", "data directory for the servers, on the disk to measure (default: a temporary directory, removed on exit)")
 	flags.IntVar(&s.port, "base-port", 17600, "first of the 120 ports that the servers use")
 }
 
@@ -57,7 +58,7 @@ func (s *setup) parse(flags *flag.FlagSet, args []string) (err error) {
 		return err
 	}
 	if flags.NArg() > 0 {
-		return fmt.Errorf("%q is one argument too many", flags.Arg(0))
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
 	if s.binary, err = filepath.Abs(s.binary); err != nil {
 		return err
@@ -73,28 +74,29 @@ func (s *setup) parse(flags *flag.FlagSet, args []string) (err error) {
 
 func (s *setup) clean() { _ = os.RemoveAll(s.temp) }
 
-func (s *setup) holdfast(more ...string) entry {
-	return entry{name: "holdfast", path: s.binary, queues: true, system: &holdfast{path: s.binary, more: more}}
+func (s *setup) holdfast(nodeFlags ...string) entry {
+	return entry{name: "holdfast", path: s.binary, queues: true, system: &holdfast{path: s.binary, nodeFlags: nodeFlags}}
 }
 
-// buildEtcd builds the version that the comparison aims at. Distributions have older ones.
+// buildEtcd builds the etcd version in go.mod, which the targets refer to. Distributions ship older
+// ones.
 func (s *setup) buildEtcd(ctx context.Context) (string, error) {
 	path := filepath.Join(filepath.Dir(s.binary), "etcd")
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "go.etcd.io/etcd/server/v3")
-	cmd.Dir = here()
+	cmd.Dir = sourceDir()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build etcd: %w\n%s", err, out)
 	}
 	return path, nil
 }
 
-// here is the directory of this file.
-func here() string {
+// sourceDir returns the directory of this source file.
+func sourceDir() string {
 	_, file, _, _ := runtime.Caller(0)
 	return filepath.Dir(file)
 }
 
-// machine describes this one in a sentence.
+// machine describes the CPU and kernel of this machine in one sentence.
 func machine() string {
 	model := runtime.GOARCH
 	info, _ := os.ReadFile("/proc/cpuinfo")
@@ -113,10 +115,10 @@ func machine() string {
 		}
 		kernel.WriteByte(byte(c))
 	}
-	return fmt.Sprintf("The machine: %d cores (%s), Linux %s.", runtime.NumCPU(), model, &kernel)
+	return fmt.Sprintf("Machine: %d cores (%s), Linux %s.", runtime.NumCPU(), model, &kernel)
 }
 
-// markdown writes a table with its columns in line.
+// markdown writes a Markdown table with aligned columns. The first row is the header.
 func markdown(out io.Writer, table [][]string) {
 	widths := make([]int, len(table[0]))
 	for _, row := range table {

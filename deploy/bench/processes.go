@@ -11,12 +11,13 @@ import (
 	"time"
 )
 
-// processes are the servers of one system. They end with this program however it ends.
+// processes are the server processes of one system. They are killed when this program exits, even if it
+// crashes (Pdeathsig).
 type processes struct {
-	dir  string   // for their logs
-	env  []string // beyond this program's
-	list []*exec.Cmd
-	gone []chan struct{}
+	dir    string   // working directory, holds the logs
+	env    []string // added to this program's environment
+	list   []*exec.Cmd
+	exited []chan struct{}
 }
 
 // start runs a program with its output in the file NAME.log.
@@ -33,51 +34,51 @@ func (p *processes) start(name string, argv ...string) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	gone := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
 		_ = cmd.Wait()
-		close(gone)
+		close(exited)
 	}()
-	p.list, p.gone = append(p.list, cmd), append(p.gone, gone)
+	p.list, p.exited = append(p.list, cmd), append(p.exited, exited)
 	return nil
 }
 
-// stop ends all of them, in good order if they do so in time.
+// stop sends SIGTERM to all processes and kills those that have not exited after 10 s.
 func (p *processes) stop() {
 	for _, cmd := range p.list {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 	}
-	late := time.After(10 * time.Second)
+	deadline := time.After(10 * time.Second)
 	for i, cmd := range p.list {
 		select {
-		case <-p.gone[i]:
-		case <-late:
+		case <-p.exited[i]:
+		case <-deadline:
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-			<-p.gone[i]
-			late = time.After(0)
+			<-p.exited[i]
+			deadline = time.After(0)
 		}
 	}
-	p.list, p.gone = nil, nil
+	p.list, p.exited = nil, nil
 }
 
-// dead tells whether one of them has ended.
-func (p *processes) dead() error {
+// checkAlive returns an error if any of the processes has exited.
+func (p *processes) checkAlive() error {
 	for i, cmd := range p.list {
 		select {
-		case <-p.gone[i]:
-			return fmt.Errorf("%s has ended: %v; its output is in %s", filepath.Base(cmd.Path), cmd.ProcessState, p.dir)
+		case <-p.exited[i]:
+			return fmt.Errorf("%s exited: %v; its output is in %s", filepath.Base(cmd.Path), cmd.ProcessState, p.dir)
 		default:
 		}
 	}
 	return nil
 }
 
-// patience is how long systems may take to start.
-const patience = time.Minute
+// startTimeout is how long a system may take to start.
+const startTimeout = time.Minute
 
-// eventually repeats try until it succeeds or a process is dead.
+// eventually retries try until it succeeds, a process exits or startTimeout expires.
 func (p *processes) eventually(ctx context.Context, try func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
 		once, stop := context.WithTimeout(ctx, 3*time.Second)
@@ -86,12 +87,12 @@ func (p *processes) eventually(ctx context.Context, try func(context.Context) er
 		if err == nil {
 			return nil
 		}
-		if gone := p.dead(); gone != nil {
-			return gone
+		if err := p.checkAlive(); err != nil {
+			return err
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Join(err, fmt.Errorf("not within %v; the servers' output is in %s", patience, p.dir))
+			return errors.Join(err, fmt.Errorf("timed out after %v; the servers' output is in %s", startTimeout, p.dir))
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -83,8 +83,8 @@ func (w *diskWatch) sample(node int, dir string) {
 
 func nodeName(index int) string { return "n" + strconv.Itoa(index+1) }
 
-// recovered measures disk use under churn, kills all nodes in the middle of it, and times their restart.
-func (t *trial) recovered(store string) func(context.Context, cluster) error {
+// recovery measures disk use under churn, kills all nodes in the middle of it, and times their restart.
+func (t *trial) recovery(store string) func(context.Context, cluster) error {
 	return func(ctx context.Context, c cluster) error {
 		stop, err := c.churn(ctx)
 		if err != nil {
@@ -158,7 +158,7 @@ func (t *trial) lagging(ctx context.Context, c cluster) error {
 	up, start := (down+1)%3, time.Now()
 	w.sample(up, filepath.Join(c.data, nodeName(up)))
 	before := len(w.snapshots[up])
-	outage, cancel := context.WithTimeout(ctx, 3*patience)
+	outage, cancel := context.WithTimeout(ctx, 3*startTimeout)
 	defer cancel()
 	if err := w.until(outage, c, func() bool { return len(w.snapshots[up]) >= before+outageSnapshots }); err != nil {
 		return fmt.Errorf("wait for %d snapshots: %w", outageSnapshots, err)
@@ -170,6 +170,6 @@ func (t *trial) lagging(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	t.add("catches up", what+": that follower ready again after", "%.1f s", took.Seconds())
-	return c.holds(ctx, n)
+	t.add("catches up", what+": time until that follower is ready", "%.1f s", took.Seconds())
+	return c.checkHeld(ctx, n)
 }

@@ -13,18 +13,22 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// single is one Redis that keeps everything in memory: no copy, no disk.
-type single struct {
+// redisServer is a single in-memory Redis, without replication or persistence.
+type redisServer struct {
 	path string
 	port int
 }
 
-func (r *single) start(_ context.Context, p *processes, port int) error {
+func (r *redisServer) start(_ context.Context, p *processes, port int) error {
 	r.port = port
 	return p.start("redis", r.path, "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--save", "", "--appendonly", "no")
 }
 
-func (r *single) callers(_ context.Context, workers int) (func(int) bench.Locker, func(), error) {
+func (*redisServer) connections() string {
+	return "one per worker (256 for 256 clients), not pipelined; not a like-for-like comparison"
+}
+
+func (r *redisServer) callers(_ context.Context, workers int) (func(int) bench.Locker, func(), error) {
 	cl := redis.NewClient(&redis.Options{Addr: fmt.Sprintf("127.0.0.1:%d", r.port), PoolSize: workers})
 	caller := &redisCaller{cl: cl}
 	return func(int) bench.Locker { return caller }, func() { _ = cl.Close() }, nil
@@ -35,10 +39,10 @@ type redisCaller struct {
 	last atomic.Int64
 }
 
-// releaseScript deletes a lock that is still ours.
+// releaseScript deletes the key only if it still has the caller's token.
 var releaseScript = redis.NewScript(`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`)
 
-// Lock tries once: Redis has no queue, and what asks again and again has none either.
+// Lock tries once. Redis has no wait queue, and polling would not be equivalent to one.
 func (c *redisCaller) Lock(ctx context.Context, key string) (func(context.Context) error, error) {
 	token := c.last.Add(1)
 	ok, err := c.cl.SetNX(ctx, key, token, 30*time.Second).Result()
@@ -46,12 +50,12 @@ func (c *redisCaller) Lock(ctx context.Context, key string) (func(context.Contex
 		return nil, err
 	}
 	if !ok {
-		return nil, errors.New("held by another")
+		return nil, errors.New("lock is held by another client")
 	}
 	return func(ctx context.Context) error {
 		n, err := releaseScript.Run(ctx, c.cl, []string{key}, token).Int()
 		if err == nil && n != 1 {
-			err = errors.New("not held any more")
+			err = errors.New("lock is no longer held")
 		}
 		return err
 	}, nil

@@ -12,20 +12,23 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// system is one of those compared.
+// system is a lock service under comparison.
 type system interface {
-	// start runs its servers, on loopback and from this port on.
+	// start runs the servers on loopback, using ports from port upward.
 	start(ctx context.Context, p *processes, port int) error
-	// callers makes a caller for each worker, and what ends them.
+	// callers connects the clients. It returns a Locker for each worker and a function that closes
+	// them.
 	callers(ctx context.Context, workers int) (locker func(int) bench.Locker, done func(), err error)
+	// connections describes how many connections callers opens, for the report.
+	connections() string
 }
 
-// entry is a system on the list.
+// entry describes a system and how to run it.
 type entry struct {
 	name    string
-	path    string   // of its program
+	path    string   // of the server binary
 	version []string // arguments that make it print its version
-	queues  bool     // whether one can wait for a key that another has
+	queues  bool     // whether a client can wait for a held key
 	system
 }
 
@@ -35,7 +38,7 @@ type running struct {
 	processes
 	release string
 	locker  func(int) bench.Locker
-	done    func() // ends the callers
+	done    func() // closes the clients
 }
 
 func (r *running) stop() {
@@ -45,7 +48,7 @@ func (r *running) stop() {
 	r.processes.stop()
 }
 
-// launch starts a system, waits until it grants a lock, and makes its callers.
+// launch starts a system, waits until it grants a lock, and connects its clients.
 func launch(ctx context.Context, e entry, dir string, port, workers int) (*running, error) {
 	r := &running{entry: e}
 	r.dir = filepath.Join(dir, e.name)
@@ -55,12 +58,12 @@ func launch(ctx context.Context, e entry, dir string, port, workers int) (*runni
 	if e.version != nil {
 		r.release = release(ctx, e)
 	}
-	// Whoever has the port would be measured instead.
-	taken, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	// Check that the port is free. Otherwise the process that listens on it would be measured instead.
+	probe, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: end what uses it, or choose another -base-port", e.name, err)
+		return nil, fmt.Errorf("%s: %w: stop the process that uses the port, or choose another -base-port", e.name, err)
 	}
-	_ = taken.Close()
+	_ = probe.Close()
 	err = e.start(ctx, &r.processes, port)
 	if err == nil {
 		err = r.eventually(ctx, func(ctx context.Context) error {
@@ -86,10 +89,10 @@ func launch(ctx context.Context, e entry, dir string, port, workers int) (*runni
 	return r, nil
 }
 
-var number = regexp.MustCompile(`\d+\.\d+\.\d+`)
+var versionPattern = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
-// release asks a program for its version.
+// release returns the version that the system's binary reports.
 func release(ctx context.Context, e entry) string {
 	out, _ := exec.CommandContext(ctx, e.path, e.version...).CombinedOutput()
-	return number.FindString(string(out))
+	return versionPattern.FindString(string(out))
 }

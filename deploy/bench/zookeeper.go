@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// zookeeper is an ensemble of three.
+// zookeeper is a three-server ensemble.
 type zookeeper struct {
 	path string // of zkServer.sh
 	port int
@@ -46,6 +46,10 @@ func (z *zookeeper) start(_ context.Context, p *processes, port int) error {
 	return nil
 }
 
+func (*zookeeper) connections() string {
+	return fmt.Sprintf("%d, pipelined, shared by all workers", sharedClients)
+}
+
 func (z *zookeeper) callers(ctx context.Context, workers int) (func(int) bench.Locker, func(), error) {
 	var servers []string
 	for i := range members {
@@ -57,8 +61,8 @@ func (z *zookeeper) callers(ctx context.Context, workers int) (func(int) bench.L
 			c.Close()
 		}
 	}
-	for range min(workers, connections) {
-		c, events, err := zk.Connect(servers, 10*time.Second, zk.WithLogger(silent{}))
+	for range min(workers, sharedClients) {
+		c, events, err := zk.Connect(servers, 10*time.Second, zk.WithLogger(discardLogger{}))
 		if err != nil {
 			done()
 			return nil, nil, err
@@ -76,14 +80,14 @@ func (z *zookeeper) callers(ctx context.Context, workers int) (func(int) bench.L
 	return func(i int) bench.Locker { return zkCaller{conns[i%len(conns)]} }, done, nil
 }
 
-type silent struct{}
+type discardLogger struct{}
 
-func (silent) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
 type zkCaller struct{ conn *zk.Conn }
 
-// Lock is the recipe of ZooKeeper's documentation. It cannot be given up: at the end
-// each worker has its turn once more.
+// Lock uses the lock recipe from ZooKeeper's documentation. The wait cannot be canceled, so at the end
+// of a run each worker acquires the lock once more.
 func (c zkCaller) Lock(ctx context.Context, key string) (func(context.Context) error, error) {
 	l := zk.NewLock(c.conn, "/"+strings.ReplaceAll(key, "/", "-"), zk.WorldACL(zk.PermAll))
 	if err := l.Lock(); err != nil {
