@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// TestBackupJob runs the job's command, with its environment, against a cluster, and looks whether
-// the job could reach the nodes and its volume where it belongs.
+// TestBackupJob checks that the backup job can reach the nodes and its volume, then runs the job's
+// command with its environment against a local cluster.
 func TestBackupJob(t *testing.T) {
 	var job *batchv1.CronJob
 	var policy *networkingv1.NetworkPolicy
@@ -48,22 +48,22 @@ func TestBackupJob(t *testing.T) {
 		}
 	}
 	if job.Namespace != cluster.set.Namespace || pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName != claim.Name {
-		t.Error("the job is not where the nodes are, or has another volume than there is")
+		t.Error("the job is not in the nodes' namespace, or does not mount the backup volume")
 	}
 
-	// What has been saved can be fetched, by the user that may read it.
+	// The fetch pod must mount the backup volume as the user that owns the files.
 	fetch := decode(t, []byte(read(t, "kubernetes/backup/fetch.yaml"))).(*corev1.Pod)
 	if got, want := fetch.Spec.Volumes[0].PersistentVolumeClaim.ClaimName, claim.Name; fetch.Namespace != job.Namespace || got != want || *fetch.Spec.SecurityContext.RunAsUser != *pod.Spec.SecurityContext.RunAsUser {
-		t.Errorf("fetch.yaml reads the volume %s, not %s, or as another user", got, want)
+		t.Errorf("fetch.yaml mounts volume %s, want %s, with the job's namespace and user", got, want)
 	}
 
-	// The names of the nodes lead to a cluster on this machine.
+	// Map the nodes' DNS names to a local dev cluster.
 	c := pod.Spec.Containers[0]
 	env := append(os.Environ(), imageEnv(t)...)
 	for _, v := range c.Env {
 		value := regexp.MustCompile(`holdfast-(\d)\.`+cluster.set.Spec.ServiceName+`:7422`).ReplaceAllString(v.Value, "127.0.0.1:183${1}2")
 		if v.Name == "HOLDFAST_ADMIN_ENDPOINTS" && value != "127.0.0.1:18302,127.0.0.1:18312,127.0.0.1:18322,127.0.0.1:18332,127.0.0.1:18342" {
-			t.Fatalf("%s names no nodes: %s", v.Name, v.Value)
+			t.Fatalf("%s does not list the five nodes: %s", v.Name, v.Value)
 		}
 		env = append(env, v.Name+"="+value)
 	}

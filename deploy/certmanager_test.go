@@ -8,8 +8,8 @@ import (
 	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 )
 
-// TestCertManager: the nodes' certificate is good for each address at which a node is called, comes from
-// an issuer that is there, and is found under every name that a pod's environment gives.
+// TestCertManager checks that the nodes' certificate is valid for every peer address, has an existing
+// issuer, and is mounted under every file name that a pod's environment refers to.
 func TestCertManager(t *testing.T) {
 	const dir = "kubernetes/cert-manager"
 	issuers, secrets := map[string]*certsv1.Issuer{}, map[string]*certsv1.Certificate{}
@@ -24,14 +24,14 @@ func TestCertManager(t *testing.T) {
 	for name, c := range secrets {
 		issuer := issuers[c.Spec.IssuerRef.Name]
 		if issuer == nil || issuer.Spec.CA != nil && !secrets[issuer.Spec.CA.SecretName].Spec.IsCA {
-			t.Errorf("%s is issued by nobody who can", name)
+			t.Errorf("the issuer of %s is missing or is not a CA", name)
 		}
 	}
 	set := render(t, dir).set
 	volume := set.Spec.Template.Spec.Volumes[0].Secret
 	nodes := secrets[volume.SecretName]
 	if nodes == nil || !slices.Contains(nodes.Spec.Usages, certsv1.UsageServerAuth) || !slices.Contains(nodes.Spec.Usages, certsv1.UsageClientAuth) {
-		t.Fatalf("the nodes' certificate is missing, or not for both sides of a connection: %+v", nodes)
+		t.Fatalf("the nodes' certificate is missing, or lacks the server auth or client auth usage: %+v", nodes)
 	}
 	for i := range 5 {
 		for _, pair := range podEnv(t, set, set.Name+"-"+itoa(int32(i))) {
@@ -42,7 +42,7 @@ func TestCertManager(t *testing.T) {
 					found = found || item.Path == file
 				}
 				if !found {
-					t.Errorf("%s: there is no %s", name, file)
+					t.Errorf("%s: the secret volume has no file %s", name, file)
 				}
 			}
 			if name != "HOLDFAST_PEERS" {
@@ -51,7 +51,7 @@ func TestCertManager(t *testing.T) {
 			for _, peer := range strings.Split(value, ",") {
 				_, host, _ := strings.Cut(strings.TrimSuffix(peer, ":7421"), "=")
 				if !slices.Contains(nodes.Spec.DNSNames, host) {
-					t.Errorf("the certificate is not good for %s", host)
+					t.Errorf("the certificate is not valid for %s", host)
 				}
 			}
 		}

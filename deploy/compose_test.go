@@ -16,23 +16,23 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// composed is the cluster of compose/compose.yaml.
-type composed struct {
+// composeCluster is a running cluster defined by compose/compose.yaml.
+type composeCluster struct {
 	fleet
 	command []string
 	env     []string
 	bind    string // the address that its client ports are published on
 }
 
-// composes counts the clusters of this process: each has an address and a name of its own.
-var composes atomic.Uint32
+// composeCount numbers this process's clusters, to give each a unique address and project name.
+var composeCount atomic.Uint32
 
-// compose brings the cluster up, as its file says, on a loopback address that
-// nobody else uses. Pairs of the environment and further files may change it.
-func compose(t *testing.T, env []string, files ...string) *composed {
+// compose starts the cluster on a unique loopback address. env (NAME=value pairs) and files (compose
+// overrides) customize it.
+func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	t.Helper()
 	tag := needImage(t)
-	c := &composed{fleet: fleet{t: t, ips: map[string]string{}}}
+	c := &composeCluster{fleet: fleet{t: t, ips: map[string]string{}}}
 	switch {
 	case exec.Command("docker", "compose", "version").Run() == nil:
 		c.command = []string{"docker", "compose"}
@@ -41,23 +41,23 @@ func compose(t *testing.T, env []string, files ...string) *composed {
 	default:
 		untested(t, "neither \"docker compose\" nor docker-compose is installed")
 	}
-	var patient strings.Builder
-	patient.WriteString("services:\n")
+	var override strings.Builder
+	override.WriteString("services:\n")
 	for _, h := range hosts {
-		fmt.Fprintf(&patient, "  %s: {environment: [%s]}\n", h, strings.Join(steady, ", "))
+		fmt.Fprintf(&override, "  %s: {environment: [%s]}\n", h, strings.Join(relaxedTimeouts, ", "))
 	}
-	path := filepath.Join(t.TempDir(), "patient.yaml")
-	if err := os.WriteFile(path, []byte(patient.String()), 0o600); err != nil {
+	path := filepath.Join(t.TempDir(), "override.yaml")
+	if err := os.WriteFile(path, []byte(override.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.command = append(c.command, "-f", "compose/compose.yaml")
 	for _, f := range append(files, path) {
 		c.command = append(c.command, "-f", f)
 	}
-	own := composes.Add(1)
-	c.command = append(c.command, "-p", fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), own))
-	c.bind = fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, own+1)
-	admin := fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, own+101)
+	seq := composeCount.Add(1)
+	c.command = append(c.command, "-p", fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), seq))
+	c.bind = fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+1)
+	admin := fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+101)
 	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+admin), env...)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -71,7 +71,7 @@ func compose(t *testing.T, env []string, files ...string) *composed {
 	c.must("up", "-d")
 	for _, h := range hosts {
 		c.locate(h, c.container(h))
-		// The admin port asks nobody who they are: it must not go where the client port goes.
+		// The admin port has no authentication, so it must not be published on the client address.
 		if at := c.must("port", h, "7422"); !strings.HasPrefix(at, admin+":") {
 			t.Errorf("the admin port of %s is published on %s, not on %s", h, at, admin)
 		}
@@ -81,14 +81,14 @@ func compose(t *testing.T, env []string, files ...string) *composed {
 
 var hosts = []string{"n1", "n2", "n3"}
 
-func (c *composed) run(args ...string) (string, error) {
+func (c *composeCluster) run(args ...string) (string, error) {
 	cmd := exec.Command(c.command[0], append(c.command[1:], args...)...)
 	cmd.Env = c.env
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
-func (c *composed) must(args ...string) string {
+func (c *composeCluster) must(args ...string) string {
 	c.t.Helper()
 	out, err := c.run(args...)
 	if err != nil {
@@ -97,19 +97,19 @@ func (c *composed) must(args ...string) string {
 	return out
 }
 
-func (c *composed) container(service string) string {
+func (c *composeCluster) container(service string) string {
 	c.t.Helper()
 	id := c.must("ps", "-q", service)
 	return id[strings.LastIndexByte(id, '\n')+1:]
 }
 
-// The cluster of the compose file loses its leader's container, then a node's
-// network, and is one cluster each time it is whole again. Then every node is
-// restarted under load.
+// TestCompose stops the leader's container, then disconnects the next leader from the network, and
+// checks that the cluster recovers each time. It then does a rolling restart under load and runs a
+// drill.
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	c := compose(t, nil)
-	leader := c.agreed(3, hosts...).Node
+	leader := c.awaitLeader(3, hosts...).Node
 	ctx := context.Background()
 	cl, err := client.Open(ctx, []string{"n1:7420", "n2:7420", "n3:7420"}, client.WithDialer(c.dial))
 	if err != nil {
@@ -124,53 +124,53 @@ func TestCompose(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		if err := held.Keep(ctx); err != nil {
-			t.Fatalf("%s the lock that is held cannot be kept: %v", when, err)
+			t.Fatalf("%s: renew the held lock: %v", when, err)
 		}
 		lock, err := cl.Acquire(ctx, "other")
 		if err != nil || lock.Token() <= token {
-			t.Fatalf("%s another lock: %+v after token %d, %v", when, lock, token, err)
+			t.Fatalf("%s: acquire another lock: %+v after token %d, %v", when, lock, token, err)
 		}
 		token = lock.Token()
 		if err := lock.Release(ctx); err != nil {
-			t.Fatalf("%s the other lock's release: %v", when, err)
+			t.Fatalf("%s: release the other lock: %v", when, err)
 		}
 	}
-	check("at first")
+	check("after startup")
 	eventually(t, func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", c.container(leader)); health != "healthy" {
-			return fmt.Errorf("Docker holds %s for %s", leader, health)
+			return fmt.Errorf("Docker reports %s as %s", leader, health)
 		}
 		return nil
 	})
 
 	c.must("stop", leader)
-	c.agreed(3, others(leader)...)
-	check("without its first leader")
+	c.awaitLeader(3, others(leader)...)
+	check("with the first leader stopped")
 	c.must("start", leader)
 	c.locate(leader, c.container(leader))
-	leader = c.agreed(3, hosts...).Node
-	check("whole again")
+	leader = c.awaitLeader(3, hosts...).Node
+	check("after the first leader rejoined")
 
-	// Cut off with a cable's suddenness: nobody is told, no connection is closed.
+	// Partition the leader as if its cable were pulled: no connection is closed or reset.
 	network := docker(t, "inspect", "-f", "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}", c.container(leader))
 	docker(t, "network", "disconnect", network, c.container(leader))
-	c.agreed(3, others(leader)...)
-	check("with its leader cut off")
+	c.awaitLeader(3, others(leader)...)
+	check("with the leader partitioned")
 	docker(t, "network", "connect", "--alias", leader, network, c.container(leader))
 	c.locate(leader, c.container(leader))
-	c.agreed(3, hosts...)
-	check("with the network whole")
+	c.awaitLeader(3, hosts...)
+	check("after the partition healed")
 
-	roll(t, &c.fleet, hosts, func(host string) {
+	rollingRestart(t, &c.fleet, hosts, func(host string) {
 		c.must("restart", host)
 		c.locate(host, c.container(host))
 	})
-	check("with every node restarted")
+	check("after the rolling restart")
 	c.drill()
 }
 
-// drill holds a failover drill on the containers, with all its checks of what clients see.
-func (c *composed) drill() {
+// drill runs a failover drill against the containers, including all its client-side checks.
+func (c *composeCluster) drill() {
 	c.t.Helper()
 	compose := strings.Join(c.command, " ")
 	cmd := exec.Command(program(c.t), "drill", "--scenarios", "kill-leader", "--rounds", "1", "--allow", "10s",
@@ -182,15 +182,15 @@ func (c *composed) drill() {
 	}
 }
 
-// With compose/tls.yaml the cluster forms over TLS, serves who has a certificate, and nobody else.
+// With compose/tls.yaml, the cluster forms over TLS and serves only clients that have a certificate.
 func TestComposeTLS(t *testing.T) {
 	t.Parallel()
 	c := compose(t, []string{"CERTS=" + certificates(t, "compose/tls.yaml")}, "compose/tls.yaml")
-	c.agreed(3, hosts...)
+	c.awaitLeader(3, hosts...)
 	ping := regexp.MustCompile(`(?m)/holdfast ping .*$`).FindString(read(t, "compose/tls.yaml"))
 	c.must(append([]string{"exec", "-T", "n1"}, strings.Fields(ping)...)...)
 	if out, err := c.run("exec", "-T", "n1", "/holdfast", "ping"); err == nil {
-		t.Errorf("a client without TLS is served: %s", out)
+		t.Errorf("a client without TLS was accepted: %s", out)
 	}
 	for _, h := range hosts {
 		var files []string
@@ -199,14 +199,14 @@ func TestComposeTLS(t *testing.T) {
 		}
 		slices.Sort(files)
 		if want := []string{"ca.pem", h + "-key.pem", h + ".pem"}; !slices.Equal(files, want) {
-			t.Errorf("%s sees the files %v, it needs %v", h, files, want)
+			t.Errorf("%s mounts %v, want %v", h, files, want)
 		}
 	}
 }
 
-func others(not string) (list []string) {
+func others(except string) (list []string) {
 	for _, h := range hosts {
-		if h != not {
+		if h != except {
 			list = append(list, h)
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// The package unpacks to a program that runs, a unit that finds it, and a user to
-// run as.
+// The package contains a working binary, a systemd unit, and the definition of the unit's user.
 func TestDebianPackage(t *testing.T) {
 	if _, err := exec.LookPath("dpkg-deb"); err != nil {
 		untested(t, "dpkg-deb is not installed")
@@ -32,13 +31,13 @@ func TestDebianPackage(t *testing.T) {
 	version := must("dpkg-deb", "--field", bin+".deb", "Version")
 	must("dpkg", "--validate-version", strings.TrimSpace(version))
 	built := strings.TrimSpace(version)
-	if untagged, ok := strings.CutPrefix(built, "0~"); ok { // the commit's time before its hash, or the next one may pass for older
+	if untagged, ok := strings.CutPrefix(built, "0~"); ok { // the commit time precedes the hash, so later commits sort higher
 		if built, ok = strings.CutPrefix(untagged, strings.TrimSpace(must("git", "log", "-1", "--format=%ct"))+"."); !ok {
-			t.Errorf("version %s does not rise from commit to commit", version)
+			t.Errorf("version %s does not increase from commit to commit", version)
 		}
 	}
-	if said := must(filepath.Join(root, "usr/bin/holdfast"), "version"); !strings.Contains(said, built) {
-		t.Errorf("the package has version %s, the program says %s", version, said)
+	if reported := must(filepath.Join(root, "usr/bin/holdfast"), "version"); !strings.Contains(reported, built) {
+		t.Errorf("the package has version %s, the binary reports %s", version, reported)
 	}
 	must(filepath.Join(root, "usr/bin/holdfast"), "serve", "--config", filepath.Join(root, "etc/holdfast/holdfast.yaml"), "--check-config")
 
@@ -48,7 +47,7 @@ func TestDebianPackage(t *testing.T) {
 		must("sh", "-n", filepath.Join(control, script))
 	}
 	if conf := read(t, filepath.Join(control, "conffiles")); conf != "/etc/holdfast/holdfast.yaml\n/etc/needrestart/conf.d/holdfast.conf\n" {
-		t.Errorf("files that an upgrade keeps: %q", conf)
+		t.Errorf("unexpected conffiles: %q", conf)
 	}
 
 	user := regexp.MustCompile(`(?m)^User=(\w+)$`).FindStringSubmatch(read(t, filepath.Join(root, "lib/systemd/system/holdfast.service")))
@@ -56,10 +55,10 @@ func TestDebianPackage(t *testing.T) {
 		t.Fatal("the unit names no user")
 	}
 	if _, err := exec.LookPath("systemd-sysusers"); err != nil {
-		untested(t, "systemd-sysusers is not installed, so the unit's user is not made")
+		untested(t, "systemd-sysusers is not installed, so creating the unit's user is not tested")
 	}
 	must("systemd-sysusers", "--root", root)
 	if passwd, err := os.ReadFile(filepath.Join(root, "etc/passwd")); err != nil || !strings.Contains("\n"+string(passwd), "\n"+user[1]+":") {
-		t.Errorf("user %s is not made: %v\n%s", user[1], err, passwd)
+		t.Errorf("user %s was not created: %v\n%s", user[1], err, passwd)
 	}
 }

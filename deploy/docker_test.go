@@ -29,7 +29,7 @@ func needImage(t testing.TB) string {
 	t.Helper()
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
 		why := strings.TrimSpace(err.Error() + "\n" + string(out))
-		untested(t, "Docker does not answer: "+why[strings.LastIndexByte(why, '\n')+1:])
+		untested(t, "Docker is unavailable: "+why[strings.LastIndexByte(why, '\n')+1:])
 	}
 	image.once.Do(func() {
 		removeLeftovers()
@@ -46,13 +46,13 @@ func needImage(t testing.TB) string {
 	return image.tag
 }
 
-var ours = regexp.MustCompile(`holdfast-test-(\d+)\S*`)
+var testResourceName = regexp.MustCompile(`holdfast-test-(\d+)\S*`)
 
-// removeLeftovers removes what tests left behind whose process was killed.
+// removeLeftovers removes the containers, networks and volumes of test processes that were killed.
 func removeLeftovers() {
 	for _, kind := range [][]string{{"ps", "-a", "--format", "{{.Names}}"}, {"network", "ls", "--format", "{{.Name}}"}, {"volume", "ls", "-q"}} {
 		list, _ := exec.Command("docker", kind...).Output()
-		for _, m := range ours.FindAllStringSubmatch(string(list), -1) {
+		for _, m := range testResourceName.FindAllStringSubmatch(string(list), -1) {
 			if _, err := os.Stat("/proc/" + m[1]); err == nil {
 				continue
 			}
@@ -85,8 +85,8 @@ func docker(t testing.TB, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// fleet is a set of nodes in containers, by the host names they have among each
-// other. The test reaches them at the containers' own addresses.
+// fleet is a set of nodes in containers, identified by their host names on the container network. The
+// test connects to the containers' IP addresses directly.
 type fleet struct {
 	t testing.TB
 
@@ -94,7 +94,7 @@ type fleet struct {
 	ips map[string]string // host name to address
 }
 
-// locate notes where a container is now. It has a new address after each start.
+// locate records a container's current IP address, which can change on every start.
 func (f *fleet) locate(host, container string) {
 	f.t.Helper()
 	ip := docker(f.t, "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", container)
@@ -103,7 +103,7 @@ func (f *fleet) locate(host, container string) {
 	f.ips[host], _, _ = strings.Cut(ip, " ")
 }
 
-// dial connects as something on the containers' network would, names and all.
+// dial resolves host names as a client on the container network would, and connects.
 func (f *fleet) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -113,28 +113,28 @@ func (f *fleet) dial(ctx context.Context, network, addr string) (net.Conn, error
 	ip := f.ips[host]
 	f.mu.Unlock()
 	if ip == "" {
-		return nil, fmt.Errorf("no container is called %s", host)
+		return nil, fmt.Errorf("no container has the host name %s", host)
 	}
 	return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(ip, port))
 }
 
-// get fetches a path of a node's HTTP side.
-func (f *fleet) get(host, path string, into any) (code int, err error) {
+// get fetches path from a node's admin port and decodes the JSON response into v, if it is not nil.
+func (f *fleet) get(host, path string, v any) (code int, err error) {
 	cl := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: f.dial}}
 	resp, err := cl.Get("http://" + net.JoinHostPort(host, "7422") + path)
 	if err != nil {
 		return 0, err
 	}
 	defer resp.Body.Close()
-	if into != nil && resp.StatusCode == http.StatusOK {
-		err = json.NewDecoder(resp.Body).Decode(into)
+	if v != nil && resp.StatusCode == http.StatusOK {
+		err = json.NewDecoder(resp.Body).Decode(v)
 	}
 	return resp.StatusCode, err
 }
 
-// agreed waits until these nodes are ready under one leader, with exactly the given
-// voters, and returns the leader's status.
-func (f *fleet) agreed(voters int, hosts ...string) (leader admin.Status) {
+// awaitLeader waits until hosts are ready, agree on one leader and report exactly the given number of
+// voters. It returns the leader's status.
+func (f *fleet) awaitLeader(voters int, hosts ...string) (leader admin.Status) {
 	f.t.Helper()
 	eventually(f.t, func() error {
 		leader = admin.Status{}
@@ -153,7 +153,7 @@ func (f *fleet) agreed(voters int, hosts ...string) (leader admin.Status) {
 			case !s.Ready:
 				return fmt.Errorf("%s is not ready: %s", h, s.NotReady)
 			case have != voters || len(s.Members) != voters:
-				return fmt.Errorf("%s knows %d voters of %d members, not %d", h, have, len(s.Members), voters)
+				return fmt.Errorf("%s reports %d voters among %d members, want %d", h, have, len(s.Members), voters)
 			case leader.Leader.Node != "" && leader.Leader.Node != s.Leader.Node:
 				return fmt.Errorf("%s follows %s, others %s", h, s.Leader.Node, leader.Leader.Node)
 			case leader.Node == "" || s.Role == "leader":
@@ -161,7 +161,7 @@ func (f *fleet) agreed(voters int, hosts ...string) (leader admin.Status) {
 			}
 		}
 		if leader.Role != "leader" {
-			return errors.New("none of them leads")
+			return errors.New("none of the nodes is the leader")
 		}
 		return nil
 	})

@@ -51,7 +51,7 @@ func objects(t testing.TB, dir string) (list []runtime.Object) {
 	return list
 }
 
-// decode is strict: a field that the API does not have, or has elsewhere, is an error.
+// decode decodes an object strictly: an unknown or misplaced field is an error.
 func decode(t testing.TB, text []byte) runtime.Object {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -68,7 +68,7 @@ func decode(t testing.TB, text []byte) runtime.Object {
 	return obj
 }
 
-// render sorts the objects of a cluster.
+// render builds a cluster's kustomization and groups its objects by kind.
 func render(t testing.TB, dir string) (m manifests) {
 	t.Helper()
 	for _, obj := range objects(t, dir) {
@@ -83,19 +83,19 @@ func render(t testing.TB, dir string) (m manifests) {
 			m.policy = obj
 		case *corev1.Namespace, *certsv1.Issuer, *certsv1.Certificate:
 		default:
-			t.Errorf("%s: no test looks at a %T", dir, obj)
+			t.Errorf("%s: no test covers objects of type %T", dir, obj)
 		}
 	}
 	if m.set == nil || m.budget == nil || m.policy == nil || len(m.services) != 2 {
-		t.Fatalf("%s: something is missing: %+v", dir, m)
+		t.Fatalf("%s: a required object is missing: %+v", dir, m)
 	}
 	return m
 }
 
 var variable = regexp.MustCompile(`\$\(([A-Za-z_][A-Za-z0-9_]*)\)`)
 
-// podEnv is the environment of a pod of the set, as the kubelet makes it. What it
-// cannot know before the pod runs is a mistake here.
+// podEnv returns a pod's environment as the kubelet would expand it. A value that cannot be known
+// before the pod runs fails the test.
 func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 	t.Helper()
 	var env []string
@@ -109,7 +109,7 @@ func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 			case "metadata.namespace":
 				text = set.Namespace
 			default:
-				t.Fatalf("%s: the test does not know %s", v.Name, path)
+				t.Fatalf("%s: unsupported field reference %s", v.Name, path)
 			}
 		}
 		text = variable.ReplaceAllStringFunc(text, func(ref string) string {
@@ -125,7 +125,7 @@ func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 	return env
 }
 
-// imageEnv is what the image sets for every container.
+// imageEnv returns the environment variables that the Dockerfile sets.
 func imageEnv(t testing.TB) (env []string) {
 	t.Helper()
 	text, err := os.ReadFile("docker/Dockerfile")
@@ -143,28 +143,28 @@ func imageEnv(t testing.TB) (env []string) {
 
 var kustomizations = []string{"kubernetes/plain", "kubernetes/single", "kubernetes/tls", "kubernetes/cert-manager"}
 
-// secret makes what the comment of kubernetes/tls has an operator put into the secret,
-// by the same command, and a certificate for a client.
+// secret creates the contents of the TLS secret and a client certificate, using the command documented
+// in kubernetes/tls.
 func secret(t testing.TB) (dir string) {
 	t.Helper()
 	return certificates(t, "kubernetes/tls/kustomization.yaml")
 }
 
-// certificates runs the command that a file's comment has for making them.
+// certificates runs the "holdfast certs" command documented in the comments of the file at path.
 func certificates(t testing.TB, path string) (dir string) {
 	t.Helper()
 	text := regexp.MustCompile(`(?m)^# *`).ReplaceAllString(read(t, path), "")
 	text = strings.ReplaceAll(text, "\\\n", " ")
 	command := regexp.MustCompile(`(?m)^holdfast certs certs .*$`).FindString(text)
 	if command == "" {
-		t.Fatalf("%s does not say how to make certificates", path)
+		t.Fatalf("%s does not document how to create certificates", path)
 	}
 	dir = t.TempDir()
 	cmd := exec.Command("sh", "-c", strings.Replace(command, "holdfast certs certs", program(t)+" certs "+dir, 1)+" && chmod 0644 "+dir+"/*")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, out)
 	}
-	// The pods' user has to get there, as it does to a secret.
+	// The pods' user must be able to reach the directory, as it can a mounted secret.
 	for d := dir; d != os.TempDir() && d != "/"; d = filepath.Dir(d) {
 		if err := os.Chmod(d, 0o755); err != nil {
 			t.Fatal(err)
@@ -173,8 +173,9 @@ func certificates(t testing.TB, path string) (dir string) {
 	return dir
 }
 
-// The program accepts what a pod gives it: it refuses variables that it does not know.
-func TestPodsConfigurationIsGood(t *testing.T) {
+// The binary accepts each pod's environment. It rejects unknown HOLDFAST_ variables, so this catches
+// typos.
+func TestPodConfigIsValid(t *testing.T) {
 	certs := secret(t)
 	for _, dir := range kustomizations {
 		m := render(t, dir)
@@ -194,9 +195,9 @@ func TestPodsConfigurationIsGood(t *testing.T) {
 	}
 }
 
-// Ports and selectors meet: each service and rule names a port that the container
-// has and the program listens on, and selects the set's pods and no others.
-func TestManifestsFitTogether(t *testing.T) {
+// Each service and policy rule names a port that the container declares and the binary listens on, and
+// selects the StatefulSet's pods and no others.
+func TestManifestsAreConsistent(t *testing.T) {
 	for _, dir := range kustomizations {
 		m := render(t, dir)
 		pod := m.set.Spec.Template
@@ -222,8 +223,8 @@ func TestManifestsFitTogether(t *testing.T) {
 				t.Errorf("%s: %s names port %q, the container has %v", dir, what, port, slices.Sorted(maps.Keys(ports)))
 			}
 		}
-		if n, need := m.set.Spec.Replicas, founders(t, m.set); n == nil || int(*n) < need {
-			t.Errorf("%s: the set starts fewer nodes than the %d that must found the cluster", dir, need)
+		if n, need := m.set.Spec.Replicas, initialMembers(t, m.set); n == nil || int(*n) < need {
+			t.Errorf("%s: the set starts fewer nodes than the %d needed to bootstrap the cluster", dir, need)
 		}
 		selects("the set", m.set.Spec.Selector)
 		selects("the disruption budget", m.budget.Spec.Selector)
@@ -251,8 +252,8 @@ func TestManifestsFitTogether(t *testing.T) {
 	}
 }
 
-// founders is how many nodes must be there for a cluster to begin.
-func founders(t testing.TB, set *appsv1.StatefulSet) (n int) {
+// initialMembers returns the number of nodes needed to bootstrap the cluster.
+func initialMembers(t testing.TB, set *appsv1.StatefulSet) (n int) {
 	t.Helper()
 	for _, pair := range podEnv(t, set, set.Name+"-0") {
 		switch name, value, _ := strings.Cut(pair, "="); name {
@@ -269,7 +270,7 @@ func founders(t testing.TB, set *appsv1.StatefulSet) (n int) {
 	return n
 }
 
-// shutdownGrace is the program's default, as its help says.
+// shutdownGrace returns the default of --shutdown-grace, parsed from the help text.
 func shutdownGrace(t testing.TB) time.Duration {
 	t.Helper()
 	out, err := exec.Command(program(t), "serve", "--help").Output()

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// load is a number of clients that take and release locks without pause: half of
-// them each its own key, half of them two keys in turn, so that there are queues.
+// load is a set of clients that acquire and release locks continuously. Half of them use a private key;
+// the other half contend for two shared keys, so that wait queues form.
 type load struct {
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -20,20 +20,19 @@ type load struct {
 	acquired int
 	failed   []error
 	last     time.Time
-	gap      time.Duration // the longest time in which nobody got a lock
-	gapAfter time.Duration // since the beginning
+	gap      time.Duration // longest interval without a grant
+	gapAfter time.Duration // when that interval began, relative to begin
 	begin    time.Time
 }
 
 const loadClients = 12
 
-// steady makes nodes patient: where a dozen programs share two cores, a leader may be
-// silent for the default 250 ms, and an election that no test asked for would follow.
-// Handing over leadership does not wait for any of these.
-var steady = []string{"HOLDFAST_HEARTBEAT_TIMEOUT=2s", "HOLDFAST_ELECTION_TIMEOUT=2s", "HOLDFAST_LEADER_LEASE_TIMEOUT=2s"}
+// relaxedTimeouts prevents spurious elections: with a dozen processes on two cores, a leader can miss
+// the default 250 ms heartbeat timeout. Leadership transfer does not wait for any of these timeouts.
+var relaxedTimeouts = []string{"HOLDFAST_HEARTBEAT_TIMEOUT=2s", "HOLDFAST_ELECTION_TIMEOUT=2s", "HOLDFAST_LEADER_LEASE_TIMEOUT=2s"}
 
-// startLoad uses the cluster until end is called, from one process per client as
-// far as the servers can tell.
+// startLoad runs the load until end is called. Each client has its own connections, so the servers see
+// them as separate processes.
 func startLoad(t testing.TB, f *fleet, endpoints []string, options ...client.Option) *load {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
@@ -51,36 +50,36 @@ func startLoad(t testing.TB, f *fleet, endpoints []string, options ...client.Opt
 		l.done.Go(func() {
 			defer cl.Close()
 			for ctx.Err() == nil {
-				l.one(ctx, cl, key)
+				l.cycle(ctx, cl, key)
 			}
 		})
 	}
 	return l
 }
 
-func (l *load) one(ctx context.Context, cl *client.Client, key string) {
-	// No context of the test's own: an acquire that the end of the test cuts off
-	// would not be a failure, and could not be told from one.
+func (l *load) cycle(ctx context.Context, cl *client.Client, key string) {
+	// Do not use the test's context: an acquire canceled at the end of the test would be
+	// indistinguishable from a real failure.
 	lock, err := cl.Acquire(context.Background(), key, client.WithWait(20*time.Second), client.WithLease(10*time.Second))
-	l.note(err)
+	l.record(err)
 	if err != nil {
 		return
 	}
 	select {
 	case <-ctx.Done():
-	case <-time.After(2 * time.Millisecond): // what the lock is held for
+	case <-time.After(2 * time.Millisecond): // simulated work under the lock
 	}
 	if err := lock.Release(context.Background()); err != nil {
-		l.note(fmt.Errorf("release: %w", err))
+		l.record(fmt.Errorf("release: %w", err))
 	}
 }
 
-func (l *load) note(err error) {
+func (l *load) record(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	if err != nil {
-		l.failed = append(l.failed, fmt.Errorf("%v after the beginning: %w", now.Sub(l.begin).Round(time.Millisecond), err))
+		l.failed = append(l.failed, fmt.Errorf("%v into the run: %w", now.Sub(l.begin).Round(time.Millisecond), err))
 		return
 	}
 	l.acquired++
@@ -96,26 +95,26 @@ func (l *load) end() {
 	l.done.Wait()
 }
 
-// rollingTarget is how long a restart of all nodes may leave everybody without a
-// lock. It is printed and not a test's condition: machines that run tests are busy.
+// rollingTarget is the target for the longest interval without a grant during a rolling restart. It is
+// reported but not asserted, because test machines are busy.
 const rollingTarget = 300 * time.Millisecond
 
-// roll restarts node after node under load, and holds what must not depend on the
-// machine: no acquire fails, and leadership changes once a node at most.
-func roll(t *testing.T, f *fleet, hosts []string, restart func(host string), options ...client.Option) {
+// rollingRestart restarts the nodes one at a time under load. It asserts only what is independent of
+// machine speed: no acquire fails, and each restart causes at most one election.
+func rollingRestart(t *testing.T, f *fleet, hosts []string, restart func(host string), options ...client.Option) {
 	t.Helper()
 	var endpoints []string
 	for _, h := range hosts {
 		endpoints = append(endpoints, h+":7420")
 	}
-	term := f.agreed(len(hosts), hosts...).Term
+	term := f.awaitLeader(len(hosts), hosts...).Term
 	l := startLoad(t, f, endpoints, options...)
 	changes := 0
 	for _, h := range hosts {
 		restart(h)
-		now := f.agreed(len(hosts), hosts...).Term
+		now := f.awaitLeader(len(hosts), hosts...).Term
 		if now > term+1 {
-			t.Errorf("the restart of %s took %d elections, not one at most", h, now-term)
+			t.Errorf("the restart of %s took %d elections, want at most one", h, now-term)
 		}
 		changes += int(now - term)
 		term = now
@@ -132,8 +131,8 @@ func roll(t *testing.T, f *fleet, hosts []string, restart func(host string), opt
 		t.Error("leadership never changed: the leader was not restarted")
 	}
 	if l.acquired == 0 {
-		t.Error("nobody got a lock")
+		t.Error("no lock was granted")
 	}
-	note("%s: rolling restart of %d nodes: %d locks taken, %d failures, %d changes of leader, longest gap %v (target %v)",
+	note("%s: rolling restart of %d nodes: %d locks acquired, %d failures, %d leader changes, longest gap %v (target %v)",
 		t.Name(), len(hosts), l.acquired, len(l.failed), changes, l.gap.Round(time.Millisecond), rollingTarget)
 }

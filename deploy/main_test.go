@@ -1,8 +1,7 @@
-// Package deploy holds what it takes to install, run and watch a cluster. Its tests
-// run or validate every file here; what a machine cannot run is named at the end of
-// their output, as are the figures measured. Run them with "go test" in this
-// directory and no arguments: with a list of packages go shows no output of tests
-// that pass.
+// Package deploy contains the files for installing, running and monitoring a cluster. Its tests run or
+// validate every one of them. Measurements, and tests that this machine cannot run, are listed at the
+// end of the output. Run "go test" in this directory without arguments: given a package list, go test
+// hides the output of passing tests.
 package deploy
 
 import (
@@ -18,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// notes are printed when all tests have ended.
+// notes are printed after all tests have finished.
 var notes struct {
 	sync.Mutex
 	lines []string
@@ -30,7 +29,7 @@ func note(format string, args ...any) {
 	notes.lines = append(notes.lines, fmt.Sprintf(format, args...))
 }
 
-// untested ends a test that this machine cannot run, and has that said.
+// untested skips a test that this machine cannot run and lists it in the final notes.
 func untested(t testing.TB, why string) {
 	t.Helper()
 	note("NOT TESTED: %s: %s", t.Name(), why)
@@ -43,7 +42,7 @@ var built struct {
 	err  error
 }
 
-// program builds the binary whose files these are, once, and returns its path.
+// program builds the holdfast binary once and returns its path.
 func program(t testing.TB) string {
 	t.Helper()
 	built.once.Do(func() {
@@ -77,13 +76,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// patience is how long tests wait for what must come soon, on a loaded machine.
-const patience = time.Minute
+// waitTimeout bounds eventually. It is generous because test machines are often loaded.
+const waitTimeout = time.Minute
 
-// eventually polls until cond returns nil. cond says what is still missing.
+// eventually polls until cond returns nil. On timeout it fails the test with cond's last error.
 func eventually(t testing.TB, cond func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -94,7 +93,7 @@ func eventually(t testing.TB, cond func() error) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("not within %v: %v", patience, err)
+			t.Fatalf("timed out after %v: %v", waitTimeout, err)
 		case <-tick.C:
 		}
 	}

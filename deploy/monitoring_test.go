@@ -49,15 +49,15 @@ func read(t testing.TB, path string) string {
 	return string(raw)
 }
 
-// Each alert is tried in a test, and leads to a section of the runbook.
-func TestEveryAlertIsExplained(t *testing.T) {
+// Each alert has a unit test that fires it, and links to its section of the runbook.
+func TestEveryAlertHasTestAndRunbook(t *testing.T) {
 	rules, tests, runbook := read(t, "monitoring/alerts.yaml"), read(t, "monitoring/alerts_test.yaml"), read(t, "../docs/alerts.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
 		t.Fatal("no alerts")
 	}
 	if !strings.Contains(rules, "\n    interval: 5s ") {
-		t.Error("the rules are looked at as seldom as others, and not as the tests have it")
+		t.Error("the rule group does not set the 5s evaluation interval that the alert tests assume")
 	}
 	for _, m := range alerts {
 		name := m[1]
@@ -68,20 +68,19 @@ func TestEveryAlertIsExplained(t *testing.T) {
 			t.Errorf("docs/alerts.md does not explain %s", name)
 		}
 		if !regexp.MustCompile("alertname: " + name + "\n +exp_alerts").MatchString(tests) {
-			t.Errorf("no test lets %s fire", name)
+			t.Errorf("no test fires %s", name)
 		}
 	}
 }
 
-// checkDashboard reads the dashboard strictly: a field that Grafana does not have, or has
-// elsewhere, is an error.
+// checkDashboard decodes the dashboard strictly: an unknown or misplaced field is an error.
 func checkDashboard(t *testing.T) {
 	t.Helper()
 	plugins.RegisterDefaultPlugins()
-	//lint:ignore SA1019 the newer schema is not for import into Grafana before version 12
+	//lint:ignore SA1019 Grafana before version 12 cannot import the newer schema
 	var d dashboard.Dashboard
 	err := d.UnmarshalJSONStrict([]byte(read(t, "monitoring/dashboard.json")))
-	if list := (cog.BuildErrors)(nil); err != nil && !(errors.As(err, &list) && len(list) == 0) { // it returns an empty list for none
+	if list := (cog.BuildErrors)(nil); err != nil && !(errors.As(err, &list) && len(list) == 0) { // success is reported as an empty list
 		t.Fatal(err)
 	}
 	if err := d.Validate(); err != nil {
@@ -89,7 +88,7 @@ func checkDashboard(t *testing.T) {
 	}
 }
 
-// queries are the expressions of the dashboard's panels, as Prometheus would get them.
+// queries returns the PromQL expressions of the dashboard's panels, with Grafana's variables expanded.
 func queries(t *testing.T) (all []string) {
 	t.Helper()
 	checkDashboard(t)
@@ -120,8 +119,8 @@ func queries(t *testing.T) (all []string) {
 	return all
 }
 
-// A Prometheus that watches a node has an answer to every query of the dashboard.
-func TestDashboardShowsSomething(t *testing.T) {
+// Every dashboard query returns data from a Prometheus that scrapes a real node.
+func TestDashboardQueriesReturnData(t *testing.T) {
 	path, err := exec.LookPath("prometheus")
 	if err != nil {
 		untested(t, "prometheus is not installed")
@@ -137,15 +136,14 @@ func TestDashboardShowsSomething(t *testing.T) {
 		eventually(t, func() error {
 			body, err := fetch("http://" + addr + "/api/v1/query?query=" + url.QueryEscape(q))
 			if err == nil && !strings.Contains(body, `"value":`) {
-				err = fmt.Errorf("%s has no answer: %s", q, body)
+				err = fmt.Errorf("%s returned no data: %s", q, body)
 			}
 			return err
 		})
 	}
 }
 
-// Every metric that an alert or a panel names is there, with the label values it
-// asks for: a running node says so.
+// A running node exports every metric and label value that an alert or a panel refers to.
 func TestMetricsExist(t *testing.T) {
 	_, page := scrape(t)
 	series := strings.ReplaceAll(read(t, "monitoring/dashboard.json"), `\"`, `"`) + read(t, "monitoring/alerts.yaml") + read(t, "monitoring/alerts_test.yaml") + read(t, "../docs/alerts.md")
@@ -153,7 +151,7 @@ func TestMetricsExist(t *testing.T) {
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		if !regexp.MustCompile("\n" + name + "[ {]|\n# TYPE " + name + " histogram").MatchString(page) {
-			t.Errorf("no node has the metric %s", name)
+			t.Errorf("the node does not export the metric %s", name)
 		}
 	}
 	for _, m := range regexp.MustCompile(`\b(answer|suffrage|write)=~?"([^"]+)"`).FindAllStringSubmatch(series, -1) {
@@ -165,11 +163,11 @@ func TestMetricsExist(t *testing.T) {
 	}
 }
 
-// scrape runs a node by itself and returns its HTTP address and what /metrics shows.
+// scrape starts a single node and returns its admin address and its /metrics page.
 func scrape(t *testing.T) (addr, page string) {
 	t.Helper()
 	addrs := freeAddrs(t, 3)
-	certs := t.TempDir() // some metrics are there only with TLS
+	certs := t.TempDir() // some metrics exist only with TLS
 	if out, err := exec.Command(program(t), "certs", certs, "--peers", "n1="+addrs[1]).CombinedOutput(); err != nil {
 		t.Fatalf("certs: %v\n%s", err, out)
 	}
@@ -195,7 +193,7 @@ func freeAddrs(t *testing.T, n int) (addrs []string) {
 	return addrs
 }
 
-// run starts a program that ends with the test. If that fails, what it wrote is shown.
+// run starts a process that is killed when the test ends. Its output is logged if the test fails.
 func run(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	var log bytes.Buffer

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// Two of three volumes are lost. The pod of kubernetes/recover.yaml makes a new directory from the
-// third, and then all nodes start at once, as docs/kubernetes.md says: they are one cluster, which
-// knows the lock that was held.
+// TestStatefulSetRecovers follows docs/kubernetes.md after two of three volumes are lost. The pod in
+// kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
+// They must form one cluster in which the lock is still held.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
 	pod := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod)
@@ -24,11 +24,11 @@ func TestStatefulSetRecovers(t *testing.T) {
 	c, nodes := pod.Spec.Containers[0], set.Spec.Template.Spec.Containers[0]
 	claim := pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName
 	if want := set.Spec.VolumeClaimTemplates[0].Name + "-" + set.Name + "-0"; claim != want || pod.Namespace != set.Namespace || c.VolumeMounts[0].MountPath != nodes.VolumeMounts[0].MountPath {
-		t.Errorf("the pod has the volume %s in %s, not a node's, as %s", claim, pod.Namespace, want)
+		t.Errorf("the pod mounts volume %s in namespace %s, want a node's volume such as %s", claim, pod.Namespace, want)
 	}
 
 	s := newPodSet(t, set)
-	s.env = steady
+	s.env = relaxedTimeouts
 	s.scale(3)
 	ctx := context.Background()
 	cl, err := client.Open(ctx, s.endpoints(), client.WithDialer(s.dial))
@@ -40,33 +40,33 @@ func TestStatefulSetRecovers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.whole() // the last node, too, has heard of it
+	s.awaitHealthy() // the grant has reached the last node too
 	for i := range s.size {
 		s.remove(i)
 	}
-	const left = 2
-	for i := range left {
+	const survivor = 2
+	for i := range survivor {
 		docker(t, "volume", "rm", s.volume(i))
 	}
-	docker(t, append([]string{"run", "--rm", "--volume", s.volume(left) + ":" + c.VolumeMounts[0].MountPath, s.image}, c.Args...)...)
+	docker(t, append([]string{"run", "--rm", "--volume", s.volume(survivor) + ":" + c.VolumeMounts[0].MountPath, s.image}, c.Args...)...)
 
 	data := "HOLDFAST_DATA_DIR=" + c.Args[len(c.Args)-1]
 	if runbook := read(t, "../docs/kubernetes.md"); !strings.Contains(runbook, "`"+c.Args[len(c.Args)-1]+"`") {
 		t.Errorf("docs/kubernetes.md does not name the new directory, %s", data)
 	}
-	s.env = append([]string{data, "HOLDFAST_FOUNDERS=0"}, steady...)
+	s.env = append([]string{data, "HOLDFAST_FOUNDERS=0"}, relaxedTimeouts...)
 	for i := range s.size {
 		s.create(i)
 	}
-	s.whole()
+	s.awaitHealthy()
 	if err := lock.Keep(ctx); err != nil {
-		t.Errorf("the lock that was held: %v", err)
+		t.Errorf("renew the lock after recovery: %v", err)
 	}
 }
 
-// The steps for machines without containers end where "holdfast recover" refuses: nothing is
-// moved, and no node is started with an empty directory.
-func TestRecoveryEndsAtARefusal(t *testing.T) {
+// The documented recovery script for hosts without containers stops if "holdfast recover" fails: it
+// moves nothing and does not start a node with an empty data directory.
+func TestRecoveryScriptStopsOnFailure(t *testing.T) {
 	t.Parallel()
 	_, block, _ := strings.Cut(read(t, "../docs/recovery.md"), "systemctl stop holdfast")
 	block, _, _ = strings.Cut("systemctl stop holdfast"+block, "```")
@@ -77,13 +77,14 @@ func TestRecoveryEndsAtARefusal(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Functions, not scripts: a file that was just written cannot be run while another test's child has it
-	// open still, and the shell would go on to the machine's own systemctl.
-	standIns := "systemctl() { echo $@ >> " + root + "/did; }; chown() { :; }; holdfast() { return 70; }\n"
-	cmd := exec.Command("sh", "-c", standIns+strings.ReplaceAll(block, "/var/lib", filepath.Dir(data)))
+	// The stubs are shell functions, not scripts. A newly written script cannot be executed while
+	// another test's child process still has it open (ETXTBSY), and the shell would fall back to the
+	// real systemctl.
+	stubs := "systemctl() { echo $@ >> " + root + "/did; }; chown() { :; }; holdfast() { return 70; }\n"
+	cmd := exec.Command("sh", "-c", stubs+strings.ReplaceAll(block, "/var/lib", filepath.Dir(data)))
 	out, _ := cmd.CombinedOutput()
 	did, err := os.ReadFile(filepath.Join(root, "did"))
 	if _, gone := os.Stat(data); err != nil || gone != nil || string(did) != "stop holdfast\n" {
-		t.Errorf("%v, %v; systemctl was told %q, and this was printed: %s", err, gone, did, out)
+		t.Errorf("%v, %v; systemctl calls: %q; output: %s", err, gone, did, out)
 	}
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-var sizing = flag.Int("sizing", 0, "hold this many locks and print what the nodes take for them, as docs/performance.md shows")
+var sizing = flag.Int("sizing", 0, "hold this many locks and print each node's memory and disk use, for docs/performance.md")
 
-// TestSizing prints memory and disk per node while many locks are held. It is there
-// for who sizes machines: go test -run Sizing -args -sizing 1000000
+// TestSizing prints each node's memory and disk use while many locks are held, for capacity planning:
+// go test -run Sizing -args -sizing 1000000
 func TestSizing(t *testing.T) {
 	if *sizing == 0 {
 		t.Skip("only with -sizing")
@@ -36,7 +36,7 @@ func TestSizing(t *testing.T) {
 	})
 	base := 17420
 	run(t, exec.Command(program(t), "dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--",
-		"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease-timeout", "2s")) // see steady
+		"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease-timeout", "2s")) // see relaxedTimeouts
 	addr := func(node, port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(base+10*node+port)) }
 	ctx := context.Background()
 	var cl *client.Client
@@ -78,11 +78,11 @@ func TestSizing(t *testing.T) {
 		})
 	}
 	all.Wait()
-	note("%8d locks taken in %v", *sizing, time.Since(begin).Round(time.Millisecond))
+	note("%8d locks acquired in %v", *sizing, time.Since(begin).Round(time.Millisecond))
 	measure(*sizing)
 }
 
-// diskUsage is in MiB.
+// diskUsage returns the total size of the files under dir, in MiB.
 func diskUsage(t *testing.T, dir string) float64 {
 	t.Helper()
 	var sum int64

@@ -24,16 +24,16 @@ import (
 
 func itoa(n int32) string { return strconv.Itoa(int(n)) }
 
-// podSet does with containers what the StatefulSet controller, the kubelet and the
-// cluster's DNS do with pods: the same names, environment, user and volumes.
+// podSet emulates the StatefulSet controller, the kubelet and cluster DNS with Docker containers, using
+// the same names, environment, user and volumes.
 type podSet struct {
 	fleet
 	set    *appsv1.StatefulSet
 	image  string
 	prefix string
 	size   int
-	secret string   // directory with what the set's secret holds, if it has one
-	env    []string // on top of the template's
+	secret string   // directory with the contents of the set's secret, if any
+	env    []string // added to the template's environment
 }
 
 func newPodSet(t *testing.T, set *appsv1.StatefulSet) *podSet {
@@ -58,7 +58,7 @@ func newPodSet(t *testing.T, set *appsv1.StatefulSet) *podSet {
 func (s *podSet) pod(i int) string    { return s.set.Name + "-" + strconv.Itoa(i) }
 func (s *podSet) volume(i int) string { return s.prefix + "data-" + s.pod(i) }
 
-// host is the long name of a pod, the one that clients are given.
+// host returns a pod's namespace-qualified DNS name, which it advertises to clients.
 func (s *podSet) host(i int) string {
 	return fmt.Sprintf("%s.%s.%s.svc", s.pod(i), s.set.Spec.ServiceName, s.set.Namespace)
 }
@@ -70,7 +70,7 @@ func (s *podSet) hosts() (all []string) {
 	return all
 }
 
-// create runs a pod as the template says, with the volume it had or a new one.
+// create starts a pod from the template, reusing its volume if that exists.
 func (s *podSet) create(i int) {
 	s.t.Helper()
 	template := s.set.Spec.Template.Spec
@@ -102,7 +102,7 @@ func (s *podSet) create(i int) {
 	s.locate(s.host(i), s.prefix+s.pod(i))
 }
 
-// remove ends a pod as "kubectl delete pod" and a rolling update do.
+// remove stops a pod gracefully, as "kubectl delete pod" and a rolling update do.
 func (s *podSet) remove(i int) {
 	s.t.Helper()
 	grace := strconv.FormatInt(*s.set.Spec.Template.Spec.TerminationGracePeriodSeconds, 10)
@@ -112,7 +112,7 @@ func (s *podSet) remove(i int) {
 
 func (s *podSet) kill(i int) { s.t.Helper(); docker(s.t, "rm", "-f", s.prefix+s.pod(i)) }
 
-// probe asks what a probe of the template asks.
+// probe performs one of the template's HTTP probes.
 func (s *podSet) probe(i int, p *corev1.Probe) error {
 	port := 0
 	for _, cp := range s.set.Spec.Template.Spec.Containers[0].Ports {
@@ -127,24 +127,25 @@ func (s *podSet) probe(i int, p *corev1.Probe) error {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s says %s", s.pod(i), p.HTTPGet.Path, resp.Status)
+		return fmt.Errorf("%s: %s returned %s", s.pod(i), p.HTTPGet.Path, resp.Status)
 	}
 	return nil
 }
 
-// scale creates the pods that are missing, all at once as the set is Parallel, and
-// waits until all are ready and vote.
+// scale creates the missing pods without waiting in between (podManagementPolicy is Parallel), then
+// waits until all are ready voters.
 func (s *podSet) scale(size int) {
 	s.t.Helper()
 	for ; s.size < size; s.size++ {
 		s.create(s.size)
 	}
-	s.whole()
+	s.awaitHealthy()
 }
 
-func (s *podSet) whole() {
+// awaitHealthy waits until all pods are ready voters, then checks their probes.
+func (s *podSet) awaitHealthy() {
 	s.t.Helper()
-	s.agreed(s.size, s.hosts()...)
+	s.awaitLeader(s.size, s.hosts()...)
 	c := s.set.Spec.Template.Spec.Containers[0]
 	for i := range s.size {
 		for _, p := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
@@ -164,12 +165,12 @@ func (s *podSet) incarnation(i int) string {
 	return st.Incarnation
 }
 
-// One node grows to three and five, as docs/kubernetes.md says; a pod comes back with
-// another address, one without its volume. A lock is held through all of it.
+// TestStatefulSetScales grows one node to three and then five, following docs/kubernetes.md. One pod
+// returns with a new address and another without its volume. A lock stays held throughout.
 func TestStatefulSetScales(t *testing.T) {
 	t.Parallel()
 	s := newPodSet(t, render(t, "kubernetes/single").set)
-	s.env = steady
+	s.env = relaxedTimeouts
 	s.scale(1)
 	ctx := context.Background()
 	cl, err := client.Open(ctx, s.endpoints(), client.WithDialer(s.dial))
@@ -181,57 +182,57 @@ func TestStatefulSetScales(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept := func(when string) {
+	renew := func(when string) {
 		t.Helper()
 		if err := lock.Keep(ctx); err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
 	}
 
-	// The larger set's environment first, then its size.
+	// Switch to the larger set's environment first, then scale up.
 	s.set = render(t, "kubernetes/plain").set
 	s.remove(0)
 	s.create(0)
-	s.whole()
-	kept("with the new environment")
+	s.awaitHealthy()
+	renew("with the new environment")
 	s.scale(3)
-	kept("with three nodes")
+	renew("with three nodes")
 	s.scale(5)
-	kept("with five nodes")
+	renew("with five nodes")
 
 	s.remove(1)
 	was := s.ips[s.host(1)]
 	for n := 0; s.ips[s.host(1)] == was; n++ {
-		if n > 0 { // a stranger takes the address that was given again
+		if n > 0 { // Docker reused the address: occupy it with an unrelated node
 			s.kill(1)
-			stranger := fmt.Sprint(s.prefix, "stranger-", n)
-			docker(t, "run", "-d", "--name", stranger, "--network", s.prefix+"net", s.image, "serve",
+			unrelated := fmt.Sprint(s.prefix, "unrelated-", n)
+			docker(t, "run", "-d", "--name", unrelated, "--network", s.prefix+"net", s.image, "serve",
 				"--node-id", "s", "--peers", "s=s:7421", "--advertise-client-addr", "s:7420", "--advertise-admin-addr", "s:7422")
-			defer docker(t, "rm", "-f", "-v", stranger)
+			defer docker(t, "rm", "-f", "-v", unrelated)
 		}
 		if n > 2 {
-			t.Fatalf("%s has the address %s every time", s.pod(1), was)
+			t.Fatalf("%s keeps getting the address %s", s.pod(1), was)
 		}
 		s.create(1)
 	}
-	s.whole()
-	kept("with a new address")
+	s.awaitHealthy()
+	renew("with a new address")
 
 	before := s.incarnation(2)
 	s.kill(2)
 	docker(t, "volume", "rm", s.volume(2))
 	s.create(2)
-	s.whole()
+	s.awaitHealthy()
 	if after := s.incarnation(2); after == before {
-		t.Errorf("without its volume %s is still %s", s.pod(2), after)
+		t.Errorf("%s lost its volume but still has incarnation %s", s.pod(2), after)
 	}
-	kept("with a lost volume")
+	renew("with a lost volume")
 
-	// Smaller again: the members go first, by a command in the leader's pod, then the pods.
+	// Scale down: remove each member with a command in the leader's pod, then delete its pod.
 	for s.size > 3 {
 		last := s.size - 1
-		eventually(t, func() error { // a leader that is to go hands over first
-			leader := s.agreed(s.size, s.hosts()...).Leader.Node
+		eventually(t, func() error { // a leader that is being removed transfers leadership first
+			leader := s.awaitLeader(s.size, s.hosts()...).Leader.Node
 			out, err := exec.Command("docker", "exec", s.prefix+leader, "/holdfast", "member", "remove", s.pod(last)).CombinedOutput()
 			if err != nil {
 				return fmt.Errorf("member remove on %s: %w: %s", leader, err, out)
@@ -241,9 +242,9 @@ func TestStatefulSetScales(t *testing.T) {
 		s.remove(last)
 		docker(t, "volume", "rm", s.volume(last))
 		s.size--
-		s.whole()
+		s.awaitHealthy()
 	}
-	kept("with three nodes again")
+	renew("with three nodes again")
 }
 
 func (s *podSet) endpoints() (all []string) {
@@ -253,13 +254,13 @@ func (s *podSet) endpoints() (all []string) {
 	return all
 }
 
-// Three pods with certificates: only who has one gets a lock. A rolling update under
-// load goes from the last pod to the first. Without a majority a node is not ready, and
-// must not be killed for that.
+// TestStatefulSet runs three pods with TLS. Clients without a certificate are rejected. A rolling
+// update under load goes from the last pod to the first. A node without a quorum fails its readiness
+// probe but passes its liveness probe.
 func TestStatefulSet(t *testing.T) {
 	t.Parallel()
 	s := newPodSet(t, render(t, "kubernetes/tls").set)
-	s.secret, s.env = secret(t), steady
+	s.secret, s.env = secret(t), relaxedTimeouts
 	s.scale(3)
 	ca := x509.NewCertPool()
 	if !ca.AppendCertsFromPEM([]byte(read(t, s.secret+"/ca.pem"))) {
@@ -271,9 +272,9 @@ func TestStatefulSet(t *testing.T) {
 	}
 	if cl, err := client.Open(t.Context(), s.endpoints(), client.WithDialer(s.dial), client.WithTLS(&tls.Config{RootCAs: ca})); err == nil {
 		cl.Close()
-		t.Error("a client without a certificate is served")
+		t.Error("a client without a certificate was accepted")
 	}
-	roll(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {
+	rollingRestart(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {
 		i := slices.Index(s.hosts(), host)
 		s.remove(i)
 		s.create(i)
@@ -284,7 +285,7 @@ func TestStatefulSet(t *testing.T) {
 	c := s.set.Spec.Template.Spec.Containers[0]
 	eventually(t, func() error {
 		if s.probe(0, c.ReadinessProbe) == nil {
-			return errors.New("it is still ready")
+			return errors.New("the node is still ready without a quorum")
 		}
 		return nil
 	})
@@ -295,5 +296,5 @@ func TestStatefulSet(t *testing.T) {
 	}
 	s.create(1)
 	s.create(2)
-	s.whole()
+	s.awaitHealthy()
 }

@@ -8,20 +8,20 @@ import (
 	"testing"
 )
 
-func TestConfigurationIsGood(t *testing.T) {
+func TestSystemdConfigIsValid(t *testing.T) {
 	out, err := exec.Command(program(t), "serve", "--config", "systemd/holdfast.yaml", "--check-config").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
 
-func TestUnitFitsTheProgram(t *testing.T) {
+func TestUnitMatchesBinary(t *testing.T) {
 	unit, err := os.ReadFile("systemd/holdfast.service")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(unit), "\nStartLimitIntervalSec=0\n") {
-		t.Error("systemd would give up on a node whose disk is full")
+		t.Error("systemd would stop restarting a node whose disk is full")
 	}
 	for _, line := range []string{"Type=notify", "WatchdogSec=30s", "Restart=on-failure"} {
 		if !strings.Contains(string(unit), "\n"+line+"\n") {
@@ -45,14 +45,15 @@ func TestUnitFitsTheProgram(t *testing.T) {
 	}
 	for _, a := range args[2:] {
 		if strings.HasPrefix(a, "--") && !strings.Contains(string(help), a+" ") {
-			t.Errorf("the program has no flag %s", a)
+			t.Errorf("the binary has no flag %s", a)
 		}
 	}
 	analyze, err := exec.LookPath("systemd-analyze")
 	if err != nil {
 		untested(t, "systemd-analyze is not installed, so the unit's own syntax is not verified")
 	}
-	// It wants the program of ExecStart to exist: verify a copy that names ours.
+	// systemd-analyze requires the ExecStart binary to exist, so verify a copy that points to the
+	// test's.
 	copied := filepath.Join(t.TempDir(), "holdfast.service")
 	text := strings.ReplaceAll(string(unit), "ExecStart=holdfast", "ExecStart="+bin)
 	if err := os.WriteFile(copied, []byte(text), 0o644); err != nil {

@@ -1,9 +1,9 @@
 # Three nodes on one machine. Only client and admin ports are published, and only
-# on loopback; the ports are the ones the command line looks at by default.
-#   IMAGE        the image, holdfast:latest as "make image" builds it
-#   BIND         the machine's address that the client ports are published on
-#   ADMIN_BIND   the same for the admin ports. Whoever reaches one may change members and
-#                break locks, without being asked who they are
+# on loopback. They are the ports that the holdfast CLI uses by default.
+#   IMAGE        container image (default holdfast:latest, built by "make image")
+#   BIND         host address on which the client ports are published
+#   ADMIN_BIND   host address for the admin ports. They have no authentication: any client
+#                that reaches one can change the membership and break locks
 x-node: &node
   image: ${IMAGE:-holdfast:latest}
   restart: unless-stopped
@@ -16,7 +16,7 @@ x-node: &node
 x-cluster: &cluster
   HOLDFAST_CLUSTER_NAME: compose
   HOLDFAST_PEERS: n1=n1:7421,n2=n2:7421,n3=n3:7421
-  # Who reaches the admin ports is this machine or another node.
+  # Only this host and the other nodes can reach the admin ports.
   HOLDFAST_ADMIN_CHANGES: any
   # For commands inside a container, as in: docker compose exec n1 /holdfast top
   HOLDFAST_ENDPOINTS: n1:7420,n2:7420,n3:7420

@@ -1,15 +1,15 @@
-# TLS on the client and peer ports of compose.yaml. Make certificates beside this file, and let
-# the nodes' user read the nodes' keys:
+# Enables TLS on the client and peer ports of compose.yaml. Create the certificates next to this file
+# and make the node keys readable by the container user:
 #
 #   holdfast certs certs --clients ops --hosts localhost,127.0.0.1 --peers n1=n1:7421,n2=n2:7421,n3=n3:7421
 #   sudo chown 65532 certs/n?-key.pem
 #   docker compose -f compose.yaml -f tls.yaml up -d
 #   docker compose exec n1 /holdfast ping --tls-ca /tls/ca.pem --tls-cert /tls/node.pem --tls-key /tls/node-key.pem
 #
-# A container sees the CA's certificate and its own node's files, no other key. It keeps the files
-# it was started with: after a change restart the containers, one by one.
+# Each container mounts only the CA certificate and its own certificate and key. It keeps seeing the
+# files it was started with, so after replacing them, restart the containers one at a time.
 #
-#   CERTS   the directory, ./certs unless given
+#   CERTS   certificate directory (default ./certs)
 x-tls: &tls
   HOLDFAST_CLIENT_TLS_CA: /tls/ca.pem
   HOLDFAST_CLIENT_TLS_CERT: /tls/node.pem

@@ -1,8 +1,8 @@
-// Command debian makes the Debian package that nfpm.yaml describes.
+// Command debian builds the Debian package that nfpm.yaml describes.
 //
 //	go run ./debian VERSION FILE.deb
 //
-// It is nfpm with one of its formats: the whole tool takes a minute to build.
+// It links only nfpm's deb packager, because the full nfpm tool takes a minute to build.
 package main
 
 import (

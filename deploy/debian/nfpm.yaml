@@ -8,8 +8,8 @@ priority: optional
 maintainer: holdfast maintainers <holdfast-lock@users.noreply.github.com>
 description: |
   Replicated lock service
-  Three nodes agree on who holds which lock and until when. Each grant carries a
-  token that only rises, so that what a lock protects can turn late writers away.
+  A Raft cluster that grants locks with leases. Each grant carries an increasing
+  fencing token, so that the protected resource can reject stale writers.
 homepage: https://github.com/holdfast-lock/holdfast
 recommends: [systemd]
 contents:

@@ -1,5 +1,5 @@
-# Makes a new data directory from the one of the only node that is left, on its own volume.
-# docs/kubernetes.md, "Recover from one survivor", says when, and what comes before and after.
+# Creates a new data directory from that of the only surviving node, on the same volume. See "Recover
+# from one survivor" in docs/kubernetes.md for when to use it and for the full procedure.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -33,4 +33,4 @@ spec:
   volumes:
     - name: data
       persistentVolumeClaim:
-        claimName: data-holdfast-0 # the node that is left
+        claimName: data-holdfast-0 # the surviving node

@@ -1,5 +1,5 @@
-# One node of three. The list of peers is the same on every node; the node id and
-# the addresses are this node's own.
+# Configuration for one node of three. The peer list is the same on every node; the node ID and the
+# addresses differ.
 node-id: n1
 data-dir: /var/lib/holdfast
 cluster-name: prod

@@ -13,7 +13,7 @@ spec:
       activeDeadlineSeconds: 900
       template:
         metadata:
-          # Not the nodes' label: services would send clients here.
+          # This label must differ from the nodes', or the services would route clients to this pod.
           labels:
             app.kubernetes.io/name: holdfast-backup
         spec:

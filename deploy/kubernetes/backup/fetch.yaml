@@ -1,5 +1,5 @@
-# A pod with the backups' volume and tar, which "kubectl cp" needs. See "Backups" in
-# docs/kubernetes.md.
+# A pod for copying backups out: it mounts the backup volume and has tar, which "kubectl cp" needs. See
+# "Backups" in docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,10 +1,11 @@
-# A backup every hour, of the cluster in kubernetes/plain; the last two days are kept:
+# Hourly backups of the cluster in kubernetes/plain, retained for two days:
 #
 #   kubectl apply -k deploy/kubernetes/backup
 #
-# Where --access-file decides who may read a backup, give the job HOLDFAST_SECRET_FILE, and the nodes
-# HOLDFAST_PLAIN_SECRETS="true": their admin port has no TLS there, and refuses secrets
-# otherwise. The volume is in the same place as the nodes': copy the files elsewhere, too.
+# If --access-file restricts who may read backups, set HOLDFAST_SECRET_FILE on the job and
+# HOLDFAST_PLAIN_SECRETS="true" on the nodes: their admin port has no TLS in this setup, so it rejects
+# secrets by default. The backup volume shares a failure domain with the nodes' volumes, so also copy
+# the files elsewhere.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: holdfast

@@ -1,4 +1,4 @@
-# Lets the backup reach the nodes' admin port, beside what the base allows.
+# Allows the backup job to reach the nodes' admin port, in addition to the base policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -6,4 +6,4 @@ spec:
   accessModes: [ReadWriteOnce]
   resources:
     requests:
-      storage: 10Gi # 48 files, each of some 25 MB with 300,000 locks
+      storage: 10Gi # 48 files, about 25 MB each with 300,000 locks

@@ -1,4 +1,4 @@
-# Drains take one node at a time. The majority stays.
+# A drain evicts one pod at a time, so the cluster keeps its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,5 +1,5 @@
-# Who may talk to the nodes. Probes and "kubectl port-forward" come from the machine
-# itself and are not subject to this.
+# Restricts traffic to and from the nodes. Probes and "kubectl port-forward" originate on the pod's host
+# and are not subject to this policy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -10,19 +10,19 @@ spec:
       app.kubernetes.io/name: holdfast
   policyTypes: [Ingress, Egress]
   ingress:
-    # Clients: every pod of the cluster. Name yours here to be strict.
+    # Clients: every pod in the Kubernetes cluster. To tighten this, select your client pods here.
     - ports:
         - port: client
       from:
         - namespaceSelector: {}
-    # The nodes among themselves, their commands included.
+    # Traffic between the nodes, including commands run inside their pods.
     - ports:
         - port: peer
         - port: admin
       from:
         - podSelector: *nodes
-    # Prometheus, wherever in that namespace it runs. The admin port shows every lock:
-    # let nobody else near it. Orders it takes from the pod itself only.
+    # Prometheus: any pod in the monitoring namespace. The admin port exposes every lock, so keep other
+    # pods away from it. It accepts changes only from inside the node's own pod.
     - ports:
         - port: admin
       from:
@@ -32,7 +32,7 @@ spec:
   egress:
     - to:
         - podSelector: *nodes
-    - ports: # names
+    - ports: # DNS
         - port: 53
           protocol: UDP
         - port: 53

@@ -1,5 +1,5 @@
-# The nodes' names among each other. They must resolve before a node is ready: it
-# becomes ready by talking to the others.
+# Headless service for the nodes' DNS names. The names must resolve before a node is ready, because a
+# node becomes ready by contacting its peers.
 apiVersion: v1
 kind: Service
 metadata:
@@ -20,8 +20,8 @@ spec:
       port: 7422
       targetPort: admin
 ---
-# One address for all: holdfast.NAMESPACE.svc:7420. Any ready node will do, it sends clients on to the
-# leader. Clients that name each pod are not sent to one whose machine was just lost.
+# A single client address: holdfast.NAMESPACE.svc:7420. Any ready node redirects clients to the leader.
+# Clients that list each pod instead avoid being routed to a pod whose host has just failed.
 apiVersion: v1
 kind: Service
 metadata:

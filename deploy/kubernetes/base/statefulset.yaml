@@ -1,4 +1,4 @@
-# The nodes. All pods get the same environment; a node's id is its pod's name.
+# The holdfast nodes. All pods get the same environment; a node's ID is its pod name.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,14 +10,15 @@ spec:
     matchLabels:
       app.kubernetes.io/name: holdfast
   serviceName: holdfast-peers
-  # How many there are, the kustomizations say (replicas): plain three, single one.
-  # Founding needs all three at once, and after an outage nobody waits for anybody.
+  # The kustomizations set replicas: three in plain, one in single. Pods start in parallel because
+  # bootstrap needs all three at once, and after an outage no pod may wait for another to be ready.
   podManagementPolicy: Parallel
-  # In a rolling restart the next node goes when this one has caught up, and all machines have heard of its new
-  # address: some caches keep names for 30 s, and its clients may have nowhere else to go. (Some versions of
-  # Kubernetes ignore this in parallel sets: see "Rolling restart" in docs/kubernetes.md.)
+  # During a rolling restart, wait until this node has caught up and every host has resolved its new
+  # address before stopping the next: some DNS caches keep records for 30 s, and the next node's clients
+  # may have no other node to use. Some Kubernetes versions ignore this setting in parallel sets; see
+  # "Rolling restart" in docs/kubernetes.md.
   minReadySeconds: 35
-  # A volume is a member's vote. None goes away because somebody scaled the set.
+  # A volume holds a member's Raft state, including its vote, so scaling the set must not delete it.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -28,8 +29,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # More than --shutdown-grace (10s), in which a node hands over leadership and
-      # sends waiting clients to the new leader. SIGTERM is all it needs: no preStop.
+      # Longer than --shutdown-grace (10s), during which a node transfers leadership and redirects
+      # waiting clients to the new leader. SIGTERM triggers this, so no preStop hook is needed.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -39,7 +40,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # Two nodes on one machine would be lost together, and the majority with them.
+      # Two nodes on one host would fail together and take the quorum with them.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -69,15 +70,15 @@ spec:
                   fieldPath: metadata.namespace
             - name: HOLDFAST_CLUSTER_NAME
               value: holdfast
-            # The first three found the cluster. The others may be listed before they
-            # exist: with a count of 5 they join by themselves.
+            # The first three peers bootstrap the cluster. The others may be listed before they exist:
+            # they join automatically when the set is scaled to 5.
             - name: HOLDFAST_PEERS
               value: >-
                 holdfast-0=holdfast-0.holdfast-peers:7421,holdfast-1=holdfast-1.holdfast-peers:7421,holdfast-2=holdfast-2.holdfast-peers:7421,holdfast-3=holdfast-3.holdfast-peers:7421,holdfast-4=holdfast-4.holdfast-peers:7421
             - name: HOLDFAST_FOUNDERS
               value: "3"
-            # Names, not addresses: a pod that comes back has a new one. Clients in other
-            # namespaces need the long form.
+            # Advertise DNS names, because a recreated pod gets a new IP address. Clients in other
+            # namespaces need the namespace-qualified form.
             - name: HOLDFAST_ADVERTISE_CLIENT_ADDR
               value: $(HOLDFAST_NODE_ID).holdfast-peers.$(NAMESPACE).svc:7420
             - name: HOLDFAST_ADVERTISE_ADMIN_ADDR
@@ -89,7 +90,7 @@ spec:
               value: 127.0.0.1:7422
             - name: HOLDFAST_LOG_FORMAT
               value: json
-            # Unused memory is given back before the limit below is reached.
+            # Makes the Go runtime release unused memory before the container reaches its limit.
             - name: GOMEMLIMIT
               value: 900MiB
           ports:
@@ -99,8 +100,8 @@ spec:
               containerPort: 7421
             - name: admin
               containerPort: 7422
-          # Alive is not ready: a node without a quorum is alive, and is not killed for
-          # what a restart would only make worse.
+          # Liveness does not depend on a quorum. Restarting a node that has lost its quorum would only
+          # prolong the outage.
           startupProbe:
             httpGet:
               path: /livez
@@ -122,7 +123,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
-          # No limit on CPU: a throttled leader misses its heartbeats.
+          # No CPU limit: a throttled leader sends its heartbeats late.
           resources:
             requests:
               cpu: 500m
@@ -144,4 +145,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 10Gi # a full disk ends the node: see "Disk usage" in docs/operations.md
+            storage: 10Gi # a node exits when its disk is full; see "Disk usage" in docs/operations.md

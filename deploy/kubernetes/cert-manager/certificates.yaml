@@ -1,4 +1,4 @@
-# A CA of the cluster's own. No other CA will do: whom it vouches for may take locks.
+# A dedicated CA for this cluster. Do not use a shared CA: any certificate it signs can acquire locks.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -15,8 +15,8 @@ spec:
   commonName: holdfast
   secretName: holdfast-ca
   duration: 87600h
-  # It keeps its key when it is renewed: cert-manager does not renew what it has signed along with it, and
-  # with another key those certificates would be worth nothing.
+  # Keep the key on renewal. cert-manager does not reissue the certificates that a CA has signed when it
+  # renews the CA, so a new key would invalidate them.
   privateKey:
     algorithm: ECDSA
     size: 256
@@ -38,7 +38,7 @@ metadata:
   name: holdfast-nodes
 spec:
   secretName: holdfast-nodes
-  # A node calls the others with the certificate that it also answers with.
+  # A node uses the same certificate as a server and as a client of its peers.
   usages: [digital signature, server auth, client auth]
   duration: 2160h
   privateKey:
@@ -59,7 +59,7 @@ spec:
   issuerRef:
     name: holdfast
 ---
-# A client, who is known by its common name.
+# A client certificate. The common name is the client's identity.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -1,9 +1,9 @@
-# tls, with certificates that cert-manager (https://cert-manager.io) makes and renews:
+# kubernetes/tls with certificates issued and renewed by cert-manager (https://cert-manager.io):
 #
 #   kubectl apply -k deploy/kubernetes/cert-manager
 #
-# Nodes take over renewed certificates while they run. Clients need a certificate of the same
-# issuer, as certificates.yaml shows for "ops".
+# Nodes reload renewed certificates without a restart. Clients need a certificate from the same issuer;
+# see "ops" in certificates.yaml for an example.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: holdfast
@@ -14,7 +14,7 @@ patches:
   - target:
       kind: StatefulSet
       name: holdfast
-    # One certificate for all nodes, under the names by which each looks for its own.
+    # All nodes share one certificate, mounted under the file name that each node expects.
     patch: |-
       - op: replace
         path: /spec/template/spec/volumes/0/secret

@@ -7,8 +7,8 @@ resources:
   - ../base
 replicas:
   - name: holdfast
-    count: 3 # change it here: "kubectl scale" lasts until the next apply
+    count: 3 # change it here: the next apply undoes "kubectl scale"
 images:
   - name: holdfast
-    newName: holdfast # your registry's name for it
-    newTag: latest # better one for each version: machines keep what they have of this one
+    newName: holdfast # the image name in your registry
+    newTag: latest # prefer one tag per version: hosts keep their cached copy of "latest"

@@ -1,6 +1,6 @@
-# One node, for trying things out on one machine. What it holds is on one disk.
-# To grow it, go over to kubernetes/plain: apply that with a count of 1 first, and with 3 when
-# the node has restarted. Do not apply this one again: it would leave one node of three.
+# A single node, for evaluation on one machine. Its state is not replicated. To grow the cluster, switch
+# to kubernetes/plain: apply it with a count of 1, then with a count of 3 once the node has restarted.
+# Do not apply this kustomization afterwards: it would leave one node of three, without a quorum.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,5 +1,5 @@
-# plain, with TLS on the client and peer ports: who has no certificate of our CA reaches
-# neither. First make the certificates and hand them over, without the CA's own key:
+# kubernetes/plain with mutual TLS on the client and peer ports: both require a certificate from the
+# cluster's CA. First create the certificates and store them in a secret, without the CA's private key:
 #
 #   holdfast certs certs --clients ops --hosts 'localhost,127.0.0.1,holdfast,holdfast.holdfast.svc,*.holdfast-peers.holdfast.svc' \
 #     --peers holdfast-0=holdfast-0.holdfast-peers,holdfast-1=holdfast-1.holdfast-peers,holdfast-2=holdfast-2.holdfast-peers,holdfast-3=holdfast-3.holdfast-peers,holdfast-4=holdfast-4.holdfast-peers
@@ -8,9 +8,10 @@
 #     --dry-run=client -o yaml | kubectl apply -f -
 #   kubectl apply -k deploy/kubernetes/tls
 #
-# The admin port stays as it is, behind the network policy.
-# Nodes take over a changed secret while they run: "holdfast certs" and "create secret", given again, renew the
-# certificates. The peer port speaks either TLS or not: to turn it on in a running cluster, "kubectl scale" to 0, and apply.
+# The admin port has no TLS; the network policy protects it. Nodes reload a changed secret without a
+# restart, so to renew the certificates, run "holdfast certs" and "create secret" again. A peer port
+# cannot serve both TLS and plaintext: to enable TLS in a running cluster, "kubectl scale" to 0 and then
+# apply.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -19,7 +20,7 @@ patches:
   - target:
       kind: StatefulSet
       name: holdfast
-    # Variables go behind those of the base, whose HOLDFAST_NODE_ID they refer to.
+    # These variables are appended after the base's, because they refer to its HOLDFAST_NODE_ID.
     patch: |-
       - op: add
         path: /spec/template/spec/volumes
