@@ -28,6 +28,11 @@ func TestImportRules(t *testing.T) {
 		{"servers do not depend on the client", []string{"cluster/...", "fsm/...", "wire/..."}, []string{"client/..."}},
 		{"the binary contains no test harness", []string{"cmd/..."}, []string{"cluster/clustertest/..."}},
 	} {
+		for _, pattern := range slices.Concat(rule.from, rule.forbidden) {
+			if !slices.ContainsFunc(strings.Fields(out), func(pkg string) bool { return match(pattern, pkg) }) {
+				t.Errorf("%s matches no package: update the rule", pattern)
+			}
+		}
 		for line := range strings.Lines(out) {
 			pkgs := strings.Fields(line) // a package, then its dependencies
 			if !slices.ContainsFunc(rule.from, func(p string) bool { return match(p, pkgs[0]) }) {
