@@ -18,6 +18,8 @@ const (
 	queued                        // in session.out; no byte has been sent
 	possiblySent                  // passed to Write; in session.pending
 	granted                       // acquire only: the grant has arrived, Ticket.collect has not checked it yet
+	backingOff                    // acquire with retries only: between two attempts
+	confirming                    // acquire with retries only: timed out; checking that no earlier attempt holds the key
 	settled                       // the outcome is final
 )
 
@@ -28,6 +30,7 @@ type call struct {
 	op             wire.Op
 	immediate      bool  // acquire only: sent with a wait of 0
 	renew          bool  // acquire only: the lock renews itself
+	retry          bool  // acquire only: see WithRetry
 	lease          uint8 // seconds
 	key            string
 	owner          uint64
@@ -51,6 +54,7 @@ type call struct {
 	session        *session
 	prev, next     *call // links in a callList; next also links Client.submitStack
 	list           *callList
+	earlier        *earlierAttempts // acquire only: nil until an attempt has been retried
 
 	sentAt    time.Duration // read just before the request was written
 	grantedAt time.Duration // when the grant was read
@@ -122,6 +126,11 @@ func (k *call) onTimer(now time.Duration) {
 			return
 		}
 		c.discardGrant(k, errLateGrant)
+	case backingOff:
+		c.enqueue(k)
+		c.assignCalls(now)
+	case confirming:
+		k.endUnconfirmed(ErrTimeout, k.cause)
 	}
 }
 
@@ -163,8 +172,17 @@ func (k *call) prepareRetry() {
 // readOnly reports whether the call changes nothing on the server.
 func (k *call) readOnly() bool { return k.op == wire.OpQuery || k.op == wire.OpPing }
 
-// settle records the call's final outcome. It runs exactly once per call. Requires c.mu.
+// settle ends a call, or only the current attempt of an acquire with retries. Requires c.mu.
 func (c *Client) settle(k *call, kind, cause error) {
+	if k.retry {
+		k.endAttempt(kind, cause)
+		return
+	}
+	c.conclude(k, kind, cause)
+}
+
+// conclude records the call's final outcome. Requires c.mu.
+func (c *Client) conclude(k *call, kind, cause error) {
 	c.unschedule(&k.timer)
 	k.state = settled
 	if k.kind == nil { // otherwise the caller already has its result

@@ -133,7 +133,7 @@ func (c *Client) abandon(k *call, why error, grace time.Duration) {
 		return
 	}
 	switch k.state {
-	case waiting, queued:
+	case waiting, queued, backingOff, confirming:
 		var cause error
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()

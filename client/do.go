@@ -9,7 +9,7 @@ import (
 )
 
 // Do acquires key, calls f, and releases the lock after f returns, however long that takes. [Token] returns
-// the fencing token from f's context.
+// the fencing token from f's context. Do keeps waiting through leader failures; see [WithRetry].
 //
 // That context is cancelled when ctx is done, or when the lock is about to expire because it could not be
 // renewed. The cancellation comes a fifth of the lease (at most 2 s) before the lock is lost, to give f
@@ -20,7 +20,7 @@ import (
 // is lost before f can start, f is not called. A release that cannot reach a leader is only logged, because
 // f did its work under the lock and lease expiry frees the key.
 func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
-	l, err := c.Acquire(ctx, key, opts...)
+	l, err := c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], WithRetry())...)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context)
 // Campaign keeps trying while the cluster is unavailable. Between terms it returns only ctx.Err(),
 // [ErrRefused] or [ErrClosed]. [WithWait] has no effect.
 func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context.Context, token uint64) error, opts ...AcquireOption) error {
-	opts = append(opts[:len(opts):len(opts)], WithWait(MaxWait))
+	opts = append(opts[:len(opts):len(opts)], WithWait(MaxWait), WithRetry())
 	for {
 		l, err := c.Acquire(ctx, key, opts...)
 		switch {

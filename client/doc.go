@@ -72,6 +72,10 @@
 // pings a busy connection after 500 ms without a reply, and looks for another leader after 500 ms more.
 // Releases, renewals and queries are retried on another connection. An acquire is retried only if it was
 // definitely not executed: none of its bytes were sent, or the server redirected it.
+//
+// A waiting acquire is therefore indeterminate if its leader or its connection fails. [Client.Do],
+// [Client.Campaign] and acquires with [WithRetry] then start a new attempt, with a new owner, for the rest
+// of the wait.
 package client
 
 // Implementation notes.
@@ -91,6 +95,7 @@ package client
 //   - Ticket.collect checks a grant against the deadline, the context, the lease and Close. An acquire whose
 //     context is done is never delivered, even if its grant has arrived.
 //   - call.onTimer aborts the session of an acquire that is unanswered at its deadline.
+//   - call.endAttempt decides whether an indeterminate acquire gets a new attempt, and how it is reported.
 //   - Lock.checkExpiry decides whether a lease is still valid, on access and from the lock's timer.
 //
 // # Concurrency

@@ -170,6 +170,7 @@ type acquireConfig struct {
 	wait  time.Duration
 	lease time.Duration
 	renew bool
+	retry bool
 }
 
 // An AcquireOption configures one acquire.
@@ -193,6 +194,18 @@ func WithLease(d time.Duration) AcquireOption {
 // WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
 func WithoutRenewal() AcquireOption {
 	return AcquireOption{func(a acquireConfig, _ time.Duration) acquireConfig { a.renew = false; return a }, 0}
+}
+
+// WithRetry keeps an acquire waiting through leader failures and broken connections. Whenever an attempt
+// ends indeterminate and some of the wait remains, the client starts a new attempt, with a new owner and at
+// the tail of the queue, for the rest of the wait. Meanwhile it releases any grant to an earlier attempt. A
+// wait of 0 is still a single attempt. [Client.Do] and [Client.Campaign] always retry.
+//
+// If no attempt succeeds after one was indeterminate, the result is [ErrTimeout] only if the wait has ended
+// and the leader then confirms that no earlier attempt holds the key. Any other failure, such as an
+// unreachable cluster or a cancelled context, is reported as [ErrIndeterminate].
+func WithRetry() AcquireOption {
+	return AcquireOption{func(a acquireConfig, _ time.Duration) acquireConfig { a.retry = true; return a }, 0}
 }
 
 func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {

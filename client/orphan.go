@@ -59,13 +59,19 @@ func (o *orphan) handleReply(k *call) {
 	switch {
 	case k.kind == nil && k.reply.Token != 0 && k.reply.Holder == o.owner:
 		c.orphans--
-		c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", o.key, "token", k.reply.Token)
-		c.releaseInBackground(o.key, k.reply.Token, o.until)
+		c.releaseOrphan(o.key, k.reply.Token, o.until)
 	case o.queries <= len(orphanQueryDelays) && !c.closed:
 		c.schedule(&o.timer, c.now()+orphanQueryDelays[o.queries-1])
 	default:
 		c.orphans--
 	}
+}
+
+// releaseOrphan releases a grant that a query has shown to belong to an indeterminate acquire.
+// Requires c.mu.
+func (c *Client) releaseOrphan(key string, token uint64, until time.Duration) {
+	c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", key, "token", token)
+	c.releaseInBackground(key, token, until)
 }
 
 // releaseInBackground releases an unused grant by its token. It retries until the given time, but for at

@@ -104,7 +104,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		switch {
 		case k.abandonErr != nil:
 			c.discardGrant(k, k.abandonErr)
-		case now >= k.deadline:
+		case now >= k.deadline, k.retry && now >= k.validUntil():
 			c.discardGrant(k, errLateGrant)
 		case k.pooled() && !c.closed:
 			c.handOff(k)

@@ -23,7 +23,8 @@ type Ticket struct {
 // [Client.Acquire].
 //
 // Collect the grant with [Ticket.Result]. The client releases a grant that is still uncollected when its
-// lease expires or when the wait plus 5 s has passed since Submit, whichever comes first.
+// lease expires or when the wait plus 5 s has passed since Submit, whichever comes first. The result is then
+// [ErrIndeterminate], even with [WithRetry].
 //
 // Each connection carries up to 8192 unanswered acquires. Further ones queue in the client; see
 // [WithSessions].
@@ -63,6 +64,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.c, k.op, k.key, k.start = c, wire.OpAcquire, key, now
 	a, err := newAcquireConfig(key, opts)
 	k.immediate, k.renew, k.lease = a.wait == 0, a.renew, wholeSeconds(a.lease)
+	k.retry = a.retry
 	k.sendDeadline, k.deadline = now+a.wait, now+a.wait+transportTimeout
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	if err == nil && ctxErr == nil {
@@ -80,7 +82,8 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 
 // collect is the final validity check before a grant is returned. Under the mutex, it decides once whether
 // to deliver the grant or to discard it because the context, the deadline or the lease has expired. A
-// discarded grant is released by its token, and its session stays open.
+// discarded grant is released by its token, and its session stays open. collect returns neither a lock nor
+// an error if it has started a new attempt, which it does only for Acquire.
 func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 	k := &t.call
 	c := k.c
@@ -103,6 +106,9 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 			c.settle(k, nil, nil)
 			t.lock = c.newLock(k, k.validUntil())
 		}
+	}
+	if ctxErr == nil && k.retryLateGrant(now) {
+		return nil, nil
 	}
 	if t.lock == nil && t.err == nil { // keep the first error: an abandoned call may still be updated
 		t.err = k.failure(now)
