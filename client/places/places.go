@@ -17,7 +17,7 @@ import (
 // Deprecated: Use [tcp.DeadPeerTimeout].
 const Silence = tcp.DeadPeerTimeout
 
-// KeepAlive is a copy of [tcp.KeepAlive].
+// KeepAlive is the keepalive configuration that [New] uses. It starts as a copy of [tcp.KeepAlive].
 //
 // Deprecated: Use [tcp.KeepAlive].
 var KeepAlive = tcp.KeepAlive
@@ -42,7 +42,9 @@ type Places tcp.Dialer
 // New returns a Places with an empty cache.
 //
 // Deprecated: Use [tcp.NewDialer].
-func New(fallbackDelay time.Duration) *Places { return (*Places)(tcp.NewDialer(fallbackDelay)) }
+func New(fallbackDelay time.Duration) *Places {
+	return (*Places)(tcp.NewDialerWithKeepAlive(fallbackDelay, KeepAlive))
+}
 
 // Dial calls [tcp.Dialer.Dial].
 func (p *Places) Dial(ctx context.Context, endpoint string) (net.Conn, error) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -25,63 +24,114 @@ var errStaleAddr = errors.New("the host name now resolves to a different address
 // when DNS does not respond. The machine that fails with the leader may also have run a DNS server. Without
 // the cache, every vote request and every client looking for the new leader would wait several seconds for it.
 //
+// A lookup outlives the dial that started it, and its answer is cached. So a caller that retries with a short
+// timeout connects even if every lookup takes longer than that timeout.
+//
 // A Dialer is safe for concurrent use.
 type Dialer struct {
-	// Connect opens a connection and Resolve looks up a host name. Do not change them after first use.
+	// Connect opens a connection and Resolve looks up a host name. Do not change them after first use. The
+	// default Connect calls Resolve and tries all addresses of a name in parallel.
 	Connect func(ctx context.Context, network, addr string) (net.Conn, error)
 	Resolve func(ctx context.Context, host string) ([]net.IPAddr, error)
 
+	socket        net.Dialer
 	fallbackDelay time.Duration
 
 	mu          sync.Mutex
 	cache       map[string][]string  // guarded by mu: last known addresses by endpoint
 	invalidated map[string]time.Time // guarded by mu: time of the last Invalidate by endpoint
+	lookups     map[string]*lookup   // guarded by mu: lookups in flight by endpoint
 }
 
 // NewDialer returns a Dialer with an empty cache. It waits fallbackDelay for DNS before it also tries the
 // cached addresses; callers that cannot authenticate the peer should allow more time. Its connections detect
 // a dead peer within about [DeadPeerTimeout].
 func NewDialer(fallbackDelay time.Duration) *Dialer {
-	d := net.Dialer{
-		KeepAliveConfig: KeepAlive,
-		// ControlContext runs once there is an IP address to connect to, so DNS has responded.
-		ControlContext: func(ctx context.Context, network, addr string, c syscall.RawConn) error {
-			if resolved, ok := ctx.Value(resolvedKey{}).(*atomic.Bool); ok {
-				resolved.Store(true)
-			}
-			return SetUserTimeout(network, addr, c)
-		},
-	}
-	return &Dialer{
-		Connect:       d.DialContext,
+	return NewDialerWithKeepAlive(fallbackDelay, KeepAlive)
+}
+
+// NewDialerWithKeepAlive is like [NewDialer], but uses keepAlive instead of [KeepAlive].
+func NewDialerWithKeepAlive(fallbackDelay time.Duration, keepAlive net.KeepAliveConfig) *Dialer {
+	d := &Dialer{
 		Resolve:       net.DefaultResolver.LookupIPAddr, // LookupHost would outlast its context
+		socket:        net.Dialer{KeepAliveConfig: keepAlive, Control: SetUserTimeout},
 		fallbackDelay: fallbackDelay,
 		cache:         make(map[string][]string),
 		invalidated:   make(map[string]time.Time),
+		lookups:       make(map[string]*lookup),
 	}
+	d.Connect = d.connect
+	return d
+}
+
+// connect is the default Connect. It returns the first connection that any address of endpoint accepts.
+func (d *Dialer) connect(ctx context.Context, network, endpoint string) (net.Conn, error) {
+	if !HasHostname(endpoint) {
+		return d.socket.DialContext(ctx, network, endpoint)
+	}
+	addrs, err := d.startLookup(endpoint).wait(ctx)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
+	if resolved, ok := ctx.Value(resolvedKey{}).(*atomic.Bool); ok {
+		resolved.Store(true)
+	}
+	ctx, cancel := context.WithCancel(ctx) // aborts the slower attempts
+	defer cancel()
+	results := make(chan dialResult, len(addrs))
+	for _, addr := range addrs {
+		go func() {
+			c, err := d.socket.DialContext(ctx, network, addr)
+			results <- dialResult{c: c, err: err}
+		}()
+	}
+	for inFlight := len(addrs); inFlight > 0; inFlight-- {
+		r := <-results
+		if r.err == nil {
+			go closeSlower(results, inFlight-1)
+			return r.c, nil
+		}
+		err = r.err
+	}
+	return nil, err
+}
+
+type dialResult struct {
+	c      net.Conn
+	err    error
+	byName bool // the attempt dialed the endpoint itself, not a cached address
+}
+
+// closeSlower receives n results and closes their connections.
+func closeSlower(results <-chan dialResult, n int) {
+	for range n {
+		if r := <-results; r.err == nil {
+			_ = r.c.Close()
+		}
+	}
+}
+
+// DialContext is [Dialer.Dial] with the signature that [net/http.Transport] expects. It ignores the network.
+func (d *Dialer) DialContext(ctx context.Context, _, endpoint string) (net.Conn, error) {
+	return d.Dial(ctx, endpoint)
 }
 
 // resolvedKey is the context key for the *atomic.Bool that Connect sets when DNS has responded.
 type resolvedKey struct{}
 
 // Dial connects to endpoint. Once DNS has responded, cached addresses are not used, because they may have
-// been reassigned to another host. For the same reason Dial does not update the cache: the caller verifies
-// the peer first and then calls [Dialer.Remember].
+// been reassigned to another host. For the same reason a connection alone does not update the cache: the
+// caller verifies the peer first and then calls [Dialer.Remember].
 func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
-	type result struct {
-		c      net.Conn
-		err    error
-		byName bool // the attempt dialed endpoint itself, not a cached address
-	}
 	cached := d.Cached(endpoint)
 	ctx, cancel := context.WithCancel(ctx) // aborts the slower attempts
 	defer cancel()
-	results, inFlight := make(chan result, 1+len(cached)), 0
+	results, inFlight := make(chan dialResult, 1+len(cached)), 0
 	try := func(ctx context.Context, addr string) {
 		inFlight++
 		go func() {
 			c, err := d.Connect(ctx, "tcp", addr)
-			results <- result{c, err, addr == endpoint}
+			results <- dialResult{c, err, addr == endpoint}
 		}()
 	}
 	tryCached := func() { // only the first call has an effect
@@ -114,13 +164,7 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 				r.err = errStaleAddr
 			}
 			if r.err == nil {
-				go func() {
-					for range inFlight {
-						if slower := <-results; slower.err == nil {
-							_ = slower.c.Close()
-						}
-					}
-				}()
+				go closeSlower(results, inFlight)
 				return r.c, nil
 			}
 			if failed == nil || r.byName {
@@ -134,26 +178,6 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 			}
 		}
 	}
-}
-
-// Refresh resolves the host name in endpoint and caches its addresses for use while DNS is unavailable. It
-// does nothing if the host is an IP address or the lookup fails.
-func (d *Dialer) Refresh(ctx context.Context, endpoint string) {
-	if !HasHostname(endpoint) {
-		return
-	}
-	host, port, _ := net.SplitHostPort(endpoint)
-	ips, err := d.Resolve(ctx, host)
-	if err != nil || len(ips) == 0 {
-		return
-	}
-	addrs := make([]string, len(ips))
-	for i, ip := range ips {
-		addrs[i] = net.JoinHostPort(ip.String(), port)
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.cache[endpoint] = addrs
 }
 
 // Cached returns the last known addresses of endpoint, if any. The caller must not modify the slice.
@@ -188,9 +212,14 @@ func (d *Dialer) Remember(endpoint, addr string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !slices.Contains(d.cache[endpoint], addr) {
-		if len(d.cache) >= maxCacheEntries {
-			clear(d.cache)
-		}
-		d.cache[endpoint] = []string{addr}
+		d.store(endpoint, []string{addr})
 	}
+}
+
+// store replaces the cached addresses of endpoint. Requires d.mu.
+func (d *Dialer) store(endpoint string, addrs []string) {
+	if d.cache[endpoint] == nil && len(d.cache) >= maxCacheEntries {
+		clear(d.cache)
+	}
+	d.cache[endpoint] = addrs
 }

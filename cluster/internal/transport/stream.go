@@ -104,6 +104,7 @@ func (s *Stream) Close() error {
 	close(s.done)
 	s.mu.Unlock()
 	err := s.cfg.Listener.Close()
+	s.cfg.Dialer.CancelLookups()
 	s.closeConns(anyConn)
 	return err
 }
