@@ -37,7 +37,7 @@ and release the lock with "holdfast release". To run a command under a lock, use
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
 	t.Duration(&wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
-	t.Duration(&lease, "lease", "Lease duration: the lock expires after this time unless renewed; whole seconds from 1s to 255s")
+	t.WholeSeconds(&lease, "lease", "Lease duration: the lock expires after this time unless renewed; 1s to 255s, rounded up to whole seconds")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

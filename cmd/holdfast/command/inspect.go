@@ -54,7 +54,7 @@ The log is replayed to show the outcome of each operation: which client was
 granted a key, with which token, and which found it held. The outcome may be
 missing for the oldest entries.`,
 		Example: `  holdfast inspect /var/lib/holdfast --key nightly-report --entries 0`,
-		Args:    exactArgs("DATA-DIR"),
+		Args:    pathArgs("DATA-DIR"),
 	}
 	t := settings.NewLocal()
 	t.Int(&limit, "entries", "Number of most recent log entries to print; 0 = all")

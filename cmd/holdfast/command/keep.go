@@ -24,7 +24,7 @@ The exit code is 1 if TOKEN is not the key's active grant.`,
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.Duration(&lease, "lease", "New lease duration, counted from now; whole seconds from 1s to 255s")
+	t.WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 255s, rounded up to whole seconds")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

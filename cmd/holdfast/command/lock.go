@@ -123,7 +123,7 @@ Signals:
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
 	t.Duration(&cfg.wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
-	t.Duration(&cfg.lease, "lease", "Lease duration: how long the lock stays held if this process dies; whole seconds from 1s to 255s")
+	t.WholeSeconds(&cfg.lease, "lease", "Lease duration: how long the lock stays held if this process dies; 1s to 255s, rounded up to whole seconds")
 	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	a.bind(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -313,7 +313,7 @@ func checkWait(wait time.Duration) error {
 
 func checkLease(lease time.Duration) error {
 	if lease < time.Second || lease > 255*time.Second || lease%time.Second != 0 {
-		return usagef("--lease %v: use whole seconds from 1s to 255s", settings.FormatDuration(lease))
+		return usagef("--lease %v: use 1s to 255s", settings.FormatDuration(lease))
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (a *app) newMigrateLog() *cobra.Command {
 --log-store of "holdfast serve") and verify every entry. Convert one node at a
 time; a cluster can mix the two stores. An interrupted conversion changes
 nothing, so run it again.`,
-		Args: exactArgs("DATA-DIR"),
+		Args: pathArgs("DATA-DIR"),
 	}
 	t := settings.NewLocal()
 	t.Choice(&to, "to", "Log store to convert to", cluster.LogStoreBolt, cluster.LogStoreWAL)

@@ -32,7 +32,7 @@ this node with NEW-DIR. Once it is the leader, start the others with empty
 directories and --founders 0; they join automatically.`,
 		Example: `  holdfast recover /var/lib/holdfast /var/lib/holdfast.new &&
   mv /var/lib/holdfast /var/lib/holdfast.old && mv /var/lib/holdfast.new /var/lib/holdfast`,
-		Args: exactArgs("DATA-DIR", "NEW-DIR"),
+		Args: pathArgs("DATA-DIR", "NEW-DIR"),
 	}
 	t := settings.NewLocal()
 	t.String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")

@@ -42,7 +42,7 @@ leader, it comes from the most up-to-date node.
 
 The backup is verified before it replaces FILE. With DIR, the file is named
 after the cluster and the time.`,
-		Args: exactArgs("FILE"),
+		Args: pathArgs("FILE"),
 	}
 	keep := 0
 	o, shared := a.adminFlags(cmd)
@@ -241,7 +241,7 @@ func (a *app) newSnapshotInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
 		Short: "Verify a backup and show its manifest",
-		Args:  exactArgs("FILE"),
+		Args:  pathArgs("FILE"),
 	}
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -274,7 +274,7 @@ They then only block other clients for one lease.
 
 A corrupt backup, or one from a cluster with a different name, is rejected
 before anything changes.`,
-		Args: exactArgs("FILE"),
+		Args: pathArgs("FILE"),
 	}
 	o, shared := a.leaderFlags(cmd)
 	out := a.outputFlag(cmd)

@@ -143,7 +143,7 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 		{"unknown variable", nil, []string{"HOLDFAST_NODEID=x"}, "", []string{"HOLDFAST_NODEID", "HOLDFAST_NODE_ID?"}},
 		{"made-up port", nil, []string{"HOLDFAST_CLIENT_PORT=7420"}, "", []string{"HOLDFAST_CLIENT_PORT"}},
 		{"config key in the file", nil, nil, "config: x\n", []string{"config"}},
-		{"bad duration flag", []string{"--wait-time=5"}, nil, "", []string{"--wait-time", `"5" is not a duration`, "10s"}},
+		{"bad duration flag", []string{"--wait-time=soon"}, nil, "", []string{"--wait-time", `"soon" is not a duration`, "10s"}},
 		{"negative duration", []string{"--wait-time=-5s"}, nil, "", []string{"--wait-time", "negative"}},
 		{"bad number in environment", nil, []string{"HOLDFAST_MAX_THINGS=many"}, "", []string{"HOLDFAST_MAX_THINGS", "many"}},
 		{"negative number", nil, []string{"HOLDFAST_THRESHOLD=-1"}, "", []string{"HOLDFAST_THRESHOLD", "-1"}},

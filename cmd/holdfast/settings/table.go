@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 )
@@ -34,6 +33,9 @@ type Setting struct {
 	Default string // as a user would type it; empty when there is none
 	Short   string // one-letter shorthand, if any
 	NoFile  bool   // not allowed in the configuration file; used for the file's own path
+
+	// Synonyms maps other spellings, in lower case, to the values of a Choice.
+	Synonyms map[string]string
 
 	hint     string             // describes a valid value, for error messages
 	many     bool               // a list: the file may give a sequence or a mapping
@@ -73,11 +75,15 @@ func (t *Table) Rows() []*Setting { return t.rows }
 // Local reports whether the table's settings are flags only.
 func (t *Table) Local() bool { return t.local }
 
-// String declares a string setting. The current value of *p is the default.
+// String declares a string setting. The current value of *p is the default. The kinds "file" and "dir"
+// are paths, to which ExpandPath is applied.
 func (t *Table) String(p *string, name, kind, usage string) *Setting {
-	return t.add(&Setting{Name: name, Kind: kind, Usage: usage, Default: *p, parse: func(text string) error {
+	return t.add(&Setting{Name: name, Kind: kind, Usage: usage, Default: *p, parse: func(text string) (err error) {
+		if kind == "file" || kind == "dir" {
+			text, err = ExpandPath(text)
+		}
 		*p = text
-		return nil
+		return err
 	}})
 }
 
@@ -87,7 +93,7 @@ func (t *Table) Int(p *int, name, usage string) {
 		Name: name, Kind: "int", Usage: usage, Default: strconv.Itoa(*p),
 		hint: "use an integer such as " + strconv.Itoa(max(*p, 1)),
 		parse: func(text string) error {
-			n, err := strconv.Atoi(text)
+			n, err := strconv.Atoi(strings.TrimSpace(text))
 			if err != nil || n < 0 {
 				return fmt.Errorf("%q is not a non-negative integer", text)
 			}
@@ -103,30 +109,11 @@ func (t *Table) Uint64(p *uint64, name, usage string) {
 		Name: name, Kind: "int", Usage: usage, Default: strconv.FormatUint(*p, 10),
 		hint: "use an integer such as " + strconv.FormatUint(max(*p, 1), 10),
 		parse: func(text string) error {
-			n, err := strconv.ParseUint(text, 10, 64)
+			n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
 			if err != nil {
 				return fmt.Errorf("%q is not a non-negative integer", text)
 			}
 			*p = n
-			return nil
-		},
-	})
-}
-
-// Duration declares a non-negative duration.
-func (t *Table) Duration(p *time.Duration, name, usage string) {
-	t.add(&Setting{
-		Name: name, Kind: "duration", Usage: usage, Default: FormatDuration(*p),
-		hint: "use a number with a unit, such as 500ms, 10s or 2m",
-		parse: func(text string) error {
-			d, err := time.ParseDuration(text)
-			if err != nil {
-				return fmt.Errorf("%q is not a duration", text)
-			}
-			if d < 0 {
-				return fmt.Errorf("%q is negative", text)
-			}
-			*p = d
 			return nil
 		},
 	})
@@ -138,31 +125,36 @@ func (t *Table) Bool(p *bool, name, usage string) {
 		Name: name, Kind: "bool", Usage: usage, Default: strconv.FormatBool(*p),
 		hint: "use true or false",
 		parse: func(text string) error {
-			b, err := strconv.ParseBool(text)
-			if err != nil {
+			switch strings.ToLower(strings.TrimSpace(text)) {
+			case "true", "t", "1", "yes", "y", "on":
+				*p = true
+			case "false", "f", "0", "no", "n", "off":
+				*p = false
+			default:
 				return fmt.Errorf("%q is not a boolean", text)
 			}
-			*p = b
 			return nil
 		},
 	})
 }
 
-// Choice declares a string setting that takes one of the given values.
+// Choice declares a string setting that takes one of the given values, in upper or lower case.
 func (t *Table) Choice(p *string, name, usage string, choices ...string) *Setting {
-	return t.add(&Setting{
+	s := &Setting{
 		Name: name, Kind: strings.Join(choices, "|"), Usage: usage, Default: *p,
 		hint: "use one of " + strings.Join(choices, ", "),
-		parse: func(text string) error {
-			for _, c := range choices {
-				if text == c {
-					*p = text
-					return nil
-				}
+	}
+	s.parse = func(text string) error {
+		word := strings.ToLower(strings.TrimSpace(text))
+		for _, c := range choices {
+			if word == strings.ToLower(c) || s.Synonyms[word] == c {
+				*p = c
+				return nil
 			}
-			return fmt.Errorf("invalid value %q", text)
-		},
-	})
+		}
+		return fmt.Errorf("invalid value %q", text)
+	}
+	return t.add(s)
 }
 
 // List declares a comma-separated list. In a file it may also be a sequence, or
@@ -239,18 +231,6 @@ func (v *flagValue) String() string {
 
 // Type returns the value type shown in the help.
 func (v *flagValue) Type() string { return v.s.Kind }
-
-// FormatDuration formats a duration as a user would type it: "2m", not "2m0s".
-func FormatDuration(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
-}
 
 // Error describes an invalid setting: where it was set, what is wrong, and how to fix it.
 type Error struct {
