@@ -44,7 +44,7 @@ func (k *conn) carry(first io.Reader) {
 	k.end(Orderly)
 }
 
-// end closes the connection. HalfOpen leaves the client side open until the client closes it or end is
+// end closes the connection. HalfOpen and Unnoticed leave one side open until its peer closes it or end is
 // called again.
 func (k *conn) end(how How) {
 	k.once.Do(func() { close(k.done) })
@@ -57,11 +57,13 @@ func (k *conn) end(how How) {
 		_ = k.server.Close()
 	case HalfOpen:
 		reset(k.server)
+	case Unnoticed:
+		reset(k.client)
 	}
 }
 
-// read splits one side's bytes into chunks until that side ends. It keeps draining the client after
-// forwarding has stopped, so that a half-open client cannot detect the fault by a full buffer.
+// read splits one side's bytes into chunks until that side ends. It keeps draining that side after
+// forwarding has stopped, so that a half-open peer cannot detect the fault by a full buffer.
 func (k *conn) read(from io.Reader, up bool, chunks chan<- chunk) {
 	defer close(chunks)
 	for {
@@ -69,8 +71,8 @@ func (k *conn) read(from io.Reader, up bool, chunks chan<- chunk) {
 		n, err := from.Read(buf)
 		flow, _, _ := k.link.flow(up)
 		due := time.Now().Add(flow.delay())
-		if n > 0 && !k.pass(chunks, chunk{data: buf[:n], due: due}) && !up {
-			return
+		if n > 0 {
+			k.pass(chunks, chunk{data: buf[:n], due: due})
 		}
 		if err != nil {
 			k.pass(chunks, chunk{due: due, err: err})
@@ -88,12 +90,10 @@ func (k *conn) over() bool {
 	}
 }
 
-func (k *conn) pass(chunks chan<- chunk, c chunk) bool {
+func (k *conn) pass(chunks chan<- chunk, c chunk) {
 	select {
 	case chunks <- c:
-		return true
 	case <-k.done:
-		return false
 	}
 }
 

@@ -34,9 +34,10 @@ const resend = 200 * time.Millisecond
 type How int
 
 const (
-	Reset    How = iota // RST to both sides
-	Orderly             // FIN to both sides
-	HalfOpen            // RST to the server only: the client is not notified and gets no more replies
+	Reset     How = iota // RST to both sides
+	Orderly              // FIN to both sides
+	HalfOpen             // RST to the server only: the client is not notified and gets no more replies
+	Unnoticed            // RST to the client only: the server is not notified, and its replies are discarded
 )
 
 // Link is a set of connections with the same faults.
