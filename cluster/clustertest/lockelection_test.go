@@ -106,8 +106,8 @@ func TestWaitingCommandMoves(t *testing.T) {
 	if s.Token <= token || !cmd.Out.Has(`"`+fmt.Sprint(s.Token)+`"`) {
 		t.Fatalf("the key says %+v, the command printed %s", s, cmd.Out)
 	}
-	// After kill -9 of the leader, the waiter cannot know whether it was granted, and reports that.
-	cmd = c.CLI("acquire", "job", "--wait", "60s")
+	// After kill -9 of the leader there is no quorum, so the waiter cannot find out whether it was granted.
+	cmd = c.CLI("acquire", "job", "--wait", "5s")
 	Eventually(t, func() error { return waiters(conn.Query("job"), 1) })
 	c.WaitLeader().Kill()
 	if code := cmd.Wait(Patience); code != 76 {

@@ -31,7 +31,11 @@ func (a *app) newAcquire() *cobra.Command {
 		Long: `Acquire a lock and print its fencing token and the time at which its lease
 expires. The lease is not renewed automatically: renew it with "holdfast keep"
 and release the lock with "holdfast release". To run a command under a lock, use
-"holdfast lock", which does all three.`,
+"holdfast lock", which does all three.
+
+If the leader or the connection fails during the wait, holdfast queues again for
+the rest of --wait. It exits with code 76 only if it cannot confirm by then that
+the interrupted attempt does not hold the lock.`,
 		Args: exactArgs("KEY"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
@@ -50,7 +54,7 @@ and release the lock with "holdfast release". To run a command under a lock, use
 		catchSIGPIPE() // so that the lock can be released if the token cannot be printed
 		until := time.Now().Add(wait)
 		return a.withClientUntil(cmd.Context(), *endpoints, until, func(ctx context.Context, cl *client.Client) error {
-			lock, err := cl.Acquire(ctx, args[0], client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithoutRenewal())
+			lock, err := cl.Acquire(ctx, args[0], client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithoutRenewal(), client.WithRetry())
 			if err != nil {
 				return err
 			}

@@ -93,7 +93,7 @@ func (a *app) openClient(ctx context.Context, endpoints []string, until time.Tim
 }
 
 func (l clientLocker) Acquire(ctx context.Context, key string, wait, lease time.Duration) (heldLock, error) {
-	lock, err := l.Client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease))
+	lock, err := l.Client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease), client.WithRetry())
 	if err != nil {
 		return nil, err
 	}

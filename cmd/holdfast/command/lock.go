@@ -68,6 +68,10 @@ Commands that use the same key run one after another. If several machines start
 the same job, --wait 0s makes the others skip it (exit code 75) while it is
 running. The job itself must check whether an earlier run already did the work.
 
+If the leader or the connection fails during the wait, holdfast queues again for
+the rest of --wait. It exits with code 76 only if it cannot confirm by then that
+the interrupted attempt does not hold the lock.
+
 The command's environment contains HOLDFAST_KEY, HOLDFAST_TOKEN (the fencing
 token; pass it to the resource that the lock protects) and HOLDFAST_LEASE (in
 seconds). The command runs in its own process group, and signals are forwarded
