@@ -38,9 +38,9 @@ type compactor struct {
 	// inherited is the last index of the log that the node started with. No snapshot competes with
 	// its replay.
 	inherited uint64
-	// owed counts the snapshots needed to cut an oversized inherited log. It takes two, because the
+	// pending counts the snapshots needed to cut an oversized inherited log. It takes two, because the
 	// log always reaches back to the previous snapshot. -1 = not examined yet.
-	owed int
+	pending int
 	// counted is the applied index when the last requested snapshot finished. Entries applied while a
 	// snapshot is written do not count towards the next, or a slow one would be followed at once.
 	counted uint64
@@ -51,7 +51,7 @@ func (n *Node) compactLog() {
 	if n.cfg.SnapshotBytes == 0 {
 		return
 	}
-	c := compactor{n: n, inherited: n.store.LastIndex(), owed: -1}
+	c := compactor{n: n, inherited: n.store.LastIndex(), pending: -1}
 	for {
 		var timeout <-chan time.Time
 		grown := n.store.LogGrown()
@@ -76,33 +76,33 @@ func (c *compactor) check() (again bool) {
 	n := c.n
 	snaps, err := n.store.Snapshots.List()
 	if err != nil {
-		return false // the guard has failed the node
+		return false // the store has already failed the node
 	}
 	threshold, from := n.store.ByteThreshold(snaps), c.counted+1
 	if len(snaps) > 0 {
 		from = max(from, snaps[0].Index+1)
 	}
-	if c.owed < 0 {
-		c.owed = 0
+	if c.pending < 0 {
+		c.pending = 0
 		// In steady state the log spans up to storage.TrailingRatio+1 thresholds, plus two partial segments.
 		if n.cfg.trimsByBytes() && n.store.LogFileBytes() > (storage.TrailingRatio+2)*threshold+2*storage.SegmentSize {
-			c.owed = storage.RetainedSnapshots
+			c.pending = storage.RetainedSnapshots
 		}
 	}
 	last := n.store.LastIndex()
-	if c.owed == 0 && n.store.LogBytes(from, last) < threshold {
+	if c.pending == 0 && n.store.LogBytes(from, last) < threshold {
 		return false
 	}
-	applied := n.replica.last.Load()
-	if applied < min(c.inherited, last) || c.owed == 0 && n.store.LogBytes(from, applied) < threshold {
+	applied := n.applier.last.Load()
+	if applied < min(c.inherited, last) || c.pending == 0 && n.store.LogBytes(from, applied) < threshold {
 		return true
 	}
 	// This fails during a membership change, a restore or an InstallSnapshot. Raft logs the cause.
 	if err := n.wait(n.ctx, n.raft.Load().Snapshot()); err != nil {
 		return true
 	}
-	c.counted, c.owed = n.replica.last.Load(), max(c.owed-1, 0)
-	if c.owed > 0 {
+	c.counted, c.pending = n.applier.last.Load(), max(c.pending-1, 0)
+	if c.pending > 0 {
 		return true
 	}
 	if err := n.store.ShrinkBolt(n.ctx, storage.TrailingRatio*threshold); err != nil && n.ctx.Err() == nil {

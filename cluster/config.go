@@ -15,50 +15,49 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// Peer is one line of the static peer list: the same list is given to every
-// node of a cluster.
+// Peer is one entry of the static peer list. Every node of a cluster is given the same list.
 type Peer struct {
 	ID   string // node id, unique in the list
-	Addr string // host:port of its peer port; a name is resolved anew on each dial
+	Addr string // host:port of its peer port; a name is resolved on each dial
 }
 
-// Config is what a Node is opened with. DefaultConfig fills every bound and
-// timing; the identity and address fields have no default.
+// Config configures a Node. DefaultConfig sets every limit and timeout. The identity and address fields
+// have no defaults.
 type Config struct {
 	NodeID      string // 1..64 of letters, digits, '-', '_', '.'
-	DataDir     string // created if missing; owned by this node alone
-	LogStore    string // of a new DataDir: LogStoreWAL or LogStoreBolt; an existing one keeps its own
-	ClusterName string // same rule as NodeID; peers of another name are turned away
-	Version     string // of the program, which the others are told; may be empty
+	DataDir     string // created if missing; used by this node only
+	LogStore    string // for a new DataDir: LogStoreWAL or LogStoreBolt; an existing one keeps its store
+	ClusterName string // same rule as NodeID; peers with another name are rejected
+	Version     string // program version, reported to peers; may be empty
 
 	PeerAddr            string // host:port to listen on for peers
 	AdvertisePeerAddr   string // host:port peers dial; empty = this node's entry in Peers
-	AdvertiseClientAddr string // put into the log by a leader, for redirects; may be empty
-	AdvertiseAdminAddr  string // put into the log by a leader; may be empty
+	AdvertiseClientAddr string // logged by a leader for client redirects; may be empty
+	AdvertiseAdminAddr  string // logged by a leader; may be empty
 
 	// PeerListener, if not nil, is used instead of listening on PeerAddr. The
 	// node closes it.
 	PeerListener net.Listener
 
-	// PeerTLS, if not nil, is spoken on the peer port, in both directions. It must ask
-	// for certificates: they are what proves a peer.
+	// PeerTLS, if not nil, secures inbound and outbound peer connections. It must require client
+	// certificates, which authenticate the peers.
 	PeerTLS *secure.Port
 
 	Peers []Peer // 1..9 entries, this node among them
 
-	// Founders is how many of Peers, the first ones, found the cluster; 0 = all. The
-	// others need not exist: they are taken in when they appear.
+	// Founders is the number of initial members: the first Founders entries of Peers bootstrap the
+	// cluster; 0 = all. The other peers need not exist yet and are added when they start.
 	Founders int
 
-	HeartbeatTimeout   time.Duration // silence of the leader before a follower campaigns; 20 ms..1 min
+	HeartbeatTimeout   time.Duration // time without leader contact before a follower campaigns; 20 ms..1 min
 	ElectionTimeout    time.Duration // >= HeartbeatTimeout; 0 = the same
-	LeaderLeaseTimeout time.Duration // a leader without quorum for so long steps down; half of HeartbeatTimeout to all of it; 0 = all
-	CommitTimeout      time.Duration // an idle leader tells its commit index this often; 1 ms..HeartbeatTimeout
+	LeaderLeaseTimeout time.Duration // a leader without a quorum for this long steps down; 0.5..1 HeartbeatTimeout; 0 = HeartbeatTimeout
+	CommitTimeout      time.Duration // how often an idle leader sends its commit index; 1 ms..HeartbeatTimeout
 
-	SnapshotInterval  time.Duration // how often to look whether a snapshot is due; >= 100 ms
-	SnapshotThreshold uint64        // entries since the last snapshot that make one due; >= 1
-	TrailingLogs      uint64        // entries kept behind a snapshot, for slow followers and for the snapshot before; >= 64
-	MaxAppendEntries  int           // entries per replication message; 1..1024
+	SnapshotInterval  time.Duration // how often to check whether a snapshot is due; >= 100 ms
+	SnapshotThreshold uint64        // entries since the last snapshot that trigger the next; >= 1
+	TrailingLogs      uint64        // entries kept behind a snapshot, for slow followers and the previous snapshot; >= 64
+	MaxAppendEntries  int           // entries per AppendEntries RPC; 1..1024
 
 	// SnapshotBytes bounds the log in bytes; 0 = in entries only, otherwise 64 KiB..1 TiB. A snapshot is
 	// also due after this many bytes of log, or twice the size of the last snapshot if that is more.
@@ -72,10 +71,10 @@ type Config struct {
 	// default implies it.
 	StrictTrailingLogs bool
 
-	StoreTimeout   time.Duration // a storage call that takes longer ends the node; 100 ms..1 min
-	ProposeTimeout time.Duration // after it a proposal's outcome is reported as unknown; >= 100 ms
-	PeerTimeout    time.Duration // I/O deadline of one message to a peer; >= ElectionTimeout; 0 = that, but at least 2 s
-	JoinTimeout    time.Duration // bound of one step of replacing a node that lost its disk; >= 1 s
+	StoreTimeout   time.Duration // a storage call that takes longer fails the node; 100 ms..1 min
+	ProposeTimeout time.Duration // after this, a proposal's outcome is reported as unknown; >= 100 ms
+	PeerTimeout    time.Duration // I/O deadline of one peer RPC; >= ElectionTimeout; 0 = max(ElectionTimeout, 2 s)
+	JoinTimeout    time.Duration // limit for one step of a membership change; >= 1 s
 
 	MaxPeerConns int // connections on the peer port, both directions; 16..4096
 
@@ -85,8 +84,8 @@ type Config struct {
 // maxPeers bounds the peer list: more voters only make each commit slower.
 const maxPeers = 9
 
-// DefaultConfig returns the timings and bounds a node should run with. Fail-over
-// after a kill is well under a second with them on a LAN.
+// DefaultConfig returns the recommended timeouts and limits. With them, failover after a leader is killed
+// takes well under a second on a LAN.
 func DefaultConfig() Config {
 	return Config{
 		LogStore:          LogStoreWAL,
@@ -105,9 +104,9 @@ func DefaultConfig() Config {
 	}
 }
 
-// complete fills in the timeouts that follow another: with one of them left behind, a leader would
-// step down between two heartbeats.
-func (c *Config) complete() {
+// fillDerived sets the timeouts that default to another one. If they did not scale with HeartbeatTimeout,
+// a leader could step down between two heartbeats.
+func (c *Config) fillDerived() {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, c.HeartbeatTimeout)
 	c.LeaderLeaseTimeout = cmp.Or(c.LeaderLeaseTimeout, c.HeartbeatTimeout)
 	c.PeerTimeout = cmp.Or(c.PeerTimeout, max(c.ElectionTimeout, 2*time.Second))
@@ -122,9 +121,9 @@ func (c *Config) complete() {
 // its log, and raft then looks for the preceding entry in a log that no longer has it.
 func (c *Config) minTrailingLogs() uint64 { return uint64(max(c.MaxAppendEntries, 64)) }
 
-// Validate reports every field that is wrong, each with the fix.
+// Validate reports every invalid field, each with a remedy.
 func (c Config) Validate() error {
-	c.complete()
+	c.fillDerived()
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
@@ -156,7 +155,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.PeerTLS != nil && !c.PeerTLS.Asks() {
-		bad("the peer port has a certificate and no CA: without one anybody could pass for a node")
+		bad("the peer port has a certificate and no CA: without one any client could impersonate a node")
 	}
 	errs = append(errs, c.validatePeers()...)
 	errs = append(errs, c.validateTimings()...)
@@ -169,8 +168,8 @@ func (c Config) validatePeers() (errs []error) {
 		bad("Peers has %d entries: list every node of the cluster, this one too, 1 to %d as id=host:port", len(c.Peers), maxPeers)
 	}
 	if c.Founders < 0 || c.Founders > len(c.Peers) || c.Founders > 0 && 2*c.Founders <= len(c.Peers) {
-		// Founders that all lost their disks found a new cluster. They must not
-		// leave a majority of the old one beside it.
+		// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must
+		// not be a majority of the old one.
 		bad("Founders is %d with %d entries in Peers: use more than half of them, or 0 for all", c.Founders, len(c.Peers))
 	}
 	ids, addrs := map[string]bool{}, map[string]string{}
@@ -229,8 +228,7 @@ func (c Config) validateTimings() (errs []error) {
 	return errs
 }
 
-// checkAddr accepts host:port. An address for others to dial needs a host that
-// means something on their side.
+// checkAddr validates host:port. An address that other nodes dial also needs a specific host and port.
 func checkAddr(addr string, dialled bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -267,9 +265,9 @@ func (c Config) peer(id string) (Peer, bool) {
 	return c.Peers[i], true
 }
 
-// founders returns the ids of the nodes that found the cluster, sorted. The first
-// of them is the one node that may bootstrap.
-func (c Config) founders() []string {
+// initialMembers returns the sorted IDs of the nodes that form a new cluster. Only the first of them may
+// bootstrap it.
+func (c Config) initialMembers() []string {
 	first := c.Peers
 	if c.Founders > 0 {
 		first = first[:c.Founders]

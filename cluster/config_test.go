@@ -76,7 +76,7 @@ func TestValidate(t *testing.T) {
 	}
 	var n Node
 	n.cfg, n.id, n.notify = good, &storage.Identity{Self: serverid.Name{Node: "n1", Incarnation: 1}}, nil
-	n.cfg.complete()
+	n.cfg.fillDerived()
 	n.log = newCluster(t, 1).nodes[0].cfg.Logger
 	if err := raft.ValidateConfig(n.raftConfig()); err != nil {
 		t.Errorf("raft refuses the defaults: %v", err)

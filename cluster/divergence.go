@@ -23,14 +23,14 @@ import (
 func (n *Node) checkOwnConfiguration() {
 	r := n.raft.Load()
 	active := r.GetConfiguration().Configuration()
-	if applied, _ := n.replica.committedConf(); slices.Equal(active.Servers, applied.Servers) {
+	if applied, _ := n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
 	}
 	want, known := n.newestConfiguration(r)
 	if !known || slices.Equal(active.Servers, want.Servers) {
 		return
 	}
-	if r.State() == raft.Leader || !slices.Equal(active.Servers, r.GetConfiguration().Configuration().Servers) {
+	if r.State() == raft.Leader || !slices.Equal(active.Servers, n.servers()) {
 		return // this node was elected and has changed it meanwhile
 	}
 	n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
@@ -40,7 +40,7 @@ func (n *Node) checkOwnConfiguration() {
 // newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
 // entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
 func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
-	applied, last := n.replica.last.Load(), r.LastIndex()
+	applied, last := n.applier.last.Load(), r.LastIndex()
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
 	}
@@ -53,14 +53,14 @@ func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
 			return raft.DecodeConfiguration(l.Data), true
 		}
 	}
-	conf, _ := n.replica.committedConf()
+	conf, _ := n.applier.committedConf()
 	return conf, true
 }
 
 // appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
 func (n *Node) appliedConfiguration() *transport.AppliedConfiguration {
 	cluster := n.id.ClusterID()
-	conf, index := n.replica.committedConf()
+	conf, index := n.applier.committedConf()
 	if !cluster.Known() || index == 0 {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (n *Node) appliedConfiguration() *transport.AppliedConfiguration {
 
 // contradicts reports whether a peer's configuration proves wrong that of a node which has applied the log
 // up to the given index. Either the node has passed a change without adopting it, or the two disagree about
-// the same change, and then the leader is believed.
+// the same change, and then the leader is trusted.
 func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peerLeads bool) bool {
 	switch {
 	case peer == nil || own == nil || peer.Cluster != own.Cluster:
@@ -86,7 +86,7 @@ const divergedFile = "DIVERGED"
 // comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
 func (n *Node) comparePeerConfiguration(peer transport.ProbeResponse) {
-	applied := n.replica.last.Load() // read first: the configuration is updated before it
+	applied := n.applier.last.Load() // read first: the configuration is updated before it
 	own := n.appliedConfiguration()
 	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
 		return

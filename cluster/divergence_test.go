@@ -52,7 +52,7 @@ func TestDivergedSnapshotStopsTheNode(t *testing.T) {
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	tn := c.follower()
-	old, oldIndex := tn.n.replica.committedConf()
+	old, oldIndex := tn.n.applier.committedConf()
 	n4 := c.join("n4").start()
 	c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", n4.cfg.PeerAddr) })
 	c.voters(c.nodes...)
@@ -103,10 +103,10 @@ func TestConfigurationThatDiffersFromTheLogStopsTheNode(t *testing.T) {
 	c := newCluster(t, 3).steady().start()
 	c.grant("a")
 	tn := c.follower()
-	conf, _ := tn.n.replica.committedConf()
-	tn.n.replica.mu.Lock()
-	tn.n.replica.conf, tn.n.replica.confIndex = raft.Configuration{Servers: conf.Servers[:2]}, 0 // not compared with peers
-	tn.n.replica.mu.Unlock()
+	conf, _ := tn.n.applier.committedConf()
+	tn.n.applier.mu.Lock()
+	tn.n.applier.conf, tn.n.applier.confIndex = raft.Configuration{Servers: conf.Servers[:2]}, 0 // not compared with peers
+	tn.n.applier.mu.Unlock()
 	tn.awaitDivergence()
 	if err := tn.n.failure(); !strings.Contains(err.Error(), "restart this node") {
 		t.Fatal(err)

@@ -64,11 +64,11 @@ func TestTakeoverEndsWithItsTerm(t *testing.T) {
 	l := newLeadership(n, &tracker{}) // beside the node's own
 	ctx, cancel := context.WithTimeout(context.Background(), 4*takeoverRetry)
 	defer cancel()
-	l.takenOver(takeoverDone{term: l.term, err: fsm.ErrNotExecuted})
-	l.change(true) // lost and regained
+	l.handleTakeoverResult(takeoverResult{term: l.term, err: fsm.ErrNotExecuted})
+	l.handleNotify(true) // lost and regained
 	for {
 		select {
-		case done := <-l.taken:
+		case done := <-l.results:
 			if done.term != l.term {
 				t.Fatalf("a takeover of term %d came in term %d", done.term, l.term)
 			}

@@ -232,7 +232,7 @@ func TestFounderOutwaitsACallThatHangs(t *testing.T) {
 	if _, err := member.Dial(serverid.Name{Node: "n1", Incarnation: 1}.At(first.cfg.PeerAddr), time.Minute); err == nil {
 		t.Fatal("the node answered as its former incarnation")
 	}
-	c.waits(first, "it must not found another")
+	c.waits(first, "it must not bootstrap another")
 }
 
 func TestMissing(t *testing.T) {
@@ -246,10 +246,10 @@ func TestMissing(t *testing.T) {
 		if tn != leader {
 			want = leader.n.id.Self.At(leader.n.addr)
 		}
-		if got := tn.n.missing(0); got != want {
+		if got := tn.n.suspectedLeader(0); got != want {
 			t.Errorf("%s misses %q, not %q", tn.cfg.NodeID, got, want)
 		}
-		if got := tn.n.missing(time.Hour); got != "" {
+		if got := tn.n.suspectedLeader(time.Hour); got != "" {
 			t.Errorf("%s misses %q after less than an hour", tn.cfg.NodeID, got)
 		}
 	}

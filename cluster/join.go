@@ -12,23 +12,23 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// joinOnce asks the leader, as the probes know it, once, and returns what this
-// node waits for.
-func (n *Node) joinOnce(ctx context.Context, res []probed) string {
+// joinOnce sends one join request to the leader that the probes report, and returns what this node is
+// waiting for.
+func (n *Node) joinOnce(ctx context.Context, res []probeResult) string {
 	var leader raft.ServerAddress
-	var silent []string
+	var unreachable []string
 	var term uint64
 	for _, p := range res {
 		if p.err != nil {
-			silent = append(silent, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		} else if p.ans.LeaderAddr != "" && p.ans.Term >= term {
-			leader, term = raft.ServerAddress(p.ans.LeaderAddr), p.ans.Term
+			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
+		} else if p.resp.LeaderAddr != "" && p.resp.Term >= term {
+			leader, term = raft.ServerAddress(p.resp.LeaderAddr), p.resp.Term
 		}
 	}
 	if leader == "" {
 		why := "the cluster to have a leader"
-		if len(silent) > 0 {
-			why += "; these nodes do not answer: " + strings.Join(silent, "; ")
+		if len(unreachable) > 0 {
+			why += "; these nodes are unreachable: " + strings.Join(unreachable, "; ")
 		}
 		return why
 	}
@@ -38,53 +38,53 @@ func (n *Node) joinOnce(ctx context.Context, res []probed) string {
 	}
 	if name == n.id.Self {
 		if n.raft.Load().State() != raft.Leader {
-			return "an operator: another process runs with a copy of this node's data directory, and leads the cluster: stop one of the two"
+			return "an operator: another process is leading the cluster with a copy of this node's data directory: stop one of the two"
 		}
-		return "" // our own configuration is about to say so
+		return "" // this node was just elected; its own configuration will show that
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	ans, err := n.stream.Join(ctx, name, hostport, transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
+	resp, err := n.stream.Join(ctx, name, hostport, transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
 	if err != nil {
 		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))
 	}
-	n.removed.Store(ans.State == transport.JoinRemoved)
-	switch ans.State {
+	n.removed.Store(resp.State == transport.JoinRemoved)
+	switch resp.State {
 	case transport.JoinRemoved:
-		return fmt.Sprintf("an operator: this node was removed from the cluster: stop it, or take it back with 'holdfast member add %s'", n.cfg.NodeID)
+		return fmt.Sprintf("an operator: this node was removed from the cluster: stop it, or add it again with 'holdfast member add %s'", n.cfg.NodeID)
 	case transport.JoinVoter:
 		return "the leader's log, to become a voting member"
 	case transport.JoinNonvoter:
-		return "the log to be caught up with the leader's"
+		return "this node to catch up with the leader's log"
 	case transport.JoinMoved:
 		return "the new leader to be known"
 	default:
-		return fmt.Sprintf("the leader %s to take this node in: %s", name.Node, ans.Reason)
+		return fmt.Sprintf("the leader %s to add this node: %s", name.Node, resp.Reason)
 	}
 }
 
-// answerJoin hands a join to the leader's membership loop.
-func (n *Node) answerJoin(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
-	m := n.member.Load()
+// handleJoin passes a join request to the leader's membership loop.
+func (n *Node) handleJoin(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
+	m := n.membership.Load()
 	if m == nil {
 		return transport.JoinResponse{State: transport.JoinMoved}
 	}
 	if err := checkAddr(req.Addr, true); err != nil {
-		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("its address %q: %v", req.Addr, err)}
+		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	var ans transport.JoinResponse
+	var resp transport.JoinResponse
 	err := m.do(ctx, func(ctx context.Context) (err error) {
-		ans, err = m.admit(ctx, from, req)
+		resp, err = m.admit(ctx, from, req)
 		return err
 	})
 	switch {
 	case err == nil:
-		return ans
+		return resp
 	case errors.Is(err, ErrNotLeader):
 		return transport.JoinResponse{State: transport.JoinMoved}
 	}
-	n.warnings.Warn(n.log, "join "+from.String(), "cannot take a node in yet", "server", from.String(), "reason", err)
+	n.warnings.Warn(n.log, "join "+from.String(), "cannot add the node yet", "server", from.String(), "reason", err)
 	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
 }

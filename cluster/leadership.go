@@ -12,47 +12,46 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// takeoverRetry is the pause before a Takeover that failed is proposed again
-// while still leader.
+// takeoverRetry is the delay before a leader proposes a failed Takeover again.
 const takeoverRetry = 100 * time.Millisecond
 
-// takeoverTries is how many times that is done before leadership is given up.
+// takeoverTries is the number of attempts before the leader resigns.
 const takeoverTries = 5
 
-// leadership turns raft's gains and losses into Lead and Follow. All fields are
-// owned by run.
+// leadership turns raft's leadership notifications into calls of Lead and Follow. Only run accesses its
+// fields.
 type leadership struct {
 	n *Node
 	f FrontEnd
 
-	term    uint64             // counts gains and losses; tags what is in flight
+	term    uint64             // counts gains and losses (not raft's term); tags in-flight Takeovers
 	tries   int                // failed Takeovers of this term
-	retry   <-chan time.Time   // when to propose the next one; nil = not
-	bring   *bringing          // what this term's Takeover brings; nil if nothing
+	retry   <-chan time.Time   // fires when the next attempt is due; nil if none is
+	restore *restoreRequest    // the backup that this term's Takeover restores; nil if none
 	leading bool               // between Lead and Follow
 	cancel  context.CancelFunc // ends the membership loop; nil if none
 
-	taken chan takeoverDone
-	pings chan chan struct{}
-	again chan struct{} // a term to be begun anew, see Resign
-	order chan *bringing
+	results  chan takeoverResult
+	pings    chan chan struct{}
+	newTerm  chan struct{} // requests a new term on the same leader; see Resign
+	restores chan *restoreRequest
 }
 
-// takeoverDone is the outcome of one Takeover.
-type takeoverDone struct {
+// takeoverResult is the outcome of one Takeover.
+type takeoverResult struct {
 	term uint64
 	res  fsm.Result
 	err  error
 }
 
 func newLeadership(n *Node, f FrontEnd) *leadership {
-	return &leadership{n: n, f: f, taken: make(chan takeoverDone, 4), pings: make(chan chan struct{}), again: make(chan struct{}, 1), order: make(chan *bringing)}
+	return &leadership{n: n, f: f, results: make(chan takeoverResult, 4), pings: make(chan chan struct{}), newTerm: make(chan struct{}, 1), restores: make(chan *restoreRequest)}
 }
 
-// run is the only reader of raft's notifications (raft stops while nobody reads
-// them) and the only caller of the FrontEnd. It ends with the node.
+// run is the only reader of raft's notifications (raft blocks while they are unread) and the only caller
+// of the FrontEnd. It returns when the node stops.
 func (l *leadership) run() {
-	defer l.lose("shutting down")
+	defer l.endTerm("shutting down")
 	failing := l.n.failing
 	for {
 		select {
@@ -61,42 +60,42 @@ func (l *leadership) run() {
 		case <-failing:
 			failing, l.retry = nil, nil
 			l.term++
-			l.lose("this node has failed")
+			l.endTerm("this node has failed")
 		case gained := <-l.n.notify:
-			l.change(gained)
-		case done := <-l.taken:
-			l.takenOver(done)
+			l.handleNotify(gained)
+		case done := <-l.results:
+			l.handleTakeoverResult(done)
 		case <-l.retry:
 			l.takeover()
-		case <-l.again:
+		case <-l.newTerm:
 			if l.leading && !l.n.hasFailed() {
-				l.change(true)
+				l.handleNotify(true)
 			}
-		case b := <-l.order:
-			l.begin(b)
+		case b := <-l.restores:
+			l.beginRestore(b)
 		case pong := <-l.pings:
 			close(pong)
 		}
 	}
 }
 
-// change handles one notification. Lost-and-regained may arrive as two gains:
-// every gain is a new term with its own Takeover.
-func (l *leadership) change(gained bool) {
+// handleNotify handles one notification. Leadership that was lost and regained may arrive as two gains, so
+// every gain starts a new term with its own Takeover.
+func (l *leadership) handleNotify(gained bool) {
 	l.term++
 	l.tries, l.retry = 0, nil
-	l.brought(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
-	l.lose("another node may lead")
+	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
+	l.endTerm("another node may lead")
 	if gained && !l.n.hasFailed() {
 		l.n.log.Info("elected, taking over", "raft_term", l.n.raft.Load().CurrentTerm())
 		l.takeover()
 	}
 }
 
-// lose ends the current term, if there is one.
-func (l *leadership) lose(why string) {
+// endTerm ends the current term, if there is one.
+func (l *leadership) endTerm(why string) {
 	l.n.leading.Store(false)
-	l.n.member.Store(nil)
+	l.n.membership.Store(nil)
 	if l.cancel != nil {
 		l.cancel()
 		l.cancel = nil
@@ -108,13 +107,13 @@ func (l *leadership) lose(why string) {
 	}
 }
 
-// takeover proposes our Takeover; the outcome arrives on taken. It does so in run, so
-// that no Takeover of an earlier term can come behind this one and end its epoch.
+// takeover proposes this node's Takeover; the result arrives on l.results. It is called from run, so a
+// Takeover of an earlier term cannot be appended after this one and end its epoch.
 func (l *leadership) takeover() {
 	term, n, own := l.term, l.n, l.n.newTakeover(wallClock())
 	l.retry = nil
-	l.bring.into(own)
-	done := func(res fsm.Result, err error) { l.deliver(takeoverDone{term: term, res: res, err: err}) }
+	l.restore.applyTo(own)
+	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{term: term, res: res, err: err}) }
 	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: own}}})
 	if err != nil {
 		n.spawn(func() { done(fsm.Result{}, err) })
@@ -123,21 +122,21 @@ func (l *leadership) takeover() {
 	n.propose(entry, done)
 }
 
-func (l *leadership) deliver(d takeoverDone) {
+func (l *leadership) deliver(d takeoverResult) {
 	select {
-	case l.taken <- d:
+	case l.results <- d:
 	case <-l.n.ctx.Done():
 	}
 }
 
-// takenOver begins to lead if the Takeover is applied and still the newest word.
-func (l *leadership) takenOver(d takeoverDone) {
+// handleTakeoverResult starts leading if the Takeover was applied and leadership has not changed since.
+func (l *leadership) handleTakeoverResult(d takeoverResult) {
 	r := l.n.raft.Load()
 	if d.term != l.term || l.leading || l.n.hasFailed() {
-		return // overtaken by a later gain or loss
+		return // superseded by a later gain or loss
 	}
 	if r.State() != raft.Leader {
-		return // the loss is on its way here
+		return // the notification of the loss is in flight
 	}
 	err := d.err
 	if err == nil && (d.res.Stale || len(d.res.Outcomes) != 1 || d.res.Outcomes[0].Code != fsm.TookOver && d.res.Outcomes[0].Code != fsm.Restored) {
@@ -150,10 +149,10 @@ func (l *leadership) takenOver(d takeoverDone) {
 			return
 		}
 		l.n.log.Warn("elected but the takeover failed", "error", err)
-		l.brought(fsm.Outcome{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
+		l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 		l.tries = 0
 		l.n.Resign("the takeover failed")
-		l.retry = time.After(l.n.cfg.ElectionTimeout + takeoverRetry) // in case nobody else could take it
+		l.retry = time.After(l.n.cfg.ElectionTimeout + takeoverRetry) // in case no other node can be elected
 		return
 	}
 	l.leading = true
@@ -161,18 +160,17 @@ func (l *leadership) takenOver(d takeoverDone) {
 	l.cancel = cancel
 	m := newMembership(ctx, l.n)
 	l.n.spawn(m.run)
-	l.n.member.Store(m)
+	l.n.membership.Store(m)
 	l.n.log.Info("leading", "epoch", d.res.Index, "clock", d.res.Clock)
 	l.n.leading.Store(true)
 	l.f.Lead(d.res.Index, d.res.Clock)
-	l.nudge(d.res)
-	l.brought(d.res.Outcomes[0], nil)
+	l.announceTakeover(d.res)
+	l.finishRestore(d.res.Outcomes[0], nil)
 }
 
-// nudge appends a tick that moves nothing: it carries the commit of the Takeover
-// to the followers now, which then know where to send clients, instead of at
-// raft's next idle message.
-func (l *leadership) nudge(took fsm.Result) {
+// announceTakeover appends a no-op tick. It carries the Takeover's commit to the followers immediately
+// instead of with raft's next idle AppendEntries, so that they know where to redirect clients.
+func (l *leadership) announceTakeover(took fsm.Result) {
 	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: took.Index, Stamp: took.Clock, Ops: []fsm.Op{{Kind: fsm.KindTick}}})
 	if err == nil {
 		l.n.propose(entry, func(fsm.Result, error) {})
@@ -180,21 +178,21 @@ func (l *leadership) nudge(took fsm.Result) {
 }
 
 var (
-	tokenZero  = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
-	clockSane  = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	tokenShift = 22
+	tokenOrigin      = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
+	minPlausibleTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	tokenShift       = 22
 )
 
-// tokenFloor is the least token that a leader of this moment may hand out after a
-// cluster was rebuilt; 0, no floor, if the wall clock cannot be right.
+// tokenFloor returns the lowest token that a rebuilt cluster may issue at the given time. It returns 0, no
+// floor, if the wall clock is implausible.
 func tokenFloor(now time.Time) uint64 {
-	if now.Before(clockSane) {
+	if now.Before(minPlausibleTime) {
 		return 0
 	}
-	// With the fraction of the second: a cluster may be rebuilt within one. Four
-	// million tokens a second is more than are ever granted.
-	floor := uint64(now.Unix()-tokenZero.Unix())<<tokenShift | uint64(now.Nanosecond())<<tokenShift/uint64(time.Second)
-	if floor > fsm.MaxTokenFloor { // it would be ignored, and with it that of a backup, which is lower
+	// Include the fraction of the second, because a cluster can be rebuilt within one. The floor rises by
+	// four million per second, faster than tokens are ever granted.
+	floor := uint64(now.Unix()-tokenOrigin.Unix())<<tokenShift | uint64(now.Nanosecond())<<tokenShift/uint64(time.Second)
+	if floor > fsm.MaxTokenFloor { // the FSM would ignore it, and a backup's lower floor with it
 		return 0
 	}
 	return floor

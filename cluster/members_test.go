@@ -118,7 +118,7 @@ func TestOutgrownListDoesNotFoundAnew(t *testing.T) {
 	c.grant("b")
 	first.wipe()
 	first.start()
-	c.waits(first, "it must not found another")
+	c.waits(first, "it must not bootstrap another")
 	if s := first.n.Status(); s.Term != 0 || len(s.Members) != 0 {
 		t.Fatalf("it founded a cluster: %+v", s)
 	}
@@ -141,7 +141,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, id) })
 	c.waits(gone, "this node was removed")
 	lead := c.leaderOfRest(gone)
-	if ans := lead.n.answerJoin(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
+	if ans := lead.n.handleJoin(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
 		t.Fatalf("what it had asked before it knew that it was a member was answered with %+v", ans)
 	}
 	term := lead.n.raft.Load().CurrentTerm()
@@ -229,7 +229,7 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 	}
 	was := victim.n.id.Self
 	victim.kill()
-	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "asks to be taken in") {
+	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "has not asked to join") {
 		t.Fatalf("nobody to replace it: %v", err)
 	}
 	victim.cfg.DataDir = t.TempDir()
@@ -266,7 +266,7 @@ func TestMovedNodeIsNotReplaced(t *testing.T) {
 	mover.cfg.PeerAddr = fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	mover.start()
 	err := c.operate(func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, mover.cfg.PeerAddr) })
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "name that address in its --peers") {
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "put that address in its --peers") {
 		t.Errorf("a node that has its data: %v", err)
 	}
 	c.voters(c.nodes...)
@@ -286,7 +286,7 @@ func TestHandOverToANamedNode(t *testing.T) {
 		if tn != lead {
 			tn.kill()
 			err := lead.n.HandOver(t.Context(), tn.cfg.NodeID)
-			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no voter that answers") {
+			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "is unreachable") {
 				t.Fatalf("to a dead node: %v", err)
 			}
 			return
@@ -303,7 +303,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 		raw, err := n.Relay(t.Context(), json.RawMessage(`{"x": 1}`))
 		return string(raw), err
 	}
-	if _, err := ask(other.n); !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "takes no requests") {
+	if _, err := ask(other.n); !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "does not accept forwarded") {
 		t.Fatalf("nobody answers there: %v", err)
 	}
 	lead.n.OnRelay(func(_ context.Context, from string, request json.RawMessage) json.RawMessage {
@@ -318,7 +318,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 	// A stranger is no operator.
 	stranger := c.join("n4").start()
 	c.waits(stranger, "'holdfast member add n4'")
-	if ans, _, err := stranger.n.stream.Forward(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is no member") {
+	if ans, _, err := stranger.n.stream.Forward(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is not a member") {
 		t.Fatalf("%+v, %v", ans, err)
 	}
 }

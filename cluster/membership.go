@@ -14,38 +14,40 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// membership changes the configuration. It exists only on a leader, from
-// its Takeover on, and ends with the leadership; one loop does one change at a time.
+// membership changes the configuration. It exists only on a leader, from its Takeover until leadership
+// ends. A single loop makes one change at a time.
 type membership struct {
 	n     *Node
 	ctx   context.Context
 	calls chan func()
 
-	mu     sync.Mutex
-	asking map[string]asker // guarded by mu; by node id; turned away, and still asking
+	mu      sync.Mutex
+	pending map[string]pendingJoiner // guarded by mu; by node ID; rejected and still retrying
 
-	// removed is who this leader has taken out; only the loop uses it. They may have asked to be
-	// taken in before that, when they did not know yet that they were members.
+	// removed holds the servers that this leader has removed. A join request that such a server sent
+	// before it knew that it was a member may still arrive, and must not add it again. Only the loop uses
+	// it.
 	removed map[raft.ServerID]bool
-	// copies is the processes, by their random numbers, that ran beside their original; only the loop uses it.
-	copies []uint64
+	// clones holds the run IDs of processes that ran on a copy of a data directory while the original was
+	// running. Only the loop uses it.
+	clones []uint64
 }
 
-// asker is a node that asks to be taken in and needs an operator's word.
-type asker struct {
-	server serverid.Name
-	addr   string
-	member bool // it was removed
-	at     time.Time
+// pendingJoiner is a node whose join request needs an operator's approval.
+type pendingJoiner struct {
+	server    serverid.Name
+	addr      string
+	wasMember bool // it was removed
+	at        time.Time
 }
 
 const (
-	maxAskers  = 32
-	askerFresh = 5 * time.Second // askers ask several times a second
+	maxPendingJoiners = 32
+	pendingJoinerTTL  = 5 * time.Second // a joiner retries several times per second
 )
 
 func newMembership(ctx context.Context, n *Node) *membership {
-	return &membership{n: n, ctx: ctx, calls: make(chan func()), asking: map[string]asker{}, removed: map[raft.ServerID]bool{}}
+	return &membership{n: n, ctx: ctx, calls: make(chan func()), pending: map[string]pendingJoiner{}, removed: map[raft.ServerID]bool{}}
 }
 
 func (m *membership) run() {
@@ -59,8 +61,8 @@ func (m *membership) run() {
 	}
 }
 
-// do runs f in the loop and waits for it. ErrNotLeader says that leadership ended
-// first: f may have been cut short.
+// do runs f in the loop and waits for it. ErrNotLeader means that leadership ended first, and f may have
+// been interrupted.
 func (m *membership) do(ctx context.Context, f func(context.Context) error) error {
 	res := make(chan error, 1)
 	call := func() {
@@ -79,7 +81,7 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 	select {
 	case err := <-res:
 		if m.ctx.Err() != nil && err != nil {
-			return fmt.Errorf("%w any more: %w", ErrNotLeader, err)
+			return fmt.Errorf("%w: leadership was lost: %w", ErrNotLeader, err)
 		}
 		return err
 	case <-m.ctx.Done():
@@ -87,12 +89,12 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 	}
 }
 
-// InFlight is how many log entries a node may be behind and still count as having caught up,
-// also for its vote: those are on their way anyway.
+// InFlight is how many log entries a node may lag and still count as caught up, also for promotion to
+// voter. That many entries can be in flight to a healthy follower.
 const InFlight = 128
 
-// identities finds a node in a configuration: the server itself, and others of
-// the same node id, which are data directories that it had before.
+// identities finds a node in a configuration. It returns the server itself, and the other incarnations of
+// the same node ID, which are its former data directories.
 func identities(conf raft.Configuration, of serverid.Name) (own *raft.Server, others []raft.Server, err error) {
 	for _, s := range conf.Servers {
 		name, err := serverid.ParseID(s.ID)
@@ -109,7 +111,7 @@ func identities(conf raft.Configuration, of serverid.Name) (own *raft.Server, ot
 }
 
 func (m *membership) conf() (raft.Configuration, uint64, error) {
-	conf, index := m.n.replica.committedConf()
+	conf, index := m.n.applier.committedConf()
 	if index == 0 {
 		return conf, 0, errors.New("the leader does not know its configuration yet")
 	}
@@ -135,9 +137,9 @@ func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Fu
 	return m.n.wait(ctx, change(m.n.raft.Load()))
 }
 
-// admit takes the next step for one server: add it, retire the identity it had
-// before, promote it. Each change is conditional on the configuration it was
-// decided on.
+// admit takes the next step of a join: it adds the server as a non-voter, removes its previous
+// incarnation, or promotes it. Each change is conditional on the configuration index that it was decided
+// on.
 func (m *membership) admit(ctx context.Context, from serverid.Name, req transport.JoinRequest) (transport.JoinResponse, error) {
 	conf, index, err := m.conf()
 	if err != nil {
@@ -153,73 +155,74 @@ func (m *membership) admit(ctx context.Context, from serverid.Name, req transpor
 	_, listed := m.n.cfg.peer(from.Node)
 	req.Member = req.Member || m.removed[from.ID()]
 	switch {
-	case req.Member: // only an operator, or its own successor, takes a server out
-		m.ask(from, req)
+	case req.Member: // it was removed on purpose: by an operator, or for its successor
+		m.recordPending(from, req)
 		return transport.JoinResponse{State: transport.JoinRemoved}, nil
 	case !listed && len(old) == 0:
-		m.ask(from, req)
-		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: 'holdfast member add %s' takes it in", from.Node, from.Node)}, nil
+		m.recordPending(from, req)
+		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: add it with 'holdfast member add %s'", from.Node, from.Node)}, nil
 	}
 	for _, s := range old {
-		if err := m.gone(ctx, s, from); err != nil {
-			m.ask(from, req)
+		if err := m.checkReplaced(ctx, s, from); err != nil {
+			m.recordPending(from, req)
 			return transport.JoinResponse{}, err
 		}
-		if err := m.keepsQuorum(ctx, s, conf); err != nil {
+		if err := m.checkQuorumWithout(ctx, s, conf); err != nil {
 			return transport.JoinResponse{}, err
 		}
 	}
 	return transport.JoinResponse{State: transport.JoinNonvoter}, m.add(ctx, from, req.Addr, conf, index)
 }
 
-// ask remembers who was turned away, for the operator to see.
-func (m *membership) ask(from serverid.Name, req transport.JoinRequest) {
+// recordPending remembers a rejected joiner so that operators can list it.
+func (m *membership) recordPending(from serverid.Name, req transport.JoinRequest) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	for id, a := range m.asking {
-		if now.Sub(a.at) > askerFresh {
-			delete(m.asking, id)
+	for id, a := range m.pending {
+		if now.Sub(a.at) > pendingJoinerTTL {
+			delete(m.pending, id)
 		}
 	}
-	if _, known := m.asking[from.Node]; known || len(m.asking) < maxAskers {
-		m.asking[from.Node] = asker{server: from, addr: req.Addr, member: req.Member, at: now}
+	if _, known := m.pending[from.Node]; known || len(m.pending) < maxPendingJoiners {
+		m.pending[from.Node] = pendingJoiner{server: from, addr: req.Addr, wasMember: req.Member, at: now}
 	}
 }
 
-// askers are the nodes that wait for an operator's word now, by id.
-func (m *membership) askers() (list []asker) {
+// pendingJoiners returns the nodes that are waiting for an operator's approval, sorted by ID.
+func (m *membership) pendingJoiners() (list []pendingJoiner) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, a := range m.asking {
-		if time.Since(a.at) <= askerFresh {
+	for _, a := range m.pending {
+		if time.Since(a.at) <= pendingJoinerTTL {
 			list = append(list, a)
 		}
 	}
-	slices.SortFunc(list, func(a, b asker) int { return serverid.Compare(a.server, b.server) })
+	slices.SortFunc(list, func(a, b pendingJoiner) int { return serverid.Compare(a.server, b.server) })
 	return list
 }
 
-// add takes a server in as non-voter. It must answer where it says it is.
-func (m *membership) add(ctx context.Context, who serverid.Name, addr string, conf raft.Configuration, index uint64) error {
-	if n := others(conf, who.Node); n >= maxPeers {
-		return fmt.Errorf("%w: the cluster has %d members already, and more only make each commit slower: remove one first", ErrRefused, n)
+// add adds a server as a non-voter. The server must answer a probe at addr.
+func (m *membership) add(ctx context.Context, server serverid.Name, addr string, conf raft.Configuration, index uint64) error {
+	if n := countOtherMembers(conf, server.Node); n >= maxPeers {
+		return fmt.Errorf("%w: the cluster already has the maximum of %d members (more only slow down commits): remove one first", ErrRefused, n)
 	}
-	if _, err := m.answersAs(ctx, who, addr); err != nil {
+	if _, err := m.probeAs(ctx, server, addr); err != nil {
 		return err
 	}
-	m.n.log.Info("taking a node in as non-voter", "server", who.String(), "addr", addr)
-	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: who.ID(), Address: who.At(addr)}, index); err != nil {
-		return fmt.Errorf("add %s: %w", who, err)
+	m.n.log.Info("adding a non-voter", "server", server.String(), "addr", addr)
+	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: server.ID(), Address: server.At(addr)}, index); err != nil {
+		return fmt.Errorf("add %s: %w", server, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.asking, who.Node)
+	delete(m.pending, server.Node)
 	return nil
 }
 
-// others counts the members but a node's own identities: one that has lost its disk is to have its place again.
-func others(conf raft.Configuration, node string) (n int) {
+// countOtherMembers counts the members except the incarnations of node, so that a node that lost its disk
+// can rejoin a full cluster.
+func countOtherMembers(conf raft.Configuration, node string) (n int) {
 	for _, s := range conf.Servers {
 		if name, _, err := serverPeer(s); err != nil || name.Node != node {
 			n++
@@ -228,20 +231,20 @@ func others(conf raft.Configuration, node string) (n int) {
 	return n
 }
 
-// advance deals with a server that is in the configuration: a changed address is
-// taken over, its former identity removed, and when it has caught up it gets its vote.
+// advance takes the next step for a server that is already in the configuration: it updates a changed
+// address, removes the previous incarnation, or promotes the server once it has caught up.
 func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req transport.JoinRequest, conf raft.Configuration, index uint64) (transport.JoinResponse, error) {
 	r, addr := m.n.raft.Load(), from.At(req.Addr)
 	switch {
 	case s.Address != addr:
-		now, err := m.answersAs(ctx, from, req.Addr)
+		now, err := m.probeAs(ctx, from, req.Addr)
 		if err == nil {
-			err = m.left(ctx, from, s, req.Addr, now.Run)
+			err = m.checkMoved(ctx, from, s, req.Addr, now.Run)
 		}
 		if err != nil {
 			return transport.JoinResponse{}, err
 		}
-		m.n.log.Info("a node has a new address", "server", from.String(), "addr", req.Addr)
+		m.n.log.Info("updating a member's address", "server", from.String(), "addr", req.Addr)
 		if err := m.configure(ctx, raft.Server{Suffrage: s.Suffrage, ID: s.ID, Address: addr}, index); err != nil {
 			return transport.JoinResponse{}, fmt.Errorf("change the address of %s: %w", from, err)
 		}
@@ -257,66 +260,67 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 	return transport.JoinResponse{State: transport.JoinNonvoter}, nil
 }
 
-// left checks that a server which runs at to is no longer where it was: a data directory that was copied
-// makes two processes with one vote, and each would take the address from the other for ever.
-// A process that was found out stays out while this node leads: it asks until the other is slow
-// once, and it lacks what that one has acknowledged since.
-func (m *membership) left(ctx context.Context, who serverid.Name, from raft.Server, to string, run uint64) error {
+// checkMoved verifies that a server now running at the address to no longer runs at its old one. A copied
+// data directory gives two processes one vote, and they would take the address from each other forever. A
+// detected clone stays rejected while this node leads: otherwise it would retry until the original is slow
+// to answer once, and it lacks the entries that the original has acknowledged since.
+func (m *membership) checkMoved(ctx context.Context, server serverid.Name, from raft.Server, to string, run uint64) error {
 	_, peer, err := serverPeer(from)
 	if err != nil {
 		return err
 	}
-	if was, err := m.answersAs(ctx, who, peer.Addr); err == nil && was.Run != run {
-		// A leader has all that is committed, whatever it was copied from.
-		if who != m.n.id.Self && run != 0 && !slices.Contains(m.copies, run) {
-			m.copies = append(m.copies[max(len(m.copies)+1-maxAskers, 0):], run)
+	if was, err := m.probeAs(ctx, server, peer.Addr); err == nil && was.Run != run {
+		// The leader has every committed entry even if it is a clone, so it is never recorded.
+		if server != m.n.id.Self && run != 0 && !slices.Contains(m.clones, run) {
+			m.clones = append(m.clones[max(len(m.clones)+1-maxPendingJoiners, 0):], run)
 		}
-		return fmt.Errorf("%w: two processes run with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, who.Node, peer.Addr, to)
+		return fmt.Errorf("%w: two processes are running with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, server.Node, peer.Addr, to)
 	}
-	if slices.Contains(m.copies, run) {
-		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has gone on since: stop it; if the other is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, who.Node, peer.Addr, who.Node)
+	if slices.Contains(m.clones, run) {
+		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has advanced since: stop the copy; if the original is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, server.Node, peer.Addr, server.Node)
 	}
 	return nil
 }
 
-// correctOwnAddress has the configuration say where this node is, if it has come from elsewhere.
+// correctOwnAddress updates this node's address in the configuration if the node has moved. It returns
+// what the node is waiting for.
 func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem string) {
-	m, addr := n.member.Load(), n.id.Self.At(n.addr)
+	m, addr := n.membership.Load(), n.id.Self.At(n.addr)
 	switch {
 	case own.Address == addr:
 		return ""
-	case m == nil: // the leader has found it, but who leads next may not
-		return n.leftOut(ctx, n.probeAll(ctx), true)
+	case m == nil: // the current leader has found this node, but the next one may not
+		return n.rejoinIfExcluded(ctx, n.probeAll(ctx), true)
 	}
 	err := m.do(ctx, func(ctx context.Context) error {
 		_, index, err := m.conf()
 		if err != nil {
 			return err
 		}
-		if err := m.left(ctx, n.id.Self, own, n.addr, n.run); err != nil {
+		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.runID); err != nil {
 			return err
 		}
-		n.log.Info("this node leads, and has a new address", "addr", n.addr)
+		n.log.Info("updating the leader's own address", "addr", n.addr)
 		return m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: own.ID, Address: addr}, index)
 	})
 	if err != nil {
-		return fmt.Sprintf("its new address to be known to the others (%v)", err)
+		return fmt.Sprintf("this node's new address to be committed (%v)", err)
 	}
 	return ""
 }
 
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
-	m.n.log.Info("giving a node its vote: it has caught up", "server", string(s.ID))
+	m.n.log.Info("promoting a non-voter that has caught up", "server", string(s.ID))
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: s.ID, Address: s.Address}, index); err != nil {
 		return fmt.Errorf("promote %s: %w", s.ID, err)
 	}
 	return nil
 }
 
-// retire removes the identity that a node had before it lost its disk. The new one
-// is a member already, but has no vote while the old one has: a node id never has two.
+// retire removes the incarnation that a node had before it lost its disk. The successor is already a
+// member but stays a non-voter until then, so a node ID never has two votes.
 func (m *membership) retire(ctx context.Context, old raft.Server, successor serverid.Name, conf raft.Configuration, index uint64) error {
-	if err := m.keepsQuorum(ctx, old, conf); err != nil {
+	if err := m.checkQuorumWithout(ctx, old, conf); err != nil {
 		return err
 	}
 	m.n.log.Warn("removing the old identity of a node that lost its data directory", "old", string(old.ID), "new", successor.String())
@@ -331,37 +335,37 @@ func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) er
 	return nil
 }
 
-// gone checks that an old identity is no more: the address configured for it must
-// answer as its successor. Then the old disk is no longer there, and nothing live
-// is removed.
-func (m *membership) gone(ctx context.Context, old raft.Server, successor serverid.Name) error {
+// checkReplaced verifies that an old incarnation is gone: its configured address must answer as its
+// successor. That shows that the old disk is no longer in use, so no running member is removed.
+func (m *membership) checkReplaced(ctx context.Context, old raft.Server, successor serverid.Name) error {
 	name, peer, err := serverPeer(old)
 	if err != nil {
 		return err
 	}
-	if _, err := m.answersAs(ctx, successor, peer.Addr); err != nil {
-		return fmt.Errorf("%s is still a member and is not known to be gone: %w; if it is, 'holdfast member replace %s'", name, err, name.Node)
+	if _, err := m.probeAs(ctx, successor, peer.Addr); err != nil {
+		return fmt.Errorf("%s is still a member and is not known to be gone: %w; if it is gone, run 'holdfast member replace %s'", name, err, name.Node)
 	}
 	return nil
 }
 
-// answersAs checks who answers at an address.
-func (m *membership) answersAs(ctx context.Context, want serverid.Name, hostport string) (transport.ProbeResponse, error) {
+// probeAs probes hostport and verifies that the expected server answers.
+func (m *membership) probeAs(ctx context.Context, want serverid.Name, hostport string) (transport.ProbeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	ans, err := m.n.stream.Probe(ctx, want.Node, hostport)
+	resp, err := m.n.stream.Probe(ctx, want.Node, hostport)
 	if err != nil {
-		return ans, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
+		return resp, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
 	}
-	if ans.Server != want {
-		return ans, fmt.Errorf("%s answers as %s, not as %s", hostport, ans.Server, want)
+	if resp.Server != want {
+		return resp, fmt.Errorf("%s answers as %s, not as %s", hostport, resp.Server, want)
 	}
-	return ans, nil
+	return resp, nil
 }
 
-// keepsQuorum refuses a removal after which the voters that answer now, and have the log, would be
-// no majority of the rest. One that still needs a snapshot would keep all others waiting for it.
-func (m *membership) keepsQuorum(ctx context.Context, gone raft.Server, conf raft.Configuration) error {
+// checkQuorumWithout refuses a removal unless the voters that are reachable and caught up form a majority
+// of the remaining voters. A voter that still needs a snapshot does not count, because every commit would
+// wait for it.
+func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, conf raft.Configuration) error {
 	if gone.Suffrage != raft.Voter {
 		return nil
 	}
@@ -384,12 +388,12 @@ func (m *membership) keepsQuorum(ctx context.Context, gone raft.Server, conf raf
 		ask, want[peer.ID] = append(ask, peer), name
 	}
 	for _, p := range m.n.probeEach(ctx, ask) {
-		if p.err == nil && p.ans.Server == want[p.peer.ID] && p.ans.LastIndex+InFlight >= commit {
+		if p.err == nil && p.resp.Server == want[p.peer.ID] && p.resp.LastIndex+InFlight >= commit {
 			alive++
 		}
 	}
 	if voters == 0 {
-		return fmt.Errorf("%w: %s is the last voter: without it there is no cluster", ErrRefused, gone.ID)
+		return fmt.Errorf("%w: %s is the last voter and cannot be removed", ErrRefused, gone.ID)
 	}
 	if need := voters/2 + 1; alive < need {
 		return fmt.Errorf("%w: removing %s would lose the quorum: of the %d other voters %d answer and have caught up, %d are needed", ErrRefused, gone.ID, voters, alive, need)

@@ -276,7 +276,7 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 	go func() {
 		sent <- lead.install(tn, raft.InstallSnapshotRequest{LastLogIndex: 1 << 20, LastLogTerm: 1, Size: 1 << 20}, stuck{released})
 	}()
-	eventually(t, "the follower to read the snapshot", func() bool { return len(tn.n.replica.snapshotting) == 1 })
+	eventually(t, "the follower to read the snapshot", func() bool { return len(tn.n.applier.snapshotting) == 1 })
 	c.grant("b") // it takes both
 	close(released)
 	if err := <-sent; err == nil {

@@ -48,7 +48,7 @@ func TestSnapshotOfANewerVersion(t *testing.T) {
 		tn.kill()
 		t.Fatal("started")
 	}
-	if text := err.Error(); !strings.Contains(text, "start that version on this node; nothing is damaged") || strings.Contains(text, "remove") {
+	if text := err.Error(); !strings.Contains(text, "start that version on this node; no data is corrupt") || strings.Contains(text, "remove") {
 		t.Fatal(err)
 	}
 }

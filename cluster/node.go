@@ -1,5 +1,3 @@
-// Package cluster runs one replica of the lock table: raft with its stores, the
-// peer transport, bootstrap, membership and leadership. See DESIGN.md.
 package cluster
 
 import (
@@ -25,13 +23,12 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// FrontEnd is what serves clients on top of a Node. Its methods are called in
-// turn from one goroutine and must return soon: nothing else about leadership
-// is noticed meanwhile.
+// FrontEnd serves clients on top of a Node. Its methods are called sequentially from one goroutine. They
+// must return promptly, because no other leadership change is processed meanwhile.
 type FrontEnd interface {
-	// Lead begins a term: our Takeover is the log entry of index epoch and has been
-	// applied, so everything committed earlier has been too. base is the cluster
-	// clock that its Apply returned; entries are stamped from it on.
+	// Lead begins a term. This node's Takeover is the log entry at index epoch and has been applied, as
+	// has every earlier committed entry. base is the cluster clock that the Takeover returned; new entries
+	// are timestamped from it.
 	Lead(epoch uint64, base time.Duration)
 	// Follow ends the term. It is called once per Lead.
 	Follow()
@@ -44,13 +41,13 @@ type Node struct {
 	opt   options
 	log   *slog.Logger
 	id    *storage.Identity
-	addr  string // our peer address as the others dial it
+	addr  string // the peer address that other nodes dial
 	table *fsm.Table
 
 	store    *storage.Store
-	replica  *replica
-	run      uint64 // tells this process from one with a copy of its data directory
-	hadState bool   // the data directory took part in a cluster before
+	applier  *applier
+	runID    uint64 // random; distinguishes this process from one on a copy of its data directory
+	hadState bool   // the data directory was already part of a cluster at startup
 	started  time.Time
 
 	raft      atomic.Pointer[raft.Raft] // nil before Start
@@ -63,35 +60,35 @@ type Node struct {
 	appends      appendGate
 	transferring chan struct{} // held during a leadership transfer
 
-	notify      chan bool             // raft's leadership changes
-	lead        *leadership           // set by Start
-	failed      chan error            // the one fatal error, for Failed
-	failing     chan struct{}         // closed with it
-	lastFailure atomic.Pointer[error] // set before failing is closed
-	failOnce    sync.Once
-	learntCh    chan struct{} // there is something new for node.json
-	learnt      atomic.Int32  // what of it is there: the cluster's id, then membership
+	notify          chan bool             // raft's leadership changes
+	lead            *leadership           // set by Start
+	failed          chan error            // the one fatal error, for Failed
+	failing         chan struct{}         // closed on that error
+	lastFailure     atomic.Pointer[error] // set before failing is closed
+	failOnce        sync.Once
+	identityChanged chan struct{} // signals new facts for node.json
+	identitySaved   atomic.Int32  // how many identityFacts node.json has
 
 	ctx    context.Context // ends with Shutdown
 	cancel context.CancelFunc
 
-	leading   atomic.Bool                // between Lead and Follow
-	member    atomic.Pointer[membership] // nil unless leading
-	onRelay   atomic.Pointer[RelayFunc]  // nil = takes no operators' requests from other members
-	waiting   atomic.Pointer[string]     // what forming or joining waits for, for Ready
-	heard     sync.Map                   // node id -> []transport.ServerInfo: the members by the last answer of each node that is listed here
-	removed   atomic.Bool                // the leader says that an operator removed this node
-	resign    chan string                // reasons to give up leadership
-	restoring atomic.Bool
-	stuck     atomic.Bool  // see watchMainLoop
-	upToDate  atomic.Bool  // see replayed
-	evenSince atomic.Int64 // since when, in nanoseconds from started, this node has had all it knows of; 0 = it has not
+	leading         atomic.Bool                // between Lead and Follow
+	membership      atomic.Pointer[membership] // nil unless leading
+	forwardHandler  atomic.Pointer[RelayFunc]  // nil = forwarded requests are rejected
+	waiting         atomic.Pointer[string]     // what bootstrap or join is waiting for; see Ready
+	reportedServers sync.Map                   // node ID -> []transport.ServerInfo: the configuration that each listed peer last reported
+	removed         atomic.Bool                // the leader reports that an operator removed this node
+	resign          chan string                // reasons to give up leadership
+	restoring       atomic.Bool
+	stuck           atomic.Bool  // see watchMainLoop
+	upToDate        atomic.Bool  // see checkCaughtUp
+	caughtUpSince   atomic.Int64 // when this node caught up, in nanoseconds since started; 0 = it is behind
 
 	reloadMu sync.Mutex // see reloadConfig
 
 	mu       sync.Mutex
 	stopping bool           // guarded by mu: no new goroutines
-	wg       sync.WaitGroup // our own goroutines; Add under mu
+	wg       sync.WaitGroup // this package's goroutines; Add under mu
 	stopOnce sync.Once
 	stopErr  error
 }
@@ -99,13 +96,12 @@ type Node struct {
 // options are for this package's tests.
 type options struct {
 	hook    storage.Hook
-	trans   func(*transport.Transport) raft.Transport // around what raft sends
-	handler func(transport.Handler) transport.Handler // around what answers peers
+	trans   func(*transport.Transport) raft.Transport // wraps outbound RPCs
+	handler func(transport.Handler) transport.Handler // wraps the handler of peer requests
 }
 
-// Open checks the configuration and the data directory, creating it if need be,
-// and listens on the peer port. It sends and answers nothing yet. Each error is
-// one line that says what to do.
+// Open validates the configuration, opens or creates the data directory, and listens on the peer port. The
+// node sends and answers nothing until Start. Each error is one line that includes a remedy.
 func Open(cfg Config) (*Node, error) { return open(cfg, options{}) }
 
 func open(cfg Config, opt options) (_ *Node, err error) {
@@ -121,17 +117,17 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.complete()
+	cfg.fillDerived()
 	own, _ := cfg.peer(cfg.NodeID)
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, run: rand.Uint64() | 1, table: seeded.NewTable(),
-		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), learntCh: make(chan struct{}, 1), resign: make(chan string, 1),
+		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, runID: rand.Uint64() | 1, table: seeded.NewTable(),
+		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), identityChanged: make(chan struct{}, 1), resign: make(chan string, 1),
 		transferring: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.store, err = storage.Open(storage.Options{
 		Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore, Retention: cfg.retention(),
-		Timeout: cfg.StoreTimeout, OnFail: n.fail, NeedsFollowers: n.needsOthers, IsCandidate: n.isCandidate,
+		Timeout: cfg.StoreTimeout, OnFail: n.fail, NeedsFollowers: n.needsFollowers, IsCandidate: n.isCandidate,
 		Hook: opt.hook, Logger: n.log,
 	})
 	if err != nil {
@@ -155,41 +151,40 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}
 	n.openTransport(ln)
-	n.replica = &replica{
+	n.applier = &applier{
 		BatchingFSM:  n.store.TrackFSM(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry}),
 		self:         n.id.Self.ID(),
-		applied:      n.noteIdentity,
+		applied:      n.signalIdentity,
 		snapshotAt:   n.store.SetSnapshotIndex,
 		snapshotting: make(chan struct{}, 1),
 	}
 	return n, nil
 }
 
-// Start runs the node: it forms, finds or rejoins its cluster in the background
-// and calls f as leadership comes and goes. It is called once; where it fails,
-// the node has been shut down.
+// Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
+// leadership changes. Call it once. If it fails, the node has been shut down.
 func (n *Node) Start(f FrontEnd) error {
 	n.log.Info("starting", "server", n.id.Self.String(), "cluster", n.cfg.ClusterName, "cluster_id", n.id.ClusterID().String(), "peer_addr", n.addr, "had_state", n.hadState)
 	r, err := n.startRaft()
 	if err != nil {
-		_ = n.Kill() // frees the files and the port; the first error says enough
+		_ = n.Kill() // releases the files and the port; err is the error to report
 		return err
 	}
 	n.lead = newLeadership(n, f)
 	n.started = time.Now()
 	n.raft.Store(r)
 	n.spawn(n.lead.run)
-	n.spawn(n.resigning)
+	n.spawn(n.resignLoop)
 	n.stream.Start()
-	n.spawn(func() { n.assemble(n.ctx) })
-	n.spawn(n.keepIdentity)
+	n.spawn(func() { n.maintainMembership(n.ctx) })
+	n.spawn(n.persistIdentity)
 	n.spawn(n.watchMainLoop)
 	n.spawn(n.compactLog)
-	n.spawn(n.noticeSilence)
+	n.spawn(n.watchLeader)
 	return nil
 }
 
-// spawn runs f on a goroutine that Shutdown waits for; not at all once that has begun.
+// spawn runs f on a goroutine that Shutdown waits for. Once shutdown has begun it returns false instead.
 func (n *Node) spawn(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -208,15 +203,15 @@ func (n *Node) raftConfig() *raft.Config {
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = n.cfg.SnapshotInterval, n.cfg.SnapshotThreshold, n.cfg.raftTrailingLogs()
 	c.MaxAppendEntries = n.cfg.MaxAppendEntries
 	c.BatchApplyCh = true
-	c.ShutdownOnRemove = false // a removed node says so and waits; it does not vanish
+	c.ShutdownOnRemove = false // a removed node keeps running and reports that it was removed
 	c.NotifyCh = n.notify
 	c.Logger = logging.NewRaftLogger(n.log)
 	c.NoLegacyTelemetry = true
 	return c
 }
 
-// startRaft calls raft.NewRaft on a goroutine of its own: a storage failure in it
-// ends that goroutine, and a gap in the log makes it panic.
+// startRaft calls raft.NewRaft on a separate goroutine, because a storage failure ends the calling
+// goroutine and a gap in the log makes NewRaft panic.
 func (n *Node) startRaft() (*raft.Raft, error) {
 	type outcome struct {
 		r   *raft.Raft
@@ -227,13 +222,13 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		out := outcome{err: errors.New("storage failed")}
 		defer func() {
 			if p := recover(); p != nil {
-				out = outcome{err: fmt.Errorf("data directory %s is damaged: %v; remove it and let the node rejoin the cluster", n.cfg.DataDir, p)}
+				out = outcome{err: fmt.Errorf("data directory %s is corrupt: %v; remove it and let the node rejoin the cluster", n.cfg.DataDir, p)}
 			}
 			res <- out
 		}()
 		started := n.store.AttachRaft()
 		defer started()
-		out.r, out.err = raft.NewRaft(n.raftConfig(), n.replica, n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
+		out.r, out.err = raft.NewRaft(n.raftConfig(), n.applier, n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
 	}()
 	select {
 	case out := <-res:
@@ -252,19 +247,19 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 // Table returns the node's lock table, read-only for callers.
 func (n *Node) Table() *fsm.Table { return n.table }
 
-// Failed delivers at most one error: the storage or the state machine failed,
-// the node has left the cluster's traffic, and the process must exit.
+// Failed delivers at most one error: the storage or the state machine has failed. The node has
+// disconnected from its peers, and the process must exit.
 func (n *Node) Failed() <-chan error { return n.failed }
 
-// fail takes the node out for good. It does not block.
+// fail stops the node permanently. It does not block.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
 		n.lastFailure.Store(&err)
 		close(n.failing)
 		n.failed <- err
 		if n.stream != nil {
-			// Raft's heartbeats run on other goroutines than the one that failed: without
-			// this a leader with a dead disk would stay leader.
+			// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
+			// leader with a dead disk would remain leader.
 			go n.stream.Fence()
 		}
 	})
@@ -287,56 +282,55 @@ func (n *Node) fatalEntry(err error) {
 	runtime.Goexit()
 }
 
-// known counts what the log has told of who this node is: the cluster's id, and
-// that this data directory is a member.
-func (n *Node) known() (count int32) {
+// identityFacts counts what the applied log has established about this node: 1 for the cluster ID, 2 if
+// this data directory is also known to be a member.
+func (n *Node) identityFacts() (count int32) {
 	if n.table.ClusterID() != (serverid.ClusterID{}) {
 		count++
-		if n.replica.member.Load() {
+		if n.applier.member.Load() {
 			count++
 		}
 	}
 	return count
 }
 
-// noteIdentity wakes keepIdentity when there is something new for it. It runs after
-// each batch of entries and must cost nothing.
-func (n *Node) noteIdentity() {
-	if n.learnt.Load() == 2 || n.known() <= n.learnt.Load() {
+// signalIdentity wakes persistIdentity when there is a new fact to save. It runs after every applied batch
+// and must be cheap.
+func (n *Node) signalIdentity() {
+	if n.identitySaved.Load() == 2 || n.identityFacts() <= n.identitySaved.Load() {
 		return
 	}
 	select {
-	case n.learntCh <- struct{}{}:
+	case n.identityChanged <- struct{}{}:
 	default:
 	}
 }
 
-// keepIdentity writes the cluster's id, and that this data directory was a member,
-// into node.json when they are first applied. It refuses a log that is of another
-// cluster than the data directory.
-func (n *Node) keepIdentity() {
+// persistIdentity saves the cluster ID, and that this data directory is a member, in node.json when they
+// are first applied. It fails the node if the log belongs to another cluster than the data directory.
+func (n *Node) persistIdentity() {
 	for {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-n.learntCh:
+		case <-n.identityChanged:
 		}
-		known := n.known()
+		known := n.identityFacts()
 		cid := serverid.ClusterID(n.table.ClusterID())
 		before := n.id.ClusterID()
 		if err := n.store.Adopt(cid, known == 2); err != nil {
 			n.fail(err)
 			return
 		}
-		n.learnt.Store(known)
+		n.identitySaved.Store(known)
 		if before != cid {
-			n.log.Info("this node is of cluster", "cluster_id", cid.String())
+			n.log.Info("saved the cluster ID", "cluster_id", cid.String())
 		}
 	}
 }
 
-// needsOthers says whether this node leads and is not the only one who votes.
-func (n *Node) needsOthers() bool {
+// needsFollowers reports whether this node is the leader and not the only voter.
+func (n *Node) needsFollowers() bool {
 	r := n.raft.Load()
 	return r != nil && r.State() == raft.Leader && n.voters() > 1
 }

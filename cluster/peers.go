@@ -38,14 +38,14 @@ func (n *Node) openTransport(ln net.Listener) {
 // peerHandler implements transport.Handler.
 type peerHandler struct{ n *Node }
 
-func (h peerHandler) Probe() transport.ProbeResponse { return h.n.answerProbe() }
+func (h peerHandler) Probe() transport.ProbeResponse { return h.n.handleProbe() }
 
 func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
-	return h.n.answerJoin(ctx, from, req)
+	return h.n.handleJoin(ctx, from, req)
 }
 
 func (h peerHandler) Forward(ctx context.Context, from serverid.Name, req json.RawMessage) transport.ForwardResponse {
-	return h.n.answerRelay(ctx, from, req)
+	return h.n.handleForward(ctx, from, req)
 }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations
@@ -62,14 +62,12 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 	for _, p := range n.cfg.Peers {
 		listed = append(listed, hostOf(p)...)
 	}
-	if r := n.raft.Load(); r != nil {
-		for _, s := range r.GetConfiguration().Configuration().Servers {
-			if _, p, err := serverPeer(s); err == nil {
-				listed = append(listed, hostOf(p)...)
-			}
+	for _, s := range n.servers() {
+		if _, p, err := serverPeer(s); err == nil {
+			listed = append(listed, hostOf(p)...)
 		}
 	}
-	n.heard.Range(func(_, servers any) bool {
+	n.reportedServers.Range(func(_, servers any) bool {
 		for _, s := range servers.([]transport.ServerInfo) {
 			if _, p, err := serverPeer(raft.Server{Address: raft.ServerAddress(s.Addr)}); err == nil {
 				reported = append(reported, hostOf(p)...)

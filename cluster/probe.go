@@ -15,30 +15,30 @@ import (
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
 
-// isFresh says whether this node never took part in a cluster up to now.
+// isFresh reports whether this node has never been part of a cluster.
 func (n *Node) isFresh() bool {
 	r := n.raft.Load()
 	return r != nil && !n.hadState && !n.id.ClusterID().Known() && r.LastIndex() == 0 && r.CurrentTerm() == 0
 }
 
-func (n *Node) answerProbe() transport.ProbeResponse {
-	ans := transport.ProbeResponse{
-		Run: n.run, Founders: n.cfg.founders(), Role: string(RoleStopped),
+func (n *Node) handleProbe() transport.ProbeResponse {
+	resp := transport.ProbeResponse{
+		Run: n.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
 	}
 	r := n.raft.Load()
 	if r == nil {
-		return ans
+		return resp
 	}
-	if ans.Fresh = n.isFresh(); ans.Fresh {
-		ans.Claimed = n.claimed()
+	if resp.Fresh = n.isFresh(); resp.Fresh {
+		resp.Claimed = n.bootstrapBlocker()
 	}
-	ans.Term, ans.LastIndex = r.CurrentTerm(), r.LastIndex()
-	ans.Applied, ans.Role = r.AppliedIndex(), string(n.role(r))
+	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
+	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role(r))
 	addr, id := r.LeaderWithID()
-	ans.LeaderID, ans.LeaderAddr = string(id), string(addr)
-	ans.Servers, ans.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.appliedConfiguration()
-	return ans
+	resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
+	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.appliedConfiguration()
+	return resp
 }
 
 func serverInfos(conf raft.Configuration) (infos []transport.ServerInfo) {
@@ -48,20 +48,20 @@ func serverInfos(conf raft.Configuration) (infos []transport.ServerInfo) {
 	return infos
 }
 
-// probed is the outcome of one probe.
-type probed struct {
+// probeResult is the outcome of one probe.
+type probeResult struct {
 	peer Peer
-	ans  transport.ProbeResponse
+	resp transport.ProbeResponse
 	err  error
 }
 
-// probeAll asks every other node of the static list, all at once, and the members
-// that are not in it: a cluster outgrows the list that a node was started with. It remembers
-// whom they have for members.
-func (n *Node) probeAll(ctx context.Context) []probed {
+// probeAll concurrently probes every other node in the peer list, and the members that are not listed,
+// because a cluster can outgrow the list that a node was started with. It records the configuration that
+// each one reports.
+func (n *Node) probeAll(ctx context.Context) []probeResult {
 	ask := slices.Clone(n.cfg.Peers)
-	home := map[serverid.Name]string{} // by the log
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	home := map[serverid.Name]string{} // addresses in the configuration
+	for _, s := range n.servers() {
 		if name, p, err := serverPeer(s); err == nil {
 			home[name] = p.Addr
 			if !slices.Contains(ask, p) {
@@ -72,38 +72,38 @@ func (n *Node) probeAll(ctx context.Context) []probed {
 	res := n.probeEach(ctx, slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID }))
 	for _, p := range res {
 		if p.err == nil {
-			n.comparePeerConfiguration(p.ans)
-			n.heard.Store(p.peer.ID, p.ans.Servers)
-			if home[p.ans.Server] == p.peer.Addr { // who is in its place counts, whatever copies there are
-				n.stream.ClearMoved(p.ans.Server)
-				delete(home, p.ans.Server)
+			n.comparePeerConfiguration(p.resp)
+			n.reportedServers.Store(p.peer.ID, p.resp.Servers)
+			if home[p.resp.Server] == p.peer.Addr { // the process at the configured address wins over any clone
+				n.stream.ClearMoved(p.resp.Server)
+				delete(home, p.resp.Server)
 			}
 		}
 	}
 	for _, p := range res {
-		if _, away := home[p.ans.Server]; away && p.err == nil {
-			n.stream.SetMoved(p.ans.Server, p.peer.Addr)
+		if _, away := home[p.resp.Server]; away && p.err == nil {
+			n.stream.SetMoved(p.resp.Server, p.peer.Addr)
 		}
 	}
 	return res
 }
 
-func (n *Node) probeEach(ctx context.Context, peers []Peer) []probed {
+func (n *Node) probeEach(ctx context.Context, peers []Peer) []probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	res := make([]probed, len(peers))
+	res := make([]probeResult, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			ans, err := n.stream.Probe(ctx, p.ID, p.Addr)
-			res[i] = probed{peer: p, ans: ans, err: err}
+			resp, err := n.stream.Probe(ctx, p.ID, p.Addr)
+			res[i] = probeResult{peer: p, resp: resp, err: err}
 		})
 	}
 	wg.Wait()
 	return res
 }
 
-// serverPeer is where a server of a configuration answers.
+// serverPeer returns the name and peer address of a server in a configuration.
 func serverPeer(s raft.Server) (serverid.Name, Peer, error) {
 	name, hostport, err := serverid.ParseAddress(s.Address)
 	return name, Peer{ID: name.Node, Addr: hostport}, err

@@ -11,28 +11,26 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// enqueueTimeout bounds how long Propose waits for a place in raft's queue. The
-// queue is full only while raft's main loop stands still. But raft starts the timer
-// first and then picks at random between it and a free place: with a few milliseconds,
-// a leader on a busy machine turned requests away for nothing.
+// enqueueTimeout bounds how long Propose waits for space in raft's queue, which is full only while raft's
+// main loop is stalled. Raft starts the timer first and then selects at random between it and a free slot,
+// so a timeout of a few milliseconds would cause spurious rejections on a busy machine.
 const enqueueTimeout = 250 * time.Millisecond
 
-// Propose appends one encoded entry to the log. done is called exactly once, from
-// another goroutine, within ProposeTimeout: with a nil error the entry is
-// committed and applied here and the Result (which may be Stale) is its outcome;
-// fsm.ErrNotExecuted says that it was not and never will be appended;
-// fsm.ErrUnknown that it may have been, or may yet be. entry belongs to the node
-// from here on.
+// Propose appends one encoded entry to the log and takes ownership of entry. done is called exactly once,
+// from another goroutine, within ProposeTimeout.
+//
+// A nil error means that the entry is committed and applied on this node, and the Result (which may be
+// Stale) is its outcome. fsm.ErrNotExecuted means that it was not appended and never will be.
+// fsm.ErrUnknown means that it may have been, or may yet be.
 func (n *Node) Propose(entry []byte, done func(fsm.Result, error)) {
 	if !n.leading.Load() {
-		go done(fsm.Result{}, fmt.Errorf("%w: this node does not lead", fsm.ErrNotExecuted))
+		go done(fsm.Result{}, fmt.Errorf("%w: not the leader", fsm.ErrNotExecuted))
 		return
 	}
 	n.propose(entry, done)
 }
 
-// propose is Propose without the check that this node leads: the Takeover itself
-// goes through here.
+// propose is Propose without the leadership check, which the Takeover itself could not pass.
 func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	r := n.raft.Load()
 	if r == nil || n.hasFailed() {
@@ -51,7 +49,7 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 			done(res, err)
 		}
 	}
-	// Raft never answers some futures after a shutdown or a failure.
+	// Raft never resolves some futures after a shutdown or a failure.
 	late := time.AfterFunc(n.cfg.ProposeTimeout, func() {
 		finish(fsm.Result{}, fmt.Errorf("%w: no answer within %v", fsm.ErrUnknown, n.cfg.ProposeTimeout))
 	})
@@ -64,22 +62,22 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		}
 		res, ok := f.Response().(fsm.Result)
 		if !ok {
-			finish(fsm.Result{}, fmt.Errorf("%w: the state machine gave no result", fsm.ErrUnknown))
+			finish(fsm.Result{}, fmt.Errorf("%w: the state machine returned no result", fsm.ErrUnknown))
 			return
 		}
 		finish(res, nil)
 	}()
 }
 
-// classify says what a failed proposal means. Read off raft v1.7.3:
-//   - ErrNotLeader is given by the follower's and candidate's loops, and by a
-//     leader that is about to step down, to entries taken off the queue and dropped;
-//   - ErrLeadershipTransferInProgress is given by appendGate instead of entering the queue;
-//   - ErrEnqueueTimeout is given instead of entering the queue;
-//   - ErrRaftShutdown is given instead of entering the queue, or to an entry that
-//     is already committed: only the latter has an index.
+// classify maps a failed proposal to ErrNotExecuted or ErrUnknown. In raft v1.7.3:
+//   - ErrNotLeader is returned for entries that a follower, a candidate or a leader that is stepping down
+//     dequeued and dropped.
+//   - ErrLeadershipTransferInProgress is returned by appendGate before the entry is queued.
+//   - ErrEnqueueTimeout means that the entry was not queued.
+//   - ErrRaftShutdown means that the entry was not queued, or is already committed. Only in the latter case
+//     does it have an index.
 //
-// All else (ErrLeadershipLost, a store error) is given to entries in the log.
+// Every other error (ErrLeadershipLost, a store error) concerns an entry that is in the log.
 func classify(err error, index uint64) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout),

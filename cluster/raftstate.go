@@ -66,7 +66,7 @@ func (s raftState) VotesUnder(leader raft.ServerID) bool {
 // SuspectedLeader uses a little less than the heartbeat timeout, because the leader's last heartbeat did not
 // reach all followers at the same instant.
 func (s raftState) SuspectedLeader() raft.ServerAddress {
-	return s.n.missing(s.n.cfg.HeartbeatTimeout * 15 / 16)
+	return s.n.suspectedLeader(s.n.cfg.HeartbeatTimeout * 15 / 16)
 }
 
 // VoterID makes raft grant its vote to a candidate that this node does not know as a voter. Raft uses the ID
@@ -103,7 +103,7 @@ func (l localLog) WaitDurable(index uint64, stop <-chan struct{}) error {
 }
 
 func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
-	l.n.replica.withoutOwnSnapshot(stop, f)
+	l.n.applier.withoutOwnSnapshot(stop, f)
 }
 
 func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }

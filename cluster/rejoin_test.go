@@ -103,7 +103,7 @@ func TestTwoWipedNodesDoNotFormANewCluster(t *testing.T) {
 	})
 	for range 3 {
 		for _, tn := range c.nodes[:2] {
-			tn.n.seek(context.Background(), false)
+			tn.n.bootstrapOrJoin(context.Background(), false)
 			if s := tn.n.Status(); s.Term != 0 || len(s.Members) != 0 {
 				t.Fatalf("%s formed a cluster: %+v", tn.cfg.NodeID, s)
 			}
@@ -194,7 +194,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	twin.move()
 	twin.start()
 	defer twin.kill()
-	c.waits(twin, "two processes run with copies of one data directory")
+	c.waits(twin, "two processes are running with copies of one data directory")
 	for _, m := range c.leader().n.Status().Members {
 		if m.NodeID == twin.cfg.NodeID && m.PeerAddr != victim.cfg.PeerAddr {
 			t.Errorf("the copy has taken its place: %+v", m)
@@ -203,9 +203,9 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	// It does not take it as the leader either, if it should come to that.
 	own := newMembership(t.Context(), twin.n)
 	left := func(m *membership, run uint64) error {
-		return m.left(t.Context(), twin.n.id.Self, raft.Server{Address: twin.n.id.Self.At(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
+		return m.checkMoved(t.Context(), twin.n.id.Self, raft.Server{Address: twin.n.id.Self.At(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
 	}
-	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, twin.n.run), ErrRefused) })
+	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, twin.n.runID), ErrRefused) })
 	// Nor does raft speak to it, where a list names its address.
 	var third *testNode
 	for _, tn := range c.nodes {
@@ -217,7 +217,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	third.cfg.Peers = twin.cfg.Peers
 	third.start()
 	for range 20 {
-		if !slices.ContainsFunc(third.n.probeAll(t.Context()), func(p probed) bool { return p.err == nil && p.peer.Addr == victim.cfg.PeerAddr }) {
+		if !slices.ContainsFunc(third.n.probeAll(t.Context()), func(p probeResult) bool { return p.err == nil && p.peer.Addr == victim.cfg.PeerAddr }) {
 			continue // it stood still, and raft would be right to look elsewhere
 		}
 		conn, err := third.n.stream.Dial(victim.n.id.Self.At(victim.cfg.PeerAddr), time.Second)
@@ -240,7 +240,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 			t.Errorf("copy %d gets the place as soon as the original does not answer: %v", run, err)
 		}
 	}
-	if err := errors.Join(left(other, 3), left(own, twin.n.run)); err != nil {
+	if err := errors.Join(left(other, 3), left(own, twin.n.runID)); err != nil {
 		t.Errorf("a leader, or a process that was never seen beside another, cannot move: %v", err)
 	}
 }

@@ -34,7 +34,7 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 		if err != nil {
 			return false
 		}
-		last, due := lead.n.replica.last.Load(), all[0].Index+lead.cfg.SnapshotThreshold
+		last, due := lead.n.applier.last.Load(), all[0].Index+lead.cfg.SnapshotThreshold
 		if last+2 >= due && last < due {
 			c.grant(fmt.Sprint("after ", last))
 		}

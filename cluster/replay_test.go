@@ -41,7 +41,7 @@ func TestRestartedNodeIsNoHeirYet(t *testing.T) {
 		err := restarted.n.Ready()
 		return err != nil && strings.Contains(err.Error(), "catching up")
 	})
-	if heirs := lead.n.heirs(t.Context()); len(heirs) == 0 || heirs[0].ID != other.n.id.Self.ID() {
+	if heirs, _ := lead.n.transferTargets(t.Context()); len(heirs) == 0 || heirs[0].ID != other.n.id.Self.ID() {
 		t.Errorf("the first heir of %v is not %s", heirs, other.cfg.NodeID)
 	}
 	for i := range 3 * InFlight {

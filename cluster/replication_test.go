@@ -93,7 +93,7 @@ func TestStarvingFollowerIsNotReady(t *testing.T) {
 	whom.Store(tn.n.id.Self.ID())
 	eventually(t, "no longer ready", func() bool {
 		err := tn.n.Ready()
-		return err != nil && strings.Contains(err.Error(), "log does not get here")
+		return err != nil && strings.Contains(err.Error(), "log entries do not")
 	})
 	whom.Store(raft.ServerID(""))
 	eventually(t, "ready again", func() bool { return tn.n.Ready() == nil })
@@ -134,7 +134,7 @@ func TestRoomForASuccessor(t *testing.T) {
 		name := serverid.Name{Node: fmt.Sprint("n", i), Incarnation: 1}
 		conf.Servers = append(conf.Servers, raft.Server{ID: name.ID(), Address: name.At("127.0.0.1:1")})
 	}
-	if others(conf, "n3") != maxPeers-1 || others(conf, "new") != maxPeers {
-		t.Errorf("%d and %d", others(conf, "n3"), others(conf, "new"))
+	if countOtherMembers(conf, "n3") != maxPeers-1 || countOtherMembers(conf, "new") != maxPeers {
+		t.Errorf("%d and %d", countOtherMembers(conf, "n3"), countOtherMembers(conf, "new"))
 	}
 }

@@ -11,72 +11,71 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// A backup is restored by the leader, through the log: its grants are staged beside the
-// table and put in, all at once, by a new Takeover of the same leader. The followers, the
-// clock and the front end see a change of leadership and nothing else. Raft's own Restore
-// would put a snapshot on the leader before a majority has it; should that node
-// fail then, its table would differ from the others' for ever.
+// The leader restores a backup through the log. The grants are staged beside the table and then installed
+// atomically by a new Takeover of the same leader. To the followers, the clock and the front end this is
+// an ordinary leadership change. Raft's own Restore is not used: it installs a snapshot on the leader
+// before a majority has it, and if the leader then failed, its table would differ from the others'
+// permanently.
 
-// stageOps is how many grants one log entry stages, and stageBytes about how long it gets: peers behind slow links
-// need it, too.
+// One log entry stages at most stageOps grants and about stageBytes bytes, so that it also reaches peers
+// behind slow links.
 const (
 	stageOps   = 1024
 	stageBytes = 128 << 10
 )
 
-// Restoration is what restoring a backup did.
+// Restoration is the result of restoring a backup.
 type Restoration struct {
 	Locks    int  // in the backup
-	Restored int  // of them; the keys of the others are held
-	Tokens   bool // they have the tokens of the backup, and their holders go on
+	Restored int  // how many were restored; the keys of the rest are currently held
+	Tokens   bool // the restored locks kept their tokens, so their holders can continue
 }
 
-// bringing is a Takeover with staged grants.
-type bringing struct {
+// restoreRequest asks for a Takeover that installs staged grants.
+type restoreRequest struct {
 	staged, unused, floor uint64
-	done                  chan brought // capacity 1
+	done                  chan restoreResult // capacity 1
 }
 
-type brought struct {
+type restoreResult struct {
 	outcome fsm.Outcome
 	err     error
 }
 
-func (b *bringing) into(t *fsm.Takeover) {
+func (b *restoreRequest) applyTo(t *fsm.Takeover) {
 	if b != nil {
 		t.Staged, t.Unused, t.TokenFloor = b.staged, b.unused, max(b.floor, t.TokenFloor)
 	}
 }
 
-// begin takes over anew with what b brings.
-func (l *leadership) begin(b *bringing) {
+// beginRestore starts a new term whose Takeover installs the grants staged for b.
+func (l *leadership) beginRestore(b *restoreRequest) {
 	if !l.leading || l.n.hasFailed() {
-		b.done <- brought{err: ErrNotLeader}
+		b.done <- restoreResult{err: ErrNotLeader}
 		return
 	}
 	l.term++
 	l.tries = 0
-	l.lose("a backup is being restored")
-	l.bring = b
+	l.endTerm("a backup is being restored")
+	l.restore = b
 	l.takeover()
 }
 
-// brought tells who ordered a restore how it went, if somebody did.
-func (l *leadership) brought(out fsm.Outcome, err error) {
-	if l.bring != nil {
-		l.bring.done <- brought{out, err}
-		l.bring = nil
+// finishRestore reports the outcome to the pending restore, if there is one.
+func (l *leadership) finishRestore(out fsm.Outcome, err error) {
+	if l.restore != nil {
+		l.restore.done <- restoreResult{out, err}
+		l.restore = nil
 	}
 }
 
-// Restore puts the locks of a backup back, each with a full lease. What is held now
-// stays with its holder, and all tokens from now on are above the backup's. It is done whole or not at all; fsm.ErrUnknown
-// means that it is not known which. Clients are sent away for a moment, as at a
-// change of leader.
+// Restore restores the locks of a backup, each with a full lease. Locks that are currently held stay with
+// their holders, and all later tokens exceed the backup's. The restore is atomic; fsm.ErrUnknown means
+// that it is not known whether it took effect. Clients are interrupted briefly, as in a leader change.
 func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table) (Restoration, error) {
 	res := Restoration{Locks: table.Len()}
 	if m.Cluster != n.cfg.ClusterName {
-		return res, fmt.Errorf("%w: the backup is of cluster %q, and this is %q", ErrRefused, m.Cluster, n.cfg.ClusterName)
+		return res, fmt.Errorf("%w: the backup belongs to cluster %q, but this is cluster %q", ErrRefused, m.Cluster, n.cfg.ClusterName)
 	}
 	if !n.leading.Load() {
 		return res, ErrNotLeader
@@ -86,23 +85,23 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	}
 	defer n.restoring.Store(false)
 	unused := n.table.Unused()
-	grants, err := inOrder(table)
+	grants, err := grantsByToken(table)
 	if err != nil {
 		return res, err
 	}
-	b := &bringing{staged: uint64(len(grants)), unused: unused, floor: table.LastToken(), done: make(chan brought, 1)}
+	b := &restoreRequest{staged: uint64(len(grants)), unused: unused, floor: table.LastToken(), done: make(chan restoreResult, 1)}
 	if err := n.stage(ctx, grants); err != nil {
 		select {
-		case n.lead.again <- struct{}{}: // a new term forgets what is staged
+		case n.lead.newTerm <- struct{}{}: // a new term discards the staged grants
 		default:
 		}
 		if !errors.Is(err, ErrNotLeader) {
-			err = errors.New(err.Error()) // what became of a part may be unknown, and of the whole it is not
+			err = errors.New(err.Error()) // drop ErrUnknown: one entry's outcome may be unknown, but the restore certainly failed
 		}
 		return res, fmt.Errorf("nothing was restored: %w", err)
 	}
 	select {
-	case n.lead.order <- b:
+	case n.lead.restores <- b:
 	case <-n.ctx.Done():
 		return res, ErrNotLeader
 	}
@@ -130,9 +129,9 @@ func (n *Node) holds(g fsm.Grant) bool {
 	return ok && have.Token == g.Token
 }
 
-// inOrder returns the table's grants in the order in which they were made: only so can they keep
-// their tokens.
-func inOrder(table *fsm.Table) ([]fsm.Grant, error) {
+// grantsByToken returns the table's grants in the order in which they were made. They can keep their
+// tokens only if they are restored in that order.
+func grantsByToken(table *fsm.Table) ([]fsm.Grant, error) {
 	view := table.Freeze()
 	defer view.Release()
 	grants := slices.AppendSeq(make([]fsm.Grant, 0, view.Len()), view.Grants)
@@ -145,8 +144,8 @@ func inOrder(table *fsm.Table) ([]fsm.Grant, error) {
 	return grants, nil
 }
 
-// staged is how many of the grants the next entry takes.
-func staged(grants []fsm.Grant) int {
+// stageBatchLen returns how many of the grants fit into the next entry.
+func stageBatchLen(grants []fsm.Grant) int {
 	size := 0
 	for i, g := range grants {
 		if size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity); i == stageOps || size > stageBytes && i > 0 {
@@ -158,9 +157,9 @@ func staged(grants []fsm.Grant) int {
 
 // stage writes the grants to the log, where they wait for a Takeover.
 func (n *Node) stage(ctx context.Context, grants []fsm.Grant) error {
-	epoch, clock := n.table.Epoch(), n.table.Clock() // a stamp that moves nothing
+	epoch, clock := n.table.Epoch(), n.table.Clock() // this timestamp does not advance the clock
 	for len(grants) > 0 {
-		part := grants[:staged(grants)]
+		part := grants[:stageBatchLen(grants)]
 		grants = grants[len(part):]
 		e := fsm.Entry{Epoch: epoch, Stamp: clock}
 		for _, g := range part {

@@ -40,7 +40,7 @@ func TestRestoreCutShort(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	table := saved(t, 3000)
-	grants, err := inOrder(table)
+	grants, err := grantsByToken(table)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestRestoreCutShort(t *testing.T) {
 // TestOrderOfABackup: tokens can be kept only in the order in which they were given.
 func TestOrderOfABackup(t *testing.T) {
 	t.Parallel()
-	grants, err := inOrder(saved(t, 3000))
+	grants, err := grantsByToken(saved(t, 3000))
 	if err != nil || len(grants) != 3000 {
 		t.Fatalf("%d grants, %v", len(grants), err)
 	}

@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	stopLimit     = 15 * time.Second // of Shutdown where the caller's context has no deadline
-	transferLimit = 3 * time.Second  // of handing over leadership on the way out
-	killLimit     = 10 * time.Second
-	brokenLimit   = time.Second // for raft to stop after a storage failure
+	stopLimit       = 15 * time.Second // for Shutdown, if the caller's context allows that long
+	transferLimit   = 3 * time.Second  // for the leadership transfer when stopping or resigning
+	killLimit       = 10 * time.Second
+	failedStopLimit = time.Second // for raft to stop after a storage failure
 )
 
-// Resign gives up leadership in the background: by a transfer or, where that
-// fails, by falling silent until the leader's lease has run out. Where nobody else can
-// be elected, as in a cluster of one, the node begins a new term instead. A call while another is under way is
-// made good after it: leadership may have been lost and regained in between.
+// Resign gives up leadership in the background. It attempts a transfer and, if that fails, mutes the peer
+// port until the leader lease has expired. If no other node can be elected, as in a single-node cluster,
+// the node begins a new term instead. A call made while another is in progress is handled afterwards,
+// because leadership may have been lost and regained in between.
 func (n *Node) Resign(reason string) {
 	select {
 	case n.resign <- reason:
-	default: // one waits already
+	default: // a request is already queued
 	}
 }
 
-// resigning does what Resign asks for.
-func (n *Node) resigning() {
+// resignLoop serves Resign.
+func (n *Node) resignLoop() {
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -37,13 +37,13 @@ func (n *Node) resigning() {
 		case reason := <-n.resign:
 			if r := n.raft.Load(); r.State() == raft.Leader {
 				n.log.Warn("giving up leadership", "reason", reason)
-				n.giveUp(r)
+				n.stepDown(r)
 			}
 		}
 	}
 }
 
-func (n *Node) giveUp(r *raft.Raft) {
+func (n *Node) stepDown(r *raft.Raft) {
 	if n.voters() > 1 {
 		ctx, cancel := context.WithTimeout(n.ctx, transferLimit)
 		defer cancel()
@@ -51,26 +51,27 @@ func (n *Node) giveUp(r *raft.Raft) {
 		if err == nil {
 			return
 		}
-		committed := max(r.CommitIndex(), r.AppliedIndex()) // after a start only the latter may be known
-		electable := slices.ContainsFunc(n.otherVoters(n.ctx, func(raft.ServerID) bool { return true }), func(v voter) bool { return v.ans.LastIndex >= committed })
+		committed := max(r.CommitIndex(), r.AppliedIndex()) // after a restart only the applied index may be known
+		electable := slices.ContainsFunc(n.otherVoters(n.ctx, func(raft.ServerID) bool { return true }), func(v voter) bool { return v.resp.LastIndex >= committed })
 		if n.ctx.Err() != nil || r.State() != raft.Leader {
 			return
 		}
 		if electable {
-			n.log.Warn("leadership could not be handed over, falling silent", "error", err)
+			n.log.Warn("leadership transfer failed; muting the peer port to force an election", "error", err)
 			n.stream.Mute(n.cfg.LeaderLeaseTimeout + 2*n.cfg.ElectionTimeout)
 			return
 		}
-		// Nobody else can be elected. Those who lack what is committed get it from here, and silence would cut that off.
+		// No other node can be elected. Muting would keep lagging followers from getting the committed
+		// entries.
 	}
 	select {
-	case n.lead.again <- struct{}{}:
+	case n.lead.newTerm <- struct{}{}:
 	default:
 	}
 }
 
 func (n *Node) voters() (count int) {
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		if s.Suffrage == raft.Voter {
 			count++
 		}
@@ -78,16 +79,16 @@ func (n *Node) voters() (count int) {
 	return count
 }
 
-// Shutdown hands over leadership if the node leads, then stops it and closes its
-// files. It takes no longer than ctx, or 15 s if that has no deadline, whatever
-// raft, the disk or the peers do; the error says what did not stop in time.
+// Shutdown transfers leadership if the node is the leader, then stops it and closes its files. It returns
+// by ctx's deadline and within 15 s, whatever raft, the disk or the peers do. The error names what did not
+// stop in time.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, stopLimit)
 		defer cancel()
 		tctx, tcancel := context.WithTimeout(ctx, transferLimit)
 		if err := n.TransferLeadership(tctx); err != nil && n.voters() > 1 {
-			n.log.Warn("stopping without handing over leadership", "error", err)
+			n.log.Warn("stopping without transferring leadership", "error", err)
 		}
 		tcancel()
 		n.stopErr = n.stop(ctx)
@@ -95,8 +96,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	return n.stopErr
 }
 
-// Kill stops the node as a crash would, without handing over leadership, and
-// closes its files.
+// Kill stops the node as a crash would, without transferring leadership, and closes its files.
 func (n *Node) Kill() error {
 	n.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), killLimit)
@@ -106,22 +106,22 @@ func (n *Node) Kill() error {
 	return n.stopErr
 }
 
-// stop ends everything, in an order in which nothing waits for what is gone: raft
-// is told, its connections are cut so that no message holds it up, our loops
-// drain its notifications to the last, and the files go when nobody uses them.
+// stop shuts down in an order in which nothing waits for a part that has already stopped. It signals raft,
+// closes raft's connections so that no RPC delays it, keeps draining its notifications until it has
+// stopped, and closes the files once they are unused.
 func (n *Node) stop(ctx context.Context) error {
 	var errs []error
 	r := n.raft.Load()
 	var f raft.Future
 	if r != nil {
-		n.replica.hurry.Store(true)
+		n.applier.stopping.Store(true)
 		f = r.Shutdown()
 	}
 	_ = n.transport.Close()
 	if r != nil {
 		rctx, cancel := ctx, context.CancelFunc(func() {})
-		if n.hasFailed() { // the goroutines that others wait for may have ended at the disk
-			rctx, cancel = context.WithTimeout(ctx, brokenLimit)
+		if n.hasFailed() { // raft may be waiting for goroutines that exited in a storage call
+			rctx, cancel = context.WithTimeout(ctx, failedStopLimit)
 		}
 		err := await(rctx, func() { _ = f.Error() })
 		cancel()

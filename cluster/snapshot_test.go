@@ -80,7 +80,7 @@ func TestSnapshotBringsANodeUp(t *testing.T) {
 				eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
 			}
 			// It can lead and change the membership with what it learnt from the snapshot.
-			if _, index := tn.n.replica.committedConf(); index == 0 {
+			if _, index := tn.n.applier.committedConf(); index == 0 {
 				t.Fatal("the configuration's index is not known")
 			}
 		})
@@ -184,7 +184,7 @@ func TestDamagedSnapshots(t *testing.T) {
 		if taken == 3 { // more now would take from the log what the second one needs
 			return tn.compacted()
 		}
-		for tn.n.replica.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some come before it is noticed
+		for tn.n.applier.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some come before it is noticed
 			keys++
 			c.grant(fmt.Sprint("k", keys))
 		}
@@ -253,7 +253,7 @@ func TestLogWithoutItsSnapshot(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir)); err != nil {
 		t.Fatal(err)
 	}
-	tn.refuses("damaged", "rejoin", "log not found")
+	tn.refuses("corrupt", "rejoin", "log not found")
 }
 
 // A process that ended while it removed an old snapshot starts again, and the rest of

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// Role is what a node does at a moment.
+// Role is a node's current role in the cluster.
 type Role string
 
 const (
 	RoleLeader    Role = "leader"    // its Takeover is applied
 	RoleElected   Role = "elected"   // raft's leader, its Takeover is not applied yet
-	RoleFollower  Role = "follower"  // a voter that follows
+	RoleFollower  Role = "follower"  // a voter that is not the leader
 	RoleNonvoter  Role = "non-voter" // catching up
 	RoleCandidate Role = "candidate"
 	RoleForming   Role = "forming" // in no configuration yet
@@ -33,7 +33,7 @@ type Member struct {
 	Voter       bool
 }
 
-// Status describes a node at a moment. Its parts are read one after the other.
+// Status is a point-in-time description of a node. Its fields are not read atomically.
 type Status struct {
 	NodeID, Incarnation    string
 	ClusterName, ClusterID string // ClusterID is empty while unknown
@@ -41,13 +41,13 @@ type Status struct {
 	Term                   uint64
 
 	LeaderID                             string // node id of raft's leader, empty if unknown
-	LeaderClientAddr, LeaderAdminAddr    string // as its Takeover says; empty until that is applied here
+	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover; empty until that is applied here
 	AppliedIndex, CommitIndex, LastIndex uint64
 	Epoch                                uint64        // index of the current Takeover
 	Clock                                time.Duration // cluster time
 	LastContact                          time.Duration // since the leader was heard; 0 on the leader, -1 never
 	Members                              []Member
-	Waiting                              string // what forming or joining waits for, empty if nothing
+	Waiting                              string // what bootstrap or join is waiting for; empty if nothing
 }
 
 // Status returns a description of the node. It never waits for raft.
@@ -71,7 +71,7 @@ func (n *Node) Status() Status {
 	if _, id := r.LeaderWithID(); id != "" {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
-			t := n.tookOver(r, name.Node)
+			t := n.currentTakeover(r, name.Node)
 			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
 		}
 	}
@@ -81,7 +81,7 @@ func (n *Node) Status() Status {
 	case !last.IsZero():
 		s.LastContact = time.Since(last)
 	}
-	for _, srv := range r.GetConfiguration().Configuration().Servers {
+	for _, srv := range n.servers() {
 		m := Member{Voter: srv.Suffrage == raft.Voter}
 		if name, hostport, err := serverid.ParseAddress(srv.Address); err == nil {
 			m.NodeID, m.Incarnation, m.PeerAddr = name.Node, fmt.Sprintf("%016x", name.Incarnation), hostport
@@ -122,7 +122,7 @@ func (n *Node) role(r *raft.Raft) Role {
 
 // LeaderClientAddr returns the client address of the current leader, "" if it is
 // not known: no leader, or one whose Takeover has not been applied here yet. It is
-// cheap enough to be asked for every redirect.
+// cheap enough to be called for every redirect.
 func (n *Node) LeaderClientAddr() string {
 	r := n.raft.Load()
 	if r == nil {
@@ -136,25 +136,25 @@ func (n *Node) LeaderClientAddr() string {
 	if name == n.id.Self && !n.leading.Load() {
 		return ""
 	}
-	return n.tookOver(r, name.Node).ClientAddr
+	return n.currentTakeover(r, name.Node).ClientAddr
 }
 
-// tookOver is what the leader of this name said when it took over; nothing until that has been
-// applied here. A node that was just started goes through all earlier leaders, and where
-// they were then.
-func (n *Node) tookOver(r *raft.Raft, leader string) fsm.Takeover {
+// currentTakeover returns the named leader's Takeover, or the zero value until it has been applied here.
+// The term is checked because a restarted node replays the Takeovers of earlier leaders, with their old
+// addresses.
+func (n *Node) currentTakeover(r *raft.Raft, leader string) fsm.Takeover {
 	t := n.table.Leader()
-	if t.NodeID != leader || n.replica.term.Load() < r.CurrentTerm() {
+	if t.NodeID != leader || n.applier.term.Load() < r.CurrentTerm() {
 		return fsm.Takeover{}
 	}
 	return t
 }
 
-// readyWithin is how many election timeouts ago a follower may have heard its leader.
+// readyWithin is how many election timeouts a ready follower may go without leader contact.
 const readyWithin = 3
 
-// Ready returns nil while the node leads, or follows a leader that it heard
-// lately; else an error that says why not.
+// Ready returns nil if the node is the leader, or a caught-up follower in recent contact with the leader.
+// Otherwise the error gives the reason.
 func (n *Node) Ready() error {
 	if err := n.failure(); err != nil {
 		return err
@@ -168,16 +168,16 @@ func (n *Node) Ready() error {
 		return nil
 	case RoleFollower:
 	case RoleElected:
-		return errors.New("elected, its takeover is not committed yet")
+		return errors.New("elected leader, but its takeover is not committed yet")
 	case RoleCandidate:
-		return errors.New("no leader: asking for votes")
+		return errors.New("no leader: election in progress")
 	case RoleNonvoter:
-		return errors.New("a non-voter that is catching up")
+		return errors.New("non-voter: catching up with the leader")
 	case RoleForming, RoleRemoved:
 		if w := n.waiting.Load(); w != nil {
-			return fmt.Errorf("no member of a cluster yet: waiting for %s", *w)
+			return fmt.Errorf("not a member of a cluster yet: waiting for %s", *w)
 		}
-		return errors.New("no member of a cluster yet")
+		return errors.New("not a member of a cluster yet")
 	default:
 		return errors.New("stopped")
 	}
@@ -187,41 +187,40 @@ func (n *Node) Ready() error {
 		return errors.New("no leader is known")
 	}
 	if ago := time.Since(last); ago > readyWithin*n.cfg.ElectionTimeout {
-		return fmt.Errorf("the leader %s was last heard %v ago", id, ago.Round(time.Millisecond))
+		return fmt.Errorf("no contact with the leader %s for %v", id, ago.Round(time.Millisecond))
 	}
-	// Heartbeats are short, and pass where the log does not. A leader sends that several times a second, if there is nothing
-	// new in it, too.
-	if err := n.replayed(r); err != nil {
+	// Heartbeats are small and can cross a link that log entries cannot. A leader sends AppendEntries
+	// several times per second even when idle, so their absence is checked too.
+	if err := n.checkCaughtUp(r); err != nil {
 		return err
 	}
-	if last := n.transport.LastAppend(); !last.IsZero() && time.Since(last) > max(unfed, 5*n.cfg.PeerTimeout) {
-		return fmt.Errorf("the leader %s is heard, and its log does not get here: is the link too slow?", id)
+	if last := n.transport.LastAppend(); !last.IsZero() && time.Since(last) > max(minAppendStall, 5*n.cfg.PeerTimeout) {
+		return fmt.Errorf("heartbeats from the leader %s arrive, but log entries do not: is the link too slow?", id)
 	}
 	return nil
 }
 
-// unfed is for how long a follower may get no log message, at the least.
-const unfed = 10 * time.Second
+// minAppendStall is the minimum time without AppendEntries after which a follower is not ready.
+const minAppendStall = 10 * time.Second
 
-// replayed returns nil once a node that was started has applied the log it had, and what came
-// meanwhile. Until then it could lead only after a pause, nothing can be committed without
-// the others, and none of them should be stopped for an upgrade. A node without a log of its own
-// was given its vote when it had caught up.
-func (n *Node) replayed(r *raft.Raft) error {
+// checkCaughtUp returns nil once a restarted node has applied its own log and the entries committed since.
+// Until then it could lead only after a delay and commits depend on the other nodes, so none of them
+// should be stopped for an upgrade. A node that started without a log was caught up when it was promoted.
+func (n *Node) checkCaughtUp(r *raft.Raft) error {
 	if !n.hadState || n.upToDate.Load() {
 		return nil
 	}
 	committed, now := n.transport.LeaderCommit(), int64(time.Since(n.started))
 	applied, last := r.AppliedIndex(), max(r.LastIndex(), committed)
 	if committed == 0 || applied+InFlight < last {
-		n.evenSince.Store(0)
+		n.caughtUpSince.Store(0)
 		return fmt.Errorf("catching up: %d of %d log entries are applied", applied, last)
 	}
-	// What the leader said may be old: while raft applied the log it took no messages. The leader
-	// speaks up again within two CommitTimeouts.
-	n.evenSince.CompareAndSwap(0, now)
-	if now-n.evenSince.Load() < int64(3*n.cfg.CommitTimeout) {
-		return errors.New("catching up: the leader may have more")
+	// The leader's commit index may be stale, because raft accepted no RPCs while it applied the log. The
+	// leader sends it again within two CommitTimeouts.
+	n.caughtUpSince.CompareAndSwap(0, now)
+	if now-n.caughtUpSince.Load() < int64(3*n.cfg.CommitTimeout) {
+		return errors.New("catching up: waiting for the leader's current commit index")
 	}
 	n.upToDate.Store(true)
 	return nil

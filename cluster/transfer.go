@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -40,10 +41,10 @@ func (g *appendGate) leave() { g.inFlight.Add(-1) }
 // TransferLeadership transfers leadership to the most caught-up reachable voter and waits until the new
 // leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
 // node that is not raft's leader, and fails if no other voter can take over.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.handOver(ctx, "") }
+func (n *Node) TransferLeadership(ctx context.Context) error { return n.transferLeadership(ctx, "") }
 
-// handOver is TransferLeadership to one node; "" = the most caught-up.
-func (n *Node) handOver(ctx context.Context, to string) error {
+// transferLeadership is TransferLeadership to one node; "" = the most caught-up.
+func (n *Node) transferLeadership(ctx context.Context, to string) error {
 	r, term := n.raft.Load(), n.term()
 	if r == nil || n.hasFailed() || r.State() != raft.Leader {
 		return nil
@@ -57,7 +58,7 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	if n.deposed(term) { // by the transfer that this one has waited for
 		return nil
 	}
-	targets := n.heirs(ctx)
+	targets, lagging := n.transferTargets(ctx)
 	if to != "" {
 		targets = slices.DeleteFunc(targets, func(s raft.Server) bool {
 			name, err := serverid.ParseID(s.ID)
@@ -66,13 +67,13 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	}
 	switch {
 	case len(targets) == 0 && to != "":
-		return fmt.Errorf("%w: %s is no voter that answers at once and has the newest entries", ErrRefused, to)
+		return n.targetError(to, lagging)
 	case len(targets) == 0:
-		return fmt.Errorf("%w: no other voter answers that has the newest entries", ErrRefused)
+		return fmt.Errorf("%w: no other voter answers and is up to date", ErrRefused)
 	}
 	var last error
 	for _, target := range targets {
-		n.log.Info("handing over leadership", "to", string(target.ID))
+		n.log.Info("transferring leadership", "to", string(target.ID))
 		if last = n.transferTo(ctx, target, term); n.deposed(term) {
 			n.awaitSuccessor(ctx)
 			return nil
@@ -82,6 +83,30 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 		}
 	}
 	return fmt.Errorf("no voter took over: %w", last)
+}
+
+// targetError explains why node is not among the transfer targets. lagging comes from transferTargets.
+func (n *Node) targetError(node string, lagging map[raft.ServerID]uint64) error {
+	var members []string
+	for _, s := range n.servers() {
+		name, peer, err := serverPeer(s)
+		if err != nil {
+			continue
+		}
+		members = append(members, name.Node)
+		if name.Node != node || s.Suffrage != raft.Voter {
+			continue
+		}
+		if behind, ok := lagging[s.ID]; ok {
+			return fmt.Errorf("%w: %s is lagging: it answers, but its log is %d entries behind; retry when it has caught up", ErrRefused, node, behind)
+		}
+		return fmt.Errorf("%w: %s is unreachable: it does not answer at %s", ErrRefused, node, peer.Addr)
+	}
+	if slices.Contains(members, node) {
+		return fmt.Errorf("%w: %s is a non-voter: retry when it has caught up and been promoted", ErrRefused, node)
+	}
+	slices.Sort(members)
+	return fmt.Errorf("%w: %s is not a member; the members are %s", ErrRefused, node, strings.Join(slices.Compact(members), ", "))
 }
 
 // deposed reports whether this node no longer leads in the given term.
@@ -145,32 +170,36 @@ func (n *Node) awaitSuccessor(ctx context.Context) {
 	})
 }
 
-// heirs returns the transfer targets: the other voters that are reachable and nearly up to date, by applied
-// index. A node that has just started may have the whole log, but cannot serve until it has applied it.
-func (n *Node) heirs(ctx context.Context) []raft.Server {
+// transferTargets returns the other voters that are reachable and nearly up to date, highest applied index
+// first: a node that has just started may have the whole log, but cannot serve until it has applied it. It
+// also returns how many entries each of the remaining reachable voters lags.
+func (n *Node) transferTargets(ctx context.Context) (targets []raft.Server, lagging map[raft.ServerID]uint64) {
 	last, peers := n.raft.Load().LastIndex(), n.transport
 	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
-	found = slices.DeleteFunc(found, func(v voter) bool { return v.ans.LastIndex+InFlight < last })
-	slices.SortStableFunc(found, func(a, b voter) int { return cmp.Compare(b.ans.Applied, a.ans.Applied) })
-	res := make([]raft.Server, len(found))
-	for i, v := range found {
-		res[i] = v.Server
+	slices.SortStableFunc(found, func(a, b voter) int { return cmp.Compare(b.resp.Applied, a.resp.Applied) })
+	lagging = map[raft.ServerID]uint64{}
+	for _, v := range found {
+		if v.resp.LastIndex+InFlight < last {
+			lagging[v.ID] = last - v.resp.LastIndex
+		} else {
+			targets = append(targets, v.Server)
+		}
 	}
-	return res
+	return targets, lagging
 }
 
-// voter is another voting member that answers.
+// voter is another voting member and its probe response.
 type voter struct {
 	raft.Server
-	ans transport.ProbeResponse
+	resp transport.ProbeResponse
 }
 
-// otherVoters returns those of the other voters that answer; it asks only who is worth it.
-func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) (found []voter) {
+// otherVoters probes the other voters that include selects and returns those that answer.
+func (n *Node) otherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []voter) {
 	var ask []Peer
 	servers := map[string]raft.Server{}
-	for _, s := range n.raft.Load().GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter || s.ID == n.id.Self.ID() || !worth(s.ID) {
+	for _, s := range n.servers() {
+		if s.Suffrage != raft.Voter || s.ID == n.id.Self.ID() || !include(s.ID) {
 			continue
 		}
 		if _, p, err := serverPeer(s); err == nil {
@@ -178,8 +207,8 @@ func (n *Node) otherVoters(ctx context.Context, worth func(raft.ServerID) bool) 
 		}
 	}
 	for _, p := range n.probeEach(ctx, ask) {
-		if s := servers[p.peer.ID]; p.err == nil && p.ans.Server.ID() == s.ID {
-			found = append(found, voter{s, p.ans})
+		if s := servers[p.peer.ID]; p.err == nil && p.resp.Server.ID() == s.ID {
+			found = append(found, voter{s, p.resp})
 		}
 	}
 	return found

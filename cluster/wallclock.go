@@ -4,6 +4,6 @@ package cluster
 
 import "time"
 
-// wallClock is the time of day. It decides nothing but where a new cluster's tokens
-// begin; with the build tag "faults" it can be told to be wrong.
+// wallClock returns the time of day. It determines only where a new cluster's tokens begin. The build tag
+// "faults" replaces it with a clock that tests can skew.
 func wallClock() time.Time { return time.Now() }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// wallClock is wrong by as much as the environment says: by each of several durations for a
-// second, if there are commas in between. Only tests build it.
+// wallClock returns the time of day, skewed by the duration in CLUSTERTEST_WALL_CLOCK. Given a
+// comma-separated list, it uses each duration for one second in turn. Only tests build it.
 func wallClock() time.Time {
 	const name = "CLUSTERTEST_WALL_CLOCK"
 	now := time.Now()

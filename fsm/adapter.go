@@ -35,7 +35,7 @@ func (a *Adapter) Apply(l *raft.Log) any {
 // remedy tells the operator what to do about an entry or snapshot that could not be decoded.
 func remedy(err error) string {
 	if errors.Is(err, ErrVersion) {
-		return "it was written by a newer holdfast: start that version on this node; nothing is damaged"
+		return "it was written by a newer holdfast: start that version on this node; no data is corrupt"
 	}
 	return "this node's log is corrupt: replace the node with an empty one, which catches up from the others"
 }

@@ -214,7 +214,7 @@ func TestStatusGolden(t *testing.T) {
 
 	s = newSite(t)
 	s.node.status = cluster.Status{NodeID: "n3", Role: cluster.RoleForming, LastContact: -1, Waiting: "n1, n2"}
-	s.node.ready = errors.New("no member of a cluster yet: waiting for n1, n2")
+	s.node.ready = errors.New("not a member of a cluster yet: waiting for n1, n2")
 	golden(t, "status_forming.json", s.get("/v1/status", http.StatusOK))
 }
 

@@ -240,7 +240,7 @@ func (n *nemesis) transferCutOff() {
 	logged := len(leader.Log())
 	cli := n.c.CLI("leader", "transfer", target.ID)
 	Eventually(n.t, func() error {
-		if !strings.Contains(leader.Log()[logged:], "handing over leadership") && !cli.Ended() {
+		if !strings.Contains(leader.Log()[logged:], "transferring leadership") && !cli.Ended() {
 			return fmt.Errorf("%s has not started the transfer", leader.ID)
 		}
 		return nil

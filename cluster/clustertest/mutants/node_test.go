@@ -4,6 +4,6 @@ package mutants
 var nodeMutants = []mutant{
 	// A node goes on with other voters than its peers.
 	{"a diverged configuration is not noticed", "cluster/probe.go",
-		"n.comparePeerConfiguration(p.ans)", "_ = p.ans",
+		"n.comparePeerConfiguration(p.resp)", "_ = p.resp",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 }

@@ -258,7 +258,7 @@ func boltOptions() *bbolt.Options {
 
 // errNewer tells what is unknown from what is damaged: who deleted it after going back to
 // an older version would lose what the node has acknowledged.
-var errNewer = errors.New("it was written by a newer holdfast: start that version on this node; nothing is damaged")
+var errNewer = errors.New("it was written by a newer holdfast: start that version on this node; no data is corrupt")
 
 // damaged names the one safe way out: a directory from a copy lacks what the node has
 // acknowledged since, and the node would vote as if that had never been.

@@ -49,7 +49,7 @@ func TestWhatANewerVersionWrote(t *testing.T) {
 			if err == nil {
 				t.Fatal("started")
 			}
-			if text := err.Error(); !strings.Contains(text, "start that version on this node; nothing is damaged") || strings.Contains(text, "remove") {
+			if text := err.Error(); !strings.Contains(text, "start that version on this node; no data is corrupt") || strings.Contains(text, "remove") {
 				t.Fatal(err)
 			}
 		})

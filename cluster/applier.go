@@ -13,18 +13,18 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// replica stands between raft and the lock table's adapter. It keeps what raft
-// does not give away: the index of the committed configuration, without which a
-// membership change cannot be made conditional on the one it was decided on.
-type replica struct {
+// applier sits between raft and the lock table's adapter. It tracks what raft does not expose: the index
+// of the committed configuration, which is needed to make a membership change conditional on the
+// configuration that it was decided on.
+type applier struct {
 	raft.BatchingFSM
 	self       raft.ServerID
 	applied    func()             // called after anything was applied, on raft's FSM goroutine
 	snapshotAt func(index uint64) // called when a snapshot was restored or begun, on raft's FSM goroutine
-	hurry      atomic.Bool        // the node stops, and waits for a snapshot that is being written
+	stopping   atomic.Bool        // shutdown is waiting for any snapshot in progress: do not throttle it
 	member     atomic.Bool        // self has been in a committed configuration
 	last       atomic.Uint64      // index of the latest entry applied, or of the snapshot restored
-	term       atomic.Uint64      // of the latest entry applied, or of the snapshot taken up
+	term       atomic.Uint64      // term of that entry or snapshot
 
 	// snapshotting is held while this node takes a snapshot and compacts its log, or installs the leader's.
 	snapshotting chan struct{}
@@ -35,10 +35,10 @@ type replica struct {
 }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (r *replica) ApplyBatch(logs []*raft.Log) []any {
+func (r *applier) ApplyBatch(logs []*raft.Log) []any {
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
-			r.noteConf(raft.DecodeConfiguration(l.Data), l.Index)
+			r.recordConf(raft.DecodeConfiguration(l.Data), l.Index)
 		}
 	}
 	res := r.BatchingFSM.ApplyBatch(logs)
@@ -51,7 +51,7 @@ func (r *replica) ApplyBatch(logs []*raft.Log) []any {
 // withoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
 // snapshots outside its main loop. One that finished after a newer snapshot was installed would move raft's
 // snapshot index backwards, and compact the log while the main loop deletes it.
-func (r *replica) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
+func (r *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 	select {
 	case r.snapshotting <- struct{}{}:
 		defer func() { <-r.snapshotting }()
@@ -61,7 +61,7 @@ func (r *replica) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 }
 
 // Snapshot implements raft.FSM. It cannot wait for an installation, which needs the FSM goroutine.
-func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
+func (r *applier) Snapshot() (raft.FSMSnapshot, error) {
 	select {
 	case r.snapshotting <- struct{}{}:
 	default:
@@ -79,28 +79,29 @@ func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
 // ownSnapshot is a snapshot that this node takes. Raft releases it after compaction, or when it gives up.
 type ownSnapshot struct {
 	raft.FSMSnapshot
-	r *replica
+	r *applier
 }
 
 func (s ownSnapshot) Persist(sink raft.SnapshotSink) error {
-	return s.FSMSnapshot.Persist(unhurried{sink, &s.r.hurry})
+	return s.FSMSnapshot.Persist(throttledSink{sink, &s.r.stopping})
 }
 
-// unhurried pauses before each write of a snapshot, some 64 KiB. Go looks at the network when it has a core with nothing
-// to do, and otherwise every 10 ms: on one core each step of each commit would wait for that.
-type unhurried struct {
+// throttledSink sleeps before each snapshot write of about 64 KiB. The Go runtime polls the network when a
+// core is idle and otherwise only every 10 ms, so on one core every step of every commit would wait that
+// long.
+type throttledSink struct {
 	raft.SnapshotSink
-	hurry *atomic.Bool
+	stopping *atomic.Bool
 }
 
-func (u unhurried) Write(b []byte) (int, error) {
-	if !u.hurry.Load() {
+func (u throttledSink) Write(b []byte) (int, error) {
+	if !u.stopping.Load() {
 		time.Sleep(snapshotPause)
 	}
 	return u.SnapshotSink.Write(b)
 }
 
-// snapshotPause is about as long as it takes to make what one write brings.
+// snapshotPause is roughly the time that it takes to encode the data of one write.
 const snapshotPause = 250 * time.Microsecond
 
 func (s ownSnapshot) Release() {
@@ -109,7 +110,7 @@ func (s ownSnapshot) Release() {
 }
 
 // Restore implements raft.FSM.
-func (r *replica) Restore(rc io.ReadCloser) error {
+func (r *applier) Restore(rc io.ReadCloser) error {
 	meta, err := storage.SnapshotMeta(rc)
 	if err != nil {
 		return err
@@ -117,7 +118,7 @@ func (r *replica) Restore(rc io.ReadCloser) error {
 	if err := r.BatchingFSM.Restore(rc); err != nil {
 		return err
 	}
-	r.noteConf(meta.Configuration, meta.ConfigurationIndex)
+	r.recordConf(meta.Configuration, meta.ConfigurationIndex)
 	r.last.Store(meta.Index)
 	r.term.Store(meta.Term)
 	r.snapshotAt(meta.Index)
@@ -125,7 +126,7 @@ func (r *replica) Restore(rc io.ReadCloser) error {
 	return nil
 }
 
-func (r *replica) noteConf(c raft.Configuration, index uint64) {
+func (r *applier) recordConf(c raft.Configuration, index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index > r.confIndex {
@@ -138,7 +139,7 @@ func (r *replica) noteConf(c raft.Configuration, index uint64) {
 
 // committedConf returns the configuration of the newest committed change that
 // this node has applied, and its index; 0 if there is none yet. Callers must not modify it.
-func (r *replica) committedConf() (raft.Configuration, uint64) {
+func (r *applier) committedConf() (raft.Configuration, uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.conf, r.confIndex

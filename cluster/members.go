@@ -9,19 +9,19 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// MemberState is a member of the newest configuration, with what it says of itself.
+// MemberState is a member of the latest configuration and the state that it reports.
 type MemberState struct {
 	Member
-	Leader                bool   // as this node knows it
-	Problem               string // why nothing more is known of it; empty if it answered
+	Leader                bool   // according to this node
+	Problem               string // why the fields below are unknown; empty if the member answered
 	Role                  Role
 	AppliedIndex          uint64
 	LastIndex             uint64
 	ClientAddr, AdminAddr string
-	Version               string // of its program; empty if it is too old to say
+	Version               string // program version; empty if the member is too old to report it
 }
 
-// Asker is a node that asks to be taken in and waits for an operator.
+// Asker is a pending joiner: a node that has asked to join and is waiting for an operator's approval.
 type Asker struct {
 	NodeID, PeerAddr string
 	Removed          bool // it was a member before
@@ -29,24 +29,24 @@ type Asker struct {
 
 // Roster is the cluster as one node sees it.
 type Roster struct {
-	Leading     bool // only a leader knows who asks
+	Leading     bool // only the leader knows the pending joiners
 	CommitIndex uint64
 	Members     []MemberState
 	Asking      []Asker
 }
 
-// Roster asks every member how it is, all at once, for a second at most.
+// Roster probes all members concurrently, for at most one second.
 func (n *Node) Roster(ctx context.Context) Roster {
 	var res Roster
 	r := n.raft.Load()
 	if r == nil {
 		return res
 	}
-	res.CommitIndex = r.CommitIndex() // before the others are asked, or all would seem to lag
+	res.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
 	_, leader := r.LeaderWithID()
 	var ask []Peer
-	var at []int // where in Members the answers go
-	for _, s := range r.GetConfiguration().Configuration().Servers {
+	var at []int // index in Members of each probed peer
+	for _, s := range n.servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil {
 			continue
@@ -56,7 +56,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			Leader: s.ID == leader,
 		}
 		if name == n.id.Self {
-			m.note(n.answerProbe())
+			m.setFromProbe(n.handleProbe())
 		} else {
 			ask, at = append(ask, peer), append(at, len(res.Members))
 		}
@@ -64,25 +64,25 @@ func (n *Node) Roster(ctx context.Context) Roster {
 	}
 	for i, p := range n.probeEach(ctx, ask) {
 		m := &res.Members[at[i]]
-		switch inc := fmt.Sprintf("%016x", p.ans.Server.Incarnation); {
+		switch inc := fmt.Sprintf("%016x", p.resp.Server.Incarnation); {
 		case p.err != nil:
 			m.Problem = shortErr(p.err)
 		case inc != m.Incarnation:
 			m.Problem = "has lost its data directory; it has a new one, " + inc
 		default:
-			m.note(p.ans)
+			m.setFromProbe(p.resp)
 		}
 	}
-	if m := n.member.Load(); m != nil {
+	if m := n.membership.Load(); m != nil {
 		res.Leading = true
-		for _, a := range m.askers() {
-			res.Asking = append(res.Asking, Asker{a.server.Node, a.addr, a.member})
+		for _, a := range m.pendingJoiners() {
+			res.Asking = append(res.Asking, Asker{a.server.Node, a.addr, a.wasMember})
 		}
 	}
 	return res
 }
 
-func (m *MemberState) note(ans transport.ProbeResponse) {
-	m.Role, m.AppliedIndex, m.LastIndex = Role(ans.Role), ans.Applied, ans.LastIndex
-	m.ClientAddr, m.AdminAddr, m.Version = ans.ClientAddr, ans.AdminAddr, ans.Version
+func (m *MemberState) setFromProbe(resp transport.ProbeResponse) {
+	m.Role, m.AppliedIndex, m.LastIndex = Role(resp.Role), resp.Applied, resp.LastIndex
+	m.ClientAddr, m.AdminAddr, m.Version = resp.ClientAddr, resp.AdminAddr, resp.Version
 }

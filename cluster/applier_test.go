@@ -26,7 +26,7 @@ func TestNoLeaderIsNamedBeforeItsTermIsApplied(t *testing.T) {
 	lead := c.leader()
 	want := lead.cfg.AdvertiseClientAddr
 	eventually(t, "nobody to be named before what it has done was applied", func() bool {
-		tn.n.replica.term.Store(tn.n.raft.Load().CurrentTerm() - 1) // until the next entry
+		tn.n.applier.term.Store(tn.n.raft.Load().CurrentTerm() - 1) // until the next entry
 		s := tn.n.Status()
 		return tn.n.LeaderClientAddr() == "" && s.LeaderClientAddr == "" && s.LeaderAdminAddr == ""
 	})
@@ -77,7 +77,7 @@ func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
 		}
 	}()
 	const writes = 200
-	if err := (ownSnapshot{busySnapshot{writes: writes}, new(replica)}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
+	if err := (ownSnapshot{busySnapshot{writes: writes}, new(applier)}).Persist(&raft.DiscardSnapshotSink{}); err != nil {
 		t.Fatal(err)
 	}
 	if n := trips.Load(); n < writes/4 {
@@ -94,7 +94,7 @@ func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
-		err := ownSnapshot{busySnapshot{writes: 100}, n.replica}.Persist(&raft.DiscardSnapshotSink{})
+		err := ownSnapshot{busySnapshot{writes: 100}, n.applier}.Persist(&raft.DiscardSnapshotSink{})
 		if err != nil || time.Since(begun) > 0 {
 			t.Errorf("%v after %v", err, time.Since(begun))
 		}
@@ -104,7 +104,7 @@ func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
 func TestOwnSnapshotAndInstallationExcludeEachOther(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := &replica{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1), snapshotAt: func(uint64) {}}
+		r := &applier{BatchingFSM: &fsm.Adapter{Table: seeded.NewTable()}, snapshotting: make(chan struct{}, 1), snapshotAt: func(uint64) {}}
 		snap, err := r.Snapshot()
 		if err != nil {
 			t.Fatal(err)

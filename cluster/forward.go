@@ -1,0 +1,55 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+)
+
+// RelayFunc handles an operator's request that another member has forwarded. The request and the response
+// are opaque to this package.
+type RelayFunc func(ctx context.Context, from string, request json.RawMessage) json.RawMessage
+
+// OnRelay sets the handler for forwarded requests.
+func (n *Node) OnRelay(f RelayFunc) { n.forwardHandler.Store(&f) }
+
+// Relay forwards an operator's request to the leader. It uses the peer port, because the leader's admin
+// port may listen on loopback only. ErrNotLeader means that the request was not handled. After any other
+// error its outcome is unknown.
+func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
+	r := n.raft.Load()
+	if r == nil {
+		return nil, ErrNotLeader
+	}
+	addr, _ := r.LeaderWithID()
+	name, hostport, err := serverid.ParseAddress(addr)
+	if err != nil || name == n.id.Self {
+		return nil, fmt.Errorf("%w: no leader is known", ErrNotLeader)
+	}
+	resp, sent, err := n.stream.Forward(ctx, name, hostport, request)
+	switch {
+	case err != nil && !sent:
+		return nil, fmt.Errorf("%w: forward request to leader %s: %s", ErrNotLeader, name.Node, shortErr(err))
+	case err != nil:
+		return nil, fmt.Errorf("leader %s did not answer the forwarded request: %s", name.Node, shortErr(err))
+	case resp.Refused != "":
+		return nil, fmt.Errorf("%w: leader %s rejected the forwarded request: %s", ErrNotLeader, name.Node, resp.Refused)
+	}
+	return resp.Answer, nil
+}
+
+func (n *Node) handleForward(ctx context.Context, from serverid.Name, request json.RawMessage) transport.ForwardResponse {
+	f := n.forwardHandler.Load()
+	if f == nil {
+		return transport.ForwardResponse{Refused: "it does not accept forwarded requests"}
+	}
+	// Check the committed configuration: any node can claim to be a member.
+	conf, _ := n.applier.committedConf()
+	if own, _, err := identities(conf, from); err != nil || own == nil {
+		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
+	}
+	return transport.ForwardResponse{Answer: (*f)(ctx, from.Node, request)}
+}

@@ -1,0 +1,222 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+)
+
+// Errors of the membership operations. Both mean that the call changed nothing, or made only partial
+// progress that a retry completes.
+var (
+	// ErrNotLeader means that another node is the leader, or none is. Retry on the leader.
+	ErrNotLeader = errors.New("not the leader")
+	// ErrRefused means that the change is unsafe or invalid. The wrapping error gives the reason.
+	ErrRefused = errors.New("refused")
+)
+
+// changeMembership runs one operator-requested change in the leader's membership loop.
+func (n *Node) changeMembership(ctx context.Context, node string, f func(context.Context, *membership, raft.Configuration, uint64) error) error {
+	if !serverid.ValidName(node) {
+		return fmt.Errorf("%w: %q is not a valid node ID", ErrRefused, node)
+	}
+	m := n.membership.Load()
+	if m == nil {
+		return ErrNotLeader
+	}
+	return m.do(ctx, func(ctx context.Context) error {
+		conf, index, err := m.conf()
+		if err != nil {
+			return err
+		}
+		return f(ctx, m, conf, index)
+	})
+}
+
+// AddMember adds a running node as a non-voter, which is promoted once it has caught up. If addr is empty,
+// the node must be asking to join, as it does when started with this cluster in its peer list. Adding an
+// existing member does nothing.
+func (n *Node) AddMember(ctx context.Context, node, addr string) error {
+	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
+		server, addr, missing := m.locate(ctx, node, addr)
+		if missing != nil {
+			if _, members, err := identities(conf, serverid.Name{Node: node}); err != nil || len(members) > 0 {
+				return err // already a member, so it need not be reachable
+			}
+			return missing
+		}
+		own, members, err := identities(conf, server)
+		switch {
+		case err != nil:
+			return err
+		case own != nil:
+			return nil
+		case len(members) > 0:
+			return fmt.Errorf("%w: %s is already a member with another data directory; if that is lost, run 'holdfast member replace %s'", ErrRefused, node, node)
+		}
+		return m.add(ctx, server, addr, conf, index)
+	})
+}
+
+// locate returns a node's current incarnation and address, from the pending joiners if addr is empty.
+func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Name, string, error) {
+	if addr == "" {
+		for _, a := range m.pendingJoiners() {
+			if a.server.Node == node {
+				return a.server, a.addr, nil
+			}
+		}
+		return serverid.Name{}, "", fmt.Errorf("%w: node %s has not asked to join: start it with the members and itself in --peers, or give its peer address", ErrRefused, node)
+	}
+	if err := checkAddr(addr, true); err != nil {
+		return serverid.Name{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	resp, err := m.n.stream.Probe(ctx, node, addr)
+	if err != nil {
+		return serverid.Name{}, "", fmt.Errorf("%w: node %s does not answer at %s: %s", ErrRefused, node, addr, shortErr(err))
+	}
+	return resp.Server, addr, nil
+}
+
+// ReplaceMember replaces a node's lost data directory with its new, empty one. It is needed when the
+// leader cannot verify that the old one is gone, usually because the node has moved; the caller asserts
+// that it is. The old incarnation never votes again, even if it returns.
+func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
+	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
+		_, members, err := identities(conf, serverid.Name{Node: node})
+		if err != nil {
+			return err
+		}
+		if len(members) == 0 {
+			return fmt.Errorf("%w: %s is not a member: add a new node with 'holdfast member add %s'", ErrRefused, node, node)
+		}
+		for i, old := range slices.Backward(members) { // the latest successor first
+			name, peer, err := serverPeer(old)
+			if err != nil {
+				return err
+			}
+			_, err = m.probeAs(ctx, name, peer.Addr)
+			switch {
+			case err == nil && i > 0:
+				return nil // already in progress: advance completes it
+			case err == nil || old.ID == n.id.Self.ID():
+				return fmt.Errorf("%w: %s is running with its data intact at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
+			}
+		}
+		server, addr, err := m.locate(ctx, node, addr)
+		if err != nil {
+			return err
+		}
+		return m.replace(ctx, members, server, addr, conf, index)
+	})
+}
+
+// replace adds a server and removes the previous incarnations of its node.
+func (m *membership) replace(ctx context.Context, lost []raft.Server, server serverid.Name, addr string, conf raft.Configuration, index uint64) error {
+	for _, old := range lost {
+		if old.ID == server.ID() { // raft would treat both as one server, and the removal would drop it
+			return fmt.Errorf("%w: %s is running with its data intact at %s: there is nothing to replace; put that address in its --peers and restart it", ErrRefused, server, addr)
+		}
+		if err := m.checkQuorumWithout(ctx, old, conf); err != nil {
+			return err
+		}
+	}
+	if err := m.add(ctx, server, addr, conf, index); err != nil {
+		return err
+	}
+	for _, old := range lost {
+		conf, index, err := m.conf()
+		if err != nil {
+			return err
+		}
+		if err := m.retire(ctx, old, server, conf, index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PromoteMember makes a non-voter that has caught up a voter. A running node requests this automatically.
+func (n *Node) PromoteMember(ctx context.Context, node string) error {
+	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
+		_, members, err := identities(conf, serverid.Name{Node: node})
+		switch {
+		case err != nil:
+			return err
+		case len(members) == 0:
+			return fmt.Errorf("%w: %s is not a member: add it with 'holdfast member add %s'", ErrRefused, node, node)
+		case len(members) > 1:
+			return fmt.Errorf("%w: the old identity of %s has not been removed yet: run 'holdfast member replace %s'", ErrRefused, node, node)
+		case members[0].Suffrage == raft.Voter:
+			return nil
+		}
+		_, peer, err := serverPeer(members[0])
+		if err != nil {
+			return err
+		}
+		resp, err := m.n.stream.Probe(ctx, node, peer.Addr)
+		if err != nil {
+			return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, node, peer.Addr, shortErr(err))
+		}
+		if commit := n.raft.Load().CommitIndex(); resp.Server.ID() != members[0].ID || resp.Applied+InFlight < commit {
+			return fmt.Errorf("%w: %s is at entry %d of %d: it is promoted when it has caught up", ErrRefused, node, resp.Applied, commit)
+		}
+		return m.promote(ctx, members[0], index)
+	})
+}
+
+// RemoveMember removes a node, running or not, provided that the remaining voters keep a quorum. A leader
+// that is asked to remove itself transfers leadership and returns ErrNotLeader, so that the caller retries
+// on the new leader. Removing a non-member does nothing.
+func (n *Node) RemoveMember(ctx context.Context, node string) error {
+	self := false
+	err := n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
+		_, members, err := identities(conf, serverid.Name{Node: node})
+		if err != nil {
+			return err
+		}
+		for _, s := range members {
+			if err := m.checkQuorumWithout(ctx, s, conf); err != nil {
+				return err
+			}
+			if s.ID == n.id.Self.ID() {
+				self = true
+				return nil
+			}
+			n.log.Warn("removing a member", "server", string(s.ID))
+			if err := m.remove(ctx, s, index); err != nil {
+				return err
+			}
+			if conf, index, err = m.conf(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil || !self {
+		return err
+	}
+	if err := n.transferLeadership(ctx, ""); err != nil {
+		return fmt.Errorf("transfer leadership before removing %s: %w", node, err)
+	}
+	return fmt.Errorf("%w: this node has transferred leadership so that it can be removed", ErrNotLeader)
+}
+
+// HandOver transfers leadership to the named node or, if node is empty, to the most caught-up reachable
+// voter. It does nothing if the named node is already the leader.
+func (n *Node) HandOver(ctx context.Context, node string) error {
+	if !n.leading.Load() {
+		return ErrNotLeader
+	}
+	if node == n.cfg.NodeID {
+		return nil
+	}
+	return n.transferLeadership(ctx, node)
+}
