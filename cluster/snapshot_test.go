@@ -161,7 +161,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 		t.Errorf("%d of %d locks, %v", rec.Locks, keys, err)
 	}
 	flip(t, filepath.Join(snaps[1], "state.bin"))
-	if _, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), ""); err == nil || !strings.Contains(err.Error(), "is damaged") {
+	if _, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), ""); err == nil || !strings.Contains(err.Error(), "is corrupt") {
 		t.Errorf("the newest snapshot is damaged: %v", err)
 	}
 }
@@ -236,7 +236,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "damaged")
+	tn.refuses("meta.json", "corrupt")
 }
 
 // Without its snapshot a compacted log has a gap: one line, no panic.
@@ -288,7 +288,7 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "damaged")
+	tn.refuses("meta.json", "corrupt")
 }
 
 func TestSnapshotWriteErrorEndsTheNode(t *testing.T) {

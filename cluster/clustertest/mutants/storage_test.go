@@ -2,6 +2,7 @@ package mutants
 
 // Each comment states what a user would suffer.
 var storageMutants = []mutant{
+	// A power cut loses grants that were acknowledged.
 	{"the log is written and not synced", "cluster/internal/storage/wal_segment.go",
 		"return sync(f.File)", "return nil",
 		"./cluster/internal/storage", "TestEveryAppendFlushesTheDisk"},

@@ -7,105 +7,106 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// earlyLog has a leader's disk work at the same time as those of the others. Raft stores
-// an entry on the leader, which takes a sync, and only then sends it: two disks, one after
-// the other. Here the entry is sent at once, and written and synced meanwhile.
+// asyncSyncLog overlaps the leader's fsync with replication (Raft thesis, 10.2.1). Raft itself fsyncs an
+// entry on the leader and only then sends it, so a commit waits for two disks in sequence.
 //
-// It counts as stored on this node too early, then. So what the others answer to it is
-// held back until it is (see waitStored): raft commits nothing that only the leader has,
-// so nothing is committed, applied or answered that is not durable here. Where no other
-// node is needed for that, the entry is synced first, as always.
+// Here StoreLogs returns before the batch is durable, so raft counts the leader's copy too early. To stay
+// safe, the transport holds each AppendEntries response until [Store.WaitDurable] reports that the leader
+// has synced the same entries. Raft cannot reach a quorum without such a response, so nothing is committed,
+// applied or acknowledged before it is durable here. If the leader needs no follower to commit, StoreLogs
+// syncs before it returns.
 //
-// There is at most one batch that is appended and not synced: recovery after a power cut
-// counts on it.
-type earlyLog struct {
-	guardedLog
-	owed   *owedSync            // nil where the log is not in files of its own
-	others func() bool          // this node leads, and needs others to commit
-	latest atomic.Pointer[owed] // the batch whose sync was put off last
+// Invariant: at most one batch is appended but unsynced. Recovery after a power cut depends on it.
+type asyncSyncLog struct {
+	failStopLog
+	deferral       *syncDeferral               // nil if the log is in bbolt, which always syncs
+	needsFollowers func() bool                 // see Options.NeedsFollowers
+	pending        atomic.Pointer[pendingSync] // the most recent batch whose fsync was deferred
 }
 
-// owedSync is how the log's writer has the sync of an append left to him.
-type owedSync struct {
-	wanted bool
-	file   *segmentFile // that has the batch, not synced; nil = it was synced after all
+// syncDeferral lets asyncSyncLog take over the fsync that raft-wal issues during an append. Only the
+// goroutine that appends uses it.
+type syncDeferral struct {
+	requested bool
+	file      *segmentFile // holds the unsynced batch; nil if the segment synced it anyway
 }
 
-// owed is a batch of entries that is on its way to the disk.
-type owed struct {
+// pendingSync is the fsync of one batch, in flight or finished.
+type pendingSync struct {
 	first uint64
 	done  chan struct{}
 	err   error // set before done is closed
 }
 
-// StoreLogs implements raft.LogStore. Only raft's main loop calls it, and it changes
-// the configuration too, so others cannot change meanwhile.
-func (l *earlyLog) StoreLogs(logs []*raft.Log) error {
-	if err := l.settle(); err != nil {
+// StoreLogs implements raft.LogStore. Only raft's main loop calls it. Role and configuration change only in
+// that loop, so the result of needsFollowers holds for the whole call.
+func (l *asyncSyncLog) StoreLogs(logs []*raft.Log) error {
+	if err := l.waitPending(); err != nil {
 		return err
 	}
-	if l.owed == nil || !l.others() || configures(logs) {
-		return l.guardedLog.StoreLogs(logs)
+	if l.deferral == nil || !l.needsFollowers() || hasConfiguration(logs) {
+		return l.failStopLog.StoreLogs(logs)
 	}
 	last, start := logs[len(logs)-1].Index, time.Now()
-	l.owed.wanted, l.owed.file = true, nil
-	err := l.g.do(OpAppend, l.g.timeout, func() error {
-		if err := l.s.write(logs); err != nil || l.owed.file != nil {
+	l.deferral.requested, l.deferral.file = true, nil
+	err := l.guard.run(OpAppend, l.guard.timeout, func() error {
+		if err := l.store.write(logs); err != nil || l.deferral.file != nil {
 			return err
 		}
-		return l.s.mark.stored(last)
+		return l.store.watermark.noteAppend(last)
 	})
-	l.owed.wanted = false
-	if err != nil || l.owed.file == nil {
-		l.g.fsyncs.log.ObserveSince(start)
+	l.deferral.requested = false
+	if err != nil || l.deferral.file == nil {
+		l.guard.fsyncs.log.ObserveSince(start)
 		return err
 	}
-	file := l.owed.file
-	b := &owed{first: logs[0].Index, done: make(chan struct{}), err: errStoreClosed} // the guard may end the goroutine
-	l.latest.Store(b)
+	file := l.deferral.file
+	// err is preset because a storage fault ends the goroutine before it can assign one.
+	b := &pendingSync{first: logs[0].Index, done: make(chan struct{}), err: errStoreClosed}
+	l.pending.Store(b)
 	go func() {
 		defer close(b.done)
-		defer l.g.fsyncs.log.ObserveSince(time.Now())
-		b.err = l.g.do(OpSync, l.g.timeout, func() error {
+		defer l.guard.fsyncs.log.ObserveSince(time.Now())
+		b.err = l.guard.run(OpSync, l.guard.timeout, func() error {
 			if err := file.flush(dataSync); err != nil {
 				return err
 			}
-			return l.s.mark.stored(last)
+			return l.store.watermark.noteAppend(last)
 		})
 	}()
 	return nil
 }
 
 // StoreLog implements raft.LogStore.
-func (l *earlyLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *asyncSyncLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // DeleteRange implements raft.LogStore.
-func (l *earlyLog) DeleteRange(lo, hi uint64) error {
-	if err := l.settle(); err != nil {
+func (l *asyncSyncLog) DeleteRange(lo, hi uint64) error {
+	if err := l.waitPending(); err != nil {
 		return err
 	}
-	return l.guardedLog.DeleteRange(lo, hi)
+	return l.failStopLog.DeleteRange(lo, hi)
 }
 
-// settle waits until all that was appended is synced.
-func (l *earlyLog) settle() error {
-	b := l.latest.Load()
+// waitPending waits until every appended entry is durable.
+func (l *asyncSyncLog) waitPending() error {
+	b := l.pending.Load()
 	if b == nil {
 		return nil
 	}
 	<-b.done
 	if b.err != nil {
-		l.g.endCaller()
+		l.guard.endCaller()
 	}
 	return b.err
 }
 
-// WaitDurable returns when the entries up to one that was sent are durable here, or with
-// an error when they never will be, or stop is closed.
+// WaitDurable blocks until the log is durable up to index, which must have been appended. It returns an
+// error if the fsync failed or stop is closed first.
 func (s *Store) WaitDurable(index uint64, stop <-chan struct{}) error {
-	b := s.early.latest.Load()
+	b := s.async.pending.Load()
 	if b == nil || index < b.first {
-		return nil // all before the latest was synced before that was written
+		return nil // earlier batches were synced before the latest was appended
 	}
 	select {
 	case <-b.done:
@@ -115,9 +116,9 @@ func (s *Store) WaitDurable(index uint64, stop <-chan struct{}) error {
 	}
 }
 
-// configures says whether there is a change of members among the entries. It counts from
-// when it is stored, so this node may need nobody else to commit it.
-func configures(logs []*raft.Log) bool {
+// hasConfiguration reports whether the entries include a configuration change. A configuration takes effect
+// when it is stored, so the leader may need no follower to commit it.
+func hasConfiguration(logs []*raft.Log) bool {
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
 			return true

@@ -118,16 +118,16 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 	if err != nil {
 		return err
 	}
-	// A failure before the rename, such as a full disk, leaves the node's data intact. So the copy
-	// does not trip the guard.
-	err = s.guard.call(opCopyBolt, func() error {
+	// A failure before the rename, such as a full disk, leaves the node's data intact, so it is not a
+	// storage fault.
+	err = s.guard.try(opCopyBolt, func() error {
 		// The second pass copies what was appended during the first.
 		return errors.Join(copyNewEntries(ctx, next, old), copyNewEntries(ctx, next, old))
 	})
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", path, err)
 	}
-	return s.guard.call(opReplaceBolt, func() error {
+	return s.guard.try(opReplaceBolt, func() error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if b.deletions != deletions {
@@ -174,7 +174,7 @@ func copyStable(dst, src keyValues) error {
 		if err == nil {
 			err = dst.Set(k, v)
 		}
-		if !benign(err) {
+		if !okOrNotFound(err) {
 			return err
 		}
 	}

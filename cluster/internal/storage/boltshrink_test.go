@@ -9,20 +9,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Whatever raft writes between the bulk copy and the replacement of the file is there after a restart.
+// What raft writes between the bulk copy and the replacement of the file survives a restart.
 func TestShrinkLosesNothing(t *testing.T) {
 	t.Parallel()
 	errFull := errors.New("no space left on device")
 	for name, tc := range map[string]struct {
-		meanwhile  func(*sealedStore) error
+		meanwhile  func(*checksumStore) error
 		err        error
 		last, term uint64 // of the log afterwards
 	}{
-		"append": {func(s *sealedStore) error { return s.StoreLogs([]*raft.Log{{Index: 101, Term: 2}}) }, nil, 101, 2},
-		"overwrite": {func(s *sealedStore) error {
+		"append": {func(s *checksumStore) error { return s.StoreLogs([]*raft.Log{{Index: 101, Term: 2}}) }, nil, 101, 2},
+		"overwrite": {func(s *checksumStore) error {
 			return errors.Join(s.DeleteRange(100, 100), s.StoreLogs([]*raft.Log{{Index: 100, Term: 2}}))
 		}, errLogChanged, 100, 2},
-		"failed copy": {func(*sealedStore) error { return errFull }, errFull, 100, 1},
+		"failed copy": {func(*checksumStore) error { return errFull }, errFull, 100, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -38,8 +38,8 @@ func TestShrinkLosesNothing(t *testing.T) {
 				if op != opCopyBolt || !after {
 					return nil
 				}
-				must(errors.Join(s.sealed.SetUint64(keyCurrentTerm, 7), s.sealed.SetUint64(keyLastVoteTerm, 7), s.sealed.Set(keyLastVoteCand, []byte("n2"))))
-				return tc.meanwhile(s.sealed)
+				must(errors.Join(s.checksummed.SetUint64(keyCurrentTerm, 7), s.checksummed.SetUint64(keyLastVoteTerm, 7), s.checksummed.Set(keyLastVoteCand, []byte("n2"))))
+				return tc.meanwhile(s.checksummed)
 			}
 			reopen := func() { s = cfg.open() }
 			reopen()
@@ -47,8 +47,8 @@ func TestShrinkLosesNothing(t *testing.T) {
 			for index := range uint64(100) {
 				logs = append(logs, &raft.Log{Index: index + 1, Term: 1, Data: make([]byte, 20<<10)})
 			}
-			must(errors.Join(s.sealed.StoreLogs(logs), s.sealed.DeleteRange(1, 95)))
-			must(s.sealed.SetUint64(keyCurrentTerm, 1)) // bbolt frees pages one transaction later
+			must(errors.Join(s.checksummed.StoreLogs(logs), s.checksummed.DeleteRange(1, 95)))
+			must(s.checksummed.SetUint64(keyCurrentTerm, 1)) // bbolt frees pages one transaction later
 			before := s.LogFileBytes()
 			must(s.ShrinkBolt(t.Context(), before)) // within the slack: nothing to do
 			if err := s.ShrinkBolt(t.Context(), 0); !errors.Is(err, tc.err) {
@@ -60,12 +60,12 @@ func TestShrinkLosesNothing(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(cfg.Dir, boltName+TmpSuffix)); err == nil {
 				t.Error("the copy was left behind")
 			}
-			must(errors.Join(s.sealed.StoreLogs([]*raft.Log{{Index: tc.last + 1, Term: 7}}), s.Close()))
+			must(errors.Join(s.checksummed.StoreLogs([]*raft.Log{{Index: tc.last + 1, Term: 7}}), s.Close()))
 			reopen() // checks the last index, term and vote against the high-water mark
 			defer s.Close()
 			var entry raft.Log
 			for index := uint64(96); index <= tc.last; index++ {
-				must(s.sealed.GetLog(index, &entry))
+				must(s.checksummed.GetLog(index, &entry))
 			}
 			if entry.Term != tc.term {
 				t.Errorf("entry %d has term %d, want %d", tc.last, entry.Term, tc.term)

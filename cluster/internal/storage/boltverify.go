@@ -10,9 +10,9 @@ import (
 	"os"
 )
 
-// bbolt panics on a damaged file, partly on a goroutine of its own where nobody
-// can recover, and a truncated one faults in the memory map. So the whole page
-// tree is checked with plain reads before bbolt opens the file.
+// bbolt panics on a corrupt file, sometimes on a goroutine of its own where the panic cannot be recovered,
+// and a truncated file faults in its memory map. The whole page tree is therefore verified with plain reads
+// before bbolt opens the file.
 
 const (
 	boltMagic    = 0xED0CDAED
@@ -26,11 +26,11 @@ const (
 	boltMaxDepth = 32
 )
 
-var bo = binary.NativeEndian // bbolt writes the machine's own order
+var boltOrder = binary.NativeEndian // bbolt uses the machine's byte order
 
 type boltMeta struct {
 	pageSize   uint32
-	root, high uint64 // root page; first page id never allocated
+	root, high uint64 // root page; first page ID that was never allocated
 	tx         uint64
 }
 
@@ -41,9 +41,9 @@ type boltFile struct {
 	buckets map[string]bool // names at the root
 }
 
-// checkBolt checks every page of the store that is in use. The error says what is
-// wrong, not where the file is or what to do.
-func checkBolt(path string, wantBuckets ...string) error {
+// verifyBolt verifies every page that is in use. Its error states the defect; the caller adds the path and
+// the remedy.
+func verifyBolt(path string, wantBuckets ...string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func checkBolt(path string, wantBuckets ...string) error {
 		return err
 	}
 	if st.Size() == 0 {
-		return errors.New("it is empty")
+		return errors.New("the file is empty")
 	}
 	c := &boltFile{f: f, buckets: map[string]bool{}}
 	if c.meta, err = readBoltMeta(f, st.Size()); err != nil {
@@ -62,7 +62,7 @@ func checkBolt(path string, wantBuckets ...string) error {
 	}
 	pages := uint64(st.Size()) / uint64(c.meta.pageSize)
 	if c.meta.high > pages {
-		return fmt.Errorf("it is truncated: it should have at least %d pages of %d bytes but has %d", c.meta.high, c.meta.pageSize, pages)
+		return fmt.Errorf("the file is truncated: %d pages of %d bytes, expected at least %d", pages, c.meta.pageSize, c.meta.high)
 	}
 	c.seen = make([]bool, c.meta.high)
 	if err := c.walk(c.meta.root, nil, nil, 0, true); err != nil {
@@ -70,7 +70,7 @@ func checkBolt(path string, wantBuckets ...string) error {
 	}
 	for _, b := range wantBuckets {
 		if !c.buckets[b] {
-			return fmt.Errorf("its bucket %q is missing", b)
+			return fmt.Errorf("bucket %q is missing", b)
 		}
 	}
 	return nil
@@ -80,7 +80,7 @@ func checkBolt(path string, wantBuckets ...string) error {
 // torn the one that was being written.
 func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 	found := false
-	var failed error // the disk's own word, which says more than that nothing was found
+	var failed error // an I/O error, which is more useful than "not found"
 	try := func(off int64) {
 		buf := make([]byte, boltHeader+boltMetaLen)
 		if _, err := f.ReadAt(buf, off); err != nil {
@@ -92,10 +92,13 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 		m := buf[boltHeader:]
 		sum := fnv.New64a()
 		_, _ = sum.Write(m[:56])
-		if bo.Uint32(m) != boltMagic || bo.Uint32(m[4:]) != boltVersion || bo.Uint64(m[56:]) != sum.Sum64() {
+		if boltOrder.Uint32(m) != boltMagic || boltOrder.Uint32(m[4:]) != boltVersion || boltOrder.Uint64(m[56:]) != sum.Sum64() {
 			return
 		}
-		meta := boltMeta{pageSize: bo.Uint32(m[8:]), root: bo.Uint64(m[16:]), high: bo.Uint64(m[40:]), tx: bo.Uint64(m[48:])}
+		meta := boltMeta{
+			pageSize: boltOrder.Uint32(m[8:]), root: boltOrder.Uint64(m[16:]),
+			high: boltOrder.Uint64(m[40:]), tx: boltOrder.Uint64(m[48:]),
+		}
 		if meta.pageSize >= 512 && meta.pageSize <= 16<<20 && (!found || meta.tx > best.tx) {
 			best, found = meta, true
 		}
@@ -113,10 +116,10 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 	case failed != nil:
 		return best, failed
 	}
-	return best, errors.New("it is no bbolt file or both its meta pages are damaged")
+	return best, errors.New("not a bbolt file, or both meta pages are corrupt")
 }
 
-// walk checks the subtree of one page: lo <= its keys < hi (nil = no bound).
+// walk verifies the subtree at page pg, whose keys must satisfy lo <= key < hi. A nil bound is open.
 func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
 	if depth > boltMaxDepth {
 		return fmt.Errorf("page %d: the tree is too deep", pg)
@@ -128,7 +131,7 @@ func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
 	return c.checkPage(pg, page, lo, hi, depth, root)
 }
 
-// load reads a page with its overflow and claims its ids: each is used once.
+// load reads a page with its overflow pages and marks them as seen. No page may be used twice.
 func (c *boltFile) load(pg uint64) ([]byte, error) {
 	size := uint64(c.meta.pageSize)
 	if pg < 2 || pg >= c.meta.high {
@@ -138,12 +141,12 @@ func (c *boltFile) load(pg uint64) ([]byte, error) {
 	if _, err := c.f.ReadAt(head[:], int64(pg*size)); err != nil {
 		return nil, fmt.Errorf("page %d: %w", pg, err)
 	}
-	over := uint64(bo.Uint32(head[12:]))
-	if id := bo.Uint64(head[:]); id != pg {
-		return nil, fmt.Errorf("page %d says that it is page %d", pg, id)
+	over := uint64(boltOrder.Uint32(head[12:]))
+	if id := boltOrder.Uint64(head[:]); id != pg {
+		return nil, fmt.Errorf("page %d has page ID %d in its header", pg, id)
 	}
 	if over >= c.meta.high-pg {
-		return nil, fmt.Errorf("page %d runs over the end", pg)
+		return nil, fmt.Errorf("page %d extends past the end of the file", pg)
 	}
 	for i := pg; i <= pg+over; i++ {
 		if c.seen[i] {
@@ -165,7 +168,7 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 	if _, err := c.f.ReadAt(page[:size], at); err != nil || len(page) == size {
 		return err
 	}
-	flags, count := bo.Uint16(page[8:]), int(bo.Uint16(page[10:]))
+	flags, count := boltOrder.Uint16(page[8:]), int(boltOrder.Uint16(page[10:]))
 	if flags != boltLeaf || boltHeader+count*boltElem > size {
 		_, err := c.f.ReadAt(page, at)
 		return err
@@ -176,8 +179,8 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 			return nil // checkPage reports it
 		}
 		off := boltHeader + i*boltElem
-		start, length := off+int(bo.Uint32(page[off+4:])), len(key)
-		if bo.Uint32(page[off:])&boltBucket != 0 {
+		start, length := off+int(boltOrder.Uint32(page[off+4:])), len(key)
+		if boltOrder.Uint32(page[off:])&boltBucket != 0 {
 			length += len(value)
 		}
 		if _, err := c.f.ReadAt(page[start:start+length], at+int64(start)); err != nil {
@@ -188,7 +191,7 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 }
 
 func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root bool) error {
-	flags, count := bo.Uint16(page[8:]), int(bo.Uint16(page[10:]))
+	flags, count := boltOrder.Uint16(page[8:]), int(boltOrder.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
 		return fmt.Errorf("page %d has unknown type %#x", pg, flags)
 	}
@@ -205,7 +208,7 @@ func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root boo
 			return fmt.Errorf("page %d element %d: %w", pg, i, err)
 		}
 		if cmp := bytes.Compare(prev, key); prev != nil && (cmp > 0 || i > 0 && cmp == 0) || hi != nil && bytes.Compare(key, hi) >= 0 {
-			return fmt.Errorf("page %d element %d: its key is out of order", pg, i)
+			return fmt.Errorf("page %d element %d: key is out of order", pg, i)
 		}
 		prev = key
 		off := boltHeader + i*boltElem
@@ -217,10 +220,10 @@ func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root boo
 					return fmt.Errorf("page %d element %d: %w", pg, i+1, err)
 				}
 			}
-			if err := c.walk(bo.Uint64(page[off+8:]), key, next, depth+1, root); err != nil {
+			if err := c.walk(boltOrder.Uint64(page[off+8:]), key, next, depth+1, root); err != nil {
 				return err
 			}
-		case bo.Uint32(page[off:])&boltBucket != 0:
+		case boltOrder.Uint32(page[off:])&boltBucket != 0:
 			if err := c.checkBucket(pg, rest, depth); err != nil {
 				return err
 			}
@@ -228,7 +231,7 @@ func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root boo
 				c.buckets[string(key)] = true
 			}
 		case root:
-			return fmt.Errorf("page %d element %d: a bucket is no longer marked as one", pg, i)
+			return fmt.Errorf("page %d element %d: root element is not marked as a bucket", pg, i)
 		}
 	}
 	return nil
@@ -237,13 +240,13 @@ func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root boo
 // checkBucket follows a bucket's root page, or checks the page inlined in its value.
 func (c *boltFile) checkBucket(pg uint64, value []byte, depth int) error {
 	if len(value) < 16 {
-		return fmt.Errorf("page %d: a bucket's header is cut", pg)
+		return fmt.Errorf("page %d: bucket header is truncated", pg)
 	}
-	if root := bo.Uint64(value); root != 0 {
+	if root := boltOrder.Uint64(value); root != 0 {
 		return c.walk(root, nil, nil, depth+1, false)
 	}
-	if inline := value[16:]; len(inline) < boltHeader || bo.Uint16(inline[8:]) != boltLeaf {
-		return fmt.Errorf("page %d: a bucket's inline page is damaged", pg)
+	if inline := value[16:]; len(inline) < boltHeader || boltOrder.Uint16(inline[8:]) != boltLeaf {
+		return fmt.Errorf("page %d: inline bucket page is corrupt", pg)
 	}
 	return c.checkPage(pg, value[16:], nil, nil, depth+1, false)
 }
@@ -252,13 +255,13 @@ func (c *boltFile) checkBucket(pg uint64, value []byte, depth int) error {
 func boltElement(page []byte, i int, flags uint16) (key, value []byte, err error) {
 	off := boltHeader + i*boltElem
 	e := page[off : off+boltElem]
-	pos, ksize, vsize := uint64(bo.Uint32(e)), uint64(bo.Uint32(e[4:])), uint64(0)
+	pos, ksize, vsize := uint64(boltOrder.Uint32(e)), uint64(boltOrder.Uint32(e[4:])), uint64(0)
 	if flags == boltLeaf {
-		pos, ksize, vsize = uint64(bo.Uint32(e[4:])), uint64(bo.Uint32(e[8:])), uint64(bo.Uint32(e[12:]))
+		pos, ksize, vsize = uint64(boltOrder.Uint32(e[4:])), uint64(boltOrder.Uint32(e[8:])), uint64(boltOrder.Uint32(e[12:]))
 	}
 	start := uint64(off) + pos
 	if ksize == 0 || pos < boltElem || start+ksize+vsize > uint64(len(page)) {
-		return nil, nil, errors.New("it points outside of its page")
+		return nil, nil, errors.New("points outside its page")
 	}
 	return page[start : start+ksize], page[start+ksize : start+ksize+vsize], nil
 }

@@ -12,7 +12,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// Neither the page check nor the rewrite after a crash goes through the log entries in a bbolt file.
+// Neither the page verification nor the resync after a crash reads the log entries in a bbolt file.
 func TestStartSkipsBoltValues(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), boltName)
@@ -38,7 +38,7 @@ func TestStartSkipsBoltValues(t *testing.T) {
 		return n
 	}
 	before := bytesRead()
-	if err := errors.Join(checkBolt(path, "logs", "conf"), rewriteBoltMeta(path)); err != nil {
+	if err := errors.Join(verifyBolt(path, "logs", "conf"), rewriteBoltMeta(path)); err != nil {
 		t.Fatal(err)
 	}
 	if read := bytesRead() - before; read > entries*size/4 {

@@ -14,39 +14,39 @@ import (
 
 var crcTable = crc32.MakeTable(crc32.Castagnoli)
 
-const sealLen = 4
+const checksumLen = 4
 
 // maxWriteBuffer is the largest buffer that write keeps for reuse, in bytes.
 const maxWriteBuffer = 4 << 20
 
-var errSeal = errors.New("checksum does not match: the disk returned other bytes than were written; remove the data directory and let the node rejoin")
+var errChecksum = errors.New("checksum mismatch: the disk returned corrupt data; remove the data directory and let the node rejoin")
 
-// keyValues is the part of raft.StableStore that sealedStore builds on.
+// keyValues is the part of raft.StableStore that checksumStore builds on.
 type keyValues interface {
 	Get(k []byte) ([]byte, error)
 	Set(k, v []byte) error
 }
 
-// sealedStore keeps a checksum with everything it stores. Neither bbolt nor the
-// segments of the log have one that is looked at when an entry is read: a flipped bit
-// would come back as another term, vote or grant.
-type sealedStore struct {
-	kv   keyValues
-	log  raft.LogStore // kv itself, or segments
-	mark *mark         // told of every write
-	room []byte        // for the copies that write makes; the log has one writer, and keeps none of them
+// checksumStore appends a CRC-32C to every log entry and stable store value, and keeps the watermark up to
+// date. Neither bbolt nor raft-wal verifies a checksum when an entry is read, so a flipped bit would
+// otherwise come back as a different term, vote or grant.
+type checksumStore struct {
+	kv        keyValues
+	log       raft.LogStore // bbolt or raft-wal
+	watermark *watermark    // updated after every write; may be nil
+	buf       []byte        // reused by write: the log has one writer, and the store below keeps no reference
 }
 
-func (s *sealedStore) FirstIndex() (uint64, error) { return s.log.FirstIndex() }
-func (s *sealedStore) LastIndex() (uint64, error)  { return s.log.LastIndex() }
+func (s *checksumStore) FirstIndex() (uint64, error) { return s.log.FirstIndex() }
+func (s *checksumStore) LastIndex() (uint64, error)  { return s.log.LastIndex() }
 
-// IsMonotonic has raft delete the whole log when a snapshot from the leader has taken
-// its place: what is left of it need not be what the leader has.
-func (s *sealedStore) IsMonotonic() bool { return true }
+// IsMonotonic makes raft delete the whole log after InstallSnapshot. Entries that remained might differ
+// from the leader's.
+func (s *checksumStore) IsMonotonic() bool { return true }
 
-// beginAnew deletes the log where the next entry does not follow its last. A snapshot has
-// taken its place then, and the process ended before raft had deleted it.
-func (s *sealedStore) beginAnew(next uint64) error {
+// clearBeforeGap deletes the log if appending at next would leave a gap. That happens when the process
+// crashed after installing a snapshot and before raft deleted the log that it replaced.
+func (s *checksumStore) clearBeforeGap(next uint64) error {
 	last, err := s.log.LastIndex()
 	if err != nil || last == 0 || next <= last+1 {
 		return err
@@ -55,18 +55,18 @@ func (s *sealedStore) beginAnew(next uint64) error {
 }
 
 // clear deletes the whole log.
-func (s *sealedStore) clear() error {
+func (s *checksumStore) clear() error {
 	last, err := s.log.LastIndex()
 	if err != nil {
 		return err
 	}
-	if err := s.mark.deleting(0, last, 0, last); err != nil {
+	if err := s.watermark.beforeDelete(0, last, 0, last); err != nil {
 		return err
 	}
 	return clearLog(s.log)
 }
 
-func (s *sealedStore) DeleteRange(lo, hi uint64) error {
+func (s *checksumStore) DeleteRange(lo, hi uint64) error {
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return err
@@ -75,13 +75,14 @@ func (s *sealedStore) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := s.mark.deleting(lo, hi, first, last); err != nil {
+	if err := s.watermark.beforeDelete(lo, hi, first, last); err != nil {
 		return err
 	}
 	return s.log.DeleteRange(lo, hi)
 }
 
-func logSum(l *raft.Log, data []byte) uint32 {
+// entryChecksum covers the index, term, type and data, but not AppendedAt.
+func entryChecksum(l *raft.Log, data []byte) uint32 {
 	var h [17]byte
 	binary.BigEndian.PutUint64(h[0:], l.Index)
 	binary.BigEndian.PutUint64(h[8:], l.Term)
@@ -90,46 +91,46 @@ func logSum(l *raft.Log, data []byte) uint32 {
 }
 
 // StoreLogs implements raft.LogStore.
-func (s *sealedStore) StoreLogs(logs []*raft.Log) error {
+func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 	if err := s.write(logs); err != nil {
 		return err
 	}
-	return s.mark.stored(logs[len(logs)-1].Index)
+	return s.watermark.noteAppend(logs[len(logs)-1].Index)
 }
 
-// write stores copies with the checksum behind the data: raft goes on using the
-// entries it passed. The mark does not count them yet.
-func (s *sealedStore) write(logs []*raft.Log) error {
-	if err := s.beginAnew(logs[0].Index); err != nil {
+// write appends the entries with a checksum after their data. It copies them, because raft keeps using the
+// originals. It does not advance the watermark.
+func (s *checksumStore) write(logs []*raft.Log) error {
+	if err := s.clearBeforeGap(logs[0].Index); err != nil {
 		return err
 	}
-	sealed := make([]raft.Log, len(logs))
+	copies := make([]raft.Log, len(logs))
 	ptrs := make([]*raft.Log, len(logs))
 	size := 0
 	for _, l := range logs {
-		size += len(l.Data) + sealLen
+		size += len(l.Data) + checksumLen
 	}
-	buf := slices.Grow(s.room, size)
+	buf := slices.Grow(s.buf, size)
 	if cap(buf) <= maxWriteBuffer {
-		s.room = buf
+		s.buf = buf
 	}
 	for i, l := range logs {
-		sealed[i] = *l
+		copies[i] = *l
 		start := len(buf)
 		buf = append(buf, l.Data...)
-		buf = binary.BigEndian.AppendUint32(buf, logSum(l, l.Data))
-		sealed[i].Data = buf[start:len(buf):len(buf)]
-		ptrs[i] = &sealed[i]
+		buf = binary.BigEndian.AppendUint32(buf, entryChecksum(l, l.Data))
+		copies[i].Data = buf[start:len(buf):len(buf)]
+		ptrs[i] = &copies[i]
 	}
 	return s.log.StoreLogs(ptrs)
 }
 
-// GetLog returns raft.ErrLogNotFound for a missing entry and an error that names
-// the index for one that was altered.
-func (s *sealedStore) GetLog(index uint64, out *raft.Log) error {
+// GetLog returns raft.ErrLogNotFound for a missing entry, and an error that names the index for a corrupt
+// one.
+func (s *checksumStore) GetLog(index uint64, out *raft.Log) error {
 	var l raft.Log
 	err := s.log.GetLog(index, &l)
-	// The segments' library may close a file that was just deleted under who still reads it.
+	// raft-wal may close a segment that was just deleted while a reader is still using it.
 	for tries := 0; errors.Is(err, fs.ErrClosed) && tries < 10; tries++ {
 		err = s.log.GetLog(index, &l)
 	}
@@ -139,9 +140,9 @@ func (s *sealedStore) GetLog(index uint64, out *raft.Log) error {
 		}
 		return fmt.Errorf("log entry %d: %w", index, err)
 	}
-	n := len(l.Data) - sealLen
-	if n < 0 || l.Index != index || binary.BigEndian.Uint32(l.Data[n:]) != logSum(&l, l.Data[:n]) {
-		return fmt.Errorf("log entry %d: %w", index, errSeal)
+	n := len(l.Data) - checksumLen
+	if n < 0 || l.Index != index || binary.BigEndian.Uint32(l.Data[n:]) != entryChecksum(&l, l.Data[:n]) {
+		return fmt.Errorf("log entry %d: %w", index, errChecksum)
 	}
 	l.Data = l.Data[:n:n]
 	if n == 0 {
@@ -151,47 +152,47 @@ func (s *sealedStore) GetLog(index uint64, out *raft.Log) error {
 	return nil
 }
 
-func stableSum(k, v []byte) uint32 {
+func valueChecksum(k, v []byte) uint32 {
 	return crc32.Update(crc32.Checksum(k, crcTable), crcTable, v)
 }
 
-func (s *sealedStore) Set(k, v []byte) error {
-	if err := s.kv.Set(k, binary.BigEndian.AppendUint32(append([]byte(nil), v...), stableSum(k, v))); err != nil {
+func (s *checksumStore) Set(k, v []byte) error {
+	if err := s.kv.Set(k, binary.BigEndian.AppendUint32(append([]byte(nil), v...), valueChecksum(k, v))); err != nil {
 		return err
 	}
-	return s.mark.set(k, v)
+	return s.watermark.noteValue(k, v)
 }
 
 // Get returns raftboltdb.ErrKeyNotFound for a missing key.
-func (s *sealedStore) Get(k []byte) ([]byte, error) {
+func (s *checksumStore) Get(k []byte) ([]byte, error) {
 	v, err := s.kv.Get(k)
 	if err != nil {
 		return nil, err
 	}
-	n := len(v) - sealLen
-	if n < 0 || binary.BigEndian.Uint32(v[n:]) != stableSum(k, v[:n]) {
-		return nil, fmt.Errorf("%s: %w", k, errSeal)
+	n := len(v) - checksumLen
+	if n < 0 || binary.BigEndian.Uint32(v[n:]) != valueChecksum(k, v[:n]) {
+		return nil, fmt.Errorf("%s: %w", k, errChecksum)
 	}
 	return v[:n:n], nil
 }
 
-func (s *sealedStore) SetUint64(k []byte, v uint64) error {
+func (s *checksumStore) SetUint64(k []byte, v uint64) error {
 	return s.Set(k, binary.BigEndian.AppendUint64(nil, v))
 }
 
-func (s *sealedStore) GetUint64(k []byte) (uint64, error) {
+func (s *checksumStore) GetUint64(k []byte) (uint64, error) {
 	v, err := s.Get(k)
 	if err != nil {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, fmt.Errorf("%s: %w", k, errSeal)
+		return 0, fmt.Errorf("%s: %w", k, errChecksum)
 	}
 	return binary.BigEndian.Uint64(v), nil
 }
 
 // uint64OrZero is GetUint64 with 0 for a missing key.
-func (s *sealedStore) uint64OrZero(k []byte) (uint64, error) {
+func (s *checksumStore) uint64OrZero(k []byte) (uint64, error) {
 	v, err := s.GetUint64(k)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return 0, nil

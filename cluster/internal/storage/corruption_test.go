@@ -17,15 +17,15 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-func TestDamagedBoltFile(t *testing.T) {
+func TestCorruptBoltFile(t *testing.T) {
 	t.Parallel()
-	base := usedDirIn(t, LogStoreBolt)
-	path := filepath.Join(base.Dir, boltName)
+	d := usedDirIn(t, LogStoreBolt)
+	path := filepath.Join(d.Dir, boltName)
 	good, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	damage := map[string]func([]byte) []byte{
+	corruptions := map[string]func([]byte) []byte{
 		"empty":     func(b []byte) []byte { return nil },
 		"garbage":   func(b []byte) []byte { return []byte(strings.Repeat("garbage!", 4096)) },
 		"half":      func(b []byte) []byte { return b[:len(b)/2] },
@@ -46,23 +46,23 @@ func TestDamagedBoltFile(t *testing.T) {
 			return b
 		},
 	}
-	for name, f := range damage {
+	for name, f := range corruptions {
 		t.Run(name, func(t *testing.T) {
 			if err := os.WriteFile(path, f(append([]byte(nil), good...)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			base.t = t
-			base.refuses(path, "damaged", "rejoin")
+			d.t = t
+			d.refuses(path, "is corrupt", "rejoin")
 		})
 	}
 }
 
-// Whatever single byte of the store is altered, the node starts with the very
-// same state or refuses in one line; it never panics and never serves another state.
-func TestEveryAlteredByteIsNoticedOrHarmless(t *testing.T) {
+// After any single corrupt byte in raft.db, the store either has exactly the same state or returns an
+// error. It never panics and never serves a different state.
+func TestCorruptByteInBoltIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
-	base := usedDirIn(t, LogStoreBolt)
-	path := filepath.Join(base.Dir, boltName)
+	d := usedDirIn(t, LogStoreBolt)
+	path := filepath.Join(d.Dir, boltName)
 	good, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -71,35 +71,35 @@ func TestEveryAlteredByteIsNoticedOrHarmless(t *testing.T) {
 	if testing.Short() {
 		step = 9973
 	}
-	noticed, harmless := 0, 0
+	detected, harmless := 0, 0
 	for at := 0; at < len(good); at += step {
 		bad := append([]byte(nil), good...)
 		bad[at] ^= 0x5a
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := readAll(base.Dir); err != nil {
-			noticed++
+		if err := readAll(d.Dir); err != nil {
+			detected++
 			continue
 		}
 		harmless++
 	}
-	t.Logf("%d bytes: %d noticed, %d in places that are not in use", noticed+harmless, noticed, harmless)
-	if noticed == 0 {
-		t.Error("no alteration was noticed")
+	t.Logf("%d bytes: %d detected, %d in unused space", detected+harmless, detected, harmless)
+	if detected == 0 {
+		t.Error("no corruption was detected")
 	}
 }
 
 // readAll opens the store as a node would and reads everything in it.
 func readAll(dir string) error {
 	var fault atomic.Pointer[error]
-	g := &guard{timeout: 10 * time.Second, fail: func(err error) { fault.Store(&err) }}
+	g := &failStop{timeout: 10 * time.Second, onFail: func(err error) { fault.Store(&err) }}
 	s := &Store{dir: dir, guard: g}
 	defer s.Close()
 	if err := s.openState(LogStoreWAL, true, hclog.NewNullLogger()); err != nil {
 		return err
 	}
-	log := guardedLog{g, s.sealed}
+	log := failStopLog{g, s.checksummed}
 	first, err := log.FirstIndex()
 	if err != nil {
 		return err
@@ -120,26 +120,26 @@ func readAll(dir string) error {
 			}
 		}
 	}
-	st := guardedStable{g, s.sealed}
+	st := failStopStable{g, s.checksummed}
 	for _, k := range [][]byte{keyCurrentTerm, keyLastVoteTerm} {
 		if _, err := st.GetUint64(k); err != nil {
 			return err
 		}
 	}
-	if tab.Len() != 60 {
-		return fmt.Errorf("a grant is missing: %d", tab.Len())
+	if tab.Len() != usedLocks {
+		return fmt.Errorf("a grant is missing: the table has %d", tab.Len())
 	}
 	return nil
 }
 
-func TestSealedStoreNoticesAlteration(t *testing.T) {
+func TestChecksumsDetectCorruption(t *testing.T) {
 	t.Parallel()
 	b, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(t.TempDir(), "x.db")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	s := &sealedStore{kv: b, log: b}
+	s := &checksumStore{kv: b, log: b}
 	in := &raft.Log{Index: 1, Term: 2, Type: raft.LogCommand, Data: []byte("data")}
 	if err := s.StoreLogs([]*raft.Log{in}); err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func TestSealedStoreNoticesAlteration(t *testing.T) {
 	if err := b.StoreLog(&out); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.GetLog(1, &out); !errors.Is(err, errSeal) {
+	if err := s.GetLog(1, &out); !errors.Is(err, errChecksum) {
 		t.Fatal(err)
 	}
 	if err := s.SetUint64(keyCurrentTerm, 9); err != nil {
@@ -173,7 +173,7 @@ func TestSealedStoreNoticesAlteration(t *testing.T) {
 	if v, err := s.GetUint64(keyCurrentTerm); err != nil || v != 9 {
 		t.Fatal(v, err)
 	}
-	if _, err := s.GetUint64(keyLastVoteTerm); !errors.Is(err, errSeal) {
+	if _, err := s.GetUint64(keyLastVoteTerm); !errors.Is(err, errChecksum) {
 		t.Fatal(err)
 	}
 	if _, err := s.GetUint64([]byte("none")); err == nil || err.Error() != "not found" {

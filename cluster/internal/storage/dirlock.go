@@ -11,10 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const lockName = "LOCK"
-
-// dirLock keeps a second process (or a second node of this one) out of the data
-// directory. The file stays; the kernel drops the lock with the process.
+// dirLock is a flock that keeps other processes, and other nodes in this process, out of the data
+// directory. The file is never deleted; the kernel releases the lock when the process ends.
 type dirLock struct{ f *os.File }
 
 func lockDir(dir string, wait time.Duration) (*dirLock, error) {
@@ -25,9 +23,9 @@ func lockDir(dir string, wait time.Duration) (*dirLock, error) {
 	return lockFile(f, dir, wait)
 }
 
-// lockDirAsIs is lockDir for a directory that is only read: a copy may have no lock,
-// and then nobody uses it.
-func lockDirAsIs(dir string) (*dirLock, error) {
+// lockDirReadOnly is lockDir without creating the file. A copy of a directory may lack it. No node is using
+// the directory then, and the lock returned is nil.
+func lockDirReadOnly(dir string) (*dirLock, error) {
 	f, err := os.Open(filepath.Join(dir, lockName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -50,9 +48,9 @@ func lockFile(f *os.File, dir string, wait time.Duration) (*dirLock, error) {
 		}
 		if time.Now().After(end) {
 			_ = f.Close()
-			return nil, inUse(dir)
+			return nil, inUseError(dir)
 		}
-		time.Sleep(20 * time.Millisecond) // a predecessor may still be going down
+		time.Sleep(20 * time.Millisecond) // the previous process may still be shutting down
 	}
 }
 

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dataSync makes a file's content durable, and of its metadata what reading the
-// content needs. Its times are not worth a second write.
+// dataSync calls fdatasync, which makes the content durable along with the metadata needed to read it.
+// Timestamps are not worth a second write.
 func dataSync(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -25,7 +25,7 @@ func dataSync(f *os.File) error {
 	return os.NewSyscallError("fdatasync", serr)
 }
 
-// openDirect opens a file for writes that go past the page cache; nil where that is not to be had.
+// openDirect opens a file for writes that bypass the page cache. It returns nil if that is not supported.
 func openDirect(path string) *os.File {
 	f, _ := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
 	return f

@@ -15,28 +15,28 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
 )
 
-// Hook is called around every guarded storage call: before (after=false)
-// and after (after=true) it did its work. n counts the calls from 1. It may
-// block, and an error it returns is taken as the call's own.
+// Hook injects faults in tests. It is called before (after is false) and after each storage operation; n
+// numbers the operations from 1. It may block, and an error that it returns becomes the operation's.
 type Hook func(op Op, n uint64, after bool) error
 
-// slowStore is how many times StoreTimeout a call may take that moves a whole
-// snapshot: those sync or read all of it in one go, on a background goroutine.
-const slowStore = 10
+// snapshotTimeoutFactor multiplies Options.Timeout for calls that fsync or read a whole snapshot at once.
+// Raft makes those on a background goroutine.
+const snapshotTimeoutFactor = 10
 
 var errStoreClosed = errors.New("store is closed")
 
-// guard stands between raft and the disk. Raft goes on as a follower after a
-// failed write, panics on some, and stays leader for ever when a call hangs; a
-// kernel marks pages clean after a failed sync. So the first error, panic or
-// overlong call trips the guard, for good: the node reports it and must exit.
+// failStop makes the first storage fault final. A fault is an error, a panic, or a call that exceeds its
+// timeout. The node reports it and must exit.
 //
-// A raft goroutine whose call failed, or that calls later, is ended on the spot
-// (runtime.Goexit): raft's own deferred clean-up runs, its panics do not, and
-// nothing is written any more.
-type guard struct {
+// Raft's own handling is not enough. It continues as a follower after some failed writes, panics on others,
+// and stays leader forever while a call hangs. Retrying is unsafe too, because the kernel marks pages clean
+// after a failed fsync.
+//
+// A raft goroutine whose call failed, or that calls afterwards, is ended with runtime.Goexit. Raft's
+// deferred cleanup runs, its panics do not, and nothing more is written.
+type failStop struct {
 	timeout time.Duration
-	fail    func(error) // called at most once, must not block
+	onFail  func(error) // called at most once, must not block
 	hook    Hook        // nil outside tests
 
 	fsyncs   fsyncTimes
@@ -44,107 +44,106 @@ type guard struct {
 
 	calls  atomic.Uint64
 	inRaft atomic.Bool // callers are raft's goroutines
-	// starting = raft is looking for a snapshot it can read: a damaged one is then
-	// passed over for the one before it.
+	// starting is set while raft.NewRaft looks for a readable snapshot. It skips a corrupt one for the
+	// previous one.
 	starting atomic.Bool
 	closed   atomic.Bool
 	once     sync.Once
-	down     atomic.Bool // tripped
+	tripped  atomic.Bool
 }
 
-// trip reports the first failure.
-func (g *guard) trip(err error) {
+// trip records a fault, and reports it if it is the first.
+func (g *failStop) trip(err error) {
 	if g.closed.Load() {
-		return // the store was closed under a straggler; nothing was lost
+		return // a call was still in flight when the store was closed; nothing was lost
 	}
-	g.down.Store(true)
-	g.once.Do(func() { g.fail(err) })
+	g.tripped.Store(true)
+	g.once.Do(func() { g.onFail(err) })
 }
 
-// benign says that an error is an answer, not a fault.
-func benign(err error) bool {
+// okOrNotFound reports whether err is a normal result rather than a fault.
+func okOrNotFound(err error) bool {
 	return err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound)
 }
 
 // endCaller ends the calling goroutine if it is one of raft's.
-func (g *guard) endCaller() {
+func (g *failStop) endCaller() {
 	if g.inRaft.Load() {
 		runtime.Goexit()
 	}
 }
 
-// do runs one storage call under watch.
-func (g *guard) do(op Op, limit time.Duration, fn func() error) error {
-	if g.down.Load() || g.closed.Load() {
+// run executes one storage operation under the I/O watchdog, and trips on a fault.
+func (g *failStop) run(op Op, limit time.Duration, fn func() error) error {
+	if g.tripped.Load() || g.closed.Load() {
 		g.endCaller()
 		return errStoreClosed
 	}
-	w, work := g.watch(op, limit), g.progress.ofStorageCall(op)
+	w, work := g.startWatchdog(op, limit), g.progress.ofStorageCall(op)
 	work.begin()
-	err := g.call(op, fn)
+	err := g.try(op, fn)
 	work.end()
 	w.stop()
-	if !benign(err) {
+	if !okOrNotFound(err) {
 		err = fmt.Errorf("storage: %s: %w", op, err)
 		g.trip(err)
 	}
-	if g.down.Load() {
+	if g.tripped.Load() {
 		g.endCaller()
 	}
 	return err
 }
 
-// watchSteps is in how many steps a call's limit is counted. A process that was
-// paused and goes on (SIGSTOP, a frozen machine) loses one step by it, however
-// long the pause was: its disk is not to blame.
-const watchSteps = 6
+// watchdogSteps is the number of steps in which a timeout is counted. A process pause (SIGSTOP, a frozen
+// VM) then costs one step however long it lasts, and is not blamed on the disk.
+const watchdogSteps = 6
 
-// watch trips the guard if it is not stopped within limit.
-type watch struct {
-	g     *guard
+// watchdog reports a fault unless it is stopped within limit.
+type watchdog struct {
+	guard *failStop
 	op    Op
 	limit time.Duration
 
 	mu    sync.Mutex
 	timer *time.Timer // guarded by mu
-	steps int         // guarded by mu; left to go, 0 = stopped
+	steps int         // guarded by mu; steps remaining, 0 = stopped
 }
 
-func (g *guard) watch(op Op, limit time.Duration) *watch {
-	w := &watch{g: g, op: op, limit: limit, steps: watchSteps}
+func (g *failStop) startWatchdog(op Op, limit time.Duration) *watchdog {
+	w := &watchdog{guard: g, op: op, limit: limit, steps: watchdogSteps}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.timer = time.AfterFunc(limit/watchSteps, w.step)
+	w.timer = time.AfterFunc(limit/watchdogSteps, w.step)
 	return w
 }
 
-func (w *watch) step() {
+func (w *watchdog) step() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.steps == 0 {
 		return
 	}
 	if w.steps--; w.steps > 0 {
-		w.timer.Reset(w.limit / watchSteps)
+		w.timer.Reset(w.limit / watchdogSteps)
 		return
 	}
-	w.g.trip(fmt.Errorf("storage: %s has taken more than %v: the disk of the data directory hangs", w.op, w.limit))
+	w.guard.trip(fmt.Errorf("storage: %s: no result after %v: the data directory's disk hangs", w.op, w.limit))
 }
 
-func (w *watch) stop() {
+func (w *watchdog) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.steps = 0
 	w.timer.Stop()
 }
 
-// call runs fn with the hook around it and turns a panic, also one from a page
-// that cannot be read through the memory map, into an error.
-func (g *guard) call(op Op, fn func() error) (err error) {
+// try calls fn between the two calls of the hook. It turns a panic into an error, including a fault on an
+// unreadable page of bbolt's memory map. Unlike run, it has no timeout and never trips.
+func (g *failStop) try(op Op, fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("the file is damaged or cannot be read: %v", r)
+			err = fmt.Errorf("the file is corrupt or unreadable: %v", r)
 		}
 	}()
 	n := g.calls.Add(1)
@@ -154,7 +153,7 @@ func (g *guard) call(op Op, fn func() error) (err error) {
 		}
 	}
 	err = fn()
-	if g.hook != nil && benign(err) {
+	if g.hook != nil && okOrNotFound(err) {
 		if herr := g.hook(op, n, true); herr != nil {
 			return herr
 		}
@@ -162,44 +161,44 @@ func (g *guard) call(op Op, fn func() error) (err error) {
 	return err
 }
 
-// guardedLog is a raft.LogStore under guard.
-type guardedLog struct {
-	g *guard
-	s *sealedStore
+// failStopLog is a raft.LogStore whose faults are final.
+type failStopLog struct {
+	guard *failStop
+	store *checksumStore
 }
 
-func (l guardedLog) FirstIndex() (i uint64, err error) {
-	err = l.g.do(OpFirstIndex, l.g.timeout, func() (err error) { i, err = l.s.FirstIndex(); return err })
+func (l failStopLog) FirstIndex() (i uint64, err error) {
+	err = l.guard.run(OpFirstIndex, l.guard.timeout, func() (err error) { i, err = l.store.FirstIndex(); return err })
 	return i, err
 }
 
-func (l guardedLog) LastIndex() (i uint64, err error) {
-	err = l.g.do(OpLastIndex, l.g.timeout, func() (err error) { i, err = l.s.LastIndex(); return err })
+func (l failStopLog) LastIndex() (i uint64, err error) {
+	err = l.guard.run(OpLastIndex, l.guard.timeout, func() (err error) { i, err = l.store.LastIndex(); return err })
 	return i, err
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (l guardedLog) IsMonotonic() bool { return l.s.IsMonotonic() }
+func (l failStopLog) IsMonotonic() bool { return l.store.IsMonotonic() }
 
-func (l guardedLog) GetLog(index uint64, log *raft.Log) error {
-	return l.g.do(OpReadEntry, l.g.timeout, func() error { return l.s.GetLog(index, log) })
+func (l failStopLog) GetLog(index uint64, log *raft.Log) error {
+	return l.guard.run(OpReadEntry, l.guard.timeout, func() error { return l.store.GetLog(index, log) })
 }
 
-func (l guardedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l failStopLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-func (l guardedLog) StoreLogs(logs []*raft.Log) error {
-	defer l.g.fsyncs.log.ObserveSince(time.Now())
-	return l.g.do(OpAppend, l.g.timeout, func() error { return l.s.StoreLogs(logs) })
+func (l failStopLog) StoreLogs(logs []*raft.Log) error {
+	defer l.guard.fsyncs.log.ObserveSince(time.Now())
+	return l.guard.run(OpAppend, l.guard.timeout, func() error { return l.store.StoreLogs(logs) })
 }
 
-// deleteChunk bounds the entries of one delete: a delete holds the store's write
-// lock, and a long one would stall appends.
+// deleteChunk is the most entries in one deletion. A deletion holds the store's write lock, so a long one
+// would stall appends.
 const deleteChunk = 8 << 10
 
-// DeleteRange deletes lo..hi. The head of the log, or all of it, goes in chunks,
-// lowest first, so that a crash in between leaves no gap; the tail (a conflict with a
-// new leader) goes in one transaction.
-func (l guardedLog) DeleteRange(lo, hi uint64) error {
+// DeleteRange deletes lo..hi. A prefix, or the whole log, is deleted in chunks from the lowest index, so
+// that a crash in between leaves no gap. A suffix (a conflict with a new leader) is deleted in one
+// transaction.
+func (l failStopLog) DeleteRange(lo, hi uint64) error {
 	first, err := l.FirstIndex()
 	if err != nil {
 		return err
@@ -213,33 +212,33 @@ func (l guardedLog) DeleteRange(lo, hi uint64) error {
 	return l.deleteOnce(lo, hi)
 }
 
-func (l guardedLog) deleteOnce(lo, hi uint64) error {
-	return l.g.do(OpDelete, l.g.timeout, func() error { return l.s.DeleteRange(lo, hi) })
+func (l failStopLog) deleteOnce(lo, hi uint64) error {
+	return l.guard.run(OpDelete, l.guard.timeout, func() error { return l.store.DeleteRange(lo, hi) })
 }
 
-// guardedStable is a raft.StableStore under guard.
-type guardedStable struct {
-	g *guard
-	s *sealedStore
+// failStopStable is a raft.StableStore whose faults are final.
+type failStopStable struct {
+	guard *failStop
+	store *checksumStore
 }
 
-func (t guardedStable) Set(k, v []byte) error {
-	defer t.g.fsyncs.vote.ObserveSince(time.Now())
-	return t.g.do(OpWriteVote, t.g.timeout, func() error { return t.s.Set(k, v) })
+func (t failStopStable) Set(k, v []byte) error {
+	defer t.guard.fsyncs.vote.ObserveSince(time.Now())
+	return t.guard.run(OpWriteVote, t.guard.timeout, func() error { return t.store.Set(k, v) })
 }
 
-func (t guardedStable) Get(k []byte) (v []byte, err error) {
-	err = t.g.do(OpReadVote, t.g.timeout, func() (err error) { v, err = t.s.Get(k); return err })
+func (t failStopStable) Get(k []byte) (v []byte, err error) {
+	err = t.guard.run(OpReadVote, t.guard.timeout, func() (err error) { v, err = t.store.Get(k); return err })
 	return v, err
 }
 
-func (t guardedStable) SetUint64(k []byte, v uint64) error {
-	defer t.g.fsyncs.vote.ObserveSince(time.Now())
-	return t.g.do(OpWriteVote, t.g.timeout, func() error { return t.s.SetUint64(k, v) })
+func (t failStopStable) SetUint64(k []byte, v uint64) error {
+	defer t.guard.fsyncs.vote.ObserveSince(time.Now())
+	return t.guard.run(OpWriteVote, t.guard.timeout, func() error { return t.store.SetUint64(k, v) })
 }
 
-func (t guardedStable) GetUint64(k []byte) (v uint64, err error) {
-	err = t.g.do(OpReadVote, t.g.timeout, func() (err error) { v, err = t.s.GetUint64(k); return err })
+func (t failStopStable) GetUint64(k []byte) (v uint64, err error) {
+	err = t.guard.run(OpReadVote, t.guard.timeout, func() (err error) { v, err = t.store.GetUint64(k); return err })
 	return v, err
 }
 

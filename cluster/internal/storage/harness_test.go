@@ -161,3 +161,13 @@ func (d *testDir) checkLocks() {
 		d.t.Fatalf("got %d locks, want %d", got, usedLocks)
 	}
 }
+
+// files returns the paths under dir that match a glob pattern, sorted.
+func files(t *testing.T, dir, pattern string) []string {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, pattern))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return names
+}

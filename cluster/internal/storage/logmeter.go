@@ -38,7 +38,10 @@ type meteredLog struct {
 }
 
 func newMeteredLog(store raft.LogStore, first, last, step uint64, starting func() bool) *meteredLog {
-	m := &meteredLog{LogStore: store, starting: starting, grown: make(chan struct{}, 1), step: step, first: first, replay: map[uint64]raft.Log{}}
+	m := &meteredLog{
+		LogStore: store, starting: starting, grown: make(chan struct{}, 1), step: step,
+		first: first, replay: map[uint64]raft.Log{},
+	}
 	if last > 0 {
 		m.sizes = make([]uint32, last-first+1)
 	}

@@ -18,25 +18,25 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Where a node keeps its log. Raft's term and vote are in the bolt file in either
-// case, and so is a word on where the log is, which alone decides.
+// The log stores. Raft's term and vote are in raft.db in either case, along with the key that alone decides
+// which store holds the log.
 const (
-	LogStoreBolt = "bolt" // in raft.db: each append is two syncs
-	LogStoreWAL  = "wal"  // in segment files: each append is one sync
+	LogStoreBolt = "bolt" // in raft.db: two fsyncs per append
+	LogStoreWAL  = "wal"  // in segment files: one fsync per append
 )
 
 const (
-	walName       = "wal"
-	segmentSuffix = ".wal"   // of the library's files
-	SegmentSize   = 16 << 20 // bytes; preallocated, and deleted as a whole
+	// SegmentSize is the size of a raft-wal segment in bytes. A segment is preallocated, and deleted as a whole.
+	SegmentSize   = 16 << 20
+	segmentSuffix = ".wal"
 )
 
-// keyLogStore says in the stable store where the log is; missing = bolt.
+// keyLogStore is the stable store key that names the log store. If it is missing, the log is in bbolt.
 var keyLogStore = []byte("HoldfastLogStore")
 
-// recordedLogStore is where the log of this directory is.
+// recordedLogStore returns the store that holds this directory's log.
 func (s *Store) recordedLogStore() (string, error) {
-	v, err := s.sealed.Get(keyLogStore)
+	v, err := s.checksummed.Get(keyLogStore)
 	switch {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound):
 		return LogStoreBolt, nil
@@ -48,13 +48,15 @@ func (s *Store) recordedLogStore() (string, error) {
 	return string(v), nil
 }
 
-// openLog opens the log where it is: a changed default must stop no node. What an interrupted
-// conversion left in the other place is deleted, but not from a directory without an
-// identity, which nobody has converted: it may be another's, or lack a file that will be put back.
+// openLog opens the recorded log store, whatever the options say: a changed default must not stop a node.
+//
+// It deletes what an interrupted migration left in the other store, but only if node.json exists. A
+// directory without that file was never migrated. It may belong to another program, or the file may be
+// restored later.
 func (s *Store) openLog(exists bool, lg hclog.Logger) error {
 	have, err := s.recordedLogStore()
 	if err != nil {
-		return damaged(filepath.Join(s.dir, boltName), err)
+		return openError(filepath.Join(s.dir, boltName), err)
 	}
 	if have == LogStoreBolt {
 		if !exists {
@@ -62,19 +64,19 @@ func (s *Store) openLog(exists bool, lg hclog.Logger) error {
 		}
 		return removeSegments(s.dir)
 	}
-	s.early.owed = &owedSync{}
-	if s.wal, err = openWAL(s.dir, exists, s.early.owed, s.guard.trip, lg); err != nil {
+	s.async.deferral = &syncDeferral{}
+	if s.wal, err = openWAL(s.dir, exists, s.async.deferral, s.guard.trip, lg); err != nil {
 		return err
 	}
-	s.sealed.log = s.wal
+	s.checksummed.log = s.wal
 	if !exists {
 		return nil
 	}
 	return clearLog(s.bolt)
 }
 
-// removeSegments deletes the log's files and, unless something else is in it or mounted there, their
-// directory.
+// removeSegments deletes raft-wal's files. It also removes their directory, unless that holds other files
+// or is a mount point.
 func removeSegments(dir string) error {
 	sub := filepath.Join(dir, walName)
 	entries, err := os.ReadDir(sub)
@@ -90,30 +92,31 @@ func removeSegments(dir string) error {
 	return err
 }
 
-// openWAL opens the segment files below dir, or makes the first one where the
-// directory is new. They report to fail what goes wrong behind raft's back, and leave
-// syncs to owed, which may be nil, where it wants them.
-func openWAL(dir string, exists bool, owed *owedSync, fail func(error), lg hclog.Logger) (*wal.WAL, error) {
+// openWAL opens the segment files under dir, or creates the first one if the directory is new. Errors that
+// raft-wal does not return to raft are passed to fail. If deferral is not nil, it can take over fsyncs.
+func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), lg hclog.Logger) (*wal.WAL, error) {
 	sub := filepath.Join(dir, walName)
 	meta := filepath.Join(sub, metadb.FileName)
 	_, err := os.Stat(meta)
 	switch {
 	case err == nil:
-		if err := checkBolt(meta, metadb.MetaBucket, metadb.StableBucket); err != nil {
-			return nil, damaged(meta, err)
+		if err := verifyBolt(meta, metadb.MetaBucket, metadb.StableBucket); err != nil {
+			return nil, openError(meta, err)
 		}
-		// The list of files may be newer than the one on the disk (see rewriteUnsynced), and no mark tells:
-		// what is acknowledged next would be in a file that is not listed after a power cut.
+		// The segment list in the page cache may be newer than the one on disk (see resync), and the
+		// watermark does not cover it. The next entries would then go to a segment that is not listed after
+		// a power cut.
 		if err := rewrite(meta); err != nil {
-			return nil, fmt.Errorf("write %s anew: %w", meta, err)
+			return nil, fmt.Errorf("rewrite %s: %w", meta, err)
 		}
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case exists:
 		if files, err := os.ReadDir(sub); err == nil && len(files) == 0 || errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s is empty, and the log was there: if it is on a disk of its own, mount that and start the node again; delete nothing unless it is lost for good", sub)
+			return nil, fmt.Errorf("%s should hold the log but is empty: if it is on a separate disk, "+
+				"mount it and restart the node; delete nothing unless it is lost for good", sub)
 		}
-		return nil, damaged(meta, errors.New("it is missing"))
+		return nil, openError(meta, errMissing)
 	}
 	if err := makeDataDir(sub); err != nil {
 		return nil, err
@@ -122,18 +125,19 @@ func openWAL(dir string, exists bool, owed *owedSync, fail func(error), lg hclog
 		return nil, err
 	}
 	opened := &atomic.Bool{}
-	state, filer := &walMeta{fail: fail}, segment.NewFiler(sub, walFS{FS: walfs.New(), owed: owed, fail: fail, opened: opened, tail: new(*segmentFile)})
+	files := walFS{FS: walfs.New(), deferral: deferral, fail: fail, opened: opened, tail: new(*segmentFile)}
+	state, filer := &walMeta{fail: fail}, segment.NewFiler(sub, files)
 	var w *wal.WAL
-	if err = reopenTail(state, sub, filer); err == nil {
+	if err = repairTail(state, sub, filer); err == nil {
 		w, err = wal.Open(sub, wal.WithSegmentSize(SegmentSize), wal.WithLogger(lg),
 			wal.WithMetaStore(state), wal.WithSegmentFiler(filer))
 	}
 	if err != nil {
-		_ = state.Close() // the library leaves it open, and locked, where it fails
+		_ = state.Close() // raft-wal leaves it open and locked when it fails
 	}
 	switch {
-	case errors.Is(err, types.ErrCorrupt), errors.Is(err, fs.ErrNotExist), refusedBySystem(err):
-		return nil, damaged(sub, err)
+	case errors.Is(err, types.ErrCorrupt), errors.Is(err, fs.ErrNotExist), isIOError(err):
+		return nil, openError(sub, err)
 	case err != nil:
 		return nil, fmt.Errorf("open the log in %s: %w", sub, err)
 	}

@@ -15,20 +15,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const migrateBatch = 1024 // entries in one append of a conversion
+const migrateBatch = 1024 // entries per append during a migration
 
-// Migration is what MigrateLog did.
+// Migration is the result of MigrateLog.
 type Migration struct {
 	From, To string
 	Entries  uint64
 }
 
-// MigrateLog moves the log of a stopped node to the log store to (LogStoreBolt or
-// LogStoreWAL) and reads every entry back before the old copy is deleted. The log is where
-// it was until the bolt file, by one write or by a new one in its place, says otherwise: a
-// conversion that was interrupted changes nothing, or leaves an old copy that the next start
-// or conversion deletes. It fails on a directory that is in use, damaged,
-// another user's or no node's.
+// MigrateLog moves the log of a stopped node to the given log store. It is documented at
+// cluster.MigrateLog. The switch is atomic: either one write to raft.db, or a rename of a new raft.db.
 func MigrateLog(ctx context.Context, dataDir, to string) (Migration, error) {
 	if to != LogStoreBolt && to != LogStoreWAL {
 		return Migration{}, fmt.Errorf("log store %q: use %s or %s", to, LogStoreBolt, LogStoreWAL)
@@ -36,43 +32,44 @@ func MigrateLog(ctx context.Context, dataDir, to string) (Migration, error) {
 	var owned unix.Stat_t
 	if err := unix.Stat(filepath.Join(dataDir, IdentityFile), &owned); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			return Migration{}, fmt.Errorf("%s is no data directory of a node: it has no %s", dataDir, IdentityFile)
+			return Migration{}, fmt.Errorf("%s is not a data directory: it has no %s", dataDir, IdentityFile)
 		}
 		return Migration{}, err
 	}
-	if int(owned.Uid) != os.Geteuid() { // the node could not open what root makes
-		return Migration{}, fmt.Errorf("%s belongs to the user with the id %d: run this as that user, for example by runuser -u holdfast -- holdfast migrate-log", dataDir, owned.Uid)
+	if int(owned.Uid) != os.Geteuid() { // the node could not open files that root creates
+		return Migration{}, fmt.Errorf("%s is owned by user ID %d: run this as that user, "+
+			"for example with runuser -u holdfast -- holdfast migrate-log", dataDir, owned.Uid)
 	}
 	lock, err := lockDir(dataDir, openTimeout)
 	if err != nil {
 		return Migration{}, err
 	}
-	s := &Store{dir: dataDir, lock: lock, guard: &guard{timeout: time.Minute, fail: func(error) {}}}
+	s := &Store{dir: dataDir, lock: lock, guard: &failStop{timeout: time.Minute, onFail: func(error) {}}}
 	m, err := s.migrate(ctx, to)
 	return m, errors.Join(err, s.Close())
 }
 
 func (s *Store) migrate(ctx context.Context, to string) (m Migration, err error) {
-	if err := sweepTmp(s.dir, slog.New(slog.DiscardHandler)); err != nil {
+	if err := removeTempFiles(s.dir, slog.New(slog.DiscardHandler)); err != nil {
 		return m, err
 	}
 	if err := s.openBolt(); err != nil {
 		return m, err
 	}
-	if err := s.openMarked(); err != nil {
+	if err := s.openChecksummed(); err != nil {
 		return m, err
 	}
-	s.sealed.mark = nil // the log moves, it does not change
+	s.checksummed.watermark = nil // the log is only moved, so the watermark stays valid
 	have, err := s.recordedLogStore()
 	if err != nil {
-		return m, damaged(filepath.Join(s.dir, boltName), err)
+		return m, openError(filepath.Join(s.dir, boltName), err)
 	}
 	m = Migration{From: have, To: to}
 	if err := s.openLog(true, hclog.NewNullLogger()); err != nil {
 		return m, err
 	}
-	if _, err := s.mark.check(s.sealed); err != nil {
-		return m, damaged(s.dir, err)
+	if _, err := s.watermark.check(s.checksummed); err != nil {
+		return m, openError(s.dir, err)
 	}
 	if have == to {
 		return m, nil
@@ -83,43 +80,43 @@ func (s *Store) migrate(ctx context.Context, to string) (m Migration, err error)
 		m.Entries, err = s.walToBolt(ctx)
 	}
 	if err != nil {
-		err = fmt.Errorf("convert the log of %s from %s to %s: %w; it is still in %s", s.dir, have, to, err, have)
+		err = fmt.Errorf("convert the log of %s from %s to %s: %w; the log is still in %s", s.dir, have, to, err, have)
 	}
 	return m, err
 }
 
-// boltToWAL makes the segments aside and renames them.
+// boltToWAL writes the segments in a temporary directory and renames it.
 func (s *Store) boltToWAL(ctx context.Context) (n uint64, err error) {
-	aside := filepath.Join(s.dir, walName+TmpSuffix)
-	if err := makeDataDir(aside); err != nil {
+	tmp := filepath.Join(s.dir, walName+TmpSuffix)
+	if err := makeDataDir(tmp); err != nil {
 		return 0, err
 	}
-	w, err := openWAL(aside, false, nil, func(error) {}, hclog.NewNullLogger())
+	w, err := openWAL(tmp, false, nil, func(error) {}, hclog.NewNullLogger())
 	if err != nil {
 		return 0, err
 	}
-	n, err = copyLog(ctx, &sealedStore{log: w}, s.sealed)
+	n, err = copyLog(ctx, &checksumStore{log: w}, s.checksummed)
 	if err := errors.Join(err, w.Close()); err != nil {
 		return 0, err
 	}
-	if err := os.Rename(filepath.Join(aside, walName), filepath.Join(s.dir, walName)); err != nil {
+	if err := os.Rename(filepath.Join(tmp, walName), filepath.Join(s.dir, walName)); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(os.Remove(aside), syncDir(s.dir)); err != nil {
+	if err := errors.Join(os.Remove(tmp), syncDir(s.dir)); err != nil {
 		return 0, err
 	}
-	return n, s.leaveBolt()
+	return n, s.dropBoltLog()
 }
 
-// leaveBolt puts a new bolt file in the place of the one with the log: that never gets smaller.
-// All in it but the log is kept, and that the log is in the segments.
-func (s *Store) leaveBolt() error {
+// dropBoltLog replaces raft.db with a new file, because a bbolt file never shrinks. The new one has the
+// same stable store values, no log, and names raft-wal as the log store.
+func (s *Store) dropBoltLog() error {
 	values := map[string][]byte{}
 	for _, k := range stableKeys {
-		switch v, err := s.sealed.Get(k); {
+		switch v, err := s.checksummed.Get(k); {
 		case err == nil:
 			values[string(k)] = v
-		case !benign(err):
+		case !okOrNotFound(err):
 			return err
 		}
 	}
@@ -128,18 +125,18 @@ func (s *Store) leaveBolt() error {
 }
 
 func (s *Store) walToBolt(ctx context.Context) (n uint64, err error) {
-	if n, err = copyLog(ctx, &sealedStore{log: s.bolt}, s.sealed); err != nil {
+	if n, err = copyLog(ctx, &checksumStore{log: s.bolt}, s.checksummed); err != nil {
 		return 0, err
 	}
-	if err := s.sealed.Set(keyLogStore, []byte(LogStoreBolt)); err != nil {
+	if err := s.checksummed.Set(keyLogStore, []byte(LogStoreBolt)); err != nil {
 		return 0, err
 	}
-	_ = removeSegments(s.dir) // what is left goes at the next start
+	_ = removeSegments(s.dir) // the next start removes whatever is left
 	return n, nil
 }
 
-// copyLog copies every entry to an empty log, and compares.
-func copyLog(ctx context.Context, dst, src *sealedStore) (uint64, error) {
+// copyLog copies every entry to an empty log and reads it back.
+func copyLog(ctx context.Context, dst, src *checksumStore) (uint64, error) {
 	first, err := src.FirstIndex()
 	if err != nil {
 		return 0, err
@@ -168,8 +165,8 @@ func copyLog(ctx context.Context, dst, src *sealedStore) (uint64, error) {
 			if err := dst.GetLog(l.Index, &back); err != nil {
 				return 0, err
 			}
-			if logSum(&back, back.Data) != logSum(l, l.Data) {
-				return 0, fmt.Errorf("log entry %d came back altered", l.Index)
+			if entryChecksum(&back, back.Data) != entryChecksum(l, l.Data) {
+				return 0, fmt.Errorf("verify log entry %d: it differs from what was written", l.Index)
 			}
 		}
 	}

@@ -6,7 +6,7 @@ type Op string
 // The operations that raft causes.
 const (
 	OpAppend          Op = "append to the log"
-	OpSync            Op = "sync the log"
+	OpSync            Op = "fsync the log"
 	OpDelete          Op = "delete from the log"
 	OpReadEntry       Op = "read a log entry"
 	OpFirstIndex      Op = "read the first log index"
@@ -23,10 +23,10 @@ const (
 
 // The operations that the store starts by itself.
 const (
-	opOpenBolt       Op = "open the store"
+	opOpenBolt       Op = "open raft.db"
 	opOpenLog        Op = "open the log"
-	opCheckWatermark Op = "compare the store with its mark"
-	opResync         Op = "write anew what may not be durable"
+	opCheckWatermark Op = "check the watermark"
+	opResync         Op = "rewrite unsynced data"
 	opCopyBolt       Op = "copy the log"
 	opReplaceBolt    Op = "replace the log file"
 	opMeasureEntry   Op = "measure a log entry"

@@ -22,19 +22,17 @@ import (
 
 var powerCuts = flag.Int("powercuts", 10, "how many power cuts TestPowerCut makes for each log store")
 
-// powerCutEnv makes the test binary the writer whose power is cut: its value is
-// the data directory.
+// powerCutEnv makes the test binary act as the writer process. Its value is the data directory.
 const powerCutEnv = "HOLDFAST_TEST_POWER_CUT"
 
-// TestPowerCut writes as raft does from a process of its own, onto a file system in
-// an image file. The power is cut by killing the process and going on with a copy
-// of the image: it has what the kernel had written to the disk by then, which is
-// what was synced and, since some pages are pushed out at random beforehand, any
-// part of what was not. The stores must open again with all that had been
-// acknowledged, and neither the term nor the vote may go back.
+// TestPowerCut runs a process that writes as raft does, to a file system in an image file. It cuts the
+// power by killing the process and continuing with a copy of the image. The copy holds what the kernel had
+// written to the disk by then: everything that was synced and, because random pages are written back
+// beforehand, any part of what was not. The store must reopen with everything that was acknowledged, and
+// neither the term nor the vote may go back.
 //
-// What this cannot show is a disk that loses what it said it had written, and a write
-// that was done in part: TestTornBatches does that to the log.
+// It cannot simulate a disk that loses writes that it has acknowledged, or a torn write. TestTornBatches
+// covers torn writes to the log.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	if dir := os.Getenv(powerCutEnv); dir != "" {
@@ -44,12 +42,12 @@ func TestPowerCut(t *testing.T) {
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
 			d := newCutDisk(t)
-			want := &record{}
+			want := &model{}
 			for cut := range *powerCuts {
 				written := d.writeAndCut(cut, store)
 				want.follow(t, written)
 				if err := want.compare(t, filepath.Join(d.mount, "n1"), store); err != nil {
-					t.Fatalf("after %d power cuts: %v\nthe last it did: %s", cut+1, err, lastLines(written, 4))
+					t.Fatalf("after %d power cuts: %v\nlast operations: %s", cut+1, err, lastLines(written, 4))
 				}
 			}
 			t.Logf("%d power cuts, %d entries and %d votes acknowledged, term %d", *powerCuts, want.appended, want.votes, want.term)
@@ -62,7 +60,7 @@ func lastLines(b []byte, n int) string {
 	return strings.Join(lines[max(len(lines)-n, 0):], " / ")
 }
 
-// cutDisk is a file system that can be cut off from its power.
+// cutDisk is a file system on a loop device whose power can be cut.
 type cutDisk struct {
 	t            *testing.T
 	image, mount string
@@ -100,35 +98,35 @@ func (d *cutDisk) run(cmd ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// writeAndCut lets the writer write for a moment, cuts the power, and returns what the
-// writer said. The disk is then as it would be found.
+// writeAndCut runs the writer briefly, cuts the power and returns the writer's output. The disk is then in
+// the state in which a reboot would find it.
 func (d *cutDisk) writeAndCut(cut int, store string) []byte {
 	d.t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestPowerCut$")
 	cmd.Env = append(os.Environ(), powerCutEnv+"="+filepath.Join(d.mount, "n1"), "HOLDFAST_TEST_LOG_STORE="+store, fmt.Sprintf("HOLDFAST_TEST_SEED=%d", cut))
-	var said, complaints bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &complaints
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {
 		d.t.Fatal(err)
 	}
 	for range d.rnd.IntN(8) + 1 {
-		time.Sleep(time.Duration(d.rnd.IntN(40)) * time.Millisecond) // of the writer's life
-		d.pushOut()
+		time.Sleep(time.Duration(d.rnd.IntN(40)) * time.Millisecond) // the writer runs meanwhile
+		d.writeBack()
 	}
 	_ = cmd.Process.Kill()
 	if err := cmd.Wait(); err == nil || cmd.ProcessState.ExitCode() != -1 {
-		d.t.Fatalf("the writer ended by itself: %v\n%s%s", err, lastLines(said.Bytes(), 8), complaints.String())
+		d.t.Fatalf("the writer exited before it was killed: %v\n%s%s", err, lastLines(stdout.Bytes(), 8), stderr.String())
 	}
-	d.pushOut()
+	d.writeBack()
 	d.cut(func() {})
-	return said.Bytes()
+	return stdout.Bytes()
 }
 
-// cut goes on with what the disk has by now. end closes the files that are still open.
+// cut replaces the disk with what has been written to it so far. end must close any open files.
 func (d *cutDisk) cut(end func()) {
 	d.t.Helper()
 	next := d.image + ".next"
-	for before := ""; ; { // the kernel may be writing by itself
+	for before := ""; ; { // copy again if the kernel wrote back pages meanwhile
 		if now := d.count(writes); now == before {
 			break
 		} else {
@@ -144,13 +142,13 @@ func (d *cutDisk) cut(end func()) {
 	d.run("mount", "-o", "loop", d.image, d.mount)
 }
 
-// Places in a disk's statistics (the kernel's Documentation/block/stat.rst).
+// Fields of /sys/block/DEVICE/stat (see Documentation/block/stat.rst in Linux).
 const (
 	writes  = 4
 	flushes = 15
 )
 
-// count is a number that changes when the disk gets such a request.
+// count returns a value that changes whenever the disk receives a request of the given kind.
 func (d *cutDisk) count(requests int) string {
 	stat, err := os.ReadFile("/sys/block/" + filepath.Base(d.run("findmnt", "-no", "SOURCE", d.mount)) + "/stat")
 	if err != nil {
@@ -159,9 +157,9 @@ func (d *cutDisk) count(requests int) string {
 	return strings.Fields(string(stat))[requests]
 }
 
-// pushOut writes some dirty pages of some files to the disk, in no order and without
-// the file system's journal: as the kernel may at any time.
-func (d *cutDisk) pushOut() {
+// writeBack writes random dirty pages to the disk, in no order and without the file system's journal, as
+// the kernel may at any time.
+func (d *cutDisk) writeBack() {
 	var all []string
 	_ = filepath.Walk(d.mount, func(path string, info os.FileInfo, err error) error {
 		if err == nil && info.Mode().IsRegular() {
@@ -182,39 +180,39 @@ func (d *cutDisk) pushOut() {
 	}
 }
 
-// record is what the writer's stores must hold, by what it was told.
-type record struct {
+// model is what the store must hold, according to the operations that it has acknowledged.
+type model struct {
 	first, last       uint64 // 0, 0: an empty log
 	seeds             map[uint64]uint64
 	term, voted, cand uint64
-	doing             []string // said to begin, not said to be done
+	inFlight          []string // the operation that began and was not reported as done
 	appended, votes   int
 }
 
-// follow takes over what the writer has said: a line before each operation and one after.
-func (r *record) follow(t *testing.T, said []byte) {
+// follow applies the writer's output, which has one line before each operation and one after.
+func (r *model) follow(t *testing.T, stdout []byte) {
 	t.Helper()
 	if r.seeds == nil {
 		r.seeds = map[uint64]uint64{}
 	}
-	r.doing = nil
-	lines := bufio.NewScanner(bytes.NewReader(said))
+	r.inFlight = nil
+	lines := bufio.NewScanner(bytes.NewReader(stdout))
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
 		switch {
 		case len(f) == 0:
 		case f[0] == "done":
-			r.apply(r.doing)
-			r.doing = nil
-		case r.doing == nil:
-			r.doing = f
+			r.apply(r.inFlight)
+			r.inFlight = nil
+		case r.inFlight == nil:
+			r.inFlight = f
 		default:
-			t.Fatalf("%q while %q", f, r.doing)
+			t.Fatalf("%q began while %q was in flight", f, r.inFlight)
 		}
 	}
 }
 
-func (r *record) apply(f []string) {
+func (r *model) apply(f []string) {
 	n := make([]uint64, 4)
 	for i, s := range f[1:] {
 		_, _ = fmt.Sscan(s, &n[i])
@@ -244,72 +242,73 @@ func (r *record) apply(f []string) {
 	}
 }
 
-// nobody is a candidate that the node is not sure of: the mark, which is not synced, had not come so far.
-var nobody = binary.BigEndian.Uint64(noCandidate)
+// voided is the candidate of a vote that was voided because the unsynced watermark had not recorded it.
+var voided = binary.BigEndian.Uint64(noCandidate)
 
-// compare opens the stores and demands all that was acknowledged. What was under way
-// may have happened or not, an append also in part; the record then follows the disk.
-func (r *record) compare(t *testing.T, dir, store string) error {
+// compare opens the store and requires everything that was acknowledged. The operation in flight may or may
+// not have happened, and an append may have happened in part. The model then adopts the disk's state.
+func (r *model) compare(t *testing.T, dir, store string) error {
 	t.Helper()
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) && r.term == 0 {
-		return nil // it was cut before it had written a thing
+		return nil // the power was cut before the first write
 	}
-	s, err := openCutStores(t, dir, store)
+	s, err := openCutStore(t, dir, store)
 	if err != nil {
-		return fmt.Errorf("the stores do not open: %w", err)
+		return fmt.Errorf("open the store: %w", err)
 	}
 	defer func() { _ = s.Close() }()
-	found := &record{seeds: map[uint64]uint64{}, appended: r.appended, votes: r.votes}
+	found := &model{seeds: map[uint64]uint64{}, appended: r.appended, votes: r.votes}
 	if err := found.read(s); err != nil {
 		return err
 	}
 	may := *r
-	if r.doing != nil {
+	if r.inFlight != nil {
 		may.seeds = make(map[uint64]uint64)
 		for k, v := range r.seeds {
 			may.seeds[k] = v
 		}
-		may.apply(r.doing)
+		may.apply(r.inFlight)
 	}
 	if !slices.Contains([]uint64{r.term, may.term}, found.term) {
-		return fmt.Errorf("term %d was acknowledged, %d is there", r.term, found.term)
+		return fmt.Errorf("term %d was acknowledged, but the store has term %d", r.term, found.term)
 	}
-	if found.voted != r.voted && found.voted != may.voted || found.voted == r.voted && found.voted != may.voted && found.cand != r.cand && found.cand != nobody {
-		return fmt.Errorf("the vote for %d in term %d was acknowledged, one for %d in %d is there", r.cand, r.voted, found.cand, found.voted)
+	if found.voted != r.voted && found.voted != may.voted || found.voted == r.voted && found.voted != may.voted && found.cand != r.cand && found.cand != voided {
+		return fmt.Errorf("the vote for %d in term %d was acknowledged, but the store has one for %d in term %d", r.cand, r.voted, found.cand, found.voted)
 	}
 	if found.last < min(r.last, may.last) || found.last > max(r.last, may.last) {
-		return fmt.Errorf("the log ended at %d (or %d), it ends at %d", r.last, may.last, found.last)
+		return fmt.Errorf("the log ended at %d (or %d), but now ends at %d", r.last, may.last, found.last)
 	}
 	if found.last > 0 && found.first > max(r.first, may.first) {
-		return fmt.Errorf("the log began at %d, it begins at %d", r.first, found.first)
+		return fmt.Errorf("the log began at %d, but now begins at %d", r.first, found.first)
 	}
 	for i := found.first; i <= found.last && i > 0; i++ {
 		if got := found.seeds[i]; got != r.seeds[i] && got != may.seeds[i] {
-			return fmt.Errorf("entry %d is another", i)
+			return fmt.Errorf("entry %d differs", i)
 		}
 	}
 	*r = *found
 	return nil
 }
 
-// An image has what was written past the page cache, synced or not, so TestPowerCut would not miss a sync of the
-// log. But a disk has a cache too: it must have been told to empty that before an entry counts as stored.
+// The image contains direct writes whether or not they were synced, so TestPowerCut would not notice a
+// missing fsync of the log. A real disk has a write cache, which must be flushed before an entry counts as
+// durable.
 func TestEveryAppendFlushesTheDisk(t *testing.T) {
 	t.Parallel()
 	d := newCutDisk(t)
-	s, err := openCutStores(t, filepath.Join(d.mount, "n1"), LogStoreWAL)
+	s, err := openCutStore(t, filepath.Join(d.mount, "n1"), LogStoreWAL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
 	for i := uint64(1); i <= 20; i++ {
 		leads, before := i%2 == 0, d.count(flushes)
-		s.early.others = func() bool { return leads }
+		s.async.needsFollowers = func() bool { return leads }
 		if err := errors.Join(s.Log.StoreLog(&raft.Log{Index: i, Term: 1}), s.WaitDurable(i, nil)); err != nil {
 			t.Fatal(err)
 		}
 		if d.count(flushes) == before {
-			t.Errorf("entry %d counts as stored, and may be in the disk's cache; the node leads: %v", i, leads)
+			t.Errorf("entry %d counts as durable without a flush of the disk's cache (leader: %v)", i, leads)
 		}
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func openCutStores(t *testing.T, dir, store string) (*Store, error) {
+func openCutStore(t *testing.T, dir, store string) (*Store, error) {
 	return Open(Options{
 		Dir: dir, NodeID: "n1", ClusterName: "test", LogStore: store,
 		Timeout: time.Minute, OnFail: func(err error) { t.Errorf("storage: %v", err) },
 	})
 }
 
-// read fills the record from the stores.
-func (r *record) read(s *Store) (err error) {
+// read fills the model from the store.
+func (r *model) read(s *Store) (err error) {
 	if r.first, err = s.Log.FirstIndex(); err != nil {
 		return err
 	}
@@ -36,40 +36,40 @@ func (r *record) read(s *Store) (err error) {
 		}
 		r.seeds[i] = binary.BigEndian.Uint64(l.Data)
 	}
-	if r.term, err = s.sealed.uint64OrZero(keyCurrentTerm); err != nil {
+	if r.term, err = s.checksummed.uint64OrZero(keyCurrentTerm); err != nil {
 		return err
 	}
-	if r.voted, err = s.sealed.uint64OrZero(keyLastVoteTerm); err != nil || r.voted == 0 {
+	if r.voted, err = s.checksummed.uint64OrZero(keyLastVoteTerm); err != nil || r.voted == 0 {
 		return err
 	}
 	cand, err := s.Stable.Get(keyLastVoteCand)
 	if len(cand) == 8 {
 		r.cand = binary.BigEndian.Uint64(cand)
 	}
-	if benign(err) { // the first vote of all was cut between its term and its candidate
+	if okOrNotFound(err) { // the very first vote was interrupted between its term and its candidate
 		return nil
 	}
 	return err
 }
 
-// writer does what raft does to its stores, and says so before and after.
+// writer uses the store as raft does, and prints a line before and after each operation.
 type writer struct {
-	record
+	model
 	s   *Store
 	rnd *rand.Rand
 
-	snapshot uint64 // index of the newest: what it holds is committed, and never replaced
-	lingers  bool   // between a snapshot and the compaction, where chance would rarely cut the power
+	snapshot uint64 // index of the newest snapshot; entries up to it are committed and never replaced
+	lingers  bool   // pause between a snapshot and the compaction, which a random cut would rarely hit
 }
 
-// writeUntilKilled is the other process of TestPowerCut.
+// writeUntilKilled is the writer process of TestPowerCut.
 func writeUntilKilled(t *testing.T, dir string) {
-	s, err := openCutStores(t, dir, os.Getenv("HOLDFAST_TEST_LOG_STORE"))
+	s, err := openCutStore(t, dir, os.Getenv("HOLDFAST_TEST_LOG_STORE"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	seed, _ := strconv.ParseUint(os.Getenv("HOLDFAST_TEST_SEED"), 10, 64)
-	w := &writer{record: record{seeds: map[uint64]uint64{}}, s: s, rnd: rand.New(rand.NewPCG(seed, 2)), lingers: seed%4 == 3}
+	w := &writer{model: model{seeds: map[uint64]uint64{}}, s: s, rnd: rand.New(rand.NewPCG(seed, 2)), lingers: seed%4 == 3}
 	if err := w.read(s); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func (w *writer) step() error {
 func (w *writer) append() error {
 	seed, size := w.rnd.Uint64(), 8+w.rnd.IntN(300)
 	if w.rnd.IntN(30) == 0 {
-		size = 1 << 18 // the segments of a log get full, too
+		size = 1 << 18 // large enough to cause segment rotation
 	}
 	var logs []*raft.Log
 	for i := w.last + 1; i <= w.last+1+uint64(w.rnd.IntN(8)); i++ {
@@ -126,7 +126,7 @@ func (w *writer) append() error {
 	}
 	lo, hi := logs[0].Index, logs[len(logs)-1].Index
 	leads := w.rnd.IntN(2) == 0
-	w.s.early.others = func() bool { return leads }
+	w.s.async.needsFollowers = func() bool { return leads }
 	if err := w.do(func() error {
 		return errors.Join(w.s.Log.StoreLogs(logs), w.s.WaitDurable(hi, nil))
 	}, "append", lo, hi, seed); err != nil {
@@ -138,7 +138,7 @@ func (w *writer) append() error {
 	return nil
 }
 
-// election writes a term and a vote in it, each in raft's order.
+// election writes a term and a vote in that term, in raft's order.
 func (w *writer) election() error {
 	w.term++
 	if err := w.do(func() error { return w.s.Stable.SetUint64(keyCurrentTerm, w.term) }, "term", w.term); err != nil {
@@ -150,7 +150,7 @@ func (w *writer) election() error {
 	}, "vote", w.term, cand)
 }
 
-// conflict removes the end of the log, as a follower of a new leader does.
+// conflict deletes a suffix of the log, as a follower of a new leader does.
 func (w *writer) conflict() error {
 	from := w.last - uint64(w.rnd.IntN(int(min(w.last-w.snapshot-1, 10))))
 	last := w.last
@@ -161,10 +161,10 @@ func (w *writer) conflict() error {
 	return nil
 }
 
-// compact writes a snapshot, of which the store keeps two, and removes the head of the log.
+// compact writes a snapshot, of which the store keeps two, and deletes a prefix of the log.
 func (w *writer) compact() error {
 	upTo := w.last - 10
-	var newest raft.Log // a snapshot has the term of its last entry; one with another replaces the log
+	var newest raft.Log // a snapshot whose term differs from its last entry's would replace the log
 	if err := w.s.Log.GetLog(upTo, &newest); err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ type progress struct {
 	other activity
 }
 
-// ofStorageCall returns the activity that a guarded storage call belongs to.
+// ofStorageCall returns the activity that a storage operation belongs to.
 func (p *progress) ofStorageCall(op Op) *activity {
 	switch op {
 	case OpAppend, OpSync, OpDelete, OpWriteVote,
@@ -58,8 +58,8 @@ func (s *Store) WatchProgress() func() (working, reading bool) {
 	return func() (working, reading bool) { return p.driven.advanced(&driven), p.reads.advanced(&reads) }
 }
 
-// TrackReceive tracks reads of a snapshot from the leader. Storage writes are not enough for that:
-// the main loop also reads a rejected snapshot to its end. Reads of r must time out.
+// TrackReceive counts reads of a snapshot from the leader as progress. Storage writes are not enough for
+// that, because the main loop also reads a rejected snapshot to its end. Reads of r must time out.
 func (s *Store) TrackReceive(r io.Reader) io.Reader {
 	return receivingReader{r, &s.guard.progress.driven}
 }
@@ -75,8 +75,8 @@ func (r receivingReader) Read(b []byte) (int, error) {
 	return r.Reader.Read(b)
 }
 
-// TrackFSM tracks a state machine. The main loop waits for it during a restore, and whenever it is
-// too far behind, as during the replay of a long log.
+// TrackFSM counts the state machine's work as progress. The main loop waits for the FSM during a restore
+// and whenever it is too far behind, as during the replay of a long log.
 func (s *Store) TrackFSM(fsm raft.BatchingFSM) raft.BatchingFSM {
 	return trackedFSM{fsm, &s.guard.progress.driven}
 }

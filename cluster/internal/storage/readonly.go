@@ -25,20 +25,20 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// Stopped is the data directory of a node that does not run, open for reading. Nothing
-// in it is changed, so it may be a copy on a disk that cannot be written.
+// Stopped is the data directory of a node that is not running, opened read-only. No file is changed, so it
+// may be a copy on a read-only disk.
 type Stopped struct {
 	Dir                    string
 	NodeID, Incarnation    string
 	ClusterName, ClusterID string
 	LogStore               string
 	Term                   uint64
-	First, Last            uint64           // log entries; 0 = none
+	First, Last            uint64           // log indexes; 0 = the log is empty
 	Snapshots              []StoredSnapshot // the oldest first
-	// Problems is what is missing or damaged, but for snapshots. The rest can be read all the same.
+	// Problems lists what is missing or corrupt, except for snapshots. The rest can still be read.
 	Problems []error
 
-	s *Store
+	store *Store
 }
 
 // StoredSnapshot is one snapshot of the table in a data directory.
@@ -50,25 +50,25 @@ type StoredSnapshot struct {
 	table       *fsm.Table
 }
 
-// Table is the lock table of the snapshot; nil if there is a Problem.
+// Table returns the snapshot's lock table, or nil if Problem is set.
 func (s *StoredSnapshot) Table() *fsm.Table { return s.table }
 
-// OpenStopped opens the data directory of a node that does not run. It fails if the
-// node runs, or if the directory is none of a node; damage is in Problems and Snapshots.
+// OpenStopped opens a data directory read-only. It fails if the node is running or dir is not a data
+// directory. Corruption is reported in Problems and Snapshots instead.
 func OpenStopped(dir string) (*Stopped, error) {
 	if _, err := os.Stat(filepath.Join(dir, boltName)); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s is no data directory of a node: it has no %s", dir, boltName)
+			return nil, fmt.Errorf("%s is not a data directory: it has no %s", dir, boltName)
 		}
 		return nil, err
 	}
-	lock, err := lockDirAsIs(dir)
+	lock, err := lockDirReadOnly(dir)
 	if err != nil {
 		return nil, err
 	}
-	d := &Stopped{Dir: dir, s: &Store{dir: dir, lock: lock, guard: &guard{timeout: time.Minute, fail: func(error) {}}}}
+	d := &Stopped{Dir: dir, store: &Store{dir: dir, lock: lock, guard: &failStop{timeout: time.Minute, onFail: func(error) {}}}}
 	d.problem(d.readIdentity())
-	if err := d.s.guard.call(opOpenLog, d.openState); err != nil {
+	if err := d.store.guard.try(opOpenLog, d.openState); err != nil {
 		d.problem(err)
 	}
 	d.readSnapshots()
@@ -81,8 +81,8 @@ func (d *Stopped) problem(err error) {
 	}
 }
 
-// Close lets go of the files.
-func (d *Stopped) Close() error { return d.s.Close() }
+// Close closes the files and releases the directory.
+func (d *Stopped) Close() error { return d.store.Close() }
 
 func (d *Stopped) readIdentity() error {
 	path := filepath.Join(d.Dir, IdentityFile)
@@ -100,51 +100,51 @@ func (d *Stopped) readIdentity() error {
 
 func (d *Stopped) openState() (err error) {
 	path := filepath.Join(d.Dir, boltName)
-	if err := checkBolt(path, "logs", "conf"); err != nil {
+	if err := verifyBolt(path, "logs", "conf"); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	options := boltOptions()
 	options.ReadOnly = true
-	if d.s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options}); err != nil {
+	if d.store.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options}); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	d.s.sealed = &sealedStore{kv: d.s.bolt, log: d.s.bolt}
-	if d.LogStore, err = d.s.recordedLogStore(); err != nil {
+	d.store.checksummed = &checksumStore{kv: d.store.bolt, log: d.store.bolt}
+	if d.LogStore, err = d.store.recordedLogStore(); err != nil {
 		return err
 	}
 	if d.LogStore == LogStoreWAL {
-		if d.s.wal, err = readWAL(filepath.Join(d.Dir, walName)); err != nil {
-			d.s.sealed.log = nil
-			return fmt.Errorf("the log in %s: %w", filepath.Join(d.Dir, walName), err)
+		if d.store.wal, err = openWALReadOnly(filepath.Join(d.Dir, walName)); err != nil {
+			d.store.checksummed.log = nil
+			return fmt.Errorf("open the log in %s: %w", filepath.Join(d.Dir, walName), err)
 		}
-		d.s.sealed.log = d.s.wal
+		d.store.checksummed.log = d.store.wal
 	}
-	if d.Term, err = d.s.sealed.uint64OrZero(keyCurrentTerm); err != nil {
+	if d.Term, err = d.store.checksummed.uint64OrZero(keyCurrentTerm); err != nil {
 		return err
 	}
-	if d.First, err = d.s.sealed.FirstIndex(); err != nil {
+	if d.First, err = d.store.checksummed.FirstIndex(); err != nil {
 		return err
 	}
-	if d.Last, err = d.s.sealed.LastIndex(); err != nil {
+	if d.Last, err = d.store.checksummed.LastIndex(); err != nil {
 		return err
 	}
-	return d.checkMark()
+	return d.checkWatermark()
 }
 
-// checkMark compares the store with its mark, if there is one.
-func (d *Stopped) checkMark() error {
-	raw, err := os.ReadFile(filepath.Join(d.Dir, markName))
+// checkWatermark compares the store with its watermark, if it has one.
+func (d *Stopped) checkWatermark() error {
+	raw, err := os.ReadFile(filepath.Join(d.Dir, watermarkName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	m := new(mark)
+	m := new(watermark)
 	if err == nil {
 		err = m.decode(raw)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", markName, err)
+		return fmt.Errorf("%s: %w", watermarkName, err)
 	}
-	_, err = m.check(d.s.sealed)
+	_, err = m.check(d.store.checksummed)
 	return err
 }
 
@@ -155,7 +155,7 @@ func (d *Stopped) readSnapshots() {
 		d.problem(err)
 	}
 	for _, e := range entries {
-		if !e.IsDir() || strings.HasSuffix(e.Name(), TmpSuffix) || !snapshotRule.MatchString(e.Name()) {
+		if !e.IsDir() || strings.HasSuffix(e.Name(), TmpSuffix) || !snapshotNamePattern.MatchString(e.Name()) {
 			continue
 		}
 		snap, err := readSnapshot(filepath.Join(base, e.Name()))
@@ -169,8 +169,8 @@ func (d *Stopped) readSnapshots() {
 
 func readSnapshot(dir string) (s StoredSnapshot, err error) {
 	s.ID = filepath.Base(dir)
-	name := snapshotName(s.ID)
-	s.Term, s.Index = name[0], name[1] // all that is known where the rest is damaged
+	name := parseSnapshotName(s.ID)
+	s.Term, s.Index = name[0], name[1] // known even if the files are corrupt
 	raw, err := os.ReadFile(filepath.Join(dir, "meta.json"))
 	if err != nil {
 		return s, err
@@ -193,14 +193,14 @@ func readSnapshot(dir string) (s StoredSnapshot, err error) {
 	return s, nil
 }
 
-// noVote follows the address of a member without a vote.
-const noVote = " (no vote)"
+// nonVoterSuffix follows the address of a non-voter in a list of members.
+const nonVoterSuffix = " (no vote)"
 
 func memberAddrs(c raft.Configuration) (list []string) {
 	for _, s := range c.Servers {
 		text := string(s.Address)
 		if s.Suffrage != raft.Voter {
-			text += noVote
+			text += nonVoterSuffix
 		}
 		list = append(list, text)
 	}
@@ -209,32 +209,34 @@ func memberAddrs(c raft.Configuration) (list []string) {
 
 // entry reads one entry of the log.
 func (d *Stopped) entry(index uint64) (l raft.Log, err error) {
-	err = d.s.guard.call(OpReadEntry, func() error { return d.s.sealed.GetLog(index, &l) })
+	err = d.store.guard.try(OpReadEntry, func() error { return d.store.checksummed.GetLog(index, &l) })
 	return l, err
 }
 
-// readWAL opens segment files without changing any. The library repairs a log as it opens it;
-// here the repair is made in memory and forgotten.
-func readWAL(dir string) (*wal.WAL, error) {
+// openWALReadOnly opens the segments without changing them. raft-wal repairs a log as it opens it, so it is
+// given files that it cannot write, and the repair exists only in memory.
+func openWALReadOnly(dir string) (*wal.WAL, error) {
 	meta := filepath.Join(dir, metadb.FileName)
-	if err := checkBolt(meta, metadb.MetaBucket); err != nil {
+	if err := verifyBolt(meta, metadb.MetaBucket); err != nil {
 		return nil, fmt.Errorf("%s: %w", metadb.FileName, err)
 	}
 	return wal.Open(dir, wal.WithSegmentSize(SegmentSize), wal.WithLogger(hclog.NewNullLogger()),
-		wal.WithMetaStore(readMeta{}), wal.WithSegmentFiler(segment.NewFiler(dir, readFS{walfs.New()})))
+		wal.WithMetaStore(readOnlyMeta{}), wal.WithSegmentFiler(segment.NewFiler(dir, readOnlyFS{walfs.New()})))
 }
 
-type readFS struct{ *walfs.FS }
+type readOnlyFS struct{ *walfs.FS }
 
-func (readFS) Create(string, string, uint64) (types.WritableFile, error) { return os.Open(os.DevNull) }
-func (readFS) Delete(string, string) error                               { return nil }
-func (readFS) OpenWriter(dir, name string) (types.WritableFile, error) {
+func (readOnlyFS) Create(string, string, uint64) (types.WritableFile, error) {
+	return os.Open(os.DevNull)
+}
+func (readOnlyFS) Delete(string, string) error { return nil }
+func (readOnlyFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return os.Open(filepath.Join(dir, name))
 }
 
-type readMeta struct{}
+type readOnlyMeta struct{}
 
-func (readMeta) Load(dir string) (state types.PersistentState, err error) {
+func (readOnlyMeta) Load(dir string) (state types.PersistentState, err error) {
 	db, err := bbolt.Open(filepath.Join(dir, metadb.FileName), 0o600, &bbolt.Options{ReadOnly: true, Timeout: openTimeout})
 	if err != nil {
 		return state, err
@@ -248,7 +250,7 @@ func (readMeta) Load(dir string) (state types.PersistentState, err error) {
 		return json.Unmarshal(raw, &state)
 	})
 }
-func (readMeta) CommitState(types.PersistentState) error { return nil }
-func (readMeta) GetStable([]byte) ([]byte, error)        { return nil, nil }
-func (readMeta) SetStable([]byte, []byte) error          { return errors.ErrUnsupported }
-func (readMeta) Close() error                            { return nil }
+func (readOnlyMeta) CommitState(types.PersistentState) error { return nil }
+func (readOnlyMeta) GetStable([]byte) ([]byte, error)        { return nil, nil }
+func (readOnlyMeta) SetStable([]byte, []byte) error          { return errors.ErrUnsupported }
+func (readOnlyMeta) Close() error                            { return nil }

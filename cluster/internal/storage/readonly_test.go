@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// readWhole reads all that a stopped node has: what it says, and whether it found damage.
-func readWhole(t *testing.T, dir string) (text string, damaged bool) {
+// dumpStopped returns everything that can be read from a stopped node, and whether corruption was reported.
+func dumpStopped(t *testing.T, dir string) (text string, corrupt bool) {
 	t.Helper()
 	d, err := OpenStopped(dir)
 	if err != nil {
@@ -22,18 +22,18 @@ func readWhole(t *testing.T, dir string) (text string, damaged bool) {
 	var b strings.Builder
 	fmt.Fprintln(&b, d.NodeID, d.Incarnation, d.ClusterName, d.ClusterID, d.LogStore, d.Term, d.First, d.Last)
 	for i := range d.Snapshots {
-		damaged = damaged || d.Snapshots[i].Problem != nil
+		corrupt = corrupt || d.Snapshots[i].Problem != nil
 		if table := d.Snapshots[i].Table(); table != nil {
 			fmt.Fprintln(&b, d.Snapshots[i].ID, d.Snapshots[i].Index, table.Hash())
 		}
 	}
-	damaged = damaged || len(d.Problems) > 0
+	corrupt = corrupt || len(d.Problems) > 0
 	for r := range d.Records {
-		r.Appended = time.Time{} // a hint for people, under no checksum
+		r.Appended = time.Time{} // informational, and not covered by a checksum
 		fmt.Fprintf(&b, "%+v\n", r)
-		damaged = damaged || r.Problem != ""
+		corrupt = corrupt || r.Problem != ""
 	}
-	return b.String(), damaged
+	return b.String(), corrupt
 }
 
 func contents(t *testing.T, dir string) map[string][]byte {
@@ -52,24 +52,24 @@ func contents(t *testing.T, dir string) map[string][]byte {
 	return all
 }
 
-// TestReadingStoppedNodes: of both kinds of log, without a change to any file; and with a byte
-// altered or the end missing in any of them, without a panic and without another story.
-func TestReadingStoppedNodes(t *testing.T) {
+// Reading a stopped node changes no file. A corrupt byte or a truncation in any file causes no panic, and
+// is either reported or has no effect on what is read.
+func TestOpenStopped(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
 			dir := usedDirIn(t, store).Dir
 			before := contents(t, dir)
-			want, damaged := readWhole(t, dir)
-			if damaged || !strings.Contains(want, "took over") {
-				t.Fatalf("damaged %v: %s", damaged, want)
+			want, corrupt := dumpStopped(t, dir)
+			if corrupt || !strings.Contains(want, "took over") {
+				t.Fatalf("corrupt %v: %s", corrupt, want)
 			}
 			for path, now := range contents(t, dir) {
 				if !bytes.Equal(now, before[path]) {
 					t.Errorf("%s was changed", path)
 				}
 			}
-			noticed := 0
+			detected := 0
 			for path, good := range before {
 				if filepath.Base(path) == lockName {
 					continue
@@ -85,19 +85,19 @@ func TestReadingStoppedNodes(t *testing.T) {
 					if err := os.WriteFile(path, bad, 0o600); err != nil {
 						t.Fatal(err)
 					}
-					got, damaged := readWhole(t, dir)
-					if damaged {
-						noticed++
+					got, corrupt := dumpStopped(t, dir)
+					if corrupt {
+						detected++
 					} else if got != want && filepath.Base(path) != IdentityFile {
-						t.Errorf("%s, byte %d: no damage is told, but another story", path, at)
+						t.Errorf("%s, byte %d: the content differs, but no corruption was reported", path, at)
 					}
 				}
 				if err := os.WriteFile(path, good, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if got, _ := readWhole(t, dir); got != want || noticed < 20 {
-				t.Errorf("%d alterations were noticed; or they left a trace", noticed)
+			if got, _ := dumpStopped(t, dir); got != want || detected < 20 {
+				t.Errorf("only %d corruptions were detected, or the restored files read differently", detected)
 			}
 		})
 	}

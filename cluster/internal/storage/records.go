@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// Record is one log entry, decoded, with what it did where that can be known.
+// Record is one decoded log entry, with the outcomes of its operations if they can be determined.
 type Record struct {
 	Index      uint64      `json:"index"`
 	Term       uint64      `json:"term"`
 	Type       string      `json:"type"` // entry, members, noop, barrier or unreadable
 	Appended   time.Time   `json:"appended,omitzero"`
 	Epoch      uint64      `json:"epoch,omitempty"`
-	ClockMS    int64       `json:"clock_ms,omitempty"` // its stamp on the cluster clock
-	Stale      bool        `json:"stale,omitempty"`    // of another epoch: not executed
+	ClockMS    int64       `json:"clock_ms,omitempty"` // timestamp on the cluster clock
+	Stale      bool        `json:"stale,omitempty"`    // from another epoch, and so not executed
 	Operations []Operation `json:"operations,omitempty"`
 	Members    []string    `json:"members,omitempty"`
 	Problem    string      `json:"problem,omitempty"`
@@ -31,14 +31,14 @@ type Record struct {
 type Operation struct {
 	Op       string `json:"op"`
 	Key      string `json:"key,omitempty"`
-	Token    uint64 `json:"token,omitempty,string"` // asked for, or granted
+	Token    uint64 `json:"token,omitempty,string"` // named in the request, or granted
 	Owner    uint64 `json:"owner,omitempty,string"`
 	LeaseS   int    `json:"lease_s,omitempty"`
 	Label    string `json:"label,omitempty"`
 	Addr     string `json:"addr,omitempty"`
 	Identity string `json:"identity,omitempty"`
-	Node     string `json:"node,omitempty"`    // that took over
-	Outcome  string `json:"outcome,omitempty"` // empty where the log does not reach back far enough to know
+	Node     string `json:"node,omitempty"`    // the new leader of a takeover
+	Outcome  string `json:"outcome,omitempty"` // empty if the log does not reach back far enough
 }
 
 var kindNames = map[fsm.Kind]string{
@@ -52,19 +52,18 @@ var outcomeNames = map[fsm.OutcomeCode]string{
 	fsm.Staged: "staged", fsm.Restored: "restored a backup",
 }
 
-// Records calls yield for every log entry, in order, until it returns false. The
-// log is replayed on the oldest snapshot that it goes on from, so that each operation has its outcome from there on. An
-// entry that cannot be read or decoded is told as such, and from there on outcomes are
-// not known.
+// Records calls yield for each log entry, in order, until it returns false. To determine outcomes, it
+// replays the log on the oldest snapshot that the log continues from. An entry that cannot be read or
+// decoded is yielded with Problem set, and the entries after it have no outcomes.
 func (d *Stopped) Records(yield func(Record) bool) {
-	if d.s.sealed == nil || d.s.sealed.log == nil || d.Last == 0 {
+	if d.store.checksummed == nil || d.store.checksummed.log == nil || d.Last == 0 {
 		return
 	}
 	table, applied := seeded.NewTable(), uint64(0)
 	for i := range d.Snapshots {
 		if s := &d.Snapshots[i]; s.table != nil && d.First > 1 && s.Index+1 >= d.First {
 			if again, err := readSnapshot(filepath.Join(d.Dir, SnapshotsDir, s.ID)); err == nil {
-				table, applied = again.table, s.Index // not s.table, which stays as it is
+				table, applied = again.table, s.Index // a second copy, so that s.table is not modified
 			}
 			break
 		}
@@ -106,7 +105,7 @@ func (r *Record) fill(l *raft.Log) (err error) {
 	case raft.LogCommand:
 		e, err := fsm.DecodeEntry(l.Data)
 		if errors.Is(err, fsm.ErrVersion) {
-			return fmt.Errorf("%w: a newer holdfast can read it; its bytes: %s", err, hex.EncodeToString(l.Data[:min(len(l.Data), 64)]))
+			return fmt.Errorf("%w: a newer holdfast can read it; raw data: %s", err, hex.EncodeToString(l.Data[:min(len(l.Data), 64)]))
 		}
 		if err != nil {
 			return err
@@ -116,7 +115,7 @@ func (r *Record) fill(l *raft.Log) (err error) {
 			r.Operations = append(r.Operations, newOperation(&e.Ops[i]))
 		}
 	default:
-		return fmt.Errorf("unknown type %d", l.Type)
+		return fmt.Errorf("unknown entry type %d", l.Type)
 	}
 	return nil
 }

@@ -17,24 +17,19 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// Recovered says what Recover found and made.
+// Recovered is the result of Recover.
 type Recovered struct {
 	NodeID, ClusterName string
-	Index               uint64 // of the last log entry that was taken over
+	Index               uint64 // of the last log entry that was recovered
 	Locks               int
 }
 
-// Recover makes, from the data directory of the only node that is left, a new one in which
-// that node is a cluster by itself: with every lock and token that it knew, and
-// each lease whole again, because others may have known of a later renewal. The old
-// directory is only read. The new one appears when it is complete.
-//
-// The new directory is another server, and its cluster gets an id of its own. So should
-// the lost nodes turn up again with their disks, they and this one turn each other away.
+// Recover writes newDir as a single-node cluster with the state in oldDir. It is documented at
+// cluster.Recover.
 func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
-	newDir = filepath.Clean(newDir) // a slash at its end would put what is made aside into it
+	newDir = filepath.Clean(newDir) // a trailing slash would put the temporary directory inside it
 	if _, err := os.Lstat(newDir); !errors.Is(err, fs.ErrNotExist) {
-		return rec, fmt.Errorf("%s is there already: name a directory that is not", newDir)
+		return rec, fmt.Errorf("%s already exists: name a new directory", newDir)
 	}
 	old, err := OpenStopped(oldDir)
 	if err != nil {
@@ -42,9 +37,9 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	}
 	defer old.Close()
 	if len(old.Problems) > 0 {
-		return rec, old.unfit(old.Problems...)
+		return rec, old.unrecoverable(old.Problems...)
 	}
-	table, index, term, err := old.table()
+	table, index, term, err := old.replay()
 	if err != nil {
 		return rec, err
 	}
@@ -57,49 +52,50 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	if err := makeDataDir(filepath.Dir(newDir)); err != nil {
 		return rec, err
 	}
-	aside, err := os.MkdirTemp(filepath.Dir(newDir), filepath.Base(newDir)+".*") // a name that nothing has
+	tmp, err := os.MkdirTemp(filepath.Dir(newDir), filepath.Base(newDir)+".*")
 	if err != nil {
 		return rec, err
 	}
 	defer func() {
 		if err != nil {
-			_ = os.RemoveAll(aside)
+			_ = os.RemoveAll(tmp)
 		}
 	}()
-	if err := refound(old, aside, peerAddr, table, index, max(term, old.Term)); err != nil {
-		return rec, fmt.Errorf("write %s: %w", aside, err)
+	if err := writeRecovered(old, tmp, peerAddr, table, index, max(term, old.Term)); err != nil {
+		return rec, fmt.Errorf("write %s: %w", tmp, err)
 	}
-	if err := os.Rename(aside, newDir); err != nil {
+	if err := os.Rename(tmp, newDir); err != nil {
 		return rec, err
 	}
 	return rec, syncDir(filepath.Dir(newDir))
 }
 
-// unfit says why nothing is recovered from a directory.
-func (d *Stopped) unfit(problems ...error) error {
+// unrecoverable returns the error for a directory that cannot be recovered from.
+func (d *Stopped) unrecoverable(problems ...error) error {
 	err := errors.Join(problems...)
 	if errors.Is(err, errNewer) || errors.Is(err, fsm.ErrVersion) {
-		return fmt.Errorf("%s cannot be read: %w; recover with the version that wrote it", d.Dir, err)
+		return fmt.Errorf("read %s: %w; recover with the version that wrote it", d.Dir, err)
 	}
-	return fmt.Errorf("%s is damaged, and may not have all that it should: %w; recover from another node, or restore a backup into a new cluster", d.Dir, err)
+	return fmt.Errorf("%s is corrupt and may be incomplete: %w; "+
+		"recover from another node, or restore a backup into a new cluster", d.Dir, err)
 }
 
-// table replays the newest snapshot that is whole and the log behind it, which has to make
-// up for newer ones.
-func (d *Stopped) table() (table *fsm.Table, index, term uint64, err error) {
-	table = seeded.NewTable()
+// replay restores the newest intact snapshot and applies the log after it. The log must reach at least as
+// far as any newer, corrupt snapshot.
+func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
+	replay = seeded.NewTable()
 	var problems []error
 	for _, s := range slices.Backward(d.Snapshots) {
 		if s.Problem == nil {
-			table, index, term = s.table, s.Index, s.Term
+			replay, index, term = s.table, s.Index, s.Term
 			break
 		}
 		if problems = append(problems, s.Problem); s.Index > d.Last {
-			return nil, 0, 0, d.unfit(problems...)
+			return nil, 0, 0, d.unrecoverable(problems...)
 		}
 	}
 	if d.Last > index && d.First > index+1 {
-		return nil, 0, 0, d.unfit(append(problems, fmt.Errorf("its log begins at entry %d, and its snapshot ends at %d", d.First, index))...)
+		return nil, 0, 0, d.unrecoverable(append(problems, fmt.Errorf("the log begins at entry %d, but the snapshot ends at %d", d.First, index))...)
 	}
 	for index < d.Last {
 		l, err := d.entry(index + 1)
@@ -107,19 +103,19 @@ func (d *Stopped) table() (table *fsm.Table, index, term uint64, err error) {
 			return nil, 0, 0, err
 		}
 		if l.Type == raft.LogCommand {
-			if res := table.Apply(l.Index, l.Data); res.Err != nil {
+			if res := replay.Apply(l.Index, l.Data); res.Err != nil {
 				return nil, 0, 0, res.Err
 			}
 		}
 		index, term = l.Index, l.Term
 	}
-	if table.Epoch() == 0 {
-		return nil, 0, 0, fmt.Errorf("%s has never been in a cluster that had a leader: there is nothing to recover", d.Dir)
+	if replay.Epoch() == 0 {
+		return nil, 0, 0, fmt.Errorf("%s never belonged to a cluster with a leader: there is nothing to recover", d.Dir)
 	}
-	return table, index, term, nil
+	return replay, index, term, nil
 }
 
-// ownAddr is the peer address under which the newest configuration has this node.
+// ownAddr returns this node's peer address in the newest configuration.
 func (d *Stopped) ownAddr() (string, error) {
 	var conf raft.Configuration
 	for i := d.Last; i > 0 && i >= d.First && len(conf.Servers) == 0; i-- {
@@ -138,19 +134,19 @@ func (d *Stopped) ownAddr() (string, error) {
 		}
 	}
 	for _, m := range members {
-		if strings.HasSuffix(m, noVote) {
+		if strings.HasSuffix(m, nonVoterSuffix) {
 			continue
 		}
 		if name, addr, err := serverid.ParseAddress(raft.ServerAddress(m)); err == nil && name.Node == d.NodeID {
 			return addr, nil
 		}
 	}
-	return "", fmt.Errorf("%s was no voting member when it stopped: recover from one that was", d.NodeID)
+	return "", fmt.Errorf("%s was not a voter when it stopped: recover from a node that was", d.NodeID)
 }
 
-// refound writes a data directory whose only content is a snapshot of the table, with
-// this node as the only member.
-func refound(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term uint64) (err error) {
+// writeRecovered creates a data directory that holds only a snapshot of the table, with this node as the
+// only member.
+func writeRecovered(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term uint64) (err error) {
 	s, err := Open(Options{Dir: dir, NodeID: old.NodeID, ClusterName: old.ClusterName, LogStore: old.LogStore, Timeout: time.Minute})
 	if err != nil {
 		return err
@@ -173,14 +169,17 @@ func refound(old *Stopped, dir, peerAddr string, table *fsm.Table, index, term u
 	if err := sink.Close(); err != nil {
 		return err
 	}
-	return s.readBack(view)
+	return s.verifySnapshot(view)
 }
 
-// readBack compares the snapshot that was written with what it should hold.
-func (s *Store) readBack(want *fsm.Frozen) error {
+// verifySnapshot reads back the snapshot that was written and compares it with want.
+func (s *Store) verifySnapshot(want *fsm.Frozen) error {
 	list, err := s.Snapshots.List()
-	if err != nil || len(list) != 1 {
-		return fmt.Errorf("%d snapshots instead of one: %w", len(list), err)
+	if err != nil {
+		return err
+	}
+	if len(list) != 1 {
+		return fmt.Errorf("verify the snapshot: found %d snapshots instead of one", len(list))
 	}
 	_, rc, err := s.Snapshots.Open(list[0].ID)
 	if err != nil {
@@ -192,7 +191,7 @@ func (s *Store) readBack(want *fsm.Frozen) error {
 		return err
 	}
 	if back.Hash() != want.Hash() {
-		return errors.New("what was written came back altered")
+		return errors.New("verify the snapshot: it differs from what was written")
 	}
 	return nil
 }

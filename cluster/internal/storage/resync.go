@@ -11,50 +11,51 @@ import (
 	"slices"
 )
 
-// rewriteUnsynced makes durable what was written before the process ended, and perhaps not synced. Raft
-// takes all that it finds in its log for that, and would acknowledge it. To sync alone is
-// not enough: after a sync that failed the kernel takes the pages for clean. So what is there is
-// written once more. The list of the log's files was when it was opened.
-func (s *Store) rewriteUnsynced() error {
-	if err := s.doubtVote(); err != nil {
+// resync makes durable what the previous process wrote but may not have synced. Raft assumes that
+// everything in its stores is durable, and would acknowledge it. An fsync alone is not enough, because the
+// kernel marks pages clean after a failed fsync, so the data is written again. openWAL has already done
+// that for the segment list.
+func (s *Store) resync() error {
+	if err := s.voidPartialVote(); err != nil {
 		return err
 	}
 	if err := rewriteBoltMeta(filepath.Join(s.dir, boltName)); err != nil {
 		return err
 	}
 	if s.wal != nil {
-		files, err := os.ReadDir(filepath.Join(s.dir, walName)) // sorted, and so by index
+		files, err := os.ReadDir(filepath.Join(s.dir, walName)) // sorted by name, and so by index
 		if err != nil {
 			return err
 		}
 		files = slices.DeleteFunc(files, func(f os.DirEntry) bool { return filepath.Ext(f.Name()) != segmentSuffix })
 		if len(files) == 0 {
-			return fmt.Errorf("%s has no file with entries", filepath.Join(s.dir, walName))
+			return fmt.Errorf("%s contains no segment file", filepath.Join(s.dir, walName))
 		}
-		// Those before the newest were synced when it began.
+		// Older segments were synced before the newest was created.
 		if err := rewrite(filepath.Join(s.dir, walName, files[len(files)-1].Name())); err != nil {
 			return err
 		}
 	}
-	return s.mark.catchUp(s.sealed)
+	return s.watermark.advanceTo(s.checksummed)
 }
 
-// noCandidate is whom a node has voted for that does not know it any more.
+// noCandidate replaces the candidate of a voided vote. It matches no server.
 var noCandidate = []byte("(nobody)")
 
-// doubtVote sees to it that a vote which may have been cut in half is nobody's. Raft writes the term
-// first and the candidate then: ended in between, the node would have voted for the one of an earlier
-// term, and give that one its vote whatever its log lacks. Now it denies everybody in that term.
-func (s *Store) doubtVote() error {
-	now, err := s.sealed.reached()
-	if err != nil || now.voted == 0 || s.mark.knows(now.voted) {
+// voidPartialVote voids a vote that may have been written only in part. Raft writes the term first and the
+// candidate second. After a crash in between, the node would appear to have voted for an earlier term's
+// candidate, and would grant that candidate its vote without comparing logs. With the vote voided, it
+// denies every candidate in that term.
+func (s *Store) voidPartialVote() error {
+	now, err := s.checksummed.currentPosition()
+	if err != nil || now.voteTerm == 0 || s.watermark.hasCandidate(now.voteTerm) {
 		return err
 	}
-	return s.sealed.Set(keyLastVoteCand, noCandidate)
+	return s.checksummed.Set(keyLastVoteCand, noCandidate)
 }
 
-// rewrite writes a file's content over itself, and syncs it. Pages of nothing but zeros are
-// left alone: nothing was written there.
+// rewrite overwrites a file with its own content and fsyncs it. It skips pages that hold only zeros, to
+// which nothing was written.
 func rewrite(path string) error { return rewritePrefix(path, math.MaxInt64) }
 
 // rewriteBoltMeta rewrites the two meta pages of a bbolt file. The rest is durable already: bbolt

@@ -10,64 +10,62 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
-	"golang.org/x/sys/unix"
 )
 
-// What a node wrote and perhaps never synced, because it was killed in between, is written
-// anew when it starts: raft would acknowledge it. Its mark tells that there is something.
-func TestWhatMayNotBeDurableIsWrittenAnew(t *testing.T) {
+// A write that may not have been synced before the process was killed is rewritten at startup, because raft
+// would acknowledge it. A watermark that lags behind the store triggers this.
+func TestUnsyncedDataIsRewritten(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			tn := usedDirIn(t, store)
-			open := func(fail error) (renewed bool, err error) {
-				tn.Hook = func(op Op, _ uint64, _ bool) error {
+			d := usedDirIn(t, store)
+			open := func(fail error) (resynced bool, err error) {
+				d.Hook = func(op Op, _ uint64, _ bool) error {
 					if op != opResync {
 						return nil
 					}
-					renewed = true
+					resynced = true
 					return fail
 				}
-				err = tn.tryOpen()
-				return renewed, err
+				err = d.tryOpen()
+				return resynced, err
 			}
-			if renewed, err := open(nil); renewed || err != nil {
-				t.Fatalf("after a clean end: renewed %v, %v", renewed, err)
+			if resynced, err := open(nil); resynced || err != nil {
+				t.Fatalf("after a clean shutdown: resynced %v, %v", resynced, err)
 			}
-			m, err := openMark(tn.Dir)
+			m, err := openWatermark(d.Dir)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(m.stored(m.last-1), m.close()); err != nil {
+			if err := errors.Join(m.noteAppend(m.last-1), m.close()); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := open(errors.New("input/output error")); err == nil || !strings.Contains(err.Error(), tn.Dir) {
-				t.Errorf("it opens although that fails: %v", err)
+			if _, err := open(errors.New("input/output error")); err == nil || !strings.Contains(err.Error(), d.Dir) {
+				t.Errorf("got %v after a failed resync, want an error that names the directory", err)
 			}
-			for _, want := range []bool{true, false} { // the second time the mark has caught up
-				if renewed, err := open(nil); renewed != want || err != nil {
-					t.Errorf("renewed %v, want %v; %v", renewed, want, err)
+			for _, want := range []bool{true, false} { // the watermark has caught up the second time
+				if resynced, err := open(nil); resynced != want || err != nil {
+					t.Errorf("resynced %v, want %v; %v", resynced, want, err)
 				}
 			}
 		})
 	}
 }
 
-// The newest file of the log is among what is written anew, whatever the directory is called.
-func TestNewestLogFileIsWrittenAnew(t *testing.T) {
+// The resync includes the newest segment, even if the directory's name contains glob characters.
+func TestNewestSegmentIsRewritten(t *testing.T) {
 	t.Parallel()
-	tn := usedDirIn(t, LogStoreWAL)
+	d := usedDirIn(t, LogStoreWAL)
 	dir := filepath.Join(t.TempDir(), "a[1]")
-	if err := os.Rename(tn.Dir, dir); err != nil {
+	if err := os.Rename(d.Dir, dir); err != nil {
 		t.Fatal(err)
 	}
-	tn.Dir = dir
-	m, err := openMark(dir)
+	d.Dir = dir
+	m, err := openWatermark(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,15 +73,15 @@ func TestNewestLogFileIsWrittenAnew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newest := filepath.Join(dir, walName, all[len(all)-2].Name()) // behind them is the list
-	long := time.Now().Add(-time.Hour)
-	if err := errors.Join(m.stored(m.last-1), m.close(), os.Chtimes(newest, long, long)); err != nil {
+	newest := filepath.Join(dir, walName, all[len(all)-2].Name()) // the segment list sorts last
+	past := time.Now().Add(-time.Hour)
+	if err := errors.Join(m.noteAppend(m.last-1), m.close(), os.Chtimes(newest, past, past)); err != nil {
 		t.Fatal(err)
 	}
-	s := tn.open()
+	s := d.open()
 	defer s.Close()
 	if st, err := os.Stat(newest); err != nil || time.Since(st.ModTime()) > time.Minute {
-		t.Errorf("%s was not written: %v", newest, err)
+		t.Errorf("%s was not rewritten: %v", newest, err)
 	}
 }
 
@@ -99,13 +97,13 @@ func TestRewriteChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("%d bytes became %d others, %v", len(content), len(got), err)
+		t.Errorf("the content changed: %d bytes before, %d after, %v", len(content), len(got), err)
 	}
 }
 
-// A process that is killed while it lists a new log file leaves a list that was written and not
-// synced. What is acknowledged next is in that file, and must not be lost with the power.
-func TestListOfLogFilesIsDurableBeforeItIsUsed(t *testing.T) {
+// A process that is killed while it adds a segment leaves a segment list that is written but not synced.
+// The next acknowledged entries are in that segment and must survive a power cut.
+func TestSegmentListIsDurableBeforeUse(t *testing.T) {
 	t.Parallel()
 	d := newCutDisk(t)
 	dir := filepath.Join(d.mount, "n1")
@@ -124,19 +122,19 @@ func TestListOfLogFilesIsDurableBeforeItIsUsed(t *testing.T) {
 	must(os.Mkdir(dir, 0o700))
 	w := openTestLog(t, dir, false)
 	write(w, 1, 10, 1)
-	must(w.DeleteRange(10, 10)) // the first of its lists is shorter
+	must(w.DeleteRange(10, 10)) // the very first segment list is a shorter file
 	write(w, 10, 10, 1)
 	list := filepath.Join(dir, walName, metadb.FileName)
 	old, err := os.ReadFile(list)
 	must(err)
 	segments := files(t, dir, "wal/*.wal")
-	must(w.DeleteRange(8, 10)) // another leader has others, which go into a new file
+	must(w.DeleteRange(8, 10)) // a conflict with a new leader starts a new segment
 	must(w.Close())
 	killed, err := os.ReadFile(list)
 	must(err)
 	for _, name := range files(t, dir, "wal/*.wal") {
 		if !slices.Contains(segments, name) {
-			must(os.Remove(name)) // it would have been made next
+			must(os.Remove(name)) // the process died before creating it
 		}
 	}
 	f, err := os.OpenFile(list, os.O_RDWR, 0)
@@ -156,71 +154,40 @@ func TestListOfLogFilesIsDurableBeforeItIsUsed(t *testing.T) {
 	for i := uint64(1); i <= 9; i++ {
 		var l raft.Log
 		if err := w.GetLog(i, &l); err != nil || l.Term != 1+i/8 || last != 9 {
-			t.Errorf("entry %d of %d is of term %d, %v", i, last, l.Term, err)
+			t.Errorf("entry %d of %d has term %d, %v", i, last, l.Term, err)
 		}
 	}
 }
 
-// A node that was killed between the term of its vote and the candidate has voted for nobody that it
-// knows: raft would take the candidate of the vote before.
-func TestHalfAVoteIsNobodys(t *testing.T) {
+// A vote whose term was written but whose candidate was not counts for no candidate. Raft would otherwise
+// pair the term with the previous vote's candidate.
+func TestPartialVoteIsVoided(t *testing.T) {
 	t.Parallel()
-	tn := usedDir(t)
-	vote := func(writes ...func(*sealedStore) error) string {
+	d := usedDir(t)
+	vote := func(writes ...func(*checksumStore) error) string {
 		t.Helper()
-		s := tn.open()
-		cand, err := s.sealed.Get(keyLastVoteCand)
+		s := d.open()
+		cand, err := s.checksummed.Get(keyLastVoteCand)
 		for _, write := range writes {
-			err = errors.Join(err, write(s.sealed))
+			err = errors.Join(err, write(s.checksummed))
 		}
 		if err := errors.Join(err, s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		return string(cand)
 	}
-	term := func(n uint64) func(*sealedStore) error {
-		return func(s *sealedStore) error { return s.SetUint64(keyLastVoteTerm, n) }
+	term := func(n uint64) func(*checksumStore) error {
+		return func(s *checksumStore) error { return s.SetUint64(keyLastVoteTerm, n) }
 	}
-	candidate := func(s *sealedStore) error { return s.Set(keyLastVoteCand, []byte("n2")) }
+	candidate := func(s *checksumStore) error { return s.Set(keyLastVoteCand, []byte("n2")) }
 	own := vote()
 	if again := vote(term(98)); own == "" || again != own {
-		t.Fatalf("the vote was for %q, and is for %q", own, again)
+		t.Fatalf("the vote changed from %q to %q", own, again)
 	}
 	if got := vote(term(99), candidate); got != string(noCandidate) {
-		t.Errorf("half a vote is for %q", got)
+		t.Errorf("a partial vote is for %q", got)
 	}
 	if got := vote(); got != "n2" {
-		t.Errorf("a whole vote is for %q", got)
-	}
-}
-
-// A disk that is full or gone for a moment is no reason to delete what is on it.
-func TestFullDiskIsNoDamage(t *testing.T) {
-	t.Parallel()
-	for _, why := range []error{unix.ENOSPC, unix.EIO} {
-		tn := usedDir(t)
-		tn.Hook = func(op Op, _ uint64, _ bool) error {
-			if op == opOpenBolt {
-				return why
-			}
-			return nil
-		}
-		err := tn.tryOpen()
-		if err == nil || !errors.Is(err, why) || !strings.Contains(err.Error(), "delete nothing") || strings.Contains(err.Error(), "damaged") {
-			t.Error(err)
-		}
-	}
-	// Nor is a log that cannot be opened: here a file of it is in a place that does not answer.
-	dir := t.TempDir()
-	if err := openTestLog(t, dir, false).Close(); err != nil {
-		t.Fatal(err)
-	}
-	name := files(t, dir, "wal/*.wal")[0]
-	if err := errors.Join(os.Remove(name), os.Symlink(name, name)); err != nil {
-		t.Fatal(err)
-	}
-	_, err := openWAL(dir, true, nil, func(err error) { t.Error(err) }, hclog.NewNullLogger())
-	if !errors.Is(err, unix.ELOOP) || !strings.Contains(err.Error(), "delete nothing") || strings.Contains(err.Error(), "damaged") {
-		t.Error(err)
+		t.Errorf("a complete vote is for %q", got)
 	}
 }

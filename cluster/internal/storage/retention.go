@@ -37,48 +37,42 @@ func (s *Store) ByteThreshold(snaps []*raft.SnapshotMeta) uint64 {
 	return max(s.retention.SnapshotBytes, snapshotRatio*uint64(snaps[0].Size))
 }
 
-// trailingLog decides how much of the log survives a compaction. It only ever deletes less than raft
-// asks for, inside raft's own call, so it is safe whatever happens to raft's state meanwhile.
-type trailingLog struct {
-	raft.LogStore
-	s *Store
-}
-
-// IsMonotonic implements raft.MonotonicLogStore.
-func (l trailingLog) IsMonotonic() bool { return l.s.sealed.IsMonotonic() }
-
-// DeleteRange implements raft.LogStore. A range that includes the last entry is not a compaction
-// but a conflicting suffix or a log replaced by InstallSnapshot, and is deleted in full.
-func (l trailingLog) DeleteRange(lo, hi uint64) error {
-	if !l.s.retention.TrimByBytes {
-		return l.LogStore.DeleteRange(lo, hi)
+// limitCompaction returns where a deletion of lo..hi should end, or false if nothing is to be deleted. It
+// only ever deletes less than raft asks for, inside raft's own call, so it is safe whatever happens to
+// raft's state meanwhile.
+//
+// A range that includes the last entry is not a compaction but a conflicting suffix or a log replaced by
+// InstallSnapshot, and is deleted in full.
+func (l *truncatedLog) limitCompaction(lo, hi uint64) (end uint64, ok bool, err error) {
+	if !l.owner.retention.TrimByBytes {
+		return hi, true, nil
 	}
 	last, err := l.LastIndex()
 	if err != nil {
-		return err
+		return 0, false, err
 	}
-	if hi < last {
-		keep, err := l.firstKept(lo)
-		if err != nil || keep <= lo {
-			return err
-		}
-		hi = min(hi, keep-1)
+	if hi >= last {
+		return hi, true, nil
 	}
-	return l.LogStore.DeleteRange(lo, hi)
+	keep, err := l.owner.firstKept(lo)
+	if err != nil || keep <= lo {
+		return 0, false, err
+	}
+	return min(hi, keep-1), true, nil
 }
 
 // firstKept returns the lowest index to keep in a log that starts at first. The log keeps
 // TrailingLogs entries or TrailingRatio thresholds behind the newest snapshot, whichever is less. It
 // always reaches back to the previous snapshot, which is used if the newest turns out to be corrupt.
-func (l trailingLog) firstKept(first uint64) (uint64, error) {
-	snaps, err := l.s.Snapshots.List()
+func (s *Store) firstKept(first uint64) (uint64, error) {
+	snaps, err := s.Snapshots.List()
 	if err != nil || len(snaps) < 2 {
 		return first, err
 	}
 	newest, previous := snaps[0].Index, snaps[1].Index
 	behind := func(entries uint64) uint64 { return newest - min(newest, entries) }
-	keep := l.s.spanStart(max(first, behind(l.s.retention.TrailingLogs)), newest, TrailingRatio*l.s.ByteThreshold(snaps))
-	return min(keep, previous, behind(l.s.retention.MinTrailingLogs)), nil
+	keep := s.spanStart(max(first, behind(s.retention.TrailingLogs)), newest, TrailingRatio*s.ByteThreshold(snaps))
+	return min(keep, previous, behind(s.retention.MinTrailingLogs)), nil
 }
 
 // spanStart walks the log backwards from hi and returns the index at which it has passed limit
@@ -89,7 +83,7 @@ func (s *Store) spanStart(lo, hi, limit uint64) uint64 {
 		if size == 0 {
 			// The snapshot covers this entry, so an unreadable one is no reason to fail the node.
 			var entry raft.Log
-			_ = s.guard.call(opMeasureEntry, func() error { return s.metered.GetLog(index, &entry) })
+			_ = s.guard.try(opMeasureEntry, func() error { return s.metered.GetLog(index, &entry) })
 			size = entrySize(&entry)
 		}
 		if sum += size; sum >= limit {

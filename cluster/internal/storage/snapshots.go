@@ -10,16 +10,23 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
 )
 
-// checkSnapshots looks for snapshots whose metadata cannot be read: raft silently acts as if they did
-// not exist. That may be where another is whole and the log, which has the entries from first to last, goes on from
-// there, farther than the damaged one. A snapshot that is older than all that are kept was being removed when
-// the process ended, and is removed.
+// snapshotNamePattern matches raft's names for finished and unfinished snapshots: term, index and Unix time
+// in milliseconds. It does not match a date.
+var snapshotNamePattern = regexp.MustCompile(`^\d+-\d+-\d{5,}(\.tmp)?$`)
+
+// checkSnapshots looks for snapshots with unreadable metadata, which raft would silently ignore. Ignoring
+// one is safe only if the log, which holds first..last, continues from an intact snapshot and reaches at
+// least as far as the corrupt one.
+//
+// An unreadable snapshot older than all retained ones was being deleted when the process ended, and is
+// removed.
 func checkSnapshots(dir string, first, last uint64, log *slog.Logger) error {
 	base := filepath.Join(dir, SnapshotsDir)
 	entries, err := os.ReadDir(base)
@@ -30,26 +37,26 @@ func checkSnapshots(dir string, first, last uint64, log *slog.Logger) error {
 		return err
 	}
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return CompareSnapshots(b.Name(), a.Name()) })
-	whole, newest := 0, uint64(0)
-	var passed error
+	intact, newest := 0, uint64(0)
+	var skipped error
 	for _, e := range entries { // the newest first
 		path := filepath.Join(base, e.Name())
-		if !e.IsDir() || !snapshotRule.MatchString(e.Name()) {
+		if !e.IsDir() || !snapshotNamePattern.MatchString(e.Name()) {
 			continue
 		}
 		err := checkSnapshot(path)
-		index := snapshotName(e.Name())[1]
+		index := parseSnapshotName(e.Name())[1]
 		switch {
 		case err == nil:
-			whole, newest = whole+1, max(newest, index)
-		case whole < RetainedSnapshots:
-			if last < index || refusedBySystem(err) {
+			intact, newest = intact+1, max(newest, index)
+		case intact < RetainedSnapshots:
+			if last < index || isIOError(err) {
 				return err
 			}
-			log.Warn("passing over a damaged snapshot", "err", err)
-			passed = cmp.Or(passed, err)
+			log.Warn("skipping a corrupt snapshot", "err", err)
+			skipped = cmp.Or(skipped, err)
 		default:
-			log.Info("removing the rest of an old snapshot", "path", path)
+			log.Info("removing a partly deleted snapshot", "path", path)
 			if err := os.RemoveAll(path); err != nil {
 				return err
 			}
@@ -58,18 +65,18 @@ func checkSnapshots(dir string, first, last uint64, log *slog.Logger) error {
 	if first <= newest+1 {
 		return nil
 	}
-	return passed
+	return skipped
 }
 
-// snapshotName is what a snapshot's name says of it: term, index and time.
-func snapshotName(id string) (n [3]uint64) {
+// parseSnapshotName returns the term, index and time in a snapshot's name.
+func parseSnapshotName(id string) (n [3]uint64) {
 	_, _ = fmt.Sscanf(id, "%d-%d-%d", &n[0], &n[1], &n[2])
 	return n
 }
 
-// CompareSnapshots orders snapshots by their names.
+// CompareSnapshots orders snapshot names by term, index and time.
 func CompareSnapshots(a, b string) int {
-	x, y := snapshotName(a), snapshotName(b)
+	x, y := parseSnapshotName(a), parseSnapshotName(b)
 	return slices.Compare(x[:], y[:])
 }
 
@@ -77,81 +84,86 @@ func checkSnapshot(dir string) error {
 	path := filepath.Join(dir, "meta.json")
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return damaged(path, err)
+		return openError(path, err)
 	}
 	var meta raft.SnapshotMeta
 	if err := json.Unmarshal(raw, &meta); err != nil {
-		return damaged(path, err)
+		return openError(path, err)
 	}
 	if meta.Index == 0 || meta.ID != filepath.Base(dir) || len(meta.Configuration.Servers) == 0 {
-		return damaged(path, errors.New("its content makes no sense"))
+		return openError(path, errors.New("invalid index, ID or configuration"))
 	}
 	return nil
 }
 
-// dropReplaced deletes a log that contradicts the newest snapshot: the leader had sent that one, and the
-// process ended before raft had deleted what it replaces.
-func (s *Store) dropReplaced(snaps raft.SnapshotStore) error {
+// dropReplacedLog deletes a log that conflicts with the newest snapshot. That snapshot came from the
+// leader, and the process ended before raft deleted the log that it replaces.
+func (s *Store) dropReplacedLog(snaps raft.SnapshotStore) error {
 	have, err := snaps.List()
 	if err != nil || len(have) == 0 {
 		return err
 	}
 	var l raft.Log
-	if err := s.sealed.GetLog(have[0].Index, &l); err != nil || l.Term == have[0].Term {
-		return nil // raft reads the entries that it needs, and says then what is wrong with them
+	if err := s.checksummed.GetLog(have[0].Index, &l); err != nil || l.Term == have[0].Term {
+		return nil // raft reports an unreadable entry if it needs it
 	}
-	last, err := s.sealed.LastIndex()
+	last, err := s.checksummed.LastIndex()
 	if err == nil && last > l.Index {
-		err = s.sealed.DeleteRange(l.Index+1, last) // first, as in replacedLog.DeleteRange
+		err = s.checksummed.DeleteRange(l.Index+1, last) // suffix first, as in truncatedLog.DeleteRange
 	}
 	if err != nil {
 		return err
 	}
-	return s.sealed.clear()
+	return s.checksummed.clear()
 }
 
 var errCandidate = errors.New("this node is a candidate and must keep its configuration")
 
-// guardedSnaps is a raft.SnapshotStore under guard.
-type guardedSnaps struct {
-	g           *guard
-	s           raft.SnapshotStore
-	isCandidate func() bool // nil = raft does not run
-	// passed has the IDs of those that could not be read at the start, when an older one and the log were enough.
-	passed *sync.Map
+// failStopSnapshots is a raft.SnapshotStore whose faults are final.
+type failStopSnapshots struct {
+	guard       *failStop
+	store       raft.SnapshotStore
+	isCandidate func() bool // see Options.IsCandidate
+	// skipped holds the IDs of snapshots that were unreadable at startup, when an older one and the log
+	// were used instead.
+	skipped *sync.Map
 }
 
 // Create implements raft.SnapshotStore. InstallSnapshot does not end a candidacy of the same term, and raft
 // calls Create from its main loop before it adopts the snapshot's configuration.
-func (p *guardedSnaps) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (sink raft.SnapshotSink, err error) {
+func (p *failStopSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
+	confIndex uint64, trans raft.Transport) (sink raft.SnapshotSink, err error) {
 	if p.isCandidate != nil && p.isCandidate() {
 		return nil, errCandidate
 	}
-	err = p.g.do(OpCreateSnapshot, p.g.timeout, func() (err error) {
-		sink, err = p.s.Create(version, index, term, conf, confIndex, trans)
+	err = p.guard.run(OpCreateSnapshot, p.guard.timeout, func() (err error) {
+		sink, err = p.store.Create(version, index, term, conf, confIndex, trans)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &guardedSink{g: p.g, s: sink}, nil
+	return &failStopSink{guard: p.guard, sink: sink}, nil
 }
 
-// List leaves out what was passed over: raft would send the newest to a node that needs one.
-func (p *guardedSnaps) List() (l []*raft.SnapshotMeta, err error) {
-	err = p.g.do(OpListSnapshots, p.g.timeout, func() (err error) { l, err = p.s.List(); return err })
-	return slices.DeleteFunc(l, func(m *raft.SnapshotMeta) bool { _, passed := p.passed.Load(m.ID); return passed }), err
+// List omits skipped snapshots, because raft would send the newest one to a follower that needs it.
+func (p *failStopSnapshots) List() (l []*raft.SnapshotMeta, err error) {
+	err = p.guard.run(OpListSnapshots, p.guard.timeout, func() (err error) { l, err = p.store.List(); return err })
+	return slices.DeleteFunc(l, func(m *raft.SnapshotMeta) bool {
+		_, skipped := p.skipped.Load(m.ID)
+		return skipped
+	}), err
 }
 
-func (p *guardedSnaps) Open(id string) (meta *raft.SnapshotMeta, rc io.ReadCloser, err error) {
-	open := func() (err error) { meta, rc, err = p.s.Open(id); return err }
-	if p.g.starting.Load() {
+func (p *failStopSnapshots) Open(id string) (meta *raft.SnapshotMeta, rc io.ReadCloser, err error) {
+	open := func() (err error) { meta, rc, err = p.store.Open(id); return err }
+	if p.guard.starting.Load() {
 		if err = open(); err != nil {
-			p.passed.Store(id, nil)
+			p.skipped.Store(id, nil)
 		}
 	} else {
 		var reaped error
-		err = p.g.do(OpOpenSnapshot, slowStore*p.g.timeout, func() error {
+		err = p.guard.run(OpOpenSnapshot, snapshotTimeoutFactor*p.guard.timeout, func() error {
 			err := open()
 			if err != nil && p.superseded(id) {
 				reaped, err = err, nil
@@ -186,28 +198,28 @@ func SnapshotMeta(rc io.ReadCloser) (*raft.SnapshotMeta, error) {
 
 // superseded reports whether enough newer snapshots exist for the store to have deleted this one. Raft lists
 // the snapshots and opens the newest without a lock, so that is not a storage fault.
-func (p *guardedSnaps) superseded(id string) bool {
-	kept, err := p.s.List()
+func (p *failStopSnapshots) superseded(id string) bool {
+	kept, err := p.store.List()
 	return err == nil && len(kept) == RetainedSnapshots && CompareSnapshots(id, kept[RetainedSnapshots-1].ID) < 0
 }
 
-// guardedSink guards the writes of one snapshot.
-type guardedSink struct {
-	g *guard
-	s raft.SnapshotSink
+// failStopSink is a raft.SnapshotSink whose faults are final.
+type failStopSink struct {
+	guard *failStop
+	sink  raft.SnapshotSink
 }
 
-func (k *guardedSink) ID() string { return k.s.ID() }
+func (k *failStopSink) ID() string { return k.sink.ID() }
 
-func (k *guardedSink) Write(b []byte) (n int, err error) {
-	err = k.g.do(OpWriteSnapshot, k.g.timeout, func() (err error) { n, err = k.s.Write(b); return err })
+func (k *failStopSink) Write(b []byte) (n int, err error) {
+	err = k.guard.run(OpWriteSnapshot, k.guard.timeout, func() (err error) { n, err = k.sink.Write(b); return err })
 	return n, err
 }
 
-func (k *guardedSink) Close() error {
-	return k.g.do(OpFinishSnapshot, slowStore*k.g.timeout, k.s.Close)
+func (k *failStopSink) Close() error {
+	return k.guard.run(OpFinishSnapshot, snapshotTimeoutFactor*k.guard.timeout, k.sink.Close)
 }
 
-func (k *guardedSink) Cancel() error {
-	return k.g.do(OpDiscardSnapshot, slowStore*k.g.timeout, k.s.Cancel)
+func (k *failStopSink) Cancel() error {
+	return k.guard.run(OpDiscardSnapshot, snapshotTimeoutFactor*k.guard.timeout, k.sink.Cancel)
 }

@@ -6,35 +6,44 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
-	"go.etcd.io/bbolt"
-	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 )
 
+// Names in the data directory. The package documentation describes each file.
 const (
-	boltName          = "raft.db"
-	SnapshotsDir      = "snapshots"
-	RetainedSnapshots = 2
-	logCacheSize      = 128 // entries kept in memory, of up to 128 KiB each: a follower further behind is served from the files
-	TmpSuffix         = ".tmp"
-	openTimeout       = time.Second
+	IdentityFile  = "node.json"
+	SnapshotsDir  = "snapshots"
+	TmpSuffix     = ".tmp" // of a file or directory that is still being written
+	boltName      = "raft.db"
+	watermarkName = "raft.mark"
+	walName       = "wal"
+	lockName      = "LOCK"
 )
 
-// raft's own keys in the stable store, needed to see an interrupted bootstrap.
-var keyCurrentTerm, keyLastVoteTerm = []byte("CurrentTerm"), []byte("LastVoteTerm")
+const (
+	// RetainedSnapshots is the number of snapshots kept on disk.
+	RetainedSnapshots = 2
+	// logCacheSize is the number of recent entries, of up to 128 KiB each, kept in memory. A follower that
+	// is further behind is served from the files.
+	logCacheSize = 128
+	// openTimeout is how long to wait for a file lock.
+	openTimeout = time.Second
+)
+
+// Raft's keys in the stable store. Raft does not export them.
+var (
+	keyCurrentTerm  = []byte("CurrentTerm")
+	keyLastVoteTerm = []byte("LastVoteTerm")
+	keyLastVoteCand = []byte("LastVoteCand")
+)
 
 // stableKeys lists every key of the stable store. A copy of the bbolt file keeps only these.
 var stableKeys = [][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand, keyLogStore}
@@ -69,21 +78,20 @@ type Store struct {
 	Snapshots raft.SnapshotStore
 	Identity  *Identity
 
+	dir       string
 	retention Retention
+	lock      *dirLock
+	guard     *failStop
+	watermark *watermark
 
-	dir    string
-	lock   *dirLock
-	bolt   *raftboltdb.BoltStore
-	wal    *wal.WAL // nil where the log is in bolt
-	mark   *mark
-	sealed *sealedStore // what is below the following
-	guard  *guard
-
-	boltLog *boltLog    // takes over bolt if the log is in there; otherwise nil
-	metered *meteredLog // between sealed and the log store
-
-	early    earlyLog
-	replaced replacedLog // around early
+	// The layers of the log below raft's cache, from the outside in.
+	truncated   truncatedLog
+	async       asyncSyncLog
+	checksummed *checksumStore
+	metered     *meteredLog
+	wal         *wal.WAL // nil if the log is in bbolt
+	boltLog     *boltLog // nil if the log is in raft-wal; otherwise it owns bolt and may replace it
+	bolt        *raftboltdb.BoltStore
 }
 
 // Open locks the data directory, checks it and opens it. It creates a missing directory with a new
@@ -105,77 +113,82 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{dir: o.Dir, retention: o.Retention, lock: lock, guard: &guard{timeout: o.Timeout, fail: o.OnFail, hook: o.Hook}}
-	if s.Identity, err = s.open(&o, logging.NewRaftLogger(o.Logger), o.Logger); err != nil {
+	s := &Store{dir: o.Dir, retention: o.Retention, lock: lock, guard: &failStop{timeout: o.Timeout, onFail: o.OnFail, hook: o.Hook}}
+	if s.Identity, err = s.open(&o); err != nil {
 		_ = s.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *Store) open(cfg *Options, lg hclog.Logger, log *slog.Logger) (*Identity, error) {
-	id, err := loadIdentity(cfg)
+// open verifies and repairs the locked directory, builds the layers of the log, and returns the identity.
+func (s *Store) open(o *Options) (*Identity, error) {
+	log, lg := o.Logger, logging.NewRaftLogger(o.Logger)
+	id, err := loadIdentity(o)
 	exists := err == nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if err := sweepTmp(cfg.Dir, log); err != nil {
+	if err := removeTempFiles(o.Dir, log); err != nil {
 		return nil, err
 	}
-	if err := s.openState(cfg.LogStore, exists, lg); err != nil {
+	if err := s.openState(o.LogStore, exists, lg); err != nil {
 		return nil, err
 	}
-	if inWAL := s.wal != nil; inWAL != (cfg.LogStore == LogStoreWAL) {
-		log.Info("the data directory keeps its log where it was; to convert it, stop the node and run: holdfast migrate-log --to " + cfg.LogStore + " " + cfg.Dir)
+	if inWAL := s.wal != nil; inWAL != (o.LogStore == LogStoreWAL) {
+		log.Info("the data directory keeps its existing log store; to convert it, stop the node and run: " +
+			"holdfast migrate-log --to " + o.LogStore + " " + o.Dir)
 	}
-	first, err1 := s.sealed.FirstIndex()
-	last, err2 := s.sealed.LastIndex()
+	first, err1 := s.checksummed.FirstIndex()
+	last, err2 := s.checksummed.LastIndex()
 	if err := errors.Join(err1, err2); err != nil {
 		return nil, err
 	}
 	if s.wal == nil {
 		s.boltLog = &boltLog{db: s.bolt}
-		s.sealed.kv, s.sealed.log = s.boltLog, s.boltLog
+		s.checksummed.kv, s.checksummed.log = s.boltLog, s.boltLog
 	}
-	s.metered = newMeteredLog(s.sealed.log, first, last, cfg.Retention.SnapshotBytes/checksPerThreshold, s.guard.starting.Load)
-	s.sealed.log = s.metered
-	if err := checkSnapshots(cfg.Dir, first, last, log); err != nil {
+	s.metered = newMeteredLog(s.checksummed.log, first, last, o.Retention.SnapshotBytes/checksPerThreshold, s.guard.starting.Load)
+	s.checksummed.log = s.metered
+	if err := checkSnapshots(o.Dir, first, last, log); err != nil {
 		return nil, err
 	}
-	files, err := raft.NewFileSnapshotStoreWithLogger(cfg.Dir, RetainedSnapshots, lg)
+	files, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, RetainedSnapshots, lg)
 	if err != nil {
-		return nil, fmt.Errorf("snapshots in %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
 	}
-	if err := s.dropReplaced(files); err != nil {
-		return nil, fmt.Errorf("delete the log in %s, which a snapshot has replaced: %w", cfg.Dir, err)
+	if err := s.dropReplacedLog(files); err != nil {
+		return nil, fmt.Errorf("delete the log that a snapshot replaced in %s: %w", o.Dir, err)
 	}
 	g := s.guard
-	s.Snapshots = &guardedSnaps{g: g, s: files, isCandidate: cfg.IsCandidate, passed: new(sync.Map)}
-	s.Stable = guardedStable{g: g, s: s.sealed}
-	s.early.guardedLog, s.early.others = guardedLog{g: g, s: s.sealed}, cfg.NeedsFollowers
-	s.replaced.earlyLog = &s.early
-	if s.Log, err = raft.NewLogCache(logCacheSize, trailingLog{&s.replaced, s}); err != nil {
+	s.Snapshots = &failStopSnapshots{guard: g, store: files, isCandidate: o.IsCandidate, skipped: new(sync.Map)}
+	s.Stable = failStopStable{guard: g, store: s.checksummed}
+	s.async.failStopLog, s.async.needsFollowers = failStopLog{guard: g, store: s.checksummed}, o.NeedsFollowers
+	s.truncated.asyncSyncLog, s.truncated.owner = &s.async, s
+	if s.Log, err = raft.NewLogCache(logCacheSize, &s.truncated); err != nil {
 		return nil, err
 	}
 	if exists {
 		return id, nil
 	}
-	// An empty store without an identity is a creation that was cut short. One
-	// with state had its identity taken away, and with it the proof of who voted.
+	// node.json is written last, so an empty store without it is an interrupted creation. A store that has
+	// state has lost the file, and with it the record of which server cast its votes.
 	has, err := s.HasState()
 	if err != nil {
 		return nil, err
 	}
 	if has {
-		return nil, fmt.Errorf("data directory %s has state but no %s: restore that file, or remove the whole directory and let the node rejoin", cfg.Dir, IdentityFile)
+		return nil, fmt.Errorf("data directory %s has state but no %s: restore that file, "+
+			"or remove the whole directory and let the node rejoin", o.Dir, IdentityFile)
 	}
-	if id, err = createIdentity(cfg); err != nil {
+	if id, err = createIdentity(o); err != nil {
 		return nil, fmt.Errorf("create the node's identity: %w", err)
 	}
 	return id, nil
 }
 
-// openState opens the bolt file, the log and the mark, and compares them.
+// openState opens raft.db, the log and the watermark. It fails if the store is behind the watermark, and
+// resyncs the store if it is ahead.
 func (s *Store) openState(logStore string, exists bool, lg hclog.Logger) (err error) {
 	if !exists {
 		if err := s.newBolt(logStore); err != nil {
@@ -185,163 +198,40 @@ func (s *Store) openState(logStore string, exists bool, lg hclog.Logger) (err er
 	if err := s.openBolt(); err != nil {
 		return err
 	}
-	if err := s.openMarked(); err != nil {
+	if err := s.openChecksummed(); err != nil {
 		return err
 	}
-	err = s.guard.call(opOpenLog, func() error { return s.openLog(exists, lg) })
+	err = s.guard.try(opOpenLog, func() error { return s.openLog(exists, lg) })
 	if err != nil {
 		return err
 	}
-	more := false
-	err = s.guard.call(opCheckWatermark, func() (err error) { more, err = s.mark.check(s.sealed); return err })
+	ahead := false
+	err = s.guard.try(opCheckWatermark, func() (err error) { ahead, err = s.watermark.check(s.checksummed); return err })
 	if err != nil {
-		return damaged(s.dir, err)
+		return openError(s.dir, err)
 	}
-	if more {
-		if err := s.guard.call(opResync, s.rewriteUnsynced); err != nil {
-			return fmt.Errorf("write the data directory %s anew: %w", s.dir, err)
+	if ahead {
+		if err := s.guard.try(opResync, s.resync); err != nil {
+			return fmt.Errorf("rewrite unsynced data in %s: %w", s.dir, err)
 		}
 	}
 	return nil
 }
 
-func (s *Store) openMarked() (err error) {
-	if s.mark, err = openMark(s.dir); err != nil {
+// openChecksummed opens the watermark and puts the checksum layer on bbolt. openLog may then replace its log.
+func (s *Store) openChecksummed() (err error) {
+	if s.watermark, err = openWatermark(s.dir); err != nil {
 		return err
 	}
-	s.sealed = &sealedStore{kv: s.bolt, log: s.bolt, mark: s.mark}
+	s.checksummed = &checksumStore{kv: s.bolt, log: s.bolt, watermark: s.watermark}
 	return nil
 }
 
-// newBolt makes the bolt file of a new directory, with a word on where the log will be. It
-// leaves the one of an earlier start that was cut short.
-func (s *Store) newBolt(logStore string) error {
-	path := filepath.Join(s.dir, boltName)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := createBolt(path, map[string][]byte{string(keyLogStore): []byte(logStore)}); err != nil {
-		return fmt.Errorf("create %s: %w", path, err)
-	}
-	return nil
-}
-
-func (s *Store) openBolt() (err error) {
-	path := filepath.Join(s.dir, boltName)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return damaged(path, errors.New("it is missing"))
-	} else if err != nil {
-		return err
-	}
-	if err := checkBolt(path, "logs", "conf"); err != nil {
-		if errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		return damaged(path, err)
-	}
-	err = s.guard.call(opOpenBolt, func() (err error) {
-		s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
-		return err
-	})
-	switch {
-	case errors.Is(err, berrors.ErrTimeout):
-		return inUse(s.dir)
-	case err != nil:
-		return damaged(path, err)
-	}
-	return nil
-}
-
-func boltOptions() *bbolt.Options {
-	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: openTimeout}
-}
-
-// errNewer tells what is unknown from what is damaged: who deleted it after going back to
-// an older version would lose what the node has acknowledged.
-var errNewer = errors.New("it was written by a newer holdfast: start that version on this node; no data is corrupt")
-
-// damaged names the one safe way out: a directory from a copy lacks what the node has
-// acknowledged since, and the node would vote as if that had never been.
-func damaged(path string, why error) error {
-	if errors.Is(why, errNewer) {
-		return fmt.Errorf("%s cannot be read: %w", path, why)
-	}
-	if refusedBySystem(why) {
-		return fmt.Errorf("%s cannot be used: %w; make room or mend the disk, and start the node again; delete nothing", path, why)
-	}
-	return fmt.Errorf("%s is damaged: %w; remove the whole data directory and let the node rejoin the cluster, or if it was alone restore a backup, and put no older copy in its place", path, why)
-}
-
-// refusedBySystem tells a disk that is full or fails from content that is not what it should be.
-func refusedBySystem(err error) bool {
-	errno := syscall.Errno(0)
-	return errors.As(err, &errno) && errno != syscall.ENOENT
-}
-
-func inUse(dir string) error {
-	return fmt.Errorf("data directory %s is in use by another process: stop it or name another directory", dir)
-}
-
-// createBolt makes the file aside, with these values in it, and renames it, so that it is
-// whole whenever it has its name.
-func createBolt(path string, values map[string][]byte) error {
-	tmp := path + TmpSuffix
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	b, err := raftboltdb.New(raftboltdb.Options{Path: tmp, BoltOptions: boltOptions()})
-	if err != nil {
-		return err
-	}
-	s := sealedStore{kv: b}
-	for k, v := range values {
-		err = errors.Join(err, s.Set([]byte(k), v))
-	}
-	if err := errors.Join(err, b.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-// sweepTmp removes what a crash left half-written, and nothing else that ends in .tmp: the
-// directory may have been named by mistake. It is locked.
-func sweepTmp(dir string, log *slog.Logger) error {
-	var left []string
-	for _, name := range []string{IdentityFile, boltName, walName} {
-		left = append(left, filepath.Join(dir, name+TmpSuffix))
-	}
-	snaps, err := os.ReadDir(filepath.Join(dir, SnapshotsDir))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, e := range snaps {
-		if strings.HasSuffix(e.Name(), TmpSuffix) && snapshotRule.MatchString(e.Name()) {
-			left = append(left, filepath.Join(dir, SnapshotsDir, e.Name()))
-		}
-	}
-	for _, path := range left {
-		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		log.Info("removing a leftover of an interrupted write", "path", path)
-		if err := os.RemoveAll(path); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// snapshotRule is how raft names them, also while it writes one: term, index, milliseconds since 1970. A
-// date is none.
-var snapshotRule = regexp.MustCompile(`^\d+-\d+-\d{5,}(\.tmp)?$`)
-
-// HasState says whether this server ever took part in a cluster: any log entry,
-// snapshot, vote or term. A bootstrap that was cut short between the term and
-// the first entry is undone: only this node's own bootstrap sets term 1, an
-// elected leader's first term is 2.
+// HasState reports whether this server has ever taken part in a cluster, that is, whether it has a log
+// entry, snapshot, vote or term.
+//
+// It undoes a bootstrap that was interrupted between writing the term and the first entry. That state is
+// unambiguous: only the node's own bootstrap sets term 1, and an elected leader's first term is 2.
 func (s *Store) HasState() (bool, error) {
 	last, err := s.Log.LastIndex()
 	if err != nil {
@@ -354,16 +244,16 @@ func (s *Store) HasState() (bool, error) {
 	if last > 0 || len(snaps) > 0 {
 		return true, nil
 	}
-	term, err := s.sealed.uint64OrZero(keyCurrentTerm)
+	term, err := s.checksummed.uint64OrZero(keyCurrentTerm)
 	if err != nil {
 		return false, err
 	}
-	vote, err := s.sealed.uint64OrZero(keyLastVoteTerm)
+	vote, err := s.checksummed.uint64OrZero(keyLastVoteTerm)
 	if err != nil {
 		return false, err
 	}
 	if term == 1 && vote == 0 {
-		if err := s.mark.forgetTerm(); err != nil {
+		if err := s.watermark.resetTerm(); err != nil {
 			return false, err
 		}
 		return false, s.Stable.SetUint64(keyCurrentTerm, 0)
@@ -371,8 +261,8 @@ func (s *Store) HasState() (bool, error) {
 	return term > 0 || vote > 0, nil
 }
 
-// Shutdown closes the store, waiting no longer than ctx: a call that hangs in the
-// kernel holds the store for ever.
+// Shutdown rejects further calls from raft and closes the store. It waits only until ctx ends, because a
+// call that hangs in the kernel can block the store forever.
 func (s *Store) Shutdown(ctx context.Context) error {
 	s.guard.closed.Store(true)
 	done := make(chan error, 1)
@@ -397,16 +287,11 @@ func (s *Store) Close() error {
 	} else if s.bolt != nil {
 		errs = append(errs, s.bolt.Close())
 	}
-	if s.mark != nil {
-		errs = append(errs, s.mark.close())
+	if s.watermark != nil {
+		errs = append(errs, s.watermark.close())
 	}
 	if s.lock != nil {
 		errs = append(errs, s.lock.release())
 	}
 	return errors.Join(errs...)
-}
-
-// WriteFile durably replaces a file in the data directory. An error does not fail the store.
-func (s *Store) WriteFile(name string, data []byte) error {
-	return s.guard.call(Op("write "+name), func() error { return writeFileAtomic(filepath.Join(s.dir, name), data) })
 }

@@ -7,11 +7,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// replacedLog corrects what raft sees of a log that InstallSnapshot has replaced. Raft deletes the log but
-// keeps its cached last index and term. The corrections depend only on the store's own state, and raft
-// makes the calls that matter from its main loop, so they cannot be out of date.
-type replacedLog struct {
-	*earlyLog
+// truncatedLog handles the two ways in which a snapshot truncates the log.
+//
+// After InstallSnapshot, raft deletes the log but keeps its cached last index and term; truncatedLog
+// corrects what raft then sees. The corrections depend only on the store's own state, and raft makes the
+// calls that matter from its main loop, so they cannot be out of date.
+//
+// After the node's own snapshot, truncatedLog decides how much of the log survives; see limitCompaction.
+type truncatedLog struct {
+	*asyncSyncLog
+	owner    *Store
 	snapshot atomic.Uint64 // last index of the snapshot that the FSM restored or began last
 }
 
@@ -19,14 +24,14 @@ type replacedLog struct {
 const logConflict = raft.LogType(0xff)
 
 // GetLog implements raft.LogStore.
-func (l *replacedLog) GetLog(index uint64, out *raft.Log) error {
+func (l *truncatedLog) GetLog(index uint64, out *raft.Log) error {
 	snapshot := l.snapshot.Load()
 	last, err := l.LastIndex()
 	switch {
 	case err != nil:
 		return err
 	case last >= snapshot:
-		return l.earlyLog.GetLog(index, out)
+		return l.asyncSyncLog.GetLog(index, out)
 	case index <= snapshot:
 		// A crash between installing the snapshot and deleting the log can leave uncommitted entries here.
 		return raft.ErrLogNotFound
@@ -39,18 +44,22 @@ func (l *replacedLog) GetLog(index uint64, out *raft.Log) error {
 
 // StoreLogs implements raft.LogStore. It refuses entries that the snapshot covers. If the cached last index
 // lies before the snapshot, raft takes them for new and would adopt an old configuration among them.
-func (l *replacedLog) StoreLogs(logs []*raft.Log) error {
+func (l *truncatedLog) StoreLogs(logs []*raft.Log) error {
 	if snapshot := l.snapshot.Load(); logs[0].Index <= snapshot {
 		return fmt.Errorf("entry %d is covered by the snapshot at index %d", logs[0].Index, snapshot)
 	}
-	return l.earlyLog.StoreLogs(logs)
+	return l.asyncSyncLog.StoreLogs(logs)
 }
 
 // StoreLog implements raft.LogStore.
-func (l *replacedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *truncatedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // DeleteRange implements raft.LogStore.
-func (l *replacedLog) DeleteRange(lo, hi uint64) error {
+func (l *truncatedLog) DeleteRange(lo, hi uint64) error {
+	hi, ok, err := l.limitCompaction(lo, hi)
+	if !ok {
+		return err
+	}
 	last, err := l.LastIndex()
 	if err != nil || last == 0 || lo > last {
 		return err // placeholders are not stored
@@ -58,17 +67,17 @@ func (l *replacedLog) DeleteRange(lo, hi uint64) error {
 	// A replaced log is deleted in chunks from its head. The entries after the snapshot go first: left alone
 	// by a crash, they would appear to follow it.
 	if snapshot := l.snapshot.Load(); lo <= snapshot && snapshot < last && hi >= last {
-		if err := l.earlyLog.DeleteRange(snapshot+1, last); err != nil {
+		if err := l.asyncSyncLog.DeleteRange(snapshot+1, last); err != nil {
 			return err
 		}
 		hi = snapshot
 	}
-	return l.earlyLog.DeleteRange(lo, hi)
+	return l.asyncSyncLog.DeleteRange(lo, hi)
 }
 
 // SetSnapshotIndex records the last index of a snapshot that the FSM has restored or begun. The log
 // refuses entries up to that index from then on.
-func (s *Store) SetSnapshotIndex(index uint64) { s.replaced.snapshot.Store(index) }
+func (s *Store) SetSnapshotIndex(index uint64) { s.truncated.snapshot.Store(index) }
 
 // SnapshotIndex returns the index last passed to SetSnapshotIndex.
-func (s *Store) SnapshotIndex() uint64 { return s.replaced.snapshot.Load() }
+func (s *Store) SnapshotIndex() uint64 { return s.truncated.snapshot.Load() }

@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Whatever reaches raft, the store takes no entry that the snapshot covers and serves none that it replaced.
+// The store accepts no entry that the snapshot covers and returns none that it replaced, whatever RPCs
+// reach raft.
 func TestLogAfterInstallSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
@@ -16,7 +17,7 @@ func TestLogAfterInstallSnapshot(t *testing.T) {
 			t.Run(fmt.Sprint(store, "/deleted=", deleted), func(t *testing.T) {
 				s := newDir(t, store).open()
 				defer s.Close()
-				l := &s.replaced
+				l := &s.truncated
 				err := l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}})
 				if l.snapshot.Store(10); err == nil && deleted {
 					err = l.DeleteRange(1, 2)
@@ -34,7 +35,7 @@ func TestLogAfterInstallSnapshot(t *testing.T) {
 					}
 				}
 				if err := l.GetLog(11, &got); err != nil || got.Term != 0 {
-					t.Errorf("an entry that raft may still count on does not conflict: %+v, %v", got, err)
+					t.Errorf("got %+v, %v for an entry that raft may still have cached, want a conflicting placeholder", got, err)
 				}
 				if err := errors.Join(l.DeleteRange(11, 20), l.StoreLog(&raft.Log{Index: 11, Term: 2}), l.GetLog(11, &got)); err != nil || got.Term != 2 {
 					t.Errorf("the entry after the snapshot: %+v, %v", got, err)
@@ -45,7 +46,7 @@ func TestLogAfterInstallSnapshot(t *testing.T) {
 }
 
 // At no point of the deletion does a replaced log consist only of entries after the snapshot.
-func TestReplacedLogLosesItsTailFirst(t *testing.T) {
+func TestReplacedLogLosesItsSuffixFirst(t *testing.T) {
 	t.Parallel()
 	const snapshot, last = deleteChunk, 2 * deleteChunk
 	s := newDir(t, defaultLogStore()).open()
@@ -54,20 +55,20 @@ func TestReplacedLogLosesItsTailFirst(t *testing.T) {
 	for i := range uint64(last) {
 		entries = append(entries, &raft.Log{Index: i + 1, Term: 1})
 	}
-	if err := s.replaced.StoreLogs(entries); err != nil {
+	if err := s.truncated.StoreLogs(entries); err != nil {
 		t.Fatal(err)
 	}
 	s.guard.hook = func(Op, uint64, bool) error {
-		if first, _ := s.sealed.FirstIndex(); first > snapshot {
+		if first, _ := s.checksummed.FirstIndex(); first > snapshot {
 			t.Errorf("a crash would leave a log that begins at %d", first)
 		}
 		return nil
 	}
-	s.replaced.snapshot.Store(snapshot)
-	if err := s.replaced.DeleteRange(1, last); err != nil {
+	s.truncated.snapshot.Store(snapshot)
+	if err := s.truncated.DeleteRange(1, last); err != nil {
 		t.Fatal(err)
 	}
-	if end, _ := s.sealed.LastIndex(); end != 0 {
+	if end, _ := s.checksummed.LastIndex(); end != 0 {
 		t.Errorf("the log still ends at %d", end)
 	}
 }

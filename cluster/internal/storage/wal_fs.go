@@ -13,35 +13,37 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// The library moves to its next segment on a goroutine of its own, and only logs
-// what fails there. walFS and walMeta tell the guard.
+// walFS is the file system that raft-wal uses. It substitutes segmentFile and entryFile for plain files.
+//
+// raft-wal rotates to the next segment on a goroutine of its own, and only logs an error there. walFS and
+// walMeta report such errors as storage faults.
 type walFS struct {
 	*walfs.FS
-	owed   *owedSync
-	fail   func(error)
-	opened *atomic.Bool  // nothing but entries is read from now on
-	tail   **segmentFile // that is written, or was last; of whoever holds the library's lock
+	deferral *syncDeferral
+	fail     func(error)
+	opened   *atomic.Bool  // recovery is over: only entries are read from now on
+	tail     **segmentFile // the segment last opened for writing; guarded by raft-wal's write lock
 }
 
-// Create makes the next file. The one before is complete by then.
+// Create creates the next segment. The previous one receives no more writes by then.
 func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if last := *f.tail; last != nil {
-		last.complete()
+		last.finish()
 	}
 	made, err := f.FS.Create(dir, name, size)
 	if err == nil {
-		err = made.Close() // what is wanted of the library is the file's size
+		err = made.Close() // raft-wal was only needed to preallocate the file
 	}
 	if err != nil {
-		f.fail(fmt.Errorf("storage: create the log file %s: %w", filepath.Join(dir, name), err))
+		f.fail(fmt.Errorf("storage: create the log segment %s: %w", filepath.Join(dir, name), err))
 		return nil, err
 	}
 	return f.OpenWriter(dir, name)
 }
 
-// Delete does not make it last: a file that comes back after a power cut is in no list, and is
-// deleted when the log is opened. The library syncs the directory for each file, while entries wait, and
-// after hundreds of elections in a row there are hundreds.
+// Delete does not fsync the directory. A segment that reappears after a power cut is not in the segment
+// list, and is deleted when the log is opened. raft-wal would fsync once per file while appends wait, and
+// hundreds of consecutive elections leave hundreds of files.
 func (f walFS) Delete(dir, name string) error { return os.Remove(filepath.Join(dir, name)) }
 
 func (f walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
@@ -49,7 +51,7 @@ func (f walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, owed: f.owed}
+	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, deferral: f.deferral}
 	return *f.tail, nil
 }
 
@@ -61,37 +63,38 @@ func (f walFS) OpenReader(dir, name string) (types.ReadableFile, error) {
 	return entryFile{file, f.opened}, nil
 }
 
-// entryFile is a log file that entries are read from. The library reads 64 KiB to get at one,
-// which mostly has some hundred bytes: to copy them took half of a node's start.
+// entryFile is a segment that entries are read from. raft-wal reads 64 KiB to get one entry, which
+// typically has a few hundred bytes. That copying would dominate a node's startup time.
 type entryFile struct {
 	*os.File
 	opened *atomic.Bool
 }
 
 const (
-	entryRead  = 64 << 10 // what the library reads, but for the rest of a larger entry, which may happen to be as long
-	entryHead  = 8        // of a frame: type:1 reserved:3 length:4, little-endian
-	shortEntry = 4 << 10
+	walReadSize    = 64 << 10 // raft-wal's first read of an entry; the remainder of a larger one can have this size too
+	frameHeaderLen = 8        // type:1 reserved:3 length:4, little-endian
+	shortReadSize  = 4 << 10
 )
 
-// ReadAt returns no more than the frame that begins there, if it is short, as if the file ended
-// with it. Who reads the rest of an entry has its head right before that.
+// ReadAt returns only the frame at the offset if that frame is short, as if the file ended after it. A read
+// of the remainder of a large entry is recognized by the frame header just before the offset.
 func (f entryFile) ReadAt(b []byte, at int64) (int, error) {
-	if len(b) != entryRead || !f.opened.Load() {
+	if len(b) != walReadSize || !f.opened.Load() {
 		return f.File.ReadAt(b, at)
 	}
-	n, _ := f.File.ReadAt(b[:shortEntry], at-entryHead)
-	if n < 2*entryHead {
+	n, _ := f.File.ReadAt(b[:shortReadSize], at-frameHeaderLen)
+	if n < 2*frameHeaderLen {
 		return f.File.ReadAt(b, at)
 	}
-	rest := binary.LittleEndian.Uint32(b[entryHead/2:]) == entryRead
-	end := 2*entryHead + int64(binary.LittleEndian.Uint32(b[entryHead+entryHead/2:]))
+	rest := binary.LittleEndian.Uint32(b[frameHeaderLen/2:]) == walReadSize
+	end := 2*frameHeaderLen + int64(binary.LittleEndian.Uint32(b[frameHeaderLen+frameHeaderLen/2:]))
 	if rest || end > int64(n) {
 		return f.File.ReadAt(b, at)
 	}
-	return copy(b, b[entryHead:end]), io.EOF
+	return copy(b, b[frameHeaderLen:end]), io.EOF
 }
 
+// walMeta is raft-wal's segment list. It reports a failed write as a storage fault.
 type walMeta struct {
 	metadb.BoltMetaDB
 	fail func(error)
@@ -100,7 +103,7 @@ type walMeta struct {
 func (m *walMeta) CommitState(state types.PersistentState) error {
 	err := m.BoltMetaDB.CommitState(state)
 	if err != nil {
-		m.fail(fmt.Errorf("storage: write %s of the log: %w", metadb.FileName, err))
+		m.fail(fmt.Errorf("storage: write the segment list %s: %w", metadb.FileName, err))
 	}
 	return err
 }

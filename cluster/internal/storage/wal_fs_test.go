@@ -18,25 +18,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What fails where the library only logs it ends the node.
-func TestSegmentFailureReachesTheGuard(t *testing.T) {
+// An error that raft-wal would only log is reported as a storage fault.
+func TestRotationErrorIsAStorageFault(t *testing.T) {
 	t.Parallel()
 	var failed []error
 	fail := func(err error) { failed = append(failed, err) }
 	gone := filepath.Join(t.TempDir(), "gone")
 	if _, err := (walFS{FS: walfs.New(), fail: fail, tail: new(*segmentFile)}).Create(gone, "1.wal", 1<<20); err == nil {
-		t.Fatal("created")
+		t.Fatal("Create succeeded in a missing directory")
 	}
 	m := &walMeta{fail: fail}
 	if err := m.CommitState(types.PersistentState{}); err == nil {
-		t.Fatal("committed")
+		t.Fatal("CommitState succeeded without a database")
 	}
 	if len(failed) != 2 || !strings.Contains(failed[0].Error(), gone) {
-		t.Fatalf("%v", failed)
+		t.Fatalf("got faults %v, want two, the first naming %s", failed, gone)
 	}
 }
 
-// openTestLog opens the log of a data directory. A write that fails fails the test.
+// openTestLog opens the segments of a data directory. A storage fault fails the test.
 func openTestLog(t *testing.T, dir string, exists bool) *wal.WAL {
 	t.Helper()
 	w, err := openWAL(dir, exists, nil, func(err error) { t.Error(err) }, hclog.NewNullLogger())
@@ -46,15 +46,15 @@ func openTestLog(t *testing.T, dir string, exists bool) *wal.WAL {
 	return w
 }
 
-// Entries of all lengths around those at which it is decided how much of the file is read, from
-// the file that is written and from full ones.
+// Entries are read correctly, from the tail segment and from sealed ones, at every length near the limits
+// that decide how much of the file is read.
 func TestEntriesOfEveryLength(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w := openTestLog(t, dir, false)
 	defer w.Close()
 	var lengths []int
-	for _, around := range []int{shortEntry, entryRead} {
+	for _, around := range []int{shortReadSize, walReadSize} {
 		for n := around - 80; n <= around+8; n++ {
 			lengths = append(lengths, n)
 		}
@@ -75,14 +75,14 @@ func TestEntriesOfEveryLength(t *testing.T) {
 	for i := range total {
 		var l raft.Log
 		if err := w.GetLog(uint64(i+1), &l); err != nil || !bytes.Equal(l.Data, content(i)) {
-			t.Fatalf("entry %d of %d bytes: %d came back, %v", i+1, len(content(i)), len(l.Data), err)
+			t.Fatalf("entry %d: wrote %d bytes, read %d, %v", i+1, len(content(i)), len(l.Data), err)
 		}
 	}
 }
 
-// Each time that entries give way to another leader's, the log goes on in a new file. The old ones
-// take no more room than what is in them, and have all of it.
-func TestElectionsFillNoDisk(t *testing.T) {
+// Each truncation of a conflicting suffix starts a new segment. The old segments keep their entries and
+// occupy no more space than those need.
+func TestTruncationsDoNotFillTheDisk(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w := openTestLog(t, dir, false)
@@ -108,17 +108,17 @@ func TestElectionsFillNoDisk(t *testing.T) {
 		last -= 2
 	}
 	defer func() { _ = w.Close() }()
-	room := int64(0)
+	used := int64(0)
 	all := files(t, dir, "wal/*.wal")
 	for _, name := range all {
 		var st unix.Stat_t
 		if err := unix.Stat(name, &st); err != nil {
 			t.Fatal(err)
 		}
-		room += st.Blocks * 512
+		used += st.Blocks * 512
 	}
-	if len(all) < 20 || room > 2*SegmentSize {
-		t.Errorf("%d files take %d MiB", len(all), room>>20)
+	if len(all) < 20 || used > 2*SegmentSize {
+		t.Errorf("%d files take %d MiB", len(all), used>>20)
 	}
 	for range 2 {
 		for i := uint64(1); i <= last; i++ {
@@ -134,12 +134,12 @@ func TestElectionsFillNoDisk(t *testing.T) {
 	}
 }
 
-// That files are gone need not last: those that come back after a power cut are deleted.
-func TestDeletedLogFilesMayComeBack(t *testing.T) {
+// Deleting a segment need not be durable: one that reappears after a power cut is deleted again.
+func TestDeletedSegmentsMayReappear(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	w := openTestLog(t, dir, false)
-	for i := range uint64(20) { // each time a new file
+	for i := range uint64(20) { // each round starts a new segment
 		if err := errors.Join(
 			w.StoreLogs([]*raft.Log{{Index: i + 1, Data: fmt.Append(nil, i+1)}, {Index: i + 2}}),
 			w.DeleteRange(i+2, i+2),
@@ -157,7 +157,7 @@ func TestDeletedLogFilesMayComeBack(t *testing.T) {
 	}
 	left := files(t, dir, "wal/*.wal")
 	if len(all) < 20 || len(left) > 4 {
-		t.Fatalf("%d files, and %d after the deletion", len(all), len(left))
+		t.Fatalf("%d segments before the deletion, %d after", len(all), len(left))
 	}
 	for _, name := range all {
 		if !slices.Contains(left, name) {
@@ -169,7 +169,7 @@ func TestDeletedLogFilesMayComeBack(t *testing.T) {
 	w = openTestLog(t, dir, true)
 	defer w.Close()
 	if again := files(t, dir, "wal/*.wal"); !slices.Equal(again, left) {
-		t.Errorf("%q came back, and %q are left", again, left)
+		t.Errorf("got segments %q, want %q", again, left)
 	}
 	for i := uint64(19); i <= 20; i++ {
 		var l raft.Log

@@ -10,12 +10,11 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// reopenTail mends a log whose process ended while it moved to its next file. The
-// library closes a full file together with the last batch in it and lists the next file
-// a moment later, on another goroutine. Ended in between, it opens a log to which
-// nothing can be appended any more; so it does when that last batch was torn.
-// The newest file is then written anew, as one that is open.
-func reopenTail(meta types.MetaStore, dir string, files types.SegmentFiler) error {
+// repairTail repairs a log whose process ended during segment rotation. raft-wal seals a full segment
+// together with its last batch, and lists the next segment a moment later on another goroutine. After a
+// crash in between, or if that last batch was torn, it opens a log that accepts no more appends. repairTail
+// copies the newest segment into a new, unsealed one.
+func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) error {
 	state, err := meta.Load(dir)
 	n := len(state.Segments)
 	if err != nil || n == 0 || !state.Segments[n-1].SealTime.IsZero() {
@@ -24,7 +23,7 @@ func reopenTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 	old := state.Segments[n-1]
 	tail, err := files.RecoverTail(old)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // listed and not yet made: the library sees to that
+		return nil // listed but not created yet, which raft-wal handles
 	}
 	if err != nil {
 		return err
@@ -36,19 +35,19 @@ func reopenTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 	next, entries := old, []types.LogEntry(nil)
 	next.ID, next.CreateTime = state.NextSegmentID, time.Now()
 	next.BaseIndex = max(old.BaseIndex, old.MinIndex)
-	size := uint64(SegmentSize) // room to go on
+	size := uint64(SegmentSize) // space for further appends
 	for i := next.BaseIndex; i <= tail.LastIndex(); i++ {
 		b, err := tail.GetLog(i)
 		if err != nil {
 			return fmt.Errorf("entry %d: %w", i, err)
 		}
 		entries = append(entries, types.LogEntry{Index: i, Data: append([]byte(nil), b.Bs...)})
-		size += uint64(len(b.Bs)) + 32 // the frame and its place in the index
+		size += uint64(len(b.Bs)) + 32 // the frame header and its index entry
 		_ = b.Close()
 	}
 	next.SizeLimit = uint32(min(size, math.MaxInt32))
 	if err := files.Delete(next.BaseIndex, next.ID); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err // left by an attempt that was cut short
+		return err // the file may exist from an interrupted repair
 	}
 	w, err := files.Create(next)
 	if err != nil {
@@ -58,7 +57,7 @@ func reopenTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 	if err := w.Append(entries); err != nil {
 		return err
 	}
-	// From here on the new file counts; the library deletes what is not listed.
+	// This commit switches to the new segment. raft-wal deletes the old one, which is no longer listed.
 	state.NextSegmentID++
 	state.Segments[n-1] = next
 	return meta.CommitState(state)

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 )
 
-// A process that ended between the last write to a full log file and the listing of
-// the next one finds its log whole and goes on, whether that write was whole or not.
-func TestLogCutWhileItMovesToTheNextFile(t *testing.T) {
+// After a crash between the last write to a full segment and the listing of the next one, the log is intact
+// and accepts appends, whether or not that write was torn.
+func TestCrashDuringSegmentRotation(t *testing.T) {
 	t.Parallel()
 	for _, torn := range []bool{false, true} {
 		t.Run(fmt.Sprintf("torn=%v", torn), func(t *testing.T) {
@@ -41,8 +41,8 @@ func TestLogCutWhileItMovesToTheNextFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			w = openTestLog(t, dir, true)
-			write(w, 13, 24) // more than a file holds
-			write(w, 25, 25) // waits for the next file
+			write(w, 13, 24) // more than a segment holds
+			write(w, 25, 25) // waits for the rotation
 			_ = w.Close()
 			segments := files(t, filepath.Join(dir, walName), "*.wal")
 			slices.Sort(segments)
@@ -67,7 +67,7 @@ func TestLogCutWhileItMovesToTheNextFile(t *testing.T) {
 				}
 				_ = f.Close()
 			}
-			for range 2 { // it stays mended
+			for range 2 { // the repair is permanent
 				w = openTestLog(t, dir, true)
 				first, err1 := w.FirstIndex()
 				got, err2 := w.LastIndex()

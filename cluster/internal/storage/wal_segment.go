@@ -10,34 +10,36 @@ import (
 )
 
 const (
-	// blockSize is what places, lengths and memory of writes are multiples of, as direct I/O asks.
+	// blockSize is the alignment that direct I/O requires of file offsets, lengths and buffers.
 	blockSize = 4 << 10
-	// writtenAhead is how many zeros follow a batch that goes beyond the last ones. The first write to a block that
-	// is only reserved changes the file system's own records, and a sync has to wait for those too: with
-	// a journal it takes twice as long. So one batch bears that for those that follow.
-	writtenAhead = 256 << 10
+	// zeroFillAhead is how many zero bytes are written after a batch that passes the previous zeros. The
+	// first write to a preallocated block changes file system metadata, which an fsync must wait for; with
+	// a journal that doubles its duration. This way one batch pays that cost for those that follow.
+	zeroFillAhead = 256 << 10
 )
 
-// segmentFile is a log file that is appended to. A batch stays in memory until it is synced, or read, and then
-// goes to the disk in whole blocks, past the page cache where the system can do that. Either way only the sync makes it durable.
+// segmentFile is the segment that is appended to. A batch stays in memory until it is synced or read. It is
+// then written in whole blocks, with O_DIRECT where that is available. Either way, only the fsync makes it
+// durable.
 //
-// Its first sync makes its name durable too: whoever created it may have been killed before he did.
+// The first fsync includes the directory, because the process that created the file may have been killed
+// before it synced the name.
 type segmentFile struct {
 	entryFile
-	direct *os.File // the same file, for direct I/O; nil = there is none
-	dir    string
-	owed   *owedSync
-	named  bool // of the one writer of the log
+	direct    *os.File // the same file opened with O_DIRECT; nil if that is unavailable
+	dir       string
+	deferral  *syncDeferral
+	dirSynced bool // accessed only by the log's single writer
 
-	mu        sync.Mutex // held while the disk is written to
-	buf       []byte     // what the file has, or is to have, from at to end; zeros behind that
-	at, end   int64
-	unwritten bool  // buf has something that the file has not
-	ready     int64 // up to here the file was written, if only with zeros
-	refused   bool  // direct does not take such writes
+	mu            sync.Mutex // held during writes to the disk
+	buf           []byte     // the file's intended content from start to end, followed by zeros
+	start, end    int64
+	dirty         bool  // buf holds data that is not in the file yet
+	initialized   int64 // the file has been written up to here, if only with zeros
+	directRefused bool  // the kernel rejected a direct write
 }
 
-// WriteAt appends a batch. The library writes nowhere else, and nothing behind the batch counts.
+// WriteAt appends a batch. raft-wal writes nowhere else, and ignores whatever follows the batch.
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -46,76 +48,77 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 			return 0, err
 		}
 	}
-	f.makeRoom(len(b))
-	f.end += int64(copy(f.buf[f.end-f.at:], b))
-	f.unwritten = true
+	f.grow(len(b))
+	f.end += int64(copy(f.buf[f.end-f.start:], b))
+	f.dirty = true
 	return len(b), nil
 }
 
-// resume goes on in a file that an earlier process has begun: the last block is written again with each batch that ends in it.
+// resume continues a segment that an earlier process began. It reads the last partial block, which is
+// rewritten with every batch that ends in it.
 func (f *segmentFile) resume(end int64) error {
 	if f.buf != nil {
-		return fmt.Errorf("%s: a write at %d does not follow the last, which ended at %d", f.Name(), end, f.end)
+		return fmt.Errorf("%s: write at offset %d is not an append: the data ends at %d", f.Name(), end, f.end)
 	}
 	at := end &^ (blockSize - 1)
-	buf := blocks(blockSize)
+	buf := alignedBuffer(blockSize)
 	if _, err := f.File.ReadAt(buf[:end-at], at); err != nil {
 		return err
 	}
-	f.buf, f.at, f.end = buf, at, end
+	f.buf, f.start, f.end = buf, at, end
 	return nil
 }
 
-// makeRoom sees to it that buf takes n bytes more, and the zeros behind them.
-func (f *segmentFile) makeRoom(n int) {
-	have := int(f.end - f.at)
-	if need := have + n + blockSize + writtenAhead; need > len(f.buf) {
-		buf := blocks(need + n)
+// grow ensures that buf can hold n more bytes and the zeros after them.
+func (f *segmentFile) grow(n int) {
+	have := int(f.end - f.start)
+	if need := have + n + blockSize + zeroFillAhead; need > len(f.buf) {
+		buf := alignedBuffer(need + n)
 		copy(buf, f.buf[:have])
 		f.buf = buf
 	}
 }
 
-// blocks returns zeros that begin at a multiple of blockSize.
-func blocks(n int) []byte {
+// alignedBuffer returns n zero bytes at an address that is a multiple of blockSize.
+func alignedBuffer(n int) []byte {
 	b := make([]byte, n+blockSize)
 	return b[-uintptr(unsafe.Pointer(&b[0]))%blockSize:][:n]
 }
 
-// write gives the file what it has not got yet.
+// write writes the buffered data to the file, without an fsync.
 func (f *segmentFile) write() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.unwritten {
+	if !f.dirty {
 		return nil
 	}
 	to := (f.end + blockSize - 1) &^ (blockSize - 1)
-	if f.ready <= to && to < SegmentSize {
-		to = min(to+writtenAhead, SegmentSize)
+	if f.initialized <= to && to < SegmentSize {
+		to = min(to+zeroFillAhead, SegmentSize)
 	}
-	if err := f.writeBlocks(f.buf[:to-f.at]); err != nil {
+	if err := f.writeBlocks(f.buf[:to-f.start]); err != nil {
 		return err
 	}
-	f.unwritten, f.ready = false, max(f.ready, to)
-	if have, full := f.end-f.at, (f.end-f.at)&^(blockSize-1); full > 0 {
+	f.dirty, f.initialized = false, max(f.initialized, to)
+	if have, full := f.end-f.start, (f.end-f.start)&^(blockSize-1); full > 0 {
 		clear(f.buf[copy(f.buf, f.buf[full:have]):have])
-		f.at += full
+		f.start += full
 	}
 	return nil
 }
 
 func (f *segmentFile) writeBlocks(b []byte) (err error) {
-	if f.direct != nil && !f.refused {
-		_, err = f.direct.WriteAt(b, f.at)
-		if f.refused = errors.Is(err, syscall.EINVAL); !f.refused { // as by a disk with larger blocks
+	if f.direct != nil && !f.directRefused {
+		_, err = f.direct.WriteAt(b, f.start)
+		if f.directRefused = errors.Is(err, syscall.EINVAL); !f.directRefused { // EINVAL: for example, larger blocks
 			return err
 		}
 	}
-	_, err = f.File.WriteAt(b, f.at)
+	_, err = f.File.WriteAt(b, f.start)
 	return err
 }
 
-// ReadAt finds a batch also before its sync.
+// ReadAt also returns a batch that has not been synced yet.
 func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 	if err := f.write(); err != nil {
 		return 0, err
@@ -123,25 +126,25 @@ func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.entryFile.ReadAt(b, at)
 }
 
-// Sync makes the last batch durable, or leaves that to who wants it so (see owedSync).
+// Sync makes the last batch durable, unless asyncSyncLog has asked to do that itself.
 func (f *segmentFile) Sync() error {
-	// A batch that goes beyond the file's size is its last: the library lists the file as
-	// full, and goes on to the next, as soon as this returns.
-	if f.named && f.owed != nil && f.owed.wanted && f.end <= SegmentSize {
-		f.owed.file = f
+	// A batch that passes SegmentSize is the segment's last and is never deferred: as soon as this returns,
+	// raft-wal lists the segment as sealed and rotates to the next.
+	if f.dirSynced && f.deferral != nil && f.deferral.requested && f.end <= SegmentSize {
+		f.deferral.file = f
 		return nil
 	}
-	if f.named {
+	if f.dirSynced {
 		return f.flush(dataSync)
 	}
 	if err := f.flush((*os.File).Sync); err != nil {
 		return err
 	}
-	f.named = true
+	f.dirSynced = true
 	return syncDir(f.dir)
 }
 
-// flush writes the last batch, and then syncs.
+// flush writes the last batch and then calls sync.
 func (f *segmentFile) flush(sync func(*os.File) error) error {
 	if err := f.write(); err != nil {
 		return err
@@ -149,24 +152,24 @@ func (f *segmentFile) flush(sync func(*os.File) error) error {
 	return sync(f.File)
 }
 
-// complete lets go of what it takes to append to a file whose last batch is synced. The library goes on reading it.
-// It keeps no more room than it needs: after each entry that has to give way to another leader's there is a new file,
-// and on a disk of some gigabytes hundreds of elections in a row would leave nothing.
-func (f *segmentFile) complete() {
+// finish releases what is needed for appending, once the last batch is synced. raft-wal keeps reading the
+// file. finish also frees the unused preallocated space: every truncation of a conflicting suffix starts a
+// new segment, so hundreds of consecutive elections would fill a disk of several gigabytes.
+func (f *segmentFile) finish() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.unwritten {
-		return // its sync is still to come
+	if f.dirty {
+		return // its fsync is still pending
 	}
 	if f.end > 0 {
-		_ = f.Truncate(f.end) // it may be gone already
+		_ = f.Truncate(f.end) // the file may have been deleted
 	}
 	f.buf = nil
-	_ = f.direct.Close() // also of nil
+	_ = f.direct.Close() // safe on nil
 }
 
-// Close waits for a write that is under way. The data directory is let go of next, and no page
-// cache would keep that write from landing on what another process has written since.
+// Close waits for a write that is in flight. The data directory is unlocked next, and without the page
+// cache to order them, that write could land on top of what the next process has written.
 func (f *segmentFile) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

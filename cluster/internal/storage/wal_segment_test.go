@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// testSegment is a log file, and what it must have.
+// testSegment is a segment and its expected content.
 type testSegment struct {
 	*segmentFile
 	t    *testing.T
@@ -27,7 +27,7 @@ type testSegment struct {
 
 func newTestSegment(t *testing.T) *testSegment {
 	t.Helper()
-	s := &testSegment{t: t, fs: walFS{FS: walfs.New(), owed: &owedSync{}, fail: func(error) {}, opened: &atomic.Bool{}, tail: new(*segmentFile)}}
+	s := &testSegment{t: t, fs: walFS{FS: walfs.New(), deferral: &syncDeferral{}, fail: func(error) {}, opened: &atomic.Bool{}, tail: new(*segmentFile)}}
 	if _, err := s.fs.Create(t.TempDir(), "1.wal", SegmentSize); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func (s *testSegment) reopen() {
 	s.segmentFile = *s.fs.tail
 }
 
-// add appends a batch without zeros in it, as the library does.
+// add appends and syncs a batch as raft-wal does. The batch contains no zero bytes.
 func (s *testSegment) add(n int) {
 	s.t.Helper()
 	batch := bytes.Repeat([]byte{byte(1 + len(s.want)%255)}, n)
@@ -58,24 +58,25 @@ func (s *testSegment) add(n int) {
 	}
 }
 
-// check demands all batches in the file, and nothing but zeros behind them.
+// check verifies that the file holds all batches, followed only by zeros.
 func (s *testSegment) check() {
 	s.t.Helper()
 	got, err := os.ReadFile(s.Name())
 	if err != nil || !bytes.HasPrefix(got, s.want) || bytes.Count(got, []byte{0}) != len(got)-len(s.want) {
-		s.t.Fatalf("the file has not the %d bytes that were written, or more: %v", len(s.want), err)
+		s.t.Fatalf("the file does not hold exactly the %d bytes that were written: %v", len(s.want), err)
 	}
 }
 
-// takesDirectWrites says whether the system tells that the file does, from aligned memory only.
-func (s *testSegment) takesDirectWrites() bool {
+// supportsDirectIO reports whether statx says that the file supports direct I/O, and only from aligned
+// memory.
+func (s *testSegment) supportsDirectIO() bool {
 	var st unix.Statx_t
 	return unix.Statx(unix.AT_FDCWD, s.Name(), 0, unix.STATX_DIOALIGN, &st) == nil && st.Dio_mem_align > 1 && st.Dio_offset_align <= blockSize
 }
 
-// Batches of lengths around those of blocks and of the zeros, in a file that is opened anew now and then,
-// up to the last, which goes beyond its size.
-func TestSegmentHasWhatWasWritten(t *testing.T) {
+// A segment holds exactly what was written. The batch lengths lie around the block size and the zero fill,
+// the file is reopened now and then, and the last batch passes SegmentSize.
+func TestSegmentHoldsWhatWasWritten(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		disk            func(*testSegment)
@@ -83,8 +84,8 @@ func TestSegmentHasWhatWasWritten(t *testing.T) {
 	}{
 		"direct":    {func(*testSegment) {}, true, false},
 		"no direct": {func(s *testSegment) { _ = s.direct.Close(); s.direct = nil }, false, false},
-		"direct writes are refused": {func(s *testSegment) { // as they are from memory that is not aligned
-			s.makeRoom(4 * writtenAhead)
+		"direct writes are refused": {func(s *testSegment) { // by misaligning the buffer
+			s.grow(4 * zeroFillAhead)
 			s.buf = append([]byte{0}, s.buf...)[1:]
 		}, true, true},
 	} {
@@ -99,29 +100,30 @@ func TestSegmentHasWhatWasWritten(t *testing.T) {
 					c.disk(s)
 				}
 				toBlock := blockSize - len(s.want)%blockSize
-				s.add([]int{8, 160, toBlock, toBlock + 1, max(toBlock-1, 1), writtenAhead, toBlock + writtenAhead, 3 * writtenAhead}[rnd.IntN(8)])
+				s.add([]int{8, 160, toBlock, toBlock + 1, max(toBlock-1, 1), zeroFillAhead, toBlock + zeroFillAhead, 3 * zeroFillAhead}[rnd.IntN(8)])
 				if i%37 == 0 {
 					s.check()
 				}
 			}
 			s.check()
-			if s.takesDirectWrites() && (c.direct != (s.direct != nil) || c.refused != s.refused) {
-				t.Errorf("opened for direct I/O: %v; that was refused: %v", s.direct != nil, s.refused)
+			if s.supportsDirectIO() && (c.direct != (s.direct != nil) || c.refused != s.directRefused) {
+				t.Errorf("opened for direct I/O: %v; direct write refused: %v", s.direct != nil, s.directRefused)
 			}
-			s.complete()
+			s.finish()
 			if got, err := os.ReadFile(s.Name()); err != nil || !bytes.Equal(got, s.want) {
-				t.Errorf("the complete file has %d bytes, not %d: %v", len(got), len(s.want), err)
+				t.Errorf("the finished segment has %d bytes, want %d: %v", len(got), len(s.want), err)
 			}
 		})
 	}
 }
 
-// A leader may read a batch whose sync has not begun, or while it goes on; the page cache may have the block as it was before.
+// A leader may read a batch before or during its fsync, while the page cache may still hold the block's old
+// content.
 func TestBatchIsReadBeforeItsSync(t *testing.T) {
 	t.Parallel()
 	s := newTestSegment(t)
 	s.add(8)
-	s.fs.owed.wanted = true
+	s.fs.deferral.requested = true
 	for i := range 300 {
 		from := len(s.want)
 		s.add(8 + i*8)
@@ -133,7 +135,7 @@ func TestBatchIsReadBeforeItsSync(t *testing.T) {
 		got := make([]byte, len(s.want)-from)
 		_, err := s.ReadAt(got, int64(from))
 		if wg.Wait(); errors.Join(err, synced) != nil || !bytes.Equal(got, s.want[from:]) {
-			t.Fatalf("batch %d is not read as it was written: %v, %v", i, err, synced)
+			t.Fatalf("batch %d differs from what was written: %v, %v", i, err, synced)
 		}
 	}
 	s.check()
@@ -143,9 +145,9 @@ func TestBatchIsWrittenBeforeItIsSynced(t *testing.T) {
 	t.Parallel()
 	s := newTestSegment(t)
 	s.add(8)
-	s.fs.owed.wanted = true
+	s.fs.deferral.requested = true
 	s.add(100)
-	failed := errors.New("the sync's own error")
+	failed := errors.New("fsync failed")
 	if err := s.flush(func(*os.File) error { s.check(); return failed }); !errors.Is(err, failed) {
 		t.Error(err)
 	}
@@ -155,12 +157,12 @@ func TestBatchIsWrittenBeforeItIsSynced(t *testing.T) {
 func TestCloseWaitsForAWrite(t *testing.T) {
 	t.Parallel()
 	s := newTestSegment(t)
-	s.mu.Lock() // as a write does
+	s.mu.Lock() // simulates a write in flight
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close() }()
 	select {
 	case <-closed:
-		t.Fatal("closed while it is written to")
+		t.Fatal("Close returned during a write")
 	case <-time.After(100 * time.Millisecond):
 	}
 	s.mu.Unlock()
@@ -169,28 +171,29 @@ func TestCloseWaitsForAWrite(t *testing.T) {
 	}
 }
 
-// What is left of a batch that was torn must not come to stand behind a later one, as if it followed.
-func TestNothingIsLeftBehindABatch(t *testing.T) {
+// The remains of a torn batch must not end up directly after a later batch, where they would appear to
+// follow it.
+func TestTornBatchIsZeroed(t *testing.T) {
 	t.Parallel()
 	s := newTestSegment(t)
 	s.add(100)
-	s.add(2 * writtenAhead)
+	s.add(2 * zeroFillAhead)
 	s.want = s.want[:100]
 	s.reopen()
-	for _, n := range []int{8, blockSize + writtenAhead - 108, writtenAhead} { // the second ends where the zeros do
+	for _, n := range []int{8, blockSize + zeroFillAhead - 108, zeroFillAhead} { // the second ends where the zero fill does
 		s.add(n)
 		next := make([]byte, blockSize)
 		if _, err := s.ReadAt(next, s.end); err != nil || !bytes.Equal(next, make([]byte, blockSize)) {
-			t.Errorf("there is something behind %d bytes: %v", s.end, err)
+			t.Errorf("non-zero bytes after offset %d: %v", s.end, err)
 		}
 	}
 	if _, err := s.WriteAt([]byte{1}, 50); err == nil {
-		t.Error("a write into what is there is taken")
+		t.Error("an overwrite of existing data was accepted")
 	}
 }
 
-// The power goes while a batch is written, again and again: any of its sectors may have got to the disk.
-// All before it is there, and the batch is as it was written or not at all.
+// The power is cut repeatedly while a batch is written, so that any subset of its sectors reaches the disk.
+// All earlier entries survive, and the batch is either intact or absent.
 func TestTornBatches(t *testing.T) {
 	t.Parallel()
 	dir, rnd := t.TempDir(), rand.New(rand.NewPCG(3, 4))
@@ -215,21 +218,21 @@ func TestTornBatches(t *testing.T) {
 				want = append(want, l.Data)
 			}
 		} else if last != uint64(len(want)) {
-			t.Fatalf("cut %d: the log ends at %d, and ended at %d before a batch of %d", cut, last, len(want), len(batch))
+			t.Fatalf("cut %d: the log ends at %d, but ended at %d before a batch of %d entries", cut, last, len(want), len(batch))
 		}
 		for i, data := range want {
 			var l raft.Log
 			if err := w.GetLog(uint64(i+1), &l); err != nil || !bytes.Equal(l.Data, data) {
-				t.Fatalf("cut %d: entry %d is another: %v", cut, i+1, err)
+				t.Fatalf("cut %d: entry %d differs: %v", cut, i+1, err)
 			}
 		}
 	}
 	if len(want) < 20 || len(want) > 100 {
-		t.Errorf("%d entries are left: the cuts have spared all or none", len(want))
+		t.Errorf("%d entries survived: the cuts tore nearly all batches or nearly none", len(want))
 	}
 }
 
-// head is as much of the one log file as TestTornBatches writes to.
+// head returns the part of the only segment that TestTornBatches writes to.
 func head(t *testing.T, dir string) []byte {
 	t.Helper()
 	f, err := os.Open(files(t, dir, "wal/*.wal")[0])
@@ -244,7 +247,7 @@ func head(t *testing.T, dir string) []byte {
 	return b
 }
 
-// tear puts so many of a hundred sectors of the log file back as they were before.
+// tear reverts the given percentage of the segment's sectors to their previous content.
 func tear(t *testing.T, dir string, before []byte, percent int, rnd *rand.Rand) {
 	t.Helper()
 	const sector = 512

@@ -12,50 +12,45 @@ import (
 	"sync"
 )
 
-// A store that was cut off in the middle of a write goes back, when it is opened,
-// to what was there before: bbolt to the older of two meta pages, a log file to the
-// last batch whose checksum holds. It cannot tell a write that was never finished
-// from one that was, and was damaged later. That would be a node which forgets what
-// it has acknowledged, and votes.
+// Both stores roll back a torn write when they are opened: bbolt to the older of its two meta pages,
+// raft-wal to the last batch with a valid checksum. Neither can tell a write that never finished from one
+// that finished and was corrupted later. In the second case the node would forget entries or a vote that it
+// has acknowledged, and go on voting.
 //
-// So a second, small file says how far the store has come. It is written after
-// each write that was synced, and not synced itself: it can lag behind after a power
-// cut, by what the kernel had not written back yet, but never claims too much.
-// A store that has less than the mark says is damaged.
+// A small separate file therefore holds a high-water mark of what is durable. It is written after each
+// fsync of the store and is not fsynced itself. After a power cut it can lag by whatever the kernel had not
+// written back, but it is never ahead. A store that is behind its watermark is corrupt.
 
 const (
-	markName  = "raft.mark"
-	markMagic = "hfmark01"
-	markLen   = 40 // magic:8 last:8 term:8 voted:8 candidate:4 crc:4
+	watermarkMagic = "hfmark01"
+	watermarkLen   = 40 // magic:8 last:8 term:8 voted:8 candidate:4 crc:4
 )
 
-var keyLastVoteCand = []byte("LastVoteCand")
-
-// mark is what the store held at least. Its methods are safe for any number of
-// goroutines; a nil mark notes nothing.
-type mark struct {
+// watermark is a lower bound on what the store holds. It is safe for concurrent use. A nil watermark
+// ignores writes to the store.
+type watermark struct {
 	mu sync.Mutex
 	f  *os.File
-	reach
+	position
 }
 
-// reach is how far a store has come.
-type reach struct {
-	last  uint64 // index of the last log entry, 0 = none
-	term  uint64
-	voted uint64 // term of the last vote
-	cand  uint32 // checksum of the candidate voted for
+// position is the end of the log together with raft's term and vote.
+type position struct {
+	last      uint64 // index of the last log entry, 0 = none
+	term      uint64
+	voteTerm  uint64 // term of the last vote
+	candidate uint32 // checksum of the candidate voted for
 }
 
-// openMark reads the mark of a data directory, or makes one that claims nothing.
-func openMark(dir string) (*mark, error) {
-	path := filepath.Join(dir, markName)
+// openWatermark reads the watermark of a data directory, or creates one at the zero position.
+func openWatermark(dir string) (*watermark, error) {
+	path := filepath.Join(dir, watermarkName)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	m := &mark{f: f}
-	buf := make([]byte, markLen)
+	m := &watermark{f: f}
+	buf := make([]byte, watermarkLen)
 	n, err := io.ReadFull(f, buf)
 	switch {
 	case errors.Is(err, io.EOF): // new
@@ -65,7 +60,7 @@ func openMark(dir string) (*mark, error) {
 	case err == nil || errors.Is(err, io.ErrUnexpectedEOF):
 		err = m.decode(buf[:n])
 		if err != nil {
-			err = damaged(path, err)
+			err = openError(path, err)
 		}
 	}
 	if err != nil {
@@ -75,42 +70,42 @@ func openMark(dir string) (*mark, error) {
 	return m, nil
 }
 
-func (m *mark) decode(b []byte) error {
-	if len(b) >= 8 && string(b[:6]) == markMagic[:6] && string(b[:8]) > markMagic {
+func (m *watermark) decode(b []byte) error {
+	if len(b) >= 8 && string(b[:6]) == watermarkMagic[:6] && string(b[:8]) > watermarkMagic {
 		return errNewer
 	}
-	if len(b) != markLen || string(b[:8]) != markMagic {
-		return errors.New("it is not what this node wrote")
+	if len(b) != watermarkLen || string(b[:8]) != watermarkMagic {
+		return errors.New("wrong size or magic number")
 	}
-	if binary.BigEndian.Uint32(b[markLen-4:]) != crc32.Checksum(b[:markLen-4], crcTable) {
-		return errSeal
+	if binary.BigEndian.Uint32(b[watermarkLen-4:]) != crc32.Checksum(b[:watermarkLen-4], crcTable) {
+		return errChecksum
 	}
 	m.last, m.term = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
-	m.voted, m.cand = binary.BigEndian.Uint64(b[24:]), binary.BigEndian.Uint32(b[32:])
+	m.voteTerm, m.candidate = binary.BigEndian.Uint64(b[24:]), binary.BigEndian.Uint32(b[32:])
 	return nil
 }
 
-func (m *mark) write() error {
-	var b [markLen]byte
-	copy(b[:], markMagic)
+func (m *watermark) write() error {
+	var b [watermarkLen]byte
+	copy(b[:], watermarkMagic)
 	binary.BigEndian.PutUint64(b[8:], m.last)
 	binary.BigEndian.PutUint64(b[16:], m.term)
-	binary.BigEndian.PutUint64(b[24:], m.voted)
-	binary.BigEndian.PutUint32(b[32:], m.cand)
-	binary.BigEndian.PutUint32(b[markLen-4:], crc32.Checksum(b[:markLen-4], crcTable))
+	binary.BigEndian.PutUint64(b[24:], m.voteTerm)
+	binary.BigEndian.PutUint32(b[32:], m.candidate)
+	binary.BigEndian.PutUint32(b[watermarkLen-4:], crc32.Checksum(b[:watermarkLen-4], crcTable))
 	_, err := m.f.WriteAt(b[:], 0)
 	return err
 }
 
-func (m *mark) sync(dir string) error {
+func (m *watermark) sync(dir string) error {
 	if err := m.f.Sync(); err != nil {
 		return err
 	}
 	return syncDir(dir)
 }
 
-// stored notes that the log reaches to last.
-func (m *mark) stored(last uint64) error {
+// noteAppend records that the log is durable up to last.
+func (m *watermark) noteAppend(last uint64) error {
 	if m == nil {
 		return nil
 	}
@@ -120,12 +115,11 @@ func (m *mark) stored(last uint64) error {
 	return m.write()
 }
 
-// deleting notes, before lo..hi are deleted from first..last, what will be left.
-// It is synced: the deletion may outlive a power cut, and the mark may not then
-// claim what is gone.
-func (m *mark) deleting(lo, hi, first, last uint64) error {
+// beforeDelete lowers the watermark before lo..hi is deleted from a log that holds first..last. It fsyncs,
+// because the deletion may survive a power cut and the watermark must not then be ahead.
+func (m *watermark) beforeDelete(lo, hi, first, last uint64) error {
 	if m == nil || hi < last {
-		return nil // the head goes, the last entry stays
+		return nil // a prefix is deleted, and the last entry stays
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -139,9 +133,9 @@ func (m *mark) deleting(lo, hi, first, last uint64) error {
 	return m.f.Sync()
 }
 
-// set notes a value of the stable store. Raft writes the term of a vote and then
-// its candidate, who is unknown in between.
-func (m *mark) set(k, v []byte) error {
+// noteValue records a write to the stable store. Raft writes a vote's term first and its candidate second,
+// so the candidate is unknown in between.
+func (m *watermark) noteValue(k, v []byte) error {
 	if m == nil {
 		return nil
 	}
@@ -151,17 +145,17 @@ func (m *mark) set(k, v []byte) error {
 	case bytes.Equal(k, keyCurrentTerm):
 		m.term = binary.BigEndian.Uint64(v)
 	case bytes.Equal(k, keyLastVoteTerm):
-		m.voted, m.cand = binary.BigEndian.Uint64(v), 0
+		m.voteTerm, m.candidate = binary.BigEndian.Uint64(v), 0
 	case bytes.Equal(k, keyLastVoteCand):
-		m.cand = crc32.Checksum(v, crcTable)
+		m.candidate = crc32.Checksum(v, crcTable)
 	default:
 		return nil
 	}
 	return m.write()
 }
 
-// forgetTerm takes back the claim of a term that is about to be taken back.
-func (m *mark) forgetTerm() error {
+// resetTerm durably sets the watermark's term to 0, before the store's term is reset.
+func (m *watermark) resetTerm() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.term = 0
@@ -171,64 +165,64 @@ func (m *mark) forgetTerm() error {
 	return m.f.Sync()
 }
 
-// reached says how far the store has come.
-func (s *sealedStore) reached() (r reach, err error) {
+// currentPosition reads the store's position.
+func (s *checksumStore) currentPosition() (r position, err error) {
 	if r.last, err = s.LastIndex(); err != nil {
 		return r, err
 	}
 	if r.term, err = s.uint64OrZero(keyCurrentTerm); err != nil {
 		return r, err
 	}
-	if r.voted, err = s.uint64OrZero(keyLastVoteTerm); err != nil {
+	if r.voteTerm, err = s.uint64OrZero(keyLastVoteTerm); err != nil {
 		return r, err
 	}
 	cand, err := s.Get(keyLastVoteCand)
 	if err == nil {
-		r.cand = crc32.Checksum(cand, crcTable)
-	} else if benign(err) {
+		r.candidate = crc32.Checksum(cand, crcTable)
+	} else if okOrNotFound(err) {
 		err = nil
 	}
 	return r, err
 }
 
-// check says in what the store has less than the mark claims. more = it has more: the
-// process ended between a write and its mark, so that write need not be durable.
-func (m *mark) check(s *sealedStore) (more bool, err error) {
+// check returns an error if the store is behind the watermark. If it is ahead, the process ended between a
+// write and the update of the watermark, so that write may not be durable.
+func (m *watermark) check(s *checksumStore) (ahead bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, err := s.reached()
+	now, err := s.currentPosition()
 	switch {
 	case err != nil:
 		return false, err
 	case now.last < m.last:
-		return false, fmt.Errorf("its log ends at entry %d, but entry %d was written", now.last, m.last)
+		return false, fmt.Errorf("the log ends at entry %d, but entry %d was written", now.last, m.last)
 	case now.term < m.term:
-		return false, fmt.Errorf("its term is %d, but %d was written", now.term, m.term)
-	case now.voted < m.voted:
-		return false, fmt.Errorf("its last vote is of term %d, but one of term %d was written", now.voted, m.voted)
-	case now.voted == m.voted && m.cand != 0 && now.cand != m.cand: // 0: the mark does not know whom
-		return false, errors.New("it has forgotten whom this node voted for")
+		return false, fmt.Errorf("the term is %d, but term %d was written", now.term, m.term)
+	case now.voteTerm < m.voteTerm:
+		return false, fmt.Errorf("the last vote is for term %d, but a vote for term %d was written", now.voteTerm, m.voteTerm)
+	case now.voteTerm == m.voteTerm && m.candidate != 0 && now.candidate != m.candidate: // 0 = candidate unknown
+		return false, errors.New("the last vote is not for the candidate that was written")
 	}
-	return now != m.reach, nil
+	return now != m.position, nil
 }
 
-// knows says whether the candidate of this term's vote was written after the term.
-func (m *mark) knows(voted uint64) bool {
+// hasCandidate reports whether both halves of the vote in the given term were recorded.
+func (m *watermark) hasCandidate(voted uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.voted == voted && m.cand != 0
+	return m.voteTerm == voted && m.candidate != 0
 }
 
-// catchUp notes all that the store holds.
-func (m *mark) catchUp(s *sealedStore) error {
-	now, err := s.reached()
+// advanceTo moves the watermark to the store's position.
+func (m *watermark) advanceTo(s *checksumStore) error {
+	now, err := s.currentPosition()
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.reach = now
+	m.position = now
 	return m.write()
 }
 
-func (m *mark) close() error { return m.f.Close() }
+func (m *watermark) close() error { return m.f.Close() }

@@ -1,0 +1,99 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// writeFileAtomic replaces path so that a power cut leaves either the old or the new content.
+func writeFileAtomic(path string, data []byte) error {
+	tmp := path + TmpSuffix
+	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err == nil {
+		err = f.Sync()
+	}
+	if cerr := f.Close(); err == nil {
+		err = cerr
+	}
+	if err == nil {
+		err = os.Rename(tmp, path)
+	}
+	if err != nil {
+		_ = os.Remove(tmp)
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	err = d.Sync()
+	if cerr := d.Close(); err == nil {
+		err = cerr
+	}
+	return err
+}
+
+// makeDataDir durably creates the directory if it is missing.
+func makeDataDir(dir string) error {
+	if st, err := os.Stat(dir); err == nil {
+		if !st.IsDir() {
+			return fmt.Errorf("data directory %s is not a directory", dir)
+		}
+		return nil
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("data directory: %w", err)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("create the data directory: %w", err)
+	}
+	if err := syncDir(filepath.Dir(dir)); err != nil {
+		return fmt.Errorf("create the data directory %s: %w", dir, err)
+	}
+	return nil
+}
+
+// removeTempFiles removes the temporary files that a crash left behind. It spares other files that end in
+// .tmp, because the directory may have been named by mistake. The caller holds the directory's lock.
+func removeTempFiles(dir string, log *slog.Logger) error {
+	var left []string
+	for _, name := range []string{IdentityFile, boltName, walName} {
+		left = append(left, filepath.Join(dir, name+TmpSuffix))
+	}
+	snaps, err := os.ReadDir(filepath.Join(dir, SnapshotsDir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, e := range snaps {
+		if strings.HasSuffix(e.Name(), TmpSuffix) && snapshotNamePattern.MatchString(e.Name()) {
+			left = append(left, filepath.Join(dir, SnapshotsDir, e.Name()))
+		}
+	}
+	for _, path := range left {
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		log.Info("removing a temporary file left by an interrupted write", "path", path)
+		if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteFile durably replaces a file in the data directory. An error does not fail the store.
+func (s *Store) WriteFile(name string, data []byte) error {
+	return s.guard.try(Op("write "+name), func() error { return writeFileAtomic(filepath.Join(s.dir, name), data) })
+}
