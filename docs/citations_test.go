@@ -1,0 +1,86 @@
+package docs
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestLinksResolve(t *testing.T) {
+	for _, page := range files(t, ".md") {
+		for _, link := range links(read(t, page)) {
+			file, anchor, _ := strings.Cut(link, "#")
+			target := page
+			if file != "" {
+				target = path.Join(path.Dir(page), file)
+			}
+			if !exists(target) {
+				t.Errorf("%s: link %s: %s does not exist", page, link, target)
+			} else if anchor != "" && !slices.Contains(anchors(read(t, target)), anchor) {
+				t.Errorf("%s: link %s: %s has no such heading", page, link, target)
+			}
+		}
+	}
+}
+
+// TestCitationsExist checks the make targets, tests, files, metrics and Go identifiers that the
+// Markdown pages name, so that a rename cannot leave the manual behind.
+func TestCitationsExist(t *testing.T) {
+	var source strings.Builder
+	for _, suffix := range []string{".go", ".yaml", ".service"} {
+		for _, name := range files(t, suffix) {
+			source.WriteString(read(t, name))
+		}
+	}
+	words := map[string]bool{}
+	for _, word := range regexp.MustCompile(`\w+`).FindAllString(source.String(), -1) {
+		words[word] = true
+	}
+	tests := matches(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`, source.String())
+	targets := strings.Fields(strings.Join(matches(`(?m)^([a-z][a-z -]*):(?:[^=]|$)`, read(t, "Makefile")), " "))
+	metrics, goFiles := read(t, "docs/reference/metrics.md"), files(t, ".go")
+	// Only names with an inner capital or a qualifier can be told from ordinary words.
+	identifier := regexp.MustCompile(`^[A-Za-z]*[a-z][A-Z]\w*$|^[a-z]+\.[A-Z]\w*$|^[A-Z][a-z]\w*\.\w+$`)
+
+	for _, page := range files(t, ".md") {
+		text := read(t, page)
+		spans := matches(inlineCode.String(), fencedCode.ReplaceAllString(text, ""))
+		code := strings.Join(spans, "\n")
+		for _, b := range codeBlocks(text, "sh", "console") {
+			code += "\n" + b.code
+		}
+		check := func(kind string, names []string, ok func(string) bool) {
+			for _, name := range names {
+				if !ok(name) {
+					t.Errorf("%s: %s %s does not exist", page, kind, name)
+				}
+			}
+		}
+		check("make target", matches(`(?m)^make ([a-z-]+)`, code), func(s string) bool { return slices.Contains(targets, s) })
+		check("test", matches(`\b((?:Test|Fuzz|Benchmark)[A-Z]\w+)`, text), func(s string) bool { return slices.Contains(tests, s) })
+		check("metric", matches(`\b(holdfast_[a-z_]+)`, code), func(s string) bool { return strings.Contains(metrics, "| `"+s+"` |") })
+		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), exists)
+		check("file", matches(`(?m)^(\w+\.go)$`, code), func(s string) bool {
+			return slices.ContainsFunc(goFiles, func(f string) bool { return path.Base(f) == s })
+		})
+		check("identifier", spans, func(s string) bool {
+			return !identifier.MatchString(s) || !slices.ContainsFunc(strings.Split(s, "."), func(w string) bool { return !words[w] })
+		})
+	}
+}
+
+// TestReferencesToPages checks that the pages named in comments, help texts, manifests and URLs exist.
+func TestReferencesToPages(t *testing.T) {
+	reference := regexp.MustCompile(`\b((?:client|cluster|cmd|deploy|docs|fsm|wire)/[\w/-]+\.md)(?:#([\w-]+))?`)
+	for _, suffix := range []string{".go", ".yaml", ".json", ".service", "Makefile"} {
+		for _, name := range files(t, suffix) {
+			for _, m := range reference.FindAllStringSubmatch(read(t, name), -1) {
+				if !exists(m[1]) || m[2] != "" && !slices.Contains(anchors(read(t, m[1])), m[2]) {
+					t.Errorf("%s: %s does not exist", name, m[0])
+				}
+			}
+		}
+	}
+}
