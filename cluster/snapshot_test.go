@@ -80,7 +80,7 @@ func TestSnapshotBringsANodeUp(t *testing.T) {
 				eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
 			}
 			// It can lead and change the membership with what it learnt from the snapshot.
-			if _, index := tn.n.replica.committedConf(); index == 0 {
+			if _, index := tn.n.applier.committedConf(); index == 0 {
 				t.Fatal("the configuration's index is not known")
 			}
 		})
@@ -161,7 +161,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 		t.Errorf("%d of %d locks, %v", rec.Locks, keys, err)
 	}
 	flip(t, filepath.Join(snaps[1], "state.bin"))
-	if _, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), ""); err == nil || !strings.Contains(err.Error(), "is damaged") {
+	if _, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), ""); err == nil || !strings.Contains(err.Error(), "is corrupt") {
 		t.Errorf("the newest snapshot is damaged: %v", err)
 	}
 }
@@ -184,7 +184,7 @@ func TestDamagedSnapshots(t *testing.T) {
 		if taken == 3 { // more now would take from the log what the second one needs
 			return tn.compacted()
 		}
-		for tn.n.replica.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some come before it is noticed
+		for tn.n.applier.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some come before it is noticed
 			keys++
 			c.grant(fmt.Sprint("k", keys))
 		}
@@ -236,7 +236,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "damaged")
+	tn.refuses("meta.json", "corrupt")
 }
 
 // Without its snapshot a compacted log has a gap: one line, no panic.
@@ -253,7 +253,7 @@ func TestLogWithoutItsSnapshot(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir)); err != nil {
 		t.Fatal(err)
 	}
-	tn.refuses("damaged", "rejoin", "log not found")
+	tn.refuses("corrupt", "rejoin", "log not found")
 }
 
 // A process that ended while it removed an old snapshot starts again, and the rest of
@@ -288,7 +288,7 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "damaged")
+	tn.refuses("meta.json", "corrupt")
 }
 
 func TestSnapshotWriteErrorEndsTheNode(t *testing.T) {
