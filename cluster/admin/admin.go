@@ -220,8 +220,8 @@ func (h *handler) endpoints() []endpoint {
 	return slices.Concat(list, pageFiles(), h.changeEndpoints(), h.profiles())
 }
 
-// routes returns the root handler. It checks the host, path, method, query parameters and credentials,
-// in that order, before it calls the endpoint.
+// routes returns the root handler. It checks the host, path, method, query parameters, credentials and
+// cluster, in that order, before it calls the endpoint.
 func (h *handler) routes() http.Handler {
 	endpoints := h.endpoints()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -254,7 +254,7 @@ func (h *handler) routes() http.Handler {
 		if e.path != "/metrics" && !checkParams(w, r, e.params) {
 			return
 		}
-		if h.admit(w, r, &e) {
+		if h.admit(w, r, &e) && h.checkCluster(w, r) {
 			r.Body = http.MaxBytesReader(w, r.Body, max(e.maxBody, maxBodyBytes))
 			e.serve(w, r)
 		}

@@ -27,6 +27,10 @@ type Change struct {
 type Changed struct {
 	Done string `json:"done"` // what was done, for display
 	Lock *Lock  `json:"lock,omitempty"`
+
+	// The name and ID of the cluster that made the change.
+	Cluster   string `json:"cluster"`
+	ClusterID string `json:"cluster_id"`
 }
 
 // changeTimeout limits the duration of one change.
@@ -148,7 +152,7 @@ func (h *handler) execute(ctx context.Context, cmd command) result {
 	if err != nil {
 		return h.errorResult(err)
 	}
-	return result{http.StatusOK, done}
+	return h.changed(done)
 }
 
 // forward sends the command to the leader over the peer port. If that is not possible, the result names

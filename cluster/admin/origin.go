@@ -43,10 +43,7 @@ type operator struct {
 // the specific change. If it returns false it has written the response. content is the required content
 // type, which must be one that an HTML form cannot send.
 func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content string) (operator, bool) {
-	who := operator{Name: Visible(r.Header.Get("Holdfast-Operator")), Addr: r.RemoteAddr}
-	if len(who.Name) > maxOperatorName {
-		who.Name = who.Name[:maxOperatorName]
-	}
+	who := operator{Name: truncate(Visible(r.Header.Get("Holdfast-Operator")), maxOperatorName), Addr: r.RemoteAddr}
 	authEnabled := h.authEnabled()
 	if authEnabled {
 		var err error

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // errorBody is the body of every error response except those of the probes, which are plain text.
@@ -61,7 +62,18 @@ func checkParams(w http.ResponseWriter, r *http.Request, known []string) bool {
 func printable(s string) string {
 	const most = 80
 	if len(s) > most {
-		s = s[:most] + "..."
+		s = truncate(s, most) + "..."
 	}
 	return fmt.Sprintf("%q", s)
+}
+
+// truncate cuts s to at most n bytes, at a character boundary.
+func truncate(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	for n > 0 && !utf8.RuneStart(s[n]) {
+		n--
+	}
+	return s[:n]
 }

@@ -80,7 +80,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		done.Done = restoreSummary(m, res)
 	}
 	h.audit(cmd, done, err)
-	res := result{http.StatusOK, done}
+	res := h.changed(done)
 	if err != nil {
 		res = h.errorResult(err)
 	}
