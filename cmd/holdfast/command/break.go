@@ -24,7 +24,7 @@ one.
 The holder finds out at its next renewal and may keep working until then. Only
 resources that check fencing tokens are protected in the meantime. The leader's
 log and status page record who broke the lock and from which address. The exit
-code is 1 if the key is free.`,
+code is 1 if the key is free, and 77 without the permission to break it.`,
 		Args: exactArgs("KEY"),
 	}
 	o, shared := a.leaderFlags(cmd)
@@ -36,14 +36,7 @@ code is 1 if the key is free.`,
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
 		}
-		if token == "" {
-			lock, err := o.currentGrant(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			token = lock.Token
-		}
-		done, err := o.change(cmd.Context(), "/v1/locks/break", admin.Change{Key: args[0], Token: token})
+		done, err := o.breakLock(cmd.Context(), args[0], token)
 		if err != nil {
 			return err
 		}
@@ -52,21 +45,43 @@ code is 1 if the key is free.`,
 	return cmd
 }
 
-// currentGrant returns the key's active grant according to the leader.
-func (o *adminClient) currentGrant(ctx context.Context, key string) (lock admin.Lock, err error) {
+// noToken is never the token of a grant.
+const noToken = "0"
+
+// breakLock ends the grant with the given token or, if token is empty, the key's current grant.
+func (o *adminClient) breakLock(ctx context.Context, key, token string) (done admin.Changed, err error) {
+	if token == "" {
+		if token, err = o.currentToken(ctx, key); err != nil {
+			return done, err
+		}
+	}
+	// The lock list omits keys that the operator may not see, so a key that looks free may be held. Send
+	// the request anyway: the node checks the permission before the token.
+	done, err = o.change(ctx, "/v1/locks/break", admin.Change{Key: key, Token: token})
+	switch code, text := exitStatus(err); {
+	case token == noToken && (code == ExitOK || code == ExitNotHeld):
+		return done, failf(ExitNotHeld, "%s is not locked (cluster %s)", admin.Visible(key), admin.Visible(done.Cluster))
+	case code == ExitNotHeld:
+		return done, failf(ExitNotHeld, "%s (cluster %s)", text, admin.Visible(done.Cluster))
+	}
+	return done, err
+}
+
+// currentToken returns the token of the key's active grant according to the leader, or noToken.
+func (o *adminClient) currentToken(ctx context.Context, key string) (token string, err error) {
 	err = o.onLeader(ctx, false, func(ctx context.Context, addr string) (bool, error) {
 		var list admin.LockList
 		// Locks are sorted by key, so an exact match comes first.
 		if err := o.readFrom(ctx, addr, "/v1/locks?limit=1&prefix="+url.QueryEscape(key), &list); err != nil {
 			return true, err
 		}
-		if len(list.Locks) == 0 || list.Locks[0].Key != key {
-			return false, failf(ExitNotHeld, "%s is not locked", admin.Visible(key))
+		token = noToken
+		if len(list.Locks) > 0 && list.Locks[0].Key == key {
+			token = list.Locks[0].Token
 		}
-		lock = list.Locks[0]
 		return false, nil
 	})
-	return lock, err
+	return token, err
 }
 
 // holder formats a lock's holder for display.

@@ -19,6 +19,8 @@ import (
 type credentials struct {
 	files      secure.Files
 	secretFile string // a file keeps the secret out of process listings
+
+	dialer adminDialer
 }
 
 type credentialsKey struct{}
@@ -142,7 +144,7 @@ func (c *credentials) do(req *http.Request) (*http.Response, error) {
 	if secret != "" {
 		req.Header.Set("Authorization", "Bearer "+secret)
 	}
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf} // commands are too short-lived to reuse connections
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf, DialContext: c.dialer.forRequest(req)} // commands are too short-lived to reuse connections
 	return (&http.Client{Transport: transport}).Do(req)
 }
 

@@ -29,6 +29,10 @@
 // changes. It retries while leadership moves. Retries are safe because every change is idempotent: for
 // example, break looks up the token first and then ends exactly that grant.
 //
+// A target decides which cluster a command may use: the one in --cluster-name, the one with which the
+// command began and, if the admin addresses are only the defaults, the one behind HOLDFAST_ENDPOINTS. A
+// refusal, whether by the target, the TLS handshake or the node, is never retried and gives exit code 77.
+//
 // Text that clients control, such as keys and labels, passes through admin.Visible before it reaches a
 // terminal.
 //

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"net"
 	"net/http"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 func (a *app) newHealthcheck() *cobra.Command {
@@ -19,8 +19,8 @@ func (a *app) newHealthcheck() *cobra.Command {
 		GroupID: "node",
 		Short:   "Check the health of the local node",
 		Long: `Check that the local node is live or, with --ready, that it is the leader or
-follows one. The exit code is 0 if it is, 1 if it is not, and 69 if the node
-does not respond.
+follows one. The exit code is 0 if it is, 1 if it is not, 69 if the node does
+not respond, and 77 if the TLS settings do not match the node's.
 
 The address comes from --admin-addr or HOLDFAST_ADMIN_ADDR, as for "holdfast
 serve". A wildcard address is replaced with loopback.`,
@@ -38,18 +38,23 @@ serve". A wildcard address is replaced with loopback.`,
 			return err
 		}
 		a.credentials.secretFile = "" // probes need no secret, and another process may own the port while the node is down
-		if err := checkListen("admin-addr", admin); err != nil {
-			return err
+		addr, err := tcp.NormalizeEndpoint(admin, tcp.DefaultAdminPort)
+		if err != nil {
+			return configf("--admin-addr %v", err)
 		}
+		addr = dialAddr(addr)
 		path := "/livez"
 		if ready {
 			path = "/readyz?verbose"
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+		ctx, cancel := withResponseTimeout(cmd.Context(), timeout)
 		defer cancel()
-		code, body, err := get(ctx, dialAddr(admin), path)
+		code, body, err := roundTrip(ctx, http.MethodGet, addr, path, nil, nil)
+		if err == nil {
+			err = refusalOf(code, body)
+		}
 		if err != nil {
-			return failf(ExitUnavailable, "%s: %v", dialAddr(admin), err)
+			return nodeError(addr, err)
 		}
 		if code != http.StatusOK {
 			return failf(ExitNotHeld, "%s", strings.TrimSpace(string(body)))

@@ -230,7 +230,7 @@ func (o *adminClient) checkMember(ctx context.Context, node string) error {
 			}
 			names = append(names, s.Node)
 		}
-		return false, failf(ExitRefused, "unknown member %s; the members are %s", node, strings.Join(names, ", "))
+		return false, failf(ExitRefused, "unknown member %s; the members are %s (cluster %s)", node, strings.Join(names, ", "), o.target.pinned.name)
 	})
 }
 
@@ -247,7 +247,9 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 	for {
 		var m admin.Members
 		text := "waiting for a leader"
-		if err := o.read(ctx, "/v1/members", &m); err == nil {
+		if err := o.read(ctx, "/v1/members", &m); isRefusal(err) {
+			return failf(ExitRefused, "added %s (cluster %s), but cannot follow its progress: %v", c.Node, done.Cluster, err)
+		} else if err == nil {
 			i := slices.IndexFunc(m.Members, func(s admin.MemberState) bool { return s.Node == c.Node })
 			switch {
 			case i < 0: // the leader failed before the change was committed
@@ -256,7 +258,8 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 				}
 				text = "not a member yet; repeated the request"
 			case m.Members[i].Voter && m.Members[i].Problem == "":
-				return a.printChange(out, admin.Changed{Done: "added " + c.Node + " as a voting member"})
+				done.Done = "added " + c.Node + " as a voting member"
+				return a.printChange(out, done)
 			default:
 				text = progress(m, m.Members[i])
 			}
@@ -266,7 +269,7 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", c.Node, text)
 		}
 		if time.Now().After(end) {
-			return failf(ExitTimeout, "added %s, but it is still a non-voter after %v; it is promoted once it has caught up; see holdfast member list", c.Node, wait)
+			return failf(ExitTimeout, "added %s (cluster %s), but it is still a non-voter after %v; it is promoted once it has caught up; see holdfast member list", c.Node, done.Cluster, wait)
 		}
 		select {
 		case <-ctx.Done():

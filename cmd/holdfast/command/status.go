@@ -2,13 +2,7 @@ package command
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -24,10 +18,20 @@ import (
 
 // nodeStatus is one node's status, or the error from fetching it.
 type nodeStatus struct {
-	Address string `json:"address"` // as given on the command line
+	Address string `json:"address"` // from --admin-endpoints
 	Error   string `json:"error,omitempty"`
 	*admin.Status
+
+	refused bool // Error is a refusal, not an outage
 }
+
+// failedStatus returns the status of a node that cannot be used.
+func failedStatus(addr string, err error) nodeStatus {
+	return nodeStatus{Address: addr, Error: err.Error(), refused: isRefusal(err)}
+}
+
+// responded reports whether the node's status is known.
+func (s nodeStatus) responded() bool { return s.Status != nil }
 
 // isLeader reports whether the node is the leader and serves clients.
 func (s nodeStatus) isLeader() bool {
@@ -40,32 +44,34 @@ func (s nodeStatus) hasLeader() bool {
 }
 
 func (a *app) newStatus() *cobra.Command {
-	admins := devAddrs(devBasePort, 2)
 	var timeout = 2 * time.Second
 	cmd := &cobra.Command{
 		Use:     "status",
 		GroupID: "cluster",
 		Short:   "Show the status of each node",
 		Long: `Fetch the status from each node's admin port and print one row per node,
-including unreachable ones. The exit code is 69 if there is no leader.`,
+including unreachable ones. The exit code is 69 if there is no leader, and 77
+if the nodes reject the credentials or belong to another cluster.`,
 		Args: exactArgs(),
 	}
-	shared, local := settings.New(), settings.NewLocal()
-	shared.List(&admins, "admin-endpoints", "host:port,...", "Admin (HTTP) addresses of the nodes")
-	a.credentialSettings(shared)
+	o, shared := a.adminFlags(cmd)
+	local := settings.NewLocal()
 	local.Duration(&timeout, "timeout", "Maximum time to wait for each node's response")
-	a.bind(cmd, shared, local)
+	a.bind(cmd, local)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := a.loadAdmins(shared, &admins); err != nil {
+		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
 		}
-		statuses := fetchStatuses(cmd.Context(), admins, timeout)
+		statuses := o.fetchStatuses(cmd.Context(), timeout)
 		if err := a.print(*out, statuses, func() error { return a.statusTable(statuses) }); err != nil {
 			return err
 		}
 		if slices.ContainsFunc(statuses, nodeStatus.hasLeader) {
 			return nil
+		}
+		if onlyRefusals(statuses) {
+			return errNoUsableNode(statuses)
 		}
 		return failf(ExitUnavailable, "no reachable node is the leader or follows one")
 	}
@@ -77,7 +83,11 @@ func (a *app) statusTable(statuses []nodeStatus) error {
 	fmt.Fprintln(w, "ADMIN\tNODE\tROLE\tLEADER\tTERM\tAPPLIED\tGRANTS\tWAITERS\tSESSIONS")
 	for _, st := range statuses {
 		if st.Status == nil {
-			fmt.Fprintf(w, "%s\t-\tunreachable\t-\t-\t-\t-\t-\t-\n", st.Address)
+			role := "unreachable"
+			if st.refused {
+				role = "refused"
+			}
+			fmt.Fprintf(w, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\n", st.Address, role)
 			continue
 		}
 		leader := st.Leader.Node
@@ -91,7 +101,7 @@ func (a *app) statusTable(statuses []nodeStatus) error {
 		return err
 	}
 	for _, st := range statuses {
-		if st.Error != "" {
+		if st.Error != "" && !(st.refused && onlyRefusals(statuses)) { // the command's error lists those
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", st.Address, st.Error)
 		}
 	}
@@ -105,15 +115,15 @@ func fetchStatuses(ctx context.Context, admins []string, timeout time.Duration) 
 
 // streamStatuses is fetchStatuses with a callback for each status as it arrives.
 func streamStatuses(ctx context.Context, admins []string, timeout time.Duration, onStatus func(nodeStatus)) []nodeStatus {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	statuses := make([]nodeStatus, len(admins))
 	var wg sync.WaitGroup
 	for i, addr := range admins {
 		wg.Go(func() {
+			ctx, cancel := withResponseTimeout(ctx, timeout)
+			defer cancel()
 			st := new(admin.Status)
-			if err := getJSON(ctx, addr, "/v1/status", st); err != nil {
-				statuses[i] = nodeStatus{Address: addr, Error: err.Error()}
+			if err := getJSON(ctx, addr, "/v1/status", nil, st); err != nil {
+				statuses[i] = failedStatus(addr, err)
 				return
 			}
 			statuses[i] = nodeStatus{Address: addr, Status: st}
@@ -124,83 +134,32 @@ func streamStatuses(ctx context.Context, admins []string, timeout time.Duration,
 	return statuses
 }
 
-// maxResponseBytes limits the size of an admin API response.
-const maxResponseBytes = 16 << 20
-
-// getJSON fetches one JSON document from a node's admin port.
-func getJSON(ctx context.Context, addr, path string, into any) error {
-	code, body, err := get(ctx, addr, path)
-	if err != nil {
-		return err
-	}
-	if code != http.StatusOK {
-		return fmt.Errorf("HTTP %d: %s", code, errorText(body))
-	}
-	if err := json.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("response is not from a holdfast node: %w", err)
-	}
-	return nil
+// onlyRefusals reports whether at least one node refused and all others are unreachable.
+func onlyRefusals(statuses []nodeStatus) bool {
+	return !slices.ContainsFunc(statuses, nodeStatus.responded) &&
+		slices.ContainsFunc(statuses, func(s nodeStatus) bool { return s.refused })
 }
 
-// errorText extracts the error message from a response body.
-func errorText(body []byte) string {
-	var failure struct{ Error string }
-	if err := json.Unmarshal(body, &failure); err == nil && failure.Error != "" {
-		return failure.Error
+// errNoUsableNode explains why none of the nodes can be used, listing each cause once. A refusal takes
+// precedence over nodes that are unreachable, because it remains when they return.
+func errNoUsableNode(statuses []nodeStatus) error {
+	refused := onlyRefusals(statuses)
+	var causes []string
+	addrs := make(map[string][]string)
+	for _, s := range statuses {
+		if s.refused != refused {
+			continue
+		}
+		if addrs[s.Error] == nil {
+			causes = append(causes, s.Error)
+		}
+		addrs[s.Error] = append(addrs[s.Error], s.Address)
 	}
-	text := strings.TrimSpace(string(body))
-	if strings.Contains(text, "HTTP request to an HTTPS server") { // net/http's wording
-		return "the node requires TLS: set --tls-ca"
+	for i, cause := range causes {
+		causes[i] = strings.Join(addrs[cause], ", ") + ": " + cause
 	}
-	return text
-}
-
-func get(ctx context.Context, addr, path string) (int, []byte, error) {
-	return roundTrip(ctx, http.MethodGet, addr, path, nil, nil)
-}
-
-// sendRequest sends a request to a node's admin port. The caller closes the response body.
-func sendRequest(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (*http.Response, error) {
-	creds := credentialsOf(ctx)
-	if !strings.Contains(addr, "://") {
-		addr = creds.scheme() + addr
+	if refused {
+		return failf(ExitRefused, "%s", strings.Join(causes, "; "))
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(addr, "/")+path, body)
-	if err != nil {
-		return nil, err
-	}
-	if header != nil {
-		req.Header = header
-	}
-	resp, err := creds.do(req)
-	if u := (*url.Error)(nil); errors.As(err, &u) {
-		err = u.Err // the caller adds the address
-	}
-	return resp, clarifyTransportError(err)
-}
-
-// clarifyTransportError rewords the errors that a wrong address or TLS flag causes. net/http has no
-// types for them, so they are recognized by their text.
-func clarifyTransportError(err error) error {
-	var op *net.OpError
-	switch {
-	case err == nil:
-	case errors.As(err, &op) && op.Op == "dial":
-		return op.Err // the caller adds the address
-	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
-		return errors.New("the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
-	case strings.Contains(err.Error(), "malformed HTTP"):
-		return errors.New("the response is not HTTP: use the node's admin address, not its client or peer address")
-	}
-	return err
-}
-
-func roundTrip(ctx context.Context, method, addr, path string, body io.Reader, header http.Header) (int, []byte, error) {
-	resp, err := sendRequest(ctx, method, addr, path, body, header)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
-	return resp.StatusCode, text, err
+	return failf(ExitUnavailable, "no node is reachable at --admin-endpoints: %s", strings.Join(causes, "; "))
 }

@@ -29,7 +29,7 @@ func (a *app) terminalOf(w io.Writer) *os.File {
 }
 
 // live redraws the full screen every second until q or Ctrl-C, then restores its previous contents. It
-// shows errors and keeps going, because the cluster may recover.
+// shows errors other than refusals and keeps going, because the cluster may recover.
 func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, size) error) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
@@ -51,7 +51,9 @@ func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, si
 			s = size{w, h}
 		}
 		var frame bytes.Buffer
-		if err := draw(ctx, &frame, s); err != nil && ctx.Err() == nil {
+		if err := draw(ctx, &frame, s); isRefusal(err) && ctx.Err() == nil {
+			return err
+		} else if err != nil && ctx.Err() == nil {
 			frame.Reset()
 			_, text := exitStatus(err)
 			fmt.Fprintf(&frame, "%s\n\nretrying; press q to quit\n", text)

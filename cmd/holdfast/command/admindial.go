@@ -1,0 +1,42 @@
+package command
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+// adminDialer connects to admin ports. One host name may have the addresses of several nodes, so a status
+// request tries them all in parallel, and other requests go to the node that the last one reached.
+type adminDialer struct {
+	reached sync.Map // ip:port by endpoint
+}
+
+// forRequest returns the dial function for req.
+func (d *adminDialer) forRequest(req *http.Request) func(ctx context.Context, network, endpoint string) (net.Conn, error) {
+	isStatus := strings.HasSuffix(req.URL.Path, "/v1/status")
+	return func(ctx context.Context, _, endpoint string) (net.Conn, error) {
+		if addr, ok := d.reached.Load(endpoint); ok && !isStatus {
+			return dialAny(ctx, addr.(string))
+		}
+		conn, err := dialAny(ctx, endpoint)
+		if err == nil {
+			d.reached.Store(endpoint, conn.RemoteAddr().String())
+		}
+		return conn, err
+	}
+}
+
+// dialAny connects to the first address of endpoint that accepts. It resolves the name with ctx, so that
+// withResponseTimeout sees the lookup.
+func dialAny(ctx context.Context, endpoint string) (net.Conn, error) {
+	d := tcp.NewDialer(0)
+	d.Resolve = func(_ context.Context, host string) ([]net.IPAddr, error) {
+		return net.DefaultResolver.LookupIPAddr(ctx, host)
+	}
+	return d.Dial(ctx, endpoint)
+}

@@ -1,0 +1,157 @@
+package command
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// oldNode imitates a single-node cluster that ignores the cluster headers and does not name itself in the
+// response to a change.
+type oldNode struct {
+	admin, client string
+	sessions      atomic.Int64
+	changes       atomic.Int64
+	lastHeader    atomic.Pointer[http.Header] // of the last change
+}
+
+// newOldNode starts a node that advertises the given client address, or its own if that is empty.
+func newOldNode(t *testing.T, name, id, advertise string) *oldNode {
+	n := new(oldNode)
+	n.client = servePings(t, "", &n.sessions)
+	if advertise == "" {
+		advertise = n.client
+	}
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var body any = admin.Status{Node: "n1", Cluster: name, ClusterID: id, Role: "leader", Leader: admin.Leader{Node: "n1", ClientAddr: advertise}, Sessions: int(n.sessions.Load())}
+		switch {
+		case r.URL.Path == "/v1/members":
+			body = admin.Members{Node: "n1", Members: []admin.MemberState{{Member: admin.Member{Node: "n1"}, ClientAddr: advertise}}}
+		case r.Method == http.MethodPost:
+			n.changes.Add(1)
+			n.lastHeader.Store(&r.Header)
+			body = map[string]string{"done": "done"}
+		}
+		_ = json.NewEncoder(w).Encode(body)
+	}))
+	t.Cleanup(srv.Close)
+	n.admin = srv.Listener.Addr().String()
+	return n
+}
+
+// servePings starts a client port that answers one ping per session, with a redirect unless leader is empty.
+func servePings(t *testing.T, leader string, sessions *atomic.Int64) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	t.Cleanup(func() { _ = ln.Close(); wg.Wait() })
+	wg.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			sessions.Add(1)
+			var req wire.Request
+			_ = wire.NewRequestReader(conn).Read(&req)
+			reply := wire.Reply{Op: wire.OpPong, Owner: req.Owner}
+			if leader != "" {
+				reply.Op, reply.Text = wire.OpMoved, []byte(leader)
+			}
+			frame, _ := wire.AppendReply(nil, &reply)
+			_, _ = conn.Write(frame)
+		}
+	})
+	return ln.Addr().String()
+}
+
+// runAdmin runs a command line and returns its exit code, standard output and standard error.
+func runAdmin(t *testing.T, line string, environ ...string) (int, string, string) {
+	var out, errs bytes.Buffer
+	code := Run(t.Context(), strings.Fields(line), environ, Streams{Out: &out, Err: &errs})
+	return code, out.String(), errs.String()
+}
+
+func TestClusterNameWithOldNodes(t *testing.T) {
+	prod, staging, twin := newOldNode(t, "prod", "01", ""), newOldNode(t, "staging", "02", ""), newOldNode(t, "prod", "03", "")
+	for _, c := range []struct {
+		flags string
+		code  int
+		text  string
+	}{
+		{"--admin-endpoints " + staging.admin + " --cluster-name prod", ExitRefused, "belongs to cluster staging"},
+		{"--admin-endpoints " + staging.admin + "," + prod.admin, ExitRefused, "list only one cluster"},
+		{"--admin-endpoints " + twin.admin + "," + prod.admin + " --cluster-name prod", ExitRefused, "list only one cluster"},
+		{"--admin-endpoints " + staging.admin + "," + prod.admin + " --cluster-name prod", ExitOK, "done (cluster prod)\n"},
+		{"--admin-endpoints " + prod.admin + " -o json", ExitOK, `"cluster": "prod"`},
+	} {
+		if code, out, errs := runAdmin(t, "leader transfer "+c.flags); code != c.code || !strings.Contains(out+errs, c.text) {
+			t.Errorf("%s: exit code %d, %q; want %d, %q", c.flags, code, out+errs, c.code, c.text)
+		}
+	}
+	if got := fmt.Sprint(prod.changes.Load(), staging.changes.Load(), twin.changes.Load()); got != "2 0 0" {
+		t.Fatalf("changes per cluster: %s, want 2 0 0", got)
+	}
+	if h := prod.lastHeader.Load(); h.Get(admin.ClusterHeader) != "prod" || h.Get(admin.ClusterIDHeader) != "01" {
+		t.Errorf("the change did not name its cluster: %v", h)
+	}
+}
+
+func TestDefaultAddressNeedsTheClusterOfTheClientEndpoints(t *testing.T) {
+	const advertised = "127.0.0.1:1"
+	local, other := newOldNode(t, "holdfast", "01", advertised), newOldNode(t, "holdfast", "02", "")
+	for _, c := range []struct {
+		name, endpoints string
+		refusal         string
+	}{
+		{"unset", "", ""},
+		{"advertised address", "127.0.0.1:2, tcp://" + advertised, ""},
+		{"name of the advertised address", "localhost:1", ""},
+		{"load balancer that reaches a follower", servePings(t, advertised, new(atomic.Int64)), ""},
+		{"load balancer that reaches the leader", local.client, ""},
+		{"leader of another cluster", other.client, "another cluster"},
+		{"follower of another cluster", servePings(t, other.client, new(atomic.Int64)), "its leader is " + other.client},
+		{"malformed", "a:b:c", "not a valid address"},
+		{"not a client port", strings.TrimPrefix(closingServer(t).URL, "http://"), "cannot be identified"},
+	} {
+		o := &adminClient{admins: []string{local.admin}, target: target{clientEndpoints: func() string { return c.endpoints }}}
+		before := local.changes.Load()
+		_, err := o.change(t.Context(), "/v1/leader/transfer", admin.Change{})
+		changed := local.changes.Load() > before
+		if want := c.refusal == ""; changed != want || !want && (!isRefusal(err) || !strings.Contains(err.Error(), c.refusal)) {
+			t.Errorf("%s: changed = %v, error: %v", c.name, changed, err)
+		}
+	}
+}
+
+// closingServer closes each connection as soon as it has accepted it.
+func closingServer(t *testing.T) *httptest.Server {
+	srv := httptest.NewUnstartedServer(nil)
+	srv.Config.ConnState = func(c net.Conn, _ http.ConnState) { _ = c.Close() }
+	srv.Start()
+	t.Cleanup(srv.Close)
+	return srv
+}
+
+func TestClientEndpointsMatterOnlyWithDefaultAdminEndpoints(t *testing.T) {
+	for _, c := range []struct{ admins, want string }{{"", "other:7420"}, {"127.0.0.1:7422", ""}} {
+		a := newApp([]string{"HOLDFAST_ENDPOINTS=other:7420", "HOLDFAST_ADMIN_ENDPOINTS=" + c.admins}, Streams{})
+		o, shared := a.adminFlags(parent("test", "", "", ""))
+		if err := a.loadAdmins(shared, &o.admins); err != nil || o.target.endpoints() != c.want {
+			t.Errorf("admin endpoints %q: checks against %q, want %q; %v", c.admins, o.target.endpoints(), c.want, err)
+		}
+	}
+}

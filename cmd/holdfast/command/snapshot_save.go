@@ -1,0 +1,293 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+)
+
+func (a *app) newSnapshotSave() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "save FILE|DIR|-",
+		Short: "Save a backup of a running cluster's locks",
+		Long: `Save a backup of all locks without interrupting the cluster. The backup comes
+from the leader, or from a follower if the leader is unreachable. If there is no
+leader, it comes from the most up-to-date node.
+
+The backup is verified before it replaces FILE. With DIR, the file is named
+after the cluster and the time. Missing directories are created; end a new DIR
+with a slash. With -, the verified backup goes to standard output and the
+summary to standard error.`,
+		Example: "  holdfast snapshot save /var/backups/holdfast/ --keep 48\n  holdfast snapshot save - | gzip > locks.tar.gz",
+		Args:    pathArgs("FILE"),
+	}
+	keep := 0
+	o, shared := a.adminFlags(cmd)
+	t := settings.NewLocal()
+	t.Int(&keep, "keep", "Keep only this many of the cluster's newest backups in DIR; 0 = all")
+	a.bind(cmd, t)
+	out := a.outputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := a.loadAdmins(shared, &o.admins); err != nil {
+			return err
+		}
+		if args[0] == stdio {
+			return a.saveToStdout(cmd.Context(), o, keep, *out)
+		}
+		return a.saveToPath(cmd.Context(), o, args[0], keep, *out)
+	}
+	return cmd
+}
+
+// saveToStdout holds the backup in memory until it is verified, because a container may have no writable
+// directory.
+func (a *app) saveToStdout(ctx context.Context, o *adminClient, keep int, out string) error {
+	if keep > 0 {
+		return errKeepNeedsDir(keep)
+	}
+	if isTerminal(a.Out) {
+		return usagef("refusing to write an archive to a terminal: redirect standard output, or name a file")
+	}
+	var archive bytes.Buffer
+	m, current, err := o.fromBestNode(ctx, func(s nodeStatus) (backup.Manifest, error) {
+		archive.Reset()
+		if err := download(ctx, s, &archive); err != nil {
+			return backup.Manifest{}, err
+		}
+		return verifyBackup(s.Address, archive.Bytes())
+	})
+	if err != nil {
+		return err
+	}
+	if _, err := archive.WriteTo(a.Out); err != nil {
+		return failf(ExitFailed, "%v", err)
+	}
+	if !current {
+		fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so the backup may be stale (saved from %s)\n", m.Node)
+	}
+	if out == outputJSON {
+		return json.NewEncoder(a.Err).Encode(m)
+	}
+	fmt.Fprintf(a.Err, "holdfast: saved to standard output: %s\n", backupSummary(m))
+	return nil
+}
+
+func (a *app) saveToPath(ctx context.Context, o *adminClient, arg string, keep int, out string) error {
+	path, inDir, err := saveDestination(arg, keep)
+	if err != nil {
+		return err
+	}
+	// Rename straight to the final name: another cluster may be saving into the same directory.
+	name := func(backup.Manifest) string { return path }
+	if inDir {
+		name = func(m backup.Manifest) string {
+			return filepath.Join(path, m.Cluster+"-"+m.Taken.Format(backupTime)+".tar")
+		}
+		removeStaleTemps(path)
+	}
+	ctx, stop := interruptible(ctx) // so that an interrupt removes the partial file
+	defer stop()
+	m, current, err := o.save(ctx, name)
+	if err != nil {
+		return cmp.Or(interrupted(ctx), err)
+	}
+	saved := name(m)
+	if !current {
+		fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so %s may be stale (saved from %s); no old backups were deleted\n", saved, m.Node)
+	} else if keep > 0 {
+		if err := prune(saved, m.Cluster, keep); err != nil {
+			return failf(ExitFailed, "%v", err)
+		}
+	}
+	return a.print(out, m, func() error {
+		_, err := fmt.Fprintf(a.Out, "saved %s: %s\n", saved, backupSummary(m))
+		return err
+	})
+}
+
+// saveDestination resolves the argument of "snapshot save". A path that does not exist yet is a directory
+// if it ends with a slash, or if --keep asks for one and it is not named like an archive.
+func saveDestination(arg string, keep int) (path string, inDir bool, err error) {
+	if arg == "" {
+		return "", false, usagef("the destination is empty: name a file or a directory, or - for standard output")
+	}
+	path = arg
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real // otherwise the rename would replace the link, which may be /dev/stdout
+	}
+	switch st, err := os.Stat(path); {
+	case err != nil:
+		inDir = strings.HasSuffix(path, "/") || keep > 0 && filepath.Ext(path) != ".tar"
+	case st.IsDir():
+		inDir = true
+	case !st.Mode().IsRegular():
+		return "", false, usagef("%s is not a regular file or a directory: use - to write to standard output", arg)
+	}
+	if keep > 0 && !inDir {
+		return "", false, errKeepNeedsDir(keep)
+	}
+	return path, inDir, nil
+}
+
+func errKeepNeedsDir(keep int) error {
+	return usagef("--keep %d: requires a directory as the destination", keep)
+}
+
+func backupSummary(m backup.Manifest) string {
+	return fmt.Sprintf("%s from node %s at log index %d (cluster %s)", countLocks(m.Locks), m.Node, m.Index, admin.Visible(m.Cluster))
+}
+
+const backupTime = "20060102T150405Z"
+
+// tempPattern names a backup until it is complete.
+const tempPattern = ".holdfast-*"
+
+// removeStaleTemps deletes temporary files that killed backups left in dir. No backup takes an hour.
+func removeStaleTemps(dir string) {
+	old, _ := filepath.Glob(filepath.Join(dir, strings.ReplaceAll(tempPattern, "*", "[0-9]*")))
+	for _, path := range old {
+		if st, err := os.Lstat(path); err == nil && st.Mode().IsRegular() && time.Since(st.ModTime()) > time.Hour {
+			_ = os.Remove(path)
+		}
+	}
+}
+
+// prune deletes all but keep of a cluster's backups from the directory of newest, which it always
+// keeps.
+func prune(newest, cluster string, keep int) error {
+	dir := filepath.Dir(newest)
+	entries, err := os.ReadDir(dir) // sorted by name, and therefore by time
+	if err != nil {
+		return err
+	}
+	var own []string
+	for _, e := range entries {
+		text, ok := strings.CutPrefix(strings.TrimSuffix(e.Name(), ".tar"), cluster+"-")
+		if _, err := time.Parse(backupTime, text); ok && err == nil && strings.HasSuffix(e.Name(), ".tar") {
+			own = append(own, filepath.Join(dir, e.Name()))
+		}
+	}
+	// Node clocks differ, so delete backups dated after this one first. Otherwise they would stay until
+	// that date, and each new backup would be deleted as soon as it was saved.
+	at := slices.Index(own, newest)
+	if at < 0 { // another process is pruning this directory
+		return nil
+	}
+	first := append(slices.Clone(own[at+1:]), own[:at]...)
+	for _, old := range first[:max(0, len(own)-keep)] {
+		if err := os.Remove(old); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// save writes a backup from the best node to the file that name returns.
+func (o *adminClient) save(ctx context.Context, name func(backup.Manifest) string) (m backup.Manifest, current bool, err error) {
+	return o.fromBestNode(ctx, func(s nodeStatus) (backup.Manifest, error) { return saveFrom(ctx, s, name) })
+}
+
+// fromBestNode calls fetch for one node after another until one is available: the leader, then followers
+// of a leader, then the rest, each by highest applied index. A partitioned node has stale state, so current
+// reports whether the source was the leader or one of its followers.
+func (o *adminClient) fromBestNode(ctx context.Context, fetch func(nodeStatus) (backup.Manifest, error)) (m backup.Manifest, current bool, err error) {
+	statuses, err := o.usableNodes(ctx)
+	if err != nil {
+		return m, false, err
+	}
+	slices.SortStableFunc(statuses, func(a, b nodeStatus) int {
+		first := func(x, y bool) int {
+			switch {
+			case x == y:
+				return 0
+			case x:
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(first(a.isLeader(), b.isLeader()), first(a.hasLeader(), b.hasLeader()), cmp.Compare(b.AppliedIndex, a.AppliedIndex))
+	})
+	for _, s := range statuses {
+		if m, err = fetch(s); err == nil {
+			return m, s.hasLeader(), nil
+		}
+		if code, _ := exitStatus(err); code != ExitUnavailable {
+			return m, false, err
+		}
+	}
+	return m, false, err
+}
+
+// saveFrom downloads to a temporary file, verifies it, and then renames it. A backup that may be stale
+// never replaces a newer one.
+func saveFrom(ctx context.Context, s nodeStatus, name func(backup.Manifest) string) (m backup.Manifest, err error) {
+	dir := filepath.Dir(name(m))
+	if err := os.MkdirAll(dir, 0o700); err != nil { // backups contain tokens
+		return m, failf(ExitFailed, "%v", err)
+	}
+	f, err := createTemp(dir, tempPattern)
+	if err != nil {
+		return m, failf(ExitFailed, "%v", err)
+	}
+	defer func() {
+		_ = f.Close()
+		_ = os.Remove(f.Name()) // already renamed on success
+	}()
+	if err := download(ctx, s, f); err != nil {
+		return m, err
+	}
+	if _, err = f.Seek(0, io.SeekStart); err == nil {
+		m, _, err = backup.Read(f)
+	}
+	if err == nil && !s.hasLeader() {
+		if old, _, err := readBackup(name(m)); err == nil && old.ClusterID == m.ClusterID && old.Index > m.Index {
+			return m, failf(ExitUnavailable, "%s: the node has no leader and its state is older than %s; the file was not replaced", s.Address, name(m))
+		}
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err == nil {
+		err = os.Rename(f.Name(), name(m))
+	}
+	if err != nil {
+		return m, failf(ExitFailed, "%s: %v", name(m), err)
+	}
+	return m, nil
+}
+
+// download copies a node's backup to w, provided that the node still belongs to the cluster in its status.
+func download(ctx context.Context, s nodeStatus, w io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	resp, err := sendRequest(ctx, http.MethodGet, s.Address, "/v1/snapshot", nil, s.identity().header())
+	if err != nil {
+		return nodeError(s.Address, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
+		return nodeError(s.Address, responseError(resp.StatusCode, text))
+	}
+	if _, err := io.Copy(w, io.LimitReader(resp.Body, backup.MaxBytes)); err != nil {
+		return failf(ExitUnavailable, "%s: incomplete backup download: %v", s.Address, err)
+	}
+	return nil
+}
