@@ -1,6 +1,7 @@
 package command
 
 import (
+	"net/http/httptest"
 	"net/http/httptrace"
 	"strings"
 	"testing"
@@ -48,4 +49,25 @@ func TestResponseTimeoutExcludesTheLookup(t *testing.T) {
 			t.Errorf("timed out after %v, want 7s", took)
 		}
 	})
+}
+
+// A name may have the addresses of several nodes, and a request must reach the one that sent its status.
+func TestRequestsFollowTheLastStatus(t *testing.T) {
+	srv := httptest.NewServer(nil)
+	defer srv.Close()
+	other := httptest.NewServer(nil)
+	defer other.Close()
+	endpoint, reached := srv.Listener.Addr().String(), other.Listener.Addr().String()
+	var d adminDialer
+	d.reached.Store(endpoint, reached)
+	for _, c := range []struct{ path, want string }{{"/v1/locks", reached}, {"/v1/status", endpoint}, {"/v1/locks", endpoint}} {
+		conn, err := d.forRequest(httptest.NewRequest("GET", c.path, nil))(t.Context(), "tcp", endpoint)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := conn.RemoteAddr().String(); got != c.want {
+			t.Errorf("%s went to %s, want %s", c.path, got, c.want)
+		}
+		_ = conn.Close()
+	}
 }

@@ -20,19 +20,20 @@ type credentials struct {
 	files      secure.Files
 	secretFile string // a file keeps the secret out of process listings
 
-	dialer adminDialer
+	dialer *adminDialer
 }
 
 type credentialsKey struct{}
 
 func (c *credentials) in(ctx context.Context) context.Context {
+	c.dialer = new(adminDialer)
 	return context.WithValue(ctx, credentialsKey{}, c)
 }
 
 func credentialsOf(ctx context.Context) *credentials {
 	c, _ := ctx.Value(credentialsKey{}).(*credentials)
 	if c == nil {
-		c = &credentials{}
+		c = &credentials{dialer: new(adminDialer)}
 	}
 	return c
 }
