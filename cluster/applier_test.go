@@ -17,15 +17,16 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// While a node that was started goes through its log, the leader of an earlier term may be the one
-// of now, and have had another address then. Who took that for "it follows" stopped the next node.
+// While a restarted node replays its log, an earlier term's leader may be the current leader at an old
+// address. Reporting that address made the node look caught up, and a rolling restart stopped the next
+// node.
 func TestNoLeaderIsNamedBeforeItsTermIsApplied(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	tn := c.follower()
 	lead := c.leader()
 	want := lead.cfg.AdvertiseClientAddr
-	eventually(t, "nobody to be named before what it has done was applied", func() bool {
+	eventually(t, "no leader address before the leader's term is applied", func() bool {
 		tn.n.applier.term.Store(tn.n.raft.Load().CurrentTerm() - 1) // until the next entry
 		s := tn.n.Status()
 		return tn.n.LeaderClientAddr() == "" && s.LeaderClientAddr == "" && s.LeaderAdminAddr == ""
@@ -34,10 +35,10 @@ func TestNoLeaderIsNamedBeforeItsTermIsApplied(t *testing.T) {
 	if got := lead.propose(term.epoch, term.base, grantOp("a")); got.err != nil {
 		t.Fatal(got.err)
 	}
-	eventually(t, "the leader to be named", func() bool { return tn.n.LeaderClientAddr() == want })
+	eventually(t, "the leader's address to be reported", func() bool { return tn.n.LeaderClientAddr() == want })
 }
 
-// busySnapshot is written without ever waiting for anything.
+// busySnapshot writes without ever blocking.
 type busySnapshot struct {
 	raft.FSMSnapshot
 	writes int
@@ -50,7 +51,8 @@ func (s busySnapshot) Persist(sink raft.SnapshotSink) (err error) {
 	return err
 }
 
-// On one core the network was looked at every 10 ms while a snapshot was written, and a lock took 300 ms.
+// Without throttling, one core polled the network only every 10 ms during a snapshot, and a lock took 300
+// ms.
 func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -81,11 +83,11 @@ func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := trips.Load(); n < writes/4 {
-		t.Errorf("%d round trips beside %d writes", n, writes)
+		t.Errorf("%d round trips during %d writes", n, writes)
 	}
 }
 
-// The pauses of a large snapshot add up to more than a node has for stopping.
+// The throttling pauses of a large snapshot add up to more than the shutdown timeout.
 func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
 	t.Parallel()
 	n := newCluster(t, 1).start().leader().n

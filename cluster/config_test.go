@@ -83,7 +83,8 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// A follower whose last answer was lost is sent the same entries again, and looks for the one before them.
+// A follower whose last response was lost is sent the same entries again, and looks up the preceding
+// entry.
 func TestLogKeepsWhatAMessageRefersTo(t *testing.T) {
 	t.Parallel()
 	for _, most := range []int{1, 64, 1024} {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// usedDir leaves a data directory behind that has a log of some pages.
+// usedDir returns a stopped node whose data directory has a log of several pages.
 func usedDir(t *testing.T) *testNode {
 	t.Helper()
 	c := newCluster(t, 1).start()
@@ -26,8 +26,8 @@ func usedDir(t *testing.T) *testNode {
 	return tn
 }
 
-// refuses opens the directory and wants one line that contains all of want.
-func (tn *testNode) refuses(want ...string) {
+// expectOpenError opens the data directory and expects a one-line error that contains all of want.
+func (tn *testNode) expectOpenError(want ...string) {
 	tn.t.Helper()
 	err := tn.tryStart()
 	if err == nil {
@@ -61,7 +61,7 @@ func TestLogOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// A bootstrap that was cut between raft's term and its first log entry is done again.
+// A bootstrap that was interrupted between writing raft's term and its first log entry is repeated.
 func TestInterruptedBootstrap(t *testing.T) {
 	t.Parallel()
 	tn := newCluster(t, 1).nodes[0]
@@ -71,7 +71,7 @@ func TestInterruptedBootstrap(t *testing.T) {
 	tn.kill()
 	tn.opt.hook = nil
 	tn.start()
-	eventually(t, "it leads", func() bool { return tn.n.Ready() == nil })
+	eventually(t, "the node to lead", func() bool { return tn.n.Ready() == nil })
 }
 
 // lastVoteTerm returns the term of the node's last vote, or 0 if it has never voted.

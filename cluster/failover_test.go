@@ -33,8 +33,8 @@ func TestKilledLeaderIsReplaced(t *testing.T) {
 	c.voters(c.nodes...)
 }
 
-// The cluster clock goes on from what was committed and never ahead of it:
-// three fail-overs in turn, each with a base no later than the last stamp.
+// The cluster clock resumes from the committed time and never runs ahead of it. After each of three
+// failovers, the base is no later than the last timestamp.
 func TestClockIsNeverFastAcrossFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -56,8 +56,8 @@ func TestClockIsNeverFastAcrossFailover(t *testing.T) {
 	}
 }
 
-// A Takeover that is to be tried again belongs to its term. One that came behind that of
-// a later term would end the epoch in which clients are served.
+// A Takeover retry belongs to its term. If it were appended after a later term's Takeover, it would end
+// the epoch in which clients are being served.
 func TestTakeoverEndsWithItsTerm(t *testing.T) {
 	t.Parallel()
 	n := newCluster(t, 1).start().leader().n
@@ -73,14 +73,14 @@ func TestTakeoverEndsWithItsTerm(t *testing.T) {
 				t.Fatalf("a takeover of term %d came in term %d", done.term, l.term)
 			}
 		case <-l.retry:
-			t.Fatal("it is tried again in another term")
+			t.Fatal("the takeover is retried in another term")
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// tick commits a stamp through whoever leads and returns that node.
+// tick commits a timestamp through the current leader and returns that node.
 func (c *testCluster) tick(stamp time.Duration) *testNode {
 	c.t.Helper()
 	for range 20 { // a loaded machine may change its leader in between
@@ -164,20 +164,20 @@ func TestResign(t *testing.T) {
 	})
 }
 
-// A resignation that comes while another is under way holds up nobody, and is not forgotten:
-// the node may have lost and regained leadership since that one began.
+// Resign does not block while another resignation is in progress, and is not dropped: the node may have
+// lost and regained leadership since the first began.
 func TestResignDuringAnother(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	old := c.leader()
-	for range 3 { // one is under way, one waits, and the third asks for nothing more
+	for range 3 { // one is in progress, one is queued, and the third is redundant
 		old.n.Resign("test")
 	}
 	eventually(t, "another leader", func() bool { return c.leader() != old })
-	eventually(t, "the second resignation to be done with", func() bool { return len(old.n.resign) == 0 })
+	eventually(t, "the second resignation to be handled", func() bool { return len(old.n.resign) == 0 })
 }
 
-// Falling silent is what is left when no transfer works.
+// Muting the peer port is the fallback when no transfer succeeds.
 func TestMuteLosesLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()

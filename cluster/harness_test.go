@@ -18,13 +18,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-// A storage fault ends raft's goroutines where they are. Who waits for the future of one
-// of them cannot be told, and is left behind.
+// A storage fault ends raft's goroutines immediately. Goroutines that wait for their futures are never
+// woken, so the leak check ignores them.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/hashicorp/raft.(*deferError).Error"))
 }
 
-// eventually waits for a condition that other goroutines bring about.
+// eventually waits until cond holds.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	within(t, 20*time.Second, what, cond)
@@ -39,13 +39,13 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 	for !cond() {
 		select {
 		case <-end.C:
-			t.Fatalf("not within %v: %s", limit, what)
+			t.Fatalf("timed out after %v waiting for: %s", limit, what)
 		case <-tick.C:
 		}
 	}
 }
 
-// The ports lie below those of other packages whose tests run at the same time.
+// The ports are below those of other packages, whose tests run concurrently.
 const firstPort, endPort = 10_000, 16_000
 
 var lastPort = struct {
@@ -74,7 +74,7 @@ func freePort(t *testing.T) int {
 	return 0
 }
 
-// logBuffer keeps a node's log lines for tests that look at them.
+// logBuffer captures a node's log for tests to inspect.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf strings.Builder
@@ -136,11 +136,11 @@ func (f *tracker) current() (leadTerm, bool) {
 	return f.terms[len(f.terms)-1], true
 }
 
-// raftTimeout is six times the default: many tests share the machine, and each counts on it that
-// no other node leads than one it has asked for.
+// raftTimeout is six times the default: many tests share the machine, and each relies on leadership
+// changing only when it asks for that.
 const raftTimeout = 1500 * time.Millisecond
 
-// testNode is a place where a node runs: it can be stopped, wiped and started.
+// testNode is a node's configuration and data directory. It can be stopped, wiped and restarted.
 type testNode struct {
 	t     *testing.T
 	cfg   Config
@@ -180,9 +180,9 @@ func newClusterOn(t *testing.T, size int, logStore string) *testCluster {
 		lines := &logBuffer{}
 		cfg.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(lines, testLog{t, p.ID}), &slog.HandlerOptions{Level: slog.LevelInfo}))
 		tn := &testNode{t: t, cfg: cfg, lines: lines}
-		tn.silence(raftTimeout)
+		tn.setHeartbeatTimeout(raftTimeout)
 		if size == 1 {
-			tn.silence(100 * time.Millisecond) // nobody can take its office, and it founds sooner
+			tn.setHeartbeatTimeout(100 * time.Millisecond) // it cannot be deposed, and it bootstraps sooner
 		}
 		c.nodes = append(c.nodes, tn)
 	}
@@ -207,10 +207,10 @@ func (l testLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// steady has a cluster keep its leader, also on a machine that stands still for a while.
+// steady raises the timeouts so that the cluster keeps its leader even if the machine pauses.
 func (c *testCluster) steady() *testCluster {
 	for _, tn := range c.nodes {
-		tn.silence(5 * time.Second)
+		tn.setHeartbeatTimeout(5 * time.Second)
 	}
 	return c
 }
@@ -224,8 +224,8 @@ func (tn *testNode) move() {
 	tn.cfg.Peers[own].Addr = tn.cfg.PeerAddr
 }
 
-// silence sets how long others may not hear the node.
-func (tn *testNode) silence(limit time.Duration) {
+// setHeartbeatTimeout sets the node's heartbeat timeout and the timeouts derived from it.
+func (tn *testNode) setHeartbeatTimeout(limit time.Duration) {
 	tn.cfg.HeartbeatTimeout, tn.cfg.ElectionTimeout, tn.cfg.LeaderLeaseTimeout = limit, limit, limit
 	tn.cfg.CommitTimeout = min(limit, DefaultConfig().CommitTimeout)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// A leader that has lost its followers cannot know what becomes of an entry.
+// A leader that has lost its followers cannot know an entry's outcome.
 func TestProposeWithoutQuorumIsUnknown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -46,7 +46,7 @@ func TestProposeWithoutQuorumIsUnknown(t *testing.T) {
 	}
 }
 
-// While raft's main loop stands still, the deadline answers, and only once.
+// While raft's main loop is stalled, the deadline calls done, exactly once.
 func TestProposeDeadline(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)

@@ -32,7 +32,7 @@ type raftChecker struct {
 	snapshots map[raft.ServerID]uint64 // index of the newest snapshot that each server accepted
 }
 
-// raftFact is a question that must have the same answer whoever is asked, and whenever.
+// raftFact is a question that must have the same answer on every node at all times.
 type raftFact struct {
 	property, about string
 	n               uint64

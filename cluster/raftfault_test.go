@@ -131,7 +131,7 @@ func newRaftFaultRun(t *testing.T, plan *faultPlan, total *faultCoverage) *raftF
 	c := newClusterOn(t, plan.size, plan.store)
 	c.join(fmt.Sprint("n", plan.size+1))
 	for _, tn := range c.nodes {
-		tn.silence(plan.heartbeatTimeout * raceSlowdown())
+		tn.setHeartbeatTimeout(plan.heartbeatTimeout * raceSlowdown())
 		tn.cfg.LogStore, tn.cfg.Logger, tn.cfg.MaxAppendEntries = plan.store, r.log, plan.maxAppendEntries
 		tn.cfg.SnapshotInterval, tn.cfg.SnapshotThreshold, tn.cfg.TrailingLogs = 100*time.Millisecond, plan.snapshotThreshold, 64
 		tn.cfg.StoreTimeout = time.Minute // a stall must not trip the I/O watchdog

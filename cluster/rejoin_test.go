@@ -52,8 +52,7 @@ func TestWipedNodeRejoinsUnderANewIdentity(t *testing.T) {
 	c.grant("c")
 }
 
-// A vote asked of the old identity is not given by the new one: the connection
-// itself is refused.
+// The new incarnation does not answer a vote request for the old one: it refuses the connection.
 func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -62,7 +61,7 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 	oldName := victim.n.id.Self
 	victim.kill()
 	victim.wipe()
-	// Without the third node there is no quorum that could take the new identity in.
+	// Without the third node there is no quorum to add the new incarnation.
 	for _, tn := range c.nodes {
 		if tn != lead && tn != victim {
 			tn.kill()
@@ -81,14 +80,14 @@ func TestWipedNodeNeverVotesUnderItsOldIdentity(t *testing.T) {
 	if victim.n.raft.Load().CurrentTerm() != 0 {
 		t.Fatal("a raft message reached the wiped node")
 	}
-	eventually(t, "the wiped node says what it waits for", func() bool { return strings.Contains(victim.n.Status().Waiting, "leader") })
+	eventually(t, "the wiped node to report what it is waiting for", func() bool { return strings.Contains(victim.n.Status().Waiting, "leader") })
 }
 
 func TestTwoWipedNodesDoNotFormANewCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
-	keeper := c.nodes[2] // the wiped ones are the founder and another
+	keeper := c.nodes[2] // the wiped nodes are the bootstrapping node and one other
 	for _, tn := range c.nodes {
 		tn.kill()
 	}
@@ -96,9 +95,9 @@ func TestTwoWipedNodesDoNotFormANewCluster(t *testing.T) {
 	c.nodes[1].wipe()
 	c.nodes[0].start()
 	c.nodes[1].start()
-	eventually(t, "the founder waits for the third", func() bool { return strings.Contains(c.nodes[0].n.Status().Waiting, "n3") })
+	eventually(t, "the first node to wait for the third", func() bool { return strings.Contains(c.nodes[0].n.Status().Waiting, "n3") })
 	keeper.start()
-	eventually(t, "the founder has seen the state", func() bool {
+	eventually(t, "the first node to see the existing state", func() bool {
 		return strings.Contains(c.nodes[0].n.Status().Waiting, "have a leader")
 	})
 	for range 3 {
@@ -114,7 +113,7 @@ func TestTwoWipedNodesDoNotFormANewCluster(t *testing.T) {
 	}
 }
 
-// A member that is alive is not replaced, whoever asks.
+// A running member is not replaced by another node that claims its ID.
 func TestLiveIdentityIsNotRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).steady().start()
@@ -125,7 +124,7 @@ func TestLiveIdentityIsNotRemoved(t *testing.T) {
 	im.move()
 	im.start()
 	defer im.kill()
-	eventually(t, "the imposter is told why not", func() bool {
+	eventually(t, "the impostor to be rejected", func() bool {
 		return strings.Contains(im.n.Status().Waiting, "not known to be gone")
 	})
 	if _, ok := lead.f.current(); !ok {
@@ -134,8 +133,7 @@ func TestLiveIdentityIsNotRemoved(t *testing.T) {
 	c.voters(c.nodes...)
 }
 
-// An old data directory that comes back after it was replaced does no harm and
-// says what is to be done.
+// An old data directory that returns after it was replaced is harmless and reports the remedy.
 func TestReplacedGhostStaysOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -153,12 +151,12 @@ func TestReplacedGhostStaysOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the ghost knows that it was replaced", func() bool {
+	eventually(t, "the old incarnation to report its replacement", func() bool {
 		w := victim.n.Status().Waiting
 		return strings.Contains(w, "replaced this server")
 	})
 	if now, err := victim.lastVoteTerm(); now != voted || err != nil {
-		t.Fatalf("the ghost took part in an election: it voted in term %d after %d, %v", now, voted, err)
+		t.Fatalf("the old incarnation voted in term %d after %d, %v", now, voted, err)
 	}
 }
 
@@ -177,36 +175,36 @@ func (c *testCluster) leaderOfRest(out *testNode) *testNode {
 	return found
 }
 
-// A data directory was copied, and both run. The one that was there keeps its place.
+// A data directory was copied, and both copies run. The original keeps its place in the configuration.
 func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).steady().start()
 	c.grant("a")
 	victim := c.follower()
 	victim.kill()
-	twin := &testNode{t: t, cfg: victim.cfg, lines: &logBuffer{}}
-	twin.cfg.DataDir = filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(twin.cfg.DataDir, os.DirFS(victim.cfg.DataDir)); err != nil {
+	clone := &testNode{t: t, cfg: victim.cfg, lines: &logBuffer{}}
+	clone.cfg.DataDir = filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(clone.cfg.DataDir, os.DirFS(victim.cfg.DataDir)); err != nil {
 		t.Fatal(err)
 	}
 	victim.start()
-	eventually(t, "it follows", func() bool { return victim.n.Ready() == nil })
-	twin.move()
-	twin.start()
-	defer twin.kill()
-	c.waits(twin, "two processes are running with copies of one data directory")
+	eventually(t, "the node to follow", func() bool { return victim.n.Ready() == nil })
+	clone.move()
+	clone.start()
+	defer clone.kill()
+	c.waits(clone, "two processes are running with copies of one data directory")
 	for _, m := range c.leader().n.Status().Members {
-		if m.NodeID == twin.cfg.NodeID && m.PeerAddr != victim.cfg.PeerAddr {
+		if m.NodeID == clone.cfg.NodeID && m.PeerAddr != victim.cfg.PeerAddr {
 			t.Errorf("the copy has taken its place: %+v", m)
 		}
 	}
-	// It does not take it as the leader either, if it should come to that.
-	own := newMembership(t.Context(), twin.n)
+	// The copy would not take the address as leader either.
+	own := newMembership(t.Context(), clone.n)
 	left := func(m *membership, run uint64) error {
-		return m.checkMoved(t.Context(), twin.n.id.Self, raft.Server{Address: twin.n.id.Self.At(victim.cfg.PeerAddr)}, twin.cfg.PeerAddr, run)
+		return m.checkMoved(t.Context(), clone.n.id.Self, raft.Server{Address: clone.n.id.Self.At(victim.cfg.PeerAddr)}, clone.cfg.PeerAddr, run)
 	}
-	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, twin.n.runID), ErrRefused) })
-	// Nor does raft speak to it, where a list names its address.
+	eventually(t, "the copy sees the other", func() bool { return errors.Is(left(own, clone.n.runID), ErrRefused) })
+	// Raft does not dial the copy, even if a peer list has its address.
 	var third *testNode
 	for _, tn := range c.nodes {
 		if tn != victim && tn != c.leader() {
@@ -214,33 +212,33 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		}
 	}
 	third.kill()
-	third.cfg.Peers = twin.cfg.Peers
+	third.cfg.Peers = clone.cfg.Peers
 	third.start()
 	for range 20 {
 		if !slices.ContainsFunc(third.n.probeAll(t.Context()), func(p probeResult) bool { return p.err == nil && p.peer.Addr == victim.cfg.PeerAddr }) {
-			continue // it stood still, and raft would be right to look elsewhere
+			continue // the original was paused, so raft may rightly try the other address
 		}
 		conn, err := third.n.stream.Dial(victim.n.id.Self.At(victim.cfg.PeerAddr), time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if at := conn.RemoteAddr().String(); at != victim.cfg.PeerAddr {
-			t.Errorf("raft speaks to the copy, at %s", at)
+			t.Errorf("raft dials the copy at %s", at)
 		}
 		_ = conn.Close()
 	}
-	// The original's silence does not make copies less so, but for one that leads.
+	// A detected copy stays rejected when the original stops answering, unless the copy is the leader.
 	other, copies := newMembership(t.Context(), third.n), []uint64{1, 2}
 	for _, run := range copies {
-		eventually(t, "a copy is found out", func() bool { return errors.Is(left(other, run), ErrRefused) })
+		eventually(t, "a copy to be detected", func() bool { return errors.Is(left(other, run), ErrRefused) })
 	}
 	victim.kill()
 	for _, run := range copies {
 		if err := left(other, run); !errors.Is(err, ErrRefused) {
-			t.Errorf("copy %d gets the place as soon as the original does not answer: %v", run, err)
+			t.Errorf("copy %d was accepted once the original stopped answering: %v", run, err)
 		}
 	}
-	if err := errors.Join(left(other, 3), left(own, twin.n.runID)); err != nil {
+	if err := errors.Join(left(other, 3), left(own, clone.n.runID)); err != nil {
 		t.Errorf("a leader, or a process that was never seen beside another, cannot move: %v", err)
 	}
 }
@@ -254,12 +252,12 @@ func TestSuccessorIsReplacedToo(t *testing.T) {
 	id := victim.cfg.NodeID
 	victim.kill()
 	lost := serverid.Name{Node: id, Incarnation: 1}
-	eventually(t, "the first successor is taken in", func() bool {
+	eventually(t, "the first successor to be added", func() bool {
 		return c.leaderOfRest(nil).n.raft.Load().AddNonvoter(lost.ID(), lost.At(victim.cfg.PeerAddr), 0, 0).Error() == nil
 	})
 	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) {
-		t.Fatalf("with nobody to replace them: %v", err)
+		t.Fatalf("replace without a successor: %v", err)
 	}
 	victim.wipe()
 	victim.move()

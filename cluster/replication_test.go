@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// weighed notes the longest message of log entries.
-type weighed struct {
+// sizeRecorder records the size of the largest AppendEntries RPC.
+type sizeRecorder struct {
 	*transport.Transport
 	most *atomic.Int64
 }
 
-func (w weighed) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (w sizeRecorder) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := w.Transport.AppendEntries(id, target, args, resp)
 	size := 0
 	for _, l := range args.Entries {
@@ -33,13 +33,13 @@ func (w weighed) AppendEntries(id raft.ServerID, target raft.ServerAddress, args
 	return err
 }
 
-// A node that is behind gets the log in pieces that a slow network and disk can take.
+// A lagging node receives the log in RPCs small enough for a slow network and disk.
 func TestLongEntriesComeInShortMessages(t *testing.T) {
 	t.Parallel()
 	var most atomic.Int64
 	c := newCluster(t, 3).steady()
 	for _, tn := range c.nodes {
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return weighed{p, &most} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return sizeRecorder{p, &most} }
 	}
 	c.start()
 	c.grant("a")
@@ -57,26 +57,27 @@ func TestLongEntriesComeInShortMessages(t *testing.T) {
 		}
 	}
 	behind.start()
-	eventually(t, "it has caught up", func() bool { return behind.n.Ready() == nil && behind.n.Table().Len() == lead.n.Table().Len() })
+	eventually(t, "the node to catch up", func() bool { return behind.n.Ready() == nil && behind.n.Table().Len() == lead.n.Table().Len() })
 	if got := most.Load(); got > transport.MaxBatchBytes || got < transport.MaxBatchBytes/2 {
 		t.Errorf("the longest message had %d bytes", got)
 	}
 }
 
-// starving sends a peer heartbeats, and nothing of the log.
-type starving struct {
+// heartbeatOnlyTransport delivers heartbeats to one peer, but no log entries.
+type heartbeatOnlyTransport struct {
 	*transport.Transport
 	whom *atomic.Value
 }
 
-func (s starving) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (s heartbeatOnlyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !transport.IsHeartbeat(args) && s.whom.Load() == id {
 		return errors.New("too long for the link")
 	}
 	return s.Transport.AppendEntries(id, to, args, resp)
 }
 
-// A follower that hears its leader and gets no log is no spare: who counts on it would stop another node.
+// A follower that gets heartbeats but no entries is not ready: an operator who relied on it would stop
+// another node.
 func TestStarvingFollowerIsNotReady(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -84,7 +85,7 @@ func TestStarvingFollowerIsNotReady(t *testing.T) {
 	whom.Store(raft.ServerID(""))
 	for _, tn := range c.nodes {
 		tn.cfg.PeerTimeout = tn.cfg.ElectionTimeout
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return starving{p, &whom} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
 	}
 	c.start()
 	c.grant("a")
@@ -99,14 +100,15 @@ func TestStarvingFollowerIsNotReady(t *testing.T) {
 	eventually(t, "ready again", func() bool { return tn.n.Ready() == nil })
 }
 
-// Who lacks much of the log does not count where another is to be removed: all would wait for him.
+// A lagging voter does not count towards the quorum after a removal, because every commit would wait for
+// it.
 func TestRemovalWaitsForWhoLags(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	var whom atomic.Value
 	whom.Store(raft.ServerID(""))
 	for _, tn := range c.steady().nodes {
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return starving{p, &whom} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
 	}
 	c.start()
 	c.grant("a")
@@ -126,7 +128,7 @@ func TestRemovalWaitsForWhoLags(t *testing.T) {
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, other.cfg.NodeID) })
 }
 
-// A node that has lost its disk takes its own place, also in a cluster that has as many members as one may have.
+// A node that lost its disk can rejoin a cluster that already has the maximum number of members.
 func TestRoomForASuccessor(t *testing.T) {
 	t.Parallel()
 	var conf raft.Configuration

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
 
-// saved is the table of a cluster that is gone, with this many locks.
+// saved returns the table of a former cluster with the given number of locks.
 func saved(t *testing.T, locks int) *fsm.Table {
 	t.Helper()
 	table := seeded.NewTable()
@@ -34,8 +34,8 @@ func saved(t *testing.T, locks int) *fsm.Table {
 	return table
 }
 
-// TestRestoreCutShort: a leader that goes while it stages a backup leaves nothing behind, on no
-// node; the next one restores all of it.
+// A leader that fails while it stages a backup leaves nothing behind on any node. The next leader restores
+// the whole backup.
 func TestRestoreCutShort(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -49,12 +49,12 @@ func TestRestoreCutShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !first.n.Table().Staging() || first.n.Table().Len() != 0 {
-		t.Fatal("the grants are not staged, or are seen already")
+		t.Fatal("the grants are not staged, or are already visible")
 	}
 	first.kill()
 	second := c.leader()
 	if second.n.Table().Staging() {
-		t.Error("the next leader goes on with what the first had staged")
+		t.Error("the next leader kept the staged grants")
 	}
 	first.start()
 	m := backup.Manifest{Cluster: "test"}
@@ -78,7 +78,7 @@ func TestRestoreCutShort(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.leader().n.Restore(gone, m, table); err == nil || errors.Is(err, context.Canceled) || errors.Is(err, fsm.ErrUnknown) {
-		t.Errorf("cut short by its caller, it is known to have done nothing: %v", err)
+		t.Errorf("a cancelled restore must report a definite failure: %v", err)
 	}
 	for _, tn := range c.nodes {
 		_, err := tn.n.Restore(t.Context(), backup.Manifest{Cluster: "other"}, table)
@@ -88,7 +88,7 @@ func TestRestoreCutShort(t *testing.T) {
 	}
 }
 
-// TestOrderOfABackup: tokens can be kept only in the order in which they were given.
+// Grants keep their tokens only if they are restored in token order.
 func TestOrderOfABackup(t *testing.T) {
 	t.Parallel()
 	grants, err := grantsByToken(saved(t, 3000))

@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// snapshotOften makes every few entries a snapshot with little kept behind it.
+// snapshotOften configures a snapshot every few entries, with few trailing entries.
 func snapshotOften(c *testCluster) {
 	for _, tn := range c.nodes {
 		tn.cfg.SnapshotInterval, tn.cfg.SnapshotThreshold, tn.cfg.TrailingLogs = 100*time.Millisecond, 8, 64
 	}
 }
 
-// snapshotsOf lists the finished ones, oldest first.
+// snapshotsOf lists a node's finished snapshots, oldest first.
 func snapshotsOf(t *testing.T, tn *testNode) []string {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir, "*"))
@@ -39,13 +39,13 @@ func snapshotsOf(t *testing.T, tn *testNode) []string {
 	return whole
 }
 
-// compacted says that the log does not begin at its beginning any more.
+// compacted reports whether the head of the log has been deleted.
 func (tn *testNode) compacted() bool {
 	first, err := tn.n.store.Log.FirstIndex()
 	return err == nil && first > 20
 }
 
-// compact takes locks until the leader's log has lost its beginning, and returns how many.
+// compact acquires locks until the leader's log is compacted, and returns how many.
 func (c *testCluster) compact(lead *testNode) (keys int) {
 	c.t.Helper()
 	eventually(c.t, "the log to be compacted", func() bool {
@@ -56,8 +56,8 @@ func (c *testCluster) compact(lead *testNode) (keys int) {
 	return keys
 }
 
-// A node that is behind the leader's log, wiped or not, is brought up by a
-// snapshot, configuration and all.
+// A node that is behind the leader's first log entry, wiped or not, catches up from a snapshot, including
+// the configuration.
 func TestSnapshotBringsANodeUp(t *testing.T) {
 	t.Parallel()
 	for _, wipe := range []bool{false, true} {
@@ -87,13 +87,13 @@ func TestSnapshotBringsANodeUp(t *testing.T) {
 	}
 }
 
-// A process that ended after it had stored the leader's snapshot, and before it had
-// removed the log that this replaces, comes back, and keeps nothing of that log.
+// A process that exited after storing the leader's snapshot and before deleting the replaced log restarts
+// and keeps nothing of that log.
 func TestEndedBetweenSnapshotAndLog(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
-			c := newClusterOn(t, 3, LogStoreBolt) // whose leader has no entries that it deleted
+			c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 			snapshotOften(c)
 			tn := c.nodes[2]
 			tn.cfg.LogStore = store
@@ -118,7 +118,7 @@ func TestEndedBetweenSnapshotAndLog(t *testing.T) {
 				return tn.n.Table().Hash() == c.leader().n.Table().Hash()
 			})
 			c.grant("after")
-			eventually(t, "the log to begin anew", func() bool {
+			eventually(t, "the log to restart after the snapshot", func() bool {
 				first, err := tn.n.store.Log.FirstIndex()
 				return err == nil && first > had
 			})
@@ -139,8 +139,8 @@ func flip(t *testing.T, path string) {
 	}
 }
 
-// The last survivor of a cluster is recovered from its newest snapshot and its log. An older
-// snapshot that is damaged is no reason to give its locks up.
+// The last survivor of a cluster is recovered from its newest snapshot and its log. A corrupt older
+// snapshot does not prevent that.
 func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -148,7 +148,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	c.start()
 	tn := c.nodes[0]
 	keys := 0
-	eventually(t, "two snapshots, and a log that begins behind its beginning", func() bool {
+	eventually(t, "two snapshots and a compacted log", func() bool {
 		keys++
 		c.grant(fmt.Sprint("k", keys))
 		return len(snapshotsOf(t, tn)) == storage.RetainedSnapshots && tn.compacted()
@@ -162,7 +162,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	}
 	flip(t, filepath.Join(snaps[1], "state.bin"))
 	if _, err := Recover(tn.cfg.DataDir, filepath.Join(t.TempDir(), "new"), ""); err == nil || !strings.Contains(err.Error(), "is corrupt") {
-		t.Errorf("the newest snapshot is damaged: %v", err)
+		t.Errorf("recover with a corrupt newest snapshot: %v", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	c := newCluster(t, 1)
 	snapshotOften(c)
 	tn := c.nodes[0]
-	usual := DefaultConfig() // of which this is a small copy
+	usual := DefaultConfig() // the test scales these settings down
 	tn.cfg.SnapshotThreshold, tn.cfg.TrailingLogs = usual.SnapshotThreshold>>10, usual.TrailingLogs>>10
 	c.start()
 	keys, taken, newest := 0, 0, uint64(0)
@@ -181,10 +181,10 @@ func TestDamagedSnapshots(t *testing.T) {
 		} else if len(all) > 0 && all[0].Index > newest {
 			taken, newest = taken+1, all[0].Index
 		}
-		if taken == 3 { // more now would take from the log what the second one needs
+		if taken == 3 { // another snapshot would compact entries that the second one needs
 			return tn.compacted()
 		}
-		for tn.n.applier.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some come before it is noticed
+		for tn.n.applier.last.Load() < newest+tn.cfg.SnapshotThreshold*5/4 { // some entries arrive before the check runs
 			keys++
 			c.grant(fmt.Sprint("k", keys))
 		}
@@ -194,7 +194,7 @@ func TestDamagedSnapshots(t *testing.T) {
 	tn.kill()
 	snaps := snapshotsOf(t, tn)
 	newestDir := snaps[len(snaps)-1]
-	tn.cfg.SnapshotThreshold = 1 << 20 // no further one
+	tn.cfg.SnapshotThreshold = 1 << 20 // no further snapshot
 	for _, file := range []string{"state.bin", "meta.json"} {
 		path := filepath.Join(newestDir, file)
 		whole, err := os.ReadFile(path)
@@ -204,7 +204,7 @@ func TestDamagedSnapshots(t *testing.T) {
 		if err := os.WriteFile(path, whole[:len(whole)/2], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// Nothing that is there goes, however it is called.
+		// Recover deletes no existing directory, whatever its name.
 		beside := filepath.Join(t.TempDir(), "new.tmp")
 		if err := os.Symlink(tn.cfg.DataDir, beside); err != nil {
 			t.Fatal(err)
@@ -213,7 +213,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Errorf("%s: recovered %d of %d locks: %v", file, rec.Locks, want, err)
 		}
 		if _, err := os.Lstat(beside); err != nil {
-			t.Errorf("what it was recovered from: %v", err)
+			t.Errorf("the source directory after recovery: %v", err)
 		}
 		tn.start()
 		eventually(t, "the older snapshot and the log to be used", func() bool { return tn.n.Table().Len() == want && tn.n.Ready() == nil })
@@ -236,7 +236,7 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "corrupt")
+	tn.expectOpenError("meta.json", "corrupt")
 }
 
 // Without its snapshot a compacted log has a gap: one line, no panic.
@@ -253,11 +253,11 @@ func TestLogWithoutItsSnapshot(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(tn.cfg.DataDir, storage.SnapshotsDir)); err != nil {
 		t.Fatal(err)
 	}
-	tn.refuses("corrupt", "rejoin", "log not found")
+	tn.expectOpenError("corrupt", "rejoin", "log not found")
 }
 
-// A process that ended while it removed an old snapshot starts again, and the rest of
-// it does not stay; damaged ones that are still needed are refused.
+// A process that exited while deleting an old snapshot restarts and removes the remainder. Corrupt
+// snapshots that are still needed are refused.
 func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -288,7 +288,7 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tn.refuses("meta.json", "corrupt")
+	tn.expectOpenError("meta.json", "corrupt")
 }
 
 func TestSnapshotWriteErrorEndsTheNode(t *testing.T) {
@@ -326,8 +326,8 @@ func TestUnreadableEntryStopsTheNode(t *testing.T) {
 	}
 }
 
-// The disk fails at the Nth call counted from Open: an error of Open or Start, or
-// a failed node, never a panic or a node that goes on.
+// The disk fails at the Nth call after Open. Open or Start must return an error, or the node must fail. It
+// must not panic or keep running.
 func TestStoreFailsWhileStarting(t *testing.T) {
 	t.Parallel()
 	for _, used := range []bool{false, true} {

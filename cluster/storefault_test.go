@@ -15,14 +15,14 @@ import (
 )
 
 var (
-	faultsTo   = flag.Int("storefaults", 0, "TestNthStoreOperationFails fails each operation from the first to this one; 0 = a choice of them")
-	faultsFrom = flag.Int("storefaults.from", 1, "the first of them")
+	faultsTo   = flag.Int("storefaults", 0, "last operation that TestNthStoreOperationFails fails; 0 = a sample")
+	faultsFrom = flag.Int("storefaults.from", 1, "first operation that TestNthStoreOperationFails fails")
 	diskHangs  = flag.Int("diskhangs", 2, "how many times TestHangingDiskOfTheLeader lets a disk hang")
 )
 
-// TestNthStoreOperationFails lets the Nth storage call of a leader or a follower fail,
-// before or after it did its work, under load. The node has to report it, nothing may
-// panic, and when it is back all that was acknowledged is on every node.
+// TestNthStoreOperationFails fails the Nth storage call of a leader or follower under load, before or
+// after the call takes effect. The node must report the failure without panicking, and after it restarts
+// every node must have every acknowledged grant.
 func TestNthStoreOperationFails(t *testing.T) {
 	t.Parallel()
 	choice := []int{1, 2, 3, 7, 40}
@@ -104,7 +104,7 @@ func (f *faultRun) fail(nth int, leader, after bool) {
 	}
 }
 
-// load proposes a few grants at once to whoever leads and notes those that are acknowledged.
+// load proposes a few grants concurrently to the leader and records the acknowledged ones.
 func (f *faultRun) load() {
 	type answer struct {
 		key string
@@ -141,7 +141,7 @@ func (f *faultRun) load() {
 	}
 }
 
-// compare wants the same state on every node.
+// compare waits until every node has the same state.
 func (f *faultRun) compare() {
 	f.t.Helper()
 	eventually(f.t, "the same state on every node", func() bool {

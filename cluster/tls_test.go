@@ -29,8 +29,8 @@ func TestClusterOverTLS(t *testing.T) {
 	c.voters(c.nodes...)
 	c.grant("b")
 
-	// The CA and all certificates are replaced while the nodes run: first both CAs are
-	// trusted, then everybody gets a new certificate, then the old CA goes.
+	// Rotate the CA and all certificates while the nodes run: trust both CAs, give every node a new
+	// certificate, then drop the old CA.
 	caFile := filepath.Join(p.Dir, "ca.pem")
 	old, err := os.ReadFile(caFile)
 	if err != nil {

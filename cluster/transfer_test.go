@@ -17,7 +17,7 @@ func TestTransferToAStalledNodePausesNothing(t *testing.T) {
 	var whom atomic.Value
 	whom.Store(raft.ServerID(""))
 	for _, tn := range c.nodes {
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return starving{p, &whom} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
 	}
 	c.start()
 	lead, stalled := c.leader(), c.follower()

@@ -38,8 +38,8 @@ func (c *testCluster) leader() *testNode {
 	return found
 }
 
-// depose has another node lead than tn. Who resigns may be elected again, above all where the
-// others are few.
+// depose makes a node other than tn the leader. A node that resigns may be re-elected, especially in a
+// small cluster.
 func (c *testCluster) depose(tn *testNode) {
 	c.t.Helper()
 	eventually(c.t, "another node to lead", func() bool {
@@ -98,8 +98,8 @@ func grantOp(key string) fsm.Op {
 	return fsm.Op{Kind: fsm.KindGrant, Key: key, Owner: 1, Lease: 100 * time.Second}
 }
 
-// grant commits a grant through the current leader and returns its token. One that the
-// leader could not tell the fate of, because it lost its office, may turn out to be it.
+// grant commits a grant through the current leader and returns its token. The token may come from an
+// earlier attempt whose outcome was unknown because the leader was deposed.
 func (c *testCluster) grant(key string) uint64 {
 	c.t.Helper()
 	unknown := false

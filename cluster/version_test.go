@@ -13,12 +13,11 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// newerSnapshot begins as a snapshot of a version that is yet to come.
+// newerSnapshot has the header of a future snapshot version.
 const newerSnapshot = "hfsnap\x00\xfe and whatever it brings"
 
-// A node that has gone back to an older version refuses what a newer one has written and
-// names the way out. It must not call it damaged: who obeyed would delete what the node has
-// acknowledged, on all nodes if all went back.
+// A downgraded node refuses data from a newer version and names the remedy. It must not report corruption:
+// an operator would then delete acknowledged data, on every node if all were downgraded.
 func TestSnapshotOfANewerVersion(t *testing.T) {
 	t.Parallel()
 	tn := usedDir(t)
@@ -53,8 +52,8 @@ func TestSnapshotOfANewerVersion(t *testing.T) {
 	}
 }
 
-// A follower that cannot read the leader's snapshot says so and ends. It would get the same
-// one for ever, and count as ready all the while.
+// A follower that cannot read the leader's snapshot reports that and fails. Otherwise it would be sent the
+// same snapshot forever while reporting ready.
 func TestSnapshotOfANewerLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()

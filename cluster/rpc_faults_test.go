@@ -20,10 +20,9 @@ import (
 
 var messagesFor = flag.Duration("messages", 3*time.Second, "how long TestRepeatedAndReorderedMessages runs")
 
-// unruly is a transport between raft and the network on which messages arrive late,
-// overtake each other, come twice, and take effect although their sender is told that
-// they failed.
-type unruly struct {
+// chaoticTransport delays, reorders and duplicates RPCs, and delivers some whose sender is told that they
+// failed.
+type chaoticTransport struct {
 	*transport.Transport
 	late    sync.WaitGroup
 	repeats *counter
@@ -46,10 +45,10 @@ func (c *counter) of(what string) int {
 	return c.n[what]
 }
 
-var errLostAnswer = errors.New("the answer was lost")
+var errLostResponse = errors.New("the response was lost")
 
-// send delivers a message, and perhaps once more when others have overtaken it.
-func (u *unruly) send(what string, deliver func() error) error {
+// send delivers an RPC, and sometimes a duplicate after later ones.
+func (u *chaoticTransport) send(what string, deliver func() error) error {
 	if rand.IntN(5) == 0 {
 		time.Sleep(rand.N(20 * time.Millisecond))
 	}
@@ -63,41 +62,41 @@ func (u *unruly) send(what string, deliver func() error) error {
 	}
 	err := deliver()
 	if err == nil && rand.IntN(20) == 0 {
-		return errLostAnswer
+		return errLostResponse
 	}
 	return err
 }
 
-func (u *unruly) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (u *chaoticTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if transport.IsHeartbeat(args) {
 		return u.Transport.AppendEntries(id, to, args, resp)
 	}
-	msg := *args // raft uses args again
+	msg := *args // raft reuses args
 	return first(u, "append", resp, func(resp *raft.AppendEntriesResponse) error {
 		return u.Transport.AppendEntries(id, to, &msg, resp)
 	})
 }
 
-// AppendEntriesPipeline is not to be had: each message goes its own way.
-func (u *unruly) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+// AppendEntriesPipeline is unsupported, so that each RPC is delivered independently.
+func (u *chaoticTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (u *unruly) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (u *chaoticTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	msg := *args
 	return first(u, "vote", resp, func(resp *raft.RequestVoteResponse) error {
 		return u.Transport.RequestVote(id, to, &msg, resp)
 	})
 }
 
-func (u *unruly) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (u *chaoticTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	msg := *args
 	return first(u, "timeout now", resp, func(resp *raft.TimeoutNowResponse) error {
 		return u.Transport.TimeoutNow(id, to, &msg, resp)
 	})
 }
 
-func (u *unruly) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (u *chaoticTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	all, err := io.ReadAll(data)
 	if err != nil {
 		return err
@@ -108,8 +107,8 @@ func (u *unruly) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *
 	})
 }
 
-// first gives the sender the answer to the first delivery only.
-func first[T any](u *unruly, what string, resp *T, deliver func(*T) error) error {
+// first returns only the response to the first delivery to the sender.
+func first[T any](u *chaoticTransport, what string, resp *T, deliver func(*T) error) error {
 	var once sync.Mutex
 	answered := false
 	err := u.send(what, func() error {
@@ -125,7 +124,7 @@ func first[T any](u *unruly, what string, resp *T, deliver func(*T) error) error
 	})
 	once.Lock()
 	defer once.Unlock()
-	answered = true // the sender goes on: nothing may write to resp any more
+	answered = true // the sender continues, so nothing may write to resp any more
 	return err
 }
 
@@ -134,17 +133,17 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 	repeats := &counter{n: map[string]int{}}
 	c := newCluster(t, 3)
 	f := &faultRun{testCluster: c, acked: map[string]uint64{}}
-	var all []*unruly
+	var all []*chaoticTransport
 	for _, tn := range c.nodes {
 		tn.cfg.SnapshotInterval, tn.cfg.SnapshotThreshold, tn.cfg.TrailingLogs = 100*time.Millisecond, 200, 100
 		tn.opt.trans = func(p *transport.Transport) raft.Transport {
-			u := &unruly{Transport: p, repeats: repeats}
+			u := &chaoticTransport{Transport: p, repeats: repeats}
 			all = append(all, u)
 			return u
 		}
 	}
 	c.start()
-	f.leader() // founding takes seconds, which do not count
+	f.leader() // bootstrap takes seconds, which do not count
 	tested := func() bool { return len(f.acked) > 0 && repeats.of("append") >= 10 }
 	end := time.Now().Add(*messagesFor)
 	for round := 0; time.Now().Before(end) || round < 3 || !tested() && round < 1000; round++ {
@@ -154,7 +153,7 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 		switch lead := f.leader(); round % 3 {
 		case 0:
 			lead.n.Resign("the test wants another leader")
-		case 1: // it comes back behind the others' logs
+		case 1: // it restarts with a log that lags
 			tn := f.follower()
 			tn.kill()
 			for range 20 {
@@ -178,15 +177,14 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 	for _, u := range all {
 		u.late.Wait()
 	}
-	t.Logf("%d grants acknowledged; messages that came again: %v", len(f.acked), repeats.n)
+	t.Logf("%d grants acknowledged; duplicated RPCs: %v", len(f.acked), repeats.n)
 	if !tested() {
 		t.Error("nothing was tested")
 	}
 }
 
-// A snapshot whose message was overtaken by later entries does not take a node back
-// to it: raft would forget the entries, which the node has acknowledged, and go on
-// behind a gap.
+// A stale snapshot that arrives after later entries must not roll the node back. Raft would drop entries
+// that the node has acknowledged and continue after a gap.
 func TestOvertakenSnapshotChangesNothing(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
@@ -206,7 +204,7 @@ func TestOvertakenSnapshotChangesNothing(t *testing.T) {
 			}
 			same("the follower has it all")
 			before, _ := tn.n.store.Log.LastIndex()
-			if err := lead.sendSnapshot(tn); err != nil { // the leader is to go on behind it
+			if err := lead.sendSnapshot(tn); err != nil { // success lets the leader continue after the snapshot
 				t.Errorf("an old snapshot was answered %v", err)
 			}
 			if last, _ := tn.n.store.Log.LastIndex(); last < before {
@@ -251,17 +249,17 @@ func (tn *testNode) install(to *testNode, req raft.InstallSnapshotRequest, data 
 	resp := new(raft.InstallSnapshotResponse)
 	err := tn.n.transport.InstallSnapshot(peer.ID(), peer.At(to.n.addr), &req, resp, data)
 	if err == nil && !resp.Success {
-		err = errors.New("it was not taken")
+		err = errors.New("the snapshot was rejected")
 	}
 	return err
 }
 
-// stuck is a snapshot of which no more comes.
+// stuck is a snapshot stream that stalls.
 type stuck struct{ released chan struct{} }
 
 func (s stuck) Read([]byte) (int, error) { <-s.released; return 0, io.ErrUnexpectedEOF }
 
-// A leader that vanishes while it sends a snapshot does not keep the receiver from taking part.
+// A leader that disappears while it sends a snapshot does not block the receiver.
 func TestSnapshotThatStopsHalfWay(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -277,20 +275,20 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 		sent <- lead.install(tn, raft.InstallSnapshotRequest{LastLogIndex: 1 << 20, LastLogTerm: 1, Size: 1 << 20}, stuck{released})
 	}()
 	eventually(t, "the follower to read the snapshot", func() bool { return len(tn.n.applier.snapshotting) == 1 })
-	c.grant("b") // it takes both
+	c.grant("b") // needs both remaining nodes
 	close(released)
 	if err := <-sent; err == nil {
-		t.Error("half a snapshot was taken")
+		t.Error("a partial snapshot was installed")
 	}
 }
 
-// forgetful loses the answer to the first entries that follow a snapshot.
-type forgetful struct {
+// responseDropper drops the response to the first entries that follow a snapshot.
+type responseDropper struct {
 	*transport.Transport
 	sent, lost atomic.Bool
 }
 
-func (f *forgetful) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (f *responseDropper) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := f.Transport.InstallSnapshot(id, to, args, resp, data)
 	if err == nil && resp.Success {
 		f.sent.Store(true)
@@ -298,28 +296,28 @@ func (f *forgetful) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 	return err
 }
 
-func (f *forgetful) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (f *responseDropper) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := f.Transport.AppendEntries(id, to, args, resp)
 	if err == nil && len(args.Entries) > 0 && f.sent.Load() && f.lost.CompareAndSwap(false, true) {
-		return errLostAnswer
+		return errLostResponse
 	}
 	return err
 }
 
-// A node whose log begins behind a snapshot knows the entry before its first one, so
-// that the leader can go on from there when it does not know how far the node has come.
+// A node whose log starts after a snapshot can still match the entry before its first one, so the leader
+// can resume there when it does not know the node's progress.
 func TestAnswerLostAfterASnapshot(t *testing.T) {
 	t.Parallel()
 	const threshold = 32
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
-			c := newClusterOn(t, 3, LogStoreBolt) // whose leader has no entries that it deleted
+			c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 			snapshotOften(c)
-			var all []*forgetful
+			var all []*responseDropper
 			for _, tn := range c.nodes {
 				tn.cfg.SnapshotThreshold = threshold
 				tn.opt.trans = func(p *transport.Transport) raft.Transport {
-					f := &forgetful{Transport: p}
+					f := &responseDropper{Transport: p}
 					all = append(all, f)
 					return f
 				}
@@ -341,7 +339,7 @@ func TestAnswerLostAfterASnapshot(t *testing.T) {
 				if lead.compacted() && behind > 1 && behind < threshold/2 {
 					return true
 				}
-				if behind <= threshold { // otherwise one is due, which would be old when it is there
+				if behind <= threshold { // otherwise another snapshot is due, and this one would be stale on arrival
 					keys++
 					c.grant(fmt.Sprint("k", keys))
 				}
@@ -349,8 +347,8 @@ func TestAnswerLostAfterASnapshot(t *testing.T) {
 			})
 			tn.cfg.LogStore = store
 			tn.start()
-			eventually(t, "an answer to be lost", func() bool {
-				return slices.ContainsFunc(all, func(f *forgetful) bool { return f.lost.Load() })
+			eventually(t, "a response to be dropped", func() bool {
+				return slices.ContainsFunc(all, func(f *responseDropper) bool { return f.lost.Load() })
 			})
 			c.voters(c.nodes...)
 			eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })

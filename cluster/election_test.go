@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// Each vote is three writes that must last, on the candidate's disk and then on the voter's.
-// Where that takes longer than an election had, none ended with a leader.
+// A vote takes three fsyncs, on the candidate and then on the voter. If that exceeds a fixed election
+// timeout, no election ever succeeds.
 func TestSlowDisksElectALeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	var slow atomic.Bool
 	for _, tn := range c.nodes {
-		tn.silence(DefaultConfig().HeartbeatTimeout)
+		tn.setHeartbeatTimeout(DefaultConfig().HeartbeatTimeout)
 		tn.opt.hook = func(op storage.Op, _ uint64, after bool) error {
 			if op == storage.OpWriteVote && !after && slow.Load() {
 				time.Sleep(200 * time.Millisecond)
@@ -27,7 +27,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 	slow.Store(true)
 	old.kill()
 	next := c.leader()
-	eventually(t, "the election timeout is as it was", func() bool {
+	eventually(t, "the election timeout to be reset", func() bool {
 		return next.n.raft.Load().ReloadableConfig().ElectionTimeout == next.cfg.ElectionTimeout
 	})
 }

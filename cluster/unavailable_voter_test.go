@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// A voter that was down while the members changed knows neither who came nor who went. Its vote
-// counts all the same: here no leader can be elected without it.
+// A voter that was down during membership changes knows neither the added nor the removed member. It must
+// still vote: here no leader can be elected without it.
 func TestVoterThatMissedAChangeOfMembersVotes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -27,17 +27,18 @@ func TestVoterThatMissedAChangeOfMembersVotes(t *testing.T) {
 	absent.kill()
 	added := c.join("n4").start()
 	c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, "n4", added.cfg.PeerAddr) })
-	eventually(t, "n4 votes", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
+	eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, "n1") })
-	eventually(t, "n4 knows that n1 is gone", func() bool { return len(added.n.Status().Members) == 3 })
+	eventually(t, "n4 to apply the removal of n1", func() bool { return len(added.n.Status().Members) == 3 })
 	first.kill()
 	second.kill()
 	absent.start()
 	c.grant("b")
 }
 
-// A node that was removed while it was down comes back when a vote is all that the others lack. It
-// takes itself for a member, and gets no vote for its log; they get none of it, and the term stays.
+// A node that was removed while it was down returns when the others are one vote short. It still considers
+// itself a member, but its log is too old to win a vote. It grants none either, and the term does not
+// change.
 func TestRemovedNodeIsNotElectedForLackOfOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -45,14 +46,14 @@ func TestRemovedNodeIsNotElectedForLackOfOthers(t *testing.T) {
 	lead, gone := c.leader(), c.follower()
 	gone.kill()
 	c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, gone.cfg.NodeID) })
-	eventually(t, "both know that it is gone", func() bool {
+	eventually(t, "both nodes to apply the removal", func() bool {
 		return !slices.ContainsFunc(c.running(), func(tn *testNode) bool { return len(tn.n.Status().Members) != 2 })
 	})
 	lead.kill()
 	left := c.running()[0]
 	term := left.n.raft.Load().CurrentTerm()
 	gone.start()
-	eventually(t, "it asks for a vote and is denied it", func() bool {
+	eventually(t, "the removed node to be denied a pre-vote", func() bool {
 		return left.lines.has("rejecting pre-vote request since our last")
 	})
 	if now := left.n.raft.Load().CurrentTerm(); now != term || gone.n.raft.Load().CurrentTerm() > term {
@@ -65,8 +66,8 @@ func TestRemovedNodeIsNotElectedForLackOfOthers(t *testing.T) {
 	c.waits(gone, "this node was removed")
 }
 
-// With TLS a node lets in whose certificate is that of a node it has heard of. One that was away,
-// or lost its disk, hears of a leader that came meanwhile from those it knows.
+// With TLS a node accepts only certificates of nodes that it knows. A node that was down or lost its disk
+// learns of a leader that joined meanwhile from the peers that it does know.
 func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []bool{false, true} {
@@ -89,14 +90,14 @@ func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 				func(ctx context.Context, n *Node) error { return n.HandOver(ctx, "n4") },
 			} {
 				c.change(change)
-				eventually(t, "n4 votes", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
+				eventually(t, "n4 to become a voter", func() bool { own, _ := added.n.ownServer(); return own.Suffrage == raft.Voter && own.ID != "" })
 			}
 			c.grant("b")
 			if lost {
 				absent.wipe()
 			}
 			absent.start()
-			eventually(t, "it has caught up", func() bool { return absent.n.Ready() == nil })
+			eventually(t, "the node to catch up", func() bool { return absent.n.Ready() == nil })
 			if c.leader() != added {
 				t.Error("another node leads: the test proves nothing")
 			}
@@ -105,23 +106,23 @@ func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 	}
 }
 
-// Nor is it to one that answers and is busy with its disk: raft would not only wait for it but take no
-// entry meanwhile, the second time it was asked.
+// Leadership is not transferred to a voter that answers probes but is stalled on its disk, and proposals
+// continue. Raft's own transfer would wait for it and, on the second attempt, reject proposals meanwhile.
 func TestBusyVoterIsOfferedNoLeadership(t *testing.T) {
 	t.Parallel()
-	t.Run("busy before the first offer", func(t *testing.T) { offerToABusyVoter(t, 0) })
-	t.Run("busy during the first offer", func(t *testing.T) { offerToABusyVoter(t, raftTimeout/3) })
+	t.Run("busy before the first transfer", func(t *testing.T) { transferToBusyVoter(t, 0) })
+	t.Run("busy during the first transfer", func(t *testing.T) { transferToBusyVoter(t, raftTimeout/3) })
 }
 
-// tardy sends log messages to one peer late.
-type tardy struct {
+// delayingTransport delays AppendEntries RPCs to one peer.
+type delayingTransport struct {
 	*transport.Transport
 	to  *atomic.Value // raft.ServerID
 	by  time.Duration
-	met *atomic.Bool // there was such a message
+	met *atomic.Bool // such an RPC was sent
 }
 
-func (d tardy) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (d delayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if len(args.Entries) > 0 && d.to.Load() == id {
 		d.met.Store(true)
 		time.Sleep(d.by)
@@ -129,7 +130,7 @@ func (d tardy) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft
 	return d.Transport.AppendEntries(id, to, args, resp)
 }
 
-func offerToABusyVoter(t *testing.T, late time.Duration) {
+func transferToBusyVoter(t *testing.T, late time.Duration) {
 	t.Parallel()
 	var slow atomic.Value
 	var met atomic.Bool
@@ -138,13 +139,13 @@ func offerToABusyVoter(t *testing.T, late time.Duration) {
 	for _, tn := range c.nodes {
 		hooks[tn] = &armed{}
 		tn.opt.hook, tn.cfg.StoreTimeout, tn.cfg.PeerTimeout = hooks[tn].call, time.Minute, time.Minute
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return tardy{p, &slow, late, &met} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return delayingTransport{p, &slow, late, &met} }
 	}
 	c.start()
 	c.grant("a")
 	busy, release := c.follower(), make(chan struct{})
 	defer close(release)
-	eventually(t, "it has all entries", func() bool { _, a := busy.n.Table().Lookup("a"); return a })
+	eventually(t, "the voter to have all entries", func() bool { _, a := busy.n.Table().Lookup("a"); return a })
 	slow.Store(busy.n.id.Self.ID())
 	hooks[busy].arm(func(op storage.Op, _ uint64, after bool) error {
 		if op == storage.OpAppend && !after {
@@ -153,22 +154,23 @@ func offerToABusyVoter(t *testing.T, late time.Duration) {
 		return nil
 	})
 	c.grant("b")
-	eventually(t, "raft is sending it an entry", met.Load)
+	eventually(t, "an AppendEntries to the voter", met.Load)
 	lead := c.leader()
 	for range 3 {
 		if err := lead.n.HandOver(t.Context(), busy.cfg.NodeID); err == nil {
-			t.Error("it leads")
+			t.Error("the target became leader")
 		}
 	}
-	// Raft refuses entries until the transfer's goroutine has ended, a little after its time.
-	eventually(t, "the leader takes an entry", func() bool {
+	// Proposals may be rejected until the transfer has ended, shortly after its deadline.
+	eventually(t, "the leader to accept a proposal", func() bool {
 		term, _ := lead.f.current()
 		got := lead.propose(term.epoch, term.base, grantOp("c"))
 		return got.err == nil && !got.res.Stale
 	})
 }
 
-// Nor is it to one that answers everything at once, and is far behind: raft would wait for its log.
+// Leadership is not transferred to a responsive voter that lags far behind: the transfer would have to
+// wait for its log.
 func TestVoterThatIsBehindIsOfferedNoLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).steady()
@@ -195,29 +197,29 @@ func TestVoterThatIsBehindIsOfferedNoLeadership(t *testing.T) {
 	}
 	behind.start()
 	had := behind.n.raft.Load().LastIndex()
-	eventually(t, "it is on its way", func() bool { return behind.n.raft.Load().LastIndex() > had+8 })
+	eventually(t, "the voter to start catching up", func() bool { return behind.n.raft.Load().LastIndex() > had+8 })
 	for range 3 {
 		if err := lead.n.HandOver(t.Context(), behind.cfg.NodeID); !errors.Is(err, ErrRefused) {
-			t.Errorf("it is to lead: %v", err)
+			t.Errorf("transfer to a lagging voter: got %v, want ErrRefused", err)
 		}
 	}
 	if got := lead.propose(term.epoch, term.base, grantOp("b")); got.err != nil || got.res.Stale {
-		t.Errorf("the leader takes no entry: %+v", got)
+		t.Errorf("the leader rejected a proposal: %+v", got)
 	}
 }
 
-// dribbling sends snapshots slowly.
-type dribbling struct {
+// slowSnapshotTransport sends snapshots slowly.
+type slowSnapshotTransport struct {
 	*transport.Transport
 	takes time.Duration
 }
 
-func (d dribbling) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (d slowSnapshotTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	half := io.LimitReader(data, args.Size/2)
 	return d.Transport.InstallSnapshot(id, to, args, resp, io.MultiReader(half, pause(d.takes), data))
 }
 
-// pause is a reader that has nothing, after a while.
+// pause is a reader that sleeps and then returns EOF.
 type pause time.Duration
 
 func (p pause) Read([]byte) (int, error) {
@@ -225,22 +227,22 @@ func (p pause) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// Of three nodes one is down, and another needs a snapshot that takes longer than the leader waits for an entry. To
-// give up leadership then would only cut the snapshot off, each time anew.
+// One of three nodes is down, and another needs a snapshot that takes longer than the leader waits for a
+// commit. Giving up leadership would only abort the snapshot, every time.
 func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, 3, LogStoreBolt) // whose leader has no entries that it deleted
+	c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 	snapshotOften(c)
 	for _, tn := range c.nodes {
 		tn.cfg.ProposeTimeout, tn.cfg.PeerTimeout = 300*time.Millisecond, time.Minute
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return dribbling{p, 1500 * time.Millisecond} }
+		tn.opt.trans = func(p *transport.Transport) raft.Transport { return slowSnapshotTransport{p, 1500 * time.Millisecond} }
 	}
 	c.start()
 	c.grant("before")
 	behind, lead := c.follower(), c.leader()
 	behind.kill()
 	term, _ := lead.f.current()
-	for i := range 3 * InFlight { // or leadership would be handed to it
+	for i := range 3 * InFlight { // otherwise leadership would be transferred to it
 		lead.propose(term.epoch, term.base, grantOp(fmt.Sprint("more", i)))
 	}
 	c.compact(lead)
@@ -260,8 +262,8 @@ func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 	})
 }
 
-// A voter may answer, and raft not reach it: here it takes everybody for a stranger. Leadership
-// is not offered to it: raft would wait for its log, and take no entry for as long.
+// A voter may answer probes while raft cannot reach it: here it rejects every Raft connection. Leadership
+// is not transferred to it, because proposals would be paused while the transfer waits for its log.
 func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -274,12 +276,12 @@ func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
 	deaf := c.follower()
 	deaf.kill()
 	c.grant("b")
-	deaf.opt.handler = func(h transport.Handler) transport.Handler { return unlisting{h} }
+	deaf.opt.handler = func(h transport.Handler) transport.Handler { return noHostsHandler{h} }
 	deaf.start()
 	lead := c.leaderOfRest(deaf)
 	for range 3 {
 		if err := lead.n.HandOver(t.Context(), deaf.cfg.NodeID); err == nil {
-			t.Error("it leads")
+			t.Error("the target became leader")
 		}
 	}
 	eventually(t, "an entry is committed", func() bool {
@@ -289,25 +291,25 @@ func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
 	})
 }
 
-// Who follows speaks to the leader alone, and needs to know where the others are when that one and the
-// name servers are gone: also those that have got a new address since it was started.
+// A follower talks only to the leader, but must know the other members' addresses when the leader and DNS
+// are both gone, including addresses that changed after it started.
 func TestFollowersKnowWhereTheOthersAre(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	tn := c.follower()
-	for range 3 { // before it follows, when it begins to, and again
+	for range 3 { // before it follows, when it starts to, and once more
 		for _, other := range c.nodes {
 			if other == tn {
 				continue
 			}
-			eventually(t, "the place of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.dialer.Cached(other.cfg.PeerAddr), other.cfg.PeerAddr) })
+			eventually(t, "the cached address of "+other.cfg.NodeID, func() bool { return slices.Contains(tn.n.dialer.Cached(other.cfg.PeerAddr), other.cfg.PeerAddr) })
 			tn.n.dialer.Remember(other.cfg.PeerAddr, "elsewhere")
 		}
 	}
 }
 
-// unlisting knows no peer's host, so that over TLS the node rejects all Raft connections.
-type unlisting struct{ transport.Handler }
+// noHostsHandler knows no peer's host, so that over TLS the node rejects all Raft connections.
+type noHostsHandler struct{ transport.Handler }
 
-func (unlisting) Hosts(string) (listed, reported []string) { return nil, nil }
+func (noHostsHandler) Hosts(string) (listed, reported []string) { return nil, nil }

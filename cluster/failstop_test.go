@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// failAt fails the nth call of an operation, from the first armed call on.
+// failAt fails the nth call of an operation, counted from the first call after it is armed.
 func failAt(op storage.Op, nth int, after bool, err error) storage.Hook {
 	var seen atomic.Int64
 	return func(got storage.Op, _ uint64, isAfter bool) error {
@@ -39,7 +39,8 @@ func faultyCluster(t *testing.T) (*testCluster, map[*testNode]*armed) {
 	return withFaults(newCluster(t, 3))
 }
 
-// faultyAt is faultyCluster with a log store that has this operation: only segments are synced apart from the append.
+// faultyAt is faultyCluster with a log store that performs op: only the WAL syncs separately from the
+// append.
 func faultyAt(t *testing.T, op storage.Op) (*testCluster, map[*testNode]*armed) {
 	if op == storage.OpSync {
 		return withFaults(newClusterOn(t, 3, LogStoreWAL))
@@ -97,7 +98,7 @@ func TestStoreErrorEndsTheLeader(t *testing.T) {
 			}
 			eventually(t, "Follow", func() bool { _, ok := old.f.current(); return !ok })
 			if old.n.Ready() == nil || old.n.Liveness() == nil {
-				t.Fatal("a failed node says that it is well")
+				t.Fatal("a failed node reports that it is healthy")
 			}
 			if p := old.propose(term.epoch, term.base, grantOp("c")); !errors.Is(p.err, fsm.ErrNotExecuted) {
 				t.Fatalf("proposal after the failure: %+v", p)
@@ -127,7 +128,7 @@ func TestStoreErrorEndsAFollower(t *testing.T) {
 	c.grant("c")
 }
 
-// A write of term or vote that fails makes raft panic: it must not.
+// Raft panics when it cannot write its term or vote. The node must fail cleanly instead.
 func TestFailedVoteWriteEndsTheNodeWithoutAPanic(t *testing.T) {
 	t.Parallel()
 	c, hooks := faultyCluster(t)
@@ -140,8 +141,8 @@ func TestFailedVoteWriteEndsTheNodeWithoutAPanic(t *testing.T) {
 	}
 }
 
-// A node whose disk hangs is out after StoreTimeout, and another leads half a second
-// later; much later only where the machine has other things to do.
+// A leader whose disk hangs fails after StoreTimeout, and another node leads half a second later, or more
+// on a busy machine.
 func TestHangingDiskOfTheLeader(t *testing.T) {
 	t.Parallel()
 	for i := range *diskHangs {
@@ -183,13 +184,14 @@ func hangDisk(t *testing.T, what storage.Op) {
 	if next == old {
 		t.Fatal("the hanging node leads")
 	}
-	// One election in sixty ends in a split vote, which costs up to twice its timeout; that doubles from term to term.
+	// One election in sixty is a split vote. That costs up to twice the election timeout, which doubles
+	// each term.
 	split := next.n.raft.Load().CurrentTerm() - before - 1
 	electing := 5*time.Second + 2*raftTimeout*(1<<split-1)
 	if failed < old.cfg.StoreTimeout-100*time.Millisecond || failed > old.cfg.StoreTimeout+3*time.Second || led > failed+electing {
-		t.Errorf("it has %v to fail, and the others a moment more", old.cfg.StoreTimeout)
+		t.Errorf("want failure after %v and a new leader shortly after", old.cfg.StoreTimeout)
 	}
-	// The node can be ended although raft's main loop never returns.
+	// The node can be stopped although raft's main loop never returns.
 	n := old.n
 	old.n = nil
 	stopped := make(chan error, 1)

@@ -7,22 +7,22 @@ import (
 	"testing"
 )
 
-// The tests in here, all named TestNewAddress, change the address of a member that raft speaks to. Raft then reads that member's id without the
-// lock that it writes it under, to the same value, and the race detector takes that for what it is.
+// These tests, all named TestNewAddress..., change the address of a member that raft replicates to. Raft
+// then rewrites the member's ID with the same value under a lock and reads it without, which the race
+// detector reports.
 
-// A node that moved to another address is taken over there, also when it comes to lead
-// before anybody has heard of that.
+// A node's new address is committed, even if the node is elected before any peer knows of the move.
 func TestNewAddressIsTakenOver(t *testing.T) {
 	t.Parallel()
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads=%v", leads), func(t *testing.T) {
 			t.Parallel()
-			takeOverAddress(t, leads)
+			testNewAddress(t, leads)
 		})
 	}
 }
 
-func takeOverAddress(t *testing.T, leads bool) {
+func testNewAddress(t *testing.T, leads bool) {
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	mover := c.follower()
@@ -33,7 +33,7 @@ func takeOverAddress(t *testing.T, leads bool) {
 	mover.kill()
 	mover.move()
 	if leads {
-		c.leader().kill() // the one that is left cannot reach the mover, but the mover it
+		c.leader().kill() // the remaining node cannot dial the moved one, but can be dialled by it
 	}
 	mover.start()
 	if leads && c.leader() != mover {
@@ -47,10 +47,10 @@ func takeOverAddress(t *testing.T, leads bool) {
 		}
 		return false
 	})
-	eventually(t, "it follows", func() bool { return mover.n.Ready() == nil })
+	eventually(t, "the node to follow", func() bool { return mover.n.Ready() == nil })
 }
 
-// All nodes get new addresses while the cluster is down, as when it goes on at another site.
+// All nodes get new addresses while the cluster is down, as in a move to another site.
 func TestNewAddressesOfAllAtOnce(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
@@ -17,7 +18,7 @@ import (
 func (c *testCluster) join(id string) *testNode {
 	c.t.Helper()
 	tn := newCluster(c.t, 1).nodes[0]
-	tn.silence(raftTimeout)
+	tn.setHeartbeatTimeout(raftTimeout)
 	own := Peer{ID: id, Addr: tn.cfg.PeerAddr}
 	tn.cfg.NodeID, tn.cfg.Peers = id, []Peer{own}
 	for _, other := range c.nodes {
@@ -31,12 +32,11 @@ func (c *testCluster) join(id string) *testNode {
 func newSeed(t *testing.T) *testCluster {
 	t.Helper()
 	c := newCluster(t, 1)
-	c.nodes[0].silence(raftTimeout)
+	c.nodes[0].setHeartbeatTimeout(raftTimeout)
 	return c
 }
 
-// operate asks whoever leads, again after each change of leader, as the command
-// line does.
+// operate runs f on the leader and retries after each leader change, as the command line does.
 func (c *testCluster) operate(f func(context.Context, *Node) error) error {
 	c.t.Helper()
 	for range 20 {
@@ -48,8 +48,8 @@ func (c *testCluster) operate(f func(context.Context, *Node) error) error {
 	return nil
 }
 
-// change is operate for what must succeed.
-// It may be refused while a node stands still and does not answer the leader.
+// change is operate for an operation that must succeed. It retries refusals that contain "answer", which a
+// paused node causes by not answering the leader's probe.
 func (c *testCluster) change(f func(context.Context, *Node) error) {
 	c.t.Helper()
 	eventually(c.t, "the change to be made", func() bool {
@@ -61,13 +61,13 @@ func (c *testCluster) change(f func(context.Context, *Node) error) {
 	})
 }
 
-func (c *testCluster) waits(tn *testNode, for_ string) {
+func (c *testCluster) waits(tn *testNode, reason string) {
 	c.t.Helper()
-	eventually(c.t, tn.cfg.NodeID+" waits for "+for_, func() bool { return strings.Contains(tn.n.Status().Waiting, for_) })
+	eventually(c.t, tn.cfg.NodeID+" waits for "+reason, func() bool { return strings.Contains(tn.n.Status().Waiting, reason) })
 }
 
-// One node becomes three, and then five, while the first ones keep the list they
-// were started with.
+// A cluster grows from one node to three and then five, while the earlier nodes keep their original peer
+// lists.
 func TestClusterGrowsBeyondItsList(t *testing.T) {
 	t.Parallel()
 	c := newSeed(t).start()
@@ -76,10 +76,10 @@ func TestClusterGrowsBeyondItsList(t *testing.T) {
 		tn := c.join(id).start()
 		c.waits(tn, "'holdfast member add "+id+"'")
 		if s := tn.n.Status(); s.Term != 0 || len(s.Members) != 0 {
-			t.Fatalf("%s has formed something: %+v", id, s)
+			t.Fatalf("%s bootstrapped a cluster: %+v", id, s)
 		}
 		if ask := c.leaderOfRest(nil).n.Roster(t.Context()).Asking; len(ask) != 1 || ask[0] != (Asker{id, tn.cfg.PeerAddr, false}) {
-			t.Fatalf("asking: %+v", ask)
+			t.Fatalf("pending joiners: %+v", ask)
 		}
 		addr := ""
 		if id == "n3" {
@@ -88,7 +88,7 @@ func TestClusterGrowsBeyondItsList(t *testing.T) {
 		add := func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, addr) }
 		c.change(add)
 		c.voters(c.nodes...)
-		c.change(add) // again
+		c.change(add) // idempotent
 		c.grant("by " + id)
 	}
 	r := c.leader().n.Roster(t.Context())
@@ -102,8 +102,8 @@ func TestClusterGrowsBeyondItsList(t *testing.T) {
 	}
 }
 
-// The first node of a grown cluster loses its disk and is started as it once was, with
-// only itself in the list: it must not found a second cluster.
+// The first node of a grown cluster loses its disk and restarts with its original peer list, which has
+// only itself. It must not bootstrap a second cluster.
 func TestOutgrownListDoesNotFoundAnew(t *testing.T) {
 	t.Parallel()
 	c := newSeed(t).start()
@@ -120,16 +120,16 @@ func TestOutgrownListDoesNotFoundAnew(t *testing.T) {
 	first.start()
 	c.waits(first, "it must not bootstrap another")
 	if s := first.n.Status(); s.Term != 0 || len(s.Members) != 0 {
-		t.Fatalf("it founded a cluster: %+v", s)
+		t.Fatalf("the node bootstrapped a second cluster: %+v", s)
 	}
 	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, "n1", first.cfg.PeerAddr) }
 	c.change(replace)
 	c.voters(c.nodes...)
-	eventually(t, "it has all grants", func() bool { _, b := first.n.Table().Lookup("b"); return b })
+	eventually(t, "the node to have all grants", func() bool { _, b := first.n.Table().Lookup("b"); return b })
 }
 
-// A removed node waits, restarted too, disturbs nobody, and comes back with its
-// data when it is added.
+// A removed node stays out, even after a restart, and does not disrupt the cluster. It rejoins with its
+// data when it is added again.
 func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -142,7 +142,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	c.waits(gone, "this node was removed")
 	lead := c.leaderOfRest(gone)
 	if ans := lead.n.handleJoin(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
-		t.Fatalf("what it had asked before it knew that it was a member was answered with %+v", ans)
+		t.Fatalf("a delayed join request of the removed node got %+v", ans)
 	}
 	term := lead.n.raft.Load().CurrentTerm()
 	gone.kill()
@@ -151,11 +151,11 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	if s := gone.n.Status(); s.Role != RoleRemoved || gone.n.Ready() == nil {
 		t.Fatalf("role %s, ready: %v", s.Role, gone.n.Ready())
 	}
-	if now := gone.n.raft.Load().CurrentTerm(); now > term { // only who campaigns raises its own
+	if now := gone.n.raft.Load().CurrentTerm(); now > term { // only campaigning would raise its term
 		t.Fatalf("the removed node campaigned: its term is %d after %d", now, term)
 	}
 	if ask := lead.n.Roster(t.Context()).Asking; len(ask) != 1 || !ask[0].Removed {
-		t.Fatalf("asking: %+v", ask)
+		t.Fatalf("pending joiners: %+v", ask)
 	}
 	c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, "") })
 	c.voters(c.nodes...)
@@ -163,7 +163,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 		t.Fatalf("it came back as %s, not as %s", gone.n.id.Self, was)
 	}
 	c.grant("b")
-	eventually(t, "it follows", func() bool { _, b := gone.n.Table().Lookup("b"); return b && gone.n.Ready() == nil })
+	eventually(t, "the node to follow", func() bool { _, b := gone.n.Table().Lookup("b"); return b && gone.n.Ready() == nil })
 }
 
 func TestLeaderHandsOverBeforeItIsRemoved(t *testing.T) {
@@ -205,7 +205,7 @@ func TestRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
 		}
 	}
 	if err := lead.n.RemoveMember(t.Context(), dead.cfg.NodeID); err != nil {
-		t.Fatalf("the dead one can go: %v", err)
+		t.Fatalf("remove the dead node: %v", err)
 	}
 	c.grant("b")
 
@@ -215,8 +215,8 @@ func TestRemovalThatLosesTheQuorumIsRefused(t *testing.T) {
 	}
 }
 
-// A node that lost its disk and moved cannot prove that its old self is gone: an
-// operator vouches for that.
+// A node that lost its disk and moved cannot prove that its old incarnation is gone, so an operator must
+// confirm that.
 func TestReplacedAtAnotherAddress(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -225,12 +225,12 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 	id, oldDir, oldAddr := victim.cfg.NodeID, victim.cfg.DataDir, victim.cfg.PeerAddr
 	replace := func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, id, "") }
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "there is nothing to replace") {
-		t.Fatalf("a node that runs: %v", err)
+		t.Fatalf("replace a running node: %v", err)
 	}
 	was := victim.n.id.Self
 	victim.kill()
 	if err := c.operate(replace); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "has not asked to join") {
-		t.Fatalf("nobody to replace it: %v", err)
+		t.Fatalf("replace without a successor: %v", err)
 	}
 	victim.cfg.DataDir = t.TempDir()
 	victim.move()
@@ -239,23 +239,23 @@ func TestReplacedAtAnotherAddress(t *testing.T) {
 	c.change(replace)
 	c.voters(c.nodes...)
 
-	// The old disk comes back: it is told, and has no vote.
-	ghost := &testNode{t: t, cfg: victim.cfg, lines: &logBuffer{}}
-	ghost.cfg.DataDir, ghost.cfg.PeerAddr, ghost.cfg.Peers = oldDir, oldAddr, c.nodes[0].cfg.Peers
+	// The old disk returns. The node reports that it was replaced, and has no vote.
+	replaced := &testNode{t: t, cfg: victim.cfg, lines: &logBuffer{}}
+	replaced.cfg.DataDir, replaced.cfg.PeerAddr, replaced.cfg.Peers = oldDir, oldAddr, c.nodes[0].cfg.Peers
 	if victim == c.nodes[0] {
-		ghost.cfg.Peers = c.nodes[1].cfg.Peers
+		replaced.cfg.Peers = c.nodes[1].cfg.Peers
 	}
-	ghost.start()
-	defer ghost.kill()
-	if ghost.n.id.Self != was {
-		t.Fatalf("the ghost is %s, not %s", ghost.n.id.Self, was)
+	replaced.start()
+	defer replaced.kill()
+	if replaced.n.id.Self != was {
+		t.Fatalf("the old disk is %s, want %s", replaced.n.id.Self, was)
 	}
-	eventually(t, "the ghost knows", func() bool { return strings.Contains(ghost.n.Status().Waiting, "an operator") })
+	eventually(t, "the old incarnation to report its replacement", func() bool { return strings.Contains(replaced.n.Status().Waiting, "an operator") })
 	c.voters(c.nodes...)
 }
 
-// A node that only moved, and says its old address itself, is found by the operator at the new one:
-// it has its data, and must not be removed as the one that has lost them.
+// A node has moved but still advertises its old address, and the operator names the new one. The node has
+// its data, so it must not be removed as a lost incarnation.
 func TestMovedNodeIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -294,6 +294,30 @@ func TestHandOverToANamedNode(t *testing.T) {
 	}
 }
 
+func TestRefusedTransferNamesTheReason(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).steady().start()
+	c.grant("a")
+	lead, follower := c.leader(), c.follower()
+	expect := func(err error, want string) {
+		t.Helper()
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want ErrRefused with %q", err, want)
+		}
+	}
+	expect(lead.n.HandOver(t.Context(), "n9"), "n9 is not a member; the members are n1, n2, n3")
+
+	id, server := follower.cfg.NodeID, follower.n.id.Self.ID()
+	expect(lead.n.targetError(id, map[raft.ServerID]uint64{server: 500}), id+" is lagging: it answers, but its log is 500 entries behind")
+
+	follower.kill() // a running non-voter would be promoted again
+	expect(lead.n.HandOver(t.Context(), id), id+" is unreachable")
+	if err := lead.n.raft.Load().DemoteVoter(server, 0, 0).Error(); err != nil {
+		t.Fatal(err)
+	}
+	expect(lead.n.HandOver(t.Context(), id), id+" is a non-voter")
+}
+
 func TestRelayReachesTheLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -304,7 +328,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 		return string(raw), err
 	}
 	if _, err := ask(other.n); !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "does not accept forwarded") {
-		t.Fatalf("nobody answers there: %v", err)
+		t.Fatalf("forward to a leader without a handler: %v", err)
 	}
 	lead.n.OnRelay(func(_ context.Context, from string, request json.RawMessage) json.RawMessage {
 		return json.RawMessage(fmt.Sprintf(`{"from":%q,"request":%s}`, from, request))
@@ -315,7 +339,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 	if _, err := ask(lead.n); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("to itself: %v", err)
 	}
-	// A stranger is no operator.
+	// A non-member cannot forward requests.
 	stranger := c.join("n4").start()
 	c.waits(stranger, "'holdfast member add n4'")
 	if ans, _, err := stranger.n.stream.Forward(t.Context(), lead.n.id.Self, lead.cfg.PeerAddr, json.RawMessage(`{}`)); err != nil || !strings.Contains(ans.Refused, "n4 is not a member") {
@@ -323,7 +347,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 	}
 }
 
-// Who is asked while its leader is cut off or frozen says so soon: by then there may be another.
+// Forwarding to a partitioned or frozen leader fails quickly, because there may be a new leader by then.
 func TestRelayToASilentLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// What the others have, and the leader's own disk has not yet, is not committed: neither
-// the client nor the others' tables may learn of it.
+// An entry that the followers have but the leader has not fsynced is not committed: neither the client nor
+// the followers' tables may see it.
 func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 	t.Parallel()
 	c, hooks := faultyAt(t, storage.OpSync)
@@ -45,7 +45,7 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 		}
 		return true
 	})
-	calm := time.NewTimer(2 * lead.cfg.CommitTimeout) // in which they would be told
+	calm := time.NewTimer(2 * lead.cfg.CommitTimeout) // long enough for a commit to reach them
 	defer calm.Stop()
 	select {
 	case p := <-answered:
@@ -65,14 +65,14 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 	}
 }
 
-// Where a node needs nobody else to commit, its disk has every entry before raft counts it.
+// A sole voter fsyncs every entry before raft counts it.
 func TestALoneLeaderSyncsFirst(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	a := &armed{}
 	a.arm(func(op storage.Op, _ uint64, _ bool) error {
 		if op == storage.OpSync {
-			t.Error("an entry was to be synced later")
+			t.Error("an fsync was deferred")
 		}
 		return nil
 	})

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// lossyNet loses and delays messages. It alters none and makes none up.
+// lossyNet drops and delays RPCs. It never alters or forges one.
 type lossyNet struct {
 	mu       sync.Mutex
 	cut      func(from, to string) bool                                                                       // nothing passes
@@ -102,7 +102,7 @@ func (t *lossyTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress,
 	return t.Transport.RequestPreVote(id, to, req, resp)
 }
 
-// midway calls f at the end of a snapshot's bytes but the last, which it then hands out.
+// midway calls f before it returns the last byte of a snapshot.
 type midway struct {
 	rest []byte
 	f    func()
@@ -128,7 +128,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	c, net := newCluster(t, 3), &lossyNet{}
 	tune := func(tn *testNode) {
-		tn.cfg.TrailingLogs = 64 // snapshots are taken by hand
+		tn.cfg.TrailingLogs = 64 // the test triggers the snapshots
 		net.wire(tn)
 	}
 	for _, tn := range c.nodes {
@@ -154,7 +154,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 		}
 	}
 	snapshot := func() uint64 {
-		// More than a segment: the library goes on giving deleted entries from its newest file.
+		// More than one segment, because the WAL keeps serving deleted entries from its newest file.
 		term, _ := lead.f.current()
 		for range 260 {
 			if p := lead.propose(term.epoch, term.base, slices.Repeat([]fsm.Op{grantOp(strings.Repeat("f", 200))}, 400)...); p.err != nil {
@@ -206,7 +206,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 				for end := time.Now().Add(time.Second); len(f.n.applier.snapshotting) == 0 && time.Now().Before(end); {
 					time.Sleep(time.Millisecond)
 				}
-				go func() { fate <- (*late.Load())() }() // it arrives while the snapshot is on its way in
+				go func() { fate <- (*late.Load())() }() // it arrives while the snapshot is being received
 				time.Sleep(200 * time.Millisecond)       // the rest of the snapshot is delayed too
 			}}, nil
 		}
@@ -264,7 +264,7 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 func TestTransferFlagDoesNotStick(t *testing.T) {
 	c, net := newClusterOn(t, 3, LogStoreWAL), &lossyNet{}
 	for _, tn := range c.nodes {
-		tn.silence(250 * time.Millisecond) // the default
+		tn.setHeartbeatTimeout(250 * time.Millisecond) // the default
 		net.wire(tn)
 	}
 	_, hooks := withFaults(c)

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// A node that was restarted has its log to apply before it could lead. It says so, and
-// a leader that stops hands over to another one meanwhile.
+// A restarted node must apply its log before it can lead. Until then it reports that it is catching up,
+// and a leadership transfer prefers another voter.
 func TestRestartedNodeIsNoHeirYet(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
@@ -37,24 +37,24 @@ func TestRestartedNodeIsNoHeirYet(t *testing.T) {
 		return nil
 	}
 	restarted.start()
-	eventually(t, "it says that it catches up", func() bool {
+	eventually(t, "the node to report that it is catching up", func() bool {
 		err := restarted.n.Ready()
 		return err != nil && strings.Contains(err.Error(), "catching up")
 	})
-	if heirs, _ := lead.n.transferTargets(t.Context()); len(heirs) == 0 || heirs[0].ID != other.n.id.Self.ID() {
-		t.Errorf("the first heir of %v is not %s", heirs, other.cfg.NodeID)
+	if targets, _ := lead.n.transferTargets(t.Context()); len(targets) == 0 || targets[0].ID != other.n.id.Self.ID() {
+		t.Errorf("the first transfer target of %v is not %s", targets, other.cfg.NodeID)
 	}
 	for i := range 3 * InFlight {
 		c.grant(fmt.Sprint("meanwhile", i))
 	}
 	close(slow)
-	eventually(t, "it is ready", func() bool {
+	eventually(t, "the node to be ready", func() bool {
 		committed := c.leader().n.raft.Load().CommitIndex()
 		if restarted.n.Ready() != nil {
 			return false
 		}
 		if applied := restarted.n.Table().AppliedIndex(); applied+2*InFlight < committed {
-			t.Errorf("it says so with %d of %d entries applied", applied, committed)
+			t.Errorf("ready with only %d of %d entries applied", applied, committed)
 		}
 		return true
 	})

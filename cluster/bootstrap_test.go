@@ -32,7 +32,7 @@ func TestFormsInAnyOrder(t *testing.T) {
 		for i, at := range order {
 			tn := c.nodes[at].start()
 			if i < 2 {
-				eventually(t, "the node says whom it waits for", func() bool { return strings.Contains(tn.n.Status().Waiting, "n") })
+				eventually(t, "the node to report the missing peers", func() bool { return strings.Contains(tn.n.Status().Waiting, "n") })
 				if s := tn.n.Status(); s.Role != RoleForming || len(s.Members) != 0 {
 					t.Fatalf("formed with %d of 3 nodes: %+v", i+1, s)
 				}
@@ -93,7 +93,7 @@ func TestDifferentPeerListsDoNotForm(t *testing.T) {
 	c := newCluster(t, 3)
 	c.nodes[1].cfg.Peers = append([]Peer{{ID: "n0", Addr: "127.0.0.1:1"}}, c.nodes[1].cfg.Peers...)
 	c.start()
-	eventually(t, "the founder complains about the list", func() bool { return strings.Contains(c.nodes[0].n.Status().Waiting, "same peer list") })
+	eventually(t, "the first node to report the peer list mismatch", func() bool { return strings.Contains(c.nodes[0].n.Status().Waiting, "same peer list") })
 	if s := c.nodes[0].n.Status(); len(s.Members) != 0 {
 		t.Fatalf("formed: %+v", s)
 	}
@@ -118,8 +118,8 @@ func TestNamesAsAddresses(t *testing.T) {
 	}
 }
 
-// Two of five nodes exist only on paper until the other three have founded the
-// cluster; then they appear, and are taken in by themselves.
+// Two of five listed nodes do not exist until the other three have bootstrapped the cluster. They then
+// start and join automatically.
 func TestLaterNodesJoinTheFounders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5)
@@ -127,7 +127,7 @@ func TestLaterNodesJoinTheFounders(t *testing.T) {
 		tn.cfg.Founders = 3
 	}
 	late := c.nodes[4].start()
-	eventually(t, "a later node waits for the founders", func() bool { return strings.Contains(late.n.Status().Waiting, "n1") })
+	eventually(t, "a later node to wait for the initial members", func() bool { return strings.Contains(late.n.Status().Waiting, "n1") })
 	for _, tn := range c.nodes[:3] {
 		tn.start()
 	}
@@ -136,7 +136,7 @@ func TestLaterNodesJoinTheFounders(t *testing.T) {
 	c.nodes[3].start()
 	c.voters(c.nodes...)
 
-	// All founders lose their disks: whoever has the state keeps them from founding.
+	// All initial members lose their disks. The nodes that still have state prevent a new bootstrap.
 	for _, tn := range c.nodes {
 		tn.kill()
 	}
@@ -145,23 +145,23 @@ func TestLaterNodesJoinTheFounders(t *testing.T) {
 		tn.wipe()
 		tn.start()
 	}
-	eventually(t, "the founders wait for a leader", func() bool {
+	eventually(t, "the initial members to wait for a leader", func() bool {
 		return strings.Contains(c.nodes[0].n.Status().Waiting, "leader") && len(c.nodes[0].n.Status().Members) == 0
 	})
 }
 
-// Where nobody can be leading yet no leader is waited for.
+// When there cannot be a leader yet, the election does not wait for the heartbeat timeout.
 func TestFirstLeaderIsElectedAtOnce(t *testing.T) {
 	t.Parallel()
 	const limit = 4 * time.Second
 	c := newCluster(t, 3)
 	for _, tn := range c.nodes {
-		tn.silence(limit)
+		tn.setHeartbeatTimeout(limit)
 		tn.cfg.PeerTimeout = limit
 	}
 	begin := time.Now()
 	c.start().grant("a")
-	if took := time.Since(begin); took < 2*limit || took > 4*limit { // a founder listens for two, and an election may have to be repeated
+	if took := time.Since(begin); took < 2*limit || took > 4*limit { // the bootstrap delay is two, and an election may be repeated
 		t.Errorf("the first leader came after %v, with a heartbeat timeout of %v", took, limit)
 	}
 
@@ -169,61 +169,62 @@ func TestFirstLeaderIsElectedAtOnce(t *testing.T) {
 	alone.grant("a")
 	tn := alone.nodes[0]
 	tn.kill()
-	tn.silence(time.Minute)
+	tn.setHeartbeatTimeout(time.Minute)
 	tn.cfg.PeerTimeout = time.Minute
 	tn.start()
 	alone.grant("b")
 }
 
-// The first three nodes of a cluster that has moved on to others lose their disks together, and are
-// started as they once were. One of them is still a member, and so they must not found a second cluster.
+// The three initial members of a cluster that has since changed its membership all lose their disks and
+// restart with their original peer list. One is still a member, so they must not bootstrap a second
+// cluster.
 func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
-	founders := c.nodes
+	initial := c.nodes
 	for _, id := range []string{"n4", "n5"} {
 		tn := c.join(id)
-		tn.cfg.Peers = append(tn.cfg.Peers[1:], tn.cfg.Peers[0]) // the last in its list misses a leader last
+		tn.cfg.Peers = append(tn.cfg.Peers[1:], tn.cfg.Peers[0]) // the last node in its list detects a dead leader last
 		tn.start()
 		c.change(func(ctx context.Context, n *Node) error { return n.AddMember(ctx, id, tn.cfg.PeerAddr) })
 		c.voters(c.nodes...)
 	}
-	for _, tn := range founders[:2] {
+	for _, tn := range initial[:2] {
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, tn.cfg.NodeID) })
 	}
 	eventually(t, "three members", func() bool { return len(c.nodes[4].n.Status().Members) == 3 && len(c.nodes[3].n.Status().Members) == 3 })
-	// The worst case: nobody calls them before it has missed its leader.
-	eventually(t, "the last founder leads", func() bool {
+	// The worst case: no member calls them until it has detected the loss of its leader.
+	eventually(t, "the last initial member to lead", func() bool {
 		_ = c.operate(func(ctx context.Context, n *Node) error { return n.HandOver(ctx, "n3") })
-		_, leads := founders[2].f.current()
+		_, leads := initial[2].f.current()
 		return leads
 	})
-	for _, tn := range founders {
+	for _, tn := range initial {
 		tn.kill()
 		tn.wipe()
 	}
-	for _, tn := range founders {
+	for _, tn := range initial {
 		tn.start()
 	}
-	c.waits(founders[0], "of the existing cluster")
-	if s := founders[0].n.Status(); s.Term != 0 || len(s.Members) != 0 {
-		t.Fatalf("it founded a cluster: %+v", s)
+	c.waits(initial[0], "of the existing cluster")
+	if s := initial[0].n.Status(); s.Term != 0 || len(s.Members) != 0 {
+		t.Fatalf("the node bootstrapped a second cluster: %+v", s)
 	}
 }
 
-// A machine that is being reinstalled answers nothing, so the leader's latest call still hangs when the
-// node is back. It has to listen until the next one.
+// A machine that is being reinstalled drops packets, so the leader's latest call still hangs when the node
+// is back. The node must wait for the next call.
 func TestFounderOutwaitsACallThatHangs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	first := c.nodes[0]
-	first.cfg.Peers[0].Addr = strings.Replace(first.cfg.PeerAddr, "127.0.0.1", "localhost", 1) // by its name it may be anywhere
+	first.cfg.Peers[0].Addr = strings.Replace(first.cfg.PeerAddr, "127.0.0.1", "localhost", 1) // a host name is not known to be loopback
 	first.cfg.PeerTimeout = time.Minute
 	first.start()
-	<-time.After(15 * first.cfg.HeartbeatTimeout) // the fault: for so long the call hangs
+	<-time.After(15 * first.cfg.HeartbeatTimeout) // the call hangs for this long
 	if s := first.n.Status(); s.Term != 0 {
-		t.Fatalf("it has founded a cluster before the members of another could call again: %+v", s)
+		t.Fatalf("the node bootstrapped before the existing cluster could call again: %+v", s)
 	}
 	member := transport.NewStream(transport.Config{
 		Self: serverid.Name{Node: "n2", Incarnation: 2}, ClusterName: first.cfg.ClusterName, ClusterID: func() serverid.ClusterID { return serverid.ClusterID{1} },
@@ -235,22 +236,22 @@ func TestFounderOutwaitsACallThatHangs(t *testing.T) {
 	c.waits(first, "it must not bootstrap another")
 }
 
-func TestMissing(t *testing.T) {
+func TestSuspectedLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
 	leader := c.leader()
 	for _, tn := range c.nodes {
-		// Whoever leads hears no leader, and is none to be missed.
+		// The leader follows no leader, so it suspects none.
 		want := raft.ServerAddress("")
 		if tn != leader {
 			want = leader.n.id.Self.At(leader.n.addr)
 		}
 		if got := tn.n.suspectedLeader(0); got != want {
-			t.Errorf("%s misses %q, not %q", tn.cfg.NodeID, got, want)
+			t.Errorf("%s suspects %q, want %q", tn.cfg.NodeID, got, want)
 		}
 		if got := tn.n.suspectedLeader(time.Hour); got != "" {
-			t.Errorf("%s misses %q after less than an hour", tn.cfg.NodeID, got)
+			t.Errorf("%s suspects %q before the timeout", tn.cfg.NodeID, got)
 		}
 	}
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 )
 
-// The leader gives up a message behind a snapshot while its entries are being stored, and sends it again. What
-// comes before them is known, though the log does not have it any more.
+// The first AppendEntries after a snapshot times out while its entries are being stored, and the leader
+// resends it. The follower must still match the preceding entry, which is no longer in its log.
 func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	t.Parallel()
-	c := newClusterOn(t, 3, LogStoreBolt) // whose leader has no entries that it deleted
+	c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 	snapshotOften(c)
 	c.start()
 	c.grant("before")
@@ -28,7 +28,7 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	tn.kill()
 	lead := c.leader()
 	c.compact(lead)
-	// The two entries that follow must not make another one due: nothing would be left behind it.
+	// The next two entries must not trigger another snapshot, or no entry would follow it.
 	eventually(t, "a snapshot with room for two entries behind it", func() bool {
 		all, err := lead.n.store.Snapshots.List()
 		if err != nil {
@@ -45,7 +45,7 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	var slow atomic.Bool
 	tn.opt.hook = func(op storage.Op, _ uint64, after bool) error {
 		if op == storage.OpAppend && !after && slow.CompareAndSwap(false, true) {
-			time.Sleep(2800 * time.Millisecond) // longer than a message may take, and not a failure yet
+			time.Sleep(2800 * time.Millisecond) // longer than the RPC timeout, shorter than the store timeout
 		}
 		return nil
 	}
@@ -62,8 +62,8 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 	c.grant("by two of three")
 }
 
-// What a leader wrote that was cut off reaches farther than the snapshot that its successor sends: it takes what comes
-// behind that all the same.
+// A partitioned leader's uncommitted entries extend beyond the snapshot that its successor sends. It must
+// still accept the entries that follow the snapshot.
 func TestSnapshotBehindWhatItReplaces(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
@@ -76,22 +76,22 @@ func TestSnapshotBehindWhatItReplaces(t *testing.T) {
 			tn, lead := c.follower(), c.leader()
 			tn.kill()
 			for _, other := range c.nodes {
-				if other != tn && other != lead { // in a term that the one that is down does not know
-					eventually(t, "hand over", func() bool { return c.leader().n.HandOver(t.Context(), other.cfg.NodeID) == nil })
+				if other != tn && other != lead { // start a term that the stopped node does not know
+					eventually(t, "a leadership transfer", func() bool { return c.leader().n.HandOver(t.Context(), other.cfg.NodeID) == nil })
 				}
 			}
 			c.compact(c.leader())
-			tn.writeAlone(2000)
+			tn.appendUncommitted(2000)
 			tn.start()
 			eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
-			lead.kill() // the one that leads now needs it
+			lead.kill() // the new leader now needs it for a quorum
 			c.grant("by two of three")
 		})
 	}
 }
 
-// writeAlone leaves entries behind in the log of a node that is down, as of a leader that is cut off.
-func (tn *testNode) writeAlone(count int) {
+// appendUncommitted appends entries to a stopped node's log, as a partitioned leader would have.
+func (tn *testNode) appendUncommitted(count int) {
 	tn.t.Helper()
 	s, err := storage.Open(storage.Options{
 		Dir: tn.cfg.DataDir, NodeID: tn.cfg.NodeID, ClusterName: tn.cfg.ClusterName, LogStore: tn.cfg.LogStore,
@@ -117,21 +117,21 @@ func (tn *testNode) writeAlone(count int) {
 	}
 }
 
-// The leader has sent a snapshot, and the process ended before raft deleted the log that it replaces,
-// which reaches farther and is another one: none of it may count.
+// The process exited after storing the leader's snapshot and before raft deleted the replaced log, which
+// is longer and conflicts with the snapshot. None of that log may be applied.
 func TestLogThatContradictsTheSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		c := newClusterOn(t, 1, store)
 		snapshotOften(c)
 		tn := c.nodes[0]
-		tn.cfg.TrailingLogs = 1 << 20 // the entry that is to contradict it stays, however many come while it is written
+		tn.cfg.TrailingLogs = 1 << 20 // keep the conflicting entry, however many arrive during the snapshot
 		c.start()
 		for i := 0; len(snapshotsOf(t, tn)) == 0; i++ {
 			c.grant(fmt.Sprint("k", i))
 		}
 		tn.kill()
-		tn.cfg.SnapshotThreshold = 1 << 20 // no further one
+		tn.cfg.SnapshotThreshold = 1 << 20 // no further snapshot
 		tn.start()
 		c.grant("behind it")
 		tn.kill()
@@ -161,7 +161,7 @@ func TestLogThatContradictsTheSnapshot(t *testing.T) {
 		tn.start()
 		c.grant("after")
 		if _, held := tn.n.Table().Lookup("behind it"); held {
-			t.Errorf("%s: an entry counts that the snapshot had replaced", store)
+			t.Errorf("%s: an entry that the snapshot replaced was applied", store)
 		}
 		var l raft.Log
 		if err := tn.n.store.Log.GetLog(index, &l); err == nil && store == LogStoreBolt {
