@@ -12,7 +12,7 @@ import (
 // detector reports.
 
 // A node's new address is committed, even if the node is elected before any peer knows of the move.
-func TestNewAddressIsTakenOver(t *testing.T) {
+func TestNewAddressIsCommitted(t *testing.T) {
 	t.Parallel()
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads=%v", leads), func(t *testing.T) {

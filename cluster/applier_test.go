@@ -20,7 +20,7 @@ import (
 // While a restarted node replays its log, an earlier term's leader may be the current leader at an old
 // address. Reporting that address made the node look caught up, and a rolling restart stopped the next
 // node.
-func TestNoLeaderIsNamedBeforeItsTermIsApplied(t *testing.T) {
+func TestNoLeaderAddressBeforeItsTermIsApplied(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	tn := c.follower()
@@ -53,7 +53,7 @@ func (s busySnapshot) Persist(sink raft.SnapshotSink) (err error) {
 
 // Without throttling, one core polled the network only every 10 ms during a snapshot, and a lock took 300
 // ms.
-func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
+func TestSnapshotDoesNotStarveTheNetwork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -88,7 +88,7 @@ func TestSnapshotLeavesTheCoreToTheNetwork(t *testing.T) {
 }
 
 // The throttling pauses of a large snapshot add up to more than the shutdown timeout.
-func TestStoppingNodeHurriesItsSnapshot(t *testing.T) {
+func TestStoppingNodeDoesNotThrottleItsSnapshot(t *testing.T) {
 	t.Parallel()
 	n := newCluster(t, 1).start().leader().n
 	if err := n.Kill(); err != nil {

@@ -10,7 +10,7 @@ import (
 
 // An entry that the followers have but the leader has not fsynced is not committed: neither the client nor
 // the followers' tables may see it.
-func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
+func TestNoCommitBeforeTheLeadersFsync(t *testing.T) {
 	t.Parallel()
 	c, hooks := faultyAt(t, storage.OpSync)
 	c.grant("a")
@@ -66,7 +66,7 @@ func TestNothingIsCommittedBeforeTheLeadersDiskHasIt(t *testing.T) {
 }
 
 // A sole voter fsyncs every entry before raft counts it.
-func TestALoneLeaderSyncsFirst(t *testing.T) {
+func TestSoleVoterSyncsFirst(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	a := &armed{}

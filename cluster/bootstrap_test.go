@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-func TestSingleNodeFormsAtOnce(t *testing.T) {
+func TestSingleNodeBootstraps(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1).start()
 	c.grant("a")
@@ -25,7 +25,7 @@ func TestSingleNodeFormsAtOnce(t *testing.T) {
 	}
 }
 
-func TestFormsInAnyOrder(t *testing.T) {
+func TestBootstrapInAnyStartOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}} {
 		c := newCluster(t, 3)
@@ -88,7 +88,7 @@ func TestRestartAll(t *testing.T) {
 	c.voters(c.nodes...)
 }
 
-func TestDifferentPeerListsDoNotForm(t *testing.T) {
+func TestDifferentPeerListsDoNotBootstrap(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.nodes[1].cfg.Peers = append([]Peer{{ID: "n0", Addr: "127.0.0.1:1"}}, c.nodes[1].cfg.Peers...)
@@ -120,7 +120,7 @@ func TestNamesAsAddresses(t *testing.T) {
 
 // Two of five listed nodes do not exist until the other three have bootstrapped the cluster. They then
 // start and join automatically.
-func TestLaterNodesJoinTheFounders(t *testing.T) {
+func TestLaterNodesJoinTheInitialMembers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 5)
 	for _, tn := range c.nodes {
@@ -178,7 +178,7 @@ func TestFirstLeaderIsElectedAtOnce(t *testing.T) {
 // The three initial members of a cluster that has since changed its membership all lose their disks and
 // restart with their original peer list. One is still a member, so they must not bootstrap a second
 // cluster.
-func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
+func TestWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
@@ -215,7 +215,7 @@ func TestReinstalledFoundersDoNotFoundAnew(t *testing.T) {
 
 // A machine that is being reinstalled drops packets, so the leader's latest call still hangs when the node
 // is back. The node must wait for the next call.
-func TestFounderOutwaitsACallThatHangs(t *testing.T) {
+func TestBootstrapDelayOutlastsAHangingCall(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	first := c.nodes[0]
@@ -256,7 +256,7 @@ func TestSuspectedLeader(t *testing.T) {
 	}
 }
 
-func TestNodeOfAnotherClusterIsTurnedAway(t *testing.T) {
+func TestNodeOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.nodes[2].cfg.ClusterName = "other"

@@ -85,7 +85,7 @@ func TestValidate(t *testing.T) {
 
 // A follower whose last response was lost is sent the same entries again, and looks up the preceding
 // entry.
-func TestLogKeepsWhatAMessageRefersTo(t *testing.T) {
+func TestTrailingLogsCoverOneAppendEntries(t *testing.T) {
 	t.Parallel()
 	for _, most := range []int{1, 64, 1024} {
 		tn := newCluster(t, 1).nodes[0]

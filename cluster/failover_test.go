@@ -127,7 +127,7 @@ func TestStaleEpochIsNotExecuted(t *testing.T) {
 	}
 }
 
-func TestShutdownHandsOver(t *testing.T) {
+func TestShutdownTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")

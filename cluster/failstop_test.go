@@ -71,7 +71,7 @@ func failedWithin(t *testing.T, tn *testNode, limit time.Duration) error {
 	}
 }
 
-func TestStoreErrorEndsTheLeader(t *testing.T) {
+func TestStoreErrorFailsTheLeader(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		op    storage.Op
@@ -114,7 +114,7 @@ func TestStoreErrorEndsTheLeader(t *testing.T) {
 	}
 }
 
-func TestStoreErrorEndsAFollower(t *testing.T) {
+func TestStoreErrorFailsAFollower(t *testing.T) {
 	t.Parallel()
 	c, hooks := faultyCluster(t)
 	c.grant("a")
@@ -129,7 +129,7 @@ func TestStoreErrorEndsAFollower(t *testing.T) {
 }
 
 // Raft panics when it cannot write its term or vote. The node must fail cleanly instead.
-func TestFailedVoteWriteEndsTheNodeWithoutAPanic(t *testing.T) {
+func TestVoteWriteErrorFailsTheNodeWithoutAPanic(t *testing.T) {
 	t.Parallel()
 	c, hooks := faultyCluster(t)
 	c.grant("a")

@@ -104,7 +104,7 @@ func TestClusterGrowsBeyondItsList(t *testing.T) {
 
 // The first node of a grown cluster loses its disk and restarts with its original peer list, which has
 // only itself. It must not bootstrap a second cluster.
-func TestOutgrownListDoesNotFoundAnew(t *testing.T) {
+func TestOutgrownPeerListDoesNotBootstrapAgain(t *testing.T) {
 	t.Parallel()
 	c := newSeed(t).start()
 	c.grant("a")
@@ -166,7 +166,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 	eventually(t, "the node to follow", func() bool { _, b := gone.n.Table().Lookup("b"); return b && gone.n.Ready() == nil })
 }
 
-func TestLeaderHandsOverBeforeItIsRemoved(t *testing.T) {
+func TestLeaderTransfersBeforeItIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	first := c.leader()
@@ -272,7 +272,7 @@ func TestMovedNodeIsNotReplaced(t *testing.T) {
 	c.voters(c.nodes...)
 }
 
-func TestHandOverToANamedNode(t *testing.T) {
+func TestTransferToANamedNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
@@ -348,7 +348,7 @@ func TestRelayReachesTheLeader(t *testing.T) {
 }
 
 // Forwarding to a partitioned or frozen leader fails quickly, because there may be a new leader by then.
-func TestRelayToASilentLeader(t *testing.T) {
+func TestRelayToAnUnresponsiveLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// lockClients contend for a few keys, through every node that believes that it leads. No entry
+// lockClients contend for a few keys, through every node that considers itself leader. No entry
 // expires a lease, so a key is granted again only after its token was released.
 type lockClients struct {
 	check   *raftChecker

@@ -134,7 +134,7 @@ func TestLiveIdentityIsNotRemoved(t *testing.T) {
 }
 
 // An old data directory that returns after it was replaced is harmless and reports the remedy.
-func TestReplacedGhostStaysOut(t *testing.T) {
+func TestReplacedIncarnationStaysOut(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")

@@ -34,7 +34,7 @@ func (w sizeRecorder) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 }
 
 // A lagging node receives the log in RPCs small enough for a slow network and disk.
-func TestLongEntriesComeInShortMessages(t *testing.T) {
+func TestAppendEntriesIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	var most atomic.Int64
 	c := newCluster(t, 3).steady()
@@ -78,7 +78,7 @@ func (s heartbeatOnlyTransport) AppendEntries(id raft.ServerID, to raft.ServerAd
 
 // A follower that gets heartbeats but no entries is not ready: an operator who relied on it would stop
 // another node.
-func TestStarvingFollowerIsNotReady(t *testing.T) {
+func TestFollowerWithoutEntriesIsNotReady(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	var whom atomic.Value
@@ -102,7 +102,7 @@ func TestStarvingFollowerIsNotReady(t *testing.T) {
 
 // A lagging voter does not count towards the quorum after a removal, because every commit would wait for
 // it.
-func TestRemovalWaitsForWhoLags(t *testing.T) {
+func TestRemovalDoesNotCountLaggingVoters(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	var whom atomic.Value
@@ -129,7 +129,7 @@ func TestRemovalWaitsForWhoLags(t *testing.T) {
 }
 
 // A node that lost its disk can rejoin a cluster that already has the maximum number of members.
-func TestRoomForASuccessor(t *testing.T) {
+func TestSuccessorFitsIntoAFullCluster(t *testing.T) {
 	t.Parallel()
 	var conf raft.Configuration
 	for i := range maxPeers {

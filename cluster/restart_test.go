@@ -11,7 +11,7 @@ import (
 
 // A restarted node must apply its log before it can lead. Until then it reports that it is catching up,
 // and a leadership transfer prefers another voter.
-func TestRestartedNodeIsNoHeirYet(t *testing.T) {
+func TestReplayingNodeIsNotThePreferredTransferTarget(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	for i := range 3 * InFlight {

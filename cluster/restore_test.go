@@ -36,7 +36,7 @@ func saved(t *testing.T, locks int) *fsm.Table {
 
 // A leader that fails while it stages a backup leaves nothing behind on any node. The next leader restores
 // the whole backup.
-func TestRestoreCutShort(t *testing.T) {
+func TestInterruptedRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	table := saved(t, 3000)
@@ -89,7 +89,7 @@ func TestRestoreCutShort(t *testing.T) {
 }
 
 // Grants keep their tokens only if they are restored in token order.
-func TestOrderOfABackup(t *testing.T) {
+func TestGrantsByToken(t *testing.T) {
 	t.Parallel()
 	grants, err := grantsByToken(saved(t, 3000))
 	if err != nil || len(grants) != 3000 {

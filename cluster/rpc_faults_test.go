@@ -185,7 +185,7 @@ func TestRepeatedAndReorderedMessages(t *testing.T) {
 
 // A stale snapshot that arrives after later entries must not roll the node back. Raft would drop entries
 // that the node has acknowledged and continue after a gap.
-func TestOvertakenSnapshotChangesNothing(t *testing.T) {
+func TestStaleSnapshotChangesNothing(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
@@ -306,7 +306,7 @@ func (f *responseDropper) AppendEntries(id raft.ServerID, to raft.ServerAddress,
 
 // A node whose log starts after a snapshot can still match the entry before its first one, so the leader
 // can resume there when it does not know the node's progress.
-func TestAnswerLostAfterASnapshot(t *testing.T) {
+func TestResponseLostAfterASnapshot(t *testing.T) {
 	t.Parallel()
 	const threshold = 32
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {

@@ -58,7 +58,7 @@ func (c *testCluster) compact(lead *testNode) (keys int) {
 
 // A node that is behind the leader's first log entry, wiped or not, catches up from a snapshot, including
 // the configuration.
-func TestSnapshotBringsANodeUp(t *testing.T) {
+func TestNodeCatchesUpFromASnapshot(t *testing.T) {
 	t.Parallel()
 	for _, wipe := range []bool{false, true} {
 		t.Run(fmt.Sprintf("wiped=%v", wipe), func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestSnapshotBringsANodeUp(t *testing.T) {
 
 // A process that exited after storing the leader's snapshot and before deleting the replaced log restarts
 // and keeps nothing of that log.
-func TestEndedBetweenSnapshotAndLog(t *testing.T) {
+func TestCrashBetweenSnapshotAndLogTruncation(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestRecoverNeedsOnlyTheNewestSnapshot(t *testing.T) {
 	}
 }
 
-func TestDamagedSnapshots(t *testing.T) {
+func TestCorruptSnapshots(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	snapshotOften(c)
@@ -258,7 +258,7 @@ func TestLogWithoutItsSnapshot(t *testing.T) {
 
 // A process that exited while deleting an old snapshot restarts and removes the remainder. Corrupt
 // snapshots that are still needed are refused.
-func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
+func TestCrashDuringSnapshotRemoval(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	snapshotOften(c)
@@ -291,7 +291,7 @@ func TestSnapshotCutWhileItIsRemoved(t *testing.T) {
 	tn.expectOpenError("meta.json", "corrupt")
 }
 
-func TestSnapshotWriteErrorEndsTheNode(t *testing.T) {
+func TestSnapshotWriteErrorFailsTheNode(t *testing.T) {
 	t.Parallel()
 	for _, op := range []storage.Op{storage.OpCreateSnapshot, storage.OpWriteSnapshot, storage.OpFinishSnapshot} {
 		t.Run(string(op), func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 // The first AppendEntries after a snapshot times out while its entries are being stored, and the leader
 // resends it. The follower must still match the preceding entry, which is no longer in its log.
-func TestRepeatedMessageBehindASnapshot(t *testing.T) {
+func TestRepeatedAppendAfterASnapshot(t *testing.T) {
 	t.Parallel()
 	c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 	snapshotOften(c)
@@ -64,7 +64,7 @@ func TestRepeatedMessageBehindASnapshot(t *testing.T) {
 
 // A partitioned leader's uncommitted entries extend beyond the snapshot that its successor sends. It must
 // still accept the entries that follow the snapshot.
-func TestSnapshotBehindWhatItReplaces(t *testing.T) {
+func TestSnapshotShorterThanTheReplacedLog(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{LogStoreBolt, LogStoreWAL} {
 		t.Run(store, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 // A voter that was down during membership changes knows neither the added nor the removed member. It must
 // still vote: here no leader can be elected without it.
-func TestVoterThatMissedAChangeOfMembersVotes(t *testing.T) {
+func TestVoterThatMissedAMembershipChangeVotes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
@@ -39,7 +39,7 @@ func TestVoterThatMissedAChangeOfMembersVotes(t *testing.T) {
 // A node that was removed while it was down returns when the others are one vote short. It still considers
 // itself a member, but its log is too old to win a vote. It grants none either, and the term does not
 // change.
-func TestRemovedNodeIsNotElectedForLackOfOthers(t *testing.T) {
+func TestRemovedNodeCannotWinAnElection(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")
@@ -68,7 +68,7 @@ func TestRemovedNodeIsNotElectedForLackOfOthers(t *testing.T) {
 
 // With TLS a node accepts only certificates of nodes that it knows. A node that was down or lost its disk
 // learns of a leader that joined meanwhile from the peers that it does know.
-func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
+func TestUnknownNewLeaderIsAcceptedOverTLS(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []bool{false, true} {
 		t.Run(fmt.Sprintf("lost disk=%v", lost), func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestLeaderThatCameMeanwhileIsLetInOverTLS(t *testing.T) {
 
 // Leadership is not transferred to a voter that answers probes but is stalled on its disk, and proposals
 // continue. Raft's own transfer would wait for it and, on the second attempt, reject proposals meanwhile.
-func TestBusyVoterIsOfferedNoLeadership(t *testing.T) {
+func TestNoTransferToABusyVoter(t *testing.T) {
 	t.Parallel()
 	t.Run("busy before the first transfer", func(t *testing.T) { transferToBusyVoter(t, 0) })
 	t.Run("busy during the first transfer", func(t *testing.T) { transferToBusyVoter(t, raftTimeout/3) })
@@ -171,7 +171,7 @@ func transferToBusyVoter(t *testing.T, late time.Duration) {
 
 // Leadership is not transferred to a responsive voter that lags far behind: the transfer would have to
 // wait for its log.
-func TestVoterThatIsBehindIsOfferedNoLeadership(t *testing.T) {
+func TestNoTransferToALaggingVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).steady()
 	behind := c.nodes[0]
@@ -264,7 +264,7 @@ func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 
 // A voter may answer probes while raft cannot reach it: here it rejects every Raft connection. Leadership
 // is not transferred to it, because proposals would be paused while the transfer waits for its log.
-func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
+func TestNoTransferToAnUnreachableVoter(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	p := certtest.New(t, c.nodes[0].cfg.Logger)
@@ -293,7 +293,7 @@ func TestUnreachableVoterIsOfferedNoLeadership(t *testing.T) {
 
 // A follower talks only to the leader, but must know the other members' addresses when the leader and DNS
 // are both gone, including addresses that changed after it started.
-func TestFollowersKnowWhereTheOthersAre(t *testing.T) {
+func TestFollowersCachePeerAddresses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("a")

@@ -5,7 +5,7 @@ var transportMutants = []mutant{
 	// With the power lost on two nodes, a lock that was acknowledged is gone.
 	{"committed before the leader's disk has it", "cluster/internal/transport/transport.go",
 		"err = t.log.WaitDurable(last, t.done)", "_ = t.log",
-		"./cluster", "TestNothingIsCommittedBeforeTheLeadersDiskHasIt"},
+		"./cluster", "TestNoCommitBeforeTheLeadersFsync"},
 	// A deposed leader keeps its lease.
 	{"a heartbeat of any term is acknowledged", "cluster/internal/transport/inbound.go",
 		"!ok || req.Term != t.state.Term()", "!ok || req == nil",
