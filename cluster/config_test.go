@@ -83,8 +83,9 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-// A follower whose last answer was lost is sent the same entries again, and looks for the one before them.
-func TestLogKeepsWhatAMessageRefersTo(t *testing.T) {
+// A follower whose last response was lost is sent the same entries again, and looks up the preceding
+// entry.
+func TestTrailingLogsCoverOneAppendEntries(t *testing.T) {
 	t.Parallel()
 	for _, most := range []int{1, 64, 1024} {
 		tn := newCluster(t, 1).nodes[0]
