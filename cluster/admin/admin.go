@@ -163,7 +163,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 // connErrorLog rate-limits net/http's connection errors, which any unauthenticated client can trigger,
-// to one line per second. It drops the error for a connection that closes without sending anything, as
+// to one line per second. It drops the error for a connection that its peer closes or resets, as
 // TCP health checks do. Panics are always logged.
 type connErrorLog struct {
 	out  *slog.Logger
@@ -172,7 +172,7 @@ type connErrorLog struct {
 
 func (l *connErrorLog) Write(line []byte) (int, error) {
 	now := time.Now().Unix()
-	if bytes.HasPrefix(line, []byte("http: panic")) || !bytes.HasSuffix(line, []byte(": EOF\n")) && l.last.Swap(now) != now {
+	if bytes.HasPrefix(line, []byte("http: panic")) || !secure.EndsInHangup(string(line)) && l.last.Swap(now) != now {
 		l.out.Warn(strings.TrimSpace(string(line)))
 	}
 	return len(line), nil

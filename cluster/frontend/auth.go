@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"sync/atomic"
 	"time"
@@ -57,7 +56,7 @@ func (s *session) authenticateTLS() error {
 			s.identity, err = cfg.TLS.Identity(&state)
 		}
 		if err != nil {
-			if !errors.Is(err, net.ErrClosed) && !errors.Is(err, io.EOF) { // health checks connect and close
+			if !errors.Is(err, net.ErrClosed) && !secure.IsHangup(err) {
 				s.srv.rejectHandshake(s, err)
 			}
 			if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) && plain.Conn != nil {

@@ -290,7 +290,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tls.Server(c, l.port.current.Load().config), nil
+	return tls.Server(&httpsConn{Conn: c}, l.port.current.Load().config), nil
 }
 
 // Identity verifies the peer's certificate against the current CAs and returns the name in it. It

@@ -16,6 +16,10 @@ const (
 	DefaultAdminPort  = 7422
 )
 
+// PeerPortNotice is the text of the refusal with which the peer port answers a client. Clients recognize the
+// port by it.
+const PeerPortNotice = "this is the peer port: use the client port (7420 by default)"
+
 // NormalizeEndpoint converts an address as a user may write it to host:port. It removes surrounding white
 // space and a tcp:// prefix, and adds defaultPort if there is no port. An IPv6 address needs brackets only
 // when a port follows. A valid host:port is returned unchanged, including one with an empty host, which means

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,9 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 const (
@@ -141,10 +145,15 @@ func (s *Stream) rejectInvalid(c net.Conn, err error) {
 		w := welcome{code: refusedVersion, server: s.cfg.Self, reason: fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(v))}
 		_, _ = c.Write(w.encode())
 		closeGracefully(c)
+	} else if errors.Is(err, errHandshake) || errors.As(err, new(tls.RecordHeaderError)) {
+		// Most likely a client was given the wrong port, so tell it in its own protocol.
+		b, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte(tcp.PeerPortNotice)})
+		_, _ = c.Write(b)
+		closeGracefully(c)
 	} else {
 		_ = c.Close()
 	}
-	if !errors.Is(err, io.EOF) && !s.isClosed() { // TCP health checks connect and send nothing
+	if !secure.IsHangup(err) && !s.isClosed() {
 		s.warn("invalid", "closed a connection to the peer port: invalid handshake", "from", c.RemoteAddr().String(), "error", err)
 	}
 }
