@@ -156,7 +156,7 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 	s.suspect(now)
 	k.prepareRetry()
 	k.attemptTimeout *= 2 // otherwise a slow server's replies would always come too late
-	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr)
+	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr.name)
 	c.enqueue(k)
 	c.assignCalls(now)
 }

@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
-	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // A Client acquires locks from one cluster. It multiplexes all requests over a few connections to the
@@ -52,7 +50,9 @@ type Client struct {
 	timers        timers
 	newTimers     []*timer      // scheduled, but not yet in the heap
 	wakeAt        time.Duration // when the scheduler next wakes up
-	addrs         map[string]*addr
+	addrs         map[target]*addr
+	redirects     redirectRun      // the latest redirects of this discovery
+	slowLookupAt  time.Duration    // when the first lookup of a name last succeeded after a delay
 	discovering   bool             // discoverLeader is running
 	growing       bool             // an additional session is being opened
 	growAt        time.Duration    // earliest time to open another one
@@ -71,17 +71,21 @@ type Client struct {
 // (host:port) of the nodes. One endpoint is sufficient, but list every node so that Open succeeds while one
 // is down. All endpoints are tried in parallel, and redirects to the leader are followed.
 //
-// Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first.
+// An endpoint may omit the port, which defaults to 7420, and may begin with tcp://. Open fails immediately if
+// one cannot be a valid address.
 //
-// Host names are resolved for each connection. If DNS does not respond, the client falls back to the last
-// known addresses of the node. A name that resolves to several nodes counts as one endpoint and reaches one
-// node at a time, so give each node its own name.
+// Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first. It waits
+// longer while the first DNS lookup of a name is in flight. It fails sooner, with an error that also matches
+// [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach.
+//
+// Host names are resolved for each connection, and every address of a name counts as an endpoint. If DNS is
+// slow or does not respond, the client falls back to the last known addresses.
 func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, error) {
 	c, err := newClient(endpoints, opts)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Ping(ctx); err != nil {
+	if err := c.firstPing(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -101,14 +105,17 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		cfg: cfg, log: cfg.log, now: cfg.now,
 		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
-		addrs: make(map[string]*addr), locks: make(map[uint64]*Lock),
+		addrs: make(map[target]*addr), locks: make(map[uint64]*Lock),
 		scratch: make([]byte, 0, wire.MaxKeyLen),
 	}
+	hasNames := false
 	for _, e := range endpoints {
-		if _, _, err := net.SplitHostPort(e); err != nil {
-			return nil, fmt.Errorf("client: endpoint %q must be host:port (%w)", e, err)
+		name, err := cfg.normalizeEndpoint(e)
+		if err != nil {
+			return nil, err
 		}
-		c.addrs[e] = &addr{endpoint: true}
+		c.addrs[target{name: name}] = &addr{endpoint: true}
+		hasNames = hasNames || cfg.needsLookup(name)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
@@ -117,7 +124,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		defer c.wg.Done()
 		c.runTimers()
 	}()
-	if cfg.dial == nil && slices.ContainsFunc(endpoints, tcp.HasHostname) {
+	if hasNames {
 		c.wg.Add(1)
 		go c.refreshDNSCache()
 	}
@@ -268,9 +275,9 @@ func (c *Client) addSession(g *leaderConn, now time.Duration) {
 	c.wg.Add(2)
 	go s.writeLoop()
 	go s.readLoop(g.replies)
-	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr)
+	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr.name)
 	if f := c.cfg.hooks.Connected; f != nil {
-		c.queueEvent(func() { f(s.addr) })
+		c.queueEvent(func() { f(s.addr.name) })
 	}
 	c.assignCalls(now)
 }

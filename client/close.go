@@ -88,6 +88,7 @@ func (c *Client) Close() {
 	close(c.stop)
 	c.cancel()
 	c.wg.Wait()
+	c.cfg.dialer.CancelLookups()
 	close(c.stopped)
 	gone := make(chan struct{})
 	go func() {

@@ -88,14 +88,16 @@ func TestNextLeaderIsFoundWithoutDNS(t *testing.T) {
 	var dnsDown atomic.Bool
 	p := tcp.NewDialer(dnsFallbackDelay)
 	at := map[string]net.IP{"a.test": net.IPv4(127, 0, 0, 2), "b.test": net.IPv4(127, 0, 0, 3)}
-	p.Resolve = func(_ context.Context, host string) ([]net.IPAddr, error) { return []net.IPAddr{{IP: at[host]}}, nil }
-	p.Connect = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if tcp.HasHostname(addr) && dnsDown.Load() {
+	p.Resolve = func(ctx context.Context, host string) ([]net.IPAddr, error) {
+		if dnsDown.Load() {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
+		return []net.IPAddr{{IP: at[host]}}, nil
+	}
+	p.Connect = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		for name, g := range nodes {
-			if host, _, _ := net.SplitHostPort(name); addr == name || addr == at[host].String()+":1" || addr == g.ln.Addr().String() {
+			if host, _, _ := net.SplitHostPort(name); addr == at[host].String()+":1" {
 				return (&net.Dialer{}).DialContext(ctx, network, g.ln.Addr().String())
 			}
 		}

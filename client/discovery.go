@@ -1,17 +1,13 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
 const (
@@ -24,9 +20,6 @@ const (
 	maxAcquires = 8192
 	// maxRedirects limits the redirects that one call follows.
 	maxRedirects = 16
-	// maxSecretRefusals is how many consecutive times a sole endpoint must reject the secret before the
-	// client gives up. See secretRejection.
-	maxSecretRefusals = 6
 	// maxHints limits the leader addresses learned from redirects that are kept besides the endpoints.
 	maxHints = 8
 
@@ -40,9 +33,12 @@ const (
 	growPause       = time.Second
 )
 
-// addr is the discovery state of one address. Guarded by Client.mu.
+// addr is the discovery state of one target. Guarded by Client.mu.
 type addr struct {
 	endpoint bool          // passed to Open; never evicted
+	ip       string        // ip:port as of the latest lookup; empty if there was none
+	lookedUp bool          // a lookup of its name has finished
+	answered bool          // a node has answered a handshake here
 	dialing  bool          // a handshake is in progress
 	fails    int           // consecutive failures
 	began    time.Duration // time of the first of them
@@ -52,7 +48,7 @@ type addr struct {
 }
 
 // recordFailure notes a failed attempt and backs the address off exponentially, with jitter. Requires c.mu.
-func (c *Client) recordFailure(address string, err error, now time.Duration) {
+func (c *Client) recordFailure(address target, err error, now time.Duration) {
 	a := c.addrs[address]
 	if a == nil {
 		return
@@ -74,7 +70,7 @@ func (c *Client) recordFailure(address string, err error, now time.Duration) {
 
 // resetBackoff records that address has answered a call as the leader. It resets the backoff of every
 // address, so that failures during this discovery do not slow down the next one. Requires c.mu.
-func (c *Client) resetBackoff(address string) {
+func (c *Client) resetBackoff(address target) {
 	for name, a := range c.addrs {
 		a.fails, a.refused, a.next = 0, 0, 0
 		if name == address {
@@ -86,24 +82,25 @@ func (c *Client) resetBackoff(address string) {
 // addHint records the leader address from a redirect. A new address is tried immediately. One that has just
 // failed still waits up to firstBackoff, so that stale hints and redirect loops cannot cause a connection
 // storm. Requires c.mu.
-func (c *Client) addHint(leader, from string, now time.Duration) {
-	if leader == "" || leader == from {
+func (c *Client) addHint(leader string, from target, now time.Duration) {
+	c.redirects.add(leader, from.name, now)
+	if leader == "" || leader == from.name {
 		return
 	}
 	if _, _, err := net.SplitHostPort(leader); err != nil {
-		c.logLocked(slog.LevelWarn, "server sent an invalid leader address", "addr", leader, "from", from)
+		c.logLocked(slog.LevelWarn, "server sent an invalid leader address", "addr", leader, "from", from.name)
 		return
 	}
-	a := c.addrs[leader]
-	if a == nil {
+	if first := (target{name: leader}); c.addrs[first] == nil {
 		if !c.makeRoomForHint() {
 			return // every hint is being dialed
 		}
-		a = &addr{}
-		c.addrs[leader] = a
+		c.addrs[first] = &addr{}
 	}
-	if a.next > now+firstBackoff {
-		a.next = now + firstBackoff
+	for t, a := range c.addrs {
+		if t.name == leader {
+			a.next = min(a.next, now+firstBackoff)
+		}
 	}
 	poke(c.wakeDiscovery)
 }
@@ -112,19 +109,19 @@ func (c *Client) addHint(leader, from string, now time.Duration) {
 // Requires c.mu.
 func (c *Client) makeRoomForHint() bool {
 	hints, worst, most := 0, "", -1
-	for name, a := range c.addrs {
-		if a.endpoint {
+	for t, a := range c.addrs {
+		if a.endpoint || t.index > 0 {
 			continue
 		}
 		hints++
 		if !a.dialing && a.fails > most {
-			worst, most = name, a.fails
+			worst, most = t.name, a.fails
 		}
 	}
 	if hints < maxHints {
 		return true
 	}
-	delete(c.addrs, worst)
+	maps.DeleteFunc(c.addrs, func(t target, _ *addr) bool { return t.name == worst })
 	return worst != ""
 }
 
@@ -134,9 +131,9 @@ func (c *Client) startDiscovery() {
 		poke(c.wakeDiscovery)
 		return
 	}
-	c.discovering = true
+	c.discovering, c.redirects = true, redirectRun{}
 	for _, a := range c.addrs {
-		if isBadSecret(a.err) {
+		if isBadSecret(a.err) || isWrongPort(a.err) {
 			a.err = nil // only rejections during this discovery count
 		}
 	}
@@ -183,14 +180,17 @@ func (c *Client) discoverLeader() {
 }
 
 // tryAddr performs one handshake for discoverLeader and records the result.
-func (c *Client) tryAddr(ctx context.Context, address string) {
+func (c *Client) tryAddr(ctx context.Context, address target) {
 	defer c.wg.Done()
 	g, moved, err := c.handshake(ctx, address)
 	c.lock()
 	defer c.unlock()
 	now := c.now()
 	a := c.addrs[address]
-	a.dialing = false
+	if a == nil { // removed meanwhile
+		a = &addr{}
+	}
+	a.dialing, a.answered = false, a.answered || err == nil
 	switch {
 	case g != nil && c.needsLeader():
 		a.err = nil
@@ -201,36 +201,16 @@ func (c *Client) tryAddr(ctx context.Context, address string) {
 	case moved != nil:
 		c.recordFailure(address, moved, now)
 		c.addHint(moved.leader, address, now)
+		c.failIfHopeless()
 	default:
 		c.recordFailure(address, err, now)
-		if why := c.secretRejection(); why != nil {
-			c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
-		}
+		c.failIfHopeless()
 	}
 	poke(c.wakeDiscovery)
 }
 
-// secretRejection returns the refusal if every address has rejected the client's secret, in which case
-// waiting is pointless. A sole address must reject it maxSecretRefusals times, because it may be a load
-// balancer for several nodes, some of which have not reloaded their ACL file yet. Requires c.mu.
-func (c *Client) secretRejection() error {
-	var why error
-	for _, a := range c.addrs {
-		if !isBadSecret(a.err) || len(c.addrs) == 1 && a.refused < maxSecretRefusals {
-			return nil
-		}
-		why = a.err
-	}
-	return why
-}
-
-func isBadSecret(err error) bool {
-	var why *wire.Refusal
-	return errors.As(err, &why) && why.Code == wire.CodeBadSecret
-}
-
 // grow opens an additional session to the leader. Requires c.mu.
-func (c *Client) grow(address string) {
+func (c *Client) grow(address target) {
 	now := c.now()
 	if c.growing || c.closed || now < c.growAt {
 		return
@@ -247,7 +227,7 @@ func (c *Client) grow(address string) {
 		c.growAt = now + growPause
 		switch {
 		case g == nil:
-			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", address, "reason", err)
+			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", address.name, "reason", err)
 		case c.closed || !c.hasSessionTo(address):
 			c.afterUnlock(func() { _ = g.conn.Close() })
 		default:
@@ -258,37 +238,6 @@ func (c *Client) grow(address string) {
 }
 
 // hasSessionTo reports whether there is a usable session to address. Requires c.mu.
-func (c *Client) hasSessionTo(address string) bool {
+func (c *Client) hasSessionTo(address target) bool {
 	return slices.ContainsFunc(c.sessions, func(s *session) bool { return s.addr == address && s.usable() })
 }
-
-// whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
-func (c *Client) whyNoLeader() error {
-	var all []error
-	for name, a := range c.addrs {
-		err := a.err
-		if err == nil {
-			err = errNoReplyYet
-		}
-		all = append(all, fmt.Errorf("%s: %w", name, terse{err}))
-	}
-	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
-	return opaque{joined(all)}
-}
-
-// joined is like errors.Join but formats on one line.
-type joined []error
-
-func (j joined) Unwrap() []error { return j }
-func (j joined) Error() string {
-	s := ""
-	for i, err := range j {
-		if i > 0 {
-			s += "; "
-		}
-		s += err.Error()
-	}
-	return s
-}
-
-var errNoReplyYet = errors.New("no reply yet")

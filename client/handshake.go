@@ -5,10 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -16,7 +13,7 @@ import (
 
 // leaderConn is a connection whose server has confirmed that it is the leader.
 type leaderConn struct {
-	addr      string
+	addr      target
 	conn, raw net.Conn
 	replies   *wire.ReplyReader
 }
@@ -31,63 +28,66 @@ func (e *movedError) Error() string {
 	return "not the leader, redirects to " + e.leader
 }
 
-// handshake connects to address and checks whether the server is the leader. Host names are resolved on
-// every call. An unresponsive server costs at most the dial timeout and cannot make an acquire
-// indeterminate, because none is sent before the pong.
-func (c *Client) handshake(ctx context.Context, address string) (*leaderConn, *movedError, error) {
+// handshake connects to t and checks whether the server is the leader. Host names are resolved on every
+// call. An unresponsive server costs at most the dial timeout and cannot make an acquire indeterminate,
+// because none is sent before the pong.
+func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedError, error) {
+	address, err := c.resolve(ctx, t)
+	if err != nil {
+		return nil, nil, dialError{err}
+	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.dialTimeout)
 	defer cancel()
 	raw, err := c.connect(ctx, address)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, dialError{err}
 	}
 	raw = c.withAsyncClose(raw)
-	dialer, reached, conn := c.cfg.dialer, "", raw
-	if c.cfg.dial == nil { // a custom dialer resolves names itself, and its connections may have no address
-		reached = raw.RemoteAddr().String()
-	}
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
+	conn, in := raw, &headConn{Conn: raw}
 	if c.cfg.tls != nil {
-		conf, err := c.cfg.tls()
-		if err == nil && conf == nil {
-			err = errors.New("the WithTLSFrom function returned a nil configuration")
-		}
-		if err != nil {
+		if conn, err = c.startTLS(ctx, in, t.name); err != nil {
 			_ = raw.Close()
-			return nil, nil, err
+			return nil, nil, explainHandshake(t.name, in.head, err)
 		}
-		if conf = conf.Clone(); conf.ServerName == "" {
-			conf.ServerName, _, _ = net.SplitHostPort(address)
-		}
-		t := tls.Client(conn, conf)
-		if err := t.HandshakeContext(ctx); err != nil {
-			_ = raw.Close()
-			dialer.Invalidate(address)
-			return nil, nil, err
-		}
-		conn = t
+		in = &headConn{Conn: conn}
 	}
-	g := &leaderConn{addr: address, conn: conn, raw: raw, replies: wire.NewReplyReader(conn)}
+	g := &leaderConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader(in)}
 	moved, err := c.probeLeader(g)
-	if err != nil {
-		dialer.Invalidate(address)
-	} else if reached != "" {
-		dialer.Remember(address, reached)
-	}
 	if err == nil && moved == nil && !stop() {
 		err = ctx.Err() // ctx closed the connection just after the pong
 	}
-	if err != nil || moved != nil {
-		reset(raw)
-		if ctx.Err() != nil && err != nil {
-			err = fmt.Errorf("no reply: %w", ctx.Err())
-		}
-		return nil, moved, err
+	if err == nil && moved == nil {
+		return g, nil, nil
 	}
-	return g, nil, nil
+	reset(raw)
+	if err == nil {
+		return nil, moved, nil
+	}
+	if ctx.Err() != nil {
+		err = fmt.Errorf("no reply: %w", ctx.Err())
+	}
+	return nil, nil, explainHandshake(t.name, in.head, err)
+}
+
+// startTLS runs the TLS handshake. By default the certificate must be valid for the host in name, whichever
+// of its addresses was dialed.
+func (c *Client) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
+	conf, err := c.cfg.tls()
+	if err != nil {
+		return nil, err
+	}
+	if conf == nil {
+		return nil, errors.New("the WithTLSFrom function returned a nil configuration")
+	}
+	if conf = conf.Clone(); conf.ServerName == "" {
+		conf.ServerName, _, _ = net.SplitHostPort(name)
+	}
+	conn := tls.Client(raw, conf)
+	return conn, conn.HandshakeContext(ctx)
 }
 
 // reset closes a connection with a TCP RST, discarding unsent data. A normal close would leave the port in
@@ -104,38 +104,8 @@ func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) 
 	if c.cfg.dial != nil {
 		return c.cfg.dial(ctx, "tcp", address)
 	}
-	return c.cfg.dialer.Dial(ctx, address)
+	return c.cfg.dialer.Connect(ctx, "tcp", address)
 }
-
-// refreshDNSCache periodically resolves all known node names. The client normally talks only to the leader.
-// If the leader's machine fails and takes a DNS server with it, there is no time to wait for lookups of the
-// other nodes.
-func (c *Client) refreshDNSCache() {
-	defer c.wg.Done()
-	for {
-		c.lock()
-		names := slices.Collect(maps.Keys(c.addrs))
-		c.unlock()
-		for _, name := range names {
-			ctx, cancel := context.WithTimeout(c.ctx, dnsTimeout)
-			c.cfg.dialer.Refresh(ctx, name)
-			cancel()
-		}
-		select {
-		case <-time.After(dnsRefreshInterval/2 + rand.N(dnsRefreshInterval/2)):
-		case <-c.stop:
-			return
-		}
-	}
-}
-
-const (
-	dnsRefreshInterval = 2 * time.Minute
-	dnsTimeout         = 10 * time.Second
-	// dnsFallbackDelay is how long to wait for DNS before trying cached addresses. It is generous because
-	// without TLS the client cannot tell whether a cached address now belongs to another host.
-	dnsFallbackDelay = 300 * time.Millisecond
-)
 
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
 func (c *Client) probeLeader(g *leaderConn) (*movedError, error) {

@@ -55,11 +55,13 @@ type Option func(*config)
 // Connections beyond the first are opened only under load.
 func WithSessions(n int) Option { return func(c *config) { c.sessions = n } }
 
-// WithDialTimeout limits each connection attempt, including the handshake. The default is 1 s.
+// WithDialTimeout limits each connection attempt, including the handshake but not the DNS lookup. The
+// default is 1 s.
 func WithDialTimeout(d time.Duration) Option { return func(c *config) { c.dialTimeout = d } }
 
 // WithDialer sets the function that opens connections. It is called with network "tcp" and the unresolved
-// host:port, and must honor ctx. Its connections must honor their deadlines; their Close may block.
+// host:port, and must honor ctx. Its connections must honor their deadlines; their Close may block. Any
+// lookup that it makes counts towards the dial timeout.
 func WithDialer(dial func(ctx context.Context, network, addr string) (net.Conn, error)) Option {
 	return func(c *config) { c.dial = dial }
 }

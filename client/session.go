@@ -41,7 +41,7 @@ type session struct {
 	c          *Client
 	conn       net.Conn
 	raw        net.Conn // conn, or the connection beneath its TLS layer
-	addr       string
+	addr       target
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited
 
@@ -294,10 +294,10 @@ func (s *session) finish(sent int) {
 			c.enqueue(k)
 		}
 	}
-	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr, "reason", s.err)
+	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr.name, "reason", s.err)
 	if f := c.cfg.hooks.Disconnected; f != nil {
 		why := s.err
-		c.queueEvent(func() { f(s.addr, why) })
+		c.queueEvent(func() { f(s.addr.name, why) })
 	}
 	c.assignCalls(now)
 	c.unlock()

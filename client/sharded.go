@@ -86,7 +86,7 @@ func (s *Sharded) ping(ctx context.Context) error {
 	answers := make(chan error, len(s.names))
 	for name, c := range s.clients {
 		go func() {
-			err := c.Ping(ctx)
+			err := c.firstPing(ctx)
 			if err != nil {
 				err = fmt.Errorf("cluster %s: %w", name, err)
 			}

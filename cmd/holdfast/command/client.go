@@ -62,7 +62,7 @@ func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time
 	for notified := false; ; notified = true {
 		cl, err := dial(ctx, endpoints, opts...)
 		left := time.Until(until)
-		if !errors.Is(err, client.ErrUnavailable) || left <= 0 {
+		if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrWrongAddress) || left <= 0 {
 			return cl, err
 		}
 		if !notified {

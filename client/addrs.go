@@ -1,0 +1,136 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+const (
+	// maxAddrsPerName limits how many addresses of one host name are tried.
+	maxAddrsPerName    = 32
+	dnsRefreshInterval = 2 * time.Minute
+	// dnsFallbackDelay is how long to wait for DNS before trying cached addresses. It is generous because
+	// without TLS the client cannot tell whether a cached address now belongs to another host.
+	dnsFallbackDelay = 300 * time.Millisecond
+)
+
+// target is one address of an endpoint or of a leader named in a redirect. It holds the address's position
+// rather than the address, because the name is resolved again for every connection.
+type target struct {
+	name  string // host:port as configured; TLS verifies its host
+	index int    // among the sorted addresses of name
+}
+
+func (t target) String() string { return t.name }
+
+// normalizeEndpoint returns endpoint as host:port. A custom dialer may have its own syntax for hosts and
+// ports, so with one, anything of the form host:port is accepted.
+func (c *config) normalizeEndpoint(endpoint string) (string, error) {
+	name, err := tcp.NormalizeEndpoint(endpoint, tcp.DefaultClientPort)
+	if err == nil {
+		return name, nil
+	}
+	if _, _, splitErr := net.SplitHostPort(endpoint); splitErr == nil && c.dial != nil && !strings.Contains(endpoint, "://") {
+		return endpoint, nil
+	}
+	return "", fmt.Errorf("client: endpoint %w", err)
+}
+
+// needsLookup reports whether the client has to resolve name. A custom dialer resolves names itself.
+func (c *config) needsLookup(name string) bool { return c.dial == nil && tcp.HasHostname(name) }
+
+var errAddrGone = errors.New("the host name has fewer addresses than before")
+
+// resolve returns the address to dial for t, and updates c.addrs to have one target for each address of the
+// name. It is not subject to the dial timeout, so that a slow lookup can finish.
+func (c *Client) resolve(ctx context.Context, t target) (string, error) {
+	if !c.cfg.needsLookup(t.name) {
+		return t.name, nil
+	}
+	begin := c.now()
+	addrs, err := c.cfg.dialer.Addrs(ctx, t.name)
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	addrs = slices.Sorted(slices.Values(addrs))
+	addrs = addrs[:min(len(addrs), maxAddrsPerName)]
+	c.lock()
+	defer c.unlock()
+	a := c.addrs[t]
+	if a == nil {
+		return "", errAddrGone
+	}
+	if now := c.now(); !a.lookedUp && err == nil && now-begin > dnsFallbackDelay {
+		c.slowLookupAt = now
+	}
+	if a.lookedUp = true; err != nil {
+		return "", err
+	}
+	maps.DeleteFunc(c.addrs, func(u target, _ *addr) bool { return u.name == t.name && u.index >= len(addrs) })
+	for i, ip := range addrs {
+		u := target{t.name, i}
+		if c.addrs[u] == nil {
+			c.addrs[u] = &addr{endpoint: a.endpoint, lookedUp: true}
+			poke(c.wakeDiscovery)
+		}
+		c.addrs[u].ip = ip
+	}
+	if t.index >= len(addrs) {
+		return "", errAddrGone
+	}
+	return addrs[t.index], nil
+}
+
+// firstPing waits for the leader like Ping, but for longer if DNS is slow: it tries again while the first
+// lookup of a name is in flight, or if one has taken much of the attempt's time.
+func (c *Client) firstPing(ctx context.Context) error {
+	const maxTotal = 2 * tcp.LookupTimeout // an endpoint, then the leader that it names
+	for begin := c.now(); ; {
+		attempt := c.now()
+		err := c.Ping(ctx)
+		if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrWrongAddress) || c.now()-begin > maxTotal || !c.delayedByDNS(attempt) {
+			return err
+		}
+	}
+}
+
+func (c *Client) delayedByDNS(since time.Duration) bool {
+	c.lock()
+	defer c.unlock()
+	for t, a := range c.addrs {
+		if c.cfg.needsLookup(t.name) && !a.lookedUp {
+			return true
+		}
+	}
+	return c.slowLookupAt > since+transportTimeout/5
+}
+
+// refreshDNSCache periodically resolves all known node names. The client normally talks only to the leader.
+// If the leader's machine fails and takes a DNS server with it, there is no time to wait for lookups of the
+// other nodes.
+func (c *Client) refreshDNSCache() {
+	defer c.wg.Done()
+	for {
+		c.lock()
+		for t := range c.addrs {
+			if t.index == 0 {
+				c.wg.Go(func() { c.cfg.dialer.Refresh(c.ctx, t.name) })
+			}
+		}
+		c.unlock()
+		select {
+		case <-time.After(dnsRefreshInterval/2 + rand.N(dnsRefreshInterval/2)):
+		case <-c.stop:
+			return
+		}
+	}
+}

@@ -1,0 +1,237 @@
+package client
+
+// This file decides when leader discovery cannot succeed by waiting, and explains its failures.
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+const (
+	// maxSecretRefusals is how many consecutive times a sole address must reject the secret before the
+	// client gives up. See secretRejection.
+	maxSecretRefusals = 6
+	// redirectTimeout is how long every follower must keep naming the same unreachable leader before the
+	// client concludes that the leader is alive. Followers name a dead leader too, but for less time.
+	redirectTimeout = 3 * time.Second
+)
+
+// ErrWrongAddress accompanies [ErrUnavailable] when waiting is unlikely to help: the endpoints are not client
+// ports, or the cluster has a leader but redirects to an address at which this client cannot reach it.
+var ErrWrongAddress = errors.New("wrong address")
+
+// wrongAddress is an explanation that matches ErrWrongAddress.
+type wrongAddress string
+
+func (e wrongAddress) Error() string      { return string(e) }
+func (wrongAddress) Is(target error) bool { return target == ErrWrongAddress } //nolint:errorlint // as errors.Is requires
+
+var (
+	errNoReplyYet  = errors.New("no reply yet")
+	errNoAnswerYet = errors.New("no answer from DNS yet")
+	errAdminPort   = wrongAddress(fmt.Sprintf("this port speaks HTTP, so it is probably the admin port: use the client port (%d by default)", tcp.DefaultClientPort))
+	errPeerPort    = wrongAddress(tcp.PeerPortNotice)
+)
+
+// dialError is a failure to resolve a name or to open a connection.
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
+
+func isDialError(err error) bool { return errors.As(err, &dialError{}) }
+
+func isBadSecret(err error) bool {
+	var why *wire.Refusal
+	return errors.As(err, &why) && why.Code == wire.CodeBadSecret
+}
+
+func isWrongPort(err error) bool { return errors.Is(err, ErrWrongAddress) }
+
+func isTimeout(err error) bool {
+	netErr, ok := errors.AsType[net.Error](err)
+	return ok && netErr.Timeout()
+}
+
+// failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
+func (c *Client) failIfHopeless() {
+	if why := c.secretRejection(); why != nil {
+		c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
+		return
+	}
+	why := c.unreachableLeader()
+	if why == nil && len(c.rejections(isWrongPort)) > 0 && !c.lostContact() {
+		why = wrongAddress(c.whyNoLeader().Error())
+	}
+	if why != nil { // calls on behalf of a grant keep trying, because they have nothing to gain from failing
+		c.settleWaiting(ErrUnavailable, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
+	}
+}
+
+// rejections returns the addresses whose latest failure matches, provided that every name has such an address
+// and its other addresses accept no connection. Requires c.mu.
+func (c *Client) rejections(match func(error) bool) (matching []*addr) {
+	rejected := make(map[string]bool)
+	for t, a := range c.addrs {
+		if match(a.err) {
+			matching, rejected[t.name] = append(matching, a), true
+		} else if !isDialError(a.err) {
+			return nil
+		}
+	}
+	for t := range c.addrs {
+		if !rejected[t.name] {
+			return nil
+		}
+	}
+	return matching
+}
+
+// secretRejection returns the refusal if every endpoint has rejected the client's secret. A sole address must
+// reject it maxSecretRefusals times, because it may be a load balancer for several nodes, some of which have
+// not reloaded their ACL file yet. Requires c.mu.
+func (c *Client) secretRejection() error {
+	all := c.rejections(isBadSecret)
+	if len(all) == 0 || len(all) == 1 && all[0].refused < maxSecretRefusals {
+		return nil
+	}
+	return all[0].err
+}
+
+// redirectRun is an unbroken series of redirects to one leader address.
+type redirectRun struct {
+	leader, from string
+	first, last  time.Duration
+}
+
+func (r *redirectRun) add(leader, from string, now time.Duration) {
+	if leader != r.leader {
+		r.leader, r.first = leader, now
+	}
+	r.from, r.last = from, now
+}
+
+// lostContact reports whether an address that has answered before no longer does. That suggests an outage
+// rather than a mistake in the configuration. Requires c.mu.
+func (c *Client) lostContact() bool {
+	for _, a := range c.addrs {
+		if a.answered && !errors.As(a.err, new(*movedError)) {
+			return true
+		}
+	}
+	return false
+}
+
+// unreachableLeader returns an error if the followers have named one leader for redirectTimeout, and its
+// address does not lead there from this client. Requires c.mu.
+func (c *Client) unreachableLeader() error {
+	r := c.redirects
+	if r.leader == "" || r.last-r.first < redirectTimeout || c.lostContact() {
+		return nil
+	}
+	var why error
+	for t, a := range c.addrs {
+		moved, _ := errors.AsType[*movedError](a.err)
+		switch {
+		case a.err == nil:
+			return nil // not tried to the end yet, so it may be the leader
+		case t.name != r.leader:
+		case moved != nil && moved.leader == t.name:
+			why = errors.New("from here that address leads to a follower")
+		case c.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
+			return nil
+		case isDialError(a.err), isWrongPort(a.err), isTimeout(a.err), errors.As(a.err, new(*tls.CertificateVerificationError)):
+			why = cmp.Or(why, a.err)
+		default: // such as a closed connection, which is how a leader at its session limit responds
+			return nil
+		}
+	}
+	if why == nil {
+		return nil
+	}
+	return wrongAddress(fmt.Sprintf("%s redirects to the leader at %s, which this client cannot reach: %v; "+
+		"give every node an endpoint that works from here, or set --advertise-client-addr on each node to an address that clients can reach",
+		r.from, r.leader, why))
+}
+
+// isEndpoint reports whether t was passed to Open, under its own name or another. Requires c.mu.
+func (c *Client) isEndpoint(t target, a *addr) bool {
+	for u, b := range c.addrs {
+		if b.endpoint && cmp.Or(b.ip, u.name) == cmp.Or(a.ip, t.name) {
+			return true
+		}
+	}
+	return false
+}
+
+// whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
+func (c *Client) whyNoLeader() error {
+	var all joined
+	for t, a := range c.addrs {
+		name, err := t.name, cmp.Or(a.err, errNoReplyYet)
+		if c.cfg.needsLookup(name) && !a.lookedUp {
+			err = errNoAnswerYet
+		}
+		if c.addrs[target{name, 1}] != nil {
+			name += " at " + a.ip
+		}
+		all = append(all, fmt.Errorf("%s: %w", name, terse{err}))
+	}
+	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
+	return opaque{all}
+}
+
+// joined is like errors.Join but formats on one line.
+type joined []error
+
+func (j joined) Unwrap() []error { return j }
+func (j joined) Error() string {
+	texts := make([]string, len(j))
+	for i, err := range j {
+		texts[i] = err.Error()
+	}
+	return strings.Join(texts, "; ")
+}
+
+// headConn records the first bytes that are read, to identify a server that speaks another protocol.
+type headConn struct {
+	net.Conn
+	head []byte
+}
+
+func (h *headConn) Read(b []byte) (int, error) {
+	const maxHead = 128
+	n, err := h.Conn.Read(b)
+	h.head = append(h.head, b[:min(n, maxHead-len(h.head))]...)
+	return n, err
+}
+
+// explainHandshake returns the reason for a handshake with name that failed with err, given the first bytes
+// that the server sent.
+func explainHandshake(name string, head []byte, err error) error {
+	switch {
+	case bytes.HasPrefix(head, []byte("HTTP/")):
+		return errAdminPort
+	case bytes.Contains(head, []byte(tcp.PeerPortNotice)):
+		return errPeerPort
+	case errors.As(err, new(*wire.Refusal)):
+		return err
+	}
+	// An older node, or one that rejects the TLS handshake, does not say which port this is.
+	for port, kind := range map[int]string{tcp.DefaultPeerPort: "peer", tcp.DefaultAdminPort: "admin"} {
+		if strings.HasSuffix(name, ":"+strconv.Itoa(port)) {
+			return fmt.Errorf("%w (%d is the default %s port; the default client port is %d)", err, port, kind, tcp.DefaultClientPort)
+		}
+	}
+	return err
+}

@@ -1,0 +1,123 @@
+package client
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+func TestRedirectToUnreachableLeader(t *testing.T) {
+	for name, setUp := range map[string]func(*network){
+		"refused":    func(*network) {},
+		"black hole": func(w *network) { w.blackHole("leader:1") },
+		"mute": func(w *network) {
+			w.run("leader:1", func(r wire.Request) wire.Reply { <-w.t.Context().Done(); return asLeader(r) })
+		},
+		"a follower": func(w *network) { w.run("leader:1", redirectTo("leader:1")) },
+	} {
+		bubble(t, func(t *testing.T) {
+			w := newNetwork(t)
+			w.run("a:1", redirectTo("leader:1"))
+			setUp(w)
+			_, took, err := w.timeOpen("a:1,down:1")
+			wantErr(t, err, ErrUnavailable, ErrWrongAddress)
+			if took > redirectTimeout+maxBackoff || !strings.Contains(err.Error(), "redirects to the leader at leader:1") || !strings.Contains(err.Error(), "--advertise-client-addr") {
+				t.Errorf("%s: %v after %v", name, err, took)
+			}
+		})
+	}
+}
+
+// The client has a port-forward to the leader, which then becomes a follower.
+func TestLeadershipMovesOutOfReach(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, p := w.open()
+		w.run("a:1", redirectTo("leader:1"))
+		got := acquire(t.Context(), cl, "k", WithWait(MaxWait))
+		p.moved(p.expect(wire.OpAcquire).Owner, "leader:1")
+		wantErr(t, (<-got).err, ErrUnavailable, ErrWrongAddress)
+	})
+}
+
+// Followers name a dead leader until they notice, and possibly again after an election.
+func TestRedirectToDeadLeader(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w, begin := newNetwork(t), time.Now()
+		w.run("a:1", func(req wire.Request) wire.Reply {
+			switch since := time.Since(begin); {
+			case since > 4*time.Second:
+				return asLeader(req)
+			case since > 2*time.Second && since < 2*time.Second+2*maxBackoff:
+				return redirectTo("")(req)
+			}
+			return redirectTo("dead:1")(req)
+		})
+		if _, _, err := w.timeOpen("a:1"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// However long the followers name it, a leader that is an endpoint under any name is waited for.
+func TestUnreachableEndpointIsAnOutage(t *testing.T) {
+	for _, leader := range []string{"10.0.0.2:7420", "n2.test:7420"} {
+		bubble(t, func(t *testing.T) {
+			w := newNetwork(t)
+			w.run("10.0.0.1:7420", redirectTo(leader))
+			_, _, err := w.timeOpen("10.0.0.1,10.0.0.2", withDNS(0, map[string]string{"n2.test": "10.0.0.2"}, w.dial))
+			if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrWrongAddress) {
+				t.Errorf("%s: %v", leader, err)
+			}
+		})
+	}
+}
+
+// So is a leader that the client has reached before.
+func TestPartitionFromLeaderIsAnOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		var granting atomic.Bool
+		leader := func(req wire.Request) wire.Reply {
+			if req.Op == wire.OpAcquire && granting.Load() {
+				return wire.Reply{Op: wire.OpAcquired, Token: 1}
+			}
+			return asLeader(req)
+		}
+		w.run("a:1", redirectTo("b:1"))
+		w.run("b:1", leader)
+		cl, _, err := w.timeOpen("a:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.remove("b:1")
+		cl.lock()
+		cl.sessions[0].abort(errNoReply)
+		cl.unlock()
+		synctest.Wait()
+		time.AfterFunc(20*time.Second, func() { granting.Store(true); w.run("b:1", leader) })
+		if _, err := cl.Acquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAdminPortAsEndpoint(t *testing.T) {
+	plain, secured := httptest.NewServer(nil), httptest.NewTLSServer(nil)
+	defer plain.Close()
+	defer secured.Close()
+	for srv, conf := range map[*httptest.Server]*tls.Config{plain: nil, secured: {InsecureSkipVerify: true}} {
+		_, err := Open(t.Context(), []string{srv.Listener.Addr().String()}, WithTLS(conf))
+		wantErr(t, err, ErrUnavailable, ErrWrongAddress)
+		if !strings.Contains(err.Error(), "admin port") {
+			t.Error(err)
+		}
+	}
+}
