@@ -76,6 +76,7 @@ func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Na
 	if err := checkAddr(addr, true); err != nil {
 		return serverid.Name{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
 	}
+	_, _ = m.n.dialer.Addrs(ctx, addr) // a slow DNS lookup would outlast the probe, which reports any error
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	resp, err := m.n.stream.Probe(ctx, node, addr)

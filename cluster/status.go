@@ -121,7 +121,7 @@ func (n *Node) role(r *raft.Raft) Role {
 }
 
 // LeaderClientAddr returns the client address of the current leader, "" if it is
-// not known: no leader, or one whose Takeover has not been applied here yet. It is
+// not known: no leader, a silent one, or one whose Takeover has not been applied here yet. It is
 // cheap enough to be called for every redirect.
 func (n *Node) LeaderClientAddr() string {
 	r := n.raft.Load()
@@ -136,8 +136,16 @@ func (n *Node) LeaderClientAddr() string {
 	if name == n.id.Self && !n.leading.Load() {
 		return ""
 	}
+	if name != n.id.Self && time.Since(r.LastContact()) > max(redirectWithin, n.cfg.HeartbeatTimeout/2) {
+		return ""
+	}
 	return n.currentTakeover(r, name.Node).ClientAddr
 }
+
+// redirectWithin is how recently a follower must have heard from the leader to name it in a redirect. With a
+// long heartbeat timeout it would otherwise name a dead leader for so long that clients take it for a live one
+// that they cannot reach.
+const redirectWithin = 2 * time.Second
 
 // currentTakeover returns the named leader's Takeover, or the zero value until it has been applied here.
 // The term is checked because a restarted node replays the Takeovers of earlier leaders, with their old
