@@ -47,7 +47,7 @@ func (h *handler) probe(w http.ResponseWriter, r *http.Request, negative string,
 			continue
 		}
 		code, verdict = http.StatusServiceUnavailable, negative
-		fmt.Fprintf(&lines, "[-] %s: %s\n", c.name, strings.ReplaceAll(c.err.Error(), "\n", "; "))
+		fmt.Fprintf(&lines, "[-] %s: %s\n", c.name, Visible(strings.ReplaceAll(c.err.Error(), "\n", "; ")))
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(code)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // grantInfo is a grant as acquire and keep print it.
@@ -76,7 +77,7 @@ func (a *app) printGrant(out, key string, token uint64, expires time.Time) error
 	return a.print(out, g, func() error {
 		w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "KEY\tTOKEN\tEXPIRES")
-		fmt.Fprintf(w, "%s\t%s\t%s\n", g.Key, g.Token, g.Expires.Format(time.RFC3339))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", escape.Text(g.Key), g.Token, g.Expires.Format(time.RFC3339))
 		return w.Flush()
 	})
 }

@@ -229,11 +229,11 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 // benchProgress returns functions that show and erase a progress line. They do nothing unless stderr is
 // a terminal.
 func (a *app) benchProgress() (report func(format string, args ...any), erase func()) {
-	if a.terminalOf(a.Err) == nil {
+	if a.terminalOf(a.rawErr) == nil {
 		return func(string, ...any) {}, func() {}
 	}
 	const wipe = "\r\x1b[K"
-	return func(format string, args ...any) { fmt.Fprintf(a.Err, wipe+format, args...) }, func() { fmt.Fprint(a.Err, wipe) }
+	return func(format string, args ...any) { fmt.Fprintf(a.rawErr, wipe+format, args...) }, func() { fmt.Fprint(a.rawErr, wipe) }
 }
 
 func (a *app) benchTable(r benchResult) error {

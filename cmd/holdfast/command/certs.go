@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // certsConfig holds the settings of "holdfast certs".
@@ -52,7 +53,7 @@ development and small private networks; do not copy it to the nodes.`,
 		cfg.warnings = a.Err
 		made, err := makeCerts(args[0], cfg)
 		for _, name := range made {
-			fmt.Fprintln(a.Out, filepath.Join(args[0], name+".pem"))
+			fmt.Fprintln(a.Out, escape.Text(filepath.Join(args[0], name+".pem")))
 		}
 		return err
 	}

@@ -66,7 +66,7 @@ func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time
 			return cl, err
 		}
 		if !notified {
-			go fmt.Fprintf(a.Err, "holdfast: no leader yet, retrying for up to %v: %s\n", left.Round(100*time.Millisecond), oneLine(err)) // stderr may block
+			go a.warnf("no leader yet, retrying for up to %v: %s", left.Round(100*time.Millisecond), oneLine(err)) // stderr may block
 		}
 	}
 }
@@ -78,7 +78,7 @@ type clientLocker struct{ *client.Client }
 // that terminates the command.
 func (a *app) openClient(ctx context.Context, endpoints []string, until time.Time) (locker, error) {
 	warn := func(l *client.Lock, format string, args ...any) {
-		fmt.Fprintf(a.Err, "holdfast: %s: %s\n", l.Key(), fmt.Sprintf(format, args...))
+		a.warnf("%s: %s", l.Key(), fmt.Sprintf(format, args...))
 	}
 	cl, err := a.dialUntil(ctx, endpoints, until, client.WithHooks(client.Hooks{
 		Jeopardy: func(l *client.Lock, why error) {

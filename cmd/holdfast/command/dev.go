@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // devConfig holds the settings of "holdfast dev".
@@ -97,7 +98,7 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	if err != nil {
 		return failf(ExitFailed, "locate the holdfast executable: %v", err)
 	}
-	fmt.Fprintf(a.Out, "data and logs in %s\n", dir)
+	fmt.Fprintf(a.Out, "data and logs in %s\n", escape.Text(dir))
 	if cfg.tls {
 		if err := a.devTLS(dir, &cfg); err != nil {
 			return err

@@ -33,8 +33,11 @@
 // command began and, if the admin addresses are only the defaults, the one behind HOLDFAST_ENDPOINTS. A
 // refusal, whether by the target, the TLS handshake or the node, is never retried and gives exit code 77.
 //
-// Text that clients control, such as keys and labels, passes through admin.Visible before it reaches a
-// terminal.
+// # Output
+//
+// Text that users control, such as keys and labels, passes through package escape before it is printed.
+// app.print, app.jsonEncoder and stderr do so for everything written to them. They preserve newlines and
+// tabs, so table cells are also escaped individually.
 //
 // # dev
 //

@@ -173,10 +173,10 @@ func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) erro
 	}
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg, lock.Token(), endpoints),
-		Stdin: a.In, Out: fileOr(a.Out, os.Stdout), Err: fileOr(a.Err, os.Stderr),
+		Stdin: a.In, Out: fileOr(a.Out, os.Stdout), Err: fileOr(a.rawErr, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals,
 		Leash: a.watchdog, Log: func(format string, args ...any) {
-			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", cfg.key, fmt.Sprintf(format, args...))
+			a.warnf("%s: %s", cfg.key, fmt.Sprintf(format, args...))
 		},
 	}, lock)
 	return a.finishLock(cfg, lock, result, err)
@@ -246,7 +246,7 @@ func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result,
 	}
 	a.code, a.interrupted, a.typed = result.Code, result.Interrupted, result.Typed
 	if result.Remains { // the lease must protect the surviving processes
-		fmt.Fprintf(a.Err, "holdfast: %s: a child process is still running, so the lock stays held until its lease expires (at most %v)\n", cfg.key, cfg.lease)
+		a.warnf("%s: a child process is still running, so the lock stays held until its lease expires (at most %v)", cfg.key, cfg.lease)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
@@ -257,7 +257,7 @@ func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result,
 		return failf(ExitLost, "%s: the lock was lost while the command ran", cfg.key)
 	default:
 		// The lock was held while the command ran; lease expiry will free the key.
-		fmt.Fprintf(a.Err, "holdfast: %s: release failed, so the lock stays held until its lease expires (at most %v): %s\n", cfg.key, cfg.lease, oneLine(err))
+		a.warnf("%s: release failed, so the lock stays held until its lease expires (at most %v): %s", cfg.key, cfg.lease, oneLine(err))
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -109,7 +108,7 @@ func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Co
 	emit := func(event string, l admin.Lock) error {
 		e := lockEvent{time.Now().UTC(), event, l}
 		if out == outputJSON {
-			return json.NewEncoder(a.Out).Encode(e)
+			return a.jsonEncoder().Encode(e)
 		}
 		_, err := fmt.Fprintf(a.Out, "%s %s %s token %s, %s\n", e.At.Format(time.RFC3339), event, admin.Visible(l.Key), l.Token, holder(l))
 		return err

@@ -2,11 +2,14 @@ package command
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 const (
@@ -31,12 +34,24 @@ func countLocks(n int) string {
 	return strconv.Itoa(n) + " locks"
 }
 
-// print writes value as JSON for -o json, and otherwise calls table.
+// print writes value as JSON for -o json, and otherwise calls table. Whatever table writes to a.Out is
+// escaped, except for newlines and tabs: it must pass a field that may contain those to escape.Text.
 func (a *app) print(output string, value any, table func() error) error {
 	if output != outputJSON {
+		raw := a.Out
+		defer func() { a.Out = raw }()
+		a.Out = escape.TextWriter(raw)
 		return table()
 	}
-	enc := json.NewEncoder(a.Out)
+	enc := a.jsonEncoder()
 	enc.SetIndent("", "  ")
 	return enc.Encode(value)
+}
+
+// jsonEncoder returns an encoder for stdout that writes one value per line.
+func (a *app) jsonEncoder() *json.Encoder { return json.NewEncoder(escape.JSONWriter(a.Out)) }
+
+// warnf prints a one-line message on stderr.
+func (a *app) warnf(format string, args ...any) {
+	fmt.Fprintln(a.Err, "holdfast: "+escape.Text(strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newQuery() *cobra.Command {
@@ -57,9 +58,9 @@ func (a *app) printState(out, key string, state client.State) error {
 		w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "KEY\tSTATE\tTOKEN\tREMAINING\tWAITERS")
 		if result.Held {
-			fmt.Fprintf(w, "%s\theld\t%s\t%.1fs\t%d\n", key, result.Token, state.Remaining.Seconds(), result.Waiters)
+			fmt.Fprintf(w, "%s\theld\t%s\t%.1fs\t%d\n", escape.Text(key), result.Token, state.Remaining.Seconds(), result.Waiters)
 		} else {
-			fmt.Fprintf(w, "%s\tfree\t-\t-\t%d\n", key, result.Waiters)
+			fmt.Fprintf(w, "%s\tfree\t-\t-\t%d\n", escape.Text(key), result.Waiters)
 		}
 		return w.Flush()
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newRecover() *cobra.Command {
@@ -46,7 +47,7 @@ directories and --founders 0; they join automatically.`,
 		fmt.Fprintf(a.Out, `created %s: node %s of cluster %s at log index %d, with %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --founders 0. Never start them with their old data.
-`, args[1], r.NodeID, r.ClusterName, r.Index, countLocks(r.Locks))
+`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, countLocks(r.Locks))
 		return nil
 	}
 	return cmd

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newRelease() *cobra.Command {
@@ -39,7 +40,7 @@ released, has expired or never existed, nothing changes and the exit code is 1.`
 				Released bool   `json:"released"`
 			}{args[0], args[1], true}
 			return a.print(*out, result, func() error {
-				_, err := fmt.Fprintf(a.Out, "released %s\n", args[0])
+				_, err := fmt.Fprintf(a.Out, "released %s\n", escape.Text(args[0]))
 				return err
 			})
 		})

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"runtime"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // Streams are a command's standard input, output and error. Tests substitute their own.
@@ -27,6 +27,9 @@ type Streams struct {
 // app is one invocation of the program.
 type app struct {
 	Streams
+	// rawErr is stderr itself, for child processes and cursor movement. Err escapes what is written to it.
+	rawErr io.Writer
+
 	environ []string
 	root    *cobra.Command
 	tables  []commandTable
@@ -68,7 +71,7 @@ func Run(ctx context.Context, args, environ []string, std Streams) int {
 
 func newApp(environ []string, std Streams) *app {
 	a := &app{
-		Streams: std, environ: environ,
+		Streams: Streams{std.In, std.Out, escape.TextWriter(std.Err)}, rawErr: std.Err, environ: environ,
 		watchdog: []string{ownExecutable(), "leash"},
 	}
 	a.openLocker = a.openClient
@@ -91,7 +94,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 		written := make(chan struct{})
 		go func() {
 			defer close(written)
-			fmt.Fprintln(a.Err, "holdfast: "+text)
+			a.warnf("%s", text)
 		}()
 		select {
 		case <-written:

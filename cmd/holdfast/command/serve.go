@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newServe() *cobra.Command {
@@ -77,7 +78,7 @@ func newLogger(out io.Writer, format, level string) *slog.Logger {
 	_ = l.UnmarshalText([]byte(level)) // already validated by the flag
 	opts.Level = l
 	if format == "json" {
-		return slog.New(slog.NewJSONHandler(out, &opts))
+		return slog.New(slog.NewJSONHandler(escape.JSONWriter(out), &opts))
 	}
 	return slog.New(slog.NewTextHandler(out, &opts))
 }
