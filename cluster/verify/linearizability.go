@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -110,6 +111,13 @@ func operations(ops []*Op) (all []porcupine.Operation) {
 	return all
 }
 
+const undecided = "undecided after"
+
+// Undecided reports whether v stands for a check that ran out of time, and so proves nothing.
+func (v Violation) Undecided() bool {
+	return v.Check == "linear" && strings.Contains(v.Text, undecided)
+}
+
 // Linear checks that the operations on each key are linearizable. It searches for at most limit per key,
 // and reports an undecided key as a violation.
 func Linear(h *History, limit time.Duration) (found []Violation) {
@@ -119,7 +127,7 @@ func Linear(h *History, limit time.Duration) (found []Violation) {
 		switch res := porcupine.CheckOperationsTimeout(model(), ops, limit); res {
 		case porcupine.Ok:
 		case porcupine.Unknown:
-			found = append(found, Violation{"linear", key, fmt.Sprintf("linearizability of %d operations undecided after %v", len(ops), limit)})
+			found = append(found, Violation{"linear", key, fmt.Sprintf("linearizability of %d operations %s %v", len(ops), undecided, limit)})
 		default:
 			found = append(found, Violation{"linear", key, fmt.Sprintf("its %d operations are not linearizable", len(ops))})
 		}
