@@ -37,8 +37,15 @@ func (a *app) newDrill() *cobra.Command {
 		GroupID: "cluster",
 		Short:   "Run a failover drill: inject faults and report the impact on clients",
 		Long: `Kill, stop and pause nodes while clients use the cluster, check every reply, and
-write a report as a self-contained HTML page and as JSON. The exit code is 1 if
-any check fails. Do not run a drill on a cluster that is in production use.
+write a report as a self-contained HTML page and as JSON. Do not run a drill on
+a cluster that is in production use.
+
+The exit code is 1 unless the verdict is "passed". The other verdicts are:
+  slow             no guarantee was broken, but a time budget was exceeded;
+                   --allow extends the budget
+  unavailable      requests failed or the cluster did not recover
+  inconclusive     a safety check ran out of time
+  unsafe           a guarantee was broken
 
 Scenarios:
 ` + list.String() + `
@@ -110,10 +117,13 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 	if err := writeReport(rep, page, a.Out); err != nil {
 		return failf(ExitFailed, "write the report: %v", err)
 	}
-	if !rep.OK {
-		return failf(ExitNotHeld, "the cluster failed the drill")
+	switch rep.Verdict() {
+	case drill.Passed:
+		return nil
+	case drill.Slow, drill.Inconclusive:
+		return failf(ExitNotHeld, "%s", rep.Summary())
 	}
-	return nil
+	return failf(ExitNotHeld, "the cluster failed the drill: %s", rep.Summary())
 }
 
 // writeReport writes the HTML report, and the JSON report next to it.

@@ -10,6 +10,8 @@
 // the report's measurements come from them. Both record into one history, which package verify
 // checks. A gap is the longest time between two consecutive grants to any caller that overlaps a
 // fault.
+//
+// A [Verdict] separates a broken guarantee from lost availability and from an exceeded time budget.
 package drill
 
 import (
@@ -102,7 +104,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err := f.waitHealthy(ctx); err != nil {
 		return nil, fmt.Errorf("the cluster is unhealthy before the drill: %w", err)
 	}
-	rep := &Report{Started: time.Now(), Nodes: cfg.Nodes, OK: true}
+	rep := &Report{Started: time.Now(), Nodes: cfg.Nodes, OK: true, allow: cfg.Allow}
 	for _, s := range list {
 		fmt.Fprintf(cfg.Progress, "%s: %s\n", s.name, s.about)
 		res, err := run(ctx, cfg, f, s)
@@ -111,7 +113,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		}
 		rep.Scenarios = append(rep.Scenarios, res)
 		rep.OK = rep.OK && res.OK
-		fmt.Fprintln(cfg.Progress, "  "+res.verdict())
+		fmt.Fprintln(cfg.Progress, "  "+res.progress())
 		if res.unrecovered {
 			break // further scenarios on an unhealthy cluster would be meaningless
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -12,7 +13,27 @@ import (
 //go:embed report.html
 var pageText string
 
-var page = template.Must(template.New("report").Parse(pageText))
+var page = template.Must(template.New("report").Funcs(template.FuncMap{
+	"classify": classify, "color": color, "markFlags": markFlags,
+}).Parse(pageText))
+
+var flagPattern = regexp.MustCompile(`--[a-z]+( [0-9][0-9a-z.]*)?`)
+
+// markFlags escapes text and marks each flag, with its value, as code, so that no line breaks in it.
+func markFlags(text string) template.HTML {
+	return template.HTML(flagPattern.ReplaceAllString(template.HTMLEscapeString(text), "<code>$0</code>"))
+}
+
+// color returns the CSS class of a verdict. Red is reserved for failures.
+func color(v Verdict) string {
+	switch v {
+	case Passed:
+		return "good"
+	case Slow, Inconclusive:
+		return "warn"
+	}
+	return "bad"
+}
 
 // WriteHTML writes the report as a self-contained HTML page.
 func (r *Report) WriteHTML(w io.Writer) error { return page.Execute(w, r) }
@@ -32,7 +53,7 @@ type shade struct {
 }
 
 type mark struct {
-	X    float64
+	X    float64 // percent of the width
 	Text string
 }
 
@@ -67,8 +88,8 @@ func (r *Result) Timeline() Timeline {
 		}
 		step = longer * time.Second
 	}
-	for at := time.Duration(0); at < length; at += step {
-		t.Marks = append(t.Marks, mark{x(Millis(at)), at.String()})
+	for at := time.Duration(0); at < length*9/10; at += step { // the last label needs space to its right
+		t.Marks = append(t.Marks, mark{100 * float64(at) / float64(length), at.String()})
 	}
 	return t
 }

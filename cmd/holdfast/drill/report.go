@@ -18,6 +18,8 @@ type Report struct {
 	Nodes     []Node    `json:"nodes"`
 	Scenarios []*Result `json:"scenarios"`
 	OK        bool      `json:"ok"`
+
+	allow time.Duration // Config.Allow, which the scenarios' limits include
 }
 
 // Result is the outcome of one scenario.
@@ -149,16 +151,13 @@ func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
 		r.Failures += one.Failures
 	}
 	r.MedianGap, r.MaxGap = verify.Percentile(gaps, 50), verify.Percentile(gaps, 100)
-	exceeded := func(what string, got, limit Millis) {
-		if limit > 0 && got > limit {
-			r.Violations = append(r.Violations, verify.Violation{Check: "gap", Text: fmt.Sprintf("the %s time without a grant is %v; the limit is %v", what, got, limit)})
-		}
-	}
-	exceeded("median", r.MedianGap, r.Limits.MedianGap)
-	exceeded("longest", r.MaxGap, r.Limits.MaxGap)
+	r.checkBudget("median", r.MedianGap, r.Limits.MedianGap)
+	r.checkBudget("longest", r.MaxGap, r.Limits.MaxGap)
 	if r.Limits.NoFailures && r.Failures > 0 {
-		r.Violations = append(r.Violations, verify.Violation{Check: "failures", Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
+		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
 	}
+	// Most severe first: the terminal shows only a few.
+	slices.SortStableFunc(r.Violations, func(a, b verify.Violation) int { return cmp.Compare(classify(b), classify(a)) })
 	r.OK = len(r.Violations) == 0
 }
 
@@ -199,7 +198,7 @@ func (r *Result) summarize(h *verify.History) {
 	}
 	r.pictures = map[string]string{}
 	for _, v := range r.Violations {
-		if v.Check != "linear" {
+		if v.Check != "linear" || v.Undecided() {
 			continue
 		}
 		var page strings.Builder
@@ -207,24 +206,6 @@ func (r *Result) summarize(h *verify.History) {
 			r.pictures[v.Key] = page.String()
 		}
 	}
-}
-
-// verdict returns a one-line summary, followed by the first violations.
-func (r *Result) verdict() string {
-	word := "passed"
-	if !r.OK {
-		word = "FAILED"
-	}
-	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked",
-		word, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"))
-	for i, v := range r.Violations {
-		if i == 5 {
-			text += fmt.Sprintf("\n    and %d more", len(r.Violations)-i)
-			break
-		}
-		text += "\n    " + v.String()
-	}
-	return text
 }
 
 func plural(n int, what string) string {

@@ -1,0 +1,174 @@
+package drill
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/verify"
+)
+
+// Verdict classifies the outcome of a scenario or a drill by its most severe violation.
+type Verdict int
+
+// The verdicts, in order of severity.
+const (
+	Passed       Verdict = iota
+	Slow                 // a time budget was exceeded
+	Unavailable          // requests failed, or the cluster did not recover
+	Inconclusive         // a safety check ran out of time
+	Unsafe               // a safety guarantee was broken
+)
+
+var verdicts = [...]struct{ name, title, meaning string }{
+	Passed:       {"passed", "passed", "no guarantee was broken and no budget was exceeded"},
+	Slow:         {"slow", "slower than the budget", "no guarantee was broken"},
+	Unavailable:  {"unavailable", "failed (unavailable)", "requests failed or the cluster did not recover, but no safety violation was found"},
+	Inconclusive: {"inconclusive", "inconclusive", "a safety check ran out of time; run the drill again with fewer --rounds"},
+	Unsafe:       {"unsafe", "failed (unsafe)", "a guarantee was broken; do not rely on this cluster's locks until the cause is known"},
+}
+
+// String returns the verdict as the report shows it.
+func (v Verdict) String() string { return verdicts[v].title }
+
+// MarshalText returns the verdict's name in the JSON report.
+func (v Verdict) MarshalText() ([]byte, error) { return []byte(verdicts[v].name), nil }
+
+// Checks that the drill adds to those of package verify.
+const (
+	checkGap      = "gap"
+	checkFailures = "failures"
+)
+
+// classify returns the verdict that a violation leads to. A check that is not listed is a safety
+// check, so that a new one cannot be played down by omission.
+func classify(v verify.Violation) Verdict {
+	switch v.Check {
+	case checkGap, "late":
+		return Slow
+	case checkFailures, "answered", "recovered":
+		return Unavailable
+	}
+	if v.Undecided() {
+		return Inconclusive
+	}
+	return Unsafe
+}
+
+// Verdict returns the scenario's verdict.
+func (r *Result) Verdict() (worst Verdict) {
+	for _, v := range r.Violations {
+		worst = max(worst, classify(v))
+	}
+	return worst
+}
+
+// Verdict returns the most severe verdict of any scenario.
+func (r *Report) Verdict() (worst Verdict) {
+	for _, s := range r.Scenarios {
+		worst = max(worst, s.Verdict())
+	}
+	return worst
+}
+
+// Summary explains the verdict, names the scenarios that led to it, and says what to do.
+func (r *Report) Summary() string {
+	worst := r.Verdict()
+	if worst == Passed {
+		return verdicts[worst].meaning
+	}
+	var names []string
+	for _, s := range r.Scenarios {
+		if s.Verdict() == worst && !slices.Contains(names, s.Name) {
+			names = append(names, s.Name)
+		}
+	}
+	where := strings.Join(names, ", ")
+	if worst != Slow {
+		return fmt.Sprintf("%s in %s: %s", verdicts[worst].name, where, verdicts[worst].meaning)
+	}
+	remedy := "a lease expired late, which --allow does not cover: check the nodes for overload"
+	if allow := r.passingAllow(); allow > 0 {
+		remedy = fmt.Sprintf("this run would have passed with --allow %v", allow)
+	}
+	return fmt.Sprintf("%v in %s: %s; %s", worst, where, verdicts[worst].meaning, remedy)
+}
+
+// passingAllow returns a round value of Config.Allow with which the run would have passed, or 0 if
+// it did pass or no value would have helped. It adds a margin of 50%, because gaps vary between runs.
+func (r *Report) passingAllow() Millis {
+	var need Millis
+	for _, s := range r.Scenarios {
+		for _, v := range s.Violations {
+			if v.Check != checkGap {
+				return 0
+			}
+			need = max(need, Millis(r.allow)+s.excess())
+		}
+	}
+	const step = 100 * ms
+	return (need*3/2 + step - 1) / step * step
+}
+
+// excess returns the most by which a gap exceeded its limit.
+func (r *Result) excess() (most Millis) {
+	if r.Limits.MedianGap > 0 {
+		most = max(most, r.MedianGap-r.Limits.MedianGap)
+	}
+	if r.Limits.MaxGap > 0 {
+		most = max(most, r.MaxGap-r.Limits.MaxGap)
+	}
+	return most
+}
+
+// checkBudget adds a violation if a gap exceeds its limit.
+func (r *Result) checkBudget(what string, got, limit Millis) {
+	if limit <= 0 || got <= limit {
+		return
+	}
+	shown := got.String()
+	if shown == limit.String() { // rounding would hide the difference
+		shown = time.Duration(got).String()
+	}
+	text := fmt.Sprintf("the %s time without a grant is %s; the limit is %v", what, shown, limit)
+	r.Violations = append(r.Violations, verify.Violation{Check: checkGap, Text: text})
+}
+
+// progress returns a one-line summary for the terminal, followed by the first violations.
+func (r *Result) progress() string {
+	verdict := r.Verdict().String()
+	if r.Verdict() == Unavailable || r.Verdict() == Unsafe {
+		verdict = strings.ToUpper(verdict)
+	}
+	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked",
+		verdict, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"))
+	for i, v := range r.Violations {
+		if i == 5 {
+			text += fmt.Sprintf("\n    and %d more", len(r.Violations)-i)
+			break
+		}
+		text += "\n    " + v.String()
+	}
+	return text
+}
+
+// MarshalJSON adds the verdict to the fields of the result.
+func (r Result) MarshalJSON() ([]byte, error) {
+	type fields Result
+	return json.Marshal(struct {
+		Verdict Verdict `json:"verdict"`
+		fields
+	}{r.Verdict(), fields(r)})
+}
+
+// MarshalJSON adds the verdict and the suggested allowance to the fields of the report.
+func (r Report) MarshalJSON() ([]byte, error) {
+	type fields Report
+	return json.Marshal(struct {
+		Verdict Verdict `json:"verdict"`
+		Allow   Millis  `json:"suggested_allow_ms,omitempty"`
+		fields
+	}{r.Verdict(), r.passingAllow(), fields(r)})
+}
