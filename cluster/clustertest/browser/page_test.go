@@ -1,5 +1,5 @@
-// Package browser tests the status page in headless Chromium. It is a separate module to keep
-// chromedp out of the root go.mod.
+// Package browser tests the status page and the drill report in headless Chromium. It is a separate
+// module to keep chromedp out of the root go.mod.
 package browser
 
 import (
@@ -182,7 +182,7 @@ func TestStatusPage(t *testing.T) {
 	// The page refreshes itself, and preserves the input and the focus.
 	b.do(chromedp.Focus(search), chromedp.SendKeys(search, "invoices/"))
 	b.shows("#locks-title", "invoices/ 12")
-	conn.Lock("invoices/2026/13", 60)
+	conn.Lock("invoices/2026/13", 240)
 	b.shows("#locks", "invoices/2026/13")
 	b.shows(".events", "lease of cache/brief expired")
 	if text := b.text("#locks"); strings.Contains(text, "queue/") {
@@ -198,12 +198,28 @@ func TestStatusPage(t *testing.T) {
 	b.screenshot(t, "leader", "light")
 	b.screenshot(t, "leader", "dark")
 
+	// The longest key and label, with nowhere to break a line, fit every screen.
+	long := leader.Dial()
+	long.Send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte(strings.Repeat("L", wire.MaxLabelLen))})
+	long.Expect(wire.OpHelloOK, 1)
+	longKey := strings.Repeat("a", wire.MaxKeyLen)
+	long.Lock(longKey, 120)
+	long.Queue(longKey, 120, 10, 1)
+	long.Lock(longKey[1:], 1)
+	b.shows(".events", longKey[:40])
+	b.shows("#hot-title + table", longKey)
+	b.checkWidths(t, "long")
+	b.do(chromedp.Navigate("http://" + leader.Admin + "/?prefix=" + longKey))
+	b.checkWidths(t, "search")
+	b.do(chromedp.Navigate("http://" + leader.Admin + "/"))
+
 	// A lost node appears in the health summary.
 	lost := c.Others(leader)[0]
 	lost.Kill()
 	b.shows(".health", "If one more node fails, the cluster stops.")
 	b.shows("table", "unreachable")
 	b.screenshot(t, "degraded", "light")
+	b.checkWidths(t, "degraded")
 	b.checkClean()
 
 	// A follower's page, without JavaScript.
