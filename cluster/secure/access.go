@@ -63,11 +63,29 @@ type accessDoc struct {
 }
 
 type clientDoc struct {
-	Secrets []string `yaml:"secrets"`
-	Acquire []string `yaml:"acquire"`
-	Query   []string `yaml:"query"`
-	Break   []string `yaml:"break"`
-	Admin   bool     `yaml:"admin"`
+	Secrets stringList `yaml:"secrets"`
+	Acquire stringList `yaml:"acquire"`
+	Query   stringList `yaml:"query"`
+	Break   stringList `yaml:"break"`
+	Admin   bool       `yaml:"admin"`
+}
+
+// stringList is a YAML sequence of strings, or a single string in place of a sequence of one.
+type stringList []string
+
+// UnmarshalYAML rejects a single value that may have been meant as something else. Its errors do not quote
+// the value, which may be a misplaced secret.
+func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		return n.Decode((*[]string)(l))
+	case n.Style == 0 && n.Decode(new(bool)) == nil:
+		return fmt.Errorf("line %d: expected a string or a list, not a boolean; use \"*\" for every key, or [] for none", n.Line)
+	case strings.ContainsAny(n.Value, ", \t\n"):
+		return fmt.Errorf("line %d: a value with a comma or white space could be one item or several; write a list, such as [\"a/\", \"b/\"]", n.Line)
+	}
+	*l = stringList{n.Value}
+	return nil
 }
 
 // Access loads the rules file at path and reloads it when it changes.
@@ -144,7 +162,7 @@ func parseRules(text []byte) (*rules, error) {
 const proofPrefix = "sha256:"
 
 func parseProof(text string) (sum Proof, err error) {
-	digits, ok := strings.CutPrefix(text, proofPrefix)
+	digits, ok := strings.CutPrefix(strings.ToLower(text), proofPrefix)
 	raw, err := hex.DecodeString(digits)
 	if !ok || err != nil || len(raw) != len(sum) {
 		// Do not include the text in the error: it may be a plaintext secret.

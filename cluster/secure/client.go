@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // SystemCAs is the value of Files.CA that selects the system's trust store instead of a file.
@@ -19,13 +21,13 @@ func Caller(f Files) (*tls.Config, error) {
 		return nil, errors.New("no CA to verify the servers; specify a CA file, or \"system\" for the system's trust store")
 	}
 	if f.CA != SystemCAs {
-		text, err := readFile(f.CA)
+		text, err := textfile.Read(f.CA)
 		if err != nil {
 			return nil, err
 		}
 		conf.RootCAs = x509.NewCertPool()
 		if !conf.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("no certificate found in %s", f.CA)
+			return nil, explain(fmt.Errorf("no certificate found in %s", f.CA), []string{f.CA}, [][]byte{text})
 		}
 	}
 	if (f.Cert == "") != (f.Key == "") {
@@ -35,8 +37,13 @@ func Caller(f Files) (*tls.Config, error) {
 		return conf, nil
 	}
 	load := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		cert, err := tls.LoadX509KeyPair(f.Cert, f.Key)
-		return &cert, err
+		pair := fileSet{paths: []string{f.Cert, f.Key}}
+		files, _, err := pair.read()
+		if err != nil {
+			return nil, err
+		}
+		cert, err := tls.X509KeyPair(files[0], files[1])
+		return &cert, explain(err, pair.paths, files)
 	}
 	if _, err := load(nil); err != nil {
 		return nil, err

@@ -5,21 +5,18 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
-const (
-	// pollInterval is how often the files are read. Polling detects every way of replacing a file,
-	// including a swapped symlink, and is cheap because the files are few and small.
-	pollInterval = time.Second
-	maxFileBytes = 1 << 20 // a wrong path must not fill memory
-)
+// pollInterval is how often the files are read. Polling detects every way of replacing a file, including
+// a swapped symlink, and is cheap because the files are few and small.
+const pollInterval = time.Second
 
 // Keeper reloads certificates and access rules when their files change. If the new content is invalid,
 // it logs the error once and the previous content stays in use. Set Log before use; no other
@@ -48,7 +45,7 @@ type fileSet struct {
 func (k *Keeper) add(s *fileSet) error {
 	files, sum, err := s.read()
 	if err == nil {
-		err = s.load(files)
+		err = explain(s.load(files), s.paths, files)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.what, err)
@@ -99,7 +96,7 @@ func (k *Keeper) reload(s *fileSet) {
 		return
 	}
 	if err == nil {
-		err = s.load(files) // retried on every poll: a certificate may have become valid since
+		err = explain(s.load(files), s.paths, files) // retried on every poll: a certificate may have become valid since
 	}
 	s.stale = err != nil
 	switch {
@@ -142,7 +139,7 @@ func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
 		var text []byte
 		if path != "" {
 			var e error
-			if text, e = readFile(path); e != nil {
+			if text, e = textfile.Read(path); e != nil {
 				err = errors.Join(err, e)
 				text = []byte(e.Error())
 			}
@@ -154,15 +151,15 @@ func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
 	return files, [sha256.Size]byte(h.Sum(nil)), err
 }
 
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
+// explain adds to a parser's error any encoding problem of the files that it was given.
+func explain(err error, paths []string, files [][]byte) error {
+	if err == nil {
+		return nil
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if err == nil && len(text) > maxFileBytes {
-		err = fmt.Errorf("%s is larger than %d bytes; check the path", path, maxFileBytes)
+	for i, text := range files {
+		if problem := textfile.Diagnose(text); problem != "" {
+			return fmt.Errorf("%w (%s: %s)", err, paths[i], problem)
+		}
 	}
-	return text, err
+	return err
 }

@@ -1,0 +1,92 @@
+// Package textfile reads the small text files that users edit: configuration, access rules, secrets and
+// PEM. Editors and shells on Windows save them with a byte-order mark, with CRLF or in UTF-16; this
+// package converts all of those to UTF-8 with LF.
+package textfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// MaxBytes bounds the size of a file: a wrong path must not fill memory.
+const MaxBytes = 1 << 20
+
+const byteOrderMark = "\ufeff"
+
+// Read returns the text of a file as UTF-8 with LF line endings and without byte-order marks. Content
+// that is neither UTF-8 nor UTF-16 is returned unchanged, because a secret may be binary. The text of an
+// empty file is empty but not nil.
+func Read(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, MaxBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > MaxBytes {
+		return nil, fmt.Errorf("%s is larger than %d bytes; check the path", path, MaxBytes)
+	}
+	if order := utf16Order(data); order != nil {
+		if data, err = fromUTF16(data, order); err != nil {
+			return nil, fmt.Errorf("%s: %w; save it as UTF-8", path, err)
+		}
+	}
+	if !utf8.Valid(data) {
+		return data, nil
+	}
+	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
+	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
+	text := make([]byte, 0, len(data))
+	for line := range bytes.Lines(data) { // a bundle of concatenated files has a mark for each
+		text = append(text, bytes.TrimLeft(line, byteOrderMark)...)
+	}
+	return text, nil
+}
+
+// utf16Order returns the byte order of UTF-16 text, or nil for anything else. Text without a byte-order
+// mark is recognized by two leading ASCII characters.
+func utf16Order(data []byte) binary.ByteOrder {
+	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
+		ascii := func(i int) bool {
+			return len(data) >= i+2 && 0 < order.Uint16(data[i:]) && order.Uint16(data[i:]) < utf8.RuneSelf
+		}
+		if len(data) >= 2 && order.Uint16(data) == 0xfeff || ascii(0) && ascii(2) {
+			return order
+		}
+	}
+	return nil
+}
+
+func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
+	units := make([]uint16, len(data)/2)
+	for i := range units {
+		units[i] = order.Uint16(data[2*i:])
+	}
+	text := []byte(string(utf16.Decode(units)))
+	if len(data)%2 != 0 || bytes.ContainsAny(text, "\x00\ufffd") {
+		return nil, errors.New("the file begins as UTF-16 but is truncated or continues in another encoding")
+	}
+	return text, nil
+}
+
+// Diagnose describes the first encoding problem in text, or returns "" if there is none. It explains a
+// parser's error and never quotes the text, which may be secret.
+func Diagnose(text []byte) string {
+	n := 0
+	for line := range bytes.Lines(text) {
+		n++
+		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
+			return fmt.Sprintf("line %d is binary or in an unsupported encoding; save the file as UTF-8 text", n)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,58 @@
+package textfile
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func read(t *testing.T, content string) ([]byte, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return Read(path)
+}
+
+func TestRead(t *testing.T) {
+	for content, want := range map[string]string{
+		"":                                 "",
+		"\ufeff":                           "",
+		"\xff\xfe":                         "",
+		"é\n":                              "é\n",
+		"\ufeffa\r\nb\rc":                  "a\nb\nc",
+		"\ufeffa\n\ufeffb\n":               "a\nb\n",
+		"\xff\xfe\xe9\x00\r\x00\n\x00":     "é\n",
+		"\xfe\xff\x00a\xd8\x3d\xdd\x12":    "a\U0001F512",
+		"a\x00b\x00":                       "ab",
+		"\x00a\x00b":                       "ab",
+		"\x91\r\x00\xff a binary secret\r": "\x91\r\x00\xff a binary secret\r",
+	} {
+		if got, err := read(t, content); err != nil || got == nil || string(got) != want {
+			t.Errorf("%q: %q, %v; want %q", content, got, err, want)
+		}
+	}
+}
+
+func TestReadRejects(t *testing.T) {
+	for name, c := range map[string]struct{ content, want string }{
+		"odd length":     {"\xff\xfea\x00b", "truncated"},
+		"lone surrogate": {"\xff\xfea\x00\x3d\xd8", "truncated"},
+		"UTF-32":         {"\xff\xfe\x00\x00a\x00\x00\x00", "save it as UTF-8"},
+		"too large":      {strings.Repeat("x", MaxBytes+1), "larger than"},
+	} {
+		if _, err := read(t, c.content); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want an error with %q", name, err, c.want)
+		}
+	}
+}
+
+func TestDiagnose(t *testing.T) {
+	for text, want := range map[string]string{"a\né\n": "", "a\n# caf\xe9\n": "line 2", "a\nb\nc\x00": "line 3"} {
+		if got, _, _ := strings.Cut(Diagnose([]byte(text)), " is "); got != want {
+			t.Errorf("%q: %q, want %q", text, got, want)
+		}
+	}
+}
