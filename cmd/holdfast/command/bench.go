@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -46,6 +47,9 @@ const (
 	keysShared = "shared"
 	outputHDR  = "hdr"
 )
+
+// maxBenchSessions is the limit of client.WithSessions.
+const maxBenchSessions = 16
 
 func (a *app) newBench() *cobra.Command {
 	cfg := benchConfig{Config: bench.Config{Workers: 64, Duration: 10 * time.Second, Warmup: time.Second}, sessions: 2, keys: keysOwn}
@@ -102,11 +106,14 @@ func (c *benchConfig) check() error {
 	if c.Workers < 1 || c.Duration <= 0 {
 		return usagef("--clients and --duration must be greater than 0")
 	}
+	if c.sessions < 1 || c.sessions > maxBenchSessions {
+		return usagef("--sessions %d: use 1 to %d", c.sessions, maxBenchSessions)
+	}
 	if c.waiting > bench.MaxWaiting {
 		return usagef("--waiting %d: one client can queue at most %d; run several bench processes", c.waiting, bench.MaxWaiting)
 	}
 	c.Rate = float64(c.rate)
-	switch c.keys {
+	switch c.keys = strings.ToLower(c.keys); c.keys {
 	case keysOwn:
 	case keysShared:
 		c.Keys = 1

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // certsConfig holds the settings of "holdfast certs".
@@ -49,9 +50,13 @@ development and small private networks; do not copy it to the nodes.`,
 	t.List(&cfg.clients, "clients", "name,...", "Clients to issue certificates for")
 	t.Duration(&cfg.life, "life", "Validity period of the certificates; a new CA is valid ten times as long")
 	a.bind(cmd, t)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg.warnings = a.Err
 		made, err := makeCerts(args[0], cfg)
+		life := cmd.Flag("life").Value.String()
+		if _, notBare := strconv.Atoi(life); err == nil && notBare == nil && cfg.life < 24*time.Hour { // openssl counts in days
+			fmt.Fprintf(a.Err, "holdfast: warning: --life %s means seconds, so the certificates expire in %s; for days, use --life %[1]sd and a new directory\n", life, settings.FormatDuration(cfg.life))
+		}
 		for _, name := range made {
 			fmt.Fprintln(a.Out, escape.Text(filepath.Join(args[0], name+".pem")))
 		}
@@ -63,7 +68,7 @@ development and small private networks; do not copy it to the nodes.`,
 // makeCerts issues the certificates and returns the names of those it wrote.
 func makeCerts(dir string, cfg certsConfig) (made []string, err error) {
 	if cfg.life < time.Minute || cfg.life > maxCertLife {
-		return nil, usagef("--life %s: use 1m to %s", cfg.life, settings.FormatDuration(maxCertLife))
+		return nil, usagef("--life %s: use 1m to %s, such as 90d", cfg.life, settings.FormatDuration(maxCertLife))
 	}
 	if len(cfg.peers)+len(cfg.clients) == 0 {
 		return nil, usagef("no certificates requested: set --peers or --clients")
@@ -101,10 +106,9 @@ func makeCerts(dir string, cfg certsConfig) (made []string, err error) {
 		return nil
 	}
 	for _, item := range cfg.peers {
-		id, addr, ok := strings.Cut(item, "=")
-		host, _, _ := net.SplitHostPort(addr) // the port may be missing
-		if host = strings.Trim(cmp.Or(host, addr), "[]"); !ok || host == "" {
-			return made, usagef("--peers: %q is not of the form id=host:port, as in n1=10.0.0.1:7421", item)
+		id, host, err := certPeer(item)
+		if err != nil {
+			return made, usagef("--peers: %v", err)
 		}
 		hosts := slices.Concat([]string{host, "localhost", "127.0.0.1"}, cfg.hosts)
 		slices.Sort(hosts)
@@ -122,6 +126,22 @@ func makeCerts(dir string, cfg certsConfig) (made []string, err error) {
 	return made, nil
 }
 
+// certPeer returns the ID and host in an item of --peers. A certificate's host may also be a wildcard.
+func certPeer(item string) (id, host string, err error) {
+	plain := strings.Replace(item, "=*.", "=", 1)
+	peer, err := parsePeer(plain)
+	if err != nil {
+		return "", "", err
+	}
+	if host, _, _ = net.SplitHostPort(peer.Addr); host == "" {
+		return "", "", fmt.Errorf("%q has no host; use id=host:port, as in n1=10.0.0.1:7421", item)
+	}
+	if plain != item {
+		host = "*." + host
+	}
+	return peer.ID, host, nil
+}
+
 // maxCertLife is 25 years, so that the CA's tenfold validity still fits in a time.Duration.
 const maxCertLife = 25 * 365 * 24 * time.Hour
 
@@ -132,8 +152,8 @@ const (
 
 // openCA loads the directory's CA, or creates one.
 func openCA(dir string, life time.Duration) (ca *secure.CA, isNew bool, err error) {
-	cert, errCert := os.ReadFile(filepath.Join(dir, caName+".pem"))
-	key, errKey := os.ReadFile(filepath.Join(dir, caName+keySuffix+".pem"))
+	cert, errCert := textfile.Read(filepath.Join(dir, caName+".pem"))
+	key, errKey := textfile.Read(filepath.Join(dir, caName+keySuffix+".pem"))
 	if errors.Is(errCert, fs.ErrNotExist) && errors.Is(errKey, fs.ErrNotExist) {
 		if ca, err = secure.NewCA("holdfast "+filepath.Base(dir), life); err != nil {
 			return nil, false, err

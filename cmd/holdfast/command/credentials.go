@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // credentials authenticate a command to the nodes, on both the client port and the admin port. They are
@@ -85,7 +85,7 @@ func (c *credentials) secret() (string, error) {
 	if c.secretFile == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(c.secretFile)
+	text, err := textfile.Read(c.secretFile)
 	if err != nil {
 		return "", configf("--secret-file: %v", err)
 	}

@@ -34,7 +34,9 @@ var devSignals = map[string]syscall.Signal{
 func (a *app) newDevStop() *cobra.Command {
 	signal := "TERM"
 	local := settings.NewLocal()
-	local.Choice(&signal, "signal", "TERM for a graceful shutdown, KILL to simulate a crash, STOP to pause the node, CONT to resume it", "TERM", "KILL", "STOP", "CONT")
+	local.Choice(&signal, "signal", "TERM for a graceful shutdown, KILL to simulate a crash, STOP to pause the node, CONT to resume it", "TERM", "KILL", "STOP", "CONT").Synonyms = map[string]string{
+		"sigterm": "TERM", "sigkill": "KILL", "sigstop": "STOP", "sigcont": "CONT", "15": "TERM", "9": "KILL",
+	}
 	return a.devControl("stop NODE", "Stop, kill or pause one node of a running \"holdfast dev\"",
 		`Send a signal to one node (n1, n2 or n3) of the "holdfast dev" that is running
 with the same --base-port and --data-dir. The node stays down until "holdfast

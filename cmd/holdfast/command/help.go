@@ -22,13 +22,19 @@ comma-separated. In the file, a list may also be a YAML sequence or mapping:
     n2: 10.0.0.2:7421
     n3: 10.0.0.3:7421
 
-An unknown key in the file or an unknown HOLDFAST_* variable is an error. The
-exceptions are the variables that "holdfast lock" sets for its command
-(HOLDFAST_KEY, HOLDFAST_TOKEN, HOLDFAST_LEASE) and those that Kubernetes injects
-for services (such as HOLDFAST_SERVICE_HOST). An empty variable counts as unset.
+A duration without a unit is in seconds, an address without a port has the
+default port, and a leading ~ in a path is the home directory. Keys may be
+written as node_id, and choices in upper case. Files may be UTF-8 or UTF-16.
+
+An unknown key in the file is an error. So is a HOLDFAST_* variable that is a
+likely misspelling of a setting; "holdfast serve" warns about other unknown
+variables, except those that "holdfast lock" sets for its command and those that
+Kubernetes injects for services (such as HOLDFAST_SERVICE_HOST). Client commands
+only warn, and only about a likely misspelling. An empty variable is unset.
 
 "holdfast serve --check-config" validates the configuration and exits. The exit
-code is 78 if it is invalid.
+code is 78 if it is invalid. Like a starting node, it warns if a listener cannot
+be reached at its listed or advertised address.
 `,
 	}
 }

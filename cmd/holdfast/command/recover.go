@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 func (a *app) newRecover() *cobra.Command {
@@ -38,7 +39,12 @@ directories and --founders 0; they join automatically.`,
 	t := settings.NewLocal()
 	t.String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
 	a.bind(cmd, t)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
+	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
+		if addr != "" {
+			if addr, err = tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort); err != nil {
+				return usagef("--peer-addr: %v", err)
+			}
+		}
 		syscall.Umask(0o077) // same as serve
 		r, err := cluster.Recover(args[0], args[1], addr)
 		if err != nil {

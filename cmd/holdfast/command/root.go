@@ -135,6 +135,9 @@ of a cluster agree on who holds each key; clients may connect to any node.
 	root.SetErr(a.Err)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetFlagErrorFunc(flagError)
+	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(strings.ReplaceAll(name, "_", "-")) // --node_id is --node-id
+	})
 	root.AddGroup(
 		&cobra.Group{ID: "node", Title: "Node commands:"},
 		&cobra.Group{ID: "lock", Title: "Lock commands:"},
@@ -180,7 +183,8 @@ func (a *app) bind(cmd *cobra.Command, tables ...*settings.Table) {
 
 // load applies the environment to the table and validates the credentials.
 func (a *app) load(t *settings.Table) error {
-	if err := t.Load(settings.Sources{Environ: a.environ, Known: a.knownVariables()}); err != nil {
+	a.warnOfMisspelledVariables()
+	if err := t.Load(settings.Sources{Environ: a.environ}); err != nil {
 		return err
 	}
 	return a.credentials.check(t)
@@ -190,9 +194,9 @@ func (a *app) load(t *settings.Table) error {
 // one.
 func (a *app) loadFile(t *settings.Table, path string) error {
 	if path == "" {
-		path = a.getenv("HOLDFAST_CONFIG")
+		path = strings.TrimRight(a.getenv("HOLDFAST_CONFIG"), "\r\n")
 	}
-	return t.Load(settings.Sources{Environ: a.environ, Known: a.knownVariables(), File: path})
+	return t.Load(settings.Sources{Environ: a.environ, File: path})
 }
 
 // getenv looks up an environment variable. The last definition wins, as in a shell.
@@ -209,16 +213,7 @@ func (a *app) getenv(name string) (text string) {
 // because they share one environment, and the variables that "holdfast lock" sets for its child.
 func (a *app) knownVariables() []string {
 	known := []string{envKey, envToken, envLease}
-	for _, ct := range a.tables {
-		if ct.table.Local() {
-			continue
-		}
-		for _, s := range ct.table.Rows() {
-			known = append(known, s.Env())
-		}
-	}
-	slices.Sort(known)
-	return slices.Compact(known)
+	return slices.Concat(known, a.settingVariables())
 }
 
 // exactArgs is cobra.ExactArgs with a message that names what is missing.

@@ -48,9 +48,14 @@ environment variables and the configuration file.`,
 		if err := a.loadFile(table, cfg.file); err != nil {
 			return err
 		}
+		warnings, err := a.checkServeVariables(table)
+		if err != nil {
+			return err
+		}
 		if err := cfg.finish(); err != nil {
 			return err
 		}
+		warnings = append(warnings, cfg.reachabilityWarnings()...)
 		out := newLogWriter(a.Err)
 		defer out.flush()
 		plain := newLogger(out, cfg.logFormat, cfg.logLevel)
@@ -59,8 +64,14 @@ environment variables and the configuration file.`,
 			return err
 		}
 		if check {
+			for _, w := range warnings {
+				fmt.Fprintf(a.Err, "holdfast: warning: %s\n", w)
+			}
 			fmt.Fprintf(a.Out, "configuration of node %s is valid\n", cfg.node.NodeID)
 			return nil
+		}
+		for _, w := range warnings {
+			logger.Warn(w)
 		}
 		if cfg.security.profiles {
 			runtime.MemProfileRate = 512 << 10 // Go's default

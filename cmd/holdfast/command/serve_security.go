@@ -37,7 +37,9 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 		t.String(&p.files.Key, p.name+"-tls-key", "file", "Private key for --"+p.name+"-tls-cert (PEM)")
 		t.String(&p.files.CA, p.name+"-tls-ca", "file", p.ca)
 	}
-	t.Choice(&s.minVersion, "tls-min-version", "Minimum TLS version", "1.3", "1.2")
+	t.Choice(&s.minVersion, "tls-min-version", "Minimum TLS version", "1.3", "1.2").Synonyms = map[string]string{
+		"tls1.3": "1.3", "tlsv1.3": "1.3", "tls13": "1.3", "tls1.2": "1.2", "tlsv1.2": "1.2", "tls12": "1.2",
+	}
 	t.String(&s.accessFile, "access-file", "file", "YAML file of client identities and permissions (ACL), reloaded when it changes; if unset, every request is allowed")
 	t.Bool(&s.profiles, "admin-pprof", "Serve Go profiles at /debug/pprof/ on the admin port")
 	t.Bool(&c.frontend.PlainSecrets, "plain-secrets", "Accept secrets that remote clients send without TLS")

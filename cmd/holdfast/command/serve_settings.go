@@ -1,7 +1,6 @@
 package command
 
 import (
-	"net"
 	"reflect"
 	"regexp"
 	"strings"
@@ -56,7 +55,7 @@ func serveSettings(c *serveConfig) *settings.Table {
 	securitySettings(t, c)
 	t.Group("Process")
 	t.Choice(&c.logFormat, "log-format", "Format of the log on stderr", "text", "json")
-	t.Choice(&c.logLevel, "log-level", "Minimum log level", "debug", "info", "warn", "error")
+	t.Choice(&c.logLevel, "log-level", "Minimum log level", "debug", "info", "warn", "error").Synonyms = map[string]string{"warning": "warn"}
 	t.Duration(&c.grace, "shutdown-grace", "Maximum time for a graceful shutdown on SIGINT or SIGTERM: transferring leadership, answering clients and closing files")
 	return t
 }
@@ -125,37 +124,8 @@ func (c *serveConfig) finish() error {
 	if c.node.DataDir == "" {
 		return configf("--data-dir is missing: choose a directory that only this node uses, for example --data-dir /var/lib/holdfast")
 	}
-	if err := c.parsePeers(); err != nil {
+	if err := c.finishAddresses(); err != nil {
 		return err
-	}
-	for _, a := range []struct {
-		flag, listen string
-		advertise    *string
-	}{
-		{"client-addr", c.clientAddr, &c.node.AdvertiseClientAddr},
-		{"admin-addr", c.adminAddr, &c.node.AdvertiseAdminAddr},
-	} {
-		if err := checkListen(a.flag, a.listen); err != nil {
-			return err
-		}
-		if *a.advertise != "" {
-			continue
-		}
-		if isWildcard(a.listen) {
-			return configf("--%s %s is a wildcard address and cannot be advertised: set --advertise-%s to a host:port that other machines can reach", a.flag, a.listen, a.flag)
-		}
-		*a.advertise = a.listen
-	}
-	if err := checkListen("peer-addr", c.node.PeerAddr); err != nil {
-		return err
-	}
-	ports := [][2]string{{"client-addr", c.clientAddr}, {"peer-addr", c.node.PeerAddr}, {"admin-addr", c.adminAddr}}
-	for i, a := range ports {
-		for _, b := range ports[:i] {
-			if samePort(a[1], b[1]) {
-				return configf("--%s %s and --%s %s use the same port: give each its own", b[0], b[1], a[0], a[1])
-			}
-		}
 	}
 	c.node.StrictSnapshotInterval, c.node.StrictTrailingLogs = !c.table.Assumed("snapshot-interval"), !c.table.Assumed("trailing-logs")
 	if err := c.node.Validate(); err != nil {
@@ -168,51 +138,6 @@ func (c *serveConfig) finish() error {
 		return configf("--shutdown-grace is %v: use 1s or more", c.grace)
 	}
 	return nil
-}
-
-func (c *serveConfig) parsePeers() error {
-	if len(c.peers) == 0 {
-		return configf("--peers is missing: list every node of the cluster, including this one, for example --peers n1=10.0.0.1:7421,n2=10.0.0.2:7421,n3=10.0.0.3:7421")
-	}
-	c.node.Peers = nil
-	for _, item := range c.peers {
-		id, addr, ok := strings.Cut(item, "=")
-		if !ok || id == "" || addr == "" {
-			return configf("--peers: %q is not of the form id=host:port, as in n1=10.0.0.1:7421", item)
-		}
-		c.node.Peers = append(c.node.Peers, cluster.Peer{ID: strings.TrimSpace(id), Addr: strings.TrimSpace(addr)})
-	}
-	return nil
-}
-
-func checkListen(flag, addr string) error {
-	if _, _, err := net.SplitHostPort(addr); err != nil {
-		return configf("--%s %q is not of the form host:port, as in 10.0.0.1:7420", flag, addr)
-	}
-	return nil
-}
-
-// samePort reports whether listeners on the two addresses would conflict.
-func samePort(a, b string) bool {
-	hostA, portA, _ := net.SplitHostPort(a)
-	hostB, portB, _ := net.SplitHostPort(b)
-	return portA == portB && portA != "0" && (hostA == hostB || isWildcard(a) || isWildcard(b))
-}
-
-// isWildcard reports whether addr has an unspecified host or port 0. Neither can be advertised.
-func isWildcard(addr string) bool {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "" || port == "0" || ip != nil && ip.IsUnspecified()
-}
-
-func isLoopback(addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
 var word = regexp.MustCompile(`\b[A-Z][A-Za-z]+\b`)

@@ -5,38 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"regexp"
-	"sort"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
-
-// maxFileBytes bounds a configuration file: a wrong path must not fill memory.
-const maxFileBytes = 1 << 20
-
-// serviceLink matches the service link variables that Kubernetes injects into every pod for each
-// service in its namespace. A service named "holdfast" or "holdfast-peer" produces variables with our
-// prefix, and rejecting them would keep pods from starting.
-var serviceLink = regexp.MustCompile(`^HOLDFAST(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
-
-var portOfLink = regexp.MustCompile(`_PORT_[0-9]+_(TCP|UDP|SCTP)_PORT$`)
 
 // Sources lists where values come from besides the flags.
 type Sources struct {
 	Environ []string // "NAME=value", as returned by os.Environ
-	Known   []string // other HOLDFAST_* names to accept
 	File    string   // path of the YAML file; empty for none
 }
 
 // Load applies the file and the environment, with flags taking precedence. It returns the first invalid
 // setting as an *Error, after which the stored values are undefined. An empty variable counts as unset.
+// Variables that are not in the table are ignored; see UnknownVariables.
 func (t *Table) Load(src Sources) error {
-	env, err := t.environment(src)
-	if err != nil {
-		return err
-	}
+	env := variables(src.Environ)
 	if src.File != "" {
 		if err := t.loadFile(src.File); err != nil {
 			return err
@@ -59,57 +46,16 @@ func (t *Table) Load(src Sources) error {
 	return nil
 }
 
-// environment returns the HOLDFAST_* variables and rejects unknown ones. It reports the first in sorted
-// order, so that the error is deterministic.
-func (t *Table) environment(src Sources) (map[string]string, error) {
-	known := make(map[string]bool)
-	if !t.local {
-		for _, s := range t.rows {
-			known[s.Env()] = true
-		}
-	}
-	for _, name := range src.Known {
-		known[name] = true
-	}
-	ours := make(map[string]string)
-	var unknown []string
-	for _, pair := range src.Environ {
-		name, text, _ := strings.Cut(pair, "=")
-		if !strings.HasPrefix(name, Prefix) || text == "" {
-			continue
-		}
-		if !known[name] && !isServiceLink(name, text) {
-			unknown = append(unknown, name)
-		}
-		ours[name] = text
-	}
-	if len(unknown) > 0 {
-		sort.Strings(unknown)
-		fix := "unset it"
-		if near := nearest(unknown[0], known); near != "" {
-			fix = "did you mean " + near + "?"
-		}
-		return nil, &Error{Setting: unknown[0], Source: "environment variable " + unknown[0], Reason: "unknown setting", Fix: fix}
-	}
-	return ours, nil
-}
-
-// isServiceLink reports whether a variable is a Kubernetes service link. A bare NAME_PORT counts only
-// if it holds a URL, so that a mistaken HOLDFAST_CLIENT_PORT=7420 is still reported.
-func isServiceLink(name, text string) bool {
-	if !serviceLink.MatchString(name) {
-		return false
-	}
-	return !strings.HasSuffix(name, "_PORT") || strings.HasSuffix(name, "_SERVICE_PORT") ||
-		strings.Contains(text, "://") || portOfLink.MatchString(name)
-}
-
 // loadFile stores the values of one YAML file.
 func (t *Table) loadFile(path string) error {
 	bad := func(reason, fix string) error {
 		return &Error{Setting: "config", Source: "--config " + path, Reason: reason, Fix: fix}
 	}
-	text, err := readFile(path)
+	expanded, err := ExpandPath(path)
+	if err != nil {
+		return bad(err.Error(), "")
+	}
+	text, err := textfile.Read(expanded)
 	if err != nil {
 		return bad(err.Error(), "")
 	}
@@ -118,7 +64,7 @@ func (t *Table) loadFile(path string) error {
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return nil // an empty file sets nothing
 	} else if err != nil {
-		return bad("invalid YAML: "+strings.TrimPrefix(err.Error(), "yaml: "), "")
+		return bad("invalid YAML: "+strings.TrimPrefix(err.Error(), "yaml: "), textfile.Diagnose(text))
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return bad("contains more than one YAML document", "keep one")
@@ -145,25 +91,35 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 		source := fmt.Sprintf("%s in %s, line %d", key.Value, path, key.Line)
 		return &Error{Setting: key.Value, Source: source, Reason: reason, Fix: fix}
 	}
-	s := t.lookup(key.Value)
-	if s == nil || s.NoFile {
-		known := make(map[string]bool)
+	i := slices.IndexFunc(t.rows, func(s *Setting) bool { return !s.NoFile && fold(s.Name) == fold(key.Value) })
+	if i < 0 {
+		var known []string
 		for _, s := range t.rows {
-			known[s.Name] = true
+			if !s.NoFile {
+				known = append(known, s.Name)
+			}
 		}
 		fix := "remove it"
-		if near := nearest(key.Value, known); near != "" {
+		if near := suggestion(key.Value, known); near != "" {
 			fix = "did you mean " + near + "?"
 		}
 		return bad("unknown setting", fix)
 	}
+	s := t.rows[i]
 	if seen[s.Name] {
-		return bad("duplicate key", "keep one")
+		return bad("duplicate key", "set "+s.Name+" once")
 	}
 	seen[s.Name] = true
-	text, ok := flatten(value, s.many)
+	text, ok := scalar(value)
+	if !ok && !s.many {
+		return bad("expected a single value", "quote a value that begins with [ or {")
+	}
 	if !ok {
-		return bad("expected a single value", "")
+		items, ok := listItems(value)
+		if !ok {
+			return bad("expected a list of values or of \"id: address\" items", "write one per line, and quote an address that begins with [")
+		}
+		text = strings.Join(items, ",")
 	}
 	if text == "" {
 		return nil
@@ -181,81 +137,70 @@ func (t *Table) Assumed(name string) bool {
 	return s != nil && !s.given
 }
 
-// flatten converts a YAML value to the equivalent flag text.
-func flatten(n *yaml.Node, many bool) (string, bool) {
+// resolve follows an alias.
+func resolve(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
-		n = n.Alias
+		return n.Alias
 	}
-	switch {
-	case n.Kind == yaml.ScalarNode && n.Tag == "!!null":
+	return n
+}
+
+// scalar returns the text of a single value, which is empty for null.
+func scalar(n *yaml.Node) (text string, ok bool) {
+	if n = resolve(n); n.Tag == "!!null" {
 		return "", true
-	case n.Kind == yaml.ScalarNode:
-		return n.Value, true
-	case !many:
-		return "", false
 	}
-	step := 1
-	if n.Kind == yaml.MappingNode {
-		step = 2
+	return n.Value, n.Kind == yaml.ScalarNode
+}
+
+// listItems converts a sequence or a mapping to the items of the equivalent flag.
+func listItems(n *yaml.Node) (items []string, ok bool) {
+	if n = resolve(n); n.Kind == yaml.MappingNode {
+		return pairs(n)
 	}
-	var items []string
-	for i := 0; i+step <= len(n.Content); i += step {
-		if n.Content[i].Kind != yaml.ScalarNode || n.Content[i+step-1].Kind != yaml.ScalarNode {
-			return "", false
+	for _, child := range n.Content {
+		item, ok := scalar(child)
+		if !ok {
+			item, ok = mappingItem(resolve(child))
 		}
-		item := n.Content[i].Value
-		if step == 2 {
-			item += "=" + n.Content[i+1].Value
+		if !ok {
+			return nil, false
 		}
 		items = append(items, item)
 	}
-	return strings.Join(items, ","), true
+	return items, true
 }
 
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
+// pairs converts a mapping of single values to "key=value" items.
+func pairs(n *yaml.Node) (items []string, ok bool) {
+	for entry := range slices.Chunk(n.Content, 2) {
+		key, keyOK := scalar(entry[0])
+		value, valueOK := scalar(entry[1])
+		if !keyOK || !valueOK {
+			return nil, false
+		}
+		items = append(items, key+"="+value)
 	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > maxFileBytes {
-		return nil, fmt.Errorf("file is larger than %d bytes; check the path", maxFileBytes)
-	}
-	return text, nil
+	return items, true
 }
 
-// nearest returns the known name closest to a misspelled one, or "" if none is close.
-func nearest(wrong string, known map[string]bool) string {
-	best, bestDistance := "", len(strings.TrimPrefix(wrong, Prefix))/4+2
-	for name := range known {
-		d := distance(wrong, name)
-		if d < bestDistance || d == bestDistance && best != "" && name < best {
-			best, bestDistance = name, d
+// mappingItem converts an item of a sequence, {n1: host} or {id: n1, address: host}, to "n1=host".
+func mappingItem(n *yaml.Node) (item string, ok bool) {
+	if n.Kind != yaml.MappingNode {
+		return "", false
+	}
+	fields, _ := pairs(n)
+	if len(fields) == 1 {
+		return fields[0], true
+	}
+	var id, addr string
+	for _, field := range fields {
+		switch key, value, _ := strings.Cut(field, "="); fold(key) {
+		case "id", "nodeid", "name":
+			id = value
+		case "address", "addr", "peeraddr":
+			addr = value
 		}
 	}
-	return best
-}
-
-// distance returns the Levenshtein distance between two names.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
+	return id + "=" + addr, len(fields) == 2 && id != "" && addr != ""
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // sample is a table with a setting of every kind.
@@ -48,7 +50,7 @@ func (s *sample) load(t *testing.T, args, environ []string, file string) error {
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	src := Sources{Environ: environ, Known: []string{"HOLDFAST_TOKEN"}}
+	src := Sources{Environ: environ}
 	if file != "" {
 		src.File = filepath.Join(t.TempDir(), "holdfast.yaml")
 		if err := os.WriteFile(src.File, []byte(file), 0o600); err != nil {
@@ -102,7 +104,10 @@ func TestEveryKindFromEverySource(t *testing.T) {
 	}
 	check(s, "environment")
 	const rest = "max-things: 9\nthreshold: 10\nwait-time: 1.5s\non: true\nlevel: warn\n"
-	for _, peers := range []string{"peers: n1=h:1,n2=h:2", "peers: [n1=h:1, n2=h:2]", "peers:\n  n1: h:1\n  n2: h:2\n"} {
+	for _, peers := range []string{
+		"peers: n1=h:1,n2=h:2", "peers: [n1=h:1, n2=h:2]", "peers:\n  n1: h:1\n  n2: h:2\n", "peers: |\n  n1=h:1\n  n2=h:2\n",
+		"peers:\n- n1: h:1\n- n2=h:2\n", "Peers:\n- id: n1\n  address: h:1\n- {addr: 'h:2', name: n2}\n",
+	} {
 		if err := s.load(t, nil, nil, rest+peers); err != nil {
 			t.Fatal(err)
 		}
@@ -140,8 +145,6 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 		want          []string
 	}{
 		{"unknown key", nil, nil, "node-id: a\nnode-idd: b\n", []string{"node-idd", "line 2", "did you mean node-id?"}},
-		{"unknown variable", nil, []string{"HOLDFAST_NODEID=x"}, "", []string{"HOLDFAST_NODEID", "HOLDFAST_NODE_ID?"}},
-		{"made-up port", nil, []string{"HOLDFAST_CLIENT_PORT=7420"}, "", []string{"HOLDFAST_CLIENT_PORT"}},
 		{"config key in the file", nil, nil, "config: x\n", []string{"config"}},
 		{"bad duration flag", []string{"--wait-time=soon"}, nil, "", []string{"--wait-time", `"soon" is not a duration`, "10s"}},
 		{"negative duration", []string{"--wait-time=-5s"}, nil, "", []string{"--wait-time", "negative"}},
@@ -152,11 +155,14 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 		{"bad value overridden by a flag", []string{"--max-things=1"}, nil, "max-things: many\n", []string{"max-things", "many"}},
 		{"duplicate key", nil, nil, "on: true\non: false\n", []string{"on", "duplicate"}},
 		{"a list where a value belongs", nil, nil, "node-id: [a, b]\n", []string{"node-id", "single value"}},
+		{"two spellings of a key", nil, nil, "node_id: a\nnodeId: b\n", []string{"nodeId", "line 2", "set node-id once"}},
+		{"unknown fields in an item", nil, nil, "peers: [{id: n1, host: h, port: 1}]\n", []string{"peers", "id: address"}},
+		{"Latin-1", nil, nil, "on: true\n# caf\xe9\n", []string{"line 2", "UTF-8 text"}},
 		{"lists in a list", nil, nil, "peers: [[a]]\n", []string{"peers"}},
 		{"not a mapping", nil, nil, "- a\n", []string{"--config"}},
 		{"not YAML", nil, nil, "a: b: c\n", []string{"--config", "YAML"}},
 		{"two documents", nil, nil, "on: true\n---\non: false\n", []string{"--config", "more than one"}},
-		{"too large", nil, nil, strings.Repeat("# padding\n", maxFileBytes/10+1), []string{"--config", "larger"}},
+		{"too large", nil, nil, strings.Repeat("# padding\n", textfile.MaxBytes/10+1), []string{"--config", "larger"}},
 	} {
 		var s sample
 		err := s.load(t, c.args, c.environ, c.file)
@@ -173,16 +179,6 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 	}
 }
 
-// The common prefix must not count as similarity, or every short name would match every other.
-func TestOnlySimilarNamesAreSuggested(t *testing.T) {
-	known := map[string]bool{"HOLDFAST_TOKEN": true, "HOLDFAST_PEERS": true, "HOLDFAST_DATA_DIR": true}
-	for wrong, want := range map[string]string{"NOPE": "", "PORT": "", "USER": "", "PEER": "HOLDFAST_PEERS", "DATADIR": "HOLDFAST_DATA_DIR"} {
-		if got := nearest(Prefix+wrong, known); got != want {
-			t.Errorf("for %s: %q, want %q", wrong, got, want)
-		}
-	}
-}
-
 func TestMissingFile(t *testing.T) {
 	var s sample
 	err := s.table().Load(Sources{File: "/no/such/file.yaml"})
@@ -191,25 +187,11 @@ func TestMissingFile(t *testing.T) {
 	}
 }
 
-func TestToleratedVariables(t *testing.T) {
-	var s sample
-	environ := []string{
-		"HOLDFAST_TOKEN=1", // listed in Sources.Known
-		"PATH=/bin", "OTHER=x",
-		"HOLDFAST_SERVICE_HOST=10.0.0.1", "HOLDFAST_SERVICE_PORT=7420", "HOLDFAST_SERVICE_PORT_CLIENT=7420",
-		"HOLDFAST_PORT=tcp://10.0.0.1:7420", "HOLDFAST_PORT_7420_TCP=tcp://10.0.0.1:7420", "HOLDFAST_PORT_7420_TCP_PROTO=tcp",
-		"HOLDFAST_PORT_7420_TCP_PORT=7420", "HOLDFAST_PORT_7420_TCP_ADDR=10.0.0.1", "HOLDFAST_PEER_SERVICE_HOST=10.0.0.2",
-	}
-	if err := s.load(t, nil, environ, ""); err != nil {
-		t.Error(err)
-	}
-}
-
 func TestLocalTableIgnoresEnvironment(t *testing.T) {
 	lease := 15 * time.Second
 	table := NewLocal()
 	table.Duration(&lease, "lease", "Lease")
-	if err := table.Load(Sources{Environ: []string{"HOLDFAST_LEASE=99s"}, Known: []string{"HOLDFAST_LEASE"}}); err != nil || lease != 15*time.Second {
+	if err := table.Load(Sources{Environ: []string{"HOLDFAST_LEASE=99s"}}); err != nil || lease != 15*time.Second {
 		t.Error(lease, err)
 	}
 }

@@ -7,7 +7,8 @@
 //	flag > environment > file > default
 //
 // Names are derived mechanically: the setting "node-id" is the flag --node-id, the
-// environment variable HOLDFAST_NODE_ID and the YAML key node-id.
+// environment variable HOLDFAST_NODE_ID and the YAML key node-id. In a key, case and
+// separators do not matter: node_id and nodeId are the same key.
 //
 // Every source goes through the same parser, so an invalid value is an error even if a
 // source of higher precedence overrides it.
@@ -157,14 +158,14 @@ func (t *Table) Choice(p *string, name, usage string, choices ...string) *Settin
 	return t.add(s)
 }
 
-// List declares a comma-separated list. In a file it may also be a sequence, or
-// a mapping whose entries become "key=value".
+// List declares a list that is separated by commas or line breaks. In a file it may also be a sequence, a
+// mapping or a sequence of mappings; the entries of a mapping become "key=value".
 func (t *Table) List(p *[]string, name, kind, usage string) {
 	t.add(&Setting{
 		Name: name, Kind: kind, Usage: usage, Default: strings.Join(*p, ","), many: true,
 		parse: func(text string) error {
 			var list []string
-			for item := range strings.SplitSeq(text, ",") {
+			for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
 				if item = strings.TrimSpace(item); item != "" {
 					list = append(list, item)
 				}
