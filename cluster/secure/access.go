@@ -17,6 +17,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
 // Right is a permission that an identity can have on a key.
@@ -81,6 +83,8 @@ func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
 		return n.Decode((*[]string)(l))
 	case n.Style == 0 && n.Decode(new(bool)) == nil:
 		return fmt.Errorf("line %d: expected a string or a list, not a boolean; use \"*\" for every key, or [] for none", n.Line)
+	case n.Style == 0 && textfile.HasCurlyQuote(n.Value):
+		return fmt.Errorf("line %d: the value is in typographic quotes; use plain ones", n.Line)
 	case strings.ContainsAny(n.Value, ", \t\n"):
 		return fmt.Errorf("line %d: a value with a comma or white space could be one item or several; write a list, such as [\"a/\", \"b/\"]", n.Line)
 	}

@@ -19,6 +19,7 @@ func TestBadRules(t *testing.T) {
 		"clients: {a: {secrets: hf_in-the-clear}}":                                    "holdfast secret",
 		"clients: {a: {secrets: {hf_in-the-clear: x}}}":                               "cannot unmarshal",
 		"clients: {a: {acquire: 'a/, b/'}}":                                           "one item or several",
+		"clients: {a: {break: “a/”}}":                                                 "typographic quotes",
 		"clients: {a: {break: no}}":                                                   "not a boolean",
 		"clients: {a: {break: ''}}":                                                   "invalid key prefix",
 		"clients: {a: {secrets: ['sha256:abcd']}}":                                    "64 hexadecimal",

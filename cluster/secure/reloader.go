@@ -151,13 +151,13 @@ func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
 	return files, [sha256.Size]byte(h.Sum(nil)), err
 }
 
-// explain adds to a parser's error any encoding problem of the files that it was given.
+// explain adds to a parser's error any problem with the format of the files that it was given.
 func explain(err error, paths []string, files [][]byte) error {
 	if err == nil {
 		return nil
 	}
 	for i, text := range files {
-		if problem := textfile.Diagnose(text); problem != "" {
+		if problem := textfile.Diagnose(text); problem != "" && paths[i] != "" {
 			return fmt.Errorf("%w (%s: %s)", err, paths[i], problem)
 		}
 	}

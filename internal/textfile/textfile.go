@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -78,15 +79,39 @@ func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
 	return text, nil
 }
 
-// Diagnose describes the first encoding problem in text, or returns "" if there is none. It explains a
-// parser's error and never quotes the text, which may be secret.
+// Diagnose describes the first problem in text that saving or pasting it may have caused, or returns "" if
+// there is none. It explains a YAML or PEM parser's error and never quotes the text, which may be secret.
 func Diagnose(text []byte) string {
-	n := 0
-	for line := range bytes.Lines(text) {
-		n++
-		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			return fmt.Sprintf("line %d is binary or in an unsupported encoding; save the file as UTF-8 text", n)
+	if len(bytes.TrimSpace(text)) == 0 {
+		return "the file is empty"
+	}
+	for i, line := range strings.Split(string(text), "\n") {
+		if problem := diagnoseLine(line); problem != "" {
+			return fmt.Sprintf("line %d %s", i+1, problem)
 		}
 	}
 	return ""
 }
+
+func diagnoseLine(line string) string {
+	content, _, _ := strings.Cut(line, "#")
+	unindented := strings.TrimLeft(content, " \t")
+	indent := strings.TrimSuffix(content, unindented)
+	switch {
+	case !utf8.ValidString(line) || strings.Contains(line, "\x00"):
+		return "is binary or in an unsupported encoding; save the file as UTF-8 text"
+	case strings.HasPrefix(unindented, "```"):
+		return "is a Markdown code fence; remove it"
+	case indent != "" && strings.HasPrefix(unindented, "-----BEGIN"):
+		return "is indented; a PEM block must start in the first column"
+	case strings.Contains(indent, "\t") && unindented != "":
+		return "is indented with a tab; use spaces"
+	case strings.Contains(content, "\u00a0"):
+		return "contains a no-break space; replace it with a plain space"
+	}
+	return ""
+}
+
+// HasCurlyQuote reports whether a value begins with a typographic quotation mark. A word processor puts
+// those in place of plain ones, and YAML takes them for a part of the value.
+func HasCurlyQuote(value string) bool { return strings.IndexAny(value, "“”‘’„") == 0 }

@@ -50,8 +50,17 @@ func TestReadRejects(t *testing.T) {
 }
 
 func TestDiagnose(t *testing.T) {
-	for text, want := range map[string]string{"a\né\n": "", "a\n# caf\xe9\n": "line 2", "a\nb\nc\x00": "line 3"} {
-		if got, _, _ := strings.Cut(Diagnose([]byte(text)), " is "); got != want {
+	for text, want := range map[string]string{
+		"a: é\t# \u00a0\n\t\n":          "",
+		"\n":                            "the file is empty",
+		"a\n# caf\xe9\n":                "line 2 is binary",
+		"a\nb\nc\x00":                   "line 3 is binary",
+		"```yaml\na: b\n```":            "line 1 is a Markdown",
+		"a:\n \tb: c":                   "line 2 is indented with a tab",
+		"a:\u00a0b":                     "line 1 contains a no-break",
+		"  -----BEGIN CERTIFICATE-----": "line 1 is indented; a PEM",
+	} {
+		if got := Diagnose([]byte(text)); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}
 	}

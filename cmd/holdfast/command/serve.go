@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"strings"
 	"syscall"
 	"time"
 
@@ -56,6 +57,9 @@ environment variables and the configuration file.`,
 			return err
 		}
 		warnings = append(warnings, cfg.reachabilityWarnings()...)
+		if strings.HasPrefix(cfg.node.DataDir, "./~/") { // see settings.ExpandPath
+			warnings = append(warnings, `--data-dir is under a directory named "~" in the working directory, not in the home directory; stop the node and move it`)
+		}
 		out := newLogWriter(a.Err)
 		defer out.flush()
 		plain := newLogger(out, cfg.logFormat, cfg.logLevel)

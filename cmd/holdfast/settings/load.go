@@ -124,6 +124,9 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 	if text == "" {
 		return nil
 	}
+	if value.Style == 0 && textfile.HasCurlyQuote(text) {
+		return bad("the value is in typographic quotes", "use plain ones")
+	}
 	if err := s.parse(text); err != nil {
 		return bad(err.Error(), s.hint)
 	}

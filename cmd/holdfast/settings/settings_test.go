@@ -157,6 +157,7 @@ func TestErrorsNameSourceAndFix(t *testing.T) {
 		{"a list where a value belongs", nil, nil, "node-id: [a, b]\n", []string{"node-id", "single value"}},
 		{"two spellings of a key", nil, nil, "node_id: a\nnodeId: b\n", []string{"nodeId", "line 2", "set node-id once"}},
 		{"unknown fields in an item", nil, nil, "peers: [{id: n1, host: h, port: 1}]\n", []string{"peers", "id: address"}},
+		{"typographic quotes", nil, nil, "node-id: “n1”\n", []string{"line 1", "typographic quotes"}},
 		{"Latin-1", nil, nil, "on: true\n# caf\xe9\n", []string{"line 2", "UTF-8 text"}},
 		{"lists in a list", nil, nil, "peers: [[a]]\n", []string{"peers"}},
 		{"not a mapping", nil, nil, "- a\n", []string{"--config"}},
