@@ -1,11 +1,11 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/url"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -51,7 +51,7 @@ cluster is polled once a second, so locks held for less time may be missed.`,
 				if err != nil {
 					return err
 				}
-				return lockTable(w, fitRows(list, s.rows))
+				return writeLines(w, lockLines(list, s))
 			})
 		}
 		if watch {
@@ -61,36 +61,44 @@ cluster is polled once a second, so locks held for less time may be missed.`,
 		if err != nil {
 			return err
 		}
-		return a.print(*out, list, func() error { return lockTable(a.Out, list) })
+		return a.print(*out, list, func() error { return writeLines(a.Out, lockLines(list, size{})) })
 	}
 	return cmd
 }
 
-// fitRows truncates list so that lockTable, with its header and footers, fits in rows lines.
-func fitRows(list admin.LockList, rows int) admin.LockList {
-	if capacity := max(rows-3, 1); len(list.Locks) > capacity {
-		list.Locks, list.Truncated = list.Locks[:capacity], true
+// lockLines renders list as a table that fits in s, shortening keys and holders and omitting the last
+// locks as needed. A dimension of 0 means no limit.
+func lockLines(list admin.LockList, s size) []string {
+	var notes []string
+	if list.Stale {
+		notes = wrap(fmt.Sprintf("reported by %s, which is not the leader; may be stale", list.Node), s.columns)
 	}
-	return list
-}
-
-func lockTable(out io.Writer, list admin.LockList) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "KEY\tTOKEN\tREMAINING\tWAITERS\tHOLDER")
+	capacity := len(list.Locks) + 1
+	if s.rows > 0 {
+		capacity = s.rows - 1 - len(notes)
+	}
+	if list.Truncated || len(list.Locks) > capacity {
+		list.Locks = list.Locks[:min(len(list.Locks), max(capacity-1, 1))]
+		if more := list.Total - len(list.Locks); more > 0 {
+			notes = append([]string{fmt.Sprintf("... %d more", more)}, notes...)
+		}
+	}
+	const keyColumn, holderColumn = 0, 4
+	t := textTable{elastic: []int{holderColumn, keyColumn}}
+	t.add("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER")
 	for _, l := range list.Locks {
 		waiters := "-"
 		if l.Waiters != nil {
 			waiters = fmt.Sprint(*l.Waiters)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", admin.Visible(l.Key), l.Token, l.Left(), waiters, holder(l))
+		t.add(l.Key, l.Token, l.Left(), waiters, holder(l))
 	}
-	if list.Truncated {
-		fmt.Fprintf(w, "... %d more\n", list.Total-len(list.Locks))
+	if !t.fits(s.columns) { // a holder's address is the first thing to go
+		for i, l := range list.Locks {
+			t.rows[1+i][holderColumn] = admin.Visible(cmp.Or(l.HolderLabel, l.HolderAddr))
+		}
 	}
-	if list.Stale {
-		fmt.Fprintf(w, "reported by %s, which is not the leader; may be stale\n", list.Node)
-	}
-	return w.Flush()
+	return append(t.lines(s.columns), notes...)
 }
 
 // lockEvent is one line of a watch.

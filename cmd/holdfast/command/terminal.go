@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 // size is a terminal's size in characters.
@@ -47,7 +49,7 @@ func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, si
 	defer func() { _, _ = io.WriteString(out, leave) }()
 	for {
 		s := size{80, 24}
-		if w, h, err := term.GetSize(int(out.Fd())); err == nil {
+		if w, h, err := term.GetSize(int(out.Fd())); err == nil && w > 0 && h > 0 {
 			s = size{w, h}
 		}
 		var frame bytes.Buffer
@@ -56,7 +58,7 @@ func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, si
 		} else if err != nil && ctx.Err() == nil {
 			frame.Reset()
 			_, text := exitStatus(err)
-			fmt.Fprintf(&frame, "%s\n\nretrying; press q to quit\n", text)
+			fmt.Fprintf(&frame, "%s\n\nretrying; press q to quit\n", strings.Join(wrap(text, s.columns), "\n"))
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -85,7 +87,7 @@ func readKeys(in io.Reader, quit func()) {
 	}
 }
 
-// writeFrame overwrites the previous frame, dropping lines that do not fit.
+// writeFrame overwrites the previous frame, clipping what does not fit.
 func writeFrame(out io.Writer, frame string, s size) error {
 	lines := strings.Split(strings.TrimRight(frame, "\n"), "\n")
 	if len(lines) > s.rows {
@@ -97,9 +99,13 @@ func writeFrame(out io.Writer, frame string, s size) error {
 		if i > 0 {
 			b.WriteString("\r\n")
 		}
-		b.WriteString(line + "\x1b[K")
+		// Erase first: after a full line the cursor is on its last character, which would be erased too.
+		erase := "\x1b[K"
+		if i == len(lines)-1 {
+			erase = "\x1b[J"
+		}
+		b.WriteString(erase + clip(escape.Text(line), s.columns))
 	}
-	b.WriteString("\x1b[J")
 	_, err := io.WriteString(out, b.String())
 	return err
 }

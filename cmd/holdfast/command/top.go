@@ -1,13 +1,13 @@
 package command
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +21,10 @@ func (a *app) newTop() *cobra.Command {
 		Short:   "Show a live view of members, rates, queues and locks",
 		Long: `Show a live view of the cluster as reported by the leader: members, grants and
 waits per second, the most contended keys, recent events and the locks held.
-Press q to quit. If stdout is not a terminal, the view is printed once.`,
+Press q to quit. If stdout is not a terminal, the view is printed once.
+
+On a terminal, long keys and labels are shortened to fit; "holdfast locks" prints
+them in full.`,
 		Args: exactArgs(),
 	}
 	o, shared := a.adminFlags(cmd)
@@ -41,59 +44,92 @@ Press q to quit. If stdout is not a terminal, the view is printed once.`,
 			return drawTop(w, s, all, locks)
 		}
 		if a.terminal() == nil {
-			return draw(cmd.Context(), a.Out, size{80, 60})
+			return draw(cmd.Context(), a.Out, size{rows: 60})
 		}
 		return a.live(cmd.Context(), draw)
 	}
 	return cmd
 }
 
-// drawTop draws one frame, most important information first. Locks fill the remaining rows.
-func drawTop(out io.Writer, s size, all admin.Overview, locks admin.LockList) error {
-	var b bytes.Buffer
-	st := all.Status
-	fmt.Fprintf(&b, "%s: %s. %s\n\n", st.Cluster, all.Health.Title, all.Health.Text)
-	fmt.Fprintf(&b, "%d held   %d waiting   %d sessions   clock %s   reported by %s\n", st.Grants, st.Waiters, st.Sessions, st.ClockText(), st.Node)
-	if st.Node != st.Leader.Node {
-		fmt.Fprintln(&b, onlyLeader(st.Leader.Node, "waiters"))
-	}
-	width := min(max(s.columns-24, 10), 60)
-	fmt.Fprintf(&b, "grants/s %7d  %s\n", last(all.Rates.Grants), sparkline(all.Rates.Grants, width))
-	fmt.Fprintf(&b, "waits/s  %7d  %s\n\n", last(all.Rates.Waits), sparkline(all.Rates.Waits, width))
+// maxListed limits the contended keys and the events that top shows.
+const maxListed = 5
 
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tROLE\tLAG\tPEER")
-	for _, m := range all.Members.Members {
+// drawTop draws one frame that fits in s. The summary and the members come first; contended keys, events
+// and locks share the remaining rows. If s.columns is 0, nothing is shortened.
+func drawTop(out io.Writer, s size, all admin.Overview, locks admin.LockList) error {
+	lines := slices.Concat(summaryLines(all, s.columns), []string{""}, memberLines(all.Members, s.columns))
+	hotRows, eventRows := shareRows(s.rows-len(lines), len(lockLines(locks, size{columns: s.columns})), len(all.Hot), len(all.Events))
+	if hotRows > 0 {
+		t := textTable{elastic: []int{1}}
+		t.add("WAITERS", "MOST CONTENDED KEYS")
+		for _, k := range all.Hot[:hotRows] {
+			t.add(fmt.Sprint(k.Waiters), k.Key)
+		}
+		lines = slices.Concat(lines, []string{""}, t.lines(s.columns))
+	}
+	if eventRows > 0 {
+		t := textTable{elastic: []int{1}}
+		for _, e := range all.Events[:eventRows] {
+			t.add(e.At.Local().Format(time.TimeOnly), shortenWords(e.Text, s.columns-len(time.TimeOnly)-columnGap))
+		}
+		lines = slices.Concat(lines, []string{"", "RECENT EVENTS"}, t.lines(s.columns))
+	}
+	lines = append(lines, "")
+	return writeLines(out, append(lines, lockLines(locks, size{s.columns, max(s.rows-len(lines), 1)})...))
+}
+
+// shareRows returns how many contended keys and events fit in free rows. The lock table, which has
+// lockRows lines, is entitled to half of the rows and also gets those that the others do not use.
+func shareRows(free, lockRows, hot, events int) (hotRows, eventRows int) {
+	const heading = 2 // a blank line and a title
+	free -= min(1+lockRows, (free+1)/2)
+	grow := func(rows *int, available int) {
+		cost := 1
+		if *rows == 0 {
+			cost += heading
+		}
+		if *rows < available && cost <= free {
+			*rows++
+			free -= cost
+		}
+	}
+	for range maxListed {
+		grow(&eventRows, events)
+		grow(&hotRows, hot)
+	}
+	return hotRows, eventRows
+}
+
+func summaryLines(all admin.Overview, columns int) []string {
+	st := all.Status
+	lines := slices.Concat(
+		wrap(fmt.Sprintf("%s: %s. %s", st.Cluster, all.Health.Title, all.Health.Text), columns),
+		wrap(fmt.Sprintf("%d held   %d waiting   %d sessions   clock %s   reported by %s", st.Grants, st.Waiters, st.Sessions, st.ClockText(), st.Node), columns),
+	)
+	if st.Node != st.Leader.Node {
+		lines = append(lines, wrap(onlyLeader(st.Leader.Node, "waiters"), columns)...)
+	}
+	width := min(max(cmp.Or(columns, 80)-24, 10), 60)
+	return append(lines,
+		fmt.Sprintf("grants/s %7d  %s", last(all.Rates.Grants), sparkline(all.Rates.Grants, width)),
+		fmt.Sprintf("waits/s  %7d  %s", last(all.Rates.Waits), sparkline(all.Rates.Waits, width)),
+	)
+}
+
+func memberLines(members admin.Members, columns int) []string {
+	t := textTable{elastic: []int{3, 0}}
+	t.add("NODE", "ROLE", "LAG", "PEER")
+	for _, m := range members.Members {
 		if m.Problem != "" {
-			fmt.Fprintf(w, "%s\tunreachable\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
+			t.add(m.Node, "unreachable", "-", m.PeerAddr)
 		} else {
-			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", m.Node, m.Role, m.Lag, admin.Visible(m.PeerAddr))
+			t.add(m.Node, m.Role, fmt.Sprint(m.Lag), m.PeerAddr)
 		}
 	}
-	for _, m := range all.Members.Asking {
-		fmt.Fprintf(w, "%s\tpending\t-\t%s\n", m.Node, admin.Visible(m.PeerAddr))
+	for _, m := range members.Asking {
+		t.add(m.Node, "pending", "-", m.PeerAddr)
 	}
-	_ = w.Flush()
-	if len(all.Hot) > 0 {
-		fmt.Fprintln(w, "\nWAITERS\tMOST CONTENDED KEYS")
-		for _, k := range all.Hot[:min(len(all.Hot), 5)] {
-			fmt.Fprintf(w, "%d\t%s\n", k.Waiters, admin.Visible(k.Key))
-		}
-		_ = w.Flush()
-	}
-	if len(all.Events) > 0 {
-		fmt.Fprintln(&b, "\nRECENT EVENTS")
-		for _, e := range all.Events[:min(len(all.Events), 5)] {
-			fmt.Fprintf(&b, "%s  %s\n", e.At.Local().Format("15:04:05"), admin.Visible(e.Text))
-		}
-	}
-	used := bytes.Count(b.Bytes(), []byte("\n"))
-	fmt.Fprintln(&b)
-	if err := lockTable(&b, fitRows(locks, s.rows-used-1)); err != nil {
-		return err
-	}
-	_, err := out.Write(b.Bytes())
-	return err
+	return t.lines(columns)
 }
 
 func last(list []uint64) uint64 {
