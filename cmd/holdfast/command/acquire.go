@@ -44,20 +44,24 @@ the interrupted attempt does not hold the lock.`,
 	t.Duration(&wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
 	t.WholeSeconds(&lease, "lease", "Lease duration: the lock expires after this time unless renewed; 1s to 255s, rounded up to whole seconds")
 	a.bind(cmd, t)
+	conflict := a.conflictFlag(cmd)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.load(shared); err != nil {
 			return err
 		}
-		if err := errors.Join(checkWait(wait), checkLease(lease)); err != nil {
+		if err := errors.Join(checkWait(wait), checkLease(lease), conflict.check()); err != nil {
 			return err
 		}
 		catchSIGPIPE() // so that the lock can be released if the token cannot be printed
 		until := time.Now().Add(wait)
 		return a.withClientUntil(cmd.Context(), *endpoints, until, func(ctx context.Context, cl *client.Client) error {
+			if err := a.refuseNested(ctx, cl, args[0]); err != nil {
+				return err
+			}
 			lock, err := cl.Acquire(ctx, args[0], client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithoutRenewal(), client.WithRetry())
 			if err != nil {
-				return err
+				return conflict.apply(err)
 			}
 			if err := a.printGrant(*out, args[0], lock.Token(), lock.Expires()); err != nil {
 				_ = lock.Release(ctx) // the caller never received the token

@@ -72,7 +72,10 @@ func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time
 }
 
 // clientLocker implements locker with the real client.
-type clientLocker struct{ *client.Client }
+type clientLocker struct {
+	*client.Client
+	app *app
+}
 
 // openClient opens a client that warns when renewals fail. The loss of a lock is reported by the code
 // that terminates the command.
@@ -89,11 +92,15 @@ func (a *app) openClient(ctx context.Context, endpoints []string, until time.Tim
 	if err != nil {
 		return nil, err
 	}
-	return clientLocker{cl}, nil
+	return clientLocker{cl, a}, nil
 }
 
 func (l clientLocker) Acquire(ctx context.Context, key string, wait, lease time.Duration) (heldLock, error) {
-	lock, err := l.Client.Acquire(ctx, key, client.WithWait(wait), client.WithLease(lease), client.WithRetry())
+	until := time.Now().Add(wait)
+	if err := l.app.refuseNested(ctx, l.Client, key); err != nil {
+		return nil, err
+	}
+	lock, err := l.Client.Acquire(ctx, key, client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithRetry())
 	if err != nil {
 		return nil, err
 	}
@@ -103,6 +110,7 @@ func (l clientLocker) Acquire(ctx context.Context, key string, wait, lease time.
 // grant is the part of client.Lock that a supervised command needs.
 type grant interface {
 	Token() uint64
+	Owner() uint64
 	Expires() time.Time
 	Err() error
 	Lost() <-chan struct{}

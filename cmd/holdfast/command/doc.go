@@ -53,6 +53,9 @@
 // [supervise] is responsible for terminating the command before the lease expires. The lock is released
 // only after the command's process group has exited.
 //
+// The command's environment lists the grants of all enclosing lock processes, so that refuseNested can
+// detect an acquire that would wait for its own parent.
+//
 // # bench and drill
 //
 // These commands parse flags and print results. Packages [bench] and [drill] do the work.

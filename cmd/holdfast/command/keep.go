@@ -13,13 +13,14 @@ import (
 func (a *app) newKeep() *cobra.Command {
 	lease := 15 * time.Second
 	cmd := &cobra.Command{
-		Use:        "keep KEY TOKEN",
-		GroupID:    "lock",
-		SuggestFor: []string{"renew"},
-		Short:      "Renew a lock's lease by its token",
+		Use:     "keep KEY TOKEN",
+		GroupID: "lock",
+		Aliases: []string{"renew"},
+		Short:   "Renew a lock's lease by its token",
 		Long: `Renew the lease on KEY for --lease from now. A renewal never shortens a lease:
 if more time remains on the current one, the key may stay locked for that long.
-The exit code is 1 if TOKEN is not the key's active grant.`,
+The exit code is 1 if TOKEN is not the key's active grant. "holdfast renew" is
+an alias.`,
 		Args: exactArgs("KEY", "TOKEN"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)

@@ -36,6 +36,7 @@ const (
 type heldLock interface {
 	supervise.Lock
 	Token() uint64
+	Owner() uint64
 	// Release releases the lock. The error matches client.ErrNotHeld if the lock was already lost.
 	Release(ctx context.Context) error
 }
@@ -67,6 +68,15 @@ lock when the command exits. holdfast exits with the command's exit code.
 Commands that use the same key run one after another. If several machines start
 the same job, --wait 0s makes the others skip it (exit code 75) while it is
 running. The job itself must check whether an earlier run already did the work.
+Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
+failure is still reported.
+
+Locks are not reentrant. If an enclosing "holdfast lock" holds the key, lock and
+acquire fail at once with a message and exit code 75, even with
+--conflict-exit-code.
+
+KEY may start with a dash. If it could be read as a flag, put it after the flags
+and a "--" of its own: holdfast lock --wait 5s -- KEY -- COMMAND.
 
 If the leader or the connection fails during the wait, holdfast queues again for
 the rest of --wait. It exits with code 76 only if it cannot confirm by then that
@@ -105,22 +115,16 @@ Signals:
   - To ignore a signal, do so inside the command:
     -- sh -c 'trap "" TERM; exec ./migrate'`,
 		Example: `  holdfast lock nightly-report -- ./report.sh
+  holdfast lock backup --wait 0s --conflict-exit-code 0 -- ./backup.sh
   holdfast lock db-migration --wait 0s -- sh -c 'migrate --fence $HOLDFAST_TOKEN'`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			switch dash := cmd.ArgsLenAtDash(); {
-			case len(args) == 0 || dash == 0:
-				return usagef("missing KEY; usage: %s", cmd.UseLine())
-			case dash < 0 && len(args) > 1 || dash > 1:
-				return usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
-			case len(args) == 1:
-				return usagef("missing COMMAND; usage: %s", cmd.UseLine())
-			}
-			return nil
+			_, _, err := lockArgs(cmd, args)
+			return err
 		},
 	}
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if unknown := (*pflag.NotExistError)(nil); errors.As(err, &unknown) {
-			return usagef("%v; the command and its flags go after \"--\"; see holdfast lock --help", err)
+			return usagef("%v; the command and its flags go after \"--\"%s; see holdfast lock --help", err, dashedKeyHint(cmd))
 		}
 		return flagError(cmd, err)
 	})
@@ -130,12 +134,16 @@ Signals:
 	t.WholeSeconds(&cfg.lease, "lease", "Lease duration: how long the lock stays held if this process dies; 1s to 255s, rounded up to whole seconds")
 	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	a.bind(cmd, t)
+	conflict := a.conflictFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.load(shared); err != nil {
 			return err
 		}
-		cfg.key, cfg.argv = args[0], args[1:]
-		return a.lock(cmd.Context(), cfg, *endpoints)
+		if err := conflict.check(); err != nil {
+			return err
+		}
+		cfg.key, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
+		return conflict.apply(a.lock(cmd.Context(), cfg, *endpoints))
 	}
 	return cmd
 }
@@ -172,7 +180,7 @@ func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) erro
 		return err
 	}
 	result, err := supervise.Run(supervise.Command{
-		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg, lock.Token(), endpoints),
+		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg, lock, endpoints),
 		Stdin: a.In, Out: fileOr(a.Out, os.Stdout), Err: fileOr(a.rawErr, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals,
 		Leash: a.watchdog, Log: func(format string, args ...any) {
@@ -273,10 +281,11 @@ func releaseBestEffort(lock heldLock) {
 }
 
 // childEnviron returns our environment plus the variables set for the child command.
-func (a *app) childEnviron(cfg lockConfig, token uint64, endpoints []string) []string {
+func (a *app) childEnviron(cfg lockConfig, lock heldLock, endpoints []string) []string {
 	vars := [][2]string{
 		{envKey, cfg.key},
-		{envToken, strconv.FormatUint(token, 10)},
+		{envToken, strconv.FormatUint(lock.Token(), 10)},
+		{envEnclosing, a.enclosingWith(cfg.key, lock)},
 		{envLease, strconv.Itoa(int(cfg.lease / time.Second))},
 		{settings.Prefix + "ENDPOINTS", strings.Join(endpoints, ",")},
 	}

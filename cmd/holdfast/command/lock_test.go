@@ -38,6 +38,7 @@ func newFakeGrant() *fakeGrant { return &fakeGrant{lost: make(chan struct{})} }
 
 func (g *fakeGrant) Remaining() time.Duration      { return time.Minute }
 func (g *fakeGrant) Lost() <-chan struct{}         { return g.lost }
+func (g *fakeGrant) Owner() uint64                 { return 7 }
 func (g *fakeGrant) Token() uint64                 { return 42 }
 func (g *fakeGrant) Release(context.Context) error { g.released++; return g.releaseErr }
 

@@ -12,12 +12,13 @@ import (
 
 func (a *app) newRelease() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:        "release KEY TOKEN",
-		GroupID:    "lock",
-		SuggestFor: []string{"unlock"},
-		Short:      "Release a lock by its token",
+		Use:     "release KEY TOKEN",
+		GroupID: "lock",
+		Aliases: []string{"unlock"},
+		Short:   "Release a lock by its token",
 		Long: `Release the lock on KEY if TOKEN is its active grant. If the grant was already
-released, has expired or never existed, nothing changes and the exit code is 1.`,
+released, has expired or never existed, nothing changes and the exit code is 1.
+"holdfast unlock" is an alias.`,
 		Args: exactArgs("KEY", "TOKEN"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)

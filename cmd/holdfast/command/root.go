@@ -80,7 +80,7 @@ func newApp(environ []string, std Streams) *app {
 }
 
 func (a *app) run(ctx context.Context, args []string) int {
-	a.root.SetArgs(args)
+	a.root.SetArgs(protectKey(a.root, args))
 	err := a.root.ExecuteContext(a.credentials.in(ctx))
 	if err == nil {
 		return a.code
@@ -105,6 +105,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 }
 
 func (a *app) newRoot() *cobra.Command {
+	showVersion := false
 	root := &cobra.Command{
 		Use:   "holdfast",
 		Short: "A replicated lock service: leases with fencing tokens",
@@ -119,16 +120,22 @@ of a cluster agree on who holds each key; clients may connect to any node.
 		PersistentPreRun: func(*cobra.Command, []string) { a.started = true },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				if similar := cmd.SuggestionsFor(args[0]); len(similar) > 0 {
+				if similar := suggestions(cmd, args[0]); len(similar) > 0 {
 					return usagef("unknown command %q; did you mean %s?", args[0], strings.Join(similar, " or "))
 				}
 				return usagef("unknown command %q; see holdfast --help", args[0])
+			}
+			if showVersion {
+				return a.printVersion(outputTable)
 			}
 			cmd.SetOut(a.Err)
 			_ = cmd.Help()
 			return &exitError{code: ExitUsage}
 		},
 	}
+	t := settings.NewLocal()
+	t.Bool(&showVersion, "version", "Print the version")
+	a.bind(root, t)
 	root.SuggestionsMinimumDistance = 2
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
@@ -153,6 +160,17 @@ of a cluster agree on who holds each key; clients may connect to any node.
 	return root
 }
 
+// suggestions returns the commands that the user may have meant by an unknown one.
+func suggestions(root *cobra.Command, typed string) []string {
+	switch strings.ToLower(typed) {
+	case "list", "ls":
+		return []string{"locks", "member list"}
+	case "members", "nodes", "peers":
+		return []string{"member list"}
+	}
+	return root.SuggestionsFor(typed)
+}
+
 // flagError classifies a flag parser error. An invalid value for a configurable command is a
 // configuration error; anything else is a usage error.
 func flagError(cmd *cobra.Command, err error) error {
@@ -160,11 +178,15 @@ func flagError(cmd *cobra.Command, err error) error {
 		return err
 	}
 	var bad *settings.Error
+	var invalid *pflag.InvalidValueError
 	if !errors.As(err, &bad) {
-		return usagef("%v; see %s --help", err, cmd.CommandPath())
+		return usagef("%v%s; see %s --help", err, dashedKeyHint(cmd), cmd.CommandPath())
 	}
 	if cmd.Annotations[configured] != "" {
 		return bad
+	}
+	if errors.As(err, &invalid) && invalid.GetFlag().Shorthand != "" { // "-old" is parsed as "-o ld"
+		return usagef("%v%s", bad, dashedKeyHint(cmd))
 	}
 	return usagef("%v", bad)
 }
@@ -222,6 +244,8 @@ func exactArgs(names ...string) cobra.PositionalArgs {
 		switch {
 		case len(args) < len(names):
 			return usagef("missing %s; usage: %s", names[len(args)], cmd.UseLine())
+		case len(args) > len(names) && cmd.ArgsLenAtDash() >= 0 && isDashed(args[len(names)]):
+			return usagef("unexpected argument %q; put the flags before \"--\"", args[len(names)])
 		case len(args) > len(names):
 			return usagef("unexpected argument %q; usage: %s", args[len(names)], cmd.UseLine())
 		}

@@ -10,8 +10,24 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// version is set by the linker from git describe; see the Makefile.
-var version = "dev"
+// version is set by the linker from git describe; see the Makefile. Other builds, such as those of
+// "go install", report the module's version.
+var version string
+
+func init() {
+	info, _ := debug.ReadBuildInfo()
+	version = resolveVersion(version, info)
+}
+
+func resolveVersion(linked string, info *debug.BuildInfo) string {
+	switch {
+	case linked != "":
+		return linked
+	case info != nil && info.Main.Version != "" && info.Main.Version != "(devel)":
+		return info.Main.Version
+	}
+	return "dev"
+}
 
 type versionInfo struct {
 	Version  string `json:"version"`
@@ -39,12 +55,14 @@ func thisVersion() versionInfo {
 func (a *app) newVersion() *cobra.Command {
 	cmd := &cobra.Command{Use: "version", Short: "Print the version", Args: exactArgs()}
 	out := a.outputFlag(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error {
-		v := thisVersion()
-		return a.print(*out, v, func() error {
-			_, err := fmt.Fprintf(a.Out, "holdfast %s, protocol %d, %s %s\n", v.Version, v.Protocol, v.Go, v.Platform)
-			return err
-		})
-	}
+	cmd.RunE = func(*cobra.Command, []string) error { return a.printVersion(*out) }
 	return cmd
+}
+
+func (a *app) printVersion(out string) error {
+	v := thisVersion()
+	return a.print(out, v, func() error {
+		_, err := fmt.Fprintf(a.Out, "holdfast %s, protocol %d, %s %s\n", v.Version, v.Protocol, v.Go, v.Platform)
+		return err
+	})
 }
