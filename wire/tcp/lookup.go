@@ -72,13 +72,14 @@ func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 	if !HasHostname(endpoint) {
 		return []string{endpoint}, nil
 	}
+	l := d.startLookup(endpoint) // before reading the cache, so that an answer that arrives now is not missed
 	waitCtx, cached := ctx, d.Cached(endpoint)
 	if cached != nil {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithTimeout(ctx, d.fallbackDelay)
 		defer cancel()
 	}
-	addrs, err := d.startLookup(endpoint).wait(waitCtx)
+	addrs, err := l.wait(waitCtx)
 	dnsErr, ok := errors.AsType[*net.DNSError](err)
 	if notFound := ok && dnsErr.IsNotFound; err != nil && !notFound && cached != nil && ctx.Err() == nil {
 		return cached, nil

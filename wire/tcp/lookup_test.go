@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -41,6 +42,9 @@ func TestLookupOutlivesDial(t *testing.T) {
 	case answer <- struct{}{}: // the only answer: later lookups hang
 	case <-ctx.Done():
 		t.Fatal("the lookup ended with the dial")
+	}
+	for d.Cached(endpoint) == nil && ctx.Err() == nil {
+		runtime.Gosched()
 	}
 	c, err := d.DialContext(ctx, "tcp", endpoint)
 	if err != nil {
