@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newSnapshotSave() *cobra.Command {
@@ -83,7 +84,7 @@ func (a *app) saveToStdout(ctx context.Context, o *adminClient, keep int, out st
 		fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so the backup may be stale (saved from %s)\n", m.Node)
 	}
 	if out == outputJSON {
-		return json.NewEncoder(a.Err).Encode(m)
+		return json.NewEncoder(escape.JSONWriter(a.Err)).Encode(m)
 	}
 	fmt.Fprintf(a.Err, "holdfast: saved to standard output: %s\n", backupSummary(m))
 	return nil
