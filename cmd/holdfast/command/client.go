@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // clientErrors maps client errors to exit codes. An error that matches several, such as a timeout
@@ -45,8 +46,8 @@ func dial(ctx context.Context, endpoints []string, opts ...client.Option) (*clie
 		return nil, configf("--endpoints is empty: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
 	for _, addr := range endpoints {
-		if err := checkListen("endpoints", addr); err != nil {
-			return nil, err
+		if _, err := tcp.NormalizeEndpoint(addr, tcp.DefaultClientPort); err != nil {
+			return nil, configf("--endpoints: %v", err)
 		}
 	}
 	auth, err := credentialsOf(ctx).clientOptions()

@@ -121,10 +121,3 @@ func isLoopback(addr string) bool {
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
-
-func checkListen(flag, addr string) error {
-	if _, _, err := net.SplitHostPort(addr); err != nil {
-		return configf("--%s %q is not of the form host:port, as in 10.0.0.1:7420", flag, addr)
-	}
-	return nil
-}
