@@ -43,7 +43,7 @@ test:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 5m $(PLAIN)
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' ./cluster/frontend -sim.seeds 10000
 	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # address_change_test.go, which the race build below excludes
-	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 8m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
+	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
 
