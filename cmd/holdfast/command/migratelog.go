@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newMigrateLog() *cobra.Command {
@@ -24,15 +25,21 @@ nothing, so run it again.`,
 	t := settings.NewLocal()
 	t.Choice(&to, "to", "Log store to convert to", cluster.LogStoreBolt, cluster.LogStoreWAL)
 	a.bind(cmd, t)
+	checkCluster := a.dataDirGuard(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, err := checkCluster(args[0])
+		if err != nil {
+			return err
+		}
+		dir, of := escape.Text(args[0]), escape.Text(name)
 		m, err := cluster.MigrateLog(cmd.Context(), args[0], to)
 		switch {
 		case err != nil:
 			return failf(ExitFailed, "%v", err)
 		case m.From == m.To:
-			fmt.Fprintf(a.Out, "%s already uses the %s log store\n", args[0], m.To)
+			fmt.Fprintf(a.Out, "%s already uses the %s log store (cluster %s)\n", dir, m.To, of)
 		default:
-			fmt.Fprintf(a.Out, "%s: migrated %d log entries from %s to %s; you can restart the node\n", args[0], m.Entries, m.From, m.To)
+			fmt.Fprintf(a.Out, "%s: migrated %d log entries from %s to %s (cluster %s); you can restart the node\n", dir, m.Entries, m.From, m.To, of)
 		}
 		return nil
 	}

@@ -39,11 +39,15 @@ directories and --founders 0; they join automatically.`,
 	t := settings.NewLocal()
 	t.String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
 	a.bind(cmd, t)
+	checkCluster := a.dataDirGuard(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
 		if addr != "" {
 			if addr, err = tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort); err != nil {
 				return usagef("--peer-addr: %v", err)
 			}
+		}
+		if _, err := checkCluster(args[0]); err != nil {
+			return err
 		}
 		syscall.Umask(0o077) // same as serve
 		r, err := cluster.Recover(args[0], args[1], addr)
