@@ -11,7 +11,10 @@ BROWSER := cluster/clustertest/browser
 # Concurrent packages are tested with the race detector. fsm and wire start no goroutines and have
 # long-running tests, so they run without it, as do the checks of the manual.
 RACED   := ./wire/tcp ./client/... ./cluster/... ./cmd/...
-PLAIN   := ./fsm/... ./wire ./docs
+PLAIN   := ./fsm/... ./wire ./internal/... ./docs
+# Tests of ./cluster that run alone and without it. TestNewAddress* trigger a benign race inside raft.
+# The other two need most of the CPU, and under the race detector they starve their own clusters.
+UNRACED := ^Test(NewAddress|RaftFaults$$|LateAppendAfterSnapshot)
 # Most tests wait for elections and leases, so run more of them in parallel than there are cores.
 AT_ONCE := 5
 
@@ -42,8 +45,8 @@ test:
 	@rm -rf bin/_artifacts && mkdir -p bin
 	$(GO) test -tags $(TAGS) -count=1 -timeout 5m $(PLAIN)
 	$(GO) test -tags $(TAGS) -count=1 -run 'TestSimulation$$' ./cluster/frontend -sim.seeds 10000
-	$(GO) test -tags $(TAGS) -count=1 -run '^TestNewAddress' ./cluster # address_change_test.go, which the race build below excludes
-	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
+	$(GO) test -tags $(TAGS) -count=1 -run '$(UNRACED)' ./cluster
+	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -skip '$(UNRACED)' -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
 
@@ -64,6 +67,7 @@ test-long:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run TestNthStoreOperationFails -v ./cluster -storefaults 200
 	$(GO) test -tags $(TAGS) -count=1 -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30s
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 10m -raftfault.length 15s
+	$(GO) test -tags $(TAGS) -count=1 -race -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 2m
 	$(GO) test -tags $(TAGS) -count=1 -run TestClientSoak -v -race ./cluster/clustertest -client-soak 60s
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestClientMutants -v ./cluster/clustertest/mutants -client
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -race -v -run 'TestCancelRacesGrant|TestCutAtEveryByte' ./cluster/clustertest -scale long

@@ -125,7 +125,6 @@ func (m *midway) Read(b []byte) (int, error) {
 // An AppendEntries that follows one snapshot is delayed until a later snapshot is being received. The follower
 // must not adopt the old configuration in it: with 3 voters in a cluster of 5, both sides of a partition grant.
 func TestLateAppendAfterSnapshot(t *testing.T) {
-	t.Parallel()
 	c, net := newCluster(t, 3), &lossyNet{}
 	tune := func(tn *testNode) {
 		tn.cfg.TrailingLogs = 64 // the test triggers the snapshots

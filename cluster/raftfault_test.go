@@ -33,8 +33,9 @@ var (
 // cluster, runs the schedule of one seed (faultPlan) while raftChecker watches, heals all faults,
 // and requires full recovery. A seed fixes the schedule but not the goroutines' interleaving, so
 // reproducing a failure may take several runs (-count).
+//
+// It is not parallel: it would starve the other clusters in this process, and they it.
 func TestRaftFaults(t *testing.T) {
-	t.Parallel()
 	if s := *raftFaultStore; s != "" && s != LogStoreWAL && s != LogStoreBolt {
 		t.Fatalf("-raftfault.store %q: use %s or %s, or leave it out for both", s, LogStoreWAL, LogStoreBolt)
 	}

@@ -84,7 +84,8 @@ func (a *app) openClient(ctx context.Context, endpoints []string, until time.Tim
 	warn := func(l *client.Lock, format string, args ...any) {
 		a.warnf("%s: %s", l.Key(), fmt.Sprintf(format, args...))
 	}
-	cl, err := a.dialUntil(ctx, endpoints, until, client.WithHooks(client.Hooks{
+	quiet := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
+	cl, err := a.dialUntil(ctx, endpoints, until, quiet, client.WithHooks(client.Hooks{
 		Jeopardy: func(l *client.Lock, why error) {
 			warn(l, "lease renewal failed, retrying for up to %v: %s", time.Until(l.Expires()).Round(100*time.Millisecond), oneLine(why))
 		},
