@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxSecretRefusals is how many consecutive times a sole address must reject the secret before the
+	// maxSecretRefusals is how many consecutive times a sole endpoint must reject the secret before the
 	// client gives up. See secretRejection.
 	maxSecretRefusals = 6
 	// redirectTimeout is how long every follower must keep naming the same unreachable leader before the
@@ -63,6 +63,11 @@ func isTimeout(err error) bool {
 	return ok && netErr.Timeout()
 }
 
+// unreachable reports whether a handshake failed without reaching a client port of the cluster.
+func unreachable(err error) bool {
+	return isDialError(err) || isWrongPort(err) || isTimeout(err) || errors.As(err, new(*tls.CertificateVerificationError))
+}
+
 // failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
 func (c *Client) failIfHopeless() {
 	if why := c.secretRejection(); why != nil {
@@ -97,12 +102,16 @@ func (c *Client) rejections(match func(error) bool) (matching []*addr) {
 	return matching
 }
 
-// secretRejection returns the refusal if every endpoint has rejected the client's secret. A sole address must
+// secretRejection returns the refusal if every endpoint has rejected the client's secret. A sole endpoint must
 // reject it maxSecretRefusals times, because it may be a load balancer for several nodes, some of which have
 // not reloaded their ACL file yet. Requires c.mu.
 func (c *Client) secretRejection() error {
 	all := c.rejections(isBadSecret)
-	if len(all) == 0 || len(all) == 1 && all[0].refused < maxSecretRefusals {
+	names, refusals := make(map[string]bool), 0
+	for t, a := range c.addrs {
+		names[t.name], refusals = true, refusals+a.refused
+	}
+	if len(all) == 0 || len(names) == 1 && refusals < maxSecretRefusals {
 		return nil
 	}
 	return all[0].err
@@ -146,11 +155,14 @@ func (c *Client) unreachableLeader() error {
 		case a.err == nil:
 			return nil // not tried to the end yet, so it may be the leader
 		case t.name != r.leader:
+			if a.endpoint && moved == nil && !unreachable(a.err) {
+				return nil // it may lead to the leader, which is at its session limit
+			}
 		case moved != nil && moved.leader == t.name:
 			why = errors.New("from here that address leads to a follower")
 		case c.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
 			return nil
-		case isDialError(a.err), isWrongPort(a.err), isTimeout(a.err), errors.As(a.err, new(*tls.CertificateVerificationError)):
+		case unreachable(a.err):
 			why = cmp.Or(why, a.err)
 		default: // such as a closed connection, which is how a leader at its session limit responds
 			return nil

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
@@ -120,4 +122,42 @@ func TestAdminPortAsEndpoint(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// The endpoint b leads to the leader under another name, and the leader is at its session limit.
+func TestFullLeaderBehindAnEndpointIsAnOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.run("a:1", redirectTo("leader:1"))
+		_, _, err := w.timeOpen("a:1,b:1", WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr != "b:1" {
+				return w.dial(ctx, network, addr)
+			}
+			near, far := net.Pipe()
+			_ = far.Close()
+			return near, nil
+		}))
+		if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrWrongAddress) {
+			t.Error(err)
+		}
+	})
+}
+
+// One name may be a load balancer for nodes that are still reloading their access file.
+func TestOneRefusalAtEachAddressOfAName(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		var asked atomic.Int32
+		for _, addr := range []string{"10.0.0.1:7420", "10.0.0.2:7420"} {
+			w.run(addr, func(req wire.Request) wire.Reply {
+				if asked.Add(1) < maxSecretRefusals {
+					return wire.Reply{Op: wire.OpRefused, Code: wire.CodeBadSecret}
+				}
+				return asLeader(req)
+			})
+		}
+		if _, _, err := w.timeOpen("n.test", withDNS(0, map[string]string{"n.test": "10.0.0.1 10.0.0.2"}, w.dial)); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -133,8 +133,8 @@ func (c *Client) startDiscovery() {
 	}
 	c.discovering, c.redirects = true, redirectRun{}
 	for _, a := range c.addrs {
-		if isBadSecret(a.err) || isWrongPort(a.err) {
-			a.err = nil // only rejections during this discovery count
+		if isBadSecret(a.err) || isWrongPort(a.err) || isDialError(a.err) {
+			a.err = nil // only failures during this discovery count
 		}
 	}
 	c.wg.Add(1)

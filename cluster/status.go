@@ -136,7 +136,7 @@ func (n *Node) LeaderClientAddr() string {
 	if name == n.id.Self && !n.leading.Load() {
 		return ""
 	}
-	if name != n.id.Self && time.Since(r.LastContact()) > max(redirectWithin, n.cfg.HeartbeatTimeout/2) {
+	if name != n.id.Self && time.Since(r.LastContact()) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
 		return ""
 	}
 	return n.currentTakeover(r, name.Node).ClientAddr
@@ -144,7 +144,7 @@ func (n *Node) LeaderClientAddr() string {
 
 // redirectWithin is how recently a follower must have heard from the leader to name it in a redirect. With a
 // long heartbeat timeout it would otherwise name a dead leader for so long that clients take it for a live one
-// that they cannot reach.
+// that they cannot reach. An idle leader sends AppendEntries within two CommitTimeouts.
 const redirectWithin = 2 * time.Second
 
 // currentTakeover returns the named leader's Takeover, or the zero value until it has been applied here.
