@@ -305,12 +305,17 @@ func TestCompatibleSettings(t *testing.T) {
 	}{
 		{"released variables", env, 0},
 		{"released keys", []string{"HOLDFAST_CONFIG=" + write("all.yaml", yaml.String())}, 0},
-		{"unknown variable", append(slices.Clip(env), "HOLDFAST_UNKNOWN=1"), 78},
+		{"unknown variable", append(slices.Clip(env), "HOLDFAST_UNKNOWN=1"), 0},
+		{"misspelled variable", append(slices.Clip(env), "HOLDFAST_NODEID=n1"), 78},
 		{"unknown key", []string{"HOLDFAST_CONFIG=" + write("unknown.yaml", yaml.String()+"unknown: 1\n")}, 78},
 	} {
 		p := StartProcess(t, tc.env, Binary(t), "serve", "--check-config")
 		if code := p.Wait(Patience); code != tc.want {
 			t.Errorf("%s: exit code %d, want %d\n%s", tc.name, code, tc.want, p.Err)
+		}
+		// A variable that is no longer a setting only causes a warning, so the exit code does not show its loss.
+		if ignored := strings.Contains(p.Err.String(), "is not a setting and is ignored"); ignored != (tc.name == "unknown variable") {
+			t.Errorf("%s: a variable was ignored: %v\n%s", tc.name, ignored, p.Err)
 		}
 	}
 }
