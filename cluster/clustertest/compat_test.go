@@ -306,7 +306,7 @@ func TestCompatibleSettings(t *testing.T) {
 		{"released variables", env, 0},
 		{"released keys", []string{"HOLDFAST_CONFIG=" + write("all.yaml", yaml.String())}, 0},
 		{"unknown variable", append(slices.Clip(env), "HOLDFAST_UNKNOWN=1"), 0},
-		{"misspelled variable", append(slices.Clip(env), "HOLDFAST_NODEID=n1"), 78},
+		{"misspelled variable", []string{"HOLDFAST_CONFIG=" + write("all.yaml", yaml.String()), "HOLDFAST_NODEID=n1"}, 78},
 		{"unknown key", []string{"HOLDFAST_CONFIG=" + write("unknown.yaml", yaml.String()+"unknown: 1\n")}, 78},
 	} {
 		p := StartProcess(t, tc.env, Binary(t), "serve", "--check-config")

@@ -271,7 +271,7 @@ func TestRulesChangeAppliesToOpenSessions(t *testing.T) {
 			t.Errorf("code %d", r.Code)
 		}
 		// A bad file changes nothing.
-		g.write("clients: {billing: {acquire: 5}}")
+		g.write("clients: {billing: {acquire: {key: 5}}}")
 		g.keeper.Look()
 		g.keeper.Look()
 		kept.send(keep(5, "billing/a", token, 60))
