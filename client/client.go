@@ -76,7 +76,8 @@ type Client struct {
 //
 // Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first. It waits
 // longer while the first DNS lookup of a name is in flight. It fails sooner, with an error that also matches
-// [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach.
+// [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach, or
+// [ErrTLS], if TLS fails with all of them.
 //
 // Host names are resolved for each connection, and every address of a name counts as an endpoint. If DNS is
 // slow or does not respond, the client falls back to the last known addresses.

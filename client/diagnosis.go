@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxSecretRefusals is how many consecutive times a sole endpoint must reject the secret before the
-	// client gives up. See secretRejection.
+	// maxSecretRefusals is how many consecutive times a sole endpoint must reject the secret or the TLS
+	// handshake before the client gives up. See unanimousRefusal.
 	maxSecretRefusals = 6
 	// redirectTimeout is how long every follower must keep naming the same unreachable leader before the
 	// client concludes that the leader is alive. Followers name a dead leader too, but for less time.
@@ -70,11 +70,11 @@ func unreachable(err error) bool {
 
 // failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
 func (c *Client) failIfHopeless() {
-	if why := c.secretRejection(); why != nil {
+	if why := c.unanimousRefusal(isBadSecret); why != nil {
 		c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
 		return
 	}
-	why := c.unreachableLeader()
+	why := cmp.Or(c.unreachableLeader(), c.tlsRejection())
 	if why == nil && len(c.rejections(isWrongPort)) > 0 && !c.lostContact() {
 		why = wrongAddress(c.whyNoLeader().Error())
 	}
@@ -102,11 +102,11 @@ func (c *Client) rejections(match func(error) bool) (matching []*addr) {
 	return matching
 }
 
-// secretRejection returns the refusal if every endpoint has rejected the client's secret. A sole endpoint must
-// reject it maxSecretRefusals times, because it may be a load balancer for several nodes, some of which have
-// not reloaded their ACL file yet. Requires c.mu.
-func (c *Client) secretRejection() error {
-	all := c.rejections(isBadSecret)
+// unanimousRefusal returns the refusal if the latest failure of every endpoint matches. A sole endpoint must
+// refuse maxSecretRefusals times, because it may be a load balancer for several nodes, some of which have not
+// reloaded their ACL file or certificates yet. Requires c.mu.
+func (c *Client) unanimousRefusal(match func(error) bool) error {
+	all := c.rejections(match)
 	names, refusals := make(map[string]bool), 0
 	for t, a := range c.addrs {
 		names[t.name], refusals = true, refusals+a.refused
@@ -114,7 +114,7 @@ func (c *Client) secretRejection() error {
 	if len(all) == 0 || len(names) == 1 && refusals < maxSecretRefusals {
 		return nil
 	}
-	return all[0].err
+	return terse{all[0].err}
 }
 
 // redirectRun is an unbroken series of redirects to one leader address.
@@ -123,11 +123,13 @@ type redirectRun struct {
 	first, last  time.Duration
 }
 
-func (r *redirectRun) add(leader, from string, now time.Duration) {
-	if leader != r.leader {
+// add records a redirect and reports whether it starts a new series.
+func (r *redirectRun) add(leader, from string, now time.Duration) (started bool) {
+	if started = leader != r.leader; started {
 		r.leader, r.first = leader, now
 	}
 	r.from, r.last = from, now
+	return started
 }
 
 // lostContact reports whether an address that has answered before no longer does. That suggests an outage

@@ -161,3 +161,50 @@ func TestOneRefusalAtEachAddressOfAName(t *testing.T) {
 		}
 	})
 }
+
+// The first address of a name was down when the client opened. That says nothing about the next discovery, in
+// which it is the leader, and slower than the other address is to reject the secret.
+func TestEarlierDialErrorDoesNotCount(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.run("10.0.0.2:7420", asLeader)
+		w.set("10.0.0.2:7420", func(n *node) { n.delay = 10 * time.Millisecond })
+		cl, _, err := w.timeOpen("n.test", WithDialTimeout(2*time.Second), withDNS(0, map[string]string{"n.test": "10.0.0.1 10.0.0.2"}, w.dial))
+		if err != nil || w.dialled("10.0.0.1:7420") == 0 {
+			t.Fatal(err, w.dialled("10.0.0.1:7420"))
+		}
+		synctest.Wait()
+		w.run("10.0.0.1:7420", asLeader)
+		w.set("10.0.0.1:7420", func(n *node) { n.delay = 900 * time.Millisecond })
+		w.run("10.0.0.2:7420", func(wire.Request) wire.Reply { return wire.Reply{Op: wire.OpRefused, Code: wire.CodeBadSecret} })
+		cl.lock()
+		cl.sessions[0].abort(errNoReply)
+		cl.unlock()
+		synctest.Wait()
+		if err := cl.Ping(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A load balancer is the only way to the leader and picks it on the 20th connection after an election.
+func TestLoadBalancerGetsManyAttempts(t *testing.T) {
+	for _, election := range []time.Duration{0, electionTime + 200*time.Millisecond} {
+		bubble(t, func(t *testing.T) {
+			w, begin := newNetwork(t), time.Now()
+			var picks atomic.Int32
+			w.run("balancer:1", func(req wire.Request) wire.Reply {
+				switch {
+				case time.Since(begin) < election:
+					return redirectTo("")(req)
+				case picks.Add(1) < 20:
+					return redirectTo("leader:1")(req)
+				}
+				return asLeader(req)
+			})
+			if _, _, err := w.timeOpen("balancer:1"); err != nil {
+				t.Errorf("after an election of %v: %v", election, err)
+			}
+		})
+	}
+}

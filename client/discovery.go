@@ -42,7 +42,7 @@ type addr struct {
 	dialing  bool          // a handshake is in progress
 	fails    int           // consecutive failures
 	began    time.Duration // time of the first of them
-	refused  int           // consecutive rejections of the secret
+	refused  int           // consecutive rejections of the secret or the TLS handshake
 	next     time.Duration // earliest time of the next attempt
 	err      error         // the latest failure
 }
@@ -54,7 +54,7 @@ func (c *Client) recordFailure(address target, err error, now time.Duration) {
 		return
 	}
 	a.err = err
-	if a.refused++; !isBadSecret(err) {
+	if a.refused++; !isBadSecret(err) && !isTLSRejection(err) {
 		a.refused = 0
 	}
 	pause := min(firstBackoff<<min(a.fails, 10), electionBackoff)
@@ -83,7 +83,11 @@ func (c *Client) resetBackoff(address target) {
 // failed still waits up to firstBackoff, so that stale hints and redirect loops cannot cause a connection
 // storm. Requires c.mu.
 func (c *Client) addHint(leader string, from target, now time.Duration) {
-	c.redirects.add(leader, from.name, now)
+	if c.redirects.add(leader, from.name, now) && leader != "" && c.addrs[from] != nil {
+		// from may be a load balancer and the only way to the new leader. Return to the short backoff, so
+		// that it gets many attempts before redirectTimeout however long the election took.
+		c.addrs[from].began = now
+	}
 	if leader == "" || leader == from.name {
 		return
 	}
@@ -133,7 +137,7 @@ func (c *Client) startDiscovery() {
 	}
 	c.discovering, c.redirects = true, redirectRun{}
 	for _, a := range c.addrs {
-		if isBadSecret(a.err) || isWrongPort(a.err) || isDialError(a.err) {
+		if isBadSecret(a.err) || isTLSRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil // only failures during this discovery count
 		}
 	}

@@ -120,9 +120,9 @@ func (c *Client) probeLeader(g *leaderConn) (*movedError, error) {
 	}
 	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: ping})
 	_ = g.conn.SetDeadline(time.Now().Add(c.cfg.dialTimeout))
-	if _, err := g.conn.Write(buf); err != nil {
-		return nil, err
-	}
+	// If the write fails, so does the read, and only the read returns the alert with which a TLS 1.3 server
+	// rejects the client's certificate.
+	_, _ = g.conn.Write(buf)
 	for {
 		var reply wire.Reply
 		if err := g.replies.Read(&reply); err != nil {
