@@ -7,28 +7,28 @@ import (
 )
 
 // A reader's buffer starts at initialBufferLen bytes, because most of a server's thousands of sessions
-// send one short frame at a time. It grows to bufferLen the first time it fills up and never beyond:
-// that holds the longest frame several times, and frames have no length field that a peer could
-// inflate.
+// send one short frame at a time. It grows to bufferLen the first time it fills up, which holds the
+// longest request twice. Only a page of holders makes it grow again, to MaxReplyLen2. No size depends on
+// a length field that a peer could inflate.
 const (
 	bufferLen        = 4096
 	initialBufferLen = 256
 )
 
 // Compile-time check that the buffer holds a complete frame. A reader would otherwise block forever.
-const _ = uint(bufferLen - 2*max(MaxRequestLen, MaxReplyLen))
+const _ = uint(bufferLen - 2*max(MaxRequestLen2, MaxReplyLen))
 
 // maxEmptyReads is how many consecutive (0, nil) results are tolerated from an io.Reader.
 const maxEmptyReads = 100
 
 // layout describes the frame of one op.
 type layout struct {
-	known     bool
-	text      bool // text follows the header
-	versioned bool // the byte after the op is a version, which determines the rest
-	header    int  // bytes between the op and the text or 0A
-	owner     int  // offset of the owner in the frame
-	maxText   int  // longest text in bytes
+	known      bool
+	text       bool  // text follows the header
+	maxVersion uint8 // if not 0, the byte after the op is a version from 1 to this, which determines the rest
+	header     int   // bytes between the op and the text or 0A
+	owner      int   // offset of the owner in the frame
+	maxText    int   // longest text in bytes
 }
 
 // splitResult classifies the bytes at the start of the buffer.
@@ -52,7 +52,7 @@ func split(b []byte, layouts *[256]layout) (v splitResult, n int) {
 	if !l.known {
 		return unknownOp, 0
 	}
-	if l.versioned && len(b) > 1 && b[1] != Version {
+	if l.maxVersion != 0 && len(b) > 1 && (b[1] == 0 || b[1] > l.maxVersion) {
 		return badVersion, 0
 	}
 	// The header is binary and may contain 0A, so skip it by length before searching for the newline.
@@ -113,6 +113,8 @@ func (f *frameScanner) next() ([]byte, splitResult, error) {
 func (f *frameScanner) fill() error {
 	if f.end == len(f.buf) && len(f.buf) < bufferLen {
 		f.buf = append(make([]byte, 0, bufferLen), f.buf...)[:bufferLen]
+	} else if f.end-f.start == len(f.buf) { // one incomplete frame fills the buffer
+		f.buf = append(make([]byte, 0, MaxReplyLen2), f.buf...)[:MaxReplyLen2]
 	}
 	if f.start > 0 {
 		// Less than one frame remains, so this copy is small.
@@ -154,9 +156,16 @@ type RequestReader struct {
 	fatal  *Refusal // sticky: no further frame is decoded
 }
 
-// NewRequestReader returns a reader of the requests in r.
+// NewRequestReader returns a reader of the version 1 requests in r.
 func NewRequestReader(r io.Reader) *RequestReader {
 	return &RequestReader{frames: newFrameScanner(r, &requestLayouts)}
+}
+
+// NewRequestReader2 returns a reader that lets the client choose the version. If the first frame in r is
+// a valid version 2 hello, it accepts the requests of version 2 from then on. Otherwise it behaves like
+// the result of NewRequestReader.
+func NewRequestReader2(r io.Reader) *RequestReader {
+	return &RequestReader{frames: newFrameScanner(r, &firstRequestLayouts)}
 }
 
 // Read decodes the next request into req; req.Text is valid until the next
@@ -182,34 +191,43 @@ func (r *RequestReader) Read(req *Request) error {
 	}
 	if v != complete {
 		*req = Request{}
-		r.fatal = framingRefusal(v, b)
+		r.fatal = framingRefusal(v, b, r.frames.layouts)
 		return r.fatal
 	}
-	req.decode(b)
-	if err := req.validate(); err != nil {
+	if err = req.decode(b); err != nil {
 		*req = Request{}
-		return err
 	}
-	return nil
+	if r.frames.layouts == &firstRequestLayouts {
+		r.frames.layouts = &requestLayouts
+		if req.Version == Version2 {
+			r.frames.layouts = &requestLayouts2
+		}
+	}
+	return err
 }
 
 // framingRefusal converts a framing violation into a fatal refusal. It echoes the owner only if the
 // frame's header was valid.
-func framingRefusal(v splitResult, b []byte) *Refusal {
+func framingRefusal(v splitResult, b []byte, layouts *[256]layout) *Refusal {
 	switch v {
 	case unknownOp:
 		return refuse(CodeUnknownOp, 0, reasonUnknownOp)
 	case badVersion:
+		if layouts[OpHello].maxVersion == Version2 {
+			return refuse(CodeBadVersion, 0, reasonVersion2)
+		}
 		return refuse(CodeBadVersion, 0, reasonVersion)
 	case noNewline:
 		return refuse(CodeBadFrame, 0, reasonNoNewline)
 	}
-	owner := binary.BigEndian.Uint64(b[requestLayouts[b[0]].owner:])
+	owner := binary.BigEndian.Uint64(b[layouts[b[0]].owner:])
 	switch Op(b[0]) {
 	case OpHello:
 		return refuse(CodeKeyTooLong, owner, reasonLabelTooLong)
 	case OpSecret:
 		return refuse(CodeKeyTooLong, owner, reasonSecretTooLong)
+	case OpAcquireExt:
+		return refuse(CodeKeyTooLong, owner, reasonAcquireTooLong)
 	}
 	return refuse(CodeKeyTooLong, owner, reasonKeyTooLong)
 }
@@ -225,15 +243,20 @@ func (r *RequestReader) Partial() bool {
 }
 
 // ReplyReader decodes replies from a byte stream on the client side. It allocates only its buffer,
-// which is at most 4 KiB. It is not safe for concurrent use.
+// which is at most 4 KiB unless a page of holders needs more. It is not safe for concurrent use.
 type ReplyReader struct {
 	frames frameScanner
 	fatal  error // sticky: no further frame is decoded
 }
 
-// NewReplyReader returns a reader of the replies in r.
+// NewReplyReader returns a reader of the version 1 replies in r.
 func NewReplyReader(r io.Reader) *ReplyReader {
 	return &ReplyReader{frames: newFrameScanner(r, &replyLayouts)}
+}
+
+// NewReplyReader2 returns a reader of the replies on a session that began with a version 2 hello.
+func NewReplyReader2(r io.Reader) *ReplyReader {
+	return &ReplyReader{frames: newFrameScanner(r, &replyLayouts2)}
 }
 
 // Read decodes the next reply into rep; rep.Text is valid until the next Read. Errors are as for

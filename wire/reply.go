@@ -15,18 +15,26 @@ import (
 //	OpHelloOK   Version Owner
 //	OpMoved     Owner Text(address)
 //	OpRefused   Code Owner Text(reason)
+//	OpWelcome   Owner ClusterID Version Text(cluster name)
+//	OpGranted   Owner Token WaitedMS Slot
+//	OpPage      Owner HoldersVersion Holders Waiters Token Text(see ParsePage)
 //	all others  Owner
 type Reply struct {
 	Op          Op
 	Code        Code
-	Version     uint8
+	Version     uint8  // in OpWelcome, the lowest version that a member of the cluster is known to speak
 	Owner       uint64 // owner of the request being answered
-	Token       uint64 // the grant; never 0 in OpAcquired, 0 = free in OpState
+	Token       uint64 // the grant, never 0; in OpState, 0 = free; in OpPage, where the next page starts, 0 = none
 	Holder      uint64 // owner of the acquire that got the current grant
 	WaitedMS    uint32 // ms from reading the acquire to the stamp of its grant, rounded down
 	RemainingMS uint32 // ms remaining in the current lease
 	Waiters     uint32 // queued acquires for the key
-	Text        []byte // address or reason; after a Read, valid until the next Read
+	Text        []byte // address, reason, cluster name or holders; after a Read, valid until the next Read
+
+	Slot           uint32   // the lowest number that no other holder of the key had at the grant
+	Holders        uint32   // number of holders, on all pages
+	HoldersVersion uint64   // identifies the set of holders; never 0
+	ClusterID      [16]byte // zero while the node has not joined a cluster
 }
 
 // replyLayouts is indexed by the op byte.
@@ -45,6 +53,15 @@ var replyLayouts = [256]layout{
 	OpRefused:  {known: true, header: 1 + 8, owner: 1 + 1, text: true, maxText: MaxTextLen},
 }
 
+// replyLayouts2 applies after a version 2 hello.
+var replyLayouts2 = func() [256]layout {
+	l := replyLayouts
+	l[OpWelcome] = layout{known: true, header: 8 + 16 + 1, owner: 1, text: true, maxText: MaxClusterNameLen}
+	l[OpGranted] = layout{known: true, header: 8 + 8 + 4 + 4, owner: 1}
+	l[OpPage] = layout{known: true, header: pageHeader, owner: 1, text: true, maxText: MaxPageLen}
+	return l
+}()
+
 // Reply errors are preallocated, so that garbage from a peer causes no allocation and its bytes never
 // appear in an error message.
 var (
@@ -55,6 +72,7 @@ var (
 	errReplyText0A      = fmt.Errorf("%w: text contains a newline (0x0A)", ErrMalformedReply)
 	errReplyToken       = fmt.Errorf("%w: acquired with token 0", ErrMalformedReply)
 	errReplyVersion     = fmt.Errorf("%w: hello with an unsupported version", ErrMalformedReply)
+	errReplyPageVersion = fmt.Errorf("%w: holders with version 0", ErrMalformedReply)
 	errReplyCode        = fmt.Errorf("%w: refused with code 0", ErrMalformedReply)
 	errReplyCodeUnknown = fmt.Errorf("%w: unknown refusal code", ErrMalformedReply)
 )
@@ -85,7 +103,19 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint64(dst, r.Holder)
 		dst = binary.BigEndian.AppendUint32(dst, r.RemainingMS)
 		dst = binary.BigEndian.AppendUint32(dst, r.Waiters)
-	case OpMoved, OpRefused:
+	case OpWelcome:
+		dst = append(append(dst, r.ClusterID[:]...), r.Version)
+	case OpGranted:
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+		dst = binary.BigEndian.AppendUint32(dst, r.WaitedMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.Slot)
+	case OpPage:
+		dst = binary.BigEndian.AppendUint64(dst, r.HoldersVersion)
+		dst = binary.BigEndian.AppendUint32(dst, r.Holders)
+		dst = binary.BigEndian.AppendUint32(dst, r.Waiters)
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	}
+	if replyLayouts2[r.Op].text {
 		dst = append(dst, r.Text...)
 	}
 	return append(dst, newline), nil
@@ -93,15 +123,17 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 
 // validate checks the reply's content. The encoder and the decoder both use it.
 func (r *Reply) validate() error {
-	l := &replyLayouts[r.Op]
+	l := &replyLayouts2[r.Op]
 	if !l.known {
 		return errReplyOp
 	}
 	switch {
-	case r.Op == OpAcquired && r.Token == 0:
+	case (r.Op == OpAcquired || r.Op == OpGranted) && r.Token == 0:
 		return errReplyToken // token 0 means "free"; accepting it would yield a lock without a fencing token
-	case r.Op == OpHelloOK && r.Version != Version:
+	case r.Op == OpHelloOK && r.Version != Version, r.Op == OpWelcome && r.Version == 0:
 		return errReplyVersion
+	case r.Op == OpPage && r.HoldersVersion == 0:
+		return errReplyPageVersion
 	case r.Op == OpRefused && r.Code == 0:
 		return errReplyCode
 	case !l.text:
@@ -118,7 +150,7 @@ func (r *Reply) validate() error {
 
 // decode fills r from one complete frame of a known op. Text aliases frame.
 func (r *Reply) decode(frame []byte) {
-	l := &replyLayouts[frame[0]]
+	l := &replyLayouts2[frame[0]]
 	*r = Reply{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}
 	switch r.Op {
 	case OpAcquired:
@@ -133,6 +165,15 @@ func (r *Reply) decode(frame []byte) {
 		r.Version = frame[1]
 	case OpRefused:
 		r.Code = Code(frame[1])
+	case OpWelcome:
+		r.ClusterID, r.Version = [16]byte(frame[9:]), frame[25]
+	case OpGranted:
+		r.Token = binary.BigEndian.Uint64(frame[9:])
+		r.WaitedMS, r.Slot = binary.BigEndian.Uint32(frame[17:]), binary.BigEndian.Uint32(frame[21:])
+	case OpPage:
+		r.HoldersVersion = binary.BigEndian.Uint64(frame[9:])
+		r.Holders, r.Waiters = binary.BigEndian.Uint32(frame[17:]), binary.BigEndian.Uint32(frame[21:])
+		r.Token = binary.BigEndian.Uint64(frame[25:])
 	}
 	if l.text {
 		r.Text = frame[1+l.header : len(frame)-1]

@@ -13,14 +13,31 @@ import "encoding/binary"
 //	OpPing     Owner
 //	OpHello    Version Owner Text(label)
 //	OpSecret   Owner Text(secret)
+//
+// and in version 2
+//
+//	OpAcquireExt    WaitMS LeaseMS Limit WaitedMS Owner Text(key) Value
+//	OpKeepExt       LeaseMS Owner Token Text(key)
+//	OpReleaseAfter  DelayMS Owner Token Text(key)
+//	OpHolders       WaitMS Owner HoldersVersion Token Text(key)
+//	OpFind          Owner Holder Text(key)
 type Request struct {
 	Op      Op
 	Wait    uint8  // seconds to queue, 0..255; 0 is one attempt that never queues
 	Lease   uint8  // lease length in seconds, 1..255
 	Version uint8  // protocol version of a hello
 	Owner   uint64 // correlates the reply with the request; confers no authority
-	Token   uint64 // identifies the grant to release or renew
+	Token   uint64 // the grant to release or renew; in OpHolders, list only higher tokens
 	Text    []byte // key, label or secret; after a Read, valid until the next Read
+
+	WaitMS         uint32 // 0..MaxWaitMS
+	LeaseMS        uint32 // MinLeaseMS..MaxLeaseMS
+	DelayMS        uint32 // how long the key stays taken after the release, 0..MaxLeaseMS
+	Limit          uint32 // the most holders that the acquire tolerates: 1..MaxLimit, or Unlimited
+	WaitedMS       uint32 // how long the caller has already waited, for example at an earlier leader
+	HoldersVersion uint64 // reply once the holders differ from this version; 0 matches none
+	Holder         uint64 // owner of the acquire whose grant to find
+	Value          []byte // attached to the grant; after a Read, valid until the next Read
 }
 
 // requestLayouts is indexed by the op byte.
@@ -31,12 +48,30 @@ var requestLayouts = [256]layout{
 	OpCancel:  {known: true, header: 8, owner: 1},
 	OpQuery:   {known: true, header: 8, owner: 1, text: true, maxText: MaxKeyLen},
 	OpPing:    {known: true, header: 8, owner: 1},
-	OpHello:   {known: true, header: 1 + 8, owner: 1 + 1, text: true, maxText: MaxLabelLen, versioned: true},
+	OpHello:   {known: true, header: 1 + 8, owner: 1 + 1, text: true, maxText: MaxLabelLen, maxVersion: Version},
 	OpSecret:  {known: true, header: 8, owner: 1, text: true, maxText: MaxSecretLen},
 }
 
+// firstRequestLayouts applies to the first frame of a session that may choose version 2.
+var firstRequestLayouts = func() [256]layout {
+	l := requestLayouts
+	l[OpHello].maxVersion = Version2
+	return l
+}()
+
+// requestLayouts2 applies after a version 2 hello.
+var requestLayouts2 = func() [256]layout {
+	l := firstRequestLayouts
+	l[OpAcquireExt] = layout{known: true, header: acquireExtHeader, owner: 1 + 16, text: true, maxText: MaxKeyLen + MaxValueLen}
+	l[OpKeepExt] = layout{known: true, header: 4 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
+	l[OpReleaseAfter] = l[OpKeepExt]
+	l[OpHolders] = layout{known: true, header: 4 + 8 + 8 + 8, owner: 1 + 4, text: true, maxText: MaxKeyLen}
+	l[OpFind] = layout{known: true, header: 8 + 8, owner: 1, text: true, maxText: MaxKeyLen}
+	return l
+}()
+
 // AppendRequest appends the encoding of r to dst. If a server would reject r as malformed, it returns
-// dst unchanged and a *Refusal.
+// dst unchanged and a *Refusal. The caller must send ops of version 2 only on a version 2 session.
 func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	if err := r.validate(); err != nil {
 		return dst, err
@@ -56,10 +91,34 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	case OpHello:
 		dst = append(dst, r.Version)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+	case OpAcquireExt:
+		dst = binary.BigEndian.AppendUint32(dst, r.WaitMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
+		dst = binary.BigEndian.AppendUint32(dst, r.Limit)
+		dst = binary.BigEndian.AppendUint32(dst, r.WaitedMS)
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint16(dst, uint16(len(r.Text)))
+		return append(append(append(dst, r.Text...), r.Value...), newline), nil
+	case OpKeepExt:
+		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	case OpReleaseAfter:
+		dst = binary.BigEndian.AppendUint32(dst, r.DelayMS)
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	case OpHolders:
+		dst = binary.BigEndian.AppendUint32(dst, r.WaitMS)
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint64(dst, r.HoldersVersion)
+		dst = binary.BigEndian.AppendUint64(dst, r.Token)
+	case OpFind:
+		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+		dst = binary.BigEndian.AppendUint64(dst, r.Holder)
 	default: // OpCancel, OpQuery, OpPing, OpSecret: validate rejects all other ops
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 	}
-	if requestLayouts[r.Op].text {
+	if requestLayouts2[r.Op].text {
 		dst = append(dst, r.Text...)
 	}
 	return append(dst, newline), nil
@@ -78,12 +137,14 @@ func (r *Request) validate() error {
 	case OpRelease, OpQuery:
 		code, reason = checkKey(r.Text)
 	case OpHello:
-		if r.Version != Version {
-			return refuse(CodeBadVersion, 0, reasonVersion)
+		if r.Version != Version && r.Version != Version2 {
+			return refuse(CodeBadVersion, 0, reasonVersion2)
 		}
 		code, reason = checkLabel(r.Text)
 	case OpSecret:
 		code, reason = checkSecret(r.Text)
+	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind:
+		code, reason = r.checkVersion2()
 	case OpCancel, OpPing:
 	default:
 		return refuse(CodeUnknownOp, 0, reasonUnknownOp)
@@ -94,10 +155,13 @@ func (r *Request) validate() error {
 	return nil
 }
 
-// decode fills r from one complete frame of a known op. Text aliases frame.
-func (r *Request) decode(frame []byte) {
-	l := &requestLayouts[frame[0]]
+// decode fills r from one complete frame of a known op and validates it. Text and Value alias frame.
+func (r *Request) decode(frame []byte) error {
+	l := &requestLayouts2[frame[0]]
 	*r = Request{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}
+	if l.text {
+		r.Text = frame[1+l.header : len(frame)-1]
+	}
 	switch r.Op {
 	case OpAcquire:
 		r.Wait, r.Lease = frame[1], frame[2]
@@ -108,8 +172,23 @@ func (r *Request) decode(frame []byte) {
 		r.Token = binary.BigEndian.Uint64(frame[10:])
 	case OpHello:
 		r.Version = frame[1]
+	case OpAcquireExt:
+		r.WaitMS, r.LeaseMS = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint32(frame[5:])
+		r.Limit, r.WaitedMS = binary.BigEndian.Uint32(frame[9:]), binary.BigEndian.Uint32(frame[13:])
+		keyLen := int(binary.BigEndian.Uint16(frame[25:]))
+		if keyLen > len(r.Text) {
+			return refuse(CodeBadKey, r.Owner, reasonKeyLen)
+		}
+		r.Text, r.Value = r.Text[:keyLen], r.Text[keyLen:]
+	case OpKeepExt:
+		r.LeaseMS, r.Token = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint64(frame[13:])
+	case OpReleaseAfter:
+		r.DelayMS, r.Token = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint64(frame[13:])
+	case OpHolders:
+		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
+		r.HoldersVersion, r.Token = binary.BigEndian.Uint64(frame[13:]), binary.BigEndian.Uint64(frame[21:])
+	case OpFind:
+		r.Holder = binary.BigEndian.Uint64(frame[9:])
 	}
-	if l.text {
-		r.Text = frame[1+l.header : len(frame)-1]
-	}
+	return r.validate()
 }

@@ -12,7 +12,7 @@ import (
 // Limits of protocol version 1. Lengths are in bytes and do not count the
 // final 0A.
 const (
-	Version      = 1   // the only version a hello may request
+	Version      = 1   // see also Version2
 	MaxKeyLen    = 512 // longest key; the shortest is 1
 	MaxLabelLen  = 255 // longest label of a hello; it may be empty
 	MaxSecretLen = 255 // longest secret; the shortest is 1
@@ -61,7 +61,7 @@ const (
 	OpRefused  Op = 'E'
 )
 
-// Code says why a request was refused. In version 1, a server sends only the codes below. A client
+// Code says why a request was refused. On a version 1 session, a server sends only the codes below. A client
 // treats an unknown code as a generic refusal, because an E reply means "not executed" regardless of
 // its code.
 type Code uint8
@@ -92,9 +92,15 @@ var codeNames = [...]string{
 	CodeLateHello:  "late hello",
 	CodeForbidden:  "forbidden",
 	CodeBadSecret:  "bad secret",
+
+	CodeBadWait:     "bad wait",
+	CodeBadLimit:    "bad limit",
+	CodeBadValue:    "bad value",
+	CodeBadDelay:    "bad delay",
+	CodeUnsupported: "unsupported",
 }
 
-// Known reports whether c is defined in protocol version 1.
+// Known reports whether c is defined in any version of the protocol.
 func (c Code) Known() bool { return int(c) < len(codeNames) && codeNames[c] != "" }
 
 // Fatal reports whether the server closes the session after a refusal with this code. It does so when

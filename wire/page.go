@@ -1,0 +1,53 @@
+package wire
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// Holder is one element of the JSON array in an OpPage reply.
+type Holder struct {
+	Token       uint64 `json:"token,string"`
+	Owner       uint64 `json:"owner,string"` // of the acquire that got the grant
+	Slot        uint32 `json:"slot"`
+	Limit       uint32 `json:"limit"` // 1 to MaxLimit, or Unlimited
+	RemainingMS uint32 `json:"remaining_ms"`
+	Released    bool   `json:"released"` // released with a delay: the token no longer works
+	Label       string `json:"label"`
+	Value       string `json:"value"`
+}
+
+// AppendPage appends the text of an OpPage reply to dst: as many of the holders as fit in MaxPageLen
+// bytes. It returns how many that is. One holder with a valid label and value always fits.
+func AppendPage(dst []byte, holders []Holder) ([]byte, int) {
+	start := len(dst)
+	dst = append(dst, '[')
+	n := 0
+	for ; n < len(holders); n++ {
+		element, _ := json.Marshal(&holders[n]) // cannot fail: only numbers, strings and a bool
+		if len(dst)-start+len(",")+len(element)+len("]") > MaxPageLen {
+			break
+		}
+		if n > 0 {
+			dst = append(dst, ',')
+		}
+		dst = append(dst, element...)
+	}
+	return append(dst, ']'), n
+}
+
+var errReplyPage = fmt.Errorf("%w: the list of holders is not a JSON array of holders", ErrMalformedReply)
+
+// ParsePage decodes the text of an OpPage reply. Its errors match ErrMalformedReply.
+func ParsePage(text []byte) ([]Holder, error) {
+	var holders []Holder
+	if json.Unmarshal(text, &holders) != nil || holders == nil {
+		return nil, errReplyPage
+	}
+	for i := range holders {
+		if holders[i].Token == 0 {
+			return nil, errReplyPage
+		}
+	}
+	return holders, nil
+}

@@ -1,0 +1,107 @@
+package wire
+
+import (
+	"bytes"
+	"math"
+	"unicode/utf8"
+)
+
+// Limits of protocol version 2. Lengths are in bytes and do not count the final 0A.
+const (
+	Version2          = 2
+	MaxWaitMS         = 24 * 60 * 60 * 1000 // longest wait of an extended acquire or a holders request
+	MinLeaseMS        = 1000
+	MaxLeaseMS        = 24 * 60 * 60 * 1000 // longest lease or release delay; a server may allow less
+	MaxLimit          = 65535               // highest finite limit; the lowest is 1
+	Unlimited         = math.MaxUint32      // the limit of a read lock
+	MaxValueLen       = 1024                // longest value of a grant; it may be empty
+	MaxClusterNameLen = 255                 // longest cluster name in a welcome
+	MaxPageLen        = 16 << 10            // longest list of holders in one reply
+)
+
+// MaxRequestLen2 and MaxReplyLen2 are the maximum frame sizes of version 2, including the final 0A.
+const (
+	MaxRequestLen2 = 1 + acquireExtHeader + MaxKeyLen + MaxValueLen + 1
+	MaxReplyLen2   = 1 + pageHeader + MaxPageLen + 1
+)
+
+// Request ops of version 2. They are valid only after a version 2 hello.
+const (
+	OpAcquireExt   Op = 'X' // acquire with a limit, a value, or times in milliseconds
+	OpKeepExt      Op = 'L' // renew with a lease in milliseconds
+	OpReleaseAfter Op = 'D' // release, but keep the key taken for a while
+	OpHolders      Op = 'W' // list a key's holders, optionally once they have changed
+	OpFind         Op = 'F' // look up a grant by the owner of its acquire
+)
+
+// Reply ops of version 2.
+const (
+	OpWelcome Op = 'I' // answers a version 2 hello with the cluster's identity
+	OpGranted Op = 'G' // answers an extended acquire
+	OpPage    Op = 'O' // answers a holders request
+)
+
+// Refusal codes of version 2. None of them ends the session.
+const (
+	CodeBadWait     Code = 11 // a wait over 24 hours
+	CodeBadLimit    Code = 12 // a limit that is neither 1 to 65535 nor Unlimited
+	CodeBadValue    Code = 13 // a value that is too long or not valid UTF-8
+	CodeBadDelay    Code = 14 // a release delay over the longest lease
+	CodeUnsupported Code = 15 // a member of the cluster is too old for this request
+)
+
+const (
+	acquireExtHeader = 4 + 4 + 4 + 4 + 8 + 2
+	pageHeader       = 8 + 8 + 4 + 4 + 8
+)
+
+const (
+	reasonVersion2       = "only protocol versions 1 and 2 are supported"
+	reasonWaitMS         = "the wait must be 0 to 24 hours"
+	reasonLeaseMS        = "the lease must be 1 second to 24 hours"
+	reasonDelayMS        = "the release delay must be 0 to 24 hours"
+	reasonLimit          = "the limit must be 1 to 65535, or unlimited"
+	reasonValueTooLong   = "the value is longer than 1024 bytes"
+	reasonValueUTF8      = "the value is not valid UTF-8"
+	reasonValueNewline   = "the value contains a newline (0x0A)"
+	reasonKeyLen         = "the key length is greater than the text of the frame"
+	reasonAcquireTooLong = "the key is longer than 512 bytes, or the value is longer than 1024 bytes"
+)
+
+// ValidValue returns nil if value can be attached to a grant. Otherwise it returns the *Refusal, with
+// owner 0, that a server would send.
+func ValidValue(value string) error { return keyError(checkValue([]byte(value))) }
+
+// checkValue returns code 0 for a valid value.
+func checkValue(value []byte) (Code, string) {
+	switch {
+	case len(value) > MaxValueLen:
+		return CodeBadValue, reasonValueTooLong
+	case bytes.IndexByte(value, newline) >= 0:
+		return CodeBadValue, reasonValueNewline
+	case !utf8.Valid(value):
+		return CodeBadValue, reasonValueUTF8
+	}
+	return 0, ""
+}
+
+// checkVersion2 returns code 0 for a valid request with an op of version 2.
+func (r *Request) checkVersion2() (Code, string) {
+	if code, reason := checkKey(r.Text); code != 0 {
+		return code, reason
+	}
+	acquire := r.Op == OpAcquireExt
+	switch {
+	case (acquire || r.Op == OpHolders) && r.WaitMS > MaxWaitMS:
+		return CodeBadWait, reasonWaitMS
+	case (acquire || r.Op == OpKeepExt) && (r.LeaseMS < MinLeaseMS || r.LeaseMS > MaxLeaseMS):
+		return CodeBadLease, reasonLeaseMS
+	case r.Op == OpReleaseAfter && r.DelayMS > MaxLeaseMS:
+		return CodeBadDelay, reasonDelayMS
+	case acquire && (r.Limit == 0 || r.Limit > MaxLimit && r.Limit != Unlimited):
+		return CodeBadLimit, reasonLimit
+	case acquire:
+		return checkValue(r.Value)
+	}
+	return 0, ""
+}
