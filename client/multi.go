@@ -1,0 +1,168 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+// AcquireAll acquires every key or none, and returns [Locks], which the caller must release. It sorts the
+// keys, ignores duplicates and acquires them one by one, so callers of AcquireAll cannot deadlock with each
+// other. The keys it already has are unavailable to other callers while it waits for the rest, and are
+// renewed meanwhile even with [WithoutRenewal].
+//
+// The options apply to each key, except that [WithWait] is the wait for all of them together. AcquireAll
+// returns within that wait plus 5 s, and after a failure takes up to 5 s more to release its keys. That
+// release is never delayed, because the caller did no work under them.
+//
+// The errors are those of [Client.Acquire] and name the key that failed. A definite error means that none of
+// the keys is held for the caller. The error is [ErrIndeterminate] if one may be: its acquire was
+// indeterminate, its release was not confirmed, or it was lost during the wait. With [WithRetry], such a loss
+// makes AcquireAll start over for the rest of the wait.
+func (c *Client) AcquireAll(ctx context.Context, keys []string, opts ...AcquireOption) (*Locks, error) {
+	return acquireAll(ctx, keys, opts, func(string) (*Client, error) { return c, nil })
+}
+
+// DoAll is like [Client.Do] for several keys, which it acquires as [Client.AcquireAll] does. f's context is
+// cancelled when ctx is done or when any of the locks is about to expire. Each key has its own fencing token;
+// see [Locks.Token].
+func (c *Client) DoAll(ctx context.Context, keys []string, f func(ctx context.Context, locks *Locks) error, opts ...AcquireOption) error {
+	locks, err := c.AcquireAll(ctx, keys, append(slices.Clip(opts), WithRetry())...)
+	if err != nil {
+		return err
+	}
+	return locks.run(ctx, f)
+}
+
+// A multiAcquire is one call of AcquireAll.
+type multiAcquire struct {
+	keys    []string  // sorted and distinct
+	clients []*Client // for each key
+	opts    []AcquireOption
+	config  acquireConfig
+	waitEnd time.Duration // on the clients' clock
+}
+
+// acquireAll checks every key and finds its client before it acquires the first one.
+func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, clientFor func(key string) (*Client, error)) (*Locks, error) {
+	if len(keys) == 0 {
+		return nil, newError("acquire", "", ErrRefused, errors.New("no keys, name at least one"))
+	}
+	m := multiAcquire{keys: slices.Compact(slices.Sorted(slices.Values(keys))), opts: slices.Clip(opts)}
+	for _, key := range m.keys {
+		var err error
+		if m.config, err = newAcquireConfig(key, opts); err != nil {
+			return nil, newError("acquire", key, ErrRefused, err)
+		}
+		c, err := clientFor(key)
+		if err != nil {
+			return nil, err
+		}
+		m.clients = append(m.clients, c)
+	}
+	m.waitEnd = m.clients[0].now() + m.config.wait
+	var takenUntil time.Time // by the grants of earlier attempts
+	for {
+		locks, failure := m.attempt(ctx)
+		if failure == nil {
+			return locks, nil
+		}
+		if time.Now().Before(takenUntil) {
+			failure = indeterminateUntil(failure, takenUntil, "a grant of an earlier attempt may remain")
+		}
+		if !m.config.retry || !errors.Is(failure, ErrLost) || m.waitLeft() == 0 || ctx.Err() != nil {
+			return nil, failure
+		}
+		takenUntil = failure.TakenUntil
+		m.clients[0].logUnlocked(slog.LevelWarn, "lost a lock while waiting for another key, starting over", "key", failure.Key)
+	}
+}
+
+func (m *multiAcquire) waitLeft() time.Duration { return max(m.waitEnd-m.clients[0].now(), 0) }
+
+// attempt acquires the keys in order. On failure it releases those that it got.
+func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
+	locks := newLocks()
+	failure := m.acquireEach(ctx, locks)
+	if l := locks.firstLost(); l != nil {
+		lost := newError("acquire", l.Key(), ErrIndeterminate, fmt.Errorf("%w while waiting for the other keys", l.Err()))
+		if failure != nil {
+			lost.TakenUntil = failure.TakenUntil
+		}
+		if errors.Is(l.Err(), ErrClosed) {
+			lost.Scope = ScopeClient
+		}
+		failure = lost
+	}
+	if failure == nil {
+		return locks, nil
+	}
+	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {
+		if l := locks.locks[i]; err != nil {
+			failure = indeterminateUntil(failure, time.Now().Add(l.Lease()), fmt.Sprintf("the release of %q was not confirmed", l.Key()))
+		}
+	}
+	return nil, failure
+}
+
+// acquireEach adds a lock for each key to locks, and stops waiting as soon as one of them is lost.
+func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error {
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	// Once the wait has ended, each remaining key gets one immediate attempt. They share one allowance for
+	// the transport.
+	ctx, cancel := context.WithTimeout(parent, m.waitLeft()+transportTimeout)
+	defer cancel()
+	defer context.AfterFunc(locks.Context(), cancel)()
+	for i, key := range m.keys {
+		l, err := m.clients[i].Acquire(ctx, key, append(m.opts, WithWait(m.waitLeft()))...)
+		if err != nil {
+			failure := newError("acquire", key, err, nil)
+			errors.As(err, &failure)
+			if errors.Is(failure.Kind, context.DeadlineExceeded) && parent.Err() == nil {
+				return newError("acquire", key, ErrUnavailable, errNoReply)
+			}
+			return failure
+		}
+		locks.add(l)
+		if !m.config.renew && i < len(m.keys)-1 {
+			renewals.Go(func() { renewUntilDone(ctx, l) })
+		}
+	}
+	return nil
+}
+
+// renewUntilDone renews a lock that has no automatic renewal, on the same schedule.
+func renewUntilDone(ctx context.Context, l *Lock) {
+	ticker := time.NewTicker(l.Lease() / 3)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			_ = l.Keep(ctx) // if the failures last, the lock is lost, and that ends the attempt
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// indeterminateUntil returns failure as an indeterminate error whose TakenUntil is no earlier than until.
+// why explains it if failure was definite.
+func indeterminateUntil(failure *Error, until time.Time, why string) *Error {
+	e := *failure
+	if !errors.Is(e.Kind, ErrIndeterminate) {
+		reason := e.Kind.Error()
+		if e.Cause != nil {
+			reason += ": " + terse{e.Cause}.Error()
+		}
+		e.Kind, e.Cause = ErrIndeterminate, fmt.Errorf("%s, and %s", reason, why)
+	}
+	if until.After(e.TakenUntil) {
+		e.TakenUntil = until
+	}
+	return &e
+}
