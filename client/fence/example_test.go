@@ -50,3 +50,33 @@ func ExampleWritten() {
 	}
 	_ = settle
 }
+
+func ExampleSlots() {
+	var guard fence.Slots
+	write := func() error { return nil }
+	fmt.Println(guard.Do(1, 34, write))
+	fmt.Println(guard.Do(0, 33, write)) // an older token, but another slot
+	fmt.Println(guard.Do(0, 35, write)) // the next holder of slot 0
+	fmt.Println(guard.Do(0, 33, write)) // its predecessor resumes after a pause
+	// Output:
+	// <nil>
+	// <nil>
+	// <nil>
+	// stale fencing token: got 33, already seen 35
+}
+
+func ExampleRWChecker() {
+	var guard fence.RWChecker
+	access := func() error { return nil }
+	fmt.Println(guard.Read(34, access))
+	fmt.Println(guard.Read(33, access))  // readers do not reject each other
+	fmt.Println(guard.Write(32, access)) // a writer from before both readers
+	fmt.Println(guard.Write(35, access))
+	fmt.Println(guard.Read(34, access)) // a reader from before that writer
+	// Output:
+	// <nil>
+	// <nil>
+	// stale fencing token: got 32, already seen 34
+	// <nil>
+	// stale fencing token: got 34 for a read, already seen 35 for a write
+}

@@ -12,6 +12,16 @@
 // For a read-modify-write, present the token before the first read too: read inside [Checker.Do], or update
 // the token in a separate statement first (see the example for Written). Otherwise a former holder could
 // write between the new holder's read and its write.
+//
+// When a key has several holders at once, "the highest token wins" would reject live ones. Use one checker
+// per key, of the type that fits the lock:
+//
+//	lock         checker      a token is accepted if it is
+//	exclusive    Checker      at least the highest seen
+//	semaphore    Slots        at least the highest seen for its slot
+//	read/write   RWChecker    for a read, above every writer's; for a write, at least the highest seen
+//
+// In SQL, a semaphore has one row per key and slot, and is otherwise fenced like an exclusive lock.
 package fence
 
 import (
@@ -24,6 +34,12 @@ import (
 
 // ErrStale means that the resource has seen a higher token, so the caller no longer holds the lock.
 var ErrStale = errors.New("stale fencing token")
+
+var errNoToken = errors.New("fence: invalid token 0, the caller holds no lock or did not send its token")
+
+func staleError(token, newest uint64) error {
+	return fmt.Errorf("%w: got %d, already seen %d", ErrStale, token, newest)
+}
 
 // A Checker tracks the highest token seen for one lock. The zero value is ready to use and has seen none. A
 // Checker is safe for concurrent use.
@@ -52,10 +68,10 @@ func (c *Checker) Do(token uint64, write func() error) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	if token == 0 {
-		return errors.New("fence: invalid token 0, the writer holds no lock or did not send its token")
+		return errNoToken
 	}
 	if newest := c.newest.Load(); token < newest {
-		return fmt.Errorf("%w: got %d, already seen %d", ErrStale, token, newest)
+		return staleError(token, newest)
 	}
 	c.newest.Store(token)
 	return write()
