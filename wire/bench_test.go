@@ -23,8 +23,8 @@ func (r *repeat) Read(p []byte) (int, error) {
 // TestNoAllocationPerFrame encodes and decodes every request and reply.
 func TestNoAllocationPerFrame(t *testing.T) {
 	reqs, reps := sampleRequests(), sampleReplies()
-	rr := NewRequestReader(&repeat{b: encodeRequests(t, reqs)})
-	pr := NewReplyReader(&repeat{b: encodeReplies(t, reps)})
+	rr := afterHello2(&repeat{b: encodeRequests(t, reqs)})
+	pr := NewReplyReader2(&repeat{b: encodeReplies(t, reps)})
 	buf := make([]byte, 0, 2*bufferLen)
 	var req Request
 	var rep Reply
@@ -65,7 +65,7 @@ func TestNoAllocationPerFrame(t *testing.T) {
 
 func BenchmarkReadRequest(b *testing.B) {
 	frame := encodeRequests(b, []Request{{Op: OpAcquire, Wait: 30, Lease: 10, Owner: 1, Text: []byte("billing/invoice/42")}})
-	r := NewRequestReader(&repeat{b: frame})
+	r := afterHello2(&repeat{b: frame})
 	b.SetBytes(int64(len(frame)))
 	b.ReportAllocs()
 	var req Request
@@ -78,7 +78,7 @@ func BenchmarkReadRequest(b *testing.B) {
 
 func BenchmarkReadReply(b *testing.B) {
 	frame := encodeReplies(b, []Reply{{Op: OpAcquired, Owner: 1, Token: 2, WaitedMS: 3}})
-	r := NewReplyReader(&repeat{b: frame})
+	r := NewReplyReader2(&repeat{b: frame})
 	b.SetBytes(int64(len(frame)))
 	b.ReportAllocs()
 	var rep Reply

@@ -18,11 +18,11 @@ func table(t *testing.T, heading string) []map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, found := strings.Cut(string(doc), "\n## "+heading+"\n")
+	_, section, found := strings.Cut(string(doc), "# "+heading+"\n")
 	if !found {
 		t.Fatalf("PROTOCOL.md has no section %q", heading)
 	}
-	section, _, _ = strings.Cut(section, "\n## ")
+	section, _, _ = strings.Cut(section, "\n##")
 	var columns []string
 	var rows []map[string]string
 	for line := range strings.Lines(section) {

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -16,13 +17,22 @@ var (
 	valuesAll0A = map[string]uint64{
 		"wait": 0x0a, "lease": 0x0a, "owner": all0A, "token": all0A, "version": Version,
 		"waited_ms": 0x0a0a0a0a, "holder": all0A, "remaining_ms": 0x0a0a0a0a, "waiters": 0x0a0a0a0a, "code": 9,
+		"wait_ms": 0x0a0a0a, "lease_ms": 0x0a0a0a, "delay_ms": 0x0a0a0a, "limit": 0x0a0a, "queued_ms": 0x0a0a0a0a,
+		"slot": 0x0a0a0a0a, "holders": 0x0a0a0a0a, "holders_version": all0A, "after": all0A, "next": all0A,
+		"cluster_id": all0A, "oldest": 0x0a,
 	}
 	valuesDistinct = map[string]uint64{
 		"wait": 0x31, "lease": 0x32, "owner": 0x4142434445464748, "token": 0x5152535455565758, "version": Version,
 		"waited_ms": 0x61626364, "holder": 0x7172737475767778, "remaining_ms": 0x81828384, "waiters": 0x91929394, "code": 8,
+		"wait_ms": 0x01111213, "lease_ms": 0x02141516, "delay_ms": 0x03171819, "limit": 0x2122, "queued_ms": 0x23242526,
+		"slot": 0xa1a2a3a4, "holders": 0xa5a6a7a8, "holders_version": 0xb1b2b3b4b5b6b7b8, "after": 0xc1c2c3c4c5c6c7c8,
+		"next": 0xd1d2d3d4d5d6d7d8, "cluster_id": 0xe1e2e3e4e5e6e7e8, "oldest": 0x33,
 	}
 	values = valuesAll0A // the set in use
 )
+
+// keyLen says how many of n bytes of text are the key, if the layout also has a value.
+func keyLen(n int) int { return min(n, MaxKeyLen) }
 
 // build assembles a frame from a layout cell alone, with n bytes of text.
 func build(t *testing.T, layout string, n int) []byte {
@@ -33,10 +43,12 @@ func build(t *testing.T, layout string, n int) []byte {
 		name, size, _ := strings.Cut(p, ":")
 		if low, high := span(t, size); low != high {
 			frame = append(frame, strings.Repeat("t", n)...)
-			continue
+			break
 		}
 		v, known := values[name]
-		if !known {
+		if name == "key_len" {
+			v = uint64(keyLen(n))
+		} else if !known {
 			t.Fatalf("field %q in layout %s", name, layout)
 		}
 		for i := number(t, size) - 1; i >= 0; i-- {
@@ -49,38 +61,51 @@ func build(t *testing.T, layout string, n int) []byte {
 	return append(frame, '\n')
 }
 
-// textSpan returns the limits of a layout's text, -1 if it has none.
+// textSpan returns the limits of all of a layout's text, -1 if it has none.
 func textSpan(t *testing.T, layout string) (low, high int) {
 	t.Helper()
 	for _, p := range codes(layout) {
 		if _, size, ok := strings.Cut(p, ":"); ok && strings.Contains(size, "..") {
-			return span(t, size)
+			l, h := span(t, size)
+			low, high = low+l, high+h
 		}
 	}
-	return -1, -1
+	if high == 0 {
+		return -1, -1
+	}
+	return low, high
 }
 
-// has returns the field's value if the layout contains it, and 0 otherwise.
-func has(layout, field string) uint64 {
-	if strings.Contains(layout, "`"+field+":") {
-		return values[field]
+// has returns the value of the first of the fields that the layout contains, and 0 if there is none.
+func has(layout string, fields ...string) uint64 {
+	for _, field := range fields {
+		if strings.Contains(layout, "`"+field+":") {
+			return values[field]
+		}
 	}
 	return 0
 }
 
 func requestOf(op Op, layout string, n int) Request {
 	r := Request{Op: op, Wait: uint8(has(layout, "wait")), Lease: uint8(has(layout, "lease")), Version: uint8(has(layout, "version")),
-		Owner: has(layout, "owner"), Token: has(layout, "token")}
+		Owner: has(layout, "owner"), Token: has(layout, "token", "after"), WaitMS: uint32(has(layout, "wait_ms")),
+		LeaseMS: uint32(has(layout, "lease_ms")), DelayMS: uint32(has(layout, "delay_ms")), Limit: uint32(has(layout, "limit")),
+		WaitedMS: uint32(has(layout, "queued_ms")), HoldersVersion: has(layout, "holders_version"), Holder: has(layout, "holder")}
 	if n >= 0 {
 		r.Text = []byte(strings.Repeat("t", n))
+	}
+	if strings.Contains(layout, "`value:") {
+		r.Text, r.Value = r.Text[:keyLen(n)], r.Text[keyLen(n):]
 	}
 	return r
 }
 
 func replyOf(op Op, layout string, n int) Reply {
-	r := Reply{Op: op, Code: Code(has(layout, "code")), Version: uint8(has(layout, "version")), Owner: has(layout, "owner"),
-		Token: has(layout, "token"), Holder: has(layout, "holder"), WaitedMS: uint32(has(layout, "waited_ms")),
-		RemainingMS: uint32(has(layout, "remaining_ms")), Waiters: uint32(has(layout, "waiters"))}
+	r := Reply{Op: op, Code: Code(has(layout, "code")), Version: uint8(has(layout, "version", "oldest")), Owner: has(layout, "owner"),
+		Token: has(layout, "token", "next"), Holder: has(layout, "holder"), WaitedMS: uint32(has(layout, "waited_ms")),
+		RemainingMS: uint32(has(layout, "remaining_ms")), Waiters: uint32(has(layout, "waiters")),
+		Slot: uint32(has(layout, "slot")), Holders: uint32(has(layout, "holders")), HoldersVersion: has(layout, "holders_version")}
+	binary.BigEndian.PutUint64(r.ClusterID[8:], has(layout, "cluster_id"))
 	if n >= 0 {
 		r.Text = []byte(strings.Repeat("t", n))
 	}
@@ -89,23 +114,24 @@ func replyOf(op Op, layout string, n int) Reply {
 
 // direction is one of the two op tables and the codec it describes.
 type direction struct {
-	heading string
-	layouts *[256]layout
-	encode  func(op Op, layout string, n int) ([]byte, error)
-	decode  func(b []byte, op Op, layout string, n int) error // nil: decoded to what the layout says
+	heading           string
+	layouts, version1 *[256]layout
+	encode            func(op Op, layout string, n int) ([]byte, error)
+	decode            func(b []byte, op Op, layout string, n int) error // nil: decoded to what the layout says
 }
 
 var directions = []direction{
 	{
-		heading: "4. Requests",
-		layouts: &requestLayouts,
+		heading:  "4. Requests",
+		layouts:  &requestLayouts2,
+		version1: &requestLayouts,
 		encode: func(op Op, layout string, n int) ([]byte, error) {
 			r := requestOf(op, layout, n)
 			return AppendRequest(nil, &r)
 		},
 		decode: func(b []byte, op Op, layout string, n int) error {
 			var got Request
-			err := NewRequestReader(bytes.NewReader(b)).Read(&got)
+			err := afterHello2(bytes.NewReader(b)).Read(&got)
 			if want := requestOf(op, layout, n); err == nil && !reflect.DeepEqual(got, want) {
 				return fmt.Errorf("got %+v, want %+v", got, want)
 			}
@@ -113,15 +139,16 @@ var directions = []direction{
 		},
 	},
 	{
-		heading: "5. Replies",
-		layouts: &replyLayouts,
+		heading:  "5. Replies",
+		layouts:  &replyLayouts2,
+		version1: &replyLayouts,
 		encode: func(op Op, layout string, n int) ([]byte, error) {
 			r := replyOf(op, layout, n)
 			return AppendReply(nil, &r)
 		},
 		decode: func(b []byte, op Op, layout string, n int) error {
 			var got Reply
-			err := NewReplyReader(bytes.NewReader(b)).Read(&got)
+			err := NewReplyReader2(bytes.NewReader(b)).Read(&got)
 			if want := replyOf(op, layout, n); err == nil && !reflect.DeepEqual(got, want) {
 				return fmt.Errorf("got %+v, want %+v", got, want)
 			}
@@ -141,6 +168,9 @@ func TestDocumentLayouts(t *testing.T) {
 				t.Errorf("%s: %c twice", dir.heading, op)
 			}
 			documented[op] = true
+			if known := dir.version1[op].known; known != (row["since"] == "1") {
+				t.Errorf("%s: %c is since version %s, known to version 1: %v", dir.heading, op, row["since"], known)
+			}
 			t.Run(row["name"], func(t *testing.T) {
 				for _, values = range []map[string]uint64{valuesAll0A, valuesDistinct} {
 					dir.checkRow(t, op, row["layout"], row["frame bytes"])

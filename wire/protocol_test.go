@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -54,11 +55,14 @@ func TestDocumentFields(t *testing.T) {
 }
 
 func TestDocumentLimits(t *testing.T) {
-	want := map[string]int{"Version": Version, "MaxKeyLen": MaxKeyLen, "MaxLabelLen": MaxLabelLen, "MaxSecretLen": MaxSecretLen, "MaxAddrLen": MaxAddrLen,
-		"MaxTextLen": MaxTextLen, "MaxRequestLen": MaxRequestLen, "MaxReplyLen": MaxReplyLen}
+	want := map[string]int64{"Version": Version, "MaxKeyLen": MaxKeyLen, "MaxLabelLen": MaxLabelLen, "MaxSecretLen": MaxSecretLen, "MaxAddrLen": MaxAddrLen,
+		"MaxTextLen": MaxTextLen, "MaxRequestLen": MaxRequestLen, "MaxReplyLen": MaxReplyLen,
+		"Version2": Version2, "MaxValueLen": MaxValueLen, "MaxClusterNameLen": MaxClusterNameLen, "MaxPageLen": MaxPageLen,
+		"MaxWaitMS": MaxWaitMS, "MinLeaseMS": MinLeaseMS, "MaxLeaseMS": MaxLeaseMS, "MaxLimit": MaxLimit, "Unlimited": Unlimited,
+		"MaxRequestLen2": MaxRequestLen2, "MaxReplyLen2": MaxReplyLen2}
 	for _, row := range table(t, "6. Limits") {
 		name := codes(row["constant"])[0]
-		if v, ok := want[name]; !ok || v != number(t, row["value"]) {
+		if v, ok := want[name]; !ok || strconv.FormatInt(v, 10) != row["value"] {
 			t.Errorf("%s is %d, the table says %s", name, v, row["value"])
 		}
 		delete(want, name)
@@ -91,21 +95,27 @@ func TestDocumentCodes(t *testing.T) {
 	}
 }
 
-// TestDocumentBadInput feeds the bytes of each row, then a ping.
 func TestDocumentBadInput(t *testing.T) {
+	checkBadInput(t, "8. Bad input", NewRequestReader)
+	checkBadInput(t, "8. Bad input", NewRequestReader2)
+	checkBadInput(t, "Bad input after a version 2 hello", afterHello2)
+}
+
+// checkBadInput feeds the bytes of each row, then a ping.
+func checkBadInput(t *testing.T, heading string, newReader func(io.Reader) *RequestReader) {
 	ping := []byte("P\x00\x00\x00\x00\x00\x00\x00\x09\n")
-	for _, row := range table(t, "8. Bad input") {
+	for _, row := range table(t, heading) {
 		t.Run(row["input"], func(t *testing.T) {
 			in := unhex(t, codes(row["bytes"])[0])
 			for _, way := range []func(io.Reader) io.Reader{iotest.OneByteReader, iotest.DataErrReader} {
 				req := Request{Op: OpPing, Owner: 1}
 				if row["reply"] == "none" {
-					if err := NewRequestReader(way(bytes.NewReader(in))).Read(&req); err != io.ErrUnexpectedEOF {
+					if err := newReader(way(bytes.NewReader(in))).Read(&req); err != io.ErrUnexpectedEOF {
 						t.Fatal(err)
 					}
 					continue
 				}
-				r := NewRequestReader(way(bytes.NewReader(append(in, ping...))))
+				r := newReader(way(bytes.NewReader(append(in, ping...))))
 				err := r.Read(&req)
 				var refusal *Refusal
 				if !errors.As(err, &refusal) {
@@ -130,18 +140,18 @@ func TestDocumentBadInput(t *testing.T) {
 
 // Each frame of the example round-trips through the codec.
 func TestDocumentConversation(t *testing.T) {
-	for _, row := range table(t, "16. Example session") {
+	for _, row := range append(table(t, "16. Example session"), table(t, "Example session of version 2")...) {
 		b := unhex(t, codes(row["bytes"])[0])
 		var again []byte
 		var err error
 		if codes(row["side"])[0] == ">" {
 			var r Request
-			if err = NewRequestReader(bytes.NewReader(b)).Read(&r); err == nil {
+			if err = afterHello2(bytes.NewReader(b)).Read(&r); err == nil {
 				again, err = AppendRequest(nil, &r)
 			}
 		} else {
 			var r Reply
-			if err = NewReplyReader(bytes.NewReader(b)).Read(&r); err == nil {
+			if err = NewReplyReader2(bytes.NewReader(b)).Read(&r); err == nil {
 				again, err = AppendReply(nil, &r)
 			}
 		}

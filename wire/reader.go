@@ -196,6 +196,10 @@ func (r *RequestReader) Read(req *Request) error {
 	}
 	if err = req.decode(b); err != nil {
 		*req = Request{}
+		// An extended acquire can be framed correctly and still have a key that is too long.
+		if refusal, ok := err.(*Refusal); ok && refusal.Fatal {
+			r.fatal = refusal
+		}
 	}
 	if r.frames.layouts == &firstRequestLayouts {
 		r.frames.layouts = &requestLayouts

@@ -30,7 +30,23 @@ func sampleRequests() []Request {
 		{Op: OpHello, Version: 1, Text: longLabel},
 		{Op: OpSecret, Owner: all0A, Text: longLabel},
 		{Op: OpHello, Version: 1, Text: []byte{}},
+		{Op: OpAcquireExt, WaitMS: 0x0a0a0a, LeaseMS: 0x0a0a0a, Limit: 0x0a0a, WaitedMS: 0x0a0a0a0a, Owner: all0A, Text: []byte("ten bytes."), Value: []byte{}},
+		{Op: OpAcquireExt, WaitMS: MaxWaitMS, LeaseMS: MaxLeaseMS, Limit: MaxLimit, Text: longKey, Value: bytes.Repeat([]byte("v"), MaxValueLen)},
+		{Op: OpKeepExt, LeaseMS: MinLeaseMS, Owner: all0A, Token: all0A, Text: []byte("k")},
+		{Op: OpReleaseAfter, DelayMS: MaxLeaseMS, Owner: all0A, Token: all0A, Text: []byte("k")},
+		{Op: OpReleaseAfter, Owner: all0A, Token: all0A, Text: []byte("k")},
+		{Op: OpHolders, WaitMS: MaxWaitMS, Owner: all0A, HoldersVersion: all0A, Token: all0A, Text: []byte("k")},
+		{Op: OpFind, Owner: all0A, Holder: all0A, Text: []byte("k")},
 	}
+}
+
+// afterHello2 returns a reader of src that has already read a version 2 hello.
+func afterHello2(src io.Reader) *RequestReader {
+	r := NewRequestReader2(io.MultiReader(strings.NewReader("H\x0212345678\n"), src))
+	if err := r.Read(&Request{}); err != nil {
+		panic(err)
+	}
+	return r
 }
 
 // sampleReplies is the same for the other direction.
@@ -50,6 +66,9 @@ func sampleReplies() []Reply {
 		{Op: OpMoved, Owner: all0A, Text: []byte("n1:7420")},
 		{Op: OpMoved, Owner: 1, Text: []byte{}},
 		{Op: OpRefused, Code: CodeForbidden, Owner: all0A, Text: long},
+		{Op: OpWelcome, Owner: all0A, ClusterID: [16]byte{0: 0x0a, 15: 0x0a}, Version: 0x0a, Text: long[:MaxClusterNameLen]},
+		{Op: OpGranted, Owner: all0A, Token: all0A, WaitedMS: 0x0a0a0a0a, Slot: 0x0a0a0a0a},
+		{Op: OpPage, Owner: all0A, HoldersVersion: all0A, Holders: 0x0a0a0a0a, Waiters: 0x0a0a0a0a, Token: all0A, Text: []byte("[]")},
 	}
 }
 
@@ -79,7 +98,7 @@ func encodeReplies(t testing.TB, rs []Reply) []byte {
 
 func expectRequests(t *testing.T, src io.Reader, want []Request) {
 	t.Helper()
-	r := NewRequestReader(src)
+	r := afterHello2(src)
 	for i := range want {
 		var got Request
 		if err := r.Read(&got); err != nil || !reflect.DeepEqual(got, want[i]) {
@@ -93,7 +112,7 @@ func expectRequests(t *testing.T, src io.Reader, want []Request) {
 
 func expectReplies(t *testing.T, src io.Reader, want []Reply) {
 	t.Helper()
-	r := NewReplyReader(src)
+	r := NewReplyReader2(src)
 	for i := range want {
 		var got Reply
 		if err := r.Read(&got); err != nil || !reflect.DeepEqual(got, want[i]) {
@@ -147,7 +166,7 @@ func TestTruncatedEverywhere(t *testing.T) {
 	for _, req := range sampleRequests() {
 		b := encodeRequests(t, []Request{req})
 		for i := 1; i < len(b); i++ {
-			r := NewRequestReader(iotest.DataErrReader(bytes.NewReader(b[:i])))
+			r := afterHello2(iotest.DataErrReader(bytes.NewReader(b[:i])))
 			for range 2 {
 				if err := r.Read(&req); err != io.ErrUnexpectedEOF {
 					t.Fatalf("%x: %v", b[:i], err)
@@ -158,7 +177,7 @@ func TestTruncatedEverywhere(t *testing.T) {
 	for _, rep := range sampleReplies() {
 		b := encodeReplies(t, []Reply{rep})
 		for i := 1; i < len(b); i++ {
-			if err := NewReplyReader(bytes.NewReader(b[:i])).Read(&rep); err != io.ErrUnexpectedEOF {
+			if err := NewReplyReader2(bytes.NewReader(b[:i])).Read(&rep); err != io.ErrUnexpectedEOF {
 				t.Fatalf("%x: %v", b[:i], err)
 			}
 		}
@@ -179,14 +198,18 @@ func TestTextLimitDetectedImmediately(t *testing.T) {
 		{"Q\x00\x00\x00\x00\x00\x00\x00\x0a", MaxKeyLen},
 		{"H\x01\x00\x00\x00\x00\x00\x00\x00\x0a", MaxLabelLen},
 		{"U\x00\x00\x00\x00\x00\x00\x00\x0a", MaxSecretLen},
+		{"L\x00\x00\x10\x00\x00\x00\x00\x00\x00\x00\x00\x0a12345678", MaxKeyLen},
+		{"D\x00\x00\x10\x00\x00\x00\x00\x00\x00\x00\x00\x0a12345678", MaxKeyLen},
+		{"W\x00\x00\x10\x00\x00\x00\x00\x00\x00\x00\x00\x0a1234567812345678", MaxKeyLen},
+		{"F\x00\x00\x00\x00\x00\x00\x00\x0a12345678", MaxKeyLen},
 	} {
 		fits := tc.head + strings.Repeat("x", tc.max)
 		var req Request
-		r := NewRequestReader(io.MultiReader(strings.NewReader(fits+"\n"), mustNotRead))
+		r := afterHello2(io.MultiReader(strings.NewReader(fits+"\n"), mustNotRead))
 		if err := r.Read(&req); err != nil || len(req.Text) != tc.max {
 			t.Errorf("%q with %d bytes of text: %v", tc.head[0], tc.max, err)
 		}
-		r = NewRequestReader(iotest.OneByteReader(io.MultiReader(strings.NewReader(fits+"x"), mustNotRead)))
+		r = afterHello2(iotest.OneByteReader(io.MultiReader(strings.NewReader(fits+"x"), mustNotRead)))
 		for range 2 { // a fatal refusal is sticky
 			var refusal *Refusal
 			if err := r.Read(&req); !errors.As(err, &refusal) {
@@ -203,11 +226,11 @@ func TestTextLimitDetectedImmediately(t *testing.T) {
 	for _, head := range []string{"M\x00\x00\x00\x00\x00\x00\x00\x0a", "E\x01\x00\x00\x00\x00\x00\x00\x00\x0a"} {
 		fits := head + strings.Repeat("x", MaxTextLen)
 		var rep Reply
-		r := NewReplyReader(io.MultiReader(strings.NewReader(fits+"\n"), mustNotRead))
+		r := NewReplyReader2(io.MultiReader(strings.NewReader(fits+"\n"), mustNotRead))
 		if err := r.Read(&rep); err != nil || len(rep.Text) != MaxTextLen {
 			t.Errorf("%q: %v", head[0], err)
 		}
-		r = NewReplyReader(iotest.OneByteReader(io.MultiReader(strings.NewReader(fits+"x"), mustNotRead)))
+		r = NewReplyReader2(iotest.OneByteReader(io.MultiReader(strings.NewReader(fits+"x"), mustNotRead)))
 		if err := r.Read(&rep); !errors.Is(err, ErrMalformedReply) {
 			t.Errorf("%q: %v", head[0], err)
 		}
@@ -234,7 +257,7 @@ func TestDeadlineLosesNothing(t *testing.T) {
 	reqs := sampleRequests()
 	b := bytes.NewReader(encodeRequests(t, reqs))
 	timedOut := false
-	r := NewRequestReader(readerFunc(func(p []byte) (int, error) {
+	r := afterHello2(readerFunc(func(p []byte) (int, error) {
 		if timedOut = !timedOut; timedOut {
 			return 0, os.ErrDeadlineExceeded
 		}

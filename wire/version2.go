@@ -70,7 +70,7 @@ const (
 
 // ValidValue returns nil if value can be attached to a grant. Otherwise it returns the *Refusal, with
 // owner 0, that a server would send.
-func ValidValue(value string) error { return keyError(checkValue([]byte(value))) }
+func ValidValue(value string) error { return refusalOrNil(checkValue([]byte(value))) }
 
 // checkValue returns code 0 for a valid value.
 func checkValue(value []byte) (Code, string) {

@@ -61,15 +61,14 @@ const (
 	OpRefused  Op = 'E'
 )
 
-// Code says why a request was refused. On a version 1 session, a server sends only the codes below. A client
-// treats an unknown code as a generic refusal, because an E reply means "not executed" regardless of
-// its code.
+// Code says why a request was refused. A client treats an unknown code as a generic refusal, because an
+// E reply means "not executed" regardless of its code.
 type Code uint8
 
-// The refusal codes. PROTOCOL.md says when each is sent.
+// The refusal codes of version 1. PROTOCOL.md says when each is sent.
 const (
 	CodeBadKey     Code = 1  // empty key or invalid UTF-8
-	CodeBadLease   Code = 2  // lease of zero
+	CodeBadLease   Code = 2  // a lease out of range
 	CodeBadText    Code = 3  // a label or secret that is not valid UTF-8, or an empty secret
 	CodeKeyTooLong Code = 4  // key, label or secret over its limit before any 0A
 	CodeUnknownOp  Code = 5  // not a request op
@@ -144,10 +143,11 @@ var ErrMalformedReply = errors.New("malformed reply")
 // ValidKey returns nil if key is valid. Otherwise it returns the *Refusal, with owner 0, that a server
 // would send.
 func ValidKey(key string) error {
-	return keyError(classifyKey(len(key), strings.IndexByte(key, newline) >= 0, utf8.ValidString(key)))
+	return refusalOrNil(classifyKey(len(key), strings.IndexByte(key, newline) >= 0, utf8.ValidString(key)))
 }
 
-func keyError(code Code, reason string) error {
+// refusalOrNil turns the result of a check into an error, with owner 0.
+func refusalOrNil(code Code, reason string) error {
 	if code != 0 {
 		return refuse(code, 0, reason)
 	}

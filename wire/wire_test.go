@@ -48,6 +48,8 @@ func TestAppendRefuses(t *testing.T) {
 		"no secret":    {Request{Op: OpSecret, Owner: 7}, Refusal{Code: CodeBadText, Owner: 7}},
 		"0A in secret": {Request{Op: OpSecret, Owner: 7, Text: []byte("a\nP")}, Refusal{Code: CodeBadText, Owner: 7}},
 		"long secret":  {Request{Op: OpSecret, Owner: 7, Text: make([]byte, MaxSecretLen+1)}, Refusal{CodeKeyTooLong, 7, "", true}},
+		"hello 3":      {Request{Op: OpHello, Version: 3, Owner: 7}, Refusal{Code: CodeBadVersion, Fatal: true}},
+		"0A in value":  {Request{Op: OpAcquireExt, LeaseMS: 1000, Limit: 1, Owner: 7, Text: []byte("k"), Value: []byte("a\nP")}, Refusal{Code: CodeBadValue, Owner: 7}},
 		"hello, no vn": {Request{Op: OpHello, Owner: 7}, Refusal{Code: CodeBadVersion, Fatal: true}},
 	} {
 		b, err := AppendRequest([]byte("dst"), &tc.req)
@@ -62,18 +64,35 @@ func TestAppendRefuses(t *testing.T) {
 		}
 	}
 	for name, rep := range map[string]Reply{
-		"no op":         {},
-		"request op":    {Op: OpAcquire + 2}, // 'C', no reply
-		"token 0":       {Op: OpAcquired, Owner: 7},
-		"version 0":     {Op: OpHelloOK, Owner: 7},
-		"code 0":        {Op: OpRefused},
-		"unlisted code": {Op: OpRefused, Code: 11},
-		"long address":  {Op: OpMoved, Text: make([]byte, MaxAddrLen+1)},
-		"0A in text":    {Op: OpRefused, Code: CodeBadKey, Text: []byte("a\nA")},
-		"bad UTF-8":     {Op: OpMoved, Text: []byte{0xff}},
+		"no op":             {},
+		"request op":        {Op: OpAcquire + 2}, // 'C', no reply
+		"token 0":           {Op: OpAcquired, Owner: 7},
+		"version 0":         {Op: OpHelloOK, Owner: 7},
+		"granted 0":         {Op: OpGranted, Owner: 7},
+		"oldest 0":          {Op: OpWelcome, Owner: 7},
+		"holders version 0": {Op: OpPage, Text: []byte("[]")},
+		"code 0":            {Op: OpRefused},
+		"unlisted code":     {Op: OpRefused, Code: 16},
+		"long address":      {Op: OpMoved, Text: make([]byte, MaxAddrLen+1)},
+		"0A in text":        {Op: OpRefused, Code: CodeBadKey, Text: []byte("a\nA")},
+		"bad UTF-8":         {Op: OpMoved, Text: []byte{0xff}},
 	} {
 		if b, err := AppendReply([]byte("dst"), &rep); !errors.Is(err, ErrMalformedReply) || string(b) != "dst" {
 			t.Errorf("%s: %q, %v", name, b, err)
+		}
+	}
+}
+
+// ValidValue returns the refusal that a server would send.
+func TestValidValue(t *testing.T) {
+	for value, valid := range map[string]bool{
+		"": true, "db1:5432\x00\r鍵": true, strings.Repeat("v", MaxValueLen): true,
+		"a\nb": false, "\xff": false, strings.Repeat("v", MaxValueLen+1): false,
+	} {
+		err := ValidValue(value)
+		var refusal *Refusal
+		if valid && err != nil || !valid && (!errors.As(err, &refusal) || refusal.Code != CodeBadValue) {
+			t.Errorf("%.20q: %v", value, err)
 		}
 	}
 }
