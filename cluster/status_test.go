@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// With a long heartbeat timeout, raft names a dead leader for longer than redirects may.
+func TestRedirectsStopNamingASilentLeader(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2).start()
+	leader, follower := c.leader(), c.nodes[0]
+	if follower == leader {
+		follower = c.nodes[1]
+	}
+	r := follower.n.raft.Load()
+	follower.n.reloadConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour })
+	leader.kill()
+	eventually(t, "redirects to name no leader", func() bool { return follower.n.LeaderClientAddr() == "" })
+	if _, id := r.LeaderWithID(); id == "" {
+		t.Error("raft gave up on the leader first")
+	}
+	if silent := time.Since(r.LastContact()); silent < redirectWithin {
+		t.Errorf("the leader was silent for only %v", silent)
+	}
+}
