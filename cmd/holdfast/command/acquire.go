@@ -63,7 +63,7 @@ the interrupted attempt does not hold the lock.`,
 			if err != nil {
 				return conflict.apply(err)
 			}
-			if err := a.printGrant(*out, args[0], lock.Token(), lock.Expires()); err != nil {
+			if err := a.printGrant(*out, "EXPIRES", args[0], lock.Token(), lock.Expires()); err != nil {
 				_ = lock.Release(ctx) // the caller never received the token
 				return err
 			}
@@ -73,14 +73,15 @@ the interrupted attempt does not hold the lock.`,
 	return cmd
 }
 
-func (a *app) printGrant(out, key string, token uint64, expires time.Time) error {
+// printGrant prints a grant. In a table, heading is the title of the expiry column.
+func (a *app) printGrant(out, heading, key string, token uint64, expires time.Time) error {
 	g := grantInfo{
 		Key: key, Token: strconv.FormatUint(token, 10),
 		Expires: expires.Round(time.Millisecond), RemainingMS: time.Until(expires).Milliseconds(),
 	}
 	return a.print(out, g, func() error {
 		w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "KEY\tTOKEN\tEXPIRES")
+		fmt.Fprintln(w, "KEY\tTOKEN\t"+heading)
 		fmt.Fprintf(w, "%s\t%s\t%s\n", escape.Text(g.Key), g.Token, g.Expires.Format(time.RFC3339))
 		return w.Flush()
 	})

@@ -66,6 +66,11 @@ func withResponseTimeout(ctx context.Context, d time.Duration) (context.Context,
 	}), func() { timer.Stop(); cancel(nil) }
 }
 
+var (
+	errNodeRequiresTLS = failf(ExitRefused, "the node requires TLS: set --tls-ca")
+	errNodeWithoutTLS  = failf(ExitRefused, "the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
+)
+
 // isRefusal reports whether err is a refusal, which a retry cannot cure, rather than an outage.
 func isRefusal(err error) bool {
 	code, _ := exitStatus(err)
@@ -80,6 +85,19 @@ func nodeError(addr string, err error) error {
 	return failf(ExitUnavailable, "%s: %v", addr, err)
 }
 
+// impliedPortHint returns a remark to append to an error if addr is a URL without a port, and otherwise "".
+func impliedPortHint(addr string) string {
+	u, err := url.Parse(addr)
+	if err != nil || u.Host == "" || u.Port() != "" {
+		return ""
+	}
+	implied := 80
+	if u.Scheme == "https" {
+		implied = 443
+	}
+	return fmt.Sprintf(" (this URL means port %d; for the default admin port, write %s://%s:%d)", implied, u.Scheme, u.Host, tcp.DefaultAdminPort)
+}
+
 // refusalOf returns a refusal if the response rejects the credentials, the sender or the cluster, and
 // otherwise nil.
 func refusalOf(code int, body []byte) error {
@@ -87,7 +105,7 @@ func refusalOf(code int, body []byte) error {
 	case code == http.StatusUnauthorized, code == http.StatusForbidden, code == http.StatusPreconditionFailed:
 		return failf(ExitRefused, "%s", errorText(body))
 	case code == http.StatusBadRequest && strings.Contains(string(body), "HTTP request to an HTTPS server"): // net/http's wording
-		return failf(ExitRefused, "the node requires TLS: set --tls-ca")
+		return errNodeRequiresTLS
 	}
 	return nil
 }
@@ -161,7 +179,7 @@ func clarifyTransportError(err error) error {
 	case op != nil && op.Op == "remote error" && !strings.Contains(op.Err.Error(), "internal error"): // a TLS alert
 		return failf(ExitRefused, "the node rejected the TLS handshake (%v): check --tls-cert and --tls-key", op.Err)
 	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
-		return failf(ExitRefused, "the node does not use TLS: remove --tls-ca or unset HOLDFAST_TLS_CA")
+		return errNodeWithoutTLS
 	case strings.Contains(err.Error(), "malformed HTTP"):
 		return errors.New("the response is not HTTP: use the node's admin address, not its client or peer address")
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"io"
 	"net/http/httptest"
 	"net/http/httptrace"
 	"strings"
@@ -69,5 +70,19 @@ func TestRequestsFollowTheLastStatus(t *testing.T) {
 			t.Errorf("%s went to %s, want %s", c.path, got, c.want)
 		}
 		_ = conn.Close()
+	}
+}
+
+func TestFailureNamesTheImpliedPort(t *testing.T) {
+	for addr, want := range map[string]string{
+		"http://n1":       " (this URL means port 80; for the default admin port, write http://n1:7422)",
+		"HTTPS://[::1]/x": " (this URL means port 443; for the default admin port, write https://[::1]:7422)",
+		"http://n1:80":    "",
+		"n1:7422":         "",
+		"10.0.0.1:80/x":   "",
+	} {
+		if got := failedStatus(addr, io.EOF).Error; got != "EOF"+want {
+			t.Errorf("%s: got %q", addr, got)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -54,7 +56,33 @@ func dial(ctx context.Context, endpoints []string, opts ...client.Option) (*clie
 	if err != nil {
 		return nil, err
 	}
-	return client.Open(ctx, endpoints, append(auth, opts...)...)
+	cl, err := client.Open(ctx, endpoints, append(auth, opts...)...)
+	return cl, connectError(err)
+}
+
+// connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch.
+func connectError(err error) error {
+	failed, ok := errors.AsType[*client.Error](err)
+	if !ok {
+		return err
+	}
+	if errors.Is(err, client.ErrTLS) {
+		return failf(ExitRefused, "connect: %v", clarifyTLSError(failed.Cause))
+	}
+	reworded := *failed
+	reworded.Op = "connect" // Open sends a ping, which the user did not ask for
+	return &reworded
+}
+
+// clarifyTLSError adds the remedy to a failed TLS handshake with a client port.
+func clarifyTLSError(err error) error {
+	switch {
+	case errors.As(err, new(*wire.Refusal)):
+		return errNodeRequiresTLS
+	case errors.As(err, new(tls.RecordHeaderError)):
+		return errNodeWithoutTLS
+	}
+	return clarifyTransportError(err)
 }
 
 // dialUntil is dial for commands that wait for a lock. While there is no leader it retries until the

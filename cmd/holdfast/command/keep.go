@@ -19,6 +19,7 @@ func (a *app) newKeep() *cobra.Command {
 		Short:   "Renew a lock's lease by its token",
 		Long: `Renew the lease on KEY for --lease from now. A renewal never shortens a lease:
 if more time remains on the current one, the key may stay locked for that long.
+The printed time is therefore a lower bound; "holdfast query" shows what remains.
 The exit code is 1 if TOKEN is not the key's active grant. "holdfast renew" is
 an alias.`,
 		Args: exactArgs("KEY", "TOKEN"),
@@ -44,7 +45,7 @@ an alias.`,
 			if err != nil {
 				return err
 			}
-			return a.printGrant(*out, args[0], token, expires)
+			return a.printGrant(*out, "EXPIRES NO EARLIER THAN", args[0], token, expires)
 		})
 	}
 	return cmd

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // parent returns a command that only groups subcommands.
@@ -115,6 +116,8 @@ func orDash(s string) string {
 	return s
 }
 
+const replacePath = "/v1/members/replace"
+
 // memberJoin completes a command that adds NODE [PEER-ADDRESS] through the admin API and waits until
 // the node has caught up.
 func (a *app) memberJoin(cmd *cobra.Command, path string) *cobra.Command {
@@ -129,8 +132,11 @@ func (a *app) memberJoin(cmd *cobra.Command, path string) *cobra.Command {
 			return err
 		}
 		c := admin.Change{Node: args[0]}
-		if len(args) > 1 {
-			c.Addr = args[1]
+		if len(args) > 1 && args[1] != "" {
+			var err error
+			if c.Addr, err = tcp.NormalizeEndpoint(args[1], tcp.DefaultPeerPort); err != nil {
+				return failf(ExitRefused, "peer address: %v", err)
+			}
 		}
 		return a.addAndWait(cmd.Context(), o, path, c, wait, *out)
 	}
@@ -144,7 +150,7 @@ func (a *app) newMemberAdd() *cobra.Command {
 		Long: `Add a running node to the cluster and show its progress. It is a non-voter until
 it has caught up. PEER-ADDRESS is not needed if the node was started with this
 cluster in its --peers, because it has then already requested to join. A node
-that was removed can be added again with its data.
+that was removed can be added again with its data. The default peer port is 7421.
 
 Grow the cluster two nodes at a time: two members tolerate no failure, like one,
 and four tolerate one failure, like three.`,
@@ -166,7 +172,7 @@ cluster cannot verify that the old node is gone, and this command confirms that
 it is. The old identity can never vote again, even if it comes back.`,
 		Args: rangeArgs(1, "NODE", "PEER-ADDRESS"),
 	}
-	return a.memberJoin(cmd, "/v1/members/replace")
+	return a.memberJoin(cmd, replacePath)
 }
 
 func (a *app) newMemberPromote() *cobra.Command {
@@ -243,12 +249,16 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 	if wait == 0 {
 		return a.printChange(out, done)
 	}
+	verb, result := "added", "added "+c.Node+" as a voting member"
+	if path == replacePath {
+		verb, result = "replaced", "replaced "+c.Node+"; the new node is a voting member"
+	}
 	end, printed := time.Now().Add(wait), ""
 	for {
 		var m admin.Members
 		text := "waiting for a leader"
 		if err := o.read(ctx, "/v1/members", &m); isRefusal(err) {
-			return failf(ExitRefused, "added %s (cluster %s), but cannot follow its progress: %v", c.Node, done.Cluster, err)
+			return failf(ExitRefused, "%s %s (cluster %s), but cannot follow its progress: %v", verb, c.Node, done.Cluster, err)
 		} else if err == nil {
 			i := slices.IndexFunc(m.Members, func(s admin.MemberState) bool { return s.Node == c.Node })
 			switch {
@@ -258,7 +268,7 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 				}
 				text = "not a member yet; repeated the request"
 			case m.Members[i].Voter && m.Members[i].Problem == "":
-				done.Done = "added " + c.Node + " as a voting member"
+				done.Done = result
 				return a.printChange(out, done)
 			default:
 				text = progress(m, m.Members[i])
@@ -269,7 +279,7 @@ func (a *app) addAndWait(ctx context.Context, o *adminClient, path string, c adm
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", c.Node, text)
 		}
 		if time.Now().After(end) {
-			return failf(ExitTimeout, "added %s (cluster %s), but it is still a non-voter after %v; it is promoted once it has caught up; see holdfast member list", c.Node, done.Cluster, wait)
+			return failf(ExitTimeout, "%s %s (cluster %s), but it is still a non-voter after %v; it is promoted once it has caught up; see holdfast member list", verb, c.Node, done.Cluster, wait)
 		}
 		select {
 		case <-ctx.Done():
@@ -287,7 +297,11 @@ func progress(m admin.Members, s admin.MemberState) string {
 	if s.Lag == 0 || m.CommitIndex == 0 {
 		return "caught up, waiting for promotion to voter"
 	}
-	return fmt.Sprintf("%d%% of the log applied, %d entries behind", s.AppliedIndex*100/m.CommitIndex, s.Lag)
+	entries := "entries"
+	if s.Lag == 1 {
+		entries = "entry"
+	}
+	return fmt.Sprintf("%d%% of the log applied, %d %s behind", s.AppliedIndex*100/m.CommitIndex, s.Lag, entries)
 }
 
 // rangeArgs is exactArgs where only the first least arguments are required.

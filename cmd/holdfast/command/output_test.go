@@ -17,8 +17,8 @@ const controls = "\x1b\r\t\x7f\u009b\u202e\u2066\u2028\u2029"
 func TestOutputEscapesUserText(t *testing.T) {
 	const key = "k" + controls
 	for name, write := range map[string]func(*app){
-		"grant":      func(a *app) { _ = a.printGrant(outputTable, key, 1, time.Now()) },
-		"grant json": func(a *app) { _ = a.printGrant(outputJSON, key, 1, time.Now()) },
+		"grant":      func(a *app) { _ = a.printGrant(outputTable, "EXPIRES", key, 1, time.Now()) },
+		"grant json": func(a *app) { _ = a.printGrant(outputJSON, "EXPIRES", key, 1, time.Now()) },
 		"free":       func(a *app) { _ = a.printState(outputTable, key, client.State{}) },
 		"held":       func(a *app) { _ = a.printState(outputTable, key, client.State{Token: 1}) },
 		"warning":    func(a *app) { a.warnf("%s", key) },

@@ -121,6 +121,9 @@ func (c *serveConfig) finish() error {
 	if c.node.NodeID == "" {
 		return configf("--node-id is missing: name this node, for example --node-id n1")
 	}
+	if c.node.DataDir == "" && c.table.BareTilde("data-dir") {
+		return configf(`data-dir is missing: in YAML, ~ alone means null; write a directory such as ~/holdfast, or "~" in quotes for the home directory itself`)
+	}
 	if c.node.DataDir == "" {
 		return configf("--data-dir is missing: choose a directory that only this node uses, for example --data-dir /var/lib/holdfast")
 	}

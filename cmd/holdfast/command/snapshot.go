@@ -1,17 +1,13 @@
 package command
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-
-	"github.com/holdfast-lock/holdfast/cluster/backup"
 )
 
 func (a *app) newSnapshot() *cobra.Command {
@@ -19,43 +15,9 @@ func (a *app) newSnapshot() *cobra.Command {
 
 A backup is a tar archive that contains a point-in-time copy of the locks and
 tokens, a manifest, and the SHA-256 checksums of both. Keep it private: its
-tokens are enough to release the locks.`,
+tokens are enough to release the locks. "inspect" and "restore" also accept a
+backup that is compressed with gzip.`,
 		a.newSnapshotSave(), a.newSnapshotInspect(), a.newSnapshotRestore())
-}
-
-// readBackup reads and verifies a backup file.
-func readBackup(path string) (m backup.Manifest, raw []byte, err error) {
-	if raw, err = os.ReadFile(path); err != nil {
-		return m, nil, failf(ExitFailed, "%v", err)
-	}
-	m, err = verifyBackup(path, raw)
-	return m, raw, err
-}
-
-func verifyBackup(source string, raw []byte) (backup.Manifest, error) {
-	m, _, err := backup.Read(bytes.NewReader(raw))
-	if err != nil {
-		return m, failf(ExitFailed, "%s: %v", source, err)
-	}
-	return m, nil
-}
-
-// stdio is the file name that stands for standard input or output.
-const stdio = "-"
-
-// loadBackup is readBackup for a command's argument, which may be stdio.
-func (a *app) loadBackup(arg string) (m backup.Manifest, raw []byte, err error) {
-	if arg != stdio {
-		return readBackup(arg)
-	}
-	if a.In == nil || isTerminal(a.In) {
-		return m, nil, usagef("standard input is not a file or a pipe: redirect it from a backup, or name a file")
-	}
-	if raw, err = io.ReadAll(io.LimitReader(a.In, backup.MaxBytes)); err != nil {
-		return m, nil, failf(ExitFailed, "%v", err)
-	}
-	m, err = verifyBackup("standard input", raw)
-	return m, raw, err
 }
 
 // isTerminal reports whether a stream is a terminal of any type, even one that app.terminal rejects.

@@ -72,7 +72,8 @@ func (a *app) saveToStdout(ctx context.Context, o *adminClient, keep int, out st
 		if err := download(ctx, s, &archive); err != nil {
 			return backup.Manifest{}, err
 		}
-		return verifyBackup(s.Address, archive.Bytes())
+		m, _, err := verifyBackup(s.Address, archive.Bytes())
+		return m, err
 	})
 	if err != nil {
 		return err

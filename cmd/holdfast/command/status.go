@@ -27,7 +27,10 @@ type nodeStatus struct {
 
 // failedStatus returns the status of a node that cannot be used.
 func failedStatus(addr string, err error) nodeStatus {
-	return nodeStatus{Address: addr, Error: err.Error(), refused: isRefusal(err)}
+	if isRefusal(err) {
+		return nodeStatus{Address: addr, Error: err.Error(), refused: true}
+	}
+	return nodeStatus{Address: addr, Error: err.Error() + impliedPortHint(addr)}
 }
 
 // responded reports whether the node's status is known.

@@ -90,16 +90,21 @@ func shorten(s string, width int) string {
 	return head + ellipsis + tail
 }
 
-// shortenWords escapes a sentence and shortens its longest words, such as keys, so that it fits in width
-// and still says what happened. The result may remain too wide. If width is not positive there is no limit.
+// shortenWords escapes a sentence and makes it fit in width so that it still says what happened. It first
+// shortens very long words, such as keys, and then drops words from the end. If width is not positive there
+// is no limit.
 func shortenWords(s string, width int) string {
+	const wholeWord = len("255.255.255.255:65535,") // addresses and tokens are useless in part
 	s = escape.Text(s)
-	for limit := width; limit >= minElastic && uniseg.StringWidth(s) > width; limit-- {
+	for limit := width; limit >= wholeWord && uniseg.StringWidth(s) > width; limit-- {
 		words := strings.Split(s, " ")
 		for i, word := range words {
 			words[i] = shorten(word, limit)
 		}
 		s = strings.Join(words, " ")
+	}
+	if width > 0 && uniseg.StringWidth(s) > width {
+		return wrap(s, width-2)[0] + " " + ellipsis
 	}
 	return s
 }

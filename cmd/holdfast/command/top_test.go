@@ -56,3 +56,20 @@ func TestTopShortensNothingWithoutATerminal(t *testing.T) {
 		t.Errorf("error %v, output:\n%s", err, b.String())
 	}
 }
+
+func TestTopKeepsTheWordsOfAnEventWhole(t *testing.T) {
+	const text = "broke lock nightly-report held by cron@host-1 at 192.168.100.200:54321, token 1797000000000000001, by ops from 127.0.0.1:40000"
+	for columns := 40; columns < 140; columns++ {
+		var b strings.Builder
+		if err := drawTop(&b, size{columns, 24}, admin.Overview{Events: []admin.Event{{Text: text}}}, admin.LockList{}); err != nil {
+			t.Fatal(err)
+		}
+		_, line, _ := strings.Cut(b.String(), "RECENT EVENTS\n")
+		line, _, _ = strings.Cut(line, "\n")
+		_, event, _ := strings.Cut(line, "  ")
+		shown, cut := strings.CutSuffix(event, ellipsis)
+		if uniseg.StringWidth(line) > columns || !strings.Contains(shown, "nightly-report") || !strings.HasPrefix(text, shown) || cut == (shown == text) {
+			t.Errorf("%d columns: %s", columns, line)
+		}
+	}
+}

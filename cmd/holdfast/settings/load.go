@@ -126,6 +126,7 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 		text = strings.Join(items, ",")
 	}
 	if text == "" {
+		s.tilde = resolve(value).Value == "~"
 		return nil
 	}
 	if value.Style == 0 && textfile.HasCurlyQuote(text) {
@@ -142,6 +143,13 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 func (t *Table) Assumed(name string) bool {
 	s := t.lookup(name)
 	return s != nil && !s.given
+}
+
+// BareTilde reports whether the file gives the setting as an unquoted ~. That leaves it unset, although the
+// user may have meant the home directory.
+func (t *Table) BareTilde(name string) bool {
+	s := t.lookup(name)
+	return s != nil && s.tilde
 }
 
 // resolve follows an alias.

@@ -43,6 +43,7 @@ type Setting struct {
 	parse    func(string) error // validates the text and stores the value
 	flagText *string            // value from the command line, if any
 	given    bool               // set explicitly by any source
+	tilde    bool               // the file has an unquoted ~, which is YAML's null
 }
 
 // Env is the name of the setting's environment variable.
