@@ -97,6 +97,23 @@ func (d *decoder) u8() byte {
 	return 0
 }
 
+func (d *decoder) u32() uint32 {
+	if p := d.take(4, "number"); p != nil {
+		return binary.BigEndian.Uint32(p)
+	}
+	return 0
+}
+
+func (d *decoder) millis() time.Duration { return time.Duration(d.u32()) * time.Millisecond }
+
+// lease reads a lease, which is in milliseconds in the extended formats and in seconds otherwise.
+func (d *decoder) lease(extended bool) time.Duration {
+	if extended {
+		return d.millis()
+	}
+	return time.Duration(d.u8()) * time.Second
+}
+
 func (d *decoder) u64() uint64 {
 	if p := d.take(8, "number"); p != nil {
 		return binary.BigEndian.Uint64(p)
@@ -145,6 +162,9 @@ func (d *decoder) op(op *Op) {
 		op.Kind = KindKeep
 	case kindTakeoverStaged:
 		op.Kind = KindTakeover
+	case kindGrantExtended, kindKeepExtended, kindReleaseDelayed, kindStageExtended, KindBreak:
+		d.extendedOp(op)
+		return
 	}
 	switch op.Kind {
 	case KindTakeover:
@@ -158,18 +178,18 @@ func (d *decoder) op(op *Op) {
 		return
 	case KindStage:
 		op.Key = d.text()
-		op.Lease = time.Duration(d.u8()) * time.Second
+		op.Lease = d.lease(false)
 		op.Token, op.Owner = d.u64(), d.u64()
 		op.Label, op.Addr, op.Identity = d.text(), d.text(), d.text()
 		return
 	case KindGrant:
 		op.Key = d.text()
-		op.Lease = time.Duration(d.u8()) * time.Second
+		op.Lease = d.lease(false)
 		op.Owner = d.u64()
 		op.Label, op.Addr = d.text(), d.text()
 	case KindKeep:
 		op.Key = d.text()
-		op.Lease = time.Duration(d.u8()) * time.Second
+		op.Lease = d.lease(false)
 		op.Token = d.u64()
 	case KindRelease, KindExpire:
 		op.Key = d.text()

@@ -36,14 +36,23 @@
 //
 // A grant is active while its deadline is after the clock. A renewal is called "keep" in the API.
 //
-//	operation      takes effect if                                outcome otherwise
-//	grant          the key has no active grant                    Held, with the holder's token
-//	release, keep  the key's active grant has this token,         NotHeld
-//	               and Grant.BelongsTo accepts the identity       Forbidden
-//	expire         the key's grant has this token, is not active  NotExpired
+//	operation      takes effect if                                 outcome otherwise
+//	grant          the grant rule allows it                        Held, with the oldest holder's token
+//	release, keep  an active, unreleased grant has this token,     NotHeld
+//	               and Grant.BelongsTo accepts the identity        Forbidden
+//	break          an active grant has this token                  NotHeld
+//	expire         a grant has this token and is not active        NotExpired
 //	tick           always; only advances the clock
 //	stage          always; stages a grant from a backup
 //	takeover       always; starts an epoch, and commits or discards the staged grants
+//
+// The grant rule ([Occupancy]): with the new grant, the key's holders must not outnumber the smallest limit
+// among them. Limit 1 is a mutex or write lock, N a semaphore and [Unlimited] a read lock. The new holder
+// gets the lowest free slot. An expired grant counts until it is removed, except that an exclusive one is
+// replaced. An extended grant that directly follows a rejected grant for its key is rejected too, so that a
+// leader can propose the head of a queue in one entry without risking its order.
+//
+// A release with a delay leaves the grant in its slot, marked as released, with the delay as its lease.
 //
 // # Tokens
 //
@@ -64,8 +73,9 @@
 //
 // # Invariants
 //
-//  1. A key has at most one grant. New tokens strictly increase in log order across all keys.
-//  2. A grant ends only when its token is released, or when it is expired or replaced at a clock
+//  1. A key's grants satisfy the grant rule and have distinct slots. New tokens strictly increase in log
+//     order across all keys.
+//  2. A grant ends only when it is released or broken, or when it is expired or replaced at a clock
 //     value that has reached its deadline.
 //  3. Replaying the log, restoring a snapshot and replaying the rest, and the reference model in the
 //     tests all produce the same state.
@@ -78,7 +88,7 @@
 //
 // In both formats, name:n is a field of n bytes, integers are big-endian, and a field without a size
 // is a string prefixed with its length as a uvarint. Stamps, clocks and deadlines are in nanoseconds,
-// leases in seconds. Tokens and owners are fixed-width because varints would not be shorter, and the
+// lease:1 in seconds, and lease:4 and delay:4 in milliseconds. Tokens and owners are fixed-width because varints would not be shorter, and the
 // epoch and stamp because they occur only once per entry.
 //
 //	entry      format:1 (=1) epoch:8 stamp:8 count:uvarint operation...
@@ -93,6 +103,14 @@
 //	 7, 8, 9     as 3, 4 and 5, then identity (not empty)
 //	10 stage     key lease:1 token:8 owner:8 label addr identity
 //	11           as 1, then staged:8 (not 0) unused:8
+//	12 grant     key lease:4 owner:8 label addr identity value limit:4
+//	13 keep      key lease:4 token:8 identity
+//	14 release   key delay:4 token:8 identity
+//	15 stage     as 12, then token:8 slot:2 released:1
+//	16 break     key token:8
+//
+// Kinds 12 to 16 are the extended operations. They are valid only for what the other kinds cannot express,
+// so a cluster that uses no such feature can be downgraded.
 //
 // A takeover is the only operation in its entry. An unknown format or kind stops the node
 // (Result.Err), because skipping the entry would make this replica diverge.
@@ -104,11 +122,17 @@
 //	          then the fields of the latest takeover as in kind 1
 //	grant     key token:8 owner:8 lease:1 deadline:8 label addr [identity]
 //
+// and in version 3
+//
+//	header    as above, then longestLease:4
+//	grant     key token:8 owner:8 lease:4 deadline:8 label addr identity value limit:4 slot:2 released:1
+//
 // The checksum is the CRC-64 (ECMA) of all preceding bytes and is verified before the snapshot
 // replaces the state. Even with a valid checksum, a snapshot is rejected if a token exceeds the
-// counter or a deadline is inconsistent with its lease.
+// counter, a deadline is inconsistent with its lease, or the holders of a key conflict.
 //
-// The version is 2 if any grant has an identity, and 1 otherwise. Identities have their own snapshot
+// The version is 3 once an extended operation has been executed. Until then it is 2 if any grant has an
+// identity, and 1 otherwise. Identities have their own snapshot
 // version and operation kinds so that a release without identity support stops instead of ignoring
 // ownership, while a cluster that never used them can still be downgraded.
 //
@@ -128,6 +152,9 @@
 // to interned holders, key bytes), so a grant takes 44 bytes plus its key and is not a separate object
 // for the garbage collector. Package seeded keeps clients from choosing keys that collide. A 4-ary
 // heap orders the shards by earliest deadline, so finding the next expiry takes constant time.
+//
+// A grant is stored under its key and slot, so the holders of a key are spread over the shards like any
+// other grants. A key with shared grants also has an index of them (group), which is not replicated.
 //
 // Shards are copy-on-write. [Table.Freeze] copies only the list of shards, so its cost does not depend
 // on the number of grants, and the copying is spread over the writes that follow. Key bytes are

@@ -27,6 +27,12 @@ const (
 	KindStage // stages a grant from a backup for the next takeover
 	// Encoded kind of a takeover that commits staged grants.
 	kindTakeoverStaged
+	// Encoded kinds of extended operations; see Op.Extended.
+	kindGrantExtended
+	kindKeepExtended
+	kindReleaseDelayed
+	kindStageExtended
+	KindBreak // ends a grant, even one that was released with a delay; always extended
 )
 
 // Limits on the content of an entry. Lengths are in bytes. The limits are part of the persistent
@@ -34,7 +40,7 @@ const (
 const (
 	MaxKeyLen   = 512
 	MaxTextLen  = 1024
-	MaxLease    = 255 * time.Second
+	MaxLease    = 255 * time.Second // of an operation that is not extended
 	entryFormat = 1
 	// maxStamp is 146 years, which leaves headroom to add a lease without overflow.
 	maxStamp = time.Duration(1 << 62)
@@ -67,15 +73,21 @@ type Takeover struct {
 type Op struct {
 	Kind        Kind
 	Key         string        // all but Takeover and Tick; 1 to 512 bytes
-	Token       uint64        // Release, Keep, Expire, Stage
+	Token       uint64        // Release, Keep, Expire, Stage, Break
 	Owner       uint64        // Grant, Stage: the acquire's correlation number
-	Lease       time.Duration // Grant, Keep, Stage: whole seconds, 1 to 255
+	Lease       time.Duration // Grant, Keep, Stage: whole milliseconds, 1 s to MaxExtendedLease
 	Label, Addr string        // Grant, Stage: describe the client, for operators
 	// Identity is the authenticated client, if any. A grant belongs to the identity that acquired it,
 	// and a release or renewal by another identity is rejected. If Identity is empty, the token alone
 	// authorizes the operation: clusters without authentication and the leader itself rely on that.
 	Identity string    // Grant, Release, Keep, Stage
 	Takeover *Takeover // Takeover; must be the only operation in its entry
+
+	Value    string        // Grant, Stage: at most MaxValueLen bytes
+	Delay    time.Duration // Release: how long the grant keeps its slot; whole milliseconds
+	Limit    uint32        // Grant, Stage: 1 to MaxLimit, or Unlimited; 0 means 1
+	Slot     uint32        // Stage
+	Released bool          // Stage: the grant was released with a delay of Lease
 }
 
 // Entry is one log entry: a batch of operations executed at one instant of the
@@ -119,7 +131,7 @@ func (op *Op) validate(n int) error {
 			return fmt.Errorf("%w: takeover node ID or address is longer than %d bytes", ErrCorrupt, MaxTextLen)
 		}
 		return nil
-	case KindGrant, KindKeep, KindRelease, KindExpire, KindStage:
+	case KindGrant, KindKeep, KindRelease, KindExpire, KindStage, KindBreak:
 	default:
 		return fmt.Errorf("%w: operation kind %d", ErrVersion, op.Kind)
 	}
@@ -129,13 +141,15 @@ func (op *Op) validate(n int) error {
 	if op.Kind == KindStage && op.Token == 0 {
 		return fmt.Errorf("%w: staged grant has no token", ErrCorrupt)
 	}
-	if op.Kind == KindGrant || op.Kind == KindKeep || op.Kind == KindStage {
-		if op.Lease < time.Second || op.Lease > MaxLease || op.Lease%time.Second != 0 {
-			return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
+	if op.Extended() {
+		if err := op.validateExtended(); err != nil {
+			return err
 		}
+	} else if op.hasLease() && op.Lease < time.Second {
+		return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
 	}
-	if op.Identity != "" && op.Kind == KindExpire {
-		return fmt.Errorf("%w: an expiry must not have an identity", ErrCorrupt)
+	if op.Identity != "" && (op.Kind == KindExpire || op.Kind == KindBreak) {
+		return fmt.Errorf("%w: an expiry or break must not have an identity", ErrCorrupt)
 	}
 	if len(op.Label) > MaxTextLen || len(op.Addr) > MaxTextLen || len(op.Identity) > MaxTextLen {
 		return fmt.Errorf("%w: label, address or identity is longer than %d bytes", ErrCorrupt, MaxTextLen)
@@ -144,6 +158,9 @@ func (op *Op) validate(n int) error {
 }
 
 func (op *Op) append(b []byte) []byte {
+	if op.Extended() {
+		return op.appendExtended(b)
+	}
 	kind := op.encodedKind()
 	b = append(b, byte(kind))
 	switch op.Kind {

@@ -44,11 +44,12 @@ func (m *model) execute(op Op) Outcome {
 	switch op.Kind {
 	case KindGrant:
 		if active {
-			return Outcome{Held, g.Token, g.Deadline}
+			return Outcome{Code: Held, Token: g.Token, Deadline: g.Deadline}
 		}
 		m.last++
-		m.grants[op.Key] = Grant{op.Key, m.last, op.Owner, op.Lease, m.clock + op.Lease, op.Label, op.Addr, op.Identity}
-		return Outcome{Granted, m.last, m.clock + op.Lease}
+		m.grants[op.Key] = Grant{Key: op.Key, Token: m.last, Owner: op.Owner, Lease: op.Lease, Deadline: m.clock + op.Lease,
+			Label: op.Label, Addr: op.Addr, Identity: op.Identity, Limit: 1}
+		return Outcome{Code: Granted, Token: m.last, Deadline: m.clock + op.Lease}
 	case KindRelease:
 		if !active || g.Token != op.Token {
 			return Outcome{Code: NotHeld}
@@ -67,7 +68,7 @@ func (m *model) execute(op Op) Outcome {
 		}
 		g.Lease, g.Deadline = op.Lease, m.clock+op.Lease
 		m.grants[op.Key] = g
-		return Outcome{Kept, g.Token, g.Deadline}
+		return Outcome{Code: Kept, Token: g.Token, Deadline: g.Deadline}
 	case KindExpire:
 		if !exists || active || g.Token != op.Token {
 			return Outcome{Code: NotExpired}

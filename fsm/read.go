@@ -7,16 +7,30 @@ import (
 	"time"
 )
 
-// Lookup returns the grant stored for key. The grant may have expired without having been removed yet,
-// so the caller must compare Deadline with its own view of the cluster clock.
+// Lookup returns the grant stored for key, or the oldest if there are several. The grant may have expired
+// without having been removed yet, so the caller must compare Deadline with its own view of the cluster
+// clock.
 func (t *Table) Lookup(key string) (Grant, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if at, g := t.find(key); at.occupied() {
-		return g.grant(), true
-	}
-	return Grant{}, false
+	return found(t.findOldest(key))
 }
+
+// Extended reports whether an extended operation (see Op.Extended) has ever been executed. From then on
+// the cluster cannot be downgraded to a release without them.
+func (t *Table) Extended() bool { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.extended() }
+
+func (s *state) extended() bool { return s.longestLease != 0 }
+
+// LongestLease returns the longest lease or release delay so far, and at least MaxLease.
+func (t *Table) LongestLease() time.Duration {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return max(t.state.longestLease, MaxLease)
+}
+
+// ValueBytes returns the total length of the values of all grants.
+func (t *Table) ValueBytes() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.valueBytes }
 
 // Len returns the number of grants in the table, including expired ones not yet removed.
 func (t *Table) Len() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.grants }
@@ -59,6 +73,11 @@ type Due struct {
 // order. It omits keys for which skip returns true. skip runs under the table's read lock and must not
 // call methods of the table.
 func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []Due {
+	return t.DueGrants(now, limit, func(d Due) bool { return skip != nil && skip(d.Key) })
+}
+
+// DueGrants is like Due, but skip decides about each grant instead of each key, and must not be nil.
+func (t *Table) DueGrants(now time.Duration, limit int, skip func(Due) bool) []Due {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	var due []Due
@@ -70,8 +89,8 @@ func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []
 			if sh.rows[i].deadline > now {
 				continue
 			}
-			if key := sh.key(i); skip == nil || !skip(key) {
-				due = append(due, Due{strings.Clone(key), sh.rows[i].token})
+			if d := (Due{sh.key(i), sh.rows[i].token}); !skip(d) {
+				due = append(due, Due{strings.Clone(d.Key), d.Token})
 			}
 		}
 		return true
@@ -94,7 +113,7 @@ func (f *Frozen) Hash() uint64 {
 	buf := make([]byte, 0, 1024)
 	f.Grants(func(g Grant) bool {
 		h := fnv.New64a()
-		buf = appendGrant(buf[:0], &g)
+		buf = appendGrant(buf[:0], &g, s.snapshotVersion())
 		_, _ = h.Write(buf)
 		sum += mix(h.Sum64()) // addition is commutative, and grants are unordered
 		return true

@@ -36,7 +36,7 @@ type shard struct {
 	pos      uint32           // index in the deadline heap; valid while the shard is not empty
 
 	gen     uint64
-	hashes  []uint32 // key hashes
+	hashes  []uint32 // of key and slot; see Table.find
 	rows    []row
 	holders []*holder
 	keys    string // concatenated keys, including removed ones; append-only, so views can share it
@@ -48,15 +48,12 @@ type row struct {
 	deadline     time.Duration
 	keyAt        uint32 // offset in shard.keys
 	keyLen       uint16
-	lease        uint8 // seconds
+	slot         uint16
 }
-
-// holder describes the client that holds a grant. Holders are interned and shared between grants.
-type holder struct{ label, addr, identity string }
 
 func (sh *shard) key(i int) string { return sh.keys[sh.rows[i].keyAt:][:sh.rows[i].keyLen] }
 
-// index returns the row index of key, or -1 if the key has no grant.
+// index returns the index of the row with this hash and key, or -1.
 func (sh *shard) index(hash uint32, key string) int {
 	if sh != nil {
 		for i, h := range sh.hashes {
@@ -72,10 +69,10 @@ func (sh *shard) index(hash uint32, key string) int {
 // shard's keys in memory.
 func (sh *shard) at(i int) grantRecord {
 	r := &sh.rows[i]
-	return grantRecord{key: sh.key(i), token: r.token, owner: r.owner, deadline: r.deadline, lease: r.lease, holder: sh.holders[i]}
+	return grantRecord{key: sh.key(i), token: r.token, owner: r.owner, deadline: r.deadline, slot: r.slot, holder: sh.holders[i]}
 }
 
-// add appends a row for a key that has none and returns its index. The caller fills it with set.
+// add appends a row and returns its index. The caller fills it with set.
 func (sh *shard) add(hash uint32, key string) int {
 	if !strings.HasSuffix(sh.keys, key) { // a key that is locked repeatedly reuses its bytes
 		if sh.text.Len()+len(key) > sh.text.Cap() {
@@ -105,11 +102,11 @@ func (sh *shard) compactKeys(size int) {
 	sh.keys = sh.text.String()
 }
 
-// set stores g in row i, which must be the row of its key.
+// set stores g in row i, which must be the row of its key and slot.
 func (sh *shard) set(i int, g *grantRecord) {
 	r := &sh.rows[i]
 	oldDeadline := r.deadline
-	r.token, r.owner, r.deadline, r.lease = g.token, g.owner, g.deadline, g.lease
+	r.token, r.owner, r.deadline, r.slot = g.token, g.owner, g.deadline, g.slot
 	sh.holders[i] = g.holder
 	sh.deadline = min(sh.deadline, g.deadline)
 	sh.updateDeadline(oldDeadline)

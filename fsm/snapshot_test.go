@@ -145,7 +145,7 @@ func TestInconsistentSnapshotIsRejected(t *testing.T) {
 		}
 		b := record(append([]byte(snapshotMagic), snapshotPlain), appendHeader(nil, &s))
 		for i := range grants {
-			b = record(b, appendGrant(nil, &grants[i]))
+			b = record(b, appendGrant(nil, &grants[i], snapshotPlain))
 		}
 		b = append(b, 0, 0)
 		b = binary.BigEndian.AppendUint64(b, crc64.Checksum(b, crcTable))

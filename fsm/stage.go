@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -12,13 +13,13 @@ import (
 
 // stage records a grant for the next Takeover to commit.
 func (t *Table) stage(op *Op) Outcome {
-	t.staged = append(t.staged, grantRecord{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner, lease: seconds(op.Lease),
-		holder: t.intern(holder{op.Label, op.Addr, op.Identity})})
+	t.staged = append(t.staged, grantRecord{key: strings.Clone(op.Key), token: op.Token, owner: op.Owner,
+		slot: uint16(op.Slot), holder: t.intern(holderOf(op))})
 	return Outcome{Code: Staged}
 }
 
 // commitStaged inserts the staged grants, each with a full lease starting now. A key that is currently
-// held stays with its holder.
+// held stays with its holders.
 //
 // keepTokens means that this cluster has never issued a token. The grants then keep their original
 // tokens, and their holders can continue. Otherwise a key may have been granted and released since the
@@ -27,21 +28,51 @@ func (t *Table) stage(op *Op) Outcome {
 func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 	s := &t.state
 	out := Outcome{Code: Restored}
+	staged = slices.DeleteFunc(staged, func(g grantRecord) bool {
+		at, old := t.findOldest(g.key)
+		return at.occupied() && (old.shared() || old.deadline > s.clock)
+	})
+	if s.extended() { // otherwise the order, which decides the new tokens, must be that of older releases
+		sortByToken(staged)
+	}
 	for _, g := range staged {
-		at, old := t.find(g.key)
-		if at.occupied() && old.deadline > s.clock {
+		if at, old := t.find(g.key, 0); at.occupied() && old.deadline <= s.clock {
+			t.remove(at, &old)
+		}
+		renumber := !keepTokens || g.token > s.lastToken
+		if renumber {
+			g.token = s.lastToken + 1
+		}
+		g.deadline = s.clock + g.holder.lease
+		if !t.place(&g) {
 			continue
 		}
-		if !keepTokens || g.token > s.lastToken {
+		if renumber {
 			s.lastToken++
-			g.token = s.lastToken
 		}
-		g.deadline = s.clock + g.leaseDuration()
-		t.put(at, &g)
 		t.hasGranted = true
 		out.Token++
 	}
 	return out
+}
+
+// place inserts a grant that already has its token and slot. It returns false if another grant of the key
+// has either of them, or if the grant rule forbids it.
+func (t *Table) place(g *grantRecord) bool {
+	if grp := t.groups[g.key]; grp != nil {
+		if _, taken := grp.slotOf(g.token); taken || !grp.Admits(g.holder.limit) {
+			return false
+		}
+	} else if g.slot != 0 {
+		if exclusive, _ := t.find(g.key, 0); exclusive.occupied() {
+			return false
+		}
+	}
+	at, _ := t.find(g.key, g.slot)
+	if !at.occupied() {
+		t.insert(at, g)
+	}
+	return !at.occupied()
 }
 
 // Staging reports whether any grants are staged. No snapshot may be taken while they are, because it
@@ -76,13 +107,18 @@ func (t *Table) Refound() *Table {
 	next := NewTable(t.hash)
 	s := &next.state
 	s.clock, s.epoch, s.applied, s.lastToken, s.leader = f.state.clock, f.state.epoch, f.state.applied, f.state.lastToken+refoundGap, f.state.leader
+	s.longestLease = f.state.longestLease
+	var active []grantRecord
 	f.each(func(g grantRecord) bool {
 		if g.deadline > s.clock {
-			g.deadline = s.clock + g.leaseDuration()
-			at, _ := next.find(g.key)
-			next.put(at, &g)
+			g.deadline = s.clock + g.holder.lease
+			active = append(active, g)
 		}
 		return true
 	})
+	sortByToken(active)
+	for i := range active {
+		next.place(&active[i])
+	}
 	return next
 }

@@ -29,7 +29,7 @@ func (r *restoring) do(stamp time.Duration, ops ...Op) []Outcome {
 }
 
 func stageOp(key string, token uint64) Op {
-	return Op{Kind: KindStage, Key: key, Token: token, Owner: 5, Lease: 10 * time.Second, Label: "l", Addr: "a", Identity: "me"}
+	return Op{Kind: KindStage, Key: key, Token: token, Owner: 5, Lease: 10 * time.Second, Label: "l", Addr: "a", Identity: "me", Limit: 1}
 }
 
 func takeover(floor, staged, unused uint64) Op {
@@ -57,7 +57,7 @@ func TestStagedGrantsCommitAtomically(t *testing.T) {
 		t.Errorf("a holder was replaced: %+v", g)
 	}
 	for i, key := range []string{"over", "free"} {
-		want := Grant{Key: key, Token: 2001 + uint64(i), Owner: 5, Lease: 10 * time.Second, Deadline: 15 * time.Second, Label: "l", Addr: "a", Identity: "me"}
+		want := Grant{Key: key, Token: 2001 + uint64(i), Owner: 5, Lease: 10 * time.Second, Deadline: 15 * time.Second, Label: "l", Addr: "a", Identity: "me", Limit: 1}
 		if g, _ := r.Lookup(key); g != want {
 			t.Errorf("%+v, want %+v", g, want)
 		}

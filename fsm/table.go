@@ -7,72 +7,6 @@ import (
 	"time"
 )
 
-// Grant is a copy of a held key's state at the time it was read.
-type Grant struct {
-	Key         string
-	Token       uint64 // identifies this grant and is its fencing token; never 0
-	Owner       uint64 // correlation number of the acquire request
-	Lease       time.Duration
-	Deadline    time.Duration // on the cluster clock
-	Label, Addr string        // describe the holder, for operators
-	Identity    string        // the only identity that may renew or release; if empty, the token suffices
-}
-
-// BelongsTo reports whether identity may renew or release the grant, given its token. A grant without
-// an identity accepts any caller. An empty identity is always accepted, because it comes from the
-// leader itself or from a cluster without authentication.
-func (g *Grant) BelongsTo(identity string) bool {
-	return g.Identity == "" || identity == "" || g.Identity == identity
-}
-
-// grantRecord is the form in which a grant is passed to and from a shard.
-type grantRecord struct {
-	key      string
-	token    uint64
-	owner    uint64
-	deadline time.Duration
-	holder   *holder
-	lease    uint8 // seconds
-}
-
-func (g *grantRecord) grant() Grant {
-	return Grant{Key: g.key, Token: g.token, Owner: g.owner, Lease: g.leaseDuration(), Deadline: g.deadline,
-		Label: g.holder.label, Addr: g.holder.addr, Identity: g.holder.identity}
-}
-
-func (g *grantRecord) leaseDuration() time.Duration { return time.Duration(g.lease) * time.Second }
-
-// belongsTo is Grant.BelongsTo for a grantRecord.
-func (g *grantRecord) belongsTo(identity string) bool {
-	return (&Grant{Identity: g.holder.identity}).BelongsTo(identity)
-}
-
-// OutcomeCode is the effect of one operation.
-type OutcomeCode uint8
-
-// The outcomes.
-const (
-	Granted    OutcomeCode = iota + 1
-	Held                   // grant rejected: Token and Deadline are the current holder's
-	Released               // the grant with this token was released
-	NotHeld                // release or renewal of a token that is not the key's active grant
-	Kept                   // the lease was renewed
-	Expired                // the lease had expired and the grant was removed
-	NotExpired             // the token does not match, or the lease has not expired
-	Ticked
-	TookOver
-	Forbidden // release or renewal of a grant that belongs to another identity
-	Staged
-	Restored // a takeover that committed staged grants
-)
-
-// Outcome is the result of one operation.
-type Outcome struct {
-	Code     OutcomeCode
-	Token    uint64        // Granted: the new token; Held: the holder's; Restored: the grant count
-	Deadline time.Duration // Granted, Kept, Held
-}
-
 // Result is the result of one entry.
 type Result struct {
 	Index    uint64
@@ -96,6 +30,7 @@ type Table struct {
 	decodeErr    error // first decode error; no later entry is applied
 	state        state
 	heap         deadlineHeap
+	groups       map[string]*group  // the keys that have shared grants
 	interned     map[holder]*holder // see intern
 	lastInterned *holder            // most recent result of intern
 
@@ -109,6 +44,10 @@ type state struct {
 	gen          uint64
 	grants       int
 	withIdentity int // number of grants that have an identity
+	valueBytes   int // total length of the grants' values
+	// longestLease is 0 until the first extended operation. From then on it is the longest lease or release
+	// delay so far, and at least MaxLease.
+	longestLease time.Duration
 	clock        time.Duration
 	epoch        uint64
 	applied      uint64
@@ -120,28 +59,54 @@ type state struct {
 // NewTable returns an empty table with a zero clock, no leader and no cluster ID. hash assigns keys to
 // shards and may differ between replicas. Use package seeded if clients choose the keys.
 func NewTable(hash func(key string) uint32) *Table {
-	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)}, interned: make(map[holder]*holder)}
+	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)},
+		groups: make(map[string]*group), interned: make(map[holder]*holder)}
 }
 
-// slot is where a key's grant is stored, or would be. It is valid until the table changes.
-type slot struct {
+// position is where a grant is stored, or would be. It is valid until the table changes.
+type position struct {
 	hash  uint32
-	index int // row in the shard, or -1 if the key has no grant
+	index int // row in the shard, or -1 if there is no such grant
 }
 
-func (p slot) occupied() bool { return p.index >= 0 }
+func (p position) occupied() bool { return p.index >= 0 }
 
-// find returns the slot of key and, if the slot is occupied, its grant.
-func (t *Table) find(key string) (slot, grantRecord) {
-	hash := t.hash(key)
+// slotStride spreads the holders of one key over the shards. It is odd, so no two slots of a key have the
+// same hash.
+const slotStride = 0x9e3779b1
+
+// find returns the position of the given slot of key and, if it is occupied, its grant.
+func (t *Table) find(key string, slot uint16) (position, grantRecord) {
+	hash := t.hash(key) + uint32(slot)*slotStride
 	sh := t.state.shards[shardOf(hash)]
-	p := slot{hash, sh.index(hash, key)}
+	p := position{hash, sh.index(hash, key)}
 	if !p.occupied() {
 		return p, grantRecord{}
 	}
 	g := sh.at(p.index)
 	g.key = key
 	return p, g
+}
+
+// findToken is find for the grant of key that has this token.
+func (t *Table) findToken(key string, token uint64) (position, grantRecord) {
+	var slot uint16
+	if grp := t.groups[key]; grp != nil {
+		slot, _ = grp.slotOf(token)
+	}
+	at, g := t.find(key, slot)
+	if g.token != token {
+		return position{index: -1}, grantRecord{}
+	}
+	return at, g
+}
+
+// findOldest is find for the grant of key that has the lowest token.
+func (t *Table) findOldest(key string) (position, grantRecord) {
+	if grp := t.groups[key]; grp != nil {
+		return t.find(key, grp.members[0].slot)
+	}
+	return t.find(key, 0)
 }
 
 // Apply executes one encoded entry. An entry from an epoch other than the current one only advances
@@ -171,11 +136,7 @@ func (t *Table) Apply(index uint64, entry []byte) Result {
 		return Result{Index: index, Clock: t.state.clock, Outcomes: []Outcome{out}}
 	}
 	t.state.clock = max(t.state.clock, e.Stamp)
-	res := Result{Index: index, Clock: t.state.clock, Outcomes: make([]Outcome, len(e.Ops))}
-	for i := range e.Ops {
-		res.Outcomes[i] = t.execute(&e.Ops[i])
-	}
-	return res
+	return Result{Index: index, Clock: t.state.clock, Outcomes: t.executeAll(e.Ops)}
 }
 
 // takeOver starts a new epoch. It does not advance the clock: the new leader measures time from the
@@ -202,60 +163,6 @@ func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	return Outcome{Code: TookOver}
 }
 
-func (t *Table) execute(op *Op) Outcome {
-	s := &t.state
-	switch op.Kind {
-	case KindTick:
-		return Outcome{Code: Ticked}
-	case KindStage:
-		return t.stage(op)
-	}
-	at, old := t.find(op.Key)
-	active := at.occupied() && old.deadline > s.clock
-	switch op.Kind {
-	case KindGrant:
-		if active {
-			return Outcome{Code: Held, Token: old.token, Deadline: old.deadline}
-		}
-		s.lastToken++
-		t.hasGranted = true
-		g := &grantRecord{key: op.Key, token: s.lastToken, owner: op.Owner, lease: seconds(op.Lease),
-			deadline: s.clock + op.Lease, holder: t.intern(holder{op.Label, op.Addr, op.Identity})}
-		t.put(at, g)
-		return Outcome{Code: Granted, Token: g.token, Deadline: g.deadline}
-	case KindKeep:
-		if !active || old.token != op.Token {
-			return Outcome{Code: NotHeld}
-		}
-		if !old.belongsTo(op.Identity) {
-			return Outcome{Code: Forbidden}
-		}
-		g := old
-		g.lease, g.deadline = seconds(op.Lease), s.clock+op.Lease
-		t.put(at, &g)
-		return Outcome{Code: Kept, Token: g.token, Deadline: g.deadline}
-	case KindRelease:
-		if !active || old.token != op.Token {
-			return Outcome{Code: NotHeld}
-		}
-		if !old.belongsTo(op.Identity) {
-			return Outcome{Code: Forbidden}
-		}
-		t.remove(at)
-		return Outcome{Code: Released}
-	case KindExpire:
-		if !at.occupied() || active || old.token != op.Token {
-			return Outcome{Code: NotExpired}
-		}
-		t.remove(at)
-		return Outcome{Code: Expired}
-	}
-	panic("fsm: unhandled operation kind passed validation")
-}
-
-// seconds converts a lease, always 1 to 255 whole seconds, to its stored form.
-func seconds(lease time.Duration) uint8 { return uint8(lease / time.Second) }
-
 // mutableShard returns shard i for writing. It creates the shard if needed, and copies it if a Frozen
 // view may share it.
 func (t *Table) mutableShard(i uint32) *shard {
@@ -276,8 +183,23 @@ func (t *Table) mutableShard(i uint32) *shard {
 	return writable
 }
 
-// put stores g at the given slot, replacing the key's previous grant, if any.
-func (t *Table) put(at slot, g *grantRecord) {
+// insert stores a new grant. If the position is occupied, it must be by an exclusive grant, which is
+// replaced.
+func (t *Table) insert(at position, g *grantRecord) {
+	t.put(at, g)
+	if !g.shared() {
+		return
+	}
+	grp := t.groups[g.key]
+	if grp == nil {
+		grp = new(group)
+		t.groups[strings.Clone(g.key)] = grp
+	}
+	grp.add(g)
+}
+
+// put writes g to its shard, replacing the grant at that position, if any.
+func (t *Table) put(at position, g *grantRecord) {
 	sh := t.mutableShard(shardOf(at.hash))
 	oldDeadline := sh.deadline
 	if at.occupied() {
@@ -286,20 +208,32 @@ func (t *Table) put(at slot, g *grantRecord) {
 		at.index = sh.add(at.hash, g.key)
 	}
 	t.state.count(g.holder, +1)
+	if g.holder.lease > MaxLease {
+		t.state.longestLease = max(t.state.longestLease, g.holder.lease)
+	}
 	sh.set(at.index, g)
 	t.heap.update(sh, oldDeadline)
 }
 
-func (t *Table) remove(at slot) {
+// remove deletes g, which is stored at the given position.
+func (t *Table) remove(at position, g *grantRecord) {
 	sh := t.mutableShard(shardOf(at.hash))
 	oldDeadline := sh.deadline
-	t.state.count(sh.holders[at.index], -1)
+	t.state.count(g.holder, -1)
 	sh.remove(at.index)
 	t.heap.update(sh, oldDeadline)
+	if !g.shared() {
+		return
+	}
+	grp := t.groups[g.key]
+	if grp.remove(g); grp.Len() == 0 {
+		delete(t.groups, g.key)
+	}
 }
 
 func (s *state) count(h *holder, delta int) {
 	s.grants += delta
+	s.valueBytes += delta * len(h.value)
 	if h.identity != "" {
 		s.withIdentity += delta
 	}
@@ -315,11 +249,16 @@ func (t *Table) intern(h holder) *holder {
 		t.lastInterned = have
 		return have
 	}
+	// Clone the strings, which alias the entry, so that the table does not keep the entry in memory.
+	fresh := new(h)
+	fresh.label, fresh.addr = strings.Clone(h.label), strings.Clone(h.addr)
+	fresh.identity, fresh.value = strings.Clone(h.identity), strings.Clone(h.value)
+	if h.value != "" { // the map would retain values beyond the bound on their total size
+		return fresh
+	}
 	if len(t.interned) >= 1<<16 {
 		clear(t.interned)
 	}
-	// Clone the strings, which alias the entry, so that the table does not keep the entry in memory.
-	fresh := &holder{strings.Clone(h.label), strings.Clone(h.addr), strings.Clone(h.identity)}
 	t.interned[*fresh], t.lastInterned = fresh, fresh
 	return fresh
 }

@@ -1,0 +1,123 @@
+package fsm
+
+import "time"
+
+// OutcomeCode is the effect of one operation.
+type OutcomeCode uint8
+
+// The outcomes.
+const (
+	Granted    OutcomeCode = iota + 1
+	Held                   // grant rejected: Token and Deadline are the oldest holder's
+	Released               // the grant with this token was released
+	NotHeld                // release or renewal of a token that is not an active grant of the key
+	Kept                   // the lease was renewed
+	Expired                // the lease had expired and the grant was removed
+	NotExpired             // the token does not match, or the lease has not expired
+	Ticked
+	TookOver
+	Forbidden // release or renewal of a grant that belongs to another identity
+	Staged
+	Restored // a takeover that committed staged grants
+	Delayed  // the grant was released, and keeps its slot until Deadline
+)
+
+// Outcome is the result of one operation.
+type Outcome struct {
+	Code OutcomeCode
+	// Shared is set if the grant that the outcome is about has a limit above 1, so that the key may have
+	// other holders.
+	Shared   bool
+	Slot     uint32        // Granted
+	Token    uint64        // Granted: the new token; Held: the holder's; Restored: the grant count
+	Deadline time.Duration // Granted, Kept, Held, Delayed
+}
+
+// executeAll executes the operations of an entry in order.
+func (t *Table) executeAll(ops []Op) []Outcome {
+	outcomes := make([]Outcome, len(ops))
+	for i := range ops {
+		op := &ops[i]
+		if op.Extended() {
+			t.state.longestLease = max(t.state.longestLease, MaxLease)
+			// Consecutive grants for a key are the head of its queue, so none may pass a rejected one.
+			if op.Kind == KindGrant && i > 0 && outcomes[i-1].Code == Held && ops[i-1].Key == op.Key {
+				outcomes[i] = outcomes[i-1]
+				continue
+			}
+		}
+		outcomes[i] = t.execute(op)
+	}
+	return outcomes
+}
+
+func (t *Table) execute(op *Op) Outcome {
+	switch op.Kind {
+	case KindTick:
+		return Outcome{Code: Ticked}
+	case KindStage:
+		return t.stage(op)
+	case KindGrant:
+		return t.grant(op)
+	}
+	at, old := t.findToken(op.Key, op.Token)
+	active := at.occupied() && old.deadline > t.state.clock
+	switch {
+	case op.Kind == KindExpire && (!at.occupied() || active):
+		return Outcome{Code: NotExpired}
+	case op.Kind == KindExpire:
+		t.remove(at, &old)
+		return Outcome{Code: Expired, Shared: old.shared()}
+	case !active, old.holder.released && op.Kind != KindBreak:
+		return Outcome{Code: NotHeld}
+	case !old.belongsTo(op.Identity):
+		return Outcome{Code: Forbidden}
+	case op.Kind == KindKeep:
+		return t.restartLease(at, old, op.Lease, Kept)
+	case op.Kind == KindRelease && op.Delay > 0:
+		return t.restartLease(at, old, op.Delay, Delayed)
+	}
+	t.remove(at, &old)
+	return Outcome{Code: Released, Shared: old.shared()}
+}
+
+// grant applies the grant rule. It replaces an exclusive grant whose lease has expired. An expired shared
+// grant counts until an expiry removes it, so that the cost of a grant does not depend on their number.
+func (t *Table) grant(op *Op) Outcome {
+	s := &t.state
+	var slot uint16
+	grp := t.groups[op.Key]
+	if grp != nil {
+		if !grp.Admits(op.limit()) || grp.Len() >= MaxHolders {
+			_, oldest := t.findOldest(op.Key)
+			return Outcome{Code: Held, Shared: true, Token: oldest.token, Deadline: oldest.deadline}
+		}
+		slot = grp.freeSlot()
+	}
+	at, old := t.find(op.Key, slot)
+	if at.occupied() && old.deadline > s.clock {
+		return Outcome{Code: Held, Token: old.token, Deadline: old.deadline}
+	}
+	s.lastToken++
+	t.hasGranted = true
+	g := &grantRecord{key: op.Key, token: s.lastToken, owner: op.Owner, slot: slot,
+		deadline: s.clock + op.Lease, holder: t.intern(holderOf(op))}
+	t.insert(at, g)
+	return Outcome{Code: Granted, Shared: g.shared(), Slot: uint32(slot), Token: g.token, Deadline: g.deadline}
+}
+
+// restartLease makes g expire after lease from now. code is Kept for a renewal and Delayed for a delayed
+// release.
+func (t *Table) restartLease(at position, g grantRecord, lease time.Duration, code OutcomeCode) Outcome {
+	before := g.fingerprint()
+	if h := *g.holder; h.lease != lease || code == Delayed {
+		h.lease, h.released = lease, code == Delayed
+		g.holder = t.intern(h)
+	}
+	g.deadline = t.state.clock + lease
+	t.put(at, &g)
+	if g.shared() {
+		t.groups[g.key].checksum += g.fingerprint() - before
+	}
+	return Outcome{Code: code, Shared: g.shared(), Token: g.token, Deadline: g.deadline}
+}

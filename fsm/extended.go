@@ -1,0 +1,151 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+)
+
+// Limits of extended operations. Like the other limits, they are part of the persistent format.
+const (
+	MaxLimit         = 65535          // highest finite limit
+	Unlimited        = math.MaxUint32 // the limit of a read lock
+	MaxHolders       = 65535          // per key, whatever their limits
+	MaxValueLen      = 1024
+	MaxExtendedLease = 24 * time.Hour // also the longest delay of a release
+)
+
+// Extended reports whether op needs one of the kinds that came with version 2 of the client protocol. A
+// leader may propose it only once every member understands them.
+func (op *Op) Extended() bool {
+	switch op.Kind {
+	case KindRelease:
+		return op.Delay != 0
+	case KindKeep:
+		return !fitsInSeconds(op.Lease)
+	case KindGrant:
+		return !fitsInSeconds(op.Lease) || op.Limit > 1 || op.Value != ""
+	case KindStage:
+		return !fitsInSeconds(op.Lease) || op.Limit > 1 || op.Value != "" || op.Slot != 0 || op.Released
+	}
+	return op.Kind == KindBreak
+}
+
+func fitsInSeconds(lease time.Duration) bool { return lease <= MaxLease && lease%time.Second == 0 }
+
+func (op *Op) hasLease() bool {
+	return op.Kind == KindGrant || op.Kind == KindKeep || op.Kind == KindStage
+}
+
+func (op *Op) limit() uint32 { return max(op.Limit, 1) }
+
+func (op *Op) validateExtended() error {
+	shortest := time.Second
+	if op.Kind == KindStage && op.Released {
+		shortest = time.Millisecond // the lease is the delay
+	}
+	switch {
+	case op.hasLease() && !validMillis(op.Lease, shortest):
+		return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
+	case op.Kind == KindRelease && !validMillis(op.Delay, time.Millisecond):
+		return fmt.Errorf("%w: invalid delay %s", ErrCorrupt, op.Delay)
+	case op.Limit > MaxLimit && op.Limit != Unlimited:
+		return fmt.Errorf("%w: invalid limit %d", ErrCorrupt, op.Limit)
+	case op.Slot >= min(op.limit(), MaxHolders): // the lowest free slot is below the number of holders
+		return fmt.Errorf("%w: invalid slot %d for limit %d", ErrCorrupt, op.Slot, op.limit())
+	case len(op.Value) > MaxValueLen:
+		return fmt.Errorf("%w: value is longer than %d bytes", ErrCorrupt, MaxValueLen)
+	}
+	return nil
+}
+
+func validMillis(d, shortest time.Duration) bool {
+	return d >= shortest && d <= MaxExtendedLease && d%time.Millisecond == 0
+}
+
+func (op *Op) appendExtended(b []byte) []byte {
+	switch op.Kind {
+	case KindGrant:
+		return op.appendHolder(append(b, byte(kindGrantExtended)))
+	case KindStage:
+		b = op.appendHolder(append(b, byte(kindStageExtended)))
+		return appendPlacement(binary.BigEndian.AppendUint64(b, op.Token), op.Slot, op.Released)
+	case KindKeep:
+		b = appendMillis(appendText(append(b, byte(kindKeepExtended)), op.Key), op.Lease)
+	case KindRelease:
+		b = appendMillis(appendText(append(b, byte(kindReleaseDelayed)), op.Key), op.Delay)
+	case KindBreak:
+		return binary.BigEndian.AppendUint64(appendText(append(b, byte(KindBreak)), op.Key), op.Token)
+	}
+	return appendText(binary.BigEndian.AppendUint64(b, op.Token), op.Identity)
+}
+
+// appendHolder appends the fields that grant and stage operations have in common.
+func (op *Op) appendHolder(b []byte) []byte {
+	b = appendMillis(appendText(b, op.Key), op.Lease)
+	b = binary.BigEndian.AppendUint64(b, op.Owner)
+	for _, text := range [...]string{op.Label, op.Addr, op.Identity, op.Value} {
+		b = appendText(b, text)
+	}
+	return binary.BigEndian.AppendUint32(b, op.limit())
+}
+
+func appendMillis(b []byte, d time.Duration) []byte {
+	return binary.BigEndian.AppendUint32(b, uint32(d/time.Millisecond))
+}
+
+func appendPlacement(b []byte, slot uint32, released bool) []byte {
+	b = binary.BigEndian.AppendUint16(b, uint16(slot))
+	if released {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+// extendedOp decodes the fields of an operation whose Kind is still the encoded one.
+func (d *decoder) extendedOp(op *Op) {
+	op.Key = d.text()
+	switch op.Kind {
+	case kindGrantExtended:
+		op.Kind = KindGrant
+		d.holder(op)
+	case kindStageExtended:
+		op.Kind = KindStage
+		d.holder(op)
+		op.Token = d.u64()
+		op.Slot, op.Released = d.placement()
+	case kindKeepExtended:
+		op.Kind, op.Lease, op.Token, op.Identity = KindKeep, d.millis(), d.u64(), d.text()
+	case kindReleaseDelayed:
+		op.Kind, op.Delay, op.Token, op.Identity = KindRelease, d.millis(), d.u64(), d.text()
+	case KindBreak:
+		op.Token = d.u64()
+	}
+	if !op.Extended() { // every operation has exactly one encoding
+		d.fail("use of an extended kind")
+	}
+}
+
+func (d *decoder) holder(op *Op) {
+	op.Lease, op.Owner = d.millis(), d.u64()
+	op.Label, op.Addr, op.Identity, op.Value = d.text(), d.text(), d.text(), d.text()
+	op.Limit = d.limit()
+}
+
+func (d *decoder) limit() uint32 {
+	limit := d.u32()
+	if limit == 0 {
+		d.fail("limit")
+	}
+	return limit
+}
+
+func (d *decoder) placement() (slot uint32, released bool) {
+	p := d.take(3, "slot")
+	if p == nil || p[2] > 1 {
+		d.fail("slot")
+		return 0, false
+	}
+	return uint32(binary.BigEndian.Uint16(p)), p[2] == 1
+}

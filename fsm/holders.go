@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+)
+
+// Like Lookup, the methods in this file also return grants that have expired but have not been removed.
+
+// LookupToken returns the grant of key that has this token.
+func (t *Table) LookupToken(key string, token uint64) (Grant, bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return found(t.findToken(key, token))
+}
+
+// LookupOwner returns the oldest grant of key whose acquire had this owner. It scans the key's holders.
+func (t *Table) LookupOwner(key string, owner uint64) (Grant, bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	var slot uint16
+	if grp := t.groups[key]; grp != nil {
+		i := slices.IndexFunc(grp.members, func(m member) bool { return m.owner == owner && !m.removed })
+		if i < 0 {
+			return Grant{}, false
+		}
+		slot = grp.members[i].slot
+	}
+	at, g := t.find(key, slot)
+	if g.owner != owner {
+		return Grant{}, false
+	}
+	return found(at, g)
+}
+
+func found(at position, g grantRecord) (Grant, bool) {
+	if !at.occupied() {
+		return Grant{}, false
+	}
+	return g.grant(), true
+}
+
+// Holders is a page of a key's holders.
+type Holders struct {
+	Grants []Grant // in token order
+	More   bool    // there are holders after the last of Grants
+	Count  int     // all holders of the key
+	// Version identifies the set of holders and which of them are released. It is never 0, and it is the
+	// same on every replica.
+	Version uint64
+}
+
+// Holders returns at most limit holders of key whose tokens are above after.
+func (t *Table) Holders(key string, after uint64, limit int) Holders {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	var h Holders
+	var members []member
+	if grp := t.groups[key]; grp != nil {
+		i, _ := grp.search(after)
+		members, h.Count, h.Version = grp.members[i:], grp.Len(), grp.checksum
+	} else if at, g := t.find(key, 0); at.occupied() {
+		members, h.Count, h.Version = []member{{token: g.token}}, 1, g.fingerprint()
+	}
+	h.Version |= 1
+	for _, m := range members {
+		if m.removed || m.token <= after {
+			continue
+		}
+		if h.More = len(h.Grants) >= limit; h.More {
+			break
+		}
+		_, g := t.find(key, m.slot)
+		h.Grants = append(h.Grants, g.grant())
+	}
+	return h
+}
+
+// Occupancy returns a copy of what the grant rule would count for key at the cluster time now.
+func (t *Table) Occupancy(key string, now time.Duration) Occupancy {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if grp := t.groups[key]; grp != nil {
+		return Occupancy{holders: grp.holders, limits: slices.Clone(grp.limits)}
+	}
+	var o Occupancy
+	if at, g := t.find(key, 0); at.occupied() && g.deadline > now {
+		o.Add(1)
+	}
+	return o
+}
