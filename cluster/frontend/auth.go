@@ -132,7 +132,7 @@ func (s *session) authorized(req *wire.Request) bool {
 	switch req.Op {
 	case wire.OpPing, wire.OpCancel:
 		return true
-	case wire.OpQuery:
+	case wire.OpQuery, wire.OpHolders, wire.OpFind:
 		right = secure.Query
 	}
 	return s.srv.cfg.Access.May(s.identity, right, req.Text)
@@ -190,19 +190,32 @@ func (s *Server) enforceRules() {
 func (q *sequencer) rejectForbiddenWaiters() {
 	var out []*waiter
 	for _, w := range q.waits {
-		if !q.mayAcquire(w.sess, w.key.key) {
+		if w.watch == nil && !q.mayAcquire(w.sess, w.key.key) || w.watch != nil && !q.mayQuery(w.sess, w.watch.page.key) {
 			out = append(out, w)
 		}
 	}
-	q.removeWaiters(out, func(w *waiter) { q.replyRevoked(w.sess, w.owner, w.key.key) })
+	q.removeWaiters(out, func(w *waiter) {
+		if w.watch != nil {
+			q.replyWatchRevoked(w.sess, w.owner, w.watch.page.key)
+		} else {
+			q.replyRevoked(w.sess, w.owner, w.key.key)
+		}
+	})
 }
 
 // replyRevoked answers an acquire that was allowed when it was read but no longer is.
 func (q *sequencer) replyRevoked(s *session, owner uint64, key string) {
-	const reason = "permission to acquire this lock was revoked"
+	q.deny(s, owner, key, "permission to acquire this lock was revoked")
+}
+
+// replyWatchRevoked is replyRevoked for a holders request.
+func (q *sequencer) replyWatchRevoked(s *session, owner uint64, key string) {
+	q.deny(s, owner, key, "permission to query this lock was revoked")
+}
+
+func (q *sequencer) deny(s *session, owner uint64, key, reason string) {
 	s.recordDenial(key, reason)
-	q.stats.refused.Add(1)
-	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: owner, Text: []byte(reason)}, grantRef{})
+	q.refuse(s, owner, wire.CodeForbidden, reason)
 }
 
 // identityOf returns the session's identity, or "" for the leader's own operations (s is nil).
@@ -226,8 +239,5 @@ func (q *sequencer) owns(s *session, key string) bool {
 
 // replyNotOwner answers a release or keep of a grant that belongs to another identity.
 func (q *sequencer) replyNotOwner(r *record) {
-	const reason = "the lock belongs to another client"
-	r.sess.recordDenial(r.key.key, reason)
-	q.stats.refused.Add(1)
-	q.reply(r.sess, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: r.owner, Text: []byte(reason)}, grantRef{})
+	q.deny(r.sess, r.owner, r.key.key, "the lock belongs to another client")
 }

@@ -1,11 +1,13 @@
 package frontend
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // Config limits the resources that clients can make the front end hold. Each limit is a flag of
@@ -26,11 +28,21 @@ type Config struct {
 	// MaxGrants is the maximum number of grants in the lock table (1 or more). An acquire that would
 	// exceed it is answered Busy.
 	MaxGrants int
+	// MaxHoldersPerKey (at most fsm.MaxHolders) limits the holders of one key, MaxWatchers the holders
+	// requests that wait, and MaxValueBytes the total length of the values of grants and queued acquires.
+	// A request that would exceed one is answered Busy. For each of them, 0 means the default.
+	MaxHoldersPerKey int
+	MaxWatchers      int
+	MaxValueBytes    int
+	// MaxLease is the longest lease or release delay, from 255 s to 24 h; 0 means 24 h. A request for more
+	// is refused.
+	MaxLease time.Duration
 	// MaxQueue is the maximum number of operations waiting to be proposed (1 or more). An acquire that
 	// would exceed it is answered Busy.
 	MaxQueue int
 	// MaxBatchOps is the maximum number of operations per log entry. It must be 2 or more, because a
-	// release and the grant that follows it always share an entry.
+	// release and the grant that follows it always share an entry. An entry may have as many grants to
+	// the waiters of shared keys in addition.
 	MaxBatchOps int
 	// MaxEntriesInflight is the maximum number of log entries proposed but not yet applied (1 or more).
 	// A lower value gives larger batches; a higher one hides network latency between nodes.
@@ -76,6 +88,10 @@ func DefaultConfig() Config {
 		MaxWaitersPerKey:      10_000,
 		MaxWaiters:            100_000,
 		MaxGrants:             1_000_000,
+		MaxHoldersPerKey:      16_384,
+		MaxWatchers:           100_000,
+		MaxValueBytes:         64 << 20,
+		MaxLease:              fsm.MaxExtendedLease,
 		MaxQueue:              65_536,
 		MaxBatchOps:           1_024,
 		MaxEntriesInflight:    1,
@@ -89,8 +105,23 @@ func DefaultConfig() Config {
 	}
 }
 
+// withDefaults fills in the fields for which 0 means the default.
+func (c Config) withDefaults() Config {
+	d := DefaultConfig()
+	c.MaxHoldersPerKey, c.MaxWatchers = cmp.Or(c.MaxHoldersPerKey, d.MaxHoldersPerKey), cmp.Or(c.MaxWatchers, d.MaxWatchers)
+	c.MaxValueBytes, c.MaxLease = cmp.Or(c.MaxValueBytes, d.MaxValueBytes), cmp.Or(c.MaxLease, d.MaxLease)
+	return c
+}
+
 // Validate returns an error for the first invalid field, naming the corresponding flag.
 func (c Config) Validate() error {
+	c = c.withDefaults()
+	if c.MaxHoldersPerKey > fsm.MaxHolders {
+		return fmt.Errorf("--max-holders-per-key is %d: set it to %d or less", c.MaxHoldersPerKey, fsm.MaxHolders)
+	}
+	if c.MaxLease < fsm.MaxLease || c.MaxLease > fsm.MaxExtendedLease {
+		return fmt.Errorf("--max-lease is %s: set it to between 255s, which protocol version 1 allows, and 24h", c.MaxLease)
+	}
 	for _, b := range []struct {
 		flag      string
 		got, min_ int
@@ -100,6 +131,9 @@ func (c Config) Validate() error {
 		{"--max-waiters-per-key", c.MaxWaitersPerKey, 1},
 		{"--max-waiters", c.MaxWaiters, 1},
 		{"--max-grants", c.MaxGrants, 1},
+		{"--max-holders-per-key", c.MaxHoldersPerKey, 1},
+		{"--max-watchers", c.MaxWatchers, 1},
+		{"--max-value-bytes", c.MaxValueBytes, 1},
 		{"--max-queue", c.MaxQueue, 1},
 		{"--max-batch-ops", c.MaxBatchOps, 2},
 		{"--max-entries-inflight", c.MaxEntriesInflight, 1},

@@ -4,30 +4,50 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// granting is the placeholder for a holder's token while its grant is proposed but not yet applied. No
-// real token has this value, because tokens stay below 2^53.
-const granting = ^uint64(0)
+// Placeholders for keyState.holder. No real token has these values, because tokens stay below 2^53.
+const (
+	granting    = ^uint64(0)   // the holder's grant is proposed but not yet applied
+	unpredicted = granting - 1 // the key's grants are decided by admission (admission.go)
+)
 
-// waiter is one acquire from its arrival to its answer.
+// waiter is one acquire from its arrival to its answer, or a holders request that waits.
 type waiter struct {
-	sess    *session
-	key     *keyState
-	owner   uint64
-	lease   uint8
-	readAt  timestamp
-	waitEnd time.Duration // monotonic: when the wait times out; readAt for wait=0
+	sess  *session
+	key   *keyState // nil for a holders request
+	watch *watch    // nil for an acquire
+	owner uint64
+	lease time.Duration
+	value string
+	limit uint32
+	reply wire.Op // for a grant
+	// extended is set if the grant is an extended operation.
+	extended bool
+	overdue  bool // see postponeTimeout
+	readAt   timestamp
+	waitEnd  time.Duration // monotonic: when the wait times out; readAt for wait=0
+
+	// A key's queue is sorted by since, and then by arrival.
+	since   time.Duration // monotonic: when the caller began to wait
+	arrival uint64
 
 	enqueuedAt time.Duration // monotonic: when it last entered the key's queue
 	queued     time.Duration // total time spent in that queue; updated on leaving it
 
 	unmatchedCancels uint32 // session.unmatchedCancels when its grant was built
 
-	next, prev *waiter // the key's queue
-	// The session's queued acquires with this owner, the newest first.
+	list       *waitList
+	next, prev *waiter // in list
+	// The session's waiters with this owner, the newest first.
 	nextOwner, prevOwner *waiter
 	heapPos              int // in the wait heap
+}
+
+// before reports whether w belongs ahead of other in a key's queue.
+func (w *waiter) before(other *waiter) bool {
+	return w.since < other.since || w.since == other.since && w.arrival < other.arrival
 }
 
 // keyState is what the sequencer knows about a key in addition to the table. It is meaningful only while
@@ -36,13 +56,17 @@ type keyState struct {
 	key      string
 	cached   bool // the state is in the keyCache
 	inflight int  // unresolved operations, except those with a stale token
-	// holder predicts the key's holder once those operations are applied: a token, 0 for free, or
-	// granting. The table decides; a wrong prediction only costs an extra log entry.
-	holder     uint64
-	head, tail *waiter
-	n          int
+	granting int  // grants among them
+	// holder predicts the key's holder once those operations are applied: a token, 0 for free, granting or
+	// unpredicted. The table decides; a wrong prediction only costs an extra log entry.
+	holder uint64
+	waitList
 
 	applied tableState // the table's state after the latest resolved operation
+
+	undecided bool      // admission has yet to check whether the head of the queue fits
+	listed    bool      // in admission.keys
+	overdue   []*waiter // see postponeTimeout
 }
 
 // tableState is a key's state in the table, as far as an operation's outcome reveals it.
@@ -53,6 +77,9 @@ type tableState struct {
 }
 
 func tableStateAfter(o fsm.Outcome) tableState {
+	if o.Shared {
+		return tableState{}
+	}
 	switch o.Code {
 	case fsm.Granted, fsm.Kept, fsm.Held:
 		return tableState{true, o.Token, o.Deadline}
@@ -65,44 +92,44 @@ func tableStateAfter(o fsm.Outcome) tableState {
 // idle reports whether the key has no waiters and no operations in flight.
 func (k *keyState) idle() bool { return k.inflight == 0 && k.n == 0 }
 
-func (k *keyState) pushBack(w *waiter) {
-	w.prev, w.next = k.tail, nil
-	if k.tail != nil {
-		k.tail.next = w
-	} else {
-		k.head = w
-	}
-	k.tail = w
-	k.n++
+// waitList is a doubly linked list of waiters.
+type waitList struct {
+	head, tail *waiter
+	n          int
 }
 
-func (k *keyState) pushFront(w *waiter) {
-	w.prev, w.next = nil, k.head
-	if k.head != nil {
-		k.head.prev = w
+// insertAfter inserts w behind prev, or at the head if prev is nil.
+func (l *waitList) insertAfter(prev, w *waiter) {
+	w.list, w.prev = l, prev
+	if prev != nil {
+		w.next, prev.next = prev.next, w
 	} else {
-		k.tail = w
+		w.next, l.head = l.head, w
 	}
-	k.head = w
-	k.n++
+	if w.next != nil {
+		w.next.prev = w
+	} else {
+		l.tail = w
+	}
+	l.n++
 }
 
-func (k *keyState) unlink(w *waiter) {
+func (l *waitList) unlink(w *waiter) {
 	if w.prev != nil {
 		w.prev.next = w.next
 	} else {
-		k.head = w.next
+		l.head = w.next
 	}
 	if w.next != nil {
 		w.next.prev = w.prev
 	} else {
-		k.tail = w.prev
+		l.tail = w.prev
 	}
-	w.next, w.prev = nil, nil
-	k.n--
+	w.list, w.next, w.prev = nil, nil, nil
+	l.n--
 }
 
-// waitHeap orders queued acquires by the end of their wait (container/heap).
+// waitHeap orders waiters by the end of their wait (container/heap).
 type waitHeap []*waiter
 
 func (h waitHeap) Len() int           { return len(h) }

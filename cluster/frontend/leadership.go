@@ -23,7 +23,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.sendRedirects(anySession)
 	q.leading, q.epoch = true, epoch
 	q.clock.start(base, q.timestamp)
-	q.stamped, q.retryAt = q.mono, 0
+	q.ledAt, q.stamped, q.retryAt = q.mono, q.mono, 0
 	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
 }
 
@@ -47,7 +47,9 @@ func (q *sequencer) follow() {
 	q.log.Info("no longer serving clients", "epoch", q.epoch, "moved_waiters", len(q.redirects))
 	clear(q.keys)
 	clear(q.renewals)
-	q.inflight, q.grants, q.firstRejected = 0, 0, 0
+	clear(q.expiryTokens)
+	q.admission.keys = nil
+	q.inflight, q.grants, q.valueBytes, q.firstRejected = 0, 0, 0, 0
 }
 
 // stepDown stops serving and asks the log to give up leadership.

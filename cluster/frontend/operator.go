@@ -14,11 +14,11 @@ import (
 var (
 	// ErrNotLeading means that this node is not the leader and the operation had no effect.
 	ErrNotLeading = errors.New("node is not the leader")
-	// ErrNotHeld means that the token is not the key's active grant.
-	ErrNotHeld = errors.New("token is not the key's active grant")
+	// ErrNotHeld means that the token is not an active grant of the key.
+	ErrNotHeld = errors.New("token is not an active grant of the key")
 )
 
-// Break forcibly releases exactly one grant and returns it. As with a client's release, the next waiter
+// Break forcibly ends exactly one grant, even after a delayed release, and returns it. As with a client's release, the next waiter
 // is granted in the same log entry. An error other than ErrNotLeading and ErrNotHeld means that it is
 // unknown whether the grant was released.
 func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
@@ -33,8 +33,7 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 			return
 		}
 		<-res
-		grant, _ = s.q.table.Lookup(key)
-		s.q.release(key, token, record{notify: func(err error) { res <- err }})
+		grant = s.q.breakGrant(key, token, func(err error) { res <- err })
 	})
 	select {
 	case err := <-res:
@@ -43,6 +42,17 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 	case <-ctx.Done():
 	}
 	return grant, fmt.Errorf("%w: the node stopped or timed out", fsm.ErrUnknown)
+}
+
+// breakGrant ends a grant for an operator and returns it as the table has it now.
+func (q *sequencer) breakGrant(key string, token uint64, notify func(error)) fsm.Grant {
+	g, _ := q.table.LookupToken(key, token)
+	op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}
+	if g.Released { // only then, because a break is an extended operation
+		op.Kind = fsm.KindBreak
+	}
+	q.end(op, record{notify: notify})
+	return g
 }
 
 // View is the state shown to operators in addition to Stats.

@@ -27,11 +27,14 @@ type output struct {
 	buf     []byte
 	marks   []grantMark
 	replies int // replies in buf that hold an in-flight slot
+	// pageBytes is the size of the pages of holders in buf. maxPageBacklog bounds it, so it does not count
+	// towards the outbox's limit.
+	pageBytes int
 }
 
 func (o *output) reset() {
 	clear(o.marks) // otherwise an idle session would retain the keys
-	o.buf, o.marks, o.replies = o.buf[:0], o.marks[:0], 0
+	*o = output{buf: o.buf[:0], marks: o.marks[:0]}
 }
 
 // unsent returns the grants whose frame starts at or after offset n.
@@ -85,7 +88,7 @@ func newOutbox(conn net.Conn, limit int, timeout time.Duration, budget *replyBud
 func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.closed || len(o.pending.buf) >= o.limit {
+	if o.closed || len(o.pending.buf)-o.pending.pageBytes >= o.limit {
 		return false
 	}
 	off := len(o.pending.buf)
@@ -98,12 +101,15 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	}
 	o.pending.buf = buf
 	o.budget.add(len(buf) - off)
-	if r.Op != wire.OpHelloOK && r.Op != wire.OpKnown { // these hold no in-flight slot
-		o.pending.replies++
-	}
-	if r.Op == wire.OpAcquired {
+	switch r.Op {
+	case wire.OpHelloOK, wire.OpWelcome, wire.OpKnown:
+		return true // these hold no in-flight slot
+	case wire.OpAcquired, wire.OpGranted:
 		o.pending.marks = append(o.pending.marks, grantMark{off, grant})
+	case wire.OpPage:
+		o.pending.pageBytes += len(buf) - off
 	}
+	o.pending.replies++
 	return true
 }
 

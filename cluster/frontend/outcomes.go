@@ -21,6 +21,7 @@ func (q *sequencer) resolve(result commitResult) {
 	if current {
 		q.inflight--
 		q.forgetRenewals(result.entry)
+		q.forgetExpiries(result.entry)
 		q.linger.entryResolved(q.mono, result.entry.stampedAt.mono, result.entry.clients())
 	}
 	switch {
@@ -69,6 +70,7 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		r := &e.recs[i]
 		if current && r.key != nil {
 			q.recordOutcome(e, r, outcomes[i])
+			q.wakeWatchers(r.key.key, outcomes[i].Code)
 		}
 		if outcomes[i].Code == fsm.Forbidden {
 			q.replyNotOwner(r)
@@ -77,8 +79,8 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		switch r.kind {
 		case fsm.KindGrant:
 			q.granted(e, r, outcomes[i], current)
-		case fsm.KindRelease:
-			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Released, wire.OpReleased)
+		case fsm.KindRelease, fsm.KindBreak:
+			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Released || outcomes[i].Code == fsm.Delayed, wire.OpReleased)
 		case fsm.KindKeep:
 			if current && !r.staleToken && outcomes[i].Code == fsm.NotHeld && r.key.holder == r.token {
 				r.key.holder = 0 // lease expired: later keeps are stale and cannot delay the next waiter
@@ -133,9 +135,12 @@ func (q *sequencer) reconcileKeys(e *entry) {
 func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 	w := r.wait
 	if current {
-		q.grants--
+		q.endGrant(w)
 		if r.key.holder == granting {
 			r.key.holder = o.Token // the new grant's token, or the actual holder's
+			if o.Shared {
+				r.key.holder = unpredicted
+			}
 		}
 	}
 	if o.Code == fsm.Granted {
@@ -150,7 +155,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 		}
 		waited := e.stampedAt.since(w.readAt) / time.Millisecond // the client adds this to the lease's start
 		q.stats.waited.Add(uint64(waited))
-		reply := wire.Reply{Op: wire.OpAcquired, Owner: w.owner, Token: o.Token, WaitedMS: uint32(waited)}
+		reply := wire.Reply{Op: w.reply, Owner: w.owner, Token: o.Token, WaitedMS: uint32(waited), Slot: o.Slot}
 		if !q.reply(w.sess, &reply, ref) {
 			q.releaseOrphan(ref)
 		}
@@ -185,7 +190,7 @@ func (q *sequencer) requeue(w *waiter) {
 
 // replyReleaseOrKeep answers a release or a keep. The leader's own releases need no reply.
 func (q *sequencer) replyReleaseOrKeep(r *record, done bool, op wire.Op) {
-	if done && r.kind == fsm.KindRelease {
+	if done && r.kind != fsm.KindKeep {
 		q.stats.released.Add(1)
 	} else if done {
 		q.stats.kept.Add(1)
@@ -240,7 +245,7 @@ func (q *sequencer) notExecuted(e *entry, current bool) {
 func (q *sequencer) rejectRecord(r *record, current, retry bool) {
 	if w := r.wait; w != nil {
 		if current {
-			q.grants--
+			q.endGrant(w)
 		}
 		if retry && w.waitEnd > q.mono && !w.sess.closed && w.sess.movedAt.Load() == 0 {
 			q.requeue(w)

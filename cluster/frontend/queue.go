@@ -10,18 +10,29 @@ import (
 // maxIdleWaiterMap is the largest waiters map that a session retains once the map is empty.
 const maxIdleWaiterMap = 64
 
+// requeueWindow is how long after the start of a term the waiters of the previous leader get their places
+// back. Later, the time that a request claims to have waited is ignored, so it cannot jump the queue.
+const requeueWindow = 5 * time.Second
+
 // newWaiter returns a waiter for an acquire that will be granted or queued, from the free list if
 // possible.
-func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
+func (q *sequencer) newWaiter(s *session, r *request, k *keyState, extended bool) *waiter {
 	var w *waiter
 	if last := len(q.freeWaiters) - 1; last >= 0 {
 		w, q.freeWaiters[last], q.freeWaiters = q.freeWaiters[last], nil, q.freeWaiters[:last]
 	} else {
 		w = new(waiter)
 	}
+	q.arrivals++
 	*w = waiter{
-		sess: s, key: k, owner: r.owner, lease: r.lease, readAt: r.readAt,
-		waitEnd: r.readAt.mono + time.Duration(r.wait)*time.Second,
+		sess: s, key: k, owner: r.owner, lease: r.lease, limit: r.limit, value: r.value, reply: wire.OpAcquired,
+		extended: extended, readAt: r.readAt, waitEnd: r.readAt.mono + r.wait, since: q.mono, arrival: q.arrivals,
+	}
+	if r.op == wire.OpAcquireExt {
+		w.reply = wire.OpGranted
+		if r.wait > 0 && q.mono-q.ledAt < requeueWindow {
+			w.since -= r.waited
+		}
 	}
 	return w
 }
@@ -35,15 +46,27 @@ func (q *sequencer) freeWaiter(w *waiter) {
 	}
 }
 
-// enqueue puts w at the tail of its key's queue, or back at its head.
-func (q *sequencer) enqueue(w *waiter, front bool) {
-	if front {
-		w.key.pushFront(w)
+// enqueue puts an acquire in its place in its key's queue. That is near the tail for a new one, and near
+// the head for one that returns from a failed grant.
+func (q *sequencer) enqueue(w *waiter, returning bool) {
+	var prev *waiter
+	if returning {
+		for next := w.key.head; next != nil && next.before(w); next = next.next {
+			prev = next
+		}
 	} else {
-		q.stats.queued.Add(1)
-		w.key.pushBack(w)
+		for prev = w.key.tail; prev != nil && w.before(prev); {
+			prev = prev.prev
+		}
 	}
+	w.key.insertAfter(prev, w)
 	w.enqueuedAt = q.mono
+	q.valueBytes += len(w.value)
+	q.track(w)
+}
+
+// track adds w to the wait heap and to its session.
+func (q *sequencer) track(w *waiter) {
 	heap.Push(&q.waits, w)
 	if w.sess.waiters == nil {
 		w.sess.waiters = make(map[uint64]*waiter)
@@ -56,11 +79,20 @@ func (q *sequencer) enqueue(w *waiter, front bool) {
 	w.sess.peakWaiters = max(w.sess.peakWaiters, len(w.sess.waiters))
 }
 
-// dequeue takes w out of its key's queue, the wait heap and its session.
+// dequeue takes w out of its list, the wait heap and its session.
 func (q *sequencer) dequeue(w *waiter) {
-	w.queued += q.mono - w.enqueuedAt
-	w.key.unlink(w)
 	heap.Remove(&q.waits, w.heapPos)
+	if w.watch != nil {
+		q.unlinkWatcher(w)
+		q.watchers.n--
+	} else {
+		w.key.unlink(w)
+		w.queued += q.mono - w.enqueuedAt
+		q.valueBytes -= len(w.value)
+	}
+	if w.overdue {
+		w.overdue, w.waitEnd = false, q.mono
+	}
 	switch {
 	case w.prevOwner != nil:
 		w.prevOwner.nextOwner = w.nextOwner
@@ -78,12 +110,29 @@ func (q *sequencer) dequeue(w *waiter) {
 	w.nextOwner, w.prevOwner = nil, nil
 }
 
-// timeOutWaiters answers Timeout to the acquires whose wait has ended.
+// queuedAcquires returns the number of acquires in all queues.
+func (q *sequencer) queuedAcquires() int { return len(q.waits) - q.watchers.n }
+
+// waitersFor returns the number of acquires in the queue of key.
+func (q *sequencer) waitersFor(key string) uint32 {
+	if k := q.keys[key]; k != nil {
+		return uint32(k.n)
+	}
+	return 0
+}
+
+// timeOutWaiters handles the waiters whose wait has ended.
 func (q *sequencer) timeOutWaiters() {
 	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
-		w := q.waits[0]
-		q.dequeue(w)
-		q.failAcquire(w.sess, w.owner, wire.OpTimeout)
-		q.reconcileKey(w.key)
+		switch w := q.waits[0]; {
+		case w.watch != nil:
+			q.makeDue(w)
+		case w.key.undecided:
+			q.postponeTimeout(w)
+		default:
+			q.dequeue(w)
+			q.failAcquire(w.sess, w.owner, wire.OpTimeout)
+			q.reconcileKey(w.key)
+		}
 	}
 }

@@ -14,24 +14,28 @@ import (
 // pendingRenewal is the deadline that an in-flight keep will give its grant.
 type pendingRenewal struct {
 	deadline time.Duration // cluster time
-	entry    uint64        // entry.number
+	lease    time.Duration
+	entry    uint64 // entry.number
 }
 
 // setRenewalLease sets the lease of a keep in the entry being proposed: the requested length, or more if
 // the grant would otherwise expire earlier than without the keep.
-func (q *sequencer) setRenewalLease(op *fsm.Op) {
+func (q *sequencer) setRenewalLease(op *fsm.Op, entry uint64) {
 	if op.Token > q.table.LastToken() { // check before Lookup: entries are applied concurrently
 		op.Token = 0 // guessed token: the keep precedes that grant and must not match it
 		return
 	}
-	g, ok := q.table.Lookup(op.Key)
-	if !ok || g.Token != op.Token || !g.BelongsTo(op.Identity) {
+	g, ok := q.table.LookupToken(op.Key, op.Token)
+	if !ok || g.Released || !g.BelongsTo(op.Identity) {
 		return // the keep will have no effect
 	}
-	remaining := max(g.Deadline, q.renewals[op.Token].deadline) - q.clock.cluster
-	lease := max(op.Lease, (remaining + time.Second - 1).Truncate(time.Second))
-	op.Lease = min(lease, fsm.MaxLease) // the table may already hold a later leader's entries
-	q.renewals[op.Token] = pendingRenewal{q.clock.cluster + op.Lease, q.proposed}
+	pending := q.renewals[op.Token]
+	if remaining := max(g.Deadline, pending.deadline) - q.clock.cluster; remaining > op.Lease {
+		// The table may already hold a later leader's entries. The bound keeps that from turning the keep
+		// into an extended operation.
+		op.Lease = min((remaining + time.Second - 1).Truncate(time.Second), max(q.table.LongestLease(), pending.lease))
+	}
+	q.renewals[op.Token] = pendingRenewal{q.clock.cluster + op.Lease, op.Lease, entry}
 }
 
 // forgetRenewals drops the pending renewals of a resolved entry; the table is now authoritative for

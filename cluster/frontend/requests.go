@@ -3,7 +3,7 @@ package frontend
 import (
 	"maps"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -29,46 +29,30 @@ func (q *sequencer) handleRequests(in *inbound) {
 func (q *sequencer) handleRequest(s *session, r *request) {
 	key := q.intern(r.key)
 	switch r.op {
-	case wire.OpAcquire:
+	case wire.OpAcquire, wire.OpAcquireExt:
 		q.acquire(s, r, key)
-	case wire.OpRelease:
-		q.release(key, r.token, record{sess: s, owner: r.owner})
-	case wire.OpKeep:
+	case wire.OpRelease, wire.OpReleaseAfter:
+		op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: r.token, Delay: r.delay, Identity: s.identity}
+		if q.permits(s, r.owner, &op) {
+			q.end(op, record{sess: s, owner: r.owner})
+		}
+	case wire.OpKeep, wire.OpKeepExt:
 		// Only the log can decide whether a token is held. A leader that has been deposed without
 		// knowing it could be wrong either way.
-		q.add(fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: time.Duration(r.lease) * time.Second, Identity: s.identity},
-			q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))
+		op := fsm.Op{Kind: fsm.KindKeep, Key: key, Token: r.token, Lease: r.lease, Identity: s.identity}
+		if q.permits(s, r.owner, &op) {
+			q.add(op, q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))
+		}
 	case wire.OpQuery:
-		q.query(s, r.owner, key)
+		g, _ := q.table.Lookup(key)
+		q.replyState(s, r.owner, key, &g)
+	case wire.OpFind:
+		g, _ := q.table.LookupOwner(key, r.known)
+		q.replyState(s, r.owner, key, &g)
+	case wire.OpHolders:
+		q.holders(s, r, key)
 	case wire.OpPing:
 		q.reply(s, &wire.Reply{Op: wire.OpPong, Owner: r.owner}, grantRef{})
-	}
-}
-
-// acquire grants, queues or rejects an acquire, as specified in wire/PROTOCOL.md.
-func (q *sequencer) acquire(s *session, r *request, key string) {
-	if s.closed { // the session's close was handled before this request
-		s.releaseSlots(1)
-		return
-	}
-	if !q.mayAcquire(s, key) {
-		q.replyRevoked(s, r.owner, key)
-		return
-	}
-	q.stats.acquires.Add(1)
-	k := q.stateFor(key)
-	free := k.holder == 0 && k.n == 0
-	switch {
-	case !free && r.wait == 0:
-		q.failAcquire(s, r.owner, wire.OpTimeout)
-	case free && (len(q.ops) >= q.cfg.MaxQueue || q.table.Len()+q.grants >= q.cfg.MaxGrants),
-		!free && (k.n >= q.cfg.MaxWaitersPerKey || len(q.waits) >= q.cfg.MaxWaiters):
-		q.failAcquire(s, r.owner, wire.OpBusy)
-		q.reconcileKey(k)
-	case free:
-		q.grant(q.newWaiter(s, r, k), false)
-	default:
-		q.enqueue(q.newWaiter(s, r, k), false)
 	}
 }
 
@@ -77,40 +61,61 @@ func (q *sequencer) mayAcquire(s *session, key string) bool {
 	return q.cfg.Access == nil || q.cfg.Access.May(s.identity, secure.Acquire, []byte(key))
 }
 
-// release adds the release of exactly one grant to the batch, with the grant to the next waiter in the
-// same entry. An empty record marks the leader's own release of an orphan.
+// mayQuery reports whether the current access rules allow the session to query key.
+func (q *sequencer) mayQuery(s *session, key string) bool {
+	return q.cfg.Access == nil || q.cfg.Access.May(s.identity, secure.Query, []byte(key))
+}
+
+// release adds the leader's own release of exactly one grant to the batch. An empty record marks the
+// release of an orphan.
 func (q *sequencer) release(key string, token uint64, r record) {
-	r = q.classify(key, token, r)
-	r.token = token
-	q.add(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token, Identity: identityOf(r.sess)}, r)
-	if r.staleToken {
-		return
-	}
-	r.key.holder = 0
-	if r.key.n > 0 {
-		q.grantHead(r.key, true)
+	q.end(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}, r)
+}
+
+// end adds a release or break to the batch. The waiters for which it makes room are granted in the same
+// entry.
+func (q *sequencer) end(op fsm.Op, r record) {
+	r = q.classify(op.Key, op.Token, r)
+	r.token = op.Token
+	q.add(op, r)
+	switch {
+	case r.staleToken:
+	case op.Delay > 0:
+		r.key.holder = unpredicted // the key stays taken, but the token no longer frees it
+	default:
+		q.freed(r.key)
 	}
 }
 
-// cancel removes the session's queued acquires with this owner and answers them Timeout.
+// cancel removes the session's waiters with this owner and answers them Timeout.
 func (q *sequencer) cancel(s *session, owner uint64) {
 	if s.waiters[owner] == nil {
 		s.unmatchedCancels, s.lastUnmatchedOwner = s.unmatchedCancels+1, owner
 	}
-	q.removeWaiters(s.waitersOf(owner), func(w *waiter) { q.failAcquire(s, owner, wire.OpTimeout) })
+	q.removeWaiters(s.waitersOf(owner), func(w *waiter) {
+		if w.watch != nil {
+			q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})
+		} else {
+			q.failAcquire(s, owner, wire.OpTimeout)
+		}
+	})
 }
 
-// query answers from the applied state, as specified in wire/PROTOCOL.md.
-func (q *sequencer) query(s *session, owner uint64, key string) {
-	reply := wire.Reply{Op: wire.OpState, Owner: owner}
-	if g, ok := q.table.Lookup(key); ok && g.Deadline > q.clock.cluster {
-		reply.Token, reply.Holder = g.Token, g.Owner
-		reply.RemainingMS = uint32((g.Deadline - q.clock.cluster) / time.Millisecond)
-	}
-	if k := q.keys[key]; k != nil {
-		reply.Waiters = uint32(k.n)
+// replyState describes g, a grant of key in the applied state or the zero Grant. Like the grant rule, it
+// counts a shared grant until its expiry is applied: the key may have other holders.
+func (q *sequencer) replyState(s *session, owner uint64, key string, g *fsm.Grant) {
+	reply := wire.Reply{Op: wire.OpState, Owner: owner, Waiters: q.waitersFor(key)}
+	if g.Deadline > q.clock.cluster || g.Limit > 1 {
+		reply.Token, reply.Holder, reply.RemainingMS = g.Token, g.Owner, q.remainingMS(g)
 	}
 	q.reply(s, &reply, grantRef{})
+}
+
+// refuse answers a request that is not executed.
+func (q *sequencer) refuse(s *session, owner uint64, code wire.Code, reason string) {
+	q.stats.refused.Add(1)
+	reason = strings.ToValidUTF8(reason[:min(len(reason), wire.MaxTextLen)], "")
+	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: code, Owner: owner, Text: []byte(reason)}, grantRef{})
 }
 
 // failAcquire answers an acquire with Timeout or Busy.
@@ -184,7 +189,9 @@ func (q *sequencer) removeWaiters(all []*waiter, reply func(*waiter)) {
 		reply(w)
 	}
 	for _, w := range all {
-		q.reconcileKey(w.key)
+		if w.watch == nil {
+			q.reconcileKey(w.key)
+		}
 	}
 }
 

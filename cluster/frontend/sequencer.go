@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // sequencer owns all leader-only state: wait queues, timers, the batch being built and the entries in
@@ -14,6 +15,7 @@ import (
 type sequencer struct {
 	cfg        Config
 	replicated Log
+	cluster    Cluster // nil if the server speaks only version 1
 	table      *fsm.Table
 	stats      *counters
 	log        *slog.Logger
@@ -27,6 +29,7 @@ type sequencer struct {
 	superseded bool
 	clock      leaderClock
 	timestamp                // time of the latest advanceClock
+	ledAt      time.Duration // monotonic time at which the term began
 	stamped    time.Duration // monotonic time of the latest proposal
 	retryAt    time.Duration // monotonic; nothing is proposed before it
 
@@ -35,15 +38,18 @@ type sequencer struct {
 	renewals     map[uint64]pendingRenewal // by token: the latest renewal in flight
 	freeWaiters  []*waiter                 // free list for newWaiter
 	waits        waitHeap
-	ops          []fsm.Op      // built, not yet proposed
-	recs         []record      // parallel to ops
-	spareRecs    []record      // empty buffer for the next entry's records
-	encoded      []byte        // scratch buffer: an entry's size is known only after encoding
-	built        uint64        // total operations built
-	reservations []reservation // quota held by operations in ops, in order
-	expiring     int           // expiries among ops
-	inflight     int           // entries of this epoch that are proposed and unresolved
-	proposed     uint64        // total entries proposed
+	arrivals     uint64          // total waiters created for acquires
+	valueBytes   int             // total length of the values of queued acquires and unresolved grants
+	ops          []fsm.Op        // built, not yet proposed
+	recs         []record        // parallel to ops
+	spareRecs    []record        // empty buffer for the next entry's records
+	encoded      []byte          // scratch buffer: an entry's size is known only after encoding
+	built        uint64          // total operations built
+	reservations []reservation   // quota held by operations in ops, in order
+	expiring     int             // expiries among ops
+	expiryTokens map[uint64]bool // the tokens of unresolved expiries
+	inflight     int             // entries of this epoch that are proposed and unresolved
+	proposed     uint64          // total entries proposed
 	// firstRejected is the number of the first entry that the log rejected while other entries were in
 	// flight, or 0. Nothing is proposed until those are resolved. It is always 0 if MaxEntriesInflight
 	// is 1.
@@ -53,7 +59,9 @@ type sequencer struct {
 	dirty         []*session
 	expiries      []expiry // the latest expiries, for View
 
-	linger linger
+	linger    linger
+	admission admission
+	watchers  watchers
 }
 
 // record holds what the sequencer needs to resolve one operation of an entry.
@@ -91,10 +99,13 @@ func (e *entry) clients() (n int) {
 }
 
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResult func(*entry, fsm.Result, error)) *sequencer {
+	cluster, _ := log.(Cluster)
 	return &sequencer{
-		cfg: cfg, replicated: log, table: table, stats: stats, log: cfg.Logger, onResult: onResult,
+		cfg: cfg.withDefaults(), replicated: log, cluster: cluster, table: table, stats: stats, log: cfg.Logger, onResult: onResult,
 		keys: make(map[string]*keyState), renewals: make(map[uint64]pendingRenewal),
-		keyCache: keyCache{ring: make([]*keyState, keyCacheSize)},
+		expiryTokens: make(map[uint64]bool), keyCache: keyCache{ring: make([]*keyState, keyCacheSize)},
+		admission: admission{ending: make(map[*keyState][]*fsm.Op)},
+		watchers:  watchers{byKey: make(map[string]*waitList), pages: make(map[pageID]wire.Reply)},
 	}
 }
 
@@ -119,12 +130,13 @@ func (q *sequencer) flush() {
 		q.timeOutWaiters()
 		q.expire()
 		q.tick()
-		for len(q.ops) > 0 && q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0 && !q.shouldDelay() {
+		for q.pending() && q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0 && !q.shouldDelay() {
 			q.propose()
 		}
 	} else {
 		q.pollRedirects()
 	}
+	q.answerWatchers()
 	q.releaseReservations()
 	for i, s := range q.dirty {
 		s.dirty = false
@@ -132,9 +144,13 @@ func (q *sequencer) flush() {
 		q.dirty[i] = nil
 	}
 	q.dirty = q.dirty[:0]
-	q.stats.waiters.Store(int64(len(q.waits)))
+	q.stats.waiters.Store(int64(q.queuedAcquires()))
+	q.stats.watchers.Store(int64(q.watchers.n))
 	q.stats.queue.Store(int64(len(q.ops)))
 }
+
+// pending reports whether there may be something to propose.
+func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.admission.keys) > 0 }
 
 // shouldDelay reports whether the next proposal should wait, either to back off after a rejected entry
 // or to collect a larger batch (see linger).
@@ -163,10 +179,13 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 			wake, ok = t, true
 		}
 	}
-	if len(q.waits) > 0 {
+	if len(q.waits) > 0 && q.waits[0].waitEnd != never {
 		wakeBy(q.waits[0].waitEnd)
 	}
-	if len(q.ops) > 0 && q.shouldDelay() {
+	if len(q.watchers.backlogged) > 0 {
+		wakeBy(q.mono + backlogPoll)
+	}
+	if q.pending() && q.shouldDelay() {
 		wakeBy(max(q.linger.until(), q.retryAt))
 	}
 	if deadline, some := q.table.NextDeadline(); some {
@@ -190,30 +209,44 @@ const maxEntryBytes = 128 << 10
 // batch returns the number of operations in the next entry and their approximate size in bytes.
 func (q *sequencer) batch() (n, size int) {
 	for ; n < len(q.ops) && (n < q.cfg.MaxBatchOps && size < maxEntryBytes || q.recs[n].joined); n++ {
-		op := &q.ops[n]
-		size += len(op.Key) + len(op.Label) + len(op.Addr) + len(op.Identity) + 32 // upper bound for the other fields
+		size += encodedSize(&q.ops[n])
 	}
 	return n, size
 }
 
-// propose closes the next batch, timestamps it and proposes it as one entry.
+// encodedSize returns an upper bound for the size of op in an entry.
+func encodedSize(op *fsm.Op) int {
+	return len(op.Key) + len(op.Label) + len(op.Addr) + len(op.Identity) + len(op.Value) + 32
+}
+
+// propose closes the next batch, appends the grants that admission finds room for, timestamps it and
+// proposes it as one entry.
 func (q *sequencer) propose() {
 	n, _ := q.batch()
-	q.proposed++
 	for i := range q.ops[:n] {
 		switch op := &q.ops[i]; op.Kind {
 		case fsm.KindExpire:
 			q.expiring--
+			q.noteEnding(op, &q.recs[i])
+		case fsm.KindRelease, fsm.KindBreak:
+			q.noteEnding(op, &q.recs[i])
 		case fsm.KindKeep:
-			q.setRenewalLease(op)
+			q.setRenewalLease(op, q.proposed+1)
 		}
 	}
-	e := &entry{epoch: q.epoch, number: q.proposed, stampedAt: q.timestamp, recs: append(q.spareRecs, q.recs[:n]...)}
-	q.spareRecs = nil
+	q.admit()
+	ops := append(slices.Clip(q.ops[:n]), q.admission.ops...)
+	if len(ops) == 0 {
+		return
+	}
+	q.proposed++
+	e := &entry{epoch: q.epoch, number: q.proposed, stampedAt: q.timestamp}
+	e.recs, q.spareRecs = append(append(q.spareRecs, q.recs[:n]...), q.admission.recs...), nil
 	var err error
-	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: q.ops[:n]})
+	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: ops})
 	q.ops = shift(q.ops, n)
 	q.recs = shift(q.recs, n)
+	q.admission.reset()
 	q.inflight++
 	q.stamped = q.mono
 	if err != nil {
@@ -225,7 +258,7 @@ func (q *sequencer) propose() {
 		return
 	}
 	q.stats.entries.Add(1)
-	q.stats.batched.Add(uint64(n))
+	q.stats.batched.Add(uint64(len(e.recs)))
 	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.onResult(e, res, err) })
 }
 
@@ -253,39 +286,32 @@ func (q *sequencer) add(op fsm.Op, r record) {
 	q.linger.opArrived(q.mono)
 }
 
-// grant adds a grant for w to the pending batch. w must not be in a wait queue.
-func (q *sequencer) grant(w *waiter, joined bool) {
-	w.key.holder = granting
-	w.unmatchedCancels = w.sess.unmatchedCancels
-	q.grants++
-	q.add(fsm.Op{
-		Kind: fsm.KindGrant, Key: w.key.key, Owner: w.owner, Lease: time.Duration(w.lease) * time.Second,
-		Label: *w.sess.label.Load(), Addr: w.sess.addr, Identity: w.sess.identity,
-	}, record{key: w.key, wait: w, joined: joined})
-}
-
-// grantHead grants a key that is free, or about to be, to its first waiter. If joined is set, the grant
-// goes into the same entry as the operation that frees the key.
-func (q *sequencer) grantHead(k *keyState, joined bool) {
-	w := k.head
-	q.dequeue(w)
-	q.grant(w, joined)
-}
-
 // classify completes the record of a release or keep by comparing its token with the predicted holder.
 // An operation with a stale token is expected to change nothing. It does not count as in flight for the
 // key, or any client could postpone the key's expiry by sending such operations.
 func (q *sequencer) classify(key string, token uint64, r record) record {
 	k := q.stateFor(key)
+	if k.holder == unpredicted {
+		g, ok := q.table.LookupToken(key, token)
+		r.key, r.staleToken = k, !ok || g.Released || !g.BelongsTo(identityOf(r.sess))
+		return r
+	}
 	r.key, r.staleToken = k, token != k.holder || token == 0 || token == granting || !q.owns(r.sess, key)
 	return r
 }
 
 // predict resets the predicted holder from the applied state. No operation on k may be in flight.
 func (q *sequencer) predict(k *keyState) {
+	if k.undecided {
+		return
+	}
 	state := k.applied
 	if !state.known || q.superseded {
 		g, _ := q.table.Lookup(k.key)
+		if g.Limit > 1 || g.Released {
+			k.holder = unpredicted
+			return
+		}
 		state = tableState{token: g.Token, deadline: g.Deadline}
 	}
 	k.holder = 0
@@ -295,7 +321,8 @@ func (q *sequencer) predict(k *keyState) {
 }
 
 // reconcileKey runs after a key's operations or waiters have changed. Once nothing is in flight, it
-// evicts the state of a key without waiters, and grants a free key to its first waiter.
+// evicts the state of a key without waiters, and grants a free key to its first waiter. An unpredicted
+// key with waiters is examined again.
 func (q *sequencer) reconcileKey(k *keyState) {
 	switch {
 	case k.inflight > 0:
@@ -305,5 +332,8 @@ func (q *sequencer) reconcileKey(k *keyState) {
 		if q.predict(k); k.holder == 0 {
 			q.grantHead(k, false)
 		}
+	}
+	if k.undecided || k.holder == unpredicted && k.n > 0 {
+		q.examine(k)
 	}
 }

@@ -38,9 +38,10 @@ const (
 // Server accepts client sessions. It serves their requests while this node is the leader and answers
 // Moved otherwise. Create it with New.
 type Server struct {
-	cfg   Config
-	log   *slog.Logger
-	stats counters
+	cfg     Config
+	cluster Cluster // nil if the server speaks only version 1
+	log     *slog.Logger
+	stats   counters
 	clocks
 	q *sequencer // owned by run
 
@@ -79,6 +80,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}),
 	}
+	s.cluster, _ = log.(Cluster)
 	s.hosts.Max = cfg.MaxSessionsPerAddress
 	s.replyBudget.limit, s.replyBudget.onExceeded = maxUnreadBytes, s.shedSlowReaders
 	s.inbounds.New = func() any { return new(inbound) }
@@ -109,9 +111,7 @@ func (s *Server) Waiters(keys []string) []int {
 	counts := make([]int, len(keys))
 	s.do(func() {
 		for i, key := range keys {
-			if k := s.q.keys[key]; k != nil {
-				counts[i] = k.n
-			}
+			counts[i] = int(s.q.waitersFor(key))
 		}
 	})
 	return counts

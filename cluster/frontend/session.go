@@ -18,12 +18,15 @@ const readChunk = 128
 // request is a decoded request, as passed to the sequencer.
 type request struct {
 	op     wire.Op
-	wait   uint8
-	lease  uint8
+	limit  uint32
 	owner  uint64
 	token  uint64
+	known  uint64 // holders: the version that the client has; find: the owner to look for
 	key    []byte // part of inbound.keys
+	value  string
 	readAt timestamp
+
+	wait, lease, delay, waited time.Duration
 }
 
 // inbound is one batch of requests from one session.
@@ -31,6 +34,18 @@ type inbound struct {
 	sess *session
 	reqs []request
 	keys []byte // the keys of reqs, concatenated
+}
+
+// add appends a copy of req.
+func (in *inbound) add(req *wire.Request, readAt timestamp) {
+	in.keys = append(in.keys, req.Text...)
+	in.reqs = append(in.reqs, request{ // of the alternative fields of req, at most one is set
+		op: req.Op, limit: max(req.Limit, 1), owner: req.Owner, token: req.Token, known: req.HoldersVersion | req.Holder,
+		key: in.keys[len(in.keys)-len(req.Text):], value: string(req.Value), readAt: readAt,
+		wait:  time.Duration(req.Wait)*time.Second + millis(req.WaitMS),
+		lease: time.Duration(req.Lease)*time.Second + millis(req.LeaseMS),
+		delay: millis(req.DelayMS), waited: millis(req.WaitedMS),
+	})
 }
 
 // session is one client connection. Its reader goroutine decodes requests and
@@ -58,10 +73,12 @@ type session struct {
 	frameStart time.Time    // owned by the reader: when the unfinished frame began
 
 	// Owned by the sequencer.
-	waiters            map[uint64]*waiter // queued acquires by owner, chained
+	waiters            map[uint64]*waiter // by owner, chained
 	peakWaiters        int                // largest size of waiters since it was allocated
 	unmatchedCancels   uint32             // cancels that found no queued acquire (being granted, or answered)
 	lastUnmatchedOwner uint64             // owner of the latest such cancel
+	due                waitList           // holders requests that wait for space in the outbox
+	backlogged         bool               // in watchers.backlogged
 	dirty              bool               // has unflushed output
 	indeterminate      bool               // one of its requests has an unknown outcome
 	closed             bool               // the session has ended and takes no more replies
@@ -70,7 +87,11 @@ type session struct {
 func newSession(srv *Server, conn net.Conn) *session {
 	s := &session{srv: srv, conn: conn, addr: conn.RemoteAddr().String()}
 	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.replyBudget, s.releaseSlots, s.abort)
-	s.read = wire.NewRequestReader(sessionReader{s})
+	newReader := wire.NewRequestReader
+	if srv.cluster != nil {
+		newReader = wire.NewRequestReader2
+	}
+	s.read = newReader(sessionReader{s})
 	s.maxInflight = srv.cfg.MaxInflightPerSession
 	s.flowCond.L = &s.flowMu
 	empty := ""
@@ -164,11 +185,7 @@ func (s *session) readSome() error {
 			s.in = s.srv.inbounds.Get().(*inbound)
 			s.in.sess, s.in.reqs, s.in.keys, readAt = s, s.in.reqs[:0], s.in.keys[:0], s.srv.now()
 		}
-		s.in.keys = append(s.in.keys, req.Text...)
-		s.in.reqs = append(s.in.reqs, request{
-			op: req.Op, wait: req.Wait, lease: req.Lease, owner: req.Owner, token: req.Token,
-			key: s.in.keys[len(s.in.keys)-len(req.Text):], readAt: readAt,
-		})
+		s.in.add(&req, readAt)
 	}
 	return nil
 }
@@ -184,7 +201,11 @@ func (s *session) handleHandshake(req *wire.Request) error {
 	s.gotFrame = true
 	label := string(req.Text)
 	s.label.Store(&label)
-	s.out.put(&wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}, grantRef{})
+	reply := &wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}
+	if req.Version == wire.Version2 {
+		reply = welcome(s.srv.cluster, req.Owner)
+	}
+	s.out.put(reply, grantRef{})
 	s.flushIfIdle()
 	return nil
 }

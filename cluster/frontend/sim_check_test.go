@@ -108,7 +108,7 @@ func (c *simChecker) onInput(n *simNode, in *inbound) {
 			continue
 		}
 		req.taken = c.w.now
-		req.read, req.waitEnd = r.readAt.raw+n.startedAt, n.trueTime(r.readAt.mono+time.Duration(r.wait)*time.Second)
+		req.read, req.waitEnd = r.readAt.raw+n.startedAt, n.trueTime(r.readAt.mono+r.wait)
 		if r.op == wire.OpAcquire && n.q.leading {
 			c.queues[n.id][req.key] = append(c.queues[n.id][req.key], r.owner)
 		}

@@ -99,7 +99,7 @@ func (c *simClient) request(key string, token uint64) {
 	}
 	owner := w.onSend(r)
 	w.logf("c%d asks n%d: %c %d of %s token %d wait %d lease %d", c.id, c.sess.node.id, r.op, owner, r.key, r.token, r.wait, r.lease)
-	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease})
+	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, limit: 1, wait: time.Duration(r.wait) * time.Second, lease: time.Duration(r.lease) * time.Second})
 }
 
 // cancel cancels the session's latest acquire, whether or not that is still queued.

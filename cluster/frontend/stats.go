@@ -9,7 +9,7 @@ import (
 
 // counters are updated by the sequencer and the sessions, and read by Stats.
 type counters struct {
-	sessions, waiters, queue                                  atomic.Int64
+	sessions, waiters, watchers, queue                        atomic.Int64
 	accepted, rejected, forbidden                             atomic.Uint64
 	acquires, queued, granted, timeouts, busy, moved, refused atomic.Uint64
 	released, kept, notHeld, expired, orphans, unknown        atomic.Uint64
@@ -36,6 +36,7 @@ func (c *counters) observeGrant(total, queued time.Duration) {
 type Stats struct {
 	Sessions int // client sessions open now
 	Waiters  int // acquires queued now
+	Watchers int // holders requests waiting now
 	Queue    int // operations waiting for a log entry now
 
 	SessionsAccepted   uint64 // sessions ever accepted
@@ -72,6 +73,7 @@ func (s *Server) Stats() Stats {
 	c := &s.stats
 	return Stats{
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
+		Watchers:         int(c.watchers.Load()),
 		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),
 		Busy: c.busy.Load(), Moved: c.moved.Load(), Refused: c.refused.Load(), Forbidden: c.forbidden.Load(),

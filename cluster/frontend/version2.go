@@ -1,0 +1,54 @@
+package frontend
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// Cluster describes the cluster behind a [Log]. A server speaks version 2 of the client protocol only if
+// its Log also implements Cluster, as *cluster.Node does. The methods may be called from any goroutine and
+// must not block.
+type Cluster interface {
+	// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
+	ClusterIdentity() (name string, id [16]byte)
+	// OldestProtocol returns the lowest version of the client protocol that a member is known to speak.
+	OldestProtocol() uint8
+	// CheckExtendedOps returns nil if every member can apply extended operations (see fsm.Op.Extended).
+	// Otherwise its error tells the client's operator which member to upgrade.
+	CheckExtendedOps() error
+}
+
+// welcome returns the reply to a version 2 hello.
+func welcome(c Cluster, owner uint64) *wire.Reply {
+	name, id := c.ClusterIdentity()
+	return &wire.Reply{Op: wire.OpWelcome, Owner: owner, ClusterID: id, Version: c.OldestProtocol(), Text: []byte(name)}
+}
+
+// permits reports whether this cluster can execute op for a client. If not, it refuses the request.
+func (q *sequencer) permits(s *session, owner uint64, op *fsm.Op) bool {
+	switch {
+	case !op.Extended():
+		return true
+	case op.Lease > q.cfg.MaxLease:
+		q.refuse(s, owner, wire.CodeBadLease, fmt.Sprintf("the lease must be 1s to %s, the server's --max-lease", q.cfg.MaxLease))
+	case op.Delay > q.cfg.MaxLease:
+		q.refuse(s, owner, wire.CodeBadDelay, fmt.Sprintf("the release delay must be at most %s, the server's --max-lease", q.cfg.MaxLease))
+	default:
+		err := q.cluster.CheckExtendedOps()
+		if err == nil {
+			return true
+		}
+		q.refuse(s, owner, wire.CodeUnsupported, err.Error())
+	}
+	return false
+}
+
+func millis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// remainingMS returns what is left of a grant's lease.
+func (q *sequencer) remainingMS(g *fsm.Grant) uint32 {
+	return uint32(max(g.Deadline-q.clock.cluster, 0) / time.Millisecond)
+}
