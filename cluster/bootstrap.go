@@ -47,7 +47,8 @@ func (n *Node) maintainMembership(ctx context.Context) {
 				leaderSeen = time.Now()
 				n.removed.Store(false)
 				why = n.correctOwnAddress(ctx, own)
-				if time.Since(lastProbed) > probeInterval { // a follower talks only to the leader, but must find the others if it fails
+				// A follower talks only to the leader, but must find the others if it fails.
+				if time.Since(lastProbed) > probeInterval || n.awaitsProtocolReport() {
 					n.probeAll(ctx)
 					lastProbed = time.Now()
 				}

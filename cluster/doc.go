@@ -70,6 +70,17 @@
 // the index of the configuration that it was decided on. Raft's GetConfiguration always reports index 0,
 // so the applier takes the index from applied entries and snapshots. Membership operations are idempotent.
 //
+// # Protocol versions
+//
+// Extended operations (see package fsm) stop a node of release 374427d, so a leader writes the first one
+// only when every member, voter or not, has reported protocol version 2: see [Node.CheckExtendedOps]. A probe
+// carries the version in both directions, and every release probes its peers when it starts. Each node
+// therefore learns of an upgrade or downgrade at once, and remembers the report of a peer that has died.
+// Reports are not saved: a restarted node probes once a second until it has heard from every member.
+//
+// Once the table has applied an extended operation, reports no longer restrict the leader, and it neither
+// adds nor promotes a server of an older release.
+//
 // # Leadership
 //
 // One goroutine reads raft's notifications and calls the front end. Every gain of leadership is a new

@@ -210,6 +210,9 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 	if _, err := m.probeAs(ctx, server, addr); err != nil {
 		return err
 	}
+	if err := m.n.checkAdmissible(server.ID()); err != nil {
+		return err
+	}
 	m.n.log.Info("adding a non-voter", "server", server.String(), "addr", addr)
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: server.ID(), Address: server.At(addr)}, index); err != nil {
 		return fmt.Errorf("add %s: %w", server, err)
@@ -260,56 +263,11 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 	return transport.JoinResponse{State: transport.JoinNonvoter}, nil
 }
 
-// checkMoved verifies that a server now running at the address to no longer runs at its old one. A copied
-// data directory gives two processes one vote, and they would take the address from each other forever. A
-// detected clone stays rejected while this node leads: otherwise it would retry until the original is slow
-// to answer once, and it lacks the entries that the original has acknowledged since.
-func (m *membership) checkMoved(ctx context.Context, server serverid.Name, from raft.Server, to string, run uint64) error {
-	_, peer, err := serverPeer(from)
-	if err != nil {
+func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
+	// The first extended operation may have been in flight when the server was added.
+	if err := m.n.checkAdmissible(s.ID); err != nil {
 		return err
 	}
-	if was, err := m.probeAs(ctx, server, peer.Addr); err == nil && was.Run != run {
-		// The leader has every committed entry even if it is a clone, so it is never recorded.
-		if server != m.n.id.Self && run != 0 && !slices.Contains(m.clones, run) {
-			m.clones = append(m.clones[max(len(m.clones)+1-maxPendingJoiners, 0):], run)
-		}
-		return fmt.Errorf("%w: two processes are running with copies of one data directory of %s, at %s and at %s: stop the one that was started by mistake, and remove its directory", ErrRefused, server.Node, peer.Addr, to)
-	}
-	if slices.Contains(m.clones, run) {
-		return fmt.Errorf("%w: the process at %s has a copy of the data directory of %s, and the one at %s has advanced since: stop the copy; if the original is gone for good, start it with a new, empty directory and run 'holdfast member replace %s'", ErrRefused, to, server.Node, peer.Addr, server.Node)
-	}
-	return nil
-}
-
-// correctOwnAddress updates this node's address in the configuration if the node has moved. It returns
-// what the node is waiting for.
-func (n *Node) correctOwnAddress(ctx context.Context, own raft.Server) (problem string) {
-	m, addr := n.membership.Load(), n.id.Self.At(n.addr)
-	switch {
-	case own.Address == addr:
-		return ""
-	case m == nil: // the current leader has found this node, but the next one may not
-		return n.rejoinIfExcluded(ctx, n.probeAll(ctx), true)
-	}
-	err := m.do(ctx, func(ctx context.Context) error {
-		_, index, err := m.conf()
-		if err != nil {
-			return err
-		}
-		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.runID); err != nil {
-			return err
-		}
-		n.log.Info("updating the leader's own address", "addr", n.addr)
-		return m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: own.ID, Address: addr}, index)
-	})
-	if err != nil {
-		return fmt.Sprintf("this node's new address to be committed (%v)", err)
-	}
-	return ""
-}
-
-func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
 	m.n.log.Info("promoting a non-voter that has caught up", "server", string(s.ID))
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: s.ID, Address: s.Address}, index); err != nil {
 		return fmt.Errorf("promote %s: %w", s.ID, err)

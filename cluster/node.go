@@ -55,6 +55,7 @@ type Node struct {
 	stream    *transport.Stream
 	transport *transport.Transport
 	warnings  logging.Limiter
+	protocols peerProtocols
 
 	outbound     raft.Transport // transport, or a test's wrapper around it
 	appends      appendGate
@@ -98,6 +99,8 @@ type options struct {
 	hook    storage.Hook
 	trans   func(*transport.Transport) raft.Transport // wraps outbound RPCs
 	handler func(transport.Handler) transport.Handler // wraps the handler of peer requests
+
+	protocol uint8 // reported to peers instead of the real version, unless 0
 }
 
 // Open validates the configuration, opens or creates the data directory, and listens on the peer port. The

@@ -24,7 +24,7 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
 	n.stream = transport.NewStream(transport.Config{
-		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
+		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Protocol: n.protocol(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Logger: n.log,
 	})
@@ -47,6 +47,8 @@ func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport
 func (h peerHandler) Forward(ctx context.Context, from serverid.Name, req json.RawMessage) transport.ForwardResponse {
 	return h.n.handleForward(ctx, from, req)
 }
+
+func (h peerHandler) Reported(peer serverid.Name, protocol uint8) { h.n.recordProtocol(peer, protocol) }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations
 // that listed peers reported when they were probed. Without the latter, a node that was down during a

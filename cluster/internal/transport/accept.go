@@ -116,18 +116,35 @@ func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
 			_ = c.Close()
 		}
 	case purposeProbe:
-		respond(c, s.cfg.Handler.Probe())
+		s.serveProbe(c, h.from)
 	case purposeJoin:
 		serveControl(s, c, received, func(ctx context.Context, req JoinRequest) JoinResponse {
 			if err := s.verifyAddr(c, req.Addr); err != nil {
 				return JoinResponse{State: JoinRefused, Reason: err.Error()}
 			}
+			s.cfg.Handler.Reported(h.from, req.Protocol)
 			return s.cfg.Handler.Join(ctx, h.from, req)
 		})
 	case purposeForward:
 		serveControl(s, c, received, func(ctx context.Context, req json.RawMessage) ForwardResponse {
 			return s.cfg.Handler.Forward(ctx, h.from, req)
 		})
+	}
+}
+
+// serveProbe answers before it reads the request, because an older release sends none: it closes the
+// connection once it has the answer.
+func (s *Stream) serveProbe(c net.Conn, from serverid.Name) {
+	defer closeGracefully(c)
+	resp := s.cfg.Handler.Probe()
+	resp.Protocol = s.cfg.Protocol
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
+	if writeControl(c, resp) != nil {
+		return
+	}
+	var req probeRequest
+	if err := readControl(c, &req); err == nil || errors.Is(err, io.EOF) {
+		s.cfg.Handler.Reported(from, req.Protocol)
 	}
 }
 

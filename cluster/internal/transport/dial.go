@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -89,7 +90,11 @@ func (s *Stream) connect(ctx context.Context, p purpose, to serverid.Name, hostp
 
 // sendHello sends the hello and checks the welcome: the dialer verifies the identities too.
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
-	if _, err := c.Write(h.encode()); err != nil {
+	out := bytes.NewBuffer(h.encode())
+	if h.purpose == purposeProbe { // in the same write, or an abandoned probe would look like an older release's
+		_ = writeControl(out, probeRequest{Protocol: s.cfg.Protocol})
+	}
+	if _, err := out.WriteTo(c); err != nil {
 		return nil, err
 	}
 	body, err := readHandshake(c)
@@ -126,6 +131,7 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 		return resp, err
 	}
 	resp.Server = w.server
+	s.cfg.Handler.Reported(w.server, resp.Protocol)
 	return resp, nil
 }
 
@@ -136,6 +142,7 @@ func (s *Stream) Join(ctx context.Context, leader serverid.Name, hostport string
 		return resp, err
 	}
 	defer c.Close()
+	req.Protocol = s.cfg.Protocol
 	if err := writeControl(c, req); err != nil {
 		return resp, err
 	}

@@ -74,6 +74,8 @@ func (h fakeHandler) Forward(_ context.Context, _ serverid.Name, req json.RawMes
 	return ForwardResponse{}
 }
 
+func (fakeHandler) Reported(serverid.Name, uint8) {}
+
 func (h fakeHandler) Hosts(node string) (listed, reported []string) {
 	return h.listed[node], h.reported[node]
 }

@@ -20,6 +20,15 @@ type Handler interface {
 	// Hosts returns the hosts for which a node's certificate may be valid: those under which this node
 	// lists it, and those under which authenticated peers do.
 	Hosts(node string) (listed, reported []string)
+	// Reported receives the protocol version of a peer that has sent or answered a probe, or asked to join.
+	// It is 0 for a release that reports none.
+	Reported(peer serverid.Name, protocol uint8)
+}
+
+// probeRequest follows the hello of a probe, so that one probe informs both sides. Release 374427d sends none
+// and discards the one that it receives.
+type probeRequest struct {
+	Protocol uint8 `json:"protocol"`
 }
 
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
@@ -39,8 +48,9 @@ type ProbeResponse struct {
 	Role       string       `json:"role"`
 	ClientAddr string       `json:"client_addr,omitempty"`
 	AdminAddr  string       `json:"admin_addr,omitempty"`
-	Version    string       `json:"version,omitempty"` // of its program
-	Servers    []ServerInfo `json:"servers,omitempty"` // its latest configuration
+	Version    string       `json:"version,omitempty"`  // of its program
+	Servers    []ServerInfo `json:"servers,omitempty"`  // its latest configuration
+	Protocol   uint8        `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream
 
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
 }
@@ -65,6 +75,8 @@ type JoinRequest struct {
 	Addr    string `json:"addr"`             // where peers dial it
 	Applied uint64 `json:"applied"`          // its applied index
 	Member  bool   `json:"member,omitempty"` // its data directory has been a member before
+
+	Protocol uint8 `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream
 }
 
 // JoinState is the leader's answer to a JoinRequest.

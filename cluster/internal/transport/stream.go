@@ -28,6 +28,7 @@ type Config struct {
 	ClusterName string
 	ClusterID   func() serverid.ClusterID // zero while it is unknown
 	Addr        string                    // host:port at which peers dial this node
+	Protocol    uint8                     // the newest client protocol whose log entries this node can apply
 
 	Listener net.Listener // closed by Stream.Close
 	Dialer   *tcp.Dialer

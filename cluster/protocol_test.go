@@ -1,0 +1,121 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/fsm"
+)
+
+// restartAs restarts a node so that it reports the given protocol version.
+func (tn *testNode) restartAs(protocol uint8) {
+	tn.t.Helper()
+	tn.kill()
+	tn.opt.protocol = protocol
+	tn.start()
+}
+
+// awaitGate waits until every running node reports the oldest protocol, and refuses extended operations with
+// the given text or, if that is empty, allows them. It gives up before a periodic probe would help.
+func (c *testCluster) awaitGate(oldest uint8, refusal string) {
+	c.t.Helper()
+	for _, tn := range c.running() {
+		within(c.t, probeInterval/2, fmt.Sprintf("%s to report protocol %d and %q", tn.cfg.NodeID, oldest, refusal), func() bool {
+			err := tn.n.CheckExtendedOps()
+			return tn.n.OldestProtocol() == oldest && (err == nil) == (refusal == "") && strings.Contains(fmt.Sprint(err), refusal)
+		})
+	}
+}
+
+func TestExtendedOpsNeedEveryMember(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	first := c.leader()
+	_, id := first.n.ClusterIdentity()
+	for _, tn := range c.nodes {
+		if err := tn.n.CheckExtendedOps(); err != nil {
+			t.Errorf("%s in a new cluster: %v", tn.cfg.NodeID, err)
+		}
+		if name, got := tn.n.ClusterIdentity(); name != "test" || got != id || got == [16]byte{} {
+			t.Errorf("%s is in cluster %s %x, want test %x", tn.cfg.NodeID, name, got, id)
+		}
+	}
+	c.voters(c.nodes...)
+
+	follower := c.follower()
+	follower.restartAs(protocolBasic)
+	c.awaitGate(protocolBasic, "member "+follower.cfg.NodeID+" runs an older release")
+	_, err := c.leader().n.Restore(t.Context(), backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...))
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "member "+follower.cfg.NodeID) || c.leader().n.table.Extended() {
+		t.Errorf("restore of an extended backup in a mixed cluster: %v", err)
+	}
+	follower.restartAs(protocolExtended)
+	c.awaitGate(protocolExtended, "")
+
+	first.kill()
+	if err := c.leader().n.CheckExtendedOps(); err != nil {
+		t.Errorf("after the leader died: %v", err)
+	}
+
+	follower.restartAs(protocolExtended)
+	want := "member " + first.cfg.NodeID + " is unreachable"
+	eventually(t, want, func() bool { return strings.Contains(fmt.Sprint(follower.n.CheckExtendedOps()), want) })
+	if got := follower.n.OldestProtocol(); got != protocolExtended {
+		t.Errorf("oldest protocol %d, although no member is known to be older", got)
+	}
+	first.start()
+	c.awaitGate(protocolExtended, "")
+}
+
+func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3).start()
+	c.grant("plain")
+	lead, lost := c.leader(), c.follower()
+	term, _ := lead.f.current()
+	if p := lead.propose(term.epoch, term.base, fsm.Op{Kind: fsm.KindGrant, Key: "pool", Lease: time.Minute, Limit: 2}); p.err != nil {
+		t.Fatal(p.err)
+	}
+	before := lost.n.id.Self
+	lost.kill()
+	lost.wipe()
+	lost.restartAs(protocolBasic)
+
+	want := "node " + lost.cfg.NodeID + " runs an older release"
+	eventually(t, "both sides to log the refusal", func() bool {
+		return lead.lines.has(want) && strings.Contains(lost.n.Status().Waiting, want)
+	})
+	err := c.operate(func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, lost.cfg.NodeID, lost.cfg.PeerAddr) })
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
+		t.Errorf("replace: %v", err)
+	}
+	if servers := lead.n.servers(); len(servers) != 3 || !strings.Contains(fmt.Sprint(servers), before.String()) {
+		t.Errorf("the configuration changed: %v", servers)
+	}
+
+	lost.restartAs(protocolExtended)
+	c.voters(c.nodes...)
+	c.awaitGate(protocolExtended, "")
+
+	lead.kill()
+	lost.restartAs(protocolExtended)
+	eventually(t, "no report to be needed", func() bool { return lost.n.CheckExtendedOps() == nil && lost.n.table.Extended() })
+}
+
+func TestProtocolReportsAreBounded(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1).start().leader().n
+	n.recordProtocol(n.id.Self, protocolExtended)
+	for i := range 3 * maxProtocolReports {
+		n.recordProtocol(serverid.Name{Node: "other", Incarnation: uint64(i + 1)}, 0)
+	}
+	if got := n.protocols.reported; len(got) > maxProtocolReports || got[n.id.Self.ID()] != protocolExtended {
+		t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()])
+	}
+}
