@@ -26,7 +26,7 @@ const (
 
 // Restoration is the result of restoring a backup.
 type Restoration struct {
-	Locks    int  // in the backup
+	Locks    int  // in the backup; each holder of a key counts
 	Restored int  // how many were restored; the keys of the rest are currently held
 	Tokens   bool // the restored locks kept their tokens, so their holders can continue
 }
@@ -69,9 +69,10 @@ func (l *leadership) finishRestore(out fsm.Outcome, err error) {
 	}
 }
 
-// Restore restores the locks of a backup, each with a full lease. Locks that are currently held stay with
-// their holders, and all later tokens exceed the backup's. The restore is atomic; fsm.ErrUnknown means
-// that it is not known whether it took effect. Clients are interrupted briefly, as in a leader change.
+// Restore restores the locks of a backup, each with a full lease or release delay. Keys that are currently
+// held stay with their holders, and all later tokens exceed the backup's. The restore is atomic;
+// fsm.ErrUnknown means that it is not known whether it took effect. Clients are interrupted briefly, as in a
+// leader change. A backup that needs extended operations is refused unless [Node.CheckExtendedOps] allows them.
 func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table) (Restoration, error) {
 	res := Restoration{Locks: table.Len()}
 	if m.Cluster != n.cfg.ClusterName {
@@ -88,6 +89,11 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	grants, err := grantsByToken(table)
 	if err != nil {
 		return res, err
+	}
+	if slices.ContainsFunc(grants, needsExtendedOp) {
+		if err := n.CheckExtendedOps(); err != nil {
+			return res, fmt.Errorf("%w: the backup has locks that need protocol version 2, but %w", ErrRefused, err)
+		}
 	}
 	b := &restoreRequest{staged: uint64(len(grants)), unused: unused, floor: table.LastToken(), done: make(chan restoreResult, 1)}
 	if err := n.stage(ctx, grants); err != nil {
@@ -125,8 +131,18 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 }
 
 func (n *Node) holds(g fsm.Grant) bool {
-	have, ok := n.table.Lookup(g.Key)
-	return ok && have.Token == g.Token
+	_, ok := n.table.LookupToken(g.Key, g.Token)
+	return ok
+}
+
+func stageOp(g fsm.Grant) fsm.Op {
+	return fsm.Op{Kind: fsm.KindStage, Key: g.Key, Token: g.Token, Owner: g.Owner, Lease: g.Lease,
+		Label: g.Label, Addr: g.Addr, Identity: g.Identity, Limit: g.Limit, Slot: g.Slot, Value: g.Value, Released: g.Released}
+}
+
+func needsExtendedOp(g fsm.Grant) bool {
+	op := stageOp(g)
+	return op.Extended()
 }
 
 // grantsByToken returns the table's grants in the order in which they were made. They can keep their
@@ -148,7 +164,7 @@ func grantsByToken(table *fsm.Table) ([]fsm.Grant, error) {
 func stageBatchLen(grants []fsm.Grant) int {
 	size := 0
 	for i, g := range grants {
-		if size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity); i == stageOps || size > stageBytes && i > 0 {
+		if size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity) + len(g.Value); i == stageOps || size > stageBytes && i > 0 {
 			return i
 		}
 	}
@@ -163,8 +179,7 @@ func (n *Node) stage(ctx context.Context, grants []fsm.Grant) error {
 		grants = grants[len(part):]
 		e := fsm.Entry{Epoch: epoch, Stamp: clock}
 		for _, g := range part {
-			e.Ops = append(e.Ops, fsm.Op{Kind: fsm.KindStage, Key: g.Key, Token: g.Token, Owner: g.Owner, Lease: g.Lease,
-				Label: g.Label, Addr: g.Addr, Identity: g.Identity})
+			e.Ops = append(e.Ops, stageOp(g))
 		}
 		data, err := fsm.AppendEntry(nil, &e)
 		if err != nil {

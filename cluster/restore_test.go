@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +18,29 @@ import (
 
 // saved returns the table of a former cluster with the given number of locks.
 func saved(t *testing.T, locks int) *fsm.Table {
+	t.Helper()
+	ops := make([]fsm.Op, locks)
+	for i := range ops {
+		ops[i] = fsm.Op{Kind: fsm.KindGrant, Key: fmt.Sprint("saved", i), Lease: time.Minute}
+	}
+	return savedWith(t, ops...)
+}
+
+// extendedOps leaves one grant of each kind that needs protocol version 2, and a free slot below a taken one.
+var extendedOps = []fsm.Op{
+	{Kind: fsm.KindGrant, Key: "pool", Owner: 1, Lease: time.Minute, Limit: 3},
+	{Kind: fsm.KindGrant, Key: "pool", Owner: 2, Lease: time.Minute, Limit: 3, Value: "second"},
+	{Kind: fsm.KindGrant, Key: "pool", Owner: 3, Lease: 90500 * time.Millisecond, Limit: 4},
+	{Kind: fsm.KindGrant, Key: "nightly", Owner: 4, Lease: time.Minute},
+	{Kind: fsm.KindRelease, Key: "pool", Token: 501},
+	{Kind: fsm.KindRelease, Key: "nightly", Token: 504, Delay: time.Hour},
+	{Kind: fsm.KindGrant, Key: "read", Owner: 5, Lease: time.Minute, Limit: fsm.Unlimited},
+	{Kind: fsm.KindGrant, Key: "read", Owner: 6, Lease: time.Minute, Limit: fsm.Unlimited},
+	{Kind: fsm.KindGrant, Key: "long", Owner: 7, Lease: 2 * time.Hour},
+}
+
+// savedWith returns the table of a former cluster that has executed ops. Its first token is 501.
+func savedWith(t *testing.T, ops ...fsm.Op) *fsm.Table {
 	t.Helper()
 	table := seeded.NewTable()
 	apply := func(index uint64, e fsm.Entry) {
@@ -28,8 +53,8 @@ func saved(t *testing.T, locks int) *fsm.Table {
 		}
 	}
 	apply(1, fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "old", TokenFloor: 500}}}})
-	for i := range locks {
-		apply(uint64(i+2), fsm.Entry{Epoch: 1, Ops: []fsm.Op{{Kind: fsm.KindGrant, Key: fmt.Sprint("saved", i), Lease: time.Minute}}})
+	for i := range ops {
+		apply(uint64(i+2), fsm.Entry{Epoch: 1, Ops: ops[i : i+1]})
 	}
 	return table
 }
@@ -98,4 +123,69 @@ func TestGrantsByToken(t *testing.T) {
 	if !slices.IsSortedFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) }) {
 		t.Error("the grants are not in the order of their tokens")
 	}
+}
+
+// Every kind of grant survives a backup, a restore and a recovery, also when a key's holders span many entries.
+func TestRestoreAndRecoverExtendedGrants(t *testing.T) {
+	t.Parallel()
+	reader := fsm.Op{Kind: fsm.KindGrant, Key: "read", Lease: time.Minute, Limit: fsm.Unlimited, Value: strings.Repeat("v", fsm.MaxValueLen)}
+	old := savedWith(t, slices.Concat(extendedOps, slices.Repeat([]fsm.Op{reader}, 400))...)
+	view := old.Freeze()
+	defer view.Release()
+	var file bytes.Buffer
+	if err := backup.Write(&file, backup.Manifest{Cluster: "test"}, view); err != nil {
+		t.Fatal(err)
+	}
+	m, table, err := backup.Read(&file)
+	if err != nil || m.Locks != 406 || m.LongestLease() != 2*time.Hour {
+		t.Fatalf("%+v, %v", m, err)
+	}
+	want := grantsWithoutDeadlines(t, old)
+	if n := stageBatchLen(want); n*fsm.MaxValueLen > 2*stageBytes {
+		t.Errorf("one entry stages %d grants with the longest value", n)
+	}
+
+	c := newCluster(t, 1).start()
+	tn := c.leader()
+	check := func(after string) {
+		t.Helper()
+		if got := grantsWithoutDeadlines(t, c.leader().n.table); !slices.Equal(got, want) {
+			t.Errorf("after %s: %d grants, want %d; the first are\n%+v, want\n%+v", after, len(got), len(want), got[:min(6, len(got))], want[:6])
+		}
+		if got := tn.n.Status().LongestLease; got != 2*time.Hour {
+			t.Errorf("after %s: longest lease %v", after, got)
+		}
+	}
+	if res, err := tn.n.Restore(t.Context(), m, table); err != nil || res != (Restoration{Locks: 406, Restored: 406, Tokens: true}) {
+		t.Fatalf("%+v, %v", res, err)
+	}
+	check("the restore")
+	if res, err := tn.n.Restore(t.Context(), m, table); err != nil || res.Restored != 0 {
+		t.Fatalf("restore onto held keys: %+v, %v", res, err)
+	}
+	check("a second restore")
+
+	tn.shutdown()
+	rec, err := Recover(tn.cfg.DataDir, tn.cfg.DataDir+".new", "")
+	if err != nil || rec.Locks != 406 || rec.LongestLease != 2*time.Hour {
+		t.Fatalf("%+v, %v", rec, err)
+	}
+	tn.cfg.DataDir += ".new"
+	tn.start()
+	check("the recovery")
+	if !tn.n.table.Extended() {
+		t.Error("the recovered cluster would admit an older release")
+	}
+}
+
+func grantsWithoutDeadlines(t *testing.T, table *fsm.Table) []fsm.Grant {
+	t.Helper()
+	grants, err := grantsByToken(table)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range grants {
+		grants[i].Deadline = 0
+	}
+	return grants
 }

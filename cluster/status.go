@@ -45,6 +45,7 @@ type Status struct {
 	AppliedIndex, CommitIndex, LastIndex uint64
 	Epoch                                uint64        // index of the current Takeover
 	Clock                                time.Duration // cluster time
+	LongestLease                         time.Duration // longest lease or release delay granted so far; 255 s at least
 	LastContact                          time.Duration // since the leader was heard; 0 on the leader, -1 never
 	Members                              []Member
 	Waiting                              string // what bootstrap or join is waiting for; empty if nothing
@@ -54,7 +55,7 @@ type Status struct {
 func (n *Node) Status() Status {
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
-		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LastContact: -1,
+		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(), LastContact: -1,
 	}
 	if cid := n.id.ClusterID(); cid.Known() {
 		s.ClusterID = cid.String()

@@ -7,6 +7,7 @@ package backup
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -55,9 +56,18 @@ type Manifest struct {
 	ClusterID string    `json:"cluster_id"`
 	Node      string    `json:"node"` // the node on which it was taken
 	Taken     time.Time `json:"taken"`
-	Index     uint64    `json:"index"` // index of the last log entry included
-	Locks     int       `json:"locks"`
+	Index     uint64    `json:"index"`             // index of the last log entry included
+	Locks     int       `json:"locks"`             // each holder of a key counts
 	LastToken uint64    `json:"last_token,string"` // no token in the backup is higher
+
+	// LongestLeaseMS is the longest lease or release delay that the cluster had granted, and 255 s at
+	// least. Read sets it for an older backup that lacks it.
+	LongestLeaseMS int64 `json:"longest_lease_ms"`
+}
+
+// LongestLease returns LongestLeaseMS as a duration.
+func (m Manifest) LongestLease() time.Duration {
+	return time.Duration(m.LongestLeaseMS) * time.Millisecond
 }
 
 // Write writes a backup of view to w. The caller sets Version, Cluster, Node and Taken in m; Write
@@ -65,6 +75,7 @@ type Manifest struct {
 func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	id := view.ClusterID()
 	m.Format, m.ClusterID, m.Index, m.Locks, m.LastToken = format, hex.EncodeToString(id[:]), view.Index(), view.Len(), view.LastToken()
+	m.LongestLeaseMS = view.LongestLease().Milliseconds()
 	m.Taken = m.Taken.UTC().Truncate(time.Second)
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -155,13 +166,20 @@ func Read(r io.Reader) (m Manifest, table *fsm.Table, err error) {
 	if !bytes.Equal(listed, formatSums(manifestSum[:], sum)) {
 		return m, nil, fmt.Errorf("%w: SHA-256 checksum mismatch; the file is corrupt", ErrDamaged)
 	}
-	if id := table.ClusterID(); m.Locks != table.Len() || m.LastToken != table.LastToken() || m.ClusterID != hex.EncodeToString(id[:]) {
+	m.LongestLeaseMS = cmp.Or(m.LongestLeaseMS, table.LongestLease().Milliseconds())
+	if !m.describes(table) {
 		return m, nil, fmt.Errorf("%w: the manifest does not match the lock table", ErrDamaged)
 	}
 	if _, err := in.Next(); !errors.Is(err, io.EOF) {
 		return m, nil, fmt.Errorf("%w: unexpected data after %s", ErrDamaged, sumsName)
 	}
 	return m, table, nil
+}
+
+func (m Manifest) describes(table *fsm.Table) bool {
+	id := table.ClusterID()
+	return m.Locks == table.Len() && m.LastToken == table.LastToken() && m.ClusterID == hex.EncodeToString(id[:]) &&
+		m.LongestLease() == table.LongestLease()
 }
 
 // nextMember advances to the next archive member, which must be a regular file with this name and at

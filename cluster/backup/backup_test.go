@@ -47,7 +47,7 @@ func TestWriteRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := Manifest{Format: 1, Version: "v1", Cluster: "prod", ClusterID: "09000000000000000000000000000000", Node: "n2",
-			Taken: time.Unix(1e9, 0).UTC(), Index: uint64(locks + 1), Locks: locks, LastToken: 1<<50 + uint64(locks)}
+			Taken: time.Unix(1e9, 0).UTC(), Index: uint64(locks + 1), Locks: locks, LastToken: 1<<50 + uint64(locks), LongestLeaseMS: 255_000}
 		if m != want || back.Hash() != table(t, locks).Hash() {
 			t.Errorf("%+v, want %+v", m, want)
 		}

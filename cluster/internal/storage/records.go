@@ -33,7 +33,14 @@ type Operation struct {
 	Key      string `json:"key,omitempty"`
 	Token    uint64 `json:"token,omitempty,string"` // named in the request, or granted
 	Owner    uint64 `json:"owner,omitempty,string"`
-	LeaseS   int    `json:"lease_s,omitempty"`
+	LeaseS   int    `json:"lease_s,omitempty"` // rounded down
+	LeaseMS  int64  `json:"lease_ms,omitempty"`
+	DelayMS  int64  `json:"delay_ms,omitempty"` // of a delayed release
+	Limit    int    `json:"limit,omitempty"`    // of a semaphore; 0 for an exclusive or shared lock
+	Shared   bool   `json:"shared,omitempty"`
+	Slot     int    `json:"slot,omitempty"` // granted or staged
+	Value    string `json:"value,omitempty"`
+	Released bool   `json:"released,omitempty"` // staged after a delayed release; the lease is the delay
 	Label    string `json:"label,omitempty"`
 	Addr     string `json:"addr,omitempty"`
 	Identity string `json:"identity,omitempty"`
@@ -43,13 +50,13 @@ type Operation struct {
 
 var kindNames = map[fsm.Kind]string{
 	fsm.KindTakeover: "takeover", fsm.KindTick: "tick", fsm.KindGrant: "grant", fsm.KindRelease: "release",
-	fsm.KindKeep: "keep", fsm.KindExpire: "expire", fsm.KindStage: "stage",
+	fsm.KindKeep: "keep", fsm.KindExpire: "expire", fsm.KindStage: "stage", fsm.KindBreak: "break",
 }
 
 var outcomeNames = map[fsm.OutcomeCode]string{
 	fsm.Granted: "granted", fsm.Held: "held by another", fsm.Released: "released", fsm.NotHeld: "not held", fsm.Kept: "kept",
 	fsm.Expired: "expired", fsm.NotExpired: "not expired", fsm.Ticked: "", fsm.TookOver: "took over", fsm.Forbidden: "forbidden",
-	fsm.Staged: "staged", fsm.Restored: "restored a backup",
+	fsm.Staged: "staged", fsm.Restored: "restored a backup", fsm.Delayed: "release delayed",
 }
 
 // Records calls yield for each log entry, in order, until it returns false. To determine outcomes, it
@@ -122,7 +129,11 @@ func (r *Record) fill(l *raft.Log) (err error) {
 
 func newOperation(op *fsm.Op) Operation {
 	o := Operation{Op: kindNames[op.Kind], Key: op.Key, Token: op.Token, Owner: op.Owner, LeaseS: int(op.Lease / time.Second),
-		Label: op.Label, Addr: op.Addr, Identity: op.Identity}
+		LeaseMS: op.Lease.Milliseconds(), DelayMS: op.Delay.Milliseconds(), Shared: op.Limit == fsm.Unlimited,
+		Slot: int(op.Slot), Value: op.Value, Released: op.Released, Label: op.Label, Addr: op.Addr, Identity: op.Identity}
+	if op.Limit > 1 && !o.Shared {
+		o.Limit = int(op.Limit)
+	}
 	if op.Takeover != nil {
 		o.Node, o.Token = op.Takeover.NodeID, op.Takeover.TokenFloor
 	}
@@ -134,7 +145,7 @@ func (r *Record) outcomes(res fsm.Result) {
 	for i, o := range res.Outcomes {
 		r.Operations[i].Outcome = outcomeNames[o.Code]
 		if o.Code == fsm.Granted {
-			r.Operations[i].Token = o.Token
+			r.Operations[i].Token, r.Operations[i].Slot = o.Token, int(o.Slot)
 		}
 	}
 }

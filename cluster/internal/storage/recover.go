@@ -20,8 +20,9 @@ import (
 // Recovered is the result of Recover.
 type Recovered struct {
 	NodeID, ClusterName string
-	Index               uint64 // of the last log entry that was recovered
-	Locks               int
+	Index               uint64        // of the last log entry that was recovered
+	Locks               int           // each holder of a key counts
+	LongestLease        time.Duration // longest lease or release delay in the recovered log; 255 s at least
 }
 
 // Recover writes newDir as a single-node cluster with the state in oldDir. It is documented at
@@ -48,7 +49,7 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 			return rec, err
 		}
 	}
-	rec = Recovered{NodeID: old.NodeID, ClusterName: old.ClusterName, Index: index, Locks: table.Len()}
+	rec = Recovered{NodeID: old.NodeID, ClusterName: old.ClusterName, Index: index, Locks: table.Len(), LongestLease: table.LongestLease()}
 	if err := makeDataDir(filepath.Dir(newDir)); err != nil {
 		return rec, err
 	}

@@ -3,7 +3,7 @@ package storage
 import "github.com/hashicorp/raft"
 
 // Raft triggers snapshots and compacts the log by entry count, but an entry has anything from a few
-// dozen bytes to 128 KiB. This file adds both limits in bytes. They are multiples of one threshold,
+// dozen bytes to about 256 KiB. This file adds both limits in bytes. They are multiples of one threshold,
 // which grows with the lock table, so disk use and replay time follow the locks held.
 
 const (

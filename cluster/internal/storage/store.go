@@ -31,7 +31,7 @@ const (
 const (
 	// RetainedSnapshots is the number of snapshots kept on disk.
 	RetainedSnapshots = 2
-	// logCacheSize is the number of recent entries, of up to 128 KiB each, kept in memory. A follower that
+	// logCacheSize is the number of recent entries, of up to about 256 KiB each, kept in memory. A follower that
 	// is further behind is served from the files.
 	logCacheSize = 128
 	// openTimeout is how long to wait for a file lock.

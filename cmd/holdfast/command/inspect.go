@@ -38,6 +38,8 @@ type snapshotSummary struct {
 	Problem   string   `json:"problem"` // why the snapshot is unusable; empty if it is usable
 	Locks     int      `json:"locks"`
 	LastToken uint64   `json:"last_token,string"`
+
+	LongestLeaseMS int64 `json:"longest_lease_ms"`
 }
 
 func (a *app) newInspect() *cobra.Command {
@@ -92,7 +94,7 @@ func inspect(d *cluster.Stopped, limit int, key string) *inspection {
 		s := &d.Snapshots[i]
 		sum := snapshotSummary{ID: s.ID, Index: s.Index, Term: s.Term, Members: s.Members}
 		if t := s.Table(); t != nil {
-			sum.Locks, sum.LastToken = t.Len(), t.LastToken()
+			sum.Locks, sum.LastToken, sum.LongestLeaseMS = t.Len(), t.LastToken(), t.LongestLease().Milliseconds()
 		}
 		if s.Problem != nil {
 			sum.Problem = oneLine(s.Problem)
@@ -183,14 +185,32 @@ func describe(o *cluster.Operation) string {
 	if o.Key != "" {
 		text += " " + admin.Visible(o.Key)
 	}
-	if o.LeaseS > 0 {
-		text += fmt.Sprintf(" for %d s", o.LeaseS)
+	if o.LeaseMS > 0 {
+		text += fmt.Sprintf(" for %g s", float64(o.LeaseMS)/1000)
+	}
+	if o.DelayMS > 0 {
+		text += fmt.Sprintf(" after %g s", float64(o.DelayMS)/1000)
 	}
 	if o.Label != "" || o.Addr != "" {
 		text += fmt.Sprintf(" to %s (%s)", admin.Visible(o.Label), admin.Visible(o.Addr))
 	}
 	if o.Identity != "" {
 		text += " as " + admin.Visible(o.Identity)
+	}
+	if o.Shared {
+		text += ", shared"
+	}
+	if o.Limit > 0 {
+		text += fmt.Sprintf(", limit %d", o.Limit)
+	}
+	if (o.Shared || o.Limit > 0) && o.Token != 0 {
+		text += fmt.Sprintf(", slot %d", o.Slot)
+	}
+	if o.Released {
+		text += ", released"
+	}
+	if o.Value != "" {
+		text += ", value " + admin.Visible(o.Value)
 	}
 	return text
 }

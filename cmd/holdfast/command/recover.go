@@ -26,7 +26,9 @@ restart it instead.
 Writes that the other nodes acknowledged but this node had not received are
 lost. If several nodes survive, choose the one whose last log entry has the
 highest term, then the highest index; "holdfast inspect --entries 1" shows both.
-Every lease restarts, and tokens keep increasing.
+Every lease and release delay restarts, and tokens keep increasing. A client may
+still hold a lock that was lost, so keep clients out for the longest lease,
+which this command prints.
 
 DATA-DIR is not modified. Make sure that the lost nodes stay down or start with
 empty directories: with their old data they would form a second cluster. Start
@@ -57,7 +59,9 @@ directories and --founders 0; they join automatically.`,
 		fmt.Fprintf(a.Out, `created %s: node %s of cluster %s at log index %d, with %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
 directories and --founders 0. Never start them with their old data.
-`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, countLocks(r.Locks))
+Unless this node was the last leader, keep clients out until %v after the last old node
+stopped. That is the longest lease it knows of; wait longer if clients may have used a longer one.
+`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, countLocks(r.Locks), r.LongestLease)
 		return nil
 	}
 	return cmd
