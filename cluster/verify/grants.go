@@ -15,13 +15,16 @@ type grant struct {
 	*Op
 	keeps       []*Op         // in call order
 	released    *Op           // the release that succeeded; nil if none did
+	unanswered  []*Op         // the releases without a reply, in call order
 	releaseSent time.Duration // when the first release was sent, whatever its outcome; forever if none was
-	// earliestEnd is the earliest time at which the service may have ended the grant other than by
-	// released. It is forever if released ended it.
+	// earliestEnd is the earliest time at which the service may have freed the grant's slot other than by
+	// an acknowledged release without a delay. It is forever after such a release.
 	earliestEnd time.Duration
-	// latestEnd is when the lease had certainly expired on the server, provided the leader did not
-	// change. It is forever after a release that may have been executed.
+	// latestEnd is when the slot was certainly free on the server, provided the leader did not change. It
+	// is forever after a request that may have been executed.
 	latestEnd time.Duration
+	// successor is the first later grant that proves that this one had ended; nil if there is none.
+	successor *grant
 }
 
 // grants returns the grants among the operations on one key, in token order.
@@ -34,40 +37,48 @@ func grants(ops []*Op) []*grant {
 			all, byToken[op.Token] = append(all, g), g
 		}
 	}
-	unanswered := map[*grant]time.Duration{} // the first release without a reply
 	for _, op := range ops {
-		g := byToken[op.Token]
-		if g != nil && op.Kind == Release {
-			g.releaseSent = min(g.releaseSent, op.Call)
-		}
-		switch {
-		case g == nil || op.Kind == Acquire:
+		switch g := byToken[op.Token]; {
+		case g == nil:
 		case op.Kind == Keep:
 			g.keeps = append(g.keeps, op)
-		case op.Kind == Release && op.Result == Released && g.released == nil:
-			g.released = op
-		case op.Kind == Release && op.Result == Unknown:
-			if _, ok := unanswered[g]; !ok {
-				unanswered[g] = op.Call
+		case op.Kind == Release:
+			g.releaseSent = min(g.releaseSent, op.Call)
+			if op.Result == Released && g.released == nil {
+				g.released = op
+			} else if op.Result == Unknown {
+				g.unanswered = append(g.unanswered, op)
 			}
 		}
 	}
+	slices.SortFunc(all, func(a, b *grant) int { return cmp.Compare(a.Token, b.Token) })
+	var live []*grant // without a successor so far; at most one per slot
 	for _, g := range all {
 		g.bounds()
-		if at, ok := unanswered[g]; ok {
-			g.earliestEnd, g.latestEnd = min(g.earliestEnd, at), forever
+		for _, before := range live {
+			if before.Slot == g.Slot || min(before.limit(), g.limit()) == 1 {
+				before.successor = g
+			}
 		}
-		if g.released != nil {
-			g.earliestEnd = forever
-		}
+		live = stillLive(live, g)
 	}
-	slices.SortFunc(all, func(a, b *grant) int { return cmp.Compare(a.Token, b.Token) })
 	return all
+}
+
+// stillLive removes the grants that g succeeds from live, and adds g.
+func stillLive(live []*grant, g *grant) []*grant {
+	return append(slices.DeleteFunc(live, func(before *grant) bool { return before.successor == g }), g)
+}
+
+// fit is the grant rule: it reports whether there are at most as many holders as the smallest limit
+// among them.
+func fit[H interface{ limit() uint32 }](holders []H) bool {
+	return !slices.ContainsFunc(holders, func(h H) bool { return uint64(h.limit()) < uint64(len(holders)) })
 }
 
 // bounds computes the earliest and the latest end of the lease. Each renewal restarts the lease at some
 // time between its call and its return, possibly with a shorter duration. An unanswered renewal may be
-// executed at any time after its call, or never.
+// executed at any time after its call, or never. A release replaces the rest of the lease with its delay.
 func (g *grant) bounds() {
 	g.earliestEnd, g.latestEnd = g.granted()+g.Lease, g.Return+g.Lease
 	shortest := forever // shortest lease among the unanswered renewals
@@ -83,8 +94,14 @@ func (g *grant) bounds() {
 			g.earliestEnd, g.latestEnd = min(g.earliestEnd, k.Call+k.Lease), forever
 		}
 	}
-	if g.released != nil {
-		g.latestEnd = min(g.latestEnd, g.released.Return)
+	for _, r := range g.unanswered {
+		g.earliestEnd, g.latestEnd = min(g.earliestEnd, r.Call+r.Delay), forever
+	}
+	if r := g.released; r != nil {
+		g.earliestEnd, g.latestEnd = r.Call+r.Delay, r.Return+r.Delay
+		if r.Delay == 0 {
+			g.earliestEnd = forever
+		}
 	}
 }
 

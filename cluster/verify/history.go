@@ -5,18 +5,25 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // Kind is the type of an operation.
 type Kind string
 
-// Acquire, Release and Keep (renew) are protocol requests. Write is a write to a Resource with a token.
+// Acquire, Release and Keep (renew) are protocol requests. Write and Read access a Resource with a
+// token.
 const (
 	Acquire Kind = "acquire"
 	Release Kind = "release"
 	Keep    Kind = "keep"
 	Write   Kind = "write"
+	Read    Kind = "read"
 )
+
+// Unlimited is the limit of a read lock.
+const Unlimited uint32 = wire.Unlimited
 
 // Result is the outcome of an operation as the client saw it.
 type Result string
@@ -30,8 +37,8 @@ const (
 	Released    Result = "released"
 	Kept        Result = "kept"
 	NotHeld     Result = "not held"
-	Accepted    Result = "accepted"    // a write that the Resource accepted
-	TurnedAway  Result = "turned away" // a write that the Resource rejected
+	Accepted    Result = "accepted"    // an access that the Resource accepted
+	TurnedAway  Result = "turned away" // an access that the Resource rejected
 )
 
 // Op is one request, sent once. Its times are offsets from the start of the history, on the recording
@@ -45,6 +52,12 @@ type Op struct {
 	Owner  uint64        `json:"owner,string,omitempty"` // of an acquire; 0 if not known
 	Wait   time.Duration `json:"wait,omitempty"`         // of an acquire
 	Lease  time.Duration `json:"lease,omitempty"`        // of an acquire or keep
+	Limit  uint32        `json:"limit,omitempty"`        // of an acquire: the most holders that it tolerates; 0 means 1
+	Slot   uint32        `json:"slot,omitempty"`         // returned by an acquire, or written to
+	Delay  time.Duration `json:"delay,omitempty"`        // of a release: how long the key stays taken
+	// AlreadyWaited is how long an acquire claims to have waited before. A new leader queues it that much
+	// earlier.
+	AlreadyWaited time.Duration `json:"already_waited,omitempty"`
 
 	Call   time.Duration `json:"call"`   // read before the request was sent
 	Return time.Duration `json:"return"` // read after the reply arrived, or when the client gave up
@@ -52,6 +65,8 @@ type Op struct {
 	// request sent after it; 0 if unknown.
 	Queued time.Duration `json:"queued,omitempty"`
 	Waited time.Duration `json:"waited,omitempty"` // the wait that the grant reports, rounded down
+	// Cancelled is read before an acquire's first cancel was sent; 0 if none was.
+	Cancelled time.Duration `json:"cancelled,omitempty"`
 
 	Result Result `json:"result"`
 	// GaveUp marks an Unknown result whose session was still open: the client reached its timeout and
@@ -67,8 +82,30 @@ func (o *Op) String() string {
 	if o.Lease != 0 {
 		s += fmt.Sprintf(" lease %v", o.Lease)
 	}
+	if o.Limit > 1 {
+		s += " " + describeLimit(o.Limit)
+	}
+	if o.Slot != 0 || o.Limit > 1 && o.Result == Acquired {
+		s += fmt.Sprintf(" slot %d", o.Slot)
+	}
+	if o.Delay != 0 {
+		s += fmt.Sprintf(" delay %v", o.Delay)
+	}
 	return s + " -> " + string(o.Result)
 }
+
+func describeLimit(limit uint32) string {
+	if limit == Unlimited {
+		return "shared"
+	}
+	return fmt.Sprint("limit ", max(limit, 1))
+}
+
+// limit returns the most holders that an acquire tolerates, itself included.
+func (o *Op) limit() uint32 { return max(o.Limit, 1) }
+
+// arrived returns the earliest time by which an acquire can have been ordered in its queue.
+func (o *Op) arrived() time.Duration { return o.Call - o.AlreadyWaited }
 
 // granted returns the earliest time at which an acquire can have been granted. The server measures
 // Waited from when it read the request, which was after Call.

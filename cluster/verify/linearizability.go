@@ -11,44 +11,87 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// The sequential model of one key: at most one grant at a time, with tokens increasing in grant order.
+// The sequential model of one key is a set of holders. An acquire adds one if its token is the next in
+// order, no holder has its slot, and the holders then number at most the smallest limit among them. A
+// delayed release disables a holder's token and leaves it in the set.
 //
-// A model step has no notion of time, so lease expiry is an operation of its own. It may take effect
-// from earliestEnd on, never before, and has taken effect when the next grant returns. An unanswered
-// release and the expiry are merged into one operation that starts at the earlier of the two, because no
-// client can tell which of them ended the grant.
+// A model step has no notion of time, so the end of a lease or of a release delay is an operation of its
+// own. It may take effect from earliestEnd on, never before, and has taken effect when the grant's
+// successor returns. That bounds the search: about one such operation per slot is pending at any time.
+// An unanswered release and the expiry are merged into one operation that starts at the earlier of the
+// two, because no client can tell which of them ended the grant. If that release has a delay, it also
+// becomes an operation that only disables the token.
 //
 // Unanswered acquires are omitted. If one was granted, no client knows its token, and the grant may have
 // ended at any time (a server releases a grant that it cannot deliver), so including it never changes
-// the verdict. Timeouts and refusals are omitted too, because they are always legal. Late and Answered
-// check that clients do not wait too long.
+// the verdict. Such a grant occupies a slot, so the model cannot require the lowest free slot, only one
+// below the limit. Timeouts and refusals are omitted too, because they are always legal. Late and
+// Answered check that clients do not wait too long.
+
+// Kinds of the model's operations that no client observes.
+const (
+	ends     Kind = "end of"
+	disables Kind = "unanswered delayed release of"
+)
+
+// holder is a grant in the model.
+type holder struct {
+	rank       int // of the token among the key's tokens, from 1; 0 for a token that was never granted
+	slot, most uint32
+	released   bool // with a delay
+}
+
+func (h holder) limit() uint32 { return h.most }
 
 // input is an operation's request. Its output is a Result.
 type input struct {
-	kind Kind // "" is the end of a grant
-	rank int  // of the token among the key's tokens, from 1; 0 for a token that was never granted
+	kind    Kind
+	holder       // the slot and the limit are set for an acquire only
+	delayed bool // of a release
 }
 
-// state is the rank of the current holder (0 for none) and the highest rank so far.
-type state struct{ holder, last int }
+// state is immutable, because the search returns to earlier states.
+type state struct {
+	holders []holder // in rank order
+	last    int      // the highest rank so far
+}
+
+func (s state) without(at int) state {
+	return state{slices.Concat(s.holders[:at], s.holders[at+1:]), s.last}
+}
+
+func (s state) disable(at int) state {
+	s.holders = slices.Clone(s.holders)
+	s.holders[at].released = true
+	return s
+}
 
 func step(s, in, out any) (bool, any) {
 	st, i := s.(state), in.(input)
-	held := st.holder == i.rank && i.rank != 0
-	switch {
-	case i.kind == Acquire:
-		return st.holder == 0 && i.rank == st.last+1, state{i.rank, i.rank}
-	case i.kind == "":
-		if held {
-			st.holder = 0
+	if i.kind == Acquire {
+		if i.rank != st.last+1 || i.slot >= i.most || slices.ContainsFunc(st.holders, func(h holder) bool { return h.slot == i.slot }) {
+			return false, s
 		}
-		return true, st
+		next := state{append(slices.Clip(st.holders), i.holder), i.rank}
+		return fit(next.holders), next
+	}
+	at := slices.IndexFunc(st.holders, func(h holder) bool { return h.rank == i.rank })
+	held := at >= 0 && !st.holders[at].released
+	switch {
+	case i.kind == ends && at >= 0:
+		return true, st.without(at)
+	case i.kind == disables && held:
+		return true, st.disable(at)
+	case i.kind == ends || i.kind == disables:
+		return i.rank <= st.last, s // it cannot precede the grant
 	case out.(Result) == NotHeld:
-		return !held, st
-	case i.kind == Release:
-		return held, state{0, st.last}
-	default: // kept
-		return held, st
+		return !held, s
+	case !held || i.kind == Keep:
+		return held, s
+	case i.delayed:
+		return true, st.disable(at)
+	default:
+		return true, st.without(at)
 	}
 }
 
@@ -56,21 +99,44 @@ func model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return state{} },
 		Step: step,
-		DescribeOperation: func(in, out any) string {
-			i := in.(input)
-			if i.kind == "" {
-				return fmt.Sprintf("lease of #%d ends", i.rank)
-			}
-			return fmt.Sprintf("%s #%d: %v", i.kind, i.rank, out)
+		Equal: func(a, b any) bool {
+			return a.(state).last == b.(state).last && slices.Equal(a.(state).holders, b.(state).holders)
 		},
-		DescribeState: func(s any) string {
-			st := s.(state)
-			if st.holder == 0 {
-				return fmt.Sprintf("free, last was #%d", st.last)
-			}
-			return fmt.Sprintf("held by #%d", st.holder)
-		},
+		DescribeOperation: func(in, out any) string { return in.(input).describe(out.(Result)) },
+		DescribeState:     func(s any) string { return s.(state).String() },
 	}
+}
+
+func (i input) describe(res Result) string {
+	switch {
+	case i.kind == ends || i.kind == disables:
+		return fmt.Sprintf("%s #%d", i.kind, i.rank)
+	case i.delayed:
+		return fmt.Sprintf("delayed release #%d: %v", i.rank, res)
+	}
+	return fmt.Sprintf("%s %v: %v", i.kind, i.holder, res)
+}
+
+func (h holder) String() string {
+	s := fmt.Sprint("#", h.rank)
+	if h.most > 1 || h.slot > 0 {
+		s += fmt.Sprintf(" (%s, slot %d)", describeLimit(h.most), h.slot)
+	}
+	if h.released {
+		s += " (released)"
+	}
+	return s
+}
+
+func (s state) String() string {
+	if len(s.holders) == 0 {
+		return fmt.Sprintf("free, last was #%d", s.last)
+	}
+	var names []string
+	for _, h := range s.holders {
+		names = append(names, h.String())
+	}
+	return "held by " + strings.Join(names, ", ")
 }
 
 // operations converts the recorded operations on one key to model operations.
@@ -90,25 +156,46 @@ func operations(ops []*Op) (all []porcupine.Operation) {
 			if _, ok := rows[op.Client]; !ok {
 				rows[op.Client] = len(rows)
 			}
+			in := input{kind: op.Kind, holder: holder{rank: rank[op.Token]}, delayed: op.Delay > 0}
+			if op.Kind == Acquire {
+				in.slot, in.most = op.Slot, op.limit()
+			}
 			all = append(all, porcupine.Operation{
-				ClientId: rows[op.Client], Call: int64(op.Call), Return: int64(op.Return),
-				Input: input{op.Kind, rank[op.Token]}, Output: op.Result,
+				ClientId: rows[op.Client], Call: int64(op.Call), Return: int64(op.Return), Input: in, Output: op.Result,
 			})
 		}
 	}
 	for i, g := range gs {
-		if g.earliestEnd == forever {
-			continue
+		unobserved := func(kind Kind, from time.Duration) {
+			from, to := g.window(from)
+			all = append(all, porcupine.Operation{
+				ClientId: len(rows) + i%8, Call: int64(from), Return: int64(to),
+				Input: input{kind: kind, holder: holder{rank: i + 1}}, Output: Unknown,
+			})
 		}
-		end := forever
-		if i+1 < len(gs) {
-			end = max(gs[i+1].Return, g.earliestEnd)
+		if g.earliestEnd != forever {
+			unobserved(ends, g.earliestEnd)
 		}
-		all = append(all, porcupine.Operation{
-			ClientId: len(rows) + i%8, Call: int64(g.earliestEnd), Return: int64(end), Input: input{"", i + 1}, Output: Unknown,
-		})
+		if g.released == nil && len(g.unanswered) > 0 && g.unanswered[0].Delay > 0 {
+			unobserved(disables, g.unanswered[0].Call)
+		}
 	}
 	return all
+}
+
+// window returns the interval in which the grant's token can have stopped working unobserved, at earliest
+// or later. It starts after every successful renewal, which saves the search from backtracking over them.
+func (g *grant) window(earliest time.Duration) (from, to time.Duration) {
+	from = earliest
+	for _, k := range g.keeps {
+		if k.Result == Kept {
+			from = max(from, k.Call)
+		}
+	}
+	if g.successor == nil {
+		return from, forever
+	}
+	return from, max(g.successor.Return, from)
 }
 
 const undecided = "undecided after"

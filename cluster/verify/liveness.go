@@ -58,42 +58,72 @@ type Lateness struct {
 // serviceGap is the shortest gap between replies that Late counts as an outage.
 const serviceGap = 100 * time.Millisecond
 
-// Late checks that a queued waiter was granted its key within allowed.Calm of the previous lease's
-// expiry, not counting outages. It returns the worst lateness that outages do not explain, and the
-// number of expiries checked.
+// Late checks that a queued waiter was granted its key within allowed.Calm of the expiry, release or
+// departure of a waiter that made room for it, not counting outages. It returns the worst lateness of an
+// expiry that outages do not explain, and the number of expiries checked. The end of a release delay
+// counts as an expiry.
 func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found []Violation) {
 	gaps := Gaps(h, serviceGap)
 	for key, ops := range h.byKey() {
-		gs := grants(ops)
-		for i := 1; i < len(gs); i++ {
-			held, next := gs[i-1], gs[i]
-			due := held.latestEnd
-			if held.released != nil || due == forever || next.Queued == 0 {
+		failed := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return op.Kind != Acquire || op.Result == Acquired })
+		var live []*grant
+		var previous time.Duration // when the waiter ahead had certainly been granted
+		for _, next := range grants(ops) {
+			due, since := max(previous, next.Queued), next.Call
+			held := lastInTheWay(live, next)
+			if held != nil {
+				due, since = max(due, held.latestEnd), min(since, held.Call)
+			}
+			live, previous = stillLive(live, next), next.Return
+			if due == forever || next.Queued == 0 {
 				continue
 			}
-			for _, op := range ops {
-				// An unanswered acquire may have been granted in between.
-				if op.Kind == Acquire && op.Result == Unknown && op.Call < next.Return {
-					due = max(due, min(h.executableUntil(op, allowed.Calm), next.granted())+op.Lease)
-				}
-			}
-			due = max(due, next.Queued)
+			due = max(due, h.blockedUntil(next, failed, allowed.Calm))
 			bound := allowed.Calm
 			for _, g := range gaps {
-				if g.From < next.granted() && held.Call < g.To {
+				if g.From < next.granted() && since < g.To {
 					bound += g.To - g.From + allowed.Calm
 				}
 			}
-			checked++
 			late := next.granted() - due
-			worst = max(worst, late-bound+allowed.Calm)
+			if held != nil && held.earliestEnd != forever {
+				checked++
+				worst = max(worst, late-bound+allowed.Calm)
+			}
 			if late > bound+allowed.Slack {
 				found = append(found, Violation{"late", key, fmt.Sprintf(
-					"%v came %v after the end of %v; %v is allowed", next, late, held, bound+allowed.Slack)})
+					"%v came %v after there was room for it, at %v; %v is allowed", next, late, due, bound+allowed.Slack)})
 			}
 		}
 	}
 	return worst, checked, found
+}
+
+// lastInTheWay returns the holder whose end certainly makes room for next, or nil if next fits beside
+// all of them. It reorders holders.
+func lastInTheWay(holders []*grant, next *grant) *grant {
+	slices.SortFunc(holders, func(a, b *grant) int { return cmp.Compare(b.latestEnd, a.latestEnd) })
+	together := []*grant{next}
+	for _, g := range holders {
+		if together = append(together, g); !fit(together) {
+			return g
+		}
+	}
+	return nil
+}
+
+// blockedUntil returns the time until which the acquires without a known grant may have kept next waiting.
+func (h *History) blockedUntil(next *grant, failed []*Op, calm time.Duration) (until time.Duration) {
+	for _, op := range failed {
+		switch {
+		case op.Call >= next.Return:
+		case op.Result == Unknown: // it may have been granted in between
+			until = max(until, min(h.executableUntil(op, calm), next.granted())+op.Lease)
+		case op.limit() < next.limit() && op.arrived() < next.Queued: // it may have been ahead, without room
+			until = max(until, op.Return)
+		}
+	}
+	return until
 }
 
 // executableUntil returns the last time at which a server can execute an unanswered acquire. The client
@@ -154,8 +184,10 @@ func All(h *History, o Options) (found []Violation) {
 // little.
 type Coverage struct {
 	Ops, Grants, Releases, Keeps, Timeouts, NotHeld, Unknown, Moved, TurnedAway int
-	Expiries                                                                    int // grants that ended without a release, as the next grant shows
+	Expiries                                                                    int // grants that ended without a release, as a later grant shows
 	FailOvers                                                                   int
+	Shared                                                                      int // grants made while the key had another holder, as a slot above 0 shows
+	Delayed                                                                     int // acknowledged releases with a delay
 }
 
 // Cover counts the events in h.
@@ -165,8 +197,14 @@ func Cover(h *History) (c Coverage) {
 		switch op := &h.Ops[i]; op.Result {
 		case Acquired:
 			c.Grants++
+			if op.Slot > 0 {
+				c.Shared++
+			}
 		case Released:
 			c.Releases++
+			if op.Delay > 0 {
+				c.Delayed++
+			}
 		case Kept:
 			c.Keeps++
 		case Timeout:
@@ -182,9 +220,8 @@ func Cover(h *History) (c Coverage) {
 		}
 	}
 	for _, ops := range h.byKey() {
-		gs := grants(ops)
-		for i := range max(0, len(gs)-1) {
-			if gs[i].released == nil && gs[i].latestEnd != forever {
+		for _, g := range grants(ops) {
+			if g.successor != nil && g.released == nil && g.latestEnd != forever {
 				c.Expiries++
 			}
 		}

@@ -16,7 +16,8 @@ func TestLog(t *testing.T) {
 	y.op(Acquire, 25*ms, 45*ms, 0, NotExecuted)
 	y.op(Acquire, 25*ms, 50*ms, 0, Unknown)
 	y.op(Release, 60*ms, 70*ms, 1, Released)
-	y.op(Acquire, 80*ms, 90*ms, 3, Acquired)
+	y.grant(80*ms, 3, 2, 1)
+	y.op(Release, 100*ms, 110*ms, 3, Released).Delay = s
 	for i := range y.h.Ops {
 		if op := &y.h.Ops[i]; op.Kind == Acquire {
 			op.Owner = uint64(100 + i)
@@ -28,8 +29,9 @@ func TestLog(t *testing.T) {
 		{Index: 7, Kind: Release, Key: "k", Token: 1},
 		{Index: 7, Kind: Acquire, Key: "k", Token: 2, Owner: 104}, // the unanswered acquire
 		{Index: 8, Kind: Release, Key: "k", Token: 2},
-		{Index: 9, Kind: Acquire, Key: "k", Token: 3, Owner: 106},
+		{Index: 9, Kind: Acquire, Key: "k", Token: 3, Owner: 106, Limit: 2, Slot: 1},
 		{Index: 10, Kind: Acquire, Key: "others", Token: 4, Owner: 1},
+		{Index: 11, Kind: Release, Key: "k", Token: 3, Delay: s},
 	}
 	if found := Log(y.history(), log); len(found) != 0 {
 		t.Fatal(found)
@@ -47,6 +49,11 @@ func TestLog(t *testing.T) {
 		{"another's grant", "to owner 7", func(l []Done) []Done { l[0].Owner = 7; return l }},
 		{"granted after its timeout", "granted it", func(l []Done) []Done { l[6].Owner = 102; return l }},
 		{"granted after a redirect", "granted it", func(l []Done) []Done { l[6].Owner = 103; return l }},
+		{"another limit", "has limit 3 and slot 1", func(l []Done) []Done { l[5].Limit = 3; return l }},
+		{"another slot", "has limit 2 and slot 0", func(l []Done) []Done { l[5].Slot = 0; return l }},
+		{"a delay is lost", "a delay of 0s", func(l []Done) []Done { l[7].Delay = 0; return l }},
+		{"renewed after its release", "renewed token 3", func(l []Done) []Done { return append(l, Done{Kind: Keep, Token: 3}) }},
+		{"a rejected grant is released with a delay", "granted it", func(l []Done) []Done { l[3].Owner, l[4].Delay = 102, s; return l }},
 		{"entries out of order", "entry 7 has", func(l []Done) []Done { l[0].Index = 8; return l }},
 	} {
 		found := Log(y.history(), tc.alter(slices.Clone(log)))

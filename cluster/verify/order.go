@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -61,33 +62,69 @@ func misplaced(byStart []placed) (found []mismatch) {
 	return found
 }
 
-// FIFO checks that if one acquire was queued before another on the same key was sent, and both were
-// granted, the first was granted first. Leader changes need no exception: they empty the queue, and
-// every attempt of an acquire is recorded as an operation of its own.
+// FIFO checks that no acquire barges in: if one was queued before another on the same key was sent, the
+// second is not granted while the first still waits, even if there is room for it. Leader changes need
+// no exception: they empty the queue, and every attempt of an acquire is recorded as an operation of its
+// own. An acquire counts as sent earlier by the time that it claims to have waited already.
 func FIFO(h *History) (found []Violation) {
 	for key, ops := range h.byKey() {
+		overtook := func(g, waiter *Op) {
+			found = append(found, Violation{"fifo", key, fmt.Sprintf("%v overtook %v, queued by %v", g, waiter, waiter.Queued)})
+		}
 		var first *grant // among the grants with higher tokens, the one known to be queued first
 		for _, g := range slices.Backward(grants(ops)) {
-			if first != nil && first.Queued < g.Call {
-				found = append(found, Violation{"fifo", key, fmt.Sprintf("%v overtook %v, queued by %v", g, first, first.Queued)})
+			if first != nil && first.Queued < g.arrived() {
+				overtook(g.Op, first.Op)
 			}
 			if g.Queued != 0 && (first == nil || g.Queued < first.Queued) {
 				first = g
+			}
+		}
+		// A starved waiter has no token to compare. Only its own node's grants count, because a deposed
+		// leader may go on answering timeouts.
+		for i, waiter := range ops {
+			until := waiter.queuedUntil()
+			for _, g := range ops[i+1:] {
+				if g.Call >= until {
+					break
+				}
+				if g.Result == Acquired && g.Server == waiter.Server && waiter.Queued < g.arrived() && g.Return < until {
+					overtook(g, waiter)
+					break
+				}
 			}
 		}
 	}
 	return found
 }
 
-// Belief is an interval in which a client considered its lease valid.
+// queuedUntil returns a time until which an acquire that timed out was certainly in the queue, or 0.
+func (o *Op) queuedUntil() time.Duration {
+	switch end := o.Call + o.Wait; {
+	case o.Result != Timeout || o.Queued == 0:
+		return 0
+	case o.Cancelled != 0:
+		return min(o.Cancelled, end)
+	case o.Return >= end:
+		return end
+	}
+	return 0 // cancelled at an unknown time
+}
+
+// Belief is an interval in which a client considered its lease valid, or its release delay running.
 type Belief struct {
 	Key      string
 	Token    uint64
 	From, To time.Duration
+	Limit    uint32 // 0 means 1
+	Slot     uint32
 }
 
+func (b Belief) limit() uint32 { return max(b.Limit, 1) }
+
 // Beliefs returns the intervals in which the history's clients considered a lease valid: from the reply
-// until the release was sent or the lease ran out, counted from before the request was sent.
+// until the release was sent or the lease ran out, counted from before the request was sent. An
+// acknowledged delayed release adds an interval in the same way.
 func Beliefs(h *History) (all []Belief) {
 	for _, ops := range h.byKey() {
 		for _, g := range grants(ops) {
@@ -98,7 +135,7 @@ func Beliefs(h *History) (all []Belief) {
 }
 
 func (g *grant) beliefs() (all []Belief) {
-	b := Belief{Key: g.Key, Token: g.Token, From: g.Return, To: g.granted() + g.Lease}
+	b := Belief{Key: g.Key, Token: g.Token, From: g.Return, To: g.granted() + g.Lease, Limit: g.Limit, Slot: g.Slot}
 	shortest := forever // shortest lease among the unanswered renewals, which may be executed later
 	for _, k := range g.keeps {
 		// The renewal may have been executed at any time since its call.
@@ -120,10 +157,16 @@ func (g *grant) beliefs() (all []Belief) {
 	for i := range all {
 		all[i].To = min(all[i].To, g.releaseSent) // sending a release ends the interval
 	}
+	if r := g.released; r != nil {
+		b.From, b.To = r.Return, r.Call+r.Delay
+		all = append(all, b)
+	}
 	return slices.DeleteFunc(all, func(b Belief) bool { return b.To <= b.From })
 }
 
-// Exclusive checks that no two clients considered their lease on one key valid at the same time.
+// Exclusive checks that the clients that consider their lease on one key valid at the same time never
+// exceed the smallest limit among them, and have different slots. With limit 1 that is mutual exclusion,
+// also between a writer and readers.
 func Exclusive(beliefs []Belief) (found []Violation) {
 	keys := map[string][]Belief{}
 	for _, b := range beliefs {
@@ -131,16 +174,28 @@ func Exclusive(beliefs []Belief) (found []Violation) {
 	}
 	for key, all := range keys {
 		slices.SortFunc(all, func(a, b Belief) int { return cmp.Compare(a.From, b.From) })
-		var last Belief // the interval with the latest end so far
-		for i, b := range all {
-			if i > 0 && b.From < last.To && b.Token != last.Token {
-				found = append(found, Violation{"exclusive", key, fmt.Sprintf(
-					"token %d considered valid from %v to %v, token %d from %v to %v", last.Token, last.From, last.To, b.Token, b.From, b.To)})
+		var valid []Belief // at the start of b, one per token
+		for _, b := range all {
+			if i := slices.IndexFunc(valid, func(v Belief) bool { return v.Token == b.Token }); i >= 0 {
+				b.To = max(b.To, valid[i].To)
 			}
-			if b.To > last.To {
-				last = b
+			valid = slices.DeleteFunc(valid, func(v Belief) bool { return v.To <= b.From || v.Token == b.Token })
+			rival := slices.IndexFunc(valid, func(v Belief) bool { return v.Slot == b.Slot })
+			switch valid = append(valid, b); {
+			case !fit(valid):
+				found = append(found, Violation{"exclusive", key, "more holders than the smallest limit: " + describeBeliefs(valid...)})
+			case rival >= 0:
+				found = append(found, Violation{"exclusive", key, "two holders in one slot: " + describeBeliefs(valid[rival], b)})
 			}
 		}
 	}
 	return found
+}
+
+func describeBeliefs(all ...Belief) string {
+	var parts []string
+	for _, b := range all {
+		parts = append(parts, fmt.Sprintf("token %d (%s, slot %d) considered valid from %v to %v", b.Token, describeLimit(b.Limit), b.Slot, b.From, b.To))
+	}
+	return strings.Join(parts, ", ")
 }

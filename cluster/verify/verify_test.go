@@ -185,20 +185,25 @@ func TestBadHistories(t *testing.T) {
 			if bad.checks == "recovered" {
 				o.Stopped = 40 * s
 			}
-			found := All(y.history(), o)
-			got := map[string]bool{}
-			for _, v := range found {
-				got[v.Check] = true
-				if !strings.Contains(bad.checks, v.Check) {
-					t.Errorf("unexpected violation: %v", v)
-				}
-			}
-			for _, name := range strings.Fields(bad.checks) {
-				if !got[name] {
-					t.Errorf("%s reported nothing; violations: %v", name, found)
-				}
-			}
+			expectChecks(t, All(y.history(), o), bad.checks)
 		})
+	}
+}
+
+// expectChecks requires violations from exactly the named checks.
+func expectChecks(t *testing.T, found []Violation, checks string) {
+	t.Helper()
+	got := map[string]bool{}
+	for _, v := range found {
+		got[v.Check] = true
+		if !strings.Contains(checks, v.Check) || v.Undecided() {
+			t.Errorf("unexpected violation: %v", v)
+		}
+	}
+	for name := range strings.FieldsSeq(checks) {
+		if !got[name] {
+			t.Errorf("%s reported nothing; violations: %v", name, found)
+		}
 	}
 }
 

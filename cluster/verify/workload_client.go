@@ -2,169 +2,222 @@ package verify
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// replyTimeout is how long a client waits for a reply, in addition to an acquire's wait.
-const replyTimeout = 5 * time.Second
+// caller carries a client's requests to the cluster. The client decides what to ask, and the caller how
+// it travels, so another interface to the cluster needs only another caller.
+type caller interface {
+	// connect prepares for a request, and reports whether one can be sent.
+	connect(ctx context.Context) bool
+	// extended reports whether the next request may have a limit, a delay, or times in milliseconds.
+	extended() bool
+	// roundTrip sends a request exactly once, after connect, and completes op with the server, the times
+	// and the outcome. It cancels an acquire when cancel fires or ctx is done.
+	roundTrip(ctx context.Context, op *Op, cancel <-chan time.Time)
+	// disconnect closes the connection, if there is one.
+	disconnect()
+}
+
+// backoff is the longest pause before a client's next attempt.
+const backoff = 50 * time.Millisecond
 
 // client sends one request at a time.
 type client struct {
 	cfg    *Workload
 	id     int
 	rng    *rand.Rand
-	sess   *session
-	target string // the address of sess, or the one to dial next
+	caller caller
 }
 
-// connect opens a session if there is none. If it returns false, the next attempt picks a random node.
+// run repeats an iteration until ctx is done.
+func (c *client) run(ctx context.Context, iteration func(*client, context.Context)) {
+	defer c.caller.disconnect()
+	for ctx.Err() == nil {
+		if c.connect(ctx) {
+			iteration(c, ctx)
+		}
+	}
+}
+
 func (c *client) connect(ctx context.Context) bool {
-	if c.sess != nil {
-		return true
+	ok := c.caller.connect(ctx)
+	if !ok {
+		c.pause(ctx, backoff)
 	}
-	if c.target == "" {
-		c.target = c.cfg.Endpoints[c.rng.IntN(len(c.cfg.Endpoints))]
-	}
-	conn, err := c.cfg.Dial(ctx, c.target)
-	if err != nil {
-		c.target = ""
-		c.pause(ctx, 50*time.Millisecond)
-		return false
-	}
-	c.sess = newSession(conn, c.cfg.Recorder)
-	return true
+	return ok
 }
 
-// drop closes the session. The next one goes to next, or to a random node if next is empty.
-func (c *client) drop(next string) {
-	if c.sess != nil {
-		c.sess.close()
-		c.sess = nil
+// send sends a request once, records the outcome and returns the record.
+func (c *client) send(ctx context.Context, op Op, cancel <-chan time.Time) Op {
+	op.Client = c.id
+	c.caller.roundTrip(ctx, &op, cancel)
+	c.cfg.Recorder.Add(op)
+	return op
+}
+
+// contend runs one iteration of a client that competes with others for exclusive locks.
+func (c *client) contend(ctx context.Context) {
+	c.acquire(ctx, c.exclusive(pick(c.rng, c.cfg.Keys)))
+}
+
+// The limits of the sharers' acquires. Strict ones are rare, because each of them drains the key.
+var (
+	semaphoreLimits = []uint32{1, 2, 2, 3, 3, 3, 3, 3, 3, 5, 5, Unlimited}
+	readWriteLimits = []uint32{1, Unlimited, Unlimited, Unlimited, Unlimited}
+)
+
+// share runs one iteration of a client that holds keys together with others.
+func (c *client) share(ctx context.Context) {
+	key, limits := pick(c.rng, slices.Concat(c.cfg.Semaphores, c.cfg.ReadWrite)), semaphoreLimits
+	if slices.Contains(c.cfg.ReadWrite, key) {
+		limits = readWriteLimits
 	}
-	c.target = next
+	op := c.exclusive(key)
+	if c.caller.extended() {
+		op.Limit = pick(c.rng, limits)
+		if c.rng.IntN(2) == 0 {
+			op.Lease = time.Second + c.milliseconds(time.Second)
+		}
+		if op.Wait > 0 && c.rng.IntN(4) == 0 {
+			op.Wait = c.milliseconds(op.Wait)
+		}
+		if c.rng.IntN(8) == 0 {
+			op.AlreadyWaited = c.milliseconds(time.Second)
+		}
+	}
+	c.acquire(ctx, op)
+}
+
+// exclusive returns a random acquire that protocol version 1 can express.
+func (c *client) exclusive(key string) Op {
+	op := Op{Kind: Acquire, Key: c.cfg.Prefix + key, Lease: c.seconds(1, 3)}
+	if c.rng.IntN(5) > 0 {
+		op.Wait = c.seconds(1, 4)
+	}
+	return op
+}
+
+// acquire sends an acquire, sometimes cancels it, and holds the lock if it is granted.
+func (c *client) acquire(ctx context.Context, op Op) {
+	var cancel <-chan time.Time
+	if c.rng.IntN(6) == 0 {
+		cancel = time.After(c.milliseconds(500 * time.Millisecond))
+	}
+	if op = c.send(ctx, op, cancel); op.Result == Acquired {
+		c.hold(ctx, op)
+	}
+	c.pause(ctx, backoff)
+}
+
+// hold acts as a lock holder: it accesses the resource, renews, and releases on time, late or never. It
+// sometimes sends a request with a token that no longer works.
+func (c *client) hold(ctx context.Context, g Op) {
+	for range c.rng.IntN(3) {
+		c.access(&g)
+		c.pause(ctx, 60*time.Millisecond)
+		switch n := c.rng.IntN(6); {
+		case n < 2:
+			// A grant's lease only ever grows, so that a renewal still in flight cannot shorten it.
+			g.Lease = min(g.Lease+c.seconds(0, 1), 4*time.Second)
+			c.request(ctx, Keep, &g)
+		case n < 3 && g.limit() == 1: // under a higher limit, a lower token may be a live holder's
+			other := g
+			other.Token -= uint64(c.rng.IntN(3) + 1)
+			c.request(ctx, pick(c.rng, []Kind{Keep, Release}), &other)
+		}
+	}
+	c.access(&g)
+	switch n := c.rng.IntN(20); {
+	case n < 2: // the holder abandons the lock, but keeps its session
+	case n < 3:
+		c.caller.disconnect()
+	case n < 4: // the holder outlives its lease without noticing
+		sleep(ctx, g.Lease+c.milliseconds(time.Second))
+		c.access(&g)
+		c.request(ctx, Release, &g)
+	case n < 8 && c.caller.extended(): // the token must stop working, although the key stays taken
+		g.Delay = c.milliseconds(500 * time.Millisecond)
+		c.request(ctx, Release, &g)
+		g.Delay = 0
+		c.request(ctx, pick(c.rng, []Kind{Keep, Release}), &g)
+	default:
+		c.request(ctx, Release, &g)
+	}
+}
+
+// abandon runs one iteration of a loner.
+func (c *client) abandon(ctx context.Context) {
+	op := c.send(ctx, Op{Kind: Acquire, Key: fmt.Sprint(c.cfg.Prefix, "lone", c.id), Wait: 20 * time.Second, Lease: c.seconds(1, 2)}, nil)
+	switch {
+	case op.Result != Acquired:
+		c.pause(ctx, backoff)
+	case c.rng.IntN(4) == 0:
+		c.request(ctx, Release, &op)
+	}
+}
+
+// request sends a release with g's delay, or a renewal with g's lease, until a leader answers, for at
+// most that lease. Both are idempotent, so an unanswered one is sometimes retried.
+func (c *client) request(ctx context.Context, kind Kind, g *Op) {
+	for end := time.Now().Add(g.Lease); time.Now().Before(end) && ctx.Err() == nil; {
+		if !c.connect(ctx) {
+			continue
+		}
+		if !c.caller.extended() {
+			g.Lease, g.Delay = (g.Lease + time.Second - 1).Truncate(time.Second), 0
+		}
+		op := Op{Kind: kind, Key: g.Key, Token: g.Token}
+		if kind == Keep {
+			op.Lease = g.Lease
+		} else {
+			op.Delay = g.Delay
+		}
+		if res := c.send(ctx, op, nil).Result; res != NotExecuted && (res != Unknown || c.rng.IntN(2) == 0) {
+			return
+		}
+		c.pause(ctx, backoff)
+	}
+}
+
+// access uses the resource that the key protects: a reader reads it, and any other holder writes to its
+// slot.
+func (c *client) access(g *Op) {
+	op := Op{Client: c.id, Kind: Write, Key: g.Key, Token: g.Token, Slot: g.Slot, Result: TurnedAway}
+	if g.Limit == Unlimited && slices.Contains(c.cfg.ReadWrite, g.Key[len(c.cfg.Prefix):]) {
+		op.Kind, op.Slot = Read, 0
+	}
+	op.Call = c.cfg.Recorder.Now()
+	if c.cfg.Resource.access(op.Kind, place{op.Key, op.Slot}, op.Token) {
+		op.Result = Accepted
+	}
+	op.Return = c.cfg.Recorder.Now()
+	c.cfg.Recorder.Add(op)
+}
+
+// seconds returns a random number of whole seconds.
+func (c *client) seconds(least, most int) time.Duration {
+	return time.Duration(least+c.rng.IntN(most-least+1)) * time.Second
+}
+
+// milliseconds returns a random number of whole milliseconds, from 1 up to most.
+func (c *client) milliseconds(most time.Duration) time.Duration {
+	return time.Duration(1+c.rng.Int64N(most.Milliseconds())) * time.Millisecond
 }
 
 // pause sleeps for a random time up to d.
 func (c *client) pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(time.Duration(c.rng.Int64N(int64(d))))
-	defer t.Stop()
+	sleep(ctx, time.Duration(c.rng.Int64N(int64(d))))
+}
+
+func sleep(ctx context.Context, d time.Duration) {
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }
 
-// roundTrip sends a request once, records the outcome and returns the record. An acquire is cancelled
-// when cancel fires or ctx is done.
-func (c *client) roundTrip(ctx context.Context, op Op, cancel <-chan time.Time) Op {
-	rec := c.cfg.Recorder
-	op.Client, op.Server, op.Result = c.id, c.cfg.name(c.target), Unknown
-	reqs := c.requests(&op)
-	op.Call = rec.Now()
-	if err := c.sess.send(reqs...); err != nil {
-		op.Return = rec.Now()
-		c.drop("")
-		rec.Add(op)
-		return op
-	}
-	end := time.NewTimer(op.Wait + replyTimeout)
-	defer end.Stop()
-	stop := ctx.Done()
-	if op.Kind != Acquire {
-		stop = nil
-	}
-	for {
-		select {
-		case rep, open := <-c.sess.replies:
-			if done := c.reply(&op, reqs, rep, open); !done {
-				continue
-			}
-		case <-end.C:
-			op.Return, op.GaveUp = rec.Now(), true
-			c.drop("")
-		case <-cancel:
-			_ = c.sess.send(wire.Request{Op: wire.OpCancel, Owner: reqs[0].Owner}) // a failed write ends the session
-			continue
-		case <-stop:
-			stop = nil
-			_ = c.sess.send(wire.Request{Op: wire.OpCancel, Owner: reqs[0].Owner})
-			continue
-		}
-		rec.Add(op)
-		return op
-	}
-}
-
-// requests returns the frames for op. An acquire is followed by a ping: the server handles requests in
-// order, so the pong proves that the acquire is queued.
-func (c *client) requests(op *Op) []wire.Request {
-	req := wire.Request{Owner: c.rng.Uint64(), Token: op.Token, Lease: uint8(op.Lease / time.Second), Text: []byte(op.Key)}
-	switch op.Kind {
-	case Acquire:
-		req.Op, req.Wait, req.Token = wire.OpAcquire, uint8(op.Wait/time.Second), 0
-		op.Owner = req.Owner
-		return []wire.Request{req, {Op: wire.OpPing, Owner: c.rng.Uint64()}}
-	case Keep:
-		req.Op = wire.OpKeep
-	default:
-		req.Op, req.Lease = wire.OpRelease, 0
-	}
-	return []wire.Request{req}
-}
-
-// reply handles one reply, or the end of the session, and reports whether op is complete.
-func (c *client) reply(op *Op, reqs []wire.Request, rep wire.Reply, open bool) (done bool) {
-	now := c.cfg.Recorder.Now()
-	if !open {
-		op.Return = now
-		c.drop("")
-		return true
-	}
-	if !c.sess.match(&rep) {
-		c.cfg.Recorder.AddStrange("reply %c for owner %d, which has no request pending", rep.Op, rep.Owner)
-		return false
-	}
-	if rep.Owner != reqs[0].Owner {
-		if rep.Op == wire.OpPong && op.Kind == Acquire && rep.Owner == reqs[1].Owner {
-			op.Queued = now
-		}
-		return false
-	}
-	op.Return = now
-	op.Result = result(op.Kind, rep.Op)
-	switch op.Result {
-	case Acquired:
-		op.Token, op.Waited = rep.Token, time.Duration(rep.WaitedMS)*time.Millisecond
-	case NotExecuted:
-		c.drop(c.cfg.reachable(string(rep.Text)))
-	case Unknown:
-		c.cfg.Recorder.AddStrange("reply %c %q to %v", rep.Op, rep.Text, op)
-	}
-	return true
-}
-
-func result(kind Kind, op wire.Op) Result {
-	type reply struct {
-		kind Kind
-		op   wire.Op
-	}
-	if op == wire.OpMoved {
-		return NotExecuted
-	}
-	known := map[reply]Result{
-		{Acquire, wire.OpAcquired}: Acquired,
-		{Acquire, wire.OpTimeout}:  Timeout,
-		{Acquire, wire.OpBusy}:     Busy,
-		{Release, wire.OpReleased}: Released,
-		{Release, wire.OpNotHeld}:  NotHeld,
-		{Keep, wire.OpKept}:        Kept,
-		{Keep, wire.OpNotHeld}:     NotHeld,
-	}
-	if res, ok := known[reply{kind, op}]; ok {
-		return res
-	}
-	return Unknown
-}
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }

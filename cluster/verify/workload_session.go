@@ -1,9 +1,12 @@
 package verify
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -14,21 +17,65 @@ const dialTimeout = time.Second
 // session is one raw connection. Unlike the official client it never retries, so every request is sent
 // once and recorded as sent. It is used by one goroutine, and has another for reading.
 type session struct {
-	conn    net.Conn
-	replies chan wire.Reply // closed at the end of the connection
-	pending map[uint64]bool // owner numbers that still await a reply
-	done    chan struct{}   // closed by close
+	conn     net.Conn
+	version2 bool
+	replies  chan wire.Reply // closed at the end of the connection
+	pending  map[uint64]bool // owner numbers that still await a reply
+	done     chan struct{}   // closed by close
 }
 
-func newSession(conn net.Conn, rec *Recorder) *session {
-	s := &session{conn: conn, replies: make(chan wire.Reply, 16), pending: map[uint64]bool{}, done: make(chan struct{})}
-	go s.read(rec)
-	return s
+// errVersion1 means that a node has refused the hello of protocol version 2.
+var errVersion1 = errors.New("the node speaks only protocol version 1")
+
+// openSession connects to a node, and sends the hello and the secret if they are needed.
+func openSession(ctx context.Context, cfg *Workload, addr string, version2 bool) (*session, error) {
+	conn, err := cfg.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{conn: conn, version2: version2, replies: make(chan wire.Reply, 16), pending: map[uint64]bool{}, done: make(chan struct{})}
+	go s.read(cfg.Recorder)
+	if version2 {
+		err = s.handshake(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: 1}, wire.OpWelcome)
+	}
+	if err == nil && cfg.Secret != "" {
+		err = s.handshake(wire.Request{Op: wire.OpSecret, Owner: 2, Text: []byte(cfg.Secret)}, wire.OpKnown)
+	}
+	if err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// handshake sends a request and waits for the reply that accepts it.
+func (s *session) handshake(req wire.Request, accepted wire.Op) error {
+	if err := s.send(req); err != nil {
+		return err
+	}
+	select {
+	case rep, open := <-s.replies:
+		switch {
+		case !open:
+			return io.ErrUnexpectedEOF
+		case rep.Op == wire.OpRefused && rep.Code == wire.CodeBadVersion:
+			return errVersion1
+		case rep.Op != accepted || !s.match(&rep):
+			return fmt.Errorf("reply %c %q to request %c", rep.Op, rep.Text, req.Op)
+		}
+		return nil
+	case <-time.After(dialTimeout):
+		return os.ErrDeadlineExceeded
+	}
 }
 
 func (s *session) read(rec *Recorder) {
 	defer close(s.replies)
-	r := wire.NewReplyReader(s.conn)
+	newReader := wire.NewReplyReader
+	if s.version2 {
+		newReader = wire.NewReplyReader2
+	}
+	r := newReader(s.conn)
 	for {
 		var rep wire.Reply
 		if err := r.Read(&rep); err != nil {
