@@ -29,6 +29,19 @@ func (c *Credentials) options() (opts []client.Option) {
 
 // dial opens a session that is ready for requests.
 func (c *Credentials) dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := c.connect(ctx, addr)
+	if err != nil || c.Secret == "" {
+		return conn, err
+	}
+	if err := authenticate(conn, c.Secret); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// connect opens a connection and completes the TLS handshake. It sends no frame.
+func (c *Credentials) connect(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	var d net.Dialer
@@ -47,12 +60,6 @@ func (c *Credentials) dial(ctx context.Context, addr string) (net.Conn, error) {
 			return nil, err
 		}
 		conn = secured
-	}
-	if c.Secret != "" {
-		if err := authenticate(conn, c.Secret); err != nil {
-			_ = conn.Close()
-			return nil, err
-		}
 	}
 	return conn, nil
 }

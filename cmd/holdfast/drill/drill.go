@@ -44,6 +44,9 @@ type Config struct {
 	Patience    time.Duration
 	Progress    io.Writer
 	Credentials Credentials
+	// ExclusiveOnly leaves out semaphores, read/write locks and delayed releases, whose use prevents a
+	// downgrade to a release without protocol version 2.
+	ExclusiveOnly bool
 }
 
 const settleTime = time.Second
@@ -124,7 +127,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 // run runs one scenario under load.
 func run(ctx context.Context, cfg Config, f *fleet, s scenario) (*Result, error) {
 	rec := verify.NewRecorder()
-	stop, err := startLoad(ctx, f, rec)
+	stop, err := startLoad(ctx, f, rec, cfg.ExclusiveOnly)
 	if err != nil {
 		return nil, err
 	}
@@ -173,14 +176,17 @@ func run(ctx context.Context, cfg Config, f *fleet, s scenario) (*Result, error)
 	return res, nil
 }
 
-// sentinelLease is slightly below the longest lease that a cluster grants.
+// sentinelLease is slightly below the longest lease of protocol version 1.
 const sentinelLease = 4 * time.Minute
 
 // startLoad starts all clients. They have exited when stop returns.
-func startLoad(ctx context.Context, f *fleet, rec *verify.Recorder) (stop func(), err error) {
+func startLoad(ctx context.Context, f *fleet, rec *verify.Recorder, exclusiveOnly bool) (stop func(), err error) {
 	cfg := verify.Workload{
 		Names: map[string]string{}, Clients: 10, Loners: 3, Seed: rand.Uint64(), Recorder: rec, Resource: &verify.Resource{},
-		Dial: f.credentials.dial,
+		Dial: f.credentials.connect, Secret: f.credentials.Secret,
+	}
+	if !exclusiveOnly {
+		cfg.Sharers, cfg.Semaphores, cfg.ReadWrite = 10, []string{"semaphore"}, []string{"readwrite"}
 	}
 	for _, n := range f.nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.Addr)
