@@ -205,13 +205,13 @@ func (h *handler) endpoints() []endpoint {
 		Timeout:             10 * time.Second,
 	})
 	list := []endpoint{
-		{path: "/", params: []string{"prefix", "after"}, serve: h.page},
+		{path: "/", params: []string{"prefix", "after", "after_token"}, serve: h.page},
 		{path: "/livez", params: []string{"verbose"}, serve: h.livez},
 		{path: "/readyz", params: []string{"verbose"}, serve: h.readyz},
 		{path: "/v1/status", serve: h.status},
 		{path: "/v1/members", serve: h.members},
 		{path: "/v1/overview", serve: h.overview},
-		{path: "/v1/locks", params: []string{"prefix", "after", "limit"}, serve: h.locks},
+		{path: "/v1/locks", params: []string{"prefix", "after", "after_token", "limit"}, serve: h.locks},
 		{path: "/v1/digest", serve: h.digest},
 		{path: "/metrics", serve: metrics.ServeHTTP},
 		{path: "/v1/snapshot", serve: h.save, adminOnly: true},

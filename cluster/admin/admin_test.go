@@ -35,6 +35,7 @@ func TestMain(m *testing.M) {
 type fakeNode struct {
 	status      cluster.Status
 	ready, live error
+	extended    error // returned by CheckExtendedOps
 	roster      cluster.Roster
 	asked       []string // requested changes, as "add n4 addr"
 	answer      error    // returned for every change
@@ -72,9 +73,10 @@ func (n *fakeNode) change(words ...string) error {
 	return n.answer
 }
 
-func (n *fakeNode) Status() cluster.Status { return n.status }
-func (n *fakeNode) Ready() error           { return n.ready }
-func (n *fakeNode) Liveness() error        { return n.live }
+func (n *fakeNode) Status() cluster.Status  { return n.status }
+func (n *fakeNode) CheckExtendedOps() error { return n.extended }
+func (n *fakeNode) Ready() error            { return n.ready }
+func (n *fakeNode) Liveness() error         { return n.live }
 
 type fakeClients struct {
 	stats   frontend.Stats
@@ -128,7 +130,7 @@ func newSite(t *testing.T) *site {
 			},
 		}},
 		clients: &fakeClients{stats: frontend.Stats{
-			Sessions: 5, Waiters: 4, Queue: 3, SessionsAccepted: 20, SessionsTurnedAway: 2, Acquires: 100, Queued: 21,
+			Sessions: 5, Waiters: 4, Watchers: 8, Queue: 3, SessionsAccepted: 20, SessionsTurnedAway: 2, Acquires: 100, Queued: 21,
 			Granted: 61, Timeouts: 12, Busy: 13, Moved: 14, Refused: 15, Released: 16, Kept: 17, NotHeld: 18, Expired: 19,
 			Orphans: 1, Unknown: 6, Entries: 70, EntryOps: 140, WaitedMS: 2500, Committing: 350 * time.Millisecond,
 		}},

@@ -89,7 +89,11 @@ func (h *handler) breakLock(ctx context.Context, c Change) (Changed, error) {
 		return Changed{}, err
 	}
 	lock := newLock(g, h.cfg.Node.Status().Clock)
-	return Changed{Done: fmt.Sprintf("broke lock %s held by %s, token %d", Visible(c.Key), holder(g), token), Lock: &lock}, nil
+	format := "broke lock %s held by %s, token %d"
+	if g.Released {
+		format = "ended the delayed release of lock %s by %s, token %d"
+	}
+	return Changed{Done: fmt.Sprintf(format, Visible(c.Key), holder(g), token), Lock: &lock}, nil
 }
 
 // change authorizes and decodes a mutating request, then applies it locally or forwards it to the

@@ -30,8 +30,8 @@
 // # Status page
 //
 // The files in web/ are embedded and need no build step or external resource. The server renders
-// the whole page for every request, so it works without JavaScript. Keys and labels are untrusted:
-// html/template escapes them, [Visible] exposes invisible characters, and the
+// the whole page for every request, so it works without JavaScript. Keys, labels and values are
+// untrusted: html/template escapes them, [Visible] exposes invisible characters, and the
 // Content-Security-Policy forbids inline scripts and styles.
 //
 // # Invariants
@@ -40,6 +40,8 @@
 //     It scans a copy-on-write snapshot of the lock table.
 //   - At most one scan for a lock list or digest and one for a backup run at a time. A list holds
 //     at most limit locks, so a large table costs time but not memory.
+//   - A list is ordered by key and then by token, and that pair is the paging cursor, so a page may
+//     end among the holders of one key.
 //   - Every connection has a deadline for each phase. Header size, body size and the number of
 //     connections are limited.
 //   - Tokens and owners are JSON strings, because some parsers lose precision above 2^53.

@@ -23,7 +23,7 @@ func TestBadRequests(t *testing.T) {
 		{"GET", "/v1/locks?limit=10001", 400, "from 1 to 10000"},
 		{"GET", "/v1/locks?limit=", 400, "from 1 to 10000"},
 		{"GET", "/v1/locks?limit=ten", 400, `limit is \"ten\"`},
-		{"GET", "/v1/locks?lmit=10", 400, "valid parameters are prefix, after, limit"},
+		{"GET", "/v1/locks?lmit=10", 400, "valid parameters are prefix, after, after_token, limit"},
 		{"GET", "/v1/locks?limit=1&limit=2", 400, "pass it once"},
 		{"GET", "/v1/locks?prefix=%ff", 400, "prefix must be UTF-8"},
 		{"GET", "/v1/locks?after=" + strings.Repeat("k", 513), 400, "at most 512 bytes"},

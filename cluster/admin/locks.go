@@ -1,10 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"container/heap"
+	"errors"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +29,7 @@ const (
 	maxLargeLists = 4
 )
 
-// LockList is the body of /v1/locks: the first page of matching locks, sorted by key.
+// LockList is the body of /v1/locks: the first page of matching grants, sorted by key and then by token.
 type LockList struct {
 	Node string `json:"node"`
 	// Stale is true if this node is not the leader. The list then reflects what the node has applied so
@@ -34,13 +38,13 @@ type LockList struct {
 	LeaderAdminAddr string `json:"leader_admin_addr"`
 	AppliedIndex    uint64 `json:"applied_index"`
 	ClusterClockMS  int64  `json:"cluster_clock_ms"`
-	Total           int    `json:"total"` // matching locks, including those beyond the limit
+	Total           int    `json:"total"` // matching grants, including those beyond the limit
 	Truncated       bool   `json:"truncated"`
 	Locks           []Lock `json:"locks"`
 }
 
-// Lock is one held key. Token and Owner are strings because some JSON parsers lose precision above
-// 2^53.
+// Lock is one grant. A key with several holders has a Lock for each. Token and Owner are strings because some
+// JSON parsers lose precision above 2^53.
 type Lock struct {
 	Key            string `json:"key"`
 	Token          string `json:"token"`
@@ -50,7 +54,27 @@ type Lock struct {
 	HolderAddr     string `json:"holder_addr"`
 	LeaseMS        int64  `json:"lease_ms"`
 	RemainingMS    int64  `json:"remaining_ms"` // rounded up, by the applied cluster clock
-	Waiters        *int   `json:"waiters"`      // null if unknown
+	Waiters        *int   `json:"waiters"`      // of the key, so the same for all its holders; null if unknown
+
+	Limit    int    `json:"limit"` // the most holders that this one tolerates; 0 if Shared, or from an older node
+	Shared   bool   `json:"shared"`
+	Slot     int    `json:"slot"`
+	Value    string `json:"value"`
+	Released bool   `json:"released"` // by a delayed release; LeaseMS is then the delay
+}
+
+// Mode describes for display how the key is held. It is empty for an exclusive lock that is not released.
+func (l Lock) Mode() string {
+	var parts []string
+	if l.Shared {
+		parts = append(parts, "shared", fmt.Sprint("slot ", l.Slot))
+	} else if l.Limit > 1 {
+		parts = append(parts, fmt.Sprint("limit ", l.Limit), fmt.Sprint("slot ", l.Slot))
+	}
+	if l.Released {
+		parts = append(parts, "released")
+	}
+	return strings.Join(parts, ", ")
 }
 
 // Left returns the remaining lease, formatted for display.
@@ -65,11 +89,16 @@ func (l Lock) Queue() int {
 }
 
 func newLock(g fsm.Grant, clock time.Duration) Lock {
-	return Lock{
+	l := Lock{
 		Key: g.Key, Token: strconv.FormatUint(g.Token, 10), Owner: strconv.FormatUint(g.Owner, 10),
 		HolderIdentity: g.Identity, HolderLabel: g.Label, HolderAddr: g.Addr,
 		LeaseMS: g.Lease.Milliseconds(), RemainingMS: ceilMS(g.Deadline - clock),
+		Shared: g.Limit == fsm.Unlimited, Slot: int(g.Slot), Value: g.Value, Released: g.Released,
 	}
+	if !l.Shared {
+		l.Limit = int(g.Limit)
+	}
+	return l
 }
 
 // holder describes the holder of a grant for use in a message.
@@ -92,24 +121,56 @@ func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// listLocks runs the request's lock query. If it returns false it has written the response.
-func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockList, ok bool) {
-	query := r.URL.Query()
-	prefix, after := query.Get("prefix"), query.Get("after")
-	for name, text := range map[string]string{"prefix": prefix, "after": after} {
+// position is a place in the order of a lock list.
+type position struct {
+	key   string
+	token uint64
+}
+
+func positionOf(g fsm.Grant) position { return position{g.Key, g.Token} }
+
+func (p position) compare(q position) int {
+	return cmp.Or(strings.Compare(p.key, q.key), cmp.Compare(p.token, q.token))
+}
+
+// lockQuery selects one page of grants.
+type lockQuery struct {
+	prefix string
+	after  position // exclusive
+	limit  int
+}
+
+func parseLockQuery(params url.Values) (lockQuery, error) {
+	// Without after_token, the page starts after all the holders of a key.
+	q := lockQuery{prefix: params.Get("prefix"), after: position{params.Get("after"), math.MaxUint64}, limit: defaultLimit}
+	for name, text := range map[string]string{"prefix": q.prefix, "after": q.after.key} {
 		if !utf8.ValidString(text) || len(text) > fsm.MaxKeyLen {
-			writeError(w, http.StatusBadRequest, "parameter %s must be UTF-8 of at most %d bytes, like a key", name, fsm.MaxKeyLen)
-			return list, false
+			return q, fmt.Errorf("parameter %s must be UTF-8 of at most %d bytes, like a key", name, fsm.MaxKeyLen)
 		}
 	}
-	limit := defaultLimit
-	if text := query.Get("limit"); query.Has("limit") {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > maxLimit {
-			writeError(w, http.StatusBadRequest, "parameter limit is %s: use a number from 1 to %d", printable(text), maxLimit)
-			return list, false
+	var err error
+	if text := params.Get("after_token"); text != "" {
+		if q.after.token, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return q, fmt.Errorf("parameter after_token is %s: use the last token of the previous page", printable(text))
 		}
-		limit = n
+		if q.after.key == "" {
+			return q, errors.New("parameter after_token needs after: add the last key of the previous page")
+		}
+	}
+	if text := params.Get("limit"); params.Has("limit") {
+		if q.limit, err = strconv.Atoi(text); err != nil || q.limit < 1 || q.limit > maxLimit {
+			return q, fmt.Errorf("parameter limit is %s: use a number from 1 to %d", printable(text), maxLimit)
+		}
+	}
+	return q, nil
+}
+
+// listLocks runs the request's lock query. If it returns false it has written the response.
+func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockList, ok bool) {
+	query, err := parseLockQuery(r.URL.Query())
+	if err != nil {
+		writeError(w, http.StatusBadRequest, "%v", err)
+		return list, false
 	}
 	if !acquireSlot(h.scan, w, r) {
 		return list, false
@@ -120,7 +181,7 @@ func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockLi
 	status := h.cfg.Node.Status()
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
-	grants, total := firstGrants(view, prefix, after, limit, h.keyFilter(r))
+	grants, total := firstGrants(view, query, h.keyFilter(r))
 	list = LockList{
 		Node: status.NodeID, Stale: status.Role != cluster.RoleLeader, LeaderAdminAddr: status.LeaderAdminAddr,
 		AppliedIndex: view.Index(), ClusterClockMS: view.Clock().Milliseconds(),
@@ -193,38 +254,39 @@ func (h *handler) waiters(grants []fsm.Grant, stale bool) []int {
 	return h.cfg.Clients.Waiters(keys)
 }
 
-// firstGrants returns the first limit grants in key order, and the total number of matches. A grant
-// matches if it has not expired and its key has the prefix, sorts after the given key and is visible.
-// At most limit grants are held in memory.
-func firstGrants(view *fsm.Frozen, prefix, after string, limit int, visible func(key string) bool) (grants []fsm.Grant, total int) {
-	var first maxKeyHeap
+// firstGrants returns the first q.limit matching grants, and the total number of matches. A grant matches
+// if it has not expired, sorts after q.after, and its key has the prefix and is visible. At most q.limit
+// grants are held in memory.
+func firstGrants(view *fsm.Frozen, q lockQuery, visible func(key string) bool) (grants []fsm.Grant, total int) {
+	var first maxGrantHeap
 	view.Grants(func(g fsm.Grant) bool {
-		switch {
-		case !strings.HasPrefix(g.Key, prefix), g.Key <= after, g.Deadline <= view.Clock(), !visible(g.Key):
+		if !strings.HasPrefix(g.Key, q.prefix) || positionOf(g).compare(q.after) <= 0 || g.Deadline <= view.Clock() || !visible(g.Key) {
 			return true
 		}
 		total++
 		switch {
-		case len(first) < limit:
+		case len(first) < q.limit:
 			heap.Push(&first, g)
-		case g.Key < first[0].Key:
+		case compareGrants(g, first[0]) < 0:
 			first[0] = g
 			heap.Fix(&first, 0)
 		}
 		return true
 	})
-	slices.SortFunc(first, func(a, b fsm.Grant) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(first, compareGrants)
 	return first, total
 }
 
-// maxKeyHeap is a max-heap by key: the top is the grant to evict when a smaller key arrives.
-type maxKeyHeap []fsm.Grant
+func compareGrants(a, b fsm.Grant) int { return positionOf(a).compare(positionOf(b)) }
 
-func (h maxKeyHeap) Len() int           { return len(h) }
-func (h maxKeyHeap) Less(i, j int) bool { return h[i].Key > h[j].Key }
-func (h maxKeyHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *maxKeyHeap) Push(x any)        { *h = append(*h, x.(fsm.Grant)) }
-func (h *maxKeyHeap) Pop() any {
+// maxGrantHeap is a max-heap by position: the top is the grant to evict when an earlier one arrives.
+type maxGrantHeap []fsm.Grant
+
+func (h maxGrantHeap) Len() int           { return len(h) }
+func (h maxGrantHeap) Less(i, j int) bool { return compareGrants(h[i], h[j]) > 0 }
+func (h maxGrantHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *maxGrantHeap) Push(x any)        { *h = append(*h, x.(fsm.Grant)) }
+func (h *maxGrantHeap) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last

@@ -20,6 +20,9 @@ type scrapeSample struct {
 	grants  int
 	clients frontend.Stats
 	fsyncs  cluster.FsyncLatency
+
+	valueBytes   int
+	longestLease time.Duration
 }
 
 // metric is one time series. Its value is taken from the sample at scrape time.
@@ -65,7 +68,9 @@ var nodeMetrics = []metric{
 	}},
 	{"holdfast_members", "Members in the latest Raft configuration.", gauge, "suffrage=voter", func(r *scrapeSample) float64 { return float64(members(r, true)) }},
 	{"holdfast_members", "Members in the latest Raft configuration.", gauge, "suffrage=nonvoter", func(r *scrapeSample) float64 { return float64(members(r, false)) }},
-	{"holdfast_grants", "Locks held, as applied on this node.", gauge, "", func(r *scrapeSample) float64 { return float64(r.grants) }},
+	{"holdfast_grants", "Locks held, as applied on this node; each holder of a key counts.", gauge, "", func(r *scrapeSample) float64 { return float64(r.grants) }},
+	{"holdfast_value_bytes", "Total size of the values of all grants, as applied on this node.", gauge, "", func(r *scrapeSample) float64 { return float64(r.valueBytes) }},
+	{"holdfast_longest_lease_seconds", "Longest lease or release delay granted so far; 255 at least.", gauge, "", func(r *scrapeSample) float64 { return r.longestLease.Seconds() }},
 }
 
 func members(r *scrapeSample, voters bool) (n int) {
@@ -81,6 +86,7 @@ func members(r *scrapeSample, voters bool) (n int) {
 var clientMetrics = []metric{
 	{"holdfast_sessions", "Open client connections.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Sessions) }},
 	{"holdfast_waiters", "Acquires queued for a held key.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Waiters) }},
+	{"holdfast_watchers", "Watch requests waiting for a key's holders to change.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Watchers) }},
 	{"holdfast_queue_operations", "Operations waiting to be proposed in a log entry.", gauge, "", func(r *scrapeSample) float64 { return float64(r.clients.Queue) }},
 	{"holdfast_sessions_accepted_total", "Client connections accepted.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsAccepted) }},
 	{"holdfast_sessions_turned_away_total", "Client connections rejected because --max-sessions or --max-sessions-per-address was reached.", counter, "", func(r *scrapeSample) float64 { return float64(r.clients.SessionsTurnedAway) }},
@@ -167,6 +173,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 	if n, ok := c.cfg.Node.(fsyncTimer); ok {
 		r.fsyncs = n.FsyncLatency()
+	}
+	if t, ok := c.cfg.Locks.(extendedTable); ok {
+		r.valueBytes, r.longestLease = t.ValueBytes(), t.LongestLease()
 	}
 	out <- c.build
 	for _, s := range c.series {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
+	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // documented returns the name, type and labels of each metric in the reference page.
@@ -69,13 +70,14 @@ func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 
 func TestMetricValues(t *testing.T) {
 	s := newSite(t)
-	s.grant(0, "a", 1e9)
+	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: "a", Owner: 1, Lease: time.Hour, Value: "seven b"})
 	body := s.get("/metrics?collect[]=x", http.StatusOK)
 	for _, line := range []string{
 		"holdfast_ready 1", "holdfast_leader 1", "holdfast_term 3", "holdfast_epoch 7",
 		"holdfast_applied_index 41", "holdfast_commit_index 42", "holdfast_last_index 43",
 		"holdfast_cluster_clock_seconds 90.5", "holdfast_leader_contact_age_seconds 0",
 		`holdfast_members{suffrage="voter"} 1`, `holdfast_members{suffrage="nonvoter"} 1`, "holdfast_grants 1",
+		"holdfast_value_bytes 7", "holdfast_longest_lease_seconds 3600", "holdfast_watchers 8",
 		"holdfast_sessions 5", "holdfast_waiters 4", "holdfast_queue_operations 3",
 		"holdfast_sessions_accepted_total 20", "holdfast_sessions_turned_away_total 2", "holdfast_acquires_total 100", "holdfast_acquires_queued_total 21",
 		`holdfast_answers_total{answer="acquired"} 61`, `holdfast_answers_total{answer="timeout"} 12`, `holdfast_answers_total{answer="busy"} 13`,
@@ -127,7 +129,8 @@ func TestHistogramValues(t *testing.T) {
 		`holdfast_fsync_duration_seconds_bucket{write="log",le="0.001"} 1`, `holdfast_fsync_duration_seconds_bucket{write="log",le="0.005"} 2`,
 		`holdfast_fsync_duration_seconds_count{write="log"} 2`, `holdfast_fsync_duration_seconds_sum{write="vote"} 0.002`,
 		"holdfast_commit_duration_seconds_sum 0.005", "holdfast_grant_duration_seconds_sum 0.006",
-		`holdfast_grant_queue_duration_seconds_bucket{le="255"} 0`, `holdfast_grant_queue_duration_seconds_bucket{le="+Inf"} 1`,
+		`holdfast_grant_queue_duration_seconds_bucket{le="255"} 0`, `holdfast_grant_queue_duration_seconds_bucket{le="3600"} 1`,
+		`holdfast_grant_queue_duration_seconds_bucket{le="86400"} 1`,
 	} {
 		if !strings.Contains(body, "\n"+line+"\n") {
 			t.Errorf("no line %q", line)

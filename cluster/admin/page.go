@@ -52,7 +52,8 @@ type pageData struct {
 	Leases []bar // parallel to Locks.Locks
 	Prefix string
 	After  string // the last key of the previous page
-	Next   string // the last key shown, if there are more
+	Next   *Lock  // the last grant shown, if there are more
+	Split  bool   // the page starts among the holders of After
 	Now    time.Time
 }
 
@@ -77,8 +78,9 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	for _, l := range locks.Locks {
 		data.Leases = append(data.Leases, bar{Share: percent(l.RemainingMS, l.LeaseMS)})
 	}
+	data.Split = len(locks.Locks) > 0 && locks.Locks[0].Key == data.After
 	if locks.Truncated {
-		data.Next = locks.Locks[len(locks.Locks)-1].Key
+		data.Next = &locks.Locks[len(locks.Locks)-1]
 	}
 	var page bytes.Buffer
 	if err := pageTemplate.Execute(&page, data); err != nil {

@@ -3,6 +3,9 @@ package admin
 import (
 	"net/http"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/fsm"
 )
 
 // Status is the body of /v1/status. It is not an atomic snapshot: its parts are read one after another.
@@ -31,9 +34,44 @@ type Status struct {
 
 	Members []Member `json:"members"`
 
-	Grants   int `json:"grants"`   // locks held, as applied on this node
+	Grants   int `json:"grants"`   // holders of all keys, as applied on this node
 	Waiters  int `json:"waiters"`  // acquires queued at this node
 	Sessions int `json:"sessions"` // client connections of this node
+	Watchers int `json:"watchers"` // watch requests waiting at this node
+
+	// Older nodes send none of the following. They are omitted if empty, so that such a node is never
+	// reported to have a longest lease of 0.
+	LongestLeaseMS   int64  `json:"longest_lease_ms,omitempty"`  // of any grant or delayed release so far; 255 s at least
+	Protocol2        string `json:"protocol2,omitempty"`         // one of the Protocol2 constants
+	Protocol2Problem string `json:"protocol2_problem,omitempty"` // why it is unavailable, and the remedy
+}
+
+// The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
+// limits, values, delayed releases and leases that are not whole seconds up to 255.
+const (
+	Protocol2Unavailable = "unavailable" // not every member is known to support them
+	Protocol2Available   = "available"   // but never used, so the cluster can still be downgraded
+	Protocol2InUse       = "in-use"
+)
+
+// extendedTable and extendedNode are optional extensions of Locks and Node.
+type (
+	extendedTable interface {
+		Extended() bool
+		LongestLease() time.Duration
+		ValueBytes() int
+	}
+	extendedNode interface{ CheckExtendedOps() error }
+)
+
+var (
+	_ extendedTable = (*fsm.Table)(nil)
+	_ extendedNode  = (*cluster.Node)(nil)
+)
+
+// LongestLease returns LongestLeaseMS as a Duration.
+func (s Status) LongestLease() time.Duration {
+	return time.Duration(s.LongestLeaseMS) * time.Millisecond
 }
 
 // ClockText returns the cluster clock, formatted for display.
@@ -72,8 +110,9 @@ func (h *handler) newStatus() Status {
 		AppliedIndex: node.AppliedIndex, CommitIndex: node.CommitIndex, LastIndex: node.LastIndex,
 		ClusterClockMS: node.Clock.Milliseconds(),
 		Members:        make([]Member, 0, len(node.Members)),
-		Grants:         h.cfg.Locks.Len(), Waiters: clients.Waiters, Sessions: clients.Sessions,
+		Grants:         h.cfg.Locks.Len(), Waiters: clients.Waiters, Sessions: clients.Sessions, Watchers: clients.Watchers,
 	}
+	h.addProtocol2(&s)
 	if ready != nil {
 		s.NotReady = ready.Error()
 	}
@@ -85,4 +124,23 @@ func (h *handler) newStatus() Status {
 		s.Members = append(s.Members, Member{m.NodeID, m.Incarnation, m.PeerAddr, m.Voter})
 	}
 	return s
+}
+
+func (h *handler) addProtocol2(s *Status) {
+	table, ok := h.cfg.Locks.(extendedTable)
+	if !ok {
+		return
+	}
+	s.LongestLeaseMS = ceilMS(table.LongestLease())
+	node, ok := h.cfg.Node.(extendedNode)
+	if !ok || s.ClusterID == "" { // a node that has not joined knows no members
+		return
+	}
+	if table.Extended() {
+		s.Protocol2 = Protocol2InUse
+	} else if err := node.CheckExtendedOps(); err != nil {
+		s.Protocol2, s.Protocol2Problem = Protocol2Unavailable, err.Error()
+	} else {
+		s.Protocol2 = Protocol2Available
+	}
 }

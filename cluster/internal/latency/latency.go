@@ -18,6 +18,7 @@ var bounds = [...]time.Duration{
 	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
 	time.Second, 2500 * time.Millisecond, 5 * time.Second,
 	10 * time.Second, 30 * time.Second, time.Minute, 255 * time.Second,
+	15 * time.Minute, time.Hour, 4 * time.Hour, 24 * time.Hour,
 }
 
 // Histogram counts durations. The zero value is ready, and it is safe for concurrent use.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +21,10 @@ func (a *app) newBreak() *cobra.Command {
 		Short:   "Force-release a lock",
 		Long: `Force-release the current grant of KEY; the next waiter gets the lock. The
 command looks up the grant's token first and ends only that grant, never a later
-one.
+one. It also ends a delayed release (lock --at-least).
+
+If KEY has several holders, select one with --token. Without it, the command
+lists them, changes nothing and exits with code 64.
 
 The holder finds out at its next renewal and may keep working until then. Only
 resources that check fencing tokens are protected in the meantime. The leader's
@@ -29,7 +34,7 @@ code is 1 if the key is free, and 77 without the permission to break it.`,
 	}
 	o, shared := a.leaderFlags(cmd)
 	t := settings.NewLocal()
-	t.String(&token, "token", "number", "Break the lock only if it is held with this token")
+	t.String(&token, "token", "number", "Break only the grant with this token; required if the key has several holders")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -48,7 +53,7 @@ code is 1 if the key is free, and 77 without the permission to break it.`,
 // noToken is never the token of a grant.
 const noToken = "0"
 
-// breakLock ends the grant with the given token or, if token is empty, the key's current grant.
+// breakLock ends the grant with the given token or, if token is empty, the key's only grant.
 func (o *adminClient) breakLock(ctx context.Context, key, token string) (done admin.Changed, err error) {
 	if token == "" {
 		if token, err = o.currentToken(ctx, key); err != nil {
@@ -67,21 +72,41 @@ func (o *adminClient) breakLock(ctx context.Context, key, token string) (done ad
 	return done, err
 }
 
-// currentToken returns the token of the key's active grant according to the leader, or noToken.
-func (o *adminClient) currentToken(ctx context.Context, key string) (token string, err error) {
-	err = o.onLeader(ctx, false, func(ctx context.Context, addr string) (bool, error) {
-		var list admin.LockList
-		// Locks are sorted by key, so an exact match comes first.
-		if err := o.readFrom(ctx, addr, "/v1/locks?limit=1&prefix="+url.QueryEscape(key), &list); err != nil {
-			return true, err
-		}
-		token = noToken
-		if len(list.Locks) > 0 && list.Locks[0].Key == key {
-			token = list.Locks[0].Token
-		}
-		return false, nil
+// maxHoldersNamed limits the holders that an error lists.
+const maxHoldersNamed = 5
+
+// currentToken returns the token of the key's active grant according to the leader, or noToken. It fails if
+// the key has several.
+func (o *adminClient) currentToken(ctx context.Context, key string) (string, error) {
+	var list admin.LockList
+	err := o.onLeader(ctx, false, func(ctx context.Context, addr string) (bool, error) {
+		// Locks are sorted by key, so exact matches come first.
+		list = admin.LockList{}
+		err := o.readFrom(ctx, addr, fmt.Sprintf("/v1/locks?limit=%d&prefix=%s", maxHoldersNamed+1, url.QueryEscape(key)), &list)
+		return err != nil, err
 	})
-	return token, err
+	if err != nil {
+		return "", err
+	}
+	return onlyToken(key, list.Locks)
+}
+
+func onlyToken(key string, locks []admin.Lock) (string, error) {
+	locks = slices.DeleteFunc(locks, func(l admin.Lock) bool { return l.Key != key })
+	switch len(locks) {
+	case 0:
+		return noToken, nil
+	case 1:
+		return locks[0].Token, nil
+	}
+	var named []string
+	for _, l := range locks[:min(len(locks), maxHoldersNamed)] {
+		named = append(named, l.Token+" of "+holder(l))
+	}
+	if len(locks) > maxHoldersNamed {
+		named = append(named, "and more that 'holdfast locks' lists")
+	}
+	return "", usagef("%s has several holders, so nothing was broken; select one with --token: %s", admin.Visible(key), strings.Join(named, ", "))
 }
 
 // holder formats a lock's holder for display.

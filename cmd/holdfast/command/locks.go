@@ -23,9 +23,15 @@ func (a *app) newLocks() *cobra.Command {
 		Long: `List the locks that are held, sorted by key, as reported by the leader. If there
 is no leader, another node reports its own state, without waiter counts.
 
+A key with several holders has a row for each, oldest first; WAITERS is the
+length of the key's queue. The columns MODE (limit or shared, slot, released) and
+VALUE appear if a listed lock has one. A released lock keeps its key taken for
+the REMAINING time.
+
 With --watch, the table is refreshed on a terminal. If stdout is not a terminal,
-or with -o json, one line is printed for each lock that is acquired or ends. The
-cluster is polled once a second, so locks held for less time may be missed.`,
+or with -o json, one line is printed for each lock that is acquired ("held"),
+starts a delayed release ("released") or ends ("over"). The cluster is polled
+once a second, so locks held for less time may be missed.`,
 		Args: exactArgs(),
 	}
 	o, shared := a.adminFlags(cmd)
@@ -93,6 +99,8 @@ func lockLines(list admin.LockList, s size) []string {
 		}
 		t.add(l.Key, l.Token, l.Left(), waiters, holder(l))
 	}
+	t.addOptionalColumn("MODE", false, func(i int) string { return list.Locks[i].Mode() })
+	t.addOptionalColumn("VALUE", true, func(i int) string { return list.Locks[i].Value })
 	if !t.fits(s.columns) { // a holder's address is the first thing to go
 		for i, l := range list.Locks {
 			t.rows[1+i][holderColumn] = admin.Visible(cmp.Or(l.HolderLabel, l.HolderAddr))
@@ -104,7 +112,7 @@ func lockLines(list admin.LockList, s size) []string {
 // lockEvent is one line of a watch.
 type lockEvent struct {
 	At    time.Time  `json:"at"`
-	Event string     `json:"event"` // held or over
+	Event string     `json:"event"` // held, released or over
 	Lock  admin.Lock `json:"lock"`
 }
 
@@ -118,7 +126,7 @@ func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Co
 		if out == outputJSON {
 			return a.jsonEncoder().Encode(e)
 		}
-		_, err := fmt.Fprintf(a.Out, "%s %s %s token %s, %s\n", e.At.Format(time.RFC3339), event, admin.Visible(l.Key), l.Token, holder(l))
+		_, err := fmt.Fprintf(a.Out, "%s %s %s %s\n", e.At.Format(time.RFC3339), event, admin.Visible(l.Key), describeGrant(l))
 		return err
 	}
 	known := map[string]admin.Lock{} // by token
@@ -150,8 +158,8 @@ func (a *app) followLocks(ctx context.Context, out string, fetch func(context.Co
 	}
 }
 
-// emitChanges emits an event for each lock that ended or was acquired since known, and returns the
-// locks held now.
+// emitChanges emits an event for each lock that ended, was acquired or was released with a delay since
+// known, and returns the locks held now.
 func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(event string, l admin.Lock) error) (map[string]admin.Lock, error) {
 	now := make(map[string]admin.Lock, len(list.Locks))
 	for _, l := range list.Locks {
@@ -161,7 +169,7 @@ func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(eve
 		if _, held := now[token]; held {
 			continue
 		}
-		if list.Truncated && l.Key > list.Locks[len(list.Locks)-1].Key {
+		if list.Truncated && listedAfter(l, list.Locks[len(list.Locks)-1]) {
 			now[token] = l
 			continue
 		}
@@ -170,11 +178,33 @@ func emitChanges(known map[string]admin.Lock, list admin.LockList, emit func(eve
 		}
 	}
 	for _, l := range list.Locks {
-		if _, old := known[l.Token]; !old {
-			if err := emit("held", l); err != nil {
-				return nil, err
-			}
+		if before, old := known[l.Token]; old && before.Released == l.Released {
+			continue
+		}
+		event := "held"
+		if l.Released {
+			event = "released"
+		}
+		if err := emit(event, l); err != nil {
+			return nil, err
 		}
 	}
 	return now, nil
+}
+
+// listedAfter reports whether a follows b in a lock list, which is sorted by key and then by token.
+func listedAfter(a, b admin.Lock) bool {
+	return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(len(a.Token), len(b.Token)), cmp.Compare(a.Token, b.Token)) > 0
+}
+
+// describeGrant formats everything about a grant except its key and its lease.
+func describeGrant(l admin.Lock) string {
+	text := fmt.Sprintf("token %s, %s", l.Token, holder(l))
+	if mode := l.Mode(); mode != "" {
+		text += ", " + mode
+	}
+	if l.Value != "" {
+		text += ", value " + admin.Visible(l.Value)
+	}
+	return text
 }

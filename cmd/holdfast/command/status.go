@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
@@ -54,7 +56,12 @@ func (a *app) newStatus() *cobra.Command {
 		Short:   "Show the status of each node",
 		Long: `Fetch the status from each node's admin port and print one row per node,
 including unreachable ones. The exit code is 69 if there is no leader, and 77
-if the nodes reject the credentials or belong to another cluster.`,
+if the nodes reject the credentials or belong to another cluster.
+
+LONGEST-LEASE is the longest lease or release delay granted so far, 255 s at
+least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
+leases are "unavailable" (until every member supports them), "available", or
+"in-use" (so the cluster can no longer be downgraded).`,
 		Args: exactArgs(),
 	}
 	o, shared := a.adminFlags(cmd)
@@ -83,22 +90,23 @@ if the nodes reject the credentials or belong to another cluster.`,
 
 func (a *app) statusTable(statuses []nodeStatus) error {
 	w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "ADMIN\tNODE\tROLE\tLEADER\tTERM\tAPPLIED\tGRANTS\tWAITERS\tSESSIONS")
+	fmt.Fprintln(w, "ADMIN\tNODE\tROLE\tLEADER\tTERM\tAPPLIED\tGRANTS\tWAITERS\tSESSIONS\tLONGEST-LEASE\tPROTOCOL-2")
 	for _, st := range statuses {
 		if st.Status == nil {
 			role := "unreachable"
 			if st.refused {
 				role = "refused"
 			}
-			fmt.Fprintf(w, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\n", st.Address, role)
+			fmt.Fprintf(w, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\t-\t-\n", st.Address, role)
 			continue
 		}
 		leader := st.Leader.Node
 		if leader == "" {
 			leader = "-"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\n", st.Address, st.Node, st.Role, leader,
-			st.Term, st.AppliedIndex, st.Grants, st.Waiters, st.Sessions)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", st.Address, st.Node, st.Role, leader,
+			st.Term, st.AppliedIndex, st.Grants, st.Waiters, st.Sessions,
+			cmp.Or(st.LongestLease(), client.MaxLease), cmp.Or(st.Protocol2, "-")) // an older node reports neither
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -106,6 +114,9 @@ func (a *app) statusTable(statuses []nodeStatus) error {
 	for _, st := range statuses {
 		if st.Error != "" && !(st.refused && onlyRefusals(statuses)) { // the command's error lists those
 			fmt.Fprintf(a.Err, "holdfast: %s: %s\n", st.Address, st.Error)
+		}
+		if st.isLeader() && st.Protocol2Problem != "" {
+			fmt.Fprintf(a.Err, "holdfast: protocol 2 is unavailable: %s\n", admin.Visible(st.Protocol2Problem))
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -30,6 +31,25 @@ func (t *textTable) add(cells ...string) {
 		cells[i] = escape.Text(cell)
 	}
 	t.rows = append(t.rows, cells)
+}
+
+// addOptionalColumn appends a column to a table with a header, unless all its cells would be empty. cell
+// returns the text for each row below the header, counting from 0.
+func (t *textTable) addOptionalColumn(title string, elastic bool, cell func(row int) string) {
+	cells, used := []string{title}, false
+	for i := range len(t.rows) - 1 {
+		text := escape.Text(cell(i))
+		cells, used = append(cells, cmp.Or(text, "-")), used || text != ""
+	}
+	if !used {
+		return
+	}
+	if elastic {
+		t.elastic = append(t.elastic, len(t.rows[0]))
+	}
+	for i := range t.rows {
+		t.rows[i] = append(t.rows[i], cells[i])
+	}
 }
 
 // measure returns the width of each column and of the whole table.

@@ -104,7 +104,7 @@ func summaryLines(all admin.Overview, columns int) []string {
 	st := all.Status
 	lines := slices.Concat(
 		wrap(fmt.Sprintf("%s: %s. %s", st.Cluster, all.Health.Title, all.Health.Text), columns),
-		wrap(fmt.Sprintf("%d held   %d waiting   %d sessions   clock %s   reported by %s", st.Grants, st.Waiters, st.Sessions, st.ClockText(), st.Node), columns),
+		wrap(fmt.Sprintf("%d held   %d waiting   %d watching   %d sessions   clock %s   reported by %s", st.Grants, st.Waiters, st.Watchers, st.Sessions, st.ClockText(), st.Node), columns),
 	)
 	if st.Node != st.Leader.Node {
 		lines = append(lines, wrap(onlyLeader(st.Leader.Node, "waiters"), columns)...)

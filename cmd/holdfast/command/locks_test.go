@@ -1,0 +1,74 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rivo/uniseg"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+)
+
+func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
+	exclusive := admin.Lock{Key: "a", Token: "395199588793726", Limit: 1, HolderAddr: "10.0.0.1:4000"}
+	slot, valued := exclusive, exclusive
+	slot.Limit, slot.Slot, valued.Value = 3, 2, controls+strings.Repeat("v", 1000)
+	for want, locks := range map[string][]admin.Lock{
+		"HOLDER": {exclusive}, "HOLDER MODE": {exclusive, slot}, "HOLDER VALUE": {valued}, "HOLDER MODE VALUE": {slot, valued},
+	} {
+		lines := lockLines(admin.LockList{Total: len(locks), Locks: locks}, size{columns: 80})
+		if got := strings.Join(strings.Fields(lines[0]), " "); got != "KEY TOKEN REMAINING WAITERS "+want {
+			t.Errorf("header %q, want it to end in %q", got, want)
+		}
+		for _, line := range lines {
+			if uniseg.StringWidth(line) > 80 || strings.ContainsAny(line, controls) {
+				t.Errorf("too wide, or with a control character: %q", line)
+			}
+		}
+	}
+}
+
+func TestLockEventsOfOneKey(t *testing.T) {
+	lock := func(token string) admin.Lock { return admin.Lock{Key: "k", Token: token} }
+	released := admin.Lock{Key: "k", Token: "9", Released: true}
+	var known map[string]admin.Lock
+	for _, step := range []struct {
+		list admin.LockList
+		want []string
+	}{
+		{admin.LockList{Locks: []admin.Lock{lock("9"), lock("10")}}, []string{"held 9", "held 10"}},
+		{admin.LockList{Locks: []admin.Lock{lock("9")}, Truncated: true}, nil}, // 10 is beyond the page, not over
+		{admin.LockList{Locks: []admin.Lock{released, lock("10")}}, []string{"released 9"}},
+		{admin.LockList{Locks: []admin.Lock{released, lock("10")}}, nil},
+		{admin.LockList{Locks: []admin.Lock{lock("10")}, Truncated: true}, []string{"over 9"}},
+	} {
+		var got []string
+		var err error
+		known, err = emitChanges(known, step.list, func(event string, l admin.Lock) error {
+			got = append(got, event+" "+l.Token)
+			return nil
+		})
+		if err != nil || !slices.Equal(got, step.want) {
+			t.Fatalf("%+v: got %q (error: %v), want %q", step.list, got, err, step.want)
+		}
+	}
+}
+
+func TestBreakNeverGuessesAmongHolders(t *testing.T) {
+	for holders, want := range map[int]string{0: noToken, 1: "100", 2: "", maxHoldersNamed + 1: ""} {
+		var locks []admin.Lock
+		for i := range holders {
+			locks = append(locks, admin.Lock{Key: "k", Token: fmt.Sprint(100 + i)})
+		}
+		token, err := onlyToken("k", append(locks, admin.Lock{Key: "k2", Token: "7"}))
+		code, text := exitStatus(err)
+		if token != want || (code == ExitUsage) != (holders > 1) {
+			t.Errorf("%d holders: token %q, error %v", holders, token, err)
+		}
+		if holders > 1 && (strings.Count(text, " of ") != min(holders, maxHoldersNamed) || strings.Contains(text, "more") != (holders > maxHoldersNamed)) {
+			t.Errorf("%d holders: %s", holders, text)
+		}
+	}
+}
