@@ -97,7 +97,8 @@ func (c *Client) firstPing(ctx context.Context) error {
 	for begin := c.now(); ; {
 		attempt := c.now()
 		err := c.Ping(ctx)
-		if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrWrongAddress) || errors.Is(err, ErrTLS) || c.now()-begin > maxTotal || !c.delayedByDNS(attempt) {
+		if !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrWrongAddress) || errors.Is(err, ErrTLS) || isWrongCluster(err) ||
+			c.now()-begin > maxTotal || !c.delayedByDNS(attempt) {
 			return err
 		}
 	}

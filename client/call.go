@@ -28,15 +28,22 @@ const (
 type call struct {
 	c              *Client
 	op             wire.Op
-	immediate      bool  // acquire only: sent with a wait of 0
-	renew          bool  // acquire only: the lock renews itself
-	retry          bool  // acquire only: see WithRetry
-	lease          uint8 // seconds
+	immediate      bool          // acquire only: sent with a wait of 0
+	renew          bool          // acquire only: the lock renews itself
+	retry          bool          // acquire only: see WithRetry
+	generation     generation    // of the cluster that issued token or sent the reply; 0 if neither applies
+	lease          uint32        // seconds
+	limit          uint32        // acquire only
+	value          string        // acquire only
+	atLeast        time.Duration // acquire only: see WithAtLeast
+	holdUntil      time.Duration // release only: the key stays taken until then
+	holder         uint64        // query only: if not 0, the owner whose grant to look for
+	version        uint64        // holders only: the version that the caller knows
 	key            string
 	owner          uint64
-	token          uint64
+	token          uint64 // holders: the cursor
 	start          time.Duration
-	sendDeadline   time.Duration // queuing acquire: not sent after this; Lock.Release: the lease deadline
+	sendDeadline   time.Duration // queuing acquire: not sent after this; Lock.Release: the lease deadline; holders: end of the wait
 	deadline       time.Duration // of the whole operation
 	attemptTimeout time.Duration // retryable calls: how long to wait before trying another session
 	done           chan struct{} // signaled when there is a result to collect; nil for background calls
@@ -58,9 +65,11 @@ type call struct {
 
 	sentAt    time.Duration // read just before the request was written
 	grantedAt time.Duration // when the grant was read
-	waitSent  uint8         // the wait that was sent, in seconds
+	waitSent  time.Duration // the wait that was sent
+	sentOp    wire.Op       // op, or its version 2 counterpart
+	renewal   *call         // acquire only: see refreshGrant
 
-	reply      wire.Reply // the successful reply, without Text
+	reply      wire.Reply // the successful reply; only a page of holders keeps its Text
 	kind       error      // see Error.Kind; nil on success
 	cause      error
 	settledAt  time.Duration // release only
@@ -73,14 +82,6 @@ func (k *call) sendUntil() time.Duration {
 		return k.sendDeadline
 	}
 	return k.deadline
-}
-
-// wireWait returns the remaining wait at now, rounded up to whole seconds.
-func (k *call) wireWait(now time.Duration) uint8 {
-	if k.op != wire.OpAcquire || k.immediate {
-		return 0
-	}
-	return wholeSeconds(k.sendDeadline - now)
 }
 
 // onTimer handles whichever deadline is due: the send deadline, the attempt timeout, the cancel deadline or
@@ -111,6 +112,9 @@ func (k *call) onTimer(now time.Duration) {
 			k.notify()
 		}
 		if now < k.deadline {
+			if k.waitSent > MaxWait && k.abandonErr == nil && now >= k.sendDeadline {
+				k.session.cancel(k.owner) // over hours, the server's clock may fall behind by more than transportTimeout
+			}
 			c.schedule(&k.timer, k.deadline)
 			return
 		}
@@ -148,8 +152,8 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 		c.assignCalls(now)
 		return
 	}
-	if now < k.sentAt+k.attemptTimeout {
-		c.schedule(&k.timer, min(k.sentAt+k.attemptTimeout, k.deadline))
+	if due := k.sentAt + k.waitSent + k.attemptTimeout; now < due {
+		c.schedule(&k.timer, min(due, k.deadline))
 		return
 	}
 	s.drop(k)
@@ -170,7 +174,9 @@ func (k *call) prepareRetry() {
 }
 
 // readOnly reports whether the call changes nothing on the server.
-func (k *call) readOnly() bool { return k.op == wire.OpQuery || k.op == wire.OpPing }
+func (k *call) readOnly() bool {
+	return k.op == wire.OpQuery || k.op == wire.OpPing || k.op == wire.OpHolders
+}
 
 // settle ends a call, or only the current attempt of an acquire with retries. Requires c.mu.
 func (c *Client) settle(k *call, kind, cause error) {
@@ -191,7 +197,7 @@ func (c *Client) conclude(k *call, kind, cause error) {
 	if k.op == wire.OpRelease && kind != nil {
 		k.settledAt = c.now()
 		if (kind == ErrUnavailable || kind == ErrIndeterminate) && k.settledAt < k.sendDeadline && !c.closed { //nolint:errorlint // a kind is never wrapped
-			c.releaseInBackground(k.key, k.token, k.sendDeadline) // keep trying: another client may be waiting for the key
+			c.releaseInBackground(grantRef{k.key, k.token, k.generation}, k.holdUntil, k.sendDeadline) // keep trying: another client may be waiting for the key
 		}
 	}
 	if k.onSettle != nil {
@@ -245,7 +251,7 @@ func (c *Client) settleUnanswered(k *call, cause error) {
 	now := c.now()
 	if k.op == wire.OpAcquire {
 		k.takenUntil = k.latestExpiry(now)
-		c.trackOrphan(k.key, k.owner, k.takenUntil)
+		c.trackOrphan(k)
 	}
 	c.settle(k, ErrIndeterminate, cause)
 }
@@ -254,7 +260,7 @@ func (c *Client) settleUnanswered(k *call, cause error) {
 // its session closes; the request may arrive until then. The server started the wait after sentAt, and it
 // dequeues the request as soon as it sees a cancel or the end of the session.
 func (k *call) latestExpiry(end time.Duration) time.Duration {
-	return max(end, k.sentAt+seconds(k.waitSent)) + seconds(k.lease)
+	return max(end, k.sentAt+k.waitSent) + seconds(k.lease)
 }
 
 // failure returns the error of a settled call, or nil if it succeeded.

@@ -33,7 +33,8 @@ type Client struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 
-	ticketPool sync.Pool // of *Ticket; see getTicket
+	ticketPool sync.Pool    // of *Ticket; see getTicket
+	watchers   atomic.Int64 // running Watch iterations
 
 	_           [64]byte             // padding: callers write submitStack but only read the fields above
 	submitStack atomic.Pointer[call] // the newest pushed call; nil while pushing is disabled (see pushCall)
@@ -46,11 +47,17 @@ type Client struct {
 	sessions      []*session // open sessions, usable or not
 	urgent        callList   // releases, renewals, queries and pings without a session
 	waiting       callList   // acquires without a session
+	watching      callList   // holders requests without a session
 	openCalls     int        // calls not settled
 	timers        timers
 	newTimers     []*timer      // scheduled, but not yet in the heap
 	wakeAt        time.Duration // when the scheduler next wakes up
 	addrs         map[target]*addr
+	addrTried     chan struct{}    // closed and replaced whenever discovery finishes a handshake
+	cluster       identity         // the latest admitted identity; zero while every leader has spoken version 1
+	leader        identity         // of the latest session
+	generation    generation       // of cluster
+	replacedErr   error            // explains the latest change of generation
 	redirects     redirectRun      // the latest redirects of this discovery
 	slowLookupAt  time.Duration    // when the first lookup of a name last succeeded after a delay
 	discovering   bool             // discoverLeader is running
@@ -64,7 +71,7 @@ type Client struct {
 	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
 	pendingEvents []func()         // hook calls and log records not yet delivered
 	eventStart    atomic.Int64     // when the running hook or log call began; 0 if none
-	scratch       []byte           // buffer for encoding a key
+	scratch       []byte           // buffer for encoding a key and a value
 }
 
 // Open connects to a cluster and returns once it has reached the leader. endpoints are the client addresses
@@ -77,7 +84,7 @@ type Client struct {
 // Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first. It waits
 // longer while the first DNS lookup of a name is in flight. It fails sooner, with an error that also matches
 // [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach, or
-// [ErrTLS], if TLS fails with all of them.
+// [ErrTLS], if TLS fails with all of them, or [ErrWrongCluster].
 //
 // Host names are resolved for each connection, and every address of a name counts as an endpoint. If DNS is
 // slow or does not respond, the client falls back to the last known addresses.
@@ -107,7 +114,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
 		addrs: make(map[target]*addr), locks: make(map[uint64]*Lock),
-		scratch: make([]byte, 0, wire.MaxKeyLen),
+		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1,
 	}
 	hasNames := false
 	for _, e := range endpoints {
@@ -149,7 +156,7 @@ func (c *Client) submit(k *call) {
 		first = min(k.start+k.attemptTimeout, first)
 	}
 	c.schedule(&k.timer, first)
-	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && (k.op != wire.OpAcquire || c.waiting.n == 0) {
+	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && c.listFor(k.op).n == 0 {
 		s.add(k, k.start)
 		return
 	}
@@ -189,16 +196,28 @@ func (c *Client) queueFor(k *call) *callList {
 	if k.pos == 0 { // its timer has just fired, which is why it is being queued
 		c.schedule(&k.timer, k.sendUntil())
 	}
-	if k.op == wire.OpAcquire {
+	return c.listFor(k.op)
+}
+
+// listFor returns the list in which calls wait for a session. Acquires and holders requests are limited per
+// session, so each kind has its own list and cannot block the others.
+func (c *Client) listFor(op wire.Op) *callList {
+	switch op {
+	case wire.OpAcquire:
 		return &c.waiting
+	case wire.OpHolders:
+		return &c.watching
 	}
 	return &c.urgent
 }
 
+// unassigned returns the number of calls without a session. Requires c.mu.
+func (c *Client) unassigned() int { return c.urgent.n + c.waiting.n + c.watching.n }
+
 // assignCalls moves waiting calls to sessions, and starts leader discovery if none is usable.
 // Requires c.mu.
 func (c *Client) assignCalls(now time.Duration) {
-	for _, l := range []*callList{&c.urgent, &c.waiting} {
+	for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 		for l.n > 0 {
 			s := c.pickSession(l.first.op)
 			if s == nil {
@@ -221,7 +240,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 			continue
 		}
 		usable++
-		if op == wire.OpAcquire && s.acquires >= maxAcquires {
+		if op == wire.OpAcquire && s.acquires >= maxAcquires || op == wire.OpHolders && s.watches >= maxWatches {
 			continue
 		}
 		if best == nil || s.load < best.load {
@@ -237,7 +256,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 // needsLeader reports whether no session is usable while calls are waiting for a session or for an overdue
 // reply. Requires c.mu.
 func (c *Client) needsLeader() bool {
-	return (c.urgent.n+c.waiting.n > 0 || !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)) && !c.anyUsable()
+	return (c.unassigned() > 0 || !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)) && !c.anyUsable()
 }
 
 // anyUsable reports whether any session accepts new calls. Requires c.mu.
@@ -246,7 +265,7 @@ func (c *Client) anyUsable() bool { return slices.ContainsFunc(c.sessions, (*ses
 // addSession starts a session on a connection that has completed the handshake. Requires c.mu.
 func (c *Client) addSession(g *leaderConn, now time.Duration) {
 	s := &session{
-		c: c, conn: g.conn, raw: g.raw, addr: g.addr,
+		c: c, conn: g.conn, raw: g.raw, addr: g.addr, peer: g.peer, generation: c.generation, openedAt: now,
 		wake: make(chan struct{}, 1), readerDone: make(chan struct{}),
 		pending: make(map[uint64]*call), pingOwner: newOwner(), lastRead: now, lastHeard: now,
 	}

@@ -29,7 +29,7 @@ func (c *Client) afterContextsDone(release func()) {
 //
 // Held locks are lost immediately but not released, so their keys stay locked until the leases expire. With
 // [WithReleaseOnClose] they are released, except for those under which a [Client.Do] or [Client.Campaign]
-// function is still running. Releases that are in flight continue while Close waits, at a new leader if
+// function is still running, and with the delay that [WithAtLeast] asks for. Releases that are in flight continue while Close waits, at a new leader if
 // necessary.
 //
 // Acquires that have not been sent fail with [ErrClosed]. Those that may have been sent are cancelled on
@@ -52,7 +52,7 @@ func (c *Client) Close() {
 		c.afterContextsDone(func() {
 			for _, l := range locks {
 				if !l.runsFunc {
-					c.releaseInBackground(l.key, l.token, now+closeTimeout)
+					c.releaseInBackground(l.grantRef(), l.holdUntil, now+closeTimeout)
 				}
 			}
 		})
@@ -63,6 +63,9 @@ func (c *Client) Close() {
 	for _, t := range slices.Clone(c.flushTimers()) {
 		if k, ok := t.handler.(*call); ok {
 			c.abandon(k, ErrClosed, closeTimeout/2)
+			if k.op == wire.OpHolders && k.state != settled {
+				c.dropCall(k, ErrClosed)
+			}
 		}
 	}
 	open := c.openCalls
@@ -118,7 +121,7 @@ func (c *Client) mayWait(k *call) bool { return !c.closed || k.op == wire.OpRele
 
 // settleWaiting settles the calls that wait for a session and match which. Requires c.mu.
 func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {
-	for _, l := range []*callList{&c.urgent, &c.waiting} {
+	for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 		for _, k := range l.all() {
 			if k.list == l && which(k) {
 				c.settleUnsent(k, kind, cause)

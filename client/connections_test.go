@@ -27,13 +27,17 @@ func serveOnce(t *testing.T, answer func(wire.Op) wire.Op) (addr string, ended <
 	t.Cleanup(func() { ln.Close() })
 	return ln.Addr().String(), background(func() error {
 		conn, err := ln.Accept()
-		for r := wire.NewRequestReader(conn); err == nil; {
+		for r := wire.NewRequestReader2(conn); err == nil; {
 			var req wire.Request
 			if err = r.Read(&req); err != nil {
 				break
 			}
-			if op := answer(req.Op); op != 0 {
-				buf, _ := wire.AppendReply(nil, &wire.Reply{Op: op, Owner: req.Owner})
+			op := wire.OpWelcome
+			if req.Op != wire.OpHello {
+				op = answer(req.Op)
+			}
+			if op != 0 {
+				buf, _ := wire.AppendReply(nil, &wire.Reply{Op: op, Owner: req.Owner, ClusterID: prod.id, Version: wire.Version2})
 				_, err = conn.Write(buf)
 			}
 		}

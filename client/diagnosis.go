@@ -74,12 +74,16 @@ func (c *Client) failIfHopeless() {
 		c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
 		return
 	}
-	why := cmp.Or(c.unreachableLeader(), c.tlsRejection())
+	kind := ErrUnavailable
+	why := cmp.Or(c.endpointConflict(), c.unanimousRefusal(isWrongCluster), c.unreachableLeader(), c.tlsRejection())
+	if old := c.unanimousRefusal(isUnsupported); old != nil {
+		kind, why = ErrRefused, old
+	}
 	if why == nil && len(c.rejections(isWrongPort)) > 0 && !c.lostContact() {
 		why = wrongAddress(c.whyNoLeader().Error())
 	}
 	if why != nil { // calls on behalf of a grant keep trying, because they have nothing to gain from failing
-		c.settleWaiting(ErrUnavailable, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
+		c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
 	}
 }
 
@@ -160,6 +164,8 @@ func (c *Client) unreachableLeader() error {
 			if a.endpoint && moved == nil && !unreachable(a.err) {
 				return nil // it may lead to the leader, which is at its session limit
 			}
+		case isWrongCluster(a.err):
+			return fmt.Errorf("%s: %w", t.name, a.err)
 		case moved != nil && moved.leader == t.name:
 			why = errors.New("from here that address leads to a follower")
 		case c.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
@@ -191,6 +197,7 @@ func (c *Client) isEndpoint(t target, a *addr) bool {
 // whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
 func (c *Client) whyNoLeader() error {
 	var all joined
+	wrong := false
 	for t, a := range c.addrs {
 		name, err := t.name, cmp.Or(a.err, errNoReplyYet)
 		if c.cfg.needsLookup(name) && !a.lookedUp {
@@ -199,9 +206,12 @@ func (c *Client) whyNoLeader() error {
 		if c.addrs[target{name, 1}] != nil {
 			name += " at " + a.ip
 		}
-		all = append(all, fmt.Errorf("%s: %w", name, terse{err}))
+		all, wrong = append(all, fmt.Errorf("%s: %w", name, terse{err})), wrong || isWrongCluster(err)
 	}
 	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
+	if wrong {
+		return wrongCluster("%v", all)
+	}
 	return opaque{all}
 }
 
@@ -238,7 +248,7 @@ func explainHandshake(name string, head []byte, err error) error {
 		return errAdminPort
 	case bytes.Contains(head, []byte(tcp.PeerPortNotice)):
 		return errPeerPort
-	case errors.As(err, new(*wire.Refusal)):
+	case errors.As(err, new(*wire.Refusal)), isWrongCluster(err), isUnsupported(err):
 		return err
 	}
 	// An older node, or one that rejects the TLS handshake, does not say which port this is.

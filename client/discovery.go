@@ -18,6 +18,8 @@ const (
 	// server applies backpressure and stops reading; otherwise a release could be stuck behind the acquires
 	// that are waiting for it.
 	maxAcquires = 8192
+	// maxWatches limits the unanswered holders requests per session, for the same reason.
+	maxWatches = 6144
 	// maxRedirects limits the redirects that one call follows.
 	maxRedirects = 16
 	// maxHints limits the leader addresses learned from redirects that are kept besides the endpoints.
@@ -45,6 +47,11 @@ type addr struct {
 	refused  int           // consecutive rejections of the secret or the TLS handshake
 	next     time.Duration // earliest time of the next attempt
 	err      error         // the latest failure
+
+	tried       bool     // a handshake has finished in this discovery
+	seen        sighting // endpoints only
+	referral    referral // of all addresses of the name; kept with the first
+	negotiation negotiation
 }
 
 // recordFailure notes a failed attempt and backs the address off exponentially, with jitter. Requires c.mu.
@@ -54,7 +61,7 @@ func (c *Client) recordFailure(address target, err error, now time.Duration) {
 		return
 	}
 	a.err = err
-	if a.refused++; !isBadSecret(err) && !isTLSRejection(err) {
+	if a.refused++; !isBadSecret(err) && !isTLSRejection(err) && !isWrongCluster(err) && !isUnsupported(err) {
 		a.refused = 0
 	}
 	pause := min(firstBackoff<<min(a.fails, 10), electionBackoff)
@@ -82,7 +89,8 @@ func (c *Client) resetBackoff(address target) {
 // addHint records the leader address from a redirect. A new address is tried immediately. One that has just
 // failed still waits up to firstBackoff, so that stale hints and redirect loops cannot cause a connection
 // storm. Requires c.mu.
-func (c *Client) addHint(leader string, from target, now time.Duration) {
+func (c *Client) addHint(moved *movedError, from target, now time.Duration) {
+	leader, referral := moved.leader, c.referralBy(from, moved.peer)
 	if c.redirects.add(leader, from.name, now) && leader != "" && c.addrs[from] != nil {
 		// from may be a load balancer and the only way to the new leader. Return to the short backoff, so
 		// that it gets many attempts before redirectTimeout however long the election took.
@@ -101,6 +109,7 @@ func (c *Client) addHint(leader string, from target, now time.Duration) {
 		}
 		c.addrs[first] = &addr{}
 	}
+	c.addrs[target{name: leader}].referral = referral
 	for t, a := range c.addrs {
 		if t.name == leader {
 			a.next = min(a.next, now+firstBackoff)
@@ -137,7 +146,8 @@ func (c *Client) startDiscovery() {
 	}
 	c.discovering, c.redirects = true, redirectRun{}
 	for _, a := range c.addrs {
-		if isBadSecret(a.err) || isTLSRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
+		a.tried, a.seen = false, sighting{}
+		if isWrongCluster(a.err) || isUnsupported(a.err) || isBadSecret(a.err) || isTLSRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil // only failures during this discovery count
 		}
 	}
@@ -189,28 +199,56 @@ func (c *Client) tryAddr(ctx context.Context, address target) {
 	g, moved, err := c.handshake(ctx, address)
 	c.lock()
 	defer c.unlock()
-	now := c.now()
 	a := c.addrs[address]
 	if a == nil { // removed meanwhile
 		a = &addr{}
 	}
+	if ctx.Err() == nil {
+		c.recordAttempt(a, g, moved)
+	}
+	if g != nil {
+		c.awaitEndpoints(ctx, g.peer)
+	}
+	now := c.now()
 	a.dialing, a.answered = false, a.answered || err == nil
 	switch {
-	case g != nil && c.needsLeader():
-		a.err = nil
-		c.addSession(g, now)
+	case g != nil && ctx.Err() == nil && c.needsLeader():
+		if a.err = c.admit(address, g.peer); a.err == nil {
+			c.addSession(g, now)
+			break
+		}
+		c.afterUnlock(func() { reset(g.raw) })
+		c.recordFailure(address, a.err, now)
+		c.failIfHopeless()
 	case g != nil:
 		c.afterUnlock(func() { _ = g.conn.Close() })
 	case ctx.Err() != nil: // discovery has ended; the address is not at fault
 	case moved != nil:
 		c.recordFailure(address, moved, now)
-		c.addHint(moved.leader, address, now)
+		c.addHint(moved, address, now)
 		c.failIfHopeless()
 	default:
 		c.recordFailure(address, err, now)
 		c.failIfHopeless()
 	}
 	poke(c.wakeDiscovery)
+}
+
+// recordAttempt notes that a handshake has finished, and the identity that an endpoint presented in it.
+// Requires c.mu.
+func (c *Client) recordAttempt(a *addr, g *leaderConn, moved *movedError) {
+	var peer identity
+	switch {
+	case !a.endpoint:
+	case g != nil:
+		peer = g.peer
+	case moved != nil:
+		peer = moved.peer
+	}
+	a.tried = true
+	a.seen.record(peer, c.now())
+	close(c.addrTried)
+	c.addrTried = make(chan struct{})
 }
 
 // grow opens an additional session to the leader. Requires c.mu.
@@ -232,7 +270,7 @@ func (c *Client) grow(address target) {
 		switch {
 		case g == nil:
 			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", address.name, "reason", err)
-		case c.closed || !c.hasSessionTo(address):
+		case c.closed || !c.hasSessionTo(address) || g.peer.id != c.leader.id:
 			c.afterUnlock(func() { _ = g.conn.Close() })
 		default:
 			c.growAt = now

@@ -18,7 +18,8 @@ import (
 // If the acquire fails, Do returns the error of [Client.Acquire] without calling f. Otherwise it returns
 // f's error, joined with one that matches [ErrNotHeld] if the lock was lost before f returned. If the lock
 // is lost before f can start, f is not called. A release that cannot reach a leader is only logged, because
-// f did its work under the lock and lease expiry frees the key.
+// f did its work under the lock and lease expiry frees the key. If the cluster refuses the delay that
+// [WithAtLeast] needs, that error is joined too.
 func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
 	l, err := c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], WithRetry())...)
 	if err != nil {
@@ -39,6 +40,8 @@ func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context)
 //
 // Campaign keeps trying while the cluster is unavailable. Between terms it returns only ctx.Err(),
 // [ErrRefused] or [ErrClosed]. [WithWait] has no effect.
+//
+// Pass [WithValue] to publish the leader's address, which others read with [Client.Holders] or [Client.Watch].
 func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context.Context, token uint64) error, opts ...AcquireOption) error {
 	opts = append(opts[:len(opts):len(opts)], WithWait(MaxWait), WithRetry())
 	for {
@@ -70,30 +73,32 @@ const campaignPause = 200 * time.Millisecond
 // run calls f under the lock and then releases it. ended reports whether f was told to stop because of the
 // lock, or failed after the lock was lost.
 func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ended bool, err error) {
-	inner, cancel := context.WithCancelCause(context.WithValue(ctx, tokenKey{}, l.token))
+	inner, cancel := context.WithCancelCause(l.withGrant(ctx))
 	// Cancel whatever f left running before another client can acquire the key. cancel runs on its own
 	// goroutine because it calls into ctx, a caller-supplied implementation that may block.
-	release := func() error {
+	release := func(how func(*Lock, context.Context) error) error {
 		go cancel(nil)
 		<-inner.Done()
-		return l.Release(context.WithoutCancel(ctx))
+		return how(l, context.WithoutCancel(ctx))
 	}
 	l.notifyNearExpiry(func() { go cancel(ErrLost) })
 	if l.Err() != nil {
-		return true, release()
+		return true, release(releaseUnused)
 	}
 	panicked := true
 	defer func() {
 		if panicked {
-			_ = release()
+			_ = release((*Lock).Release)
 		}
 	}()
 	err = f(inner)
 	panicked = false
 	ended = errors.Is(context.Cause(inner), ErrLost)
-	switch released := release(); {
+	switch released := release((*Lock).Release); {
 	case errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated):
 		ended = ended || err != nil // the fenced resource may have seen the next holder before this client did
+		err = errors.Join(err, released)
+	case l.delayRefused(released):
 		err = errors.Join(err, released)
 	case released != nil:
 		l.c.logUnlocked(slog.LevelWarn, "failed to release lock, it will expire with its lease", "key", l.key, "token", l.token, "err", released)
@@ -101,11 +106,29 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 	return ended, err
 }
 
-type tokenKey struct{}
+// delayRefused reports whether err, from Release, means that the key will not stay taken as WithAtLeast asked.
+func (l *Lock) delayRefused(err error) bool { return l.holdUntil != 0 && errors.Is(err, ErrRefused) }
+
+type lockKey struct{}
+
+// withGrant returns a context for [Token] and [Slot].
+func (l *Lock) withGrant(ctx context.Context) context.Context {
+	return context.WithValue(ctx, lockKey{}, l)
+}
 
 // Token returns the fencing token stored in ctx by [Client.Do], [Client.Campaign] or [Lock.Context]. It
 // returns 0 for any other context.
 func Token(ctx context.Context) uint64 {
-	token, _ := ctx.Value(tokenKey{}).(uint64)
-	return token
+	if l, ok := ctx.Value(lockKey{}).(*Lock); ok {
+		return l.token
+	}
+	return 0
+}
+
+// Slot is like [Token] but returns the [Lock.Slot].
+func Slot(ctx context.Context) int {
+	if l, ok := ctx.Value(lockKey{}).(*Lock); ok {
+		return l.Slot()
+	}
+	return 0
 }

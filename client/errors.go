@@ -26,6 +26,9 @@ var (
 	// ErrRefused means that the request is invalid or not permitted, and was not executed. Where the
 	// protocol defines a code for the reason, [errors.As] finds a [*wire.Refusal].
 	ErrRefused = errors.New("refused")
+	// ErrUnsupported accompanies ErrRefused when the request needs protocol version 2 and a member of the
+	// cluster runs a release without it. The request was definitely not executed.
+	ErrUnsupported = errors.New("not supported by this cluster")
 	// ErrUnavailable means that no leader could be reached in time. The request was definitely not
 	// executed.
 	ErrUnavailable = errors.New("no leader could be reached")
@@ -46,7 +49,7 @@ var (
 
 // Error describes a failed operation. [errors.Is] matches both its Kind and its Cause.
 type Error struct {
-	Op  string // "acquire", "release", "keep", "query", "ping" or "campaign"
+	Op  string // "acquire", "release", "keep", "query", "ping", "holders", "watch" or "campaign"
 	Key string
 	// Kind is one of this package's Err values, or a context's error.
 	Kind error
@@ -83,7 +86,11 @@ func (e *Error) Error() string {
 		s += ": " + e.Kind.Error() + " (" + e.Cause.Error() + ")"
 	}
 	if !e.TakenUntil.IsZero() {
-		s += "; the key may stay locked until " + e.TakenUntil.Format("15:04:05")
+		layout := time.TimeOnly
+		if time.Until(e.TakenUntil) > 12*time.Hour {
+			layout = time.DateTime
+		}
+		s += "; the key may stay locked until " + e.TakenUntil.Format(layout)
 	}
 	return s
 }
@@ -113,7 +120,7 @@ var (
 // match a definite outcome as well.
 func newError(op, key string, kind, cause error) *Error {
 	if kind == ErrIndeterminate { //nolint:errorlint // a kind is never wrapped
-		for _, definite := range []error{ErrClosed, ErrUnavailable, ErrTimeout, ErrBusy, ErrRefused, ErrNotHeld, context.Canceled, context.DeadlineExceeded} {
+		for _, definite := range []error{ErrClosed, ErrUnavailable, ErrTimeout, ErrBusy, ErrRefused, ErrUnsupported, ErrNotHeld, context.Canceled, context.DeadlineExceeded} {
 			if errors.Is(cause, definite) {
 				cause = opaque{cause}
 				break
@@ -126,6 +133,21 @@ func newError(op, key string, kind, cause error) *Error {
 	}
 	return e
 }
+
+// explained is an error with its own text that matches err.
+type explained struct {
+	err  error
+	text string
+}
+
+func (e explained) Error() string { return e.text }
+func (e explained) Unwrap() error { return e.err }
+
+func unsupported(why string) error {
+	return explained{ErrUnsupported, ErrUnsupported.Error() + ": " + why}
+}
+
+func isUnsupported(err error) bool { return errors.Is(err, ErrUnsupported) }
 
 // opaque keeps an error's text but hides it from errors.Is. For example, a dial timeout must not look like
 // the expiry of the caller's context.
@@ -152,7 +174,11 @@ func (t terse) Error() string {
 
 // refusal converts a Refused reply into a *wire.Refusal.
 func refusal(reply *wire.Reply) error {
-	return &wire.Refusal{Code: reply.Code, Owner: reply.Owner, Reason: string(reply.Text), Fatal: reply.Code.Fatal()}
+	r := &wire.Refusal{Code: reply.Code, Owner: reply.Owner, Reason: string(reply.Text), Fatal: reply.Code.Fatal()}
+	if r.Code == wire.CodeUnsupported {
+		return explained{joined{ErrUnsupported, r}, unsupported(r.Reason).Error()}
+	}
+	return r
 }
 
 // unsentError explains why a call reached its send deadline without being sent. Requires c.mu.

@@ -16,10 +16,14 @@ type leaderConn struct {
 	addr      target
 	conn, raw net.Conn
 	replies   *wire.ReplyReader
+	peer      identity
 }
 
 // movedError reports that the server is not the leader.
-type movedError struct{ leader string }
+type movedError struct {
+	leader string
+	peer   identity // of the server that redirected
+}
 
 func (e *movedError) Error() string {
 	if e.leader == "" {
@@ -28,21 +32,26 @@ func (e *movedError) Error() string {
 	return "not the leader, redirects to " + e.leader
 }
 
-// handshake connects to t and checks whether the server is the leader. Host names are resolved on every
-// call. An unresponsive server costs at most the dial timeout and cannot make an acquire indeterminate,
-// because none is sent before the pong.
-func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedError, error) {
-	address, err := c.resolve(ctx, t)
-	if err != nil {
-		return nil, nil, dialError{err}
-	}
+// A greeting holds the parameters of one handshake.
+type greeting struct {
+	c          *Client
+	target     target
+	address    string // target, resolved
+	expect     expectation
+	delayHello bool // make sure that the server keeps the connection open, so that closing it rejects the hello
+}
+
+// attempt opens one connection and greets the server in the given protocol version. It takes at most the dial
+// timeout.
+func (h greeting) attempt(ctx context.Context, version uint8) (*leaderConn, *movedError, error) {
+	c, t, begin := h.c, h.target, time.Now()
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.dialTimeout)
 	defer cancel()
-	raw, err := c.connect(ctx, address)
+	raw, err := c.connect(ctx, h.address)
 	if err != nil {
 		return nil, nil, dialError{err}
 	}
-	raw = c.withAsyncClose(raw)
+	raw, roundTrip := c.withAsyncClose(raw), time.Since(begin)
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
@@ -55,8 +64,16 @@ func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedEr
 		}
 		in = &headConn{Conn: conn}
 	}
-	g := &leaderConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader(in)}
-	moved, err := c.probeLeader(g)
+	g := &leaderConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader2(in)}
+	delayed := h.delayHello && version == wire.Version2
+	if delayed {
+		err = awaitHangUp(in, min(helloDelay+2*roundTrip, c.cfg.dialTimeout/3))
+	}
+	var moved *movedError
+	stayedOpen := delayed && err == nil
+	if err == nil {
+		moved, err = h.probeLeader(g, version)
+	}
 	if err == nil && moved == nil && !stop() {
 		err = ctx.Err() // ctx closed the connection just after the pong
 	}
@@ -67,8 +84,13 @@ func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedEr
 	if err == nil {
 		return nil, moved, nil
 	}
-	if ctx.Err() != nil {
+	switch hungUp := len(in.head) == 0 && closedByPeer(err); {
+	case ctx.Err() != nil:
 		err = fmt.Errorf("no reply: %w", ctx.Err())
+	case hungUp && stayedOpen:
+		err = errVersion1
+	case hungUp:
+		err = hangUp{err}
 	}
 	return nil, nil, explainHandshake(t.name, in.head, err)
 }
@@ -108,37 +130,67 @@ func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) 
 }
 
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
-func (c *Client) probeLeader(g *leaderConn) (*movedError, error) {
+// They go in one write, unless the node's identity could be wrong: then the secret waits for the welcome.
+func (h greeting) probeLeader(g *leaderConn, version uint8) (*movedError, error) {
+	cfg := &h.c.cfg
 	var buf []byte
 	hello, secret, ping := newOwner(), newOwner(), newOwner()
-	if c.cfg.label != "" {
-		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: wire.Version, Owner: hello, Text: []byte(c.cfg.label)})
+	if cfg.label != "" || version == wire.Version2 {
+		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: hello, Text: []byte(cfg.label)})
 	}
-	buf, err := c.cfg.appendSecret(buf, secret)
+	first := len(buf)
+	buf, err := cfg.appendSecret(buf, secret)
 	if err != nil {
 		return nil, err
 	}
 	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: ping})
-	_ = g.conn.SetDeadline(time.Now().Add(c.cfg.dialTimeout))
+	if cfg.secret == nil || version == wire.Version || !h.expect.restricts() {
+		first = len(buf)
+	}
+	_ = g.conn.SetDeadline(time.Now().Add(cfg.dialTimeout))
 	// If the write fails, so does the read, and only the read returns the alert with which a TLS 1.3 server
 	// rejects the client's certificate.
-	_, _ = g.conn.Write(buf)
-	for {
+	_, _ = g.conn.Write(buf[:first])
+	for checked := version == wire.Version; ; {
 		var reply wire.Reply
 		if err := g.replies.Read(&reply); err != nil {
 			return nil, err
 		}
+		if !checked {
+			if g.peer, err = h.checkWelcome(&reply, hello); err != nil {
+				return nil, err
+			}
+			if checked = true; first < len(buf) {
+				_, _ = g.conn.Write(buf[first:])
+			}
+		}
 		switch {
 		case reply.Op == wire.OpMoved:
-			return &movedError{string(reply.Text)}, nil
+			return &movedError{string(reply.Text), g.peer}, nil
 		case reply.Op == wire.OpRefused:
 			return nil, refusal(&reply)
-		case reply.Op == wire.OpHelloOK && reply.Owner == hello:
+		case (reply.Op == wire.OpHelloOK || reply.Op == wire.OpWelcome) && reply.Owner == hello:
 		case reply.Op == wire.OpKnown && reply.Owner == secret:
+		case reply.Op == wire.OpPong && reply.Owner == ping && g.peer.version2() && !g.peer.hasID():
+			return nil, errNotJoined // it has joined since the welcome, and the next one will show where
 		case reply.Op == wire.OpPong && reply.Owner == ping:
 			return nil, g.conn.SetDeadline(time.Time{})
 		default:
 			return nil, fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))
 		}
 	}
+}
+
+// checkWelcome checks the first reply after a version 2 hello and returns the server's identity. A server that
+// carries on without a welcome counts as version 1.
+func (h greeting) checkWelcome(reply *wire.Reply, hello uint64) (peer identity, err error) {
+	switch {
+	case reply.Op == wire.OpRefused && reply.Code == wire.CodeBadVersion:
+		return peer, errVersion1
+	case reply.Op == wire.OpRefused:
+		return peer, refusal(reply)
+	case reply.Op == wire.OpWelcome && reply.Owner == hello:
+		peer = identity{string(reply.Text), reply.ClusterID, reply.Version}
+	}
+	return peer, h.expect.check(peer)
 }

@@ -21,11 +21,15 @@ type network struct {
 	dials map[string]int
 }
 
+// prod is the cluster to which a node belongs unless the test changes that.
+var prod = identity{name: "prod", id: [16]byte{1}, oldest: wire.Version2}
+
 // node is one address. Each connection to it is a peer that the test controls.
 type node struct {
 	accept    chan *peer
 	blackHole bool // connections are never established
 	delay     time.Duration
+	identity  identity // presented in the welcome; zero makes it a version 1 server
 }
 
 func newNetwork(t *testing.T, addrs ...string) *network {
@@ -39,7 +43,7 @@ func newNetwork(t *testing.T, addrs ...string) *network {
 // add starts a node. A node added after Open is not one of the client's endpoints.
 func (w *network) add(addr string) {
 	w.mu.Lock()
-	w.nodes[addr] = &node{accept: make(chan *peer, 64)}
+	w.nodes[addr] = &node{accept: make(chan *peer, 64), identity: prod}
 	w.mu.Unlock()
 }
 
@@ -73,7 +77,11 @@ func (w *network) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 		}
 	}
 	ours, theirs := net.Pipe()
-	n.accept <- &peer{t: w.t, conn: theirs, addr: addr, requests: wire.NewRequestReader(theirs)}
+	p := &peer{t: w.t, conn: theirs, addr: addr, identity: n.identity, requests: wire.NewRequestReader2(theirs)}
+	if !n.identity.version2() {
+		p.requests = wire.NewRequestReader(theirs)
+	}
+	n.accept <- p
 	return ours, nil
 }
 

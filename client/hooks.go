@@ -16,7 +16,7 @@ import (
 // delayed.
 type Hooks struct {
 	// Done is called when a method that sends a request finishes. op is "acquire", "release", "keep",
-	// "query" or "ping", and err is the method's result. Done runs on the caller's goroutine, so calls may
+	// "query", "holders" or "ping", and err is the method's result. Done runs on the caller's goroutine, so calls may
 	// be concurrent.
 	Done func(op, key string, took time.Duration, err error)
 

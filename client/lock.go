@@ -19,8 +19,8 @@ const (
 	lost
 )
 
-// A Lock is a granted lock on one key. The client renews it in the background every third of its lease
-// until it is released or lost, so always call [Lock.Release], even on a lock that is no longer needed. A
+// A Lock is a granted lock on one key. The client renews it in the background every third of its lease, and
+// at least every 85 s, until it is released or lost, so always call [Lock.Release], even on a lock that is no longer needed. A
 // Lock is safe for concurrent use.
 type Lock struct {
 	c          *Client
@@ -29,7 +29,10 @@ type Lock struct {
 	owner      uint64
 	handoff    atomic.Pointer[call] // the acquire, until its caller has the lock; see Client.handOff
 	hasContext atomic.Bool          // Context has been called
-	lease      uint8                // seconds
+	lease      uint32               // seconds
+	holdUntil  time.Duration        // see WithAtLeast; 0 without it
+	slot       uint16
+	generation generation
 
 	// Guarded by Client.mu. The small fields are packed together because locks are the only allocation of a
 	// busy client.
@@ -51,13 +54,18 @@ type Lock struct {
 
 // margin returns how long before the earliest possible expiry of its lease a lock counts as lost. It allows
 // for clock drift, late timers and the time the holder needs to stop. The fallback clock cannot detect NTP
-// slewing, which slows it by up to a twelfth, so with that clock the margin is not capped.
+// slewing, which slows it by up to a twelfth, so with that clock the margin is not capped. The cap covers
+// the drift over MaxLease, and grows by 0.1 % of anything longer.
 func margin(lease time.Duration) time.Duration {
 	if clock.Err() != nil {
 		return lease / 10
 	}
-	return min(lease/10, 500*time.Millisecond)
+	return min(lease/10, 500*time.Millisecond+max(lease-MaxLease, 0)/1000)
 }
+
+// renewalInterval returns the time between renewals. It is capped because a holder learns only from a renewal
+// that its lock was broken.
+func renewalInterval(lease time.Duration) time.Duration { return min(lease, MaxLease) / 3 }
 
 // warningLead returns how long before the lease deadline Do cancels its function's context.
 func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time.Second) }
@@ -66,7 +74,11 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (c *Client) newLock(k *call, end time.Duration) *Lock {
 	l := &Lock{
 		c: c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: end,
-		nextRenewal: k.earliestExpiry() - seconds(k.lease)*2/3,
+		slot: uint16(k.reply.Slot), generation: k.generation,
+		nextRenewal: k.earliestExpiry() - seconds(k.lease) + renewalInterval(seconds(k.lease)),
+	}
+	if k.atLeast > 0 {
+		l.holdUntil = k.grantedAt + k.atLeast
 	}
 	l.handler = l
 	c.locks[l.token] = l
@@ -80,6 +92,12 @@ func (l *Lock) Key() string { return l.key }
 // Token returns the fencing token, which increases with every grant of any key. Pass it to the protected
 // resource so that it can reject writes from earlier holders.
 func (l *Lock) Token() uint64 { return l.token }
+
+// Slot returns the lowest number from 0 that no other holder of the key had when this lock was granted. It is
+// below the limit of [WithLimit], and 0 for an exclusive lock. The holders of a semaphore are fenced per slot.
+func (l *Lock) Slot() int { return int(l.slot) }
+
+func (l *Lock) grantRef() grantRef { return grantRef{l.key, l.token, l.generation} }
 
 // Owner returns the correlation ID of the acquire that obtained this lock, as shown to operators. It
 // confers no authority over the lock.
@@ -135,7 +153,7 @@ func (l *Lock) Context() context.Context {
 	defer l.c.unlock()
 	if l.ctx == nil {
 		l.hasContext.Store(true)
-		l.ctx, l.cancel = context.WithCancelCause(context.WithValue(context.Background(), tokenKey{}, l.token))
+		l.ctx, l.cancel = context.WithCancelCause(l.withGrant(context.Background()))
 		if l.state != held {
 			cancel, cause := l.cancel, l.stateErr()
 			l.c.afterUnlock(func() { cancel(cause) })
@@ -237,17 +255,38 @@ func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.en
 // If the reply to a release is lost, the retry finds nothing to release. Within the lease this counts as
 // success, because only this call, an operator or another user of the token can have ended the grant. After
 // that the lease may have expired first, so Release returns ErrNotHeld with the cause [ErrRepeated].
+//
+// If time remains of [WithAtLeast], Release is [Lock.ReleaseAfter] with that time.
 func (l *Lock) Release(ctx context.Context) error {
 	start := l.c.now()
-	err := l.release(ctx, start)
+	err := l.release(ctx, start, l.holdUntil)
 	l.c.reportDone(wire.OpRelease, l.key, start, err)
 	return err
 }
 
-func (l *Lock) release(ctx context.Context, now time.Duration) error {
+// ReleaseAfter is like [Lock.Release], but the key stays taken for d, from 0 to 24 h. It does not wait for that
+// time: the token stops working at once, and the cluster frees the key later. d replaces [WithAtLeast], so 0
+// frees the key immediately.
+//
+// If d is out of range, the error is [ErrRefused] and the lock is still held. If the cluster refuses the delay
+// (ErrRefused, see also [ErrUnsupported]), the client does not release the key early instead. The lock is no
+// longer renewed, and the key is free when its lease ends or after [Client.ReleaseToken].
+func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
+	start := l.c.now()
+	err := checkDelay(d)
+	if err != nil {
+		err = newError("release", l.key, ErrRefused, err)
+	} else {
+		err = l.release(ctx, start, start+d)
+	}
+	l.c.reportDone(wire.OpRelease, l.key, start, err)
+	return err
+}
+
+func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error {
 	c := l.c
 	t := c.getTicket()
-	k := t.call.asRelease(l.key, l.token, now, now+transportTimeout)
+	k := t.call.asRelease(l.grantRef(), holdUntil, now, now+transportTimeout)
 	k.c, k.lock = c, l
 	if l.hasContext.Load() {
 		c.beginNow(k) // cancel its context now, not when a writer is next scheduled
@@ -270,7 +309,7 @@ func (l *Lock) beginRelease(k *call) {
 		if l.state == lost && !l.endedOnServer && !c.closed {
 			// The cluster may keep the grant a little longer, so free the key now.
 			l.endedOnServer = true
-			c.releaseInBackground(l.key, l.token, k.deadline)
+			c.releaseInBackground(l.grantRef(), k.holdUntil, k.deadline)
 		}
 		k.reject(ErrNotHeld, l.endReason())
 		return

@@ -118,7 +118,7 @@ func (s *Locks) releaseEach(ctx context.Context, release func(*Lock, context.Con
 }
 
 // releaseUnused releases a lock under which no work was done.
-func releaseUnused(l *Lock, ctx context.Context) error { return l.Release(ctx) }
+func releaseUnused(l *Lock, ctx context.Context) error { return l.ReleaseAfter(ctx, 0) }
 
 // run calls f under the locks and then releases them, as Lock.run does for one.
 func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) (err error) {
@@ -128,7 +128,7 @@ func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) 
 		go cancel(nil) // ctx is the caller's implementation and may block
 		<-inner.Done()
 		for i, released := range s.releaseEach(context.WithoutCancel(ctx), release) {
-			if errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated) {
+			if errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated) || s.locks[i].delayRefused(released) {
 				err = errors.Join(err, released)
 			} else if l := s.locks[i]; released != nil {
 				l.c.logUnlocked(slog.LevelWarn, "failed to release lock, it will expire with its lease", "key", l.Key(), "token", l.Token(), "err", released)

@@ -15,13 +15,16 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// Limits and defaults for [WithWait] and [WithLease].
+// Limits and defaults for [WithWait] and [WithLease]. MaxWait and MaxLease are the limits of protocol
+// version 1, which every cluster supports; see [ErrUnsupported].
 const (
-	MaxWait      = 255 * time.Second
-	MinLease     = time.Second
-	MaxLease     = 255 * time.Second
-	DefaultWait  = 30 * time.Second
-	DefaultLease = 15 * time.Second
+	MaxWait          = 255 * time.Second
+	MinLease         = time.Second
+	MaxLease         = 255 * time.Second
+	MaxExtendedWait  = 24 * time.Hour
+	MaxExtendedLease = 24 * time.Hour
+	DefaultWait      = 30 * time.Second
+	DefaultLease     = 15 * time.Second
 
 	transportTimeout   = 5 * time.Second // allowed for every operation, in addition to its wait
 	defaultDialTimeout = time.Second
@@ -39,6 +42,7 @@ type config struct {
 	dialer         *tcp.Dialer
 	tls            func() (*tls.Config, error)
 	label          string
+	clusterName    string
 	secret         func() (string, error) // nil if there is no secret
 	log            *slog.Logger
 	hasLogger      bool                 // WithLogger was given
@@ -93,8 +97,14 @@ func WithSecret(secret string) Option {
 func WithSecretFrom(f func() (string, error)) Option { return func(c *config) { c.secret = f } }
 
 // WithLabel sets the label that operators see next to this client's locks, at most 255 bytes. The default
-// is host/program/pid. An empty label is not sent.
+// is host/program/pid.
 func WithLabel(label string) Option { return func(c *config) { c.label = label } }
+
+// WithClusterName makes the client use only nodes of the cluster with this name (the --cluster-name of its
+// nodes); see [ErrWrongCluster]. A node that speaks only protocol version 1 cannot present a name. It is used
+// only while a newer node of the cluster redirects to it, and otherwise the error is [ErrUnsupported]. An empty
+// name accepts any cluster.
+func WithClusterName(name string) Option { return func(c *config) { c.clusterName = name } }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
 // client logs nothing, except for one warning to [slog.Default] if it cannot read the kernel's clocks. A
@@ -106,7 +116,7 @@ func WithHooks(h Hooks) Option { return func(c *config) { c.hooks = h } }
 
 // WithReleaseOnClose makes [Client.Close] release the locks that are still held. A lock under which a
 // [Client.Do] or [Client.Campaign] function is running is left to expire instead, because the function may
-// need time to stop.
+// need time to stop. The releases honor [WithAtLeast].
 func WithReleaseOnClose() Option { return func(c *config) { c.releaseOnClose = true } }
 
 // withClock replaces the clock in tests.
@@ -128,6 +138,9 @@ func newConfig(opts []Option) (config, error) {
 	}
 	if c.dialTimeout <= 0 {
 		return c, fmt.Errorf("client: WithDialTimeout(%s): use a positive duration", c.dialTimeout)
+	}
+	if len(c.clusterName) > wire.MaxClusterNameLen {
+		return c, fmt.Errorf("client: WithClusterName: the name is longer than %d bytes", wire.MaxClusterNameLen)
 	}
 	if c.dialer == nil {
 		c.dialer = tcp.NewDialer(min(dnsFallbackDelay, c.dialTimeout/3))
@@ -167,83 +180,6 @@ func defaultLabel() string {
 	}
 	return label
 }
-
-type acquireConfig struct {
-	wait  time.Duration
-	lease time.Duration
-	renew bool
-	retry bool
-}
-
-// An AcquireOption configures one acquire.
-type AcquireOption struct {
-	set   func(a acquireConfig, d time.Duration) acquireConfig // takes no closure or pointer, so options do not allocate
-	value time.Duration
-}
-
-// WithWait sets how long to wait for the key, from 0 to 255 s. The default is 30 s, and 0 makes one
-// immediate attempt. The cluster counts in whole seconds, so a timeout may be reported up to a second late.
-func WithWait(d time.Duration) AcquireOption {
-	return AcquireOption{func(a acquireConfig, d time.Duration) acquireConfig { a.wait = d; return a }, d}
-}
-
-// WithLease sets how long the cluster keeps the lock after its grant or last renewal, from 1 to 255 s,
-// rounded up to whole seconds. The default is 15 s.
-func WithLease(d time.Duration) AcquireOption {
-	return AcquireOption{func(a acquireConfig, d time.Duration) acquireConfig { a.lease = d; return a }, d}
-}
-
-// WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
-func WithoutRenewal() AcquireOption {
-	return AcquireOption{func(a acquireConfig, _ time.Duration) acquireConfig { a.renew = false; return a }, 0}
-}
-
-// WithRetry keeps an acquire waiting through leader failures and broken connections. Whenever an attempt
-// ends indeterminate and some of the wait remains, the client starts a new attempt, with a new owner and at
-// the tail of the queue, for the rest of the wait. Meanwhile it releases any grant to an earlier attempt. A
-// wait of 0 is still a single attempt. [Client.Do] and [Client.Campaign] always retry.
-//
-// If no attempt succeeds after one was indeterminate, the result is [ErrTimeout] only if the wait has ended
-// and the leader then confirms that no earlier attempt holds the key. Any other failure, such as an
-// unreachable cluster or a cancelled context, is reported as [ErrIndeterminate].
-func WithRetry() AcquireOption {
-	return AcquireOption{func(a acquireConfig, _ time.Duration) acquireConfig { a.retry = true; return a }, 0}
-}
-
-func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
-	a := acquireConfig{wait: DefaultWait, lease: DefaultLease, renew: true}
-	for _, o := range opts {
-		if o.set != nil {
-			a = o.set(a, o.value)
-		}
-	}
-	var err error
-	switch {
-	case a.wait < 0 || a.wait > MaxWait:
-		err = fmt.Errorf("wait %s is out of range, use 0 to %s", a.wait, MaxWait)
-	default:
-		err = checkLease(a.lease)
-	}
-	if err == nil {
-		err = wire.ValidKey(key)
-	}
-	return a, err
-}
-
-func checkLease(lease time.Duration) error {
-	if lease < MinLease || lease > MaxLease {
-		return fmt.Errorf("lease %s is out of range, use %s to %s", lease, MinLease, MaxLease)
-	}
-	return nil
-}
-
-// wholeSeconds rounds d up to seconds and clamps it to the protocol's range of 0 to 255.
-func wholeSeconds(d time.Duration) uint8 {
-	return uint8(min(max((d+time.Second-1)/time.Second, 0), 255))
-}
-
-// seconds converts the protocol's seconds to a Duration.
-func seconds(n uint8) time.Duration { return time.Duration(n) * time.Second }
 
 // attemptTimeoutFor returns how long one renewal attempt may go unanswered, leaving time for retries within
 // the lease.

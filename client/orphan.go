@@ -15,30 +15,38 @@ const maxOrphans = 4096
 // still be executing the acquire, or may not have noticed yet that its session is gone.
 var orphanQueryDelays = [...]time.Duration{50 * time.Millisecond, 200 * time.Millisecond, time.Second, 3 * time.Second}
 
+// orphanPollInterval is the delay between further queries for an orphan with a wait or lease over 255 s. It
+// may stay queued for hours if the server does not see its session end, and then block the key for hours.
+const orphanPollInterval = 15 * time.Second
+
 // orphan is an acquire that failed with ErrIndeterminate and may have been granted. Releasing it is best
 // effort; lease expiry remains the guarantee. Guarded by Client.mu.
 type orphan struct {
-	c       *Client
-	key     string
-	owner   uint64
-	until   time.Duration // any grant has expired by this time
-	queries int
+	c         *Client
+	key       string
+	owner     uint64
+	until     time.Duration // any grant has expired by this time
+	pollUntil time.Duration // end of the queries that follow orphanQueryDelays
+	queries   int
 	timer
 }
 
 // trackOrphan checks in the background whether an indeterminate acquire was granted, and releases it if so.
 // Requires c.mu.
-func (c *Client) trackOrphan(key string, owner uint64, until time.Duration) {
+func (c *Client) trackOrphan(k *call) {
 	if c.closed || c.orphans >= maxOrphans {
 		return
 	}
 	c.orphans++
-	o := &orphan{c: c, key: key, owner: owner, until: until}
+	o := &orphan{c: c, key: k.key, owner: k.owner, until: k.takenUntil}
+	if lease := seconds(k.lease); k.waitSent > MaxWait || lease > MaxLease {
+		o.pollUntil = o.until - lease + 4*orphanPollInterval // a little beyond the latest possible grant
+	}
 	o.handler = o
 	o.onTimer(c.now())
 }
 
-// onTimer queries the key's holder. The query waits for a leader until o.until, so it is answered as soon
+// onTimer looks for the orphan's grant. The query waits for a leader until o.until, so it is answered as soon
 // as one is elected.
 func (o *orphan) onTimer(now time.Duration) {
 	c := o.c
@@ -48,7 +56,8 @@ func (o *orphan) onTimer(now time.Duration) {
 	}
 	o.queries++
 	c.submit(&call{
-		op: wire.OpQuery, key: o.key, owner: newOwner(), start: now, deadline: o.until, attemptTimeout: maxAttemptTimeout, onSettle: o.handleReply,
+		op: wire.OpQuery, key: o.key, holder: o.owner, owner: newOwner(), start: now, deadline: o.until,
+		attemptTimeout: maxAttemptTimeout, onSettle: o.handleReply,
 	})
 }
 
@@ -59,9 +68,11 @@ func (o *orphan) handleReply(k *call) {
 	switch {
 	case k.kind == nil && k.reply.Token != 0 && k.reply.Holder == o.owner:
 		c.orphans--
-		c.releaseOrphan(o.key, k.reply.Token, o.until)
+		c.releaseOrphan(k, o.until)
 	case o.queries <= len(orphanQueryDelays) && !c.closed:
 		c.schedule(&o.timer, c.now()+orphanQueryDelays[o.queries-1])
+	case c.now() < o.pollUntil && !c.closed:
+		c.schedule(&o.timer, c.now()+orphanPollInterval)
 	default:
 		c.orphans--
 	}
@@ -69,22 +80,26 @@ func (o *orphan) handleReply(k *call) {
 
 // releaseOrphan releases a grant that a query has shown to belong to an indeterminate acquire.
 // Requires c.mu.
-func (c *Client) releaseOrphan(key string, token uint64, until time.Duration) {
-	c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", key, "token", token)
-	c.releaseInBackground(key, token, until)
+func (c *Client) releaseOrphan(query *call, until time.Duration) {
+	c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", query.key, "token", query.reply.Token)
+	c.releaseInBackground(grantRef{query.key, query.reply.Token, query.generation}, 0, until)
 }
 
-// releaseInBackground releases an unused grant by its token. It retries until the given time, but for at
-// least transportTimeout; once the client is closed, for closeTimeout. Requires c.mu.
-func (c *Client) releaseInBackground(key string, token uint64, until time.Duration) {
+// releaseInBackground releases a grant by its token, keeping the key taken until holdUntil. It retries
+// until the given time, but for at least transportTimeout; once the client is closed, for closeTimeout.
+// Requires c.mu.
+func (c *Client) releaseInBackground(g grantRef, holdUntil, until time.Duration) {
 	now := c.now()
-	k := new(call).asRelease(key, token, now, max(until, now+transportTimeout))
+	k := new(call).asRelease(g, holdUntil, now, max(until, now+transportTimeout))
 	k.owner = newOwner()
 	if c.closed {
 		k.deadline = now + closeTimeout
 	}
 	k.onSettle = func(k *call) {
-		c.logLocked(slog.LevelDebug, "background release finished", "key", key, "token", token, "err", k.kind)
+		if k.kind == ErrRefused && holdUntil > now { //nolint:errorlint // a kind is never wrapped
+			c.logLocked(slog.LevelWarn, "delayed release refused, the lock will expire with its lease", "key", g.key, "token", g.token, "err", k.cause)
+		}
+		c.logLocked(slog.LevelDebug, "background release finished", "key", g.key, "token", g.token, "err", k.kind)
 	}
 	c.submit(k)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,14 +17,39 @@ type peer struct {
 	conn     net.Conn
 	addr     string
 	requests *wire.RequestReader
+	identity identity
+	extended sync.Map // owners of the extended acquires that read has presented as plain ones
+	exact    bool     // read returns version 2 requests as they are
 }
 
-// read returns the next request, its text copied.
+// read returns the next request, its text copied. It answers a version 2 hello itself. Unless p.exact is set,
+// it presents an extended acquire or a find as its version 1 counterpart, so that one script serves both.
 func (p *peer) read() (wire.Request, error) {
 	var req wire.Request
 	err := p.requests.Read(&req)
-	req.Text = append([]byte(nil), req.Text...)
+	req.Text, req.Value = append([]byte(nil), req.Text...), append([]byte(nil), req.Value...)
+	if r, ok := errors.AsType[*wire.Refusal](err); ok {
+		p.send(wire.Reply{Op: wire.OpRefused, Code: r.Code, Text: []byte(r.Reason)})
+		_ = p.conn.Close()
+	}
+	switch {
+	case req.Op == wire.OpHello && req.Version == wire.Version2:
+		p.send(wire.Reply{Op: wire.OpWelcome, Owner: req.Owner, ClusterID: p.identity.id, Version: p.identity.oldest, Text: []byte(p.identity.name)})
+		return p.read()
+	case p.exact:
+	case req.Op == wire.OpAcquireExt:
+		p.extended.Store(req.Owner, true)
+		req.Op, req.Wait, req.Lease = wire.OpAcquire, uint8(wholeSeconds(milliseconds(req.WaitMS))), uint8(req.LeaseMS/1000)
+	case req.Op == wire.OpFind:
+		req.Op = wire.OpQuery
+	}
 	return req, err
+}
+
+// send writes a reply, ignoring a closed connection.
+func (p *peer) send(r wire.Reply) {
+	buf, _ := wire.AppendReply(nil, &r)
+	_, _ = p.conn.Write(buf)
 }
 
 // readSkippingPings is like read, but answers the client's health-check pings instead of returning them.
@@ -38,19 +64,15 @@ func (p *peer) readSkippingPings() (wire.Request, error) {
 }
 
 // pong answers a ping, ignoring a closed connection.
-func (p *peer) pong(ping wire.Request) {
-	buf, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpPong, Owner: ping.Owner})
-	_, _ = p.conn.Write(buf)
-}
+func (p *peer) pong(ping wire.Request) { p.send(wire.Reply{Op: wire.OpPong, Owner: ping.Owner}) }
 
 // alive answers pings and queries. It reports every key as free.
 func (p *peer) alive(req wire.Request) {
 	switch req.Op {
 	case wire.OpPing:
 		p.pong(req)
-	case wire.OpQuery:
-		buf, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpState, Owner: req.Owner})
-		_, _ = p.conn.Write(buf)
+	case wire.OpQuery, wire.OpFind:
+		p.send(wire.Reply{Op: wire.OpState, Owner: req.Owner})
 	}
 }
 
@@ -92,6 +114,9 @@ func (p *peer) expectClosed() {
 
 func (p *peer) reply(r wire.Reply) {
 	p.t.Helper()
+	if _, ok := p.extended.Load(r.Owner); ok && r.Op == wire.OpAcquired {
+		r.Op = wire.OpGranted
+	}
 	buf, err := wire.AppendReply(nil, &r)
 	if err != nil {
 		p.t.Fatal(err)

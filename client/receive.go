@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"time"
@@ -61,7 +62,7 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 		s.fail(errDrained)
 		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
-	if recovered || c.waiting.n+c.urgent.n > 0 {
+	if recovered || c.unassigned() > 0 {
 		c.assignCalls(now)
 	}
 	return nil
@@ -80,7 +81,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		}
 		return nil // reply to a health-check ping or to a dropped call
 	}
-	if !answers(k.op, reply.Op) {
+	if !answers(k.sentOp, reply.Op) {
 		return fmt.Errorf("unexpected reply to %s: %q", opName(k.op), byte(reply.Op))
 	}
 	c := s.c
@@ -98,31 +99,62 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 			k.scope = ScopeSession
 		}
 		c.settle(k, ErrRefused, refusal(reply))
-	case wire.OpAcquired:
-		k.state, k.reply, k.grantedAt = granted, *reply, now
+	case wire.OpAcquired, wire.OpGranted:
+		k.state, k.reply, k.grantedAt, k.generation = granted, *reply, now, s.generation
 		k.reply.Text = nil
-		switch {
-		case k.abandonErr != nil:
-			c.discardGrant(k, k.abandonErr)
-		case now >= k.deadline, k.retry && now >= k.validUntil():
-			c.discardGrant(k, errLateGrant)
-		case k.pooled() && !c.closed:
-			c.handOff(k)
-		default:
-			k.notify() // the caller runs the final check in Ticket.collect
-		}
+		c.offerGrant(k, now)
 	case wire.OpTimeout:
 		c.settleUngranted(k, ErrTimeout)
 	case wire.OpBusy:
 		c.settleUngranted(k, ErrBusy)
 	case wire.OpNotHeld:
 		c.settle(k, ErrNotHeld, nil)
-	default: // Released, Kept, State, Pong
-		k.reply = *reply
-		k.reply.Text = nil
+	default: // Released, Kept, State, Pong, Page
+		k.reply, k.generation = *reply, s.generation
+		k.reply.Text = bytes.Clone(reply.Text)
 		c.settle(k, nil, nil)
 	}
 	return nil
+}
+
+// offerGrant passes a grant to the caller, or discards it. Requires c.mu.
+func (c *Client) offerGrant(k *call, now time.Duration) {
+	switch {
+	case k.abandonErr != nil:
+		c.discardGrant(k, k.abandonErr)
+	case k.generation != c.generation:
+		c.discardGrant(k, c.replacedErr)
+	case now < k.deadline && k.waitSent > MaxWait && now-k.sentAt > MaxWait:
+		c.refreshGrant(k, now)
+	case now >= k.deadline, k.retry && now >= k.validUntil():
+		c.discardGrant(k, errLateGrant)
+	case k.pooled() && !c.closed:
+		c.handOff(k)
+	default:
+		k.notify() // the caller runs the final check in Ticket.collect
+	}
+}
+
+// refreshGrant renews a grant before it is offered. After a wait of hours, the server's measure of that wait
+// can differ from the client's by more than the lease, so only a renewal gives a reliable lease deadline.
+// Requires c.mu.
+func (c *Client) refreshGrant(k *call, now time.Duration) {
+	lease := seconds(k.lease)
+	k.renewal = &call{
+		op: wire.OpKeep, key: k.key, owner: newOwner(), token: k.reply.Token, generation: k.generation, lease: k.lease,
+		start: now, deadline: min(k.deadline, now+lease), attemptTimeout: attemptTimeoutFor(lease),
+	}
+	k.renewal.onSettle = func(renewal *call) {
+		k.renewal, k.grantedAt = nil, c.now()
+		if renewal.kind != nil {
+			c.discardGrant(k, renewal.failure(0))
+			return
+		}
+		k.sentAt, k.waitSent, k.reply.WaitedMS = renewal.sentAt, 0, 0
+		c.offerGrant(k, k.grantedAt)
+	}
+	c.schedule(&k.timer, k.deadline)
+	c.submit(k.renewal)
 }
 
 // settleUngranted ends an acquire that was definitely not granted.
@@ -148,18 +180,17 @@ func (s *session) redirect(k *call) {
 // Requires c.mu.
 func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
+	moved := &movedError{leader, s.peer}
 	if !s.draining {
-		c.recordFailure(s.addr, &movedError{leader}, now)
+		c.recordFailure(s.addr, moved, now)
 	}
 	for _, t := range c.sessions {
 		if t.addr == s.addr && !t.draining {
-			t.draining = true
-			t.requeueUnsent()
-			c.schedule(&t.timer, now) // it may have no outstanding calls
+			t.drain(now)
 		}
 	}
-	c.addHint(leader, s.addr, now)
-	if c.waiting.n+c.urgent.n > 0 {
+	c.addHint(moved, s.addr, now)
+	if c.unassigned() > 0 {
 		c.assignCalls(now)
 	}
 }
@@ -223,16 +254,24 @@ func answers(op, reply wire.Op) bool {
 	switch reply {
 	case wire.OpMoved, wire.OpRefused:
 		return true
-	case wire.OpAcquired, wire.OpTimeout, wire.OpBusy:
+	case wire.OpAcquired:
 		return op == wire.OpAcquire
+	case wire.OpGranted:
+		return op == wire.OpAcquireExt
+	case wire.OpTimeout:
+		return op == wire.OpAcquire || op == wire.OpAcquireExt
+	case wire.OpBusy:
+		return op == wire.OpAcquire || op == wire.OpAcquireExt || op == wire.OpHolders
 	case wire.OpReleased:
-		return op == wire.OpRelease
+		return op == wire.OpRelease || op == wire.OpReleaseAfter
 	case wire.OpKept:
-		return op == wire.OpKeep
+		return op == wire.OpKeep || op == wire.OpKeepExt
 	case wire.OpNotHeld:
-		return op == wire.OpRelease || op == wire.OpKeep
+		return answers(op, wire.OpReleased) || answers(op, wire.OpKept)
 	case wire.OpState:
-		return op == wire.OpQuery
+		return op == wire.OpQuery || op == wire.OpFind
+	case wire.OpPage:
+		return op == wire.OpHolders
 	case wire.OpPong:
 		return op == wire.OpPing
 	}
@@ -249,6 +288,8 @@ func opName(op wire.Op) string {
 		return "keep"
 	case wire.OpQuery:
 		return "query"
+	case wire.OpHolders:
+		return "holders"
 	}
 	return "ping"
 }

@@ -86,7 +86,7 @@ func (l *Lock) leaveJeopardy() {
 // newRenewCall returns a call that renews this lock.
 func (l *Lock) newRenewCall(now, deadline time.Duration, onSettle func(*call)) *call {
 	return &call{
-		op: wire.OpKeep, key: l.key, owner: newOwner(), token: l.token, lease: l.lease,
+		op: wire.OpKeep, key: l.key, owner: newOwner(), token: l.token, generation: l.generation, lease: l.lease,
 		start: now, deadline: deadline, attemptTimeout: attemptTimeoutFor(l.Lease()), onSettle: onSettle, lock: l,
 	}
 }
@@ -118,10 +118,10 @@ func (l *Lock) applyRenewal(k *call, now time.Duration) {
 	switch {
 	case k.kind == nil:
 		l.validUntil = max(l.validUntil, k.sentAt+l.Lease()-margin(l.Lease()))
-		if third := l.Lease() / 3; l.nextRenewal > k.sentAt {
-			l.nextRenewal = max(l.nextRenewal, k.sentAt+third)
+		if every := renewalInterval(l.Lease()); l.nextRenewal > k.sentAt {
+			l.nextRenewal = max(l.nextRenewal, k.sentAt+every)
 		} else { // keep the original phase, or renewals delayed by an election would stay synchronized
-			l.nextRenewal += ((k.sentAt-l.nextRenewal)/third + 1) * third
+			l.nextRenewal += ((k.sentAt-l.nextRenewal)/every + 1) * every
 		}
 		l.leaveJeopardy()
 	case errors.Is(k.kind, ErrNotHeld):

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -8,7 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// State is the state of a key as applied on the leader. See [Client.Query].
+// State is the state of a key as applied on the leader. If the key has several holders, it describes the
+// oldest; [Client.Holders] lists them all. See [Client.Query].
 type State struct {
 	Token     uint64        // fencing token of the holder; 0 if the key is free
 	Owner     uint64        // correlation ID of the holder's acquire
@@ -26,7 +28,7 @@ func (c *Client) Query(ctx context.Context, key string) (State, error) {
 	}
 	r := &k.reply
 	return State{
-		Token: r.Token, Owner: r.Holder, Remaining: time.Duration(r.RemainingMS) * time.Millisecond, Waiters: int(r.Waiters),
+		Token: r.Token, Owner: r.Holder, Remaining: milliseconds(r.RemainingMS), Waiters: int(r.Waiters),
 	}, nil
 }
 
@@ -42,12 +44,20 @@ func (c *Client) Ping(ctx context.Context) error {
 //
 // If this client has a Lock for the grant, that Lock is lost immediately.
 func (c *Client) ReleaseToken(ctx context.Context, key string, token uint64) error {
-	c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
-	return c.request(ctx, &call{op: wire.OpRelease, key: key, token: token, attemptTimeout: maxAttemptTimeout}, wire.ValidKey(key))
+	return c.ReleaseTokenAfter(ctx, key, token, 0)
+}
+
+// ReleaseTokenAfter is like [Client.ReleaseToken], but the key stays taken for d; see [Lock.ReleaseAfter].
+func (c *Client) ReleaseTokenAfter(ctx context.Context, key string, token uint64, d time.Duration) error {
+	argErr := cmp.Or(checkDelay(d), wire.ValidKey(key))
+	if argErr == nil {
+		c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
+	}
+	return c.request(ctx, &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + d, attemptTimeout: maxAttemptTimeout}, argErr)
 }
 
 // KeepToken renews the grant identified by key and token once, for callers that have no [Lock]. The lease
-// restarts with the given length (1 to 255 s, rounded up to whole seconds), but a longer remaining lease is
+// restarts with the given length (1 s to 24 h, rounded up to whole seconds), but a longer remaining lease is
 // never shortened. KeepToken waits up to 5 s and returns the same errors as [Lock.Keep].
 //
 // The result is the time at which the caller must consider the lock lost. As with [Lock.Expires], it does
@@ -69,7 +79,7 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 	end := k.sentAt + lease - margin(lease)
 	c.lock()
 	defer c.unlock()
-	if l := c.lockOf(key, token); l != nil {
+	if l := c.lockOf(key, token); l != nil && l.generation == k.generation {
 		if l.checkExpiry(c.now()); l.state == held {
 			l.validUntil = max(l.validUntil, end)
 			l.arm()
@@ -95,13 +105,14 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 		return newError(opName(k.op), k.key, err, nil)
 	}
 	k.owner = newOwner()
-	k.deadline = k.start + transportTimeout
+	k.deadline = max(k.start, k.sendDeadline) + transportTimeout
 	k.done = make(chan struct{})
 	c.lock()
 	if c.closed {
 		c.unlock()
 		return newError(opName(k.op), k.key, ErrClosed, nil)
 	}
+	k.generation = c.generation
 	c.submit(k)
 	c.unlock()
 	return c.await(ctx, k)
@@ -123,27 +134,43 @@ func (c *Client) await(ctx context.Context, k *call) error {
 		if k.op == wire.OpRelease {
 			return newError("release", k.key, ErrIndeterminate, ctxErr)
 		}
-		if k.state == possiblySent {
-			k.session.drop(k)
-			if k.readOnly() {
-				c.settle(k, ctxErr, nil) // not ErrUnavailable: the cluster may be healthy
-			} else {
-				c.settleUnanswered(k, ctxErr)
-			}
-			break
-		}
-		var cause error
-		if !c.anyUsable() {
-			cause = c.whyNoLeader()
-		}
-		c.settleUnsent(k, ctxErr, cause)
+		c.dropCall(k, ctxErr)
 	}
 	return k.failure(0) // the time is used only for acquires
 }
 
-// asRelease initializes an empty call as a release of token. It does not set the owner.
-func (k *call) asRelease(key string, token uint64, now, deadline time.Duration) *call {
-	k.op, k.key, k.token = wire.OpRelease, key, token
+// dropCall settles a retryable call whose outcome is no longer wanted, for the reason why. Requires c.mu.
+func (c *Client) dropCall(k *call, why error) {
+	if k.state != possiblySent {
+		var cause error
+		if !c.anyUsable() {
+			cause = c.whyNoLeader()
+		}
+		c.settleUnsent(k, why, cause)
+		return
+	}
+	if k.waitSent > 0 {
+		k.session.cancel(k.owner) // frees the server's watcher
+	}
+	k.session.drop(k)
+	if k.readOnly() {
+		c.settle(k, why, nil) // not ErrUnavailable: the cluster may be healthy
+	} else {
+		c.settleUnanswered(k, why)
+	}
+}
+
+// A grantRef identifies a grant.
+type grantRef struct {
+	key        string
+	token      uint64
+	generation generation
+}
+
+// asRelease initializes an empty call as a release of g that keeps the key taken until holdUntil. It does not
+// set the owner.
+func (k *call) asRelease(g grantRef, holdUntil, now, deadline time.Duration) *call {
+	k.op, k.key, k.token, k.generation, k.holdUntil = wire.OpRelease, g.key, g.token, g.generation, holdUntil
 	k.start, k.deadline, k.attemptTimeout = now, deadline, maxAttemptTimeout
 	return k
 }

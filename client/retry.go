@@ -36,6 +36,9 @@ type earlierAttempts struct {
 	cause      error         // why the latest one was indeterminate
 	waitEnd    time.Duration // the leader has removed all of them from its queue by this time
 	takenUntil time.Duration // any grant to them has expired by this time
+	querying   bool          // a query is in flight, and its reply will schedule the next
+	next       int           // index of the owner to look for next; 0 between rounds of queries
+	roundStart time.Duration // when the first query of the latest round was sent
 	timer                    // for the next query
 }
 
@@ -55,7 +58,7 @@ func (k *call) nextAttempt(cause error, now time.Duration) {
 	e := k.earlier
 	backoff := min(firstRetryBackoff<<min(len(e.owners), 10), maxRetryBackoff)
 	e.call, e.cause, e.owners = k, cause, append(e.owners, k.owner)
-	e.waitEnd = max(e.waitEnd, k.sentAt+seconds(k.waitSent)+confirmDelay)
+	e.waitEnd = max(e.waitEnd, k.sentAt+k.waitSent+confirmDelay)
 	e.takenUntil = max(e.takenUntil, k.takenUntil)
 	if e.pos == 0 {
 		c.schedule(&e.timer, now+holderPollInterval)
@@ -119,11 +122,13 @@ func (k *call) endRetries(kind, cause error) {
 	k.c.conclude(k, kind, cause)
 }
 
-// onTimer queries the key's holder.
+// onTimer looks for a grant to the next owner. A version 1 query covers all owners at once, because there a
+// key has only one holder.
 func (e *earlierAttempts) onTimer(now time.Duration) {
-	if c := e.call.c; !c.closed {
+	if c := e.call.c; !c.closed && !e.querying {
+		e.querying = true
 		c.submit(&call{
-			op: wire.OpQuery, key: e.call.key, owner: newOwner(), start: now, deadline: now + transportTimeout,
+			op: wire.OpQuery, key: e.call.key, holder: e.owners[e.next], owner: newOwner(), start: now, deadline: now + transportTimeout,
 			attemptTimeout: maxAttemptTimeout, onSettle: e.handleReply,
 		})
 	}
@@ -132,13 +137,22 @@ func (e *earlierAttempts) onTimer(now time.Duration) {
 // handleReply releases a grant to an earlier attempt, confirms a timeout, or schedules the next query.
 func (e *earlierAttempts) handleReply(query *call) {
 	c, k := query.c, e.call
+	e.querying = false
 	orphaned := query.kind == nil && query.reply.Token != 0 && slices.Contains(e.owners, query.reply.Holder)
 	if orphaned {
-		c.releaseOrphan(query.key, query.reply.Token, e.takenUntil)
+		c.releaseOrphan(query, e.takenUntil)
+	}
+	if e.next == 0 {
+		e.roundStart = query.sentAt
+	}
+	if e.next++; e.next == len(e.owners) || query.sentOp != wire.OpFind || query.kind != nil || orphaned {
+		e.next = 0
 	}
 	switch {
 	case k == nil:
-	case k.state == confirming && query.kind == nil && !orphaned && query.sentAt >= e.waitEnd:
+	case e.next > 0:
+		c.schedule(&e.timer, c.now())
+	case k.state == confirming && query.kind == nil && !orphaned && e.roundStart >= e.waitEnd:
 		k.endRetries(ErrTimeout, k.cause)
 	case k.state == confirming:
 		c.schedule(&e.timer, max(c.now()+confirmDelay, e.waitEnd))

@@ -42,6 +42,9 @@ type session struct {
 	conn       net.Conn
 	raw        net.Conn // conn, or the connection beneath its TLS layer
 	addr       target
+	peer       identity
+	generation generation
+	openedAt   time.Duration
 	wake       chan struct{} // wakes the writer
 	readerDone chan struct{} // closed when the reader has exited
 
@@ -51,6 +54,7 @@ type session struct {
 	pending   map[uint64]*call // possibly sent and unanswered, by owner
 	load      int              // calls in out and pending
 	acquires  int              // how many of those are acquires
+	watches   int              // and how many are holders requests
 	cancels   []uint64         // owners to cancel
 	pingDue   bool
 	pingOwner uint64
@@ -81,10 +85,7 @@ func (s *session) overdue() bool { return s.err == nil && s.suspected && s.load 
 // add queues a call. Requires c.mu.
 func (s *session) add(k *call, now time.Duration) {
 	k.state, k.session = queued, s
-	s.load++
-	if k.op == wire.OpAcquire {
-		s.acquires++
-	}
+	s.count(k, 1)
 	s.out = append(s.out, k)
 	if s.timer.pos == 0 {
 		s.lastRead = now // no reply was outstanding until now
@@ -102,9 +103,16 @@ func (s *session) add(k *call, now time.Duration) {
 // detach removes a call from the session's load counts. Requires c.mu.
 func (s *session) detach(k *call) {
 	k.session = nil
-	s.load--
-	if k.op == wire.OpAcquire {
-		s.acquires--
+	s.count(k, -1)
+}
+
+func (s *session) count(k *call, delta int) {
+	s.load += delta
+	switch k.op {
+	case wire.OpAcquire:
+		s.acquires += delta
+	case wire.OpHolders:
+		s.watches += delta
 	}
 }
 
@@ -114,7 +122,7 @@ func (s *session) drop(k *call) {
 	s.detach(k)
 }
 
-// cancel asks the server to remove an acquire from its queue. Requires c.mu.
+// cancel asks the server to end the wait of an acquire or a holders request. Requires c.mu.
 func (s *session) cancel(owner uint64) {
 	s.cancels = append(s.cancels, owner)
 	poke(s.wake)
@@ -185,17 +193,18 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		if k.state != queued || k.session != s {
 			continue
 		}
-		if now >= k.sendUntil() {
-			kind, cause := c.unsentError(k)
-			c.settleUnsent(k, kind, cause)
-			continue
+		if s.needsFreshWelcome(k) {
+			s.drain(now)
+			s.detach(k)
+			c.requeue(k)
+			c.assignCalls(now)
+			break
 		}
-		if k.op == wire.OpKeep && k.lock != nil && k.lock.state != held {
-			c.settleUnsent(k, ErrNotHeld, k.lock.endReason()) // renewing would keep the key locked for another lease
+		if s.rejectUnsendable(k, now) {
 			continue
 		}
 		off := len(buf)
-		buf = k.append(buf, now)
+		buf = k.append(buf, s.peer.version2(), now)
 		k.state, k.sentAt = possiblySent, now
 		s.pending[k.owner] = k
 		s.inWrite = append(s.inWrite, frame{off, k.owner})
@@ -220,17 +229,31 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	return buf, true
 }
 
-// append encodes the call's request as of now. The arguments were validated before submission, so encoding
-// cannot fail.
-func (k *call) append(buf []byte, now time.Duration) []byte {
-	k.waitSent = k.wireWait(now)
-	req := wire.Request{Op: k.op, Wait: k.waitSent, Lease: k.lease, Owner: k.owner, Token: k.token}
-	req.Text = append(k.c.scratch[:0], k.key...) // scratch is guarded by c.mu
-	buf, err := wire.AppendRequest(buf, &req)
-	if err != nil {
-		panic(fmt.Sprintf("holdfast client: request was not validated: %v", err))
+// rejectUnsendable settles a queued call that must not be sent on this session, and reports whether it did.
+// Requires c.mu.
+func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
+	var kind, cause error
+	switch {
+	case now >= k.sendUntil():
+		kind, cause = s.c.unsentError(k)
+	case k.op == wire.OpKeep && k.lock != nil && k.lock.state != held:
+		kind, cause = ErrNotHeld, k.lock.endReason() // renewing would keep the key locked for another lease
+	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
+		kind, cause = ErrNotHeld, s.c.replacedErr // here the same token may be another client's grant
+	default:
+		if kind, cause = ErrRefused, s.checkSupport(k, now); cause == nil {
+			return false
+		}
 	}
-	return buf
+	s.c.settleUnsent(k, kind, cause)
+	return true
+}
+
+// drain moves the unsent calls to other sessions, and closes this one once it has no calls. Requires c.mu.
+func (s *session) drain(now time.Duration) {
+	s.draining = true
+	s.requeueUnsent()
+	s.c.schedule(&s.timer, now) // it may have no outstanding calls
 }
 
 // writeFailed fails the session, but lets the reader drain the replies that were already sent.

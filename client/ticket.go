@@ -65,6 +65,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	a, err := newAcquireConfig(key, opts)
 	k.immediate, k.renew, k.lease = a.wait == 0, a.renew, wholeSeconds(a.lease)
 	k.retry = a.retry
+	k.limit, k.value, k.atLeast = a.wireLimit(), a.value, a.atLeast
 	k.sendDeadline, k.deadline = now+a.wait, now+a.wait+transportTimeout
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	if err == nil && ctxErr == nil {
@@ -100,6 +101,8 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 			c.discardGrant(k, ctxErr)
 		case now >= k.deliverBy():
 			c.discardGrant(k, errLateGrant)
+		case k.generation != c.generation:
+			c.discardGrant(k, c.replacedErr)
 		case c.closed:
 			c.discardGrant(k, ErrClosed)
 		default:
@@ -123,7 +126,7 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 // earliestExpiry returns the earliest time at which the lease can expire on the server. The lease began
 // waited_ms after the server read the request, which was after sentAt.
 func (k *call) earliestExpiry() time.Duration {
-	return k.sentAt + time.Duration(k.reply.WaitedMS)*time.Millisecond + seconds(k.lease)
+	return k.sentAt + milliseconds(k.reply.WaitedMS) + seconds(k.lease)
 }
 
 // validUntil returns the client-side lease deadline of this grant. It is capped by the grant's arrival
@@ -136,10 +139,16 @@ func (k *call) validUntil() time.Duration {
 // deliverBy returns the time from which collect discards the grant.
 func (k *call) deliverBy() time.Duration { return min(k.deadline, k.validUntil()) }
 
-// discardGrant releases a grant that will not be delivered and settles its call as indeterminate.
-// Requires c.mu.
+// discardGrant releases a grant that will not be delivered and settles its call as indeterminate. The
+// release is never delayed, because no work was done under the grant. Requires c.mu.
 func (c *Client) discardGrant(k *call, why error) {
 	k.takenUntil = k.grantedAt + seconds(k.lease) // the latest possible expiry: the lease began before the grant arrived
-	c.releaseInBackground(k.key, k.reply.Token, k.takenUntil)
+	if k.renewal != nil {
+		k.takenUntil = c.now() + seconds(k.lease)
+		k.renewal.onSettle = nil
+		c.dropCall(k.renewal, ErrNotHeld)
+		k.renewal = nil
+	}
+	c.releaseInBackground(grantRef{k.key, k.reply.Token, k.generation}, 0, k.takenUntil)
 	c.settle(k, ErrIndeterminate, why)
 }

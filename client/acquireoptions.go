@@ -1,0 +1,139 @@
+package client
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+type acquireConfig struct {
+	wait    time.Duration
+	lease   time.Duration
+	atLeast time.Duration
+	limit   int64
+	value   string
+	shared  bool
+	renew   bool
+	retry   bool
+}
+
+// An AcquireOption configures one acquire.
+type AcquireOption struct {
+	set    func(a acquireConfig, o AcquireOption) acquireConfig // takes no closure or pointer, so options do not allocate
+	number int64
+	text   string
+}
+
+// WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, and 0 makes one
+// immediate attempt. The wait may be rounded up to whole seconds, so a timeout may be reported up to a second
+// late.
+func WithWait(d time.Duration) AcquireOption {
+	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
+		a.wait = time.Duration(o.number)
+		return a
+	}}
+}
+
+// WithLease sets how long the cluster keeps the lock after its grant or last renewal, from 1 s to 24 h,
+// rounded up to whole seconds. The default is 15 s. A lease above the cluster's --max-lease is refused.
+func WithLease(d time.Duration) AcquireOption {
+	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
+		a.lease = time.Duration(o.number)
+		return a
+	}}
+}
+
+// WithLimit makes the key a semaphore: the lock is granted only while the key has at most n holders, this one
+// included. n is from 1, the default, to 65535. If callers disagree, the smallest limit among the holders
+// applies. See also [Lock.Slot]. Of WithLimit and [WithShared], the last one given counts.
+func WithLimit(n int) AcquireOption {
+	return AcquireOption{number: int64(n), set: func(a acquireConfig, o AcquireOption) acquireConfig {
+		a.limit, a.shared = o.number, false
+		return a
+	}}
+}
+
+// WithShared acquires a read lock, which tolerates any number of other holders. A plain acquire of the same key
+// is the write lock. Waiters are served in order, so readers cannot starve a writer. A read lock cannot be
+// upgraded.
+func WithShared() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.limit, a.shared = 1, true; return a }}
+}
+
+// WithValue attaches v to the grant, for [Client.Holders] and [Client.Watch] to show. It is at most 1024 bytes
+// of UTF-8 without a newline.
+func WithValue(v string) AcquireOption {
+	return AcquireOption{text: v, set: func(a acquireConfig, o AcquireOption) acquireConfig { a.value = o.text; return a }}
+}
+
+// WithAtLeast keeps the key taken for at least d after the grant, from 0 to 24 h, however soon the lock is
+// released. A short job that is started on several machines with a wait of 0 then runs only once. The delay is
+// part of the release (see [Lock.ReleaseAfter]), so if the holder dies, the key is free when its lease ends.
+func WithAtLeast(d time.Duration) AcquireOption {
+	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
+		a.atLeast = time.Duration(o.number)
+		return a
+	}}
+}
+
+// WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
+func WithoutRenewal() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew = false; return a }}
+}
+
+// WithRetry keeps an acquire waiting through leader failures and broken connections. Whenever an attempt
+// ends indeterminate and some of the wait remains, the client starts a new attempt, with a new owner, for
+// the rest of the wait. It keeps its place among the waiters that return to a new leader within 5 s, and
+// otherwise joins the tail of the queue. Meanwhile the client releases any grant to an earlier attempt. A
+// wait of 0 is still a single attempt. [Client.Do] and [Client.Campaign] always retry.
+//
+// If no attempt succeeds after one was indeterminate, the result is [ErrTimeout] only if the wait has ended
+// and the leader then confirms that no earlier attempt holds the key. Any other failure, such as an
+// unreachable cluster or a cancelled context, is reported as [ErrIndeterminate].
+func WithRetry() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.retry = true; return a }}
+}
+
+func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
+	a := acquireConfig{wait: DefaultWait, lease: DefaultLease, limit: 1, renew: true}
+	for _, o := range opts {
+		if o.set != nil {
+			a = o.set(a, o)
+		}
+	}
+	var err error
+	switch {
+	case a.wait < 0 || a.wait > MaxExtendedWait:
+		err = fmt.Errorf("wait %s is out of range, use 0 to 24h", a.wait)
+	case a.limit < 1 || a.limit > wire.MaxLimit:
+		err = fmt.Errorf("limit %d is out of range, use 1 to %d", a.limit, wire.MaxLimit)
+	case a.atLeast < 0 || a.atLeast > MaxExtendedLease:
+		err = fmt.Errorf("minimum hold time %s is out of range, use 0 to 24h", a.atLeast)
+	case a.value != "":
+		err = wire.ValidValue(a.value)
+	}
+	return a, cmp.Or(err, checkLease(a.lease), wire.ValidKey(key))
+}
+
+func (a *acquireConfig) wireLimit() uint32 {
+	if a.shared {
+		return wire.Unlimited
+	}
+	return uint32(a.limit)
+}
+
+func checkLease(lease time.Duration) error {
+	if lease < MinLease || lease > MaxExtendedLease {
+		return fmt.Errorf("lease %s is out of range, use %s to 24h", lease, MinLease)
+	}
+	return nil
+}
+
+func checkDelay(d time.Duration) error {
+	if d < 0 || d > MaxExtendedLease {
+		return fmt.Errorf("release delay %s is out of range, use 0 to 24h", d)
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package client
+
+// This file chooses the frame for a call. A call's op is always that of version 1 where one exists, and the
+// extended frame is used only if the version 1 frame cannot express the request.
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+const (
+	// noticeableDelay is the time before its first send from which an acquire reports how long it has already
+	// waited.
+	noticeableDelay = 20 * time.Millisecond
+	// welcomeLifetime is how long a welcome is trusted to say that the cluster has version 1 members.
+	welcomeLifetime = time.Second
+)
+
+// extendedFeature names the part of the request that version 1 cannot express at now, or returns "".
+func (k *call) extendedFeature(now time.Duration) string {
+	switch {
+	case k.op == wire.OpHolders:
+		return "listing or watching holders"
+	case k.op == wire.OpRelease && k.holdUntil > now:
+		return "a delayed release"
+	case seconds(k.lease) > MaxLease:
+		return "a lease over 255 s"
+	case k.op != wire.OpAcquire:
+		return ""
+	case k.limit != 1:
+		return "a lock with several holders"
+	case k.value != "":
+		return "a value"
+	case k.remainingWait(now) > MaxWait:
+		return "a wait over 255 s"
+	}
+	return ""
+}
+
+// checkSupport returns an error if the session's cluster cannot execute the call. Requires c.mu.
+func (s *session) checkSupport(k *call, now time.Duration) error {
+	// The server cannot know that an acquire will need a delayed release, so only the client can refuse it.
+	if k.atLeast > 0 && s.peer.oldest < wire.Version2 {
+		return unsupported(fmt.Sprintf("a minimum hold time needs protocol version 2, which not every member of the cluster at %s speaks; "+
+			"upgrade all members", s.addr))
+	}
+	if s.peer.version2() {
+		return nil
+	}
+	if feature := k.extendedFeature(now); feature != "" {
+		return unsupported(fmt.Sprintf("%s needs protocol version 2, but the leader at %s speaks only version 1; upgrade all members", feature, s.addr))
+	}
+	return nil
+}
+
+// needsFreshWelcome reports whether checkSupport would refuse the call because of an upgrade that may have
+// finished since the handshake.
+func (s *session) needsFreshWelcome(k *call) bool {
+	return k.atLeast > 0 && s.peer.oldest == wire.Version && k.start-s.openedAt > welcomeLifetime
+}
+
+// remainingWait returns how long the server may still keep the request waiting.
+func (k *call) remainingWait(now time.Duration) time.Duration {
+	if k.op != wire.OpAcquire && k.op != wire.OpHolders || k.immediate {
+		return 0
+	}
+	return max(k.sendDeadline-now, 0)
+}
+
+// hasWaited reports whether an acquire should claim its place in the queue of a new leader.
+func (k *call) hasWaited(now time.Duration) bool {
+	return k.op == wire.OpAcquire && !k.immediate && (k.redirects > 0 || k.earlier != nil || now-k.start >= noticeableDelay)
+}
+
+// append encodes the call's request as of now, and records the op and the wait that were sent. The arguments
+// were validated before submission, so encoding cannot fail. Requires c.mu.
+func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
+	req := wire.Request{Op: k.op, Owner: k.owner, Token: k.token}
+	req.Text = append(k.c.scratch[:0], k.key...)
+	wait := k.remainingWait(now)
+	switch {
+	case version2 && k.holder != 0:
+		req.Op, req.Holder = wire.OpFind, k.holder
+	case version2 && (k.hasWaited(now) || k.extendedFeature(now) != ""):
+		k.extend(&req, wait, now)
+	default:
+		req.Wait, req.Lease = uint8(wholeSeconds(wait)), uint8(k.lease)
+	}
+	k.sentOp, k.waitSent = req.Op, seconds(req.Wait)+milliseconds(req.WaitMS)
+	buf, err := wire.AppendRequest(buf, &req)
+	if err != nil {
+		panic(fmt.Sprintf("holdfast client: request was not validated: %v", err))
+	}
+	return buf
+}
+
+// extend turns req into the version 2 request for the call.
+func (k *call) extend(req *wire.Request, wait, now time.Duration) {
+	req.WaitMS, req.LeaseMS = wholeMilliseconds(wait), k.lease*1000
+	switch k.op {
+	case wire.OpAcquire:
+		req.Op, req.Limit, req.Value = wire.OpAcquireExt, k.limit, append(req.Text[len(req.Text):], k.value...)
+		if !k.immediate {
+			req.WaitedMS = uint32(min(max(now-k.start, 0).Milliseconds(), math.MaxUint32))
+		}
+	case wire.OpKeep:
+		req.Op = wire.OpKeepExt
+	case wire.OpRelease:
+		req.Op, req.DelayMS = wire.OpReleaseAfter, wholeMilliseconds(k.holdUntil-now)
+	case wire.OpHolders:
+		req.HoldersVersion = k.version
+	}
+}
+
+// wholeSeconds rounds d up to seconds and clamps it to the protocol's range of 0 to 24 hours.
+func wholeSeconds(d time.Duration) uint32 {
+	return uint32((min(max(d, 0), MaxExtendedLease) + time.Second - 1) / time.Second)
+}
+
+// wholeMilliseconds is like wholeSeconds for milliseconds.
+func wholeMilliseconds(d time.Duration) uint32 {
+	return uint32((min(max(d, 0), MaxExtendedLease) + time.Millisecond - 1) / time.Millisecond)
+}
+
+func seconds[N uint8 | uint32](n N) time.Duration { return time.Duration(n) * time.Second }
+
+func milliseconds(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }

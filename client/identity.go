@@ -1,0 +1,266 @@
+package client
+
+// Cluster identity. Addresses get reused, so the node at an address may belong to another cluster, which
+// would grant a key that is held in the right one. The checks are in three places:
+//
+//   - expectation.check, in the handshake: the node has the configured name and, at an address learned from
+//     a redirect, the identity of the node that redirected.
+//   - Client.admit, before a session starts: a cluster ID that is new to the client is accepted only if the
+//     endpoints agree on it.
+//   - session.encode: a token is sent only to the cluster that issued it (see generation).
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// agreementTimeout is how long a client's first session is delayed for endpoints that have not presented
+// their identity yet. It is short because every Open pays it while an endpoint is unresponsive.
+const agreementTimeout = 200 * time.Millisecond
+
+// ErrWrongCluster accompanies [ErrUnavailable] when a node belongs to another cluster than expected: it does
+// not have the name given to [WithClusterName], a redirect led to it from a node of another cluster, or the
+// endpoints disagree. No request was sent to it. It also accompanies [ErrNotHeld] and [ErrLost] for a lock
+// whose cluster has been replaced.
+var ErrWrongCluster = errors.New("wrong cluster")
+
+func wrongCluster(format string, args ...any) error {
+	return explained{ErrWrongCluster, fmt.Sprintf(format, args...)}
+}
+
+func isWrongCluster(err error) bool { return errors.Is(err, ErrWrongCluster) }
+
+// ClusterInfo identifies a cluster.
+type ClusterInfo struct {
+	Name string // chosen by the operator
+	ID   string // generated when the cluster was bootstrapped or recovered, in hexadecimal
+}
+
+// Cluster returns the identity of the cluster to which the client last connected. It is empty if that leader
+// speaks only protocol version 1.
+func (c *Client) Cluster() ClusterInfo {
+	c.lock()
+	defer c.unlock()
+	if !c.leader.hasID() {
+		return ClusterInfo{}
+	}
+	return ClusterInfo{Name: c.leader.name, ID: hex.EncodeToString(c.leader.id[:])}
+}
+
+// identity is what a node presents in its welcome. It is zero for a node that speaks only version 1.
+type identity struct {
+	name   string
+	id     [16]byte // zero while the node has not joined a cluster
+	oldest uint8    // the lowest protocol version that a member is known to speak
+}
+
+func (i identity) version2() bool { return i.oldest != 0 }
+func (i identity) hasID() bool    { return i.id != [16]byte{} }
+
+func (i identity) String() string {
+	if !i.hasID() {
+		return fmt.Sprintf("cluster %q", i.name)
+	}
+	return fmt.Sprintf("cluster %q (ID %x)", i.name, i.id)
+}
+
+// A generation numbers the clusters to which a client has been connected. It starts at 1 and increases when
+// another cluster replaces the one at the endpoints. A token means nothing to any other generation.
+type generation uint16
+
+// A referral is what the latest redirect to an address says about the node there.
+type referral struct {
+	from    string   // the address that redirected; empty if none has
+	cluster identity // zero if no node on the way has presented one
+	allowV1 bool     // the cluster may have version 1 members
+}
+
+// referralBy returns the referral for a redirect by the node at from, which presented peer. A version 1 node
+// passes on the identity that was expected of it. Requires c.mu.
+func (c *Client) referralBy(from target, peer identity) referral {
+	if peer.version2() {
+		return referral{from.name, peer, peer.oldest == wire.Version}
+	}
+	r := referral{from: from.name, allowV1: c.cfg.clusterName == ""}
+	if a := c.addrs[target{name: from.name}]; a != nil && !a.endpoint {
+		r.cluster = a.referral.cluster
+	}
+	return r
+}
+
+// An expectation is what a node must present before the client sends it anything of value.
+type expectation struct {
+	referral
+	name     string // see WithClusterName
+	endpoint bool   // the address is configured, so it needs no referral
+}
+
+// expectationFor returns the expectation for the node at t. Requires c.mu.
+func (c *Client) expectationFor(t target) expectation {
+	e := expectation{name: c.cfg.clusterName}
+	if a := c.addrs[target{name: t.name}]; a != nil {
+		e.referral, e.endpoint = a.referral, a.endpoint
+	}
+	switch {
+	case e.endpoint:
+		e.cluster = identity{}
+	case !e.cluster.hasID() && c.cluster.hasID():
+		e.cluster = c.cluster
+	}
+	return e
+}
+
+// restricts reports whether check can reject a version 2 node.
+func (e expectation) restricts() bool { return e.name != "" || e.cluster.version2() }
+
+var errNotJoined = errors.New("the node has not joined a cluster yet")
+
+// check returns an error unless a node that presents peer meets the expectation.
+func (e expectation) check(peer identity) error {
+	switch {
+	case peer.version2():
+	case e.allowV1:
+		return nil
+	case e.name != "":
+		return unsupported(fmt.Sprintf("the node speaks only protocol version 1, so it cannot confirm that it belongs to cluster %q; "+
+			"upgrade it, or connect without a cluster name", e.name))
+	case e.cluster.version2():
+		return wrongCluster("the node speaks only protocol version 1, so it is not a member of %s, whose node %s redirected there", e.cluster, e.from)
+	default:
+		return nil
+	}
+	switch {
+	case e.cluster.hasID() && !peer.hasID() && peer.name == e.cluster.name:
+		return errNotJoined
+	case e.cluster.hasID() && peer.id != e.cluster.id, e.cluster.version2() && !e.cluster.hasID() && peer.name != e.cluster.name:
+		return wrongCluster("the node belongs to %s, but %s of %s redirected there; "+
+			"set --advertise-client-addr on each node to an address that leads to that node from here", peer, e.from, e.cluster)
+	case e.name != "" && peer.name != e.name:
+		return wrongCluster("the node belongs to %s, not to cluster %q; check the endpoints and the cluster name", peer, e.name)
+	}
+	return nil
+}
+
+// A sighting is the identity that an endpoint has presented in consecutive handshakes of this discovery.
+type sighting struct {
+	identity
+	first, last time.Duration
+}
+
+// record notes the result of a handshake. peer is zero if it failed.
+func (s *sighting) record(peer identity, now time.Duration) {
+	if peer.id != s.id {
+		s.first = now
+	}
+	s.identity, s.last = peer, now
+}
+
+// endpointConflict returns an error if two endpoints have presented different IDs at the same time. One after
+// the other is no conflict, because the cluster may have been rebuilt in between. Requires c.mu.
+func (c *Client) endpointConflict() error {
+	for t, a := range c.addrs {
+		for u, b := range c.addrs {
+			if a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id && a.seen.first < b.seen.last && b.seen.first < a.seen.last {
+				return conflict(t, a.seen.identity, u, b.seen.identity)
+			}
+		}
+	}
+	return nil
+}
+
+func conflict(t target, a identity, u target, b identity) error {
+	if u.name < t.name {
+		t, a, u, b = u, b, t, a
+	}
+	return wrongCluster("%s belongs to %s, but %s belongs to %s; list the nodes of one cluster only", t, a, u, b)
+}
+
+// awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
+// Replacing a known cluster ends all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
+// and unlocks it while waiting.
+func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
+	if !peer.hasID() || peer.id == c.cluster.id {
+		return
+	}
+	timeout := agreementTimeout
+	if c.cluster.hasID() {
+		timeout = maxBackoff + c.cfg.dialTimeout
+	}
+	expired := time.NewTimer(timeout)
+	defer expired.Stop()
+	for waiting := true; waiting && c.hasUntriedEndpoint(); c.lock() {
+		tried := c.addrTried
+		c.unlock()
+		select {
+		case <-tried:
+		case <-expired.C:
+			waiting = false
+		case <-ctx.Done():
+			waiting = false
+		}
+	}
+}
+
+// hasUntriedEndpoint reports whether an endpoint has not finished a handshake in this discovery. Requires c.mu.
+func (c *Client) hasUntriedEndpoint() bool {
+	for _, a := range c.addrs {
+		if a.endpoint && !a.tried {
+			return true
+		}
+	}
+	return false
+}
+
+// admit decides whether the leader at t may get a session, and adopts its identity if so. Requires c.mu.
+func (c *Client) admit(t target, peer identity) error {
+	if peer.hasID() && peer.id != c.cluster.id {
+		vouched := !c.cluster.hasID()
+		for u, a := range c.addrs {
+			if a.seen.hasID() && a.seen.id != peer.id {
+				return conflict(t, peer, u, a.seen.identity)
+			}
+			vouched = vouched || a.seen.hasID()
+		}
+		if !vouched {
+			return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, c.cluster)
+		}
+		if c.cluster.hasID() {
+			c.replaceCluster(peer)
+		}
+		c.cluster = peer
+	}
+	c.leader = peer
+	if peer.oldest > wire.Version { // any upgrade is over, so referrals from that time are out of date
+		for _, a := range c.addrs {
+			a.referral.allowV1 = false
+		}
+	}
+	return nil
+}
+
+// replaceCluster ends everything that belongs to the previous cluster. Its locks are lost, because the new one
+// does not know them and may grant their keys. Requires c.mu.
+func (c *Client) replaceCluster(peer identity) {
+	c.logLocked(slog.LevelWarn, "the endpoints now belong to another cluster", "previous", c.cluster.String(), "current", peer.String())
+	c.generation++
+	c.replacedErr = wrongCluster("the endpoints now belong to %s, which has replaced %s", peer, c.cluster)
+	for _, l := range c.locks {
+		if !l.revokeHandoff() {
+			l.markEnded(c.replacedErr)
+		}
+	}
+	for len(c.sessions) > 0 {
+		c.sessions[0].abort(opaque{c.replacedErr})
+	}
+	maps.DeleteFunc(c.addrs, func(t target, _ *addr) bool {
+		first := c.addrs[target{name: t.name}]
+		return first == nil || !first.endpoint && first.referral.cluster.id != peer.id
+	})
+}

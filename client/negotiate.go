@@ -1,0 +1,123 @@
+package client
+
+// Version negotiation. The client asks for protocol version 2 and reconnects with version 1 if the server
+// rejects that. A version 1 session has no cluster identity and lacks features, so the client never settles
+// for one on weak or old evidence.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+const (
+	// fallbackMemory is how long an address that rejected version 2 is polled with version 1.
+	fallbackMemory = 30 * time.Second
+	// helloDelay, plus two round trips, is how long a connection must stay open before a delayed hello.
+	helloDelay = 50 * time.Millisecond
+)
+
+// negotiation is what earlier handshakes have shown about the protocol version at an address.
+type negotiation struct {
+	v1Until time.Duration // it rejected version 2 less than fallbackMemory before this time
+	leader  string        // the leader that it named then
+	hungUp  bool          // it closed the latest connection without a reply
+}
+
+// errVersion1 is the result of a version 2 hello that the server has rejected.
+var errVersion1 = errors.New("the server speaks only protocol version 1")
+
+// handshake connects to t, checks the node's identity and whether it is the leader. Host names are resolved on
+// every call. An unresponsive server cannot make an acquire indeterminate, because none is sent before the
+// pong.
+func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedError, error) {
+	address, err := c.resolve(ctx, t)
+	if err != nil {
+		return nil, nil, dialError{err}
+	}
+	var known negotiation
+	c.lock()
+	h := greeting{c: c, target: t, address: address, expect: c.expectationFor(t)}
+	a := c.addrs[t]
+	if a != nil {
+		known = a.negotiation
+	}
+	// A server that is not a holdfast node may reject a hello by closing the connection. But so does a node
+	// at its session limit, or a load balancer without a backend. Only they close it before the hello.
+	h.delayHello = known.hungUp && !c.cluster.hasID()
+	c.unlock()
+
+	g, moved, err := h.negotiate(ctx, &known)
+	if a != nil {
+		c.lock()
+		a.negotiation = known
+		c.unlock()
+	}
+	return g, moved, err
+}
+
+// negotiate performs the handshake in the highest version that the server speaks, and updates known.
+//
+// A remembered fallback saves the second connection only while polling yields nothing new. The node may have
+// been upgraded since, so a pong or a new redirect counts only once it has rejected version 2 again.
+func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *leaderConn, moved *movedError, err error) {
+	rejectV1 := h.expect.check(identity{})
+	remembered := rejectV1 == nil && h.c.now() < known.v1Until
+	if remembered {
+		if g, moved, err = h.attempt(ctx, wire.Version); err != nil {
+			*known = negotiation{} // it may be restarting for an upgrade
+			return nil, nil, err
+		}
+		if moved != nil && (moved.leader == "" || moved.leader == known.leader) {
+			return nil, moved, nil
+		}
+	}
+	g2, moved2, err2 := h.attempt(ctx, wire.Version2)
+	if !errors.Is(err2, errVersion1) {
+		if g != nil {
+			reset(g.raw)
+		}
+		*known = negotiation{hungUp: errors.As(err2, new(hangUp))}
+		return g2, moved2, err2
+	}
+	if rejectV1 != nil {
+		return nil, nil, rejectV1
+	}
+	if !remembered {
+		g, moved, err = h.attempt(ctx, wire.Version)
+	}
+	known.v1Until, known.leader = h.c.now()+fallbackMemory, ""
+	if moved != nil {
+		known.leader = moved.leader
+	}
+	return g, moved, err
+}
+
+// hangUp is the error of a connection that the server closed without sending a byte.
+type hangUp struct{ error }
+
+func (e hangUp) Unwrap() error { return e.error }
+
+// closedByPeer reports whether err, from a read, means that the server closed or reset the connection.
+func closedByPeer(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, io.EOF) || ok && op.Op == "read" && !op.Timeout()
+}
+
+// awaitHangUp returns an error if the server closes conn or sends anything within d.
+func awaitHangUp(conn net.Conn, d time.Duration) error {
+	_ = conn.SetReadDeadline(time.Now().Add(d))
+	_, err := conn.Read(make([]byte, wire.MaxReplyLen))
+	switch {
+	case err == nil:
+		return errors.New("the server sent data before the hello")
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil
+	}
+	return err
+}
