@@ -118,14 +118,14 @@ func TestBadArgumentsNeverReachTheServer(t *testing.T) {
 		for name, f := range map[string]func() error{
 			"empty key":     func() error { _, err := cl.Acquire(t.Context(), ""); return err },
 			"newline":       func() error { _, err := cl.Acquire(t.Context(), "a\nb"); return err },
-			"long wait":     func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(256*time.Second)); return err },
+			"long wait":     func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(MaxExtendedLease+time.Second)); return err },
 			"negative wait": func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(-1)); return err },
 			"no lease":      func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(0)); return err },
-			"long lease":    func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(256*time.Second)); return err },
+			"long lease":    func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(MaxExtendedLease+time.Second)); return err },
 			"query":         func() error { _, err := cl.Query(t.Context(), ""); return err },
 			"release":       func() error { return cl.ReleaseToken(t.Context(), "\xff", 1) },
 			"keep":          func() error { _, err := cl.KeepToken(t.Context(), "", 1, time.Second); return err },
-			"keep, lease":   func() error { _, err := cl.KeepToken(t.Context(), "k", 1, time.Hour); return err },
+			"keep, lease":   func() error { _, err := cl.KeepToken(t.Context(), "k", 1, 25*time.Hour); return err },
 		} {
 			if err := f(); !errors.Is(err, ErrRefused) {
 				t.Errorf("%s: %v", name, err)
