@@ -29,7 +29,7 @@ type load struct {
 
 // startLoad runs clients against the cluster, through its proxies if it has any. They stop at the end of
 // the test at the latest.
-func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int) *load {
+func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int, options ...func(*verify.Workload)) *load {
 	l := &load{t: t, c: c, rec: verify.NewRecorder()}
 	cfg := verify.Workload{
 		Clients: clients, Loners: loners, Seed: seed, Names: map[string]string{}, Recorder: l.rec, Resource: &verify.Resource{},
@@ -41,10 +41,29 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int)
 	for i := range keys {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))
 	}
+	for _, apply := range options {
+		apply(&cfg)
+	}
 	var ctx context.Context
 	ctx, l.stop = context.WithCancel(context.Background())
 	l.done.Go(func() { verify.RunWorkload(ctx, cfg) })
 	t.Cleanup(func() { l.stop(); l.done.Wait() })
+	return l
+}
+
+// startMixedLoad adds clients of a semaphore and of a read/write lock to those of exclusive locks. It
+// returns once they have held a key together and delayed a release, so that every fault meets such state.
+func startMixedLoad(t *testing.T, c *Cluster, seed uint64, loners int) *load {
+	t.Helper()
+	l := startLoad(t, c, seed, 12, 3, loners, func(w *verify.Workload) {
+		w.Sharers, w.Semaphores, w.ReadWrite = 12, []string{"semaphore"}, []string{"readwrite"}
+	})
+	Eventually(t, func() error {
+		if cover := verify.Cover(l.rec.History()); cover.Shared == 0 || cover.Delayed == 0 {
+			return fmt.Errorf("no key had several holders, or no release was delayed: %+v", cover)
+		}
+		return nil
+	})
 	return l
 }
 
@@ -152,14 +171,21 @@ func executed(t *testing.T, n *Node) (all []verify.Done, ok bool) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	kinds := map[string]verify.Kind{"granted": verify.Acquire, "released": verify.Release, "kept": verify.Keep}
+	kinds := map[string]verify.Kind{"granted": verify.Acquire, "released": verify.Release, "release delayed": verify.Release, "kept": verify.Keep}
 	for r := range d.Records {
 		if r.Problem != "" {
 			t.Errorf("%s, log entry %d: %s", n.ID, r.Index, r.Problem)
 		}
 		for _, o := range r.Operations {
-			if kind, done := kinds[o.Outcome]; done {
-				all = append(all, verify.Done{Index: r.Index, Kind: kind, Key: o.Key, Token: o.Token, Owner: o.Owner})
+			d := verify.Done{
+				Index: r.Index, Kind: kinds[o.Outcome], Key: o.Key, Token: o.Token, Owner: o.Owner,
+				Limit: uint32(o.Limit), Slot: uint32(o.Slot), Delay: time.Duration(o.DelayMS) * time.Millisecond,
+			}
+			if o.Shared {
+				d.Limit = verify.Unlimited
+			}
+			if d.Kind != "" {
+				all = append(all, d)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func TestMembersComeAndGo(t *testing.T) {
 }
 
 func churn(t *testing.T, c *Cluster, seed uint64, replacements int) {
-	l := startLoad(t, c, seed, 12, 3, 2)
+	l := startMixedLoad(t, c, seed, 2)
 	rng := rand.New(rand.NewPCG(seed, 1<<33))
 	for i := range replacements {
 		node := c.Nodes[rng.IntN(len(c.Nodes))]

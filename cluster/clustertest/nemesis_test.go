@@ -76,7 +76,7 @@ func (s scenario) runWith(t *testing.T, flags ...string) {
 		together = 1
 	}
 	for left := s.rounds.rounds(t); left > 0; left -= together {
-		n := &nemesis{load: startLoad(t, c, start, 12, 3, 3), rng: rand.New(rand.NewPCG(start, 1<<32))}
+		n := &nemesis{load: startMixedLoad(t, c, start, 3), rng: rand.New(rand.NewPCG(start, 1<<32))}
 		for range min(left, together) {
 			s.inject(n)
 		}
