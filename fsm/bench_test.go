@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"testing"
@@ -36,6 +37,37 @@ func BenchmarkApply(b *testing.B) {
 			tokens[i] = res.Outcomes[2*i+1].Token
 		}
 		b.StartTimer()
+	}
+}
+
+// BenchmarkHolders releases a random holder of one key and grants the key again, 50 times per entry. The
+// table has 10,000 grants in both cases.
+func BenchmarkHolders(b *testing.B) {
+	for _, holders := range []int{10, 10_000} {
+		b.Run(fmt.Sprint(holders), func(b *testing.B) {
+			table, index := filled(b, 10_000-holders), uint64(1<<20)
+			grant := sharedGrant("pool", uint32(holders))
+			var tokens []uint64
+			for _, o := range table.Apply(index, encode(&Entry{Epoch: 1, Ops: slices.Repeat([]Op{grant}, holders)})).Outcomes {
+				tokens = append(tokens, o.Token)
+			}
+			rnd, e := rand.New(rand.NewPCG(1, 2)), Entry{Epoch: 1, Ops: slices.Repeat([]Op{{Kind: KindRelease, Key: "pool"}, grant}, 50)}
+			var data []byte
+			for b.Loop() {
+				next := table.LastToken()
+				for i := 0; i < len(e.Ops); i += 2 {
+					next++
+					holder := &tokens[rnd.IntN(holders)]
+					e.Ops[i].Token, *holder = *holder, next
+				}
+				index++
+				data, _ = AppendEntry(data[:0], &e)
+				if table.Apply(index, data); table.LastToken() != next {
+					b.Fatal("a grant was rejected")
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(50*b.N), "ns/pair")
+		})
 	}
 }
 

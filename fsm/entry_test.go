@@ -31,6 +31,12 @@ var golden = []struct {
 	{"stage", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindStage, Key: "k", Token: 9, Owner: 2, Lease: time.Second, Label: "l", Addr: "a", Identity: "billing"}}}},
 	{"takeover-with", Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1", Staged: 3, Unused: 77}}}}},
 	{"hand-over", Entry{Epoch: 1 << 33, Stamp: 5 * time.Hour, Ops: []Op{{Kind: KindRelease, Key: "k", Token: 9}, {Kind: KindGrant, Key: "k", Owner: 1, Lease: time.Second}}}},
+	{"grant-extended", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindGrant, Key: "k", Owner: 2, Lease: 24 * time.Hour, Label: "l", Addr: "a", Identity: "billing", Value: "db1", Limit: 3}}}},
+	{"grant-shared", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindGrant, Key: "k", Owner: 2, Lease: time.Second, Limit: Unlimited}}}},
+	{"keep-extended", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindKeep, Key: "k", Token: 9, Lease: 1500 * time.Millisecond, Identity: "billing"}}}},
+	{"release-delayed", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindRelease, Key: "k", Token: 9, Delay: 5 * time.Minute, Identity: "billing"}}}},
+	{"stage-extended", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindStage, Key: "k", Token: 9, Owner: 2, Lease: time.Millisecond, Label: "l", Addr: "a", Identity: "billing", Value: "db1", Limit: 300, Slot: 258, Released: true}}}},
+	{"break", Entry{Epoch: 7, Stamp: time.Second, Ops: []Op{{Kind: KindBreak, Key: "k", Token: 9}}}},
 }
 
 // Logs outlive releases, and clusters run mixed versions during upgrades. If a limit changed, one
@@ -89,16 +95,24 @@ func TestGoldenEntries(t *testing.T) {
 func TestInvalidEntriesAreNotEncoded(t *testing.T) {
 	long := strings.Repeat("x", MaxTextLen+1)
 	for name, op := range map[string]Op{
-		"no key":         {Kind: KindRelease, Token: 1},
-		"long key":       {Kind: KindRelease, Key: long[:MaxKeyLen+1], Token: 1},
-		"lease 0":        {Kind: KindGrant, Key: "k"},
-		"lease 256":      {Kind: KindGrant, Key: "k", Lease: 256 * time.Second},
-		"half seconds":   {Kind: KindKeep, Key: "k", Lease: 1500 * time.Millisecond},
-		"long label":     {Kind: KindGrant, Key: "k", Lease: time.Second, Label: long},
-		"long identity":  {Kind: KindRelease, Key: "k", Token: 1, Identity: long},
-		"expiry as":      {Kind: KindExpire, Key: "k", Token: 1, Identity: "me"},
-		"unknown kind":   {Kind: 99, Key: "k"},
-		"empty takeover": {Kind: KindTakeover},
+		"no key":          {Kind: KindRelease, Token: 1},
+		"long key":        {Kind: KindRelease, Key: long[:MaxKeyLen+1], Token: 1},
+		"lease 0":         {Kind: KindGrant, Key: "k"},
+		"long label":      {Kind: KindGrant, Key: "k", Lease: time.Second, Label: long},
+		"long identity":   {Kind: KindRelease, Key: "k", Token: 1, Identity: long},
+		"expiry as":       {Kind: KindExpire, Key: "k", Token: 1, Identity: "me"},
+		"lease 999 ms":    {Kind: KindGrant, Key: "k", Lease: 999 * time.Millisecond},
+		"keep over 24 h":  {Kind: KindKeep, Key: "k", Lease: MaxExtendedLease + time.Millisecond},
+		"keep in µs":      {Kind: KindKeep, Key: "k", Lease: time.Second + time.Microsecond},
+		"delay over 24 h": {Kind: KindRelease, Key: "k", Delay: MaxExtendedLease + time.Millisecond},
+		"negative delay":  {Kind: KindRelease, Key: "k", Delay: -time.Second},
+		"limit 65536":     {Kind: KindGrant, Key: "k", Lease: time.Second, Limit: MaxLimit + 1},
+		"value too long":  {Kind: KindGrant, Key: "k", Lease: time.Second, Value: long},
+		"slot at limit":   {Kind: KindStage, Key: "k", Token: 1, Lease: time.Second, Limit: 2, Slot: 2},
+		"slot 65535":      {Kind: KindStage, Key: "k", Token: 1, Lease: time.Second, Limit: Unlimited, Slot: MaxHolders},
+		"break as":        {Kind: KindBreak, Key: "k", Token: 1, Identity: "me"},
+		"unknown kind":    {Kind: 99, Key: "k"},
+		"empty takeover":  {Kind: KindTakeover},
 	} {
 		before := []byte("before")
 		b, err := AppendEntry(before, &Entry{Ops: []Op{op}})
@@ -155,6 +169,12 @@ func TestGoldenSnapshot(t *testing.T) {
 	table := filled(t, 0)
 	table.Apply(2, encode(&Entry{Epoch: 1, Stamp: time.Second, Ops: []Op{{Kind: KindGrant, Key: "k", Owner: 5, Lease: time.Second, Label: "l", Addr: "a", Identity: "billing"}}}))
 	goldenSnapshot(t, "testdata/snapshot_identities.golden", table)
+	table = filled(t, 0)
+	table.Apply(2, encode(&Entry{Epoch: 1, Stamp: time.Second, Ops: []Op{
+		{Kind: KindGrant, Key: "k", Lease: time.Hour, Limit: 2},
+		{Kind: KindGrant, Key: "k", Owner: 5, Lease: time.Second, Label: "l", Addr: "a", Identity: "billing", Value: "db1", Limit: 3},
+		{Kind: KindRelease, Key: "k", Token: 78}, {Kind: KindRelease, Key: "k", Token: 79, Delay: 1500 * time.Millisecond}}}))
+	goldenSnapshot(t, "testdata/snapshot_extended.golden", table)
 }
 
 func goldenSnapshot(t *testing.T, file string, table *Table) {
@@ -209,8 +229,8 @@ func TestEmptyIdentityIsRejected(t *testing.T) {
 
 // Apply decodes an entry in place, so the table must not retain references to its bytes.
 func TestTableDoesNotAliasEntry(t *testing.T) {
-	grant := Op{Kind: KindGrant, Key: "granted", Owner: 1, Lease: time.Minute, Label: "label", Addr: "addr", Identity: "who"}
-	staged := Op{Kind: KindStage, Key: "staged", Token: 1, Lease: time.Minute, Label: "other", Addr: "there", Identity: "else"}
+	grant := Op{Kind: KindGrant, Key: "granted", Owner: 1, Lease: time.Minute, Label: "label", Addr: "addr", Identity: "who", Value: "value", Limit: 2}
+	staged := Op{Kind: KindStage, Key: "staged", Token: 1, Lease: time.Minute, Label: "other", Addr: "there", Identity: "else", Value: "more", Limit: 2}
 	keep := Op{Kind: KindKeep, Key: "granted", Token: 1, Lease: time.Minute, Identity: "who"}
 	takeover := func(staged uint64) []Op {
 		return []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "n1", ClientAddr: "a:1", AdminAddr: "a:2", Staged: staged}}}
@@ -226,7 +246,7 @@ func TestTableDoesNotAliasEntry(t *testing.T) {
 			t.Fatalf("entry %d is still referenced", i+1)
 		}
 	}
-	if wiped.Len() != 2 {
-		t.Errorf("%d grants, want 2", wiped.Len())
+	if a, b := wiped.Holders("granted", 0, 1), wiped.Holders("staged", 0, 1); a.Count != 1 || b.Count != 1 || wiped.groups["granted"] == nil {
+		t.Errorf("holders %+v and %+v", a, b)
 	}
 }

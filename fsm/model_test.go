@@ -1,251 +1,237 @@
 package fsm
 
 import (
-	"bytes"
-	"fmt"
-	"math/rand/v2"
+	"cmp"
+	"slices"
 	"testing"
 	"time"
 )
 
 // model is a naive reference implementation of the lock table.
 type model struct {
-	clock  time.Duration
-	epoch  uint64
-	last   uint64
-	leader Takeover
-	id     [16]byte // the first one proposed
-	grants map[string]Grant
+	clock    time.Duration
+	epoch    uint64
+	last     uint64
+	leader   Takeover
+	id       [16]byte           // the first one proposed
+	grants   map[string][]Grant // oldest first
+	staged   []Op
+	extended bool
+	longest  time.Duration
 }
+
+func newModel() *model { return &model{grants: map[string][]Grant{}, longest: MaxLease} }
 
 func (m *model) apply(index uint64, e *Entry) Result {
 	if len(e.Ops) == 1 && e.Ops[0].Kind == KindTakeover {
-		to := e.Ops[0].Takeover
-		m.epoch, m.leader, m.last = index, *to, max(m.last, to.TokenFloor)
-		if m.id == ([16]byte{}) {
-			m.id = to.ClusterID
-		}
-		return Result{Index: index, Clock: m.clock, Outcomes: []Outcome{{Code: TookOver}}}
+		return Result{Index: index, Clock: m.clock, Outcomes: []Outcome{m.takeOver(index, *e.Ops[0].Takeover)}}
 	}
 	if e.Epoch == 0 || e.Epoch != m.epoch {
 		return Result{Index: index, Clock: m.clock, Stale: true}
 	}
 	m.clock = max(m.clock, e.Stamp)
 	res := Result{Index: index, Clock: m.clock}
+	blocked := "" // the key whose grant has just been rejected
 	for _, op := range e.Ops {
-		res.Outcomes = append(res.Outcomes, m.execute(op))
+		m.extended = m.extended || op.Kind == KindBreak || op.Delay > 0 || op.Released || op.Value != "" ||
+			op.Limit > 1 && (op.Kind == KindGrant || op.Kind == KindStage) ||
+			op.Lease > 255*time.Second || op.Lease%time.Second != 0
+		out := m.execute(op, op.Key == blocked)
+		if blocked = ""; out.Code == Held {
+			blocked = op.Key
+		}
+		res.Outcomes = append(res.Outcomes, out)
 	}
 	return res
 }
 
-func (m *model) execute(op Op) Outcome {
-	g, exists := m.grants[op.Key]
-	active := exists && g.Deadline > m.clock
-	switch op.Kind {
-	case KindGrant:
-		if active {
-			return Outcome{Code: Held, Token: g.Token, Deadline: g.Deadline}
-		}
-		m.last++
-		m.grants[op.Key] = Grant{Key: op.Key, Token: m.last, Owner: op.Owner, Lease: op.Lease, Deadline: m.clock + op.Lease,
-			Label: op.Label, Addr: op.Addr, Identity: op.Identity, Limit: 1}
-		return Outcome{Code: Granted, Token: m.last, Deadline: m.clock + op.Lease}
-	case KindRelease:
-		if !active || g.Token != op.Token {
-			return Outcome{Code: NotHeld}
-		}
-		if g.Identity != "" && op.Identity != "" && g.Identity != op.Identity {
-			return Outcome{Code: Forbidden}
-		}
-		delete(m.grants, op.Key)
-		return Outcome{Code: Released}
-	case KindKeep:
-		if !active || g.Token != op.Token {
-			return Outcome{Code: NotHeld}
-		}
-		if g.Identity != "" && op.Identity != "" && g.Identity != op.Identity {
-			return Outcome{Code: Forbidden}
-		}
-		g.Lease, g.Deadline = op.Lease, m.clock+op.Lease
-		m.grants[op.Key] = g
-		return Outcome{Code: Kept, Token: g.Token, Deadline: g.Deadline}
-	case KindExpire:
-		if !exists || active || g.Token != op.Token {
-			return Outcome{Code: NotExpired}
-		}
-		delete(m.grants, op.Key)
-		return Outcome{Code: Expired}
+// takeOver models a cluster that has issued tokens, so restored grants get new ones.
+func (m *model) takeOver(index uint64, to Takeover) Outcome {
+	staged, commit := m.staged, to.Staged > 0 && to.Staged == uint64(len(m.staged))
+	to.Staged = 0
+	m.epoch, m.leader, m.last, m.staged = index, to, max(m.last, to.TokenFloor), nil
+	if m.id == ([16]byte{}) {
+		m.id = to.ClusterID
 	}
-	return Outcome{Code: Ticked}
+	if !commit {
+		return Outcome{Code: TookOver}
+	}
+	staged = slices.DeleteFunc(staged, func(op Op) bool { return len(m.counted(op.Key)) > 0 })
+	if m.extended {
+		slices.SortStableFunc(staged, func(a, b Op) int { return cmp.Compare(a.Token, b.Token) })
+	}
+	out := Outcome{Code: Restored}
+	for _, op := range staged {
+		if holders := m.counted(op.Key); fits(holders, op.Limit) && !slotTaken(holders, op.Slot) {
+			m.add(op, op.Slot)
+			out.Token++
+		}
+	}
+	return out
 }
 
-// script generates a random log: mostly valid operations, leader changes, and entries from deposed
-// leaders.
-type script struct {
-	rnd    *rand.Rand
-	epoch  uint64
-	old    uint64
-	clock  time.Duration
-	tokens map[string]uint64
-	newest uint64
+// counted returns the holders that the grant rule counts: all but an expired exclusive one.
+func (m *model) counted(key string) []Grant {
+	return slices.DeleteFunc(slices.Clone(m.grants[key]), func(g Grant) bool { return g.Limit == 1 && g.Deadline <= m.clock })
 }
 
-func (s *script) entry(index uint64) *Entry {
-	if s.epoch == 0 || s.rnd.IntN(50) == 0 {
-		s.old, s.epoch = s.epoch, index
-		floor := uint64(0)
-		if s.rnd.IntN(3) == 0 {
-			floor = s.newest + s.rnd.Uint64N(1000)
-		}
-		return &Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{
-			NodeID: fmt.Sprintf("n%d", s.rnd.IntN(5)), ClientAddr: "c", AdminAddr: "a", TokenFloor: floor, ClusterID: [16]byte{byte(index)}}}}}
-	}
-	e := &Entry{Epoch: s.epoch, Stamp: s.clock + time.Duration(s.rnd.Int64N(int64(2*time.Second)))}
-	switch s.rnd.IntN(20) {
-	case 0:
-		e.Epoch = s.old
-		e.Stamp += time.Hour
-	case 1:
-		e.Stamp -= min(e.Stamp, time.Second) // a clock that has fallen behind
-	}
-	for range s.rnd.IntN(4) + 1 {
-		e.Ops = append(e.Ops, s.op())
-	}
-	return e
+// fits is the grant rule.
+func fits(holders []Grant, limit uint32) bool {
+	after := uint32(len(holders) + 1)
+	return after <= max(limit, 1) && !slices.ContainsFunc(holders, func(g Grant) bool { return after > g.Limit })
 }
 
-func (s *script) op() Op {
-	op := Op{Kind: KindTick + Kind(s.rnd.IntN(5)), Key: fmt.Sprintf("k%d", s.rnd.IntN(30))}
+func slotTaken(holders []Grant, slot uint32) bool {
+	return slices.ContainsFunc(holders, func(g Grant) bool { return g.Slot == slot })
+}
+
+func (m *model) add(op Op, slot uint32) Grant {
+	m.last++
+	m.longest = max(m.longest, op.Lease)
+	g := Grant{Key: op.Key, Token: m.last, Owner: op.Owner, Lease: op.Lease, Deadline: m.clock + op.Lease, Label: op.Label,
+		Addr: op.Addr, Identity: op.Identity, Limit: max(op.Limit, 1), Slot: slot, Value: op.Value, Released: op.Released}
+	m.grants[op.Key] = append(m.counted(op.Key), g)
+	return g
+}
+
+func (m *model) execute(op Op, blocked bool) Outcome {
 	switch op.Kind {
 	case KindTick:
-		return Op{Kind: KindTick}
+		return Outcome{Code: Ticked}
+	case KindStage:
+		m.staged = append(m.staged, op)
+		return Outcome{Code: Staged}
 	case KindGrant:
-		op.Owner, op.Label, op.Addr = s.rnd.Uint64(), fmt.Sprintf("l%d", s.rnd.IntN(3)), "addr"
-	default:
-		op.Token = s.tokens[op.Key]
-		if s.rnd.IntN(10) == 0 {
-			op.Token++
+		holders := m.counted(op.Key)
+		if blocked || !fits(holders, op.Limit) {
+			return Outcome{Code: Held, Shared: holders[0].Limit > 1, Token: holders[0].Token, Deadline: holders[0].Deadline}
 		}
+		slot := uint32(0)
+		for slotTaken(holders, slot) {
+			slot++
+		}
+		g := m.add(op, slot)
+		return Outcome{Code: Granted, Shared: g.Limit > 1, Slot: slot, Token: g.Token, Deadline: g.Deadline}
 	}
-	if op.Kind != KindExpire && s.rnd.IntN(2) == 0 {
-		op.Identity = fmt.Sprintf("app%d", s.rnd.IntN(2))
-	}
-	if op.Kind == KindGrant || op.Kind == KindKeep {
-		op.Lease = time.Duration(s.rnd.IntN(10)+1) * time.Second
-	}
-	return op
+	return m.executeByToken(op)
 }
 
-func (s *script) saw(e *Entry, res Result) {
-	s.clock = res.Clock
-	for i, o := range res.Outcomes {
-		if o.Code == Granted {
-			s.tokens[e.Ops[i].Key], s.newest = o.Token, o.Token
-		}
+func (m *model) executeByToken(op Op) Outcome {
+	g := new(Grant)
+	i := slices.IndexFunc(m.grants[op.Key], func(g Grant) bool { return g.Token == op.Token })
+	if i >= 0 {
+		g = &m.grants[op.Key][i]
 	}
+	active := g.Deadline > m.clock
+	out := Outcome{Code: Released, Shared: g.Limit > 1}
+	switch {
+	case op.Kind == KindExpire:
+		if i < 0 || active {
+			return Outcome{Code: NotExpired}
+		}
+		out.Code = Expired
+	case !active || g.Released && op.Kind != KindBreak:
+		return Outcome{Code: NotHeld}
+	case g.Identity != "" && op.Identity != "" && g.Identity != op.Identity:
+		return Outcome{Code: Forbidden}
+	case op.Kind == KindKeep || op.Delay > 0:
+		out.Code, g.Lease = Kept, op.Lease
+		if op.Delay > 0 {
+			out.Code, g.Lease, g.Released = Delayed, op.Delay, true
+		}
+		g.Deadline, m.longest = m.clock+g.Lease, max(m.longest, g.Lease)
+		out.Token, out.Deadline = g.Token, g.Deadline
+		return out
+	}
+	if m.grants[op.Key] = slices.Delete(m.grants[op.Key], i, i+1); len(m.grants[op.Key]) == 0 {
+		delete(m.grants, op.Key)
+	}
+	return out
 }
 
-// Replaying the log, restoring a snapshot and replaying the rest, and the reference model all produce
-// the same state.
-func TestReplayAndSnapshotMatchModel(t *testing.T) {
-	entries := 3000
-	if testing.Short() {
-		entries = 300
-	}
-	for seed := range uint64(20) {
-		s := &script{rnd: rand.New(rand.NewPCG(seed, 1)), tokens: map[string]uint64{}}
-		replayed, restored := NewTable(fnv1a), NewTable(fnv1a)
-		m := &model{grants: map[string]Grant{}}
-		highest := uint64(0)
-		for index := uint64(1); index <= uint64(entries); index++ {
-			e := s.entry(index)
-			data := encode(e)
-			want := m.apply(index, e)
-			got := replayed.Apply(index, data)
-			if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
-				t.Fatalf("seed %d entry %d %+v:\n got %+v\nwant %+v", seed, index, e, got, want)
-			}
-			restored.Apply(index, data)
-			s.saw(e, got)
-			for _, o := range got.Outcomes {
-				if o.Code == Granted {
-					if o.Token <= highest {
-						t.Fatalf("seed %d entry %d: token %d after %d", seed, index, o.Token, highest)
-					}
-					highest = o.Token
-				}
-			}
-			if s.rnd.IntN(100) == 0 {
-				restored = throughSnapshot(t, restored)
-			}
-		}
-		compare(t, replayed, m)
-		compare(t, restored, m)
-		if a, b := replayed.Hash(), restored.Hash(); a != b {
-			t.Fatalf("seed %d: hash %x by replay, %x through snapshots", seed, a, b)
+// all returns a copy of every grant, by key and token.
+func (m *model) all() map[Due]Grant {
+	all := map[Due]Grant{}
+	for key, holders := range m.grants {
+		for _, g := range holders {
+			all[Due{key, g.Token}] = g
 		}
 	}
-}
-
-func encode(e *Entry) []byte {
-	b, err := AppendEntry(nil, e)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
-func throughSnapshot(t *testing.T, from *Table) *Table {
-	t.Helper()
-	var buf bytes.Buffer
-	f := from.Freeze()
-	defer f.Release()
-	if err := f.Persist(&buf); err != nil {
-		t.Fatal(err)
-	}
-	to := NewTable(fnv1a)
-	to.Apply(1, encode(&Entry{Ops: []Op{{Kind: KindTakeover, Takeover: &Takeover{NodeID: "rubbish to be replaced"}}}}))
-	if err := to.Restore(&buf); err != nil {
-		t.Fatal(err)
-	}
-	return to
+	return all
 }
 
 // compare checks every way of reading the table against the model.
 func compare(t *testing.T, table *Table, m *model) {
 	t.Helper()
-	if table.Len() != len(m.grants) || table.Clock() != m.clock || table.Epoch() != m.epoch || table.LastToken() != m.last {
+	for key := range m.grants {
+		compareKey(t, table, m, key)
+	}
+	all, valueBytes, earliest := m.all(), 0, noDeadline
+	for _, g := range all {
+		valueBytes, earliest = valueBytes+len(g.Value), min(earliest, g.Deadline)
+	}
+	if table.Len() != len(all) || table.Clock() != m.clock || table.Epoch() != m.epoch || table.LastToken() != m.last {
 		t.Fatalf("table: %d grants, clock %s, epoch %d, token %d; model: %d, %s, %d, %d",
-			table.Len(), table.Clock(), table.Epoch(), table.LastToken(), len(m.grants), m.clock, m.epoch, m.last)
+			table.Len(), table.Clock(), table.Epoch(), table.LastToken(), len(all), m.clock, m.epoch, m.last)
 	}
 	if table.Leader() != m.leader || table.ClusterID() != m.id {
 		t.Fatalf("table: leader %+v of cluster %x; model: %+v of %x", table.Leader(), table.ClusterID(), m.leader, m.id)
 	}
-	earliest := time.Duration(1 << 62)
-	for key, want := range m.grants {
-		if got, ok := table.Lookup(key); !ok || got != want {
-			t.Fatalf("%s: %+v, want %+v", key, got, want)
-		}
-		earliest = min(earliest, want.Deadline)
+	if table.Extended() != m.extended || table.LongestLease() != m.longest || table.ValueBytes() != valueBytes {
+		t.Fatalf("table: extended %v, longest lease %s, %d value bytes; model: %v, %s, %d",
+			table.Extended(), table.LongestLease(), table.ValueBytes(), m.extended, m.longest, valueBytes)
 	}
-	if next, ok := table.NextDeadline(); ok != (len(m.grants) > 0) || ok && next != earliest {
+	if next, ok := table.NextDeadline(); ok != (len(all) > 0) || ok && next != earliest {
 		t.Fatalf("next deadline %s %v, want %s", next, ok, earliest)
 	}
 	for _, at := range []time.Duration{m.clock, m.clock + 3*time.Second, m.clock + time.Hour} {
 		want := 0
-		for _, g := range m.grants {
+		for _, g := range all {
 			if g.Deadline <= at {
 				want++
 			}
 		}
-		due := table.Due(at, 1000, nil)
+		due := table.Due(at, len(all), nil)
 		for _, d := range due {
-			if g := m.grants[d.Key]; g.Token != d.Token || g.Deadline > at {
+			if g, ok := all[d]; !ok || g.Deadline > at {
 				t.Fatalf("%+v is not due at %s", d, at)
 			}
 		}
 		if len(due) != want {
 			t.Fatalf("%d due at %s, want %d", len(due), at, want)
+		}
+	}
+}
+
+func compareKey(t *testing.T, table *Table, m *model, key string) {
+	t.Helper()
+	want := m.grants[key]
+	if got, ok := table.Lookup(key); ok != (len(want) > 0) || ok && got != want[0] {
+		t.Fatalf("%s: oldest holder %+v, want that of %+v", key, got, want)
+	}
+	var listed []Grant
+	for after, more := uint64(0), true; more; {
+		page := table.Holders(key, after, 3)
+		if page.Count != len(want) || len(page.Grants) > 3 || page.Version == 0 {
+			t.Fatalf("%s: page %+v of %d holders", key, page, len(want))
+		}
+		if listed, more = append(listed, page.Grants...), page.More; more {
+			after = listed[len(listed)-1].Token
+		}
+	}
+	if !slices.Equal(listed, want) {
+		t.Fatalf("%s:\n got %+v\nwant %+v", key, listed, want)
+	}
+	for _, g := range want {
+		byToken, _ := table.LookupToken(key, g.Token)
+		if byOwner, _ := table.LookupOwner(key, g.Owner); byToken != g || byOwner != g {
+			t.Fatalf("%+v by token, %+v by owner, want %+v", byToken, byOwner, g)
+		}
+	}
+	occupancy := table.Occupancy(key, m.clock)
+	for _, limit := range []uint32{1, 2, 3, 6, Unlimited} {
+		if occupancy.Admits(limit) != fits(m.counted(key), limit) {
+			t.Fatalf("%s admits limit %d: %v, with the holders %+v", key, limit, occupancy.Admits(limit), want)
 		}
 	}
 }

@@ -14,21 +14,24 @@ var replicaOps = flag.Int("ops", 1_000_000, "how many operations TestReplicasAgr
 // every entry, one restarts from its own snapshots, and one lags and catches up from snapshots of the
 // first.
 func TestReplicasAgree(t *testing.T) {
-	s := &script{rnd: rand.New(rand.NewPCG(uint64(*replicaOps), 3)), tokens: map[string]uint64{}}
 	first, restarts, lags := NewTable(fnv1a), NewTable(fnv1a), NewTable(collidingHash)
+	s := &script{rnd: rand.New(rand.NewPCG(uint64(*replicaOps), 3)), table: first, keys: 30}
 	behind := [][]byte{} // the latest entries, which lags has not applied yet
 	ops, restores := 0, 0
 	for index := uint64(1); ops < *replicaOps; index++ {
+		s.extended = ops > *replicaOps/4 // the cluster is upgraded
 		e := s.entry(index)
 		ops += len(e.Ops)
 		data := encode(e)
 		want := first.Apply(index, data)
-		s.saw(e, want)
 		got := restarts.Apply(index, data)
 		if got.Err != nil || got.Clock != want.Clock || got.Stale != want.Stale || !slices.Equal(got.Outcomes, want.Outcomes) {
 			t.Fatalf("entry %d: %+v, but %+v after %d snapshots", index, want, got, restores)
 		}
 		behind = append(behind, data)
+		if first.Staging() { // no snapshot can be taken
+			continue
+		}
 		switch s.rnd.IntN(2000) {
 		case 0:
 			restarts = throughSnapshot(t, restarts)

@@ -42,7 +42,12 @@ func persisted(tb testing.TB, table *Table) []byte {
 }
 
 func TestCorruptSnapshotLeavesStateUnchanged(t *testing.T) {
-	good := persisted(t, filled(t, 20))
+	checkCorruptSnapshots(t, filled(t, 20))
+	checkCorruptSnapshots(t, mixed(t))
+}
+
+func checkCorruptSnapshots(t *testing.T, source *Table) {
+	good := persisted(t, source)
 	table := filled(t, 7)
 	before := table.Hash()
 	rejected := func(what string, b []byte) {
@@ -63,14 +68,14 @@ func TestCorruptSnapshotLeavesStateUnchanged(t *testing.T) {
 	}
 	rejected("longer", append(bytes.Clone(good), 0))
 	newer := bytes.Clone(good)
-	newer[len(snapshotMagic)] = 3
+	newer[len(snapshotMagic)] = 4
 	if err := table.Restore(bytes.NewReader(newer)); !errors.Is(err, ErrVersion) {
 		t.Errorf("newer version: %v", err)
 	}
 	if err := table.Restore(bytes.NewReader(good)); err != nil {
 		t.Fatal(err)
 	}
-	if want := filled(t, 20); table.Hash() != want.Hash() {
+	if table.Hash() != source.Hash() {
 		t.Error("the restored state differs")
 	}
 }
