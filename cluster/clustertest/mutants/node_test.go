@@ -6,4 +6,20 @@ var nodeMutants = []mutant{
 	{"a diverged configuration is not noticed", "cluster/probe.go",
 		"n.comparePeerConfiguration(p.resp)", "_ = p.resp",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
+
+	// A node of an older release stops on an entry that it cannot read.
+	{"a member's protocol version is not checked", "cluster/protocol.go",
+		"p.reported[peer.ID()] = max(protocol, protocolBasic)", "p.reported[peer.ID()] = max(protocol, protocolExtended)",
+		"./cluster", "TestExtendedOpsNeedEveryMember"},
+	{"a restore ignores older members", "cluster/restore.go",
+		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
+		"./cluster", "TestExtendedOpsNeedEveryMember"},
+	{"an extended cluster admits an older release", "cluster/protocol.go",
+		"if n.table.Extended() && n.protocolOf(server) < protocolExtended {", "if false {",
+		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
+
+	// After a restore, a job that has already run can free its key and run again.
+	{"a restore forgets a delayed release", "cluster/restore.go",
+		"Value: g.Value, Released: g.Released}", "Value: g.Value}",
+		"./cluster", "TestRestoreAndRecoverExtendedGrants"},
 }

@@ -42,7 +42,7 @@ func (a *app) newSnapshotInspect() *cobra.Command {
 		return a.print(*out, m, func() error {
 			w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
 			fmt.Fprintf(w, "cluster\t%s\ncluster id\t%s\ntaken\t%s, from node %s, holdfast %s\n", m.Cluster, m.ClusterID, m.Taken.Format(time.RFC3339), m.Node, m.Version)
-			fmt.Fprintf(w, "log index\t%d\nlocks\t%d\nlast token\t%d\n", m.Index, m.Locks, m.LastToken)
+			fmt.Fprintf(w, "log index\t%d\nlocks\t%d\nlast token\t%d\nlongest lease\t%v\n", m.Index, m.Locks, m.LastToken, m.LongestLease())
 			return w.Flush()
 		})
 	}
@@ -54,8 +54,12 @@ func (a *app) newSnapshotRestore() *cobra.Command {
 		Use:   "restore FILE|-",
 		Short: "Restore a backup into a running cluster",
 		Long: `Restore the locks in a backup into a running cluster, atomically. Each restored
-lock gets a full lease. A key that is currently held stays with its holder, and
-all future tokens are higher than any in the backup.
+lock gets a full lease, and a delayed release its full delay. A key that is
+currently held stays with its holders, and all future tokens are higher than any
+in the backup.
+
+If the old cluster was lost, a client may hold a lock that is newer than the
+backup. Keep clients out for the longest lease, which "snapshot inspect" shows.
 
 In a new cluster that has not granted any lock yet, the locks keep their tokens
 and their holders can renew them. In any other cluster a key may have been
