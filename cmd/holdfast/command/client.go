@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,17 +25,20 @@ var clientErrors = []struct {
 	{client.ErrBusy, ExitBusy},
 	{client.ErrNotHeld, ExitNotHeld},
 	{client.ErrRefused, ExitRefused},
+	{client.ErrWrongCluster, ExitRefused},
+	{client.ErrUnsupported, ExitRefused},
 	{client.ErrUnavailable, ExitUnavailable},
 	{client.ErrClosed, ExitUnavailable},
 	{context.DeadlineExceeded, ExitUnavailable},
 }
 
-// endpointsFlag adds --endpoints and the credential flags to a command. The caller must load the
-// returned table.
+// endpointsFlag adds --endpoints, --cluster-name and the credential flags to a command. The caller must
+// load the returned table.
 func (a *app) endpointsFlag(cmd *cobra.Command) (*[]string, *settings.Table) {
 	endpoints := devAddrs(devBasePort, 0)
 	t := settings.New()
 	t.List(&endpoints, "endpoints", "host:port,...", "Client addresses of the nodes; one is enough, but list all so that the command works while a node is down")
+	t.String(&a.credentials.clusterName, "cluster-name", "name", "Refuse to use a cluster with any other name")
 	a.credentialSettings(t)
 	a.bind(cmd, t)
 	return &endpoints, t
@@ -57,17 +59,23 @@ func dial(ctx context.Context, endpoints []string, opts ...client.Option) (*clie
 		return nil, err
 	}
 	cl, err := client.Open(ctx, endpoints, append(auth, opts...)...)
-	return cl, connectError(err)
+	return cl, connectError(err, credentialsOf(ctx).clusterName)
 }
 
-// connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch.
-func connectError(err error) error {
+// connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch or another cluster.
+func connectError(err error, clusterName string) error {
 	failed, ok := errors.AsType[*client.Error](err)
 	if !ok {
 		return err
 	}
-	if errors.Is(err, client.ErrTLS) {
+	switch {
+	case errors.Is(err, client.ErrTLS):
 		return failf(ExitRefused, "connect: %v", clarifyTLSError(failed.Cause))
+	case errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrUnsupported):
+		if clusterName != "" {
+			return failf(ExitRefused, "connect: %v (--cluster-name or HOLDFAST_CLUSTER_NAME is %q)", failed.Cause, clusterName)
+		}
+		return failf(ExitRefused, "connect: %v", failed.Cause)
 	}
 	reworded := *failed
 	reworded.Op = "connect" // Open sends a ping, which the user did not ask for
@@ -100,66 +108,24 @@ func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time
 	}
 }
 
-// clientLocker implements locker with the real client.
-type clientLocker struct {
-	*client.Client
-	app *app
+// withClient calls f with a client. A signal cancels ctx and sets the exit code to 128+n.
+func (a *app) withClient(ctx context.Context, endpoints []string, f func(context.Context, *client.Client) error) error {
+	return a.withClientUntil(ctx, endpoints, time.Time{}, f)
 }
 
-// openClient opens a client that warns when renewals fail. The loss of a lock is reported by the code
-// that terminates the command.
-func (a *app) openClient(ctx context.Context, endpoints []string, until time.Time) (locker, error) {
-	warn := func(l *client.Lock, format string, args ...any) {
-		a.warnf("%s: %s", l.Key(), fmt.Sprintf(format, args...))
+// withClientUntil is withClient for commands that wait for a lock; see dialUntil.
+func (a *app) withClientUntil(ctx context.Context, endpoints []string, until time.Time, f func(context.Context, *client.Client) error, opts ...client.Option) error {
+	ctx, stop := interruptible(ctx)
+	defer stop()
+	cluster := ""
+	cl, err := a.dialUntil(ctx, endpoints, until, opts...)
+	if err == nil {
+		defer cl.Close()
+		err = f(ctx, cl)
+		cluster = cl.Cluster().Name
 	}
-	quiet := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
-	cl, err := a.dialUntil(ctx, endpoints, until, quiet, client.WithHooks(client.Hooks{
-		Jeopardy: func(l *client.Lock, why error) {
-			warn(l, "lease renewal failed, retrying for up to %v: %s", time.Until(l.Expires()).Round(100*time.Millisecond), oneLine(why))
-		},
-		Safe: func(l *client.Lock) { warn(l, "lease renewal recovered") },
-	}))
-	if err != nil {
-		return nil, err
+	if cause := interrupted(ctx); err != nil && cause != nil && !errors.Is(err, client.ErrIndeterminate) {
+		return cause
 	}
-	return clientLocker{cl, a}, nil
-}
-
-func (l clientLocker) Acquire(ctx context.Context, key string, wait, lease time.Duration) (heldLock, error) {
-	until := time.Now().Add(wait)
-	if err := l.app.refuseNested(ctx, l.Client, key); err != nil {
-		return nil, err
-	}
-	lock, err := l.Client.Acquire(ctx, key, client.WithWait(max(time.Until(until), 0)), client.WithLease(lease), client.WithRetry())
-	if err != nil {
-		return nil, err
-	}
-	return &clientLock{grant: lock}, nil
-}
-
-// grant is the part of client.Lock that a supervised command needs.
-type grant interface {
-	Token() uint64
-	Owner() uint64
-	Expires() time.Time
-	Err() error
-	Lost() <-chan struct{}
-	Release(ctx context.Context) error
-}
-
-// clientLock adapts a client.Lock to heldLock. It is not safe for concurrent use.
-type clientLock struct {
-	grant
-	end time.Time // lease deadline as of the last time the lock was held
-}
-
-// Remaining returns the time left on the lease. If the lock is lost early, it keeps counting down the
-// old lease so that the command has that long to exit cleanly. A deadline in the past is always
-// accepted, because Go's monotonic clock stops while the machine is suspended.
-func (l *clientLock) Remaining() time.Duration {
-	before := time.Now()
-	if end := l.Expires(); l.end.IsZero() || end.Before(before) || l.Err() == nil {
-		l.end = end
-	}
-	return time.Until(l.end)
+	return inCluster(cluster, err)
 }

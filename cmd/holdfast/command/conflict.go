@@ -34,15 +34,22 @@ func (c *conflictExit) check() error {
 	return nil
 }
 
+// quiet reports whether the user asked for no message about a held key.
+func (c *conflictExit) quiet() bool { return c.cmd.Flags().Changed(conflictFlagName) }
+
 // apply rewrites err if it is the leader's answer that the key is held. A timeout with a cause is no such
-// answer, and like every other failure it is never silenced.
-func (c *conflictExit) apply(err error) error {
+// answer, and like every other failure it is never silenced. holders may return none.
+func (c *conflictExit) apply(err error, holders func(key string) []client.Holder) error {
 	var failed *client.Error
 	if !errors.As(err, &failed) || !errors.Is(failed.Kind, client.ErrTimeout) || failed.Cause != nil {
 		return err
 	}
-	if c.cmd.Flags().Changed(conflictFlagName) {
+	if c.quiet() {
 		return &exitError{code: c.code}
 	}
-	return failf(ExitTimeout, "%v: the key is held by another client; raise --wait, or set --%s to exit quietly", failed, conflictFlagName)
+	held := "held by another client"
+	if list := holders(failed.Key); len(list) > 0 {
+		held = describeHolders(list, namedHolders)
+	}
+	return failf(ExitTimeout, "%v: the key is %s; raise --wait, or set --%s to exit quietly", failed, held, conflictFlagName)
 }

@@ -22,7 +22,7 @@ func TestConflictExitCodeSilencesOnlyAHeldKey(t *testing.T) {
 		{Kind: client.ErrIndeterminate}:                            ExitIndeterminate,
 		{Kind: client.ErrBusy}:                                     ExitBusy,
 	} {
-		if code, text := exitStatus(conflict.apply(err)); code != want || (text == "") != (want == 0) {
+		if code, text := exitStatus(conflict.apply(err, func(string) []client.Holder { return nil })); code != want || (text == "") != (want == 0) {
 			t.Errorf("%v: code %d, want %d; message %q", err, code, want, text)
 		}
 	}

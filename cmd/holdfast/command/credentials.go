@@ -17,8 +17,9 @@ import (
 // credentials authenticate a command to the nodes, on both the client port and the admin port. They are
 // carried in the context because every request needs them.
 type credentials struct {
-	files      secure.Files
-	secretFile string // a file keeps the secret out of process listings
+	files       secure.Files
+	secretFile  string // a file keeps the secret out of process listings
+	clusterName string // the only cluster that a lock command may use; see target for operator commands
 
 	dialer *adminDialer
 }
@@ -115,6 +116,9 @@ func (c *credentials) clientOptions() (opts []client.Option, err error) {
 			}
 			return secret, nil
 		}))
+	}
+	if c.clusterName != "" {
+		opts = append(opts, client.WithClusterName(c.clusterName))
 	}
 	if c.files.Given() {
 		files := c.files

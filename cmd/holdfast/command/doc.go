@@ -45,6 +45,12 @@
 // dev. Each child's stderr is appended to its log file. "dev stop" and "dev start" connect to the Unix
 // socket DATA-DIR/control. dev exits when no node is running, unless one was stopped through that socket.
 //
+// # Lock commands
+//
+// lock and acquire share a lockRequest, which holds their flags, and a waiter, which acquires the keys and
+// names their holders. Those flags have no environment variables, so nothing inherited changes the kind of
+// lock. Messages end with the cluster's name if the cluster speaks protocol version 2.
+//
 // # lock
 //
 // Signals are caught before the cluster is contacted. A signal during leader discovery or while waiting
@@ -52,6 +58,10 @@
 // started if a signal is pending or the lock is lost or about to expire. From then on, package
 // [supervise] is responsible for terminating the command before the lease expires. The lock is released
 // only after the command's process group has exited.
+//
+// --at-least is a delayed release. Because a killed process releases nothing and the watchdog has no
+// connection, lock also extends the lease to that length once, before the command starts. If the command
+// is not started, the release is immediate.
 //
 // The command's environment lists the grants of all enclosing lock processes, so that refuseNested can
 // detect an acquire that would wait for its own parent.

@@ -24,7 +24,8 @@ func (a *app) settingVariables() []string {
 }
 
 func (a *app) unknownVariables() []settings.UnknownVariable {
-	return settings.UnknownVariables(a.environ, a.settingVariables(), a.knownVariables())
+	unknown := settings.UnknownVariables(a.environ, a.settingVariables(), a.knownVariables())
+	return slices.DeleteFunc(unknown, func(v settings.UnknownVariable) bool { return numberedVariable.MatchString(v.Name) })
 }
 
 // warnOfMisspelledVariables is the environment check of the client commands. They run in the environment

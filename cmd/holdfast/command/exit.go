@@ -42,7 +42,7 @@ var exitCodes = []struct {
 	{ExitLost, "the lock was lost while the command ran, regardless of its exit code"},
 	{ExitTimeout, "timeout: the lock was not acquired within --wait"},
 	{ExitIndeterminate, "indeterminate: the request may or may not have taken effect"},
-	{ExitRefused, "refused: the request was invalid or not permitted, authentication failed,\nor the node belongs to another cluster"},
+	{ExitRefused, "refused: the request was invalid or not permitted, authentication failed,\nthe node belongs to another cluster, or the cluster is too old for it"},
 	{ExitConfig, "invalid configuration"},
 	{ExitCannotRun, "lock: the command is not executable"},
 	{ExitNotFound, "lock: the command was not found"},

@@ -26,7 +26,7 @@ an alias.`,
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
 	t := settings.NewLocal()
-	t.WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 255s, rounded up to whole seconds")
+	t.WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 24h, rounded up to whole seconds")
 	a.bind(cmd, t)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -45,7 +45,7 @@ an alias.`,
 			if err != nil {
 				return err
 			}
-			return a.printGrant(*out, "EXPIRES NO EARLIER THAN", args[0], token, expires)
+			return a.printGrant(*out, "EXPIRES NO EARLIER THAN", newGrantInfo(cl, args[0], token, expires), false)
 		})
 	}
 	return cmd

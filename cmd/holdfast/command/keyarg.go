@@ -89,26 +89,27 @@ func dashedKeyHint(cmd *cobra.Command) string {
 	if !ok || cmd.Flags().NArg() > 0 {
 		return ""
 	}
-	return "; for a key that starts with a dash, use: " + cmd.CommandPath() + " [flags] -- KEY" + strings.TrimPrefix(operands, " [flags]")
+	return "; for a key that starts with a dash, use: " + cmd.CommandPath() + " [flags] -- KEY" + strings.TrimPrefix(operands, " [KEY...] [flags]")
 }
 
-// lockArgs splits the operands of "holdfast lock", which are "KEY -- COMMAND" or "-- KEY -- COMMAND". The
+// lockArgs splits the operands of "holdfast lock", which are "KEY... -- COMMAND" or "-- KEY -- COMMAND". The
 // second "--" is optional after a key that starts with a dash, because no command does.
-func lockArgs(cmd *cobra.Command, args []string) (key string, argv []string, err error) {
+func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error) {
 	switch dash := cmd.ArgsLenAtDash(); {
 	case dash == 0 && len(args) > 1 && args[1] == "--":
-		argv = args[2:]
+		keys, argv = args[:1], args[2:]
 	case len(args) == 0 || dash == 0 && !isDashed(args[0]):
-		return "", nil, usagef("missing KEY; usage: %s", cmd.UseLine())
+		return nil, nil, usagef("missing KEY; usage: %s", cmd.UseLine())
 	case dash == 0 && len(args) > 1 && isDashed(args[1]):
-		return "", nil, usagef("put the flags before the first \"--\": holdfast lock [flags] -- KEY -- COMMAND ARG...")
-	case dash < 0 && len(args) > 1 || dash > 1:
-		return "", nil, usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
+		return nil, nil, usagef("put the flags before the first \"--\": holdfast lock [flags] -- KEY -- COMMAND ARG...")
+	case dash < 0 && len(args) > 1:
+		return nil, nil, usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
 	default:
-		argv = args[1:]
+		n := max(dash, 1)
+		keys, argv = args[:n], args[n:]
 	}
 	if len(argv) == 0 {
-		return "", nil, usagef("missing COMMAND; usage: %s", cmd.UseLine())
+		return nil, nil, usagef("missing COMMAND; usage: %s", cmd.UseLine())
 	}
-	return args[0], argv, nil
+	return keys, argv, nil
 }

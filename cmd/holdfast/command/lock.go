@@ -9,9 +9,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -20,73 +17,65 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 )
 
-// Environment variables set for the child command.
-const (
-	envKey   = settings.Prefix + "KEY"
-	envToken = settings.Prefix + "TOKEN"
-	envLease = settings.Prefix + "LEASE"
-)
-
-// heldLock is a lock that is held for a running command.
-type heldLock interface {
-	supervise.Lock
-	Token() uint64
-	Owner() uint64
-	// Release releases the lock. The error matches client.ErrNotHeld if the lock was already lost.
-	Release(ctx context.Context) error
-}
-
-// locker acquires locks. Tests substitute a fake for the client.
-type locker interface {
-	Acquire(ctx context.Context, key string, wait, lease time.Duration) (heldLock, error)
-	Close()
-}
-
 // lockConfig holds the arguments of "holdfast lock".
 type lockConfig struct {
-	key       string
+	*lockRequest
 	argv      []string
-	wait      time.Duration
-	lease     time.Duration
+	endpoints []string
+	atLeast   time.Duration
 	killAfter time.Duration
 }
 
-func (a *app) newLock() *cobra.Command {
-	cfg := lockConfig{wait: 30 * time.Second, lease: 15 * time.Second, killAfter: 10 * time.Second}
-	cmd := &cobra.Command{
-		Use:     "lock KEY [flags] -- COMMAND ARG...",
-		GroupID: "lock",
-		Short:   "Run a command while holding a lock",
-		Long: `Wait for the lock, run the command while renewing the lease, and release the
+const lockHelp = `Wait for the lock, run the command while renewing the lease, and release the
 lock when the command exits. holdfast exits with the command's exit code.
 
-Commands that use the same key run one after another. If several machines start
-the same job, --wait 0s makes the others skip it (exit code 75) while it is
-running. The job itself must check whether an earlier run already did the work.
+Commands that use the same key run one after another. After a second of waiting
+on a terminal, holdfast shows the holder and the number of waiters.
+
+If several machines start the same job, --wait 0s makes the others skip it (exit
+code 75) while it is running, and --at-least also for a while after a short run.
 Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
 failure is still reported.
 
-Locks are not reentrant. If an enclosing "holdfast lock" holds the key, lock and
-acquire fail at once with a message and exit code 75, even with
---conflict-exit-code.
+--at-least keeps the key taken until that long after the grant, however the
+command ends and even if holdfast is killed. holdfast does not wait for that
+time. If the command could not be started, the key is freed at once.
 
-KEY may start with a dash. If it could be read as a flag, put it after the flags
-and a "--" of its own: holdfast lock --wait 5s -- KEY -- COMMAND.
+With --limit N, up to N commands hold the key together. With --shared, any
+number do, but not together with a command that has neither flag. If callers
+disagree, the smallest limit applies. Waiters are served in order of arrival.
+
+Several keys are acquired in sorted order, so callers cannot deadlock. --wait is
+for all of them together, and the other flags apply to each. The command runs
+only with all keys, and losing one counts as losing the lock.
+
+Locks are not reentrant. If enclosing "holdfast lock" commands leave no room on
+the key, lock and acquire fail at once with a message and exit code 75, even
+with --conflict-exit-code.
+
+A single KEY may start with a dash. If it could be read as a flag, put it after
+the flags and a "--" of its own: holdfast lock --wait 5s -- KEY -- COMMAND.
 
 If the leader or the connection fails during the wait, holdfast queues again for
 the rest of --wait. It exits with code 76 only if it cannot confirm by then that
 the interrupted attempt does not hold the lock.
 
-The command's environment contains HOLDFAST_KEY, HOLDFAST_TOKEN (the fencing
-token; pass it to the resource that the lock protects) and HOLDFAST_LEASE (in
-seconds). The command runs in its own process group, and signals are forwarded
-to the whole group. If an interrupt arrives before the command has started, it
-is not started.
+The command runs in its own process group, and signals are forwarded to the
+whole group. If an interrupt arrives before the command has started, it is not
+started.
+
+The command's environment:
+  HOLDFAST_KEY    the key
+  HOLDFAST_TOKEN  the fencing token; pass it to the protected resource
+  HOLDFAST_LEASE  the lease, in seconds
+  HOLDFAST_SLOT   with --limit or --shared: the lowest number from 0 that no
+                  other holder of the key had
+With several keys these describe the first. HOLDFAST_KEY_1, HOLDFAST_TOKEN_1,
+HOLDFAST_SLOT_1, HOLDFAST_KEY_2 and so on describe each, in command-line order.
 
 Losing the lock:
   - If the lock is lost, the group gets SIGTERM, then SIGKILL after --kill-after.
@@ -113,9 +102,20 @@ Signals:
   - On a terminal, suspend the command with Ctrl-Z and resume it with "fg", not
     with signals from elsewhere. The lease is not renewed while it is suspended.
   - To ignore a signal, do so inside the command:
-    -- sh -c 'trap "" TERM; exec ./migrate'`,
+    -- sh -c 'trap "" TERM; exec ./migrate'`
+
+func (a *app) newLock() *cobra.Command {
+	cfg := &lockConfig{killAfter: 10 * time.Second}
+	cmd := &cobra.Command{
+		Use:     "lock KEY [KEY...] [flags] -- COMMAND ARG...",
+		GroupID: "lock",
+		Short:   "Run a command while holding a lock",
+		Long:    lockHelp,
 		Example: `  holdfast lock nightly-report -- ./report.sh
-  holdfast lock backup --wait 0s --conflict-exit-code 0 -- ./backup.sh
+  holdfast lock backup --wait 0s --at-least 5m -E 0 -- ./backup.sh
+  holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
+  holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
+  holdfast lock accounts/7 accounts/9 -- ./transfer.sh
   holdfast lock db-migration --wait 0s -- sh -c 'migrate --fence $HOLDFAST_TOKEN'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			_, _, err := lockArgs(cmd, args)
@@ -129,29 +129,26 @@ Signals:
 		return flagError(cmd, err)
 	})
 	endpoints, shared := a.endpointsFlag(cmd)
+	cfg.lockRequest = a.requestFlags(cmd, "Lease duration: how long the lock stays held if this process dies")
 	t := settings.NewLocal()
-	t.Duration(&cfg.wait, "wait", "Maximum time to wait for the lock, up to 255s; 0s tries once")
-	t.WholeSeconds(&cfg.lease, "lease", "Lease duration: how long the lock stays held if this process dies; 1s to 255s, rounded up to whole seconds")
+	t.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
 	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	a.bind(cmd, t)
-	conflict := a.conflictFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := a.load(shared); err != nil {
 			return err
 		}
-		if err := conflict.check(); err != nil {
+		if err := errors.Join(cfg.check(), checkDelay("at-least", cfg.atLeast)); err != nil {
 			return err
 		}
-		cfg.key, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
-		return conflict.apply(a.lock(cmd.Context(), cfg, *endpoints))
+		cfg.keys, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
+		cfg.endpoints = *endpoints
+		return a.lock(cmd.Context(), cfg)
 	}
 	return cmd
 }
 
-func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) error {
-	if err := errors.Join(checkWait(cfg.wait), checkLease(cfg.lease)); err != nil {
-		return err
-	}
+func (a *app) lock(ctx context.Context, cfg *lockConfig) error {
 	path, err := supervise.Find(cfg.argv[0])
 	switch {
 	case errors.Is(err, supervise.ErrNotFound):
@@ -165,30 +162,35 @@ func (a *app) lock(ctx context.Context, cfg lockConfig, endpoints []string) erro
 	defer signal.Stop(signals)
 	catchSIGPIPE()
 
-	until := time.Now().Add(cfg.wait)
 	locks, err := unlessStopped(ctx, signals, func(ctx context.Context) (locker, error) {
-		return a.openLocker(ctx, endpoints, until)
+		return a.openLocker(ctx, cfg)
 	}, locker.Close)
 	if err != nil {
 		return err
 	}
 	defer locks.Close()
-	lock, err := unlessStopped(ctx, signals, func(ctx context.Context) (heldLock, error) {
-		return locks.Acquire(ctx, cfg.key, max(time.Until(until), 0), cfg.lease)
-	}, releaseBestEffort)
+	lock, err := unlessStopped(ctx, signals, locks.Acquire, func(lock heldLock) { releaseBestEffort(lock, 0) })
 	if err != nil {
-		return err
+		return inCluster(locks.Cluster(), err)
+	}
+	granted, cluster := time.Now(), locks.Cluster()
+	warn := func(format string, args ...any) {
+		a.warnf("%s: %s%s", cfg.name(), fmt.Sprintf(format, args...), clusterSuffix(cluster))
 	}
 	result, err := supervise.Run(supervise.Command{
-		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg, lock, endpoints),
+		Path: path, Args: cfg.argv, Env: a.childEnviron(cfg.lockRequest, lock.Grants(), cfg.endpoints),
 		Stdin: a.In, Out: fileOr(a.Out, os.Stdout), Err: fileOr(a.rawErr, os.Stderr),
-		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals,
-		Leash: a.watchdog, Log: func(format string, args ...any) {
-			a.warnf("%s: %s", cfg.key, fmt.Sprintf(format, args...))
-		},
+		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals, Leash: a.watchdog, Log: warn,
 	}, lock)
-	return a.finishLock(cfg, lock, result, err)
+	if !result.Started {
+		releaseBestEffort(lock, 0) // without --at-least, so that another machine can run the command
+		return inCluster(cluster, notStarted(cfg, result, err))
+	}
+	return inCluster(cluster, a.finishLock(cfg, lock, result, max(cfg.atLeast-time.Since(granted), 0), warn))
 }
+
+// name returns the keys as messages begin with them.
+func (c *lockConfig) name() string { return strings.Join(c.keys, ", ") }
 
 // unlessStopped returns the result of get, unless a stop signal arrives first. The signal cancels get's
 // context; if get succeeds anyway, its result is passed to undo.
@@ -234,38 +236,42 @@ func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(
 	}
 }
 
-// finishLock releases the lock and decides the exit code.
-func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result, err error) error {
+// notStarted returns the error for a command that supervise.Run did not start.
+func notStarted(cfg *lockConfig, result supervise.Result, err error) error {
 	switch {
 	case err != nil:
-		releaseBestEffort(lock)
 		return failf(ExitCannotRun, "%v", err)
 	case result.Interrupt != 0:
-		releaseBestEffort(lock)
 		return &exitError{code: ExitSignal + int(result.Interrupt)}
-	case result.Lost:
+	}
+	return failf(ExitLost, "%s: the lock was lost before the command could be started", cfg.name())
+}
+
+// finishLock releases the lock after the command has run, and decides the exit code. delay is what remains
+// of --at-least.
+func (a *app) finishLock(cfg *lockConfig, lock heldLock, result supervise.Result, delay time.Duration, warn func(string, ...any)) error {
+	lost := failf(ExitLost, "%s: the lock was lost while the command ran", cfg.name())
+	if result.Lost {
 		if !result.Remains { // otherwise the lease must protect the surviving processes
-			releaseBestEffort(lock)
+			releaseBestEffort(lock, delay)
 		}
-		if !result.Started {
-			return failf(ExitLost, "%s: the lock was lost before the command could be started", cfg.key)
-		}
-		return failf(ExitLost, "%s: the lock was lost while the command ran", cfg.key)
+		return lost
 	}
 	a.code, a.interrupted, a.typed = result.Code, result.Interrupted, result.Typed
+	longest := max(cfg.lease, delay).Round(time.Second)
 	if result.Remains { // the lease must protect the surviving processes
-		a.warnf("%s: a child process is still running, so the lock stays held until its lease expires (at most %v)", cfg.key, cfg.lease)
+		warn("a child process is still running, so the lock stays held until its lease expires (at most %v)", longest)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
-	switch err := lock.Release(ctx); {
+	switch err := lock.ReleaseAfter(ctx, delay); {
 	case err == nil, errors.Is(err, client.ErrRepeated): // the lock was held to the end
 	case errors.Is(err, client.ErrNotHeld):
-		return failf(ExitLost, "%s: the lock was lost while the command ran", cfg.key)
+		return lost
 	default:
 		// The lock was held while the command ran; lease expiry will free the key.
-		a.warnf("%s: release failed, so the lock stays held until its lease expires (at most %v): %s", cfg.key, cfg.lease, oneLine(err))
+		warn("release failed, so the lock stays held until its lease expires (at most %v): %s", longest, oneLine(err))
 	}
 	return nil
 }
@@ -274,39 +280,10 @@ func (a *app) finishLock(cfg lockConfig, lock heldLock, result supervise.Result,
 const releaseTimeout = 5 * time.Second
 
 // releaseBestEffort releases a lock that is no longer needed, with a short timeout.
-func releaseBestEffort(lock heldLock) {
+func releaseBestEffort(lock heldLock, delay time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = lock.Release(ctx)
-}
-
-// childEnviron returns our environment plus the variables set for the child command.
-func (a *app) childEnviron(cfg lockConfig, lock heldLock, endpoints []string) []string {
-	vars := [][2]string{
-		{envKey, cfg.key},
-		{envToken, strconv.FormatUint(lock.Token(), 10)},
-		{envEnclosing, a.enclosingWith(cfg.key, lock)},
-		{envLease, strconv.Itoa(int(cfg.lease / time.Second))},
-		{settings.Prefix + "ENDPOINTS", strings.Join(endpoints, ",")},
-	}
-	// Pass on the credentials, so that the child's own holdfast calls use TLS if we did.
-	c := a.credentials
-	for _, file := range [][2]string{{"TLS_CA", c.files.CA}, {"TLS_CERT", c.files.Cert}, {"TLS_KEY", c.files.Key}, {"SECRET_FILE", c.secretFile}} {
-		if path, err := filepath.Abs(file[1]); err == nil && file[1] != "" && file[1] != secure.SystemCAs {
-			file[1] = path // the child may change its working directory
-		}
-		vars = append(vars, [2]string{settings.Prefix + file[0], file[1]})
-	}
-	env := slices.DeleteFunc(slices.Clone(a.environ), func(pair string) bool {
-		name, _, _ := strings.Cut(pair, "=")
-		return slices.ContainsFunc(vars, func(t [2]string) bool { return t[0] == name })
-	})
-	for _, pair := range vars {
-		if pair[1] != "" {
-			env = append(env, pair[0]+"="+pair[1])
-		}
-	}
-	return env
+	_ = lock.ReleaseAfter(ctx, delay)
 }
 
 func fileOr(w io.Writer, file *os.File) *os.File {
@@ -314,19 +291,4 @@ func fileOr(w io.Writer, file *os.File) *os.File {
 		return f
 	}
 	return file
-}
-
-// checkWait and checkLease reject values that the protocol cannot encode.
-func checkWait(wait time.Duration) error {
-	if wait > 255*time.Second {
-		return usagef("--wait %v: use 0s to 255s", settings.FormatDuration(wait))
-	}
-	return nil
-}
-
-func checkLease(lease time.Duration) error {
-	if lease < time.Second || lease > 255*time.Second || lease%time.Second != 0 {
-		return usagef("--lease %v: use 1s to 255s", settings.FormatDuration(lease))
-	}
-	return nil
 }

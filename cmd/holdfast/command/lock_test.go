@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,34 +22,41 @@ type fakeLocker struct {
 	acquire func(ctx context.Context) (heldLock, error)
 }
 
-func (l *fakeLocker) Acquire(ctx context.Context, _ string, _, _ time.Duration) (heldLock, error) {
+func (l *fakeLocker) Acquire(ctx context.Context) (heldLock, error) {
 	return l.acquire(ctx)
 }
 
-func (l *fakeLocker) Close() {}
+func (l *fakeLocker) Cluster() string { return "test" }
+func (l *fakeLocker) Close()          {}
 
 // fakeGrant is a lock that never expires.
 type fakeGrant struct {
 	lost       chan struct{}
 	releaseErr error
 	released   int
+	delay      time.Duration // of the last release
 }
 
 func newFakeGrant() *fakeGrant { return &fakeGrant{lost: make(chan struct{})} }
 
-func (g *fakeGrant) Remaining() time.Duration      { return time.Minute }
-func (g *fakeGrant) Lost() <-chan struct{}         { return g.lost }
-func (g *fakeGrant) Owner() uint64                 { return 7 }
-func (g *fakeGrant) Token() uint64                 { return 42 }
-func (g *fakeGrant) Release(context.Context) error { g.released++; return g.releaseErr }
-
-// runLock runs "holdfast lock key -- sh -c SCRIPT" on a fake lock.
-func runLock(t *testing.T, locks locker, script string) (code int, stderr string) {
-	t.Helper()
-	return runLockOpening(t, func(context.Context, []string, time.Time) (locker, error) { return locks, nil }, script)
+func (g *fakeGrant) Remaining() time.Duration { return time.Minute }
+func (g *fakeGrant) Lost() <-chan struct{}    { return g.lost }
+func (g *fakeGrant) Grants() map[string]grantID {
+	return map[string]grantID{"key": {token: 42, owner: 7}}
 }
 
-func runLockOpening(t *testing.T, open func(context.Context, []string, time.Time) (locker, error), script string) (code int, stderr string) {
+func (g *fakeGrant) ReleaseAfter(_ context.Context, delay time.Duration) error {
+	g.released, g.delay = g.released+1, delay
+	return g.releaseErr
+}
+
+// runLock runs "holdfast lock key -- sh -c SCRIPT" on a fake lock.
+func runLock(t *testing.T, locks locker, script string, flags ...string) (code int, stderr string) {
+	t.Helper()
+	return runLockOpening(t, func(context.Context, *lockConfig) (locker, error) { return locks, nil }, script, flags...)
+}
+
+func runLockOpening(t *testing.T, open func(context.Context, *lockConfig) (locker, error), script string, flags ...string) (code int, stderr string) {
 	t.Helper()
 	var errs bytes.Buffer
 	null, err := os.Open(os.DevNull)
@@ -59,7 +67,7 @@ func runLockOpening(t *testing.T, open func(context.Context, []string, time.Time
 	a := newApp([]string{"PATH=" + os.Getenv("PATH"), "HOLDFAST_TOKEN=1"}, Streams{In: null, Out: os.Stdout, Err: &errs})
 	a.watchdog = nil
 	a.openLocker = open
-	code = a.run(context.Background(), []string{"lock", "key", "--", "sh", "-c", script})
+	code = a.run(context.Background(), slices.Concat([]string{"lock", "key"}, flags, []string{"--", "sh", "-c", script}))
 	return code, errs.String()
 }
 
@@ -76,6 +84,20 @@ func TestLockReleasesAndReturnsExitCode(t *testing.T) {
 	}
 	if text, _ := os.ReadFile(out); string(text) != "key 42 15\n" {
 		t.Errorf("the command saw %q", text)
+	}
+}
+
+func TestAtLeastCountsFromTheGrant(t *testing.T) {
+	g := newFakeGrant()
+	var grantedAt time.Time
+	locks := &fakeLocker{func(context.Context) (heldLock, error) {
+		time.Sleep(200 * time.Millisecond) // the wait does not count
+		grantedAt = time.Now()
+		return g, nil
+	}}
+	runLock(t, locks, "sleep 0.1", "--at-least", "1h")
+	if used := time.Hour - g.delay; used < 100*time.Millisecond || used > time.Since(grantedAt) {
+		t.Errorf("the release was delayed by %v, %v after the grant", g.delay, time.Since(grantedAt))
 	}
 }
 
@@ -114,15 +136,15 @@ func TestInterruptWhileWaiting(t *testing.T) {
 			}
 			return nil, ctx.Err()
 		}}
-		code, _ := runLock(t, locks, "touch "+started)
+		code, _ := runLock(t, locks, "touch "+started, "--at-least", "1h")
 		if code != 128+int(syscall.SIGTERM) {
 			t.Errorf("code %d", code)
 		}
 		if _, err := os.Stat(started); err == nil {
 			t.Error("the command was started")
 		}
-		if grantWins != (g.released == 1) {
-			t.Errorf("released %d times", g.released)
+		if grantWins != (g.released == 1) || g.delay != 0 {
+			t.Errorf("released %d times, with a delay of %v", g.released, g.delay)
 		}
 	}
 }
@@ -136,7 +158,7 @@ func TestLockInterruptDuringLeaderDiscovery(t *testing.T) {
 	} {
 		seen := make(chan os.Signal, 1)
 		signal.Notify(seen, syscall.SIGTERM)
-		code, stderr := runLockOpening(t, func(ctx context.Context, _ []string, _ time.Time) (locker, error) {
+		code, stderr := runLockOpening(t, func(ctx context.Context, _ *lockConfig) (locker, error) {
 			for range 100 {
 				if err := syscall.Kill(os.Getpid(), syscall.SIGWINCH); err != nil {
 					return nil, err
@@ -158,7 +180,7 @@ func TestLockInterruptDuringLeaderDiscovery(t *testing.T) {
 func TestExitCodesOfClientErrors(t *testing.T) {
 	for kind, want := range map[error]int{
 		client.ErrNotHeld: 1, client.ErrUnavailable: 69, client.ErrBusy: 73, client.ErrTimeout: 75,
-		client.ErrIndeterminate: 76, client.ErrRefused: 77,
+		client.ErrIndeterminate: 76, client.ErrRefused: 77, client.ErrUnsupported: 77, client.ErrWrongCluster: 77,
 	} {
 		err := fmt.Errorf("wrapped: %w", &client.Error{Op: "acquire", Key: "key", Kind: kind, Cause: errors.New("two\nlines")})
 		code, text := exitStatus(err)
@@ -179,14 +201,15 @@ type suspendedGrant struct {
 	err  error
 }
 
-func (s *suspendedGrant) Expires() time.Time { return time.Now().Add(s.left) }
-func (s *suspendedGrant) Err() error         { return s.err }
+func (s *suspendedGrant) Expires() time.Time  { return time.Now().Add(s.left) }
+func (s *suspendedGrant) All() []*client.Lock { return nil }
+func (s *suspendedGrant) Err() error          { return s.err }
 
 // Go's monotonic clock stops during a suspend, so the old lease deadline still appears to be in the
 // future.
 func TestLockRemainingAfterSuspension(t *testing.T) {
 	s := &suspendedGrant{fakeGrant: newFakeGrant(), left: 14 * time.Second}
-	l := &clientLock{grant: s}
+	l := &clientLock{lockSet: s}
 	if got := l.Remaining(); got < 10*time.Second {
 		t.Fatalf("held lock: Remaining() = %v", got)
 	}

@@ -63,8 +63,8 @@ func TestDocumentedCommands(t *testing.T) {
 		if name == "docs/reference/cli.md" {
 			continue // generated, and mentions variables that are not settings
 		}
-		for _, v := range regexp.MustCompile(`\bHOLDFAST_[A-Z_]+`).FindAllString(text, -1) {
-			if !strings.HasPrefix(v, "HOLDFAST_TEST_") && !slices.Contains(a.knownVariables(), v) {
+		for _, v := range regexp.MustCompile(`\bHOLDFAST_[A-Z0-9_]+`).FindAllString(text, -1) {
+			if !strings.HasPrefix(v, "HOLDFAST_TEST_") && !slices.Contains(a.knownVariables(), v) && !numberedVariable.MatchString(v) {
 				t.Errorf("%s: unknown variable %s", name, v)
 			}
 		}

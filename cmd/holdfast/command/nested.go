@@ -3,7 +3,10 @@ package command
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -39,29 +42,59 @@ func parseEnclosing(text string) (grants []enclosingGrant) {
 	return grants
 }
 
-// enclosingWith returns the value of envEnclosing for a command that runs under lock.
-func (a *app) enclosingWith(key string, lock heldLock) string {
-	own := enclosingGrant{key, lock.Token(), lock.Owner(), supervise.ProcessID()}
-	return strings.TrimSpace(a.getenv(envEnclosing) + " " + own.String())
+// enclosingWith returns the value of envEnclosing for a command that runs under grants.
+func (a *app) enclosingWith(grants map[string]grantID) string {
+	entries := strings.Fields(a.getenv(envEnclosing))
+	for _, key := range slices.Sorted(maps.Keys(grants)) {
+		entries = append(entries, enclosingGrant{key, grants[key].token, grants[key].owner, supervise.ProcessID()}.String())
+	}
+	return strings.Join(entries, " ")
 }
 
-// refuseNested returns an error if an enclosing "holdfast lock" holds key, because it will not release the
-// key before this process exits. The environment alone does not prove that: the grant may have ended or
-// belong to another cluster, and this process may have been detached. If the query fails, the acquire
-// goes ahead and reports its own outcome.
-func (a *app) refuseNested(ctx context.Context, cl *client.Client, key string) error {
+// refuseNested returns an error if the enclosing "holdfast lock" processes alone leave no room for r on one
+// of its keys, because they will not release it before this process exits. The environment does not prove
+// that: a grant may have ended or belong to another cluster, and this process may have been detached. If
+// the query fails, the acquire goes ahead and reports its own outcome.
+func (a *app) refuseNested(ctx context.Context, cl *client.Client, r *lockRequest) error {
+	enclosing := make(map[string][]enclosingGrant)
 	for _, g := range parseEnclosing(a.getenv(envEnclosing)) {
-		if g.key != key {
+		if slices.Contains(r.keys, g.key) && !supervise.DetachedFrom(g.process) {
+			enclosing[g.key] = append(enclosing[g.key], g)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(enclosing)) {
+		holders, err := fetchHolders(ctx, cl, key)
+		if err != nil {
 			continue
 		}
-		state, err := cl.Query(ctx, key)
-		if err != nil {
-			break
-		}
-		if state.Token == g.token && state.Owner == g.owner && !supervise.DetachedFrom(g.process) {
-			return failf(ExitTimeout, `acquire %q: a parent "holdfast lock" holds this key (token %d) until its command exits, `+
-				"and locks are not reentrant; remove the inner lock or use another key", key, g.token)
+		parents := slices.DeleteFunc(holders.List, func(h client.Holder) bool {
+			return h.Released || !slices.ContainsFunc(enclosing[key], func(g enclosingGrant) bool { return g.token == h.Token && g.owner == h.Owner })
+		})
+		if err := checkRoom(key, r, parents); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// checkRoom applies the grant rule: with r, the number of holders must not exceed the smallest limit.
+func checkRoom(key string, r *lockRequest, parents []client.Holder) error {
+	limit := r.limit
+	if r.shared {
+		limit = math.MaxInt
+	}
+	for _, h := range parents {
+		if !h.Shared {
+			limit = min(limit, h.Limit)
+		}
+	}
+	if len(parents) < limit {
+		return nil
+	}
+	why := "locks are not reentrant"
+	if limit > 1 {
+		why = fmt.Sprintf("the parents alone fill its limit of %d", limit)
+	}
+	return failf(ExitTimeout, `acquire %q: a parent "holdfast lock" holds this key (token %d) until its command exits, `+
+		"and %s; remove the inner lock or use another key", key, parents[0].Token, why)
 }

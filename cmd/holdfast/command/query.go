@@ -1,24 +1,27 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newQuery() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "query KEY",
 		GroupID: "lock",
-		Short:   "Show whether a key is held, and for how long",
-		Long: `Show the key's active grant and the number of waiters. The exit code is 1 if the
-key is free.`,
+		Short:   "Show who holds a key, and for how long",
+		Long: `Show the key's holders, oldest first, with their labels and values, and the
+number of waiters. The exit code is 1 if the key is free.
+
+The state "released" is a delayed release: the token no longer works, but the
+key stays taken for the remaining time. Columns that are empty for every holder
+are left out, so use -o json in scripts.`,
 		Args: exactArgs("KEY"),
 	}
 	endpoints, shared := a.endpointsFlag(cmd)
@@ -28,40 +31,58 @@ key is free.`,
 			return err
 		}
 		return a.withClient(cmd.Context(), *endpoints, func(ctx context.Context, cl *client.Client) error {
-			state, err := cl.Query(ctx, args[0])
+			holders, err := fetchHolders(ctx, cl, args[0])
 			if err != nil {
 				return err
 			}
-			if state.Token == 0 {
+			if len(holders.List) == 0 {
 				a.code = ExitNotHeld
 			}
-			return a.printState(*out, args[0], state)
+			return a.printState(*out, args[0], holders)
 		})
 	}
 	return cmd
 }
 
-func (a *app) printState(out, key string, state client.State) error {
-	result := struct {
-		Key         string `json:"key"`
-		Held        bool   `json:"held"`
-		Token       string `json:"token,omitempty"`
-		Owner       string `json:"owner,omitempty"`
-		RemainingMS int64  `json:"remaining_ms"`
-		Waiters     int    `json:"waiters"`
-	}{Key: key, Held: state.Token != 0, RemainingMS: state.Remaining.Milliseconds(), Waiters: int(state.Waiters)}
-	if result.Held {
-		result.Token = strconv.FormatUint(state.Token, 10)
-		result.Owner = strconv.FormatUint(state.Owner, 10)
+func (a *app) printState(out, key string, holders client.Holders) error {
+	info := newKeyInfo(key, holders)
+	return a.print(out, info, func() error { return writeLines(a.Out, stateTable(info).lines(0)) })
+}
+
+// stateTable has one row per holder. Scripts rely on the positions of the first five columns.
+func stateTable(info keyInfo) *textTable {
+	var slots, labels, values bool
+	for _, h := range info.Holders {
+		slots, labels, values = slots || h.Limit != 1, labels || h.Label != "", values || h.Value != ""
 	}
-	return a.print(out, result, func() error {
-		w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "KEY\tSTATE\tTOKEN\tREMAINING\tWAITERS")
-		if result.Held {
-			fmt.Fprintf(w, "%s\theld\t%s\t%.1fs\t%d\n", escape.Text(key), result.Token, state.Remaining.Seconds(), result.Waiters)
-		} else {
-			fmt.Fprintf(w, "%s\tfree\t-\t-\t%d\n", escape.Text(key), result.Waiters)
+	t := new(textTable)
+	add := func(cells []string, slot, limit, label, value string) {
+		if slots {
+			cells = append(cells, slot, limit)
 		}
-		return w.Flush()
-	})
+		if labels {
+			cells = append(cells, cmp.Or(label, "-"))
+		}
+		if values {
+			cells = append(cells, cmp.Or(value, "-"))
+		}
+		t.add(cells...)
+	}
+	add([]string{"KEY", "STATE", "TOKEN", "REMAINING", "WAITERS"}, "SLOT", "LIMIT", "LABEL", "VALUE")
+	waiters := strconv.Itoa(info.Waiters)
+	if !info.Held {
+		t.add(info.Key, "free", "-", "-", waiters)
+	}
+	for _, h := range info.Holders {
+		state, limit := "held", strconv.Itoa(h.Limit)
+		if h.Released {
+			state = "released"
+		}
+		if h.Shared {
+			limit = "shared"
+		}
+		remaining := fmt.Sprintf("%.1fs", float64(h.RemainingMS)/1000)
+		add([]string{info.Key, state, h.Token, remaining, waiters}, strconv.Itoa(h.Slot), limit, h.Label, h.Value)
+	}
+	return t
 }

@@ -34,7 +34,7 @@ type app struct {
 	root    *cobra.Command
 	tables  []commandTable
 
-	openLocker  func(ctx context.Context, endpoints []string, until time.Time) (locker, error)
+	openLocker  func(ctx context.Context, cfg *lockConfig) (locker, error)
 	credentials credentials
 	watchdog    []string // command line of the watchdog process for "holdfast lock"
 
@@ -152,7 +152,7 @@ of a cluster agree on who holds each key; clients may connect to any node.
 	)
 	root.AddCommand(
 		a.newServe(), a.newDev(), a.newCerts(), a.newSecret(), a.newHealthcheck(), a.newMigrateLog(), a.newInspect(), a.newRecover(),
-		a.newLock(), a.newAcquire(), a.newRelease(), a.newKeep(), a.newQuery(),
+		a.newLock(), a.newAcquire(), a.newRelease(), a.newKeep(), a.newQuery(), a.newWatch(),
 		a.newStatus(), a.newTop(), a.newLocks(), a.newMember(), a.newLeader(), a.newBreak(), a.newSnapshot(), a.newPing(), a.newBench(), a.newDrill(),
 		a.newVersion(), a.newCompletion(), a.newDocs(), a.newWatchdog(),
 		helpExitCodes(), helpConfiguration(),
@@ -234,7 +234,7 @@ func (a *app) getenv(name string) (text string) {
 // knownVariables returns the HOLDFAST_* names that every command accepts: the settings of all commands,
 // because they share one environment, and the variables that "holdfast lock" sets for its child.
 func (a *app) knownVariables() []string {
-	known := []string{envKey, envToken, envLease}
+	known := []string{envKey, envToken, envSlot, envLease}
 	return slices.Concat(known, a.settingVariables())
 }
 

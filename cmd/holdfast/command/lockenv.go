@@ -1,0 +1,71 @@
+//go:build unix
+
+package command
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+)
+
+// Environment variables set for the child command.
+const (
+	envKey   = settings.Prefix + "KEY"
+	envToken = settings.Prefix + "TOKEN"
+	envSlot  = settings.Prefix + "SLOT"
+	envLease = settings.Prefix + "LEASE"
+)
+
+// numberedVariable matches the variables that describe each of several keys, such as HOLDFAST_TOKEN_2.
+var numberedVariable = regexp.MustCompile(`^(` + envKey + `|` + envToken + `|` + envSlot + `)_[0-9]+$`)
+
+// childEnviron returns our environment plus the variables set for the child command. An empty value
+// removes a variable, so that the child never sees a mixture of its own and an enclosing lock's.
+func (a *app) childEnviron(r *lockRequest, grants map[string]grantID, endpoints []string) []string {
+	vars := [][2]string{
+		{envEnclosing, a.enclosingWith(grants)},
+		{envLease, strconv.Itoa(int(r.lease / time.Second))},
+		{settings.Prefix + "ENDPOINTS", strings.Join(endpoints, ",")},
+		{settings.Prefix + "CLUSTER_NAME", a.credentials.clusterName},
+	}
+	// Release 374427d rejects variables that it does not know, and the child may run it. The slot and the
+	// numbered variables are therefore set only for a command line that it would not accept either.
+	describe := func(key, suffix string) {
+		slot := ""
+		if r.usesSlots() {
+			slot = strconv.Itoa(grants[key].slot)
+		}
+		token := strconv.FormatUint(grants[key].token, 10)
+		vars = append(vars, [][2]string{{envKey + suffix, key}, {envToken + suffix, token}, {envSlot + suffix, slot}}...)
+	}
+	describe(r.keys[0], "")
+	if len(r.keys) > 1 {
+		for i, key := range r.keys {
+			describe(key, "_"+strconv.Itoa(i+1))
+		}
+	}
+	// Pass on the credentials, so that the child's own holdfast calls use TLS if we did.
+	c := a.credentials
+	for _, file := range [][2]string{{"TLS_CA", c.files.CA}, {"TLS_CERT", c.files.Cert}, {"TLS_KEY", c.files.Key}, {"SECRET_FILE", c.secretFile}} {
+		if path, err := filepath.Abs(file[1]); err == nil && file[1] != "" && file[1] != secure.SystemCAs {
+			file[1] = path // the child may change its working directory
+		}
+		vars = append(vars, [2]string{settings.Prefix + file[0], file[1]})
+	}
+	env := slices.DeleteFunc(slices.Clone(a.environ), func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		return numberedVariable.MatchString(name) || slices.ContainsFunc(vars, func(t [2]string) bool { return t[0] == name })
+	})
+	for _, pair := range vars {
+		if pair[1] != "" {
+			env = append(env, pair[0]+"="+pair[1])
+		}
+	}
+	return env
+}
