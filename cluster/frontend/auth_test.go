@@ -65,7 +65,7 @@ func secretFrame(owner uint64, text []byte) wire.Request {
 // dialAs opens a session authenticated as identity, or an unauthenticated one for "".
 func (b *harness) dialAs(identity string) *peer {
 	b.t.Helper()
-	p := b.dial()
+	p := b.dial2()
 	if identity != "" {
 		p.send(secretFrame(1, secretOf(identity)))
 		p.next(wire.OpKnown, 1)
@@ -109,10 +109,16 @@ func TestAccessMatrix(t *testing.T) {
 		wire.OpKeep:    {"keep", wire.OpNotHeld},
 		wire.OpQuery:   {"query", wire.OpState},
 		wire.OpPing:    {"", wire.OpPong},
+
+		wire.OpAcquireExt:   {"acquire", wire.OpGranted},
+		wire.OpReleaseAfter: {"release", wire.OpNotHeld},
+		wire.OpKeepExt:      {"keep", wire.OpNotHeld},
+		wire.OpHolders:      {"query", wire.OpPage},
+		wire.OpFind:         {"query", wire.OpState},
 	}
 	unkeyed := map[wire.Op]bool{wire.OpCancel: true, wire.OpHello: true, wire.OpSecret: true}
 	for op := range 256 {
-		_, err := wire.AppendRequest(nil, &wire.Request{Op: wire.Op(op), Lease: 1, Version: 1, Text: []byte("k")})
+		_, err := wire.AppendRequest(nil, &wire.Request{Op: wire.Op(op), Lease: 1, LeaseMS: 1000, Limit: 1, Version: 1, Text: []byte("k")})
 		if _, tested := ops[wire.Op(op)]; err == nil && !tested && !unkeyed[wire.Op(op)] {
 			t.Errorf("no permission is specified for op %q", rune(op))
 		}
@@ -124,7 +130,7 @@ func TestAccessMatrix(t *testing.T) {
 				for op, what := range ops {
 					p := b.dialAs(identity)
 					owner++
-					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, Token: 7, Text: []byte(key)})
+					p.send(wire.Request{Op: op, Owner: owner, Lease: 5, LeaseMS: 5000, Limit: 1, Token: 7, Text: []byte(key)})
 					if what.name != "" && !strings.Contains(" "+rights+" ", " "+what.name+" ") {
 						if r := p.next(wire.OpRefused, owner); r.Code != wire.CodeForbidden {
 							t.Errorf("%q, %c %s: code %d", identity, op, key, r.Code)
@@ -132,7 +138,7 @@ func TestAccessMatrix(t *testing.T) {
 						continue
 					}
 					r := p.next(what.done, owner)
-					if op == wire.OpAcquire {
+					if what.name == "acquire" {
 						p.send(release(owner, key, r.Token))
 						p.next(wire.OpReleased, owner)
 					}

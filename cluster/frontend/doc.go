@@ -43,13 +43,21 @@
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).
 //
+// # Several holders
+//
+// Predictions cover only plain exclusive locks. A key with a shared grant or a delayed release is
+// "unpredicted", and its grants, like all extended ones, are decided when an entry is closed
+// (admission.go). Holders requests that wait are in watch.go. A key's queue is in arrival order, except
+// that in the first five seconds of a term the time that a caller has already waited counts too.
+//
 // # Invariants
 //
 //  1. Acquired, Released, Kept and Not held are sent only after the entry that decides them has been
 //     committed and applied on this node.
-//  2. At most one grant per key is in flight, so wait queues are FIFO without barging.
-//  3. A release or expiry of a key with waiters carries the next grant in the same entry
-//     (record.joined). With nothing in flight, no key is both free and waited for.
+//  2. At most one entry with grants for a key is in flight, and the table rejects the rest of them if it
+//     rejects one, so wait queues are FIFO without barging.
+//  3. A release or expiry of a key with waiters carries the next grants in the same entry
+//     (record.joined, noteEnding). With nothing in flight, the head of no queue fits.
 //  4. Every acquire that is read is answered exactly once, or its session is closed. On loss of
 //     leadership, requests that were never proposed are answered Moved. A request with an unknown
 //     outcome closes its session, after the session's queued acquires have been answered Moved.
@@ -61,7 +69,8 @@
 //     the old deadline. The lease is computed without predictions, and a token that has not been granted
 //     yet is proposed as 0, which matches no grant (setRenewalLease).
 //  8. If the log rejects an entry but commits a later one that was built on it, the leader steps down.
-//  9. Wait timeouts use Go's monotonic clock, and by that clock a Timeout is never early.
+//  9. Wait timeouts use Go's monotonic clock, and by that clock a Timeout is never early. On an
+//     unpredicted key it may be late by the entry in flight (postponeTimeout).
 //  10. There is no goroutine, timer or mutex per waiter, and every container is bounded (see [Config]).
 //  11. A request waits for at most the entries in flight, MaxBatchOps pending operations, the leader's own
 //     operations (expiries and releases of orphans) and the quotas of the other sessions.
@@ -110,7 +119,7 @@
 //   - links that drop, duplicate and reorder messages;
 //   - operators who break locks and change the access rules;
 //   - clients, with or without identities, that pipeline requests for one grant and guess tokens,
-//     including those of grants still in flight.
+//     including those of grants still in flight, and that mix limits, delay releases and watch keys.
 //
 // The checker knows true time. For every reply and every committed entry it verifies that:
 //
@@ -118,8 +127,9 @@
 //     that is answered Timeout, Busy or Moved never does;
 //   - the log order respects real time, tokens increase, and all replicas compute the same results;
 //   - only the owning identity renews or releases a grant, and no grant violates the current rules;
-//   - acquires are granted in arrival order, and no key is free while it has waiters;
-//   - no lease expires early, by true time or by its client's deadline; without faults it expires at most
+//   - holders never outnumber the smallest limit among them, and each gets the lowest free slot;
+//   - acquires are granted in queue order, and neither an acquire nor a watcher waits without a reason;
+//   - no lease or release delay expires early, by true time or by its client's deadline; without faults it expires at most
 //     250 ms late; and waits time out on schedule;
 //   - once the faults stop, every request is answered or its session closed, and no state is left behind.
 //

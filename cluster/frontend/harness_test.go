@@ -31,6 +31,7 @@ type memLog struct {
 	delay   time.Duration // commit latency
 	fail    error         // if set, proposals fail with it and are not applied
 	hint    string
+	tooOld  error // the result of CheckExtendedOps
 	resigns []string
 }
 
@@ -209,7 +210,7 @@ func (b *harness) dialNoRead() *peer {
 }
 
 func (p *peer) read() {
-	r := wire.NewReplyReader(p.conn)
+	r := wire.NewReplyReader2(p.conn)
 	for {
 		var reply wire.Reply
 		if err := r.Read(&reply); err != nil {

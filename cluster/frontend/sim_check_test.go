@@ -15,34 +15,47 @@ type simChecker struct {
 	digest    uint64
 	requests  []simRequest // by owner, from 1
 	committed []simCommit
-	grants    map[uint64]*simGrant // by token
-	holder    map[string]*simGrant // by key, according to the committed log
+	grants    map[uint64]*simGrant   // by token
+	holders   map[string][]*simGrant // by key, according to the committed log
 	lastToken uint64
 	answered  int                           // the latest entry for which a client has received a reply
 	queues    [simNodes]map[string][]uint64 // this term's acquires per key, in arrival order
 	ledAt     time.Duration                 // when a leader last began to serve
+	versions  map[uint64]string             // the set of holders that each version has stood for
+
+	arrivals, arrivalsBeforeRun int // acquires taken by any sequencer
 }
 
 type simRequest struct {
-	op          wire.Op
-	key         string
-	token       uint64
-	wait, lease uint8
-	sess        *simSession
-	sent, read  time.Duration // true time
-	taken       time.Duration // when the sequencer took it; delayed while the sequencer is full
-	waitEnd     time.Duration // true time at which the wait ends by its node's clock
-	after       int           // simChecker.answered when it was sent
-	index       int           // the entry that granted it
-	early       bool          // its token was not granted when it was sent
-	proposed    bool
-	cancelled   bool
-	reply       wire.Op // what the server decided
+	op    wire.Op // of version 1, or OpHolders
+	key   string
+	token uint64
+	limit uint32
+	value string
+	known uint64 // version of the holders
+
+	wait, lease, delay, waited time.Duration
+
+	since      time.Duration // with arrival, its place in the queue
+	arrival    int
+	builtAfter int  // see markBuilt
+	overdue    bool // its wait ended while its key was undecided
+	sess       *simSession
+	sent, read time.Duration // true time
+	taken      time.Duration // when the sequencer took it; delayed while the sequencer is full
+	waitEnd    time.Duration // true time at which the wait ends by its node's clock
+	after      int           // simChecker.answered when it was sent
+	index      int           // the entry that granted it
+	early      bool          // its token was not granted when it was sent
+	proposed   bool
+	cancelled  bool
+	reply      wire.Op // what the server decided
 }
 
 type simGrant struct {
 	key            string
 	token, owner   uint64
+	limit, slot    uint32
 	identity       string        // the owning identity
 	index          int           // the entry that granted it
 	stampedAt      time.Duration // true time of its stamp
@@ -50,6 +63,8 @@ type simGrant struct {
 	end            time.Duration // true time at which its lease ends
 	kept           int           // the latest entry that renewed it
 	released       int
+	delayed        int           // the entry that released it with a delay
+	delayClaimed   bool          // a client was told so
 	notHeld        int           // the latest entry that answered Not held for it
 	forbidden      int           // the latest entry that denied it to another identity
 	expiredAt      time.Duration // true time of the stamp that expired it
@@ -64,7 +79,7 @@ type simCommit struct {
 }
 
 func newSimChecker(w *simWorld) simChecker {
-	return simChecker{w: w, grants: map[uint64]*simGrant{}, holder: map[string]*simGrant{}}
+	return simChecker{w: w, grants: map[uint64]*simGrant{}, holders: map[string][]*simGrant{}, versions: map[uint64]string{}}
 }
 
 func (c *simChecker) fail(format string, args ...any) {
@@ -96,7 +111,7 @@ func (c *simChecker) findGrant(key string, token uint64) *simGrant {
 // onLead is called when a front end begins a term.
 func (c *simChecker) onLead(n *simNode) {
 	c.queues[n.id] = map[string][]uint64{}
-	c.ledAt = c.w.now
+	c.ledAt, n.ledAt = c.w.now, n.mono()
 }
 
 // onInput is called just before the sequencer handles the requests.
@@ -109,7 +124,13 @@ func (c *simChecker) onInput(n *simNode, in *inbound) {
 		}
 		req.taken = c.w.now
 		req.read, req.waitEnd = r.readAt.raw+n.startedAt, n.trueTime(r.readAt.mono+r.wait)
-		if r.op == wire.OpAcquire && n.q.leading {
+		if req.op == wire.OpAcquire && n.q.leading {
+			c.arrivals++
+			req.arrival, req.since = c.arrivals, n.mono()
+			if req.wait > 0 && n.mono()-n.ledAt < 5*time.Second {
+				req.since -= req.waited
+			}
+			c.queues[n.id][req.key] = slices.DeleteFunc(c.queues[n.id][req.key], c.finished)
 			c.queues[n.id][req.key] = append(c.queues[n.id][req.key], r.owner)
 		}
 	}
@@ -140,80 +161,98 @@ func (c *simChecker) applied(n *simNode, index int, e *simEntry, res fsm.Result)
 	for i, o := range res.Outcomes {
 		c.outcome(index, e.proposedAt, &e.entry.Ops[i], &o)
 	}
+	if e.entry != nil {
+		c.checkNoBarging(index, e.entry.Ops, res.Outcomes)
+	}
 }
 
 // outcome checks one applied operation. It is called in log order.
 func (c *simChecker) outcome(index int, sealed time.Duration, op *fsm.Op, o *fsm.Outcome) {
 	c.mix(uint64(op.Kind), uint64(o.Code), o.Token)
-	g := c.holder[op.Key]
-	matches := g != nil && (g.token == op.Token || op.Kind == fsm.KindGrant)
+	g := c.holding(op.Key, op.Token)
 	if op.Kind >= fsm.KindGrant {
 		c.w.logf("entry %d: %s token %d owner %d: outcome %+v", index, op.Key, op.Token, op.Owner, *o)
 	}
 	switch o.Code {
 	case fsm.Granted:
-		c.w.seen.Grants++
-		if g != nil {
-			c.endByLease(g, index, sealed)
-		}
-		if o.Token <= c.lastToken {
-			c.fail("entry %d grants token %d after %d", index, o.Token, c.lastToken)
-		}
-		req := &c.requests[op.Owner-1]
-		if req.index != 0 {
-			c.fail("acquire %d took effect at entry %d and again at %d", op.Owner, req.index, index)
-		}
-		if index <= req.after {
-			c.fail("acquire %d took effect at entry %d, but was sent after the answer of entry %d", op.Owner, index, req.after)
-		}
-		req.index, c.lastToken = index, o.Token
-		g = &simGrant{key: op.Key, token: o.Token, owner: op.Owner, identity: req.sess.identity, index: index, stampedAt: sealed, renewed: sealed, end: sealed + op.Lease}
-		c.holder[op.Key], c.grants[o.Token] = g, g
+		c.granted(index, sealed, op, o)
 	case fsm.Held:
-		if g == nil || g.token != o.Token {
-			c.fail("entry %d: %s reported held by token %d, but the holder is %+v", index, op.Key, o.Token, g)
+		if c.holding(op.Key, o.Token) == nil {
+			c.fail("entry %d: %s reported held by token %d, which does not hold it", index, op.Key, o.Token)
 		}
-	case fsm.Released, fsm.Kept:
-		if !matches {
+	case fsm.Released, fsm.Kept, fsm.Delayed:
+		if g == nil || g.delayed != 0 && op.Kind != fsm.KindBreak {
 			c.fail("entry %d: %+v took effect on %+v", index, *op, g)
 		}
-		if o.Code == fsm.Kept {
-			c.w.seen.Keeps++
-			end := sealed + op.Lease
-			if end < g.end || end >= max(g.end, sealed+simLease*time.Second)+time.Second {
-				c.fail("entry %d moves the end of token %d by %v", index, op.Token, end-g.end)
-			}
-			g.renewed, g.kept, g.end = sealed, index, end
-			return
-		}
-		c.w.seen.Releases++
-		g.released = index
-		delete(c.holder, op.Key)
+		c.tookEffect(index, sealed, op, g)
 	case fsm.NotHeld:
 		if found := c.findGrant(op.Key, op.Token); found != nil {
 			found.notHeld = index
 		}
-		if matches && sealed < g.end {
+		if g != nil && sealed < g.end && g.delayed == 0 {
 			c.fail("entry %d: token %d reported expired %v early", index, op.Token, g.end-sealed)
 		}
 	case fsm.Forbidden:
-		if !matches {
-			c.fail("entry %d: %+v is forbidden for %+v", index, *op, g)
+		if g == nil {
+			c.fail("entry %d: %+v is forbidden, but there is no such grant", index, *op)
 		}
 		g.forbidden = index
 	case fsm.Expired:
 		c.w.seen.Expiries++
-		if !matches {
-			c.fail("entry %d: token %d expired, but the holder is %+v", index, op.Token, g)
+		if g == nil {
+			c.fail("entry %d: token %d expired, but does not hold %s", index, op.Token, op.Key)
 		}
 		c.endByLease(g, index, sealed)
+	}
+}
+
+// granted checks a committed grant.
+func (c *simChecker) granted(index int, sealed time.Duration, op *fsm.Op, o *fsm.Outcome) {
+	c.w.seen.Grants++
+	if holders := c.holders[op.Key]; len(holders) == 1 && holders[0].limit == 1 {
+		c.endByLease(holders[0], index, sealed)
+	}
+	if o.Token <= c.lastToken {
+		c.fail("entry %d grants token %d after %d", index, o.Token, c.lastToken)
+	}
+	req := &c.requests[op.Owner-1]
+	if req.index != 0 {
+		c.fail("acquire %d took effect at entry %d and again at %d", op.Owner, req.index, index)
+	}
+	if index <= req.after {
+		c.fail("acquire %d took effect at entry %d, but was sent after the answer of entry %d", op.Owner, index, req.after)
+	}
+	req.index, c.lastToken = index, o.Token
+	g := &simGrant{key: op.Key, token: o.Token, owner: op.Owner, limit: req.limit, slot: o.Slot, identity: req.sess.identity,
+		index: index, stampedAt: sealed, renewed: sealed, end: sealed + req.lease}
+	c.checkGrantRule(g)
+	c.grants[o.Token] = g
+}
+
+// tookEffect records a committed renewal, release or break of g.
+func (c *simChecker) tookEffect(index int, sealed time.Duration, op *fsm.Op, g *simGrant) {
+	switch {
+	case op.Kind == fsm.KindKeep:
+		c.w.seen.Keeps++
+		end := sealed + op.Lease
+		if end < g.end || end >= max(g.end, sealed+simLease*time.Second)+time.Second {
+			c.fail("entry %d moves the end of token %d by %v", index, op.Token, end-g.end)
+		}
+		g.renewed, g.kept, g.end = sealed, index, end
+	case op.Delay > 0:
+		c.w.seen.Delayed++
+		g.renewed, g.delayed, g.end, g.clientDeadline = sealed, index, sealed+op.Delay, 0
+	default:
+		c.w.seen.Releases++
+		g.released = index
+		c.removeHolder(g)
 	}
 }
 
 // endByLease checks that a lease does not expire early, by true time or by its client's deadline, and
 // does not expire late in the quiet period.
 func (c *simChecker) endByLease(g *simGrant, index int, sealed time.Duration) {
-	delete(c.holder, g.key)
+	c.removeHolder(g)
 	g.expiredAt = sealed
 	if sealed < g.end {
 		c.fail("entry %d expires token %d %v early", index, g.token, g.end-sealed)
@@ -235,15 +274,16 @@ func (c *simChecker) afterRun(n *simNode) {
 		c.proposed(n, e)
 	}
 	n.proposed = nil
+	c.checkWaiters(n)
 	q := n.q
 	for _, k := range q.keys {
 		if g, _ := q.table.Lookup(k.key); k.applied.known && q.inflight == 0 && !q.superseded && (k.applied.token != g.Token || k.applied.deadline != g.Deadline) {
 			c.fail("%s: cached as %+v, but the table has %+v", k.key, k.applied, g)
 		}
-		if k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.inflight == 0 && q.mono >= q.retryAt {
+		if k.holder != unpredicted && k.inflight == 0 && k.n > 0 && !q.held(k.key) && q.inflight == 0 && q.mono >= q.retryAt {
 			c.fail("n%d: %s is free but has %d waiters", n.id, k.key, k.n)
 		}
-		if k.inflight < 0 || k.idle() && !k.cached || q.inflight < 0 || q.grants < 0 {
+		if k.granting < 0 || k.inflight < k.granting || k.idle() && !k.cached || q.inflight < 0 || q.grants < 0 {
 			c.fail("n%d: inconsistent counts: %s %+v, %d entries and %d grants in flight", n.id, k.key, k, q.inflight, q.grants)
 		}
 	}
@@ -286,35 +326,4 @@ func (c *simChecker) collectReplies(n *simNode, s *simSession) {
 		s.moving = true
 		n.after(n.srv.cfg.CloseGrace, func() { s.write(); s.end() })
 	}
-}
-
-// proposed checks that a key's acquires are granted in arrival order.
-func (c *simChecker) proposed(n *simNode, e *fsm.Entry) {
-	freed := ""
-	for i := range e.Ops {
-		op := &e.Ops[i]
-		switch op.Kind {
-		case fsm.KindRelease, fsm.KindExpire:
-			freed = op.Key
-		case fsm.KindGrant:
-			if op.Key == freed {
-				c.w.seen.Handoffs++
-			}
-			c.requests[op.Owner-1].proposed = true
-			queue := c.queues[n.id][op.Key]
-			for len(queue) > 0 && queue[0] != op.Owner && c.finished(queue[0]) {
-				queue = queue[1:]
-			}
-			if len(queue) == 0 || queue[0] != op.Owner {
-				c.fail("n%d proposed acquire %d of %s out of order; the queue is %v", n.id, op.Owner, op.Key, queue)
-			}
-			c.queues[n.id][op.Key] = queue
-		}
-	}
-}
-
-// finished reports whether an acquire no longer waits for a grant.
-func (c *simChecker) finished(owner uint64) bool {
-	r := &c.requests[owner-1]
-	return r.reply != 0 || r.index != 0 || r.sess.serverClosed
 }

@@ -15,6 +15,7 @@ type simClient struct {
 	sess         *simSession
 	held         []*simGrant
 	open         int           // acquires without an answer
+	version      uint64        // of the holders in the latest page that it received
 	backoffUntil time.Duration // it sends nothing before this time
 }
 
@@ -81,12 +82,13 @@ func (w *simWorld) someKey() string { return simKeyNames[w.rnd.IntN(w.odds.keys)
 
 func (c *simClient) request(key string, token uint64) {
 	w := c.w
-	r := simRequest{op: wire.OpAcquire, key: key, sess: c.sess}
+	r := simRequest{op: wire.OpAcquire, key: key, limit: 1, sess: c.sess}
+	lease := time.Duration(w.rnd.IntN(simLease)+1) * time.Second
 	switch dice := w.rnd.IntN(10); {
 	case dice < 3 && token != 0:
 		r.op, r.token = wire.OpRelease, token
 	case dice < 6 && token != 0:
-		r.op, r.token, r.lease = wire.OpKeep, token, uint8(w.rnd.IntN(simLease)+1)
+		r.op, r.token, r.lease = wire.OpKeep, token, lease
 	case dice == 7:
 		r.op = wire.OpQuery
 	case dice == 8 && c.cancel():
@@ -95,17 +97,49 @@ func (c *simClient) request(key string, token uint64) {
 		return
 	default:
 		c.open++
-		r.wait, r.lease = uint8(w.rnd.IntN(6)), uint8(w.rnd.IntN(simLease)+1)
+		r.wait, r.lease = time.Duration(w.rnd.IntN(6))*time.Second, lease
+	}
+	op := r.op
+	if w.chance(w.odds.version2) {
+		op = c.extend(&r)
 	}
 	owner := w.onSend(r)
-	w.logf("c%d asks n%d: %c %d of %s token %d wait %d lease %d", c.id, c.sess.node.id, r.op, owner, r.key, r.token, r.wait, r.lease)
-	c.send(request{op: r.op, owner: owner, key: []byte(r.key), token: r.token, limit: 1, wait: time.Duration(r.wait) * time.Second, lease: time.Duration(r.lease) * time.Second})
+	w.logf("c%d asks n%d: %c %d of %s token %d wait %v lease %v limit %d delay %v waited %v",
+		c.id, c.sess.node.id, op, owner, r.key, r.token, r.wait, r.lease, r.limit, r.delay, r.waited)
+	c.send(request{op: op, owner: owner, key: []byte(r.key), token: r.token, wait: r.wait, lease: r.lease,
+		limit: r.limit, value: r.value, delay: r.delay, waited: r.waited, known: r.known})
 }
 
-// cancel cancels the session's latest acquire, whether or not that is still queued.
+// extend adds the fields of protocol version 2 to a request and returns the op to send.
+func (c *simClient) extend(r *simRequest) wire.Op {
+	w := c.w
+	someMillis := func() time.Duration { return time.Duration(1+w.rnd.IntN(999)) * time.Millisecond }
+	if r.lease > time.Second && w.chance(30) {
+		r.lease -= someMillis()
+	}
+	switch r.op {
+	case wire.OpAcquire:
+		r.limit = w.odds.limits[w.rnd.IntN(len(w.odds.limits))]
+		if w.chance(30) {
+			r.value, r.waited = "v"[:w.rnd.IntN(2)], someMillis()
+		}
+		return wire.OpAcquireExt
+	case wire.OpKeep:
+		return wire.OpKeepExt
+	case wire.OpRelease:
+		if w.chance(30) {
+			r.delay = 2 * someMillis()
+		}
+		return wire.OpReleaseAfter
+	}
+	r.op, r.known, r.wait = wire.OpHolders, c.version, 3*someMillis()
+	return r.op
+}
+
+// cancel cancels the session's latest acquire or holders request, whether or not that still waits.
 func (c *simClient) cancel() bool {
 	for i, r := range slices.Backward(c.w.requests) {
-		if r.op == wire.OpAcquire && r.sess == c.sess {
+		if (r.op == wire.OpAcquire || r.op == wire.OpHolders) && r.sess == c.sess {
 			c.send(request{op: wire.OpCancel, owner: uint64(i + 1)})
 			return true
 		}
@@ -136,6 +170,9 @@ func (c *simClient) receive(s *simSession) {
 		}
 		if g := c.w.received(&r); g != nil {
 			c.held = append(c.held, g)
+		}
+		if r.Op == wire.OpPage {
+			c.version = r.HoldersVersion
 		}
 		if r.Op == wire.OpMoved && c.sess == s {
 			c.sess, c.node = nil, c.w.rnd.IntN(simNodes)

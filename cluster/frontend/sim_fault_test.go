@@ -101,10 +101,11 @@ func (w *simWorld) snapshot() {
 // breakLock breaks a grant as Server.Break does. The result is checked as the reply to a release, on a
 // session that has no client.
 func (w *simWorld) breakLock() {
-	n, g := w.nodes[w.clients[0].node], w.holder[w.someKey()]
-	if !n.up || g == nil {
+	n, holders := w.nodes[w.clients[0].node], w.holders[w.someKey()]
+	if !n.up || len(holders) == 0 {
 		return
 	}
+	g := holders[w.rnd.IntN(len(holders))]
 	s := &simSession{session: &session{}, node: n, gen: n.gen}
 	owner := w.onSend(simRequest{op: wire.OpRelease, key: g.key, token: g.token, sess: s})
 	w.logf("an operator asks n%d: %d breaks %s token %d", n.id, owner, g.key, g.token)
@@ -126,7 +127,7 @@ func (w *simWorld) breakLock() {
 			notify(ErrNotLeading)
 			return
 		}
-		n.q.release(g.key, g.token, record{notify: notify})
+		n.q.breakGrant(g.key, g.token, notify)
 	})
 }
 

@@ -2,11 +2,13 @@ package frontend
 
 import (
 	"bytes"
+	"errors"
 	"hash/crc32"
 	"log/slog"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // simNode is one process: the real sequencer and lock table on top of the simulated Raft, driven the way
@@ -32,6 +34,7 @@ type simNode struct {
 
 	// The leadership state that cluster.Node keeps.
 	gains   int
+	ledAt   time.Duration // monotonic
 	serving bool
 
 	proposed  []*fsm.Entry  // proposed by the current run
@@ -55,6 +58,7 @@ func (n *simNode) start() {
 	}
 	if n.w.odds.small {
 		cfg.MaxGrants, cfg.MaxWaiters, cfg.MaxQueue, cfg.MaxBatchOps = 2, 4, 2, 2
+		cfg.MaxWatchers, cfg.MaxValueBytes = 1, 1
 	}
 	n.up, n.startedAt = true, n.w.now-time.Duration(n.w.rnd.Int64N(int64(time.Hour)))
 	// Use an unseeded hash: it decides which of several leases expires first, and a seed must always
@@ -146,6 +150,7 @@ func (n *simNode) schedule() {
 func (n *simNode) run() {
 	w, q := n.w, n.q
 	wasLeading := q.leading
+	w.arrivalsBeforeRun = w.arrivals
 	q.advanceClock(n.now())
 	switch first := w.rnd.IntN(3); {
 	case first == 0 && len(n.control) > 0:
@@ -247,6 +252,20 @@ func (n *simNode) LeaderClientAddr() string {
 		return ""
 	}
 	return n.table.Leader().ClientAddr
+}
+
+// ClusterIdentity implements Cluster.
+func (n *simNode) ClusterIdentity() (string, [16]byte) { return "sim", [16]byte{1} }
+
+// OldestProtocol implements Cluster.
+func (n *simNode) OldestProtocol() uint8 { return wire.Version2 }
+
+// CheckExtendedOps implements Cluster.
+func (n *simNode) CheckExtendedOps() error {
+	if !n.w.odds.upgraded {
+		return errors.New("a member is too old")
+	}
+	return nil
 }
 
 // Resign implements Log as a no-op. It is called from another goroutine, which would make the history

@@ -19,7 +19,14 @@ func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 	req.reply = r.Op
 	g := c.findGrant(req.key, max(r.Token, req.token))
 	allowed := n.q.cfg.Access.May(req.sess.identity, secure.Acquire, []byte(req.key))
-	if req.op == wire.OpAcquire && r.Op == wire.OpRefused {
+	if r.Code == wire.CodeUnsupported {
+		c.w.seen.Unsupported++
+		if c.w.odds.upgraded || req.limit == 1 && req.value == "" && req.delay == 0 && req.lease%time.Second == 0 {
+			c.fail("%c %d is refused as unsupported", req.op, r.Owner)
+		}
+		return
+	}
+	if (req.op == wire.OpAcquire || req.op == wire.OpHolders) && r.Op == wire.OpRefused {
 		c.w.seen.Denied++
 		if allowed {
 			c.fail("acquire %d is refused, though the rules allow it", r.Owner)
@@ -27,11 +34,14 @@ func (c *simChecker) checkReply(n *simNode, r *wire.Reply) {
 		return
 	}
 	switch r.Op {
-	case wire.OpAcquired:
+	case wire.OpPage:
+		c.checkPage(n, r, req)
+	case wire.OpAcquired, wire.OpGranted:
+		req.reply = wire.OpAcquired
 		if !allowed {
 			c.fail("acquire %d is granted against the rules", r.Owner)
 		}
-		if g == nil || g.owner != r.Owner {
+		if g == nil || g.owner != r.Owner || g.slot != r.Slot {
 			c.fail("acquire %d is answered token %d, which no committed entry has given it", r.Owner, r.Token)
 		}
 		if waited := (g.stampedAt - req.read) / time.Millisecond; time.Duration(r.WaitedMS) != waited {
@@ -68,17 +78,22 @@ func (c *simChecker) checkMatched(r *wire.Reply, req *simRequest, g *simGrant) {
 	if req.early {
 		c.w.seen.Guessed++
 	}
-	switch r.Op {
-	case wire.OpReleased:
+	switch {
+	case r.Op == wire.OpReleased && req.delay > 0:
+		if g.delayed <= req.after || g.delayClaimed {
+			c.fail("delayed release %d of token %d is confirmed without an entry of its own", r.Owner, req.token)
+		}
+		g.delayClaimed = true
+	case r.Op == wire.OpReleased:
 		if g.released <= req.after || g.claimed {
 			c.fail("release %d of token %d is confirmed; entry %d released it, %d was answered before, claimed %v", r.Owner, req.token, g.released, req.after, g.claimed)
 		}
 		g.claimed = true
-	case wire.OpKept:
+	case r.Op == wire.OpKept:
 		if g.kept <= req.after {
 			c.fail("keep %d of token %d is confirmed, but no committed entry has renewed it since", r.Owner, req.token)
 		}
-	case wire.OpRefused:
+	case r.Op == wire.OpRefused:
 		c.w.seen.Forbidden++
 		if g.forbidden <= req.after {
 			c.fail("%c %d of token %d was refused without a committed entry that says so", req.op, r.Owner, req.token)
@@ -95,7 +110,7 @@ func (c *simChecker) timeout(n *simNode, owner uint64, req *simRequest) {
 	if c.w.odds.small {
 		late = min(late, c.w.now-req.taken)
 	}
-	if late > 70*time.Millisecond && !req.proposed && c.w.now-n.resumeAt > 70*time.Millisecond {
+	if late > 70*time.Millisecond && !req.proposed && !req.overdue && c.w.now-n.resumeAt > 70*time.Millisecond {
 		c.fail("acquire %d is timed out %v late", owner, late)
 	}
 }
@@ -105,7 +120,7 @@ func (c *simChecker) received(r *wire.Reply) *simGrant {
 	req := &c.requests[r.Owner-1]
 	g := c.findGrant(req.key, max(r.Token, req.token))
 	switch r.Op {
-	case wire.OpAcquired:
+	case wire.OpAcquired, wire.OpGranted:
 		c.answered = max(c.answered, g.index)
 		g.delivered = true
 		c.extendClientDeadline(g, req.sent+time.Duration(r.WaitedMS)*time.Millisecond, req.lease)
@@ -113,15 +128,27 @@ func (c *simChecker) received(r *wire.Reply) *simGrant {
 	case wire.OpKept:
 		c.extendClientDeadline(g, req.sent, req.lease)
 	case wire.OpReleased:
-		c.answered = max(c.answered, g.released)
+		if req.delay > 0 {
+			c.answered = max(c.answered, g.delayed)
+			c.requireHeldUntil(g, req.sent+req.delay)
+		} else {
+			c.answered = max(c.answered, g.released)
+		}
 	}
 	return nil
 }
 
 // extendClientDeadline models the client-side lease deadline, which counts from when the request was
 // sent plus the wait that the server reports. It must never be later than the actual expiry.
-func (c *simChecker) extendClientDeadline(g *simGrant, from time.Duration, lease uint8) {
-	g.clientDeadline = max(g.clientDeadline, from+time.Duration(lease)*time.Second)
+func (c *simChecker) extendClientDeadline(g *simGrant, from, lease time.Duration) {
+	if g.delayed == 0 {
+		c.requireHeldUntil(g, from+lease)
+	}
+}
+
+// requireHeldUntil checks that g has not expired before a time that a client relies on, and will not.
+func (c *simChecker) requireHeldUntil(g *simGrant, deadline time.Duration) {
+	g.clientDeadline = max(g.clientDeadline, deadline)
 	if g.expiredAt != 0 && g.clientDeadline > g.expiredAt {
 		c.fail("token %d: the client's deadline is %v after the expiry", g.token, g.clientDeadline-g.expiredAt)
 	}
@@ -162,7 +189,8 @@ func (c *simChecker) checkFinalState() {
 				busy++
 			}
 		}
-		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring != 0 {
+		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring+
+			q.valueBytes+len(q.expiryTokens)+len(q.admission.keys)+q.watchers.n+len(q.watchers.byKey) != 0 {
 			c.fail("n%d has leftover state: %+v", n.id, q)
 		}
 	}

@@ -72,7 +72,7 @@ func (n *simNode) accept(c *simClient) *simSession {
 		s.identity = string(rune('A' + c.id/2)) // two clients share each
 	}
 	s.out.writing = true
-	s.decoder = wire.NewReplyReader(s)
+	s.decoder = wire.NewReplyReader2(s)
 	n.open = append(n.open, s)
 	return s
 }

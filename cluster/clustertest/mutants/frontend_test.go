@@ -4,7 +4,8 @@ package mutants
 var frontendMutants = []mutant{
 	// A crash loses an operation that was already acknowledged.
 	{"reply before commit", "cluster/frontend/requests.go",
-		"q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))\n\tcase", "q.classify(key, r.token, record{}))\n\t\tq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})\n\tcase",
+		"q.add(op, q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))",
+		"q.add(op, q.classify(key, r.token, record{}))\nq.reply(s, &wire.Reply{Op: wire.OpKept, Owner: r.owner}, grantRef{})",
 		"./cluster/frontend", "TestSimulation"},
 	// Leases expire at once when a node with a longer uptime becomes the leader.
 	{"clock base from the wrong place", "cluster/frontend/leadership.go",
@@ -19,8 +20,8 @@ var frontendMutants = []mutant{
 		"min(t.mono-earlier.mono, t.raw-earlier.raw)", "t.mono-earlier.mono",
 		"./cluster/frontend", "TestSimulation"},
 	// The last waiter is served first.
-	{"barging", "cluster/frontend/requests.go",
-		"q.enqueue(q.newWaiter(s, r, k), false)", "q.enqueue(q.newWaiter(s, r, k), true)",
+	{"barging", "cluster/frontend/queue.go",
+		"prev != nil && w.before(prev);", "prev != nil;",
 		"./cluster/frontend", "TestSimulation"},
 	// A client that is told "not executed" retries and queues behind its own grant.
 	{"moved for a proposed request", "cluster/frontend/outcomes.go",
@@ -28,11 +29,31 @@ var frontendMutants = []mutant{
 		"./cluster/frontend", "TestSimulation"},
 	// A holder renews with a shorter lease, misses the reply and continues after losing the lock.
 	{"a renewal shortens the lease", "cluster/frontend/renew.go",
-		"max(op.Lease, (remaining", "max(op.Lease, 0*(remaining",
+		"remaining > op.Lease {", "remaining > op.Lease+time.Hour {",
 		"./cluster/frontend", "TestSimulation"},
 	// The same, after the log has rejected a release.
 	{"a renewal's lease depends on a prediction", "cluster/frontend/sequencer.go",
-		"q.setRenewalLease(op)", "if !q.recs[i].staleToken {\n q.setRenewalLease(op) }",
+		"q.setRenewalLease(op, q.proposed+1)", "if !q.recs[i].staleToken {\n q.setRenewalLease(op, q.proposed+1) }",
+		"./cluster/frontend", "TestSimulation"},
+	// The same, while the first long lease of a cluster is in flight.
+	{"a renewal shortens a long lease", "cluster/frontend/renew.go",
+		"max(q.table.LongestLease(), pending.lease)", "q.table.LongestLease()",
+		"./cluster/frontend", "TestKeepNeverShortensALongLease"},
+	// A reader passes a writer whose grant then fails.
+	{"admission overlaps grants in flight", "cluster/frontend/admission.go",
+		"k.granting == 0 && !k.listed", "!k.listed",
+		"./cluster/frontend", "TestSimulation"},
+	// Any client can jump the queue at any time.
+	{"time already waited always counts", "cluster/frontend/queue.go",
+		"r.wait > 0 && q.mono-q.ledAt < requeueWindow", "r.wait > 0",
+		"./cluster/frontend", "TestTimeAlreadyWaited"},
+	// A dead holder keeps its slot for as long as the others renew theirs.
+	{"a busy semaphore never expires", "cluster/frontend/expiry.go",
+		"k.inflight > 0 && k.holder != unpredicted", "k.inflight > 0",
+		"./cluster/frontend", "TestBusySemaphoreStillExpires"},
+	// A member that has not been upgraded stops at an entry that it cannot decode.
+	{"extended operations without every member", "cluster/frontend/version2.go",
+		"if err == nil {", "if err == nil || op.Delay > 0 {",
 		"./cluster/frontend", "TestSimulation"},
 	// A client gets a lock after its permission was revoked.
 	{"access rules are not rechecked after the commit", "cluster/frontend/outcomes.go",

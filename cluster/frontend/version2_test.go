@@ -1,0 +1,274 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+func (l *memLog) ClusterIdentity() (string, [16]byte) { return "prod", [16]byte{7} }
+func (l *memLog) OldestProtocol() uint8               { return wire.Version2 }
+
+func (l *memLog) CheckExtendedOps() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.tooOld
+}
+
+func (l *memLog) setTooOld(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tooOld = err
+}
+
+// dial2 opens a version 2 session.
+func (b *harness) dial2() *peer {
+	b.t.Helper()
+	p := b.dial()
+	p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: 1, Text: []byte("web")})
+	if r := p.next(wire.OpWelcome, 1); string(r.Text) != "prod" || r.ClusterID != [16]byte{7} {
+		b.t.Fatalf("welcome: %+v", r)
+	}
+	return p
+}
+
+func acquireExt(owner uint64, key string, limit uint32, wait time.Duration) wire.Request {
+	return wire.Request{Op: wire.OpAcquireExt, Owner: owner, Text: []byte(key), Limit: limit,
+		WaitMS: uint32(wait.Milliseconds()), LeaseMS: 60_000}
+}
+
+func releaseAfter(owner uint64, key string, token uint64, delay time.Duration) wire.Request {
+	return wire.Request{Op: wire.OpReleaseAfter, Owner: owner, Text: []byte(key), Token: token, DelayMS: uint32(delay.Milliseconds())}
+}
+
+func (p *peer) wantRefused(owner uint64, code wire.Code, text string) {
+	p.t.Helper()
+	if r := p.next(wire.OpRefused, owner); r.Code != code || !strings.Contains(string(r.Text), text) {
+		p.t.Fatalf("refused with code %d %q, want %d %q", r.Code, r.Text, code, text)
+	}
+}
+
+// Attempts without a wait get exactly the room that there is, also while earlier grants are in flight.
+func TestSemaphoreAttempts(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		b.log.set(true, nil)
+		p.send(acquireExt(1, "k", 3, 0))
+		p.send(acquireExt(2, "k", 3, 0), acquireExt(3, "k", 1, 0), acquireExt(4, "k", 3, 0), acquireExt(5, "k", 3, 0))
+		p.wantNoReply()
+		b.log.set(false, nil)
+		p.next(wire.OpGranted, 1)
+		p.next(wire.OpTimeout, 3)
+		p.next(wire.OpTimeout, 5)
+		if a, b := p.next(wire.OpGranted, 2), p.next(wire.OpGranted, 4); a.Slot != 1 || b.Slot != 2 {
+			t.Fatalf("slots %d and %d", a.Slot, b.Slot)
+		}
+	})
+}
+
+// Whatever makes room, the waiters that fit are granted by the next entry and by no more than one.
+func TestWaitersShareTheCommitThatMakesRoom(t *testing.T) {
+	const readers = 1000
+	for name, makeRoom := range map[string]func(b *harness, p *peer, token uint64){
+		"release": func(_ *harness, p *peer, token uint64) { p.send(release(2, "k", token)); p.next(wire.OpReleased, 2) },
+		"expiry":  func(*harness, *peer, uint64) { time.Sleep(59 * time.Second) },
+		"break": func(b *harness, _ *peer, token uint64) {
+			if _, err := b.srv.Break(context.Background(), "k", token); err != nil {
+				t.Error(err)
+			}
+		},
+	} {
+		for _, limit := range []uint32{1, 2} {
+			inBubble(t, nil, func(b *harness) {
+				holder, waiters := b.dial2(), b.dial2()
+				holder.send(acquireExt(1, "k", limit, 0))
+				token := holder.next(wire.OpGranted, 1).Token
+				var reqs []wire.Request
+				for i := range uint64(readers) {
+					reqs = append(reqs, acquireExt(i+1, "k", wire.Unlimited, time.Hour))
+				}
+				time.Sleep(time.Second) // the first reader must not expire together with the holder
+				waiters.send(reqs...)
+				makeRoom(b, holder, token)
+				for i := range uint64(readers) {
+					waiters.next(wire.OpGranted, i+1)
+				}
+				want := readers + 1 - int(limit-1) // one reader fits beside a limit of 2
+				if ops := b.log.last().Ops; len(ops) != want || ops[0].Token != token {
+					t.Errorf("%s, limit %d: the last entry has %d operations, want %d", name, limit, len(ops), want)
+				}
+			})
+		}
+	}
+}
+
+func TestReadersWaitBehindAWriter(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquireExt(1, "k", wire.Unlimited, 0))
+		p.next(wire.OpGranted, 1)
+		p.send(acquire(2, "k", 5, 10))
+		p.send(acquireExt(3, "k", wire.Unlimited, time.Minute), acquireExt(4, "k", wire.Unlimited, 0))
+		p.next(wire.OpTimeout, 4)
+		p.wantNoReply()
+		p.next(wire.OpTimeout, 2)
+		if r := p.next(wire.OpGranted, 3); r.WaitedMS != 5000 {
+			t.Fatalf("the reader waited %d ms, want the writer's 5000", r.WaitedMS)
+		}
+	})
+}
+
+// A holder that stops renewing expires on time although the others keep the key's operations in flight.
+func TestBusySemaphoreStillExpires(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p, waiter := b.dial2(), b.dial2()
+		p.send(acquireExt(1, "k", 2, 0), acquireExt(2, "k", 2, 0))
+		token := p.next(wire.OpGranted, 1).Token
+		b.log.mu.Lock()
+		b.log.delay = 200 * time.Millisecond
+		b.log.mu.Unlock()
+		waiter.send(acquireExt(3, "k", 2, time.Hour))
+		for i := range uint64(610) {
+			p.send(keep(10+i, "k", token, 60))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if len(waiter.got) != 1 || waiter.next(wire.OpGranted, 3).Slot != 1 {
+			t.Fatal("the expired holder's slot was not passed on")
+		}
+		time.Sleep(time.Second)
+	})
+}
+
+func TestDelayedRelease(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(1, "k", 0, 10))
+		token := p.next(wire.OpAcquired, 1).Token
+		p.send(releaseAfter(2, "k", token, 5*time.Minute), release(3, "k", token), keep(4, "k", token, 10), acquireExt(5, "k", 1, time.Hour))
+		p.next(wire.OpReleased, 2)
+		p.next(wire.OpNotHeld, 3)
+		p.next(wire.OpNotHeld, 4)
+		r := p.next(wire.OpGranted, 5)
+		if r.WaitedMS != 300_000 {
+			t.Fatalf("granted after %d ms", r.WaitedMS)
+		}
+		p.send(releaseAfter(6, "k", r.Token, time.Hour), acquire(7, "k", 30, 10))
+		p.next(wire.OpReleased, 6)
+		if g, err := b.srv.Break(context.Background(), "k", r.Token); err != nil || !g.Released {
+			t.Fatalf("break: %+v, %v", g, err)
+		}
+		p.next(wire.OpAcquired, 7)
+	})
+}
+
+// A short renewal does not cut a long lease, whether that is applied or still in flight.
+func TestKeepNeverShortensALongLease(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(1, "k", 0, 10))
+		token := p.next(wire.OpAcquired, 1).Token
+		long := wire.Request{Op: wire.OpKeepExt, Owner: 2, Token: token, LeaseMS: 7_200_000, Text: []byte("k")}
+		p.send(long, keep(3, "k", token, 1))
+		p.send(keep(4, "k", token, 1))
+		p.send(query(5, "k"))
+		for owner := range uint64(3) {
+			p.next(wire.OpKept, owner+2)
+		}
+		if r := p.next(wire.OpState, 5); r.RemainingMS != long.LeaseMS {
+			t.Fatalf("%d ms remain", r.RemainingMS)
+		}
+	})
+}
+
+func TestTimeAlreadyWaited(t *testing.T) {
+	for sinceTakeover, first := range map[time.Duration]uint64{4 * time.Second: 3, 5 * time.Second: 2} {
+		inBubble(t, nil, func(b *harness) {
+			p := b.dial2()
+			p.send(acquire(1, "k", 0, 10))
+			token := p.next(wire.OpAcquired, 1).Token
+			time.Sleep(sinceTakeover)
+			earlier := acquireExt(3, "k", 1, time.Minute)
+			earlier.WaitedMS = 50
+			p.send(acquireExt(2, "k", 1, time.Minute), earlier, release(4, "k", token))
+			p.next(wire.OpReleased, 4)
+			p.next(wire.OpGranted, first)
+		})
+	}
+}
+
+func TestExtendedOpsNeedEveryMember(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquireExt(1, "k", 1, time.Hour), acquireExt(2, "k", 2, time.Hour))
+		token := p.next(wire.OpGranted, 1).Token
+		b.log.setTooOld(errors.New("upgrade n3"))
+		p.send(acquireExt(3, "other", 2, 0), releaseAfter(4, "k", token, time.Second),
+			wire.Request{Op: wire.OpKeepExt, Owner: 5, Token: token, LeaseMS: 256_000, Text: []byte("k")})
+		for owner := range uint64(3) {
+			p.wantRefused(owner+3, wire.CodeUnsupported, "upgrade n3")
+		}
+		p.send(releaseAfter(6, "k", token, 0))
+		p.wantRefused(2, wire.CodeUnsupported, "upgrade n3") // queued before the member changed
+		p.next(wire.OpReleased, 6)
+		if b.table.Extended() {
+			t.Fatal("an extended operation was written")
+		}
+	})
+}
+
+func TestVersion2Bounds(t *testing.T) {
+	small := func(c *Config) { c.MaxHoldersPerKey, c.MaxValueBytes, c.MaxLease = 2, 10, time.Hour }
+	inBubble(t, small, func(b *harness) {
+		p := b.dial2()
+		p.send(acquireExt(1, "k", wire.Unlimited, 0), acquireExt(2, "k", wire.Unlimited, 0))
+		token := p.next(wire.OpGranted, 1).Token
+		p.next(wire.OpGranted, 2)
+		p.send(acquireExt(3, "k", wire.Unlimited, time.Minute))
+		p.next(wire.OpBusy, 3)
+
+		queued, tooMuch, long := acquireExt(4, "k", 1, time.Minute), acquireExt(5, "v", 1, 0), acquireExt(6, "v", 1, 0)
+		queued.Value, tooMuch.Value, long.LeaseMS = []byte("123456"), []byte("12345"), 3_600_001
+		p.send(queued, tooMuch, long, releaseAfter(7, "k", token, 61*time.Minute))
+		p.next(wire.OpBusy, 5)
+		p.wantRefused(6, wire.CodeBadLease, "1h0m0s")
+		p.wantRefused(7, wire.CodeBadDelay, "--max-lease")
+		p.send(wire.Request{Op: wire.OpCancel, Owner: 4}, tooMuch)
+		p.next(wire.OpTimeout, 4)
+		p.next(wire.OpGranted, 5)
+	})
+}
+
+func TestFindGrantByOwner(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquireExt(1, "k", 5, 0), acquireExt(2, "k", 5, 0))
+		want := map[uint64]uint64{1: p.next(wire.OpGranted, 1).Token, 2: p.next(wire.OpGranted, 2).Token, 3: 0}
+		for holder, token := range want {
+			p.send(wire.Request{Op: wire.OpFind, Owner: 9, Holder: holder, Text: []byte("k")})
+			if r := p.next(wire.OpState, 9); r.Token != token {
+				t.Errorf("owner %d: token %d, want %d", holder, r.Token, token)
+			}
+		}
+	})
+}
+
+func TestSharedGrantOfAClosedSessionIsReleased(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dialNoRead()
+		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2}, acquireExt(1, "k", 5, 0))
+		if b.table.Len() != 1 {
+			t.Fatal("not granted")
+		}
+		p.conn.Close()
+		synctest.Wait()
+		if b.table.Len() != 0 || b.log.ops(fsm.KindRelease) != 1 {
+			t.Fatal("the grant was not released")
+		}
+	})
+}
