@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// TestBadInput sends every row of the specification's bad-input table to a leader and to a non-leader.
+// TestBadInput sends every row of the specification's bad-input tables to a leader and to a non-leader.
 // Both must respond the same way.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
@@ -24,15 +24,22 @@ func TestBadInput(t *testing.T) {
 	three := New(t, 3)
 	three.Nodes[0].Start()
 	rows := section(t, "8. Bad input")[1:]
-	if len(rows) < 20 {
-		t.Fatalf("only %d rows", len(rows))
+	version1 := len(rows)
+	rows = append(rows, section(t, "Bad input after a version 2 hello")[1:]...)
+	if version1 < 20 || len(rows) < version1+20 {
+		t.Fatalf("only %d rows, %d of them for version 1", len(rows), version1)
 	}
 	good := one.Nodes[0].Dial()
 	token := good.Lock("good", 60)
 	for _, node := range []*Node{one.Nodes[0], three.Nodes[0]} {
-		for _, row := range rows {
+		for i, row := range rows {
 			t.Run(node.Client+"/"+row[0], func(t *testing.T) {
-				c := Dial(t, node.Client)
+				var c *Conn
+				if i < version1 {
+					c = Dial(t, node.Client)
+				} else {
+					c, _ = node.dial2(t)
+				}
 				c.SendRaw(specBytes(t, row[1]))
 				if row[2] == "none" { // truncated: the stream ends there
 					_ = c.Conn.(*net.TCPConn).CloseWrite()

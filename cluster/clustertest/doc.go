@@ -50,8 +50,8 @@
 //
 // # Specification and compatibility tests
 //
-// TestMatrix and TestBadInput read their tables from wire/PROTOCOL.md. TestMatrix fails if a cell is
-// specified but not tested, tested but not specified, or reworded.
+// TestMatrix, TestMatrixVersion2 and TestBadInput read their tables from wire/PROTOCOL.md. The first two
+// fail if a cell is specified but not tested, tested but not specified, or reworded.
 //
 // TestRollingUpgrade and the TestCompatible tests build the last release (releasedCommit in build.go)
 // from the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData

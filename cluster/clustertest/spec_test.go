@@ -16,7 +16,7 @@ func section(t *testing.T, heading string) (rows [][]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, ok := strings.Cut(string(raw), "\n## "+heading+"\n")
+	_, rest, ok := strings.Cut(string(raw), "# "+heading+"\n")
 	if !ok {
 		t.Fatalf("no section %q", heading)
 	}
