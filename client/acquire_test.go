@@ -116,16 +116,32 @@ func TestBadArgumentsNeverReachTheServer(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
 		for name, f := range map[string]func() error{
-			"empty key":     func() error { _, err := cl.Acquire(t.Context(), ""); return err },
-			"newline":       func() error { _, err := cl.Acquire(t.Context(), "a\nb"); return err },
-			"long wait":     func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(MaxExtendedLease+time.Second)); return err },
+			"empty key": func() error { _, err := cl.Acquire(t.Context(), ""); return err },
+			"newline":   func() error { _, err := cl.Acquire(t.Context(), "a\nb"); return err },
+			"long wait": func() error {
+				_, err := cl.Acquire(t.Context(), "k", WithWait(MaxExtendedLease+time.Second))
+				return err
+			},
 			"negative wait": func() error { _, err := cl.Acquire(t.Context(), "k", WithWait(-1)); return err },
 			"no lease":      func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(0)); return err },
-			"long lease":    func() error { _, err := cl.Acquire(t.Context(), "k", WithLease(MaxExtendedLease+time.Second)); return err },
-			"query":         func() error { _, err := cl.Query(t.Context(), ""); return err },
-			"release":       func() error { return cl.ReleaseToken(t.Context(), "\xff", 1) },
-			"keep":          func() error { _, err := cl.KeepToken(t.Context(), "", 1, time.Second); return err },
-			"keep, lease":   func() error { _, err := cl.KeepToken(t.Context(), "k", 1, 25*time.Hour); return err },
+			"long lease": func() error {
+				_, err := cl.Acquire(t.Context(), "k", WithLease(MaxExtendedLease+time.Second))
+				return err
+			},
+			"no limit":   func() error { _, err := cl.Acquire(t.Context(), "k", WithLimit(0)); return err },
+			"high limit": func() error { _, err := cl.Acquire(t.Context(), "k", WithLimit(65536)); return err },
+			"long value": func() error {
+				_, err := cl.Acquire(t.Context(), "k", WithValue(string(make([]byte, 1025))))
+				return err
+			},
+			"two lines":   func() error { _, err := cl.Acquire(t.Context(), "k", WithValue("a\nb")); return err },
+			"at least":    func() error { _, err := cl.Acquire(t.Context(), "k", WithAtLeast(-1)); return err },
+			"long delay":  func() error { return cl.ReleaseTokenAfter(t.Context(), "k", 1, 25*time.Hour) },
+			"holders":     func() error { _, err := cl.Holders(t.Context(), ""); return err },
+			"query":       func() error { _, err := cl.Query(t.Context(), ""); return err },
+			"release":     func() error { return cl.ReleaseToken(t.Context(), "\xff", 1) },
+			"keep":        func() error { _, err := cl.KeepToken(t.Context(), "", 1, time.Second); return err },
+			"keep, lease": func() error { _, err := cl.KeepToken(t.Context(), "k", 1, 25*time.Hour); return err },
 		} {
 			if err := f(); !errors.Is(err, ErrRefused) {
 				t.Errorf("%s: %v", name, err)

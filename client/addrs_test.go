@@ -36,7 +36,13 @@ func withDNS(delay time.Duration, hosts map[string]string, connect func(context.
 
 // run adds a node that answers every request with the result of reply until the test ends.
 func (w *network) run(addr string, reply func(wire.Request) wire.Reply) {
+	w.runAs(addr, prod, reply)
+}
+
+// runAs is like run for a node with the given identity.
+func (w *network) runAs(addr string, id identity, reply func(wire.Request) wire.Reply) {
 	w.add(addr)
+	w.set(addr, func(n *node) { n.identity = id })
 	w.mu.Lock()
 	accept := w.nodes[addr].accept
 	w.mu.Unlock()
@@ -47,8 +53,7 @@ func (w *network) run(addr string, reply func(wire.Request) wire.Reply) {
 				go p.serve(func(p *peer, req wire.Request) {
 					r := reply(req)
 					r.Owner = req.Owner
-					buf, _ := wire.AppendReply(nil, &r)
-					_, _ = p.conn.Write(buf)
+					p.send(r)
 				})
 			case <-w.t.Context().Done():
 				return
@@ -112,7 +117,7 @@ func TestOpenGivesUpOnNames(t *testing.T) {
 	}
 }
 
-// The leader is found at once although the first machine is off and the second is a follower that knows none.
+// The leader is found without a dial timeout although the first machine is off and the second is a follower that knows none.
 func TestEveryAddressIsAnEndpoint(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t)
@@ -121,7 +126,7 @@ func TestEveryAddressIsAnEndpoint(t *testing.T) {
 		w.run("10.0.0.3:7420", asLeader)
 		hosts, connected := map[string]string{"all.test": "10.0.0.1 10.0.0.2 10.0.0.3"}, make(chan string, 2)
 		cl, took, err := w.timeOpen("all.test", withDNS(0, hosts, w.dial), WithHooks(Hooks{Connected: func(addr string) { connected <- addr }}))
-		if err != nil || took != 0 {
+		if err != nil || took != agreementTimeout {
 			t.Fatalf("%v after %v", err, took)
 		}
 		if addr := <-connected; addr != "all.test:7420" {
@@ -165,6 +170,9 @@ func TestTLSVerifiesNameNotAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader, _, err := cl.handshake(t.Context(), target{name: name + ":7420"})
+		if errors.As(err, new(hangUp)) { // how this version 1 server rejects the hello
+			leader, _, err = cl.handshake(t.Context(), target{name: name + ":7420"})
+		}
 		if err == nil {
 			_ = leader.conn.Close()
 		}

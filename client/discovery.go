@@ -146,7 +146,7 @@ func (c *Client) startDiscovery() {
 	}
 	c.discovering, c.redirects = true, redirectRun{}
 	for _, a := range c.addrs {
-		a.tried, a.seen = false, sighting{}
+		a.tried, a.seen, a.negotiation.leader = false, sighting{}, ""
 		if isWrongCluster(a.err) || isUnsupported(a.err) || isBadSecret(a.err) || isTLSRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil // only failures during this discovery count
 		}

@@ -108,14 +108,15 @@ func TestDiscoveryBacksOffInRedirectLoop(t *testing.T) {
 	})
 }
 
-// Dead or unresponsive endpoints cause no delay, because all are tried in parallel.
+// Dead or unresponsive endpoints cost no dial timeout, because all are tried in parallel. Only the first session
+// waits briefly for their identity.
 func TestDeadEndpointsDoNotDelay(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1", "hole:1", "mute:1")
 		w.set("hole:1", func(n *node) { n.blackHole = true })
 		begin := time.Now()
 		cl, p := w.open()
-		if d := time.Since(begin); d != 0 {
+		if d := time.Since(begin); d != agreementTimeout {
 			t.Errorf("took %v", d)
 		}
 		if err := pinged(cl, p); err != nil {

@@ -18,10 +18,14 @@
 //
 // [Client.Do] holds a lock while a function runs, and [Client.Campaign] runs a leader election.
 // [Client.Submit] starts an acquire without blocking, for programs with thousands in flight. [OpenSharded]
-// distributes keys over several clusters.
+// distributes keys over several clusters. [Client.AcquireAll] takes several keys without deadlock.
+//
+// Options turn the same acquire into a semaphore ([WithLimit]), a read lock ([WithShared]) or a job that runs
+// once ([WithAtLeast]). [Client.Holders] and [Client.Watch] show who holds a key, with the value that each
+// holder has attached ([WithValue]).
 //
 // Clients and Locks are safe for concurrent use. Locks are not reentrant: two acquires of one key exclude
-// each other even on the same Client. Waits and leases are rounded up to whole seconds on the wire.
+// each other even on the same Client. Leases are rounded up to whole seconds on the wire.
 //
 // # Errors
 //
@@ -40,7 +44,8 @@
 //
 // The client considers a lock lost before the cluster lets its lease expire. It measures the lease from
 // before the request was sent and subtracts a margin for clock drift and late timers: a tenth of the lease,
-// at most 500 ms. At that deadline [Lock.Lost] is closed and [Lock.Context] is cancelled.
+// at most 500 ms plus 0.1 % of the part beyond 255 s. At that deadline [Lock.Lost] is closed and
+// [Lock.Context] is cancelled.
 //
 // An unanswered renewal does not lose the lock. The client retries, following leader changes, until the
 // deadline. [Hooks] distinguish a lock in jeopardy from a lost one. A lock that is found expired is not
@@ -64,7 +69,8 @@
 //
 // So pass [Lock.Token] to the protected resource. Tokens increase with every grant, and a resource that
 // remembers the highest one can reject a former holder. Package
-// [github.com/holdfast-lock/holdfast/client/fence] implements that check.
+// [github.com/holdfast-lock/holdfast/client/fence] implements that check, and those for semaphores and
+// read/write locks.
 //
 // # Connections and retries
 //
@@ -75,7 +81,21 @@
 //
 // A waiting acquire is therefore indeterminate if its leader or its connection fails. [Client.Do],
 // [Client.Campaign] and acquires with [WithRetry] then start a new attempt, with a new owner, for the rest
-// of the wait.
+// of the wait. Waiters that return to a new leader within 5 s keep their order.
+//
+// # Cluster identity
+//
+// Every node presents its cluster's name and ID in the handshake. The client sends no request to a node that
+// belongs to another cluster than the node that redirected to it, or than [WithClusterName] names, and it
+// rejects endpoints that belong to different clusters; see [ErrWrongCluster]. To compare them, [Open] waits up
+// to 200 ms for endpoints that have not answered yet. If the endpoints later present a new ID, as after a
+// recovery, the client logs that and uses the new cluster. The locks of the previous one are lost.
+//
+// # Older clusters
+//
+// With a node that speaks only protocol version 1, the client falls back to that version, which has no cluster
+// identity. Waits and leases over 255 s, several holders, values, delayed releases, Holders and Watch then fail
+// with [ErrUnsupported]. During a rolling upgrade they may do so until the last member is upgraded.
 package client
 
 // Implementation notes.
@@ -90,6 +110,8 @@ package client
 // Acquire followed by Lock.run. Each decision is made in one place:
 //
 //   - session.encode computes the wait on the wire and enforces the send deadline, just before Write.
+//   - call.append chooses between the version 1 and version 2 frames, and session.checkSupport refuses what
+//     the session cannot carry.
 //   - session.finish decides whether a request was sent, from the byte count that Write returned.
 //   - session.dispatch matches replies. A reply that does not fit its request ends the session.
 //   - Ticket.collect checks a grant against the deadline, the context, the lease and Close. An acquire whose
@@ -113,7 +135,8 @@ package client
 //	send deadline of an acquire   start + wait (start + 5 s if the wait is 0)
 //	deadline of an acquire        start + wait + 5 s
 //	lease deadline of a grant     time of send + waited_ms + lease - margin
-//	lease deadline of a renewal   time of send + lease - margin
+//	lease deadline of a renewal   time of send + lease - margin (also of a grant after a wait over 255 s)
+//	end of a delayed release      call of ReleaseAfter + delay, or arrival of the grant + WithAtLeast
 //	Error.TakenUntil              arrival of the grant + lease; without a reply, the end of the
 //	                              wait that was sent (or of its session, if later) + lease
 //

@@ -182,15 +182,38 @@ func conflict(t target, a identity, u target, b identity) error {
 	return wrongCluster("%s belongs to %s, but %s belongs to %s; list the nodes of one cluster only", t, a, u, b)
 }
 
+// isNew reports whether peer has another ID than the latest admitted one. Requires c.mu.
+func (c *Client) isNew(peer identity) bool { return peer.hasID() && peer.id != c.cluster.id }
+
+// isDowngrade reports whether peer speaks version 1 although the last leader knew of no such member.
+// Requires c.mu.
+func (c *Client) isDowngrade(peer identity) bool {
+	return !peer.version2() && c.leader.oldest > wire.Version
+}
+
+// checkDowngrade returns an error if the endpoints contradict a downgrade. If none can tell, a version 1 leader
+// counts as the same cluster, so that locks survive a rolling downgrade. Requires c.mu.
+func (c *Client) checkDowngrade() (err error) {
+	for t, a := range c.addrs {
+		if a.seen.oldest == wire.Version {
+			return nil
+		}
+		if a.seen.hasID() {
+			err = wrongCluster("the node speaks only protocol version 1, but %s of %s knows of no such member", t, a.seen.identity)
+		}
+	}
+	return err
+}
+
 // awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
 // Replacing a known cluster ends all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
 // and unlocks it while waiting.
 func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
-	if !peer.hasID() || peer.id == c.cluster.id {
+	if !c.isNew(peer) && !c.isDowngrade(peer) {
 		return
 	}
 	timeout := agreementTimeout
-	if c.cluster.hasID() {
+	if c.isNew(peer) && c.cluster.hasID() {
 		timeout = maxBackoff + c.cfg.dialTimeout
 	}
 	expired := time.NewTimer(timeout)
@@ -220,7 +243,12 @@ func (c *Client) hasUntriedEndpoint() bool {
 
 // admit decides whether the leader at t may get a session, and adopts its identity if so. Requires c.mu.
 func (c *Client) admit(t target, peer identity) error {
-	if peer.hasID() && peer.id != c.cluster.id {
+	if c.isDowngrade(peer) {
+		if err := c.checkDowngrade(); err != nil {
+			return err
+		}
+	}
+	if c.isNew(peer) {
 		vouched := !c.cluster.hasID()
 		for u, a := range c.addrs {
 			if a.seen.hasID() && a.seen.id != peer.id {

@@ -25,7 +25,7 @@ const (
 // negotiation is what earlier handshakes have shown about the protocol version at an address.
 type negotiation struct {
 	v1Until time.Duration // it rejected version 2 less than fallbackMemory before this time
-	leader  string        // the leader that it named then
+	leader  string        // the leader that it has named in this discovery
 	hungUp  bool          // it closed the latest connection without a reply
 }
 
@@ -47,8 +47,8 @@ func (c *Client) handshake(ctx context.Context, t target) (*leaderConn, *movedEr
 	if a != nil {
 		known = a.negotiation
 	}
-	// A server that is not a holdfast node may reject a hello by closing the connection. But so does a node
-	// at its session limit, or a load balancer without a backend. Only they close it before the hello.
+	// Another implementation of version 1 may reject the hello by just closing the connection. A node at its
+	// session limit and a load balancer without a backend close it too, but without waiting for the hello.
 	h.delayHello = known.hungUp && !c.cluster.hasID()
 	c.unlock()
 
@@ -70,7 +70,7 @@ func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *leaderC
 	remembered := rejectV1 == nil && h.c.now() < known.v1Until
 	if remembered {
 		if g, moved, err = h.attempt(ctx, wire.Version); err != nil {
-			*known = negotiation{} // it may be restarting for an upgrade
+			known.v1Until = 0 // it may be restarting for an upgrade
 			return nil, nil, err
 		}
 		if moved != nil && (moved.leader == "" || moved.leader == known.leader) {

@@ -48,8 +48,15 @@ func (p *peer) read() (wire.Request, error) {
 
 // send writes a reply, ignoring a closed connection.
 func (p *peer) send(r wire.Reply) {
-	buf, _ := wire.AppendReply(nil, &r)
+	buf, _ := p.encode(r)
 	_, _ = p.conn.Write(buf)
+}
+
+func (p *peer) encode(r wire.Reply) ([]byte, error) {
+	if _, ok := p.extended.Load(r.Owner); ok && r.Op == wire.OpAcquired {
+		r.Op = wire.OpGranted
+	}
+	return wire.AppendReply(nil, &r)
 }
 
 // readSkippingPings is like read, but answers the client's health-check pings instead of returning them.
@@ -114,10 +121,7 @@ func (p *peer) expectClosed() {
 
 func (p *peer) reply(r wire.Reply) {
 	p.t.Helper()
-	if _, ok := p.extended.Load(r.Owner); ok && r.Op == wire.OpAcquired {
-		r.Op = wire.OpGranted
-	}
-	buf, err := wire.AppendReply(nil, &r)
+	buf, err := p.encode(r)
 	if err != nil {
 		p.t.Fatal(err)
 	}

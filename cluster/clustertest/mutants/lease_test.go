@@ -12,6 +12,6 @@ var leaseMutants = []mutant{
 		"./client", "TestPossiblySentIsNeverSentAgain"},
 	// A holder considers its lease valid after it has expired.
 	{"client counts from the reply", "client/ticket.go",
-		"return k.sentAt + time.Duration(k.reply.WaitedMS)*time.Millisecond + seconds(k.lease)", "return k.grantedAt + seconds(k.lease)",
+		"return k.sentAt + milliseconds(k.reply.WaitedMS) + seconds(k.lease)", "return k.grantedAt + seconds(k.lease)",
 		"./client", "TestLockNeverOutlivesServerLease"},
 }
