@@ -3,6 +3,7 @@ package docs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -28,11 +29,12 @@ func TestExamples(t *testing.T) {
 	t.Run("guide functions", func(t *testing.T) { runGuideFunctions(t, c.Nodes[0]) })
 }
 
+var userProgram = regexp.MustCompile(`\./[\w.-]+`)
+
 // runShellExamples runs each shell block that takes a lock. The user's own programs, such as
 // ./migrate, are replaced with a shell command that prints their name.
 func runShellExamples(t *testing.T, node *clustertest.Node) {
 	takesLock := regexp.MustCompile(`holdfast (lock|acquire) `)
-	userProgram := regexp.MustCompile(`\./[\w.-]+`)
 	ran := 0
 	for _, page := range []string{"README.md", "docs/guide.md"} {
 		for _, b := range codeBlocks(read(t, page), "sh", "console") {
@@ -50,18 +52,22 @@ func runShellExamples(t *testing.T, node *clustertest.Node) {
 				script, want = command, []string{strings.TrimRight(output, "0123456789\n")}
 			}
 			cmd := exec.CommandContext(t.Context(), "sh", "-ec", userProgram.ReplaceAllString(script, "echo $0"))
-			cmd.Env = []string{
-				"PATH=" + filepath.Dir(clustertest.Binary(t)) + ":" + os.Getenv("PATH"),
-				"HOLDFAST_ENDPOINTS=" + node.Client, "HOLDFAST_ADMIN_ENDPOINTS=" + node.Admin,
-			}
+			cmd.Env = shellEnv(t, node)
 			out, err := cmd.CombinedOutput()
 			if err != nil || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(string(out), s) }) {
 				t.Errorf("%s:\n%s\nerror %v, want output with %q, got:\n%s", page, b.code, err, want, out)
 			}
 		}
 	}
-	if ran < 5 {
-		t.Errorf("found %d shell examples, want at least 5", ran)
+	if ran < 10 {
+		t.Errorf("found %d shell examples, want at least 10", ran)
+	}
+}
+
+func shellEnv(t *testing.T, node *clustertest.Node) []string {
+	return []string{
+		"PATH=" + filepath.Dir(clustertest.Binary(t)) + ":" + os.Getenv("PATH"), "CI_PIPELINE_ID=812",
+		"HOLDFAST_ENDPOINTS=" + node.Client, "HOLDFAST_ADMIN_ENDPOINTS=" + node.Admin,
 	}
 }
 
@@ -93,11 +99,25 @@ func runGuideFunctions(t *testing.T, node *clustertest.Node) {
 	if _, err := cl.Acquire(ctx, "jobs/held"); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(runReport(ctx, cl), runScheduler(ctx, cl), work(ctx, cl, []string{"a", "held", "b"})); err != nil {
+	if _, err := cl.Acquire(ctx, "test-databases", client.WithLimit(8)); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"schedule", "a", "b"}; !slices.Equal(done, want) {
+	err = errors.Join(runReport(ctx, cl), work(ctx, cl, []string{"a", "held", "b"}), runTests(ctx, cl), transfer(ctx, cl, "y", "x"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := []string{"a", "b", "test_1", "y", "x"}; !slices.Equal(done, want) {
 		t.Errorf("work done: %q, want %q", done, want)
+	}
+
+	// The scheduler leads until its follower has found it.
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	led, found := make(chan error, 1), ""
+	go func() { led <- runScheduler(ctx, cl, "10.0.0.5:80") }()
+	err = followScheduler(ctx, cl, func(addr string) { found = addr; cancel() })
+	if leadErr := <-led; found != "10.0.0.5:80" || !errors.Is(err, context.Canceled) || !errors.Is(leadErr, context.Canceled) {
+		t.Errorf("found the leader at %q; errors: %v, %v", found, err, leadErr)
 	}
 }
 
@@ -141,7 +161,16 @@ func report(_ context.Context, token uint64) error {
 }
 
 func schedule(ctx context.Context, token uint64) error {
-	return processIfPending(ctx, "schedule", token)
+	<-ctx.Done()
+	return errors.Join(ctx.Err(), report(ctx, token))
+}
+
+func testAgainst(ctx context.Context, database string, token uint64) error {
+	return processIfPending(ctx, database, token)
+}
+
+func move(ctx context.Context, from string, fromToken uint64, to string, toToken uint64) error {
+	return errors.Join(processIfPending(ctx, from, fromToken), processIfPending(ctx, to, toToken))
 }
 
 func processIfPending(ctx context.Context, job string, token uint64) error {
@@ -164,9 +193,33 @@ func runReport(ctx context.Context, cl *client.Client) error {
 	return report(lock.Context(), lock.Token()) // the context is canceled if the lock may be lost
 }
 
-func runScheduler(ctx context.Context, cl *client.Client) error {
+func runScheduler(ctx context.Context, cl *client.Client, addr string) error {
 	return cl.Campaign(ctx, "scheduler/leader", func(ctx context.Context, token uint64) error {
 		return schedule(ctx, token) // must return promptly when ctx is canceled
+	}, client.WithValue(addr))
+}
+
+func followScheduler(ctx context.Context, cl *client.Client, connect func(addr string)) error {
+	for holders, err := range cl.Watch(ctx, "scheduler/leader") {
+		if err != nil {
+			return err
+		}
+		if len(holders.List) > 0 { // empty while there is no leader
+			connect(holders.List[0].Value)
+		}
+	}
+	return ctx.Err()
+}
+
+func runTests(ctx context.Context, cl *client.Client) error {
+	return cl.Do(ctx, "test-databases", func(ctx context.Context) error {
+		return testAgainst(ctx, fmt.Sprintf("test_%d", client.Slot(ctx)), client.Token(ctx))
+	}, client.WithLimit(8), client.WithWait(time.Hour))
+}
+
+func transfer(ctx context.Context, cl *client.Client, from, to string) error {
+	return cl.DoAll(ctx, []string{from, to}, func(ctx context.Context, locks *client.Locks) error {
+		return move(ctx, from, locks.Token(from), to, locks.Token(to))
 	})
 }
 

@@ -1,0 +1,203 @@
+package docs
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+// A recipe is one section of the guide, under test. TestExamples checks that every shell example runs;
+// these tests check that it does what its section says when other holders compete with it.
+type recipe struct {
+	*testing.T
+	node   *clustertest.Node
+	cl     *client.Client
+	blocks []string
+}
+
+// A script is a running shell example. Each of the user's programs in it prints its command line and then
+// runs until finish is called.
+type script struct {
+	*testing.T
+	cmd    *exec.Cmd
+	stdin  io.Closer
+	stdout *bufio.Reader
+}
+
+func (r recipe) start(code string) script {
+	r.Helper()
+	if _, err := exec.LookPath("jq"); err != nil && strings.Contains(code, "jq ") {
+		r.Skip("NOT TESTED: the recipe needs jq")
+	}
+	cmd := exec.Command("sh", "-ec", code)
+	cmd.Dir, cmd.Env, cmd.Stderr, cmd.WaitDelay = r.TempDir(), shellEnv(r.T, r.node), r.Output(), time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	for _, name := range userProgram.FindAllString(code, -1) {
+		r.check(os.WriteFile(filepath.Join(cmd.Dir, name), []byte("#!/bin/sh\necho \"$0\" \"$@\"\nread -r _ || true\n"), 0o700))
+	}
+	stdin, err := cmd.StdinPipe()
+	r.check(err)
+	stdout, err := cmd.StdoutPipe()
+	r.check(err)
+	r.check(stdout.(*os.File).SetReadDeadline(time.Now().Add(time.Minute)))
+	r.check(cmd.Start())
+	r.Cleanup(func() {
+		if cmd.ProcessState == nil {
+			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+			_ = cmd.Wait()
+		}
+	})
+	return script{r.T, cmd, stdin, bufio.NewReader(stdout)}
+}
+
+func (s script) prints(want string) {
+	s.Helper()
+	if line, err := s.stdout.ReadString('\n'); line != want+"\n" {
+		s.Fatalf("got %q (error: %v), want %q", line, err, want)
+	}
+}
+
+// finish lets the user's programs exit, expects the script to succeed, and returns its remaining output.
+func (s script) finish() string {
+	s.Helper()
+	_ = s.stdin.Close()
+	rest, err := io.ReadAll(s.stdout)
+	if err == nil {
+		err = s.cmd.Wait()
+	}
+	if err != nil {
+		s.Fatalf("%v, after the output %q", err, rest)
+	}
+	return string(rest)
+}
+
+func (r recipe) check(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r recipe) hold(key string, opts ...client.AcquireOption) *client.Lock {
+	r.Helper()
+	l, err := r.cl.TryAcquire(r.Context(), key, opts...)
+	r.check(err)
+	return l
+}
+
+// await returns the key's holders once it has that many holders and waiters.
+func (r recipe) await(key string, holders, waiters int) []client.Holder {
+	r.Helper()
+	var got client.Holders
+	clustertest.Eventually(r.T, func() (err error) {
+		if got, err = r.cl.Holders(r.Context(), key); err == nil && (len(got.List) != holders || got.Waiters != waiters) {
+			err = fmt.Errorf("%s has %+v, want %d holders and %d waiters", key, got, holders, waiters)
+		}
+		return err
+	})
+	return got.List
+}
+
+var recipes = map[string]func(r recipe){
+	"Queue deploys": func(r recipe) {
+		first := r.hold("production")
+		deploy := r.start(r.blocks[0])
+		r.await("production", 1, 1)
+		r.check(first.Release(r.Context()))
+		deploy.prints("./deploy.sh")
+		if label := r.await("production", 1, 0)[0].Label; label != "pipeline 812" {
+			r.Errorf("label %q", label)
+		}
+		deploy.finish()
+	},
+	"Hold a lock between CI stages": func(r recipe) {
+		pipeline := r.start(r.blocks[0])
+		pipeline.prints("./deploy.sh")
+		if left := r.await("staging", 1, 0)[0].Remaining; left < 50*time.Minute {
+			r.Errorf("%v of the lease remain", left)
+		}
+		pipeline.finish()
+		r.await("staging", 0, 0)
+	},
+	"Run a cron job once": func(r recipe) {
+		if first, second := r.start(r.blocks[0]).finish(), r.start(r.blocks[0]).finish(); first != "./digest.sh\n" || second != "" {
+			r.Errorf("the first machine printed %q, the second %q", first, second)
+		}
+	},
+	"Limit a pool of workers": func(r recipe) {
+		var workers []script
+		for slot := range 4 {
+			workers = append(workers, r.start(r.blocks[0]))
+			workers[slot].prints(fmt.Sprint("./train --gpu ", slot))
+		}
+		fifth := r.start(r.blocks[0])
+		r.await("gpus", 4, 1)
+		workers[2].finish()
+		fifth.prints("./train --gpu 2")
+		for _, w := range []script{workers[0], workers[1], workers[3], fifth} {
+			w.finish()
+		}
+	},
+	"Let readers share a lock": func(r recipe) {
+		reader := r.hold("dataset", client.WithShared())
+		readThenWrite := r.start(r.blocks[0])
+		readThenWrite.prints("./export.sh")
+		r.await("dataset", 2, 0)
+		r.check(readThenWrite.stdin.Close())
+		r.await("dataset", 1, 1)
+		r.check(reader.Release(r.Context()))
+		readThenWrite.prints("./rebuild.sh")
+		readThenWrite.finish()
+	},
+	"Elect a primary and find it": func(r recipe) {
+		watch := r.start(r.blocks[1])
+		watch.prints("none")
+		primary := r.start(r.blocks[0])
+		watch.prints("10.0.0.5:5432")
+		primary.finish()
+		watch.prints("none")
+	},
+	"Lock several keys": func(r recipe) {
+		other := r.hold("accounts/9")
+		transfer := r.start(r.blocks[0])
+		r.await("accounts/9", 1, 1)
+		seven := r.await("accounts/7", 1, 0)[0].Token
+		r.check(other.Release(r.Context()))
+		transfer.prints(fmt.Sprint("./transfer.sh ", r.await("accounts/9", 1, 0)[0].Token, seven))
+		transfer.finish()
+	},
+}
+
+func TestRecipes(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	c.WaitReady()
+	cl, err := client.Open(t.Context(), []string{c.Nodes[0].Client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	for heading, test := range recipes {
+		t.Run(heading, func(t *testing.T) {
+			_, section, _ := strings.Cut(read(t, "docs/guide.md"), "\n### "+heading+"\n")
+			section, _, _ = strings.Cut(section, "\n##")
+			r := recipe{T: t, node: c.Nodes[0], cl: cl}
+			for _, b := range codeBlocks(section, "sh") {
+				r.blocks = append(r.blocks, b.code)
+			}
+			if len(r.blocks) == 0 {
+				t.Fatal("the guide has no such section with a shell example")
+			}
+			test(r)
+		})
+	}
+}
