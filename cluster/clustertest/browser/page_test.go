@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"go.uber.org/goleak"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -241,6 +242,42 @@ func TestStatusPage(t *testing.T) {
 	other.Kill()
 	b.shows("#lost", "is not responding")
 	b.shows("#locks", "invoices/2026/13")
+}
+
+func TestStatusPageWithSeveralHolders(t *testing.T) {
+	c := clustertest.Start(t, 1)
+	node := c.WaitLeader()
+	cl, err := client.Open(t.Context(), []string{node.Client}, client.WithLabel("worker-7"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	acquire := func(key string, opts ...client.AcquireOption) *client.Lock {
+		t.Helper()
+		l, err := cl.Acquire(t.Context(), key, append(opts, client.WithLease(2*time.Hour))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	acquire("db/primary", client.WithValue("<b>10.0.0.5</b>:5432"))
+	for range 2 {
+		acquire("gpus", client.WithLimit(4))
+	}
+	acquire("dataset", client.WithShared())
+	if err := acquire("cron", client.WithLimit(wire.MaxLimit)).ReleaseAfter(t.Context(), time.Hour); err != nil {
+		t.Fatal(err)
+	}
+	acquire("widest", client.WithValue(strings.Repeat("v", wire.MaxValueLen)))
+
+	b := openBrowser(t)
+	b.do(chromedp.Navigate("http://" + node.Admin + "/"))
+	for _, want := range []string{"value <b>10.0.0.5</b>:5432", "limit 4, slot 0", "limit 4, slot 1", "shared, slot 0", "released"} {
+		b.shows("#locks", want)
+	}
+	b.shows("footer", "longest lease 2h")
+	b.checkWidths(t, "holders")
+	b.checkClean()
 }
 
 // checkClean fails the test if the browser has logged a script error or a Content Security Policy
