@@ -138,7 +138,7 @@ func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error 
 
 // renewUntilDone renews a lock that has no automatic renewal, on the same schedule.
 func renewUntilDone(ctx context.Context, l *Lock) {
-	ticker := time.NewTicker(l.Lease() / 3)
+	ticker := time.NewTicker(renewalInterval(l.Lease()))
 	defer ticker.Stop()
 	for {
 		select {

@@ -6,10 +6,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Shards lists the clusters that share a key space, mapping each cluster's name to the client addresses of
@@ -22,9 +24,10 @@ import (
 //  1. Deploy the new list as Next to every program, keeping the current Clusters. Acquiring a key that
 //     will move now fails with [ErrMoving]; other keys are unaffected.
 //  2. Make sure that every running program has this Next, and not one from an earlier change. Wait until
-//     no moving key can still be held: either all have been released, or 255 s (the longest lease) have
-//     passed since the last program without this Next exited. Then run "holdfast leader transfer" once
-//     on each cluster in the new list. Its tokens are then higher than any issued so far by any of the
+//     no moving key can still be held: either all have been released, or the longest lease has passed
+//     since the last program without this Next exited. That is the highest LONGEST-LEASE that "holdfast
+//     status" shows in any of the clusters, 255 s at least. Then run "holdfast leader transfer" once on
+//     each cluster in the new list. Its tokens are then higher than any issued so far by any of the
 //     clusters, provided that no leader's clock has ever been ahead of its new leader's.
 //  3. Deploy the new list as Clusters, without Next, to every program.
 //
@@ -46,6 +49,9 @@ type Sharded struct {
 
 // OpenSharded opens a [Client] for each cluster, all with the same options. It fails only if none of the
 // clusters has a leader within 5 s. A cluster without a leader delays only its own keys.
+//
+// The names in shards need not be the clusters' own, and are not checked against them. [WithClusterName] would
+// apply to every cluster, so omit it.
 func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, error) {
 	s := &Sharded{clients: make(map[string]*Client), names: slices.Sorted(maps.Keys(shards.Clusters))}
 	if shards.Next != nil {
@@ -125,11 +131,13 @@ func home(names []string, key string) (best string) {
 
 // For returns the client of the cluster that owns key, or [ErrMoving] while the key is moving. Call For
 // before each acquire, and do not use the client for any other key.
-func (s *Sharded) For(key string) (*Client, error) {
+func (s *Sharded) For(key string) (*Client, error) { return s.route("acquire", key) }
+
+func (s *Sharded) route(op, key string) (*Client, error) {
 	at := s.Home(key)
 	if s.next != nil {
 		if to := home(s.next, key); to != at {
-			return nil, newError("acquire", key, ErrMoving, fmt.Errorf("from %s to %s", at, to))
+			return nil, newError(op, key, ErrMoving, fmt.Errorf("from %s to %s", at, to))
 		}
 	}
 	return s.clients[at], nil
@@ -153,15 +161,50 @@ func (s *Sharded) Do(ctx context.Context, key string, f func(ctx context.Context
 	return c.Do(ctx, key, f, opts...)
 }
 
+// AcquireAll is like [Client.AcquireAll] and acquires each key in its home cluster. If any key is moving, it
+// acquires none and returns [ErrMoving].
+func (s *Sharded) AcquireAll(ctx context.Context, keys []string, opts ...AcquireOption) (*Locks, error) {
+	return acquireAll(ctx, keys, opts, s.For)
+}
+
+// DoAll is like [Client.DoAll] and acquires the keys as [Sharded.AcquireAll] does.
+func (s *Sharded) DoAll(ctx context.Context, keys []string, f func(ctx context.Context, locks *Locks) error, opts ...AcquireOption) error {
+	locks, err := s.AcquireAll(ctx, keys, append(slices.Clip(opts), WithRetry())...)
+	if err != nil {
+		return err
+	}
+	return locks.run(ctx, f)
+}
+
 // ReleaseToken calls [Client.ReleaseToken] on the key's home cluster, even while the key is moving.
 func (s *Sharded) ReleaseToken(ctx context.Context, key string, token uint64) error {
 	return s.clients[s.Home(key)].ReleaseToken(ctx, key, token)
+}
+
+// ReleaseTokenAfter calls [Client.ReleaseTokenAfter] on the key's home cluster, even while the key is moving.
+func (s *Sharded) ReleaseTokenAfter(ctx context.Context, key string, token uint64, d time.Duration) error {
+	return s.clients[s.Home(key)].ReleaseTokenAfter(ctx, key, token, d)
 }
 
 // Query calls [Client.Query] on the key's home cluster. It works while the key is moving, to show whether
 // the key is still held.
 func (s *Sharded) Query(ctx context.Context, key string) (State, error) {
 	return s.clients[s.Home(key)].Query(ctx, key)
+}
+
+// Holders calls [Client.Holders] on the key's home cluster, even while the key is moving.
+func (s *Sharded) Holders(ctx context.Context, key string) (Holders, error) {
+	return s.clients[s.Home(key)].Holders(ctx, key)
+}
+
+// Watch calls [Client.Watch] on the key's home cluster. While the key is moving it yields only [ErrMoving],
+// because it would never see the holders that other programs get in the new cluster.
+func (s *Sharded) Watch(ctx context.Context, key string) iter.Seq2[Holders, error] {
+	c, err := s.route("watch", key)
+	if err != nil {
+		return func(yield func(Holders, error) bool) { yield(Holders{}, err) }
+	}
+	return c.Watch(ctx, key)
 }
 
 // Close calls [Client.Close] for every cluster.

@@ -54,7 +54,11 @@ func TestNoKeyHasTwoHomes(t *testing.T) {
 			s.clients[name] = &Client{}
 		}
 	}
+	const stays = "c" // sorts first, and has the same home in both lists
 	moving := 0
+	if _, err := steps[1].For(stays); err != nil {
+		t.Fatal(err)
+	}
 	for i := range 1000 {
 		key := fmt.Sprint("key", i)
 		_, err := steps[1].For(key)
@@ -67,6 +71,16 @@ func TestNoKeyHasTwoHomes(t *testing.T) {
 			_, err := steps[1].Acquire(context.Background(), key)
 			if derr := steps[1].Do(context.Background(), key, nil); !errors.Is(err, ErrMoving) || !errors.Is(derr, ErrMoving) {
 				t.Fatalf("%s: %v, %v", key, err, derr)
+			}
+			// The clients are not open, so acquiring the key that stays would panic.
+			wantErr(t, steps[1].DoAll(t.Context(), []string{stays, key}, nil), ErrMoving)
+			yields := 0
+			for _, err := range steps[1].Watch(t.Context(), key) {
+				yields++
+				wantErr(t, err, ErrMoving)
+			}
+			if yields != 1 {
+				t.Fatalf("Watch yielded %d times", yields)
 			}
 		}
 	}
