@@ -98,3 +98,19 @@ func TestViewShowsQueuesAndExpiredLeases(t *testing.T) {
 		time.Sleep(50 * time.Second)
 	})
 }
+
+// Alerts treat an expiry as a crashed holder, but a delay is meant to run out.
+func TestEndOfADelayIsNotAnExpiry(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(2, "k", 0, 100))
+		p.send(releaseAfter(3, "k", p.next(wire.OpAcquired, 2).Token, time.Second))
+		p.next(wire.OpReleased, 3)
+		p.send(acquire(4, "k", 10, 100))
+		time.Sleep(3 * time.Second)
+		p.next(wire.OpAcquired, 4)
+		if expired, lapsed := b.srv.Stats().Expired, b.srv.View(1).Lapsed; expired != 0 || len(lapsed) != 0 {
+			t.Errorf("%d expired: %+v", expired, lapsed)
+		}
+	})
+}

@@ -87,7 +87,7 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 			}
 			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Kept, wire.OpKept)
 		case fsm.KindExpire:
-			if outcomes[i].Code == fsm.Expired {
+			if outcomes[i].Code == fsm.Expired && !r.expired.Released { // the end of a delay is not a lost lease
 				q.stats.expired.Add(1)
 				q.recordExpiry(r.expired)
 			}
