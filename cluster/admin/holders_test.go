@@ -40,7 +40,7 @@ func TestLocksListEveryHolder(t *testing.T) {
 	golden(t, "locks_holders.json", s.get("/v1/locks", http.StatusOK))
 
 	page := s.get("/", http.StatusOK)
-	for _, want := range []string{">released<", ">shared, slot 0<", ">limit 3, slot 1<", `&lt;b&gt;host-2&lt;/b&gt;\u{1b}`, "longest lease 1h0m0s"} {
+	for _, want := range []string{">released<", ">shared, slot 0<", ">limit 3, slot 1<", `&lt;b&gt;host-2&lt;/b&gt;\u{1b}`, "longest lease 1 h 0 min"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}

@@ -275,7 +275,7 @@ func TestStatusPageWithSeveralHolders(t *testing.T) {
 	for _, want := range []string{"value <b>10.0.0.5</b>:5432", "limit 4, slot 0", "limit 4, slot 1", "shared, slot 0", "released"} {
 		b.shows("#locks", want)
 	}
-	b.shows("footer", "longest lease 2h")
+	b.shows("footer", "longest lease 2 h")
 	b.checkWidths(t, "holders")
 	b.checkClean()
 }

@@ -106,7 +106,7 @@ func (a *app) statusTable(statuses []nodeStatus) error {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", st.Address, st.Node, st.Role, leader,
 			st.Term, st.AppliedIndex, st.Grants, st.Waiters, st.Sessions,
-			cmp.Or(st.LongestLease(), client.MaxLease), cmp.Or(st.Protocol2, "-")) // an older node reports neither
+			settings.FormatDuration(cmp.Or(st.LongestLease(), client.MaxLease)), cmp.Or(st.Protocol2, "-")) // an older node reports neither
 	}
 	if err := w.Flush(); err != nil {
 		return err
