@@ -89,24 +89,36 @@ func lockLines(list admin.LockList, s size) []string {
 			notes = append([]string{fmt.Sprintf("... %d more", more)}, notes...)
 		}
 	}
+	return append(lockTable(list.Locks, s.columns).lines(s.columns), notes...)
+}
+
+// lockTable returns the most detailed table that fits in columns. Holders' addresses are the first thing to
+// go. Values are next, if not even a shortened one would fit.
+func lockTable(locks []admin.Lock, columns int) *textTable {
 	const keyColumn, holderColumn = 0, 4
-	t := textTable{elastic: []int{holderColumn, keyColumn}}
-	t.add("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER")
-	for _, l := range list.Locks {
-		waiters := "-"
-		if l.Waiters != nil {
-			waiters = fmt.Sprint(*l.Waiters)
+	build := func(holder func(admin.Lock) string) *textTable {
+		t := &textTable{elastic: []int{holderColumn, keyColumn}}
+		t.add("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER")
+		for _, l := range locks {
+			waiters := "-"
+			if l.Waiters != nil {
+				waiters = fmt.Sprint(*l.Waiters)
+			}
+			t.add(l.Key, l.Token, l.Left(), waiters, holder(l))
 		}
-		t.add(l.Key, l.Token, l.Left(), waiters, holder(l))
+		t.addOptionalColumn("MODE", func(i int) string { return locks[i].Mode() })
+		return t
 	}
-	t.addOptionalColumn("MODE", false, func(i int) string { return list.Locks[i].Mode() })
-	t.addOptionalColumn("VALUE", true, func(i int) string { return list.Locks[i].Value })
-	if !t.fits(s.columns) { // a holder's address is the first thing to go
-		for i, l := range list.Locks {
-			t.rows[1+i][holderColumn] = admin.Visible(cmp.Or(l.HolderLabel, l.HolderAddr))
-		}
+	value := func(i int) string { return locks[i].Value }
+	t := build(holder)
+	if t.addOptionalColumn("VALUE", value); t.fits(columns) {
+		return t
 	}
-	return append(t.lines(s.columns), notes...)
+	t = build(func(l admin.Lock) string { return cmp.Or(l.HolderLabel, l.HolderAddr) })
+	if _, width := t.measure(); columns-width-columnGap >= minElastic {
+		t.addOptionalColumn("VALUE", func(i int) string { return shorten(admin.Visible(value(i)), columns-width-columnGap) })
+	}
+	return t
 }
 
 // lockEvent is one line of a watch.

@@ -35,7 +35,7 @@ func (t *textTable) add(cells ...string) {
 
 // addOptionalColumn appends a column to a table with a header, unless all its cells would be empty. cell
 // returns the text for each row below the header, counting from 0.
-func (t *textTable) addOptionalColumn(title string, elastic bool, cell func(row int) string) {
+func (t *textTable) addOptionalColumn(title string, cell func(row int) string) {
 	cells, used := []string{title}, false
 	for i := range len(t.rows) - 1 {
 		text := escape.Text(cell(i))
@@ -43,9 +43,6 @@ func (t *textTable) addOptionalColumn(title string, elastic bool, cell func(row 
 	}
 	if !used {
 		return
-	}
-	if elastic {
-		t.elastic = append(t.elastic, len(t.rows[0]))
 	}
 	for i := range t.rows {
 		t.rows[i] = append(t.rows[i], cells[i])

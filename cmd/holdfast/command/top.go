@@ -23,8 +23,8 @@ func (a *app) newTop() *cobra.Command {
 waits per second, the most contended keys, recent events and the locks held.
 Press q to quit. If stdout is not a terminal, the view is printed once.
 
-On a terminal, long keys and labels are shortened to fit; "holdfast locks" prints
-them in full.`,
+On a terminal, long keys and labels are shortened to fit, and values may be left
+out; "holdfast locks" prints them in full.`,
 		Args: exactArgs(),
 	}
 	o, shared := a.adminFlags(cmd)
