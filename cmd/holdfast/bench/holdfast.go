@@ -8,9 +8,13 @@ import (
 )
 
 // Holdfast returns Lockers that use a holdfast cluster through the Go client.
-func Holdfast(cl *client.Client) func(int) Locker {
+func Holdfast(cl *client.Client) func(int) Locker { return HoldfastWith(cl) }
+
+// HoldfastWith is Holdfast with options for every acquire, such as a limit.
+func HoldfastWith(cl *client.Client, opts ...client.AcquireOption) func(int) Locker {
+	opts = append([]client.AcquireOption{client.WithWait(client.MaxWait)}, opts...)
 	return func(int) Locker {
-		h := &holdfast{cl: cl}
+		h := &holdfast{cl: cl, opts: opts}
 		h.unlock = h.release
 		return h
 	}
@@ -19,12 +23,13 @@ func Holdfast(cl *client.Client) func(int) Locker {
 // holdfast is the Locker of one worker.
 type holdfast struct {
 	cl     *client.Client
+	opts   []client.AcquireOption
 	held   *client.Lock
 	unlock func(context.Context) error // bound once, to avoid an allocation per lock
 }
 
 func (h *holdfast) Lock(ctx context.Context, key string) (_ func(context.Context) error, err error) {
-	if h.held, err = h.cl.Acquire(ctx, key, client.WithWait(client.MaxWait)); err != nil {
+	if h.held, err = h.cl.Acquire(ctx, key, h.opts...); err != nil {
 		return nil, errorKind(err)
 	}
 	return h.unlock, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // benchConfig holds the settings of "holdfast bench".
@@ -21,6 +22,8 @@ type benchConfig struct {
 	bench.Config
 	sessions  int
 	keys      string
+	limit     int
+	shared    bool
 	rate      int
 	held      int
 	waiting   int
@@ -34,6 +37,8 @@ type benchResult struct {
 	Clients  int    `json:"clients"`
 	Sessions int    `json:"sessions"`
 	Keys     string `json:"keys"`
+	Limit    int    `json:"limit,omitempty"` // above 1
+	Shared   bool   `json:"shared,omitempty"`
 	Rate     int    `json:"rate,omitempty"`
 	Held     int    `json:"held,omitempty"`
 	Idle     int    `json:"idle_sessions,omitempty"`
@@ -52,7 +57,7 @@ const (
 const maxBenchSessions = 16
 
 func (a *app) newBench() *cobra.Command {
-	cfg := benchConfig{Config: bench.Config{Workers: 64, Duration: 10 * time.Second, Warmup: time.Second}, sessions: 2, keys: keysOwn}
+	cfg := benchConfig{Config: bench.Config{Workers: 64, Duration: 10 * time.Second, Warmup: time.Second}, sessions: 2, keys: keysOwn, limit: 1}
 	cmd := &cobra.Command{
 		Use:     "bench",
 		GroupID: "cluster",
@@ -60,7 +65,9 @@ func (a *app) newBench() *cobra.Command {
 		Long: `Acquire and release locks through the Go client, and print the throughput
 (lock+unlock per second) and the acquire latency. With --keys own there is no
 contention. With --keys shared, every acquire is a handoff to the next waiter.
-The exit code is 1 if any request fails.
+--limit makes each key a semaphore, and --shared takes read locks. With either,
+all callers use one key unless --keys is given. The exit code is 1 if any request
+fails.
 
 Without --rate the load is closed-loop: each caller acquires its next lock after
 releasing the last one, which measures peak throughput. With --rate it is
@@ -74,6 +81,7 @@ the rate is too high for the cluster or for --clients.
 measurement.`,
 		Example: `  holdfast bench --clients 256
   holdfast bench --clients 256 --rate 20000 --plot bench.svg
+  holdfast bench --clients 64 --limit 8
   holdfast bench --held 500000 -o json`,
 		Args: exactArgs(),
 	}
@@ -82,6 +90,8 @@ measurement.`,
 	t.Int(&cfg.Workers, "clients", "Concurrent callers, each holding one lock at a time")
 	t.Int(&cfg.sessions, "sessions", "Connections shared by the callers, 1 to 16")
 	t.String(&cfg.keys, "keys", "own|shared|int", "Keys to use: one per caller (own), one for all (shared), or this many shared by all")
+	t.Int(&cfg.limit, "limit", "Most holders of each key at a time, 1 to 65535")
+	t.Bool(&cfg.shared, "shared", "Take read locks, which any number of callers can hold at a time")
 	t.Int(&cfg.rate, "rate", "Acquires to start per second, whether or not earlier ones have finished; 0 = as fast as possible")
 	t.Duration(&cfg.Duration, "duration", "Duration of the measurement")
 	t.Duration(&cfg.Warmup, "warmup", "Duration of the warm-up before the measurement")
@@ -96,6 +106,9 @@ measurement.`,
 			return err
 		}
 		cfg.endpoints = *endpoints
+		if (cfg.limit > 1 || cfg.shared) && !cmd.Flags().Changed("keys") {
+			cfg.keys = keysShared
+		}
 		return a.bench(cmd.Context(), cfg, *out)
 	}
 	return cmd
@@ -112,6 +125,12 @@ func (c *benchConfig) check() error {
 	if c.waiting > bench.MaxWaiting {
 		return usagef("--waiting %d: one client can queue at most %d; run several bench processes", c.waiting, bench.MaxWaiting)
 	}
+	if c.limit < 1 || c.limit > wire.MaxLimit {
+		return usagef("--limit %d: use 1 to %d, or --shared for no limit", c.limit, wire.MaxLimit)
+	}
+	if c.shared && c.limit > 1 {
+		return usagef("--limit and --shared exclude each other: a read lock has no limit")
+	}
 	c.Rate = float64(c.rate)
 	switch c.keys = strings.ToLower(c.keys); c.keys {
 	case keysOwn:
@@ -125,6 +144,18 @@ func (c *benchConfig) check() error {
 		c.Keys = n
 	}
 	return nil
+}
+
+// kind returns the acquire option for --limit or --shared, and its description for the output. An
+// exclusive lock has neither.
+func (c *benchConfig) kind() (opts []client.AcquireOption, suffix string) {
+	switch {
+	case c.shared:
+		return []client.AcquireOption{client.WithShared()}, ", read locks"
+	case c.limit > 1:
+		return []client.AcquireOption{client.WithLimit(c.limit)}, fmt.Sprint(", limit ", c.limit)
+	}
+	return nil, ""
 }
 
 func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
@@ -146,8 +177,9 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 	if err != nil {
 		return cmp.Or(interrupted(ctx), err)
 	}
+	_, kind := cfg.kind()
 	if plot != nil {
-		title := fmt.Sprintf("holdfast bench: %d clients, keys %s", cfg.Workers, cfg.keys)
+		title := fmt.Sprintf("holdfast bench: %d clients, keys %s%s", cfg.Workers, cfg.keys, kind)
 		if cfg.rate > 0 {
 			title += fmt.Sprintf(", target %d locks/s", cfg.rate)
 		}
@@ -162,7 +194,7 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 	if output == outputHDR {
 		err = result.WriteHDR(a.Out)
 	} else {
-		err = a.print(output, result, func() error { return a.benchTable(result) })
+		err = a.print(output, result, func() error { return a.benchTable(result, kind) })
 	}
 	if err != nil {
 		return err
@@ -180,7 +212,10 @@ func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
 func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error) {
 	result := benchResult{
 		Clients: cfg.Workers, Sessions: cfg.sessions, Keys: cfg.keys, Rate: cfg.rate,
-		Held: cfg.held, Idle: cfg.idle, Waiting: cfg.waiting,
+		Held: cfg.held, Idle: cfg.idle, Waiting: cfg.waiting, Shared: cfg.shared,
+	}
+	if cfg.limit > 1 {
+		result.Limit = cfg.limit
 	}
 	report, erase := a.benchProgress()
 	defer erase()
@@ -222,7 +257,8 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	cfg.Progress = func(p bench.Point) {
 		report("%.0f s of %v: %.0f lock+unlock/s, p99 %.2f ms", p.At, cfg.Duration, p.PerS, p.P99)
 	}
-	result.Result = bench.Run(ctx, bench.Holdfast(cl), cfg.Config)
+	opts, _ := cfg.kind()
+	result.Result = bench.Run(ctx, bench.HoldfastWith(cl, opts...), cfg.Config)
 	if waiting != nil {
 		late := waiting.Late()
 		result.Late = &late
@@ -243,11 +279,11 @@ func (a *app) benchProgress() (report func(format string, args ...any), erase fu
 	return func(format string, args ...any) { fmt.Fprintf(a.rawErr, wipe+format, args...) }, func() { fmt.Fprint(a.rawErr, wipe) }
 }
 
-func (a *app) benchTable(r benchResult) error {
+func (a *app) benchTable(r benchResult, kind string) error {
 	w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "CLIENTS\tKEYS\tSECONDS\tLOCK+UNLOCK/S\tLOCK P50\tP99\tP99.9\tMAX\tERRORS")
 	fmt.Fprintf(w, "%d\t%s\t%.1f\t%.0f\t%.2f ms\t%.2f ms\t%.2f ms\t%.2f ms\t%d\n",
-		r.Clients, r.Keys, r.Seconds, r.PerS, r.P50, r.P99, r.P999, r.Max, r.Errors)
+		r.Clients, r.Keys+kind, r.Seconds, r.PerS, r.P50, r.P99, r.P999, r.Max, r.Errors)
 	if err := w.Flush(); err != nil {
 		return err
 	}
