@@ -45,8 +45,12 @@ func (h *holdfast) release(ctx context.Context) error {
 // errorKind strips the request-specific details from an error.
 func errorKind(err error) error {
 	var e *client.Error
-	if errors.As(err, &e) && e.Kind != nil {
-		return errors.New(e.Op + ": " + e.Kind.Error())
+	if !errors.As(err, &e) || e.Kind == nil {
+		return err
 	}
-	return err
+	kind := e.Kind
+	if errors.Is(err, client.ErrUnsupported) { // more telling than its kind, a refusal
+		kind = client.ErrUnsupported
+	}
+	return errors.New(e.Op + ": " + kind.Error())
 }
