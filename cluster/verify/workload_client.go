@@ -131,7 +131,11 @@ func (c *client) hold(ctx context.Context, g Op) {
 		}
 	}
 	c.access(&g)
-	switch n := c.rng.IntN(20); {
+	odds := 20
+	if g.Limit != 0 { // one lapse among several holders stalls a writer, and all behind it
+		odds = 80
+	}
+	switch n := c.rng.IntN(odds); {
 	case n < 2: // the holder abandons the lock, but keeps its session
 	case n < 3:
 		c.caller.disconnect()
@@ -139,8 +143,8 @@ func (c *client) hold(ctx context.Context, g Op) {
 		sleep(ctx, g.Lease+c.milliseconds(time.Second))
 		c.access(&g)
 		c.request(ctx, Release, &g)
-	case n < 8 && c.caller.extended(): // the token must stop working, although the key stays taken
-		g.Delay = c.milliseconds(500 * time.Millisecond)
+	case c.caller.extended() && c.rng.IntN(6) == 0: // the token must stop working, although the key stays taken
+		g.Delay = c.milliseconds(300 * time.Millisecond)
 		c.request(ctx, Release, &g)
 		g.Delay = 0
 		c.request(ctx, pick(c.rng, []Kind{Keep, Release}), &g)
