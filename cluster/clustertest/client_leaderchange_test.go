@@ -55,14 +55,12 @@ func TestWaitersKeepTheirOrder(t *testing.T) {
 // which "staging" answers (etcd 7588).
 func TestRedirectToAnotherCluster(t *testing.T) {
 	t.Parallel()
-	prod, staging := New(t, 3), New(t, 1)
-	prod.Name, staging.Name = "prod", "staging"
-	for _, n := range prod.Nodes {
-		n.Flags = []string{"--advertise-client-addr", staging.Nodes[0].Client}
-		n.Start()
-	}
+	staging := New(t, 1)
+	staging.Name = "staging"
 	staging.Start()
-	staging.WaitLeader()
+	prod := New(t, 3, append([]string{"--advertise-client-addr", staging.WaitLeader().Client}, briskTimeouts...)...)
+	prod.Name = "prod"
+	prod.Start()
 	var follower *Node
 	Eventually(t, func() error {
 		for _, n := range prod.Nodes {
