@@ -42,8 +42,9 @@ Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
 failure is still reported.
 
 --at-least keeps the key taken until that long after the grant, however the
-command ends and even if holdfast is killed. holdfast does not wait for that
-time. If the command could not be started, the key is freed at once.
+command ends. holdfast does not wait for that time. If the command could not be
+started, the key is freed at once. If holdfast itself is killed, the key also
+stays taken, but for up to --at-least from then.
 
 With --limit N, up to N commands hold the key together. With --shared, any
 number do, but not together with a command that has neither flag. If callers
@@ -78,7 +79,7 @@ With several keys these describe the first. HOLDFAST_KEY_1, HOLDFAST_TOKEN_1,
 HOLDFAST_SLOT_1, HOLDFAST_KEY_2 and so on describe each, in command-line order.
 
 Losing the lock:
-  - If the lock is lost, the group gets SIGTERM, then SIGKILL after --kill-after.
+  - If the lock is lost, the group gets SIGTERM, and SIGKILL after --kill-after.
   - If renewals fail, for example during an election, the command keeps running
     until the lease is about to expire. SIGTERM is sent --kill-after or a sixth
     of the lease before expiry, whichever is less, and SIGKILL just before it.
@@ -258,7 +259,7 @@ func (a *app) finishLock(cfg *lockConfig, lock heldLock, result supervise.Result
 		return lost
 	}
 	a.code, a.interrupted, a.typed = result.Code, result.Interrupted, result.Typed
-	longest := max(cfg.lease, delay).Round(time.Second)
+	longest := max(cfg.lease, cfg.atLeast)
 	if result.Remains { // the lease must protect the surviving processes
 		warn("a child process is still running, so the lock stays held until its lease expires (at most %v)", longest)
 		return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
 func (a *app) newQuery() *cobra.Command {
@@ -45,25 +46,45 @@ are left out, so use -o json in scripts.`,
 }
 
 func (a *app) printState(out, key string, holders client.Holders) error {
-	info := newKeyInfo(key, holders)
-	return a.print(out, info, func() error { return writeLines(a.Out, stateTable(info).lines(0)) })
+	info, columns := newKeyInfo(key, holders), a.columns()
+	return a.print(out, info, func() error { return writeLines(a.Out, stateLines(info, columns)) })
+}
+
+// stateLines renders the state for a terminal with that many columns, or 0 for no limit. If the table is too
+// wide, each holder's label and value go below its row: shortened, an address would be useless.
+func stateLines(info keyInfo, columns int) []string {
+	if t := stateTable(info, true); t.fits(columns) || !info.Held {
+		return t.lines(columns)
+	}
+	rows := stateTable(info, false).lines(columns)
+	lines := []string{rows[0]}
+	for i, h := range info.Holders {
+		lines = append(lines, rows[i+1])
+		if h.Label != "" {
+			lines = append(lines, "  label: "+escape.Text(h.Label))
+		}
+		if h.Value != "" {
+			lines = append(lines, "  value: "+escape.Text(h.Value))
+		}
+	}
+	return lines
 }
 
 // stateTable has one row per holder. Scripts rely on the positions of the first five columns.
-func stateTable(info keyInfo) *textTable {
+func stateTable(info keyInfo, withText bool) *textTable {
 	var slots, labels, values bool
 	for _, h := range info.Holders {
 		slots, labels, values = slots || h.Limit != 1, labels || h.Label != "", values || h.Value != ""
 	}
-	t := new(textTable)
+	t := &textTable{elastic: []int{0}}
 	add := func(cells []string, slot, limit, label, value string) {
 		if slots {
 			cells = append(cells, slot, limit)
 		}
-		if labels {
+		if labels && withText {
 			cells = append(cells, cmp.Or(label, "-"))
 		}
-		if values {
+		if values && withText {
 			cells = append(cells, cmp.Or(value, "-"))
 		}
 		t.add(cells...)

@@ -30,6 +30,16 @@ func (a *app) terminalOf(w io.Writer) *os.File {
 	return f
 }
 
+// columns returns the width of stdout if it is a terminal, and 0 otherwise.
+func (a *app) columns() int {
+	if out := a.terminal(); out != nil {
+		if width, _, err := term.GetSize(int(out.Fd())); err == nil {
+			return width
+		}
+	}
+	return 0
+}
+
 // live redraws the full screen every second until q or Ctrl-C, then restores its previous contents. It
 // shows errors other than refusals and keeps going, because the cluster may recover.
 func (a *app) live(ctx context.Context, draw func(context.Context, io.Writer, size) error) error {
