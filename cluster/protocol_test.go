@@ -91,7 +91,9 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 	eventually(t, "both sides to log the refusal", func() bool {
 		return lead.lines.has(want) && strings.Contains(lost.n.Status().Waiting, want)
 	})
-	err := c.operate(func(ctx context.Context, n *Node) error { return n.ReplaceMember(ctx, lost.cfg.NodeID, lost.cfg.PeerAddr) })
+	err := c.operate(func(ctx context.Context, n *Node) error {
+		return n.ReplaceMember(ctx, lost.cfg.NodeID, lost.cfg.PeerAddr)
+	})
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
 		t.Errorf("replace: %v", err)
 	}

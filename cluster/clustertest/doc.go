@@ -56,7 +56,8 @@
 // TestRollingUpgrade and the TestCompatible tests build the last release (releasedCommit in build.go)
 // from the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData
 // opens data directories and backups that releases have written. For a new release, update
-// releasedCommit and add fixtures with "testdata/upgrade/make.sh HOLDFAST COMMIT".
+// releasedCommit and add fixtures with "testdata/upgrade/make.sh HOLDFAST COMMIT". TestMixedVersions and
+// TestReleasedClient combine that release with protocol version 2, and TestExtendedData opens its data.
 //
 // Directory mutants holds the mutation tests, and directory browser tests the status page.
 package clustertest

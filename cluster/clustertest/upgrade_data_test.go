@@ -93,6 +93,7 @@ func (f *fixture) checkLocks() {
 	var highest uint64
 	for i, w := range want.Locks {
 		g := got.Locks[i]
+		w.Limit = 1 // the release has only exclusive locks, and no such field
 		if g.RemainingMS, g.Waiters = w.RemainingMS, w.Waiters; g != w {
 			f.t.Errorf("lock %+v, want %+v", g, w)
 		}
