@@ -222,6 +222,15 @@ var clientMutants = []mutant{
 	{"stale token accepted", "client/fence/fence.go",
 		"; token < newest {", "; token+100 < newest {",
 		"./client/fence", "TestChecker"},
+	{"stale writer accepted after a read", "client/fence/readwrite.go",
+		"newest := c.newest.Load(); token < newest", "newest := c.writer.Load(); token < newest",
+		"./client/fence", "TestRWChecker"},
+	{"several keys acquired as given", "client/multi.go",
+		"slices.Sorted(slices.Values(keys))", "slices.Clone(keys)",
+		"./client", "TestAcquireAllSortsKeysAndSharesOneWait"},
+	{"several keys with an unconfirmed release reported as free", "client/multi.go",
+		"l := locks.locks[i]; err != nil {", "l := locks.locks[i]; err != nil && false {",
+		"./client", "TestAcquireAllIsIndeterminateIfAReleaseIsUnconfirmed"},
 }
 
 func TestClientMutants(t *testing.T) {
