@@ -20,7 +20,7 @@ const (
 	maxAcquires = 8192
 	// maxWatches limits the unanswered holders requests per session, for the same reason.
 	maxWatches = 6144
-	// maxRedirects limits the redirects that one call follows.
+	// maxRedirects limits the redirects that one call follows in quick succession.
 	maxRedirects = 16
 	// maxHints limits the leader addresses learned from redirects that are kept besides the endpoints.
 	maxHints = 8

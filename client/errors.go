@@ -116,11 +116,16 @@ var (
 	errReleasedByToken = errors.New("released by ReleaseToken")
 )
 
+// definiteErrors are the errors that an indeterminate one must not match.
+var definiteErrors = []error{
+	ErrClosed, ErrUnavailable, ErrTimeout, ErrBusy, ErrRefused, ErrUnsupported, ErrWrongCluster, ErrNotHeld, context.Canceled, context.DeadlineExceeded,
+}
+
 // newError builds an Error. If the outcome is indeterminate, it hides a cause that would make errors.Is
 // match a definite outcome as well.
 func newError(op, key string, kind, cause error) *Error {
 	if kind == ErrIndeterminate { //nolint:errorlint // a kind is never wrapped
-		for _, definite := range []error{ErrClosed, ErrUnavailable, ErrTimeout, ErrBusy, ErrRefused, ErrUnsupported, ErrNotHeld, context.Canceled, context.DeadlineExceeded} {
+		for _, definite := range definiteErrors {
 			if errors.Is(cause, definite) {
 				cause = opaque{cause}
 				break

@@ -168,6 +168,23 @@ func TestLongWait(t *testing.T) {
 	}
 }
 
+func TestLongWaitOutlastsManyLeaders(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p, w := openExact(t)
+		got := acquire(t.Context(), cl, "k", WithWait(time.Hour))
+		for range 2 * maxRedirects {
+			x := p.expect(wire.OpAcquireExt)
+			p.expectQuiet(10 * time.Second)
+			p.moved(x.Owner, "")
+			p = w.reconnected()
+		}
+		p.grantSlot(p.expect(wire.OpAcquireExt), 7, 0)
+		if r := <-got; r.err != nil {
+			t.Error(r.err)
+		}
+	})
+}
+
 func TestDelayedRelease(t *testing.T) {
 	ctx := context.Background()
 	for name, c := range map[string]struct {

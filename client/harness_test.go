@@ -207,7 +207,7 @@ func wantErr(t *testing.T, err error, kinds ...error) {
 func wantOnlyIndeterminate(t *testing.T, err error) {
 	t.Helper()
 	wantErr(t, err, ErrIndeterminate)
-	for _, definite := range []error{ErrTimeout, ErrBusy, ErrRefused, ErrUnavailable, ErrClosed, ErrNotHeld, context.Canceled, context.DeadlineExceeded} {
+	for _, definite := range []error{ErrTimeout, ErrBusy, ErrRefused, ErrUnavailable, ErrClosed, ErrNotHeld, ErrWrongCluster, context.Canceled, context.DeadlineExceeded} {
 		if errors.Is(err, definite) {
 			t.Errorf("%v matches %v too", err, definite)
 		}

@@ -168,6 +168,9 @@ func (c *Client) settleUngranted(k *call, kind error) {
 // redirect requeues a call that received Moved and so was definitely not executed. The call keeps its owner
 // and its deadline. Requires c.mu.
 func (s *session) redirect(k *call) {
+	if s.c.now()-k.sentAt > transportTimeout {
+		k.redirects = 0 // not a redirect loop: a wait of hours may outlast any number of leaders
+	}
 	k.redirects++
 	if k.redirects > maxRedirects {
 		s.c.settleUnsent(k, ErrUnavailable, errors.New("too many redirects"))
