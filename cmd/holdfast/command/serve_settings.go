@@ -138,11 +138,29 @@ func (c *serveConfig) finish() error {
 	if err := c.node.Validate(); err != nil {
 		return configf("%s", flagNames(err.Error()))
 	}
+	if err := c.rejectZeroLimits(); err != nil {
+		return err
+	}
 	if err := c.frontend.Validate(); err != nil {
 		return configf("%v", err)
 	}
 	if c.grace < time.Second {
 		return configf("--shutdown-grace is %v: use 1s or more", c.grace)
+	}
+	return nil
+}
+
+// rejectZeroLimits rejects 0 for the limits in which frontend.Config would take it to mean the default.
+func (c *serveConfig) rejectZeroLimits() error {
+	switch f := &c.frontend; {
+	case f.MaxHoldersPerKey == 0:
+		return configf("--max-holders-per-key is 0: set it to 1 or more")
+	case f.MaxWatchers == 0:
+		return configf("--max-watchers is 0: set it to 1 or more")
+	case f.MaxValueBytes == 0:
+		return configf("--max-value-bytes is 0: set it to 1 or more")
+	case f.MaxLease == 0:
+		return configf("--max-lease is 0s: set it to between 255s, which protocol version 1 allows, and 24h")
 	}
 	return nil
 }
