@@ -31,6 +31,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		q.failAcquire(s, r.owner, wire.OpTimeout)
 	case free && (len(q.ops)+len(q.admission.keys) >= q.cfg.MaxQueue || q.table.Len()+q.grants >= q.cfg.MaxGrants),
 		!free && (k.n >= q.cfg.MaxWaitersPerKey || q.queuedAcquires() >= q.cfg.MaxWaiters),
+		!free && q.blocksSession(s, r.wait),
 		r.value != "" && q.table.ValueBytes()+q.valueBytes+len(r.value) > q.cfg.MaxValueBytes:
 		q.failAcquire(s, r.owner, wire.OpBusy)
 		q.reconcileKey(k)
@@ -39,7 +40,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	default:
 		w := q.newWaiter(s, r, k, extended)
 		q.enqueue(w, false)
-		if mayFit {
+		if w.tentative = mayFit; mayFit {
 			q.linger.opArrived(q.mono)
 		} else {
 			q.stats.queued.Add(1)

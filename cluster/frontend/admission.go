@@ -23,7 +23,8 @@ const never = time.Duration(math.MaxInt64)
 
 // admission is the sequencer's state for this file.
 type admission struct {
-	keys []*keyState // undecided keys without grants in flight, in FIFO order
+	keys  []*keyState // undecided keys without grants in flight, in FIFO order
+	total uint64      // keys ever appended
 	// The grants for the entry that is being closed.
 	ops  []fsm.Op
 	recs []record
@@ -38,6 +39,7 @@ func (q *sequencer) examine(k *keyState) {
 	if k.granting == 0 && !k.listed {
 		k.listed = true
 		q.admission.keys = append(q.admission.keys, k)
+		q.admission.total++
 	}
 }
 
@@ -46,7 +48,7 @@ func (q *sequencer) examine(k *keyState) {
 func (q *sequencer) postponeTimeout(w *waiter) {
 	w.overdue, w.waitEnd = true, never
 	heap.Fix(&q.waits, w.heapPos)
-	w.key.overdue = append(w.key.overdue, w)
+	w.key.overdue++
 }
 
 // noteEnding records an operation of the entry being closed that may make room on its key.
@@ -67,13 +69,18 @@ func (q *sequencer) admit() {
 			continue // it stays undecided, and is listed again when its grants are resolved
 		}
 		k.undecided = false
-		for _, w := range k.overdue {
-			if w.overdue && w.key == k { // it may have left, and even been reused
+		for w := k.head; k.overdue > 0; {
+			next := w.next
+			if w.overdue {
 				q.dequeue(w)
 				q.failAcquire(w.sess, w.owner, wire.OpTimeout)
 			}
+			w = next
 		}
-		k.overdue = nil
+		for w := k.tail; w != nil && w.tentative; w = w.prev {
+			w.tentative = false
+			q.stats.queued.Add(1)
+		}
 		q.evictKey(k)
 	}
 	clear(a.ending)

@@ -26,8 +26,10 @@ type waiter struct {
 	// extended is set if the grant is an extended operation.
 	extended bool
 	overdue  bool // see postponeTimeout
-	readAt   timestamp
-	waitEnd  time.Duration // monotonic: when the wait times out; readAt for wait=0
+	// tentative is set until admission has seen whether the acquire has to wait at all.
+	tentative bool
+	readAt    timestamp
+	waitEnd   time.Duration // monotonic: when the wait times out; readAt for wait=0
 
 	// A key's queue is sorted by since, and then by arrival.
 	since   time.Duration // monotonic: when the caller began to wait
@@ -64,9 +66,9 @@ type keyState struct {
 
 	applied tableState // the table's state after the latest resolved operation
 
-	undecided bool      // admission has yet to check whether the head of the queue fits
-	listed    bool      // in admission.keys
-	overdue   []*waiter // see postponeTimeout
+	undecided bool // admission has yet to check whether the head of the queue fits
+	listed    bool // in admission.keys
+	overdue   int  // waiters in the queue whose wait has ended; see postponeTimeout
 }
 
 // tableState is a key's state in the table, as far as an operation's outcome reveals it.

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"container/heap"
+	"math"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -65,9 +66,16 @@ func (q *sequencer) enqueue(w *waiter, returning bool) {
 	q.track(w)
 }
 
+// blocksSession reports whether a wait that is too long for version 1 would take the session's last
+// in-flight slot. The server would then not read the session, and so not see it close, for up to a day.
+func (q *sequencer) blocksSession(s *session, wait time.Duration) bool {
+	return wait > math.MaxUint8*time.Second && s.waiting >= max(q.cfg.MaxInflightPerSession-1, 1)
+}
+
 // track adds w to the wait heap and to its session.
 func (q *sequencer) track(w *waiter) {
 	heap.Push(&q.waits, w)
+	w.sess.waiting++
 	if w.sess.waiters == nil {
 		w.sess.waiters = make(map[uint64]*waiter)
 	}
@@ -92,7 +100,9 @@ func (q *sequencer) dequeue(w *waiter) {
 	}
 	if w.overdue {
 		w.overdue, w.waitEnd = false, q.mono
+		w.key.overdue--
 	}
+	w.sess.waiting--
 	switch {
 	case w.prevOwner != nil:
 		w.prevOwner.nextOwner = w.nextOwner

@@ -14,8 +14,16 @@ const sessionQuota = 2 * readChunk
 type reservation struct {
 	sess *session
 	n    int
-	last uint64 // value of sequencer.built, counting its last operation
+	last position // of its last operation and its last key for admission
 }
+
+// position is a place in the two queues from which entries are filled. 0 is before any element.
+type position struct {
+	op  uint64 // a value of sequencer.built
+	key uint64 // a value of admission.total
+}
+
+func (q *sequencer) position() position { return position{q.built, q.admission.total} }
 
 // acquireQuota charges n requests (at most readChunk) to the session's quota. It blocks until they fit
 // or the session is closing.
@@ -36,13 +44,20 @@ func (s *session) releaseQuota(n int) {
 }
 
 // chargeQuota releases the quota of a message that was just handled, or turns it into a reservation if
-// its operations are queued beyond the next entry. before is sequencer.built before the message.
-func (q *sequencer) chargeQuota(in *inbound, before uint64) {
-	if q.built == before || q.inNextEntry(q.built) {
+// its operations are queued beyond the next entry. before is the position before the message.
+func (q *sequencer) chargeQuota(in *inbound, before position) {
+	last := q.position()
+	if last.op == before.op {
+		last.op = 0
+	}
+	if last.key == before.key {
+		last.key = 0
+	}
+	if q.inNextEntry(last) {
 		in.sess.releaseQuota(len(in.reqs))
 		return
 	}
-	q.reservations = append(q.reservations, reservation{in.sess, len(in.reqs), q.built})
+	q.reservations = append(q.reservations, reservation{in.sess, len(in.reqs), last})
 }
 
 // releaseReservations releases the quota of operations that are now within the next entry, or were
@@ -55,8 +70,9 @@ func (q *sequencer) releaseReservations() {
 	q.reservations = shift(q.reservations, n)
 }
 
-// inNextEntry reports whether less than a full entry is pending ahead of operation number op.
-func (q *sequencer) inNextEntry(op uint64) bool {
-	behind := int(q.built - op)
-	return len(q.ops)-behind <= q.cfg.MaxBatchOps
+// inNextEntry reports whether less than a full entry is pending ahead of p.
+func (q *sequencer) inNextEntry(p position) bool {
+	ops := int64(len(q.ops)) - int64(q.built-p.op)
+	keys := int64(len(q.admission.keys)) - int64(q.admission.total-p.key)
+	return max(ops, keys) <= int64(q.cfg.MaxBatchOps)
 }

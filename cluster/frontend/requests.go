@@ -12,7 +12,7 @@ import (
 
 // handleRequests answers, queues or batches every request of one inbound.
 func (q *sequencer) handleRequests(in *inbound) {
-	defer q.chargeQuota(in, q.built)
+	defer q.chargeQuota(in, q.position())
 	for i := range in.reqs {
 		r := &in.reqs[i]
 		switch {

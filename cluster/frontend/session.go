@@ -74,6 +74,7 @@ type session struct {
 
 	// Owned by the sequencer.
 	waiters            map[uint64]*waiter // by owner, chained
+	waiting            int                // number of waiters
 	peakWaiters        int                // largest size of waiters since it was allocated
 	unmatchedCancels   uint32             // cancels that found no queued acquire (being granted, or answered)
 	lastUnmatchedOwner uint64             // owner of the latest such cancel

@@ -272,3 +272,15 @@ func TestSharedGrantOfAClosedSessionIsReleased(t *testing.T) {
 		}
 	})
 }
+
+func TestQueuedCountsOnlyAcquiresThatWait(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquireExt(1, "k", 2, time.Second), acquireExt(2, "k", 2, time.Second), acquireExt(3, "k", 2, 0))
+		p.send(acquireExt(4, "k", 2, time.Second), acquireExt(5, "k", 2, time.Second))
+		p.send(acquireExt(6, "k", 2, time.Second))
+		if s := b.srv.Stats(); s.Queued != 3 || s.Waiters != 3 {
+			t.Fatalf("%d acquires were counted as queued and %d wait, want 3", s.Queued, s.Waiters)
+		}
+	})
+}

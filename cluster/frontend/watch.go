@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"container/heap"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -17,7 +16,10 @@ import (
 const (
 	// maxPageBacklog is the unsent output of a session at which its holders requests wait.
 	maxPageBacklog = 64 << 10
-	// backlogPoll is how often such a session is checked.
+	// maxPageBurst is roughly how many bytes of pages one iteration of the sequencer builds for due watchers.
+	// No reply is written before the iteration ends, so a larger burst could exhaust the replyBudget.
+	maxPageBurst = 1 << 20
+	// backlogPoll is how often sessions with due watchers are checked.
 	backlogPoll = time.Millisecond
 	// pageHolders is more than fit in one page.
 	pageHolders = wire.MaxPageLen / 100
@@ -54,16 +56,18 @@ func (q *sequencer) holders(s *session, r *request, key string) {
 		return
 	}
 	page := pageID{key, r.token}
-	due := r.wait == 0 || r.known != q.holdersVersion(key)
+	version := q.holdersVersion(key)
+	due := r.wait == 0 || r.known != version
 	switch {
 	case due && s.due.n == 0 && s.out.size() < maxPageBacklog:
 		reply := q.buildPage(page)
 		reply.Owner = r.owner
 		q.reply(s, &reply, grantRef{})
-	case q.watchers.n >= q.cfg.MaxWatchers:
+	case q.watchers.n >= q.cfg.MaxWatchers, !due && q.blocksSession(s, r.wait):
 		q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: r.owner}, grantRef{})
 	default:
 		w := &waiter{sess: s, owner: r.owner, waitEnd: r.readAt.mono + r.wait, watch: &watch{page, r.known}}
+		q.wakeOutdated(q.watchers.byKey[key], version) // the table may be ahead of the resolved entries
 		list := q.watchers.byKey[key]
 		if list == nil {
 			list = new(waitList)
@@ -86,13 +90,14 @@ func (q *sequencer) wakeWatchers(key string, o fsm.OutcomeCode) {
 	if list == nil || o != fsm.Granted && o != fsm.Released && o != fsm.Expired && o != fsm.Delayed {
 		return
 	}
-	version := q.holdersVersion(key)
-	for w := list.head; w != nil; {
-		next := w.next
-		if w.watch.version != version {
-			q.makeDue(w)
-		}
-		w = next
+	q.wakeOutdated(list, q.holdersVersion(key))
+}
+
+// wakeOutdated makes the watchers in a key's list, which may be nil, due unless they know this version.
+// They all know the same one, so an operation that changes nothing costs nothing per watcher.
+func (q *sequencer) wakeOutdated(list *waitList, version uint64) {
+	for list != nil && list.n > 0 && list.head.watch.version != version {
+		q.makeDue(list.head)
 	}
 }
 
@@ -117,27 +122,33 @@ func (q *sequencer) makeDue(w *waiter) {
 	}
 }
 
-// answerWatchers answers the due watchers of every session whose outbox has space.
+// answerWatchers answers the due watchers of the sessions whose outbox has space. The sessions take turns
+// if that would exceed maxPageBurst.
 func (q *sequencer) answerWatchers() {
-	if len(q.watchers.backlogged) == 0 {
+	ws := &q.watchers
+	if len(ws.backlogged) == 0 {
 		return
 	}
-	q.watchers.backlogged = slices.DeleteFunc(q.watchers.backlogged, func(s *session) bool {
+	for turns, burst := len(ws.backlogged), 0; turns > 0 && burst < maxPageBurst; turns-- {
+		s := ws.backlogged[0]
+		ws.backlogged = shift(ws.backlogged, 1)
 		for s.due.n > 0 && s.out.size() < maxPageBacklog {
 			w := s.due.head
 			q.dequeue(w)
-			reply, ok := q.watchers.pages[w.watch.page]
+			reply, ok := ws.pages[w.watch.page]
 			if !ok {
 				reply = q.buildPage(w.watch.page)
-				q.watchers.pages[w.watch.page] = reply
+				ws.pages[w.watch.page] = reply
 			}
 			reply.Owner = w.owner
 			q.reply(s, &reply, grantRef{})
+			burst += len(reply.Text)
 		}
-		s.backlogged = s.due.n > 0
-		return !s.backlogged
-	})
-	clear(q.watchers.pages)
+		if s.backlogged = s.due.n > 0; s.backlogged {
+			ws.backlogged = append(ws.backlogged, s)
+		}
+	}
+	clear(ws.pages)
 }
 
 // buildPage returns the reply to a holders request, without its owner.
