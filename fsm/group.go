@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+	"sort"
 )
 
 // group indexes the grants of a key whose holders have limits above 1. The grants themselves are in the
@@ -27,7 +28,9 @@ type member struct {
 
 // search returns the index of the first member whose token is not below token.
 func (g *group) search(token uint64) (int, bool) {
-	return slices.BinarySearchFunc(g.members, token, func(m member, token uint64) int { return cmp.Compare(m.token, token) })
+	// Unlike slices.BinarySearchFunc, sort.Search is inlined with its predicate.
+	i := sort.Search(len(g.members), func(i int) bool { return g.members[i].token >= token })
+	return i, i < len(g.members) && g.members[i].token == token
 }
 
 // slotOf returns the slot of the holder with this token.
