@@ -29,8 +29,8 @@ func (c *Client) afterContextsDone(release func()) {
 //
 // Held locks are lost immediately but not released, so their keys stay locked until the leases expire. With
 // [WithReleaseOnClose] they are released, except for those under which a [Client.Do] or [Client.Campaign]
-// function is still running, and with the delay that [WithAtLeast] asks for. Releases that are in flight continue while Close waits, at a new leader if
-// necessary.
+// function is still running, and with the delay that [WithAtLeast] asks for. Releases that are in flight
+// continue while Close waits, at a new leader if necessary.
 //
 // Acquires that have not been sent fail with [ErrClosed]. Those that may have been sent are cancelled on
 // the server and fail with ErrClosed, or with [ErrIndeterminate] if no reply arrives. Grants that have not

@@ -19,9 +19,9 @@ const (
 	lost
 )
 
-// A Lock is a granted lock on one key. The client renews it in the background every third of its lease, and
-// at least every 85 s, until it is released or lost, so always call [Lock.Release], even on a lock that is no longer needed. A
-// Lock is safe for concurrent use.
+// A Lock is a granted lock on one key. The client renews it in the background every third of its lease, and at
+// least every 85 s, until it is released or lost, so always call [Lock.Release], even on a lock that is no
+// longer needed. A Lock is safe for concurrent use.
 type Lock struct {
 	c          *Client
 	key        string
