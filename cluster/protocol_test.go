@@ -121,3 +121,19 @@ func TestProtocolReportsAreBounded(t *testing.T) {
 		t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()])
 	}
 }
+
+func TestNonvoterHoldsUpExtendedOps(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1).start().leader().n
+	joiner := serverid.Name{Node: "n2", Incarnation: 1}
+	n.recordProtocol(joiner, 0)
+	if err := n.CheckExtendedOps(); err != nil {
+		t.Errorf("before the older server is a member: %v", err)
+	}
+	if err := n.raft.Load().AddNonvoter(joiner.ID(), joiner.At(fmt.Sprint("127.0.0.1:", freePort(t))), 0, 0).Error(); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.CheckExtendedOps(); !strings.Contains(fmt.Sprint(err), "member n2 runs an older release") || n.OldestProtocol() != protocolBasic {
+		t.Errorf("with an older non-voter: %v, oldest protocol %d", err, n.OldestProtocol())
+	}
+}

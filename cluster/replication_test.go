@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -138,5 +139,28 @@ func TestSuccessorFitsIntoAFullCluster(t *testing.T) {
 	}
 	if countOtherMembers(conf, "n3") != maxPeers-1 || countOtherMembers(conf, "new") != maxPeers {
 		t.Errorf("%d and %d", countOtherMembers(conf, "n3"), countOtherMembers(conf, "new"))
+	}
+}
+
+// An entry that exceeds every buffer and batch limit is stored, replicated and read back after a restart.
+func TestOversizedEntry(t *testing.T) {
+	t.Parallel()
+	reader := fsm.Op{Kind: fsm.KindGrant, Key: "read", Lease: time.Hour, Limit: fsm.Unlimited, Value: strings.Repeat("v", fsm.MaxValueLen)}
+	ops := slices.Repeat([]fsm.Op{reader}, transport.MaxBatchBytes/fsm.MaxValueLen)
+	for _, store := range []string{LogStoreWAL, LogStoreBolt} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			c := newClusterOn(t, 3, store).start()
+			lead, follower := c.leader(), c.follower()
+			term, _ := lead.f.current()
+			if p := lead.propose(term.epoch, term.base, ops...); p.err != nil {
+				t.Fatal(p.err)
+			}
+			applied := func() bool { return follower.n.table.Len() == len(ops) }
+			eventually(t, "the entry to be replicated", applied)
+			follower.kill()
+			follower.start()
+			eventually(t, "the entry to be replayed", applied)
+		})
 	}
 }

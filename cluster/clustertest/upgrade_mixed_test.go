@@ -222,7 +222,7 @@ func (m *mixed) oldReleaseStaysOut() {
 		prepare()
 		n.Stop()
 		n.Program = m.old
-		refuses(m.t, n, "version")
+		refuses(m.t, n, "written by a newer holdfast: start that version")
 		n.Program = ""
 		n.Start()
 		m.c.WaitReady()
