@@ -31,9 +31,15 @@ func (q *sequencer) setRenewalLease(op *fsm.Op, entry uint64) {
 	}
 	pending := q.renewals[op.Token]
 	if remaining := max(g.Deadline, pending.deadline) - q.clock.cluster; remaining > op.Lease {
+		// Rounding up to seconds with every keep can hold a lease at its length for as long as the keeps
+		// continue. Only a lease that is not extended needs that.
+		unit := time.Second
+		if (&fsm.Op{Kind: fsm.KindKeep, Lease: g.Lease}).Extended() {
+			unit = time.Millisecond
+		}
 		// The table may already hold a later leader's entries. The bound keeps that from turning the keep
 		// into an extended operation.
-		op.Lease = min((remaining + time.Second - 1).Truncate(time.Second), max(q.table.LongestLease(), pending.lease))
+		op.Lease = min((remaining + unit - 1).Truncate(unit), max(q.table.LongestLease(), pending.lease))
 	}
 	q.renewals[op.Token] = pendingRenewal{q.clock.cluster + op.Lease, op.Lease, entry}
 }

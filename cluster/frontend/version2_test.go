@@ -183,6 +183,15 @@ func TestKeepNeverShortensALongLease(t *testing.T) {
 		if r := p.next(wire.OpState, 5); r.RemainingMS != long.LeaseMS {
 			t.Fatalf("%d ms remain", r.RemainingMS)
 		}
+		for range 10 { // nor do frequent ones prolong it
+			time.Sleep(300 * time.Millisecond)
+			p.send(keep(6, "k", token, 1))
+			p.next(wire.OpKept, 6)
+		}
+		p.send(query(7, "k"))
+		if r := p.next(wire.OpState, 7); r.RemainingMS != long.LeaseMS-3000 {
+			t.Fatalf("%d ms remain after 3 s", r.RemainingMS)
+		}
 	})
 }
 

@@ -30,16 +30,17 @@ func resolveVersion(linked string, info *debug.BuildInfo) string {
 }
 
 type versionInfo struct {
-	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"`
-	Protocol int    `json:"protocol"`
-	Go       string `json:"go"`
-	Platform string `json:"platform"`
+	Version   string `json:"version"`
+	Revision  string `json:"revision,omitempty"`
+	Protocol  int    `json:"protocol"` // the oldest of Protocols
+	Protocols []int  `json:"protocols"`
+	Go        string `json:"go"`
+	Platform  string `json:"platform"`
 }
 
 func thisVersion() versionInfo {
 	v := versionInfo{
-		Version: version, Protocol: wire.Version,
+		Version: version, Protocol: wire.Version, Protocols: []int{wire.Version, wire.Version2},
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
@@ -62,7 +63,7 @@ func (a *app) newVersion() *cobra.Command {
 func (a *app) printVersion(out string) error {
 	v := thisVersion()
 	return a.print(out, v, func() error {
-		_, err := fmt.Fprintf(a.Out, "holdfast %s, protocol %d, %s %s\n", v.Version, v.Protocol, v.Go, v.Platform)
+		_, err := fmt.Fprintf(a.Out, "holdfast %s, protocol %d and %d, %s %s\n", v.Version, wire.Version, wire.Version2, v.Go, v.Platform)
 		return err
 	})
 }
