@@ -55,16 +55,18 @@ const noToken = "0"
 
 // breakLock ends the grant with the given token or, if token is empty, the key's only grant.
 func (o *adminClient) breakLock(ctx context.Context, key, token string) (done admin.Changed, err error) {
+	looksFree := false
 	if token == "" {
 		if token, err = o.currentToken(ctx, key); err != nil {
 			return done, err
 		}
+		looksFree = token == noToken
 	}
 	// The lock list omits keys that the operator may not see, so a key that looks free may be held. Send
 	// the request anyway: the node checks the permission before the token.
 	done, err = o.change(ctx, "/v1/locks/break", admin.Change{Key: key, Token: token})
 	switch code, text := exitStatus(err); {
-	case token == noToken && (code == ExitOK || code == ExitNotHeld):
+	case looksFree && (code == ExitOK || code == ExitNotHeld):
 		return done, failf(ExitNotHeld, "%s is not locked (cluster %s)", admin.Visible(key), admin.Visible(done.Cluster))
 	case code == ExitNotHeld:
 		return done, failf(ExitNotHeld, "%s (cluster %s)", text, admin.Visible(done.Cluster))

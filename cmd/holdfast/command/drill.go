@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -108,6 +109,9 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 	defer page.discard()
 	ctx, stop := interruptible(cmd.Context())
 	defer stop()
+	if err := checkAccess(ctx, cfg.Config); err != nil {
+		return err
+	}
 	rep, err := drill.Run(ctx, cfg.Config)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -125,6 +129,25 @@ func (a *app) drill(cmd *cobra.Command, cfg drillConfig) error {
 		return failf(ExitNotHeld, "%s", rep.Summary())
 	}
 	return failf(ExitNotHeld, "the cluster failed the drill: %s", rep.Summary())
+}
+
+// checkAccess returns an error if the nodes refuse this client: its TLS settings or its secret are wrong, or
+// they belong to different clusters. The drill would take such nodes for unhealthy and wait for them. Any other
+// failure is left to that wait.
+func checkAccess(ctx context.Context, cfg drill.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, cfg.Patience)
+	defer cancel()
+	var endpoints []string
+	for _, n := range cfg.Nodes {
+		endpoints = append(endpoints, n.Addr)
+	}
+	cl, err := dial(ctx, endpoints)
+	if err == nil {
+		cl.Close()
+	} else if code, _ := exitStatus(err); code == ExitRefused {
+		return err
+	}
+	return nil
 }
 
 // writeReport writes the HTML report, and the JSON report next to it.

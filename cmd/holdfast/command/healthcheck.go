@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
-	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 func (a *app) newHealthcheck() *cobra.Command {
@@ -23,7 +22,8 @@ follows one. The exit code is 0 if it is, 1 if it is not, 69 if the node does
 not respond, and 77 if the TLS settings do not match the node's.
 
 The address comes from --admin-addr or HOLDFAST_ADMIN_ADDR, as for "holdfast
-serve". A wildcard address is replaced with loopback.`,
+serve". A wildcard address is replaced with loopback. An http:// or https:// URL
+is used as given.`,
 		Args: exactArgs(),
 	}
 	admin := "127.0.0.1:7422"
@@ -38,7 +38,7 @@ serve". A wildcard address is replaced with loopback.`,
 			return err
 		}
 		a.credentials.secretFile = "" // probes need no secret, and another process may own the port while the node is down
-		addr, err := tcp.NormalizeEndpoint(admin, tcp.DefaultAdminPort)
+		addr, err := normalizeAdminEndpoint(admin)
 		if err != nil {
 			return configf("--admin-addr %v", err)
 		}
