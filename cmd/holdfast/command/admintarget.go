@@ -149,7 +149,11 @@ func checkOneCluster(statuses []nodeStatus) error {
 		for _, b := range statuses[:i] {
 			if a.Cluster != b.Cluster || !a.sameCluster(b) && a.hasLeader() && b.hasLeader() {
 				both := fmt.Sprintf("%s belongs to cluster %s and %s to %s", b.Address, b.identity(), a.Address, a.identity())
-				return failf(ExitRefused, "%s: list only one cluster in --admin-endpoints, or select it with --cluster-name", both)
+				remedy := "list only one cluster in --admin-endpoints"
+				if a.Cluster != b.Cluster {
+					remedy += ", or select it with --cluster-name"
+				}
+				return failf(ExitRefused, "%s: %s", both, remedy)
 			}
 		}
 	}

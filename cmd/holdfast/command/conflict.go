@@ -39,7 +39,7 @@ func (c *conflictExit) quiet() bool { return c.cmd.Flags().Changed(conflictFlagN
 
 // apply rewrites err if it is the leader's answer that the key is held. A timeout with a cause is no such
 // answer, and like every other failure it is never silenced. holders may return none.
-func (c *conflictExit) apply(err error, holders func(key string) []client.Holder) error {
+func (c *conflictExit) apply(err error, holders func(key string) client.Holders) error {
 	var failed *client.Error
 	if !errors.As(err, &failed) || !errors.Is(failed.Kind, client.ErrTimeout) || failed.Cause != nil {
 		return err
@@ -48,8 +48,11 @@ func (c *conflictExit) apply(err error, holders func(key string) []client.Holder
 		return &exitError{code: c.code}
 	}
 	held := "held by another client"
-	if list := holders(failed.Key); len(list) > 0 {
-		held = describeHolders(list, namedHolders)
+	if h := holders(failed.Key); len(h.List) > 0 {
+		held = describeHolders(h.List, namedHolders)
+		if h.Waiters > 0 { // a queue keeps out even a request that fits beside the holders
+			held += ", with " + countWaiters(h.Waiters) + " in its queue"
+		}
 	}
 	return failf(ExitTimeout, "%v: the key is %s; raise --wait, or set --%s to exit quietly", failed, held, conflictFlagName)
 }

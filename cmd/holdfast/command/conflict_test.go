@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -22,8 +23,20 @@ func TestConflictExitCodeSilencesOnlyAHeldKey(t *testing.T) {
 		{Kind: client.ErrIndeterminate}:                            ExitIndeterminate,
 		{Kind: client.ErrBusy}:                                     ExitBusy,
 	} {
-		if code, text := exitStatus(conflict.apply(err, func(string) []client.Holder { return nil })); code != want || (text == "") != (want == 0) {
+		if code, text := exitStatus(conflict.apply(err, func(string) client.Holders { return client.Holders{} })); code != want || (text == "") != (want == 0) {
 			t.Errorf("%v: code %d, want %d; message %q", err, code, want, text)
+		}
+	}
+}
+
+// A reader behind a waiting writer times out although only readers hold the key.
+func TestTimeoutMentionsTheQueue(t *testing.T) {
+	conflict := newApp(nil, Streams{}).conflictFlag(new(cobra.Command))
+	for waiters, want := range []string{"shared); raise", "shared), with 1 waiter in its queue; raise", "with 2 waiters"} {
+		holders := client.Holders{List: []client.Holder{{Token: 7, Shared: true}}, Waiters: waiters}
+		err := conflict.apply(&client.Error{Kind: client.ErrTimeout}, func(string) client.Holders { return holders })
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("%d waiters: %q does not contain %q", waiters, err, want)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 	}
 	locks, err := cl.AcquireAll(ctx, r.keys, append(r.acquireOptions(w.until), opts...)...)
 	done()
-	return locks, r.conflict.apply(err, func(key string) []client.Holder { return lookUpHolders(ctx, cl, key).List })
+	return locks, r.conflict.apply(err, func(key string) client.Holders { return lookUpHolders(ctx, cl, key) })
 }
 
 // announce prints one line for each key that keeps the caller waiting, until ctx is done. It does not
