@@ -34,6 +34,7 @@ type Config struct {
 	AdvertisePeerAddr   string // host:port peers dial; empty = this node's entry in Peers
 	AdvertiseClientAddr string // logged by a leader for client redirects; may be empty
 	AdvertiseAdminAddr  string // logged by a leader; may be empty
+	AdvertiseHTTPAddr   string // of the HTTP API, sent to peers in probes; may be empty
 
 	// PeerListener, if not nil, is used instead of listening on PeerAddr. The
 	// node closes it.
@@ -146,6 +147,7 @@ func (c Config) Validate() error {
 	}
 	for _, a := range []struct{ field, addr string }{
 		{"AdvertisePeerAddr", c.AdvertisePeerAddr}, {"AdvertiseClientAddr", c.AdvertiseClientAddr}, {"AdvertiseAdminAddr", c.AdvertiseAdminAddr},
+		{"AdvertiseHTTPAddr", c.AdvertiseHTTPAddr},
 	} {
 		if a.addr == "" {
 			continue

@@ -18,6 +18,7 @@ type MemberState struct {
 	AppliedIndex          uint64
 	LastIndex             uint64
 	ClientAddr, AdminAddr string
+	HTTPAddr              string // empty if it does not serve the HTTP API
 	Version               string // program version; empty if the member is too old to report it
 }
 
@@ -85,4 +86,5 @@ func (n *Node) Roster(ctx context.Context) Roster {
 func (m *MemberState) setFromProbe(resp transport.ProbeResponse) {
 	m.Role, m.AppliedIndex, m.LastIndex = Role(resp.Role), resp.Applied, resp.LastIndex
 	m.ClientAddr, m.AdminAddr, m.Version = resp.ClientAddr, resp.AdminAddr, resp.Version
+	m.HTTPAddr = resp.HTTPAddr
 }

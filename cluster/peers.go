@@ -25,6 +25,7 @@ func (n *Node) openTransport(ln net.Listener) {
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Protocol: n.protocol(),
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr,
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Logger: n.log,
 	})
@@ -49,6 +50,8 @@ func (h peerHandler) Forward(ctx context.Context, from serverid.Name, req json.R
 }
 
 func (h peerHandler) Reported(peer serverid.Name, protocol uint8) { h.n.recordProtocol(peer, protocol) }
+
+func (h peerHandler) Advertised(peer serverid.Name, addr string) { h.n.recordHTTPAddr(peer, addr) }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations
 // that listed peers reported when they were probed. Without the latter, a node that was down during a

@@ -24,11 +24,12 @@ const (
 // maxProtocolReports is the number of reports at which those of non-members are dropped.
 const maxProtocolReports = 256
 
-// peerProtocols holds the protocol version that each peer last reported. It includes non-members, because
-// nodes probe each other before they have a configuration.
+// peerProtocols holds the protocol version and HTTP API address that each peer last reported. It includes
+// non-members, because nodes probe each other before they have a configuration.
 type peerProtocols struct {
-	mu       sync.Mutex
-	reported map[raft.ServerID]uint8 // guarded by mu
+	mu        sync.Mutex
+	reported  map[raft.ServerID]uint8  // guarded by mu
+	httpAddrs map[raft.ServerID]string // guarded by mu; only of servers in reported
 }
 
 // protocol returns the version that this node reports.
@@ -40,12 +41,14 @@ func (n *Node) recordProtocol(peer serverid.Name, protocol uint8) {
 	defer p.mu.Unlock()
 	if p.reported == nil {
 		p.reported = map[raft.ServerID]uint8{}
+		p.httpAddrs = map[raft.ServerID]string{}
 	}
 	if len(p.reported) >= maxProtocolReports {
 		members := n.servers()
 		maps.DeleteFunc(p.reported, func(id raft.ServerID, _ uint8) bool {
 			return !slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == id })
 		})
+		maps.DeleteFunc(p.httpAddrs, func(id raft.ServerID, _ string) bool { return p.reported[id] == protocolUnknown })
 	}
 	p.reported[peer.ID()] = max(protocol, protocolBasic)
 }

@@ -42,6 +42,7 @@ type Status struct {
 
 	LeaderID                             string // node id of raft's leader, empty if unknown
 	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover; empty until that is applied here
+	LeaderHTTPAddr                       string // from a probe; empty if the leader does not serve the HTTP API
 	AppliedIndex, CommitIndex, LastIndex uint64
 	Epoch                                uint64        // index of the current Takeover
 	Clock                                time.Duration // cluster time
@@ -74,6 +75,7 @@ func (n *Node) Status() Status {
 			s.LeaderID = name.Node
 			t := n.currentTakeover(r, name.Node)
 			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
+			s.LeaderHTTPAddr = n.httpAddrOf(id)
 		}
 	}
 	switch last := n.lastContact(r); {

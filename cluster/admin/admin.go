@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -149,7 +148,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	h := &handler{cfg: cfg, scan: make(chan struct{}, 1), large: make(chan struct{}, maxLargeLists), saving: make(chan struct{}, 1)}
 	conns := connLimit{max: maxConns}
-	errorLog := log.New(&connErrorLog{out: cfg.Logger}, "", 0)
+	errorLog := log.New(&web.ErrorLog{Out: cfg.Logger}, "", 0)
 	return &Server{h: h, Server: &http.Server{
 		Handler:           h.routes(),
 		ReadHeaderTimeout: headerTimeout,
@@ -160,22 +159,6 @@ func New(cfg Config) (*Server, error) {
 		ErrorLog:          errorLog,
 		ConnState:         conns.state,
 	}}, nil
-}
-
-// connErrorLog rate-limits net/http's connection errors, which any unauthenticated client can trigger,
-// to one line per second. It drops the error for a connection that its peer closes or resets, as
-// TCP health checks do. Panics are always logged.
-type connErrorLog struct {
-	out  *slog.Logger
-	last atomic.Int64 // Unix seconds
-}
-
-func (l *connErrorLog) Write(line []byte) (int, error) {
-	now := time.Now().Unix()
-	if bytes.HasPrefix(line, []byte("http: panic")) || !secure.EndsInHangup(string(line)) && l.last.Swap(now) != now {
-		l.out.Warn(strings.TrimSpace(string(line)))
-	}
-	return len(line), nil
 }
 
 // handler serves all routes.
@@ -194,6 +177,7 @@ type endpoint struct {
 	params    []string
 	serve     http.HandlerFunc
 	mutates   bool  // POST only
+	open      bool  // a probe, which needs no credentials
 	adminOnly bool  // exposes tokens or process internals
 	maxBody   int64 // request body limit; 0 = maxBodyBytes
 }
@@ -206,8 +190,9 @@ func (h *handler) endpoints() []endpoint {
 	})
 	list := []endpoint{
 		{path: "/", params: []string{"prefix", "after", "after_token"}, serve: h.page},
-		{path: "/livez", params: []string{"verbose"}, serve: h.livez},
-		{path: "/readyz", params: []string{"verbose"}, serve: h.readyz},
+		{path: "/livez", params: []string{"verbose"}, serve: h.livez, open: true},
+		{path: "/readyz", params: []string{"verbose"}, serve: h.readyz, open: true},
+		{path: "/v1/leader", serve: h.leader, open: true},
 		{path: "/v1/status", serve: h.status},
 		{path: "/v1/members", serve: h.members},
 		{path: "/v1/overview", serve: h.overview},
@@ -227,7 +212,7 @@ func (h *handler) routes() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		w.Header().Set("Cache-Control", "no-store")
-		if !h.expectedHost(r) {
+		if !web.ExpectedHost(r, h.cfg.Addr) {
 			writeError(w, http.StatusForbidden, "unexpected Host header %s: use the node's IP address, localhost, or the name in --advertise-admin-addr", printable(r.Host))
 			return
 		}

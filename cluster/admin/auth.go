@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/pprof"
-	"strings"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
@@ -18,7 +18,7 @@ func (h *handler) authEnabled() bool {
 // identify returns the client's identity: the name in its certificate or the owner of its secret. It
 // returns "" if the request has no credentials and an error if they are invalid.
 func (h *handler) identify(r *http.Request) (string, error) {
-	secret, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	secret, given := web.Bearer(r)
 	switch {
 	case h.cfg.Access == nil || !given:
 		if h.cfg.TLS == nil {
@@ -37,7 +37,7 @@ func (h *handler) identify(r *http.Request) (string, error) {
 // admit reports whether a request may reach an endpoint; if not, it has written the response. The
 // probes are always open, because supervisors have no certificate.
 func (h *handler) admit(w http.ResponseWriter, r *http.Request, e *endpoint) bool {
-	if !h.authEnabled() || e.path == "/livez" || e.path == "/readyz" {
+	if !h.authEnabled() || e.open {
 		return true
 	}
 	who, err := h.identify(r)

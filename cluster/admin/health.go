@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 )
 
 // check is one line of a verbose probe.
@@ -35,6 +38,12 @@ func (s *Server) Live() (err error) {
 // and can redirect them.
 func (h *handler) readyz(w http.ResponseWriter, r *http.Request) {
 	h.probe(w, r, "not ready", check{"cluster", h.cfg.Node.Ready()}, check{"clients", h.cfg.Clients.Alive(aliveTimeout)})
+}
+
+// leader tells a load balancer whether this node is the one to send clients to.
+func (h *handler) leader(w http.ResponseWriter, _ *http.Request) {
+	code, body := web.Leader(h.cfg.Node.Status().Role == cluster.RoleLeader)
+	writeJSON(w, code, body)
 }
 
 // probe responds in plain text, because tools that report a failed probe print the body.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/certtest"
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 )
 
 // On a TLS port, health checks are not logged, and a lock client gets an HTTP error that it can recognize.
@@ -16,7 +17,7 @@ func TestConnectionsThatAreNotTLS(t *testing.T) {
 	s := newSite(t)
 	s.srv.h.cfg.TLS = certtest.New(t, slog.New(slog.DiscardHandler)).Port("n1", "127.0.0.1")
 	var logged strings.Builder // read only after a connection has ended
-	s.srv.ErrorLog.SetOutput(&connErrorLog{out: slog.New(slog.NewTextHandler(&logged, nil))})
+	s.srv.ErrorLog.SetOutput(&web.ErrorLog{Out: slog.New(slog.NewTextHandler(&logged, nil))})
 	closed := make(chan struct{}, 1)
 	s.srv.ConnState = func(_ net.Conn, state http.ConnState) {
 		if state == http.StateClosed {

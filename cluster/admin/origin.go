@@ -4,33 +4,14 @@ import (
 	"mime"
 	"net"
 	"net/http"
-	"strings"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 )
 
 // Access control without authentication. If the port authenticates clients (auth.go), the identity
 // decides. Otherwise the only protection is the listen address, and by default changes are accepted
 // only from this machine. A browser on the operator's machine could bypass that in two ways, DNS
-// rebinding and cross-site request forgery; this file blocks both.
-
-// expectedHost reports false for a request that reached a loopback listener under a foreign host name.
-// A web page could otherwise point its own name at 127.0.0.1 and read the responses (DNS rebinding).
-func (h *handler) expectedHost(r *http.Request) bool {
-	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if local == nil || !local.IP.IsLoopback() {
-		return true
-	}
-	host := hostOf(r.Host)
-	return !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") ||
-		net.ParseIP(host) != nil || host == hostOf(h.cfg.Addr)
-}
-
-func hostOf(addr string) string {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		host = addr
-	}
-	return strings.ToLower(strings.TrimSuffix(strings.Trim(host, "[]"), "."))
-}
+// rebinding and cross-site request forgery; web.ExpectedHost and authorize block them.
 
 // operator is the sender of a change.
 type operator struct {
@@ -55,7 +36,7 @@ func (h *handler) authorize(w http.ResponseWriter, r *http.Request, content stri
 	}
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch {
-	case r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "":
+	case web.FromPage(r):
 		// The status page is read-only, so no legitimate change comes from a browser.
 		writeError(w, http.StatusForbidden, "changes are not accepted from web pages: use the holdfast command")
 	case kind != content:

@@ -47,6 +47,7 @@ type MemberState struct {
 	Lag          uint64 `json:"lag"` // committed entries missing from its log
 	ClientAddr   string `json:"client_addr"`
 	AdminAddr    string `json:"admin_addr"`
+	HTTPAddr     string `json:"http_addr,omitempty"`
 	Version      string `json:"version"` // program version; members differ during an upgrade
 }
 
@@ -97,7 +98,7 @@ func (h *handler) newMembers(r cluster.Roster) Members {
 		state := MemberState{
 			Member:  Member{m.NodeID, m.Incarnation, m.PeerAddr, m.Voter},
 			Version: m.Version, Role: string(m.Role), Problem: m.Problem, AppliedIndex: m.AppliedIndex,
-			ClientAddr: m.ClientAddr, AdminAddr: m.AdminAddr,
+			ClientAddr: m.ClientAddr, AdminAddr: m.AdminAddr, HTTPAddr: m.HTTPAddr,
 		}
 		if m.Problem == "" && m.LastIndex < r.CommitIndex {
 			state.Lag = r.CommitIndex - m.LastIndex

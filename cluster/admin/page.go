@@ -12,11 +12,11 @@ import (
 )
 
 //go:embed web
-var web embed.FS
+var webFiles embed.FS
 
 var pageTemplate = template.Must(template.New("page.html").Funcs(template.FuncMap{
 	"visible": Visible, "count": formatCount, "span": formatDuration,
-}).ParseFS(web, "web/page.html"))
+}).ParseFS(webFiles, "web/page.html"))
 
 // pagePolicy is the Content-Security-Policy. The page may load its own assets and poll this node, and
 // nothing else.
@@ -28,7 +28,7 @@ func pageFiles() (list []endpoint) {
 	for name, kind := range map[string]string{
 		"page.css": "text/css; charset=utf-8", "page.js": "text/javascript; charset=utf-8", "icon.svg": "image/svg+xml",
 	} {
-		body, err := web.ReadFile("web/" + name)
+		body, err := webFiles.ReadFile("web/" + name)
 		if err != nil {
 			panic(err) // it is embedded
 		}

@@ -35,7 +35,7 @@ func TestRoutesAreDocumented(t *testing.T) {
 			method, access = "POST", "change"
 		case e.adminOnly:
 			access = "admin read"
-		case e.path == "/livez", e.path == "/readyz":
+		case e.open:
 			access = "open"
 		}
 		route := fmt.Sprintf("%s %s (%s) %s", method, e.path, strings.Join(e.params, ", "), access)

@@ -4,11 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
-	"slices"
-	"strings"
-	"unicode/utf8"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -38,44 +35,15 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 // checkParams rejects unknown and repeated query parameters, so that a misspelled limit is not silently
 // ignored.
 func checkParams(w http.ResponseWriter, r *http.Request, known []string) bool {
-	query, err := url.ParseQuery(r.URL.RawQuery)
+	_, err := web.Query(r, known)
 	if err != nil {
-		writeError(w, http.StatusBadRequest, "malformed query: %v", err)
-		return false
+		writeError(w, http.StatusBadRequest, "%v", err)
 	}
-	for name, values := range query {
-		if !slices.Contains(known, name) {
-			what := "this endpoint takes none"
-			if len(known) > 0 {
-				what = "valid parameters are " + strings.Join(known, ", ")
-			}
-			writeError(w, http.StatusBadRequest, "unknown parameter %s: %s", printable(name), what)
-			return false
-		}
-		if len(values) > 1 {
-			writeError(w, http.StatusBadRequest, "parameter %s appears %d times: pass it once", name, len(values))
-			return false
-		}
-	}
-	return true
+	return err == nil
 }
 
 // printable quotes and truncates untrusted input for an error message.
-func printable(s string) string {
-	const most = 80
-	if len(s) > most {
-		s = truncate(s, most) + "..."
-	}
-	return fmt.Sprintf("%q", s)
-}
+func printable(s string) string { return web.Quote(s) }
 
 // truncate cuts s to at most n bytes, at a character boundary.
-func truncate(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
-}
+func truncate(s string, n int) string { return web.Truncate(s, n) }

@@ -85,6 +85,7 @@ type Leader struct {
 	Node       string `json:"node"`
 	ClientAddr string `json:"client_addr"`
 	AdminAddr  string `json:"admin_addr"`
+	HTTPAddr   string `json:"http_addr,omitempty"` // of its HTTP API, if it serves one
 }
 
 // Member is one server in the latest Raft configuration.
@@ -105,7 +106,7 @@ func (h *handler) newStatus() Status {
 		Node: node.NodeID, Incarnation: node.Incarnation, Version: h.cfg.Version,
 		Cluster: node.ClusterName, ClusterID: node.ClusterID,
 		Role: string(node.Role), Ready: ready == nil, Waiting: node.Waiting,
-		Leader: Leader{node.LeaderID, node.LeaderClientAddr, node.LeaderAdminAddr},
+		Leader: Leader{node.LeaderID, node.LeaderClientAddr, node.LeaderAdminAddr, node.LeaderHTTPAddr},
 		Term:   node.Term, Epoch: node.Epoch,
 		AppliedIndex: node.AppliedIndex, CommitIndex: node.CommitIndex, LastIndex: node.LastIndex,
 		ClusterClockMS: node.Clock.Milliseconds(),

@@ -106,17 +106,11 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 		return refuse(wire.CodeLateHello, "a secret must be sent only once, before any request")
 	}
 	s.gotFrame, s.gotRequest = true, true
-	cfg := &s.srv.cfg
-	if cfg.Access != nil {
-		if _, encrypted := s.conn.(*tls.Conn); !encrypted && !cfg.PlainSecrets && !secure.Local(s.conn) {
-			return refuse(wire.CodeBadSecret, "the secret was sent over an unencrypted connection: use TLS and rotate the secret")
-		}
-		proof := secure.ProofOf(req.Text)
-		identity := cfg.Access.Who(proof)
-		s.credential.Store(&credential{identity, proof})
-		// Check again: the rules may have changed before enforceRules could see the credential.
-		if identity == "" || cfg.Access.Who(proof) != identity {
-			return refuse(wire.CodeBadSecret, "unknown secret")
+	if s.srv.cfg.Access != nil {
+		_, encrypted := s.conn.(*tls.Conn)
+		identity, err := s.checkSecret(req.Text, encrypted)
+		if err != nil {
+			return refuse(wire.CodeBadSecret, err.Error())
 		}
 		s.identity = identity
 		s.markAuthenticated()
@@ -124,6 +118,22 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 	s.out.put(&wire.Reply{Op: wire.OpKnown, Owner: req.Owner}, grantRef{})
 	s.flushIfIdle()
 	return nil
+}
+
+// checkSecret returns the identity that a secret belongs to, and makes it the session's credential.
+func (s *session) checkSecret(secret []byte, encrypted bool) (string, error) {
+	cfg := &s.srv.cfg
+	if !encrypted && !cfg.PlainSecrets && !secure.Local(s.conn) {
+		return "", errors.New("the secret was sent over an unencrypted connection: use TLS and rotate the secret")
+	}
+	proof := secure.ProofOf(secret)
+	identity := cfg.Access.Who(proof)
+	s.credential.Store(&credential{identity, proof})
+	// Check again: the rules may have changed before enforceRules could see the credential.
+	if identity == "" || cfg.Access.Who(proof) != identity {
+		return "", errors.New("unknown secret")
+	}
+	return identity, nil
 }
 
 // authorized reports whether the access rules allow a request.

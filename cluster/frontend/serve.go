@@ -59,6 +59,11 @@ func (s *Server) admit(conn net.Conn) {
 	if s.cfg.TLS != nil {
 		conn = s.cfg.TLS.Server(conn)
 	}
+	s.active.Go(s.register(conn).run)
+}
+
+// register creates the session of a connection that has a slot. The caller holds s.mu.
+func (s *Server) register(conn net.Conn) *session {
 	if s.cfg.Access != nil || s.cfg.TLS != nil && s.cfg.TLS.Asks() {
 		s.unauthenticated.Join(conn)
 	}
@@ -66,7 +71,7 @@ func (s *Server) admit(conn net.Conn) {
 	s.sessions[sess] = struct{}{}
 	s.stats.accepted.Add(1)
 	s.stats.sessions.Add(1)
-	s.active.Go(sess.run)
+	return sess
 }
 
 // reserveSlot counts conn against the session limits and reports whether it may be served. If the total

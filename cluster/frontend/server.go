@@ -220,6 +220,13 @@ func (s *Server) deliver(in *inbound) bool {
 // sessionEnded unregisters a session. It is the last call of the session's goroutine.
 func (s *Server) sessionEnded(sess *session, lost []grantRef) {
 	s.do(func() { s.q.sessionEnded(sess, lost) })
+	if _, call := sess.conn.(*callConn); !call { // a call's Conn is registered instead
+		s.unregister(sess)
+	}
+}
+
+// unregister frees a session's place within the session limits.
+func (s *Server) unregister(sess *session) {
 	s.mu.Lock()
 	delete(s.sessions, sess)
 	s.mu.Unlock()

@@ -242,6 +242,9 @@ func (p *Port) Server(raw net.Conn) *tls.Conn {
 	return tls.Server(c, p.current.Load().config)
 }
 
+// HTTPSServer is Server for an HTTPS port. It tells a caller that speaks another protocol what the port is.
+func (p *Port) HTTPSServer(raw net.Conn) *tls.Conn { return p.Server(&httpsConn{Conn: raw}) }
+
 // Client wraps a connection to another node in TLS, presenting the port's own certificate. The peer's
 // certificate must be valid for host. Call Handshake before using the connection.
 func (p *Port) Client(raw net.Conn, host string) *tls.Conn {

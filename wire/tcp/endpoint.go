@@ -14,6 +14,7 @@ const (
 	DefaultClientPort = 7420
 	DefaultPeerPort   = 7421
 	DefaultAdminPort  = 7422
+	DefaultHTTPPort   = 7423
 )
 
 // PeerPortNotice is the text of the refusal with which the peer port answers a client. Clients recognize the

@@ -145,6 +145,7 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name) {
 	var req probeRequest
 	if err := readControl(c, &req); err == nil || errors.Is(err, io.EOF) {
 		s.cfg.Handler.Reported(from, req.Protocol)
+		s.cfg.Handler.Advertised(from, req.HTTPAddr)
 	}
 }
 

@@ -92,7 +92,7 @@ func (s *Stream) connect(ctx context.Context, p purpose, to serverid.Name, hostp
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	out := bytes.NewBuffer(h.encode())
 	if h.purpose == purposeProbe { // in the same write, or an abandoned probe would look like an older release's
-		_ = writeControl(out, probeRequest{Protocol: s.cfg.Protocol})
+		_ = writeControl(out, probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr})
 	}
 	if _, err := out.WriteTo(c); err != nil {
 		return nil, err
@@ -132,6 +132,7 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 	}
 	resp.Server = w.server
 	s.cfg.Handler.Reported(w.server, resp.Protocol)
+	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr)
 	return resp, nil
 }
 

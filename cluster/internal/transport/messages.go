@@ -23,12 +23,15 @@ type Handler interface {
 	// Reported receives the protocol version of a peer that has sent or answered a probe, or asked to join.
 	// It is 0 for a release that reports none.
 	Reported(peer serverid.Name, protocol uint8)
+	// Advertised receives the HTTP API address of a peer that has sent or answered a probe; "" if it has none.
+	Advertised(peer serverid.Name, httpAddr string)
 }
 
 // probeRequest follows the hello of a probe, so that one probe informs both sides. Release 374427d sends none
 // and discards the one that it receives.
 type probeRequest struct {
-	Protocol uint8 `json:"protocol"`
+	Protocol uint8  `json:"protocol"`
+	HTTPAddr string `json:"http_addr,omitempty"`
 }
 
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
@@ -48,6 +51,7 @@ type ProbeResponse struct {
 	Role       string       `json:"role"`
 	ClientAddr string       `json:"client_addr,omitempty"`
 	AdminAddr  string       `json:"admin_addr,omitempty"`
+	HTTPAddr   string       `json:"http_addr,omitempty"`
 	Version    string       `json:"version,omitempty"`  // of its program
 	Servers    []ServerInfo `json:"servers,omitempty"`  // its latest configuration
 	Protocol   uint8        `json:"protocol,omitempty"` // see Config.Protocol; set by the Stream

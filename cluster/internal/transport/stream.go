@@ -29,6 +29,8 @@ type Config struct {
 	ClusterID   func() serverid.ClusterID // zero while it is unknown
 	Addr        string                    // host:port at which peers dial this node
 	Protocol    uint8                     // the newest client protocol whose log entries this node can apply
+	// HTTPAddr is the address of the node's HTTP API, which its probes carry; it may be empty.
+	HTTPAddr string
 
 	Listener net.Listener // closed by Stream.Close
 	Dialer   *tcp.Dialer

@@ -28,11 +28,12 @@ type devConfig struct {
 	restart  bool
 	tls      bool
 	grace    time.Duration
+	http     []string // each node's HTTP API address
 	extra    []string // extra arguments for each "holdfast serve"
 }
 
-// Port layout of a dev cluster: n1 uses the base port and the next two for client, peer and admin. Each
-// further node adds devStride.
+// Port layout of a dev cluster: n1 uses the base port and the next three for client, peer, admin and HTTP.
+// Each further node adds devStride.
 const (
 	devNodes    = 3
 	devBasePort = 7420
@@ -63,7 +64,7 @@ Each node uses a third of the CPU cores (at least one) unless GOMAXPROCS is set.
 		},
 	}
 	t := settings.NewLocal()
-	t.Int(&cfg.basePort, "base-port", "Client port of n1; its peer and admin ports are the next two, and n2 and n3 add 10 and 20")
+	t.Int(&cfg.basePort, "base-port", "Client port of n1; its peer, admin and HTTP ports are the next three, and n2 and n3 add 10 and 20")
 	t.String(&cfg.dataDir, "data-dir", "dir", "Directory for the nodes' data and logs; defaults to one in the system's temporary directory, named after the user and port")
 	t.Bool(&cfg.restart, "restart", "Restart nodes that exit")
 	t.Bool(&cfg.tls, "tls", "Enable TLS on all ports, with generated certificates")
@@ -94,6 +95,9 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 	if err := checkPortsFree(cfg.basePort); err != nil {
 		return err
 	}
+	if cfg.http, err = a.devHTTPAddrs(cfg.basePort); err != nil {
+		return err
+	}
 	exe, err := os.Executable()
 	if err != nil {
 		return failf(ExitFailed, "locate the holdfast executable: %v", err)
@@ -115,6 +119,8 @@ func (a *app) dev(ctx context.Context, cfg devConfig) error {
 		}
 		fmt.Fprintln(a.Out, n.describe(a.credentials.scheme()))
 	}
+	scheme := a.credentials.scheme()
+	fmt.Fprintf(a.Out, "HTTP API at %s%s\n", scheme, strings.Join(cfg.http, ", "+scheme))
 	stopListening, err := fleet.listen(filepath.Join(dir, controlName))
 	if err != nil {
 		fmt.Fprintf(a.Err, "holdfast: \"dev stop\" and \"dev start\" are unavailable: %v\n", err)
@@ -195,13 +201,31 @@ func (a *app) devTLS(dir string, cfg *devConfig) error {
 	return nil
 }
 
-// devAddrs returns one address per node: client for offset 0, peer for 1, admin for 2.
+// devAddrs returns one address per node: client for offset 0, peer for 1, admin for 2, HTTP for 3.
 func devAddrs(base, offset int) []string {
 	addrs := make([]string, devNodes)
 	for i := range addrs {
 		addrs[i] = net.JoinHostPort("127.0.0.1", strconv.Itoa(base+i*devStride+offset))
 	}
 	return addrs
+}
+
+// devHTTPAddrs returns each node's HTTP API address. Any free port replaces one that is unavailable, because
+// the cluster is useful to callers that never need this port.
+func (a *app) devHTTPAddrs(base int) ([]string, error) {
+	addrs := devAddrs(base, 3)
+	for i, addr := range addrs {
+		ln, err := net.Listen("tcp", addr)
+		if err != nil {
+			if ln, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+				return nil, failf(ExitFailed, "find a port for the HTTP API: %v", err)
+			}
+			addrs[i] = ln.Addr().String()
+			fmt.Fprintf(a.Err, "holdfast: %s is unavailable, so n%d serves the HTTP API at %s\n", addr, i+1, addrs[i])
+		}
+		defer ln.Close()
+	}
+	return addrs, nil
 }
 
 // devDir creates the data directory. The default name in the shared temporary directory is predictable,

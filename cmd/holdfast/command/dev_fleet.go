@@ -59,6 +59,7 @@ func newDevNode(exe, dir string, cfg devConfig, i int) *devNode {
 		"--client-addr", n.client, "--advertise-client-addr", n.client,
 		"--peer-addr", peers[i], "--advertise-peer-addr", peers[i],
 		"--admin-addr", n.admin, "--advertise-admin-addr", n.admin,
+		"--http-addr", cfg.http[i],
 		"--peers", strings.Join(list, ","),
 		"--shutdown-grace", max(cfg.grace-cfg.grace/5, time.Second).String(),
 	}, cfg.extra...)

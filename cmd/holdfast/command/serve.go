@@ -1,12 +1,12 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"os/signal"
 	"runtime"
@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/cluster/httpapi"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
@@ -110,24 +111,21 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	catchSIGPIPE()
 
 	cfg.capSessions(openFileLimit(), log)
-	clients, err := frontend.Listen(cfg.clientAddr)
+	ln, err := cfg.listen()
 	if err != nil {
-		return failf(ExitFailed, "listen for clients: %v; change --client-addr or stop the process that uses it", err)
+		return err
 	}
-	defer clients.Close()
-	operators, err := net.Listen("tcp", cfg.adminAddr)
-	if err != nil {
-		return failf(ExitFailed, "listen on the admin port: %v; change --admin-addr or stop the process that uses it", err)
-	}
-	defer operators.Close()
+	defer ln.close()
 	node, err := cluster.Open(cfg.node)
 	if err != nil {
 		return failf(ExitFailed, "%s", flagNames(err.Error()))
 	}
 	front := frontend.New(cfg.frontend, node.Table(), node)
+	registry := prometheus.NewRegistry()
+	api := httpapi.New(httpapi.Config{Node: node, Clients: front, Limits: cfg.frontend, Addr: cfg.node.AdvertiseHTTPAddr, Registry: registry})
 	web, err := admin.New(admin.Config{
 		Node: node, Clients: front, Locks: node.Table(),
-		Registry: prometheus.NewRegistry(), Version: version, Logger: log,
+		Registry: registry, Version: version, Logger: log,
 		TLS: cfg.security.adminPort, Access: cfg.security.access, PlainSecrets: cfg.frontend.PlainSecrets,
 		Files: &cfg.security.reloader, Profiles: cfg.security.profiles,
 		Addr: cfg.node.AdvertiseAdminAddr, RemoteChanges: cfg.adminChanges == changesAny,
@@ -141,14 +139,17 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	defer stopFiles()
 	go cfg.security.reloader.Run(files)
 	node.OnRelay(web.Relayed)
-	ended := make(chan error, 2)
-	go func() { ended <- front.Serve(clients) }()
-	go func() { ended <- web.Serve(operators) }()
+	ended := make(chan error, 3)
+	go func() { ended <- front.Serve(ln.clients) }()
+	go func() { ended <- web.Serve(ln.operators) }()
+	if ln.http != nil {
+		go func() { ended <- api.Serve(ln.http) }()
+	}
 	if err := node.Start(front); err != nil {
 		return failf(ExitFailed, "start the node: %v", err)
 	}
-	log.Info("serving", "version", version, "clients", clients.Addr().String(), "peers", cfg.node.PeerAddr,
-		"admin", operators.Addr().String(), "data", cfg.node.DataDir, "pid", os.Getpid())
+	log.Info("serving", "version", version, "clients", ln.clients.Addr().String(), "peers", cfg.node.PeerAddr,
+		"admin", ln.operators.Addr().String(), "data", cfg.node.DataDir, "pid", os.Getpid(), "http", cmp.Or(cfg.httpAddr, "off"))
 	notifySystemd(log, daemon.SdNotifyReady)
 	watchdog, stopWatchdog := context.WithCancel(ctx)
 	defer stopWatchdog()
@@ -167,7 +168,7 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	stopWatchdog() // from here on TimeoutStopSec applies
 	notifySystemd(log, daemon.SdNotifyStopping)
 	stopped := make(chan error, 1)
-	go func() { stopped <- stopServing(cfg.grace, node, front, web) }()
+	go func() { stopped <- stopServing(cfg.grace, node, front, api, web) }()
 	return awaitStop(cfg, log, node, stopped, signals)
 }
 
@@ -193,18 +194,21 @@ func awaitStop(cfg *serveConfig, log *slog.Logger, node *cluster.Node, stopped <
 
 // stopServing shuts down in the order that disturbs clients least: stop accepting sessions, transfer
 // leadership, redirect waiters to the new leader, close the node.
-func stopServing(grace time.Duration, node *cluster.Node, front *frontend.Server, web *admin.Server) error {
+func stopServing(grace time.Duration, node *cluster.Node, front *frontend.Server, api *httpapi.Server, web *admin.Server) error {
 	begin := time.Now()
 	until := func(share float64) (context.Context, context.CancelFunc) {
 		return context.WithDeadline(context.Background(), begin.Add(time.Duration(share*float64(grace))))
 	}
 	front.Close()
+	api.Close()
 	transfer, cancel := until(0.4)
 	defer cancel()
 	_ = node.TransferLeadership(transfer) // the node logs failures; a single node has no transfer target
 	drain, cancel := until(0.7)
 	defer cancel()
-	errFront := front.Shutdown(drain)
+	errAPI := make(chan error, 1)
+	go func() { errAPI <- api.Shutdown(drain) }() // front.Shutdown answers its waiters
+	errFront := errors.Join(front.Shutdown(drain), <-errAPI)
 	rest, cancel := until(0.95)
 	defer cancel()
 	errNode := node.Shutdown(rest)

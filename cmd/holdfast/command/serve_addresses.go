@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
-// nodePort describes one of a node's three ports.
+// nodePort describes one of a node's ports.
 type nodePort struct {
 	name              string // as in --NAME-addr and --advertise-NAME-addr
 	listen, advertise *string
@@ -18,11 +18,15 @@ type nodePort struct {
 }
 
 func (c *serveConfig) ports() []nodePort {
-	return []nodePort{
+	ports := []nodePort{
 		{"client", &c.clientAddr, &c.node.AdvertiseClientAddr, tcp.DefaultClientPort},
 		{"peer", &c.node.PeerAddr, &c.node.AdvertisePeerAddr, tcp.DefaultPeerPort},
 		{"admin", &c.adminAddr, &c.node.AdvertiseAdminAddr, tcp.DefaultAdminPort},
 	}
+	if c.httpAddr != "" {
+		ports = append(ports, nodePort{"http", &c.httpAddr, &c.node.AdvertiseHTTPAddr, tcp.DefaultHTTPPort})
+	}
+	return ports
 }
 
 // finishAddresses converts every address to host:port and derives the advertised ones that are not set.
@@ -37,6 +41,9 @@ func (c *serveConfig) finishAddresses() error {
 			return configf("--peers: %v", err)
 		}
 		c.node.Peers = append(c.node.Peers, peer)
+	}
+	if c.httpAddr == "" {
+		c.node.AdvertiseHTTPAddr = "" // so that clearing --http-addr alone turns the API off
 	}
 	ports := c.ports()
 	for i, p := range ports {

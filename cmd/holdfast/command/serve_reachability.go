@@ -46,6 +46,9 @@ func (c *serveConfig) reachabilityWarnings() (warnings []string) {
 		}
 		warn("clients are redirected to the loopback address %s while this node leads, so those on other machines cannot reach it; set %s to an address that they can reach", addr, flag)
 	}
+	if addr := c.node.AdvertiseHTTPAddr; isLoopback(addr) {
+		warn("HTTP callers are redirected to the loopback address %s while this node leads, so those on other machines cannot reach it; set --http-addr or --advertise-http-addr to an address that they can reach", addr)
+	}
 	return warnings
 }
 

@@ -31,7 +31,7 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 	}{
 		{"client", "CA for verifying client certificates (PEM); if unset, clients need no certificate", &s.client},
 		{"peer", "CA for verifying peer certificates (PEM); each must be valid for the node's host in --peers", &s.peer},
-		{"admin", "CA for verifying client certificates on the admin port (PEM), except for /livez and /readyz; if unset, no certificate is needed", &s.admin},
+		{"admin", "CA for verifying client certificates on the admin port (PEM), except for /livez, /readyz and /v1/leader; if unset, no certificate is needed", &s.admin},
 	} {
 		t.String(&p.files.Cert, p.name+"-tls-cert", "file", fmt.Sprintf("Certificate for the %s port (PEM); enables TLS. Certificates, keys and CAs are reloaded when they change", p.name))
 		t.String(&p.files.Key, p.name+"-tls-key", "file", "Private key for --"+p.name+"-tls-cert (PEM)")
@@ -87,8 +87,14 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 
 // warnIfExposed logs a warning for each port that other machines can use without authentication.
 func (c *serveConfig) warnIfExposed(log *slog.Logger) {
-	if c.frontend.Access == nil && (c.frontend.TLS == nil || !c.frontend.TLS.Asks()) && !isLoopback(c.clientAddr) {
-		log.Warn("client port is unauthenticated: any host that reaches it can acquire any lock; set --client-tls-ca or --access-file", "addr", c.clientAddr)
+	if c.frontend.Access == nil && (c.frontend.TLS == nil || !c.frontend.TLS.Asks()) {
+		const risk = " port is unauthenticated: any host that reaches it can acquire any lock; set --client-tls-ca or --access-file"
+		if !isLoopback(c.clientAddr) {
+			log.Warn("client"+risk, "addr", c.clientAddr)
+		}
+		if c.httpAddr != "" && !isLoopback(c.httpAddr) {
+			log.Warn("HTTP"+risk, "addr", c.httpAddr)
+		}
 	}
 	if c.security.access == nil && (c.security.adminPort == nil || !c.security.adminPort.Asks()) && c.adminChanges == changesAny && !isLoopback(c.adminAddr) {
 		log.Warn("admin port is unauthenticated: any host that reaches it can break locks and remove members; set --admin-tls-ca or --access-file", "addr", c.adminAddr)

@@ -22,6 +22,7 @@ type serveConfig struct {
 	file       string // path of the configuration file
 	clientAddr string
 	adminAddr  string
+	httpAddr   string // empty = no HTTP API
 	// adminChanges selects the hosts that may make changes through the admin API.
 	adminChanges string
 	peers        []string
@@ -71,10 +72,12 @@ func identitySettings(t *settings.Table, c *serveConfig) {
 	t.String(&c.clientAddr, "client-addr", "host:port", "Listen address for clients")
 	t.String(&c.node.PeerAddr, "peer-addr", "host:port", "Listen address for the other nodes")
 	t.String(&c.adminAddr, "admin-addr", "host:port", "Listen address for the admin API (HTTP): health, status and metrics")
+	t.String(&c.httpAddr, "http-addr", "host:port", "Listen address for the HTTP API for locks, usually port 7423; off unless set. It has the client port's TLS settings, access rules and limits")
 	t.Choice(&c.adminChanges, "admin-changes", "Hosts that may change members, leadership and locks through the admin API without authenticating: this machine (local) or any host that reaches --admin-addr (any)", changesLocal, changesAny)
 	t.String(&c.node.AdvertiseClientAddr, "advertise-client-addr", "host:port", "Address that clients are redirected to; defaults to --client-addr, and is required if that is a wildcard address")
 	t.String(&c.node.AdvertisePeerAddr, "advertise-peer-addr", "host:port", "Address that the other nodes dial; defaults to this node's entry in --peers")
 	t.String(&c.node.AdvertiseAdminAddr, "advertise-admin-addr", "host:port", "Admin address that other nodes report for this node; defaults to --admin-addr")
+	t.String(&c.node.AdvertiseHTTPAddr, "advertise-http-addr", "host:port", "Address that HTTP callers are redirected to; defaults to --http-addr, and is required if that is a wildcard address")
 }
 
 func raftSettings(t *settings.Table, n *cluster.Config) {
@@ -181,6 +184,7 @@ func flagNames(text string) string {
 
 // kebab converts a field name such as NodeID to node-id.
 func kebab(field string) string {
+	field = strings.Replace(field, "HTTP", "Http", 1)
 	var b strings.Builder
 	for i := range len(field) {
 		c := field[i]

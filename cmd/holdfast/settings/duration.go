@@ -1,11 +1,10 @@
 package settings
 
 import (
-	"fmt"
-	"math"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/duration"
 )
 
 // Duration declares a non-negative duration. A number without a unit means seconds.
@@ -23,7 +22,7 @@ func (t *Table) duration(p *time.Duration, name, usage string, step time.Duratio
 		Name: name, Kind: "duration", Usage: usage, Default: FormatDuration(*p),
 		hint: "use seconds, or a number with a unit, such as 500ms, 10s or 2m",
 		parse: func(text string) error {
-			d, err := parseDuration(text)
+			d, err := duration.Parse(text)
 			if err != nil {
 				return err
 			}
@@ -31,70 +30,6 @@ func (t *Table) duration(p *time.Duration, name, usage string, step time.Duratio
 			return nil
 		},
 	})
-}
-
-// maxDuration leaves room to round up without overflow.
-const maxDuration = time.Duration(math.MaxInt64) - time.Second
-
-var (
-	bareNumber   = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)$`)
-	durationTerm = regexp.MustCompile(`^(\d+\.?\d*|\.\d+)\s*(\pL+)\s*`)
-)
-
-// parseDuration accepts Go's syntax ("1m30s"), bare seconds ("90"), days, and units that are spelled out,
-// capitalized or set off by a space ("2 min").
-func parseDuration(text string) (time.Duration, error) {
-	rest, negative := strings.CutPrefix(strings.TrimSpace(text), "-")
-	rest = strings.TrimPrefix(rest, "+")
-	if bareNumber.MatchString(rest) {
-		rest += "s"
-	}
-	if strings.Contains(rest, ",") {
-		return 0, fmt.Errorf("%q is not a duration: a comma could separate decimals or thousands, so write 1.5 or 1500", text)
-	}
-	var total time.Duration
-	for more := true; more; more = rest != "" {
-		term := durationTerm.FindStringSubmatch(rest)
-		if term == nil {
-			return 0, fmt.Errorf("%q is not a duration", text)
-		}
-		if term[2] == "M" {
-			return 0, fmt.Errorf("%q is not a duration: M could mean minutes or months", text)
-		}
-		unit, factor := goUnit(term[2])
-		if unit == "" {
-			return 0, fmt.Errorf("%q is not a duration: unknown unit %q", text, term[2])
-		}
-		d, err := time.ParseDuration(term[1] + unit)
-		if err != nil || d > (maxDuration-total)/factor {
-			return 0, fmt.Errorf("%q is too long", text)
-		}
-		total += d * factor
-		rest = rest[len(term[0]):]
-	}
-	if negative && total > 0 {
-		return 0, fmt.Errorf("%q is negative", text)
-	}
-	return total, nil
-}
-
-// goUnit expresses a unit as a multiple of one that time.ParseDuration knows. It returns "" for an unknown unit.
-func goUnit(name string) (unit string, factor time.Duration) {
-	switch name = strings.ToLower(name); name {
-	case "ns", "us", "µs", "μs":
-		return name, 1
-	case "ms", "msec", "msecs", "millisecond", "milliseconds":
-		return "ms", 1
-	case "s", "sec", "secs", "second", "seconds":
-		return "s", 1
-	case "m", "min", "mins", "minute", "minutes":
-		return "m", 1
-	case "h", "hr", "hrs", "hour", "hours":
-		return "h", 1
-	case "d", "day", "days":
-		return "h", 24
-	}
-	return "", 0
 }
 
 // FormatDuration formats a duration as a user would type it: "2m", not "2m0s".

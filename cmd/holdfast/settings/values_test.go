@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"github.com/holdfast-lock/holdfast/internal/duration"
 )
 
 func TestDurationForms(t *testing.T) {
@@ -34,7 +35,7 @@ func TestDurationForms(t *testing.T) {
 		"1,5s": "decimals or thousands", "1M": "minutes or months", "-5": "negative",
 		"99999999999": "too long", "200000d": "too long", "100000d100000d": "too long",
 	} {
-		if d, err := parseDuration(text); err == nil || !strings.Contains(err.Error(), want) {
+		if d, err := duration.Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v; want an error with %q", text, d, err, want)
 		}
 	}

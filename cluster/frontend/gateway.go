@@ -1,0 +1,140 @@
+package frontend
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// This file is the entry point for gateways: servers in this process that speak another protocol.
+
+// ErrNoReply means that a call's session ended without a reply. The request may have been executed.
+var ErrNoReply = errors.New("the session ended without a reply")
+
+// Conn is a connection that a gateway reads and writes itself. It counts as one session: against the
+// limits, in the statistics, and for Shutdown, which waits for its Detach. The server closes it when it
+// would close a session. Its methods must not be called concurrently.
+type Conn struct {
+	sess      *session // never runs
+	encrypted bool
+}
+
+// attachedConn hides the type of a gateway's socket, which its session must not read or write.
+type attachedConn struct{ net.Conn }
+
+// Attach admits a TCP connection, over which the gateway runs TLS if Config.TLS is set. It returns nil if
+// the server is closing or a session limit is reached; the caller then closes the connection.
+func (s *Server) Attach(raw net.Conn) *Conn {
+	conn := &attachedConn{raw}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing || !s.reserveSlot(conn) {
+		s.stats.rejected.Add(1)
+		return nil
+	}
+	s.active.Add(1)
+	return &Conn{sess: s.register(conn), encrypted: s.cfg.TLS != nil}
+}
+
+// Detach must be called once, when the connection is closed and no call is running.
+func (c *Conn) Detach() {
+	c.sess.srv.unregister(c.sess)
+	c.sess.srv.active.Done()
+}
+
+// Authenticate returns the identity of one request, from the name in the connection's verified certificate
+// and from the request's secret. Either may be empty. Unlike a session's, the identity can differ between
+// requests, because a proxy may share the connection among its callers. It fails if the server has access rules
+// and the request has no valid credential; the gateway then closes the connection, so that each guess costs one.
+func (c *Conn) Authenticate(certified, secret string) (identity string, err error) {
+	s, rules := c.sess, c.sess.srv.cfg.Access
+	switch identity = certified; {
+	case rules == nil:
+	case secret != "":
+		identity, err = s.checkSecret([]byte(secret), c.encrypted)
+	case certified == "":
+		err = errors.New("not authenticated: present a certificate or secret")
+	default:
+		s.credential.Store(&credential{identity: certified})
+	}
+	if err != nil {
+		s.recordDenial("", err.Error())
+	} else if rules == nil || rules.Knows(identity) {
+		s.srv.unauthenticated.Leave(s.conn)
+	}
+	return identity, err
+}
+
+// Call runs one request on a version 2 session of its own, which ends with the reply or with ctx. It passes
+// the reply to deliver, on another goroutine, and returns deliver's error. An error from deliver means that the
+// caller cannot have received the reply, so a grant is released.
+//
+// If deliver was not called, the error is a *wire.Refusal for a malformed request or label, or ErrNoReply.
+func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Request, deliver func(*wire.Reply) error) error {
+	frames, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(label)})
+	if err != nil {
+		return err
+	}
+	if frames, err = wire.AppendRequest(frames, req); err != nil {
+		return err
+	}
+	pipe, _ := net.Pipe()
+	conn := &callConn{Conn: pipe, from: callAddr(c.sess.addr), frames: frames, ctx: ctx, deliver: deliver, err: ErrNoReply}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	sess := newSession(c.sess.srv, conn)
+	sess.identity = identity
+	sess.run()
+	return conn.err
+}
+
+// callConn is the connection of a call's session. Write blocks until the reply is on the gateway's socket,
+// so the outbox tracks undelivered grants as it does for any session.
+type callConn struct {
+	net.Conn // a silent pipe, for Close and the read deadline
+	from     callAddr
+	frames   []byte // not yet read
+	ctx      context.Context
+	deliver  func(*wire.Reply) error
+	err      error // the result of Call
+}
+
+func (c *callConn) Read(p []byte) (int, error) {
+	if len(c.frames) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.frames)
+	c.frames = c.frames[n:]
+	return n, nil
+}
+
+// Write receives whole frames: the welcome, the reply, or both.
+func (c *callConn) Write(p []byte) (int, error) {
+	var reply wire.Reply
+	for r := wire.NewReplyReader2(bytes.NewReader(p)); r.Read(&reply) == nil; {
+		if reply.Op == wire.OpWelcome {
+			continue
+		}
+		if err := c.ctx.Err(); err != nil {
+			return 0, err
+		}
+		c.err = c.deliver(&reply)
+		_ = c.Close()
+		if c.err != nil {
+			return 0, c.err
+		}
+	}
+	return len(p), nil
+}
+
+func (c *callConn) SetWriteDeadline(time.Time) error { return nil } // deliver has its own
+func (c *callConn) RemoteAddr() net.Addr             { return c.from }
+
+// callAddr is the address of a gateway's caller.
+type callAddr string
+
+func (callAddr) Network() string  { return "gateway" }
+func (a callAddr) String() string { return string(a) }

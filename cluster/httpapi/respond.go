@@ -1,0 +1,203 @@
+package httpapi
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// failure is a kind of error response. Callers match on both fields, so neither may change.
+type failure struct {
+	status int
+	code   string
+}
+
+var (
+	notLeader       = failure{http.StatusTemporaryRedirect, "not_leader"}
+	badRequest      = failure{http.StatusBadRequest, "bad_request"}
+	unauthenticated = failure{http.StatusUnauthorized, "unauthenticated"}
+	forbidden       = failure{http.StatusForbidden, "forbidden"}
+	notFound        = failure{http.StatusNotFound, "not_found"}
+	badMethod       = failure{http.StatusMethodNotAllowed, "method_not_allowed"}
+	tooSlow         = failure{http.StatusRequestTimeout, "too_slow"}
+	timeout         = failure{http.StatusConflict, "timeout"}
+	notHeld         = failure{http.StatusConflict, "not_held"}
+	tooLarge        = failure{http.StatusRequestEntityTooLarge, "too_large"}
+	badContentType  = failure{http.StatusUnsupportedMediaType, "bad_content_type"}
+	busy            = failure{http.StatusTooManyRequests, "busy"}
+	unsupported     = failure{http.StatusNotImplemented, "unsupported"}
+	noLeader        = failure{http.StatusServiceUnavailable, "no_leader"}
+	indeterminate   = failure{http.StatusGatewayTimeout, "indeterminate"}
+)
+
+// The results that the metric has in addition to the failures' codes.
+const (
+	resultOK           = "ok"
+	resultDisconnected = "disconnected"
+)
+
+// The response bodies.
+type (
+	errorBody struct {
+		Code  string `json:"code"`
+		Error string `json:"error"`
+	}
+	grantBody struct {
+		Token    uint64 `json:"token,string"`
+		Slot     uint32 `json:"slot"`
+		LeaseMS  uint32 `json:"lease_ms"`
+		WaitedMS uint32 `json:"waited_ms"`
+	}
+	renewalBody struct {
+		LeaseMS uint32 `json:"lease_ms"`
+	}
+	holdersBody struct {
+		Holders []holder `json:"holders"`
+		Total   uint32   `json:"total"`
+		Waiters uint32   `json:"waiters"`
+		Version uint64   `json:"version,string"`
+		Next    uint64   `json:"next,string,omitempty"`
+	}
+	holder struct {
+		Token       uint64 `json:"token,string"`
+		Slot        uint32 `json:"slot"`
+		Limit       uint32 `json:"limit"` // 0 if Shared, as on the admin port
+		Shared      bool   `json:"shared"`
+		RemainingMS uint32 `json:"remaining_ms"`
+		Released    bool   `json:"released"`
+		Label       string `json:"label"`
+		Value       string `json:"value"`
+	}
+)
+
+// exchange is one request and its response.
+type exchange struct {
+	s     *Server
+	w     http.ResponseWriter
+	r     *http.Request
+	route *route
+}
+
+// respond writes and counts the response. An error means that the caller did not receive all of it.
+func (x *exchange) respond(status int, result string, body any) error {
+	x.s.requests.WithLabelValues(x.route.path, result).Inc()
+	var buf bytes.Buffer
+	enc := json.NewEncoder(escape.JSONWriter(&buf))
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(body); err != nil {
+		return err
+	}
+	h := x.w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Length", strconv.Itoa(buf.Len()))
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+	control := http.NewResponseController(x.w)
+	_ = control.SetWriteDeadline(time.Now().Add(x.s.cfg.Limits.WriteTimeout))
+	x.w.WriteHeader(status)
+	if _, err := x.w.Write(buf.Bytes()); err != nil {
+		return err
+	}
+	return control.Flush()
+}
+
+// fail writes an error response. Nothing depends on its delivery.
+func (x *exchange) fail(f failure, format string, args ...any) {
+	if f == busy || f == noLeader {
+		x.w.Header().Set("Retry-After", "1")
+	}
+	_ = x.respond(f.status, f.code, errorBody{f.code, fmt.Sprintf(format, args...)})
+}
+
+// answer translates the front end's reply.
+func (x *exchange) answer(req *wire.Request, reply *wire.Reply) error {
+	switch reply.Op {
+	case wire.OpGranted:
+		return x.respond(http.StatusOK, resultOK, grantBody{reply.Token, reply.Slot, req.LeaseMS, reply.WaitedMS})
+	case wire.OpKept:
+		return x.respond(http.StatusOK, resultOK, renewalBody{req.LeaseMS})
+	case wire.OpReleased:
+		return x.respond(http.StatusOK, resultOK, struct{}{})
+	case wire.OpPage:
+		return x.listHolders(reply)
+	case wire.OpTimeout:
+		x.fail(timeout, "the lock was not available within the wait of %s", time.Duration(req.WaitMS)*time.Millisecond)
+	case wire.OpNotHeld:
+		x.fail(notHeld, "token %d does not hold this key: the lock was released, has expired or was broken", req.Token)
+	case wire.OpBusy:
+		x.fail(busy, "the key's queue or the server is full: retry later")
+	case wire.OpMoved:
+		x.redirect(len(reply.Text) > 0)
+	case wire.OpRefused:
+		x.fail(refusalKind(reply.Code), "%s", reply.Text)
+	default:
+		x.noReply(req)
+	}
+	return nil
+}
+
+func refusalKind(code wire.Code) failure {
+	switch code {
+	case wire.CodeForbidden:
+		return forbidden
+	case wire.CodeUnsupported:
+		return unsupported
+	}
+	return badRequest
+}
+
+func (x *exchange) listHolders(reply *wire.Reply) error {
+	page, err := wire.ParsePage(reply.Text)
+	if err != nil {
+		x.fail(indeterminate, "list the holders: %v", err)
+		return nil
+	}
+	body := holdersBody{make([]holder, len(page)), reply.Holders, reply.Waiters, reply.HoldersVersion, reply.Token}
+	for i, h := range page {
+		shared := h.Limit == wire.Unlimited
+		if shared {
+			h.Limit = 0
+		}
+		body.Holders[i] = holder{h.Token, h.Slot, h.Limit, shared, h.RemainingMS, h.Released, h.Label, h.Value}
+	}
+	return x.respond(http.StatusOK, resultOK, body)
+}
+
+// redirect answers a request that was not executed here. live reports whether this node is in contact with
+// a serving leader.
+func (x *exchange) redirect(live bool) {
+	switch status := x.s.cfg.Node.Status(); {
+	case !live || status.LeaderID == "" || status.LeaderID == status.NodeID:
+		x.fail(noLeader, "no leader is available, and the request was not executed: retry here or at another node")
+	case status.LeaderHTTPAddr == "":
+		x.fail(noLeader, "the leader, %s, has advertised no HTTP address, and the request was not executed: start every node with --http-addr", status.LeaderID)
+	default:
+		to := url.URL{Scheme: "http", Host: status.LeaderHTTPAddr, Path: x.route.path, RawQuery: x.r.URL.RawQuery}
+		if x.r.TLS != nil {
+			to.Scheme = "https"
+		}
+		x.w.Header().Set("Location", to.String())
+		x.fail(notLeader, "this node is not the leader: repeat the request at %s (curl does so with -L)", &to)
+	}
+}
+
+// noReply answers a request whose session ended first. If the caller has disconnected, it may still read the
+// response: a half-close looks the same.
+func (x *exchange) noReply(req *wire.Request) {
+	remedy := "repeat the request"
+	if req.Op == wire.OpAcquireExt {
+		remedy = "do not use the lock; if it was granted, it is free again when its lease expires"
+	}
+	result := indeterminate.code
+	if x.r.Context().Err() != nil {
+		result = resultDisconnected
+	}
+	_ = x.respond(indeterminate.status, result, errorBody{indeterminate.code, "the outcome of the request is unknown: " + remedy})
+}
