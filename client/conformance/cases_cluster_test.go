@@ -1,0 +1,68 @@
+//go:build linux
+
+package conformance
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+// clusterCases run against three real nodes.
+var clusterCases = []testCase{
+	{"new-attempt:real-cluster-leader-kill", func(c *trial) {
+		cluster := c.realCluster()
+		holder := c.acquire(command{Key: "k", WaitMS: long, LeaseMS: 15_000})
+		token := holder.succeeds().Token
+		waiter := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		queued := func() bool { return cluster.Query("k").Waiters == 1 }
+		c.await("the waiter to queue", queued)
+		cluster.WaitLeader().Kill()
+		c.await("the waiter to queue at the new leader", func() bool { return waiter.done() || queued() })
+		c.assume(holder.held() && !waiter.done(), "the holder or the waiter did not survive the failover")
+		holder.release(0).succeeds()
+		next := waiter.succeeds().Token
+		c.require(next > token && cluster.Query("k").Token == next, "the waiter has token %d after %d", next, token)
+	}},
+	{"arguments:real-cluster", func(c *trial) {
+		cluster := c.realCluster()
+		for i, kind := range []struct {
+			cmd  command
+			room int
+		}{{command{}, 1}, {command{Limit: 3}, 3}, {command{Shared: true}, 4}} {
+			kind.cmd.Key = fmt.Sprint("k", i)
+			for slot := range kind.room {
+				got := c.acquire(kind.cmd).succeeds().Slot
+				c.require(got == slot, "holder %d has slot %d", slot, got)
+			}
+			kind.cmd.Shared = false
+			c.acquire(kind.cmd).fails(adapter.Timeout)
+		}
+
+		w := c.send("watch", command{Key: "primary"})
+		w.lists()
+		primary := c.acquire(command{Key: "primary", Value: `db1:5432 "é"`})
+		want := []adapter.Holder{{Token: primary.succeeds().Token, Value: primary.Value}}
+		got := w.succeeds().Holders
+		c.require(slices.Equal(got, want), "the watch lists %v, want %v", got, want)
+
+		waiter := c.acquire(command{Key: "primary", WaitMS: long})
+		c.await("the waiter to queue", func() bool { return cluster.Query("primary").Waiters == 1 })
+		waiter.cancel()
+		waiter.fails(adapter.Cancelled)
+		c.await("the waiter to leave", func() bool { return cluster.Query("primary").Waiters == 0 })
+
+		primary.release(long).succeeds()
+		c.acquire(command{Key: "primary"}).fails(adapter.Timeout)
+	}},
+}
+
+// realCluster starts three nodes and opens the client with their addresses.
+func (c *trial) realCluster() *clustertest.Cluster {
+	cluster := clustertest.Start(c.t, 3)
+	c.open(command{Endpoints: strings.Split(cluster.Endpoints(), ","), Cluster: cluster.Name})
+	return cluster
+}

@@ -1,0 +1,164 @@
+//go:build linux
+
+package conformance
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/script"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+var featureCases = []testCase{
+	{"watch:waits-and-follows-versions", func(c *trial) {
+		n := c.connected()
+		w := c.send("watch", command{Key: "k"})
+		c.next(n, "W").Page(newlines, 1, 0, 7)
+		w.lists(7)
+		r := c.next(n, "W")
+		c.require(r.HoldersVersion == newlines && r.WaitTime() > 0, "the watch does not wait for a change of the last version: %v", r)
+		time.Sleep(min(r.WaitTime(), transport+1500*time.Millisecond))
+		c.assume(!r.Session.Ended() && len(n.Requests("W")) == 2, "a waiting watch was treated as overdue")
+		r.Page(2, 0, 0)
+		w.lists()
+		r = c.next(n, "W")
+		w.cancel()
+		c.require(c.next(n, "C").Owner == r.Owner, "the cancel has another owner than the watch")
+	}},
+	{"watch:pages", func(c *trial) {
+		n := c.connected()
+		w := c.send("watch", command{Key: "k"})
+		for _, page := range []struct{ after, version, next, token uint64 }{{0, 1, 5, 5}, {5, 2, 0, 7}, {0, 2, 6, 6}, {6, 2, 0, 7}} {
+			r := c.next(n, "W")
+			c.require(!w.done(), "an incomplete or inconsistent list was reported")
+			c.assume(r.Token == page.after, "want the page after %d, got %v", page.after, r)
+			r.Page(page.version, 2, page.next, page.token)
+		}
+		w.lists(6, 7)
+	}},
+	{"watch:leader-change", func(c *trial) {
+		n := c.connected()
+		w := c.send("watch", command{Key: "k"})
+		c.next(n, "W").Page(1, 1, 0, 7)
+		w.lists(7)
+		c.next(n, "W").Session.Reset()
+		c.next(n, "W").Page(2, 1, 0, 8)
+		w.lists(8)
+	}},
+	{"arguments:on-the-wire", func(c *trial) {
+		n := c.connected()
+		for _, want := range []struct {
+			cmd   command
+			limit uint32
+		}{
+			{command{LeaseMS: 255_000}, 1},
+			{command{LeaseMS: 256_000}, 1},
+			{command{LeaseMS: 86_400_000, Limit: 65535}, 65535},
+			{command{LeaseMS: 60_000, Shared: true}, wire.Unlimited},
+			{command{LeaseMS: 60_000, Value: strings.Repeat("é", 512)}, 1},
+		} {
+			want.cmd.Key = "clé"
+			a := c.acquire(want.cmd)
+			r := c.sent(n, a)
+			c.require(r.Key == a.Key && r.LeaseTime() == millis(a.LeaseMS) && max(r.Limit, 1) == want.limit && string(r.Value) == a.Value,
+				"the acquire differs from the call: %v", r)
+			r.Grant(7)
+			a.granted(7)
+			a.release(0).succeeds()
+		}
+	}},
+	{"delayed-release:remainder", func(c *trial) {
+		n := c.connected(manual("R"))
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(60_000)
+		first := c.next(n, "R")
+		sleepUntil(first.At.Add(400 * time.Millisecond))
+		n.Restart(manual(""))
+		release.succeeds()
+		all := n.Requests("R")
+		for _, r := range all {
+			c.require(r.Token == 7 && millis(int(r.DelayMS)+2) >= time.Minute-r.At.Sub(release.started), "the delay ends early: %v", r)
+		}
+		c.require(all[len(all)-1].DelayMS <= 59_700, "the retry starts the delay again: %v", all)
+	}},
+	{"delayed-release:refused", func(c *trial) {
+		n := c.connected(manual("R"))
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(60_000)
+		r := c.next(n, "R")
+		n.Set(manual(""))
+		r.Refuse(wire.CodeBadDelay)
+		release.fails(adapter.Refused)
+		settle()
+		c.require(!slices.ContainsFunc(n.Requests("R"), func(r *script.Request) bool { return r.DelayMS == 0 }), "a refused D was replaced by R")
+	}},
+	{"several-keys:order-and-rollback", func(c *trial) {
+		n := c.connected()
+		// In UTF-16, the last two keys have the opposite order.
+		a := c.acquireAll(n, long, "\U0001F512", "a", "\uFF5E", "B", "a")
+		var first time.Time
+		for i, key := range []string{"B", "a", "\uFF5E", "\U0001F512"} {
+			r := c.sent(n, a)
+			c.require(r.Key == key, "key %d is %q, want %q", i+1, r.Key, key)
+			if i == 0 {
+				first = r.At
+				sleepUntil(first.Add(attemptLife))
+			} else {
+				c.requireWireWait(a, r, attemptLife)
+			}
+			c.require(len(n.Requests("A")) == i+1, "the keys are not acquired one at a time")
+			if i < 3 {
+				r.Grant(uint64(i + 1))
+			} else {
+				r.Answer(wire.OpBusy)
+			}
+		}
+		a.fails(adapter.Busy)
+		for tokens := map[uint64]bool{}; len(tokens) < 3; {
+			tokens[c.next(n, "R").Token] = true
+		}
+	}},
+	{"several-keys:renewal-and-loss", func(c *trial) {
+		n := c.connected()
+		a := c.acquireAll(n, 6000, "a", "b")
+		c.sent(n, a).Grant(1)
+		second := c.sent(n, a)
+		c.keep(n, a)
+		n.Set(manual("K"))
+		second.Grant(2)
+		a.succeeds()
+		c.await("the loss signal", func() bool {
+			if r := c.poll(n, "K"); r != nil && r.Key == "a" {
+				r.Answer(wire.OpKept)
+			} else if r != nil {
+				r.Answer(wire.OpNotHeld)
+			}
+			return !a.lostAt().IsZero()
+		})
+		c.require(!a.held(), "the keys count as held after the loss of one")
+	}},
+}
+
+// lists requires the watch's next reply to list exactly these tokens.
+func (a *call) lists(want ...uint64) {
+	var got []uint64
+	for _, h := range a.succeeds().Holders {
+		got = append(got, h.Token)
+	}
+	a.p.c.require(slices.Equal(got, want), "the watch lists %v, want %v", got, want)
+}
+
+// acquireAll starts to acquire several keys, or skips the case if the client cannot.
+func (c *trial) acquireAll(n *script.Node, leaseMS int, keys ...string) *call {
+	a := c.send("acquire_all", command{Keys: keys, WaitMS: long, LeaseMS: leaseMS})
+	c.await("an acquire", func() bool { return a.done() || len(n.Requests("A")) > 0 })
+	if a.done() {
+		kind := a.reply().Error
+		c.assume(kind == adapter.Unimplemented, "the call ended with %q before any key was granted", kind)
+		c.t.Skip("the client cannot acquire several keys")
+	}
+	return a
+}

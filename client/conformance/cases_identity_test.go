@@ -1,0 +1,133 @@
+//go:build linux
+
+package conformance
+
+import (
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/script"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+func upgrading(c *script.Config) { c.Oldest = 1 }
+
+var identityCases = []testCase{
+	{"redirect-identity:other-id", func(c *trial) {
+		target := c.node(otherID)
+		c.rejects(target, command{}, c.node(follows(target)))
+	}},
+	{"redirect-identity:other-name", func(c *trial) {
+		target := c.node(otherCluster)
+		c.rejects(target, command{}, c.node(follows(target), func(c *script.Config) { c.ID = 0 }))
+	}},
+	{"redirect-identity:version-1-target", func(c *trial) {
+		target := c.node(version1)
+		c.rejects(target, command{}, c.node(follows(target)))
+	}},
+	{"redirect-identity:version-1-target-during-an-upgrade", func(c *trial) {
+		target := c.node(version1)
+		c.open(command{Cluster: "main"}, c.node(follows(target), upgrading))
+		c.hold(target, "k", long, 7)
+	}},
+	{"redirect-identity:former-leader-in-another-cluster", formerLeader(otherID)},
+	{"redirect-identity:former-leader-with-version-1", formerLeader(version1)},
+	{"cluster-name:other", func(c *trial) {
+		n := c.node(otherCluster)
+		c.rejects(n, command{Cluster: "main"}, n)
+	}},
+	{"cluster-name:version-1", func(c *trial) {
+		n := c.node(version1)
+		c.rejects(n, command{Cluster: "main"}, n)
+	}},
+	{"cluster-name:expected", func(c *trial) {
+		n := c.node()
+		c.open(command{Cluster: "main", Secret: secret}, n)
+		c.hold(n, "k", long, 7)
+	}},
+	{"withhold-secret:redirect", func(c *trial) {
+		target := c.node(otherCluster)
+		c.rejects(target, command{Secret: secret}, c.node(follows(target)))
+		c.none(target, "U", "the secret went to another cluster")
+	}},
+	{"withhold-secret:expected-name", func(c *trial) {
+		n := c.node(otherCluster)
+		c.rejects(n, command{Cluster: "main", Secret: secret}, n)
+		c.none(n, "U", "the secret went to another cluster")
+	}},
+	{"mixed-endpoints:two-clusters", func(c *trial) {
+		first, second := c.node(), c.node(otherID)
+		if c.tryOpen(command{}, first, second) != "" {
+			return
+		}
+		a := c.acquire(command{Key: "k"})
+		used := func() bool { return len(first.Requests("A"))+len(second.Requests("A")) > 0 }
+		c.await("the result", func() bool { return a.done() || used() })
+		c.assume(!used(), "the client used one of two clusters")
+		a.fails(adapter.Unavailable, adapter.Timeout, adapter.Refused)
+	}},
+	{"new-cluster:locks-are-lost", func(c *trial) {
+		n := c.connected()
+		old, _ := c.hold(n, "old", long, 7)
+		a := c.acquire(command{Key: "new", WaitMS: long, Retry: true})
+		c.sent(n, a)
+		n.Restart(otherID)
+		c.sent(n, a).Grant(8)
+		a.granted(8)
+		c.require(!old.held(), "a lock of the previous cluster counts as held")
+		old.awaitLoss()
+		old.release(0).reply()
+		settle()
+		c.none(n, "KR", "a token went to another cluster")
+	}},
+	{"new-cluster:release-in-flight", func(c *trial) {
+		n := c.connected(manual("R"))
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(0)
+		c.next(n, "R")
+		n.Restart(func(c *script.Config) { otherID(c); c.Manual = "" })
+		release.reply()
+		settle()
+		for _, r := range n.Requests("KR") {
+			c.require(r.Session.ClusterID() != 0xbb, "a token went to another cluster: %v", r)
+		}
+	}},
+	{"zero-id:connects-again", func(c *trial) {
+		n := c.node(manual("P"), func(c *script.Config) { c.ID = 0 })
+		open := c.send("open", command{Endpoints: []string{n.Addr}})
+		var a *call
+		c.await("a ping", func() bool {
+			if a == nil && open.done() { // a client that connects on first use
+				open.succeeds()
+				a = c.acquire(command{Key: "k", WaitMS: long})
+			}
+			return len(n.Requests("P")) > 0
+		})
+		n.Set(func(c *script.Config) { c.ID, c.Manual = 1, "" })
+		for _, ping := range n.Requests("P") {
+			ping.Answer(wire.OpPong)
+		}
+		if a == nil {
+			open.succeeds()
+			a = c.acquire(command{Key: "k", WaitMS: long})
+		}
+		c.require(c.sent(n, a).Session.ClusterID() != 0, "the acquire was sent without knowing the cluster's ID")
+	}},
+}
+
+// formerLeader replaces a leader that the client knows only from a redirect.
+func formerLeader(replace func(*script.Config)) func(*trial) {
+	return func(c *trial) {
+		target := c.node()
+		c.open(command{}, c.node(follows(target)))
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(target, a)
+		before := len(target.Requests(lockRequests))
+		sessions := len(target.Sessions())
+		target.Restart(replace)
+		c.await("a new connection", func() bool { return len(target.Sessions()) > sessions })
+		time.Sleep(1500 * time.Millisecond)
+		later := target.Requests(lockRequests)[before:]
+		c.require(len(later) == 0, "a request went to a node that must be rejected: %v", later)
+	}
+}

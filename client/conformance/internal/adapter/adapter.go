@@ -1,0 +1,99 @@
+// Package adapter defines the messages between the conformance suite and an adapter, and the main loop
+// of an adapter that is written in Go. The suite's README specifies the protocol.
+package adapter
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"sync"
+)
+
+// A Command is one line of an adapter's input.
+type Command struct {
+	ID        int      `json:"id"`
+	Op        string   `json:"op"`
+	Endpoints []string `json:"endpoints,omitempty"`
+	Cluster   string   `json:"cluster,omitempty"`
+	Secret    string   `json:"secret,omitempty"`
+	CA        string   `json:"ca,omitempty"`
+	Key       string   `json:"key"`
+	Keys      []string `json:"keys,omitempty"`
+	WaitMS    int      `json:"wait_ms"`
+	LeaseMS   int      `json:"lease_ms"`
+	Retry     bool     `json:"retry,omitempty"`
+	Limit     int      `json:"limit,omitempty"`
+	Shared    bool     `json:"shared,omitempty"`
+	Value     string   `json:"value,omitempty"`
+	Target    int      `json:"target,omitempty"`
+	DelayMS   int      `json:"delay_ms,omitempty"`
+}
+
+// A Reply is one line of an adapter's output.
+type Reply struct {
+	ID      int      `json:"id,omitempty"`
+	Lost    int      `json:"lost,omitempty"`
+	Error   string   `json:"error,omitempty"`
+	Message string   `json:"message,omitempty"`
+	Token   uint64   `json:"token,string,omitempty"`
+	Slot    int      `json:"slot,omitempty"`
+	Held    bool     `json:"held,omitempty"`
+	Holders []Holder `json:"holders,omitzero"`
+}
+
+// A Holder is one element of the reply to a watch.
+type Holder struct {
+	Token uint64 `json:"token,string"`
+	Value string `json:"value"`
+}
+
+// The kinds of error.
+const (
+	Timeout       = "timeout"
+	Busy          = "busy"
+	Indeterminate = "indeterminate"
+	NotHeld       = "not_held"
+	Refused       = "refused"
+	Unavailable   = "unavailable"
+	Cancelled     = "cancelled"
+	Unimplemented = "unimplemented"
+)
+
+// A Handler executes a command and returns its last reply. It writes any other lines with emit.
+// ctx ends when a cancel command names the command.
+type Handler func(ctx context.Context, cmd Command, emit func(Reply)) Reply
+
+// Serve runs each command from in on its own goroutine, until in ends.
+func Serve(in io.Reader, out io.Writer, handle Handler) error {
+	var mu sync.Mutex
+	emit := func(r Reply) {
+		mu.Lock()
+		defer mu.Unlock()
+		_ = json.NewEncoder(out).Encode(r) // fails only once the suite has gone
+	}
+	cancels := map[int]context.CancelFunc{}
+	lines := bufio.NewScanner(in)
+	for lines.Scan() {
+		var cmd Command
+		if err := json.Unmarshal(lines.Bytes(), &cmd); err != nil {
+			return fmt.Errorf("parse command: %w", err)
+		}
+		if cmd.Op == "cancel" {
+			if cancel := cancels[cmd.Target]; cancel != nil {
+				cancel()
+			}
+			emit(Reply{ID: cmd.ID})
+			continue
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		cancels[cmd.ID] = cancel
+		go func() {
+			reply := handle(ctx, cmd, emit)
+			reply.ID = cmd.ID
+			emit(reply)
+		}()
+	}
+	return lines.Err()
+}

@@ -1,0 +1,138 @@
+// Package goclient is the conformance adapter and the caller program of the Go client.
+package goclient
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+)
+
+// held is what client.Lock and client.Locks have in common.
+type held interface {
+	Err() error
+	Lost() <-chan struct{}
+	Release(context.Context) error
+}
+
+// An Adapter executes commands with package client. The zero value is ready for an open command.
+type Adapter struct {
+	client *client.Client
+	locks  sync.Map // command ID to held
+}
+
+// Handle is an [adapter.Handler].
+func (a *Adapter) Handle(ctx context.Context, cmd adapter.Command, emit func(adapter.Reply)) adapter.Reply {
+	target, _ := a.locks.Load(cmd.Target)
+	switch cmd.Op {
+	case "open":
+		return result(a.open(ctx, cmd))
+	case "acquire":
+		lock, err := a.client.Acquire(ctx, cmd.Key, options(cmd)...)
+		if err != nil {
+			return result(err)
+		}
+		a.hold(cmd.ID, lock, emit)
+		return adapter.Reply{Token: lock.Token(), Slot: lock.Slot()}
+	case "acquire_all":
+		locks, err := a.client.AcquireAll(ctx, cmd.Keys, options(cmd)...)
+		if err == nil {
+			a.hold(cmd.ID, locks, emit)
+		}
+		return result(err)
+	case "check":
+		return adapter.Reply{Held: target.(held).Err() == nil}
+	case "release":
+		if cmd.DelayMS > 0 {
+			return result(target.(*client.Lock).ReleaseAfter(ctx, millis(cmd.DelayMS)))
+		}
+		return result(target.(held).Release(ctx))
+	case "watch":
+		for holders, err := range a.client.Watch(ctx, cmd.Key) {
+			if err != nil {
+				return result(err)
+			}
+			list := []adapter.Holder{}
+			for _, h := range holders.List {
+				list = append(list, adapter.Holder{Token: h.Token, Value: h.Value})
+			}
+			emit(adapter.Reply{ID: cmd.ID, Holders: list})
+		}
+	}
+	return adapter.Reply{Error: adapter.Unimplemented}
+}
+
+func (a *Adapter) open(ctx context.Context, cmd adapter.Command) (err error) {
+	var opts []client.Option
+	if cmd.Cluster != "" {
+		opts = append(opts, client.WithClusterName(cmd.Cluster))
+	}
+	if cmd.Secret != "" {
+		opts = append(opts, client.WithSecret(cmd.Secret))
+	}
+	if cmd.CA != "" {
+		pem, err := os.ReadFile(cmd.CA)
+		if err != nil {
+			return err
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(pem)
+		opts = append(opts, client.WithTLS(&tls.Config{RootCAs: roots}))
+	}
+	a.client, err = client.Open(ctx, cmd.Endpoints, opts...)
+	return err
+}
+
+func (a *Adapter) hold(id int, lock held, emit func(adapter.Reply)) {
+	a.locks.Store(id, lock)
+	go func() {
+		<-lock.Lost()
+		emit(adapter.Reply{Lost: id})
+	}()
+}
+
+func options(cmd adapter.Command) []client.AcquireOption {
+	opts := []client.AcquireOption{client.WithWait(millis(cmd.WaitMS)), client.WithLease(millis(cmd.LeaseMS)), client.WithValue(cmd.Value)}
+	if cmd.Retry {
+		opts = append(opts, client.WithRetry())
+	}
+	if cmd.Limit != 0 {
+		opts = append(opts, client.WithLimit(cmd.Limit))
+	}
+	if cmd.Shared {
+		opts = append(opts, client.WithShared())
+	}
+	return opts
+}
+
+func millis(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func result(err error) adapter.Reply {
+	if err == nil {
+		return adapter.Reply{}
+	}
+	for _, kind := range []struct {
+		err  error
+		name string
+	}{
+		{client.ErrIndeterminate, adapter.Indeterminate},
+		{client.ErrTimeout, adapter.Timeout},
+		{client.ErrBusy, adapter.Busy},
+		{client.ErrNotHeld, adapter.NotHeld},
+		{client.ErrRefused, adapter.Refused},
+		{client.ErrUnavailable, adapter.Unavailable},
+		{context.Canceled, adapter.Cancelled},
+	} {
+		if errors.Is(err, kind.err) {
+			return adapter.Reply{Error: kind.name, Message: err.Error()}
+		}
+	}
+	return adapter.Reply{Error: fmt.Sprintf("%T", err), Message: err.Error()}
+}

@@ -1,0 +1,203 @@
+// Package script provides scripted holdfast nodes. A node handles the handshake and routine requests
+// as its Config says, records every request, and leaves the remaining replies to the test.
+package script
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// Config is a node's behavior. It can be changed while the node runs.
+type Config struct {
+	ID        byte   // every byte of the cluster ID
+	Name      string // the cluster's name
+	Oldest    uint8  // the oldest version among the members
+	Version1  bool   // refuse a version 2 hello
+	Follower  bool   // answer M
+	Leader    string // the address in M
+	Full      bool   // close connections at once
+	Silent    bool   // read requests and answer none
+	BadSecret bool   // refuse every secret
+	Manual    string // kinds of request that only the test answers, besides acquires and watches
+	// Holder and Token are the grant that Q and F find, until it is released.
+	Holder, Token uint64
+	TLS           *tls.Config
+}
+
+// A Node is a scripted server on a loopback port.
+type Node struct {
+	Addr string
+
+	listener net.Listener
+	logf     func(format string, args ...any)
+
+	mu        sync.Mutex
+	config    Config
+	sessions  []*Session
+	requests  []*Request
+	malformed error
+	closed    bool
+}
+
+// Listen starts a node on a free port of host. It reports every frame to logf.
+func Listen(host string, config Config, logf func(format string, args ...any)) (*Node, error) {
+	l, err := net.Listen("tcp", host+":0")
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{Addr: l.Addr().String(), listener: l, logf: logf, config: config}
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go n.serve(conn.(*net.TCPConn))
+		}
+	}()
+	return n, nil
+}
+
+// Set changes the node's behavior.
+func (n *Node) Set(change func(*Config)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	change(&n.config)
+}
+
+// Restart changes the node's behavior and resets all earlier sessions.
+func (n *Node) Restart(change func(*Config)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	change(&n.config)
+	for _, s := range n.sessions {
+		s.Reset()
+	}
+}
+
+// Close stops the node. Its address then refuses connections.
+func (n *Node) Close() {
+	n.listener.Close()
+	n.Restart(func(*Config) { n.closed = true })
+}
+
+// Sessions returns the connections that the node has accepted.
+func (n *Node) Sessions() []*Session {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.sessions)
+}
+
+// Requests returns the requests of the given kinds, in the order of their arrival. See [Request.Kind].
+func (n *Node) Requests(kinds string) []*Request {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(n.requests), func(r *Request) bool { return !strings.Contains(kinds, r.Kind()) })
+}
+
+// Malformed returns the first frame that a real node would have refused as malformed, or nil.
+func (n *Node) Malformed() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.malformed
+}
+
+func (n *Node) serve(tcp *net.TCPConn) {
+	n.mu.Lock()
+	config, closed := n.config, n.closed
+	s := &Session{Accepted: time.Now(), tcp: tcp, conn: tcp, logf: n.logf, name: fmt.Sprintf("%s#%d", n.Addr, len(n.sessions)+1)}
+	if config.TLS != nil {
+		s.conn = tls.Server(tcp, config.TLS)
+	}
+	n.sessions = append(n.sessions, s)
+	n.mu.Unlock()
+	defer s.ended.Store(true)
+	defer tcp.Close()
+	if config.Full || closed {
+		return
+	}
+	reader := wire.NewRequestReader2(s.conn)
+	if config.Version1 {
+		reader = wire.NewRequestReader(s.conn)
+	}
+	for {
+		r := &Request{Session: s}
+		err := reader.Read(&r.Request)
+		if refusal, ok := errors.AsType[*wire.Refusal](err); ok {
+			n.refuse(s, refusal)
+			_, _ = io.Copy(io.Discard, s.conn)
+			return
+		} else if err != nil {
+			s.noteError(err)
+			return
+		}
+		r.At, r.Key = time.Now(), string(r.Text)
+		r.Text, r.Value = nil, slices.Clone(r.Value)
+		n.logf("%s read %s", s.name, r)
+		n.mu.Lock()
+		if !s.dropped.Load() {
+			n.answer(r)
+			n.requests = append(n.requests, r)
+		}
+		n.mu.Unlock()
+	}
+}
+
+func (n *Node) refuse(s *Session, refusal *wire.Refusal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if refusal.Code != wire.CodeBadVersion && n.malformed == nil {
+		n.malformed = refusal
+	}
+	s.Send(wire.Reply{Op: wire.OpRefused, Code: refusal.Code, Owner: refusal.Owner})
+	s.closeWrite()
+}
+
+// answer sends the automatic reply to r, if there is one. The caller holds n.mu.
+func (n *Node) answer(r *Request) {
+	c, s, kind := &n.config, r.Session, r.Kind()
+	switch {
+	case c.Silent, kind == "C":
+	case kind == "H" && r.Version == wire.Version:
+		r.Reply(wire.Reply{Op: wire.OpHelloOK, Version: wire.Version})
+	case kind == "H":
+		s.welcomed.Store(true)
+		s.id.Store(uint32(c.ID))
+		id := [16]byte(slices.Repeat([]byte{c.ID}, 16))
+		r.Reply(wire.Reply{Op: wire.OpWelcome, ClusterID: id, Version: c.Oldest, Text: []byte(c.Name)})
+	case kind == "U" && c.BadSecret:
+		r.Refuse(wire.CodeBadSecret)
+		s.closeWrite()
+	case kind == "U":
+		r.Answer(wire.OpKnown)
+	case c.Follower || s.follower:
+		if !s.follower {
+			time.AfterFunc(time.Second, s.closeWrite)
+		}
+		s.follower, r.Redirected = true, true
+		r.Move(c.Leader)
+	case strings.Contains(c.Manual, kind):
+	case kind == "P":
+		r.Answer(wire.OpPong)
+	case kind == "K":
+		r.Answer(wire.OpKept)
+	case kind == "R":
+		if r.Token == c.Token {
+			c.Holder, c.Token = 0, 0
+		}
+		r.Answer(wire.OpReleased)
+	case r.Op == wire.OpQuery && c.Token != 0, r.Op == wire.OpFind && r.Holder == c.Holder:
+		r.Reply(wire.Reply{Op: wire.OpState, Token: c.Token, Holder: c.Holder, RemainingMS: 60_000})
+	case kind == "Q":
+		r.Answer(wire.OpState)
+	}
+}

@@ -1,0 +1,119 @@
+//go:build linux
+
+package conformance
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/goclient"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+var (
+	adapterFlag = flag.String("adapter", "", "shell `command` that starts the adapter to test, instead of the Go client's")
+	slowFlag    = flag.Bool("slow", false, "also run the cases that take over four minutes")
+)
+
+// roleVariable makes the test binary act as one of the programs that the tests start.
+const roleVariable = "CONFORMANCE_ROLE"
+
+func TestMain(m *testing.M) {
+	var err error
+	switch role := os.Getenv(roleVariable); role {
+	case "":
+		os.Exit(clustertest.Main(m))
+	case "adapter":
+		err = adapter.Serve(os.Stdin, os.Stdout, new(goclient.Adapter).Handle)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// self returns the shell command that starts the test binary in the given role.
+func self(t testing.TB, role string) string {
+	path, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprintf("%s=%s exec '%s'", roleVariable, role, strings.ReplaceAll(path, "'", `'\''`))
+}
+
+// A testCase checks one rule. Its name is "rule:situation".
+type testCase struct {
+	name string
+	run  func(*trial)
+}
+
+func (tc testCase) rule() string {
+	rule, _, _ := strings.Cut(tc.name, ":")
+	return rule
+}
+
+// allCases returns the cases, with those that take longest first.
+func allCases() []testCase {
+	return slices.Concat(clusterCases, leaseCases, deadlineCases, outcomeCases, attemptCases, connectCases, identityCases, featureCases, frameCases)
+}
+
+// slots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.
+var slots = make(chan struct{}, 20)
+
+// concurrently runs one subtest per name.
+func concurrently(t *testing.T, names []string, run func(t *testing.T, i int)) {
+	var wg sync.WaitGroup
+	for i, name := range names {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			t.Run(name, func(t *testing.T) { run(t, i) })
+		})
+	}
+	wg.Wait()
+}
+
+// attempts is how often a case may miss an assumption before it fails.
+const attempts = 4
+
+// runCases requires an adapter to pass the cases.
+func runCases(t *testing.T, command string, cases []testCase) {
+	var names []string
+	for _, tc := range cases {
+		names = append(names, tc.name)
+	}
+	concurrently(t, names, func(t *testing.T, i int) {
+		for attempt := 1; ; attempt++ {
+			f := try(t, command, cases[i])
+			if f == nil {
+				return
+			}
+			if !f.repeat || attempt == attempts {
+				t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
+			}
+			t.Logf("attempt %d of %d: %s", attempt, attempts, f.message)
+		}
+	})
+}
+
+func TestConformance(t *testing.T) {
+	t.Parallel()
+	command := *adapterFlag
+	if command == "" {
+		command = self(t, "adapter")
+	}
+	runCases(t, command, allCases())
+}
+
+// ownTest marks a test that does not concern a client given with -adapter.
+func ownTest(t *testing.T) {
+	if *adapterFlag != "" {
+		t.Skip("-adapter runs only TestConformance")
+	}
+}
