@@ -1,0 +1,206 @@
+// The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
+
+import type { Cluster } from "./cluster";
+import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError } from "./errors";
+import type { Terms } from "./input";
+import { Orphans } from "./orphans";
+import { discard, keep, TRANSPORT_MS } from "./requests";
+import type { GrantRef } from "./requests";
+import { newOwner } from "./session";
+import type { Exchange, Session } from "./session";
+import { aborted, backoff, now, until } from "./time";
+import type { Signals } from "./time";
+import { isShort, MAX_SHORT_MS } from "./wire";
+import type { Request } from "./wire";
+
+/** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
+const CANCEL_MS = 500;
+
+export interface Grant extends GrantRef {
+  slot: number;
+  /** The earliest time at which the lease can have started. */
+  leaseStart: number;
+  receivedAt: number;
+}
+
+/** Returns when a lock counts as lost. The margin covers late timers and a clock that is slewed by up to 1/12. */
+export function leaseDeadline(leaseStart: number, leaseMs: number): number {
+  return leaseStart + leaseMs * 0.9;
+}
+
+export class Acquire {
+  readonly #start = now();
+  readonly #sendDeadline: number;
+  readonly #deadline: number;
+  #orphans?: Orphans;
+  #resent = false;
+
+  /** The wait counts from `since`, which precedes the call if it is one of several keys. */
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly key: string,
+    private readonly terms: Terms,
+    private readonly signals: Signals,
+    since: number,
+  ) {
+    this.#deadline = since + terms.waitMs + TRANSPORT_MS;
+    this.#sendDeadline = terms.waitMs > 0 ? since + terms.waitMs : this.#deadline;
+  }
+
+  async run(): Promise<Grant> {
+    try {
+      for (let failures = 0; ; failures++) {
+        try {
+          return await this.#attempt();
+        } catch (error) {
+          if (!(error instanceof IndeterminateError)) throw await this.#conclude(error);
+          if (!this.terms.retry || this.terms.waitMs === 0 || aborted(this.signals) || now() >= this.#sendDeadline) throw error;
+        }
+        this.#resent = true;
+        await until(undefined, Math.min(now() + backoff(failures, 500), this.#sendDeadline), this.signals);
+      }
+    } finally {
+      this.#orphans?.finish();
+    }
+  }
+
+  get #name(): string {
+    return `acquire ${quote(this.key)}`;
+  }
+
+  #indeterminate(why: string, cause?: unknown): IndeterminateError {
+    return new IndeterminateError(`${this.#name}: the outcome is unknown: ${why}`, cause === undefined ? {} : { cause });
+  }
+
+  #timeout(): TimeoutError {
+    return new TimeoutError(`${this.#name}: the key was not free within ${this.terms.waitMs} ms`);
+  }
+
+  /** Returns the call's error. A definite failure of the last attempt says nothing about the earlier ones. */
+  async #conclude(error: unknown): Promise<unknown> {
+    if (!this.#orphans) return error;
+    if (error instanceof TimeoutError && await this.#orphans.confirmNone(this.#deadline, this.signals)) return error;
+    return this.#indeterminate(`an earlier attempt got no reply, and the last one failed: ${messageOf(error)}`, error);
+  }
+
+  /** Makes one attempt, with one owner. */
+  async #attempt(): Promise<Grant> {
+    const owner = newOwner();
+    for (;;) {
+      aborted(this.signals)?.throwIfAborted();
+      if (now() >= this.#sendDeadline) throw this.#timeout();
+      const session = this.cluster.session ?? await this.cluster.leader(this.#sendDeadline, this.signals);
+      this.#checkSupport(session);
+      const exchange = session.sendAcquire((time) => this.#build(session, time), owner);
+      await until(exchange.settled, this.#sendDeadline, this.signals);
+      session.withdraw(exchange);
+      if (!exchange.outcome) await this.#awaitLateReply(exchange);
+
+      const { outcome } = exchange;
+      switch (outcome?.op) {
+        case "A":
+        case "G":
+          return this.#deliver(exchange, this.#grantOf(exchange, outcome));
+        case "T":
+          aborted(this.signals)?.throwIfAborted();
+          throw this.#timeout();
+        case "B":
+          throw new BusyError(`${this.#name}: the queue or the server is full; try again later`);
+        case "E":
+          throw refusal(this.#name, outcome);
+        case "unknown":
+          this.#orphans ??= new Orphans(this.cluster, this.key, this.terms);
+          this.#orphans.add(owner, waitEnd(exchange));
+          throw this.#indeterminate(outcome.cause.message, outcome.cause);
+        default: // redirected or unsent
+          this.#resent ||= outcome?.op === "M";
+      }
+    }
+  }
+
+  #checkSupport({ peer }: Session): void {
+    const { waitMs, leaseMs, limit, value, atLeastMs } = this.terms;
+    if (atLeastMs > 0 && (peer?.oldest ?? 1) < 2) throw needsVersion2("atLeastMs");
+    if (peer) return;
+    if (limit !== 1) throw needsVersion2("a lock with several holders");
+    if (value) throw needsVersion2("a value");
+    if (waitMs > MAX_SHORT_MS) throw needsVersion2("a wait over 255 s");
+    if (!isShort(leaseMs)) throw needsVersion2("a lease that is not a whole number of seconds up to 255");
+  }
+
+  #build(session: Session, time: number): Request | undefined {
+    if (time >= this.#sendDeadline || aborted(this.signals)) return undefined;
+    const { key, terms } = this;
+    const { leaseMs, limit, value } = terms;
+    const waitMs = terms.waitMs && Math.min(Math.ceil(this.#sendDeadline - time), terms.waitMs);
+    const elapsed = time - this.#start;
+    const late = waitMs > 0 && (this.#resent || elapsed >= 20);
+    if (session.peer && (late || limit !== 1 || value || !isShort(leaseMs) || !isShort(terms.waitMs))) {
+      return { op: "X", waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
+    }
+    return { op: "A", wait: Math.ceil(waitMs / 1000), lease: leaseMs / 1000, key };
+  }
+
+  /** Waits for the reply once the wait has ended or the caller has given up. It returns only with an outcome. */
+  async #awaitLateReply(exchange: Exchange): Promise<void> {
+    const { session } = exchange;
+    if (!aborted(this.signals)) {
+      if (this.terms.waitMs > MAX_SHORT_MS) session.cancel(exchange); // the server's clock may have drifted
+      await until(exchange.settled, this.#deadline, this.signals);
+    }
+    if (!exchange.outcome && now() < this.#deadline) {
+      session.cancel(exchange);
+      await until(exchange.settled, Math.min(now() + CANCEL_MS, this.#deadline));
+    }
+    if (exchange.outcome) return;
+    if (now() < this.#deadline) {
+      void this.#abandon(exchange);
+      throw this.#indeterminate("the cancel was not answered", aborted(this.signals)?.reason);
+    }
+    session.close(new Error(`${session.address.name} did not answer an acquire by its deadline`));
+  }
+
+  /** Cleans up after a caller that has left. Other calls share the session, so it stays open until the deadline. */
+  async #abandon(exchange: Exchange): Promise<void> {
+    await until(exchange.settled, this.#deadline);
+    if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
+    const outcome = await exchange.settled;
+    if (outcome.op === "A" || outcome.op === "G") await discard(this.cluster, this.#grantOf(exchange, outcome));
+    if (outcome.op !== "unknown") return;
+    const orphans = new Orphans(this.cluster, this.key, this.terms);
+    orphans.finish();
+    orphans.add(exchange.owner, waitEnd(exchange));
+  }
+
+  #grantOf({ session, sentAt, settledAt }: Exchange, reply: { token: bigint; slot: number; waitedMs: number }): Grant {
+    return {
+      key: this.key, token: reply.token, slot: reply.slot, generation: session.generation,
+      leaseStart: Math.min(sentAt + reply.waitedMs, settledAt), receivedAt: settledAt,
+    };
+  }
+
+  /** The final validity check. A grant that fails it is released. */
+  async #deliver({ sentAt }: Exchange, grant: Grant): Promise<Grant> {
+    const { cluster, signals, terms } = this;
+    if (grant.receivedAt - sentAt > MAX_SHORT_MS) {
+      // The clocks may have drifted apart by more than the margin.
+      grant.leaseStart = await keep(cluster, grant, terms.leaseMs, this.#deadline, signals).catch(() => -Infinity);
+    }
+    const gaveUp = aborted(signals);
+    const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, terms.leaseMs));
+    if (!gaveUp && now() < deadline && grant.generation === cluster.generation) return grant;
+
+    let released = false;
+    const releasing = discard(cluster, grant).then((ended) => {
+      released = ended;
+    });
+    await until(releasing, Math.min(now() + CANCEL_MS, this.#deadline));
+    throw gaveUp && released ? gaveUp.reason : this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
+  }
+}
+
+/** Returns when the wait that was sent ends on the server, not counting the time in flight. */
+function waitEnd({ request, sentAt }: Exchange): number {
+  if (request?.op === "X") return sentAt + request.waitMs;
+  return sentAt + (request?.op === "A" ? request.wait * 1000 : 0);
+}

@@ -1,0 +1,190 @@
+import { Acquire } from "./acquire";
+import type { CallOptions, ClientOptions, KeyState, Lock, LockOptions, LockSet, ReleaseOptions } from "./api";
+import { configure } from "./config";
+import { ClosedError, LockLostError, messageOf, RefusedError, UnavailableError } from "./errors";
+import { listHolders } from "./holders";
+import { checkDuration, checkFunction, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken } from "./input";
+import type { Terms } from "./input";
+import { HeldLock } from "./lock";
+import { acquireAll } from "./lockset";
+import type { HeldLockSet } from "./lockset";
+import { call, keep, release, TRANSPORT_MS } from "./requests";
+import { Runtime } from "./runtime";
+import { aborted, backoff, now, onAbort, sleep } from "./time";
+import { MAX_SHORT_MS } from "./wire";
+
+/** A client of one cluster. All its calls share one connection to the leader, which it opens on first use. */
+export class Client {
+  readonly #runtime: Runtime;
+
+  /** `endpoints` are the nodes' client addresses, as an array or separated by commas. The default port is 7420. */
+  constructor(endpoints: string | readonly string[], options: ClientOptions = {}) {
+    this.#runtime = new Runtime(configure(endpoints, options));
+  }
+
+  /** The name and ID of the cluster, once a node has presented them. */
+  get cluster(): { name: string; id: string } | undefined {
+    const { identity } = this.#runtime.cluster;
+    return identity && { name: identity.name, id: identity.id };
+  }
+
+  /** Waits up to 5 s for the leader to answer. */
+  async ping(options: CallOptions = {}): Promise<void> {
+    checkOptions(options, ["signal"]);
+    const runtime = this.#runtime;
+    await runtime.keepAlive(call(runtime.cluster, {
+      name: () => "ping", deadline: now() + TRANSPORT_MS, signals: runtime.signals(options.signal), build: () => ({ op: "P" }),
+    }));
+  }
+
+  /**
+   * Holds a lock while `fn` runs, and resolves to its result. `lock.signal` aborts a fifth of the lease (at most 2 s)
+   * before the lock is lost, and when `options.signal` aborts. After a loss, the call rejects with LockLostError.
+   */
+  async withLock<T>(key: string, options: LockOptions, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
+    checkFunction(fn);
+    return this.#run(await this.#acquire(checkKey(key), checkLockOptions(options), options.signal), options, fn);
+  }
+
+  /** Like `withLock` for several keys, which it takes as `acquireAll` does. */
+  async withLocks<T>(keys: readonly string[], options: LockOptions, fn: (locks: LockSet) => T | PromiseLike<T>): Promise<T> {
+    checkFunction(fn);
+    return this.#run(await this.#acquireAll(keys, options), options, fn);
+  }
+
+  /** Acquires a lock, which the caller must release. `options.signal` cancels only the wait. */
+  async acquire(key: string, options: LockOptions = {}): Promise<Lock> {
+    return this.#acquire(checkKey(key), checkLockOptions(options), options.signal);
+  }
+
+  /** Acquires every key or none, in an order that cannot deadlock. `waitMs` is the wait for all of them together. */
+  async acquireAll(keys: readonly string[], options: LockOptions = {}): Promise<LockSet> {
+    return this.#acquireAll(keys, options);
+  }
+
+  /**
+   * Runs a leader election. Among all candidates for the key, one at a time runs `lead`, which must stop when
+   * `lock.signal` aborts. After a lost term the client campaigns again; otherwise the call ends as `lead` does.
+   * It outlasts any outage of the cluster.
+   */
+  async campaign<T>(key: string, options: Omit<LockOptions, "waitMs" | "retry">, lead: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
+    checkFunction(lead);
+    checkKey(key);
+    const terms = { ...checkLockOptions(options), waitMs: MAX_SHORT_MS, retry: true };
+    const runtime = this.#runtime;
+    const signals = runtime.signals(options.signal);
+    for (;;) {
+      const lock = await this.#acquire(key, terms, options.signal).catch((error: unknown) => {
+        if (error instanceof RefusedError || error instanceof ClosedError) throw error;
+      });
+      try {
+        if (lock) return await this.#run(lock, options, lead);
+      } catch (error) {
+        // A LockLostError of another lock, which lead has let through, is a failure like any other.
+        if (!lock?.lost) throw error;
+      }
+      await runtime.keepAlive(sleep(backoff(4, 200), signals));
+      aborted(signals)?.throwIfAborted();
+    }
+  }
+
+  /** Returns the holders of a key and the number of its waiters. */
+  async holders(key: string, options: CallOptions = {}): Promise<KeyState> {
+    checkOptions(options, ["signal"]);
+    const runtime = this.#runtime;
+    return runtime.keepAlive(listHolders(runtime.cluster, checkKey(key), 0n, runtime.signals(options.signal)));
+  }
+
+  /**
+   * Yields the state of a key, and again whenever its holders have changed. A slow consumer skips intermediate
+   * states. It outlasts any outage of the cluster.
+   */
+  async *watch(key: string, options: CallOptions = {}): AsyncGenerator<KeyState, void, undefined> {
+    checkKey(key);
+    checkOptions(options, ["signal"]);
+    const runtime = this.#runtime;
+    const signals = runtime.signals(options.signal);
+    let known = 0n;
+    const poll = () => listHolders(runtime.cluster, key, known, signals).catch(async (error: unknown) => {
+      if (!(error instanceof UnavailableError) || aborted(signals)) throw error;
+      await sleep(backoff(4, 200), signals);
+    });
+    for (;;) {
+      const state = await runtime.queue(poll);
+      if (!state || (known !== 0n && state.version === known)) continue;
+      known = state.version;
+      yield state;
+    }
+  }
+
+  /** Releases a lock by its token, which may come from another process. */
+  async release(key: string, token: bigint | string, options: ReleaseOptions & CallOptions = {}): Promise<void> {
+    checkOptions(options, ["delayMs", "signal"]);
+    const runtime = this.#runtime;
+    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.cluster.generation };
+    const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
+    const signals = runtime.signals(options.signal);
+    aborted(signals)?.throwIfAborted();
+    for (const lock of runtime.locks) {
+      if (lock.token === grant.token && lock.key === key) lock.lose("it was released by its token");
+    }
+    await runtime.keepAlive(release(runtime.cluster, grant, delayMs && now() + delayMs, options.signal && [options.signal]));
+  }
+
+  /** Renews a lock by its token. The new lease counts from no earlier than this call. */
+  async renew(key: string, token: bigint | string, options: { leaseMs: number } & CallOptions): Promise<void> {
+    checkOptions(options, ["leaseMs", "signal"]);
+    const runtime = this.#runtime;
+    const grant = { key: checkKey(key), token: checkToken(token), generation: runtime.cluster.generation };
+    const leaseMs = checkDuration("leaseMs", options.leaseMs, 1000);
+    await runtime.keepAlive(keep(runtime.cluster, grant, leaseMs, now() + TRANSPORT_MS, runtime.signals(options.signal)));
+  }
+
+  /**
+   * Cancels waiting calls, gives releases up to 2 s to finish, and disconnects. Locks that are still held are lost.
+   * They are not released, because their work may still be running, so their keys stay taken until the leases end.
+   */
+  close(): Promise<void> {
+    return this.#runtime.close();
+  }
+
+  async #acquire(key: string, terms: Terms, signal: AbortSignal | undefined): Promise<HeldLock> {
+    const runtime = this.#runtime;
+    const grant = await runtime.queue(() => new Acquire(runtime.cluster, key, terms, runtime.signals(signal), now()).run());
+    return new HeldLock(runtime, grant, terms);
+  }
+
+  #acquireAll(keys: readonly string[], options: LockOptions): Promise<HeldLockSet> {
+    const runtime = this.#runtime;
+    return runtime.queue(() => acquireAll(runtime, checkKeys(keys), checkLockOptions(options), runtime.signals(options.signal)));
+  }
+
+  /** Calls `fn` under a lock, and then releases it. */
+  async #run<L extends HeldLock | HeldLockSet, T>(lock: L, options: LockOptions, fn: (lock: L) => T | PromiseLike<T>): Promise<T> {
+    const runtime = this.#runtime;
+    const { signal } = options;
+    lock.giveNotice();
+    if (lock.lost || signal?.aborted) {
+      await runtime.keepAlive(runtime.briefly(lock.discard()));
+      throw lock.lost ?? signal?.reason;
+    }
+    const unlink = signal && onAbort(signal, () => lock.interrupt(signal.reason));
+    const [result] = await runtime.keepAlive(Promise.allSettled([(async () => fn(lock))()]));
+    unlink?.();
+
+    let failure: unknown = lock.lost;
+    try {
+      await lock.release();
+    } catch (error) {
+      // The work was done under the lock, so a release that merely got no answer is not a failure.
+      if (error instanceof LockLostError || error instanceof RefusedError) failure ??= error;
+      else runtime.cluster.config.warn(`the lock will expire with its lease: ${messageOf(error)}`);
+    }
+    if (result.status === "rejected") {
+      if (!(failure instanceof LockLostError) || result.reason === failure) throw result.reason;
+      throw new LockLostError(failure.message, { cause: result.reason });
+    }
+    if (failure) throw failure;
+    return result.value;
+  }
+}

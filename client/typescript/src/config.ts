@@ -1,0 +1,93 @@
+// Endpoints and the options of a client.
+
+import { isIP } from "node:net";
+import { hostname } from "node:os";
+import { argv, emitWarning, pid } from "node:process";
+import { createSecureContext } from "node:tls";
+import type { SecureContext } from "node:tls";
+import type { ClientOptions, TlsOptions } from "./api";
+import { messageOf, quote, RefusedError } from "./errors";
+import { checkOptions, checkText } from "./input";
+
+const DEFAULT_PORT = 7420;
+
+export interface Address {
+  host: string;
+  port: number;
+  /** host:port */
+  name: string;
+}
+
+export interface Config {
+  endpoints: Address[];
+  clusterName: string;
+  label: string;
+  secret?: string;
+  tls?: { secureContext: SecureContext; servername?: string };
+  warn(message: string): void;
+}
+
+/** Parses `host`, `host:port`, `:port` or an IPv6 address, with or without `tcp://`. */
+export function parseAddress(input: string): Address {
+  const invalid = (problem: string) => new RefusedError(
+    `${quote(input)} is not a valid address: ${problem}; use host or host:port, as in 10.0.0.1:${DEFAULT_PORT}`);
+  let text = input.trim().replace(/^tcp:\/\/(.*?)\/?$/i, "$1");
+  if (text.includes("://")) throw invalid("only the scheme tcp:// is supported, and TLS is an option of the client");
+  if (isIP(text.replace(/:\d{4,5}$/, "")) === 6 && /:\d{4,5}$/.test(text)) throw invalid("an IPv6 address needs brackets before a port");
+  if (isIP(text) === 6) text = `[${text}]`;
+  const match = /^(?:\[(.+)\]|([\w.-]*))(?::(\d+))?$/.exec(text);
+  if (!match || text === "") throw invalid("it is malformed");
+  const host = (match[1] ?? match[2]) || "localhost";
+  const port = Number(match[3] ?? DEFAULT_PORT);
+  if (!isIP(host) && (match[1] || /^[\d.]+$/.test(host))) throw invalid(`${quote(host)} is neither a host name nor an IP address`);
+  if (port < 1 || port > 65535) throw invalid("the port is not between 1 and 65535");
+  return { host, port, name: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}` };
+}
+
+export function parseEndpoints(endpoints: unknown): Address[] {
+  const lists: unknown[] = Array.isArray(endpoints) ? endpoints : [endpoints];
+  const addresses = lists.flatMap((list) => {
+    if (typeof list !== "string") throw new RefusedError(`an endpoint must be a string, but has type ${typeof list}`);
+    return list.split(/[\s,]+/).filter(Boolean).map(parseAddress);
+  });
+  if (addresses.length === 0) throw new RefusedError(`no endpoints; name at least one node, as in 10.0.0.1:${DEFAULT_PORT}`);
+  return addresses;
+}
+
+function configureTls(options: TlsOptions): Config["tls"] {
+  checkOptions(options, ["ca", "cert", "key", "servername"]);
+  const { ca, cert, key, servername } = options;
+  for (const [name, pem] of Object.entries({ ca, cert, key })) {
+    // Node ignores a ca that is not PEM, and then trusts no server.
+    if (pem !== undefined && !(pem instanceof Uint8Array ? new TextDecoder().decode(pem) : String(pem)).includes("-----BEGIN")) {
+      throw new RefusedError(`tls.${name} is not PEM; pass the contents of the file, not its path`);
+    }
+  }
+  if (!cert !== !key) throw new RefusedError("tls.cert and tls.key belong together; pass both");
+  if (servername !== undefined) checkText("tls.servername", servername, 1, 255);
+  try {
+    return { secureContext: createSecureContext({ ca, cert, key, minVersion: "TLSv1.2" }), servername };
+  } catch (cause) {
+    throw new RefusedError(`load the TLS options: ${messageOf(cause)}`, { cause });
+  }
+}
+
+function defaultLabel(): string {
+  const program = argv[1]?.split(/[\\/]/).pop() ?? "node";
+  const clip = (text: string) => [...text.replace(/[\p{Cc}\p{Surrogate}]/gu, "?")].slice(0, 40).join("");
+  return `${hostname().slice(0, 64)}/${clip(program)}/${pid}`;
+}
+
+export function configure(endpoints: unknown, options: ClientOptions): Config {
+  checkOptions(options, ["clusterName", "label", "secret", "tls", "onWarning"]);
+  const { clusterName = "", label = defaultLabel(), secret, tls, onWarning } = options;
+  return {
+    endpoints: parseEndpoints(endpoints),
+    clusterName: checkText("clusterName", clusterName, 0, 255),
+    label: checkText("the label", label, 0, 255),
+    secret: secret === undefined ? undefined : checkText("the secret", typeof secret === "string" ? secret.trim() : secret, 1, 255),
+    tls: tls ? configureTls(tls === true ? {} : tls) : undefined,
+    // Deferred, so that the caller's code never runs in the middle of the client's.
+    warn: (message) => queueMicrotask(() => (onWarning ? onWarning(message) : emitWarning(message, "HoldfastWarning"))),
+  };
+}

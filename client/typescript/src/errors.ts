@@ -1,0 +1,76 @@
+/** The base class of every error that the client reports. `code` is stable; the message is not. */
+export abstract class HoldfastError extends Error {
+  abstract readonly code: string;
+
+  constructor(message: string, options?: { cause?: unknown }) {
+    super(message, options);
+    Object.defineProperty(this, "name", { value: new.target.name, configurable: true, writable: true });
+  }
+}
+
+/** The wait ended. The lock was definitely not granted. */
+export class TimeoutError extends HoldfastError {
+  readonly code = "timeout";
+}
+
+/** A queue or the server is full. The lock was definitely not granted. */
+export class BusyError extends HoldfastError {
+  readonly code = "busy";
+}
+
+/** The request may have been executed. After an acquire, do not enter the critical section. */
+export class IndeterminateError extends HoldfastError {
+  readonly code = "indeterminate";
+}
+
+/** The token is not an active grant of the key. */
+export class NotHeldError extends HoldfastError {
+  readonly code = "not_held";
+}
+
+/** A lock of this client ended before it was released, or is about to. */
+export class LockLostError extends NotHeldError {}
+
+/** The client or the server rejected the request, which was not executed. Repeating it will not help. */
+export class RefusedError extends HoldfastError {
+  readonly code = "refused";
+}
+
+/** The request needs protocol version 2, which the leader or another member lacks. */
+export class UnsupportedError extends RefusedError {}
+
+/** No leader was reached in time. The request was definitely not executed. */
+export class UnavailableError extends HoldfastError {
+  readonly code = "unavailable";
+}
+
+/** A node belongs to another cluster than expected. No request was sent to it. */
+export class WrongClusterError extends UnavailableError {}
+
+/** The client is closed. The request was definitely not executed. */
+export class ClosedError extends HoldfastError {
+  readonly code = "closed";
+}
+
+/** Quotes text for a message, with control and format characters escaped. */
+export function quote(text: string): string {
+  return printable(JSON.stringify(text));
+}
+
+export function printable(text: string): string {
+  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (c) => `\\u{${c.codePointAt(0)?.toString(16)}}`);
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the error for an `E` reply to the named operation. */
+export function refusal(operation: string, reply: { code: number; text: string }): RefusedError {
+  const Kind = reply.code === 15 ? UnsupportedError : RefusedError;
+  return new Kind(`${operation}: refused with code ${reply.code}: ${printable(reply.text)}`);
+}
+
+export function needsVersion2(feature: string): UnsupportedError {
+  return new UnsupportedError(`${feature} needs protocol version 2; upgrade every node of the cluster`);
+}

@@ -1,0 +1,41 @@
+// Listing the holders of a key, page by page.
+
+import type { KeyState } from "./api";
+import type { Cluster } from "./cluster";
+import { needsVersion2, quote, UnavailableError } from "./errors";
+import { call, TRANSPORT_MS } from "./requests";
+import { now } from "./time";
+import type { Signals } from "./time";
+
+const LONG_POLL_MS = 30_000;
+/** How often a list of several pages is read before one that changed meanwhile is accepted. */
+const MAX_LISTINGS = 3;
+
+/** Reads the state of a key. Unless `known` is 0, it first waits for another version, and may return that one. */
+export async function listHolders(cluster: Cluster, key: string, known: bigint, signals: Signals): Promise<KeyState> {
+  const name = () => `list the holders of ${quote(key)}`;
+  const readPage = async (version: bigint, after: bigint) => {
+    const waitMs = version === 0n ? 0 : LONG_POLL_MS;
+    const { reply } = await call(cluster, {
+      name, signals, deadline: now() + waitMs + TRANSPORT_MS, patienceMs: waitMs + 1000,
+      check(session) {
+        if (!session.peer) throw needsVersion2("listing or watching holders");
+      },
+      build: () => ({ op: "W", waitMs, version, after, key }),
+    });
+    if (reply.op !== "O" || (reply.next !== 0n && reply.next <= after)) throw new UnavailableError(`${name()}: the list does not advance`);
+    return reply;
+  };
+
+  for (let listing = 1; ; listing++) {
+    let page = await readPage(listing === 1 ? known : 0n, 0n);
+    const state = { holders: page.holders, waiters: page.waiters, version: page.version };
+    if (state.version === known) return state;
+    while (page.next !== 0n && (state.version !== 0n || listing === MAX_LISTINGS)) {
+      page = await readPage(0n, page.next);
+      state.holders.push(...page.holders);
+      if (page.version !== state.version) state.version = 0n;
+    }
+    if (state.version !== 0n || listing === MAX_LISTINGS) return state;
+  }
+}

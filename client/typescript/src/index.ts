@@ -1,0 +1,17 @@
+// The official TypeScript client for holdfast. README.md is its manual, and wire/PROTOCOL.md its specification.
+//
+// From the bottom up: wire encodes frames, session is one connection, handshake and cluster find the leader,
+// requests and acquire carry out calls, lock keeps a lease, and client is the public API.
+//
+// Invariants:
+//   - A request is built immediately before it is written, and is possibly sent from then on (session).
+//   - Only HeldLock.check decides whether a lease is valid, and it always reads the clock.
+//   - A promise that no caller awaits never rejects.
+
+export type { CallOptions, ClientOptions, Held, KeyState, Lock, LockOptions, LockSet, ReleaseOptions, TlsOptions } from "./api";
+export { Client } from "./client";
+export {
+  BusyError, ClosedError, HoldfastError, IndeterminateError, LockLostError, NotHeldError, RefusedError, TimeoutError,
+  UnavailableError, UnsupportedError, WrongClusterError,
+} from "./errors";
+export type { Holder } from "./wire";

@@ -1,0 +1,97 @@
+// Validation of the caller's arguments. Whatever passes can be encoded without loss.
+
+import { Buffer } from "node:buffer";
+import type { CallOptions, LockOptions } from "./api";
+import { quote, RefusedError } from "./errors";
+import { UNLIMITED } from "./wire";
+
+const DAY_MS = 86_400_000;
+
+function show(value: unknown): string {
+  if (typeof value === "string") return quote(value);
+  return typeof value === "number" || value === undefined || value === null ? String(value) : `a value of type ${typeof value}`;
+}
+
+/** Checks text for a frame. The message never contains the text, which may be a secret. */
+export function checkText(name: string, text: unknown, min: number, max: number): string {
+  if (typeof text !== "string") throw new RefusedError(`${name} must be a string, but has type ${typeof text}`);
+  if (text.includes("\n")) throw new RefusedError(`${name} contains a newline; remove or escape it`);
+  if (/\p{Surrogate}/u.test(text)) {
+    throw new RefusedError(`${name} contains a lone surrogate, which UTF-8 cannot encode; was it cut inside a character?`);
+  }
+  const size = Buffer.byteLength(text);
+  if (size < min || size > max) throw new RefusedError(`${name} has ${size} bytes; use ${min} to ${max}`);
+  return text;
+}
+
+export function checkKey(key: unknown): string {
+  return checkText("the key", key, 1, 512);
+}
+
+/** Returns the distinct keys in the order of their bytes, which differs from the order of JavaScript strings. */
+export function checkKeys(keys: unknown): string[] {
+  if (!Array.isArray(keys) || keys.length === 0) throw new RefusedError("the keys must be an array of at least one key");
+  return [...new Set(Array.from(keys, checkKey))].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+}
+
+export function checkDuration(name: string, ms: unknown, min = 0): number {
+  if (typeof ms !== "number" || !(ms >= min && ms <= DAY_MS)) {
+    throw new RefusedError(`${name} must be a number of milliseconds from ${min} to ${DAY_MS} (24 hours), not ${show(ms)}`);
+  }
+  return Math.ceil(ms);
+}
+
+/** Accepts a decimal string too, which is how a token travels in JSON and in the environment. */
+export function checkToken(token: unknown): bigint {
+  const value = typeof token === "string" && /^\s*\d+\s*$/.test(token) ? BigInt(token) : token;
+  if (typeof value !== "bigint" || value <= 0n || value >> 64n) {
+    throw new RefusedError(`the token must be a positive 64-bit bigint or decimal string, not ${show(token)}`);
+  }
+  return value;
+}
+
+export function checkFunction(fn: unknown): void {
+  if (typeof fn !== "function") throw new RefusedError("the last argument must be a function; pass (key, options, fn)");
+}
+
+function checkFlag(name: string, flag: unknown): boolean {
+  if (typeof flag !== "boolean") throw new RefusedError(`${name} must be true or false, not ${show(flag)}`);
+  return flag;
+}
+
+/** Rejects unknown options, so that `{ lease: 60 }` cannot silently mean the default lease. */
+export function checkOptions(options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object" || options === null) throw new RefusedError(`the options must be an object, not ${show(options)}`);
+  for (const name of Object.keys(options)) {
+    if (known.includes(name)) continue;
+    const remedy = known.includes(`${name}Ms`) ? `${name}Ms, in milliseconds` : known.join(", ");
+    throw new RefusedError(`unknown option ${quote(name)}; use ${remedy}`);
+  }
+  const { signal } = options as CallOptions;
+  if (signal !== undefined && typeof signal?.addEventListener !== "function") {
+    throw new RefusedError("signal must be an AbortSignal, such as controller.signal");
+  }
+}
+
+/** LockOptions with the defaults filled in. */
+export type Terms = Required<Omit<LockOptions, "shared" | "signal">>;
+
+const LOCK_OPTIONS = ["waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "retry", "autoRenew", "signal"];
+
+export function checkLockOptions(options: LockOptions): Terms {
+  checkOptions(options, LOCK_OPTIONS);
+  const { waitMs = 30_000, leaseMs = 15_000, limit = 1, shared = false, value = "", atLeastMs = 0, retry = true, autoRenew = true } = options;
+  if (!Number.isInteger(limit) || limit < 1 || limit > 65535) {
+    throw new RefusedError(`limit must be an integer from 1 to 65535, not ${show(limit)}`);
+  }
+  if (checkFlag("shared", shared) && options.limit !== undefined) throw new RefusedError("a shared lock has no limit; pass only one of them");
+  return {
+    waitMs: checkDuration("waitMs", waitMs),
+    leaseMs: checkDuration("leaseMs", leaseMs, 1000),
+    atLeastMs: checkDuration("atLeastMs", atLeastMs),
+    limit: shared ? UNLIMITED : limit,
+    value: checkText("the value", value, 0, 1024),
+    retry: checkFlag("retry", retry),
+    autoRenew: checkFlag("autoRenew", autoRenew),
+  };
+}

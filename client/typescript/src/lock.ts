@@ -1,0 +1,198 @@
+// A held lock: its lease deadline, renewal, loss and release.
+
+import { leaseDeadline } from "./acquire";
+import type { Grant } from "./acquire";
+import type { Lock, ReleaseOptions } from "./api";
+import { LockLostError, messageOf, NotHeldError, quote } from "./errors";
+import { checkDuration, checkOptions } from "./input";
+import type { Terms } from "./input";
+import { discard, keep, release } from "./requests";
+import type { Runtime } from "./runtime";
+import { CheckedSignal } from "./signal";
+import { at, now } from "./time";
+import type { Cancel } from "./time";
+
+const MAX_RENEWAL_INTERVAL_MS = 85_000;
+
+export class HeldLock implements Lock {
+  readonly key: string;
+  readonly token: bigint;
+  readonly slot: number;
+
+  readonly #runtime: Runtime;
+  readonly #grant: Grant;
+  readonly #terms: Terms;
+  readonly #signal = new CheckedSignal(() => this.check());
+  #deadline: number;
+  #renewAt: number;
+  #autoRenew: boolean;
+  /** How long before the deadline the signal aborts. */
+  #noticeMs = 0;
+  #ended = false;
+  #lost?: LockLostError;
+  #renewalError?: unknown;
+  #renewals?: AbortController;
+  #releasing?: Promise<void>;
+  #cancelTimer?: Cancel;
+  #onLoss?: (error: LockLostError) => void;
+
+  constructor(runtime: Runtime, grant: Grant, terms: Terms) {
+    ({ key: this.key, token: this.token, slot: this.slot } = grant);
+    this.#runtime = runtime;
+    this.#grant = grant;
+    this.#terms = terms;
+    this.#autoRenew = terms.autoRenew;
+    this.#deadline = leaseDeadline(grant.leaseStart, terms.leaseMs);
+    this.#renewAt = grant.leaseStart + this.#interval;
+    runtime.track(this);
+    this.#arm();
+  }
+
+  get held(): boolean {
+    this.check();
+    return !this.#ended;
+  }
+
+  get signal(): AbortSignal {
+    this.check();
+    return this.#signal.signal;
+  }
+
+  /** Set once the lock is lost, or its holder has been told that it is about to be. */
+  get lost(): LockLostError | undefined {
+    this.check();
+    return this.#lost;
+  }
+
+  renew(): Promise<void> {
+    return this.#runtime.keepAlive(this.#renew());
+  }
+
+  async release(options: ReleaseOptions = {}): Promise<void> {
+    checkOptions(options, ["delayMs"]);
+    const delayMs = checkDuration("delayMs", options.delayMs ?? 0);
+    this.#releasing ??= this.#runtime.keepAlive(this.#release(delayMs));
+    await this.#releasing;
+  }
+
+  /** Releases a lock under which no work was done, and resolves to whether it has certainly ended. */
+  discard(): Promise<boolean> {
+    this.#end();
+    return discard(this.#runtime.cluster, this.#grant);
+  }
+
+  /** Makes the signal abort early enough for a function under the lock to stop. */
+  giveNotice(): void {
+    this.#noticeMs = Math.min(this.#terms.leaseMs / 5, 2000);
+    this.#arm();
+  }
+
+  /** Aborts the signal without ending the lock. */
+  interrupt(reason: unknown): void {
+    this.#signal.abort(() => reason);
+  }
+
+  onLoss(callback: (error: LockLostError) => void): void {
+    this.#onLoss = callback;
+  }
+
+  stopRenewing(): void {
+    this.#autoRenew = false;
+  }
+
+  /** Compares the clock with the deadline. */
+  check(): void {
+    if (this.#ended) return;
+    const left = this.#deadline - now();
+    if (left > this.#noticeMs) return;
+    const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
+    if (left <= 0) this.lose(why);
+    else this.#notify(why);
+  }
+
+  lose(why: string): void {
+    if (this.#ended) return;
+    this.#ended = true; // before any listener runs
+    this.#notify(why);
+    this.#end();
+  }
+
+  get #interval(): number {
+    return Math.min(this.#terms.leaseMs / 3, MAX_RENEWAL_INTERVAL_MS);
+  }
+
+  #notify(why: string): void {
+    if (this.#lost) return;
+    this.#lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
+    this.interrupt(this.#lost);
+    this.#onLoss?.(this.#lost);
+  }
+
+  #endedError(): NotHeldError {
+    return this.#lost ?? new NotHeldError(`the lock on ${quote(this.key)} was released`);
+  }
+
+  #end(): void {
+    this.#ended = true;
+    this.#cancelTimer?.();
+    this.#runtime.locks.delete(this);
+    this.#renewals?.abort();
+    this.#signal.abort(() => this.#endedError());
+  }
+
+  #arm(): void {
+    this.#cancelTimer?.();
+    if (this.#ended) return;
+    const next = Math.min(this.#autoRenew ? this.#renewAt : Infinity, this.#deadline - (this.#lost ? 0 : this.#noticeMs));
+    this.#cancelTimer = at(next, () => {
+      if (this.held && this.#autoRenew && now() >= this.#renewAt) {
+        this.#renewAt = Infinity;
+        this.#renew().catch(() => {
+          this.#renewAt = now() + Math.min(this.#interval / 3, 1000);
+          this.#arm();
+        });
+      }
+      this.#arm();
+    });
+  }
+
+  async #renew(): Promise<void> {
+    if (!this.held) throw this.#endedError();
+    const { leaseMs } = this.#terms;
+    this.#renewals ??= new AbortController();
+    let start: number;
+    try {
+      start = await keep(this.#runtime.cluster, this.#grant, leaseMs, this.#deadline, [this.#renewals.signal]);
+    } catch (error) {
+      this.#renewalError = error;
+      if (error instanceof NotHeldError) this.lose("it has expired, or was broken or released by its token");
+      throw this.held ? error : this.#endedError();
+    }
+    if (!this.held) throw this.#endedError(); // a late reply does not revive the lock
+    this.#renewalError = undefined;
+    this.#deadline = Math.max(this.#deadline, leaseDeadline(start, leaseMs));
+    this.#renewAt = start + this.#interval;
+    this.#arm();
+  }
+
+  async #release(delayMs: number): Promise<void> {
+    this.check();
+    const lost = this.#ended ? this.#lost : undefined;
+    const { atLeastMs } = this.#terms;
+    const holdUntil = Math.max(delayMs && now() + delayMs, atLeastMs && this.#grant.receivedAt + atLeastMs);
+    this.#end();
+    const releasing = release(this.#runtime.cluster, this.#grant, holdUntil);
+    if (lost) {
+      // The server's lease may still be running. The caller need not wait long for a cluster that may be gone.
+      await this.#runtime.briefly(releasing);
+      throw lost;
+    }
+    try {
+      await releasing;
+    } catch (error) {
+      if (error instanceof NotHeldError) throw new LockLostError(`lost the lock on ${quote(this.key)}: ${error.message}`);
+      this.#releasing = undefined; // the caller may try again
+      throw error;
+    }
+  }
+}

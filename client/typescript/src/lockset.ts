@@ -1,0 +1,104 @@
+// Several keys as one lock. They are acquired in the order of their bytes, so callers cannot deadlock.
+
+import { Acquire } from "./acquire";
+import type { LockSet, ReleaseOptions } from "./api";
+import { IndeterminateError, LockLostError, messageOf, quote, RefusedError } from "./errors";
+import type { Terms } from "./input";
+import { HeldLock } from "./lock";
+import type { Runtime } from "./runtime";
+import { CheckedSignal } from "./signal";
+import { aborted, now } from "./time";
+import type { Signals } from "./time";
+
+export class HeldLockSet implements LockSet {
+  readonly keys: readonly string[];
+  readonly #locks: readonly HeldLock[];
+  readonly #signal = new CheckedSignal(() => this.#locks.forEach((lock) => lock.check()));
+
+  constructor(locks: readonly HeldLock[]) {
+    this.keys = locks.map((lock) => lock.key);
+    this.#locks = locks;
+    for (const lock of locks) {
+      lock.onLoss((error) => {
+        this.interrupt(error);
+        // The other keys expire by themselves if the holder never releases them.
+        locks.forEach((other) => other.stopRenewing());
+      });
+    }
+  }
+
+  get held(): boolean {
+    return this.#locks.every((lock) => lock.held);
+  }
+
+  get signal(): AbortSignal {
+    return this.#signal.signal;
+  }
+
+  get lost(): LockLostError | undefined {
+    return this.#locks.find((lock) => lock.lost)?.lost;
+  }
+
+  token(key: string): bigint {
+    const lock = this.#locks.find((each) => each.key === key);
+    if (!lock) throw new RefusedError(`${quote(key)} is not one of the locked keys`);
+    return lock.token;
+  }
+
+  renew(): Promise<void> {
+    return settleAll(this.#locks.map((lock) => lock.renew()));
+  }
+
+  release(options?: ReleaseOptions): Promise<void> {
+    const releases = this.#locks.map((lock) => lock.release(options));
+    const [first] = this.#locks;
+    if (first && !first.held) this.#signal.abort(() => first.signal.reason);
+    return settleAll(releases);
+  }
+
+  async discard(): Promise<boolean> {
+    return (await Promise.all(this.#locks.map((lock) => lock.discard()))).every(Boolean);
+  }
+
+  giveNotice(): void {
+    this.#locks.forEach((lock) => lock.giveNotice());
+  }
+
+  interrupt(reason: unknown): void {
+    this.#signal.abort(() => reason);
+  }
+}
+
+/** Waits for all the calls, and throws the most important error. */
+async function settleAll(calls: Promise<void>[]): Promise<void> {
+  const errors = (await Promise.allSettled(calls)).flatMap((result) => (result.status === "rejected" ? [result.reason as unknown] : []));
+  if (errors.length > 0) throw errors.find((error) => error instanceof LockLostError) ?? errors[0];
+}
+
+/** Acquires all keys or none under one deadline. If one is lost during the wait, it starts over. */
+export async function acquireAll(runtime: Runtime, keys: string[], terms: Terms, signals: Signals): Promise<HeldLockSet> {
+  const since = now();
+  for (;;) {
+    const locks: HeldLock[] = [];
+    const loss = new AbortController();
+    try {
+      for (const key of keys) {
+        const grant = await new Acquire(runtime.cluster, key, terms, [...signals, loss.signal], since).run();
+        const lock = new HeldLock(runtime, grant, { ...terms, autoRenew: true });
+        lock.onLoss((error) => loss.abort(error));
+        locks.push(lock);
+      }
+      const set = new HeldLockSet(locks);
+      if (set.lost) throw set.lost;
+      if (!terms.autoRenew) locks.forEach((lock) => lock.stopRenewing());
+      return set;
+    } catch (cause) {
+      const released = await new HeldLockSet(locks).discard();
+      const lost = cause instanceof LockLostError;
+      if (released && !lost) throw cause;
+      if (!released || !terms.retry || aborted(signals) || now() >= since + terms.waitMs) {
+        throw new IndeterminateError(`acquire ${keys.length} keys: some may still be taken: ${messageOf(cause)}`, { cause });
+      }
+    }
+  }
+}

@@ -1,0 +1,85 @@
+// Clean-up after the attempts of an acquire whose outcome is unknown. It is best effort: the guarantee is the lease.
+
+import type { Cluster } from "./cluster";
+import type { Terms } from "./input";
+import { discard, find, TRANSPORT_MS } from "./requests";
+import { aborted, now, sleep, until } from "./time";
+import type { Signals } from "./time";
+import { MAX_SHORT_MS } from "./wire";
+
+/** Allows for a request to reach the leader and be committed before its effect is queried. */
+const COMMIT_MS = 100;
+const FINAL_PAUSES_MS = [50, 200, 1000, 3000];
+const LONG_POLL_MS = 15_000;
+
+/** The indeterminate attempts of one acquire. */
+export class Orphans {
+  readonly #owners: bigint[] = [];
+  /** The leader has removed all of them from its queue by this time. */
+  #waitEnd = 0;
+  readonly #callEnded = new AbortController();
+
+  constructor(private readonly cluster: Cluster, private readonly key: string, private readonly terms: Terms) {}
+
+  get count(): number {
+    return this.#owners.length;
+  }
+
+  add(owner: bigint, waitEnd: number): void {
+    this.#waitEnd = Math.max(this.#waitEnd, waitEnd + COMMIT_MS);
+    if (this.#owners.push(owner) === 1) void this.#poll();
+  }
+
+  /** Reports that the caller no longer waits. A few more queries follow. */
+  finish(): void {
+    this.#callEnded.abort();
+  }
+
+  /** Resolves to whether the leader confirms in time that no attempt holds the key or can still get it. */
+  async confirmNone(deadline: number, signals: Signals): Promise<boolean> {
+    for (let next = this.#waitEnd; next < deadline && !aborted(signals); next = now() + COMMIT_MS) {
+      await until(undefined, next, signals);
+      const sweep = { clean: false };
+      await until(this.#sweep(deadline, signals).then((clean) => Object.assign(sweep, { clean })), deadline, signals);
+      if (sweep.clean) return true;
+    }
+    return false;
+  }
+
+  /** Releases the grants of all attempts, and resolves to true if there were none. It never rejects. */
+  async #sweep(deadline: number, signals: Signals = []): Promise<boolean> {
+    let clean = true;
+    try {
+      for (const owner of this.#owners) {
+        const grant = await find(this.cluster, this.key, owner, deadline, signals);
+        if (!grant) continue;
+        clean = false;
+        await discard(this.cluster, grant);
+      }
+    } catch {
+      return false;
+    }
+    return clean;
+  }
+
+  async #poll(): Promise<void> {
+    const { closed } = this.cluster;
+    const waiting = [closed, this.#callEnded.signal];
+    // An earlier attempt may still be ahead in the queue, and would block the call for a whole lease.
+    while (!aborted(waiting)) {
+      const clean = await this.#sweep(now() + TRANSPORT_MS, waiting);
+      await sleep(clean ? 1000 : COMMIT_MS, waiting);
+    }
+    const { waitMs, leaseMs } = this.terms;
+    const expiry = Math.max(this.#waitEnd, now()) + leaseMs + TRANSPORT_MS;
+    await this.#sweep(expiry);
+    for (const pause of FINAL_PAUSES_MS) {
+      await sleep(pause, [closed]);
+      await this.#sweep(expiry);
+    }
+    while (Math.max(waitMs, leaseMs) > MAX_SHORT_MS && now() < this.#waitEnd + 60_000 && !closed.aborted) {
+      await sleep(LONG_POLL_MS, [closed]);
+      await this.#sweep(expiry);
+    }
+  }
+}

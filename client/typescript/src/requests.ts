@@ -1,0 +1,143 @@
+// The requests that are safe to repeat: release, keep, find and watch.
+
+import type { Cluster } from "./cluster";
+import {
+  BusyError, IndeterminateError, messageOf, needsVersion2, NotHeldError, quote, refusal, UnavailableError,
+} from "./errors";
+import type { Exchange, Session } from "./session";
+import { aborted, now, until } from "./time";
+import type { Signals } from "./time";
+import { isShort } from "./wire";
+import type { Reply, Request } from "./wire";
+
+/** The time that a request gets to reach the leader and be answered. */
+export const TRANSPORT_MS = 5000;
+
+/** Identifies a grant. */
+export interface GrantRef {
+  key: string;
+  token: bigint;
+  generation: number;
+}
+
+interface Call {
+  /** The operation and its key, for messages. */
+  name: () => string;
+  deadline: number;
+  signals?: Signals;
+  /** How long to wait for a reply before trying elsewhere. */
+  patienceMs?: number;
+  /** Whether the request changes anything, so that a missing reply makes it indeterminate. */
+  mutates?: boolean;
+  /** Throws if the request cannot be sent on the session. */
+  check?: (session: Session) => void;
+  build: (time: number, session: Session) => Request;
+}
+
+interface Answer {
+  reply: Reply;
+  sentAt: number;
+  generation: number;
+  /** Whether another attempt may have been executed too. */
+  repeated: boolean;
+}
+
+const isOpen = ({ request, outcome }: Exchange) => request !== undefined && (!outcome || outcome.op === "unknown");
+
+/** Returns the first definitive reply to any attempt, since an earlier one may just have been slow. */
+function findAnswer(attempts: Exchange[]): Answer | undefined {
+  for (const { outcome, sentAt, session } of attempts) {
+    if (outcome && "owner" in outcome && outcome.op !== "M") {
+      return { reply: outcome, sentAt, generation: session.generation, repeated: attempts.some(isOpen) };
+    }
+  }
+  return undefined;
+}
+
+/** Sends a request, on other sessions if necessary, until it is answered. It throws for `E` and `B`. */
+export async function call(cluster: Cluster, c: Call): Promise<Answer> {
+  const { deadline, signals = [], patienceMs = 1000 } = c;
+  let attempts: Exchange[] = [];
+  let answer: Answer | undefined;
+  try {
+    while (!answer) {
+      aborted(signals)?.throwIfAborted();
+      const session = cluster.session ?? await cluster.leader(deadline, signals);
+      if (attempts.length > 0 && findAnswer(attempts)) break;
+      if (now() >= deadline) throw new UnavailableError("the leader did not answer in time");
+      c.check?.(session);
+      const attempt = session.send((time) => (time < deadline && !aborted(signals) ? c.build(time, session) : undefined));
+      attempts = [...attempts.filter(isOpen), attempt];
+      const settled = attempts.length === 1 ? attempt.settled : Promise.race(attempts.filter((a) => !a.outcome).map((a) => a.settled));
+      await until(settled, Math.min(deadline, now() + patienceMs), signals);
+      session.withdraw(attempt);
+      answer = findAnswer(attempts);
+      if (attempt.request?.op === "W") session.cancel(attempt);
+      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt();
+    }
+  } catch (cause) {
+    if (!findAnswer(attempts)) {
+      if (!c.mutates || !attempts.some(isOpen)) throw cause;
+      throw new IndeterminateError(`${c.name()}: the outcome is unknown: ${messageOf(cause)}`, { cause });
+    }
+  }
+  answer ??= findAnswer(attempts) as Answer;
+  if (answer.reply.op === "E") throw refusal(c.name(), answer.reply);
+  if (answer.reply.op === "B") throw new BusyError(`${c.name()}: the server is at its limit; try again later`);
+  return answer;
+}
+
+function checkGeneration(grant: GrantRef, session: Session): void {
+  if (session.generation !== grant.generation) {
+    throw new NotHeldError(`the lock on ${quote(grant.key)} belongs to a cluster that has been replaced`);
+  }
+}
+
+function notHeld(name: string, token: bigint): NotHeldError {
+  return new NotHeldError(`${name}: token ${token} does not hold the key; it has expired, or was released or broken`);
+}
+
+/** Releases a grant, and keeps its key taken until `holdUntil`. */
+export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
+  const { key, token } = grant;
+  const name = () => `release ${quote(key)}`;
+  const { reply, repeated } = await call(cluster, {
+    name, signals, deadline: now() + TRANSPORT_MS, mutates: true,
+    check(session) {
+      checkGeneration(grant, session);
+      if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
+    },
+    build: (time) => (holdUntil > time ? { op: "D", delayMs: Math.ceil(holdUntil - time), token, key } : { op: "R", token, key }),
+  });
+  if (reply.op === "N" && !repeated) throw notHeld(name(), token);
+}
+
+/** Releases a grant that no caller has used, and resolves to whether it has certainly ended. It never rejects. */
+export function discard(cluster: Cluster, grant: GrantRef): Promise<boolean> {
+  return release(cluster, grant).then(() => true, (error) => error instanceof NotHeldError);
+}
+
+/** Renews a grant, and resolves to the time from which the new lease counts. */
+export async function keep(cluster: Cluster, grant: GrantRef, leaseMs: number, deadline: number, signals: Signals): Promise<number> {
+  const { key, token } = grant;
+  const name = () => `renew ${quote(key)}`;
+  const { reply, sentAt } = await call(cluster, {
+    name, signals, deadline, mutates: true, patienceMs: Math.min(leaseMs / 6, 1000),
+    check(session) {
+      checkGeneration(grant, session);
+      if (!session.peer && !isShort(leaseMs)) throw needsVersion2(`a lease of ${leaseMs} ms`);
+    },
+    build: () => (isShort(leaseMs) ? { op: "K", lease: leaseMs / 1000, token, key } : { op: "L", leaseMs, token, key }),
+  });
+  if (reply.op === "N") throw notHeld(name(), token);
+  return sentAt;
+}
+
+/** Resolves to the grant that the acquire with this owner got, if it has one. */
+export async function find(cluster: Cluster, key: string, holder: bigint, deadline: number, signals: Signals): Promise<GrantRef | undefined> {
+  const { reply, generation } = await call(cluster, {
+    name: () => `query ${quote(key)}`, deadline, signals,
+    build: (_, session) => (session.peer ? { op: "F", holder, key } : { op: "Q", key }),
+  });
+  return reply.op === "S" && reply.token !== 0n && reply.holder === holder ? { key, token: reply.token, generation } : undefined;
+}

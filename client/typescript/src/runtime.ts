@@ -1,0 +1,91 @@
+// What the calls and locks of one client share. Sockets and timers never keep the process alive; keepAlive does.
+
+import { clearInterval, setInterval } from "node:timers";
+import type { Timer } from "node:timers";
+import { Cluster } from "./cluster";
+import type { Config } from "./config";
+import { BusyError, ClosedError } from "./errors";
+import type { HeldLock } from "./lock";
+import { now, until } from "./time";
+import type { Signals } from "./time";
+
+/** The server stops reading a session that has 16,384 unanswered requests, which would block renewals. */
+const MAX_WAITING = 12_288;
+const CLOSE_MS = 2000;
+
+export class Runtime {
+  readonly cluster: Cluster;
+  readonly locks = new Set<HeldLock>();
+
+  readonly #closing = new AbortController();
+  readonly #calls = new Set<Promise<unknown>>();
+  #waiting = 0;
+  /** Checks all leases, because their own timers stop while the machine is suspended. */
+  #ticker?: Timer;
+  #closed?: Promise<void>;
+
+  constructor(config: Config) {
+    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
+  }
+
+  /** Returns the signals that end a call: the caller's, and the one for closing the client. */
+  signals(caller: AbortSignal | undefined): Signals {
+    return caller ? [caller, this.#closing.signal] : [this.#closing.signal];
+  }
+
+  track(lock: HeldLock): void {
+    this.locks.add(lock);
+    this.#startTicker();
+    if (this.#closing.signal.aborted) lock.lose("the client was closed");
+  }
+
+  /** Keeps the process alive until the promise settles, and returns it. */
+  keepAlive<T>(call: Promise<T>): Promise<T> {
+    this.#calls.add(call);
+    this.#startTicker().ref();
+    const done = () => {
+      this.#calls.delete(call);
+      if (this.#calls.size === 0) this.#ticker?.unref();
+    };
+    call.then(done, done);
+    return call;
+  }
+
+  /** Runs a call that may wait on the server. */
+  async queue<T>(start: () => Promise<T>): Promise<T> {
+    if (this.#waiting >= MAX_WAITING) throw new BusyError(`this client has ${MAX_WAITING} waiting calls; use several clients`);
+    this.#waiting++;
+    try {
+      return await this.keepAlive(start());
+    } finally {
+      this.#waiting--;
+    }
+  }
+
+  /** Waits a moment for work whose result does not matter. */
+  briefly(work: Promise<unknown>): Promise<void> {
+    return until(work, now() + 500);
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.keepAlive(this.#close());
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
+    this.#closing.abort(new ClosedError("the client is closed"));
+    this.locks.forEach((lock) => lock.lose("the client was closed"));
+    await until(Promise.allSettled(this.#calls), now() + CLOSE_MS);
+    this.cluster.close();
+  }
+
+  #startTicker(): Timer {
+    this.#ticker ??= setInterval(() => {
+      this.locks.forEach((lock) => lock.check());
+      if (this.locks.size > 0 || this.#calls.size > 0) return;
+      clearInterval(this.#ticker);
+      this.#ticker = undefined;
+    }, 250).unref();
+    return this.#ticker;
+  }
+}

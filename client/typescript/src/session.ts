@@ -1,0 +1,271 @@
+// One connection: pipelining, the line between unsent and possibly sent, and detection of an unresponsive node.
+
+import { Buffer } from "node:buffer";
+import { randomFillSync } from "node:crypto";
+import { isIP, Socket } from "node:net";
+import { nextTick } from "node:process";
+import * as tls from "node:tls";
+import type { Address, Config } from "./config";
+import { messageOf, refusal } from "./errors";
+import type { Identity } from "./identity";
+import { at, now } from "./time";
+import type { Cancel } from "./time";
+import { ANSWERS, Decoder, encode } from "./wire";
+import type { Reply, Request } from "./wire";
+
+const PING_AFTER_MS = 500;
+const IDLE_MS = 1000;
+
+let lastOwner = randomFillSync(new BigUint64Array(1))[0] ?? 0n;
+
+/** Returns an owner from a counter with a random start. It is never 0. */
+export function newOwner(): bigint {
+  lastOwner = BigInt.asUintN(64, lastOwner + 1n) || 1n;
+  return lastOwner;
+}
+
+/** Builds a request immediately before it is written, or returns nothing if it must no longer be sent. */
+export type Build = (time: number) => Request | undefined;
+
+/** A reply, or its absence: "unsent" was definitely not executed, and "unknown" may have been. */
+export type Outcome = Reply | { op: "unsent" } | { op: "unknown"; cause: Error };
+
+/** One request on one session. */
+export class Exchange {
+  /** Set when the request is written. From then on it may have been sent. */
+  request?: Request;
+  sentAt = 0;
+  outcome?: Outcome;
+  settledAt = 0;
+  readonly settled: Promise<Outcome>;
+  #resolve?: (outcome: Outcome) => void;
+
+  constructor(readonly session: Session, readonly build: Build, readonly owner: bigint) {
+    this.settled = new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+  }
+
+  settle(outcome: Outcome): void {
+    this.outcome = outcome;
+    this.settledAt = now();
+    this.#resolve?.(outcome);
+  }
+}
+
+export class Session {
+  /** What the node presented; undefined on a version 1 session. */
+  peer?: Identity;
+  /** The cluster's generation when the session was admitted. */
+  generation = 0;
+  /** Why the session has ended. */
+  error?: Error;
+  /** The code of the refusal that ended the session. */
+  refusalCode?: number;
+  /** Whether the node has left a ping or a request unanswered for too long. */
+  suspect = false;
+  /** Whether the node has sent any byte. */
+  answered = false;
+  /** Resolves when the connection is established or has failed. */
+  readonly opened: Promise<void>;
+
+  readonly #tcp = new Socket();
+  #stream = this.#tcp;
+  readonly #decoder = new Decoder();
+  readonly #outbox = new Set<Exchange>();
+  readonly #acquires = new WeakSet<Exchange>();
+  readonly #pending = new Map<bigint, Exchange>();
+  #flushDue = false;
+  #retired = false;
+  #replaced = false;
+  #heardAt = now();
+  #busySince = 0;
+  #ping?: Exchange;
+  /** When the first ping since the latest reply was due. */
+  #pingedAt?: number;
+  /** Whether acquires are held back until the next pong. */
+  #probing = false;
+  #cancelCheck?: Cancel;
+  #onChange?: (redirect?: string) => void;
+
+  constructor(readonly address: Address, readonly ip: string, security: Config["tls"]) {
+    this.opened = new Promise((resolve) => {
+      this.#tcp.on("error", (error) => this.close(error)).on("close", resolve).on("connect", () => {
+        if (security) {
+          const host = security.servername ?? address.host;
+          this.#stream = tls.connect({
+            socket: this.#tcp, host, servername: isIP(host) ? undefined : host,
+            secureContext: security.secureContext, rejectUnauthorized: true,
+          }).on("error", (error) => this.close(error)).on("secureConnect", resolve).unref();
+        } else {
+          resolve();
+        }
+        const hangUp = () => this.close(new Error("the server closed the connection"));
+        this.#stream.on("data", (data) => this.#read(data)).on("drain", () => this.#flush()).on("end", hangUp).on("close", hangUp);
+      });
+    });
+    this.#tcp.connect({ host: ip, port: address.port }).setNoDelay(true).unref();
+  }
+
+  /** Whether new requests may be sent. */
+  get usable(): boolean {
+    return !this.error && !this.#retired && !this.suspect;
+  }
+
+  /** Ends the handshake. From now on the session checks the node's health, and reports changes of `usable`. */
+  monitor(onChange: (redirect?: string) => void): void {
+    this.#onChange = onChange;
+  }
+
+  /** Queues a request. The requests of one turn of the event loop share a write. */
+  send(build: Build, owner = newOwner()): Exchange {
+    const exchange = new Exchange(this, build, owner);
+    if (this.error) {
+      exchange.settle({ op: "unsent" });
+      return exchange;
+    }
+    this.#outbox.add(exchange);
+    this.#flushSoon();
+    return exchange;
+  }
+
+  /** Like send, but an idle session must answer a ping first, because an acquire cannot be retried. */
+  sendAcquire(build: Build, owner: bigint): Exchange {
+    if (now() - this.#heardAt > IDLE_MS) {
+      this.#probing = true;
+      this.#sendPing();
+    }
+    const exchange = this.send(build, owner);
+    this.#acquires.add(exchange);
+    return exchange;
+  }
+
+  /** Drops a request if it has not been written yet. */
+  withdraw(exchange: Exchange): void {
+    if (this.#outbox.delete(exchange)) exchange.settle({ op: "unsent" });
+  }
+
+  /** Asks the server to end an acquire or a watch that is still unanswered. */
+  cancel(exchange: Exchange): void {
+    if (this.#pending.get(exchange.owner) === exchange) this.#stream.write(encode({ op: "C" }, exchange.owner));
+  }
+
+  /** Makes the client look for another leader until this one is heard from again. */
+  doubt(): void {
+    if (!this.usable) return;
+    this.#sendPing();
+    this.suspect = true;
+    this.#onChange?.();
+  }
+
+  /** Sends no new requests, and closes once the outstanding ones are answered. */
+  retire(leader?: Session): void {
+    if (leader && (leader.ip !== this.ip || leader.address.port !== this.address.port)) this.#replaced = true;
+    this.#retired = true;
+    for (const exchange of this.#outbox) this.withdraw(exchange);
+    if (this.#pending.size === 0) this.close(new Error("the session is no longer needed"));
+  }
+
+  close(cause: Error): void {
+    if (this.error) return;
+    this.error = cause;
+    this.#cancelCheck?.();
+    // A reset discards what the kernel has not delivered yet, so that no request arrives after it was given up.
+    if (this.#pending.size > 0 && !this.#tcp.connecting) this.#tcp.resetAndDestroy();
+    this.#stream.destroy();
+    for (const exchange of this.#outbox) this.withdraw(exchange);
+    for (const exchange of this.#pending.values()) exchange.settle({ op: "unknown", cause });
+    this.#pending.clear();
+    this.#onChange?.();
+  }
+
+  #flushSoon(): void {
+    if (this.#flushDue) return;
+    this.#flushDue = true;
+    nextTick(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#flushDue = false;
+    if (this.error || this.#stream.writableNeedDrain) return;
+    const time = now();
+    if (this.#pending.size === 0) this.#busySince = time;
+    const frames: Uint8Array[] = [];
+    for (const exchange of this.#outbox) {
+      if (this.#probing && this.#acquires.has(exchange)) continue;
+      this.#outbox.delete(exchange);
+      exchange.request = exchange.build(time);
+      if (!exchange.request) {
+        exchange.settle({ op: "unsent" });
+        continue;
+      }
+      exchange.sentAt = time;
+      this.#pending.set(exchange.owner, exchange);
+      frames.push(encode(exchange.request, exchange.owner));
+    }
+    if (!frames[0]) return;
+    this.#stream.write(frames.length === 1 ? frames[0] : Buffer.concat(frames));
+    if (this.#onChange) this.#scheduleCheck(time);
+  }
+
+  #read(data: Uint8Array): void {
+    this.answered = true;
+    try {
+      this.#decoder.push(data, (reply) => this.#dispatch(reply));
+    } catch (cause) {
+      this.close(new Error(`invalid reply: ${messageOf(cause)}`, { cause }));
+    }
+    if (this.#retired) this.retire();
+  }
+
+  #dispatch(reply: Reply): void {
+    const exchange = this.#pending.get(reply.owner);
+    if (!exchange?.request) {
+      if (reply.op === "E" && reply.owner === 0n) {
+        this.refusalCode = reply.code;
+        this.close(refusal("connect", reply));
+      }
+      return;
+    }
+    if (!ANSWERS[exchange.request.op].includes(reply.op)) throw new Error(`${reply.op} does not answer ${exchange.request.op}`);
+    this.#pending.delete(reply.owner);
+    exchange.settle(reply);
+    this.#heardAt = exchange.settledAt;
+    this.#pingedAt = undefined;
+    if (reply.op === "P" && this.#probing) {
+      this.#probing = false;
+      this.#flushSoon();
+    }
+    if (reply.op === "M" && this.#onChange) {
+      this.#retired = true;
+      this.#onChange(reply.address);
+    }
+    if (this.suspect) {
+      this.suspect = false;
+      this.#onChange?.();
+    }
+  }
+
+  #sendPing(): void {
+    this.#pingedAt ??= now();
+    if (!this.#ping || this.#ping.outcome) this.#ping = this.send(() => ({ op: "P" }));
+  }
+
+  #scheduleCheck(time: number): void {
+    this.#cancelCheck ??= at(time + 50, () => this.#checkHealth());
+  }
+
+  #checkHealth(): void {
+    this.#cancelCheck = undefined;
+    if (this.#pending.size === 0) return;
+    const time = now();
+    const unanswered = time - (this.#pingedAt ?? time);
+    if (unanswered >= (this.#replaced ? 1000 : 5000)) {
+      this.close(new Error(`${this.address.name} stopped responding`));
+      return;
+    }
+    if (unanswered >= PING_AFTER_MS) this.doubt();
+    else if (time - Math.max(this.#heardAt, this.#busySince) >= PING_AFTER_MS) this.#sendPing();
+    this.#scheduleCheck(time);
+  }
+}

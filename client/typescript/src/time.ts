@@ -1,0 +1,109 @@
+// The clock, timers and waits. All times are milliseconds on the clock of now(). No timer here keeps the process
+// alive: the Client does that for as long as a caller is waiting.
+
+import * as os from "node:os";
+import { performance } from "node:perf_hooks";
+import { platform } from "node:process";
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+
+const UPTIME_RESOLUTION = 10;
+
+/** Returns a clock that includes suspension: CLOCK_BOOTTIME if it is available, otherwise the wall clock. */
+function chooseReference(): () => number {
+  try {
+    if (platform === "linux" && os.uptime() > 0) return () => os.uptime() * 1000;
+  } catch {
+    // A sandbox denies the call.
+  }
+  return () => Date.now();
+}
+
+const reference = chooseReference();
+let checkedAt = performance.now();
+let referenceSkew = reference() - checkedAt;
+let wallSkew = Date.now() - checkedAt;
+let suspended = 0;
+
+/**
+ * Returns a monotonic time that includes the time for which the machine was suspended. The reference clock is slow
+ * to read, so it is consulted only when the wall clock has jumped, and four times a second.
+ */
+export function now(): number {
+  const monotonic = performance.now();
+  const skew = Date.now() - monotonic;
+  if (Math.abs(skew - wallSkew) > UPTIME_RESOLUTION || monotonic - checkedAt > 250) {
+    // The reading lies between the two monotonic ones, so a pause in between is not taken for a suspension.
+    const reading = reference();
+    const gained = reading - performance.now() - referenceSkew;
+    if (gained > 2 * UPTIME_RESOLUTION) suspended += gained;
+    if (Math.abs(gained) > 2 * UPTIME_RESOLUTION) referenceSkew = reading - monotonic;
+    checkedAt = monotonic;
+    wallSkew = skew;
+  }
+  return monotonic + suspended;
+}
+
+export type Cancel = () => void;
+
+/** Calls back at the given time, but only after the replies that have arrived by then have been read. */
+export function at(time: number, callback: () => void): Cancel {
+  let cancelled = false;
+  // Short steps, because timers stop while the machine is suspended.
+  const arm = () => setTimeout(() => setImmediate(fire), Math.min(Math.max(Math.ceil(time - now()), 1), 1000)).unref();
+  const fire = () => {
+    if (cancelled) return;
+    if (now() < time) timer = arm();
+    else callback();
+  };
+  let timer = arm();
+  return () => {
+    cancelled = true;
+    clearTimeout(timer);
+  };
+}
+
+const abortCallbacks = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Calls back when the signal aborts. All calls share one listener, because Node warns about more than ten. */
+export function onAbort(signal: AbortSignal, callback: () => void): Cancel {
+  const callbacks = abortCallbacks.get(signal) ?? new Set();
+  if (!abortCallbacks.has(signal)) {
+    abortCallbacks.set(signal, callbacks);
+    signal.addEventListener("abort", () => callbacks.forEach((f) => f()), { once: true });
+  }
+  callbacks.add(callback);
+  return () => callbacks.delete(callback);
+}
+
+/** The signals that end an operation early. */
+export type Signals = readonly AbortSignal[];
+
+export function aborted(signals: Signals): AbortSignal | undefined {
+  return signals.find((signal) => signal.aborted);
+}
+
+/** Waits until the promise settles, the deadline passes or a signal aborts. It never rejects. */
+export function until(promise: Promise<unknown> | undefined, deadline: number, signals: Signals = []): Promise<void> {
+  return new Promise((resolve) => {
+    if (aborted(signals)) {
+      resolve();
+      return;
+    }
+    const finish = () => {
+      cancels.forEach((cancel) => cancel());
+      resolve();
+    };
+    const cancels = signals.map((signal) => onAbort(signal, finish));
+    cancels.push(at(deadline, finish));
+    promise?.then(finish, finish);
+  });
+}
+
+export function sleep(ms: number, signals: Signals): Promise<void> {
+  return until(undefined, now() + ms, signals);
+}
+
+/** Returns a random pause that doubles with each failure, from 20 ms to the maximum. */
+export function backoff(failures: number, max: number): number {
+  return Math.min(20 * 2 ** failures, max) * (0.5 + Math.random() / 2);
+}
