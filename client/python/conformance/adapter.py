@@ -1,0 +1,45 @@
+"""The conformance adapter of holdfast.Client. See client/conformance/README.md."""
+
+import json
+import sys
+import threading
+
+from messages import Message, client_options, lock_options, write, write_error, write_holders
+
+import holdfast
+
+client: holdfast.Client
+locks: dict[int, holdfast.Lock | holdfast.MultiLock] = {}
+cancels: dict[int, holdfast.CancelToken] = {}
+
+
+def execute(command: Message) -> None:
+    global client
+    number, reply = command["id"], Message()
+    try:
+        match command["op"]:
+            case "open":
+                client = holdfast.Client(command["endpoints"], **client_options(command))
+            case "acquire":
+                lock = locks[number] = client.acquire(command["key"], cancel=cancels[number], **lock_options(command))
+                reply = {"token": str(lock.token), "slot": lock.slot}
+            case "acquire_all":
+                locks[number] = client.acquire_all(command["keys"], cancel=cancels[number], **lock_options(command))
+            case "check":
+                reply = {"held": locks[command["target"]].held}
+            case "release":
+                locks[command["target"]].release(delay=command.get("delay_ms", 0) / 1000)
+            case "watch":
+                for holders in client.watch(command["key"], cancel=cancels[number]):
+                    write_holders(command, holders)
+            case "cancel":
+                cancels[command["target"]].cancel()
+        write(id=number, **reply)
+    except Exception as error:
+        write_error(command, error)
+
+
+for line in sys.stdin:
+    parsed = json.loads(line)
+    cancels[parsed["id"]] = holdfast.CancelToken()
+    threading.Thread(target=execute, args=(parsed,), daemon=True).start()

@@ -1,0 +1,47 @@
+"""Increments a fenced counter, or measures the lock+unlock rate. See client/conformance/README.md."""
+
+import os
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
+
+import holdfast  # noqa: E402
+
+
+def count(client: holdfast.Client, key: str) -> None:
+    while True:
+        try:
+            with client.lock(key, wait=30, lease=3) as lock:
+                if (value := input(f"read {lock.token}\n")) != "stale":
+                    input(f"write {lock.token} {int(value) + 1}\n")
+        except holdfast.Error as error:
+            print(error, file=sys.stderr)
+        except (EOFError, BrokenPipeError):
+            return
+
+
+def bench(client: holdfast.Client, callers: int, seconds: float) -> None:
+    start = time.monotonic() + 1
+
+    def run(caller: int) -> int:
+        key, pairs = f"bench/python/{os.getpid()}/{caller}", 0
+        while True:
+            with client.lock(key):
+                pass
+            if (now := time.monotonic()) >= start + seconds:
+                return pairs
+            pairs += now >= start
+
+    with ThreadPoolExecutor(callers) as pool:
+        print(sum(pool.map(run, range(callers))) / seconds)
+
+
+match sys.argv[1:]:
+    case ["count", endpoints, name]:
+        count(holdfast.Client(endpoints), name)
+    case ["bench", endpoints, threads, duration]:
+        bench(holdfast.Client(endpoints), int(threads), float(duration))
+    case _:
+        sys.exit("usage: caller count ENDPOINTS KEY | caller bench ENDPOINTS CALLERS SECONDS")

@@ -1,0 +1,47 @@
+"""What both adapters share: the translation between the suite's JSON and the client's API."""
+
+import json
+import os
+import ssl
+import sys
+import threading
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
+
+import holdfast  # noqa: E402
+
+Message = dict[str, Any]
+KINDS: list[tuple[type[Exception], str]] = [
+    (holdfast.Timeout, "timeout"), (holdfast.Busy, "busy"), (holdfast.Indeterminate, "indeterminate"),
+    (holdfast.NotHeld, "not_held"), (holdfast.Refused, "refused"), (ValueError, "refused"),
+    (holdfast.Unavailable, "unavailable"), (holdfast.Cancelled, "cancelled"),
+]
+_output = threading.Lock()
+
+
+def write(**message: object) -> None:
+    with _output:
+        print(json.dumps(message), flush=True)
+
+
+def write_error(command: Message, error: Exception) -> None:
+    kind = next((name for kind, name in KINDS if isinstance(error, kind)), type(error).__name__)
+    write(id=command["id"], error=kind, message=str(error))
+
+
+def write_holders(command: Message, holders: holdfast.Holders) -> None:
+    write(id=command["id"], holders=[{"token": str(h.token), "value": h.value} for h in holders])
+
+
+def client_options(command: Message) -> Message:
+    tls = ssl.create_default_context(cafile=command["ca"]) if command.get("ca") else False
+    return {"tls": tls, "secret": command.get("secret") or None, "cluster_name": command.get("cluster", "")}
+
+
+def lock_options(command: Message) -> holdfast.LockOptions:
+    return {
+        "wait": command["wait_ms"] / 1000, "lease": command["lease_ms"] / 1000, "retry": command.get("retry", False),
+        "limit": command.get("limit", 1), "shared": command.get("shared", False), "value": command.get("value", ""),
+        "on_lost": lambda _: write(lost=command["id"]),
+    }

@@ -1,0 +1,22 @@
+"""The client for holdfast, a replicated lock service.
+
+    with holdfast.Client(["127.0.0.1:7420"]) as client:
+        with client.lock("nightly-report", wait=30, lease=15) as lock:
+            write_report(fencing_token=lock.token)
+
+holdfast.aio has the same API for asyncio.
+"""
+
+from . import aio
+from ._common import LockOptions
+from ._core.holders import Holders
+from ._core.wire import Holder
+from ._threads import CancelToken, Client, Lock, MultiLock, Signal
+from .errors import (Busy, Cancelled, Closed, Error, Indeterminate, LockLost, NotHeld, Refused, Timeout, Unavailable,
+                     Unsupported, WrongCluster)
+
+__all__ = [
+    "Busy", "CancelToken", "Cancelled", "Client", "Closed", "Error", "Holder", "Holders", "Indeterminate", "Lock",
+    "LockLost", "LockOptions", "MultiLock", "NotHeld", "Refused", "Signal", "Timeout", "Unavailable", "Unsupported",
+    "WrongCluster", "aio",
+]

@@ -1,0 +1,222 @@
+"""The parts of the API that do not wait, which both drivers share."""
+
+import os
+import socket
+import ssl
+import sys
+from collections.abc import Callable, Iterable
+from typing import TypedDict
+
+from ._core import options
+from ._core.acquire import Acquire
+from ._core.engine import TRANSPORT_TIMEOUT, Engine
+from ._core.lease import release, release_all, renew
+from ._core.options import Duration
+from ._core.scheduler import Steps, log
+from ._network import Network
+from .errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable
+
+POLL = 0.25  # how often a wait for a signal reads the clock
+CAMPAIGN_WAIT = 255
+CAMPAIGN_PAUSE = 0.15
+TRANSIENT = (Timeout, Busy, Indeterminate, Unavailable)  # what a campaign outlasts
+
+
+class LockOptions(TypedDict, total=False):
+    """The keyword arguments of lock, acquire and campaign. Durations are seconds or timedeltas."""
+
+    wait: Duration  # for the key, 0 to 24 h; 0 is one immediate attempt. Default 30
+    lease: Duration  # for which the key stays taken if the holder dies, 1 s to 24 h. Default 15
+    limit: int  # the most holders, for a semaphore. Default 1
+    shared: bool  # a read lock; a plain lock on the same key is the write lock
+    value: str  # listed with the holder
+    at_least: Duration  # the key stays taken for this long after the grant
+    grace: Duration  # by which `expiring` precedes `lost`. Default a fifth of the lease, at most 2
+    renew: bool  # automatically. Default True
+    retry: bool  # keep waiting through a failover. Default True
+    on_lost: Callable[[LockLost], object]  # called once if the lock is lost
+
+
+class BaseClient:
+    def __init__(self, endpoints: str | Iterable[str], *, tls: ssl.SSLContext | bool = False,
+                 secret: str | None = None, label: str | None = None, cluster_name: str = "") -> None:
+        """Prepare a client. It connects in its `with` statement or on first use.
+
+        endpoints: the nodes, each as host or host:port.
+        tls: True to trust the system's certificate authorities, or a context that verifies host names.
+        secret: authenticates the client. A trailing line break, as in a file, is ignored.
+        label: describes the client to operators. The default is host/program/pid.
+        cluster_name: makes the client refuse nodes of any other cluster.
+        """
+        if not isinstance(tls, (bool, ssl.SSLContext)):
+            raise TypeError("tls must be True or an SSLContext, such as ssl.create_default_context(cafile=...)")
+        self._tls = ssl.create_default_context() if tls is True else tls or None
+        if self._tls and not self._tls.check_hostname:
+            raise ValueError("tls does not verify host names; use ssl.create_default_context(cafile=...)")
+        self._endpoints = options.endpoints(endpoints)
+        if isinstance(secret, str):
+            secret = secret.rstrip("\r\n")
+        self._secret = b"" if secret is None else options.text("secret", secret, 1, 255)
+        self._label = None if label is None else options.text("label", label, 0, 255)
+        self._cluster_name = options.text("cluster_name", cluster_name, 0, 255).decode()
+        self._closed = False
+        self._networks: dict[int, Network] = {}  # by process ID, so that a forked child starts its own
+
+    def _config(self) -> options.Config:
+        label = self._label
+        if label is None:
+            program = os.path.basename(sys.argv[0] if sys.argv else "") or "python"
+            text = f"{socket.gethostname()}/{program}/{os.getpid()}".replace("\n", " ")
+            label = text.encode(errors="replace")[-255:].decode(errors="ignore").encode()
+        return options.Config(self._endpoints, label, self._secret, self._cluster_name)
+
+    def __repr__(self) -> str:
+        return f"<holdfast client of {', '.join(self._endpoints)}>"
+
+
+class Call(Acquire):
+    """An acquire with its driver's state."""
+
+    def __init__(self, network: Network, keys: list[bytes], given: LockOptions) -> None:
+        self.network = network
+        self.on_lost = given.pop("on_lost", None)
+        if not given.keys() <= LockOptions.__optional_keys__:
+            raise TypeError(f"unknown option {min(given.keys() - LockOptions.__optional_keys__)!r}, "
+                            f"use {', '.join(LockOptions.__annotations__)}")
+        if self.on_lost is not None and not callable(self.on_lost):
+            raise TypeError("on_lost must be a function that takes the error")
+        super().__init__(network.engine, keys, options.Spec(**given))  # type: ignore[misc]
+
+    def failure(self) -> LockLost | None:
+        for lease in self.leases:
+            if error := lease.failure():
+                return error
+        return None
+
+    def notify_loss(self, notify: Callable[[LockLost], object]) -> None:
+        """Call notify in the core, once, when the lock is lost."""
+        def ended() -> None:
+            if pending and (error := self.failure()):
+                pending.pop()(error)
+
+        def listen() -> None:
+            for lease in self.leases:
+                lease.listeners.append(ended)
+            ended()
+
+        pending = [notify]
+        self.network.post(listen)
+
+
+class BaseSignal:
+    """A one-way event. It compares the clock whenever it is asked, so it is right even after a pause."""
+
+    def __init__(self, call: Call, early: bool) -> None:
+        self._call = call
+        self._early = early
+
+    def is_set(self) -> bool:
+        if self._early:
+            return any(lease.expiring() for lease in self._call.leases)
+        return self._call.failure() is not None
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+    def _pause(self, until: float) -> float | None:
+        """Return how long a waiter may sleep, or None if its wait is over."""
+        call = self._call
+        now = call.engine.now()
+        if self.is_set() or call.leases[0].released or now >= until:
+            return None
+        due = min(lease.valid_until for lease in call.leases) - (call.spec.grace if self._early else 0)
+        return max(min(POLL, until - now, due - now), 0)
+
+
+class BaseLock:
+    def __init__(self, client: BaseClient, call: Call) -> None:
+        self._client = client  # a client that is garbage collected closes
+        self._call = call
+
+    @property
+    def held(self) -> bool:
+        """Whether the lock is valid at this instant."""
+        return self._call.failure() is None and not self._call.leases[0].released
+
+    def check(self) -> None:
+        """Raise LockLost unless the lock is valid at this instant."""
+        if not self.held:
+            raise self._call.failure() or LockLost("the lock was released")
+
+    def _renewal(self, lease: Duration | None) -> Steps[None]:
+        length = None if lease is None else options.lease_seconds(lease)
+        self.check()
+
+        def steps() -> Steps[None]:
+            for each in self._call.leases:
+                yield from each.renew(length or each.length, each.engine.now() + TRANSPORT_TIMEOUT)
+
+        return steps()
+
+    def _release(self, delay: Duration) -> Steps[None] | None:
+        """Give the lock up. Return the steps of its release, or None if there is nothing to wait for."""
+        call = self._call
+        not_before = call.engine.now() + options.seconds("delay", delay)
+        if call.engine.forked or call.leases[0].released:
+            return None
+        for lease in call.leases:
+            lease.give_up(not_before)
+        if error := call.failure():
+            call.network.post(call.abandon)
+            raise error
+        return release_all(call.engine, call.leases)
+
+    def _failed_to_leave(self, error: Error, raised: BaseException | None) -> None:
+        """Report a failed release at the end of a block, without hiding an exception of the block."""
+        if isinstance(error, (Unavailable, Indeterminate)):  # the work was done under the lock
+            log.warning("failed to release %r, it will expire with its lease: %s", self, error)
+        elif raised:
+            raised.add_note(f"holdfast: {error}")
+        else:
+            raise error
+
+    def __repr__(self) -> str:
+        grants = ", ".join(f"{lease.key.decode()!r} token={lease.token}" for lease in self._call.leases)
+        return f"<{type(self).__name__} {grants}>"
+
+
+class OneKey(BaseLock):
+    @property
+    def key(self) -> str:
+        return self._call.leases[0].key.decode()
+
+    @property
+    def token(self) -> int:
+        """The fencing token. Tokens increase with every grant."""
+        return self._call.leases[0].token
+
+    @property
+    def slot(self) -> int:
+        """A number below the limit that no other holder of the key has."""
+        return self._call.leases[0].slot
+
+
+class SeveralKeys(BaseLock):
+    @property
+    def tokens(self) -> dict[str, int]:
+        """The fencing token of each key."""
+        return {lease.key.decode(): lease.token for lease in self._call.leases}
+
+    @property
+    def slots(self) -> dict[str, int]:
+        return {lease.key.decode(): lease.slot for lease in self._call.leases}
+
+
+def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -> Steps[None]:
+    taken_until = engine.now() + options.seconds("delay", delay)
+    return release(engine, options.key(key), options.token(token), engine.generation, taken_until)
+
+
+def renew_token(engine: Engine, key: str, token: int | str, lease: Duration) -> Steps[float]:
+    return renew(engine, options.key(key), options.token(token), options.lease_seconds(lease),
+                 engine.now() + TRANSPORT_TIMEOUT, engine.generation)

@@ -1,0 +1,239 @@
+"""The acquire, its new attempts and its orphans (PROTOCOL.md, section 15)."""
+
+import math
+import random
+
+from ..errors import Busy, Error, Indeterminate, Timeout, Unavailable, Unsupported
+from . import wire
+from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
+from .lease import Lease, release, renew
+from .link import Link, Request, refusal
+from .options import Spec
+from .scheduler import Steps, Task, log
+
+CONFIRM_DELAY = 0.1  # for a request to be committed before its effect is queried
+
+
+class Acquire:
+    """One call. All of its keys and attempts share one deadline."""
+
+    def __init__(self, engine: Engine, keys: list[bytes], spec: Spec) -> None:
+        self.engine = engine
+        self.keys = keys
+        self.spec = spec
+        self.began = engine.now()
+        self.deadline = self.began + spec.wait + TRANSPORT_TIMEOUT
+        self.send_by = self.began + spec.wait if spec.wait else self.deadline
+        self.leases: list[Lease] = []
+        self.task = Task(self._run())
+        self.delivered = False
+
+    def _run(self) -> Steps[None]:
+        engine, task = self.engine, self.task
+        try:
+            for key in self.keys:
+                if self.leases:
+                    self.began = engine.now()  # time spent on other keys earns no place in this queue
+                    self.leases[-1].listeners.append(lambda: engine.cancel(task))
+                lease = yield from self._acquire(key)
+                lease.group = self.leases
+                self.leases.append(lease)
+                lease.hold()
+        except Error as error:
+            lost = next(filter(None, map(Lease.failure, self.leases)), None)
+            self.abandon()
+            if lost and not engine.closing and not isinstance(error, Indeterminate):
+                raise lost from None
+            raise
+
+    def deliver(self) -> None:
+        """The final validity check, made by the caller's thread as it returns the lock."""
+        if self.engine.now() >= self.deadline or any(map(Lease.failure, self.leases)):
+            raise Indeterminate(f"{self._name(self.keys[-1])}: the grant was delivered too late and is being released")
+        self.delivered = True
+
+    def abandon(self) -> None:
+        """Leave nothing behind, whatever state the call is in."""
+        self.engine.cancel(self.task)
+        for lease in self.leases:
+            lease.discard(used=self.delivered)
+
+    @staticmethod
+    def _name(key: bytes) -> str:
+        return f"acquire {key.decode()!r}"
+
+    def _acquire(self, key: bytes) -> Steps[Lease]:
+        engine, task = self.engine, self.engine.task
+        orphans = Orphans(engine, key, self.spec)
+        attempts = 0
+        try:
+            while True:
+                try:
+                    return (yield from self._attempt(key, orphans, attempts > 0))
+                except Indeterminate:
+                    backoff = min(0.04 * 2 ** min(attempts, 4), 0.5)
+                    attempts += 1
+                    if not self.spec.retry or not self.spec.wait or task.cancelled or engine.now() >= self.send_by:
+                        raise
+                    yield from engine.sleep(min(engine.now() + random.uniform(backoff / 2, backoff), self.send_by))
+        except Error as error:
+            if orphans.owners and not isinstance(error, Indeterminate):
+                expired = isinstance(error, (Timeout, Unavailable)) and engine.now() >= self.send_by
+                if not (isinstance(error, Timeout) or expired) or not (yield from orphans.confirm(self.deadline)):
+                    error = Indeterminate(f"an earlier attempt was not answered, and then: {error}")
+                elif expired:
+                    error = Timeout(f"not granted within {self.spec.wait:g} s")
+            error.args = (f"{self._name(key)}: {error}",)
+            raise error from None
+        finally:
+            orphans.calling = False
+
+    def _attempt(self, key: bytes, orphans: "Orphans", again: bool) -> Steps[Lease]:
+        """Send one owner until a node may have executed it, and never after that."""
+        engine, spec, owner = self.engine, self.spec, self.engine.new_owner()
+        if engine.now() >= self.send_by:
+            raise Timeout(f"not granted within {spec.wait:g} s")
+        while True:
+            link = yield from engine.session(self.send_by, fresh=True)
+            frame, wait = self._frame(link, key, owner, again)
+            if (request := link.send(owner, frame, droppable=True)) is None:
+                continue
+            generation = engine.generation
+            yield from self._await(request)
+            if (reply := request.reply) is None:
+                orphans.add(owner, request.sent_at + wait)
+                raise Indeterminate(f"the request was sent but not answered: {link.error}")
+            if reply.op in "AG":
+                return (yield from self._accept(key, request, reply, generation))
+            if reply.op == "T":
+                if engine.task.cancelled:
+                    raise engine.interruption()
+                raise Timeout(f"not granted within {spec.wait:g} s" if spec.wait else "the key is taken")
+            if reply.op == "B":
+                raise Busy("the key's queue or the server is full, try again later")
+            if reply.op == "E":
+                raise refusal(reply)
+            again = True
+
+    def _frame(self, link: Link, key: bytes, owner: int, again: bool) -> tuple[bytes, float]:
+        """Return the frame to write now, and the wait in it."""
+        spec, now = self.spec, self.engine.now()
+        left = min(max(self.send_by - now, 0.001), spec.wait)
+        extended = spec.limit != 1 or spec.value or max(spec.wait, spec.lease) > wire.MAX_SECONDS_V1
+        if extended:
+            require_version2(link, "a limit, a shared lock, a value, or a wait or lease over 255 s")
+        if spec.at_least and link.peer.oldest < 2:
+            raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster", wire.UNSUPPORTED)
+        late = spec.wait and (again or now - self.began >= 0.02)
+        if not extended and not (late and link.peer.oldest):
+            return wire.encode(b"A", math.ceil(left), spec.lease, owner, text=key), math.ceil(left)
+        queued = int((now - self.began) * 1000) if late else 0
+        return wire.encode(b"X", math.ceil(left * 1000), spec.lease * 1000, spec.limit, queued, owner, len(key),
+                           text=key + spec.value), left
+
+    def _await(self, request: Request) -> Steps[None]:
+        engine, link = self.engine, request.link
+        cancel_at = self.send_by if self.spec.wait > wire.MAX_SECONDS_V1 else math.inf
+        cancel_sent = False
+        while request.waiting:
+            now = engine.now()
+            if now >= self.deadline:
+                link.close(Unavailable(f"{link.address} did not answer an acquire by its deadline"))
+            elif not cancel_sent and (engine.task.cancelled or now >= cancel_at):
+                cancel_sent, cancel_at = True, math.inf
+                link.cancel(request)
+            else:
+                yield min(self.deadline, cancel_at)
+
+    def _accept(self, key: bytes, request: Request, reply: wire.Reply, generation: int) -> Steps[Lease]:
+        engine, now = self.engine, self.engine.now()
+        token, waited_ms, *slot = reply.fields
+        began = min(request.sent_at + waited_ms / 1000, now)
+        if max(now - request.sent_at, waited_ms / 1000) > wire.MAX_SECONDS_V1:  # the clocks may have drifted apart
+            try:
+                began = yield from renew(engine, key, token, self.spec.lease, self.deadline, generation)
+            except Error:
+                began = -math.inf
+        lease = Lease(engine, key, token, slot[0] if slot else 0, self.spec, began)
+        lease.generation = generation
+        if engine.task.cancelled or engine.closing:
+            lease.discard()
+            raise engine.interruption()
+        if engine.now() >= self.deadline or lease.failure() or generation != engine.generation:
+            lease.discard()
+            raise Indeterminate("the grant arrived too late and is being released")
+        return lease
+
+
+class Orphans:
+    """The unanswered attempts of one acquire. Any grant to them is released in the background."""
+
+    def __init__(self, engine: Engine, key: bytes, spec: Spec) -> None:
+        self.engine = engine
+        self.key = key
+        self.spec = spec
+        self.owners: list[int] = []
+        self.calling = True  # the acquire is still in progress
+        self._wait_end = -math.inf  # none of them is queued after this time
+        self._clear_at = -math.inf  # none of them held the key at this time
+        self._confirming: Task[object] | None = None
+        self._task: Task[None] | None = None
+
+    def add(self, owner: int, wait_end: float) -> None:
+        self.owners.append(owner)
+        self._wait_end = max(self._wait_end, wait_end + CONFIRM_DELAY)
+        if self._task is None or self._task.done:
+            self._task = self.engine.start(Task(self._hunt()))
+            self._task.finishes = True
+
+    def confirm(self, until: float) -> Steps[bool]:
+        """Report whether the leader shows, after every wait has ended, that none of them holds the key."""
+        engine = self.engine
+        self._confirming, self._wait_end = engine.task, max(self._wait_end, engine.now())
+        if self._task:
+            engine.wake(self._task)
+        while self._clear_at < self._wait_end and engine.now() < until and not engine.task.cancelled:
+            yield until
+        return self._clear_at >= self._wait_end
+
+    def _hunt(self) -> Steps[None]:
+        engine, pauses = self.engine, [3, 1, 0.2, 0.05]
+        long = max(self.spec.wait, self.spec.lease) > wire.MAX_SECONDS_V1
+        while True:
+            try:
+                yield from self._query()
+            except Error as error:
+                log.debug("failed to look for an orphaned grant of %r: %s", self.key.decode(), error)
+            now = engine.now()
+            if engine.closing or self._clear_at >= self._wait_end and self._confirming:
+                return
+            if self.calling:
+                until = now + (CONFIRM_DELAY if self._confirming else 1)
+                while self.calling and engine.now() < until and not engine.closing:
+                    yield until
+                    if self._confirming:
+                        until = min(until, max(self._wait_end, now + CONFIRM_DELAY))
+            elif pauses or long and now < self._wait_end + 60:
+                until = now + (pauses.pop() if pauses else 15)
+                while engine.now() < until and not engine.closing:
+                    yield until
+            else:
+                return
+
+    def _query(self) -> Steps[None]:
+        engine, began, found = self.engine, self.engine.now(), False
+        for holder in self.owners[:]:
+            def build(link: Link, owner: int) -> bytes:
+                if link.peer.oldest:
+                    return wire.encode(b"F", owner, holder, text=self.key)
+                return wire.encode(b"Q", owner, text=self.key)
+
+            reply, _, _ = yield from engine.call(build, engine.now() + max(TRANSPORT_TIMEOUT, self.spec.lease))
+            token, owner = reply.fields[:2]
+            if token and owner in self.owners:
+                found = True
+                yield from release(engine, self.key, token, engine.generation)
+        if not found:
+            self._clear_at = began
+            if self._confirming:
+                engine.wake(self._confirming)

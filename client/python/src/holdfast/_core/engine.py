@@ -1,0 +1,229 @@
+"""The session in use, its liveness checks, and requests that are safe to repeat."""
+
+import math
+import secrets
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
+from . import wire
+from .discovery import Discovery
+from .link import Link, Network, Request, refusal
+from .options import Config
+from .scheduler import Scheduler, Steps, Task, log
+
+if TYPE_CHECKING:
+    from .lease import Lease
+
+TRANSPORT_TIMEOUT = 5.0
+CLOSE_TIMEOUT = 2.0
+PING_AFTER = 0.5
+IDLE_AFTER = 1.0
+MAX_PENDING = 8192  # per session, well below the number at which the server stops reading
+
+
+def require_version2(link: Link, what: str) -> None:
+    if not link.peer.oldest:
+        raise Unsupported(f"{what} needs protocol version 2, which {link.address} lacks; upgrade the cluster",
+                          wire.UNSUPPORTED)
+
+
+class Engine(Scheduler):
+    def __init__(self, config: Config, network: Network, now: Callable[[], float]) -> None:
+        super().__init__(now)
+        self.config = config
+        self.network = network
+        self.discovery = Discovery(self)
+        self.leases: set["Lease"] = set()
+        self.generation = 0  # counts replaced clusters; a token is valid only within its generation
+        self.closing = self.closed = False
+        self.forked = False  # this is a child process's copy, which must do nothing
+        self._link: Link | None = None
+        self._links: set[Link] = set()
+        self._waiters: dict[Task[Any], Error | None] = {}  # tasks that need a session
+        self._owner = secrets.randbits(63)
+
+    def new_owner(self) -> int:
+        self._owner += 1
+        return self._owner
+
+    def dial(self, address: str) -> Link:
+        link = Link(self, self.network, address)
+        self._links = {other for other in self._links if other.error is None} | {link}
+        if self.closed:
+            link.close(self.interruption())
+        else:
+            self.network.dial(link)
+        return link
+
+    def interruption(self) -> Error:
+        return Closed("the client is closed") if self.closing else Cancelled("cancelled")
+
+    def needs_leader(self) -> bool:
+        link = self._link
+        if self.closed:
+            return False
+        return bool(self._waiters) if link is None or link.retired else self._suspect(link)
+
+    def _suspect(self, link: Link) -> bool:
+        return link.pinged_at is not None and self.now() >= link.pinged_at + PING_AFTER
+
+    def adopt(self, link: Link) -> None:
+        if self._link:
+            self._link.retire()
+        self._link = link
+        link.task = self.start(Task(self._monitor(link), daemon=True))
+
+    def fail_waiters(self) -> None:
+        for task in self._waiters:
+            self._waiters[task] = self.discovery.failure()
+            self.wake(task)
+
+    def replace_cluster(self, reason: str) -> None:
+        log.warning("%s", reason)
+        self.generation += 1
+        for lease in list(self.leases):
+            lease.lose(reason)
+        for link in self._links:
+            if link.task is not self.task:
+                link.close(Unavailable(reason))
+
+    def _ping(self, link: Link) -> None:
+        if link.pinged_at is None:
+            link.pinged_at, owner = self.now(), self.new_owner()
+            if request := link.send(owner, wire.encode(b"P", owner)):
+                request.task = link.task
+            self.wake(link.task)
+
+    def _monitor(self, link: Link) -> Steps[None]:
+        """Detect an unresponsive node, and close a retired session after its last reply."""
+        followed = False
+        while True:
+            if link.moved is not None and not followed:
+                followed = True
+                self.discovery.back_off(link.address)
+                self.discovery.follow(link)
+            if link.retired and not link.pending:
+                link.close(Unavailable("the session is no longer needed"))
+            if link.retired or link.pinged_at is None:
+                for task in self._waiters:
+                    self.wake(task)
+            if link.error:
+                return
+            now = self.now()
+            if link.pinged_at is None:
+                ping_at = (max(link.heard_at, link.busy_at) if link.pending else now) + PING_AFTER
+                if now >= ping_at:
+                    self._ping(link)
+                yield ping_at
+            elif not self._suspect(link):
+                yield link.pinged_at + PING_AFTER
+            else:
+                leader = self._link
+                replaced = leader and not leader.retired and leader.address != link.address
+                if now >= link.pinged_at + (1 if replaced else TRANSPORT_TIMEOUT):
+                    link.close(Unavailable(f"{link.address} does not respond"))
+                elif self.needs_leader():
+                    self.discovery.search()
+                yield now + 0.05
+
+    def session(self, until: float, fresh: bool = False) -> Steps[Link]:
+        """Wait for a session with the leader. A fresh one has had a reply within the last second."""
+        task = self.task
+        try:
+            while True:
+                link, now = self._link, self.now()
+                if task.cancelled or self.closed:
+                    raise self.interruption()
+                if now >= until:
+                    raise self._waiters.get(task) or self.discovery.failure()
+                if link and len(link.pending) >= MAX_PENDING:
+                    link.retire()
+                if link and not link.retired and not link.congested and not self._suspect(link):
+                    if not fresh or now - link.heard_at < IDLE_AFTER:
+                        return link
+                    self._ping(link)
+                if error := self._waiters.setdefault(task, None):
+                    raise error
+                if self.needs_leader():
+                    self.discovery.search()
+                yield until
+        finally:
+            self._waiters.pop(task, None)
+
+    def call(self, build: Callable[[Link, int], bytes], until: float, *, timeout: float = 1.0,
+             generation: int | None = None) -> Steps[tuple[wire.Reply, float, bool]]:
+        """Repeat a request until it is answered, on another session after each timeout.
+
+        Return the reply, when its request was sent, and whether another attempt may have been executed.
+        """
+        sent: list[Request] = []
+        try:
+            while True:
+                try:
+                    link = yield from self.session(until)
+                except Error:
+                    if answer := _answer(sent):
+                        return answer
+                    raise
+                if answer := _answer(sent):
+                    return answer
+                if generation not in (None, self.generation):
+                    raise NotHeld("the token belongs to a cluster that has been replaced")
+                owner = self.new_owner()
+                if (request := link.send(owner, build(link, owner))) is None:
+                    continue
+                sent.append(request)
+                retry_at = min(request.sent_at + timeout, until)
+                while request.waiting and self.now() < retry_at and not self.task.cancelled:
+                    yield retry_at
+                    if answer := _answer(sent):
+                        return answer
+                if request.waiting and not self.task.cancelled:
+                    link.retire()
+        except Unavailable as error:
+            if any(r.reply is None and r.op in b"RDKL" for r in sent):
+                raise Indeterminate(f"the request was sent but not answered: {error}") from None
+            raise
+        finally:
+            for request in sent:
+                if request.waiting:
+                    if request.op == ord("W"):
+                        request.link.cancel(request)
+                    request.link.pending.pop(request.owner, None)
+
+    def ping(self) -> Steps[None]:
+        yield from self.call(lambda _, owner: wire.encode(b"P", owner), self.now() + TRANSPORT_TIMEOUT)
+
+    def close(self, release: bool) -> Steps[None]:
+        """Cancel all calls, give releases and cancellations a moment to finish, and close every session."""
+        me, until = self.task, self.now() + CLOSE_TIMEOUT
+        me.daemon = self.closing = True
+        for lease in list(self.leases):
+            if release:
+                lease.discard(used=True)
+            else:
+                lease.lose("the client was closed")
+        for task in self.tasks:
+            if not task.daemon and not task.finishes:
+                self.cancel(task)
+            self.wake(task)
+        while self.now() < until and not all(task.daemon for task in self.tasks):
+            yield self.now() + 0.005
+        self.closed = True
+        for link in self._links:
+            link.close(self.interruption())
+        for task in self.tasks:
+            self.cancel(task)
+        yield -math.inf  # let them end first
+
+
+def _answer(sent: list[Request]) -> tuple[wire.Reply, float, bool] | None:
+    for request in sent:
+        reply = request.reply
+        if reply and reply.op != "M":
+            if reply.op == "E":
+                raise refusal(reply)
+            repeated = len(sent) > 1 and any(r is not request and (not r.reply or r.reply.op != "M") for r in sent)
+            return reply, request.sent_at, repeated
+    return None

@@ -1,0 +1,167 @@
+"""Validity, renewal and release of a grant (PROTOCOL.md, section 9 and "Holding a lock")."""
+
+import math
+from collections.abc import Callable
+
+from ..errors import Error, LockLost, NotHeld, Refused
+from . import wire
+from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
+from .link import Link
+from .options import Spec
+from .scheduler import Steps, Task, log
+
+
+def usable(lease: int) -> float:
+    """Return how much of a lease the client relies on. The rest allows for clock drift and late timers."""
+    return lease - min(lease / 10, 0.5 + max(lease - wire.MAX_SECONDS_V1, 0) / 1000)
+
+
+def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, generation: int) -> Steps[float]:
+    """Renew a grant, and return the time from which the new lease counts."""
+    def build(link: Link, owner: int) -> bytes:
+        if lease <= wire.MAX_SECONDS_V1:
+            return wire.encode(b"K", lease, owner, token, text=key)
+        require_version2(link, "a lease over 255 s")
+        return wire.encode(b"L", lease * 1000, owner, token, text=key)
+
+    reply, sent_at, _ = yield from engine.call(build, until, timeout=min(lease / 6, 1), generation=generation)
+    if reply.op == "N":
+        raise NotHeld(f"token {token} does not hold {key.decode()!r}")
+    return sent_at
+
+
+def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf) -> Steps[None]:
+    """Release a grant, but keep the key taken until the given time."""
+    def build(link: Link, owner: int) -> bytes:
+        delay = taken_until - engine.now()
+        if delay <= 0:
+            return wire.encode(b"R", owner, token, text=key)
+        require_version2(link, "a delayed release")
+        return wire.encode(b"D", math.ceil(delay * 1000), owner, token, text=key)
+
+    engine.task.finishes = True
+    reply, _, repeated = yield from engine.call(build, engine.now() + TRANSPORT_TIMEOUT, generation=generation)
+    if reply.op == "N" and not repeated:
+        raise NotHeld(f"token {token} does not hold {key.decode()!r}")
+
+
+class Lease:
+    """The client's view of one grant. Once it has ended, it stays ended."""
+
+    def __init__(self, engine: Engine, key: bytes, token: int, slot: int, spec: Spec, began: float) -> None:
+        self.engine = engine
+        self.key = key
+        self.token = token
+        self.slot = slot
+        self.spec = spec
+        self.length = spec.lease
+        self.generation = engine.generation
+        self.renewed_at = began
+        self.valid_until = began + usable(spec.lease)
+        self.taken_until = engine.now() + spec.at_least
+        self.group = [self]  # the loss of one key is the loss of all
+        self.listeners: list[Callable[[], object]] = []  # called in the core when it has ended
+        self.released = False
+        self.warned = False
+        self._reason: str | None = None
+        self._release_sent = False
+        self._keeper = Task(self._keep())
+
+    def failure(self) -> LockLost | None:
+        """Return why the lease was lost, if it was. This compares the clock, so it needs no timer."""
+        if self._reason is None and not self.released:
+            if self.engine.forked:
+                self._reason = "it belongs to the parent process"
+            elif self.engine.now() >= self.valid_until:
+                self._reason = "its lease was not renewed in time"
+        return None if self._reason is None else LockLost(f"lost the lock on {self.key.decode()!r}: {self._reason}")
+
+    def expiring(self) -> bool:
+        """Report whether the holder has to stop."""
+        if self.failure() or not self.released and self.engine.now() >= self.valid_until - self.spec.grace:
+            self.warned = True
+        return self.warned
+
+    def give_up(self, not_before: float = -math.inf) -> None:
+        """Stop considering the lock held, because its release was requested."""
+        self.taken_until = max(self.taken_until, not_before)
+        self.failure()
+        self.released = True
+
+    def hold(self) -> None:
+        self.engine.leases.add(self)
+        self.engine.start(self._keeper)
+
+    def lose(self, reason: str) -> None:
+        for lease in self.group:
+            if not lease.released and lease._reason is None:
+                lease._reason = reason if lease is self else f"{self.key.decode()!r} was lost: {reason}"
+            lease._end()
+
+    def _end(self) -> None:
+        if self in self.engine.leases:
+            self.engine.leases.remove(self)
+            self.engine.cancel(self._keeper)
+            for listener in self.listeners[:]:
+                listener()
+
+    def renew(self, length: int, until: float) -> Steps[None]:
+        if not self.failure() and not self.released:
+            try:
+                sent_at = yield from renew(self.engine, self.key, self.token, length, until, self.generation)
+            except NotHeld:
+                self.lose("the cluster no longer knows its token; it has expired, or was released or broken")
+            else:
+                if not self.failure():
+                    self.length, self.renewed_at = length, sent_at
+                    self.valid_until = max(self.valid_until, sent_at + usable(length))
+                    self.engine.wake(self._keeper)
+        if self.failure() or self.released:
+            raise self.failure() or NotHeld(f"the lock on {self.key.decode()!r} was released")
+
+    def _keep(self) -> Steps[None]:
+        engine = self.engine
+        while not self.released and not self._keeper.cancelled and not self.failure():
+            renew_at = self.renewed_at + min(self.length / 3, 85) if self.spec.renew else math.inf
+            if engine.now() < renew_at:
+                yield min(renew_at, self.valid_until)
+                continue
+            try:
+                yield from self.renew(self.length, self.valid_until)
+            except Error as error:
+                log.debug("failed to renew the lock on %r: %s", self.key.decode(), error)
+                yield from engine.sleep(min(engine.now() + min(self.length / 6, 1), self.valid_until))
+        if self._reason:
+            self.lose(self._reason)
+
+    def release(self, taken_until: float) -> Steps[None]:
+        self.give_up()
+        self._end()
+        if not self._release_sent:
+            self._release_sent = True
+            yield from release(self.engine, self.key, self.token, self.generation, taken_until)
+
+    def discard(self, used: bool = False) -> None:
+        """Release in the background. The release of a grant that no caller used is never delayed."""
+        self.give_up()
+        self.engine.start(Task(self.release(self.taken_until if used else -math.inf))).finishes = True
+
+
+def release_all(engine: Engine, leases: list[Lease]) -> Steps[None]:
+    """Release leases concurrently, and raise the error that matters most to their holder."""
+    me = engine.task
+    me.finishes = True
+    errors: list[Exception] = []
+    if len(leases) == 1:  # the common case needs no further task
+        try:
+            yield from leases[0].release(leases[0].taken_until)
+        except Error as error:
+            errors.append(error)
+    else:
+        tasks = [engine.start(Task(lease.release(lease.taken_until), lambda: engine.wake(me))) for lease in leases]
+        while not all(task.done for task in tasks):
+            yield math.inf
+        errors = [task.error for task in tasks if task.error]
+    if errors:
+        worst = max(errors, key=lambda e: (isinstance(e, NotHeld), isinstance(e, Refused)))
+        raise LockLost(f"lost the lock before its release: {worst}") if isinstance(worst, NotHeld) else worst

@@ -1,0 +1,149 @@
+"""One connection and its unanswered requests."""
+
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from ..errors import Error, Refused, Unavailable, Unsupported
+from . import wire
+from .scheduler import Scheduler, Task
+
+DIAL_TIMEOUT = 1.0  # for the connection, TLS and the handshake together
+
+
+class Network(Protocol):
+    """What the core needs from a driver, which reports back through Link.opened, received and close."""
+
+    def dial(self, link: "Link") -> None:
+        """Connect. Apart from the name lookup, this succeeds or fails within DIAL_TIMEOUT."""
+
+    def write(self, link: "Link", data: bytes, droppable: bool) -> bool:
+        """Send or buffer data. Return False only if none of it will ever be sent.
+
+        Droppable data is not buffered unless a part of it may have been sent.
+        """
+
+    def close(self, link: "Link", reset: bool) -> None:
+        """Close the connection, with a TCP reset if asked."""
+
+
+class Rejected(Unavailable):
+    """A connection failed in a way that another attempt will not change, such as a bad certificate."""
+
+
+@dataclass(frozen=True)
+class Identity:
+    """What a node presents in its welcome. All zero for a node with only version 1."""
+
+    name: str = ""
+    id: int = 0
+    oldest: int = 0
+
+    def __str__(self) -> str:
+        return f"cluster {self.name!r} (ID {self.id:032x})"
+
+
+@dataclass(slots=True)
+class Request:
+    link: "Link"
+    op: int
+    owner: int
+    task: Task[Any]
+    sent_at: float
+    reply: wire.Reply | None = None
+
+    @property
+    def waiting(self) -> bool:
+        return self.reply is None and self.link.error is None
+
+
+def refusal(reply: wire.Reply) -> Refused:
+    code = reply.fields[0]
+    kind = Unsupported if code == wire.UNSUPPORTED else Refused
+    return kind(f"refused with code {code}: {reply.text!r}", code)
+
+
+class Link:
+    def __init__(self, scheduler: Scheduler, network: Network, address: str) -> None:
+        self.scheduler = scheduler
+        self.network = network
+        self.address = address
+        self.task = scheduler.task  # woken when the link's state changes
+        self.peer = Identity()
+        self.pending: dict[int, Request] = {}
+        self.dialed_at: float | None = None  # set once it is connected
+        self.heard_at = self.busy_at = scheduler.now()
+        self.pinged_at: float | None = None  # of a ping since which nothing has arrived
+        self.answered = False
+        self.congested = False  # the network's buffer is full
+        self.retired = False  # takes no new requests, and closes after the last reply
+        self.moved: str | None = None  # the address in its first M
+        self.error: Error | None = None  # set once it is closed
+        self._decoder = wire.Decoder()
+
+    def expect(self, op: int, owner: int, sent_at: float) -> Request:
+        if not self.pending:
+            self.busy_at = sent_at
+        request = self.pending[owner] = Request(self, op, owner, self.scheduler.task, sent_at)
+        return request
+
+    def send(self, owner: int, frame: bytes, droppable: bool = False) -> Request | None:
+        """Return the request, or None if it is definitely unsent."""
+        request = self.expect(frame[0], owner, self.scheduler.now())
+        if self.network.write(self, frame, droppable):
+            return request
+        self.pending.pop(owner, None)
+        return None
+
+    def cancel(self, request: Request) -> None:
+        self.network.write(self, wire.encode(b"C", request.owner), False)
+
+    def retire(self) -> None:
+        self.retired = True
+        self.scheduler.wake(self.task)
+
+    def opened(self, dialed_at: float) -> None:
+        self.dialed_at = dialed_at
+        self.scheduler.wake(self.task)
+
+    def drained(self) -> None:
+        self.congested = False
+        self.scheduler.wake(self.task)
+
+    def received(self, data: bytes) -> None:
+        self.answered = True
+        try:
+            for reply in self._decoder.feed(data):
+                self._dispatch(reply)
+        except wire.ProtocolError as error:
+            self.close(Unavailable(str(error)))
+        except Refused as error:
+            self.close(error)
+
+    def _dispatch(self, reply: wire.Reply) -> None:
+        self.heard_at = self.scheduler.now()
+        if self.pinged_at is not None or self.retired:
+            self.pinged_at = None
+            self.scheduler.wake(self.task)
+        request = self.pending.get(reply.owner)
+        if request is None:
+            if reply.op == "E" and reply.owner == 0:
+                raise refusal(reply)
+            return
+        if reply.op not in wire.ANSWERS[request.op]:
+            raise wire.ProtocolError(f"reply {reply.op} does not answer request {chr(request.op)}")
+        del self.pending[reply.owner]
+        request.reply = reply
+        if reply.op == "M" and self.moved is None:
+            self.moved = reply.text
+            self.retire()
+        self.scheduler.wake(request.task)
+
+    def close(self, error: Error) -> None:
+        """End the session. A reset keeps the system from delivering unanswered requests later."""
+        if self.error is None:
+            self.error, self.retired = error, True
+            self.network.close(self, reset=bool(self.pending))
+            self.scheduler.wake(self.task)
+            for request in self.pending.values():
+                self.scheduler.wake(request.task)
+            self.pending.clear()

@@ -1,0 +1,151 @@
+"""Validation of arguments, before anything is sent."""
+
+import ipaddress
+import math
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import timedelta
+
+from . import wire
+
+Duration = float | timedelta
+DEFAULT_PORT = 7420
+DAY = 86400
+_HOST = re.compile(r"(\w[\w-]{0,62}\.)*\w[\w-]{0,62}\.?", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Config:
+    endpoints: list[str]
+    label: bytes = b""
+    secret: bytes = b""
+    cluster_name: str = ""
+
+    def __repr__(self) -> str:
+        return f"Config({self.endpoints})"  # without the secret
+
+
+class Spec:
+    """The validated options of an acquire."""
+
+    __slots__ = ("wait", "lease", "limit", "value", "at_least", "grace", "renew", "retry")
+
+    def __init__(self, *, wait: Duration = 30, lease: Duration = 15, limit: int = 1, shared: bool = False,
+                 value: str = "", at_least: Duration = 0, grace: Duration | None = None, renew: bool = True,
+                 retry: bool = True) -> None:
+        if not isinstance(limit, int) or not 1 <= limit <= 65535:
+            raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
+        if shared and limit != 1:
+            raise ValueError("a shared lock has no limit, pass either shared or limit")
+        self.wait = seconds("wait", wait)
+        self.lease = lease_seconds(lease)
+        self.limit = wire.UNLIMITED if shared else limit
+        self.value = text("value", value, 0, 1024)
+        self.at_least = seconds("at_least", at_least)
+        self.grace = min(self.lease / 5, 2) if grace is None else seconds("grace", grace, 0, self.lease / 2)
+        self.renew = renew
+        self.retry = retry
+
+
+def seconds(name: str, value: Duration, low: float = 0, high: float = DAY) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if not isinstance(value, (int, float)) or isinstance(value, bool):
+        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {value!r}")
+    if not low <= value <= high:
+        raise ValueError(f"{name} {value} is out of range, use {low:g} to {high:g} seconds")
+    return value
+
+
+def lease_seconds(lease: Duration) -> int:
+    return math.ceil(seconds("lease", lease, 1))
+
+
+def text(name: str, value: str, shortest: int, longest: int) -> bytes:
+    if not isinstance(value, str):
+        raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+    try:
+        data = value.encode()
+    except UnicodeEncodeError:
+        raise ValueError(f"{name} is not valid Unicode: it contains a surrogate") from None
+    if not shortest <= len(data) <= longest:
+        raise ValueError(f"{name} has {len(data)} bytes of UTF-8, use {shortest} to {longest}")
+    if b"\n" in data:
+        raise ValueError(f"{name} must not contain a newline")
+    return data
+
+
+def key(value: str) -> bytes:
+    return text("key", value, 1, 512)
+
+
+def keys(values: Iterable[str]) -> list[bytes]:
+    """Return the keys in the order in which every client acquires them."""
+    if isinstance(values, str):
+        raise TypeError("keys must be a list of keys, not one str")
+    ordered = sorted({key(value) for value in values})
+    if not ordered:
+        raise ValueError("keys is empty, pass at least one")
+    return ordered
+
+
+def token(value: int | str) -> int:
+    if isinstance(value, str) and value.strip().isdecimal():
+        value = int(value)
+    if not isinstance(value, int) or not 0 < value < 1 << 64:
+        raise ValueError(f"{value!r} is not a token, pass the positive integer from Lock.token")
+    return value
+
+
+def endpoints(values: str | Iterable[str]) -> list[str]:
+    """Return each address as host:port. A string may list several, separated by commas or white space."""
+    parts = [part for value in ([values] if isinstance(values, str) else values)
+             for part in re.split(r"[,;\s]+", text("endpoint", _one_line(value), 0, 1 << 16).decode()) if part]
+    if not parts:
+        raise ValueError(f"no endpoints, pass the address of at least one node, as in 10.0.0.1:{DEFAULT_PORT}")
+    return list(dict.fromkeys(map(endpoint, parts)))
+
+
+def _one_line(value: str) -> str:
+    return value.replace("\n", " ") if isinstance(value, str) else value
+
+
+def endpoint(value: str) -> str:
+    try:
+        host, port = split_address(value)
+    except ValueError as error:
+        raise ValueError(f"endpoint {value!r} is not a valid address: {error}; "
+                         f"use host or host:port, as in 10.0.0.1:{DEFAULT_PORT}") from None
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def split_address(address: str) -> tuple[str, int]:
+    scheme, found, rest = address.partition("://")
+    if found:
+        if scheme.lower() != "tcp":
+            raise ValueError(f"the scheme {scheme!r} is not supported")
+        address = rest.removesuffix("/")
+    host, _, port = address.rpartition(":")
+    if ":" not in address or address.endswith("]"):
+        host, port = address, str(DEFAULT_PORT)
+    elif ":" in host and not host.startswith("["):
+        if not _is_ip(address) or _is_ip(host) and len(port) >= 4 and port.isdigit():
+            raise ValueError("an IPv6 address needs brackets before a port")
+        host, port = address, str(DEFAULT_PORT)
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1]
+    host = host or "localhost"
+    if not _is_ip(host) and (not _HOST.fullmatch(host) or host.replace(".", "").isdigit()):
+        raise ValueError(f"{host!r} is neither a host name nor an IP address")
+    if not port.isdecimal() or not 0 < int(port) < 65536:
+        raise ValueError(f"the port {port!r} is not a number from 1 to 65535")
+    return host, int(port)
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,91 @@
+"""Runs generators as cooperative tasks."""
+
+import logging
+import math
+from collections import deque
+from collections.abc import Callable, Generator
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from ..errors import Error
+
+T = TypeVar("T")
+Steps: TypeAlias = Generator[float, None, T]
+log = logging.getLogger("holdfast")
+
+
+class Task(Generic[T]):
+    """One operation. Cancellation only sets a flag: the operation decides how to wind down."""
+
+    __slots__ = ("steps", "on_done", "daemon", "finishes", "wake_at", "cancelled", "done", "result", "error")
+    result: T
+
+    def __init__(self, steps: Steps[T], on_done: Callable[[], object] | None = None, daemon: bool = False) -> None:
+        self.steps = steps
+        self.on_done = on_done
+        self.daemon = daemon  # closing the client does not wait for it
+        self.finishes = False  # neither its caller's departure nor closing the client cancels it
+        self.wake_at = math.inf
+        self.cancelled = self.done = False
+        self.error: Exception | None = None
+
+
+class Scheduler:
+    task: Task[Any]  # the one that is running
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self.now = now
+        self.due = math.inf  # no task needs a tick before this time
+        self.tasks: dict[Task[Any], None] = {}
+        self._ready: deque[Task[Any]] = deque()
+
+    def start(self, task: Task[T]) -> Task[T]:
+        self.tasks[task] = None
+        self._ready.append(task)
+        return task
+
+    def wake(self, task: Task[Any]) -> None:
+        self._ready.append(task)
+
+    def cancel(self, task: Task[Any]) -> None:
+        task.cancelled = True
+        self._ready.append(task)
+
+    def interrupt(self, task: Task[Any]) -> None:
+        """Cancel a task whose caller has left, unless it has to finish."""
+        if not task.finishes:
+            self.cancel(task)
+
+    def sleep(self, until: float) -> Steps[None]:
+        while self.now() < until and not self.task.cancelled:
+            yield until
+
+    def tick(self) -> None:
+        """Wake the tasks whose time has come."""
+        now, self.due = self.now(), math.inf
+        for task in self.tasks:
+            if task.wake_at <= now:
+                self._ready.append(task)
+            elif task.wake_at < self.due:
+                self.due = task.wake_at
+
+    def run(self) -> None:
+        """Run tasks until all are waiting."""
+        while self._ready:
+            task = self.task = self._ready.popleft()
+            if task not in self.tasks:
+                continue
+            try:
+                task.wake_at = next(task.steps)
+                if task.wake_at < self.due:
+                    self.due = task.wake_at
+                continue
+            except StopIteration as stop:
+                task.result = stop.value
+            except Exception as error:
+                task.error = error
+                if not isinstance(error, Error):
+                    log.exception("internal error")
+            task.done = True
+            del self.tasks[task]
+            if task.on_done:
+                task.on_done()

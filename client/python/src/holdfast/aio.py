@@ -1,0 +1,249 @@
+"""The client for asyncio. It has the API of holdfast.Client, and task cancellation in place of CancelToken.
+
+The core runs on the caller's event loop. A blocked loop renews nothing, and finds its locks lost at the next check.
+"""
+
+import asyncio
+import inspect
+import math
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import partial
+from typing import Self, TypeVar, Unpack
+
+from . import _common as common
+from ._common import Call, LockOptions
+from ._core import options as valid
+from ._core.holders import Holders, list_holders, next_change
+from ._core.options import Duration
+from ._core.scheduler import Task, log
+from ._network import Network
+from .errors import Closed, Error, LockLost
+
+__all__ = ["Client", "Lock", "MultiLock", "Signal"]
+
+T = TypeVar("T")
+L = TypeVar("L", bound="_Lock")
+
+
+async def _wait(network: Network, task: Task[T]) -> T:
+    """Run task in the core, and cancel it if the caller is cancelled."""
+    done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    task.on_done = lambda: None if done.done() else done.set_result(None)
+    network.step(partial(network.engine.start, task))
+    try:
+        await done
+    except BaseException:
+        network.post(partial(network.engine.interrupt, task))
+        raise
+    if task.error:
+        raise task.error
+    return task.result
+
+
+class Signal(common.BaseSignal):
+    async def wait(self, timeout: Duration | None = None) -> bool:
+        """Wait until the signal is set, the lock is released or the timeout ends. Return is_set()."""
+        call, ended = self._call, asyncio.Event()
+        until = math.inf if timeout is None else call.engine.now() + valid.seconds("timeout", timeout, 0, math.inf)
+        call.leases[0].listeners.append(ended.set)
+        try:
+            while (pause := self._pause(until)) is not None:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(pause):
+                        await ended.wait()
+        finally:
+            call.leases[0].listeners.remove(ended.set)
+        return self.is_set()
+
+
+class _Lock(common.BaseLock):
+    @property
+    def lost(self) -> Signal:
+        """Set when the lock is lost, which is before the server can grant the key again."""
+        return Signal(self._call, early=False)
+
+    @property
+    def expiring(self) -> Signal:
+        """Set when the work has to stop: `grace` before the lock would be lost, or when it is."""
+        return Signal(self._call, early=True)
+
+    async def renew(self, lease: Duration | None = None) -> None:
+        """Renew the lease now, with a new length if one is given."""
+        await _wait(self._call.network, Task(self._renewal(lease)))
+
+    async def release(self, *, delay: Duration = 0) -> None:
+        """Release the lock, and keep the key taken for the delay. Raise LockLost if it was lost before."""
+        if steps := self._release(delay):
+            await _wait(self._call.network, Task(steps))
+
+    async def _leave(self, raised: BaseException | None) -> None:
+        try:
+            await self.release()
+        except Error as error:
+            self._failed_to_leave(error, raised)
+
+
+class Lock(_Lock, common.OneKey):
+    """A granted lock."""
+
+
+class MultiLock(_Lock, common.SeveralKeys):
+    """The locks on several keys. The loss of one is the loss of all."""
+
+
+_callbacks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
+
+
+def _report_loss(callback: Callable[[LockLost], object], error: LockLost) -> None:
+    async def run() -> None:
+        try:
+            if inspect.isawaitable(result := callback(error)):
+                await result
+        except Exception:
+            log.exception("on_lost failed")
+
+    task = asyncio.create_task(run())
+    _callbacks.add(task)
+    task.add_done_callback(_callbacks.discard)
+
+
+class Client(common.BaseClient):
+    """A connection to a holdfast cluster. It belongs to the event loop that first uses it."""
+
+    def _network(self) -> Network:
+        if self._closed:
+            raise Closed("the client is closed")
+        loop, pid = asyncio.get_running_loop(), os.getpid()
+        network = self._networks.get(pid)
+        if network is None:
+            network = self._networks[pid] = Network(self._config(), self._tls, loop)
+        if network.loop is not loop:
+            raise RuntimeError("the client belongs to another event loop, create one for each loop")
+        return network
+
+    async def __aenter__(self) -> Self:
+        try:
+            await self.ping()
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self, *, release: bool = False) -> None:
+        """End all calls, and wait up to 2 s for cancellations and releases in flight.
+
+        Locks that are still held are lost. They expire with their leases, since another task may still be
+        working under them, unless release is true.
+        """
+        if not self._closed:
+            network, self._closed = self._network(), True
+            await _wait(network, Task(network.engine.close(release)))
+
+    async def ping(self) -> None:
+        """Wait up to 5 s for the leader to answer."""
+        network = self._network()
+        await _wait(network, Task(network.engine.ping()))
+
+    def lock(self, key: str, **options: Unpack[LockOptions]) -> AbstractAsyncContextManager[Lock]:
+        """Hold key for an `async with` block. Leaving the block raises LockLost if the lock was lost."""
+        return self._scope(Lock, [valid.key(key)], options)
+
+    def lock_all(self, keys: Iterable[str], **options: Unpack[LockOptions]) -> AbstractAsyncContextManager[MultiLock]:
+        """Like lock, for several keys. Callers cannot deadlock, whatever the order of their keys."""
+        return self._scope(MultiLock, valid.keys(keys), options)
+
+    async def acquire(self, key: str, **options: Unpack[LockOptions]) -> Lock:
+        """Return the lock on key, which the caller has to release."""
+        return await self._acquire(Lock, [valid.key(key)], options)
+
+    async def acquire_all(self, keys: Iterable[str], **options: Unpack[LockOptions]) -> MultiLock:
+        """Like acquire, for several keys."""
+        return await self._acquire(MultiLock, valid.keys(keys), options)
+
+    async def _acquire(self, kind: type[L], keys: list[bytes], options: LockOptions) -> L:
+        call = Call(self._network(), keys, options)
+        try:
+            await _wait(call.network, call.task)
+            call.deliver()
+        except BaseException:
+            call.network.post(call.abandon)
+            raise
+        if call.on_lost:
+            call.notify_loss(partial(_report_loss, call.on_lost))
+        return kind(self, call)
+
+    @asynccontextmanager
+    async def _scope(self, kind: type[L], keys: list[bytes], options: LockOptions) -> AsyncIterator[L]:
+        lock = await self._acquire(kind, keys, options)
+        try:
+            yield lock
+        except GeneratorExit:  # a coroutine that is being closed cannot wait
+            lock._call.network.post(lock._call.abandon)
+            raise
+        except BaseException as raised:
+            await lock._leave(raised)
+            raise
+        await lock._leave(None)
+
+    async def campaign(self, key: str, lead: Callable[[Lock], Awaitable[T]], **options: Unpack[LockOptions]) -> T:
+        """Wait, however long it takes, to be elected, and return the result of `await lead(lock)`.
+
+        lead is cancelled when lock.expiring is set, and the campaign goes on.
+        """
+        options["wait"], options["retry"] = common.CAMPAIGN_WAIT, True
+        while True:
+            lock = None
+            try:
+                async with self._scope(Lock, [valid.key(key)], options.copy()) as lock:
+                    result = await _lead(lock, lead)
+                    deposed = lock.expiring.is_set()
+                if not deposed:
+                    return result
+            except Exception as error:
+                if not (lock.expiring or isinstance(error, LockLost) if lock else isinstance(error, common.TRANSIENT)):
+                    raise
+                log.info("campaigning for %r again after: %r", key, error)
+            await asyncio.sleep(common.CAMPAIGN_PAUSE)
+
+    async def release(self, key: str, token: int | str, *, delay: Duration = 0) -> None:
+        """Release a grant by its token, whichever process acquired it."""
+        network = self._network()
+        await _wait(network, Task(common.release_token(network.engine, key, token, delay)))
+
+    async def renew(self, key: str, token: int | str, *, lease: Duration = 15) -> None:
+        """Renew a grant by its token. The lease counts from before this call."""
+        network = self._network()
+        await _wait(network, Task(common.renew_token(network.engine, key, token, lease)))
+
+    async def holders(self, key: str) -> Holders:
+        """Return the holders of key. The result may be stale, so never enter a critical section because of it."""
+        network = self._network()
+        return await _wait(network, Task(list_holders(network.engine, valid.key(key))))
+
+    async def watch(self, key: str) -> AsyncIterator[Holders]:
+        """Yield the holders of key, and again after each change. A slow consumer skips states."""
+        name, known = valid.key(key), 0
+        while True:
+            network = self._network()
+            holders = await _wait(network, Task(next_change(network.engine, name, known)))
+            known = holders.version
+            yield holders
+
+
+async def _lead(lock: Lock, lead: Callable[[Lock], Awaitable[T]]) -> T:
+    """Await lead, and interrupt it with TimeoutError when the lock is expiring."""
+    async def interrupt() -> None:
+        if await lock.expiring.wait():
+            term.reschedule(0)
+
+    async with asyncio.timeout(None) as term:
+        watcher = asyncio.create_task(interrupt())
+        try:
+            return await lead(lock)
+        finally:
+            watcher.cancel()

@@ -1,0 +1,53 @@
+"""The exceptions of this package. Invalid arguments raise ValueError or TypeError instead."""
+
+
+class Error(Exception):
+    """Base class of all holdfast errors."""
+
+
+class Timeout(Error):
+    """The key stayed taken for the whole wait. The lock was not granted."""
+
+
+class Busy(Error):
+    """A queue, the key or the server is full. The lock was not granted."""
+
+
+class Indeterminate(Error):
+    """The request may have been executed. After an acquire, do not enter the critical section."""
+
+
+class NotHeld(Error):
+    """The token is not an active grant: it was released, has expired, or never existed."""
+
+
+class LockLost(NotHeld):
+    """The lock ended before its holder released it."""
+
+
+class Refused(Error):
+    """The server rejected the request and did not execute it. `code` is the protocol's refusal code."""
+
+    def __init__(self, message: str, code: int = 0) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class Unsupported(Refused):
+    """The request needs protocol version 2, which a node of the cluster lacks."""
+
+
+class Unavailable(Error):
+    """No leader was reached in time. The request was not executed."""
+
+
+class WrongCluster(Unavailable):
+    """A node belongs to another cluster than expected. It was sent no request."""
+
+
+class Cancelled(Error):
+    """The call's CancelToken was cancelled. The lock was not granted."""
+
+
+class Closed(Error):
+    """The client is closed."""
