@@ -35,7 +35,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		r.value != "" && q.table.ValueBytes()+q.valueBytes+len(r.value) > q.cfg.MaxValueBytes:
 		q.failAcquire(s, r.owner, wire.OpBusy)
 		q.reconcileKey(k)
-	case free && !extended:
+	case free && !extended && r.waited == 0:
 		q.grant(q.newWaiter(s, r, k, false), false)
 	default:
 		w := q.newWaiter(s, r, k, extended)
@@ -45,7 +45,9 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		} else {
 			q.stats.queued.Add(1)
 		}
-		if k.head == w && (free || k.holder == unpredicted) {
+		if free {
+			q.grantHead(k, false)
+		} else if k.head == w && k.holder == unpredicted {
 			q.examine(k)
 		}
 	}
@@ -62,7 +64,7 @@ func (q *sequencer) grant(w *waiter, joined bool) {
 // grant goes into the same entry as the operation that frees the key.
 func (q *sequencer) grantHead(k *keyState, joined bool) {
 	w := k.head
-	if w.extended {
+	if w.extended || q.awaitsOthers(w) {
 		q.examine(k)
 		return
 	}
@@ -72,6 +74,7 @@ func (q *sequencer) grantHead(k *keyState, joined bool) {
 
 // freed runs after an operation that removes a holder of k has been added to the batch.
 func (q *sequencer) freed(k *keyState) {
+	q.noteHandoff(k.key)
 	if k.holder == unpredicted {
 		return // see noteEnding
 	}

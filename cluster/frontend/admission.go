@@ -100,7 +100,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 	a := &q.admission
 	holders, ended := q.holdersAfter(k, a.ending[k])
 	for w := k.head; w != nil; w = k.head {
-		if !holders.Admits(w.limit) {
+		if !holders.Admits(w.limit) || q.awaitsOthers(w) {
 			if !w.overdue {
 				return true
 			}

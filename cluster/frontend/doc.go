@@ -48,7 +48,8 @@
 // Predictions cover only plain exclusive locks. A key with a shared grant or a delayed release is
 // "unpredicted", and its grants, like all extended ones, are decided when an entry is closed
 // (admission.go). Holders requests that wait are in watch.go. A key's queue is in arrival order, except
-// that in the first five seconds of a term the time that a caller has already waited counts too.
+// that in the first five seconds of a term the time that a caller has already waited counts too
+// (requeue.go).
 //
 // # Invariants
 //
@@ -57,7 +58,8 @@
 //  2. At most one entry with grants for a key is in flight, and the table rejects the rest of them if it
 //     rejects one, so wait queues are FIFO without barging.
 //  3. A release or expiry of a key with waiters carries the next grants in the same entry
-//     (record.joined, noteEnding). With nothing in flight, the head of no queue fits.
+//     (record.joined, noteEnding). With nothing in flight, the head of no queue fits. The
+//     exception is a handoff in the first 150 ms of a term (earlyHandoffs).
 //  4. Every acquire that is read is answered exactly once, or its session is closed. On loss of
 //     leadership, requests that were never proposed are answered Moved. A request with an unknown
 //     outcome closes its session, after the session's queued acquires have been answered Moved.

@@ -48,7 +48,7 @@ func (q *sequencer) follow() {
 	clear(q.keys)
 	clear(q.renewals)
 	clear(q.expiryTokens)
-	q.admission.keys = nil
+	q.admission.keys, q.earlyHandoffs = nil, earlyHandoffs{}
 	q.inflight, q.grants, q.valueBytes, q.firstRejected = 0, 0, 0, 0
 }
 

@@ -11,10 +11,6 @@ import (
 // maxIdleWaiterMap is the largest waiters map that a session retains once the map is empty.
 const maxIdleWaiterMap = 64
 
-// requeueWindow is how long after the start of a term the waiters of the previous leader get their places
-// back. Later, the time that a request claims to have waited is ignored, so it cannot jump the queue.
-const requeueWindow = 5 * time.Second
-
 // newWaiter returns a waiter for an acquire that will be granted or queued, from the free list if
 // possible.
 func (q *sequencer) newWaiter(s *session, r *request, k *keyState, extended bool) *waiter {
@@ -139,6 +135,8 @@ func (q *sequencer) timeOutWaiters() {
 			q.makeDue(w)
 		case w.key.undecided:
 			q.postponeTimeout(w)
+		case w.key.holder == unpredicted && q.awaitsOthers(w): // it can wait no longer, and may fit
+			q.examine(w.key)
 		default:
 			q.dequeue(w)
 			q.failAcquire(w.sess, w.owner, wire.OpTimeout)

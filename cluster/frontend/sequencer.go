@@ -59,9 +59,10 @@ type sequencer struct {
 	dirty         []*session
 	expiries      []expiry // the latest expiries, for View
 
-	linger    linger
-	admission admission
-	watchers  watchers
+	linger        linger
+	earlyHandoffs earlyHandoffs
+	admission     admission
+	watchers      watchers
 }
 
 // record holds what the sequencer needs to resolve one operation of an entry.
@@ -127,6 +128,7 @@ func (q *sequencer) advanceClock(at timestamp) {
 // entries as allowed and flushes the sessions' replies.
 func (q *sequencer) flush() {
 	if q.leading {
+		q.resumeHandoffs()
 		q.timeOutWaiters()
 		q.expire()
 		q.tick()
@@ -184,6 +186,9 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 	}
 	if len(q.watchers.backlogged) > 0 {
 		wakeBy(q.mono + backlogPoll)
+	}
+	if len(q.earlyHandoffs.keys) > 0 {
+		wakeBy(q.ledAt + reconnectTime)
 	}
 	if q.pending() && q.shouldDelay() {
 		wakeBy(max(q.linger.until(), q.retryAt))

@@ -211,6 +211,35 @@ func TestTimeAlreadyWaited(t *testing.T) {
 	}
 }
 
+// A holder that releases right after a leader change must not hand the key to whichever waiter is back first.
+func TestEarlyHandoffWaitsForTheQueue(t *testing.T) {
+	for _, limit := range []uint32{1, 2} {
+		inBubble(t, nil, func(b *harness) {
+			p := b.dial2()
+			returning := func(owner uint64, key string, waitedMS uint32) wire.Request {
+				r := acquireExt(owner, key, 1, time.Minute)
+				r.WaitedMS = waitedMS
+				return r
+			}
+			p.send(acquireExt(1, "k", limit, 0))
+			token := p.next(wire.OpGranted, 1).Token
+			b.takeOver()
+			start := time.Now()
+			p.send(release(2, "k", token))
+			p.next(wire.OpReleased, 2)
+			p.send(returning(3, "k", 300), returning(4, "uncontended", 300))
+			if p.next(wire.OpGranted, 4); time.Since(start) != 0 {
+				t.Errorf("a key that was free all along was granted after %v", time.Since(start))
+			}
+			time.Sleep(100 * time.Millisecond)
+			p.send(returning(5, "k", 450))
+			if p.next(wire.OpGranted, 5); time.Since(start) != reconnectTime {
+				t.Errorf("granted after %v", time.Since(start))
+			}
+		})
+	}
+}
+
 func TestExtendedOpsNeedEveryMember(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial2()
