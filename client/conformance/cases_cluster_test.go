@@ -27,6 +27,19 @@ var clusterCases = []testCase{
 		next := waiter.succeeds().Token
 		c.require(next > token && cluster.Query("k").Token == next, "the waiter has token %d after %d", next, token)
 	}},
+	{"check-clock:real-cluster-paused-holder", func(c *trial) {
+		cluster := c.realCluster()
+		a := c.acquire(command{Key: "k", WaitMS: long, LeaseMS: 3000})
+		a.succeeds()
+		c.pause()
+		successor := cluster.Obtain("k", 255)
+		check := c.send("check", command{Target: a.ID})
+		c.resume()
+		c.require(!check.succeeds().Held, "the lock counts as held although the key has been granted again")
+		a.awaitLoss()
+		a.release(0).reply()
+		c.require(cluster.Query("k").Token == successor, "the former holder released its successor's grant")
+	}},
 	{"arguments:real-cluster", func(c *trial) {
 		cluster := c.realCluster()
 		for i, kind := range []struct {

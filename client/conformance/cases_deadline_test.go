@@ -37,12 +37,13 @@ var deadlineCases = []testCase{
 		c.once(r)
 	}},
 	{"one-deadline:kept-across-redirects", func(c *trial) {
-		n := c.connected()
+		n, target := c.connected(), c.node()
 		a := c.acquire(command{Key: "k", WaitMS: 6000})
 		first := c.sent(n, a)
 		sleepUntil(first.At.Add(3 * time.Second))
-		first.Move(c.node().Addr)
-		c.sent(c.nodes[1], a)
+		n.Set(follows(target))
+		first.Move(target.Addr)
+		c.sent(target, a)
 		took := a.fails(adapter.Indeterminate).at.Sub(first.At)
 		c.assume(took < 8*time.Second+transport, "gave up after %v: the redirect extended the deadline", took)
 	}},

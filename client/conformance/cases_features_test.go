@@ -70,6 +70,15 @@ var featureCases = []testCase{
 			a.release(0).succeeds()
 		}
 	}},
+	{"arguments:out-of-range", func(c *trial) {
+		n := c.connected()
+		for _, cmd := range []command{{WaitMS: -1000, LeaseMS: long}, {WaitMS: 86_401_000, LeaseMS: long}, {LeaseMS: 86_401_000}} {
+			cmd.Key = "k"
+			a := c.acquire(cmd)
+			c.await("the result", func() bool { c.none(n, "A", "an argument out of range was adjusted"); return a.done() })
+			a.fails(adapter.Refused)
+		}
+	}},
 	{"delayed-release:remainder", func(c *trial) {
 		n := c.connected(manual("R"))
 		a, _ := c.hold(n, "k", long, 7)

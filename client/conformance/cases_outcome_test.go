@@ -106,11 +106,11 @@ func (c *trial) cancelled(n *script.Node) (*call, *script.Request) {
 	return a, r
 }
 
-// whilePaused runs answer while the adapter is stopped, and resumes it just after the given time.
+// whilePaused runs answer while the adapter is stopped, and resumes it a second after the given time.
 func (c *trial) whilePaused(until time.Time, answer func()) {
 	c.pause()
 	answer()
-	sleepUntil(until.Add(100 * time.Millisecond))
+	sleepUntil(until.Add(time.Second))
 	c.resume()
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/faulty"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/goclient"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
@@ -31,6 +32,8 @@ func TestMain(m *testing.M) {
 		os.Exit(clustertest.Main(m))
 	case "adapter":
 		err = adapter.Serve(os.Stdin, os.Stdout, new(goclient.Adapter).Handle)
+	case "faulty":
+		err = adapter.Serve(os.Stdin, os.Stdout, (&faulty.Client{Fault: os.Args[1]}).Handle)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

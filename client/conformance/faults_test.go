@@ -1,0 +1,126 @@
+//go:build linux
+
+package conformance
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A fault is a switch in package faulty, the case that must catch it, and a part of that case's message.
+type fault struct{ name, caughtBy, message string }
+
+// faults lists first those that take longest to catch.
+var faults = []fault{
+	{"trust-long-wait", "long-wait:renewed-before-delivery", "before the grant was renewed"},
+	{"no-cancel", "cancel:confirmed", "for a cancel"},
+	{"forget-cancelled", "cancel:grant-after-the-result", "for a release"},
+	{"drop-late-grant", "late-grant:delayed-in-flight", "for a release"},
+	{"forget-earlier-attempts", "earlier-attempts:released", "for a query"},
+	{"no-rollback", "several-keys:order-and-rollback", "for a release"},
+	{"no-health-check", "unresponsive:holder-moves-on", "a new leader was available"},
+	{"restart-deadline", "one-deadline:kept-across-redirects", "extended the deadline"},
+	{"no-transport-time", "one-deadline:waits-for-the-reply", "before the total deadline"},
+	{"newline-first", "framing:newlines-in-headers", "open failed"},
+	{"whole-reads", "framing:one-byte-at-a-time", "want success"},
+	{"float-token", "framing:keys-are-opaque", "the token is"},
+	{"unchecked-text", "valid-text:rejected-before-sending", "invalid text was sent"},
+	{"replies-in-order", "correlation:any-order", "the token is"},
+	{"any-reply-grants", "invalid-reply:wrong-op", "acquire succeeded"},
+	{"owners-from-one", "owners:unique", "used twice"},
+	{"clamp-lease", "arguments:on-the-wire", "differs from the call"},
+	{"first-tls-host", "tls-host:redirect", "must be rejected"},
+	{"no-secret", "secret:on-every-session", "does not start with the hello and the secret"},
+	{"eager-secret", "withhold-secret:redirect", "the secret went to another cluster"},
+	{"first-refusal-is-final", "bad-secret:one-node", "open failed"},
+	{"no-ping", "pong-first:no-pong", "must be rejected"},
+	{"first-endpoint-only", "all-endpoints:paused-full-and-dead", "open failed"},
+	{"new-owner-after-move", "redirect:same-owner", "the owner changed"},
+	{"stay-after-move", "redirect:to-the-same-node", "had answered M"},
+	{"close-after-move", "redirect:other-replies-are-read", "want success"},
+	{"no-backoff", "backoff:without-a-leader", "does not pause"},
+	{"remember-version-1", "prefer-version-2:after-an-upgrade", "uses version 1"},
+	{"fall-back-on-close", "prefer-version-2:full-node", "uses version 1"},
+	{"no-fallback", "fallback:version-1", "open failed"},
+	{"weaken-request", "unsupported:version-1", "was weakened"},
+	{"trust-redirect", "redirect-identity:other-id", "must be rejected"},
+	{"trust-version-1", "redirect-identity:version-1-target", "must be rejected"},
+	{"ignore-name", "cluster-name:other", "must be rejected"},
+	{"ignore-mixed-ids", "mixed-endpoints:two-clusters", "one of two clusters"},
+	{"locks-survive-new-id", "new-cluster:locks-are-lost", "counts as held"},
+	{"tokens-to-new-id", "new-cluster:release-in-flight", "a token went to another cluster"},
+	{"accept-zero-id", "zero-id:connects-again", "without knowing"},
+	{"full-wait", "wire-wait:late-connection", "at most"},
+	{"round-down", "wire-wait:rounded-up", "at least"},
+	{"zero-becomes-one", "wait-zero:finds-a-connection", "a wait of 0 was changed"},
+	{"retry-wait-zero", "wait-zero:one-attempt", "sent again"},
+	{"send-late", "no-late-send:leader-after-the-wait", "sent again"},
+	{"resend", "no-resend:reset", "sent again"},
+	{"graceful-close", "close-session:reset-at-the-deadline", "without a TCP reset"},
+	{"close-current-session", "close-session:not-the-newer-one", "did not carry the acquire"},
+	{"no-queued-ms", "keep-place:redirect", "queued_ms is 0s"},
+	{"clock-before-replies", "paused-client:timeout-stays-definitive", "want timeout"},
+	{"busy-is-timeout", "results:busy", "want busy"},
+	{"ignore-total-deadline", "late-grant:after-the-total-deadline", "acquire succeeded"},
+	{"deliver-expired", "late-grant:after-the-lease", "acquire succeeded"},
+	{"release-any-holder", "orphans:only-its-own", "another holder's grant"},
+	{"attempt-keeps-owner", "new-attempt:new-owner-same-deadline", "the owner of the first"},
+	{"unconfirmed-timeout", "attempt-timeout:unconfirmed", "want indeterminate"},
+	{"no-renewal", "renew:beyond-the-lease", "not kept"},
+	{"lost-with-session", "keep-holding:without-a-leader", "given up"},
+	{"lease-from-grant-reply", "lease-deadline:from-the-acquire", "after its lease deadline"},
+	{"lease-from-keep-reply", "lease-deadline:from-the-keep", "after its lease deadline"},
+	{"unbounded-waited-ms", "lease-deadline:excessive-waited-ms", "after its lease deadline"},
+	{"late-signal", "loss-signal:before-the-lease-ends", "could have granted"},
+	{"count-ticks", "check-clock:after-a-pause", "after a pause"},
+	{"ignore-not-held", "not-held:ends-the-lock", "outlived the N"},
+	{"held-until-released", "release:ends-the-lock-at-once", "release is unanswered"},
+	{"release-once", "release:retried", "want success"},
+	{"restart-delay", "delayed-release:remainder", "starts the delay again"},
+	{"plain-release-instead", "delayed-release:refused", "release succeeded"},
+	{"mix-pages", "watch:pages", "inconsistent list"},
+	{"unsorted-keys", "several-keys:order-and-rollback", "key 1 is"},
+}
+
+func (f fault) testCase(t *testing.T) testCase {
+	cases := allCases()
+	i := slices.IndexFunc(cases, func(tc testCase) bool { return tc.name == f.caughtBy })
+	if i < 0 {
+		t.Fatalf("fault %s names no case", f.name)
+	}
+	return cases[i]
+}
+
+// TestFaultsAreCaught runs each fault against the case that must catch it.
+func TestFaultsAreCaught(t *testing.T) {
+	ownTest(t)
+	t.Parallel()
+	var names []string
+	for _, f := range faults {
+		names = append(names, f.name)
+	}
+	concurrently(t, names, func(t *testing.T, i int) {
+		f := faults[i]
+		var got *failure
+		for range attempts { // starvation can hide a fault, or fail the case for another reason
+			if got = try(t, self(t, "faulty")+" "+f.name, f.testCase(t)); got != nil && strings.Contains(got.message, f.message) {
+				t.Logf("%s: %s", f.caughtBy, got.message)
+				return
+			}
+		}
+		if got == nil {
+			t.Fatalf("the client passes %s", f.caughtBy)
+		}
+		t.Fatalf("%s fails with %q, want %q\n%s", f.caughtBy, got.message, f.message, got.transcript)
+	})
+}
+
+// TestWithoutFaults is the control: with no fault switched on, the same client passes the same cases.
+func TestWithoutFaults(t *testing.T) {
+	ownTest(t)
+	t.Parallel()
+	runCases(t, self(t, "faulty")+" none", slices.DeleteFunc(allCases(), func(tc testCase) bool {
+		return !slices.ContainsFunc(faults, func(f fault) bool { return f.caughtBy == tc.name })
+	}))
+}

@@ -1,0 +1,169 @@
+// Package faulty is a minimal client with switchable faults, which shows that the conformance suite
+// fails a client that breaks a rule. Each call of Client.has marks one fault. Do not use it as a model:
+// it is slow, and correct only as far as the cases that catch its faults go.
+package faulty
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+const transport = 5 * time.Second
+
+// A Client is its own adapter.
+type Client struct {
+	Fault string // the one fault that is switched on
+
+	config   adapter.Command
+	tls      *tls.Config
+	dialing  sync.Mutex
+	current  atomic.Pointer[session]
+	version1 atomic.Bool
+	owners   atomic.Uint64
+	locks    sync.Map // command ID to *lock
+}
+
+func (c *Client) has(fault string) bool { return c.Fault == fault }
+
+func (c *Client) newOwner() uint64 {
+	if c.has("owners-from-one") {
+		return c.owners.Add(1)
+	}
+	return rand.Uint64() | 1
+}
+
+// Handle is an [adapter.Handler].
+func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adapter.Reply)) adapter.Reply {
+	target, _ := c.locks.Load(cmd.Target)
+	switch cmd.Op {
+	case "open":
+		return adapter.Reply{Error: c.open(cmd)}
+	case "acquire":
+		l, kind := c.acquire(ctx, cmd, time.Now())
+		if l == nil {
+			return adapter.Reply{Error: kind}
+		}
+		c.locks.Store(cmd.ID, l)
+		go l.monitor(func() { emit(adapter.Reply{Lost: cmd.ID}) })
+		if c.has("float-token") {
+			return adapter.Reply{Token: l.token &^ (1<<11 - 1)}
+		}
+		return adapter.Reply{Token: l.token, Slot: l.slot}
+	case "acquire_all":
+		return adapter.Reply{Error: c.acquireAll(ctx, cmd)}
+	case "check":
+		return adapter.Reply{Held: target.(*lock).held()}
+	case "release":
+		return adapter.Reply{Error: target.(*lock).release(millis(cmd.DelayMS))}
+	case "watch":
+		return adapter.Reply{Error: c.watch(cmd, emit)}
+	}
+	return adapter.Reply{Error: adapter.Unimplemented}
+}
+
+func (c *Client) open(cmd adapter.Command) (kind string) {
+	c.config = cmd
+	if cmd.CA != "" {
+		pem, _ := os.ReadFile(cmd.CA) // without it, no certificate is accepted
+		c.tls = &tls.Config{RootCAs: x509.NewCertPool()}
+		c.tls.RootCAs.AppendCertsFromPEM(pem)
+	}
+	_, kind = c.connect(time.Now().Add(transport))
+	return kind
+}
+
+// request sends an idempotent request until it is answered. It also returns when the last attempt was sent.
+func (c *Client) request(cluster [16]byte, until time.Time, build func() wire.Request) (_ wire.Reply, sent time.Time, kind string) {
+	for {
+		s, kind := c.connect(until)
+		if s == nil {
+			return wire.Reply{}, sent, kind
+		}
+		req := build()
+		req.Owner, sent = c.newOwner(), time.Now()
+		switch {
+		case s.id != cluster && !c.has("tokens-to-new-id"):
+			return wire.Reply{}, sent, adapter.NotHeld
+		case !s.version2 && (req.Op == wire.OpHolders || req.Op == wire.OpReleaseAfter):
+			return wire.Reply{}, sent, adapter.Refused
+		}
+		select {
+		case rep, ok := <-s.ask(req):
+			if ok && rep.Op != wire.OpMoved {
+				return rep, sent, kindOf(rep)
+			}
+			if c.has("release-once") {
+				return rep, sent, adapter.Indeterminate
+			}
+		case <-time.After(time.Until(until)):
+			return wire.Reply{}, sent, adapter.Indeterminate
+		}
+	}
+}
+
+func kindOf(rep wire.Reply) string {
+	return map[wire.Op]string{
+		wire.OpTimeout: adapter.Timeout, wire.OpBusy: adapter.Busy, wire.OpRefused: adapter.Refused, wire.OpNotHeld: adapter.NotHeld,
+	}[rep.Op]
+}
+
+func (c *Client) acquireAll(ctx context.Context, cmd adapter.Command) string {
+	start, keys := time.Now(), cmd.Keys
+	if !c.has("unsorted-keys") {
+		keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+	}
+	var locks []*lock
+	for _, cmd.Key = range keys {
+		l, kind := c.acquire(ctx, cmd, start)
+		if l == nil {
+			for _, l := range locks {
+				if !c.has("no-rollback") {
+					l.release(0)
+				}
+			}
+			return kind
+		}
+		locks = append(locks, l)
+	}
+	return ""
+}
+
+func (c *Client) watch(cmd adapter.Command, emit func(adapter.Reply)) string {
+	var list []adapter.Holder
+	for req := (wire.Request{Op: wire.OpHolders, Text: []byte(cmd.Key)}); ; {
+		rep, _, kind := c.request(c.current.Load().id, time.Now().Add(time.Minute+transport), func() wire.Request { return req })
+		if kind != "" {
+			return kind
+		}
+		if req.Token == 0 {
+			list = []adapter.Holder{}
+		} else if rep.HoldersVersion != req.HoldersVersion && !c.has("mix-pages") {
+			req.Token = 0
+			continue
+		}
+		page, _ := wire.ParsePage(rep.Text)
+		for _, h := range page {
+			list = append(list, adapter.Holder{Token: h.Token, Value: h.Value})
+		}
+		req.HoldersVersion, req.Token, req.WaitMS = rep.HoldersVersion, rep.Token, 0
+		if rep.Token == 0 {
+			emit(adapter.Reply{ID: cmd.ID, Holders: list})
+			req.WaitMS = 60_000
+		}
+	}
+}
+
+func millis(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// ceil returns d in the given unit, rounded up.
+func ceil(d, unit time.Duration) uint32 { return uint32((max(d, 0) + unit - 1) / unit) }

@@ -1,0 +1,164 @@
+package faulty
+
+import (
+	"crypto/tls"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// connect returns the session with the leader, or the kind of error.
+func (c *Client) connect(until time.Time) (*session, string) {
+	for ; time.Now().Before(until); c.backOff() {
+		if s, refused := c.discover(); refused {
+			return nil, adapter.Refused
+		} else if s != nil && time.Now().Before(until) {
+			return s, ""
+		}
+	}
+	return nil, adapter.Unavailable
+}
+
+func (c *Client) backOff() {
+	if !c.has("no-backoff") {
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// A probe is the result of dialing one address.
+type probe struct {
+	id      [16]byte
+	leader  *session
+	refused bool
+}
+
+// discover dials every endpoint once, unless the current session is usable.
+func (c *Client) discover() (leader *session, refused bool) {
+	c.dialing.Lock()
+	defer c.dialing.Unlock()
+	if s := c.current.Load(); s != nil && !s.retired.Load() {
+		return s, false
+	}
+	endpoints := c.config.Endpoints
+	if c.has("first-endpoint-only") {
+		endpoints = endpoints[:1]
+	}
+	probes := make([]probe, len(endpoints))
+	var wg sync.WaitGroup
+	for i, addr := range endpoints {
+		wg.Go(func() { probes[i] = c.probe(addr, nil) })
+	}
+	wg.Wait()
+	refusals, ids := 0, map[[16]byte]bool{}
+	for _, p := range probes {
+		if p.id != [16]byte{} {
+			ids[p.id] = true
+		}
+		if p.refused {
+			refusals++
+		}
+		if leader == nil {
+			leader = p.leader
+		}
+	}
+	if len(ids) > 1 && !c.has("ignore-mixed-ids") {
+		leader = nil
+	}
+	for _, p := range probes {
+		if p.leader != nil && p.leader != leader {
+			p.leader.reset()
+		}
+	}
+	if leader != nil {
+		c.current.Store(leader)
+		go leader.checkHealth()
+	}
+	return leader, refusals == len(probes) || refusals > 0 && c.has("first-refusal-is-final")
+}
+
+// probe shakes hands with addr, to which from has redirected unless it is nil, and follows one redirect.
+func (c *Client) probe(addr string, from *session) (p probe) {
+	s := c.hello(addr)
+	if s == nil {
+		return p
+	}
+	defer func() {
+		if p.leader != s {
+			s.reset()
+		}
+	}()
+	p.id = s.id
+	trusted := c.trusts(s, from)
+	if c.config.Secret != "" && !c.has("no-secret") && (trusted || c.has("eager-secret")) {
+		p.refused = s.call(wire.Request{Op: wire.OpSecret, Text: []byte(c.config.Secret)}).Op == wire.OpRefused
+	}
+	if !trusted || p.refused {
+		return p
+	}
+	rep := wire.Reply{Op: wire.OpPong}
+	if !c.has("no-ping") {
+		rep = s.call(wire.Request{Op: wire.OpPing})
+	}
+	switch {
+	case rep.Op == wire.OpPong && (!s.version2 || s.id != [16]byte{} || c.has("accept-zero-id")):
+		p.leader = s
+	case rep.Op == wire.OpMoved && len(rep.Text) > 0 && from == nil:
+		p.leader = c.probe(string(rep.Text), s).leader
+	}
+	return p
+}
+
+func (c *Client) trusts(s, from *session) bool {
+	switch {
+	case from == nil:
+		return c.config.Cluster == "" || s.name == c.config.Cluster || c.has("ignore-name")
+	case !s.version2:
+		return from.oldest < 2 || c.has("trust-version-1")
+	}
+	return s.id == from.id || c.has("trust-redirect")
+}
+
+// hello opens a session with the highest version that the node has, or returns nil.
+func (c *Client) hello(addr string) *session {
+	for version := uint8(wire.Version2); version > 0; version-- {
+		if version == wire.Version2 && c.version1.Load() {
+			continue
+		}
+		s := c.dial(addr)
+		if s == nil {
+			return nil
+		}
+		rep := s.call(wire.Request{Op: wire.OpHello, Version: version})
+		if rep.Op == wire.OpWelcome || rep.Op == wire.OpHelloOK {
+			s.version2, s.id, s.name, s.oldest = rep.Op == wire.OpWelcome, rep.ClusterID, string(rep.Text), rep.Version
+			return s
+		}
+		s.reset()
+		if c.has("no-fallback") || !s.badVersion.Load() && !c.has("fall-back-on-close") {
+			return nil
+		}
+		c.version1.Store(c.has("remember-version-1") || c.has("fall-back-on-close"))
+	}
+	return nil
+}
+
+func (c *Client) dial(addr string) *session {
+	conn, err := net.DialTimeout("tcp", addr, time.Second)
+	if err != nil {
+		return nil
+	}
+	s := &session{c: c, tcp: conn.(*net.TCPConn), conn: conn}
+	if c.tls != nil {
+		if c.has("first-tls-host") {
+			addr = c.config.Endpoints[0]
+		}
+		config := c.tls.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(addr)
+		s.conn = tls.Client(conn, config)
+	}
+	go s.read()
+	return s
+}

@@ -1,0 +1,117 @@
+package faulty
+
+import (
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+const tick = 50 * time.Millisecond
+
+type lock struct {
+	c       *Client
+	session *session // on which it was granted
+	key     string
+	token   uint64
+	slot    int
+	lease   time.Duration
+
+	mu       sync.Mutex
+	deadline time.Time
+	ticks    int // of monitor, since the last renewal
+	ended    bool
+}
+
+func (l *lock) extend(from time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.deadline, l.ticks = from.Add(l.lease-l.lease/10), 0
+}
+
+func (l *lock) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+}
+
+func (l *lock) held() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	expired := time.Now().After(l.deadline)
+	if l.c.has("count-ticks") {
+		expired = time.Duration(l.ticks)*tick > l.lease*9/10
+	}
+	replaced := l.c.current.Load().id != l.session.id && !l.c.has("locks-survive-new-id")
+	l.ended = l.ended || expired || replaced || l.c.has("lost-with-session") && l.session.retired.Load()
+	return !l.ended
+}
+
+// monitor calls lost when the lock has ended.
+func (l *lock) monitor(lost func()) {
+	for l.held() {
+		time.Sleep(tick)
+		l.mu.Lock()
+		l.ticks++
+		l.mu.Unlock()
+	}
+	if l.c.has("late-signal") {
+		time.Sleep(l.lease / 5)
+	}
+	lost()
+}
+
+func (l *lock) renew() {
+	for !l.c.has("no-renewal") {
+		if time.Sleep(l.lease / 3); !l.held() {
+			return
+		}
+		l.keep()
+	}
+}
+
+// keep renews the lock once and reports whether that succeeded.
+func (l *lock) keep() bool {
+	_, sent, kind := l.c.request(l.session.id, time.Now().Add(l.lease), func() wire.Request {
+		req := wire.Request{Op: wire.OpKeep, Token: l.token, Text: []byte(l.key), Lease: uint8(ceil(l.lease, time.Second))}
+		if l.lease > 255*time.Second {
+			req.Op, req.LeaseMS = wire.OpKeepExt, ceil(l.lease, time.Millisecond)
+		}
+		return req
+	})
+	switch {
+	case kind == "" && l.c.has("lease-from-keep-reply"):
+		l.extend(time.Now())
+	case kind == "":
+		l.extend(sent)
+	case kind == adapter.NotHeld && !l.c.has("ignore-not-held"):
+		l.end()
+	}
+	return kind == ""
+}
+
+// release returns the kind of error.
+func (l *lock) release(delay time.Duration) string {
+	if l.c.has("held-until-released") {
+		defer l.end()
+	} else {
+		l.end()
+	}
+	start := time.Now()
+	_, _, kind := l.c.request(l.session.id, start.Add(transport), func() wire.Request {
+		left := delay - time.Since(start)
+		if l.c.has("restart-delay") {
+			left = delay
+		}
+		req := wire.Request{Op: wire.OpRelease, Token: l.token, Text: []byte(l.key)}
+		if left > 0 {
+			req.Op, req.DelayMS = wire.OpReleaseAfter, ceil(left, time.Millisecond)
+		}
+		return req
+	})
+	if kind == adapter.Refused && delay > 0 && l.c.has("plain-release-instead") {
+		return l.release(0)
+	}
+	return kind
+}
