@@ -1,7 +1,7 @@
 // The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
 
 import type { Cluster } from "./cluster";
-import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError } from "./errors";
+import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
 import type { Terms } from "./input";
 import { Orphans } from "./orphans";
 import { discard, keep, TRANSPORT_MS } from "./requests";
@@ -86,9 +86,13 @@ export class Acquire {
   /** Makes one attempt, with one owner. */
   async #attempt(): Promise<Grant> {
     const owner = newOwner();
-    for (;;) {
+    for (let first = true; ; first = false) {
       aborted(this.signals)?.throwIfAborted();
-      if (now() >= this.#sendDeadline) throw this.#timeout();
+      if (now() >= this.#sendDeadline) {
+        // Callers take the timeout of an immediate attempt to mean that the key is held.
+        if (first && this.terms.waitMs > 0) throw this.#timeout();
+        throw new UnavailableError(`${this.#name}: no leader took the request in time`);
+      }
       const session = this.cluster.session ?? await this.cluster.leader(this.#sendDeadline, this.signals);
       this.#checkSupport(session);
       const exchange = session.sendAcquire((time) => this.#build(session, time), owner);

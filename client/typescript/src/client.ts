@@ -82,6 +82,7 @@ export class Client {
       } catch (error) {
         // A LockLostError of another lock, which lead has let through, is a failure like any other.
         if (!lock?.lost) throw error;
+        if (!aborted(signals)) runtime.cluster.config.warn(`campaigning again: ${messageOf(error)}`);
       }
       await runtime.keepAlive(sleep(backoff(4, 200), signals));
       aborted(signals)?.throwIfAborted();

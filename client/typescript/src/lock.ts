@@ -13,6 +13,7 @@ import { at, now } from "./time";
 import type { Cancel } from "./time";
 
 const MAX_RENEWAL_INTERVAL_MS = 85_000;
+const ENDED_BY_CLUSTER = "it has expired, or was broken or released by its token";
 
 export class HeldLock implements Lock {
   readonly key: string;
@@ -165,7 +166,7 @@ export class HeldLock implements Lock {
       start = await keep(this.#runtime.cluster, this.#grant, leaseMs, this.#deadline, [this.#renewals.signal]);
     } catch (error) {
       this.#renewalError = error;
-      if (error instanceof NotHeldError) this.lose("it has expired, or was broken or released by its token");
+      if (error instanceof NotHeldError) this.lose(ENDED_BY_CLUSTER);
       throw this.held ? error : this.#endedError();
     }
     if (!this.held) throw this.#endedError(); // a late reply does not revive the lock
@@ -190,7 +191,10 @@ export class HeldLock implements Lock {
     try {
       await releasing;
     } catch (error) {
-      if (error instanceof NotHeldError) throw new LockLostError(`lost the lock on ${quote(this.key)}: ${error.message}`);
+      if (error instanceof NotHeldError) {
+        this.#notify(ENDED_BY_CLUSTER);
+        throw this.#endedError();
+      }
       this.#releasing = undefined; // the caller may try again
       throw error;
     }

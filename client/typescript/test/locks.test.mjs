@@ -1,0 +1,208 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { BusyError, ClosedError, LockLostError, NotHeldError, RefusedError, TimeoutError, WrongClusterError } from "../dist/index.js";
+import { eventually, startCluster, tokens, waiters } from "./harness.mjs";
+
+const cluster = await startCluster(["--", "--max-lease", "1h"]);
+after(() => cluster.stop());
+
+test("pipelined callers exclude each other, with increasing tokens", async (t) => {
+  const client = cluster.client(t);
+  const { signal } = new AbortController();
+  let [count, last] = [0, 0n];
+  await Promise.all(Array.from({ length: 50 }, () => client.withLock("counter", { signal }, async ({ token }) => {
+    assert.ok(token > last);
+    const read = count;
+    await sleep(1);
+    [count, last] = [read + 1, token];
+  })));
+  assert.equal(count, 50);
+});
+
+test("any one node leads to the leader", async (t) => {
+  for (const endpoint of cluster.endpoints) {
+    const client = cluster.client(t, {}, endpoint.replace("127.0.0.1", "localhost"));
+    assert.equal(await client.withLock("any/😀\0", {}, () => 42), 42);
+  }
+});
+
+test("withLock releases when its function throws", async (t) => {
+  const client = cluster.client(t);
+  await assert.rejects(client.withLock("throws", {}, () => JSON.parse("{")), SyntaxError);
+  assert.deepEqual(await tokens(client, "throws"), []);
+});
+
+test("timeout, refusal and a wrong cluster are distinct", async (t) => {
+  const client = cluster.client(t);
+  await client.acquire("taken");
+  await assert.rejects(client.acquire("taken", { waitMs: 0 }), TimeoutError);
+  await assert.rejects(client.acquire("taken", { waitMs: 50 }), { name: "TimeoutError", code: "timeout" });
+  await assert.rejects(client.acquire("long", { leaseMs: 7_200_000 }), RefusedError);
+  await assert.rejects(cluster.client(t, { clusterName: "other" }).ping(), WrongClusterError);
+  await cluster.client(t, { clusterName: client.cluster.name }).ping();
+});
+
+test("a lock is renewed in the background unless that is turned off", async (t) => {
+  const client = cluster.client(t);
+  const renewed = await client.acquire("renewed", { leaseMs: 2500 });
+  const manual = await client.acquire("manual", { leaseMs: 3000, autoRenew: false });
+  await manual.renew();
+  await client.acquire("manual");
+  assert.ok(manual.signal.reason instanceof LockLostError);
+  await assert.rejects(manual.release(), LockLostError);
+  assert.ok(renewed.held);
+  await renewed.release();
+  await renewed.release();
+  assert.ok(!renewed.held && renewed.signal.aborted);
+});
+
+test("semaphores and read locks", async (t) => {
+  const client = cluster.client(t);
+  const pair = await Promise.all([0, 1].map(() => client.acquire("pool", { limit: 2 })));
+  assert.deepEqual(pair.map((lock) => lock.slot), [0, 1]);
+  await assert.rejects(client.acquire("pool", { limit: 2, waitMs: 0 }), TimeoutError);
+  const readers = await Promise.all([0, 1, 2].map(() => client.acquire("rw", { shared: true })));
+  const writer = client.acquire("rw");
+  await waiters(client, "rw", 1);
+  await Promise.all(readers.map((lock) => lock.release()));
+  assert.deepEqual([(await writer).token], await tokens(client, "rw"));
+});
+
+test("holders lists every page, with labels and values", async (t) => {
+  const client = cluster.client(t, { label: "läbel" });
+  const value = "\ufeff" + "v".repeat(1000);
+  const locks = await Promise.all(Array.from({ length: 40 }, () => client.acquire("paged", { shared: true, value })));
+  const { holders } = await client.holders("paged");
+  assert.deepEqual(holders.map((h) => [h.token, h.label, h.value, h.limit]), locks.map((l) => [l.token, "läbel", value, Infinity]));
+});
+
+test("atLeastMs and delayMs keep the key taken", async (t) => {
+  const client = cluster.client(t);
+  await client.withLock("once", { atLeastMs: 600_000 }, () => undefined);
+  await (await client.acquire("delayed")).release({ delayMs: 600_000 });
+  for (const key of ["once", "delayed"]) {
+    const [holder] = (await client.holders(key)).holders;
+    assert.ok(holder.released && holder.remainingMs > 500_000);
+  }
+  await assert.rejects(client.withLock("too-long", { atLeastMs: 7_200_000 }, () => undefined), RefusedError);
+  assert.equal((await tokens(client, "too-long")).length, 1);
+});
+
+test("another client renews and releases by token, and the holder finds out", async (t) => {
+  const [client, other] = [cluster.client(t), cluster.client(t)];
+  const work = client.withLock("token", { leaseMs: 3000 }, async ({ token, signal }) => {
+    await other.renew("token", token, { leaseMs: 600_000 });
+    assert.ok((await other.holders("token")).holders[0].remainingMs > 500_000);
+    await other.release("token", `${token}\n`);
+    await assert.rejects(other.release("token", token), NotHeldError);
+    await assert.rejects(other.renew("token", token, { leaseMs: 1000 }), NotHeldError);
+    await sleep(60_000, undefined, { signal });
+  });
+  await assert.rejects(work, (error) => error instanceof LockLostError && error.cause.name === "AbortError");
+});
+
+test("an aborted wait leaves the queue, and an abort reaches the function", async (t) => {
+  const client = cluster.client(t);
+  const controller = new AbortController();
+  const { signal } = controller;
+  const reason = new Error("stop");
+  await client.withLock("abort", { signal }, async (lock) => {
+    const waiting = client.acquire("abort", { signal });
+    await waiters(client, "abort", 1);
+    controller.abort(reason);
+    await assert.rejects(waiting, reason);
+    await waiters(client, "abort", 0);
+    assert.ok(lock.held && lock.signal.reason === reason);
+  });
+  await assert.rejects(client.acquire("abort", { signal }), reason);
+  assert.deepEqual(await tokens(client, "abort"), []);
+});
+
+test("several keys: no deadlock, all or none, and one loss is the loss of all", async (t) => {
+  const client = cluster.client(t);
+  await Promise.all([["a", "b", "c"], ["c", "b", "a"], ["b", "a", "b"]].map((keys) => client.withLocks(keys, {}, () => sleep(5))));
+  const set = await client.acquireAll(["c", "b"]);
+  assert.deepEqual([set.token("b")], await tokens(client, "b"));
+  await assert.rejects(client.acquireAll(["a", "b"], { waitMs: 0 }), TimeoutError);
+  assert.deepEqual(await tokens(client, "a"), []);
+  await client.release("b", set.token("b"));
+  assert.ok(!set.held && set.signal.aborted);
+  await assert.rejects(set.release(), LockLostError);
+  assert.deepEqual(await tokens(client, "c"), []);
+});
+
+test("several keys start over if one is lost during the wait", async (t) => {
+  const client = cluster.client(t);
+  const blocker = await client.acquire("over/b");
+  const waiting = client.acquireAll(["over/a", "over/b"]);
+  await waiters(client, "over/b", 1);
+  const [first] = await tokens(client, "over/a");
+  await client.release("over/a", first);
+  await eventually(async () => (await tokens(client, "over/a")).length > 0);
+  await blocker.release();
+  assert.ok((await waiting).token("over/a") > first);
+});
+
+test("a candidate campaigns again after a lost term, and a watch follows it", async (t) => {
+  const warnings = [];
+  const client = cluster.client(t, { onWarning: (message) => warnings.push(message) });
+  const controller = new AbortController();
+  const { signal } = controller;
+  const terms = [];
+  const campaign = client.campaign("primary", { value: "db1", signal }, async (lock) => {
+    terms.push(lock.token);
+    await once(lock.signal, "abort");
+    return "resigned";
+  });
+  const seen = [];
+  await assert.rejects(async () => {
+    for await (const { holders: [leader] } of client.watch("primary", { signal })) {
+      if (!leader) continue;
+      assert.equal(leader.value, "db1");
+      await eventually(() => terms.includes(leader.token));
+      if (seen.push(leader.token) === 1) await client.release("primary", leader.token);
+      else controller.abort();
+    }
+  }, { name: "AbortError" });
+  assert.equal(await campaign, "resigned");
+  assert.deepEqual(seen, terms);
+  assert.match(warnings.join(), /^campaigning again: lost the lock on "primary"/);
+});
+
+test("a leader that fails before it has noticed its loss campaigns again", async (t) => {
+  const [client, other] = [cluster.client(t, { onWarning: () => undefined }), cluster.client(t)];
+  let terms = 0;
+  await client.campaign("fenced", {}, async ({ token }) => {
+    if (++terms > 1) return;
+    await other.release("fenced", token);
+    throw new Error("stale token");
+  });
+  assert.equal(terms, 2);
+});
+
+test("close ends waits and watches, and loses locks without releasing them", async (t) => {
+  const [client, other] = [cluster.client(t), cluster.client(t)];
+  const lock = await client.acquire("close");
+  const watch = client.watch("close");
+  await watch.next();
+  const ended = [client.acquire("close"), watch.next(), client.campaign("close", {}, assert.fail)].map((c) => assert.rejects(c, ClosedError));
+  await waiters(other, "close", 2);
+  await client.close();
+  await Promise.all(ended);
+  assert.ok(lock.signal.reason instanceof LockLostError);
+  assert.deepEqual(await tokens(other, "close"), [lock.token]);
+  await assert.rejects(client.ping(), ClosedError);
+});
+
+test("a call beyond the limit of waiting calls is busy", async (t) => {
+  const client = cluster.client(t);
+  const lock = await client.acquire("crowd");
+  const controller = new AbortController();
+  const calls = Array.from({ length: 12_288 }, () => client.acquire("crowd", { signal: controller.signal }));
+  const extra = client.acquire("crowd");
+  controller.abort();
+  await Promise.all([assert.rejects(extra, BusyError), Promise.allSettled(calls)]);
+  await lock.release();
+});

@@ -1,0 +1,77 @@
+// What depends on the whole process: a blocked event loop, the clocks, and when Node exits.
+
+import assert from "node:assert/strict";
+import { after, describe, it } from "node:test";
+import { runScript, startCluster } from "./harness.mjs";
+
+const cluster = await startCluster();
+
+/** Runs code that must finish, exit by itself and print no warning. */
+async function passes(code) {
+  const { stdout, stderr } = await runScript(cluster, `
+    const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+    ${code};
+    console.log("done");`);
+  assert.equal(stdout + stderr, "done\n");
+}
+
+describe("a process", { concurrency: 3 }, () => {
+  after(() => cluster.stop());
+
+  const checks = [
+    "assert.equal(lock.held, false)",
+    "assert.equal(signal.aborted, true)",
+    "assert.ok(signal.reason instanceof holdfast.LockLostError)",
+    "assert.throws(() => signal.throwIfAborted(), holdfast.LockLostError)",
+  ];
+  it("finds a lock lost at the first check after blocking the event loop", () => passes(`
+    const checks = [${checks.map((check) => `(lock, signal) => ${check}`)}];
+    const cases = await Promise.all(checks.flatMap((check, i) => [
+      client.acquire("blocked/" + i, { leaseMs: 2000 }),
+      client.acquireAll(["blocked/a" + i, "blocked/b" + i], { leaseMs: 2000 }),
+    ].map(async (call) => ({ check, lock: await call, signal: (await call).signal }))));
+    let events = 0;
+    for (const { signal } of cases) signal.addEventListener("abort", () => events++);
+    assert.ok(cases.every(({ signal }) => signal instanceof AbortSignal && !signal.aborted));
+    block(1900);
+    for (const { check, lock, signal } of cases) check(lock, signal);
+    assert.equal(events, cases.length)`));
+
+  it("fails a withLock whose function blocked beyond the lease", () => passes(`
+    let ran = false;
+    await assert.rejects(client.withLock("blocked", { leaseMs: 2000 }, () => { ran = block(2000); }), holdfast.LockLostError);
+    assert.ok(ran)`));
+
+  it("does not report a timeout for an immediate attempt that was never sent", () => passes(`
+    await client.ping();
+    const attempt = client.acquire("unsent", { waitMs: 0 });
+    block(5100);
+    await assert.rejects(attempt, holdfast.UnavailableError);
+    assert.deepEqual((await client.holders("unsent")).holders, [])`));
+
+  it("tells a function to stop while the lock is still held", () => passes(`
+    let held;
+    await assert.rejects(client.withLock("notice", { leaseMs: 4000, autoRenew: false }, async (lock) => {
+      await new Promise((resolve) => lock.signal.addEventListener("abort", resolve));
+      held = lock.held;
+    }), holdfast.LockLostError);
+    assert.ok(held)`));
+
+  it("notices a suspension, but not a step of the wall clock", { skip: process.platform !== "linux" }, () => passes(`
+    const { default: os } = await import("node:os");
+    const [wall, uptime] = [Date.now, os.uptime];
+    const lock = await client.acquire("suspended", { leaseMs: 600_000 });
+    Date.now = () => wall() + 3_600_000;
+    assert.ok(lock.held);
+    Date.now = () => wall() + 7_200_000;
+    os.uptime = () => uptime() + 3600;
+    assert.ok(!lock.held)`));
+
+  it("exits while its client is idle", () => passes("await client.withLock('idle', {}, () => 1)"));
+  it("exits although a lock was never released", () => passes("await client.acquire('forgotten')"));
+  it("exits after leaving a watch", () => passes("for await (const state of client.watch('left')) break"));
+  it("exits after close", () => passes("await client.acquire('closed'); await client.close()"));
+  it("stays alive while it waits", () => passes(`
+    await client.acquire("alive", { leaseMs: 1000, autoRenew: false });
+    await client.acquire("alive")`));
+});
