@@ -48,6 +48,7 @@ test:
 	$(GO) test -tags $(TAGS) -count=1 -run '$(UNRACED)' ./cluster
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -skip '$(UNRACED)' -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
+	@$(MAKE) --no-print-directory test-typescript
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
 
 # Separate modules. Their tests mostly wait for clusters to start, so they run in parallel.
@@ -58,6 +59,19 @@ test-bench:
 test-browser:
 	@mkdir -p bin
 	cd $(BROWSER) && $(GO) test -tags $(TAGS) -count=1 -timeout 8m -v -artifacts -outputdir $(CURDIR)/bin
+
+# The TypeScript client. Debian's eslint finds its modules through NODE_PATH when Node comes from elsewhere.
+.PHONY: test-typescript lint-typescript
+test-typescript: build
+	@set -e; for tool in node npm tsc; do command -v $$tool >/dev/null && continue; \
+	    echo "NOT TESTED: the TypeScript client needs $$tool (Debian: nodejs, npm, node-typescript)"; [ "$$CI" != true ]; exit; done; \
+	  set -x; client/typescript/build; \
+	  node --test --test-concurrency=2 --test-reporter=spec client/typescript/test/*.test.mjs; \
+	  $(GO) test -tags $(TAGS) -count=1 -run 'TestConformance$$' ./client/conformance -adapter client/typescript/conformance/adapter
+lint-typescript:
+	@command -v tsc >/dev/null && command -v eslint >/dev/null || { echo "tsc or eslint is missing: apt-get install node-typescript eslint node-babel7" >&2; exit 1; }
+	tsc -p client/typescript --noEmit
+	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .ts,.mjs,.cjs --ignore-pattern dist/ client/typescript
 
 # The fault tests at a scale that is too slow to run for every change.
 test-long:
@@ -97,7 +111,7 @@ drill: build
 	  trap 'kill $$dev; wait $$dev; rm -rf "$$dir"' EXIT; trap 'exit 130' INT; trap 'exit 143' TERM HUP; \
 	  $(BIN) drill --base-port 17420 --data-dir "$$dir" --rounds $(ROUNDS) --report bin/drill.html
 
-lint:
+lint: lint-typescript
 	@files=$$(gofmt -l .); if [ -n "$$files" ]; then echo "not formatted: $$files" >&2; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./...
 	cd deploy && $(GO) vet -tags $(TAGS) ./...
@@ -142,4 +156,4 @@ docs: build
 	$(BIN) docs docs/reference/cli.md
 
 clean:
-	rm -rf bin
+	rm -rf bin client/typescript/dist
