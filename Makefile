@@ -20,7 +20,7 @@ AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-deploy test-bench test-browser test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-browser test-python lint-python test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
 
 run: build
 	$(BIN) dev
@@ -48,7 +48,7 @@ test:
 	$(GO) test -tags $(TAGS) -count=1 -run '$(UNRACED)' ./cluster
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -skip '$(UNRACED)' -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
-	@$(MAKE) --no-print-directory test-typescript
+	@$(MAKE) --no-print-directory test-python test-typescript
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
 
 # Separate modules. Their tests mostly wait for clusters to start, so they run in parallel.
@@ -72,6 +72,18 @@ lint-typescript:
 	@command -v tsc >/dev/null && command -v eslint >/dev/null || { echo "tsc or eslint is missing: apt-get install node-typescript eslint node-babel7" >&2; exit 1; }
 	tsc -p client/typescript --noEmit
 	NODE_PATH=/usr/share/nodejs eslint --format unix --ext .ts,.mjs,.cjs --ignore-pattern dist/ client/typescript
+
+# python runs $(2) in client/python, with $$py set to the first interpreter that has the modules $(1).
+PYTHON ?= python3 /usr/bin/python3
+python = @cd client/python; for py in $(PYTHON); do \
+	  if $$py -c 'import tomllib, $(1)' 2>/dev/null; then $(2); exit; fi; done; \
+	  echo "NOT TESTED: $@ needs Python 3.11 or later with $(1)"; [ "$$CI" != true ]
+PYTHON_TEST := pytest, build, pip, setuptools, wheel
+PYTHON_LINT := flake8, mypy
+test-python: build
+	$(call python,$(PYTHON_TEST),GO=$(GO) $$py -m pytest -q)
+lint-python:
+	$(call python,$(PYTHON_LINT),$$py -m flake8 && $$py -m mypy src conformance)
 
 # The fault tests at a scale that is too slow to run for every change.
 test-long:
@@ -111,7 +123,7 @@ drill: build
 	  trap 'kill $$dev; wait $$dev; rm -rf "$$dir"' EXIT; trap 'exit 130' INT; trap 'exit 143' TERM HUP; \
 	  $(BIN) drill --base-port 17420 --data-dir "$$dir" --rounds $(ROUNDS) --report bin/drill.html
 
-lint: lint-typescript
+lint: lint-python lint-typescript
 	@files=$$(gofmt -l .); if [ -n "$$files" ]; then echo "not formatted: $$files" >&2; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./...
 	cd deploy && $(GO) vet -tags $(TAGS) ./...

@@ -7,7 +7,9 @@
 holdfast.aio has the same API for asyncio.
 """
 
-from . import aio
+import importlib
+from typing import TYPE_CHECKING
+
 from ._common import LockOptions
 from ._core.holders import Holders
 from ._core.wire import Holder
@@ -20,3 +22,11 @@ __all__ = [
     "LockLost", "LockOptions", "MultiLock", "NotHeld", "Refused", "Signal", "Timeout", "Unavailable", "Unsupported",
     "WrongCluster", "aio",
 ]
+
+if TYPE_CHECKING:
+    from . import aio
+else:
+    def __getattr__(name: str) -> object:
+        if name == "aio":  # on demand, because importing asyncio is slow
+            return importlib.import_module(".aio", __name__)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -148,6 +148,11 @@ class BaseLock:
         if not self.held:
             raise self._call.failure() or LockLost("the lock was released")
 
+    def _deposed(self, error: Exception | None = None) -> bool:
+        """Report whether a term ended because of the lock. A forked child does not take over the campaign."""
+        call = self._call
+        return not call.engine.forked and (isinstance(error, LockLost) or BaseSignal(call, early=True).is_set())
+
     def _renewal(self, lease: Duration | None) -> Steps[None]:
         length = None if lease is None else options.lease_seconds(lease)
         self.check()

@@ -1,6 +1,5 @@
 """Connects the core to non-blocking sockets and to the timers of an event loop. Both drivers use it."""
 
-import asyncio
 import math
 import os
 import random
@@ -12,6 +11,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from ._clock import now
 from ._core import options
@@ -19,6 +19,9 @@ from ._core.engine import Engine
 from ._core.link import DIAL_TIMEOUT, Link, Rejected
 from ._loop import Timer, ThreadLoop
 from .errors import Unavailable
+
+if TYPE_CHECKING:
+    import asyncio
 
 MIN_TICK = 0.005  # bounds the cost of scanning the tasks
 MAX_TICK = 0.25  # the loop's timers stop during a suspend, so they are never trusted for longer
@@ -46,14 +49,14 @@ class Network:
     """Only the loop's thread may use it, except for post."""
 
     def __init__(self, config: options.Config, tls: ssl.SSLContext | None,
-                 loop: asyncio.AbstractEventLoop | ThreadLoop) -> None:
+                 loop: "asyncio.AbstractEventLoop | ThreadLoop") -> None:
         self.loop = loop
         self.engine = Engine(config, self, now)
         self._tls = tls
         self._sockets: dict[Link, socket.socket] = {}
         self._backlog: dict[Link, bytes] = {}
         self._created: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()  # including those being dialed
-        self._timer: asyncio.TimerHandle | Timer | None = None
+        self._timer: "asyncio.TimerHandle | Timer | None" = None
         self._timer_at = math.inf
         _networks.add(self)
 

@@ -284,11 +284,11 @@ class Client(common.BaseClient):
             try:
                 with self._scope(Lock, [valid.key(key)], options.copy(), cancel) as lock:
                     result = lead(lock)
-                    deposed = lock.expiring.is_set()
+                    deposed = lock._deposed()
                 if not deposed:
                     return result
             except Exception as error:
-                if not (lock.expiring or isinstance(error, LockLost) if lock else isinstance(error, common.TRANSIENT)):
+                if not (lock._deposed(error) if lock else isinstance(error, common.TRANSIENT)):
                     raise
                 log.info("campaigning for %r again after: %r", key, error)
             time.sleep(common.CAMPAIGN_PAUSE)

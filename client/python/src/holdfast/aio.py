@@ -201,11 +201,11 @@ class Client(common.BaseClient):
             try:
                 async with self._scope(Lock, [valid.key(key)], options.copy()) as lock:
                     result = await _lead(lock, lead)
-                    deposed = lock.expiring.is_set()
+                    deposed = lock._deposed()
                 if not deposed:
                     return result
             except Exception as error:
-                if not (lock.expiring or isinstance(error, LockLost) if lock else isinstance(error, common.TRANSIENT)):
+                if not (lock._deposed(error) if lock else isinstance(error, common.TRANSIENT)):
                     raise
                 log.info("campaigning for %r again after: %r", key, error)
             await asyncio.sleep(common.CAMPAIGN_PAUSE)

@@ -81,10 +81,11 @@ class Scheduler:
                 continue
             except StopIteration as stop:
                 task.result = stop.value
+            except Error as error:
+                task.error = error.with_traceback(None)  # the core's frames tell the caller nothing
             except Exception as error:
                 task.error = error
-                if not isinstance(error, Error):
-                    log.exception("internal error")
+                log.exception("internal error")
             task.done = True
             del self.tasks[task]
             if task.on_done:

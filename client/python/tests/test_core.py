@@ -1,0 +1,191 @@
+"""The core on a fake clock and network: the rules that take too long, or are too exact, for real time."""
+
+import struct
+from collections.abc import Callable
+
+import pytest
+
+import holdfast
+from holdfast._core import wire
+from holdfast._core.acquire import Acquire
+from holdfast._core.engine import Engine
+from holdfast._core.link import Link
+from holdfast._core.options import Config, Spec
+from holdfast._core.scheduler import Task
+
+
+class World:
+    """One leader, which answers handshakes and pings by itself and leaves other requests to the test."""
+
+    def __init__(self) -> None:
+        self.time = 0.0
+        self.cluster_id = 1
+        self.engine = Engine(Config(["node:1"]), self, lambda: self.time)
+        self.requests: list[tuple[str, tuple[int, ...]]] = []
+        self.resets = 0
+        self.full = False
+        self.events: list[Callable[[], None]] = []
+
+    def dial(self, link: Link) -> None:
+        self.link = link
+        self.events.append(lambda: link.opened(self.time))
+
+    def write(self, link: Link, data: bytes, droppable: bool) -> bool:
+        if self.full and droppable:
+            link.congested = True
+            return False
+        while data:
+            layout = wire._REQUESTS[data[:1]]
+            op, *header = layout.unpack_from(data)
+            data = data[data.index(b"\n", layout.size) + 1:]
+            if op in b"HP":
+                reply = struct.pack(">cQ", op.replace(b"H", b"I"), header[-1])
+                reply += struct.pack(">QQB", 0, self.cluster_id, 2) if op == b"H" else b""
+                self.events.append(lambda reply=reply: link.received(reply + b"\n"))
+            else:
+                self.requests.append((op.decode(), tuple(header)))
+        return True
+
+    def close(self, link: Link, reset: bool) -> None:
+        self.resets += reset
+
+    def advance(self, seconds: float = 0) -> None:
+        end = self.time + seconds
+        while True:
+            self.engine.run()
+            if self.events:
+                self.events.pop(0)()
+            elif self.time < end:
+                self.time = min(max(self.engine.due, self.time + 0.001), end)
+                self.engine.tick()
+            else:
+                return
+
+    def acquire(self, **options: float) -> Acquire:
+        call = Acquire(self.engine, [b"k"], Spec(**options))
+        self.engine.start(call.task)
+        self.advance()
+        return call
+
+    def reply(self, op: str, *fields: int) -> None:
+        """Answer the latest request."""
+        owner = list(self.link.pending)[-1]
+        self.link.received(op.encode() + wire._REPLIES[ord(op)][0].pack(owner, *fields) + b"\n")
+        self.advance()
+
+    def hang_up(self) -> None:
+        self.link.close(holdfast.Unavailable("closed"))
+
+    @property
+    def ops(self) -> str:
+        return "".join(op for op, _ in self.requests)
+
+
+@pytest.fixture
+def world() -> World:
+    return World()
+
+
+@pytest.mark.parametrize("waited_ms, deadline", [(0, 9.5), (2000, 11.5), (60000, 12.5)])
+def test_lease_counts_from_the_send_plus_the_time_queued(world: World, waited_ms: int, deadline: float) -> None:
+    call = world.acquire(lease=10, renew=False)
+    world.advance(3)
+    world.reply("A", 7, waited_ms)
+    lease = call.leases[0]
+    world.time = deadline - 2.01
+    assert not lease.expiring()
+    world.time = deadline - 0.01
+    assert lease.expiring() and not lease.failure()
+    world.time = deadline  # as after a suspend: no timer has run
+    assert lease.failure()
+
+
+def test_late_renewal_does_not_revive_a_lock(world: World) -> None:
+    call = world.acquire(lease=3)
+    world.reply("A", 7, 0)
+    world.advance(1.1)
+    world.time = 2.8
+    world.reply("K")
+    world.advance(10)
+    assert call.leases[0].failure() and world.ops == "AK"
+
+
+def test_unanswered_acquire_resets_its_session_at_the_deadline(world: World) -> None:
+    call = world.acquire(wait=10)
+    world.advance(14.99)
+    assert not call.task.done
+    world.advance(0.1)
+    assert isinstance(call.task.error, holdfast.Indeterminate) and world.resets == 1 and world.ops == "AF"
+    world.reply("S", 7, world.requests[0][1][2], 1000, 0)
+    assert world.ops == "AFR" and world.requests[-1][1][1] == 7
+
+
+def test_long_wait_is_cancelled_at_its_end_and_renewed_before_delivery(world: World) -> None:
+    call = world.acquire(wait=300, lease=10)
+    world.advance(300)
+    assert world.ops == "XC"
+    world.reply("G", 7, 1000, 0)
+    assert world.ops == "XCK" and not call.task.done
+    world.reply("K")
+    assert call.task.done and call.leases[0].valid_until == pytest.approx(309.5)
+
+
+def test_long_lease_is_renewed_every_85_s(world: World) -> None:
+    world.acquire(lease=3600)
+    world.reply("G", 7, 0, 0)
+    world.advance(84.9)
+    assert world.ops == "X"
+    world.advance(0.2)
+    assert world.ops == "XL"
+
+
+@pytest.mark.parametrize("confirmed", [True, False])
+def test_timeout_after_a_new_attempt_needs_confirmation(world: World, confirmed: bool) -> None:
+    call = world.acquire(wait=2)
+    world.advance(0.5)
+    world.hang_up()
+    world.advance()
+    world.reply("S", 0, 0, 0, 0)
+    world.advance(0.1)
+    wait_ms, _, _, queued_ms, owner, _ = world.requests[-1][1]
+    assert wait_ms + queued_ms == pytest.approx(2000, abs=1) and queued_ms > 500 and owner != world.requests[0][1][2]
+    world.reply("T")
+    while not call.task.done:
+        world.advance(0.05)
+        if confirmed and world.link.pending:
+            world.reply("S", 0, 0, 0, 0)
+    assert type(call.task.error) is (holdfast.Timeout if confirmed else holdfast.Indeterminate)
+    assert world.time >= 2
+
+
+def test_acquire_that_met_a_full_buffer_is_never_sent_late(world: World) -> None:
+    world.full = True
+    call = world.acquire(wait=1)
+    world.advance(2)
+    world.full = False
+    world.link.drained()
+    world.advance(1)
+    assert type(call.task.error) is holdfast.Unavailable and world.ops == ""
+
+
+def test_abandoned_grant_is_released_without_its_delay(world: World) -> None:
+    call = world.acquire(at_least=60)
+    world.reply("A", 7, 0)
+    world.time = 40
+    with pytest.raises(holdfast.Indeterminate):
+        call.deliver()
+    call.abandon()
+    world.advance()
+    assert world.ops == "AR"
+
+
+def test_replaced_cluster_ends_locks_and_gets_no_token(world: World) -> None:
+    lease = world.acquire().leases
+    world.reply("A", 7, 0)
+    world.cluster_id = 2
+    world.hang_up()
+    world.advance(6)
+    assert "replaced" in str(lease[0].failure())
+    release = world.engine.start(Task(lease[0].release(0)))
+    world.advance(1)
+    assert isinstance(release.error, holdfast.NotHeld) and world.ops == "A"
