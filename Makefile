@@ -78,7 +78,7 @@ PYTHON ?= python3 /usr/bin/python3
 python = @cd client/python; for py in $(PYTHON); do \
 	  if $$py -c 'import tomllib, $(1)' 2>/dev/null; then $(2); exit; fi; done; \
 	  echo "NOT TESTED: $@ needs Python 3.11 or later with $(1)"; [ "$$CI" != true ]
-PYTHON_TEST := pytest, build, pip, setuptools, wheel
+PYTHON_TEST := pytest, build, setuptools, wheel, pip
 PYTHON_LINT := flake8, mypy
 test-python: build
 	$(call python,$(PYTHON_TEST),GO=$(GO) $$py -m pytest -q)
