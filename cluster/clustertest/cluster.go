@@ -17,6 +17,7 @@ type Cluster struct {
 	Name  string
 	Nodes []*Node
 	Flags []string // given to every node
+	HTTP  bool     // the nodes serve the HTTP API; set it before Start
 
 	t       testing.TB
 	proxied bool          // see StartProxied
@@ -52,15 +53,27 @@ func Start(t testing.TB, size int, flags ...string) *Cluster {
 	return c
 }
 
-// assignPorts gives every node three free ports and returns the listeners that reserve them.
+// StartHTTP is Start for nodes that also serve the HTTP API.
+func StartHTTP(t testing.TB, size int, flags ...string) *Cluster {
+	t.Helper()
+	c := newCluster(t, &Cluster{Flags: flags, HTTP: true}, size)
+	c.Start()
+	c.WaitReady()
+	return c
+}
+
+// assignPorts gives every node four free ports and returns the listeners that reserve them.
 func (c *Cluster) assignPorts() []net.Listener {
 	c.t.Helper()
-	held, err := reserve(3 * len(c.Nodes))
+	held, err := reserve(4 * len(c.Nodes))
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	for i, n := range c.Nodes {
-		n.Client, n.Peer, n.Admin = held[3*i].Addr().String(), held[3*i+1].Addr().String(), held[3*i+2].Addr().String()
+		n.Client, n.Peer, n.Admin = held[4*i].Addr().String(), held[4*i+1].Addr().String(), held[4*i+2].Addr().String()
+		if c.HTTP {
+			n.HTTP = held[4*i+3].Addr().String()
+		}
 		if c.proxied {
 			n.interpose()
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -37,6 +38,10 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int,
 	for _, n := range c.Nodes {
 		cfg.Endpoints = append(cfg.Endpoints, n.Advertised())
 		cfg.Names[n.Advertised()] = n.ID
+		if n.HTTP != "" { // no proxy is in front of this port
+			cfg.HTTPEndpoints, cfg.HTTPClients = append(cfg.HTTPEndpoints, n.HTTP), 4
+			cfg.Names[n.HTTP] = n.ID
+		}
 	}
 	for i := range keys {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))
@@ -61,6 +66,11 @@ func startMixedLoad(t *testing.T, c *Cluster, seed uint64, loners int) *load {
 	Eventually(t, func() error {
 		if cover := verify.Cover(l.rec.History()); cover.Shared == 0 || cover.Delayed == 0 {
 			return fmt.Errorf("no key had several holders, or no release was delayed: %+v", cover)
+		}
+		// Only the wire protocol reveals an owner.
+		overHTTP := func(op verify.Op) bool { return op.Result == verify.Acquired && op.Owner == 0 }
+		if c.HTTP && !slices.ContainsFunc(l.rec.History().Ops, overHTTP) {
+			return errors.New("no lock was granted over HTTP")
 		}
 		return nil
 	})

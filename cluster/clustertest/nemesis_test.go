@@ -58,7 +58,7 @@ func (s scenario) run(t *testing.T) {
 // must have the same state, and the histories must match the committed log.
 func (s scenario) runWith(t *testing.T, flags ...string) {
 	start := seed(t)
-	c := newCluster(t, &Cluster{Flags: slices.Concat(briskTimeouts, s.flags, flags), proxied: true}, 3)
+	c := newCluster(t, &Cluster{Flags: slices.Concat(briskTimeouts, s.flags, flags), HTTP: true, proxied: true}, 3)
 	if s.disks {
 		for _, n := range c.Nodes {
 			n.Disk = NewDisk(t, 120)

@@ -22,6 +22,7 @@ import (
 type Node struct {
 	ID                  string
 	Client, Peer, Admin string   // addresses
+	HTTP                string   // address of the HTTP API; empty if it is off
 	Dir                 string   // data directory
 	Flags               []string // appended to the other flags at the next start
 	Env                 []string // extra environment for the next start
@@ -58,6 +59,9 @@ func (n *Node) args() []string {
 		"serve", "--node-id", n.ID, "--data-dir", n.Dir, "--cluster-name", n.c.Name,
 		"--client-addr", n.Client, "--peer-addr", n.Peer, "--admin-addr", n.Admin,
 		"--advertise-client-addr", n.Advertised(),
+	}
+	if n.HTTP != "" && n.Program == "" { // the last release has no such flag
+		args = append(args, "--http-addr", n.HTTP)
 	}
 	if !slices.Contains(n.Flags, "--peers") {
 		args = append(args, "--peers", n.c.peers())

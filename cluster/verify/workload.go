@@ -35,6 +35,11 @@ type Workload struct {
 	Sharers    int
 	Semaphores []string
 	ReadWrite  []string
+
+	// HTTPClients is the number of clients that use the HTTP API at HTTPEndpoints (host:port, without TLS
+	// and without Dial). They contend for Keys and, if there are Sharers, act as those too.
+	HTTPClients   int
+	HTTPEndpoints []string
 }
 
 func (c *Workload) name(addr string) string {
@@ -53,9 +58,9 @@ func (c *Workload) reachable(addr string) string {
 	return ""
 }
 
-// RunWorkload runs clients that speak the wire protocol directly and record every operation. It returns
-// when ctx is done and each client has its last reply. The seed determines the clients' choices, but not
-// the replies.
+// RunWorkload runs clients that speak the wire protocol or HTTP directly and record every operation.
+// It returns when ctx is done and each client has its last reply. The seed determines the clients'
+// choices, but not the replies.
 func RunWorkload(ctx context.Context, cfg Workload) {
 	if cfg.Dial == nil {
 		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -65,16 +70,20 @@ func RunWorkload(ctx context.Context, cfg Workload) {
 	}
 	var wg sync.WaitGroup
 	id := 0
-	start := func(n int, version2 bool, iteration func(*client, context.Context)) {
+	start := func(n int, newCaller func(*rand.Rand) caller, iteration func(*client, context.Context)) {
 		for range n {
 			c := &client{cfg: &cfg, id: id, rng: rand.New(rand.NewPCG(cfg.Seed, uint64(id)))}
-			c.caller = &wireCaller{cfg: &cfg, rng: c.rng, version2: version2}
+			c.caller = newCaller(c.rng)
 			wg.Go(func() { c.run(ctx, iteration) })
 			id++
 		}
 	}
-	start(cfg.Clients, false, (*client).contend)
-	start(cfg.Loners, false, (*client).abandon)
-	start(cfg.Sharers, true, (*client).share)
+	version1 := func(rng *rand.Rand) caller { return &wireCaller{cfg: &cfg, rng: rng} }
+	version2 := func(rng *rand.Rand) caller { return &wireCaller{cfg: &cfg, rng: rng, version2: true} }
+	overHTTP := func(rng *rand.Rand) caller { return &httpCaller{cfg: &cfg, rng: rng} }
+	start(cfg.Clients, version1, (*client).contend)
+	start(cfg.Loners, version1, (*client).abandon)
+	start(cfg.Sharers, version2, (*client).share)
+	start(cfg.HTTPClients, overHTTP, (*client).contendOrShare)
 	wg.Wait()
 }

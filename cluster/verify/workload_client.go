@@ -92,6 +92,15 @@ func (c *client) share(ctx context.Context) {
 	c.acquire(ctx, op)
 }
 
+// contendOrShare runs one iteration of either kind, among those that the workload has keys for.
+func (c *client) contendOrShare(ctx context.Context) {
+	if c.cfg.Sharers > 0 && (len(c.cfg.Keys) == 0 || c.rng.IntN(2) == 0) {
+		c.share(ctx)
+	} else {
+		c.contend(ctx)
+	}
+}
+
 // exclusive returns a random acquire that protocol version 1 can express.
 func (c *client) exclusive(key string) Op {
 	op := Op{Kind: Acquire, Key: c.cfg.Prefix + key, Lease: c.seconds(1, 3)}
