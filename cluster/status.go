@@ -37,6 +37,7 @@ type Member struct {
 type Status struct {
 	NodeID, Incarnation    string
 	ClusterName, ClusterID string // ClusterID is empty while unknown
+	HTTPAddr               string // advertised address of the HTTP API; empty if it is off
 	Role                   Role
 	Term                   uint64
 
@@ -57,6 +58,7 @@ func (n *Node) Status() Status {
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(), LastContact: -1,
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr,
 	}
 	if cid := n.id.ClusterID(); cid.Known() {
 		s.ClusterID = cid.String()

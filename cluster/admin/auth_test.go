@@ -187,7 +187,7 @@ func TestPortWithACA(t *testing.T) {
 			continue
 		}
 		want := http.StatusUnauthorized
-		if e.path == "/livez" || e.path == "/readyz" {
+		if e.path == "/livez" || e.path == "/readyz" || e.path == "/v1/leader" {
 			want = http.StatusOK
 		}
 		get(anonymous, e.path, want)

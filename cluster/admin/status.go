@@ -15,7 +15,8 @@ type Status struct {
 	Incarnation string `json:"incarnation"` // of the data directory, 16 hex digits
 	Version     string `json:"version"`
 	Cluster     string `json:"cluster"`
-	ClusterID   string `json:"cluster_id"` // empty while unknown
+	ClusterID   string `json:"cluster_id"`          // empty while unknown
+	HTTPAddr    string `json:"http_addr,omitempty"` // of the HTTP API, if it is on
 
 	Role     string `json:"role"`      // leader, elected, follower, non-voter, candidate, forming, removed or stopped
 	Ready    bool   `json:"ready"`     // the "cluster" check of /readyz
@@ -104,7 +105,7 @@ func (h *handler) newStatus() Status {
 	node, clients, ready := h.cfg.Node.Status(), h.cfg.Clients.Stats(), h.cfg.Node.Ready()
 	s := Status{
 		Node: node.NodeID, Incarnation: node.Incarnation, Version: h.cfg.Version,
-		Cluster: node.ClusterName, ClusterID: node.ClusterID,
+		Cluster: node.ClusterName, ClusterID: node.ClusterID, HTTPAddr: node.HTTPAddr,
 		Role: string(node.Role), Ready: ready == nil, Waiting: node.Waiting,
 		Leader: Leader{node.LeaderID, node.LeaderClientAddr, node.LeaderAdminAddr, node.LeaderHTTPAddr},
 		Term:   node.Term, Epoch: node.Epoch,

@@ -100,6 +100,13 @@
 // The identity is logged with each grant, release and keep, and the table decides who owns a grant. The
 // leader's own releases, including [Server.Break], carry no identity.
 //
+// # Gateways
+//
+// A server for another protocol, such as package httpapi, counts each of its connections as a session with
+// [Server.Attach] and runs each request on a short-lived session with [Conn.Call]. That session's connection
+// is a function call that blocks until the caller's socket has the reply, so only a session's own writer
+// goroutine may write to it.
+//
 // # Loss of leadership
 //
 // [Server.Follow] ends the term. Pending and queued requests are answered Moved. Queued acquires first

@@ -29,6 +29,7 @@ var (
 	tooSlow         = failure{http.StatusRequestTimeout, "too_slow"}
 	timeout         = failure{http.StatusConflict, "timeout"}
 	notHeld         = failure{http.StatusConflict, "not_held"}
+	wrongCluster    = failure{http.StatusPreconditionFailed, "wrong_cluster"}
 	tooLarge        = failure{http.StatusRequestEntityTooLarge, "too_large"}
 	badContentType  = failure{http.StatusUnsupportedMediaType, "bad_content_type"}
 	busy            = failure{http.StatusTooManyRequests, "busy"}

@@ -119,19 +119,13 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 // call authenticates a request and has the front end execute it.
 func (x *exchange) call() {
 	conn := x.r.Context().Value(connectionKey{}).(*connection)
-	identity, err := "", conn.certErr
-	if err == nil {
-		secret, _ := web.Bearer(x.r)
-		identity, err = conn.Authenticate(conn.certified, secret)
-	}
-	if err != nil {
-		x.w.Header().Set("WWW-Authenticate", "Bearer")
-		x.w.Header().Set("Connection", "close")
-		x.fail(unauthenticated, "%v (a secret goes in the header Authorization: Bearer SECRET; after a redirect, curl sends it only with --location-trusted)", err)
+	identity, ok := x.authenticate(conn)
+	if !ok {
 		return
 	}
-	if rules := x.s.cfg.Limits.Access; rules != nil && rules.Knows(identity) {
-		x.w.Header().Del("Connection")
+	if err := web.CheckCluster(x.r, x.s.cfg.Node.Status); err != nil {
+		x.fail(wrongCluster, "%v", err)
+		return
 	}
 	f := x.readFields()
 	if f == nil {
@@ -143,11 +137,30 @@ func (x *exchange) call() {
 		return
 	}
 	req.Owner = rand.Uint64() | 1 // clients recognize their orphans by the owner, so it must not repeat theirs
-	err = conn.Call(x.r.Context(), identity, label, req, func(reply *wire.Reply) error { return x.answer(req, reply) })
+	err := conn.Call(x.r.Context(), identity, label, req, func(reply *wire.Reply) error { return x.answer(req, reply) })
 	switch refusal, refused := errors.AsType[*wire.Refusal](err); {
 	case refused:
 		x.fail(badRequest, "%s", refusal.Reason)
 	case errors.Is(err, frontend.ErrNoReply):
 		x.noReply(req)
 	}
+}
+
+// authenticate returns the caller's identity. If ok is false, it has responded.
+func (x *exchange) authenticate(conn *connection) (identity string, ok bool) {
+	err := conn.certErr
+	if err == nil {
+		secret, _ := web.Bearer(x.r)
+		identity, err = conn.Authenticate(conn.certified, secret)
+	}
+	if err != nil {
+		x.w.Header().Set("WWW-Authenticate", "Bearer")
+		x.w.Header().Set("Connection", "close")
+		x.fail(unauthenticated, "%v (a secret goes in the header Authorization: Bearer SECRET; after a redirect, curl sends it only with --location-trusted)", err)
+		return "", false
+	}
+	if rules := x.s.cfg.Limits.Access; rules != nil && rules.Knows(identity) {
+		x.w.Header().Del("Connection")
+	}
+	return identity, true
 }

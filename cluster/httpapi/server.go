@@ -92,6 +92,9 @@ func New(cfg Config) *Server {
 // Serve accepts connections on ln until Close or Shutdown is called, and then returns nil. ln should come
 // from frontend.Listen, so that the waiters of a dead host leave their queues.
 func (s *Server) Serve(ln net.Listener) error {
+	for _, rt := range routes { // a counter that starts at 0 has a rate from its first increment
+		s.requests.WithLabelValues(rt.path, resultOK)
+	}
 	defer context.AfterFunc(s.closed, func() { _ = ln.Close() })()
 	err := s.http.Serve(listener{ln, s})
 	if s.closed.Err() != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
@@ -73,6 +74,28 @@ func Query(r *http.Request, known []string) (url.Values, error) {
 		}
 	}
 	return query, nil
+}
+
+// The request headers that name the cluster that a request is meant for.
+const (
+	ClusterHeader   = "Holdfast-Cluster"
+	ClusterIDHeader = "Holdfast-Cluster-Id"
+)
+
+// CheckCluster returns an error if the request names another cluster. A node that has not joined yet has no ID
+// to compare.
+func CheckCluster(r *http.Request, status func() cluster.Status) error {
+	name, id := r.Header.Get(ClusterHeader), r.Header.Get(ClusterIDHeader)
+	if name == "" && id == "" {
+		return nil
+	}
+	switch s := status(); {
+	case name != "" && name != s.ClusterName:
+		return fmt.Errorf("node %s belongs to cluster %s, not %s: use a node of that cluster", s.NodeID, s.ClusterName, Quote(name))
+	case id != "" && s.ClusterID != "" && id != s.ClusterID:
+		return fmt.Errorf("node %s belongs to cluster %s with ID %s, not %s: use a node of that cluster", s.NodeID, s.ClusterName, s.ClusterID, Quote(id))
+	}
+	return nil
 }
 
 // Leader returns the status code and JSON body of GET /v1/leader. The route needs no credentials, so it

@@ -55,6 +55,8 @@ func TestReachabilityWarnings(t *testing.T) {
 		remote + "--client-addr 0.0.0.0 --advertise-client-addr localhost":  "set --advertise-client-addr to an address",
 		remote + "--client-addr 127.0.0.1 --advertise-client-addr 10.0.0.1": "--advertise-client-addr is 10.0.0.1:7420, but",
 		remote + "--advertise-client-addr 10.0.0.1:7520":                    "listens on 10.0.0.1:7420",
+		remote + "--http-addr 10.0.0.1":                                     "",
+		remote + "--http-addr 127.0.0.1":                                    "HTTP callers are redirected to the loopback address 127.0.0.1:7423",
 		remote + "--advertise-admin-addr a.example":                         "listens on 127.0.0.1:7422",
 		local + "--peer-addr 127.0.0.1:7441":                                "listens on 127.0.0.1:7441",
 		"--peers n1=a.example":                                              "--peers lists n1 at a.example:7421",

@@ -61,7 +61,8 @@ if the nodes reject the credentials or belong to another cluster.
 LONGEST-LEASE is the longest lease or release delay granted so far, 255 s at
 least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
 leases are "unavailable" (until every member supports them), "available", or
-"in-use" (so the cluster can no longer be downgraded).`,
+"in-use" (so the cluster can no longer be downgraded). HTTP is the address of the
+node's HTTP API for locks, if it has one.`,
 		Args: exactArgs(),
 	}
 	o, shared := a.adminFlags(cmd)
@@ -90,23 +91,24 @@ leases are "unavailable" (until every member supports them), "available", or
 
 func (a *app) statusTable(statuses []nodeStatus) error {
 	w := tabwriter.NewWriter(a.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "ADMIN\tNODE\tROLE\tLEADER\tTERM\tAPPLIED\tGRANTS\tWAITERS\tSESSIONS\tLONGEST-LEASE\tPROTOCOL-2")
+	fmt.Fprintln(w, "ADMIN\tNODE\tROLE\tLEADER\tTERM\tAPPLIED\tGRANTS\tWAITERS\tSESSIONS\tLONGEST-LEASE\tPROTOCOL-2\tHTTP")
 	for _, st := range statuses {
 		if st.Status == nil {
 			role := "unreachable"
 			if st.refused {
 				role = "refused"
 			}
-			fmt.Fprintf(w, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\t-\t-\n", st.Address, role)
+			fmt.Fprintf(w, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\n", st.Address, role)
 			continue
 		}
 		leader := st.Leader.Node
 		if leader == "" {
 			leader = "-"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", st.Address, st.Node, st.Role, leader,
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", st.Address, st.Node, st.Role, leader,
 			st.Term, st.AppliedIndex, st.Grants, st.Waiters, st.Sessions,
-			settings.FormatDuration(cmp.Or(st.LongestLease(), client.MaxLease)), cmp.Or(st.Protocol2, "-")) // an older node reports neither
+			settings.FormatDuration(cmp.Or(st.LongestLease(), client.MaxLease)), cmp.Or(st.Protocol2, "-"), // an older node reports neither
+			orDash(admin.Visible(st.HTTPAddr)))
 	}
 	if err := w.Flush(); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
 	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/spf13/pflag"
 )
 
 func TestDurationForms(t *testing.T) {
