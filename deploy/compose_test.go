@@ -58,7 +58,7 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	c.command = append(c.command, "-p", fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), seq))
 	c.bind = fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+1)
 	admin := fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+101)
-	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+admin), env...)
+	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+admin, "HTTP_HOST="+c.bind), env...)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := c.run("logs", "--no-color", "--tail", "60")
@@ -136,6 +136,7 @@ func TestCompose(t *testing.T) {
 		}
 	}
 	check("after startup")
+	c.checkHTTP()
 	eventually(t, func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", c.container(leader)); health != "healthy" {
 			return fmt.Errorf("Docker reports %s as %s", leader, health)
@@ -167,6 +168,14 @@ func TestCompose(t *testing.T) {
 	})
 	check("after the rolling restart")
 	c.drill()
+}
+
+// checkHTTP takes a lock through each node's published HTTP port.
+func (c *composeCluster) checkHTTP() {
+	c.t.Helper()
+	for _, port := range []string{"7423", "7433", "7443"} {
+		eventually(c.t, func() error { return lockOverHTTP("http://"+c.bind+":"+port, "http/"+port) })
+	}
 }
 
 // drill runs a failover drill against the containers, including all its client-side checks.

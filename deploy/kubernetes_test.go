@@ -203,11 +203,11 @@ func TestManifestsAreConsistent(t *testing.T) {
 		pod := m.set.Spec.Template
 		c := pod.Spec.Containers[0]
 		ports := map[string]bool{}
-		listens := strings.Join(imageEnv(t), " ") + " "
+		listens := strings.Join(append(imageEnv(t), podEnv(t, m.set, "holdfast-0")...), " ") + " "
 		for _, p := range c.Ports {
 			ports[p.Name] = true
 			if want := "HOLDFAST_" + strings.ToUpper(p.Name) + "_ADDR=:"; !strings.Contains(listens, want+itoa(p.ContainerPort)+" ") {
-				t.Errorf("%s: the image does not listen on %s port %d", dir, p.Name, p.ContainerPort)
+				t.Errorf("%s: the pod does not listen on %s port %d", dir, p.Name, p.ContainerPort)
 			}
 		}
 		selects := func(what string, s *metav1.LabelSelector) {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 // notes are printed after all tests have finished.
@@ -61,7 +63,7 @@ func program(t testing.TB) string {
 }
 
 func TestMain(m *testing.M) {
-	code := m.Run()
+	code := clustertest.Main(m)
 	if err := goleak.Find(); err != nil && code == 0 {
 		fmt.Println(err)
 		code = 1

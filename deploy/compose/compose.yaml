@@ -1,7 +1,9 @@
-# Three nodes on one machine. Only client and admin ports are published, and only
+# Three nodes on one machine. Only client, HTTP and admin ports are published, and only
 # on loopback. They are the ports that the holdfast CLI uses by default.
 #   IMAGE        container image (default holdfast:latest, built by "make image")
-#   BIND         host address on which the client ports are published
+#   BIND         host address on which the client and HTTP ports are published
+#   HTTP_HOST    host to which HTTP callers are redirected. The default is the leader's service name,
+#                for other containers; set 127.0.0.1 for callers on this machine
 #   ADMIN_BIND   host address for the admin ports. They have no authentication: any client
 #                that reaches one can change the membership and break locks
 x-node: &node
@@ -30,7 +32,9 @@ services:
       HOLDFAST_NODE_ID: n1
       HOLDFAST_ADVERTISE_CLIENT_ADDR: n1:7420
       HOLDFAST_ADVERTISE_ADMIN_ADDR: n1:7422
-    ports: ["${BIND:-127.0.0.1}:7420:7420", "${ADMIN_BIND:-127.0.0.1}:7422:7422"]
+      HOLDFAST_HTTP_ADDR: ":7423"
+      HOLDFAST_ADVERTISE_HTTP_ADDR: ${HTTP_HOST:-n1}:7423
+    ports: ["${BIND:-127.0.0.1}:7420:7420", "${ADMIN_BIND:-127.0.0.1}:7422:7422", "${BIND:-127.0.0.1}:7423:7423"]
     volumes: ["n1:/var/lib/holdfast"]
   n2:
     <<: *node
@@ -39,7 +43,9 @@ services:
       HOLDFAST_NODE_ID: n2
       HOLDFAST_ADVERTISE_CLIENT_ADDR: n2:7420
       HOLDFAST_ADVERTISE_ADMIN_ADDR: n2:7422
-    ports: ["${BIND:-127.0.0.1}:7430:7420", "${ADMIN_BIND:-127.0.0.1}:7432:7422"]
+      HOLDFAST_HTTP_ADDR: ":7433"
+      HOLDFAST_ADVERTISE_HTTP_ADDR: ${HTTP_HOST:-n2}:7433
+    ports: ["${BIND:-127.0.0.1}:7430:7420", "${ADMIN_BIND:-127.0.0.1}:7432:7422", "${BIND:-127.0.0.1}:7433:7433"]
     volumes: ["n2:/var/lib/holdfast"]
   n3:
     <<: *node
@@ -48,7 +54,9 @@ services:
       HOLDFAST_NODE_ID: n3
       HOLDFAST_ADVERTISE_CLIENT_ADDR: n3:7420
       HOLDFAST_ADVERTISE_ADMIN_ADDR: n3:7422
-    ports: ["${BIND:-127.0.0.1}:7440:7420", "${ADMIN_BIND:-127.0.0.1}:7442:7422"]
+      HOLDFAST_HTTP_ADDR: ":7443"
+      HOLDFAST_ADVERTISE_HTTP_ADDR: ${HTTP_HOST:-n3}:7443
+    ports: ["${BIND:-127.0.0.1}:7440:7420", "${ADMIN_BIND:-127.0.0.1}:7442:7422", "${BIND:-127.0.0.1}:7443:7443"]
     volumes: ["n3:/var/lib/holdfast"]
 
 networks:

@@ -1,4 +1,4 @@
-# Enables TLS on the client and peer ports of compose.yaml. Create the certificates next to this file
+# Enables TLS on the client, HTTP and peer ports of compose.yaml. Create the certificates next to this file
 # and make the node keys readable by the container user:
 #
 #   holdfast certs certs --clients ops --hosts localhost,127.0.0.1 --peers n1=n1:7421,n2=n2:7421,n3=n3:7421

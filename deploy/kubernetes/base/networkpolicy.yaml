@@ -13,6 +13,7 @@ spec:
     # Clients: every pod in the Kubernetes cluster. To tighten this, select your client pods here.
     - ports:
         - port: client
+        - port: http
       from:
         - namespaceSelector: {}
     # Traffic between the nodes, including commands run inside their pods.

@@ -19,9 +19,13 @@ spec:
     - name: admin
       port: 7422
       targetPort: admin
+    - name: http
+      port: 7423
+      targetPort: http
 ---
-# A single client address: holdfast.NAMESPACE.svc:7420. Any ready node redirects clients to the leader.
-# Clients that list each pod instead avoid being routed to a pod whose host has just failed.
+# A single client address: holdfast.NAMESPACE.svc:7420, or :7423 for HTTP. Any ready node redirects
+# clients to the leader. Clients that list each pod instead avoid being routed
+# to a pod whose host has just failed.
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,3 +37,6 @@ spec:
     - name: client
       port: 7420
       targetPort: client
+    - name: http
+      port: 7423
+      targetPort: http

@@ -83,6 +83,10 @@ spec:
               value: $(HOLDFAST_NODE_ID).holdfast-peers.$(NAMESPACE).svc:7420
             - name: HOLDFAST_ADVERTISE_ADMIN_ADDR
               value: $(HOLDFAST_NODE_ID).holdfast-peers.$(NAMESPACE).svc:7422
+            - name: HOLDFAST_HTTP_ADDR
+              value: ":7423"
+            - name: HOLDFAST_ADVERTISE_HTTP_ADDR
+              value: $(HOLDFAST_NODE_ID).holdfast-peers.$(NAMESPACE).svc:7423
             # For commands in the pod: kubectl exec holdfast-0 -- /holdfast top
             - name: HOLDFAST_ENDPOINTS
               value: holdfast:7420
@@ -100,6 +104,8 @@ spec:
               containerPort: 7421
             - name: admin
               containerPort: 7422
+            - name: http
+              containerPort: 7423
           # Liveness does not depend on a quorum. Restarting a node that has lost its quorum would only
           # prolong the outage.
           startupProbe:

@@ -1,0 +1,128 @@
+package deploy
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+// startHAProxy runs the shipped configuration, changed only in its addresses, and returns those that it listens on.
+func startHAProxy(t *testing.T, program string, c *clustertest.Cluster) (clients, api string) {
+	t.Helper()
+	spare := clustertest.New(t, 1).Nodes[0] // never started: it provides free ports
+	clients, api = spare.Client, spare.Admin
+	pairs := []string{"bind :7420", "bind " + clients, "bind :7423", "bind " + api}
+	for i, n := range c.Nodes {
+		_, admin, _ := net.SplitHostPort(n.Admin)
+		pairs = append(pairs, fmt.Sprintf("10.0.0.%d:7420 port 7422", i+1), n.Client+" port "+admin, fmt.Sprintf("10.0.0.%d:7423", i+1), n.HTTP)
+	}
+	config := strings.NewReplacer(pairs...).Replace(read(t, "haproxy/haproxy.cfg"))
+	if strings.Contains(config, "10.0.0.") || strings.Contains(config, "bind :") {
+		t.Fatalf("an address was not replaced:\n%s", config)
+	}
+	path := filepath.Join(t.TempDir(), "haproxy.cfg")
+	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(program, "-c", "-f", path).CombinedOutput(); err != nil || strings.Contains(string(out), "WARNING") {
+		t.Fatalf("check the configuration: %v\n%s", err, out)
+	}
+	clustertest.StartProcess(t, nil, program, "-db", "-n", "100", "-f", path) // -n fits any open file limit
+	return clients, api
+}
+
+// curl runs curl without following redirects, and returns the response's fields.
+func curl(args ...string) (fields map[string]any, err error) {
+	out, err := exec.Command("curl", append([]string{"-q", "-sS", "--noproxy", "*", "-m", "30"}, args...)...).CombinedOutput()
+	if err != nil || json.Unmarshal(out, &fields) != nil || fields["code"] != nil {
+		return nil, fmt.Errorf("curl %s: %v: %s", strings.Join(args, " "), err, out)
+	}
+	return fields, nil
+}
+
+// TestHAProxy uses both protocols through the balancer alone, while the leader is killed.
+func TestHAProxy(t *testing.T) {
+	t.Parallel()
+	haproxy, err := exec.LookPath("haproxy")
+	if err != nil {
+		haproxy, err = exec.LookPath("/usr/sbin/haproxy")
+	}
+	if _, noCurl := exec.LookPath("curl"); err != nil || noCurl != nil {
+		untested(t, "haproxy or curl is not installed")
+	}
+	c := clustertest.StartHTTP(t, 3)
+	clients, api := startHAProxy(t, haproxy, c)
+	url := "http://" + api + "/v1/"
+	call := func(path string, args ...string) (fields map[string]any) {
+		t.Helper()
+		eventually(t, func() (err error) { fields, err = curl(append(args, url+path)...); return err })
+		return fields
+	}
+	awaitWaiters := func(n float64) {
+		t.Helper()
+		eventually(t, func() error {
+			if got := call("holders?key=http")["waiters"]; got != n {
+				return fmt.Errorf("%v waiters, want %v", got, n)
+			}
+			return nil
+		})
+	}
+	onlyLeader := func() (err error) { // round-robin would reach a follower
+		for i := 0; i < 4 && err == nil; i++ {
+			_, err = curl(url + "leader")
+		}
+		return err
+	}
+	eventually(t, onlyLeader)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
+	defer cancel()
+	cl, err := client.Open(ctx, []string{clients}, client.WithDialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr != clients {
+			return nil, fmt.Errorf("%s is behind the balancer", addr)
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	held, err := cl.Acquire(ctx, "wire", client.WithLease(2*time.Minute))
+	if err != nil {
+		t.Fatal(err)
+	}
+	grant := fmt.Sprintf(`"key":"http","token":%q`, call("acquire", "-d", `{"key":"http","lease":"2m"}`)["token"])
+
+	leaver := clustertest.StartProcess(t, nil, "curl", "-q", "--noproxy", "*", url+"acquire", "-d", `{"key":"http","wait":"1h"}`)
+	awaitWaiters(1)
+	leaver.Kill()
+	awaitWaiters(0)
+
+	granted := make(chan error, 1)
+	go func() {
+		granted <- cl.Do(ctx, "http", func(context.Context) error { return nil }, client.WithWait(2*waitTimeout))
+	}()
+	awaitWaiters(1)
+	c.WaitLeader().Kill()
+	eventually(t, onlyLeader)
+	awaitWaiters(1) // the Go client has queued again
+	call("renew", "-d", `{`+grant+`,"lease":"2m"}`)
+	call("release", "-d", `{`+grant+`}`)
+	if err := <-granted; err != nil {
+		t.Errorf("acquire the key that curl released: %v", err)
+	}
+	if err := held.Release(ctx); err != nil {
+		t.Errorf("release the lock from before the failover: %v", err)
+	}
+	call("acquire", "-d", `{"key":"wire","wait":0}`)
+}
