@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { os.Exit(clustertest.Main(m)) }
 
 // TestExamples runs the examples of the README and the guide against a real node.
 func TestExamples(t *testing.T) {
-	c := clustertest.Start(t, 1)
+	c := clustertest.StartHTTP(t, 1)
 	c.WaitReady()
 	t.Run("shell", func(t *testing.T) { runShellExamples(t, c.Nodes[0]) })
 	t.Run("README program", func(t *testing.T) { runReadmeProgram(t, c.Nodes[0]) })
@@ -34,19 +34,19 @@ var userProgram = regexp.MustCompile(`\./[\w.-]+`)
 // runShellExamples runs each shell block that takes a lock. The user's own programs, such as
 // ./migrate, are replaced with a shell command that prints their name.
 func runShellExamples(t *testing.T, node *clustertest.Node) {
-	takesLock := regexp.MustCompile(`holdfast (lock|acquire) `)
+	takesLock := regexp.MustCompile(`holdfast (lock|acquire) |curl .*/(acquire|holders)`)
 	ran := 0
-	for _, page := range []string{"README.md", "docs/guide.md"} {
+	for _, page := range []string{"README.md", "docs/guide.md", "docs/reference/http-api.md"} {
 		for _, b := range codeBlocks(read(t, page), "sh", "console") {
 			if !takesLock.MatchString(b.code) {
 				continue
 			}
 			ran++
-			if _, err := exec.LookPath("jq"); err != nil && strings.Contains(b.code, "jq ") {
-				t.Logf("NOT TESTED: an example in %s needs jq", page)
+			if tool := missingTool(b.code); tool != "" {
+				t.Logf("NOT TESTED: an example in %s needs %s", page, tool)
 				continue
 			}
-			script, want := b.code, userProgram.FindAllString(b.code, -1)
+			script, want := strings.ReplaceAll(b.code, "127.0.0.1:7423", node.HTTP), userProgram.FindAllString(b.code, -1)
 			if b.language == "console" { // one command, then its output with another token
 				command, output, _ := strings.Cut(strings.TrimPrefix(b.code, "$ bin/"), "\n")
 				script, want = command, []string{strings.TrimRight(output, "0123456789\n")}
@@ -62,6 +62,16 @@ func runShellExamples(t *testing.T, node *clustertest.Node) {
 	if ran < 10 {
 		t.Errorf("found %d shell examples, want at least 10", ran)
 	}
+}
+
+// missingTool returns a program that the script uses and this machine lacks, or "".
+func missingTool(script string) string {
+	for _, tool := range []string{"curl", "jq"} {
+		if _, err := exec.LookPath(tool); err != nil && strings.Contains(script, tool+" ") {
+			return tool
+		}
+	}
+	return ""
 }
 
 func shellEnv(t *testing.T, node *clustertest.Node) []string {
