@@ -2,6 +2,14 @@ package mutants
 
 // Each comment states what a user would suffer.
 var frontendMutants = []mutant{
+	// A lock stays taken for its whole lease by an HTTP caller that never received it.
+	{"a failed HTTP response counts as delivered", "cluster/frontend/gateway.go",
+		"return 0, c.err", "return len(p), c.err",
+		"./cluster/httpapi", "TestUndeliveredGrantIsReleased"},
+	// An HTTP caller that is told "not executed" retries and queues behind its own grant.
+	{"503 for an unknown outcome", "cluster/httpapi/respond.go",
+		"x.respond(indeterminate.status,", "x.respond(noLeader.status,",
+		"./cluster/httpapi", "TestCommitOutcomes"},
 	// A crash loses an operation that was already acknowledged.
 	{"reply before commit", "cluster/frontend/requests.go",
 		"q.add(op, q.classify(key, r.token, record{sess: s, owner: r.owner, token: r.token}))",
