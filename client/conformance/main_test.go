@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/caller"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/faulty"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/goclient"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -34,6 +35,10 @@ func TestMain(m *testing.M) {
 		err = adapter.Serve(os.Stdin, os.Stdout, new(goclient.Adapter).Handle)
 	case "faulty":
 		err = adapter.Serve(os.Stdin, os.Stdout, (&faulty.Client{Fault: os.Args[1]}).Handle)
+	case "caller":
+		err = caller.Main(os.Args[1:], caller.Native)
+	case "http-caller":
+		err = caller.Main(os.Args[1:], caller.HTTP)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

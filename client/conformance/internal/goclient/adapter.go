@@ -1,4 +1,4 @@
-// Package goclient is the conformance adapter and the caller program of the Go client.
+// Package goclient is the conformance adapter of the Go client.
 package goclient
 
 import (

@@ -1,0 +1,103 @@
+// Package caller implements the caller programs of the conformance suite's README in Go: one that uses
+// the Go client, and one that uses the HTTP API with nothing but net/http.
+package caller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+)
+
+// A Locker calls f with the token of a lock on key, and releases the lock. It waits up to 30 s.
+type Locker func(key string, lease time.Duration, f func(token uint64)) error
+
+// Native returns a Locker that uses the Go client.
+func Native(endpoints []string) (Locker, error) {
+	cl, err := client.Open(context.Background(), endpoints)
+	return func(key string, lease time.Duration, f func(uint64)) error {
+		return cl.Do(context.Background(), key, func(ctx context.Context) error {
+			f(client.Token(ctx))
+			return nil
+		}, client.WithLease(lease))
+	}, err
+}
+
+// Main runs the caller program with the given arguments.
+func Main(args []string, open func(endpoints []string) (Locker, error)) error {
+	usage := errors.New("usage: caller count ENDPOINTS KEY | caller bench ENDPOINTS CALLERS SECONDS")
+	if len(args) < 3 {
+		return usage
+	}
+	withLock, err := open(strings.Split(args[1], ","))
+	if err != nil {
+		return err
+	}
+	if args[0] == "count" && len(args) == 3 {
+		count(withLock, args[2])
+		return nil
+	}
+	if args[0] != "bench" || len(args) != 4 {
+		return usage
+	}
+	callers, err1 := strconv.Atoi(args[2])
+	length, err2 := time.ParseDuration(args[3] + "s")
+	if err1 != nil || err2 != nil {
+		return usage
+	}
+	return bench(withLock, callers, length)
+}
+
+func count(withLock Locker, key string) {
+	ended := false
+	ask := func(words ...any) (answer string) {
+		fmt.Println(words...)
+		_, err := fmt.Scanln(&answer)
+		ended = err != nil
+		return answer
+	}
+	for !ended {
+		err := withLock(key, 3*time.Second, func(token uint64) {
+			if value, err := strconv.Atoi(ask("read", token)); err == nil {
+				ask("write", token, value+1)
+			}
+		})
+		if err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			time.Sleep(50 * time.Millisecond)
+		}
+	}
+}
+
+func bench(withLock Locker, callers int, length time.Duration) error {
+	var pairs atomic.Int64
+	start := time.Now().Add(time.Second)
+	results := make(chan error, callers)
+	for i := range callers {
+		go func() {
+			key := fmt.Sprintf("bench/%d/%d", os.Getpid(), i)
+			for {
+				err := withLock(key, client.DefaultLease, func(uint64) {})
+				if since := time.Since(start); err != nil || since >= length {
+					results <- err
+					return
+				} else if since >= 0 {
+					pairs.Add(1)
+				}
+			}
+		}()
+	}
+	for range callers {
+		if err := <-results; err != nil {
+			return err
+		}
+	}
+	fmt.Println(float64(pairs.Load()) / length.Seconds())
+	return nil
+}
