@@ -10,7 +10,7 @@ BROWSER := cluster/clustertest/browser
 
 # Concurrent packages are tested with the race detector. fsm and wire start no goroutines and have
 # long-running tests, so they run without it, as do the checks of the manual.
-RACED   := ./wire/tcp ./client/... ./cluster/... ./cmd/...
+RACED    = ./wire/tcp $(shell $(GO) list -tags $(TAGS) ./client/... | grep -v /conformance) ./cluster/... ./cmd/...
 PLAIN   := ./fsm/... ./wire ./internal/... ./docs
 # Tests of ./cluster that run alone and without it. TestNewAddress* trigger a benign race inside raft.
 # The other two need most of the CPU, and under the race detector they starve their own clusters.
@@ -20,7 +20,7 @@ AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-deploy test-bench test-browser test-python lint-python test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-browser test-conformance test-python lint-python test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
 
 run: build
 	$(BIN) dev
@@ -48,8 +48,13 @@ test:
 	$(GO) test -tags $(TAGS) -count=1 -run '$(UNRACED)' ./cluster
 	GORACE=atexit_sleep_ms=0 $(GO) test -tags $(TAGS) -count=1 -timeout 15m -race -skip '$(UNRACED)' -parallel $(AT_ONCE) -artifacts -outputdir bin $(RACED)
 	@$(MAKE) --no-print-directory -j2 -O test-deploy test-bench test-browser
-	@$(MAKE) --no-print-directory test-python test-typescript
+	@$(MAKE) --no-print-directory test-conformance test-python test-typescript
 	@losetup -f >/dev/null 2>&1 || echo "NOT TESTED: power cuts, failing and full disks need root and a loop device"
+
+# The Go client's conformance, the suite's own tests and the cross-language counter. They start hundreds
+# of processes, so they run without the race detector. Running in the directory shows "NOT TESTED" lines.
+test-conformance:
+	cd client/conformance && $(GO) test -tags $(TAGS) -count=1 -timeout 8m -parallel $(AT_ONCE)
 
 # Separate modules. Their tests mostly wait for clusters to start, so they run in parallel.
 test-deploy:
@@ -99,6 +104,7 @@ test-long:
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -race -v -run 'TestCancelRacesGrant|TestCutAtEveryByte' ./cluster/clustertest -scale long
 	$(GO) test -tags $(TAGS) -count=1 -timeout 3h -v -parallel 2 ./cluster/clustertest -scale long -harm 30s -slack 500ms
 	$(GO) test -tags $(TAGS) -count=1 -timeout 20m -run TestPacketLoss -v ./cluster/clustertest -loss 1%=10m,2%=2m
+	$(GO) test -tags $(TAGS) -count=1 -run /long-wait -v -parallel 3 ./client/conformance -slow
 	.ci/shake -count 10 -cpu 1,4 -timeout 30m ./client
 	$(MAKE) drill ROUNDS=60
 	$(MAKE) fuzz FUZZTIME=2m

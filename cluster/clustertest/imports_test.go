@@ -19,6 +19,7 @@ func TestImportRules(t *testing.T) {
 		return pkg == root || tree && strings.HasPrefix(pkg, root+"/")
 	}
 	const storage, transport = "cluster/internal/storage/...", "cluster/internal/transport/..."
+	const suite = "client/conformance/internal/"
 	for _, rule := range []struct {
 		why             string
 		from, forbidden []string
@@ -26,7 +27,9 @@ func TestImportRules(t *testing.T) {
 		{"storage depends on neither the transport nor the node", []string{storage}, []string{transport, "cluster"}},
 		{"the transport depends on neither storage nor the node", []string{transport}, []string{storage, "cluster"}},
 		{"servers do not depend on the client", []string{"cluster/...", "fsm/...", "wire/..."}, []string{"client/..."}},
-		{"the binary contains no test harness", []string{"cmd/..."}, []string{"cluster/clustertest/..."}},
+		{"the binary contains no test harness", []string{"cmd/..."}, []string{"cluster/clustertest/...", "client/conformance/..."}},
+		{"the client does not depend on its conformance suite", []string{"client", "client/fence", "client/places"}, []string{"client/conformance/..."}},
+		{"the suite judges the Go client without its help", []string{suite + "adapter", suite + "script", suite + "faulty"}, []string{"client"}},
 	} {
 		for _, pattern := range slices.Concat(rule.from, rule.forbidden) {
 			if !slices.ContainsFunc(strings.Fields(out), func(pkg string) bool { return match(pattern, pkg) }) {
