@@ -93,7 +93,7 @@ var frameCases = []testCase{
 	}},
 }
 
-// framing puts 0A into the header fields of both directions. The node's cluster ID consists of it too.
+// framing puts 0A into the header fields of both directions. Every node's cluster ID consists of 0A too.
 func framing(c *trial, write func(*script.Session, []byte)) {
 	n := c.connected(manual("R"))
 	a := c.acquire(command{Key: "k", WaitMS: 10_000, LeaseMS: 10_000, Limit: 11})

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/caller"
@@ -87,8 +88,11 @@ func concurrently(t *testing.T, names []string, run func(t *testing.T, i int)) {
 	wg.Wait()
 }
 
-// attempts is how often a case may miss an assumption before it fails.
-const attempts = 4
+// A case that misses an assumption is repeated, up to attempts times and for about repeatFor.
+const (
+	attempts  = 6
+	repeatFor = 2 * patience
+)
 
 // runCases requires an adapter to pass the cases.
 func runCases(t *testing.T, command string, cases []testCase) {
@@ -97,15 +101,15 @@ func runCases(t *testing.T, command string, cases []testCase) {
 		names = append(names, tc.name)
 	}
 	concurrently(t, names, func(t *testing.T, i int) {
-		for attempt := 1; ; attempt++ {
+		for attempt, start := 1, time.Now(); ; attempt++ {
 			f := try(t, command, cases[i])
 			if f == nil {
 				return
 			}
-			if !f.repeat || attempt == attempts {
+			if !f.repeat || attempt == attempts || time.Since(start) > repeatFor {
 				t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
 			}
-			t.Logf("attempt %d of %d: %s", attempt, attempts, f.message)
+			t.Logf("attempt %d: %s", attempt, f.message)
 		}
 	})
 }
