@@ -78,7 +78,7 @@ func (c *counter) serve(name string, requests io.Reader, replies io.Writer) {
 			time.Sleep(2 * time.Millisecond) // lets a second holder, if there is one, read the same value
 		}
 		reply := c.access(name, op, token, value)
-		if age := time.Since(notBefore); reply == "stale" && age < counterLease-10*time.Millisecond {
+		if age := time.Since(notBefore); reply == "stale" && age < counterLease-10*time.Millisecond && !c.t.Failed() {
 			c.t.Errorf("token %d of the %s caller was superseded within %v, before its lease could expire", token, name, age)
 		}
 		if op == "write" || reply == "stale" {
