@@ -60,7 +60,7 @@ class BaseClient:
         self._label = None if label is None else options.text("label", label, 0, 255)
         self._cluster_name = options.text("cluster_name", cluster_name, 0, 255).decode()
         self._closed = False
-        self._networks: dict[int, Network] = {}  # by process ID, so that a forked child starts its own
+        self._networks: dict[tuple[int, int], Network] = {}  # by process, so that a forked child starts its own
 
     def _config(self) -> options.Config:
         label = self._label

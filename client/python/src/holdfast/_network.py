@@ -29,9 +29,17 @@ _AGAIN = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
 
 _networks: "weakref.WeakSet[Network]" = weakref.WeakSet()
+_forks = 0
+
+
+def process() -> tuple[int, int]:
+    """Identify this process among its ancestors, one of which may have had the same ID."""
+    return os.getpid(), _forks
 
 
 def _disown_after_fork() -> None:
+    global _forks
+    _forks += 1
     for network in list(_networks):
         network.disown()
 

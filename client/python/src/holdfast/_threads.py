@@ -2,7 +2,6 @@
 
 import atexit
 import math
-import os
 import threading
 import time
 import weakref
@@ -19,7 +18,7 @@ from ._core.holders import Holders, list_holders, next_change
 from ._core.options import Duration
 from ._core.scheduler import Task, log
 from ._loop import ThreadLoop
-from ._network import Network
+from ._network import Network, process
 from .errors import Cancelled, Closed, Error, Indeterminate, LockLost
 
 T = TypeVar("T")
@@ -182,13 +181,13 @@ class Client(common.BaseClient):
     def _network(self) -> Network:
         if self._closed:
             raise Closed("the client is closed")
-        pid = os.getpid()
-        network = self._networks.get(pid)
+        here = process()
+        network = self._networks.get(here)
         if network is None:
             created = Network(self._config(), self._tls, ThreadLoop())
             _running.add(created)
             weakref.finalize(self, _shut_down, [created], wait=False).atexit = False
-            network = self._networks.setdefault(pid, created)
+            network = self._networks.setdefault(here, created)
             if network is not created:
                 _shut_down([created], wait=False)
         if network.engine.closing:

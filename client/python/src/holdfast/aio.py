@@ -6,7 +6,6 @@ The core runs on the caller's event loop. A blocked loop renews nothing, and fin
 import asyncio
 import inspect
 import math
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
@@ -18,7 +17,7 @@ from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
 from ._core.options import Duration
 from ._core.scheduler import Task, log
-from ._network import Network
+from ._network import Network, process
 from .errors import Closed, Error, LockLost
 
 __all__ = ["Client", "Lock", "MultiLock", "Signal"]
@@ -115,10 +114,10 @@ class Client(common.BaseClient):
     def _network(self) -> Network:
         if self._closed:
             raise Closed("the client is closed")
-        loop, pid = asyncio.get_running_loop(), os.getpid()
-        network = self._networks.get(pid)
+        loop, here = asyncio.get_running_loop(), process()
+        network = self._networks.get(here)
         if network is None:
-            network = self._networks[pid] = Network(self._config(), self._tls, loop)
+            network = self._networks[here] = Network(self._config(), self._tls, loop)
         if network.loop is not loop:
             raise RuntimeError("the client belongs to another event loop, create one for each loop")
         return network
