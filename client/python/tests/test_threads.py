@@ -2,6 +2,8 @@
 
 import gc
 import hashlib
+import queue
+import socket
 import ssl
 import threading
 import time
@@ -13,6 +15,11 @@ from conftest import Cluster, start_cluster, until
 
 import holdfast
 from holdfast import Client
+from holdfast._core.link import Link
+from holdfast._core.options import Config
+from holdfast._core.scheduler import Task
+from holdfast._loop import ThreadLoop
+from holdfast._network import Network
 
 
 def test_threads_exclude_each_other(client: Client, key: str) -> None:
@@ -167,3 +174,24 @@ def test_tls_and_secrets(tmp_path: Path) -> None:
             Client(cluster.endpoints, tls=True).ping()
         with pytest.raises(holdfast.Refused, match="TLS"):
             Client(cluster.endpoints).ping()
+
+
+def test_backpressure_loses_and_reorders_nothing() -> None:
+    loop, received = ThreadLoop(), bytearray()
+    network = Network(Config([]), None, loop)
+    network.engine.task = Task(network.engine.sleep(0))
+    link, (ours, theirs) = Link(network.engine, network, "peer"), socket.socketpair()
+    frames, written = [bytes([n]) * 50_000 for n in range(40)], queue.Queue[list[bool]]()
+    ours.setblocking(False)
+    theirs.settimeout(30)
+    network.post(lambda: network._attach(link, ours, 0))
+    network.post(lambda: written.put([network.write(link, frame, frame is frames[-2]) for frame in frames]))
+    assert written.get() == [True] * 38 + [False, True]
+    del frames[-2]
+    with ours, theirs:
+        while len(received) < 39 * 50_000:
+            received += theirs.recv(1 << 16)
+        until(lambda: not link.congested)
+        network.post(loop.stop)
+        until(lambda: loop.stopped)
+    assert received == b"".join(frames)

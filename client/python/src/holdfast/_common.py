@@ -80,7 +80,7 @@ class Call(Acquire):
     def __init__(self, network: Network, keys: list[bytes], given: LockOptions) -> None:
         self.network = network
         self.on_lost = given.pop("on_lost", None)
-        if not given.keys() <= LockOptions.__optional_keys__:
+        if given and not given.keys() <= LockOptions.__optional_keys__:
             raise TypeError(f"unknown option {min(given.keys() - LockOptions.__optional_keys__)!r}, "
                             f"use {', '.join(LockOptions.__annotations__)}")
         if self.on_lost is not None and not callable(self.on_lost):

@@ -37,6 +37,7 @@ class ThreadLoop:
         self._writers: dict[int, Callback] = {}
         self._timer: Timer | None = None
         self._sleeping = False
+        self._poller: "select.poll | None" = None  # discarded when the descriptors change
         self._wakeup, self._waker = socket.socketpair()
         for sock in self._wakeup, self._waker:
             sock.setblocking(False)
@@ -51,7 +52,7 @@ class ThreadLoop:
         if self._sleeping:
             try:
                 self._waker.send(b"\0")
-            except BlockingIOError:
+            except BlockingIOError:  # full of earlier wake-ups
                 pass
 
     def call_later(self, delay: float, callback: Callable[[Any], object], arg: Any) -> Timer:
@@ -61,15 +62,19 @@ class ThreadLoop:
 
     def add_reader(self, fd: int, callback: Callable[[Any], object], arg: Any) -> None:
         self._readers[fd] = callback, arg
+        self._poller = None
 
     def add_writer(self, fd: int, callback: Callable[[Any], object], arg: Any) -> None:
         self._writers[fd] = callback, arg
+        self._poller = None
 
     def remove_reader(self, fd: int) -> None:
         del self._readers[fd]
+        self._poller = None
 
     def remove_writer(self, fd: int) -> None:
         del self._writers[fd]
+        self._poller = None
 
     def stop(self) -> None:
         self.stopped = True
@@ -77,14 +82,18 @@ class ThreadLoop:
     def _poll(self, timeout: float | None) -> list[Callback]:
         if sys.platform == "win32":
             readable, writable, _ = select.select(self._readers, self._writers, [], timeout)
-        else:  # select cannot take descriptors above 1023
-            poll = select.poll()
+            return [self._readers[fd] for fd in readable] + [self._writers[fd] for fd in writable]
+        if self._poller is None:  # select cannot take descriptors above 1023
+            self._poller = select.poll()
             for fd in self._readers:
-                poll.register(fd, select.POLLIN | select.POLLOUT if fd in self._writers else select.POLLIN)
-            events = poll.poll(None if timeout is None else timeout * 1000)
-            readable = [fd for fd, event in events if event != select.POLLOUT]
-            writable = [fd for fd, event in events if event & select.POLLOUT]
-        return [self._readers[fd] for fd in readable] + [self._writers[fd] for fd in writable]
+                self._poller.register(fd, select.POLLIN | select.POLLOUT if fd in self._writers else select.POLLIN)
+        ready = []
+        for fd, event in self._poller.poll(None if timeout is None else timeout * 1000):
+            if event != select.POLLOUT:
+                ready.append(self._readers[fd])
+            if event & select.POLLOUT:
+                ready.append(self._writers[fd])
+        return ready
 
     def _run(self) -> None:
         while not self.stopped:
@@ -92,7 +101,8 @@ class ThreadLoop:
             self._sleeping = True
             ready = self._poll(0 if self._posted else timeout)
             self._sleeping = False
-            ready[:0] = [self._posted.popleft() for _ in range(len(self._posted))]
+            if self._posted:
+                ready[:0] = [self._posted.popleft() for _ in range(len(self._posted))]
             if (timer := self._timer) and timer.at <= time.monotonic():
                 self._timer = None
                 if timer.callback:

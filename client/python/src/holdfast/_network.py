@@ -71,8 +71,10 @@ class Network:
     def post(self, action: Callable[[], object]) -> None:
         """Run action in the core soon. Safe in any thread, in signal handlers and in finalizers."""
         if not self.engine.forked:
-            with suppress(RuntimeError):  # the loop is closed
+            try:
                 self.loop.call_soon_threadsafe(self.step, action)
+            except RuntimeError:  # the loop is closed
+                pass
 
     def step(self, action: Callable[[], object]) -> None:
         """Run action in the core now."""

@@ -49,10 +49,10 @@ class Spec:
 
 
 def seconds(name: str, value: Duration, low: float = 0, high: float = DAY) -> float:
-    if isinstance(value, timedelta):
+    if not isinstance(value, (int, float)) or value is True:
+        if not isinstance(value, timedelta):
+            raise TypeError(f"{name} must be a number of seconds or a timedelta, not {value!r}")
         value = value.total_seconds()
-    if not isinstance(value, (int, float)) or isinstance(value, bool):
-        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {value!r}")
     if not low <= value <= high:
         raise ValueError(f"{name} {value} is out of range, use {low:g} to {high:g} seconds")
     return value
