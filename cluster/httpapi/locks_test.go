@@ -84,7 +84,12 @@ func TestUndeliveredGrantIsReleased(t *testing.T) {
 			s.await(func(st frontend.Stats) bool { return st.Entries == 1 })
 			lose(s, p)
 			close(commit)
-			s.await(func(st frontend.Stats) bool { return st.Orphans == 1 && st.Released == 1 })
+			s.await(func(st frontend.Stats) bool { return st.Granted == 1 && st.Sessions == 0 })
+			must(t, s.front.Alive(patience)) // the sequencer has finished with the grant
+			if n := s.front.Stats().Orphans; n != 1 {
+				t.Fatalf("%d orphans, want 1", n)
+			}
+			s.await(func(st frontend.Stats) bool { return st.Released == 1 })
 			s.failWrites.Store(false)
 			s.acquire("k")
 		})
