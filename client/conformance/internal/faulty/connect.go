@@ -25,6 +25,13 @@ func (c *Client) connect(until time.Time) (*session, string) {
 func (c *Client) backOff() {
 	if !c.has("no-backoff") {
 		time.Sleep(50 * time.Millisecond)
+		return
+	}
+	// Redial without waiting for replies. On a busy machine, round trips alone would pace the client.
+	for range 100 {
+		if s := c.dial(c.config.Endpoints[0]); s != nil {
+			s.tcp.Close()
+		}
 	}
 }
 
