@@ -30,9 +30,10 @@ func (c *Client) backOff() {
 	// Redial without waiting for replies. On a busy machine, round trips alone would pace the client.
 	for range 100 {
 		if s := c.dial(c.config.Endpoints[0]); s != nil {
-			s.tcp.Close()
+			s.reset() // leaves no TIME_WAIT sockets to use up the other cases' ports
 		}
 	}
+	time.Sleep(100 * time.Millisecond) // bounds the load on a fast machine
 }
 
 // A probe is the result of dialing one address.
