@@ -89,6 +89,11 @@ type Config struct {
 	Files *secure.Keeper
 	// Profiles serves the Go runtime's profiles under /debug/pprof/.
 	Profiles bool
+	// ReadyDelay is how long /readyz keeps failing on a follower after the node first became ready.
+	ReadyDelay time.Duration
+	// BackupMaxAge is the longest acceptable time without a backup; 0 means that none are expected. It is
+	// used only for metrics.
+	BackupMaxAge time.Duration
 	// Logger receives serving errors and the audit log; nil discards them.
 	Logger *slog.Logger
 }
@@ -122,6 +127,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { s.h.eventLog.run(s.h.cfg, done) })
+	wg.Go(func() { s.h.delay.run(s.h.cfg.Node, done) })
 	defer wg.Wait()
 	defer close(done)
 	return s.Server.Serve(ln)
@@ -143,10 +149,10 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if err := register(cfg); err != nil {
+	h := &handler{cfg: cfg, scan: make(chan struct{}, 1), large: make(chan struct{}, maxLargeLists), saving: make(chan struct{}, 1)}
+	if err := register(cfg, &h.backups); err != nil {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
-	h := &handler{cfg: cfg, scan: make(chan struct{}, 1), large: make(chan struct{}, maxLargeLists), saving: make(chan struct{}, 1)}
 	conns := connLimit{max: maxConns}
 	errorLog := log.New(&web.ErrorLog{Out: cfg.Logger}, "", 0)
 	return &Server{h: h, Server: &http.Server{
@@ -169,6 +175,8 @@ type handler struct {
 	saving   chan struct{} // semaphore of 1: backups being sent
 	eventLog eventLog
 	cache    viewCache
+	delay    readyDelay
+	backups  backupReports
 }
 
 // endpoint is one route and the query parameters that it accepts.
@@ -200,6 +208,7 @@ func (h *handler) endpoints() []endpoint {
 		{path: "/v1/digest", serve: h.digest},
 		{path: "/metrics", serve: metrics.ServeHTTP},
 		{path: "/v1/snapshot", serve: h.save, adminOnly: true},
+		{path: "/v1/snapshot/saved", serve: h.backupSaved, mutates: true, adminOnly: true},
 		{path: restorePath, serve: h.restore, mutates: true, maxBody: backup.MaxBytes},
 	}
 	return slices.Concat(list, pageFiles(), h.changeEndpoints(), h.profiles())

@@ -37,7 +37,11 @@ func (s *Server) Live() (err error) {
 // readyz reports whether clients should be sent to this node: it is the leader, or it knows the leader
 // and can redirect them.
 func (h *handler) readyz(w http.ResponseWriter, r *http.Request) {
-	h.probe(w, r, "not ready", check{"cluster", h.cfg.Node.Ready()}, check{"clients", h.cfg.Clients.Alive(aliveTimeout)})
+	checks := []check{{"cluster", h.cfg.Node.Ready()}, {"clients", h.cfg.Clients.Alive(aliveTimeout)}}
+	if h.cfg.ReadyDelay > 0 {
+		checks = append(checks, check{"delay", h.delay.check(h.cfg)})
+	}
+	h.probe(w, r, "not ready", checks...)
 }
 
 // leader tells a load balancer whether this node is the one to send clients to.

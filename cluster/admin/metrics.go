@@ -130,7 +130,7 @@ type series struct {
 	desc *prometheus.Desc
 }
 
-func register(cfg Config) error {
+func register(cfg Config, backups *backupReports) error {
 	c := &collector{cfg: cfg}
 	build := prometheus.NewDesc("holdfast_build_info", "Always 1; the labels give the holdfast and Go versions.", nil,
 		prometheus.Labels{"version": cfg.Version, "goversion": runtime.Version()})
@@ -145,7 +145,8 @@ func register(cfg Config) error {
 		}
 	}
 	for _, add := range []prometheus.Collector{
-		c, tlsCollector{cfg.Files}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		c, tlsCollector{cfg.Files}, backupCollector{backups, cfg.BackupMaxAge},
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	} {
 		if err := cfg.Registry.Register(add); err != nil {
 			return fmt.Errorf("register metrics: %w", err)

@@ -75,7 +75,7 @@ func TestUntrustedAddressesAreEscaped(t *testing.T) {
 func TestBackupPrefersUpToDateNode(t *testing.T) {
 	var asked []string
 	var mu sync.Mutex
-	o := &adminClient{timeout: time.Second}
+	o := &adminClient{}
 	for _, status := range []string{
 		`{"node": "partitioned", "role": "candidate", "applied_index": 7}`,
 		`{"node": "behind", "role": "follower", "ready": true, "leader": {"node": "n9"}, "applied_index": 8}`,

@@ -48,6 +48,20 @@ func (a *app) credentialSettings(t *settings.Table) {
 	t.String(&c.secretFile, "secret-file", "file", "File containing the client's secret, for authentication without a client certificate")
 }
 
+// defaultToNode gives a lock command that has no credentials the client port's certificate, if it runs in the
+// environment of a node with mutual TLS, as under "kubectl exec". HOLDFAST_TLS_* would not do there, because it
+// also turns on TLS for the admin port.
+func (c *credentials) defaultToNode(getenv func(string) string) {
+	node := secure.Files{CA: getenv("HOLDFAST_CLIENT_TLS_CA"), Cert: getenv("HOLDFAST_CLIENT_TLS_CERT"), Key: getenv("HOLDFAST_CLIENT_TLS_KEY")}
+	if c.files.Given() || c.secretFile != "" {
+		return
+	}
+	// A user who shares the node's variables may be unable to read its key.
+	if _, err := secure.Caller(node); err == nil && node.Cert != "" {
+		c.files = node
+	}
+}
+
 // plaintextSecret reports whether a secret would be sent without TLS, to an unverified server.
 func (c *credentials) plaintextSecret() bool { return c.secretFile != "" && !c.files.Given() }
 

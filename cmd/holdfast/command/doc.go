@@ -27,7 +27,8 @@
 // Operator commands use the HTTP admin API through adminClient. It looks for the leader among
 // --admin-endpoints and at the address that the nodes advertise, or uses a follower, which forwards
 // changes. It retries while leadership moves. Retries are safe because every change is idempotent: for
-// example, break looks up the token first and then ends exactly that grant.
+// example, break looks up the token first and then ends exactly that grant. Read-only commands retry
+// with adminClient.retry; of those, only "snapshot save" does so by default.
 //
 // A target decides which cluster a command may use: the one in --cluster-name, the one with which the
 // command began and, if the admin addresses are only the defaults, the one behind HOLDFAST_ENDPOINTS. A

@@ -34,7 +34,7 @@ starts a delayed release ("released") or ends ("over"). The cluster is polled
 once a second, so locks held for less time may be missed.`,
 		Args: exactArgs(),
 	}
-	o, shared := a.adminFlags(cmd)
+	o, shared := a.retryFlags(cmd, 0)
 	t := settings.NewLocal()
 	t.String(&prefix, "prefix", "text", "Show only keys with this prefix")
 	t.Int(&limit, "limit", "Maximum number of locks to show, 1 to 10000")
@@ -49,7 +49,9 @@ once a second, so locks held for less time may be missed.`,
 			return usagef("--limit is %d: use 1 to 10000", limit)
 		}
 		fetch := func(ctx context.Context) (list admin.LockList, err error) {
-			return list, o.read(ctx, fmt.Sprintf("/v1/locks?limit=%d&prefix=%s", limit, url.QueryEscape(prefix)), &list)
+			path := fmt.Sprintf("/v1/locks?limit=%d&prefix=%s", limit, url.QueryEscape(prefix))
+			err = o.retry(ctx, func() error { return o.read(ctx, path, &list) })
+			return list, err
 		}
 		if watch && *out == outputTable && a.terminal() != nil {
 			return a.live(cmd.Context(), func(ctx context.Context, w io.Writer, s size) error {

@@ -53,14 +53,14 @@ func (a *app) newMemberList() *cobra.Command {
 		Short: "List the members and the nodes waiting to join",
 		Args:  exactArgs(),
 	}
-	o, shared := a.adminFlags(cmd)
+	o, shared := a.retryFlags(cmd, 0)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
 		}
 		var m admin.Members
-		if err := o.read(cmd.Context(), "/v1/members", &m); err != nil {
+		if err := o.retry(cmd.Context(), func() error { return o.read(cmd.Context(), "/v1/members", &m) }); err != nil {
 			return err
 		}
 		return a.print(*out, m, func() error { return a.memberTable(m) })

@@ -209,6 +209,9 @@ func (a *app) load(t *settings.Table) error {
 	if err := t.Load(settings.Sources{Environ: a.environ}); err != nil {
 		return err
 	}
+	if t.Has("endpoints") {
+		a.credentials.defaultToNode(a.getenv)
+	}
 	return a.credentials.check(t)
 }
 

@@ -129,6 +129,7 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 		TLS: cfg.security.adminPort, Access: cfg.security.access, PlainSecrets: cfg.frontend.PlainSecrets,
 		Files: &cfg.security.reloader, Profiles: cfg.security.profiles,
 		Addr: cfg.node.AdvertiseAdminAddr, RemoteChanges: cfg.adminChanges == changesAny,
+		ReadyDelay: cfg.readyDelay, BackupMaxAge: cfg.backupMaxAge,
 	})
 	if err != nil {
 		return failf(ExitFailed, "start the admin server: %v", err)

@@ -30,6 +30,9 @@ type serveConfig struct {
 	logFormat string
 	logLevel  string
 	grace     time.Duration
+
+	readyDelay   time.Duration
+	backupMaxAge time.Duration
 }
 
 // Values of --admin-changes.
@@ -58,6 +61,8 @@ func serveSettings(c *serveConfig) *settings.Table {
 	t.Choice(&c.logFormat, "log-format", "Format of the log on stderr", "text", "json")
 	t.Choice(&c.logLevel, "log-level", "Minimum log level", "debug", "info", "warn", "error").Synonyms = map[string]string{"warning": "warn"}
 	t.Duration(&c.grace, "shutdown-grace", "Maximum time for a graceful shutdown on SIGINT or SIGTERM: transferring leadership, answering clients and closing files")
+	t.Duration(&c.readyDelay, "ready-delay", "Time for which /readyz keeps failing on a follower after it has started and caught up. Where a restart changes the node's IP address, set it above the DNS cache time, so that a rolling restart waits until every host can reach the node")
+	t.Duration(&c.backupMaxAge, "backup-max-age", "Time without a backup after which the alert HoldfastBackupOverdue fires; 0s = no backups are expected")
 	return t
 }
 

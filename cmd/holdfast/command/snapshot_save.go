@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,18 +30,20 @@ func (a *app) newSnapshotSave() *cobra.Command {
 		Use:   "save FILE|DIR|-",
 		Short: "Save a backup of a running cluster's locks",
 		Long: `Save a backup of all locks without interrupting the cluster. The backup comes
-from the leader, or from a follower if the leader is unreachable. If there is no
-leader, it comes from the most up-to-date node.
+from the leader, or from a follower if the leader is unreachable. The command retries
+until --timeout while it reaches no node that has a leader. If there is still no
+leader, the backup comes from the most up-to-date node.
 
 The backup is verified before it replaces FILE. With DIR, the file is named
 after the cluster and the time. Missing directories are created; end a new DIR
 with a slash. With -, the verified backup goes to standard output and the
-summary to standard error.`,
+summary to standard error. The nodes are then told of the backup, unless it may
+be stale; see --backup-max-age of "holdfast serve".`,
 		Example: "  holdfast snapshot save /var/backups/holdfast/ --keep 48\n  holdfast snapshot save - | gzip > locks.tar.gz",
 		Args:    pathArgs("FILE"),
 	}
 	keep := 0
-	o, shared := a.adminFlags(cmd)
+	o, shared := a.retryFlags(cmd, 10*time.Second)
 	t := settings.NewLocal()
 	t.Int(&keep, "keep", "Keep only this many of the cluster's newest backups in DIR; 0 = all")
 	a.bind(cmd, t)
@@ -67,7 +70,7 @@ func (a *app) saveToStdout(ctx context.Context, o *adminClient, keep int, out st
 		return usagef("refusing to write an archive to a terminal: redirect standard output, or name a file")
 	}
 	var archive bytes.Buffer
-	m, current, err := o.fromBestNode(ctx, func(s nodeStatus) (backup.Manifest, error) {
+	m, current, err := o.fetchBackup(ctx, func(s nodeStatus) (backup.Manifest, error) {
 		archive.Reset()
 		if err := download(ctx, s, &archive); err != nil {
 			return backup.Manifest{}, err
@@ -83,6 +86,8 @@ func (a *app) saveToStdout(ctx context.Context, o *adminClient, keep int, out st
 	}
 	if !current {
 		fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so the backup may be stale (saved from %s)\n", m.Node)
+	} else {
+		o.reportSaved(ctx, m)
 	}
 	if out == outputJSON {
 		return json.NewEncoder(escape.JSONWriter(a.Err)).Encode(m)
@@ -113,7 +118,10 @@ func (a *app) saveToPath(ctx context.Context, o *adminClient, arg string, keep i
 	saved := name(m)
 	if !current {
 		fmt.Fprintf(a.Err, "holdfast: no reachable node has a leader, so %s may be stale (saved from %s); no old backups were deleted\n", saved, m.Node)
-	} else if keep > 0 {
+	} else {
+		o.reportSaved(ctx, m)
+	}
+	if current && keep > 0 {
 		if err := prune(saved, m.Cluster, keep); err != nil {
 			return failf(ExitFailed, "%v", err)
 		}
@@ -203,7 +211,31 @@ func prune(newest, cluster string, keep int) error {
 
 // save writes a backup from the best node to the file that name returns.
 func (o *adminClient) save(ctx context.Context, name func(backup.Manifest) string) (m backup.Manifest, current bool, err error) {
-	return o.fromBestNode(ctx, func(s nodeStatus) (backup.Manifest, error) { return saveFrom(ctx, s, name) })
+	return o.fetchBackup(ctx, func(s nodeStatus) (backup.Manifest, error) { return saveFrom(ctx, s, name) })
+}
+
+// fetchBackup is fromBestNode with retries.
+func (o *adminClient) fetchBackup(ctx context.Context, fetch func(nodeStatus) (backup.Manifest, error)) (m backup.Manifest, current bool, err error) {
+	err = o.retry(ctx, func() (err error) {
+		m, current, err = o.fromBestNode(ctx, fetch)
+		return err
+	})
+	return m, current, err
+}
+
+// reportSaved tells every node that a backup is stored, so that the record survives the restart of one. Errors
+// are ignored: the backup is good, older nodes lack the route, and a lost report can only raise an alert.
+func (o *adminClient) reportSaved(ctx context.Context, m backup.Manifest) {
+	statuses, _ := o.usableNodes(ctx)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, s := range statuses {
+		wg.Go(func() {
+			_, _, _ = roundTrip(ctx, http.MethodPost, s.Address, "/v1/snapshot/saved", nil, clusterIdentity{m.Cluster, m.ClusterID}.header())
+		})
+	}
+	wg.Wait()
 }
 
 // fromBestNode calls fetch for one node after another until one is available: the leader, then followers

@@ -68,25 +68,33 @@ node's HTTP API for locks, if it has one.`,
 	o, shared := a.adminFlags(cmd)
 	local := settings.NewLocal()
 	local.Duration(&timeout, "timeout", "Maximum time to wait for each node's response")
+	o.timeout = 0
+	local.Duration(&o.timeout, "wait", "Maximum time to retry until a node has a leader")
 	a.bind(cmd, local)
 	out := a.outputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
 		}
-		statuses := o.fetchStatuses(cmd.Context(), timeout)
-		if err := a.print(*out, statuses, func() error { return a.statusTable(statuses) }); err != nil {
-			return err
-		}
-		if slices.ContainsFunc(statuses, nodeStatus.hasLeader) {
-			return nil
-		}
-		if onlyRefusals(statuses) {
-			return errNoUsableNode(statuses)
-		}
-		return failf(ExitUnavailable, "no reachable node is the leader or follows one")
+		var statuses []nodeStatus
+		verdict := o.retry(cmd.Context(), func() error {
+			statuses = o.fetchStatuses(cmd.Context(), timeout)
+			return checkHasLeader(statuses)
+		})
+		return cmp.Or(a.print(*out, statuses, func() error { return a.statusTable(statuses) }), verdict)
 	}
 	return cmd
+}
+
+// checkHasLeader returns nil if a node is the leader or follows one.
+func checkHasLeader(statuses []nodeStatus) error {
+	if slices.ContainsFunc(statuses, nodeStatus.hasLeader) {
+		return nil
+	}
+	if onlyRefusals(statuses) {
+		return errNoUsableNode(statuses)
+	}
+	return failf(ExitUnavailable, "no reachable node is the leader or follows one")
 }
 
 func (a *app) statusTable(statuses []nodeStatus) error {

@@ -27,7 +27,7 @@ On a terminal, long keys and labels are shortened to fit, and values may be left
 out; "holdfast locks" prints them in full.`,
 		Args: exactArgs(),
 	}
-	o, shared := a.adminFlags(cmd)
+	o, shared := a.retryFlags(cmd, 0)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := a.loadAdmins(shared, &o.admins); err != nil {
 			return err
@@ -35,10 +35,13 @@ out; "holdfast locks" prints them in full.`,
 		draw := func(ctx context.Context, w io.Writer, s size) error {
 			var all admin.Overview
 			var locks admin.LockList
-			if err := o.read(ctx, "/v1/overview", &all); err != nil {
-				return err
-			}
-			if err := o.read(ctx, fmt.Sprintf("/v1/locks?limit=%d", max(s.rows, 10)), &locks); err != nil {
+			err := o.retry(ctx, func() error {
+				if err := o.read(ctx, "/v1/overview", &all); err != nil {
+					return err
+				}
+				return o.read(ctx, fmt.Sprintf("/v1/locks?limit=%d", max(s.rows, 10)), &locks)
+			})
+			if err != nil {
 				return err
 			}
 			return drawTop(w, s, all, locks)

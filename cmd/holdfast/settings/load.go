@@ -145,6 +145,9 @@ func (t *Table) Assumed(name string) bool {
 	return s != nil && !s.given
 }
 
+// Has reports whether the table declares the setting.
+func (t *Table) Has(name string) bool { return t.lookup(name) != nil }
+
 // BareTilde reports whether the file gives the setting as an unquoted ~. That leaves it unset, although the
 // user may have meant the home directory.
 func (t *Table) BareTilde(name string) bool {
