@@ -18,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -32,6 +33,10 @@ type manifests struct {
 	services []*corev1.Service
 	budget   *policyv1.PodDisruptionBudget
 	policy   *networkingv1.NetworkPolicy
+	priority *schedulingv1.PriorityClass
+
+	external       []*corev1.Service // load balancers
+	externalPolicy *networkingv1.NetworkPolicy
 }
 
 // objects builds a kustomization and decodes it.
@@ -55,7 +60,7 @@ func objects(t testing.TB, dir string) (list []runtime.Object) {
 func decode(t testing.TB, text []byte) runtime.Object {
 	t.Helper()
 	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, batchv1.AddToScheme, certsv1.AddToScheme} {
+	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, batchv1.AddToScheme, schedulingv1.AddToScheme, certsv1.AddToScheme} {
 		if err := add(scheme); err != nil {
 			t.Fatal(err)
 		}
@@ -76,11 +81,21 @@ func render(t testing.TB, dir string) (m manifests) {
 		case *appsv1.StatefulSet:
 			m.set = obj
 		case *corev1.Service:
-			m.services = append(m.services, obj)
+			if obj.Spec.Type == corev1.ServiceTypeLoadBalancer {
+				m.external = append(m.external, obj)
+			} else {
+				m.services = append(m.services, obj)
+			}
+		case *schedulingv1.PriorityClass:
+			m.priority = obj
 		case *policyv1.PodDisruptionBudget:
 			m.budget = obj
 		case *networkingv1.NetworkPolicy:
-			m.policy = obj
+			if strings.HasSuffix(obj.Name, "-external") {
+				m.externalPolicy = obj
+			} else {
+				m.policy = obj
+			}
 		case *corev1.Namespace, *certsv1.Issuer, *certsv1.Certificate:
 		default:
 			t.Errorf("%s: no test covers objects of type %T", dir, obj)
@@ -102,6 +117,9 @@ func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 	known := map[string]string{}
 	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
 		text := v.Value
+		if from := v.ValueFrom; from != nil && from.ConfigMapKeyRef != nil && *from.ConfigMapKeyRef.Optional {
+			continue // as when the ConfigMap does not exist
+		}
 		if v.ValueFrom != nil {
 			switch path := v.ValueFrom.FieldRef.FieldPath; path {
 			case "metadata.name":
@@ -141,7 +159,7 @@ func imageEnv(t testing.TB) (env []string) {
 	return env
 }
 
-var kustomizations = []string{"kubernetes/plain", "kubernetes/single", "kubernetes/tls", "kubernetes/cert-manager"}
+var kustomizations = []string{"kubernetes/plain", "kubernetes/single", "kubernetes/tls", "kubernetes/cert-manager", "kubernetes/external"}
 
 // secret creates the contents of the TLS secret and a client certificate, using the command documented
 // in kubernetes/tls.
@@ -150,12 +168,16 @@ func secret(t testing.TB) (dir string) {
 	return certificates(t, "kubernetes/tls/kustomization.yaml")
 }
 
-// certificates runs the "holdfast certs" command documented in the comments of the file at path.
-func certificates(t testing.TB, path string) (dir string) {
+// certificates runs the "holdfast certs" command documented in the comments of the file at path, and
+// the optional lines that begin with one of the given prefixes.
+func certificates(t testing.TB, path string, optional ...string) (dir string) {
 	t.Helper()
 	text := regexp.MustCompile(`(?m)^# *`).ReplaceAllString(read(t, path), "")
 	text = strings.ReplaceAll(text, "\\\n", " ")
-	command := regexp.MustCompile(`(?m)^holdfast certs certs .*$`).FindString(text)
+	for _, prefix := range optional {
+		text = strings.ReplaceAll(text, prefix, "")
+	}
+	command := regexp.MustCompile(`(?m)^(.*hosts=.*\n)*holdfast certs certs .*$`).FindString(text)
 	if command == "" {
 		t.Fatalf("%s does not document how to create certificates", path)
 	}

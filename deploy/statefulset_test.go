@@ -70,6 +70,9 @@ func (s *podSet) hosts() (all []string) {
 	return all
 }
 
+// noReadyDelay saves time in tests without a DNS cache. A podSet's env can override it.
+var noReadyDelay = []string{"HOLDFAST_READY_DELAY=0s"}
+
 // create starts a pod from the template, reusing its volume if that exists.
 func (s *podSet) create(i int) {
 	s.t.Helper()
@@ -95,7 +98,7 @@ func (s *podSet) create(i int) {
 	for _, capability := range c.SecurityContext.Capabilities.Drop {
 		args = append(args, "--cap-drop", string(capability))
 	}
-	for _, pair := range append(podEnv(s.t, s.set, s.pod(i)), s.env...) {
+	for _, pair := range slices.Concat(podEnv(s.t, s.set, s.pod(i)), noReadyDelay, s.env) {
 		args = append(args, "--env", pair)
 	}
 	docker(s.t, append(append(args, s.image), c.Args...)...)

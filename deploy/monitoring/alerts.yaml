@@ -223,6 +223,21 @@ groups:
           description: "No backup has succeeded in the last {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
 
+      - alert: HoldfastBackupOverdue
+        # Only for nodes with --backup-max-age. A restart clears a node's record of the last backup, so the
+        # age counts from the start of the longest-running node if that is later.
+        expr: |
+          time() - (
+            max by (job) (holdfast_backup_saved_timestamp_seconds) > min by (job) (holdfast_start_time_seconds and holdfast_backup_max_age_seconds > 0)
+              or min by (job) (holdfast_start_time_seconds and holdfast_backup_max_age_seconds > 0)
+          ) > max by (job) (holdfast_backup_max_age_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} has no recent backup
+          description: "No backup has been saved for at least {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupoverdue
+
       - alert: HoldfastFewFilesLeft
         expr: process_open_fds{job=~"holdfast.*"} > 0.8 * process_max_fds{job=~"holdfast.*"}
         for: 5m

@@ -549,3 +549,49 @@ tests:
               summary: There is no recent backup of the cluster in never
               description: No backup has succeeded in the last 4h 0m 0s.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
+
+  - name: backups are overdue only where they are expected
+    interval: 1m
+    input_series:
+      # No backup ever succeeds, and one node restarts.
+      - {series: 'holdfast_backup_max_age_seconds{job="never", instance="n1"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="never", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="never", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_backup_max_age_seconds{job="never", instance="n2"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="never", instance="n2"}', values: '0x29 1800x30'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="never", instance="n2"}', values: '0x60'}
+      # The last backup is at 10m.
+      - {series: 'holdfast_backup_max_age_seconds{job="stopped", instance="n1"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="stopped", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="stopped", instance="n1"}', values: '0x9 600x50'}
+      # Backups continue, but reach only one node.
+      - {series: 'holdfast_backup_max_age_seconds{job="fine", instance="n1"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="fine", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="fine", instance="n1"}', values: '0+60x60'}
+      - {series: 'holdfast_backup_max_age_seconds{job="fine", instance="n2"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="fine", instance="n2"}', values: '0x60'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="fine", instance="n2"}', values: '0x60'}
+      # Restarts clear the record of a recent backup.
+      - {series: 'holdfast_backup_max_age_seconds{job="restarted", instance="n1"}', values: '1200x60'}
+      - {series: 'holdfast_start_time_seconds{job="restarted", instance="n1"}', values: '0x29 1800x30'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="restarted", instance="n1"}', values: '0+60x29 0x30'}
+      # One backup was taken by hand, and none are expected.
+      - {series: 'holdfast_backup_max_age_seconds{job="none", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_start_time_seconds{job="none", instance="n1"}', values: '0x60'}
+      - {series: 'holdfast_backup_saved_timestamp_seconds{job="none", instance="n1"}', values: '0 60x59'}
+    alert_rule_test:
+      - eval_time: 24m
+        alertname: HoldfastBackupOverdue
+      - eval_time: 45m
+        alertname: HoldfastBackupOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, job: never}
+            exp_annotations:
+              summary: Cluster never has no recent backup
+              description: No backup has been saved for at least 45m 0s.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupoverdue
+          - exp_labels: {severity: warning, job: stopped}
+            exp_annotations:
+              summary: Cluster stopped has no recent backup
+              description: No backup has been saved for at least 35m 0s.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupoverdue

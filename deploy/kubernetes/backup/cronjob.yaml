@@ -17,7 +17,9 @@ spec:
           labels:
             app.kubernetes.io/name: holdfast-backup
         spec:
-          restartPolicy: Never
+          # A network plugin can take seconds to admit a new pod's address. So the command retries until
+          # --timeout, and a failed container restarts in the same pod, which keeps its address.
+          restartPolicy: OnFailure
           automountServiceAccountToken: false
           enableServiceLinks: false
           securityContext:
@@ -30,8 +32,9 @@ spec:
           containers:
             - name: save
               image: holdfast:latest
+              terminationMessagePolicy: FallbackToLogsOnError
               imagePullPolicy: IfNotPresent
-              args: [snapshot, save, /backup, --keep, "48"]
+              args: [snapshot, save, /backup, --keep, "48", --timeout, 2m]
               env:
                 - name: HOLDFAST_ADMIN_ENDPOINTS
                   value: holdfast-0.holdfast-peers:7422,holdfast-1.holdfast-peers:7422,holdfast-2.holdfast-peers:7422,holdfast-3.holdfast-peers:7422,holdfast-4.holdfast-peers:7422

@@ -19,7 +19,8 @@ spec:
   containers:
     - name: fetch
       image: busybox:1.37
-      args: [sleep, "3600"]
+      # Process 1 ignores SIGTERM unless it has a handler, and "kubectl delete" would wait 30 s for it.
+      command: [sh, -c, "trap 'exit 0' TERM; sleep 3600 & wait"]
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -11,6 +11,7 @@ kind: Kustomization
 namespace: holdfast
 resources:
   - cronjob.yaml
+  - configmap.yaml
   - volume.yaml
   - networkpolicy.yaml
 images:

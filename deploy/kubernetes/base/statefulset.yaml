@@ -13,11 +13,6 @@ spec:
   # The kustomizations set replicas: three in plain, one in single. Pods start in parallel because
   # bootstrap needs all three at once, and after an outage no pod may wait for another to be ready.
   podManagementPolicy: Parallel
-  # During a rolling restart, wait until this node has caught up and every host has resolved its new
-  # address before stopping the next: some DNS caches keep records for 30 s, and the next node's clients
-  # may have no other node to use. Some Kubernetes versions ignore this setting in parallel sets; see
-  # "Rolling restart" in docs/kubernetes.md.
-  minReadySeconds: 35
   # A volume holds a member's Raft state, including its vote, so scaling the set must not delete it.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
@@ -87,6 +82,19 @@ spec:
               value: ":7423"
             - name: HOLDFAST_ADVERTISE_HTTP_ADDR
               value: $(HOLDFAST_NODE_ID).holdfast-peers.$(NAMESPACE).svc:7423
+            # A recreated pod has a new IP address, and DNS caches keep the old one for up to 30 s. A
+            # follower reports ready only after that, so a rollout or a drain stops the next node when
+            # every client and peer can reach this one. minReadySeconds cannot do this: drains ignore
+            # it, and so do rollouts of parallel sets.
+            - name: HOLDFAST_READY_DELAY
+              value: 35s
+            # Turns on the alert HoldfastBackupOverdue. The ConfigMap exists only with kubernetes/backup.
+            - name: HOLDFAST_BACKUP_MAX_AGE
+              valueFrom:
+                configMapKeyRef:
+                  name: holdfast-backup
+                  key: max-age
+                  optional: true
             # For commands in the pod: kubectl exec holdfast-0 -- /holdfast top
             - name: HOLDFAST_ENDPOINTS
               value: holdfast:7420
@@ -129,11 +137,13 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
-          # No CPU limit: a throttled leader sends its heartbeats late.
+          # No CPU limit: a throttled leader sends its heartbeats late. The memory request equals the
+          # limit, because a kubelet that is short of memory first evicts the pods that exceed their
+          # request, and ignores the disruption budget.
           resources:
             requests:
               cpu: 500m
-              memory: 256Mi
+              memory: 1Gi
             limits:
               memory: 1Gi
           securityContext:

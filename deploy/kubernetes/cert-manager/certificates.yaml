@@ -38,6 +38,7 @@ metadata:
   name: holdfast-nodes
 spec:
   secretName: holdfast-nodes
+  commonName: holdfast-nodes # the identity of commands that run in the pods
   # A node uses the same certificate as a server and as a client of its peers.
   usages: [digital signature, server auth, client auth]
   duration: 2160h
@@ -47,9 +48,18 @@ spec:
     rotationPolicy: Always
   dnsNames:
     - localhost
+    # Both Services and the pods, in each form that cluster DNS resolves.
     - holdfast
+    - holdfast.holdfast
     - holdfast.holdfast.svc
+    - holdfast.holdfast.svc.cluster.local
+    - holdfast-peers
+    - holdfast-peers.holdfast
+    - holdfast-peers.holdfast.svc
+    - holdfast-peers.holdfast.svc.cluster.local
+    - "*.holdfast-peers.holdfast"
     - "*.holdfast-peers.holdfast.svc"
+    - "*.holdfast-peers.holdfast.svc.cluster.local"
     - holdfast-0.holdfast-peers
     - holdfast-1.holdfast-peers
     - holdfast-2.holdfast-peers

@@ -4,6 +4,7 @@ kind: Kustomization
 namespace: holdfast
 resources:
   - namespace.yaml
+  - priorityclass.yaml
   - ../base
 replicas:
   - name: holdfast
@@ -12,3 +13,13 @@ images:
   - name: holdfast
     newName: holdfast # the image name in your registry
     newTag: latest # prefer one tag per version: hosts keep their cached copy of "latest"
+patches:
+  # Not in the base, because Kubernetes rejects pods whose class does not exist. To use a class that your
+  # administrator provides, name it here and remove priorityclass.yaml above.
+  - target:
+      kind: StatefulSet
+      name: holdfast
+    patch: |-
+      - op: add
+        path: /spec/template/spec/priorityClassName
+        value: holdfast

@@ -1,12 +1,19 @@
 # kubernetes/plain with mutual TLS on the client and peer ports: both require a certificate from the
 # cluster's CA. First create the certificates and store them in a secret, without the CA's private key:
 #
-#   holdfast certs certs --clients ops --hosts 'localhost,127.0.0.1,holdfast,holdfast.holdfast.svc,*.holdfast-peers.holdfast.svc' \
+#   hosts='holdfast,holdfast.holdfast,holdfast.holdfast.svc,holdfast.holdfast.svc.cluster.local'
+#   hosts=$hosts',holdfast-peers,holdfast-peers.holdfast,holdfast-peers.holdfast.svc,holdfast-peers.holdfast.svc.cluster.local'
+#   hosts=$hosts',*.holdfast-peers.holdfast,*.holdfast-peers.holdfast.svc,*.holdfast-peers.holdfast.svc.cluster.local'
+#   # with kubernetes/external: hosts=$hosts',*.holdfast.example.com'
+#   holdfast certs certs --clients ops --hosts "$hosts" \
 #     --peers holdfast-0=holdfast-0.holdfast-peers,holdfast-1=holdfast-1.holdfast-peers,holdfast-2=holdfast-2.holdfast-peers,holdfast-3=holdfast-3.holdfast-peers,holdfast-4=holdfast-4.holdfast-peers
 #   kubectl create namespace holdfast
 #   kubectl -n holdfast create secret generic holdfast-tls --from-file=certs/ca.pem $(printf -- '--from-file=%s ' certs/holdfast-*.pem) \
 #     --dry-run=client -o yaml | kubectl apply -f -
 #   kubectl apply -k deploy/kubernetes/tls
+#
+# The names are those of both Services and of the pods, in each form that cluster DNS resolves. Replace
+# cluster.local if your cluster has another domain.
 #
 # The admin port has no TLS; the network policy protects it. Nodes reload a changed secret without a
 # restart, so to renew the certificates, run "holdfast certs" and "create secret" again. A peer port
@@ -21,6 +28,8 @@ patches:
       kind: StatefulSet
       name: holdfast
     # These variables are appended after the base's, because they refer to its HOLDFAST_NODE_ID.
+    # Lock commands in the pod, such as "query" and "ping", take their certificate from HOLDFAST_CLIENT_TLS_*.
+    # Do not set HOLDFAST_TLS_*: operator commands would then use TLS on the admin port too.
     patch: |-
       - op: add
         path: /spec/template/spec/volumes
