@@ -18,15 +18,15 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-var binary string
+var holdfastPath string
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "holdfast-bench-test-")
 	if err != nil {
 		panic(err)
 	}
-	binary = filepath.Join(dir, "holdfast")
-	if out, err := exec.Command("make", "-s", "-C", "../..", "build", "BIN="+binary).CombinedOutput(); err != nil {
+	holdfastPath = filepath.Join(dir, "holdfast")
+	if out, err := exec.Command("make", "-s", "-C", "../..", "build", "BIN="+holdfastPath).CombinedOutput(); err != nil {
 		panic(string(out))
 	}
 	for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} { // avoids spurious elections on a busy machine
@@ -41,28 +41,12 @@ func TestMain(m *testing.M) {
 func run(t *testing.T, c command, port int, args ...string) string {
 	t.Helper()
 	var out, progress bytes.Buffer
-	args = append([]string{"-holdfast", binary, "-base-port", strconv.Itoa(port)}, args...)
+	args = append([]string{"-holdfast", holdfastPath, "-base-port", strconv.Itoa(port)}, args...)
 	if err := c(t.Context(), args, &out, &progress); err != nil {
 		t.Fatalf("%v\n%s", err, &progress)
 	}
 	t.Logf("%s%s", &progress, &out)
 	return out.String()
-}
-
-// TestCompare runs the comparison with whichever systems are installed.
-func TestCompare(t *testing.T) {
-	out := run(t, compare, 32_100, "-rounds", "1", "-duration", "300ms", "-warmup", "100ms")
-	for _, w := range workloads {
-		if !strings.Contains(out, "| "+w.name+" ") {
-			t.Errorf("no row for %q", w.name)
-		}
-	}
-	if !strings.Contains(out, "\n- holdfast: up to 2, pipelined") {
-		t.Error("the output does not list the connections of each system")
-	}
-	if strings.Contains(out, "x Redis") {
-		t.Error("the output states a target against Redis, whose connections are not comparable")
-	}
 }
 
 func TestGrowth(t *testing.T) {

@@ -3,31 +3,74 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// cluster is a running three-node holdfast cluster whose metrics the benchmark can read.
+// cluster is a three-node cluster run by "holdfast dev", for growth and limits.
 type cluster struct {
-	*running
-	*holdfast
+	*processes
+	path   string // of the holdfast binary
+	port   int
+	data   string
+	client *client.Client
+	locker func(int) bench.Locker // all workers share client
 }
 
-func (c cluster) stop() { c.running.stop() }
-
-// startCluster starts three nodes with capacity for held locks and no per-address session limit.
+// startCluster starts three nodes with capacity for held locks and no per-address session limit, and
+// waits until they grant a lock.
 func startCluster(ctx context.Context, s *setup, held int, flags ...string) (cluster, error) {
-	e := s.holdfast(append(flags, "--max-grants", strconv.Itoa(held+10_000), "--max-sessions-per-address", "0")...)
-	r, err := launch(ctx, e, s.dir, s.port, 512)
-	if err != nil {
+	p := &processes{dir: filepath.Join(s.dir, "holdfast")}
+	c := cluster{processes: p, path: s.binary, port: s.port, data: filepath.Join(p.dir, "data")}
+	if err := errors.Join(os.MkdirAll(p.dir, 0o755), checkPortFree(s.port)); err != nil {
 		return cluster{}, err
 	}
-	return cluster{r, e.system.(*holdfast)}, nil
+	argv := []string{c.path, "dev", "--base-port", strconv.Itoa(c.port), "--data-dir", c.data, "--",
+		"--max-grants", strconv.Itoa(held + 10_000), "--max-sessions-per-address", "0"}
+	if err := p.start("holdfast", append(argv, flags...)...); err != nil {
+		return cluster{}, err
+	}
+	err := p.eventually(ctx, func(ctx context.Context) (err error) {
+		if c.client, err = c.open(ctx); err != nil {
+			return err
+		}
+		c.locker = bench.Holdfast(c.client)
+		if err = lockOnce(ctx, c.locker(0), "first"); err != nil {
+			c.client.Close()
+		}
+		return err
+	})
+	if err != nil {
+		p.stop()
+		return cluster{}, fmt.Errorf("holdfast: %w", err)
+	}
+	return c, nil
+}
+
+func (c cluster) stop() {
+	c.client.Close()
+	c.processes.stop()
+}
+
+// addrs returns one address per node: the client address for offset 0, the admin address for offset 2.
+func (c cluster) addrs(offset int) (all []string) {
+	for i := range members {
+		all = append(all, fmt.Sprintf("127.0.0.1:%d", c.port+10*i+offset))
+	}
+	return all
+}
+
+func (c cluster) open(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+	return client.Open(ctx, c.addrs(0), opts...)
 }
 
 // fill acquires n more locks with 255 s leases and does not renew them. It then drops its references to

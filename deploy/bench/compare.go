@@ -7,219 +7,214 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// workload is one row of the comparison.
-type workload struct {
-	name    string
-	workers int
-	keys    int
-	// targets are the throughput ratios that holdfast should reach, by system name. Redis has none: it
-	// uses one unpipelined connection per worker, so its throughput is not comparable.
-	targets map[string]float64
-}
+// The parts of the comparison.
+const (
+	partRows     = "rows"
+	partFailover = "failover"
+	partRenewals = "renewals"
+	partNetwork  = "network"
+)
 
-var workloads = []workload{
-	{"1 client, own key", 1, 0, map[string]float64{"etcd": 3}},
-	{"256 clients, own keys", 256, 0, map[string]float64{"etcd": 30}},
-	{"64 clients, one key", 64, 1, map[string]float64{"etcd": 10, "ZooKeeper": 4}},
-	{"16 keys, 32 clients each", 512, 16, map[string]float64{"etcd": 20}},
-}
+var (
+	allParts = []string{partRows, partFailover, partRenewals, partNetwork}
 
-// peak is the index of the workload that defines peak throughput. Latency is measured at half of it.
-const peak = 1
+	single    = row{1, 1, 0}
+	handoffs  = row{64, 1, 1}
+	redisRows = []row{single, {16, 1, 0}, {256, 1, 0}, {2000, 1, 0}, {2, 128, 0}, {4, 1024, 0}}
+	allRows   = slices.Concat(redisRows, []row{handoffs, {512, 1, 16}})
+	// networkRows are measured with the hosts in separate namespaces.
+	networkRows = []row{single, handoffs}
+)
 
-// comparison holds the state of one run of compare.
+// comparison holds the options and results of one run of compare.
 type comparison struct {
-	rounds   int
-	duration time.Duration
-	warmup   time.Duration
-	systems  []*running // holdfast comes first
-	progress io.Writer
-
-	half, p99 float64 // set by measureLatency: offered load in locks/s, latency in ms
+	setup
+	rounds    int
+	duration  time.Duration
+	warmup    time.Duration
+	roundTrip time.Duration
+	renewers  int
+	parts     []string
+	rows      []row
+	systems   []entry
+	progress  io.Writer
+	results
 }
 
 func compare(ctx context.Context, args []string, out, progress io.Writer) error {
 	c := comparison{progress: progress}
-	var s setup
-	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
-	s.flags(flags)
-	etcdPath := flags.String("etcd", "etcd", "path of the etcd binary; \"build\" builds the version in go.mod, \"\" skips etcd")
-	zkPath := flags.String("zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "path of ZooKeeper's zkServer.sh; \"\" skips ZooKeeper")
-	redisPath := flags.String("redis", "redis-server", "path of the redis-server binary; \"\" skips Redis")
-	flags.IntVar(&c.rounds, "rounds", 5, "number of runs per workload and system; the median is reported")
-	flags.DurationVar(&c.duration, "duration", 3*time.Second, "duration of each measurement")
-	flags.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time before each measurement")
-	if err := s.parse(flags, args); err != nil {
+	defer c.clean()
+	if err := c.configure(ctx, args); err != nil {
 		return err
 	}
-	if c.rounds < 1 || c.duration <= 0 {
-		return fmt.Errorf("-rounds and -duration must be positive")
-	}
-	defer s.clean()
-	if *etcdPath == "build" {
-		path, err := s.buildEtcd(ctx)
+	var delayed *network
+	if slices.Contains(c.parts, partNetwork) {
+		n, remove, err := delayedNetwork(c.roundTrip)
 		if err != nil {
-			return err
+			fmt.Fprintf(progress, "skipping the network part: %v\n", err)
+		} else {
+			defer remove()
+			delayed = n
 		}
-		*etcdPath = path
 	}
-	others := []entry{
-		{name: "etcd", path: *etcdPath, version: []string{"--version"}, queues: true, system: &etcd{path: *etcdPath}},
-		{name: "ZooKeeper", path: *zkPath, version: []string{"version"}, queues: true, system: &zookeeper{path: *zkPath}},
-		{name: "Redis", path: *redisPath, version: []string{"--version"}, system: &redisServer{path: *redisPath}},
-	}
-	defer func() {
-		for _, r := range c.systems {
-			r.stop()
+	for round := range c.rounds {
+		fmt.Fprintf(progress, "round %d of %d\n", round+1, c.rounds)
+		first := round * max(len(c.systems)/c.rounds, 1) % len(c.systems) // no system always goes first
+		order := slices.Concat(c.systems[first:], c.systems[:first])
+		for _, e := range order {
+			c.loopbackTurn(ctx, e)
 		}
-	}()
-	for i, e := range append([]entry{s.holdfast()}, others...) {
-		if e.path == "" {
+		for _, e := range order {
+			c.renewalsTurn(ctx, e)
+			c.networkTurn(ctx, e, delayed)
+		}
+	}
+	if len(c.samples) > 0 {
+		c.print(context.WithoutCancel(ctx), out)
+	} else if c.lost == nil && ctx.Err() == nil {
+		return errors.New("nothing was measured: the selected parts and rows include none of the selected systems")
+	}
+	return errors.Join(c.lost, ctx.Err())
+}
+
+func (c *comparison) configure(ctx context.Context, args []string) (err error) {
+	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
+	c.flags(flags)
+	var o systemOptions
+	o.flags(flags)
+	parts := flags.String("parts", strings.Join(allParts, ","), "parts to run")
+	rows := flags.String("rows", "all", "rows of the part \"rows\", each CONNECTIONSxLOCKS with /KEYS if callers share keys, such as 256x1,64x1/1;\n\"all\" is the standard rows, and \"redis\" those of them that Redis can run")
+	flags.IntVar(&c.rounds, "rounds", 3, "number of turns per system; the median is reported")
+	flags.DurationVar(&c.duration, "duration", 1500*time.Millisecond, "minimum duration of each measurement")
+	flags.DurationVar(&c.warmup, "warmup", 300*time.Millisecond, "minimum warm-up time before each measurement")
+	flags.DurationVar(&c.roundTrip, "round-trip", time.Millisecond, "round-trip delay between hosts in the part \"network\"")
+	flags.IntVar(&c.renewers, "renewers", 10_000, "connections in the part \"renewals\"")
+	if err := c.parse(flags, args); err != nil {
+		return err
+	}
+	if c.rounds < 1 || c.duration <= 0 || c.renewers < 1 || c.warmup < 0 || c.roundTrip < 0 {
+		return errors.New("-rounds, -duration and -renewers must be positive, and -warmup and -round-trip must not be negative")
+	}
+	if c.parts, err = choose("-parts", *parts, allParts); err != nil {
+		return err
+	}
+	if c.rows, err = parseRows(*rows); err != nil {
+		return err
+	}
+	c.systems, err = o.systems(ctx, &c.setup, c.progress)
+	return err
+}
+
+// splitList splits a list that is separated by commas or spaces.
+func splitList(list string) []string {
+	return strings.Fields(strings.ToLower(strings.ReplaceAll(list, ",", " ")))
+}
+
+// choose splits the value of a flag and checks that every item is known.
+func choose(flag, list string, known []string) ([]string, error) {
+	chosen := splitList(list)
+	for _, item := range chosen {
+		if !slices.Contains(known, item) {
+			return nil, fmt.Errorf("%s: unknown name %q: choose from %s", flag, item, strings.Join(known, ","))
+		}
+	}
+	return chosen, nil
+}
+
+var rowPattern = regexp.MustCompile(`^([1-9]\d{0,4})x([1-9]\d{0,3})(?:/([1-9]\d{0,4}))?$`)
+
+func parseRows(list string) (rows []row, err error) {
+	for _, item := range splitList(list) {
+		more := map[string][]row{"all": allRows, "redis": redisRows}[item]
+		if match := rowPattern.FindStringSubmatch(item); match != nil {
+			number := func(i int) int { n, _ := strconv.Atoi(match[i]); return n }
+			more = []row{{number(1), number(2), number(3)}}
+		}
+		if more == nil {
+			return nil, fmt.Errorf("-rows: unknown row %q: use all, redis, or rows such as 256x1 and 64x1/1", item)
+		}
+		for _, r := range more {
+			if r.keys > 0 && r.depth > 1 {
+				return nil, fmt.Errorf("-rows: %s: with shared keys use one lock per connection, because an etcd session cannot contend with itself", item)
+			}
+			if !slices.Contains(rows, r) {
+				rows = append(rows, r)
+			}
+		}
+	}
+	return rows, nil
+}
+
+// systemOptions holds the flags that select and configure the systems.
+type systemOptions struct {
+	chosen, etcd, zookeeper, redis string
+	nodeFlags, binaryB, nodeFlagsB string
+}
+
+const allSystems = "holdfast,bolt,tls,redis,redis-fsync,etcd,zookeeper"
+
+func (o *systemOptions) flags(flags *flag.FlagSet) {
+	flags.StringVar(&o.chosen, "systems", allSystems, "systems to measure; bolt and tls are variants of holdfast")
+	flags.StringVar(&o.etcd, "etcd", "etcd", "path of the etcd binary; \"build\" builds the version in go.mod")
+	flags.StringVar(&o.zookeeper, "zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "path of ZooKeeper's zkServer.sh")
+	flags.StringVar(&o.redis, "redis", "redis-server", "path of the redis-server binary")
+	flags.StringVar(&o.nodeFlags, "node-flags", "", "extra flags for \"holdfast serve\", separated by spaces; not passed to holdfast B")
+	flags.StringVar(&o.binaryB, "holdfast-b", "", "path of a second holdfast binary, which is added as the system \"holdfast B\"")
+	flags.StringVar(&o.nodeFlagsB, "node-flags-b", "", "extra flags for holdfast B; without -holdfast-b, adds it with the binary of -holdfast")
+}
+
+// systems returns the chosen systems that are installed.
+func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Writer) (systems []entry, err error) {
+	chosen, err := choose("-systems", o.chosen, splitList(allSystems))
+	if err != nil {
+		return nil, err
+	}
+	if o.binaryB != "" || o.nodeFlagsB != "" {
+		chosen = append(chosen, "b")
+	}
+	if o.binaryB == "" {
+		o.binaryB = s.binary
+	}
+	if o.etcd == "build" && slices.Contains(chosen, "etcd") {
+		if o.etcd, err = s.buildEtcd(ctx); err != nil {
+			return nil, err
+		}
+	}
+	extra, rowsOnly, version := strings.Fields(o.nodeFlags), []string{partRows}, []string{"--version"}
+	for _, e := range []entry{
+		{id: "holdfast", name: "holdfast", path: s.binary, queues: true, parts: allParts, system: &holdfast{flags: extra}},
+		{id: "b", name: "holdfast B", path: o.binaryB, queues: true, parts: allParts, system: &holdfast{flags: strings.Fields(o.nodeFlagsB)}},
+		{id: "bolt", name: "holdfast, bolt", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: slices.Concat(extra, []string{"--log-store", "bolt"})}},
+		{id: "tls", name: "holdfast, TLS", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: extra, secure: true}},
+		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: rowsOnly, system: redis{}},
+		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: rowsOnly, system: redis{fsync: true}},
+		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partFailover, partNetwork}, system: etcd{}},
+		{id: "zookeeper", name: "ZooKeeper", path: o.zookeeper, version: []string{"version"}, queues: true, jit: true, parts: []string{partRows, partFailover}, system: zookeeper{}},
+	} {
+		if !slices.Contains(chosen, e.id) {
 			continue
 		}
-		if _, err := exec.LookPath(e.path); err != nil {
+		if e.path, err = exec.LookPath(e.path); err == nil {
+			e.path, err = filepath.Abs(e.path) // servers run in their data directory
+		}
+		if _, ours := e.system.(*holdfast); err != nil && ours {
+			return nil, fmt.Errorf("%s: %w", e.name, err)
+		} else if err != nil {
 			fmt.Fprintf(progress, "skipping %s: %v\n", e.name, err)
 			continue
 		}
-		fmt.Fprintf(progress, "starting %s\n", e.name)
-		r, err := launch(ctx, e, s.dir, s.port+30*i, 512)
-		if err != nil {
-			return err
-		}
-		if c.systems = append(c.systems, r); i == 0 {
-			if err := c.measureLatency(ctx, r); err != nil {
-				return err
-			}
-		}
+		systems = append(systems, e)
 	}
-	return c.run(ctx, out)
-}
-
-// run measures every workload on every system. The systems are interleaved within each round, so that
-// background load on the machine affects them equally.
-func (c *comparison) run(ctx context.Context, out io.Writer) error {
-	perS := make([][][]float64, len(workloads)) // indexed by workload, system and round
-	for i := range perS {
-		perS[i] = make([][]float64, len(c.systems))
+	if len(systems) == 0 {
+		return nil, errors.New("-systems names no system that is installed")
 	}
-	for round := range c.rounds {
-		for i, w := range workloads {
-			fmt.Fprintf(c.progress, "round %d of %d: %-26s", round+1, c.rounds, w.name)
-			for j, s := range c.systems {
-				if w.keys > 0 && !s.queues {
-					continue
-				}
-				r, err := c.measure(ctx, s, bench.Config{Workers: w.workers, Keys: w.keys})
-				if err != nil {
-					return fmt.Errorf("%s: %s: %w", w.name, s.name, err)
-				}
-				perS[i][j] = append(perS[i][j], r.PerS)
-				fmt.Fprintf(c.progress, "  %s %.0f/s", s.name, r.PerS)
-			}
-			fmt.Fprintln(c.progress)
-		}
-	}
-	c.print(out, perS)
-	fmt.Fprintf(out, "\nAcquire latency at half of peak load (%.0f locks/s offered, holdfast running alone): p99 %.2f ms; target: under 5 ms.\n", c.half, c.p99)
-	fmt.Fprintln(out, "\nClient connections differ between the systems, and the ratios include that difference:")
-	for _, s := range c.systems {
-		fmt.Fprintf(out, "- %s: %s\n", s.name, s.connections())
-	}
-	fmt.Fprintf(out, "\nFigures are lock+unlock pairs per second, the median of %d rounds of %v. %s\n"+
-		"All servers and clients share this machine. Redis is one in-memory process; every other system has\n"+
-		"three nodes and fsyncs each commit.\n", c.rounds, c.duration, machine())
-	return ctx.Err()
-}
-
-// measureLatency measures holdfast's peak throughput, then its acquire latency at half of that load.
-// The result is an absolute figure, so it is taken before the other systems start. Their activity would
-// count against holdfast alone, and so would stopping them: while a virtual machine returns their
-// memory to its host, its disk can stall for 100 ms at a time.
-func (c *comparison) measureLatency(ctx context.Context, alone *running) error {
-	var perS, p99 []float64
-	for round := range c.rounds {
-		r, err := c.measure(ctx, alone, bench.Config{Workers: workloads[peak].workers})
-		if err != nil {
-			return fmt.Errorf("at peak load: %w", err)
-		}
-		perS = append(perS, r.PerS)
-		fmt.Fprintf(c.progress, "round %d of %d at peak load: %.0f/s\n", round+1, c.rounds, r.PerS)
-	}
-	c.half = median(perS) / 2
-	for round := range c.rounds {
-		r, err := c.measure(ctx, alone, bench.Config{Workers: workloads[peak].workers, Rate: c.half})
-		if err != nil {
-			return fmt.Errorf("at half of peak load: %w", err)
-		}
-		p99 = append(p99, r.P99)
-		fmt.Fprintf(c.progress, "round %d of %d at half of peak load: p50 %.2f ms, p99 %.2f ms, max %.2f ms\n", round+1, c.rounds, r.P50, r.P99, r.Max)
-	}
-	c.p99 = median(p99)
-	return nil
-}
-
-func (c *comparison) measure(ctx context.Context, s *running, cfg bench.Config) (*bench.Result, error) {
-	cfg.Duration, cfg.Warmup = c.duration, c.warmup
-	r := bench.Run(ctx, s.locker, cfg)
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	for kind, n := range r.Kinds {
-		why := fmt.Sprintf("%d requests failed, %d of them with: %s", r.Errors, n, kind)
-		if s == c.systems[0] {
-			return nil, errors.New(why)
-		}
-		fmt.Fprintf(c.progress, "  (%s: %s)", s.name, why) // not fatal: a busy disk is enough to cause this
-		break
-	}
-	return r, nil
-}
-
-func median(all []float64) float64 {
-	if len(all) == 0 {
-		return 0
-	}
-	all = slices.Sorted(slices.Values(all))
-	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
-}
-
-// print writes the results as an aligned Markdown table.
-func (c *comparison) print(out io.Writer, perS [][][]float64) {
-	head := []string{"workload"}
-	for _, s := range c.systems {
-		head = append(head, strings.TrimSpace(s.name+" "+s.release))
-	}
-	for _, s := range c.systems[1:] {
-		head = append(head, "ratio to "+s.name)
-	}
-	table := [][]string{append(head, "target")}
-	for i, w := range workloads {
-		row := []string{w.name}
-		var ratios, targets []string
-		own := median(perS[i][0])
-		for j, s := range c.systems {
-			got := median(perS[i][j])
-			if got == 0 {
-				row, ratios = append(row, "-"), append(ratios, "-")
-				continue
-			}
-			row, ratios = append(row, fmt.Sprintf("%.0f", got)), append(ratios, fmt.Sprintf("%.1f x", own/got))
-			if target := w.targets[s.name]; target > 0 {
-				verdict := "met"
-				if own/got < target {
-					verdict = "missed"
-				}
-				targets = append(targets, fmt.Sprintf("%g x %s: %s", target, s.name, verdict))
-			}
-		}
-		table = append(table, append(append(row, ratios[1:]...), strings.Join(targets, ", ")))
-	}
-	markdown(out, table)
+	return systems, nil
 }

@@ -2,39 +2,28 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"runtime"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// etcd is a three-member cluster with default settings. Each member gets a third of the cores, like the
-// nodes of "holdfast dev", which makes etcd faster too.
-type etcd struct {
-	path string
-	port int
-}
+// etcd is a three-member cluster with default settings.
+type etcd struct{}
 
-const members = 3
-
-func (e *etcd) start(_ context.Context, p *processes, port int) error {
-	e.port = port
-	if os.Getenv("GOMAXPROCS") == "" {
-		p.env = []string{fmt.Sprint("GOMAXPROCS=", max(runtime.GOMAXPROCS(0)/members, 1))}
-	}
+func (etcd) start(_ context.Context, d *deployment) error {
 	var cluster []string
 	for i := range members {
-		cluster = append(cluster, fmt.Sprintf("e%d=http://127.0.0.1:%d", i, port+members+i))
+		cluster = append(cluster, nodeName(i)+"=http://"+d.addr(i, 1))
 	}
 	for i := range members {
-		name, client, peer := fmt.Sprintf("e%d", i), fmt.Sprintf("http://127.0.0.1:%d", port+i), fmt.Sprintf("http://127.0.0.1:%d", port+members+i)
-		if err := p.start(name, e.path, "--name", name, "--data-dir", name,
+		name, client, peer := nodeName(i), "http://"+d.addr(i, 0), "http://"+d.addr(i, 1)
+		if err := d.startServer(i, d.path, "--name", name, "--data-dir", name,
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new"); err != nil {
@@ -44,51 +33,60 @@ func (e *etcd) start(_ context.Context, p *processes, port int) error {
 	return nil
 }
 
-// sharedClients is the number of client handles that the workers of etcd and ZooKeeper share.
-const sharedClients = 8
-
-func (*etcd) connections() string {
-	return fmt.Sprintf("%d gRPC clients, each connected to all %d members, multiplexed", sharedClients, members)
+// open returns a client with one gRPC connection per endpoint.
+func (etcd) open(d *deployment, endpoints ...string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{
+		Endpoints: endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.client.dial)},
+	})
 }
 
-// callers gives each worker its own session, because an etcd Mutex is owned by a session.
-func (e *etcd) callers(ctx context.Context, workers int) (_ func(int) bench.Locker, _ func(), err error) {
-	var clients []*clientv3.Client
-	done := func() {
-		for _, cl := range clients {
-			_ = cl.Close() // the sessions' leases are left to expire
-		}
+func (e etcd) leads(ctx context.Context, d *deployment, i int) bool {
+	probe, err := d.client.dial(ctx, d.addr(i, 0)) // gRPC would back off for a second
+	if err != nil {
+		return false
 	}
-	defer func() {
-		if err != nil {
-			done()
-		}
-	}()
-	var endpoints []string
-	for i := range members {
-		endpoints = append(endpoints, fmt.Sprintf("127.0.0.1:%d", e.port+i))
+	_ = probe.Close()
+	cl, err := e.open(d, d.addr(i, 0))
+	if err != nil {
+		return false
 	}
-	sessions := make([]*concurrency.Session, workers)
-	for i := range sessions {
-		if i < sharedClients {
-			cl, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
-			if err != nil {
-				return nil, nil, err
-			}
-			clients = append(clients, cl)
-		}
-		// Grant the lease with ctx instead of using WithContext, which would end the session when ctx
-		// ends.
-		cl := clients[i%sharedClients]
-		lease, err := cl.Grant(ctx, 60)
-		if err != nil {
-			return nil, nil, err
-		}
-		if sessions[i], err = concurrency.NewSession(cl, concurrency.WithLease(lease.ID)); err != nil {
-			return nil, nil, err
-		}
+	defer cl.Close()
+	status, err := cl.Status(ctx, d.addr(i, 0))
+	return err == nil && status.Leader == status.Header.MemberId
+}
+
+func (e etcd) connect(ctx context.Context, d *deployment, i int) (connection, error) {
+	return e.session(ctx, d, d.addr(i, 0))
+}
+
+func (e etcd) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
+	return e.session(ctx, d, d.clientAddrs()...)
+}
+
+// session opens a client with one session. A Mutex is owned by its session, so the callers that share
+// the connection must use different keys.
+func (e etcd) session(ctx context.Context, d *deployment, endpoints ...string) (*libraryConn, error) {
+	cl, err := e.open(d, endpoints...)
+	if err != nil {
+		return nil, err
 	}
-	return func(i int) bench.Locker { return etcdCaller{sessions[i]} }, done, nil
+	// Grant the lease with ctx instead of using WithContext, which would end the session when ctx ends.
+	var session *concurrency.Session
+	lease, err := cl.Grant(ctx, leaseSeconds)
+	if err == nil {
+		session, err = concurrency.NewSession(cl, concurrency.WithLease(lease.ID))
+	}
+	if err != nil {
+		_ = cl.Close()
+		return nil, err
+	}
+	return &libraryConn{func() bench.Locker { return etcdCaller{session} }, func() {
+		// Revoke the lease, or it would expire during a later measurement.
+		revoke, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_, _ = cl.Revoke(revoke, lease.ID)
+		_ = cl.Close()
+	}}, nil
 }
 
 type etcdCaller struct{ session *concurrency.Session }

@@ -2,51 +2,162 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
 	"fmt"
+	"net"
+	"os"
+	"os/exec"
 	"path/filepath"
-	"strconv"
+	"strings"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// holdfast is a three-node cluster run by "holdfast dev".
+// holdfast is a cluster of three "holdfast serve" processes.
 type holdfast struct {
-	path      string
-	nodeFlags []string // extra flags for every node
-	port      int
-	data      string
+	flags  []string // extra flags for every node
+	secure bool     // TLS on the client and peer ports
+	roots  *x509.CertPool
 }
 
-func (h *holdfast) start(_ context.Context, p *processes, port int) error {
-	h.port, h.data = port, filepath.Join(p.dir, "data")
-	argv := []string{h.path, "dev", "--base-port", strconv.Itoa(port), "--data-dir", h.data, "--"}
-	return p.start("holdfast", append(argv, h.nodeFlags...)...)
-}
-
-// addrs returns one address per node: the client address for offset 0, the admin address for offset 2.
-func (h *holdfast) addrs(offset int) (all []string) {
-	for i := range 3 {
-		all = append(all, fmt.Sprintf("127.0.0.1:%d", h.port+10*i+offset))
+func (h *holdfast) start(ctx context.Context, d *deployment) error {
+	var list []string
+	for i := range members {
+		list = append(list, nodeName(i)+"="+d.addr(i, 1))
 	}
-	return all
+	peers := strings.Join(list, ",")
+	if h.secure {
+		if err := h.issueCertificates(ctx, d, peers); err != nil {
+			return err
+		}
+	}
+	for i := range members {
+		name := nodeName(i)
+		argv := []string{d.path, "serve", "--node-id", name, "--data-dir", name, "--peers", peers,
+			"--client-addr", d.addr(i, 0), "--peer-addr", d.addr(i, 1), "--admin-addr", d.addr(i, 2)}
+		if h.secure {
+			cert, key := "certs/"+name+".pem", "certs/"+name+"-key.pem"
+			argv = append(argv, "--client-tls-cert", cert, "--client-tls-key", key,
+				"--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", "certs/ca.pem")
+		}
+		if err := d.startServer(i, append(argv, h.flags...)...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (h *holdfast) open(ctx context.Context, opts ...client.Option) (*client.Client, error) {
-	return client.Open(ctx, h.addrs(0), opts...)
+func (h *holdfast) issueCertificates(ctx context.Context, d *deployment, peers string) error {
+	dir := filepath.Join(d.dir, "certs")
+	if out, err := exec.CommandContext(ctx, d.path, "certs", dir, "--peers", peers).CombinedOutput(); err != nil {
+		return fmt.Errorf("holdfast certs: %w: %s", err, out)
+	}
+	ca, err := os.ReadFile(filepath.Join(dir, "ca.pem"))
+	h.roots = x509.NewCertPool()
+	h.roots.AppendCertsFromPEM(ca)
+	return err
 }
 
-// holdfastSessions limits the connections that all workers share. It equals the client's default.
-const holdfastSessions = 2
-
-func (*holdfast) connections() string {
-	return fmt.Sprintf("up to %d, pipelined, shared by all workers", holdfastSessions)
+func (h *holdfast) dial(ctx context.Context, d *deployment, i int) (net.Conn, error) {
+	conn, err := d.client.dial(ctx, d.addr(i, 0))
+	if err != nil || !h.secure {
+		return conn, err
+	}
+	secured := tls.Client(conn, &tls.Config{RootCAs: h.roots, ServerName: d.servers[i].ip})
+	if err := secured.HandshakeContext(ctx); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return secured, nil
 }
 
-func (h *holdfast) callers(ctx context.Context, _ int) (func(int) bench.Locker, func(), error) {
-	cl, err := h.open(ctx, client.WithSessions(holdfastSessions))
+func (h *holdfast) leads(ctx context.Context, d *deployment, i int) bool {
+	conn, err := h.connect(ctx, d, i)
+	if err == nil {
+		conn.close()
+	}
+	return err == nil
+}
+
+// connect pings the node, which succeeds only on the leader and keeps the session open while it is idle.
+func (h *holdfast) connect(ctx context.Context, d *deployment, i int) (connection, error) {
+	conn, err := h.dial(ctx, d, i)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return bench.Holdfast(cl), cl.Close, nil
+	if _, err := exchange(ctx, conn, &wire.Request{Op: wire.OpPing, Owner: 1}, wire.OpPong); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return &rawConn{conn, holdfastCodec{}}, nil
+}
+
+// exchange sends a request on an idle connection and checks the op of its reply.
+func exchange(ctx context.Context, conn net.Conn, req *wire.Request, want wire.Op) (reply wire.Reply, err error) {
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if _, err = conn.Write(appendRequest(nil, req)); err == nil {
+		err = wire.NewReplyReader(conn).Read(&reply)
+	}
+	if err == nil && reply.Op != want {
+		err = fmt.Errorf("request %c was answered with %c %q", req.Op, reply.Op, reply.Text)
+	}
+	return reply, err
+}
+
+func (*holdfast) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
+	cl, err := client.Open(ctx, d.clientAddrs())
+	if err != nil {
+		return nil, err
+	}
+	return &libraryConn{func() bench.Locker { return bench.Holdfast(cl)(0) }, cl.Close}, nil
+}
+
+func appendRequest(dst []byte, req *wire.Request) []byte {
+	dst, err := wire.AppendRequest(dst, req)
+	if err != nil {
+		panic(err) // this program chooses every field
+	}
+	return dst
+}
+
+// holdfastCodec speaks protocol version 1, which the official clients also use for exclusive locks.
+type holdfastCodec struct{}
+
+func (holdfastCodec) appendAcquire(dst []byte, c *caller) []byte {
+	return appendRequest(dst, &wire.Request{Op: wire.OpAcquire, Wait: 255, Lease: leaseSeconds, Owner: c.owner(), Text: c.key})
+}
+
+func (holdfastCodec) appendRelease(dst []byte, c *caller) []byte {
+	return appendRequest(dst, &wire.Request{Op: wire.OpRelease, Owner: c.owner(), Token: c.token, Text: c.key})
+}
+
+// Frame lengths, from section 5 of wire/PROTOCOL.md.
+const (
+	acquiredLen = 22
+	releasedLen = 10
+)
+
+func (holdfastCodec) decode(buf []byte, callers []caller) (*caller, int, error) {
+	op, n := wire.Op(buf[0]), releasedLen
+	if op == wire.OpAcquired {
+		n = acquiredLen
+	} else if op != wire.OpReleased {
+		return nil, 0, fmt.Errorf("unexpected reply %q", buf[:min(len(buf), 80)])
+	}
+	if len(buf) < n {
+		return nil, 0, nil
+	}
+	owner := binary.BigEndian.Uint64(buf[1:])
+	i := owner>>32 - uint64(callers[0].id)
+	if i >= uint64(len(callers)) || callers[i].owner() != owner || callers[i].held != (op == wire.OpReleased) {
+		return nil, 0, fmt.Errorf("reply %q answers no request", buf[:n])
+	}
+	if op == wire.OpAcquired {
+		callers[i].token = binary.BigEndian.Uint64(buf[9:])
+	}
+	return &callers[i], n, nil
 }

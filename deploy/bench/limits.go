@@ -260,7 +260,7 @@ func (t *trial) held(ctx context.Context, c cluster) error {
 // dev runs a subcommand of "holdfast dev" on the cluster.
 func (c cluster) dev(ctx context.Context, args ...string) error {
 	args = append(append([]string{"dev"}, args...), "--base-port", strconv.Itoa(c.port), "--data-dir", c.data)
-	if out, err := exec.CommandContext(ctx, c.holdfast.path, args...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, c.path, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("holdfast dev %s: %w: %s", args[1], err, out)
 	}
 	return nil

@@ -74,10 +74,6 @@ func (s *setup) parse(flags *flag.FlagSet, args []string) (err error) {
 
 func (s *setup) clean() { _ = os.RemoveAll(s.temp) }
 
-func (s *setup) holdfast(nodeFlags ...string) entry {
-	return entry{name: "holdfast", path: s.binary, queues: true, system: &holdfast{path: s.binary, nodeFlags: nodeFlags}}
-}
-
 // buildEtcd builds the etcd version in go.mod, which the targets refer to. Distributions ship older
 // ones.
 func (s *setup) buildEtcd(ctx context.Context) (string, error) {

@@ -4,18 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // processes are the server processes of one system. They are killed when this program exits, even if it
 // crashes (Pdeathsig).
 type processes struct {
-	dir    string   // working directory, holds the logs
-	env    []string // added to this program's environment
+	dir    string // working directory, holds the logs
 	list   []*exec.Cmd
 	exited []chan struct{}
 }
@@ -29,7 +31,6 @@ func (p *processes) start(name string, argv ...string) error {
 	defer log.Close()
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, log, log
-	cmd.Env = append(os.Environ(), p.env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
@@ -59,6 +60,51 @@ func (p *processes) stop() {
 		}
 	}
 	p.list, p.exited = nil, nil
+}
+
+// kill sends SIGKILL to process i and waits until it has exited.
+func (p *processes) kill(i int) {
+	_ = p.list[i].Process.Kill()
+	<-p.exited[i]
+}
+
+// cpu returns the CPU time that all threads of process i have used. It reads the process's CPU-time
+// clock (clock_getcpuclockid), which counts nanoseconds, whereas /proc/PID/stat counts 10 ms ticks.
+func (p *processes) cpu(i int) (time.Duration, error) {
+	const schedClock = 2 // CPUCLOCK_SCHED
+	var ts unix.Timespec
+	if err := unix.ClockGettime(int32(^p.list[i].Process.Pid<<3|schedClock), &ts); err != nil {
+		return 0, errors.Join(p.checkAlive(), fmt.Errorf("read the CPU time of a server: %w", err))
+	}
+	return time.Duration(ts.Nano()), nil
+}
+
+// settle waits, for at most limit, until the processes together use less than a fifth of a core. Work
+// that one measurement leaves behind, such as a snapshot, would otherwise count against the next.
+func (p *processes) settle(ctx context.Context, limit time.Duration) {
+	const step = 50 * time.Millisecond
+	total := func() (sum time.Duration) {
+		for i := range p.list {
+			used, _ := p.cpu(i) // the next measurement reports a process that has exited
+			sum += used
+		}
+		return sum
+	}
+	for end := time.Now().Add(limit); time.Now().Before(end); {
+		before := total()
+		if pause(ctx, step) != nil || total()-before < step/5 {
+			return
+		}
+	}
+}
+
+// checkPortFree returns an error if a process listens on the port. It would be measured instead of ours.
+func checkPortFree(port int) error {
+	probe, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err != nil {
+		return fmt.Errorf("%w: stop the process that uses the port, or choose another -base-port", err)
+	}
+	return probe.Close()
 }
 
 // checkAlive returns an error if any of the processes has exited.

@@ -2,97 +2,132 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
+	"strconv"
+	"syscall"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
+// members is the number of servers in a replicated system.
+const members = 3
+
 // system is a lock service under comparison.
 type system interface {
-	// start runs the servers on loopback, using ports from port upward.
-	start(ctx context.Context, p *processes, port int) error
-	// callers connects the clients. It returns a Locker for each worker and a function that closes
-	// them.
-	callers(ctx context.Context, workers int) (locker func(int) bench.Locker, done func(), err error)
-	// connections describes how many connections callers opens, for the report.
-	connections() string
+	// start runs the servers, in the order of their hosts.
+	start(ctx context.Context, d *deployment) error
+	// leads reports whether server i is the leader.
+	leads(ctx context.Context, d *deployment, i int) bool
+	// connect opens one connection to server i.
+	connect(ctx context.Context, d *deployment, i int) (connection, error)
 }
 
-// entry describes a system and how to run it.
+// replicated is a system that survives the loss of its leader.
+type replicated interface {
+	// connectAll returns the system's usual client, configured with the addresses of all servers.
+	connectAll(ctx context.Context, d *deployment) (*libraryConn, error)
+}
+
+// entry describes a system and the parts of the comparison that include it.
 type entry struct {
+	id      string // for -systems
 	name    string
 	path    string   // of the server binary
 	version []string // arguments that make it print its version
 	queues  bool     // whether a client can wait for a held key
+	jit     bool     // whether it needs a long warm-up after it starts
+	parts   []string
 	system
-}
-
-// running is a system whose servers are up.
-type running struct {
-	entry
-	processes
-	release string
-	locker  func(int) bench.Locker
-	done    func() // closes the clients
-}
-
-func (r *running) stop() {
-	if r.done != nil {
-		r.done()
-	}
-	r.processes.stop()
-}
-
-// launch starts a system, waits until it grants a lock, and connects its clients.
-func launch(ctx context.Context, e entry, dir string, port, workers int) (*running, error) {
-	r := &running{entry: e}
-	r.dir = filepath.Join(dir, e.name)
-	if err := os.MkdirAll(r.dir, 0o755); err != nil {
-		return nil, err
-	}
-	if e.version != nil {
-		r.release = release(ctx, e)
-	}
-	// Check that the port is free. Otherwise the process that listens on it would be measured instead.
-	probe, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w: stop the process that uses the port, or choose another -base-port", e.name, err)
-	}
-	_ = probe.Close()
-	err = e.start(ctx, &r.processes, port)
-	if err == nil {
-		err = r.eventually(ctx, func(ctx context.Context) error {
-			locker, done, err := e.callers(ctx, 1)
-			if err != nil {
-				return err
-			}
-			defer done()
-			unlock, err := locker(0).Lock(ctx, "first")
-			if err != nil {
-				return err
-			}
-			return unlock(ctx)
-		})
-	}
-	if err == nil {
-		r.locker, r.done, err = e.callers(ctx, workers)
-	}
-	if err != nil {
-		r.stop()
-		return nil, fmt.Errorf("%s: %w", e.name, err)
-	}
-	return r, nil
 }
 
 var versionPattern = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
 // release returns the version that the system's binary reports.
-func release(ctx context.Context, e entry) string {
+func (e entry) release(ctx context.Context) string {
 	out, _ := exec.CommandContext(ctx, e.path, e.version...).CombinedOutput()
 	return versionPattern.FindString(string(out))
+}
+
+// deployment is a system whose servers are up.
+type deployment struct {
+	entry
+	processes
+	*network
+	port int
+}
+
+// deploy starts a system with an empty data directory and waits until it has a leader.
+func deploy(ctx context.Context, e entry, s *setup, n *network) (*deployment, error) {
+	if err := errors.Join(os.MkdirAll(s.dir, 0o755), checkPortFree(s.port)); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(s.dir, e.id+"-")
+	if err != nil {
+		return nil, err
+	}
+	d := &deployment{entry: e, processes: processes{dir: dir}, network: n, port: s.port}
+	if err = e.start(ctx, d); err == nil {
+		_, err = d.leader(ctx)
+	}
+	if err != nil {
+		d.stop()
+		return nil, err
+	}
+	return d, nil
+}
+
+// remove kills the servers, deletes their data and flushes the file system, so that nothing of this
+// system still runs or writes during the next one's turn.
+func (d *deployment) remove() {
+	for i := range d.list {
+		d.kill(i)
+	}
+	_ = os.RemoveAll(d.dir)
+	syscall.Sync()
+}
+
+// portOf returns a port of server i: the client port for offset 0, and others for 1 to 9.
+func (d *deployment) portOf(i, offset int) int { return d.port + 10*i + offset }
+
+func (d *deployment) addr(i, offset int) string {
+	return net.JoinHostPort(d.servers[i].ip, strconv.Itoa(d.portOf(i, offset)))
+}
+
+func (d *deployment) clientAddrs() (all []string) {
+	for i := range d.list {
+		all = append(all, d.addr(i, 0))
+	}
+	return all
+}
+
+// startServer runs server i on its host.
+func (d *deployment) startServer(i int, argv ...string) error {
+	return d.servers[i].do(func() error { return d.processes.start(nodeName(i), argv...) })
+}
+
+// leader waits until a server leads, and returns its index.
+func (d *deployment) leader(ctx context.Context) (leader int, err error) {
+	err = d.eventually(ctx, func(ctx context.Context) error {
+		for leader = range d.list {
+			if d.leads(ctx, d, leader) {
+				return nil
+			}
+		}
+		return fmt.Errorf("%s has no leader", d.name)
+	})
+	return leader, err
+}
+
+// lockOnce acquires and releases a key.
+func lockOnce(ctx context.Context, l bench.Locker, key string) error {
+	unlock, err := l.Lock(ctx, key)
+	if err != nil {
+		return err
+	}
+	return unlock(ctx)
 }

@@ -1,83 +1,80 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
-	"strings"
-	"time"
 
 	"github.com/go-zookeeper/zk"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 )
 
-// zookeeper is a three-server ensemble.
-type zookeeper struct {
-	path string // of zkServer.sh
-	port int
-}
+// zookeeper is a three-server ensemble with the timeouts of the sample configuration. Its limit of 60
+// connections per address is lifted, and its HTTP server, which needs a port of its own, is off.
+type zookeeper struct{}
 
-func (z *zookeeper) start(_ context.Context, p *processes, port int) error {
-	z.port = port
+func (zookeeper) start(_ context.Context, d *deployment) error {
 	for i := range members {
-		name := fmt.Sprintf("z%d", i+1)
-		data := filepath.Join(p.dir, name)
+		data := filepath.Join(d.dir, nodeName(i))
 		config := fmt.Sprintf("tickTime=2000\ninitLimit=10\nsyncLimit=5\nmaxClientCnxns=0\nadmin.enableServer=false\n"+
-			"dataDir=%s\nclientPortAddress=127.0.0.1\nclientPort=%d\n", data, port+i)
+			"dataDir=%s\nclientPortAddress=%s\nclientPort=%d\n", data, d.servers[i].ip, d.portOf(i, 0))
 		for j := range members {
-			config += fmt.Sprintf("server.%d=127.0.0.1:%d:%d\n", j+1, port+members+j, port+2*members+j)
+			config += fmt.Sprintf("server.%d=%s:%d\n", j+1, d.addr(j, 1), d.portOf(j, 2))
 		}
 		file := data + ".cfg"
-		if err := os.Mkdir(data, 0o755); err != nil {
+		if err := errors.Join(os.Mkdir(data, 0o755),
+			os.WriteFile(filepath.Join(data, "myid"), fmt.Appendf(nil, "%d\n", i+1), 0o644),
+			os.WriteFile(file, []byte(config), 0o644)); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(data, "myid"), fmt.Appendf(nil, "%d\n", i+1), 0o644); err != nil {
-			return err
-		}
-		if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
-			return err
-		}
-		if err := p.start(name, "env", "ZOO_LOG_DIR="+data, z.path, "start-foreground", file); err != nil {
+		// Both env and the script exec their command, so the process is the JVM.
+		if err := d.startServer(i, "env", "ZOO_LOG_DIR="+data, d.path, "start-foreground", file); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (*zookeeper) connections() string {
-	return fmt.Sprintf("%d, pipelined, shared by all workers", sharedClients)
+func (zookeeper) leads(ctx context.Context, d *deployment, i int) bool {
+	conn, err := d.client.dial(ctx, d.addr(i, 0))
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, _ = io.WriteString(conn, "srvr")
+	status, _ := io.ReadAll(conn)
+	return bytes.Contains(status, []byte("Mode: leader"))
 }
 
-func (z *zookeeper) callers(ctx context.Context, workers int) (func(int) bench.Locker, func(), error) {
-	var servers []string
-	for i := range members {
-		servers = append(servers, fmt.Sprintf("127.0.0.1:%d", z.port+i))
+func (z zookeeper) connect(ctx context.Context, d *deployment, i int) (connection, error) {
+	return z.session(ctx, d.addr(i, 0))
+}
+
+func (z zookeeper) connectAll(ctx context.Context, d *deployment) (*libraryConn, error) {
+	return z.session(ctx, d.clientAddrs()...)
+}
+
+// session opens a session, which is connected to one of the servers at a time.
+func (zookeeper) session(ctx context.Context, servers ...string) (*libraryConn, error) {
+	conn, events, err := zk.Connect(servers, requestTimeout, zk.WithLogger(discardLogger{}))
+	if err != nil {
+		return nil, err
 	}
-	var conns []*zk.Conn
-	done := func() {
-		for _, c := range conns {
-			c.Close()
+	for conn.State() != zk.StateHasSession {
+		select {
+		case <-events:
+		case <-ctx.Done():
+			conn.Close()
+			return nil, ctx.Err()
 		}
 	}
-	for range min(workers, sharedClients) {
-		c, events, err := zk.Connect(servers, 10*time.Second, zk.WithLogger(discardLogger{}))
-		if err != nil {
-			done()
-			return nil, nil, err
-		}
-		conns = append(conns, c)
-		for c.State() != zk.StateHasSession {
-			select {
-			case <-events:
-			case <-ctx.Done():
-				done()
-				return nil, nil, ctx.Err()
-			}
-		}
-	}
-	return func(i int) bench.Locker { return zkCaller{conns[i%len(conns)]} }, done, nil
+	return &libraryConn{func() bench.Locker { return zkCaller{conn} }, conn.Close}, nil
 }
 
 type discardLogger struct{}
@@ -86,16 +83,11 @@ func (discardLogger) Printf(string, ...any) {}
 
 type zkCaller struct{ conn *zk.Conn }
 
-// Lock uses the lock recipe from ZooKeeper's documentation. The wait cannot be canceled, so at the end
-// of a run each worker acquires the lock once more.
-func (c zkCaller) Lock(ctx context.Context, key string) (func(context.Context) error, error) {
-	l := zk.NewLock(c.conn, "/"+strings.ReplaceAll(key, "/", "-"), zk.WorldACL(zk.PermAll))
+// Lock uses the lock recipe from ZooKeeper's documentation. Only closing the session cancels the wait.
+func (c zkCaller) Lock(_ context.Context, key string) (func(context.Context) error, error) {
+	l := zk.NewLock(c.conn, "/"+key, zk.WorldACL(zk.PermAll))
 	if err := l.Lock(); err != nil {
 		return nil, err
-	}
-	if ctx.Err() != nil {
-		_ = l.Unlock()
-		return nil, ctx.Err()
 	}
 	return func(context.Context) error { return l.Unlock() }, nil
 }

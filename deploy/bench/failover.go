@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// probeInterval is the time between acquires while the cluster has no leader.
+const probeInterval = 10 * time.Millisecond
+
+// failover kills the leader and measures the time until an acquire that was started afterwards is
+// granted. Acquires start at fixed intervals, each on a new key, so that a request that is lost with the
+// leader does not add the client's request timeout to the gap.
+func (d *deployment) failover(ctx context.Context) (figures, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	conn, err := d.system.(replicated).connectAll(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.close()
+	for range 20 { // lets the client connect to every server that it will use
+		if err := lockOnce(ctx, conn.locker(), "before-failover"); err != nil {
+			return nil, err
+		}
+	}
+	leader, err := d.leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	killed := time.Now()
+	d.kill(leader)
+	gaps := make(chan time.Duration, 1)
+	ticker := time.NewTicker(probeInterval)
+	defer ticker.Stop()
+	for i := 0; ; i++ {
+		go func() {
+			if _, err := conn.locker().Lock(ctx, fmt.Sprint("failover-", i)); err == nil {
+				select {
+				case gaps <- time.Since(killed):
+				default:
+				}
+			}
+		}()
+		select {
+		case gap := <-gaps:
+			return figures{failoverGap: millis(gap)}, nil
+		case <-ctx.Done():
+			return nil, fmt.Errorf("no grant after the leader was killed: %w", ctx.Err())
+		case <-ticker.C:
+		}
+	}
+}

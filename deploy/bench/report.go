@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// print writes the results as Markdown.
+func (c *comparison) print(ctx context.Context, out io.Writer) {
+	section := func(title string, table [][]string) {
+		if len(table) > 1 {
+			fmt.Fprintf(out, "%s:\n\n", title)
+			markdown(out, table)
+			fmt.Fprintln(out)
+		}
+	}
+	section("Lock+unlock per second", c.rowTable(pairsPerSecond))
+	section("Acquire latency, p99 in ms", c.rowTable(acquireP99))
+	section("The leader's CPU time per lock+unlock, in µs", c.rowTable(leaderCPU))
+	section("Time from `kill -9` of the leader to the next grant", c.failoverTable())
+	section(fmt.Sprintf("%s connections that each renew a lock every %.0f s", grouped(float64(c.renewers)), renewalPeriod.Seconds()), c.renewalsTable())
+	section(fmt.Sprintf("Separate network namespaces, with %g ms added to each round trip", millis(c.roundTrip)), c.networkTable())
+	section("The floor in those runs", c.floorTable())
+	section("Targets", c.targetTable())
+	if len(c.notes) > 0 {
+		fmt.Fprint(out, "Figures marked (!) include a round with errors. Failed requests are not counted as work.\n\n")
+		for _, note := range c.notes {
+			fmt.Fprintf(out, "- %v\n", note)
+		}
+		fmt.Fprintln(out)
+	}
+	fmt.Fprintf(out, "Medians of %d rounds of at least %v. %s\n", c.rounds, c.duration, machine())
+	var conditions []string
+	for _, e := range c.systems {
+		if h, ok := e.system.(*holdfast); !ok {
+			name, _, _ := strings.Cut(e.name, ",")
+			conditions = append(conditions, name+" "+e.release(ctx))
+		} else if len(h.flags) > 0 {
+			conditions = append(conditions, fmt.Sprintf("%s: `%s`", e.name, strings.Join(h.flags, " ")))
+		}
+	}
+	if procs := os.Getenv("GOMAXPROCS"); procs != "" {
+		conditions = append(conditions, "GOMAXPROCS="+procs+" from the environment")
+	}
+	if len(conditions) > 0 {
+		fmt.Fprintf(out, "%s.\n", strings.Join(slices.Compact(conditions), "; "))
+	}
+}
+
+// measured returns the systems that have a figure in the part.
+func (c *comparison) measured(part string) []entry {
+	return slices.DeleteFunc(slices.Clone(c.systems), func(e entry) bool {
+		for at := range c.samples {
+			if at.system == e.id && at.part == part {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func (c *comparison) rowTable(q quantity) [][]string {
+	systems := c.measured(partRows)
+	if len(systems) == 0 {
+		return nil
+	}
+	head := []string{"connections x locks in flight"}
+	for _, e := range systems {
+		head = append(head, e.name)
+	}
+	withB := len(systems) > 1 && systems[1].id == "b"
+	if withB {
+		head = append(head, "B / holdfast")
+	}
+	table := [][]string{head}
+	for _, r := range c.rows {
+		of := func(system string) value { return c.median(cell{system, partRows, r}, q) }
+		line := []string{r.String()}
+		for _, e := range systems {
+			line = append(line, of(e.id).with(""))
+		}
+		if withB {
+			line = append(line, of("b").over(of("holdfast")).with(""))
+		}
+		table = append(table, line)
+	}
+	return table
+}
+
+func (c *comparison) failoverTable() [][]string {
+	table := [][]string{{"system", "median gap", "maximum gap"}}
+	for _, e := range c.measured(partFailover) {
+		at := cell{e.id, partFailover, row{}}
+		table = append(table, []string{e.name, c.median(at, failoverGap).with(" ms"), number(slices.Max(c.all(at, failoverGap))) + " ms"})
+	}
+	return table
+}
+
+func (c *comparison) renewalsTable() [][]string {
+	table := [][]string{{"system", "renewals per second", "the leader's share of a core"}}
+	for _, e := range c.measured(partRenewals) {
+		at := cell{e.id, partRenewals, row{}}
+		table = append(table, []string{e.name, c.median(at, renewalsPerSecond).with(""), c.median(at, coreShare).with("%")})
+	}
+	return table
+}
+
+func (c *comparison) networkTable() [][]string {
+	table := [][]string{{"row", "system", "lock+unlock per second", "acquire p50, or time per handoff", "ratio to the floor", "acquire p99"}}
+	for _, r := range networkRows {
+		for _, e := range c.measured(partNetwork) {
+			of := func(q quantity) value { return c.median(cell{e.id, partNetwork, r}, q) }
+			table = append(table, []string{r.String(), e.name, of(pairsPerSecond).with(""), of(stepTime).with(" ms"), of(floorRatio).with(" x"), of(acquireP99).with(" ms")})
+		}
+	}
+	return table
+}
+
+func (c *comparison) floorTable() [][]string {
+	table := [][]string{{"system", "client round trip", "peer round trip", "fsync", "floor"}}
+	for _, e := range c.measured(partNetwork) {
+		line := []string{e.name}
+		for _, q := range []quantity{clientRoundTrip, peerRoundTrip, oneFsync, floorSum} {
+			line = append(line, c.median(cell{e.id, partNetwork, row{}}, q).with(" ms"))
+		}
+		table = append(table, line)
+	}
+	return table
+}
+
+// targetTable judges each of holdfast's targets that this run measured.
+func (c *comparison) targetTable() [][]string {
+	table := [][]string{{"work", "target", "result", "verdict"}}
+	judge := func(work, target string, v value, unit string, met bool) {
+		if !v.missing() {
+			table = append(table, []string{work, target, v.with(unit), map[bool]string{true: "met", false: "missed"}[met]})
+		}
+	}
+	ratio := func(part string, r row, q quantity, other string) value {
+		return c.median(cell{"holdfast", part, r}, q).over(c.median(cell{other, part, r}, q))
+	}
+	for _, r := range []row{{256, 1, 0}, {2000, 1, 0}, {4, 1024, 0}} {
+		v := ratio(partRows, r, pairsPerSecond, "redis")
+		judge(r.String(), "at least 1.0 x Redis in memory", v, " x", v.n >= 1)
+	}
+	v := ratio(partRows, row{256, 1, 0}, leaderCPU, "redis")
+	judge("256 x 1, the leader's CPU time", "at most 1.0 x Redis in memory", v, " x", v.n <= 1)
+	v = ratio(partRows, single, pairsPerSecond, "etcd")
+	judge(single.String(), "at least 3 x etcd", v, " x", v.n >= 3)
+	v = ratio(partRows, handoffs, pairsPerSecond, "etcd")
+	judge(handoffs.String(), "at least 10 x etcd", v, " x", v.n >= 10)
+	if c.roundTrip == time.Millisecond {
+		for _, r := range networkRows {
+			work := "1 ms round trip, " + r.String()
+			v = c.median(cell{"holdfast", partNetwork, r}, floorRatio)
+			judge(work, "at most 1.25 x the floor", v, " x", v.n <= 1.25)
+			v = ratio(partNetwork, r, stepTime, "etcd")
+			judge(work, "under 1.0 x etcd's time", v, " x", v.n < 1)
+		}
+	}
+	if c.renewers == 10_000 {
+		v = c.median(cell{"holdfast", partRenewals, row{}}, coreShare)
+		judge("10,000 connections that renew", "under 20% of a core", v, "%", v.n < 20)
+	}
+	return table
+}
