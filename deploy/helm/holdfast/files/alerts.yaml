@@ -1,0 +1,247 @@
+# Alerts for Prometheus. Each is explained in docs/alerts.md, under its name. A
+# cluster is identified by its job label, see prometheus.yaml.
+groups:
+  - name: holdfast
+    interval: 5s # the default of one minute could miss a whole outage
+    rules:
+      - alert: HoldfastNoLeader
+        # Uses readiness: a follower may hear from a leader that Prometheus cannot reach.
+        # Also fires when no node can be scraped.
+        expr: (sum by (job) (holdfast_ready) or 0 * sum by (job) (up{job=~"holdfast.*"})) == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.job }} has no leader
+          description: Locks cannot be acquired, renewed or released. Held locks stay held.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoleader
+
+      - alert: HoldfastNotWatched
+        # A pod without an IP address is not in DNS and so is not a target: no other alert would fire.
+        expr: absent(up{job=~"holdfast.*"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has no holdfast targets
+          description: "No node is running, or the scrape configuration is wrong. The state of the cluster is unknown."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnotwatched
+
+      - alert: HoldfastNoSpareNode
+        # With a bare quorum, the next failure stops the cluster. Only ready nodes supply the voter count,
+        # because a removed node that is still running reports an outdated configuration.
+        expr: |
+          sum by (job) (holdfast_ready) <= floor(max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1) / 2) + 1
+            and max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1) > 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.job }} loses its quorum if one more node fails
+          description: Only {{ $value }} nodes are ready.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
+
+      - alert: HoldfastNodeMissing
+        # Also catches a member that is not a Prometheus target, such as a pending pod.
+        expr: sum by (job) (holdfast_ready) < max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} has members that are not ready
+          description: Only {{ $value }} nodes are ready, fewer than the number of voters.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodemissing
+
+      - alert: HoldfastNodeDown
+        expr: up{job=~"holdfast.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot be scraped
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodedown
+
+      - alert: HoldfastNodeNotReady
+        expr: holdfast_ready == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} is running but not ready
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodenotready
+
+      - alert: HoldfastNodeRestarts
+        expr: changes(holdfast_start_time_seconds[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} keeps restarting
+          description: It restarted {{ $value }} times in 15 minutes.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnoderestarts
+
+      - alert: HoldfastLeaderUnsteady
+        # A rolling restart changes the leader at most once per node.
+        expr: max by (job) (changes(holdfast_epoch[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: The leader of {{ $labels.job }} keeps changing
+          description: It changed {{ $value }} times in 15 minutes. Each change pauses all clients.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleaderunsteady
+
+      - alert: HoldfastNodeLags
+        # Nodes are scraped up to 5 s apart, and a busy cluster writes thousands of entries in that time.
+        # The applied index is therefore compared with the commit index of 10 s ago.
+        expr: max by (job) (holdfast_commit_index offset 10s) - on (job) group_right () holdfast_applied_index > 5000
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} lags behind the log
+          description: It has not applied {{ $value }} log entries that were committed 10 seconds ago.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnodelags
+
+      - alert: HoldfastMemberWithoutVote
+        expr: max by (job) (holdfast_members{suffrage="nonvoter"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A member of {{ $labels.job }} has been a non-voter for 15 minutes
+          description: A non-voter does not count toward the quorum.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastmemberwithoutvote
+
+      - alert: HoldfastSlowCommits
+        expr: |
+          sum by (job) (rate(holdfast_log_commit_seconds_total[5m]))
+            / sum by (job) (rate(holdfast_log_entries_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} has high commit latency
+          description: "{{ $value | humanizeDuration }} per log entry on average. Every grant waits for at least one commit."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowcommits
+
+      - alert: HoldfastSlowFsync
+        # Each node is judged by itself: one slow disk does not show in commit latency until another node fails.
+        # "for" exceeds the rate window, so that a single stall on an idle node does not fire.
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_fsync_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} has a slow disk
+          description: The p99 fsync latency is {{ $value | humanizeDuration }}. Elections start to time out at about 200ms.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowfsync
+
+      - alert: HoldfastCommitStalls
+        # Catches stalls that the mean in HoldfastSlowCommits hides.
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(holdfast_commit_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Some commits of {{ $labels.job }} stall
+          description: The p99 commit latency is {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcommitstalls
+
+      - alert: HoldfastSlowGrants
+        # Time queued behind a holder is not in this histogram, so lock contention does not fire it.
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(holdfast_grant_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} is slow to grant free locks
+          description: The p99 time to grant is {{ $value | humanizeDuration }}, not counting time queued behind a holder.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastslowgrants
+
+      - alert: HoldfastBusy
+        expr: sum by (job) (rate(holdfast_answers_total{answer="busy"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} rejects acquires because a limit is reached
+          description: "{{ $value | humanize }} acquires per second get a Busy reply."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbusy
+
+      - alert: HoldfastConnectionsTurnedAway
+        expr: rate(holdfast_sessions_turned_away_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} rejects new connections
+          description: It has reached --max-sessions or --max-sessions-per-address.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastconnectionsturnedaway
+
+      - alert: HoldfastFateUnknown
+        expr: sum by (job) (rate(holdfast_answers_total{answer="unknown"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients of {{ $labels.job }} keep getting unknown request outcomes
+          description: A failover causes a few unknown outcomes, but these have continued for 10 minutes.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfateunknown
+
+      - alert: HoldfastLeasesRunOut
+        # Locks are normally released. An expired lease means that its holder crashed or hung.
+        expr: |
+          sum by (job) (increase(holdfast_grants_expired_total[15m])) > 10
+            and sum by (job) (increase(holdfast_grants_expired_total[15m]))
+              > 0.05 * sum by (job) (increase(holdfast_answers_total{answer="acquired"}[15m]))
+        labels: {severity: warning}
+        annotations:
+          summary: Many locks of {{ $labels.job }} expire instead of being released
+          description: "{{ $value | humanize }} leases expired in 15 minutes, more than 5% of all grants."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
+
+      - alert: HoldfastCertificateEnds
+        expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of node {{ $labels.instance }} of {{ $labels.job }} expires soon
+          description: The {{ $labels.port }} port's certificate expires in {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
+
+      - alert: HoldfastSecurityFilesStale
+        expr: holdfast_security_files_stale > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} failed to reload a certificate or the access file
+          description: It still uses the previous version. See its log for the cause.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
+
+      - alert: HoldfastDiskFull
+        # From the kubelet, and from node_exporter where the data directory has a file system of its
+        # own. All nodes write the same log, so their disks fill up together.
+        expr: |
+          kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-holdfast-.*"} / kubelet_volume_stats_capacity_bytes < 0.2
+            or node_filesystem_avail_bytes{mountpoint="/var/lib/holdfast"} / node_filesystem_size_bytes < 0.2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of a holdfast node is almost full, {{ or $labels.persistentvolumeclaim $labels.instance }}
+          description: "{{ $value | humanizePercentage }} is free. A node exits when its disk is full."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastdiskfull
+
+      - alert: HoldfastBackupOld
+        # From kube-state-metrics, which has no last success time until the first backup succeeds.
+        expr: |
+          time() - (kube_cronjob_status_last_successful_time{cronjob="holdfast-backup"} or kube_cronjob_created{cronjob="holdfast-backup"}) > 3 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: There is no recent backup of the cluster in {{ $labels.namespace }}
+          description: "No backup has succeeded in the last {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupold
+
+      - alert: HoldfastBackupOverdue
+        # Only for nodes with --backup-max-age. A restart clears a node's record of the last backup, so the
+        # age counts from the start of the longest-running node if that is later.
+        expr: |
+          time() - (
+            max by (job) (holdfast_backup_saved_timestamp_seconds) > min by (job) (holdfast_start_time_seconds and holdfast_backup_max_age_seconds > 0)
+              or min by (job) (holdfast_start_time_seconds and holdfast_backup_max_age_seconds > 0)
+          ) > max by (job) (holdfast_backup_max_age_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.job }} has no recent backup
+          description: "No backup has been saved for at least {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastbackupoverdue
+
+      - alert: HoldfastFewFilesLeft
+        expr: process_open_fds{job=~"holdfast.*"} > 0.8 * process_max_fds{job=~"holdfast.*"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} is about to run out of file descriptors
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfewfilesleft

@@ -1,0 +1,72 @@
+{{/* Mistakes that involve several values. A schema could reject them, but not say what to do. */}}
+{{- define "holdfast.checkValues" -}}
+{{- $v := .Values -}}
+{{- $cm := $v.tls.certManager -}}
+{{- $tls := include "holdfast.tlsSecret" . -}}
+{{- if and $cm.enabled $v.tls.secretName -}}
+{{- fail "tls.secretName and tls.certManager.enabled are both set: choose one source of certificates" -}}
+{{- else if and $cm.enabled (not $cm.createCA) (not $cm.issuerRef.name) -}}
+{{- fail "cert-manager needs an issuer: set tls.certManager.issuerRef.name, or tls.certManager.createCA=true for a CA of this release's own" -}}
+{{- else if and $cm.createCA $cm.issuerRef.name -}}
+{{- fail "tls.certManager.createCA and tls.certManager.issuerRef.name are both set: choose one issuer" -}}
+{{- else if and (not $cm.enabled) (or $cm.createCA $cm.issuerRef.name) -}}
+{{- fail "tls.certManager has an issuer but is not enabled: set tls.certManager.enabled=true" -}}
+{{- else if and $v.operator.tlsSecretName (not $tls) -}}
+{{- fail "operator.tlsSecretName is set but TLS is off: set tls.secretName too" -}}
+{{- else if and $v.access.clients $v.access.secretName -}}
+{{- fail "access.clients and access.secretName are both set: choose one source of the access file" -}}
+{{- end -}}
+
+{{- if include "holdfast.accessSecret" . -}}
+{{- if and $v.tls.secretName (not $v.operator.tlsSecretName) -}}
+{{- fail "an access file needs an identity for tests, backups and commands: set operator.tlsSecretName to a Secret with a client certificate" -}}
+{{- else if and (not $tls) (not (and $v.operator.secretName (get $v.settings "plain-secrets"))) -}}
+{{- fail "an access file needs TLS: set tls.secretName or tls.certManager. If the network encrypts traffic itself, set settings.plain-secrets=true and operator.secretName instead" -}}
+{{- else if and $v.access.clients (not (get $v.access.clients $v.operator.name | default dict).admin) -}}
+{{- fail (printf "access.clients needs the operator, for tests, backups and commands: add %s: {acquire: [helm-test], admin: true}, or set operator.name" $v.operator.name) -}}
+{{- end -}}
+{{- end -}}
+
+{{- with $v.external -}}
+{{- if and .enabled (eq .type "LoadBalancer") (not .domain) -}}
+{{- fail "external.domain is empty: set the DNS domain in which each pod's name resolves to its load balancer, or use external.type=NodePort" -}}
+{{- else if and .enabled (eq .type "NodePort") $cm.enabled (not .host) (not $cm.extraIpAddresses) -}}
+{{- fail "the certificate must name the address that nodes advertise: set external.host, or list the machines in tls.certManager.extraIpAddresses" -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* Changes that would break the running cluster. "helm template" cannot look it up, and skips these. */}}
+{{- define "holdfast.checkUpgrade" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $ns := .Release.Namespace -}}
+{{- $replicas := int .Values.replicas -}}
+{{- $live := lookup "apps/v1" "StatefulSet" $ns $name -}}
+{{- if $live -}}
+{{- $env := dict -}}
+{{- range (first $live.spec.template.spec.containers).env -}}
+{{- $_ := set $env .name .value -}}
+{{- end -}}
+{{- $cluster := get $env "HOLDFAST_CLUSTER_NAME" -}}
+{{- if and $cluster (ne $cluster (include "holdfast.clusterName" .)) -}}
+{{- fail (printf "the cluster name is stored on the nodes' volumes and cannot change: set clusterName=%s" $cluster) -}}
+{{- end -}}
+
+{{- /* The new pods would wait for the old one to list them, and its update would wait for them. */ -}}
+{{- if and (gt $replicas 1) (not (contains "," (get $env "HOLDFAST_PEERS"))) -}}
+{{- fail (printf "a single node grows in two upgrades: first with replicas=1 and prepareToGrow=true, then with replicas=%d" $replicas) -}}
+{{- end -}}
+
+{{- /* A removed member is not ready, so a ready pod is still a member. */ -}}
+{{- range $i := untilStep (sub (int $live.spec.replicas) 1 | int) (sub $replicas 1 | int) -1 -}}
+{{- $pod := printf "%s-%d" $name $i -}}
+{{- range dig "status" "conditions" list (lookup "v1" "Pod" $ns $pod) -}}
+{{- if and (eq .type "Ready") (eq .status "True") -}}
+{{- fail (printf "%s is still a member, and stopping it would endanger the quorum. Run \"kubectl -n %s exec %s-0 -- /holdfast member remove %s\", wait until the pod is not ready, and upgrade again" $pod $ns $name $pod) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- else if and .Release.IsInstall (eq $replicas 1) .Values.prepareToGrow -}}
+{{- fail "prepareToGrow is for a node that already runs, and a new one would wait for two others: install without it" -}}
+{{- end -}}
+{{- end }}

@@ -1,0 +1,115 @@
+{{/*
+The address that a node advertises, with the variables that the kubelet expands. Takes (list $ PORT OFFSET),
+where OFFSET is the distance of the port's node ports from external.nodePort.
+*/}}
+{{- define "holdfast.advertised" -}}
+{{- $ := first . -}}
+{{- $external := $.Values.external -}}
+{{- if not $external.enabled -}}
+$(HOLDFAST_NODE_ID).{{ include "holdfast.name" $ }}-peers.{{ $.Release.Namespace }}.svc:{{ index . 1 }}
+{{- else if eq $external.type "LoadBalancer" -}}
+$(HOLDFAST_NODE_ID).{{ $external.domain }}:{{ index . 1 }}
+{{- else -}}
+{{- /* The pod's ordinal is the last digit of its node port. */ -}}
+{{ $external.host | default "$(HOST_IP)" }}:{{ div (add $external.nodePort (last .)) 10 }}$(POD_INDEX)
+{{- end -}}
+{{- end }}
+
+{{/* 900MiB per GiB of the limit. It makes the Go runtime release memory before the container is killed. */}}
+{{- define "holdfast.memoryLimit" -}}
+{{- $limit := include "holdfast.text" . -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $bytes := mulf (regexFind "^[0-9.]+" $limit) (get $units (regexFind "[A-Za-z]*$" $limit)) | int64 -}}
+{{- if lt $bytes 33554432 -}}
+{{- fail (printf "resources.limits.memory is %s, too little for a node: give it a unit, as in 512Mi" $limit) -}}
+{{- end -}}
+{{ div (mul $bytes 900) 1073741824 }}MiB
+{{- end }}
+
+{{/*
+The nodes' environment. All settings are here, so changing one restarts the pods. Certificates and the
+access file are mounted and reloaded, so changing them does not.
+*/}}
+{{- define "holdfast.env" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $tls := include "holdfast.tlsSecret" . -}}
+{{- $access := include "holdfast.accessSecret" . -}}
+{{- $adminTLS := include "holdfast.adminTLS" . -}}
+
+{{- /* Three nodes bootstrap, and five are listed, so scaling between 3 and 5 restarts no pod. */ -}}
+{{- $single := and (eq (int .Values.replicas) 1) (not .Values.prepareToGrow) -}}
+{{- $peers := list -}}
+{{- range until (ternary 1 5 $single) -}}
+{{- $peers = append $peers (printf "%s-%d=%s-%d.%s-peers:7421" $name . $name . $name) -}}
+{{- end -}}
+
+{{- $settings := dict
+  "cluster-name" (include "holdfast.clusterName" .)
+  "peers" (join "," $peers)
+  "founders" (ternary 0 3 $single)
+  "advertise-client-addr" (include "holdfast.advertised" (list . 7420 0))
+  "advertise-admin-addr" (printf "$(HOLDFAST_NODE_ID).%s-peers.%s.svc:7422" $name .Release.Namespace)
+  "ready-delay" "35s"
+  "log-format" "json"
+-}}
+{{- if .Values.http.enabled -}}
+{{- $_ := set $settings "http-addr" ":7423" -}}
+{{- $_ := set $settings "advertise-http-addr" (include "holdfast.advertised" (list . 7423 10)) -}}
+{{- end -}}
+{{- if $tls -}}
+{{- range $port := compact (list "client" "peer" (and $adminTLS "admin")) -}}
+{{- range $flag, $file := dict "ca" "ca.pem" "cert" "node.pem" "key" "node-key.pem" -}}
+{{- $_ := set $settings (printf "%s-tls-%s" $port $flag) (printf "/etc/holdfast/tls/%s" $file) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if $access -}}
+{{- $_ := set $settings "access-file" "/etc/holdfast/access/access.yaml" -}}
+{{- end -}}
+{{- if .Values.backup.enabled -}}
+{{- $_ := set $settings "backup-max-age" .Values.backup.maxAge -}}
+{{- end -}}
+{{- range $flag, $value := .Values.settings -}}
+{{- if not (kindIs "invalid" $value) -}}
+{{- $_ := set $settings $flag $value -}}
+{{- end -}}
+{{- end -}}
+
+- name: HOLDFAST_NODE_ID
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+{{- if and .Values.external.enabled (eq .Values.external.type "NodePort") }}
+- name: POD_INDEX
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+- name: HOST_IP
+  valueFrom:
+    fieldRef:
+      fieldPath: status.hostIP
+{{- end }}
+{{- range $flag, $value := $settings }}
+- name: HOLDFAST_{{ $flag | upper | replace "-" "_" }}
+  value: {{ include "holdfast.text" $value | quote }}
+{{- end }}
+{{- with (.Values.resources.limits | default dict).memory }}
+- name: GOMEMLIMIT
+  value: {{ include "holdfast.memoryLimit" . }}
+{{- end }}
+# For commands in the pod: kubectl exec {{ $name }}-0 -- /holdfast top
+- name: HOLDFAST_ENDPOINTS
+  value: {{ $name }}{{ if .Values.external.enabled }}-peers{{ end }}:7420
+- name: HOLDFAST_ADMIN_ENDPOINTS
+  value: http{{ if $adminTLS }}s{{ end }}://127.0.0.1:7422
+{{- if $access }}
+{{ include "holdfast.operatorEnv" . }}
+{{- else if $tls }}
+- {name: HOLDFAST_TLS_CA, value: /etc/holdfast/tls/ca.pem}
+- {name: HOLDFAST_TLS_CERT, value: /etc/holdfast/tls/node.pem}
+- {name: HOLDFAST_TLS_KEY, value: /etc/holdfast/tls/node-key.pem}
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,81 @@
+{{/*
+The name of the StatefulSet and the prefix of all other objects. Different releases get different names,
+also with a suffix appended. It is a DNS label that starts with a letter, as Services require, and has at
+most 45 characters, because NAME-backup must fit the 52 of a CronJob.
+*/}}
+{{- define "holdfast.name" -}}
+{{- $release := .Release.Name -}}
+{{- if .Values.fullnameOverride -}}
+{{ .Values.fullnameOverride }}
+{{- else if eq $release "holdfast" -}}
+holdfast
+{{- else if regexMatch "^[a-z][a-z0-9-]{0,35}$" $release -}}
+{{ $release }}-holdfast
+{{- else -}}
+holdfast-{{ $release | replace "." "-" | trunc 27 }}-{{ sha256sum $release | trunc 8 }}
+{{- end -}}
+{{- end }}
+
+{{/* Identifies the release in the whole Kubernetes cluster, within the 64 characters of a cluster name. */}}
+{{- define "holdfast.id" -}}
+{{- $id := printf "%s.%s" .Release.Name .Release.Namespace -}}
+{{- if le (len $id) 64 -}}
+{{ $id }}
+{{- else -}}
+{{ regexReplaceAll "[.-]+$" (trunc 53 $id) "" }}.{{ sha256sum $id | trunc 10 }}
+{{- end -}}
+{{- end }}
+
+{{- define "holdfast.clusterName" -}}
+{{ .Values.clusterName | default (include "holdfast.id" .) }}
+{{- end }}
+
+{{- define "holdfast.job" -}}
+{{ .Values.metricsJob | default (printf "holdfast-%s" (include "holdfast.id" .)) }}
+{{- end }}
+
+{{- define "holdfast.priorityClass" -}}
+{{- if .Values.priorityClass.name -}}
+{{ .Values.priorityClass.name }}
+{{- else if .Values.priorityClass.create -}}
+holdfast-{{ include "holdfast.id" . }}
+{{- end -}}
+{{- end }}
+
+{{/* Selects the nodes. Other pods have another name label, or Services would route clients to them. */}}
+{{- define "holdfast.selector" -}}
+app.kubernetes.io/name: holdfast
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{/* Selects the pods of a task. Takes (list $ "backup") or (list $ "test"). */}}
+{{- define "holdfast.taskSelector" -}}
+app.kubernetes.io/name: holdfast-{{ last . }}
+app.kubernetes.io/instance: {{ quote (first .).Release.Name }}
+{{- end }}
+
+{{/* Pods do not get these labels: a new chart version alone must not restart them. */}}
+{{- define "holdfast.labels" -}}
+{{ include "holdfast.selector" . }}
+app.kubernetes.io/managed-by: {{ quote .Release.Service }}
+helm.sh/chart: {{ regexReplaceAll "[._-]+$" (printf "holdfast-%s" .Chart.Version | replace "+" "_" | trunc 63) "" | quote }}
+{{- end }}
+
+{{/* Takes (list $ "-suffix"), and ends with the labels so that the caller can add more. */}}
+{{- define "holdfast.metadata" -}}
+{{- $ := first . -}}
+name: {{ printf "%s%s" (include "holdfast.name" $) (last .) | quote }}
+namespace: {{ quote $.Release.Namespace }}
+labels:
+  {{- include "holdfast.labels" $ | nindent 2 }}
+{{- end }}
+
+{{/* The address of every node. Takes (list $ PORT). */}}
+{{- define "holdfast.endpoints" -}}
+{{- $ := first . -}}
+{{- $port := last . -}}
+{{- $name := include "holdfast.name" $ -}}
+{{- range $i := until (int $.Values.replicas) -}}
+{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-peers.{{ $.Release.Namespace }}.svc:{{ $port }}
+{{- end -}}
+{{- end }}

@@ -1,0 +1,88 @@
+{{/* The Secret with the nodes' certificate; empty without TLS. */}}
+{{- define "holdfast.tlsSecret" -}}
+{{ if .Values.tls.certManager.enabled }}{{ include "holdfast.name" . }}-nodes{{ else if .Values.tls.secretName }}{{ .Values.tls.secretName }}{{ end }}
+{{- end }}
+
+{{/* The Secret with the access file; empty without one. */}}
+{{- define "holdfast.accessSecret" -}}
+{{ if .Values.access.clients }}{{ include "holdfast.name" . }}-access{{ else if .Values.access.secretName }}{{ .Values.access.secretName }}{{ end }}
+{{- end }}
+
+{{/* The Secret with the operator's certificate. Without an access file, the nodes' certificate will do. */}}
+{{- define "holdfast.operatorTLSSecret" -}}
+{{- if .Values.operator.tlsSecretName -}}
+{{ .Values.operator.tlsSecretName }}
+{{- else if .Values.tls.certManager.enabled -}}
+{{ include "holdfast.name" . }}-operator
+{{- else -}}
+{{ include "holdfast.tlsSecret" . }}
+{{- end -}}
+{{- end }}
+
+{{/*
+Not empty if the admin port has TLS. An access file makes backups and changes need an identity, and with
+TLS, identities are certificates. Otherwise the network policy alone protects the port.
+*/}}
+{{- define "holdfast.adminTLS" -}}
+{{ if and (include "holdfast.tlsSecret" .) (include "holdfast.accessSecret" .) }}true{{ end }}
+{{- end }}
+
+{{/* The operator's credentials, for pods that have TLS or an access file: environment, mount and volume. */}}
+{{- define "holdfast.operatorEnv" -}}
+{{- if include "holdfast.tlsSecret" . -}}
+- {name: HOLDFAST_TLS_CA, value: /etc/holdfast/operator/ca.pem}
+- {name: HOLDFAST_TLS_CERT, value: /etc/holdfast/operator/operator.pem}
+- {name: HOLDFAST_TLS_KEY, value: /etc/holdfast/operator/operator-key.pem}
+{{- else -}}
+- {name: HOLDFAST_SECRET_FILE, value: /etc/holdfast/operator/secret}
+{{- end -}}
+{{- end }}
+
+{{- define "holdfast.operatorMount" -}}
+- {name: operator, mountPath: /etc/holdfast/operator, readOnly: true}
+{{- end }}
+
+{{- define "holdfast.operatorVolume" -}}
+- name: operator
+  secret:
+    defaultMode: 288 # 0440
+    {{- if include "holdfast.tlsSecret" . }}
+    secretName: {{ include "holdfast.operatorTLSSecret" . | quote }}
+    items:
+      - {key: ca.crt, path: ca.pem}
+      - {key: tls.crt, path: operator.pem}
+      - {key: tls.key, path: operator-key.pem}
+    {{- else }}
+    secretName: {{ quote .Values.operator.secretName }}
+    items:
+      - {key: secret, path: secret}
+    {{- end }}
+{{- end }}
+
+{{/* The DNS names of the nodes' certificate, as a YAML list: each form that cluster DNS resolves. */}}
+{{- define "holdfast.dnsNames" -}}
+{{- $name := include "holdfast.name" . -}}
+{{- $ns := .Release.Namespace -}}
+{{- $names := list "localhost" $name (printf "%s-peers" $name) -}}
+{{- range $domain := list $ns (printf "%s.svc" $ns) (printf "%s.svc.%s" $ns .Values.clusterDomain) -}}
+{{- $names = concat $names (list (printf "%s.%s" $name $domain) (printf "%s-peers.%s" $name $domain) (printf "*.%s-peers.%s" $name $domain)) -}}
+{{- end -}}
+{{- range until 5 -}}
+{{- $names = append $names (printf "%s-%d.%s-peers" $name . $name) -}}
+{{- end -}}
+{{- with .Values.external -}}
+{{- if and .enabled (eq .type "LoadBalancer") -}}
+{{- $names = append $names (printf "*.%s" .domain) -}}
+{{- else if and .enabled .host (not (include "holdfast.externalIP" $)) -}}
+{{- $names = append $names .host -}}
+{{- end -}}
+{{- end -}}
+{{ toYaml $names }}
+{{- end }}
+
+{{/* external.host if it is in use and is an IP address. */}}
+{{- define "holdfast.externalIP" -}}
+{{- with .Values.external -}}
+{{ if and .enabled (eq .type "NodePort") (regexMatch "^[0-9.]+$" .host) }}{{ .host }}{{ end }}
+{{- end -}}
+{{- end }}

@@ -1,0 +1,75 @@
+{{- define "holdfast.backupJob" -}}
+{{- $access := include "holdfast.accessSecret" . -}}
+backoffLimit: 3
+activeDeadlineSeconds: 900
+template:
+  metadata:
+    labels:
+      {{- include "holdfast.taskSelector" (list . "backup") | nindent 6 }}
+  spec:
+    # A network plugin can take seconds to admit a new pod's address. So the command retries until
+    # --timeout, and a failed container restarts in the same pod, which keeps its address.
+    restartPolicy: OnFailure
+    {{- include "holdfast.pod" . | nindent 4 }}
+    containers:
+      - name: save
+        {{- include "holdfast.container" . | nindent 8 }}
+        terminationMessagePolicy: FallbackToLogsOnError
+        args: [snapshot, save, /backup, --keep, "{{ int .Values.backup.keep }}", --timeout, 2m]
+        env:
+          - name: HOLDFAST_CLUSTER_NAME
+            value: {{ include "holdfast.clusterName" . | quote }}
+          - name: HOLDFAST_ADMIN_ENDPOINTS
+            value: {{ include "holdfast.endpoints" (list . 7422) }}
+          {{- if $access }}
+          {{- include "holdfast.operatorEnv" . | nindent 10 }}
+          {{- end }}
+        resources:
+          {{- toYaml .Values.backup.resources | nindent 10 }}
+        volumeMounts:
+          - {name: backup, mountPath: /backup}
+          {{- if $access }}
+          {{- include "holdfast.operatorMount" . | nindent 10 }}
+          {{- end }}
+    volumes:
+      - name: backup
+        persistentVolumeClaim:
+          claimName: {{ .Values.backup.storage.existingClaim | default (printf "%s-backup" (include "holdfast.name" .)) | quote }}
+      {{- if $access }}
+      {{- include "holdfast.operatorVolume" . | nindent 6 }}
+      {{- end }}
+{{- end }}
+
+{{- if .Values.backup.enabled -}}
+{{- $job := include "holdfast.backupJob" . -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "holdfast.metadata" (list . "-backup") | nindent 2 }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      {{- $job | nindent 6 }}
+{{- if not .Values.backup.storage.existingClaim }}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  {{- include "holdfast.metadata" (list . "-backup") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  {{- include "holdfast.claim" .Values.backup.storage | nindent 2 }}
+---
+# The first backup. Most storage classes bind a claim only when a pod uses it, and "helm --wait" waits for
+# that. A Job cannot be changed, so its name changes with its spec.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "holdfast.metadata" (list . (printf "-backup-%s" (sha256sum $job | trunc 7))) | nindent 2 }}
+spec:
+  {{- $job | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,147 @@
+# 1, 3 or 5 nodes. One node is not replicated. See "Scale" in README.md before you change it.
+replicas: 3
+# Makes a single node accept others: the step between "replicas: 1" and 3 or 5.
+prepareToGrow: false
+
+# Nodes reject peers, clients and backups that name another cluster. The default is RELEASE.NAMESPACE.
+# Neither this nor fullnameOverride can change after the installation.
+clusterName: ""
+# The name of the StatefulSet and the prefix of all other objects. The default is RELEASE-holdfast.
+fullnameOverride: ""
+# The DNS domain of the Kubernetes cluster, for certificates.
+clusterDomain: cluster.local
+
+image:
+  repository: holdfast # in your registry; "make image" builds it
+  tag: "" # the default is the chart's appVersion
+  digest: "" # sha256:...; takes precedence over the tag
+  pullPolicy: IfNotPresent
+imagePullSecrets: [] # [{name: registry}]
+
+# No CPU limit: a throttled leader sends its heartbeats late. The memory request defaults to the limit,
+# because a kubelet first evicts the pods that exceed their request. GOMEMLIMIT is 88% of the limit.
+resources:
+  requests:
+    cpu: 500m
+  limits:
+    memory: 1Gi
+
+# Each node's volume. Kubernetes does not let an upgrade change these.
+storage:
+  className: "" # the default class if empty; "-" for volumes without a class
+  size: 10Gi
+
+# hard: each node needs its own machine. soft: nodes share a machine if they must, as on kind or minikube.
+antiAffinity: hard
+nodeSelector: {}
+tolerations: []
+
+# Ranks the nodes above ordinary pods for eviction and preemption.
+priorityClass:
+  name: "" # an existing class
+  create: true # creates a class if name is empty, which takes cluster-wide rights
+  value: 1000000
+
+# Mutual TLS on the client, HTTP and peer ports. Set either secretName or certManager.enabled.
+tls:
+  secretName: "" # a Secret with ca.crt, tls.crt and tls.key, shared by all nodes
+  certManager:
+    enabled: false
+    # Set either createCA or issuerRef.name. Every certificate of the issuer can connect to the nodes.
+    createCA: false # a CA for this release alone
+    issuerRef: # must put ca.crt into its Secrets
+      name: ""
+      kind: Issuer
+      group: cert-manager.io
+    duration: 2160h
+    extraDnsNames: []
+    extraIpAddresses: []
+
+# The access file. Set either clients or secretName. Nodes reload it without a restart.
+access:
+  clients: {} # as under "clients" in the file: {ops: {acquire: ["*"], admin: true}}
+  secretName: "" # a Secret with the file under the key access.yaml
+
+# The client that "helm test", backups and commands in the nodes' pods act as. In an access file, it needs
+# "admin: true" and permission to acquire the key helm-test.
+operator:
+  name: ops # its name in the access file, and in the certificate that cert-manager issues for it
+  tlsSecretName: "" # with tls.secretName: a Secret with its ca.crt, tls.crt and tls.key
+  secretName: "" # without TLS: a Secret with its secret, from "holdfast secret", under the key secret
+
+# The HTTP API for locks, on port 7423.
+http:
+  enabled: true
+
+# A Service per pod for clients outside Kubernetes. Nodes then redirect all clients to these addresses.
+external:
+  enabled: false
+  type: LoadBalancer # or NodePort
+  # LoadBalancer: pod NAME-0 advertises NAME-0.DOMAIN, which must resolve to its load balancer.
+  domain: ""
+  sourceRanges: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 100.64.0.0/10] # include the pods
+  # NodePort: pod N advertises host and port nodePort+N, and nodePort+10+N for HTTP.
+  host: "" # the default is the IP address of the pod's machine
+  nodePort: 30420 # a multiple of 10
+  annotations: {}
+
+networkPolicy:
+  enabled: true
+  # Who may reach the client and HTTP ports, as NetworkPolicy peers. With external.enabled, anyone may.
+  clients:
+    - namespaceSelector: {}
+  # Who may reach the admin port, which shows every lock.
+  monitoring:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  keep: 48
+  maxAge: 3h # an alert fires after this long without a backup; about three times the interval
+  storage:
+    existingClaim: ""
+    className: ""
+    size: 10Gi
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+    limits:
+      memory: 512Mi
+
+# These two need the Prometheus Operator. Set the labels that your Prometheus selects.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  interval: 5s
+prometheusRule:
+  enabled: false
+  labels: {}
+# A ConfigMap for Grafana's dashboard sidecar.
+dashboard:
+  enabled: false
+  labels:
+    grafana_dashboard: "1"
+  annotations: {}
+# The job label of this release's metrics, which the alerts and the dashboard select. The default is
+# holdfast-RELEASE.NAMESPACE. Set it if Prometheus scrapes the nodes without the ServiceMonitor.
+metricsJob: ""
+
+# Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.
+settings: {}
+extraEnv: []
+podAnnotations: {}
+podLabels: {}
+terminationGracePeriodSeconds: 30 # longer than the setting shutdown-grace
+# For every pod. On OpenShift, set the three IDs to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
