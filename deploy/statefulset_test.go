@@ -34,6 +34,8 @@ type podSet struct {
 	size   int
 	secret string   // directory with the contents of the set's secret, if any
 	env    []string // added to the template's environment
+
+	options func(pod int) []string // further options for "docker run"; may be nil
 }
 
 func newPodSet(t *testing.T, set *appsv1.StatefulSet) *podSet {
@@ -85,6 +87,10 @@ func (s *podSet) create(i int) {
 		fmt.Sprintf("--read-only=%v", *c.SecurityContext.ReadOnlyRootFilesystem),
 		"--volume", s.volume(i) + ":" + c.VolumeMounts[0].MountPath,
 		"--memory", strconv.FormatInt(c.Resources.Limits.Memory().Value(), 10),
+	}
+	args = append(args, "--network-alias", s.set.Name, "--network-alias", s.set.Spec.ServiceName) // the Services
+	if s.options != nil {
+		args = append(args, s.options(i)...)
 	}
 	for _, v := range template.Volumes {
 		if v.Secret != nil {
@@ -257,9 +263,9 @@ func (s *podSet) endpoints() (all []string) {
 	return all
 }
 
-// TestStatefulSet runs three pods with TLS. Clients without a certificate are rejected. A rolling
-// update under load goes from the last pod to the first. A node without a quorum fails its readiness
-// probe but passes its liveness probe.
+// TestStatefulSet runs three pods with TLS. Clients without a certificate are rejected, and
+// commands in a pod work. A rolling update under load goes from the last pod to the first. A node
+// without a quorum fails its readiness probe but passes its liveness probe.
 func TestStatefulSet(t *testing.T) {
 	t.Parallel()
 	s := newPodSet(t, render(t, "kubernetes/tls").set)
@@ -276,6 +282,9 @@ func TestStatefulSet(t *testing.T) {
 	if cl, err := client.Open(t.Context(), s.endpoints(), client.WithDialer(s.dial), client.WithTLS(&tls.Config{RootCAs: ca})); err == nil {
 		cl.Close()
 		t.Error("a client without a certificate was accepted")
+	}
+	for _, args := range [][]string{{"ping"}, {"acquire", "k"}, {"query", "k"}, {"top"}, {"member", "list"}, {"healthcheck", "--ready"}} {
+		s.exec(0, args...)
 	}
 	rollingRestart(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {
 		i := slices.Index(s.hosts(), host)

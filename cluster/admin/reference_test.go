@@ -31,6 +31,8 @@ func TestRoutesAreDocumented(t *testing.T) {
 	for _, e := range h.endpoints() {
 		method, access := "GET", "read"
 		switch {
+		case e.mutates && e.adminOnly:
+			method, access = "POST", "admin read"
 		case e.mutates:
 			method, access = "POST", "change"
 		case e.adminOnly:

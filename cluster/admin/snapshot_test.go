@@ -69,3 +69,26 @@ func TestNothingToSave(t *testing.T) {
 		t.Errorf("%d %s", rec.Code, rec.Body)
 	}
 }
+
+// Only a report by a caller that may read backups counts as a backup. A download alone does not.
+func TestBackupReport(t *testing.T) {
+	const path, none = "/v1/snapshot/saved", "\nholdfast_backup_saved_timestamp_seconds 0\n"
+	s := newSite(t)
+	s.saved()
+	s.rules()
+	for _, c := range []struct {
+		headers []string
+		code    int
+	}{
+		{nil, 401},
+		{[]string{"Authorization: Bearer app"}, 403},
+		{[]string{"Authorization: Bearer boss", "Origin: https://example.com"}, 403},
+		{[]string{"Authorization: Bearer boss", ClusterHeader + ": staging"}, 412},
+		{[]string{"Authorization: Bearer boss"}, 200},
+	} {
+		code, body := s.post(path, "", here, c.headers...)
+		if recorded := !strings.Contains(s.get("/metrics", 200), none); code != c.code || recorded != (code == 200) {
+			t.Errorf("%v: %d %s, want %d; recorded: %v", c.headers, code, body, c.code, recorded)
+		}
+	}
+}

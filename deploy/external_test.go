@@ -1,0 +1,217 @@
+package deploy
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+// Both ways of issuing certificates cover each Service and pod in every form that cluster DNS resolves, and
+// give the node an identity for the commands in its pod.
+func TestCertificatesCoverClusterNames(t *testing.T) {
+	m, dir := render(t, "kubernetes/tls"), secret(t)
+	managed := new(x509.Certificate)
+	for _, obj := range objects(t, "kubernetes/cert-manager") {
+		if c, ok := obj.(*certsv1.Certificate); ok && c.Name == "holdfast-nodes" {
+			managed.DNSNames, managed.Subject.CommonName = c.Spec.DNSNames, c.Spec.CommonName
+		}
+	}
+	for i := range 5 {
+		pod := fmt.Sprint(m.set.Name, "-", i)
+		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, pod+".pem"), filepath.Join(dir, pod+"-key.pem"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for issuer, cert := range map[string]*x509.Certificate{"holdfast certs": pair.Leaf, "cert-manager": managed} {
+			if _, err := secure.NameOf(cert); err != nil {
+				t.Errorf("%s: %v", issuer, err)
+			}
+			for _, name := range []string{m.services[0].Name, m.services[1].Name, pod + "." + m.set.Spec.ServiceName} {
+				for _, suffix := range []string{"", ".holdfast", ".holdfast.svc", ".holdfast.svc.cluster.local"} {
+					if err := cert.VerifyHostname(name + suffix); err != nil {
+						t.Errorf("%s: %v", issuer, err)
+					}
+				}
+			}
+		}
+	}
+}
+
+// exec runs a holdfast command in a pod, as "kubectl exec" does.
+func (s *podSet) exec(i int, args ...string) string {
+	s.t.Helper()
+	return docker(s.t, append([]string{"exec", s.prefix + s.pod(i), "/holdfast"}, args...)...)
+}
+
+// loadBalancers returns the network as seen from outside: only the external name of each pod resolves, and
+// leads to the pod that its Service selects.
+func (s *podSet) loadBalancers(m manifests) (outside *fleet, hosts []string) {
+	outside = &fleet{t: s.t, ips: map[string]string{}}
+	for _, svc := range m.external {
+		for i := range s.size {
+			own := labels.Merge(s.set.Spec.Template.Labels, labels.Set{"statefulset.kubernetes.io/pod-name": s.pod(i)})
+			if labels.SelectorFromSet(svc.Spec.Selector).Matches(own) {
+				host := strings.TrimSuffix(svc.Name, "-external") + ".holdfast.example.com"
+				outside.ips[host], hosts = s.ips[s.host(i)], append(hosts, host)
+			}
+		}
+		for i, p := range svc.Spec.Ports {
+			if rule := m.externalPolicy.Spec.Ingress[0]; len(rule.From) > 0 || *rule.Ports[i].Port != p.TargetPort || !svc.Spec.PublishNotReadyAddresses {
+				s.t.Errorf("port %s of %s is closed to outside clients, or waits for readiness", p.Name, svc.Name)
+			}
+		}
+	}
+	if len(hosts) != s.size {
+		s.t.Fatalf("the load balancers lead to %v, want one for each pod", hosts)
+	}
+	return outside, hosts
+}
+
+// TestClientsOutsideAndInside makes each pod of the external overlay the leader in turn. Clients reach it through
+// any one load balancer with both protocols, from a laptop through port-forward, and from inside the cluster,
+// although the advertised names resolve neither there nor on the laptop.
+func TestClientsOutsideAndInside(t *testing.T) {
+	t.Parallel()
+	m := render(t, "kubernetes/external")
+	s := newPodSet(t, m.set)
+	s.secret, s.env = certificates(t, "kubernetes/tls/kustomization.yaml", "# with kubernetes/external: "), relaxedTimeouts
+	s.options = func(int) []string { return []string{"--dns", "127.0.0.1"} }
+	s.scale(3)
+	outside, hosts := s.loadBalancers(m)
+	conf, err := secure.Caller(secure.Files{CA: s.secret + "/ca.pem", Cert: s.secret + "/ops.pem", Key: s.secret + "/ops-key.pem"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ping := func(from *fleet, endpoints ...string) {
+		t.Helper()
+		cl, err := client.Open(t.Context(), endpoints, client.WithDialer(from.dial), client.WithTLS(conf))
+		if err != nil {
+			t.Fatalf("%v: %v", endpoints, err)
+		}
+		cl.Close()
+	}
+	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: outside.dial, TLSClientConfig: conf}}
+	laptop := slices.Concat([]string{"run", "--rm", "--network", "host", "--dns", "127.0.0.1", "--volume", s.secret + ":/certs:ro"}, s.portForward(), []string{
+		"--env", "HOLDFAST_TLS_CA=/certs/ca.pem", "--env", "HOLDFAST_TLS_CERT=/certs/ops.pem", "--env", "HOLDFAST_TLS_KEY=/certs/ops-key.pem", s.image,
+	})
+	for leader := range s.size {
+		s.exec(0, "leader", "transfer", s.pod(leader))
+		s.awaitHealthy()
+		for _, host := range hosts {
+			ping(outside, host+":7420")
+			resp, err := web.Post("https://"+host+":7423/v1/acquire", "application/json", strings.NewReader(`{"key": "k", "shared": true}`))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+				t.Errorf("HTTP acquire at %s: %s", host, resp.Status)
+			}
+		}
+		ping(&s.fleet, s.endpoints()...)
+		s.exec(0, "ping")
+		docker(t, append(laptop, "acquire", s.pod(leader))...)
+	}
+	if out := docker(t, append(laptop, "locks")...); !strings.Contains(out, s.pod(0)) {
+		t.Errorf("the laptop does not see its lock:\n%s", out)
+	}
+}
+
+// fakeKubectl reports three replicas and logs each port-forward. The first for each pod fails, as when the pod
+// is being replaced.
+const fakeKubectl = `#!/bin/sh
+case "$*" in
+config*) echo test ;;
+*" get statefulset "*) echo 3 ;;
+*) mkdir "$(dirname "$0")/${8#pod/}" 2>/dev/null && exit 1
+   echo "$*" >&3; exec sleep 600 ;;
+esac
+`
+
+// portForward runs the port-forward script, and itself forwards the ports that the script asks kubectl for. It
+// returns the variables that the script prints, as options for "docker run".
+func (s *podSet) portForward() (options []string) {
+	t, dir := s.t, s.t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(fakeKubectl), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("kubernetes/port-forward", "holdfast", "holdfast", "15420")
+	cmd.Env, cmd.Stdout, cmd.ExtraFiles = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH")), w, []*os.File{w}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	w.Close()
+	t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		_ = cmd.Wait()
+		_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
+		if _, err := io.ReadAll(r); err != nil {
+			t.Errorf("the script left a kubectl running: %v", err)
+		}
+		r.Close()
+	})
+	_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
+	lines := bufio.NewScanner(r)
+	for forwards := 0; forwards < s.size || len(options) < 4; {
+		if !lines.Scan() {
+			t.Fatalf("the script started %d forwards and printed %v: %v", forwards, options, lines.Err())
+		}
+		if pair, ok := strings.CutPrefix(lines.Text(), "export "); ok {
+			options = append(options, "--env", pair)
+		} else if m := regexp.MustCompile(`pod/(\S+) (.*)`).FindStringSubmatch(lines.Text()); m != nil {
+			forwards++
+			for ports := range strings.FieldsSeq(m[2]) {
+				local, remote, _ := strings.Cut(ports, ":")
+				s.forward(local, m[1]+"."+s.set.Spec.ServiceName+"."+s.set.Namespace+".svc:"+remote)
+			}
+		}
+	}
+	return options
+}
+
+// forward relays the connections to a loopback port to addr until the test ends.
+func (s *podSet) forward(port, addr string) {
+	ln, err := net.Listen("tcp", "127.0.0.1:"+port)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { ln.Close() })
+	go func() {
+		for {
+			in, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer in.Close()
+				if out, err := s.dial(context.Background(), "tcp", addr); err == nil {
+					go func() { _, _ = io.Copy(out, in); out.Close() }()
+					_, _ = io.Copy(in, out)
+				}
+			}()
+		}
+	}()
+}
