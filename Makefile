@@ -20,25 +20,37 @@ AT_ONCE := 5
 
 STATICCHECK_CHECKS := all,-ST1000,-ST1005
 
-.PHONY: run build test test-deploy test-bench test-browser test-conformance test-python lint-python test-long soak drill lint api fuzz bench compare growth limits docs clean image deb
+.PHONY: run build test test-deploy test-bench test-browser test-conformance test-python lint-python test-long soak drill lint api fuzz bench compare growth limits docs clean image deb release lint-platforms
 
 run: build
 	$(BIN) dev
 
+COMPILE = CGO_ENABLED=0 $(GO) build -tags $(TAGS) -trimpath -ldflags '$(LDFLAGS)'
 build:
-	CGO_ENABLED=0 $(GO) build -tags $(TAGS) -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/holdfast
+	$(COMPILE) -o $(BIN) ./cmd/holdfast
 
-# The container image, from the binary built here.
-IMAGE ?= holdfast:latest
+# The container image. Its binary is compiled for Linux on any host, and must be executable under any umask.
+IMAGE      ?= holdfast:latest
+IMAGE_ARCH ?= $(shell $(GO) env GOARCH)
 image: build
-	@ctx=$$(mktemp -d) && trap 'rm -rf "$$ctx"' EXIT && mkdir "$$ctx/data" && cp $(BIN) "$$ctx/holdfast" && \
-	  docker build -q -t $(IMAGE) -f deploy/docker/Dockerfile "$$ctx"
+	@command -v docker >/dev/null || { echo "docker is missing: install Docker to build the image" >&2; exit 1; }
+	@ctx=$$(mktemp -d) && trap 'rm -rf "$$ctx"' EXIT && mkdir "$$ctx/data" && \
+	  GOOS=linux GOARCH=$(IMAGE_ARCH) $(COMPILE) -o "$$ctx/holdfast" ./cmd/holdfast && chmod 755 "$$ctx"/* && \
+	  docker build -q --platform linux/$(IMAGE_ARCH) -t $(IMAGE) -f deploy/docker/Dockerfile "$$ctx"
 
-# The Debian package. Its version must start with a digit and increase with each commit.
-STAMP = $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+# The Debian package of the working tree. Its version must start with a digit and increase with each
+# commit, and a tilde sorts a pre-release before its release.
+STAMP       = $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+DEB_VERSION = $(patsubst v%,%,$(if $(filter v%,$(VERSION)),$(VERSION),0~$(STAMP).$(VERSION)))
 deb: build
+	@[ "$$($(GO) env GOOS)" = linux ] || { echo "make deb packages a binary for this system, which is not Linux: use make release" >&2; exit 1; }
 	cd deploy && GOARCH=$$($(GO) env GOARCH) BINARY=$(abspath $(BIN)) $(GO) run ./debian \
-	  $(patsubst v%,%,$(if $(filter v%,$(VERSION)),$(VERSION),0~$(STAMP).$(VERSION))) $(abspath $(BIN)).deb
+	  $(subst -alpha,~alpha,$(subst -beta,~beta,$(subst -rc,~rc,$(DEB_VERSION)))) $(abspath $(BIN)).deb
+
+# Every release artifact of the current commit, in bin/release. PLATFORMS=linux/amd64 builds fewer.
+release:
+	@command -v $(GO) >/dev/null || { echo "$(GO) is missing: install Go 1.26 or later" >&2; exit 1; }
+	@cd deploy && CGO_ENABLED=0 $(GO) run -trimpath ./release -go '$(GO)' -python '$(PYTHON)' -platforms '$(PLATFORMS)'
 
 # Screenshots of the status page and the histories of failed tests are saved in bin/_artifacts.
 test:
@@ -59,6 +71,7 @@ test-conformance:
 # Separate modules. Their tests mostly wait for clusters to start, so they run in parallel.
 test-deploy:
 	cd deploy && $(GO) test -tags $(TAGS) -count=1 -timeout 12m -parallel $(AT_ONCE)
+	cd deploy/release && $(GO) test -count=1 -timeout 8m
 test-bench:
 	cd deploy/bench && $(GO) test -count=1 -timeout 8m
 test-browser:
@@ -129,7 +142,7 @@ drill: build
 	  trap 'kill $$dev; wait $$dev; rm -rf "$$dir"' EXIT; trap 'exit 130' INT; trap 'exit 143' TERM HUP; \
 	  $(BIN) drill --base-port 17420 --data-dir "$$dir" --rounds $(ROUNDS) --report bin/drill.html
 
-lint: lint-python lint-typescript
+lint: lint-python lint-typescript lint-platforms
 	@files=$$(gofmt -l .); if [ -n "$$files" ]; then echo "not formatted: $$files" >&2; exit 1; fi
 	$(GO) vet -tags $(TAGS) ./...
 	cd deploy && $(GO) vet -tags $(TAGS) ./...
@@ -139,6 +152,11 @@ lint: lint-python lint-typescript
 	cd $(BROWSER) && $(GO) vet -tags $(TAGS) . && staticcheck -tags $(TAGS) -checks '$(STATICCHECK_CHECKS)' .
 	cd .ci/apicheck && $(GO) vet . && staticcheck -checks '$(STATICCHECK_CHECKS)' .
 	cd deploy/bench && $(GO) vet ./... && staticcheck -checks '$(STATICCHECK_CHECKS)' ./...
+
+# No test runs on these systems, so check at least that the code compiles for them.
+lint-platforms:
+	GOOS=darwin GOARCH=arm64 $(COMPILE) -o /dev/null ./cmd/holdfast
+	GOOS=windows GOARCH=amd64 $(COMPILE) ./client
 
 # Fails if the Go API has changed incompatibly since RELEASE, which must be in the git history.
 # cluster/clustertest/compat_test.go does the same for commands, flags, JSON, routes and metrics.

@@ -1,3 +1,5 @@
+//go:build unix
+
 // Command holdfast runs a node of a lock cluster and is its command-line client.
 package main
 

@@ -14,6 +14,9 @@ import (
 // "go install", report the module's version.
 var version string
 
+// revision is set by the linker in a release, which is built outside the git checkout.
+var revision string
+
 func init() {
 	info, _ := debug.ReadBuildInfo()
 	version = resolveVersion(version, info)
@@ -40,7 +43,7 @@ type versionInfo struct {
 
 func thisVersion() versionInfo {
 	v := versionInfo{
-		Version: version, Protocol: wire.Version, Protocols: []int{wire.Version, wire.Version2},
+		Version: version, Revision: revision, Protocol: wire.Version, Protocols: []int{wire.Version, wire.Version2},
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -1,0 +1,181 @@
+// Command release builds the release artifacts of the current commit into bin/release. "make release"
+// runs it.
+//
+// The artifacts depend only on the commit, the release tags and the versions of the toolchains. To keep
+// it so, every step works on an export of the commit in a temporary directory, under a fixed umask, and
+// every archive member gets a fixed time and owner. The version is stamped into the export, never into
+// the checkout.
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+var allPlatforms = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64"}
+
+// release is one run of the build.
+type release struct {
+	goTool    string
+	python    string
+	platforms []string
+	version   version
+
+	work   string // temporary directory
+	source string // export of the commit, inside work
+	out    string // where the artifacts are collected
+}
+
+func main() {
+	root := flag.String("root", "..", "the checkout")
+	goTool := flag.String("go", "go", "the go command")
+	pythons := flag.String("python", "python3", "Python interpreters, of which the first suitable one is used")
+	platforms := flag.String("platforms", "", "platforms to build for (default all)")
+	flag.Parse()
+	syscall.Umask(0o022)
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	r := &release{goTool: *goTool}
+	err := r.prepare(ctx, *root, *platforms, *pythons)
+	if err == nil {
+		err = r.build(ctx, *root)
+	}
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "release:", err)
+		os.Exit(1)
+	}
+}
+
+// prepare checks everything that can be checked before the slow steps.
+func (r *release) prepare(ctx context.Context, root, platforms, pythons string) (err error) {
+	if r.platforms, err = parsePlatforms(platforms); err != nil {
+		return err
+	}
+	if r.python, err = findTools(ctx, strings.Fields(pythons)); err != nil {
+		return err
+	}
+	r.version, err = versionOf(ctx, root)
+	return err
+}
+
+func parsePlatforms(list string) ([]string, error) {
+	platforms := strings.Fields(strings.ReplaceAll(list, ",", " "))
+	if len(platforms) == 0 {
+		return allPlatforms, nil
+	}
+	for _, p := range platforms {
+		if !slices.Contains(allPlatforms, p) {
+			return nil, fmt.Errorf("unsupported platform %q: choose from %s", p, strings.Join(allPlatforms, ", "))
+		}
+	}
+	return platforms, nil
+}
+
+// findTools returns the Python interpreter to use, or an error that lists every missing tool.
+func findTools(ctx context.Context, pythons []string) (string, error) {
+	var missing []string
+	for _, tool := range [][2]string{{"git", "git"}, {"tar", "tar"}, {"node", "nodejs"}, {"npm", "npm"}, {"tsc", "node-typescript"}} {
+		if _, err := exec.LookPath(tool[0]); err != nil {
+			missing = append(missing, fmt.Sprintf("%s (Debian: %s)", tool[0], tool[1]))
+		}
+	}
+	i := slices.IndexFunc(pythons, func(python string) bool {
+		return exec.CommandContext(ctx, python, "-c", "import tomllib, build.__main__, setuptools, wheel").Run() == nil
+	})
+	if i < 0 {
+		missing = append(missing, "Python 3.11 or later with build, setuptools and wheel "+
+			"(Debian: python3-build python3-setuptools python3-wheel); PYTHON=path selects the interpreter")
+	}
+	if len(missing) > 0 {
+		return "", fmt.Errorf("install the missing tools:\n  %s", strings.Join(missing, "\n  "))
+	}
+	return pythons[i], nil
+}
+
+// build replaces bin/release only when every artifact has been built.
+func (r *release) build(ctx context.Context, root string) (err error) {
+	final, err := filepath.Abs(filepath.Join(root, "bin", "release"))
+	if err != nil {
+		return err
+	}
+	if r.work, err = os.MkdirTemp("", "holdfast-release-"); err != nil {
+		return err
+	}
+	r.source, r.out = filepath.Join(r.work, "source"), final+".partial"
+	defer func() { err = errors.Join(err, os.RemoveAll(r.work), os.RemoveAll(r.out)) }()
+	if err := errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755), os.Mkdir(r.source, 0o755)); err != nil {
+		return err
+	}
+
+	fmt.Println("building", r.version.tag())
+	for _, step := range []func(context.Context) error{
+		func(ctx context.Context) error { return r.export(ctx, root) },
+		r.chart, r.pythonPackages, r.npmPackage, r.programs,
+	} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	sums, err := writeChecksums(r.out)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(final), os.Rename(r.out, final)); err != nil {
+		return err
+	}
+	fmt.Printf("%swrote these files and SHA256SUMS to %s\n", sums, final)
+	return nil
+}
+
+// export extracts the commit into r.source, overriding the git settings that would change its files.
+func (r *release) export(ctx context.Context, root string) error {
+	file := filepath.Join(r.work, "source.tar")
+	_, err := run(ctx, root, nil, "git", "-c", "core.autocrlf=false", "-c", "tar.umask=022", "archive", "-o", file, r.version.commit)
+	if err == nil {
+		_, err = run(ctx, r.source, nil, "tar", "-xf", file)
+	}
+	return err
+}
+
+// writeChecksums writes SHA256SUMS for the files in dir, and returns its contents.
+func writeChecksums(dir string) ([]byte, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	var sums []byte
+	for _, e := range entries {
+		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(data), e.Name())
+	}
+	return sums, os.WriteFile(filepath.Join(dir, "SHA256SUMS"), sums, 0o644)
+}
+
+// run runs a command in dir with additional environment variables, and returns its standard output.
+func run(ctx context.Context, dir string, env []string, name string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), env...)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}

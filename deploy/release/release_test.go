@@ -1,0 +1,114 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+func TestMain(m *testing.M) {
+	// Keep the user's git settings, such as signing, out of the test repositories.
+	os.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	m.Run()
+}
+
+func must(t *testing.T, dir, name string, args ...string) string {
+	t.Helper()
+	out, err := run(t.Context(), dir, nil, name, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func match(t *testing.T, got, pattern string) {
+	t.Helper()
+	if !regexp.MustCompile(pattern).MatchString(got) {
+		t.Errorf("no match for %q in:\n%s", pattern, got)
+	}
+}
+
+func commitAll(t *testing.T, dir string) {
+	t.Helper()
+	must(t, dir, "sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm test")
+}
+
+// needTools returns the Python interpreter. Outside CI, it skips the test if a tool is missing.
+func needTools(t *testing.T) string {
+	t.Helper()
+	python, err := findTools(t.Context(), []string{"/usr/bin/python3", "python3"})
+	if err == nil {
+		_, err = exec.LookPath("dpkg-deb")
+	}
+	if err != nil && os.Getenv("CI") == "true" {
+		t.Fatal(err)
+	} else if err != nil {
+		fmt.Printf("NOT TESTED: %s: %v\n", t.Name(), err)
+		t.SkipNow()
+	}
+	return python
+}
+
+// Two clones at different paths build identical artifacts, at different times and with different umasks
+// and time zones. Cross-compiling is slow, so this builds for the host only.
+func TestReleaseIsReproducible(t *testing.T) {
+	python := needTools(t)
+	first, second := t.TempDir(), filepath.Join(t.TempDir(), "another clone")
+	// Copy the working tree, so that uncommitted changes are tested too.
+	must(t, "../..", "sh", "-c", `git ls-files -z -co --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$0"`, first)
+	commitAll(t, first)
+	must(t, first, "sh", "-c", `umask 077 && git clone -q . "$0"`, second)
+
+	var sums []string
+	for dir, setup := range map[string]string{first: "umask 002; TZ=UTC", second: "umask 077; TZ=JST-9 SOURCE_DATE_EPOCH=1"} {
+		must(t, dir, "sh", "-c", setup+` make release PLATFORMS="$0" PYTHON="$1"`, "linux/"+runtime.GOARCH, python)
+		match(t, must(t, dir, "git", "status", "--porcelain", "--ignored"), `^!! bin/$`)
+		must(t, dir+"/bin/release", "sha256sum", "--check", "--strict", "SHA256SUMS")
+		sums = append(sums, must(t, dir+"/bin/release", "cat", "SHA256SUMS"))
+	}
+	if sums[0] != sums[1] || len(strings.Split(sums[0], "\n")) != 6 {
+		t.Errorf("want the same six artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
+	}
+	v, err := versionOf(t.Context(), second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkArtifacts(t, second+"/bin/release", v, python)
+}
+
+// checkArtifacts unpacks each artifact in dir, and checks its version and that its code runs.
+func checkArtifacts(t *testing.T, dir string, v version, python string) {
+	expect := func(script, want string) {
+		t.Helper()
+		match(t, must(t, dir, "sh", "-ec", script, python), regexp.QuoteMeta(want))
+	}
+	name := "holdfast_" + v.semver + "_linux_" + runtime.GOARCH
+	expect("tar -xf "+name+".tar.gz; "+name+"/holdfast version", "holdfast "+v.tag()+",")
+	expect(name+"/holdfast version --output json", v.commit)
+	expect("dpkg-deb -x *.deb deb; cmp deb/usr/bin/holdfast "+name+"/holdfast; dpkg-deb -f *.deb Version", v.debian())
+	expect("tar -xf holdfast-chart-"+v.semver+".tgz; cat holdfast/Chart.yaml", "\nversion: \""+v.semver+`"`)
+	expect("cat holdfast/Chart.yaml", "\nappVersion: \""+v.tag()+`"`)
+	expect("tar -xOf holdfast-"+v.python+".tar.gz holdfast-"+v.python+"/PKG-INFO", "\nVersion: "+v.python+"\n")
+	expect(`PYTHONPATH=$(echo *.whl) "$0" -c 'import importlib.metadata as m; from holdfast import Client; print(m.version("holdfast"))'`, v.python)
+	expect("tar -xf holdfast-"+v.semver+`.tgz; node -p 'require("./package").Client.name + " " + require("./package/package.json").version'`, "Client "+v.semver)
+}
+
+func TestMissingToolsAreListed(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	_, err := findTools(t.Context(), []string{"python3"})
+	if err == nil {
+		t.Fatal("no error with an empty PATH")
+	}
+	match(t, err.Error(), `(?s)git.*tar.*nodejs.*npm.*node-typescript.*python3-build`)
+}
+
+func TestUnsupportedPlatform(t *testing.T) {
+	if _, err := parsePlatforms("linux/amd64,windows/amd64"); err == nil || !strings.Contains(err.Error(), `"windows/amd64"`) {
+		t.Errorf("got %v, want an error that names the platform", err)
+	}
+}

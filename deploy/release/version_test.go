@@ -1,0 +1,86 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/Masterminds/semver/v3"
+)
+
+// Every form is valid in its ecosystem, and the ecosystem's own tool sorts a project's history in order.
+func TestVersionForms(t *testing.T) {
+	var debian, python []string
+	var previous *semver.Version
+	for _, c := range []struct {
+		base                   string
+		exact                  bool
+		semver, debian, python string
+	}{
+		{"", false, "0.0.0-20260102030405-012345678901", "0.0.0~20260102030405.012345678901", "0.0.0.dev20260102030405+g012345678901"},
+		{"v1.2.9", true, "1.2.9", "1.2.9", "1.2.9"},
+		{"v1.2.9", false, "1.2.10-0.20260102030405-012345678901", "1.2.10~0.20260102030405.012345678901", "1.2.10.dev20260102030405+g012345678901"},
+		{"v1.2.10-alpha.1", true, "1.2.10-alpha.1", "1.2.10~alpha.1", "1.2.10a1"},
+		{"v1.2.10-beta.0", true, "1.2.10-beta.0", "1.2.10~beta.0", "1.2.10b0"},
+		{"v1.2.10-rc.9", true, "1.2.10-rc.9", "1.2.10~rc.9", "1.2.10rc9"},
+		{"v1.2.10-rc.9", false, "1.2.10-rc.9.0.20260102030405-012345678901", "1.2.10~rc.9.0.20260102030405.012345678901", "1.2.10rc10.dev20260102030405+g012345678901"},
+		{"v1.2.10-rc.10", true, "1.2.10-rc.10", "1.2.10~rc.10", "1.2.10rc10"},
+		{"v1.2.10", true, "1.2.10", "1.2.10", "1.2.10"},
+	} {
+		v := newVersion(c.base, c.exact, strings.Repeat("0123456789", 4), time.Date(2026, 1, 2, 4, 4, 5, 0, time.FixedZone("", 3600)))
+		if v.semver != c.semver || v.debian() != c.debian || v.python != c.python {
+			t.Errorf("got %s, %s and %s, want %+v", v.semver, v.debian(), v.python, c)
+		}
+		parsed, err := semver.StrictNewVersion(v.semver)
+		if err != nil || previous != nil && !previous.LessThan(parsed) {
+			t.Fatalf("%s does not follow %v: %v", v.semver, previous, err)
+		}
+		previous, debian, python = parsed, append(debian, v.debian()), append(python, v.python)
+	}
+	interpreter := needTools(t)
+	for i := range debian[1:] {
+		must(t, ".", "dpkg", "--compare-versions", debian[i], "lt", debian[i+1])
+	}
+	must(t, ".", interpreter, append([]string{"-c", `import sys, packaging.version as p
+v = sys.argv[1:]
+assert [str(x) for x in sorted(map(p.Version, reversed(v)))] == v`}, python...)...)
+}
+
+func TestVersionOfCheckout(t *testing.T) {
+	dir := t.TempDir()
+	expect := func(pattern string) {
+		t.Helper()
+		v, err := versionOf(t.Context(), dir)
+		got := v.tag()
+		if err != nil {
+			got = err.Error()
+		}
+		match(t, got, pattern)
+	}
+	write := func(text string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, "file"), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("GIT_CEILING_DIRECTORIES", filepath.Dir(dir))
+	expect("built from a git clone")
+	write("1")
+	commitAll(t, dir)
+	expect(`^v0\.0\.0-\d{14}-[0-9a-f]{12}$`)
+	for _, step := range [][2]string{
+		{"nightly", `^v0\.0\.0-`},
+		{"v1.9", `tag v1\.9 is not a release version`},
+		{"v1.2.3-rc.1", `^v1\.2\.3-rc\.1$`},
+		{"v1.2.3", `^v1\.2\.3$`},
+	} {
+		must(t, dir, "git", "tag", step[0])
+		expect(step[1])
+	}
+	write("2")
+	expect("commit or revert the changes to:\nfile")
+	commitAll(t, dir)
+	expect(`^v1\.2\.4-0\.\d{14}-[0-9a-f]{12}$`)
+}
