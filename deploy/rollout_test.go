@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -19,7 +20,7 @@ const (
 	hostsFileCache  = 5 * time.Second  // Go rereads /etc/hosts no more often than this
 )
 
-var dnsCache = flag.Duration("dns-cache", 7*time.Second, "how long TestRolloutWithStaleDNS serves old addresses; in Kubernetes it is 30s")
+var dnsCache = flag.Duration("dns-cache", hostsFileCache, "how long TestRolloutWithStaleDNS serves old addresses; in Kubernetes it is 30s")
 
 // fixAddresses recreates the set's network so that containers can choose their addresses. It returns a function
 // that gives a new address on each call. The test must not be parallel, because another could take the subnet.
@@ -119,6 +120,13 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 			clients.ips[s.host(i)] = ip
 		})
 		eventually(t, func() error { return s.probe(i, s.set.Spec.Template.Spec.Containers[0].ReadinessProbe) })
+		// Clients can retry through a short cache time, so their failures alone would not show an early probe.
+		clients.mu.Lock()
+		stale := clients.ips[s.host(i)] != ip
+		clients.mu.Unlock()
+		if stale {
+			t.Errorf("%s is ready while clients have its old address", s.pod(i))
+		}
 	}
 	l.end()
 	if len(l.failed) > 0 || l.acquired == 0 {
@@ -135,7 +143,7 @@ func (s *podSet) awaitServingLeader(stopped int) (leader int) {
 			if leader == stopped {
 				continue
 			}
-			if code, _ := s.get(s.host(leader), "/v1/leader", nil); code == 200 {
+			if code, _ := s.get(s.host(leader), "/v1/leader", nil); code == http.StatusOK {
 				return nil
 			}
 		}
