@@ -10,6 +10,14 @@ import (
 
 // Idle opens n idle clients, each with its own connection.
 func Idle(ctx context.Context, n int, open func(context.Context) (*client.Client, error)) (closeAll func(), err error) {
+	if _, closeAll, err = Connect(ctx, n, open); err != nil {
+		return nil, fmt.Errorf("open %d idle sessions: %w", n, err)
+	}
+	return closeAll, nil
+}
+
+// Connect opens n clients. If one fails, it closes the others.
+func Connect(ctx context.Context, n int, open func(context.Context) (*client.Client, error)) (_ []*client.Client, closeAll func(), err error) {
 	clients := make([]*client.Client, n)
 	closeAll = func() {
 		for _, cl := range clients {
@@ -30,7 +38,7 @@ func Idle(ctx context.Context, n int, open func(context.Context) (*client.Client
 				}
 				cl, err := open(ctx)
 				if err != nil {
-					cancel(fmt.Errorf("open %d idle sessions: %w", n, err))
+					cancel(err)
 					continue
 				}
 				clients[i] = cl
@@ -44,7 +52,7 @@ func Idle(ctx context.Context, n int, open func(context.Context) (*client.Client
 	wg.Wait()
 	if ctx.Err() != nil {
 		closeAll()
-		return nil, context.Cause(ctx)
+		return nil, nil, context.Cause(ctx)
 	}
-	return closeAll, nil
+	return clients, closeAll, nil
 }

@@ -21,6 +21,7 @@ import (
 type benchConfig struct {
 	bench.Config
 	sessions  int
+	perClient bool // one session per caller
 	keys      string
 	limit     int
 	shared    bool
@@ -69,6 +70,10 @@ contention. With --keys shared, every acquire is a handoff to the next waiter.
 all callers use one key unless --keys is given. The exit code is 1 if any request
 fails.
 
+The callers share --sessions pipelined connections, like the goroutines of one
+process. With --session-per-client each has its own connection, like a fleet of
+processes, which costs the cluster more per lock.
+
 Without --rate the load is closed-loop: each caller acquires its next lock after
 releasing the last one, which measures peak throughput. With --rate it is
 open-loop: acquires are scheduled at fixed times and latency counts from the
@@ -80,6 +85,7 @@ the rate is too high for the cluster or for --clients.
 --held, --waiting and --idle-sessions add background load during the
 measurement.`,
 		Example: `  holdfast bench --clients 256
+  holdfast bench --clients 256 --session-per-client
   holdfast bench --clients 256 --rate 20000 --plot bench.svg
   holdfast bench --clients 64 --limit 8
   holdfast bench --held 500000 -o json`,
@@ -89,6 +95,7 @@ measurement.`,
 	t := settings.NewLocal()
 	t.Int(&cfg.Workers, "clients", "Concurrent callers, each holding one lock at a time")
 	t.Int(&cfg.sessions, "sessions", "Connections shared by the callers, 1 to 16")
+	t.Bool(&cfg.perClient, "session-per-client", "Give each caller its own connection, instead of sharing --sessions")
 	t.String(&cfg.keys, "keys", "own|shared|int", "Keys to use: one per caller (own), one for all (shared), or this many shared by all")
 	t.Int(&cfg.limit, "limit", "Most holders of each key at a time, 1 to 65535")
 	t.Bool(&cfg.shared, "shared", "Take read locks, which any number of callers can hold at a time")
@@ -106,6 +113,9 @@ measurement.`,
 			return err
 		}
 		cfg.endpoints = *endpoints
+		if cfg.perClient && cmd.Flags().Changed("sessions") {
+			return usagef("--sessions and --session-per-client exclude each other: callers either share connections or have their own")
+		}
 		if (cfg.limit > 1 || cfg.shared) && !cmd.Flags().Changed("keys") {
 			cfg.keys = keysShared
 		}
@@ -120,7 +130,7 @@ func (c *benchConfig) check() error {
 		return usagef("--clients and --duration must be greater than 0")
 	}
 	if c.sessions < 1 || c.sessions > maxBenchSessions {
-		return usagef("--sessions %d: use 1 to %d", c.sessions, maxBenchSessions)
+		return usagef("--sessions %d: use 1 to %d, or --session-per-client", c.sessions, maxBenchSessions)
 	}
 	if c.waiting > bench.MaxWaiting {
 		return usagef("--waiting %d: one client can queue at most %d; run several bench processes", c.waiting, bench.MaxWaiting)
@@ -130,6 +140,9 @@ func (c *benchConfig) check() error {
 	}
 	if c.shared && c.limit > 1 {
 		return usagef("--limit and --shared exclude each other: a read lock has no limit")
+	}
+	if c.perClient {
+		c.sessions = c.Workers
 	}
 	c.Rate = float64(c.rate)
 	switch c.keys = strings.ToLower(c.keys); c.keys {
@@ -156,6 +169,19 @@ func (c *benchConfig) kind() (opts []client.AcquireOption, suffix string) {
 		return []client.AcquireOption{client.WithLimit(c.limit)}, fmt.Sprint(", limit ", c.limit)
 	}
 	return nil, ""
+}
+
+// connect opens the callers' clients: one for all of them, or one each.
+func (c *benchConfig) connect(ctx context.Context) (locker func(int) bench.Locker, closeAll func(), err error) {
+	n := 1
+	if c.perClient {
+		n = c.Workers
+	}
+	clients, closeAll, err := bench.Connect(ctx, n, func(ctx context.Context) (*client.Client, error) {
+		return dial(ctx, c.endpoints, client.WithSessions(c.sessions/n))
+	})
+	opts, _ := c.kind()
+	return func(i int) bench.Locker { return bench.HoldfastWith(clients[i%n], opts...)(i) }, closeAll, err
 }
 
 func (a *app) bench(ctx context.Context, cfg benchConfig, output string) error {
@@ -219,11 +245,12 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	}
 	report, erase := a.benchProgress()
 	defer erase()
-	cl, err := dial(ctx, cfg.endpoints, client.WithSessions(cfg.sessions))
+	report("connecting")
+	locker, closeCallers, err := cfg.connect(ctx)
 	if err != nil {
 		return result, err
 	}
-	defer cl.Close()
+	defer closeCallers()
 	// The background load uses its own client, so that it does not slow down the measured one.
 	background, err := dial(ctx, cfg.endpoints, client.WithSessions(bench.SessionsFor(cfg.waiting)))
 	if err != nil {
@@ -257,8 +284,7 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 	cfg.Progress = func(p bench.Point) {
 		report("%.0f s of %v: %.0f lock+unlock/s, p99 %.2f ms", p.At, cfg.Duration, p.PerS, p.P99)
 	}
-	opts, _ := cfg.kind()
-	result.Result = bench.Run(ctx, bench.HoldfastWith(cl, opts...), cfg.Config)
+	result.Result = bench.Run(ctx, locker, cfg.Config)
 	if waiting != nil {
 		late := waiting.Late()
 		result.Late = &late
