@@ -192,9 +192,11 @@ type reading struct {
 	cpu     time.Duration // of the leader
 }
 
-// observe returns the progress of the callers over the next span. It extends the span, up to tenfold,
-// until they have completed cycles pairs each on average: with thousands of callers, one cycle of a slow
-// system takes about as long as the span.
+const maxExtension = 20 * time.Second
+
+// observe returns the progress of the callers over the next span. It extends the span, by up to
+// maxExtension, until they have completed cycles pairs each on average: with thousands of callers, one
+// cycle of a slow system takes about as long as the span.
 func (d *deployment) observe(ctx context.Context, leader int, callers []caller, span time.Duration, cycles int) (reading, error) {
 	start := time.Now()
 	read := func() (r reading, err error) {
@@ -206,12 +208,12 @@ func (d *deployment) observe(ctx context.Context, leader int, callers []caller, 
 		return r, err
 	}
 	before, err := read()
-	for wait := span; err == nil; wait = span / 4 {
+	for wait := span; err == nil; wait = 50 * time.Millisecond {
 		if err := pause(ctx, wait); err != nil {
 			return reading{}, err
 		}
 		var now reading
-		if now, err = read(); err == nil && (now.pairs-before.pairs >= int64(cycles*len(callers)) || now.elapsed >= 10*span) {
+		if now, err = read(); err == nil && (now.pairs-before.pairs >= int64(cycles*len(callers)) || now.elapsed >= span+maxExtension) {
 			return reading{now.elapsed - before.elapsed, now.pairs - before.pairs, now.cpu - before.cpu}, nil
 		}
 	}

@@ -28,13 +28,13 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	section("The floor in those runs", c.floorTable())
 	section("Targets", c.targetTable())
 	if len(c.notes) > 0 {
-		fmt.Fprint(out, "Figures marked (!) include a round with errors. Failed requests are not counted as work.\n\n")
+		fmt.Fprint(out, "Errors occurred. Failed requests are not counted as work, and the affected figures are marked (!).\n\n")
 		for _, note := range c.notes {
 			fmt.Fprintf(out, "- %v\n", note)
 		}
 		fmt.Fprintln(out)
 	}
-	fmt.Fprintf(out, "Medians of %d rounds of at least %v. %s\n", c.rounds, c.duration, machine())
+	fmt.Fprintf(out, "Rounds: %d, with measurements of at least %v; figures are medians. %s\n", c.rounds, c.duration, machine())
 	var conditions []string
 	for _, e := range c.systems {
 		if h, ok := e.system.(*holdfast); !ok {
@@ -73,7 +73,7 @@ func (c *comparison) rowTable(q quantity) [][]string {
 	for _, e := range systems {
 		head = append(head, e.name)
 	}
-	withB := len(systems) > 1 && systems[1].id == "b"
+	withB := len(systems) > 1 && systems[0].id == "holdfast" && systems[1].id == "b"
 	if withB {
 		head = append(head, "B / holdfast")
 	}

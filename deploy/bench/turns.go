@@ -28,7 +28,7 @@ func (c *comparison) turn(ctx context.Context, e entry, n *network, measure func
 	// Warm up the new processes, and let the last member join. The measurements report any failure.
 	warmup := c.warmup
 	if e.jit && c.includes(e, partRows) {
-		warmup = 6 * c.duration
+		warmup = 10 * c.duration
 	}
 	_, _ = d.measure(ctx, row{16, 4, 0}, 0, warmup)
 	d.settle(ctx, c.duration)
