@@ -20,7 +20,7 @@
 {{- if include "holdfast.accessSecret" . -}}
 {{- if and $v.tls.secretName (not $v.operator.tlsSecretName) -}}
 {{- fail "an access file needs an identity for tests, backups and commands: set operator.tlsSecretName to a Secret with a client certificate" -}}
-{{- else if and (not $tls) (not (and $v.operator.secretName (get $v.settings "plain-secrets"))) -}}
+{{- else if and (not $tls) (not (and $v.operator.secretName (get ($v.settings | default dict) "plain-secrets"))) -}}
 {{- fail "an access file needs TLS: set tls.secretName or tls.certManager. If the network encrypts traffic itself, set settings.plain-secrets=true and operator.secretName instead" -}}
 {{- else if and $v.access.clients (not (get $v.access.clients $v.operator.name | default dict).admin) -}}
 {{- fail (printf "access.clients needs the operator, for tests, backups and commands: add %s: {acquire: [helm-test], admin: true}, or set operator.name" $v.operator.name) -}}
@@ -66,7 +66,5 @@
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- else if and .Release.IsInstall (eq $replicas 1) .Values.prepareToGrow -}}
-{{- fail "prepareToGrow is for a node that already runs, and a new one would wait for two others: install without it" -}}
 {{- end -}}
 {{- end }}

@@ -101,13 +101,9 @@ access file are mounted and reloaded, so changing them does not.
 - name: HOLDFAST_ENDPOINTS
   value: {{ $name }}{{ if .Values.external.enabled }}-peers{{ end }}:7420
 - name: HOLDFAST_ADMIN_ENDPOINTS
-  value: http{{ if $adminTLS }}s{{ end }}://127.0.0.1:7422
+  value: 127.0.0.1:7422
 {{- if $access }}
 {{ include "holdfast.operatorEnv" . }}
-{{- else if $tls }}
-- {name: HOLDFAST_TLS_CA, value: /etc/holdfast/tls/ca.pem}
-- {name: HOLDFAST_TLS_CERT, value: /etc/holdfast/tls/node.pem}
-- {name: HOLDFAST_TLS_KEY, value: /etc/holdfast/tls/node-key.pem}
 {{- end }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}

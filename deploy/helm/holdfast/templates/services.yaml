@@ -40,7 +40,7 @@ apiVersion: v1
 kind: Service
 metadata:
   {{- include "holdfast.metadata" (list $ (printf "-%d-external" $i)) | nindent 2 }}
-  {{- $annotations := deepCopy $external.annotations }}
+  {{- $annotations := deepCopy ($external.annotations | default dict) }}
   {{- if $balanced }}
   {{- $_ := set $annotations "external-dns.alpha.kubernetes.io/hostname" (printf "%s-%d.%s" $name $i $external.domain) }}
   {{- end }}
