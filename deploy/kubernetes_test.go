@@ -13,6 +13,7 @@ import (
 	"time"
 
 	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
+	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -60,7 +61,7 @@ func objects(t testing.TB, dir string) (list []runtime.Object) {
 func decode(t testing.TB, text []byte) runtime.Object {
 	t.Helper()
 	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, batchv1.AddToScheme, schedulingv1.AddToScheme, certsv1.AddToScheme} {
+	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme, batchv1.AddToScheme, schedulingv1.AddToScheme, certsv1.AddToScheme, monitoringv1.AddToScheme} {
 		if err := add(scheme); err != nil {
 			t.Fatal(err)
 		}
@@ -107,6 +108,9 @@ func render(t testing.TB, dir string) (m manifests) {
 	return m
 }
 
+// machineIP stands for the address of a pod's machine.
+const machineIP = "192.0.2.1"
+
 var variable = regexp.MustCompile(`\$\(([A-Za-z_][A-Za-z0-9_]*)\)`)
 
 // podEnv returns a pod's environment as the kubelet would expand it. A value that cannot be known
@@ -126,6 +130,10 @@ func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 				text = pod
 			case "metadata.namespace":
 				text = set.Namespace
+			case "metadata.labels['apps.kubernetes.io/pod-index']":
+				text = strings.TrimPrefix(pod, set.Name+"-")
+			case "status.hostIP":
+				text = machineIP
 			default:
 				t.Fatalf("%s: unsupported field reference %s", v.Name, path)
 			}

@@ -1,0 +1,150 @@
+package deploy
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+func TestChartRejectsMistakes(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas: 2":                                  "'/replicas': value must be one of 1, 3, 5",
+		"replicaCount: 3":                              "'replicaCount' not allowed",
+		"backup: {enable: true}":                       "'enable' not allowed",
+		"backup: {schedule: hourly}":                   "/backup/schedule",
+		"antiAffinity: preferred":                      "one of 'hard', 'soft'",
+		"storage: {size: 10GB}":                        "/storage/size",
+		"image: {repository: 'holdfast:v1'}":           "/image/repository",
+		"resources: {limit: {memory: 1Gi}}":            "'limit' not allowed",
+		"resources: {limits: {memory: 512m}}":          "/resources/limits/memory",
+		"resources: {limits: {memory: 512}}":           "give it a unit",
+		"settings: {max-session: 5}":                   "'max-session' not allowed",
+		"settings: {log-level: verbose}":               "one of 'debug', 'info', 'warn', 'error'",
+		"clusterName: my locks":                        "/clusterName",
+		"fullnameOverride: " + strings.Repeat("x", 46): "/fullnameOverride",
+		"external: {enabled: true}":                    "external.domain is empty",
+		"external: {nodePort: 30001}":                  "/external/nodePort",
+
+		"tls: {certManager: {enabled: true}}":                                          "cert-manager needs an issuer",
+		"tls: {certManager: {createCA: true}}":                                         "set tls.certManager.enabled=true",
+		"tls: {secretName: s, certManager: {enabled: true, createCA: true}}":           "choose one source of certificates",
+		"tls: {certManager: {enabled: true, createCA: true, issuerRef: {name: mine}}}": "choose one issuer",
+		secureValues + "external: {enabled: true, type: NodePort}":                     "set external.host",
+		secureValues + "operator: {name: admin}":                                       "add admin: {acquire: [helm-test], admin: true}",
+
+		"access: {clients: {ops: {aquire: [a]}}}":                "'aquire' not allowed",
+		"access: {clients: {ops: {admin: true}}, secretName: s}": "choose one source of the access file",
+		"access: {secretName: s}":                                "an access file needs TLS",
+		"{access: {secretName: s}, tls: {secretName: s}}":        "set operator.tlsSecretName",
+		"operator: {tlsSecretName: s}":                           "TLS is off",
+	} {
+		if _, err := (helmRelease{values: values}).template(t); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s\ngot %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+func TestChartGuardsUpgrades(t *testing.T) {
+	for _, c := range []struct {
+		from  string
+		ready int // pods
+		to    string
+		want  string // in the error; empty if the upgrade is allowed
+	}{
+		{"", 3, "", ""},
+		{"", 3, "replicas: 5", ""},
+		{"", 3, "clusterName: other", "set clusterName=holdfast.holdfast"},
+		{"clusterName: mine", 3, "", "set clusterName=mine"},
+		{"replicas: 1", 1, "replicas: 1", ""},
+		{"replicas: 1", 1, "replicas: 3", "first with replicas=1 and prepareToGrow=true"},
+		{"replicas: 1", 1, "{replicas: 1, prepareToGrow: true}", ""},
+		{"replicas: 5", 5, "replicas: 3", "member remove holdfast-4"},
+		{"replicas: 5", 4, "replicas: 3", "member remove holdfast-3"},
+		{"replicas: 5", 3, "replicas: 3", ""},
+		{"", 2, "replicas: 1", "member remove holdfast-1"},
+		{"", 1, "replicas: 1", ""},
+	} {
+		before := helmRelease{values: c.from}.render(t)
+		live := before.objects
+		for i := range int(*before.set(t).Spec.Replicas) {
+			ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse}
+			if i < c.ready {
+				ready.Status = corev1.ConditionTrue
+			}
+			live = append(live, &corev1.Pod{
+				TypeMeta:   metav1.TypeMeta{Kind: "Pod"},
+				ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("holdfast-", i), Namespace: "holdfast"},
+				Status:     corev1.PodStatus{Conditions: []corev1.PodCondition{ready}},
+			})
+		}
+		_, err := helmRelease{values: c.to, live: live}.template(t)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("from %q with %d ready pods to %q: got %v, want %q", c.from, c.ready, c.to, err, c.want)
+		}
+	}
+}
+
+func TestChartEnvironment(t *testing.T) {
+	for values, want := range map[string]string{
+		"resources: {limits: {memory: 512Mi}}":      "GOMEMLIMIT=450MiB",
+		"resources: {limits: {memory: 1.5Gi}}":      "GOMEMLIMIT=1350MiB",
+		"resources: {limits: {memory: 2G}}":         "GOMEMLIMIT=1676MiB",
+		"resources: {limits: {memory: 2147483648}}": "GOMEMLIMIT=1800MiB",
+		"settings: {founders: 0}":                   "HOLDFAST_FOUNDERS=0",
+		chartVariants["customized"]:                 "HOLDFAST_MAX_GRANTS=2000000",
+		chartVariants["minimal"]:                    "HOLDFAST_PEERS=holdfast-0=holdfast-0.holdfast-peers:7421",
+	} {
+		set := helmRelease{values: values}.render(t).set(t)
+		env := podEnv(t, set, "holdfast-0")
+		if !slices.Contains(env, want) || len(envMap(env)) != len(env) {
+			t.Errorf("%s\nwant %s and no duplicates in %v", values, want, env)
+		}
+		checkPodConfig(t, values, env)
+		if r := set.Spec.Template.Spec.Containers[0].Resources; !r.Requests.Memory().Equal(*r.Limits.Memory()) {
+			t.Errorf("%s\nthe memory request differs from the limit: %v", values, r)
+		}
+	}
+}
+
+// The schema lists every flag of "holdfast serve" under "settings", except those that other values set.
+func TestChartSchemaListsSettings(t *testing.T) {
+	var schema struct {
+		Properties struct {
+			Settings struct{ Properties map[string]any }
+		}
+	}
+	if err := json.Unmarshal([]byte(read(t, chartDir+"/values.schema.json")), &schema); err != nil {
+		t.Fatal(err)
+	}
+	listed := schema.Properties.Settings.Properties
+	reserved := regexp.MustCompile(`^(config|node-id|cluster-name|peers|(peer|admin|http|advertise-peer)-addr|access-file|\w+-tls-\w+)$`)
+	_, serve, _ := strings.Cut(read(t, "../docs/reference/cli.md"), "\n### holdfast serve\n")
+	serve, _, _ = strings.Cut(serve, "\n### ")
+	for _, m := range regexp.MustCompile("`--([a-z-]+)` \\| `HOLDFAST_").FindAllStringSubmatch(serve, -1) {
+		if _, ok := listed[m[1]]; !ok && !reserved.MatchString(m[1]) {
+			t.Errorf("add %s to the settings in %s/values.schema.json", m[1], chartDir)
+		}
+		delete(listed, m[1])
+	}
+	if len(listed) > 0 {
+		t.Errorf("the schema lists settings that do not exist: %v", slices.Sorted(maps.Keys(listed)))
+	}
+}
+
+// Every values file in the chart's README renders.
+func TestChartReadmeExamples(t *testing.T) {
+	examples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(read(t, chartDir+"/README.md"), -1)
+	if len(examples) == 0 {
+		t.Fatal("the README has no examples")
+	}
+	for _, m := range examples {
+		helmRelease{values: m[1]}.render(t)
+	}
+}
