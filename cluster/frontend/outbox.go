@@ -3,6 +3,7 @@ package frontend
 import (
 	"crypto/tls"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,6 +26,7 @@ type grantMark struct {
 // output is a run of encoded replies.
 type output struct {
 	buf     []byte
+	sent    int // bytes of buf that are on the socket already
 	marks   []grantMark
 	replies int // replies in buf that hold an in-flight slot
 	// pageBytes is the size of the pages of holders in buf. maxPageBacklog bounds it, so it does not count
@@ -54,6 +56,10 @@ const (
 	// writeChunk is the maximum size of one write. Each write gets its own timeout, so a slow reader
 	// still makes progress.
 	writeChunk = 64 << 10
+	// maxDirectWrite is the most output that flush tries to write itself.
+	maxDirectWrite = 4 << 10
+	// flushGroup is the number of sessions that one goroutine flushes.
+	flushGroup = 64
 )
 
 // outbox is the bounded output buffer of one session. Any goroutine may put a reply into it. The writer
@@ -127,16 +133,39 @@ func (o *outbox) setLimit(limit int) {
 	o.limit = limit
 }
 
-// flush starts the writer if there is pending output and it is not already running.
+// flush sends the pending output. What the socket does not take at once is left to the writer.
 func (o *outbox) flush() {
 	o.mu.Lock()
-	start := !o.writing && !o.closed && len(o.pending.buf) > 0
-	if start {
-		o.writing = true
+	defer o.mu.Unlock()
+	if o.writing || o.closed || len(o.pending.buf) == 0 {
+		return
 	}
-	o.mu.Unlock()
-	if start {
-		go o.write()
+	if c, ok := o.conn.(*polledConn); ok && len(o.pending.buf) <= maxDirectWrite {
+		o.pending.sent, _ = c.tryWrite(o.pending.buf) // after an error the writer's attempt fails too
+		if o.pending.sent == len(o.pending.buf) {
+			o.budget.add(-o.pending.sent)
+			o.onSent(o.pending.replies)
+			o.pending.reset()
+			return
+		}
+	}
+	o.writing = true
+	go o.write()
+}
+
+// flushAll flushes the outboxes of the sessions. Many are divided among goroutines, to use more cores and to
+// let the caller continue.
+func flushAll(sessions []*session) {
+	for len(sessions) > flushGroup {
+		go flushEach(slices.Clone(sessions[:flushGroup]))
+		sessions = sessions[flushGroup:]
+	}
+	flushEach(sessions)
+}
+
+func flushEach(sessions []*session) {
+	for _, s := range sessions {
+		s.out.flush()
 	}
 }
 
@@ -149,7 +178,7 @@ func (o *outbox) write() {
 		out := o.pending
 		o.pending, o.sending = o.spare, len(out.buf)
 		o.mu.Unlock()
-		n, err := o.send(out.buf)
+		n, err := o.send(out.buf, out.sent)
 		if err != nil {
 			o.fail()
 		}
@@ -171,8 +200,9 @@ func (o *outbox) write() {
 	o.idle.Broadcast()
 }
 
-// send writes b to the socket and returns the number of bytes written.
-func (o *outbox) send(b []byte) (n int, err error) {
+// send writes b[n:] to the socket and returns how much of b has been written.
+func (o *outbox) send(b []byte, n int) (int, error) {
+	var err error
 	for n < len(b) && err == nil {
 		m := 0
 		_ = o.conn.SetWriteDeadline(time.Now().Add(o.timeout))
@@ -215,7 +245,7 @@ func (o *outbox) shut() []grantRef {
 	for o.writing {
 		o.idle.Wait()
 	}
-	lost := append(o.lost, o.pending.unsent(0)...)
+	lost := append(o.lost, o.pending.unsent(o.pending.sent)...)
 	o.lost = nil
 	o.budget.add(-len(o.pending.buf))
 	o.pending, o.spare = output{}, output{}

@@ -140,12 +140,11 @@ func (q *sequencer) flush() {
 	}
 	q.answerWatchers()
 	q.releaseReservations()
-	for i, s := range q.dirty {
+	for _, s := range q.dirty {
 		s.dirty = false
-		s.out.flush()
-		q.dirty[i] = nil
 	}
-	q.dirty = q.dirty[:0]
+	flushAll(q.dirty)
+	q.dirty = shift(q.dirty, len(q.dirty))
 	q.stats.waiters.Store(int64(q.queuedAcquires()))
 	q.stats.watchers.Store(int64(q.watchers.n))
 	q.stats.queue.Store(int64(len(q.ops)))

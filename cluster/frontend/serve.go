@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime"
 	"time"
 )
 
@@ -15,6 +16,9 @@ func (s *Server) Serve(ln net.Listener) error {
 	if s.closing {
 		s.mu.Unlock()
 		return errors.Join(net.ErrClosed, ln.Close())
+	}
+	if _, tcp := ln.Addr().(*net.TCPAddr); tcp && s.cfg.TLS == nil && s.pollers == nil {
+		s.startPollers((runtime.GOMAXPROCS(0) + coresPerPoller - 1) / coresPerPoller)
 	}
 	s.listeners[ln] = struct{}{}
 	s.active.Add(1)
@@ -58,6 +62,8 @@ func (s *Server) admit(conn net.Conn) {
 	}
 	if s.cfg.TLS != nil {
 		conn = s.cfg.TLS.Server(conn)
+	} else {
+		conn = s.withPoller(conn)
 	}
 	s.active.Go(s.register(conn).run)
 }
@@ -138,5 +144,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopOnce.Do(func() { close(s.stop) })
 	<-done
 	<-s.stopped
+	s.stopPollers()
 	return err
 }

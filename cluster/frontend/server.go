@@ -66,6 +66,10 @@ type Server struct {
 	sessions  map[*session]struct{}
 	closing   bool
 	active    sync.WaitGroup // accept loops and sessions
+
+	pollers     []*poller // guarded by mu until closing is set
+	polledConns uint32    // guarded by mu
+	polling     sync.WaitGroup
 }
 
 // New creates a server and starts its sequencer. The server answers Moved until Lead is called. The
@@ -191,20 +195,26 @@ func (s *Server) gather() {
 		}
 		select {
 		case in := <-s.inbox:
-			taken += len(in.reqs)
-			s.handleInbound(in)
+			taken += s.handleInbound(in)
 		default:
 			return
 		}
 	}
 }
 
-func (s *Server) handleInbound(in *inbound) {
+// handleInbound handles a chain of batches and returns the number of requests.
+func (s *Server) handleInbound(in *inbound) (requests int) {
 	s.q.advanceClock(s.now())
-	s.q.handleRequests(in)
-	in.sess = nil
-	clear(in.reqs)
-	s.inbounds.Put(in)
+	for in != nil {
+		next := in.next
+		s.q.handleRequests(in)
+		requests += len(in.reqs)
+		in.sess, in.next = nil, nil
+		clear(in.reqs)
+		s.inbounds.Put(in)
+		in = next
+	}
+	return requests
 }
 
 // deliver passes input to the sequencer. It returns false if the server is stopping.

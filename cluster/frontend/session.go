@@ -15,6 +15,9 @@ import (
 // readChunk is the maximum number of buffered requests passed to the sequencer in one message.
 const readChunk = 128
 
+// requestOverhead is the typical size of a request frame without its key.
+const requestOverhead = 16
+
 // request is a decoded request, as passed to the sequencer.
 type request struct {
 	op     wire.Op
@@ -33,7 +36,8 @@ type request struct {
 type inbound struct {
 	sess *session
 	reqs []request
-	keys []byte // the keys of reqs, concatenated
+	keys []byte   // the keys of reqs, concatenated
+	next *inbound // a poller chains the batches of one round
 }
 
 // add appends a copy of req.
@@ -71,6 +75,11 @@ type session struct {
 	in         *inbound     // owned by the reader: requests not yet submitted; nil if none
 	gotFrame   bool         // owned by the reader: a complete frame has arrived
 	frameStart time.Time    // owned by the reader: when the unfinished frame began
+
+	// Owned by the reader, or by the poller while the session is lent to it. That includes the fields above.
+	unread  []byte // input that the poller has read, and the decoder has not
+	polled  bool   // the poller is decoding, so reads must not block
+	pollErr error  // what ended the session while it was lent
 
 	// Owned by the sequencer.
 	waiters            map[uint64]*waiter // by owner, chained
@@ -120,8 +129,16 @@ func (s *session) run() {
 // readLoop returns nil if the final reply is in the outbox and the session should close gracefully, or
 // an error if the connection is unusable.
 func (s *session) readLoop() error {
-	for {
-		err := s.readSome()
+	polled, _ := s.conn.(*polledConn)
+	for light := false; ; {
+		var err error
+		if light && polled != nil {
+			err = s.lend(polled)
+		}
+		if err == nil {
+			err = s.readSome()
+		}
+		light = s.in != nil && len(s.in.keys)+len(s.in.reqs)*requestOverhead < pollReadSize/2
 		if !s.submit() {
 			return io.ErrClosedPipe
 		}
@@ -151,7 +168,7 @@ func (s *session) submit() bool {
 // from the pool only after the first request, so an idle session holds none.
 func (s *session) readSome() error {
 	var readAt timestamp // time of the first request; the others had arrived by then
-	for s.in == nil || (s.read.Buffered() && len(s.in.reqs) < readChunk) {
+	for s.in == nil || (s.read.Buffered() || s.polled && len(s.unread) > 0) && len(s.in.reqs) < readChunk {
 		var req wire.Request
 		err := s.read.Read(&req)
 		s.frameStart = time.Time{}
@@ -278,6 +295,14 @@ type sessionReader struct{ s *session }
 
 func (r sessionReader) Read(p []byte) (int, error) {
 	s := r.s
+	if len(s.unread) > 0 {
+		n := copy(p, s.unread)
+		s.unread = s.unread[n:]
+		return n, nil
+	}
+	if s.polled {
+		return 0, errWouldBlock
+	}
 	if err := s.conn.SetReadDeadline(s.readDeadline()); err != nil {
 		return 0, err
 	}

@@ -1,0 +1,207 @@
+package frontend
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// A session that sends one request at a time costs its reader goroutine two reads per request, the second
+// only to find the socket empty, and a wakeup of the sequencer. Between requests, such a reader therefore
+// lends its session to a poller, which reads each ready socket once and passes the requests of all of them to
+// the sequencer together.
+//
+// The poller handles only what cannot block. For anything else it hands the session back to its reader:
+// backpressure, an incomplete frame, a deadline, an error or the end of the session. The rules for those
+// exist only in the reader.
+
+const (
+	// pollReadSize is the most input that a poller takes from a session at once. A session that sends more
+	// is served better by its own goroutine, which can decode in parallel with the others.
+	pollReadSize = 1024
+	// pollRequests is the most requests that fit in pollReadSize bytes.
+	pollRequests = pollReadSize / len("P........\n")
+	// coresPerPoller is the number of cores for which one poller is started.
+	coresPerPoller = 4
+)
+
+// One call of readSome must be able to take all of a poller's input.
+const _ = uint(readChunk - pollRequests)
+
+// errWouldBlock means that a non-blocking read or write found the socket not ready.
+var errWouldBlock = errors.New("the socket is not ready")
+
+// polledConn is a plain TCP connection that a poller can read.
+type polledConn struct {
+	*net.TCPConn
+	raw    syscall.RawConn
+	poller *poller
+	id     int32
+	// interrupt wakes the reader while the session is lent. Like a blocked Read, it must notice a new
+	// deadline and Close.
+	interrupt chan struct{}
+}
+
+func (c *polledConn) wake() {
+	select {
+	case c.interrupt <- struct{}{}:
+	default:
+	}
+}
+
+func (c *polledConn) Close() error {
+	defer c.wake()
+	return c.TCPConn.Close()
+}
+
+func (c *polledConn) SetReadDeadline(t time.Time) error {
+	defer c.wake()
+	return c.TCPConn.SetReadDeadline(t)
+}
+
+// poller is one readiness loop.
+type poller struct {
+	srv   *Server
+	ready *readySet
+	// mu is held from the first read of a round until its requests are delivered, so that a reader that takes
+	// its session back cannot overtake them.
+	mu       sync.Mutex
+	sessions map[int32]*session // guarded by mu; the lent sessions, by polledConn.id
+	buf      [pollReadSize]byte
+}
+
+// withPoller returns conn wrapped for a poller, if it is a TCP connection and this system has pollers. The
+// caller holds s.mu.
+func (s *Server) withPoller(conn net.Conn) net.Conn {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok || len(s.pollers) == 0 {
+		return conn
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return conn
+	}
+	s.polledConns++
+	return &polledConn{TCPConn: tcp, raw: raw, id: int32(s.polledConns),
+		poller: s.pollers[s.polledConns%uint32(len(s.pollers))], interrupt: make(chan struct{}, 1)}
+}
+
+// startPollers starts up to n pollers. Without any, every session is read by its own goroutine.
+func (s *Server) startPollers(n int) {
+	for range n {
+		ready, err := newReadySet()
+		if err != nil {
+			return
+		}
+		p := &poller{srv: s, ready: ready, sessions: make(map[int32]*session)}
+		s.pollers = append(s.pollers, p)
+		s.polling.Go(func() { ready.run(p.round) })
+	}
+}
+
+// stopPollers must be called after all sessions have ended.
+func (s *Server) stopPollers() {
+	for _, p := range s.pollers {
+		p.ready.close()
+	}
+	s.polling.Wait()
+}
+
+// lend lets the poller read the session, and returns once the reader must continue. The error is one that
+// readSome has returned to the poller.
+func (s *session) lend(c *polledConn) error {
+	select {
+	case <-c.interrupt: // from the reader's own deadlines; pollable and add check for the other causes
+	default:
+	}
+	if !s.pollable() {
+		return nil
+	}
+	p := c.poller
+	p.mu.Lock()
+	lent := p.sessions[c.id] == nil && p.ready.add(c) == nil // IDs wrap around
+	if lent {
+		p.sessions[c.id] = s
+	}
+	p.mu.Unlock()
+	if !lent {
+		return nil
+	}
+	<-c.interrupt
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.remove(s, c)
+	return s.pollErr
+}
+
+// pollable reports whether the session needs no read deadline, and has room for any input of pollReadSize.
+func (s *session) pollable() bool {
+	if !s.gotFrame || !s.authDeadline.IsZero() || s.movedAt.Load() != 0 || len(s.unread) > 0 || s.read.Partial() || s.read.Buffered() {
+		return false
+	}
+	s.flowMu.Lock()
+	defer s.flowMu.Unlock()
+	return !s.closing && s.inflight+pollRequests <= s.maxInflight && s.quotaUsed+pollRequests <= sessionQuota
+}
+
+// remove requires p.mu.
+func (p *poller) remove(s *session, c *polledConn) {
+	if p.sessions[c.id] == s {
+		delete(p.sessions, c.id)
+		p.ready.remove(c)
+	}
+}
+
+// round reads the sessions that are ready and delivers their requests as one chain.
+func (p *poller) round(ids []int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var first *inbound
+	last := &first
+	for _, id := range ids {
+		s := p.sessions[id]
+		if s == nil {
+			continue
+		}
+		c := s.conn.(*polledConn)
+		keep := s.pollable() && p.read(s, c)
+		if in := s.in; in != nil {
+			s.in = nil
+			s.acquireQuota(len(in.reqs))
+			*last, last = in, &in.next
+		}
+		if !keep {
+			p.remove(s, c)
+			c.wake()
+		}
+	}
+	if first != nil {
+		p.srv.deliver(first)
+	}
+}
+
+// read decodes the input of a session that is ready. It returns false if the reader must take over.
+func (p *poller) read(s *session, c *polledConn) bool {
+	n, err := c.tryRead(p.buf[:])
+	switch {
+	case err == errWouldBlock:
+		return true
+	case err == nil && n == len(p.buf):
+		s.unread = append([]byte(nil), p.buf[:]...)
+		return false
+	case err == nil && n == 0:
+		err = io.EOF
+	case err == nil:
+		s.unread, s.polled = p.buf[:n], true
+		err = s.readSome()
+		s.unread, s.polled = nil, false
+		s.out.flush()
+	}
+	if err != errWouldBlock {
+		s.pollErr = err
+	}
+	return s.pollErr == nil && !s.read.Partial()
+}

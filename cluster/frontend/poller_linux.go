@@ -1,0 +1,91 @@
+package frontend
+
+import (
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// readySet is a level-triggered epoll instance. It is itself a pollable file, so waiting for it blocks a
+// goroutine and no thread.
+type readySet struct {
+	fd   int
+	file *os.File
+}
+
+// maxReady is the most sessions in one round.
+const maxReady = 256
+
+func newReadySet() (*readySet, error) {
+	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.SetNonblock(fd, true); err != nil {
+		_ = unix.Close(fd)
+		return nil, err
+	}
+	return &readySet{fd, os.NewFile(uintptr(fd), "epoll")}, nil
+}
+
+func (r *readySet) close() { _ = r.file.Close() }
+
+func (r *readySet) add(c *polledConn) error { return r.control(unix.EPOLL_CTL_ADD, c) }
+
+// remove ignores errors: a closed socket has left the set already.
+func (r *readySet) remove(c *polledConn) { _ = r.control(unix.EPOLL_CTL_DEL, c) }
+
+func (r *readySet) control(op int, c *polledConn) (err error) {
+	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: c.id}
+	if closed := c.raw.Control(func(fd uintptr) { err = unix.EpollCtl(r.fd, op, int(fd), &event) }); closed != nil {
+		return closed
+	}
+	return err
+}
+
+// run calls round with the IDs of the ready connections, until the set is closed.
+func (r *readySet) run(round func(ids []int32)) {
+	raw, err := r.file.SyscallConn()
+	if err != nil {
+		return
+	}
+	var events [maxReady]unix.EpollEvent
+	var n int
+	ids := make([]int32, 0, maxReady)
+	poll := func(fd uintptr) bool {
+		n, err = unix.EpollWait(int(fd), events[:], 0)
+		return n > 0 || err == unix.EINTR
+	}
+	for raw.Read(poll) == nil {
+		ids = ids[:0]
+		for i := range n {
+			ids = append(ids, events[i].Fd)
+		}
+		round(ids)
+	}
+}
+
+// tryRead reads without blocking. It returns 0 and nil at the end of the input.
+func (c *polledConn) tryRead(p []byte) (int, error) { return c.try(unix.SYS_READ, p) }
+
+// tryWrite writes as much of p as the socket takes without blocking.
+func (c *polledConn) tryWrite(p []byte) (int, error) { return c.try(unix.SYS_WRITE, p) }
+
+// try uses RawSyscall because the call cannot block, so the scheduler need not prepare to replace the thread.
+func (c *polledConn) try(call uintptr, p []byte) (int, error) {
+	var n uintptr
+	var errno unix.Errno
+	err := c.raw.Control(func(fd uintptr) {
+		n, _, errno = unix.RawSyscall(call, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case errno == unix.EAGAIN, errno == unix.EINTR:
+		return 0, errWouldBlock
+	case errno != 0:
+		return 0, errno
+	}
+	return int(n), nil
+}

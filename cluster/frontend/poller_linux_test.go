@@ -1,0 +1,186 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// tcpHarness is a leading server on a loopback port, in real time.
+type tcpHarness struct {
+	harness
+	addr string
+}
+
+func overTCP(t *testing.T, change func(*Config)) *tcpHarness {
+	t.Helper()
+	cfg := DefaultConfig()
+	if change != nil {
+		change(&cfg)
+	}
+	table := seeded.NewTable()
+	log := &memLog{table: table}
+	ln, err := Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := &tcpHarness{harness{t: t, srv: New(cfg, table, log), log: log, table: table}, ln.Addr().String()}
+	served := make(chan error)
+	go func() { served <- b.srv.Serve(ln) }()
+	t.Cleanup(func() {
+		if err := errors.Join(b.srv.Shutdown(context.Background()), <-served); err != nil {
+			t.Error(err)
+		}
+	})
+	b.takeOver()
+	return b
+}
+
+func (b *tcpHarness) await(what string, done func() bool) {
+	b.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			b.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// dialLent returns a connection whose session is lent to a poller.
+func (b *tcpHarness) dialLent() (*net.TCPConn, *wire.ReplyReader, *session) {
+	b.t.Helper()
+	conn, err := net.Dial("tcp", b.addr)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.t.Cleanup(func() { conn.Close() })
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	replies := wire.NewReplyReader(conn)
+	b.write(conn, frames(wire.Request{Op: wire.OpPing}))
+	if err := replies.Read(new(wire.Reply)); err != nil {
+		b.t.Fatal(err)
+	}
+	var sess *session
+	b.await("the session is lent", func() bool {
+		b.srv.mu.Lock()
+		defer b.srv.mu.Unlock()
+		for _, p := range b.srv.pollers {
+			p.mu.Lock()
+			for _, s := range p.sessions {
+				if s.addr == conn.LocalAddr().String() {
+					sess = s
+				}
+			}
+			p.mu.Unlock()
+		}
+		return sess != nil
+	})
+	return conn.(*net.TCPConn), replies, sess
+}
+
+func (b *tcpHarness) write(conn net.Conn, data []byte) {
+	if _, err := conn.Write(data); err != nil {
+		b.t.Error(err)
+	}
+}
+
+func frames(reqs ...wire.Request) (b []byte) {
+	for i := range reqs {
+		b, _ = wire.AppendRequest(b, &reqs[i])
+	}
+	return b
+}
+
+// However the input is cut, and so whoever reads it, every request is handled once and in order.
+func TestPolledSessionKeepsItsOrder(t *testing.T) {
+	for _, maxInflight := range []int{pollRequests + 5, 16_384} {
+		b := overTCP(t, func(c *Config) { c.MaxInflightPerSession = maxInflight })
+		conn, replies, _ := b.dialLent()
+		rnd, owner := rand.New(rand.NewPCG(1, 2)), uint64(0)
+		for range 300 {
+			var data []byte
+			first := owner + 1
+			for range 1 + rnd.IntN(1<<rnd.IntN(10)) {
+				owner++
+				data = append(data, frames(query(owner, strings.Repeat("k", 1+rnd.IntN(1<<rnd.IntN(10)))))...)
+			}
+			for len(data) > 0 {
+				n := min(len(data), 1+rnd.IntN(1<<rnd.IntN(13)))
+				b.write(conn, data[:n])
+				data = data[n:]
+			}
+			for want := first; want <= owner; want++ {
+				var r wire.Reply
+				if err := replies.Read(&r); err != nil || r.Op != wire.OpState || r.Owner != want {
+					t.Fatalf("got %c for %d (%v), want the state for %d", r.Op, r.Owner, err, want)
+				}
+			}
+		}
+	}
+}
+
+// Everything that ends a session also ends one that is lent.
+func TestPolledSessionEnds(t *testing.T) {
+	queued := frames(acquire(2, "k", 255, 60))
+	for name, end := range map[string]func(b *tcpHarness, conn *net.TCPConn, s *session){
+		"request and close at once": func(b *tcpHarness, conn *net.TCPConn, _ *session) { b.write(conn, queued); conn.CloseWrite() },
+		"reset":                     func(_ *tcpHarness, conn *net.TCPConn, _ *session) { conn.SetLinger(0); conn.Close() },
+		"incomplete frame": func(b *tcpHarness, conn *net.TCPConn, _ *session) {
+			b.write(conn, append(queued[:len(queued):len(queued)], 'A'))
+		},
+		"unknown op":      func(b *tcpHarness, conn *net.TCPConn, _ *session) { b.write(conn, []byte("?")) },
+		"abort":           func(_ *tcpHarness, _ *net.TCPConn, s *session) { s.abort() },
+		"eviction":        func(_ *tcpHarness, _ *net.TCPConn, s *session) { forceClose(s.conn) },
+		"grace period":    func(_ *tcpHarness, _ *net.TCPConn, s *session) { s.startGrace() },
+		"unknown outcome": func(_ *tcpHarness, _ *net.TCPConn, s *session) { s.closeAfterFlush() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := overTCP(t, func(c *Config) { c.FrameTimeout, c.CloseGrace = 20*time.Millisecond, 20*time.Millisecond })
+			conn, _, sess := b.dialLent()
+			b.write(conn, frames(acquire(1, "k", 0, 60), acquire(3, "k", 255, 60)))
+			b.await("an acquire is queued", func() bool { return b.srv.Stats().Waiters == 1 })
+			end(b, conn, sess)
+			b.await("the session has ended", func() bool { s := b.srv.Stats(); return s.Sessions == 0 && s.Waiters == 0 })
+		})
+	}
+}
+
+// A client that stops reading fills its socket with direct writes. It loses its session, and exactly the
+// grants that the socket did not take are released.
+func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
+	b := overTCP(t, func(c *Config) { c.WriteTimeout = 100 * time.Millisecond })
+	conn, replies, sess := b.dialLent()
+	_ = sess.conn.(*polledConn).SetWriteBuffer(1)
+	blocked := func() bool { return sess.out.size() > 0 }
+	sent := uint64(0)
+	for ; b.srv.Stats().Sessions > 0 && !blocked(); sent += 100 {
+		var reqs []wire.Request
+		for i := range uint64(100) {
+			reqs = append(reqs, acquire(sent+i, string(rune(0x10000+sent+i)), 0, 255))
+		}
+		b.write(conn, frames(reqs...))
+		b.await("the batch is granted", func() bool { return b.srv.Stats().Granted == sent+100 })
+		b.srv.do(func() {}) // the sequencer has flushed
+	}
+	b.await("the session has ended", func() bool { return b.srv.Stats().Sessions == 0 })
+	delivered := 0
+	var err error
+	for ; err == nil; delivered++ {
+		err = replies.Read(new(wire.Reply))
+	}
+	if err == io.EOF { // otherwise the last grant's frame was begun, so it counts as delivered
+		delivered--
+	}
+	b.await("the undelivered grants are released", func() bool { return b.table.Len() <= delivered })
+	if orphans := b.log.ops(fsm.KindRelease); orphans == 0 || orphans != int(sent)-delivered {
+		t.Fatalf("%d of %d grants were delivered, and %d released", delivered, sent, orphans)
+	}
+}
