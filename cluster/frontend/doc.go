@@ -8,14 +8,17 @@
 //	socket <- outbox writer  <- outbox <- sequencer <- commit results <-'
 //
 // Each session has one reader goroutine. It decodes requests, answers handshakes and invalid input
-// itself, and passes the rest to the sequencer in batches through a bounded channel.
+// itself, and passes the rest to the sequencer in batches through a bounded channel. On Linux, a plain
+// TCP session that sends little at a time is read by a shared readiness loop instead, for as long as nothing
+// would block (poller.go).
 //
 // The sequencer is a single goroutine that owns the wait queues, the timers and all unresolved
 // operations. It batches operations into entries of at most MaxBatchOps operations and about 128 KiB.
 // While MaxEntriesInflight entries are in flight it only collects input. Afterwards it may delay the
 // next entry by up to 4 ms for the clients that it has just answered (group commit, see linger).
 //
-// Each session's outbox buffers replies and sends each batch with one write.
+// Each session's outbox buffers replies and sends each batch with one write. A short batch for a plain
+// TCP session is written at once, and only what the socket does not take needs a writer goroutine.
 //
 // # Backpressure
 //

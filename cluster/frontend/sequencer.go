@@ -266,12 +266,15 @@ func (q *sequencer) propose() {
 	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.onResult(e, res, err) })
 }
 
-// shift drops the first n elements and zeroes them for the garbage collector.
+// shift drops the first n elements and zeroes the unused ones for the garbage collector. It moves the rest
+// to the front if that is cheap, so that a queue in a steady state keeps its buffer.
 func shift[T any](s []T, n int) []T {
-	clear(s[:n])
-	if n == len(s) {
-		return s[:0]
+	if rest := len(s) - n; rest <= 4*n {
+		copy(s, s[n:])
+		clear(s[rest:])
+		return s[:rest]
 	}
+	clear(s[:n])
 	return s[n:]
 }
 
