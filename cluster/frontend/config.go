@@ -93,7 +93,7 @@ func DefaultConfig() Config {
 		MaxValueBytes:         64 << 20,
 		MaxLease:              fsm.MaxExtendedLease,
 		MaxQueue:              65_536,
-		MaxBatchOps:           1_024,
+		MaxBatchOps:           2_048,
 		MaxEntriesInflight:    1,
 		WriteBufferBytes:      1 << 20,
 		WriteTimeout:          5 * time.Second,
