@@ -22,8 +22,9 @@ const (
 	// pollReadSize is the most input that a poller takes from a session at once. A session that sends more
 	// is served better by its own goroutine, which can decode in parallel with the others.
 	pollReadSize = 1024
-	// pollRequests is the most requests that fit in pollReadSize bytes.
-	pollRequests = pollReadSize / len("P........\n")
+	// pollRequests is the most in-flight slots that pollReadSize bytes can take: the shortest frames, and
+	// then one invalid byte, whose refusal takes a slot too.
+	pollRequests = pollReadSize/len("P........\n") + 1
 	// coresPerPoller is the number of cores for which one poller is started.
 	coresPerPoller = 4
 )

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"os"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -22,11 +23,22 @@ func newReadySet() (*readySet, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readySetOf(fd)
+}
+
+// readySetOf takes ownership of fd and registers it with the runtime's network poller.
+func readySetOf(fd int) (*readySet, error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
 		_ = unix.Close(fd)
 		return nil, err
 	}
-	return &readySet{fd, os.NewFile(uintptr(fd), "epoll")}, nil
+	file := os.NewFile(uintptr(fd), "epoll")
+	// NewFile ignores a failed registration, for example at fs.epoll.max_user_watches. SetDeadline reveals it.
+	if err := file.SetDeadline(time.Time{}); err != nil {
+		_ = file.Close()
+		return nil, err
+	}
+	return &readySet{fd, file}, nil
 }
 
 func (r *readySet) close() { _ = r.file.Close() }

@@ -1,14 +1,18 @@
 package frontend
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
@@ -182,5 +186,43 @@ func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
 	b.await("the undelivered grants are released", func() bool { return b.table.Len() <= delivered })
 	if orphans := b.log.ops(fsm.KindRelease); orphans == 0 || orphans != int(sent)-delivered {
 		t.Fatalf("%d of %d grants were delivered, and %d released", delivered, sent, orphans)
+	}
+}
+
+// The input that needs the most in-flight slots must not make the poller wait for one, because all of its
+// sessions would wait too. A fatal refusal takes a slot for a single byte.
+func TestPollerNeverWaitsForASlot(t *testing.T) {
+	b := overTCP(t, func(c *Config) { c.MaxInflightPerSession = pollRequests + 1 })
+	conn, _, sess := b.dialLent()
+	inflight := func(n int) func() bool {
+		return func() bool {
+			sess.flowMu.Lock()
+			defer sess.flowMu.Unlock()
+			return sess.inflight == n
+		}
+	}
+	b.await("the first ping's slot is free", inflight(0))
+	resume := make(chan struct{})
+	defer close(resume)
+	b.srv.control <- func() { <-resume } // nothing is answered from here on
+	ping := frames(wire.Request{Op: wire.OpPing})
+	b.write(conn, ping)
+	b.await("only the slots that the poller requires are free", inflight(1))
+	b.write(conn, append(bytes.Repeat(ping, (pollReadSize-2)/len(ping)), '?'))
+	b.await("the last byte is refused", func() bool { return b.srv.stats.refused.Load() == 1 })
+	p := sess.conn.(*polledConn).poller
+	b.await("the poller has finished its round", p.mu.TryLock)
+	p.mu.Unlock()
+}
+
+// os.NewFile does not report that the runtime failed to register a file. A poller would then stop at its
+// first wait, and the sessions lent to it would never be read.
+func TestReadySetMustBePollable(t *testing.T) {
+	fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0) // epoll rejects this file
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readySetOf(fd); !errors.Is(err, os.ErrNoDeadline) {
+		t.Fatalf("got %v, want %v", err, os.ErrNoDeadline)
 	}
 }
