@@ -87,6 +87,8 @@ func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Reque
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	sess := newSession(c.sess.srv, conn)
 	sess.identity = identity
+	c.sess.call.Store(sess.out)
+	defer c.sess.call.Store(nil)
 	sess.run()
 	return conn.err
 }

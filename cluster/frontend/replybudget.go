@@ -37,13 +37,13 @@ func (s *Server) shedSlowReaders() {
 		var loads []load
 		s.mu.Lock()
 		for sess := range s.sessions {
-			loads = append(loads, load{sess, sess.out.size()})
+			loads = append(loads, load{sess, cmp.Or(sess.call.Load(), sess.out).size()})
 		}
 		s.mu.Unlock()
 		slices.SortFunc(loads, func(a, b load) int { return cmp.Compare(b.bytes, a.bytes) })
 		closed, excess := 0, s.replyBudget.bytes.Load()-s.replyBudget.limit/2
 		for _, l := range loads {
-			if excess <= 0 {
+			if excess <= 0 || l.bytes == 0 { // the rest of the excess was written meanwhile
 				break
 			}
 			l.sess.abort()

@@ -61,6 +61,7 @@ type session struct {
 	out   *outbox
 	read  *wire.RequestReader
 	label atomic.Pointer[string] // from the hello
+	call  atomic.Pointer[outbox] // of the running call, if this is a gateway's Conn
 	authState
 
 	// Flow control. The reader blocks on flowCond at the in-flight limit and at the quota.
