@@ -32,6 +32,7 @@ type helmRelease struct {
 	name, namespace string           // both default to "holdfast"
 	values          string           // a values file
 	live            []runtime.Object // what the templates can look up
+	revision        int              // defaults to 1
 }
 
 // chartOutput is a rendered release.
@@ -53,7 +54,7 @@ func (r helmRelease) template(t testing.TB) (map[string]string, error) {
 	}
 	options := common.ReleaseOptions{
 		Name: cmp.Or(r.name, "holdfast"), Namespace: cmp.Or(r.namespace, "holdfast"),
-		IsInstall: r.live == nil, IsUpgrade: r.live != nil,
+		IsInstall: r.live == nil, IsUpgrade: r.live != nil, Revision: cmp.Or(r.revision, 1),
 	}
 	all, err := chartutil.ToRenderValues(chart, values, options, common.DefaultCapabilities)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os/exec"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common"
 	"helm.sh/helm/v4/pkg/chart/v2/lint"
 	"helm.sh/helm/v4/pkg/chart/v2/lint/support"
+	"helm.sh/helm/v4/pkg/strvals"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -316,12 +318,34 @@ func TestChartRestartsOnlyForSettings(t *testing.T) {
 	}
 }
 
-// A Job cannot be updated, so an upgrade that changes the first backup's Job must rename it.
+// A Job cannot be updated, and one that has failed makes Helm 4's --wait fail. So each upgrade replaces the
+// backup Job, and so does a changed spec under tools that always render revision 1.
 func TestChartRenamesChangedJob(t *testing.T) {
-	name := func(values string) string {
-		return oneOf[*batchv1.Job](t, helmRelease{values: "backup: {enabled: true}\n" + values}.render(t).objects).Name
+	name := func(revision int, values string) string {
+		r := helmRelease{values: "backup: {enabled: true}\n" + values, revision: revision}
+		return oneOf[*batchv1.Job](t, r.render(t).objects).Name
 	}
-	if name("") == name("image: {tag: v2}") || name("") != name("antiAffinity: soft") {
+	if name(1, "") == name(1, "image: {tag: v2}") || name(1, "") != name(1, "antiAffinity: soft") {
 		t.Error("the Job's name does not follow its spec")
+	}
+	if name(1, "") == name(2, "") {
+		t.Error("an upgrade keeps the previous revision's Job")
+	}
+}
+
+// The README's values for one machine leave a machine with two CPUs and 2 GiB half free for the control plane.
+func TestChartFitsOneMachine(t *testing.T) {
+	flag := regexp.MustCompile(`--set (antiAffinity=soft\S*)`).FindStringSubmatch(read(t, chartDir+"/README.md"))
+	if flag == nil {
+		t.Fatal("the README has no values for one machine")
+	}
+	values, err := strvals.ToYAML(flag[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := helmRelease{values: values}.render(t).set(t)
+	n, requests := int64(*set.Spec.Replicas), set.Spec.Template.Spec.Containers[0].Resources.Requests
+	if n*requests.Cpu().MilliValue() > 1000 || n*requests.Memory().Value() > 1<<30 {
+		t.Errorf("%d pods request %v CPUs and %v each", n, requests.Cpu(), requests.Memory())
 	}
 }

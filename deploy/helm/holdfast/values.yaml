@@ -40,7 +40,7 @@ tolerations: []
 priorityClass:
   name: "" # an existing class
   create: true # creates a class if name is empty, which takes cluster-wide rights
-  value: 1000000
+  value: 1000000 # Kubernetes does not let an upgrade change this
 
 # Mutual TLS on the client, HTTP and peer ports. Set either secretName or certManager.enabled.
 tls:

@@ -63,12 +63,13 @@ metadata:
 spec:
   {{- include "holdfast.claim" .Values.backup.storage | nindent 2 }}
 ---
-# The first backup. Most storage classes bind a claim only when a pod uses it, and "helm --wait" waits for
-# that. A Job cannot be changed, so its name changes with its spec.
+# A backup now. Most storage classes bind a claim only when a pod uses it, and "helm --wait" waits for that.
+# The name changes with the spec, because a Job cannot be changed, and with the revision, because a failed
+# Job that stayed in the release would fail every later "helm upgrade --wait" of Helm 4.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "holdfast.metadata" (list . (printf "-backup-%s" (sha256sum $job | trunc 7))) | nindent 2 }}
+  {{- include "holdfast.metadata" (list . (printf "-backup-%s" (print .Release.Revision $job | sha256sum | trunc 7))) | nindent 2 }}
 spec:
   {{- $job | nindent 2 }}
 {{- end }}
