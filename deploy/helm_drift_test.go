@@ -150,6 +150,21 @@ func TestChartAlertsCoverOneRelease(t *testing.T) {
 	promtool(t, "check", "rules", file)
 }
 
+// A release with a longer backup interval does not alert after the manifests' three hours.
+func TestChartBackupAlertFollowsMaxAge(t *testing.T) {
+	for age, want := range map[string]string{"3h": "> 10800", "72h30m": "> 261000", "0s": "> 3 * 3600"} {
+		out := helmRelease{values: "{prometheusRule: {enabled: true}, backup: {enabled: true, maxAge: " + age + "}}"}.render(t)
+		rules := oneOf[*monitoringv1.PrometheusRule](t, out.objects).Spec.Groups[0].Rules
+		i := slices.IndexFunc(rules, func(r monitoringv1.Rule) bool { return r.Alert == "HoldfastBackupOld" })
+		if i < 0 {
+			t.Fatal("there is no alert HoldfastBackupOld")
+		}
+		if expr := strings.TrimSpace(rules[i].Expr.StrVal); !strings.HasSuffix(expr, want) {
+			t.Errorf("maxAge %s: the alert is %s, want %s", age, expr, want)
+		}
+	}
+}
+
 // Each release's dashboard has its own file name, UID and title, and offers only the release's job.
 func TestChartDashboard(t *testing.T) {
 	seen := map[string]bool{}
