@@ -91,3 +91,17 @@ async def test_renewal_by_hand(client: aio.Client, key: str) -> None:
         assert (await client.holders(key))[0].remaining > 900
         await client.renew(key, lock.token, lease=2000)
         assert (await client.holders(key))[0].remaining > 1900
+
+
+@pytest.mark.parametrize("release", [False, True])
+def test_closing_the_client_stops_its_leader(cluster: Cluster, key: str, release: bool) -> None:
+    async def main() -> None:
+        async def lead(_: aio.Lock) -> None:
+            await client.close(release=release)
+            await asyncio.Event().wait()
+
+        async with aio.Client(cluster.endpoints) as client:
+            with pytest.raises(holdfast.Closed):
+                await asyncio.wait_for(client.campaign(key, lead), 30)
+
+    asyncio.run(main())

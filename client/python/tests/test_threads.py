@@ -195,3 +195,33 @@ def test_backpressure_loses_and_reorders_nothing() -> None:
         network.post(loop.stop)
         until(lambda: loop.stopped)
     assert received == b"".join(frames)
+
+
+@pytest.mark.parametrize("how", ["token", "close"])
+@pytest.mark.parametrize("keys", [1, 2])
+def test_a_holder_loses_a_lock_that_its_client_releases(cluster: Cluster, client: Client, key: str, how: str,
+                                                        keys: int) -> None:
+    losses: queue.Queue[holdfast.LockLost] = queue.Queue()
+    with Client(cluster.endpoints) as holder, pytest.raises(holdfast.LockLost):
+        with holder.lock_all([key, key + "/2"][:keys], lease=600, on_lost=losses.put) as lock:
+            if how == "token":
+                holder.release(key, lock.tokens[key])
+            else:
+                holder.close(release=True)
+            client.acquire(key, wait=0).release()
+            assert not lock.held and lock.lost.is_set() and lock.expiring.is_set()
+            losses.get(timeout=30)
+
+
+def test_a_release_by_token_keeps_its_delay_and_spares_other_holders(client: Client, key: str) -> None:
+    with client.lock(key, limit=2) as other:
+        with pytest.raises(holdfast.LockLost), client.lock(key, limit=2) as lock:
+            client.release(key, lock.token, delay=600)
+        assert other.held
+        with pytest.raises(holdfast.Timeout):
+            client.acquire(key, limit=2, wait=0)
+
+
+def test_an_event_is_refused_as_a_cancel_token(client: Client, key: str) -> None:
+    with pytest.raises(TypeError, match="CancelToken"):
+        client.acquire(key, cancel=threading.Event())

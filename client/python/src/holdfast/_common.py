@@ -79,6 +79,7 @@ class Call(Acquire):
 
     def __init__(self, network: Network, keys: list[bytes], given: LockOptions) -> None:
         self.network = network
+        self.given_up = False  # by the holder itself, which is told of a loss once
         self.on_lost = given.pop("on_lost", None)
         if given and not given.keys() <= LockOptions.__optional_keys__:
             raise TypeError(f"unknown option {min(given.keys() - LockOptions.__optional_keys__)!r}, "
@@ -167,10 +168,11 @@ class BaseLock:
         """Give the lock up. Return the steps of its release, or None if there is nothing to wait for."""
         call = self._call
         not_before = call.engine.now() + options.seconds("delay", delay)
-        if call.engine.forked or call.leases[0].released:
+        if call.engine.forked or call.given_up:
             return None
         for lease in call.leases:
             lease.give_up(not_before)
+        call.given_up = True
         if error := call.failure():
             call.network.post(call.abandon)
             raise error
@@ -219,7 +221,14 @@ class SeveralKeys(BaseLock):
 
 def release_token(engine: Engine, key: str, token: int | str, delay: Duration) -> Steps[None]:
     taken_until = engine.now() + options.seconds("delay", delay)
-    return release(engine, options.key(key), options.token(token), engine.generation, taken_until)
+    name, number, generation = options.key(key), options.token(token), engine.generation
+
+    def steps() -> Steps[None]:
+        for lease in [each for each in engine.leases if each.token == number and each.key == name]:
+            lease.lose("it was released by its token")  # or its holder would keep working
+        yield from release(engine, name, number, generation, taken_until)
+
+    return steps()
 
 
 def renew_token(engine: Engine, key: str, token: int | str, lease: Duration) -> Steps[float]:

@@ -48,6 +48,8 @@ def _gate() -> "threading.Lock":
 
 def _wait(network: Network, task: Task[T], cancel: CancelToken | None = None) -> T:
     """Run task in the core, and cancel it if the caller is interrupted."""
+    if cancel is not None and not isinstance(cancel, CancelToken):
+        raise TypeError(f"cancel must be a holdfast.CancelToken, not {type(cancel).__name__}")
     engine, done, give_up_at = network.engine, _gate(), math.inf
     task.on_done = done.release
 

@@ -200,10 +200,9 @@ class Engine(Scheduler):
         me, until = self.task, self.now() + CLOSE_TIMEOUT
         me.daemon = self.closing = True
         for lease in list(self.leases):
+            lease.lose("the client was closed")
             if release:
                 lease.discard(used=True)
-            else:
-                lease.lose("the client was closed")
         for task in self.tasks:
             if not task.daemon and not task.finishes:
                 self.cancel(task)
