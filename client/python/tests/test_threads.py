@@ -222,6 +222,20 @@ def test_a_release_by_token_keeps_its_delay_and_spares_other_holders(client: Cli
             client.acquire(key, limit=2, wait=0)
 
 
+@pytest.mark.parametrize("flag", ["shared", "renew", "retry"])
+def test_a_string_is_refused_as_a_flag(client: Client, key: str, flag: str) -> None:
+    with pytest.raises(TypeError, match=f"{flag} must be True or False"):
+        client.acquire(key, **{flag: "false"})
+
+
+def test_an_async_leader_is_refused(client: Client, key: str) -> None:
+    async def lead(lock):
+        pass
+
+    with pytest.raises(TypeError, match="holdfast.aio"):
+        client.campaign(key, lead)
+
+
 def test_an_event_is_refused_as_a_cancel_token(client: Client, key: str) -> None:
     with pytest.raises(TypeError, match="CancelToken"):
         client.acquire(key, cancel=threading.Event())

@@ -1,6 +1,7 @@
 """The client for threads. The core runs on a background thread, and callers only post to it and wait."""
 
 import atexit
+import inspect
 import math
 import threading
 import time
@@ -279,6 +280,8 @@ class Client(common.BaseClient):
 
         lead has to return soon after lock.expiring is set. Its result is then discarded, and the campaign goes on.
         """
+        if inspect.iscoroutinefunction(lead):  # it would run only after the lock was released
+            raise TypeError("lead is an async function, use holdfast.aio.Client")
         options["wait"], options["retry"] = common.CAMPAIGN_WAIT, True
         while True:
             lock = None

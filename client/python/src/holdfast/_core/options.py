@@ -36,6 +36,9 @@ class Spec:
                  retry: bool = True) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:
             raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
+        for name, flag in ("shared", shared), ("renew", renew), ("retry", retry):
+            if flag not in (True, False):  # the string "false" is true, and would make a write lock a read lock
+                raise TypeError(f"{name} must be True or False, not {flag!r}")
         if shared and limit != 1:
             raise ValueError("a shared lock has no limit, pass either shared or limit")
         self.wait = seconds("wait", wait)
