@@ -47,6 +47,7 @@ func binary(t testing.TB, raced bool) string {
 	t.Helper()
 	p, flags := &plain, []string{"-tags", "hashicorpmetrics,faults"}
 	if raced && raceDetector {
+		Binary(t) // for commands; building it on first use would count against that test's timeouts
 		p, flags = &withRace, append(flags, "-race")
 	}
 	return p.path(t, func(out string) error {

@@ -66,7 +66,7 @@ var frontendMutants = []mutant{
 	// A client gets a lock after its permission was revoked.
 	{"access rules are not rechecked after the commit", "cluster/frontend/outcomes.go",
 		"if !q.mayAcquire(w.sess, r.key.key) {", "if w.sess == nil {",
-		"./cluster/frontend", "TestSimulation"},
+		"./cluster/frontend", "TestRulesChangeWhileTheLogIsSlow"},
 	// An unauthenticated request bypasses the access rules.
 	{"unauthenticated requests skip authorization", "cluster/frontend/session.go",
 		"s.srv.cfg.Access != nil && !s.authorized(&req)", "s.srv.cfg.Access != nil && s.identity != \"\" && !s.authorized(&req)",
