@@ -89,7 +89,8 @@
 // belongs to another cluster than the node that redirected to it, or than [WithClusterName] names, and it
 // rejects endpoints that belong to different clusters; see [ErrWrongCluster]. To compare them, [Open] waits up
 // to 200 ms for endpoints that have not answered yet. If the endpoints later present a new ID, as after a
-// recovery, the client logs that and uses the new cluster. The locks of the previous one are lost.
+// recovery, the client logs that and uses the new cluster. Its locks stay held if the new cluster has the
+// same name and accepts their renewals.
 //
 // # Older clusters
 //

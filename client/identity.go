@@ -28,7 +28,7 @@ const agreementTimeout = 200 * time.Millisecond
 // ErrWrongCluster accompanies [ErrUnavailable] when a node belongs to another cluster than expected: it does
 // not have the name given to [WithClusterName], a redirect led to it from a node of another cluster, or the
 // endpoints disagree. No request was sent to it. It also accompanies [ErrNotHeld] and [ErrLost] for a lock
-// whose cluster has been replaced.
+// whose cluster has been replaced by one of another name.
 var ErrWrongCluster = errors.New("wrong cluster")
 
 func wrongCluster(format string, args ...any) error {
@@ -72,7 +72,7 @@ func (i identity) String() string {
 }
 
 // A generation numbers the clusters to which a client has been connected. It starts at 1 and increases when
-// another cluster replaces the one at the endpoints. A token means nothing to any other generation.
+// a cluster of another name replaces the one at the endpoints. A token means nothing to any other generation.
 type generation uint16
 
 // A referral is what the latest redirect to an address says about the node there.
@@ -206,7 +206,7 @@ func (c *Client) checkDowngrade() (err error) {
 }
 
 // awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
-// Replacing a known cluster ends all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
+// Replacing a known cluster may end all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
 // and unlocks it while waiting.
 func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
 	if !c.isNew(peer) && !c.isDowngrade(peer) {
@@ -273,19 +273,23 @@ func (c *Client) admit(t target, peer identity) error {
 	return nil
 }
 
-// replaceCluster ends everything that belongs to the previous cluster. Its locks are lost, because the new one
-// does not know them and may grant their keys. Requires c.mu.
+// replaceCluster ends the sessions of the previous cluster. A cluster of the same name may have been recovered
+// or restored with its grants, so the next renewal of each lock decides whether it is still held. Under another
+// name the locks are lost at once. Requires c.mu.
 func (c *Client) replaceCluster(peer identity) {
 	c.logLocked(slog.LevelWarn, "the endpoints now belong to another cluster", "previous", c.cluster.String(), "current", peer.String())
-	c.generation++
-	c.replacedErr = wrongCluster("the endpoints now belong to %s, which has replaced %s", peer, c.cluster)
-	for _, l := range c.locks {
-		if !l.revokeHandoff() {
-			l.markEnded(c.replacedErr)
+	replaced := wrongCluster("the endpoints now belong to %s, which has replaced %s", peer, c.cluster)
+	if peer.name != c.cluster.name {
+		c.generation++
+		c.replacedErr = replaced
+		for _, l := range c.locks {
+			if !l.revokeHandoff() {
+				l.markEnded(replaced)
+			}
 		}
 	}
 	for len(c.sessions) > 0 {
-		c.sessions[0].abort(opaque{c.replacedErr})
+		c.sessions[0].abort(opaque{replaced})
 	}
 	maps.DeleteFunc(c.addrs, func(t target, _ *addr) bool {
 		first := c.addrs[target{name: t.name}]

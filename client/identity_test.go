@@ -227,6 +227,21 @@ func TestVersionChangeKeepsLocks(t *testing.T) {
 	})
 }
 
+// A recovered or restored cluster has a new ID and still has the grants.
+func TestRecoveredClusterKeepsLocks(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, p := w.open()
+		lock := p.mustAcquire(cl, "held", 7)
+		var requests atomic.Int32
+		w.runAs("a:1", rebuilt, counting(&requests))
+		disconnect(cl)
+		if err := errors.Join(lock.Keep(t.Context()), lock.Release(t.Context())); err != nil || requests.Load() != 2 {
+			t.Errorf("%v after %d requests", err, requests.Load())
+		}
+	})
+}
+
 func TestReplacedCluster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
@@ -239,7 +254,7 @@ func TestReplacedCluster(t *testing.T) {
 		p.expect(wire.OpRelease)
 
 		var requests atomic.Int32
-		w.runAs("a:1", rebuilt, counting(&requests))
+		w.runAs("a:1", staging, counting(&requests))
 		disconnect(cl)
 		wantOnlyIndeterminate(t, <-release)
 		_, err := uncollected.Result()
@@ -251,7 +266,7 @@ func TestReplacedCluster(t *testing.T) {
 		}
 
 		lock, err := cl.Acquire(t.Context(), "held")
-		if err != nil || lock.Release(t.Context()) != nil || cl.Cluster() != (ClusterInfo{"prod", "03" + strings.Repeat("0", 30)}) {
+		if err != nil || lock.Release(t.Context()) != nil || cl.Cluster() != (ClusterInfo{"staging", "02" + strings.Repeat("0", 30)}) {
 			t.Errorf("%v with %+v", err, cl.Cluster())
 		}
 		cl.Close()

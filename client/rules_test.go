@@ -75,7 +75,7 @@ var protocolRules = []struct{ rule, tests string }{
 	{"Nothing is sent to a node of another cluster than the one that redirected, or than the one named",
 		"TestRedirectTargetIdentity TestRedirectOnSessionChecksIdentity TestClusterName TestRedirectToAnotherCluster"},
 	{"Endpoints of different clusters are an error; a new cluster at all of them is accepted, but gets no old token",
-		"TestEndpointsOfTwoClusters TestReplacedCluster"},
+		"TestEndpointsOfTwoClusters TestReplacedCluster TestRecoveredClusterKeepsLocks"},
 	{"An acquire that returns to a new leader says how long it has already waited",
 		"TestAlreadyWaited TestWaitersKeepTheirOrder"},
 	{"The compensating release is never delayed",

@@ -198,7 +198,9 @@ func TestComposeTLS(t *testing.T) {
 	c.awaitLeader(3, hosts...)
 	ping := regexp.MustCompile(`(?m)/holdfast ping .*$`).FindString(read(t, "compose/tls.yaml"))
 	c.must(append([]string{"exec", "-T", "n1"}, strings.Fields(ping)...)...)
-	if out, err := c.run("exec", "-T", "n1", "/holdfast", "ping"); err == nil {
+	c.must("exec", "-T", "n1", "/holdfast", "ping") // with the node's own certificate
+	if out, err := c.run("exec", "-T", "-e", "HOLDFAST_CLIENT_TLS_CA=", "-e", "HOLDFAST_CLIENT_TLS_CERT=", "-e", "HOLDFAST_CLIENT_TLS_KEY=",
+		"n1", "/holdfast", "ping"); err == nil || !strings.Contains(out, "TLS") {
 		t.Errorf("a client without TLS was accepted: %s", out)
 	}
 	for _, h := range hosts {

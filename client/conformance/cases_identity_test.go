@@ -71,7 +71,7 @@ var identityCases = []testCase{
 		old, _ := c.hold(n, "old", long, 7)
 		a := c.acquire(command{Key: "new", WaitMS: long, Retry: true})
 		c.sent(n, a)
-		n.Restart(otherID)
+		n.Restart(otherCluster)
 		c.sent(n, a).Grant(8)
 		a.granted(8)
 		c.require(!old.held(), "a lock of the previous cluster counts as held")
@@ -80,12 +80,23 @@ var identityCases = []testCase{
 		settle()
 		c.none(n, "KR", "a token went to another cluster")
 	}},
+	{"new-cluster:recovered", func(c *trial) {
+		n := c.connected()
+		old, _ := c.hold(n, "old", long, 7)
+		a := c.acquire(command{Key: "new", WaitMS: long, Retry: true})
+		c.sent(n, a)
+		n.Restart(otherID)
+		c.sent(n, a).Grant(8)
+		a.granted(8)
+		c.require(old.held(), "a lock was given up although the cluster may have been recovered with it")
+		old.release(0).succeeds()
+	}},
 	{"new-cluster:release-in-flight", func(c *trial) {
 		n := c.connected(manual("R"))
 		a, _ := c.hold(n, "k", long, 7)
 		release := a.release(0)
 		c.next(n, "R")
-		n.Restart(func(c *script.Config) { otherID(c); c.Manual = "" })
+		n.Restart(func(c *script.Config) { otherCluster(c); c.Manual = "" })
 		release.reply()
 		settle()
 		for _, r := range n.Requests("KR") {

@@ -19,7 +19,7 @@ class World:
 
     def __init__(self) -> None:
         self.time = 0.0
-        self.cluster_id = 1
+        self.cluster_id, self.cluster_name = 1, b"prod"
         self.engine = Engine(Config(["node:1"]), self, lambda: self.time)
         self.requests: list[tuple[str, tuple[int, ...]]] = []
         self.resets = 0
@@ -40,7 +40,7 @@ class World:
             data = data[data.index(b"\n", layout.size) + 1:]
             if op in b"HP":
                 reply = struct.pack(">cQ", op.replace(b"H", b"I"), header[-1])
-                reply += struct.pack(">QQB", 0, self.cluster_id, 2) if op == b"H" else b""
+                reply += struct.pack(">QQB", 0, self.cluster_id, 2) + self.cluster_name if op == b"H" else b""
                 self.events.append(lambda reply=reply: link.received(reply + b"\n"))
             else:
                 self.requests.append((op.decode(), tuple(header)))
@@ -182,7 +182,7 @@ def test_abandoned_grant_is_released_without_its_delay(world: World) -> None:
 def test_replaced_cluster_ends_locks_and_gets_no_token(world: World) -> None:
     lease = world.acquire().leases
     world.reply("A", 7, 0)
-    world.cluster_id = 2
+    world.cluster_id, world.cluster_name = 2, b"staging"
     world.hang_up()
     world.advance(6)
     assert "replaced" in str(lease[0].failure())

@@ -242,13 +242,15 @@ export class Cluster {
 
   #replace(previous: Identity, next: Identity, leader: Host): void {
     const reason = `the endpoints now belong to ${describe(next)}, which has replaced ${describe(previous)}`;
-    this.generation++;
+    // A cluster of the same name may have been recovered with its grants, and the next renewal tells.
+    const renamed = next.name !== previous.name;
+    if (renamed) this.generation++;
     for (const session of this.#sessions) session.close(new Error(reason));
     for (const [name, host] of this.#hosts) {
       if (!host.endpoint && host !== leader) this.#hosts.delete(name);
     }
     this.config.warn(reason);
-    this.onReplaced(reason);
+    if (renamed) this.onReplaced(reason);
   }
 
   /** Reports whether every node has given an answer that more polling will not change. */

@@ -83,7 +83,7 @@ func (c *Client) open(cmd adapter.Command) (kind string) {
 }
 
 // request sends an idempotent request until it is answered. It also returns when the last attempt was sent.
-func (c *Client) request(cluster [16]byte, until time.Time, build func() wire.Request) (_ wire.Reply, sent time.Time, kind string) {
+func (c *Client) request(cluster string, until time.Time, build func() wire.Request) (_ wire.Reply, sent time.Time, kind string) {
 	for {
 		s, kind := c.connect(until)
 		if s == nil {
@@ -92,7 +92,7 @@ func (c *Client) request(cluster [16]byte, until time.Time, build func() wire.Re
 		req := build()
 		req.Owner, sent = c.newOwner(), time.Now()
 		switch {
-		case s.id != cluster && !c.has("tokens-to-new-id"):
+		case s.name != cluster && !c.has("tokens-to-new-id"):
 			return wire.Reply{}, sent, adapter.NotHeld
 		case !s.version2 && (req.Op == wire.OpHolders || req.Op == wire.OpReleaseAfter):
 			return wire.Reply{}, sent, adapter.Refused
@@ -141,7 +141,7 @@ func (c *Client) acquireAll(ctx context.Context, cmd adapter.Command) string {
 func (c *Client) watch(cmd adapter.Command, emit func(adapter.Reply)) string {
 	var list []adapter.Holder
 	for req := (wire.Request{Op: wire.OpHolders, Text: []byte(cmd.Key)}); ; {
-		rep, _, kind := c.request(c.current.Load().id, time.Now().Add(time.Minute+transport), func() wire.Request { return req })
+		rep, _, kind := c.request(c.current.Load().name, time.Now().Add(time.Minute+transport), func() wire.Request { return req })
 		if kind != "" {
 			return kind
 		}

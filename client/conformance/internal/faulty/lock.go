@@ -43,7 +43,7 @@ func (l *lock) held() bool {
 	if l.c.has("count-ticks") {
 		expired = time.Duration(l.ticks)*tick > l.lease*9/10
 	}
-	replaced := l.c.current.Load().id != l.session.id && !l.c.has("locks-survive-new-id")
+	replaced := l.c.current.Load().name != l.session.name && !l.c.has("locks-survive-new-id")
 	l.ended = l.ended || expired || replaced || l.c.has("lost-with-session") && l.session.retired.Load()
 	return !l.ended
 }
@@ -73,7 +73,7 @@ func (l *lock) renew() {
 
 // keep renews the lock once and reports whether that succeeded.
 func (l *lock) keep() bool {
-	_, sent, kind := l.c.request(l.session.id, time.Now().Add(l.lease), func() wire.Request {
+	_, sent, kind := l.c.request(l.session.name, time.Now().Add(l.lease), func() wire.Request {
 		req := wire.Request{Op: wire.OpKeep, Token: l.token, Text: []byte(l.key), Lease: uint8(ceil(l.lease, time.Second))}
 		if l.lease > 255*time.Second {
 			req.Op, req.LeaseMS = wire.OpKeepExt, ceil(l.lease, time.Millisecond)
@@ -99,7 +99,7 @@ func (l *lock) release(delay time.Duration) string {
 		l.end()
 	}
 	start := time.Now()
-	_, _, kind := l.c.request(l.session.id, start.Add(transport), func() wire.Request {
+	_, _, kind := l.c.request(l.session.name, start.Add(transport), func() wire.Request {
 		left := delay - time.Since(start)
 		if l.c.has("restart-delay") {
 			left = delay

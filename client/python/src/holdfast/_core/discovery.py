@@ -173,7 +173,8 @@ class Discovery:
             if self.cluster.id:
                 if not seen:
                     raise WrongCluster(f"the node belongs to {peer}, but the endpoints belonged to {self.cluster}")
-                engine.replace_cluster(f"the endpoints now belong to {peer}, which has replaced {self.cluster}")
+                engine.replace_cluster(f"the endpoints now belong to {peer}, which has replaced {self.cluster}",
+                                       renamed=peer.name != self.cluster.name)
             self.cluster = peer
         self.leader = peer
 

@@ -79,11 +79,12 @@ class Engine(Scheduler):
             self._waiters[task] = self.discovery.failure()
             self.wake(task)
 
-    def replace_cluster(self, reason: str) -> None:
+    def replace_cluster(self, reason: str, *, renamed: bool) -> None:
         log.warning("%s", reason)
-        self.generation += 1
-        for lease in list(self.leases):
-            lease.lose(reason)
+        if renamed:  # otherwise it may have been recovered with its grants, and the next renewal tells
+            self.generation += 1
+            for lease in list(self.leases):
+                lease.lose(reason)
         for link in self._links:
             if link.task is not self.task:
                 link.close(Unavailable(reason))
