@@ -37,7 +37,7 @@ func (q *sequencer) follow() {
 	for i := range q.recs {
 		q.rejectRecord(&q.recs[i], false, false)
 	}
-	q.ops, q.recs, q.expiring = nil, nil, 0
+	q.ops, q.recs, q.expiring, q.renewing = nil, nil, 0, 0
 	for len(q.waits) > 0 {
 		w := q.waits[0]
 		q.dequeue(w)

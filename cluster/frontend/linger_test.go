@@ -3,6 +3,8 @@ package frontend
 import (
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 const us = time.Microsecond
@@ -62,4 +64,31 @@ func TestLingerOnlyWhenWorthwhile(t *testing.T) {
 			t.Errorf("%s: lingers until %v, want %v", name, l.until(), c.want)
 		}
 	}
+}
+
+// Renewals share an entry, but delay neither an isolated renewal nor any other request.
+func TestRenewalsShareEntries(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial()
+		p.send(acquire(1, "k", 0, 60))
+		token, start, before := p.next(wire.OpAcquired, 1).Token, time.Now(), b.log.count()
+		p.send(keep(2, "k", token, 60))
+		if p.next(wire.OpKept, 2); time.Since(start) != 0 {
+			t.Errorf("an isolated renewal took %v", time.Since(start))
+		}
+		for owner := range uint64(9) {
+			time.Sleep(time.Millisecond)
+			p.send(keep(owner, "k", token, 60))
+		}
+		for owner := range uint64(9) {
+			p.next(wire.OpKept, owner)
+		}
+		p.send(keep(3, "k", token, 60))
+		p.send(release(4, "k", token))
+		p.next(wire.OpKept, 3)
+		p.next(wire.OpReleased, 4)
+		if entries := b.log.count() - before; entries != 3 || time.Since(start) != renewalInterval {
+			t.Errorf("%d entries in %v", entries, time.Since(start))
+		}
+	})
 }

@@ -66,8 +66,12 @@ func (r *readySet) run(round func(ids []int32)) {
 	var n int
 	ids := make([]int32, 0, maxReady)
 	poll := func(fd uintptr) bool {
-		n, err = unix.EpollWait(int(fd), events[:], 0)
-		return n > 0 || err == unix.EINTR
+		// With a timeout of 0 the call cannot block. Syscall would wake the runtime's monitor thread.
+		ready, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&events[0])), maxReady, 0, 0, 0)
+		if n = int(ready); errno != 0 {
+			n = 0
+		}
+		return n > 0 || errno == unix.EINTR
 	}
 	for raw.Read(poll) == nil {
 		ids = ids[:0]

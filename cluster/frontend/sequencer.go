@@ -31,6 +31,7 @@ type sequencer struct {
 	timestamp                // time of the latest advanceClock
 	ledAt      time.Duration // monotonic time at which the term began
 	stamped    time.Duration // monotonic time of the latest proposal
+	renewalsAt time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	retryAt    time.Duration // monotonic; nothing is proposed before it
 
 	keys         map[string]*keyState
@@ -47,6 +48,7 @@ type sequencer struct {
 	built        uint64          // total operations built
 	reservations []reservation   // quota held by operations in ops, in order
 	expiring     int             // expiries among ops
+	renewing     int             // keeps among ops
 	expiryTokens map[uint64]bool // the tokens of unresolved expiries
 	inflight     int             // entries of this epoch that are proposed and unresolved
 	proposed     uint64          // total entries proposed
@@ -154,9 +156,22 @@ func (q *sequencer) flush() {
 func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.admission.keys) > 0 }
 
 // shouldDelay reports whether the next proposal should wait, either to back off after a rejected entry
-// or to collect a larger batch (see linger).
+// or to collect a larger batch (see linger and renewalInterval).
 func (q *sequencer) shouldDelay() bool {
-	return q.inflight == 0 && (q.mono < q.retryAt || q.mono < q.linger.until() && q.batchHasSpace())
+	return q.inflight == 0 && (q.mono < q.retryAt || q.mono < q.batchUntil() && q.batchHasSpace())
+}
+
+// renewalInterval is the shortest time between entries that hold nothing but renewals. A holder renews long
+// before its lease ends and does not wait for the reply, so thousands of holders need not cost a commit each.
+// Any other operation takes the pending renewals along at once.
+const renewalInterval = 10 * time.Millisecond
+
+// batchUntil returns the monotonic time until which the pending operations wait for more.
+func (q *sequencer) batchUntil() time.Duration {
+	if q.renewing == len(q.ops) && len(q.admission.keys) == 0 {
+		return max(q.renewalsAt, q.linger.until())
+	}
+	return q.linger.until()
 }
 
 // batchHasSpace reports whether the next entry can hold all pending operations and more.
@@ -190,7 +205,7 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 		wakeBy(q.ledAt + reconnectTime)
 	}
 	if q.pending() && q.shouldDelay() {
-		wakeBy(max(q.linger.until(), q.retryAt))
+		wakeBy(max(q.batchUntil(), q.retryAt))
 	}
 	if deadline, some := q.table.NextDeadline(); some {
 		if q.inflight == 0 && len(q.ops) == 0 {
@@ -227,6 +242,9 @@ func encodedSize(op *fsm.Op) int {
 // proposes it as one entry.
 func (q *sequencer) propose() {
 	n, _ := q.batch()
+	if n > 0 && q.renewing == len(q.ops) {
+		q.renewalsAt = q.mono + renewalInterval
+	}
 	for i := range q.ops[:n] {
 		switch op := &q.ops[i]; op.Kind {
 		case fsm.KindExpire:
@@ -235,6 +253,7 @@ func (q *sequencer) propose() {
 		case fsm.KindRelease, fsm.KindBreak:
 			q.noteEnding(op, &q.recs[i])
 		case fsm.KindKeep:
+			q.renewing--
 			q.setRenewalLease(op, q.proposed+1)
 		}
 	}
@@ -284,8 +303,11 @@ func (q *sequencer) add(op fsm.Op, r record) {
 	if r.key != nil && !r.staleToken {
 		r.key.inflight++
 	}
-	if op.Kind == fsm.KindExpire {
+	switch op.Kind {
+	case fsm.KindExpire:
 		q.expiring++
+	case fsm.KindKeep:
+		q.renewing++
 	}
 	q.built++
 	q.ops = append(q.ops, op)

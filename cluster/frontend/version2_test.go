@@ -174,24 +174,26 @@ func TestKeepNeverShortensALongLease(t *testing.T) {
 		p.send(acquire(1, "k", 0, 10))
 		token := p.next(wire.OpAcquired, 1).Token
 		long := wire.Request{Op: wire.OpKeepExt, Owner: 2, Token: token, LeaseMS: 7_200_000, Text: []byte("k")}
+		start := time.Now()
 		p.send(long, keep(3, "k", token, 1))
 		p.send(keep(4, "k", token, 1))
-		p.send(query(5, "k"))
 		for owner := range uint64(3) {
 			p.next(wire.OpKept, owner+2)
 		}
-		if r := p.next(wire.OpState, 5); r.RemainingMS != long.LeaseMS {
-			t.Fatalf("%d ms remain", r.RemainingMS)
+		remainsFromStart := func(owner uint64) {
+			t.Helper()
+			p.send(query(owner, "k"))
+			if r := p.next(wire.OpState, owner); millis(r.RemainingMS) != 2*time.Hour-time.Since(start) {
+				t.Fatalf("%d ms remain after %v", r.RemainingMS, time.Since(start))
+			}
 		}
+		remainsFromStart(5)
 		for range 10 { // nor do frequent ones prolong it
 			time.Sleep(300 * time.Millisecond)
 			p.send(keep(6, "k", token, 1))
 			p.next(wire.OpKept, 6)
 		}
-		p.send(query(7, "k"))
-		if r := p.next(wire.OpState, 7); r.RemainingMS != long.LeaseMS-3000 {
-			t.Fatalf("%d ms remain after 3 s", r.RemainingMS)
-		}
+		remainsFromStart(7)
 	})
 }
 
