@@ -99,7 +99,7 @@ func TestVersionsOnOneNode(t *testing.T) {
 	c.Closed(replyWait)
 }
 
-// TestBoundsOfVersion2 reaches each bound exactly, is turned away one beyond it, and gets through again once
+// TestBoundsOfVersion2 reaches each bound exactly, is rejected one beyond it, and succeeds again once
 // there is capacity.
 func TestBoundsOfVersion2(t *testing.T) {
 	t.Parallel()

@@ -103,7 +103,7 @@ func frames(reqs ...wire.Request) (b []byte) {
 	return b
 }
 
-// However the input is cut, and so whoever reads it, every request is handled once and in order.
+// Every request is handled once and in order, however the input is split between the poller and the reader.
 func TestPolledSessionKeepsItsOrder(t *testing.T) {
 	for _, maxInflight := range []int{pollRequests + 5, 16_384} {
 		b := overTCP(t, func(c *Config) { c.MaxInflightPerSession = maxInflight })
