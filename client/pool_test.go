@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -23,7 +25,13 @@ func (h slowErrContext) Err() error {
 // call.
 func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		cl, p := newNetwork(t, "a:1").open()
+		var reported atomic.Uint64
+		countAcquires := func(op, _ string, _ time.Duration, _ error) {
+			if op == "acquire" {
+				reported.Add(1)
+			}
+		}
+		cl, p := newNetwork(t, "a:1").open(WithHooks(Hooks{Done: countAcquires}))
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		for token := uint64(1); token <= 50; token++ { // repeat, because sync.Pool may not return the same call
@@ -34,6 +42,10 @@ func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 			case r := <-got:
 				t.Fatalf("acquire %d returned %+v before its answer", token, r)
 			default:
+			}
+			// Acquire waits again after a spurious wakeup, which therefore shows only as an early report.
+			if n := reported.Load(); n != token-1 {
+				t.Fatalf("%d acquires were reported as done, want %d", n, token-1)
 			}
 			p.grant(a, token)
 			r := <-got
