@@ -43,6 +43,25 @@ func (c *Client) Close() {
 		return
 	}
 	c.closed = true
+	c.endLocks()
+	c.abandonCalls()
+	open := c.openCalls
+	c.unlock()
+
+	if open > 0 {
+		awaitAll(closeTimeout, c.idle)
+	}
+	c.terminate()
+	connsClosed := make(chan struct{})
+	go func() {
+		c.closers.Wait()
+		close(connsClosed)
+	}()
+	awaitAll(closeTimeout, connsClosed, c.eventsDone) // a connection's Close or a hook may block, or a hook may have called Close
+}
+
+// endLocks marks the held locks as lost, and releases them if WithReleaseOnClose asks for that. Requires c.mu.
+func (c *Client) endLocks() {
 	now := c.now()
 	locks := slices.DeleteFunc(slices.Collect(maps.Values(c.locks)), (*Lock).revokeHandoff)
 	for _, l := range locks {
@@ -57,6 +76,10 @@ func (c *Client) Close() {
 			}
 		})
 	}
+}
+
+// abandonCalls fails or cancels the calls that Close does not wait for. Requires c.mu.
+func (c *Client) abandonCalls() {
 	c.failWaiting()
 	// The timers are the one place that lists every unsettled acquire, whether it is on a live session, on
 	// a closing one, or granted and not yet collected.
@@ -68,17 +91,10 @@ func (c *Client) Close() {
 			}
 		}
 	}
-	open := c.openCalls
-	c.unlock()
+}
 
-	if open > 0 {
-		t := time.NewTimer(closeTimeout)
-		select {
-		case <-c.idle:
-		case <-t.C:
-		}
-		t.Stop()
-	}
+// terminate ends the sessions, fails the remaining calls, and waits for the goroutines in c.wg.
+func (c *Client) terminate() {
 	c.lock()
 	c.terminated = true
 	for len(c.sessions) > 0 {
@@ -93,17 +109,16 @@ func (c *Client) Close() {
 	c.wg.Wait()
 	c.cfg.dialer.CancelLookups()
 	close(c.stopped)
-	gone := make(chan struct{})
-	go func() {
-		c.closers.Wait()
-		close(gone)
-	}()
-	t := time.NewTimer(closeTimeout)
+}
+
+// awaitAll receives from each channel in turn, for at most timeout in total.
+func awaitAll(timeout time.Duration, channels ...<-chan struct{}) {
+	t := time.NewTimer(timeout)
 	defer t.Stop()
-	for _, ch := range []<-chan struct{}{gone, c.eventsDone} {
+	for _, ch := range channels {
 		select {
 		case <-ch:
-		case <-t.C: // a connection's Close or a hook is blocked, or a hook called Close
+		case <-t.C:
 			return
 		}
 	}
