@@ -297,3 +297,33 @@ func TestRetryFindsEveryEarlierAttempt(t *testing.T) {
 		t.Error("the grant was not released")
 	})
 }
+
+// Attempts that tolerate each other can be granted in one commit, after the last poll of the wait.
+func TestRetryReleasesAnEarlierAttemptGrantedWithTheLast(t *testing.T) {
+	for _, kind := range []AcquireOption{WithLimit(3), WithShared()} {
+		bubble(t, func(t *testing.T) {
+			cl, p, w := openExact(t)
+			got := acquire(t.Context(), cl, "k", kind, WithLease(MaxLease), WithRetry())
+			first := p.expect(wire.OpAcquireExt)
+			_ = p.conn.Close()
+			p = w.reconnected()
+			var last wire.Request
+			for begin := time.Now(); time.Since(begin) < 10*time.Second; {
+				req, _ := p.readSkippingPings()
+				if p.alive(req); req.Op == wire.OpAcquireExt {
+					last = req
+				}
+			}
+			p.grantSlot(last, 8, 1)
+			if r := <-got; r.err != nil {
+				t.Fatal(r.err)
+			}
+			go cl.Close() // as "holdfast acquire" does
+			find := p.expect(wire.OpFind)
+			p.reply(wire.Reply{Op: wire.OpState, Owner: find.Owner, Token: 7, Holder: find.Holder})
+			if req := p.expect(wire.OpRelease); find.Holder != first.Owner || req.Token != 7 {
+				t.Errorf("%+v, then %+v", find, req)
+			}
+		})
+	}
+}

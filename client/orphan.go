@@ -34,14 +34,20 @@ type orphan struct {
 // trackOrphan checks in the background whether an indeterminate acquire was granted, and releases it if so.
 // Requires c.mu.
 func (c *Client) trackOrphan(k *call) {
-	if c.closed || c.orphans >= maxOrphans {
-		return
-	}
-	c.orphans++
 	o := &orphan{c: c, key: k.key, owner: k.owner, until: k.takenUntil}
 	if lease := seconds(k.lease); k.waitSent > MaxWait || lease > MaxLease {
 		o.pollUntil = o.until - lease + 4*orphanPollInterval // a little beyond the latest possible grant
 	}
+	o.track()
+}
+
+// track starts the queries for the orphan. Requires c.mu.
+func (o *orphan) track() {
+	c := o.c
+	if c.closed || c.orphans >= maxOrphans {
+		return
+	}
+	c.orphans++
 	o.handler = o
 	o.onTimer(c.now())
 }

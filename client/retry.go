@@ -118,6 +118,11 @@ func (k *call) endRetries(kind, cause error) {
 		e.call = nil
 		k.c.unschedule(&e.timer)
 		k.takenUntil = max(k.takenUntil, e.takenUntil)
+		if kind == nil && k.limit != 1 { // the earlier attempts may have been granted together with this one
+			for _, owner := range e.owners {
+				(&orphan{c: k.c, key: k.key, owner: owner, until: e.takenUntil}).track()
+			}
+		}
 	}
 	k.c.conclude(k, kind, cause)
 }
