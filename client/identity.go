@@ -88,7 +88,7 @@ func (c *Client) referralBy(from target, peer identity) referral {
 	if peer.version2() {
 		return referral{from.name, peer, peer.oldest == wire.Version}
 	}
-	r := referral{from: from.name, allowV1: c.cfg.clusterName == ""}
+	r := referral{from: from.name, allowV1: !c.cfg.requiresName()}
 	if a := c.addrs[target{name: from.name}]; a != nil && !a.endpoint {
 		r.cluster = a.referral.cluster
 	}
@@ -98,13 +98,16 @@ func (c *Client) referralBy(from target, peer identity) referral {
 // An expectation is what a node must present before the client sends it anything of value.
 type expectation struct {
 	referral
-	name     string // see WithClusterName
-	endpoint bool   // the address is configured, so it needs no referral
+	name         string // see WithClusterName
+	requiresName bool   // a version 1 node needs a referral from a node of that name
+	endpoint     bool   // the address is configured, so it needs no referral
 }
+
+func (c *config) requiresName() bool { return c.clusterName != "" && !c.allowUnnamed }
 
 // expectationFor returns the expectation for the node at t. Requires c.mu.
 func (c *Client) expectationFor(t target) expectation {
-	e := expectation{name: c.cfg.clusterName}
+	e := expectation{name: c.cfg.clusterName, requiresName: c.cfg.requiresName()}
 	if a := c.addrs[target{name: t.name}]; a != nil {
 		e.referral, e.endpoint = a.referral, a.endpoint
 	}
@@ -128,7 +131,7 @@ func (e expectation) check(peer identity) error {
 	case peer.version2():
 	case e.allowV1:
 		return nil
-	case e.name != "":
+	case e.requiresName:
 		return unsupported(fmt.Sprintf("the node speaks only protocol version 1, so it cannot confirm that it belongs to cluster %q; "+
 			"upgrade it, or connect without a cluster name", e.name))
 	case e.cluster.version2():
@@ -205,11 +208,27 @@ func (c *Client) checkDowngrade() (err error) {
 	return err
 }
 
+// isUnnamed reports whether peer is accepted without the name that the client expects. Requires c.mu.
+func (c *Client) isUnnamed(peer identity) bool {
+	return !peer.version2() && c.cfg.clusterName != "" && c.cfg.allowUnnamed
+}
+
+// checkUnnamed returns an error if an endpoint other than the unnamed leader at t belongs to the wrong cluster.
+// Requires c.mu.
+func (c *Client) checkUnnamed(t target) error {
+	for u, a := range c.addrs {
+		if u != t && a.endpoint && isWrongCluster(a.err) {
+			return wrongCluster("the node speaks only protocol version 1, and %s belongs to another cluster than %q", u, c.cfg.clusterName)
+		}
+	}
+	return nil
+}
+
 // awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
 // Replacing a known cluster may end all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
 // and unlocks it while waiting.
 func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
-	if !c.isNew(peer) && !c.isDowngrade(peer) {
+	if !c.isNew(peer) && !c.isDowngrade(peer) && !c.isUnnamed(peer) {
 		return
 	}
 	timeout := agreementTimeout
@@ -245,6 +264,11 @@ func (c *Client) hasUntriedEndpoint() bool {
 func (c *Client) admit(t target, peer identity) error {
 	if c.isDowngrade(peer) {
 		if err := c.checkDowngrade(); err != nil {
+			return err
+		}
+	}
+	if c.isUnnamed(peer) {
+		if err := c.checkUnnamed(t); err != nil {
 			return err
 		}
 	}

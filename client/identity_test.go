@@ -163,6 +163,52 @@ func TestClusterName(t *testing.T) {
 	}
 }
 
+// The follower is slower than the leader, and is an endpoint or the only way to it.
+func TestClusterNameIfKnown(t *testing.T) {
+	stagingUpgrading := identity{name: "staging", id: staging.id, oldest: wire.Version}
+	for name, c := range map[string]struct {
+		follower, leader identity
+		want             error
+	}{
+		"right":                    {prod, prod, nil},
+		"wrong":                    {staging, staging, ErrWrongCluster},
+		"version 1":                {version1, version1, nil},
+		"rolling upgrade":          {upgrading, version1, nil},
+		"only the follower is new": {stagingUpgrading, version1, ErrWrongCluster},
+		"only the leader is new":   {version1, stagingUpgrading, ErrWrongCluster},
+	} {
+		for _, endpoints := range []string{"a:1", "a:1,b:1", "a:1,b:1,down:1"} {
+			t.Run(name+"/"+endpoints, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					w := newNetwork(t)
+					w.runAs("a:1", c.follower, redirectTo("b:1"))
+					w.set("a:1", func(n *node) { n.delay = 50 * time.Millisecond })
+					w.runAs("b:1", c.leader, obliging)
+					if _, _, err := w.timeOpen(endpoints, WithClusterNameIfKnown("prod")); !errors.Is(err, c.want) {
+						t.Errorf("got %v, want %v", err, c.want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestClusterNameIsCheckedOnceKnown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.runAs("a:1", version1, obliging)
+		cl, _, err := w.timeOpen("a:1", WithClusterNameIfKnown("prod"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		w.runAs("a:1", staging, obliging)
+		disconnect(cl)
+		_, err = cl.TryAcquire(t.Context(), "k")
+		wantErr(t, err, ErrWrongCluster)
+	})
+}
+
 // The slower endpoint counts too, whether it is a leader or not.
 func TestEndpointsOfTwoClusters(t *testing.T) {
 	for _, slow := range []func(wire.Request) wire.Reply{obliging, redirectTo("")} {

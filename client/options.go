@@ -43,6 +43,7 @@ type config struct {
 	tls            func() (*tls.Config, error)
 	label          string
 	clusterName    string
+	allowUnnamed   bool                   // see WithClusterNameIfKnown
 	secret         func() (string, error) // nil if there is no secret
 	log            *slog.Logger
 	hasLogger      bool                 // WithLogger was given
@@ -104,7 +105,16 @@ func WithLabel(label string) Option { return func(c *config) { c.label = label }
 // nodes); see [ErrWrongCluster]. A node that speaks only protocol version 1 cannot present a name. It is used
 // only while a newer node of the cluster redirects to it, and otherwise the error is [ErrUnsupported]. An empty
 // name accepts any cluster.
-func WithClusterName(name string) Option { return func(c *config) { c.clusterName = name } }
+func WithClusterName(name string) Option {
+	return func(c *config) { c.clusterName, c.allowUnnamed = name, false }
+}
+
+// WithClusterNameIfKnown is like [WithClusterName], for a cluster that may not have been upgraded yet. It also
+// accepts a leader that speaks only protocol version 1, unless an endpoint presents another name. The name is
+// then unchecked, and [Client.Cluster] is empty.
+func WithClusterNameIfKnown(name string) Option {
+	return func(c *config) { c.clusterName, c.allowUnnamed = name, true }
+}
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
 // client logs nothing, except for one warning to [slog.Default] if it cannot read the kernel's clocks. A
