@@ -257,6 +257,9 @@ func (a *app) measure(ctx context.Context, cfg benchConfig) (benchResult, error)
 		return result, err
 	}
 	defer background.Close()
+	if err := a.checkUnnamedCluster(ctx, background, cfg.endpoints); err != nil {
+		return result, err
+	}
 	if cfg.idle > 0 {
 		report("opening %d sessions", cfg.idle)
 		closeAll, err := bench.Idle(ctx, cfg.idle, func(ctx context.Context) (*client.Client, error) {

@@ -98,6 +98,12 @@ func clarifyTLSError(err error) error {
 func (a *app) dialUntil(ctx context.Context, endpoints []string, until time.Time, opts ...client.Option) (*client.Client, error) {
 	for notified := false; ; notified = true {
 		cl, err := dial(ctx, endpoints, opts...)
+		if err == nil {
+			if err = a.checkUnnamedCluster(ctx, cl, endpoints); err != nil {
+				cl.Close()
+				return nil, err
+			}
+		}
 		left := time.Until(until)
 		if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrWrongAddress) || left <= 0 {
 			return cl, err

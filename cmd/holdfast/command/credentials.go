@@ -20,6 +20,8 @@ type credentials struct {
 	files       secure.Files
 	secretFile  string // a file keeps the secret out of process listings
 	clusterName string // the only cluster that a lock command may use; see target for operator commands
+	nameIsFlag  bool   // clusterName is not from the environment; see checkUnnamedCluster
+	fromNode    bool   // files are those of defaultToNode
 
 	dialer *adminDialer
 }
@@ -58,8 +60,16 @@ func (c *credentials) defaultToNode(getenv func(string) string) {
 	}
 	// A user who shares the node's variables may be unable to read its key.
 	if _, err := secure.Caller(node); err == nil && node.Cert != "" {
-		c.files = node
+		c.files, c.fromNode = node, true
 	}
+}
+
+// given returns the credentials without those of defaultToNode, which are valid only for the client port.
+func (c credentials) given() *credentials {
+	if c.fromNode {
+		c.files = secure.Files{}
+	}
+	return &c
 }
 
 // plaintextSecret reports whether a secret would be sent without TLS, to an unverified server.
@@ -131,8 +141,10 @@ func (c *credentials) clientOptions() (opts []client.Option, err error) {
 			return secret, nil
 		}))
 	}
-	if c.clusterName != "" {
+	if c.nameIsFlag {
 		opts = append(opts, client.WithClusterName(c.clusterName))
+	} else {
+		opts = append(opts, client.WithClusterNameIfKnown(c.clusterName))
 	}
 	if c.files.Given() {
 		files := c.files

@@ -51,7 +51,7 @@ func (a *app) childEnviron(r *lockRequest, grants map[string]grantID, endpoints 
 		}
 	}
 	// Pass on the credentials, so that the child's own holdfast calls use TLS if we did.
-	c := a.credentials
+	c := a.credentials.given()
 	for _, file := range [][2]string{{"TLS_CA", c.files.CA}, {"TLS_CERT", c.files.Cert}, {"TLS_KEY", c.files.Key}, {"SECRET_FILE", c.secretFile}} {
 		if path, err := filepath.Abs(file[1]); err == nil && file[1] != "" && file[1] != secure.SystemCAs {
 			file[1] = path // the child may change its working directory

@@ -211,6 +211,7 @@ func (a *app) load(t *settings.Table) error {
 	}
 	if t.Has("endpoints") {
 		a.credentials.defaultToNode(a.getenv)
+		a.credentials.nameIsFlag = t.FromFlag("cluster-name")
 	}
 	return a.credentials.check(t)
 }

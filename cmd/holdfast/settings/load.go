@@ -145,6 +145,12 @@ func (t *Table) Assumed(name string) bool {
 	return s != nil && !s.given
 }
 
+// FromFlag reports whether the command line sets the setting.
+func (t *Table) FromFlag(name string) bool {
+	s := t.lookup(name)
+	return s != nil && s.flagText != nil
+}
+
 // Has reports whether the table declares the setting.
 func (t *Table) Has(name string) bool { return t.lookup(name) != nil }
 
