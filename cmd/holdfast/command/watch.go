@@ -2,13 +2,22 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+)
+
+const (
+	// contactInterval is the time between the pings with which watch checks its contact with the leader.
+	contactInterval = time.Second
+	// contactTimeout is how long a ping may go unanswered. It outlasts an ordinary failover.
+	contactTimeout = 2 * time.Second
 )
 
 func (a *app) newWatch() *cobra.Command {
@@ -20,9 +29,12 @@ func (a *app) newWatch() *cobra.Command {
 they change, until interrupted. With -o json each line is an object with the
 fields of "holdfast query" and the time.
 
-watch continues through leader changes and outages. It reports states, not
-events: a holder that comes and goes quickly may be skipped. Renewals and
-waiters do not count as changes.`,
+watch reports states, not events: a holder that comes and goes quickly may be
+skipped. Renewals and waiters do not count as changes.
+
+It continues through leader changes and outages. After 2 to 3 seconds without a
+leader it warns on stderr that its last line may be out of date, and it says so
+when it has a leader again.`,
 		Example: `  holdfast watch db/primary
   holdfast watch db/primary -o json | jq --unbuffered -r '.holders[0].value'`,
 		Args: exactArgs("KEY"),
@@ -34,6 +46,11 @@ waiters do not count as changes.`,
 			return err
 		}
 		return a.withClient(cmd.Context(), *endpoints, func(ctx context.Context, cl *client.Client) error {
+			var monitor sync.WaitGroup
+			defer monitor.Wait()
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			monitor.Go(func() { a.reportOutages(ctx, cl.Ping) })
 			for holders, err := range cl.Watch(ctx, args[0]) {
 				if err != nil {
 					return err
@@ -46,6 +63,33 @@ waiters do not count as changes.`,
 		})
 	}
 	return cmd
+}
+
+// reportOutages says on stderr when the leader stops answering and when it answers again, until ctx is done.
+// Client.Watch is silent during an outage, which looks the same as a key that does not change.
+func (a *app) reportOutages(ctx context.Context, ping func(context.Context) error) {
+	for lost := false; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(contactInterval):
+		}
+		attempt, cancel := context.WithTimeout(ctx, contactTimeout)
+		err := ping(attempt)
+		cancel()
+		switch now := time.Now().Format(time.TimeOnly); {
+		case ctx.Err() != nil || lost == (err != nil):
+		case lost:
+			a.warnf("%s: contact with the cluster is restored", now)
+		default:
+			why := "no reply from the leader"
+			if failed, ok := errors.AsType[*client.Error](err); ok && failed.Cause != nil {
+				why = failed.Cause.Error()
+			}
+			a.warnf("%s: lost contact with the cluster, so the last line may be out of date; retrying: %s", now, why)
+		}
+		lost = err != nil
+	}
 }
 
 func (a *app) printWatched(out, key string, holders client.Holders) error {
