@@ -88,7 +88,10 @@ func TestAtLeastDelaysOnlyTheReleaseOfUsedKeys(t *testing.T) {
 	if err := run(); !errors.Is(err, client.ErrTimeout) {
 		t.Fatalf("got %v, want a timeout", err)
 	}
-	if err := errors.Join(s.ReleaseTokenAfter(ctx, second, other.Token(), 0), run()); err != nil {
+	if err := s.ReleaseTokenAfter(ctx, second, other.Token(), 0); err != nil && !errors.Is(err, client.ErrRepeated) { // a slow node causes a retry
+		t.Fatal(err)
+	}
+	if err := run(); err != nil {
 		t.Fatalf("the failed call left a key taken: %v", err)
 	}
 	if holders, err := s.Holders(ctx, first); err != nil || len(holders.List) != 1 || !holders.List[0].Released {

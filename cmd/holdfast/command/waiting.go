@@ -16,7 +16,7 @@ const (
 	// noticeDelay is how long a wait on a terminal stays silent.
 	noticeDelay = time.Second
 	// lookupTimeout bounds a query that only improves a message.
-	lookupTimeout = time.Second
+	lookupTimeout = 3 * time.Second
 	// namedHolders is the number of holders that a message names.
 	namedHolders = 3
 )
@@ -66,13 +66,13 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 	keys := slices.Compact(slices.Sorted(slices.Values(w.request.keys))) // the order of AcquireAll
 	for announced := -1; announced < len(keys)-1; {
+		next := int(w.granted.Load())
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(noticeDelay):
 		}
-		next := int(w.granted.Load())
-		if next <= announced || next >= len(keys) || time.Until(w.until) < noticeDelay/2 {
+		if next != int(w.granted.Load()) || next <= announced || next >= len(keys) || time.Until(w.until) < noticeDelay/2 {
 			continue
 		}
 		announced = next
