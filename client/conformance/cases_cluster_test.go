@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -32,13 +33,16 @@ var clusterCases = []testCase{
 		a := c.acquire(command{Key: "k", WaitMS: long, LeaseMS: 3000})
 		a.succeeds()
 		c.pause()
-		successor := cluster.Obtain("k", 255)
+		const lease = 20 // short enough for Obtain to outwait a grant that an election has lost
+		successor, obtained := cluster.Obtain("k", lease), time.Now()
 		check := c.send("check", command{Target: a.ID})
 		c.resume()
 		c.require(!check.succeeds().Held, "the lock counts as held although the key has been granted again")
 		a.awaitLoss()
 		a.release(0).reply()
-		c.require(cluster.Query("k").Token == successor, "the former holder released its successor's grant")
+		holder := cluster.Query("k").Token
+		c.assume(time.Since(obtained) < lease*time.Second/2, "the successor's lease may have expired")
+		c.require(holder == successor, "the former holder released its successor's grant")
 	}},
 	{"arguments:real-cluster", func(c *trial) {
 		cluster := c.realCluster()
@@ -59,7 +63,10 @@ var clusterCases = []testCase{
 		w.lists()
 		primary := c.acquire(command{Key: "primary", Value: `db1:5432 "é"`})
 		want := []adapter.Holder{{Token: primary.succeeds().Token, Value: primary.Value}}
-		got := w.succeeds().Holders
+		var got []adapter.Holder
+		for len(got) == 0 { // a new leader may repeat the empty list
+			got = w.succeeds().Holders
+		}
 		c.require(slices.Equal(got, want), "the watch lists %v, want %v", got, want)
 
 		waiter := c.acquire(command{Key: "primary", WaitMS: long})

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -51,8 +52,15 @@ var connectCases = []testCase{
 	}},
 	{"bad-secret:one-node", func(c *trial) {
 		stale, n := c.node(leaderless, func(c *script.Config) { c.BadSecret = true }), c.node(leaderless)
-		elected := time.AfterFunc(time.Second, func() { n.Set(leader) })
-		defer elected.Stop()
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		go func() { // the election follows the refusal, however late the client connects
+			for ctx.Err() == nil && len(stale.Requests("U")) == 0 {
+				time.Sleep(5 * time.Millisecond)
+			}
+			time.Sleep(time.Second)
+			n.Set(leader)
+		}()
 		c.open(command{Secret: secret}, stale, n)
 		c.hold(n, "k", long, 7)
 	}},

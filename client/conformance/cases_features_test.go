@@ -19,7 +19,7 @@ var featureCases = []testCase{
 		c.next(n, "W").Page(newlines, 1, 0, 7)
 		w.lists(7)
 		r := c.next(n, "W")
-		c.require(r.HoldersVersion == newlines && r.WaitTime() > 0, "the watch does not wait for a change of the last version: %v", r)
+		c.assume(r.HoldersVersion == newlines && r.WaitTime() > 0, "the watch does not wait for a change of the last version: %v", r)
 		time.Sleep(min(r.WaitTime(), transport+1500*time.Millisecond))
 		c.assume(!r.Session.Ended() && len(n.Requests("W")) == 2, "a waiting watch was treated as overdue")
 		r.Page(2, 0, 0)

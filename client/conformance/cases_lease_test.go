@@ -153,6 +153,8 @@ var leaseCases = []testCase{
 		a, _ := c.hold(n, "k", long, 7)
 		release := a.release(0)
 		c.next(n, "R").Answer(wire.OpNotHeld)
+		c.await("the result", release.done)
+		c.assume(len(n.Requests("R")) == 1, "the release was repeated, so N may mean that it succeeded")
 		release.fails(adapter.NotHeld)
 	}},
 }

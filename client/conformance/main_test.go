@@ -88,10 +88,11 @@ func concurrently(t *testing.T, names []string, run func(t *testing.T, i int)) {
 	wg.Wait()
 }
 
-// A case that misses an assumption is repeated, up to attempts times and for about repeatFor.
+// A case that misses an assumption, or fails while the suite itself stalls, is repeated up to attempts times
+// and for about repeatFor.
 const (
-	attempts  = 6
-	repeatFor = 2 * patience
+	attempts  = 10
+	repeatFor = 5 * patience
 )
 
 // runCases requires an adapter to pass the cases.

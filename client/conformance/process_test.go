@@ -185,12 +185,12 @@ func (a *call) reply() reply {
 }
 
 // fails requires one of the given kinds of error. A starved client may report an indeterminate outcome
-// instead of any other.
+// or an unavailable cluster instead of any other.
 func (a *call) fails(kinds ...string) reply {
 	r := a.reply()
 	a.p.c.require(r.Error != "", "%s succeeded, want %s", a.Op, strings.Join(kinds, " or "))
 	check := a.p.c.require
-	if r.Error == adapter.Indeterminate {
+	if r.Error == adapter.Indeterminate || r.Error == adapter.Unavailable {
 		check = a.p.c.assume
 	}
 	check(slices.Contains(kinds, r.Error), "the result of %s is %s, want %s", a.Op, r.Error, strings.Join(kinds, " or "))

@@ -49,11 +49,17 @@ type failure struct {
 // try runs a case once and returns its failure, or nil.
 func try(t *testing.T, command string, tc testCase) (f *failure) {
 	c := &trial{t: t, command: command, start: time.Now(), taken: map[*script.Request]bool{}}
+	longestStall := watchStalls()
 	defer func() {
+		stall := longestStall()
 		switch r := recover().(type) {
 		case nil:
 		case *failure:
 			f = r
+			if stall > stallLimit {
+				c.logf("the suite itself stalled for %v during this run", stall)
+				f.repeat = true
+			}
 			f.transcript = c.tail()
 		default:
 			panic(r)
