@@ -168,6 +168,18 @@ def test_acquire_that_met_a_full_buffer_is_never_sent_late(world: World) -> None
     assert type(call.task.error) is holdfast.Unavailable and world.ops == ""
 
 
+def test_http_reply_from_a_known_cluster_is_an_outage(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.acquire()
+    world.reply("T")
+    world.hang_up()
+    with monkeypatch.context() as patch:  # as a proxy without a backend answers
+        patch.setattr(world, "write", lambda link, *_: world.events.append(lambda: link.received(b"HTTP/1.1 503")))
+        call = world.acquire()
+        world.advance(2)
+    world.advance(1)
+    assert not call.task.done and world.ops == "AX"
+
+
 def test_abandoned_grant_is_released_without_its_delay(world: World) -> None:
     call = world.acquire(at_least=60)
     world.reply("A", 7, 0)

@@ -12,6 +12,7 @@ import type { Expectation, Identity } from "./identity";
 import type { Session } from "./session";
 import { aborted, at, backoff, now, until } from "./time";
 import type { Cancel, Signals } from "./time";
+import { WrongPortError } from "./wire";
 
 const AGREEMENT_MS = 200;
 const MAX_BACKOFF_MS = 400;
@@ -256,8 +257,9 @@ export class Cluster {
   /** Reports whether every node has given an answer that more polling will not change. */
   #hopeless(): boolean {
     const polls = [...this.#search?.polls.values() ?? []];
-    return polls.length > 0 &&
-      polls.every(({ error }) => error instanceof RefusedError || (error instanceof WrongClusterError && !this.identity));
+    return polls.length > 0 && polls.every(({ error }) => error instanceof RefusedError ||
+      (error instanceof WrongClusterError && !this.identity) ||
+      (error instanceof WrongPortError && !this.#current)); // after a session, it may be a proxy's report of an outage
   }
 
   /** Returns the error of a search that has failed, with each node's answer. */
@@ -268,7 +270,7 @@ export class Cluster {
     let Kind: new (message: string, options: ErrorOptions) => Error = UnavailableError;
     if (find(WrongClusterError)) Kind = WrongClusterError;
     else if (find(UnsupportedError)) Kind = UnsupportedError;
-    else if (this.#hopeless()) Kind = RefusedError;
+    else if (find(RefusedError) && this.#hopeless()) Kind = RefusedError;
     return new Kind(`no leader is available (${[...answers].join("; ") || "no node was tried in time"})`, { cause: polls[0]?.error });
   }
 }

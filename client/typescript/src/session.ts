@@ -10,7 +10,7 @@ import { messageOf, refusal } from "./errors";
 import type { Identity } from "./identity";
 import { at, now } from "./time";
 import type { Cancel } from "./time";
-import { ANSWERS, Decoder, encode } from "./wire";
+import { ANSWERS, Decoder, encode, WrongPortError } from "./wire";
 import type { Reply, Request } from "./wire";
 
 const PING_AFTER_MS = 500;
@@ -213,7 +213,7 @@ export class Session {
     try {
       this.#decoder.push(data, (reply) => this.#dispatch(reply));
     } catch (cause) {
-      this.close(new Error(`invalid reply: ${messageOf(cause)}`, { cause }));
+      this.close(cause instanceof WrongPortError ? cause : new Error(`invalid reply: ${messageOf(cause)}`, { cause }));
     }
     if (this.#retired) this.retire();
   }

@@ -116,6 +116,16 @@ function expect(condition: boolean, problem: string): asserts condition {
   if (!condition) throw new Error(problem);
 }
 
+/** The server answered in HTTP. */
+export class WrongPortError extends Error {
+  constructor() {
+    super("this port speaks HTTP, so it is probably the admin port or the HTTP API: use the client port (7420 by default)");
+  }
+}
+
+/** No valid reply starts like this, because the version in an `H` is 1. */
+const HTTP = new TextEncoder().encode("HTTP/");
+
 /** Splits a byte stream into replies. */
 export class Decoder {
   #rest?: Uint8Array;
@@ -123,6 +133,7 @@ export class Decoder {
   /** Delivers the replies that the chunk completes. It throws at the first invalid one. */
   push(chunk: Uint8Array, deliver: (reply: Reply) => void): void {
     const data = this.#rest ? Buffer.concat([this.#rest, chunk]) : chunk;
+    if (HTTP.every((byte, i) => data[i] === byte)) throw new WrongPortError();
     let start = 0;
     while (start < data.length) {
       const op = String.fromCharCode(data[start] ?? 0);

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
 from . import options, wire
-from .link import DIAL_TIMEOUT, Identity, Link, Rejected, Request, refusal
+from .link import DIAL_TIMEOUT, Identity, Link, Rejected, Request, WrongPort, refusal
 from .scheduler import Steps, Task, log
 
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ class Discovery:
         self.addresses = {name: Address(name, True) for name in self.config.endpoints}
         self.cluster = Identity()  # the latest one with an ID
         self.leader = Identity()
+        self.reached = False  # a leader, at any time
         self.began: float | None = None  # start of the search in progress
 
     def search(self) -> None:
@@ -73,7 +74,9 @@ class Discovery:
         return Unavailable(f"no leader reachable: {detail}")
 
     def _hopeless(self) -> bool:
-        return all(isinstance(a.error, (Refused, Rejected, WrongCluster)) for a in self.addresses.values())
+        # Once a leader has been reached, an HTTP reply may be a proxy's report of an outage.
+        return all(isinstance(a.error, (Refused, Rejected, WrongCluster))
+                   or isinstance(a.error, WrongPort) and not self.reached for a in self.addresses.values())
 
     def follow(self, link: Link) -> None:
         """Learn the leader's address, and what to expect there, from a redirect on link."""
@@ -176,7 +179,7 @@ class Discovery:
                 engine.replace_cluster(f"the endpoints now belong to {peer}, which has replaced {self.cluster}",
                                        renamed=peer.name != self.cluster.name)
             self.cluster = peer
-        self.leader = peer
+        self.leader, self.reached = peer, True
 
     def _expected(self, address: Address) -> Identity:
         if address.endpoint:

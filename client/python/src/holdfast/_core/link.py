@@ -30,6 +30,10 @@ class Rejected(Unavailable):
     """A connection failed in a way that another attempt will not change, such as a bad certificate."""
 
 
+class WrongPort(Unavailable):
+    """The address is not a client port."""
+
+
 @dataclass(frozen=True)
 class Identity:
     """What a node presents in its welcome. All zero for a node with only version 1."""
@@ -114,6 +118,8 @@ class Link:
         try:
             for reply in self._decoder.feed(data):
                 self._dispatch(reply)
+        except wire.HTTPReply as error:
+            self.close(WrongPort(str(error)))
         except wire.ProtocolError as error:
             self.close(Unavailable(str(error)))
         except Refused as error:

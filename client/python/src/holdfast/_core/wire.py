@@ -32,6 +32,10 @@ class ProtocolError(Exception):
     """The peer sent something that is not a valid reply."""
 
 
+class HTTPReply(ProtocolError):
+    """The peer answered in HTTP."""
+
+
 @dataclass(frozen=True, slots=True)
 class Holder:
     """One grant of a key."""
@@ -68,6 +72,9 @@ class Decoder:
 
     def feed(self, data: bytes) -> Iterator[Reply]:
         data, start = self._rest + data, 0
+        if data.startswith(b"HTTP/"):  # never a valid reply, because the version in an H is 1
+            raise HTTPReply("this port speaks HTTP, so it is probably the admin port or the HTTP API: "
+                            "use the client port (7420 by default)")
         while start < len(data):
             if data[start] not in _REPLIES:
                 raise ProtocolError(f"not a holdfast reply: {data[start:start + 16]!r}; is this the client port?")
