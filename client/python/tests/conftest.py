@@ -8,8 +8,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import TypeVar
 
 import pytest
 
@@ -18,13 +19,18 @@ import holdfast
 PROJECT = Path(__file__).resolve().parents[1]
 ROOT = PROJECT.parents[1]
 BINARY = ROOT / "bin" / "holdfast"
+PORTS = ["client", "peer", "admin", "http"]  # of a node, in the order of their numbers
+SLOW_DISK = ["--store-timeout", "60s"]
+
+T = TypeVar("T")
 
 
-def until(condition: Callable[[], object], timeout: float = 30) -> None:
+def until(condition: Callable[[], T], timeout: float = 30) -> T:
     deadline = time.monotonic() + timeout
-    while not condition():
+    while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never held"
         time.sleep(0.01)
+    return result
 
 
 def free_base_port() -> int:
@@ -40,22 +46,24 @@ def free_base_port() -> int:
 
 
 class Cluster:
-    def __init__(self, directory: Path) -> None:
-        base = free_base_port()
+    def __init__(self, directory: Path, size: int) -> None:
+        self.base = base = free_base_port()
         self.data = directory / "data"
         self.flags = ["--base-port", str(base), "--data-dir", str(self.data)]
-        self.endpoints = [f"127.0.0.1:{base + 10 * n}" for n in range(3)]
+        self.endpoints = [f"127.0.0.1:{base + 10 * n}" for n in range(size)]
 
     def kill(self, node: int) -> None:
         subprocess.run([BINARY, "dev", "stop", f"n{node + 1}", "--signal", "KILL", *self.flags], check=True, timeout=60)
 
+    def leads(self, node: int) -> bool:
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.base + 10 * node), 10) as sock:
+            sock.sendall(b"P" + bytes(7) + b"\1\n")
+            return sock.recv(1) == b"P"
+        return False
+
     def leader(self) -> int:
-        for node, endpoint in enumerate(self.endpoints):
-            with socket.create_connection(("127.0.0.1", int(endpoint.split(":")[1])), 10) as sock:
-                sock.sendall(b"P" + bytes(7) + b"\1\n")
-                if sock.recv(1) == b"P":
-                    return node
-        raise AssertionError("no leader")
+        """Wait until a node leads, and return its index."""
+        return until(lambda: [node for node in range(len(self.endpoints)) if self.leads(node)], 60)[0]
 
     def python(self, source: str, *args: str) -> "subprocess.Popen[str]":
         """Start a program in which `client` is a client of this cluster."""
@@ -65,23 +73,36 @@ class Cluster:
 
 
 @contextmanager
-def start_cluster(directory: Path, *args: str) -> Iterator[Cluster]:
+def running(output: Path, args: list[str], ready: Callable[[], bool]) -> Iterator[None]:
     assert BINARY.exists(), "run make build first"
-    cluster, output = Cluster(directory), directory / "output"
     with output.open("w") as log:
-        dev = subprocess.Popen([BINARY, "dev", *cluster.flags, *args], stdout=log, stderr=log)
+        process = subprocess.Popen([BINARY, *args], stdout=log, stderr=log)
     try:
-        until(lambda: "is ready" in output.read_text() or dev.poll() is not None, 60)
-        assert dev.poll() is None, output.read_text()
-        yield cluster
+        until(lambda: ready() or process.poll() is not None, 120)
+        assert process.poll() is None, output.read_text()
+        yield
     finally:
-        dev.terminate()
-        dev.wait()
+        process.terminate()
+        process.wait()
+
+
+@contextmanager
+def start_cluster(directory: Path, *serve_flags: str, tls: bool = False) -> Iterator[Cluster]:
+    """Start three nodes, whose timeouts outlast the pauses of a busy machine."""
+    cluster, output = Cluster(directory, 3), directory / "output"
+    args = ["dev", *cluster.flags, f"--tls={tls}", "--", "--heartbeat-timeout", "2s", *SLOW_DISK, *serve_flags]
+    with running(output, args, lambda: "is ready" in output.read_text()):
+        yield cluster
 
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with start_cluster(tmp_path_factory.mktemp("cluster")) as cluster:
+    """A single node, which no election can disturb."""
+    directory = tmp_path_factory.mktemp("cluster")
+    cluster = Cluster(directory, 1)
+    args = ["serve", "--node-id", "n1", "--data-dir", str(cluster.data), f"--peers=n1=127.0.0.1:{cluster.base + 1}",
+            *(f"--{port}-addr=127.0.0.1:{cluster.base + i}" for i, port in enumerate(PORTS)), *SLOW_DISK]
+    with running(directory / "output", args, lambda: cluster.leads(0)):
         yield cluster
 
 

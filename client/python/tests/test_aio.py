@@ -15,7 +15,7 @@ from holdfast import aio
 def with_client(test: Callable[[aio.Client, str], Awaitable[None]]) -> Callable[[Cluster, str], None]:
     def run(cluster: Cluster, key: str) -> None:
         async def main() -> None:
-            async with asyncio.timeout(120), aio.Client(cluster.endpoints) as client:
+            async with asyncio.timeout(300), aio.Client(cluster.endpoints) as client:
                 await test(client, key)
 
         asyncio.run(main())
@@ -35,7 +35,7 @@ def test_same_api(name: str) -> None:
 @with_client
 async def test_thousands_of_calls_in_flight(client: aio.Client, key: str) -> None:
     async def work(n: int) -> int:
-        async with client.lock(f"{key}/{n % 500}", value="v" * 1024, lease=60) as lock:
+        async with client.lock(f"{key}/{n % 500}", value="v" * 1024, wait=200, lease=200) as lock:
             return lock.token
 
     assert len(set(await asyncio.gather(*map(work, range(3000))))) == 3000
@@ -63,8 +63,8 @@ async def test_cancellation_at_any_await_leaves_no_orphan(client: aio.Client, ke
 async def test_blocked_loop_finds_the_lock_lost(client: aio.Client, key: str) -> None:
     losses: asyncio.Queue[holdfast.LockLost] = asyncio.Queue()
     with pytest.raises(holdfast.LockLost):
-        async with client.lock(key, lease=1, on_lost=losses.put) as lock:
-            time.sleep(1)
+        async with client.lock(key, lease=3, on_lost=losses.put) as lock:
+            time.sleep(3)
             assert not lock.held and lock.lost.is_set()
     assert "not renewed" in str(await losses.get())
 
@@ -81,7 +81,7 @@ async def test_campaign_cancels_a_deposed_leader(client: aio.Client, key: str) -
             await asyncio.Future()
         return len(terms)
 
-    assert await client.campaign(key, lead, lease=3, value="me") == 2
+    assert await client.campaign(key, lead, value="me") == 2
 
 
 @with_client

@@ -10,7 +10,7 @@ from holdfast import Client
 
 def finish(process: "subprocess.Popen[str]") -> str:
     try:
-        output, _ = process.communicate(timeout=120)
+        output, _ = process.communicate(timeout=300)
     finally:
         process.kill()
     assert process.returncode == 0

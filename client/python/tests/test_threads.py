@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from conftest import Cluster, start_cluster, until
+from conftest import PORTS, Cluster, start_cluster, until
 
 import holdfast
 from holdfast import Client
@@ -73,7 +73,7 @@ def test_several_keys_fail_and_are_lost_together(client: Client, key: str) -> No
     a, b = key + "/a", key + "/b"
     with client.lock(b), pytest.raises(holdfast.Timeout):
         client.acquire_all([b, a], wait=0)
-    with pytest.raises(holdfast.LockLost), client.lock_all([b, a, b], lease=3) as locks:
+    with pytest.raises(holdfast.LockLost), client.lock_all([b, a, b], lease=600) as locks:
         client.release(b, locks.tokens[b])
         assert locks.lost.wait(30) and not locks.held
     until(lambda: not client.holders(a))
@@ -90,12 +90,12 @@ def test_leaving_a_broken_lock_raises_but_hides_no_exception(client: Client, key
 
 def test_loss_callbacks_may_block_or_raise(client: Client, key: str, caplog: pytest.LogCaptureFixture) -> None:
     blocked, unblock = threading.Event(), threading.Event()
-    client.acquire(key + "/blocks", lease=1, renew=False, on_lost=lambda _: (blocked.set(), unblock.wait()))
+    client.acquire(key + "/blocks", lease=3, renew=False, on_lost=lambda _: (blocked.set(), unblock.wait()))
     assert blocked.wait(30)
-    with client.lock(key, lease=3) as lock:
-        client.acquire(key + "/raises", lease=1, renew=False, on_lost=lambda _: 1 / 0)
+    with client.lock(key, lease=6) as lock:
+        client.acquire(key + "/raises", lease=3, renew=False, on_lost=lambda _: 1 / 0)
         until(lambda: "ZeroDivisionError" in caplog.text)
-        assert not lock.lost.wait(2.5)
+        assert not lock.lost.wait(3.5)  # beyond its first lease
     assert not lock.lost.wait() and not lock.held
     unblock.set()
 
@@ -140,7 +140,7 @@ def test_campaign_goes_on_after_a_loss(client: Client, key: str) -> None:
             assert lock.expiring.wait(30)
         return len(terms)
 
-    assert client.campaign(key, lead, lease=3, value="me") == 2
+    assert client.campaign(key, lead, value="me") == 2
 
 
 def test_wrong_cluster_name(cluster: Cluster) -> None:
@@ -148,12 +148,26 @@ def test_wrong_cluster_name(cluster: Cluster) -> None:
         pass
 
 
+@pytest.mark.parametrize("port", ["admin", "http"])
+def test_wrong_port_is_named_without_waiting(cluster: Cluster, port: str) -> None:
+    began = time.monotonic()
+    with pytest.raises(holdfast.Unavailable, match=r"speaks HTTP.*use the client port \(7420"):
+        Client(f"127.0.0.1:{cluster.base + PORTS.index(port)}").acquire("k", wait=30)
+    assert time.monotonic() - began < 30
+
+
+def test_wrong_port_does_not_hide_a_right_one(cluster: Cluster) -> None:
+    with Client([f"127.0.0.1:{cluster.base + PORTS.index('admin')}", *cluster.endpoints]):
+        pass
+
+
 def test_holder_and_waiter_outlast_a_failover(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster, Client(cluster.endpoints) as client, ThreadPoolExecutor() as pool:
-        with client.lock("k") as first:
-            waiter = pool.submit(client.acquire, "k")
+        with client.lock("k", lease=200) as first:
+            waiter = pool.submit(client.acquire, "k", wait=200)
             until(lambda: client.holders("k").waiters)
             cluster.kill(cluster.leader())
+            cluster.leader()  # an election can take longer than a renewal waits
             first.renew()
         assert waiter.result().token > first.token
 
@@ -161,7 +175,7 @@ def test_holder_and_waiter_outlast_a_failover(tmp_path: Path) -> None:
 def test_tls_and_secrets(tmp_path: Path) -> None:
     access, digest = tmp_path / "access.yaml", hashlib.sha256(b"hf_right").hexdigest()
     access.write_text(f'clients:\n  dev: {{admin: true}}\n  jobs: {{secrets: ["sha256:{digest}"], acquire: [jobs/]}}\n')
-    with start_cluster(tmp_path, "--tls", "--", "--access-file", str(access)) as cluster:
+    with start_cluster(tmp_path, "--access-file", str(access), tls=True) as cluster:
         certs = cluster.data / "certs"
         tls = ssl.create_default_context(cafile=certs / "ca.pem")
         tls.load_cert_chain(certs / "dev.pem", certs / "dev-key.pem")

@@ -1,26 +1,34 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { after, test } from "node:test";
 import { IndeterminateError, LockLostError, UnavailableError } from "../dist/index.js";
-import { startCluster, tokens, waiters } from "./harness.mjs";
+import { eventually, startCluster, tokens, waiters } from "./harness.mjs";
 
-const cluster = await startCluster();
+const cluster = await startCluster({ replicated: true });
 after(() => cluster.stop());
 
-for (const [failure, recover] of [["KILL", cluster.restart], ["STOP", (node) => cluster.signal(node, "CONT")]]) {
+test("any one node leads to the leader", async (t) => {
+  for (const endpoint of cluster.endpoints) {
+    const client = cluster.client(t, {}, endpoint.replace("127.0.0.1", "localhost"));
+    assert.equal(await client.withLock("any/😀\0", {}, () => 42), 42);
+  }
+});
+
+for (const failure of ["STOP", "KILL"]) {
   test(`a holder, a waiter and a watch outlast SIG${failure} of the leader`, async (t) => {
+    await cluster.ready();
     const client = cluster.client(t);
-    const lock = await client.acquire(failure, { leaseMs: 30_000 });
+    const lock = await client.acquire(failure, { leaseMs: 200_000 });
     const watch = client.watch(failure);
     await watch.next();
     const changed = watch.next();
-    const waiting = client.acquire(failure, { waitMs: 60_000 });
-    const single = assert.rejects(client.acquire(failure, { retry: false }), IndeterminateError);
+    const waiting = client.acquire(failure, { waitMs: 200_000 });
+    const single = assert.rejects(client.acquire(failure, { waitMs: 200_000, retry: false }), IndeterminateError);
     await waiters(client, failure, 2);
 
     const leader = await cluster.leader();
-    await cluster.signal(leader, failure);
-    t.after(() => recover(leader));
+    cluster.signal(leader, failure);
+    t.after(() => cluster.signal(leader, "CONT"));
+    await cluster.leader(leader); // an election can take longer than a renewal waits
     await single;
     await lock.renew();
     await waiters(client, failure, 1);
@@ -31,13 +39,15 @@ for (const [failure, recover] of [["KILL", cluster.restart], ["STOP", (node) => 
 }
 
 test("without a cluster, a lock is lost and an acquire is unavailable", async (t) => {
+  await cluster.ready();
   const client = cluster.client(t);
-  const lock = await client.acquire("outage", { leaseMs: 3000 });
-  const lost = once(lock.signal, "abort");
-  await Promise.all(["n1", "n2", "n3"].map((node) => cluster.signal(node, "KILL")));
-  await lost;
+  const lock = await client.acquire("outage", { leaseMs: 4000 });
+  const lost = t.mock.fn();
+  lock.signal.addEventListener("abort", lost);
+  for (const node of ["n1", "n2", "n3"]) cluster.signal(node, "KILL");
+  await eventually(() => lost.mock.callCount()); // polling keeps the process alive, which a held lock does not
   assert.ok(lock.signal.reason instanceof LockLostError);
-  await assert.rejects(client.acquire("outage", { waitMs: 500 }), (error) => {
+  await assert.rejects(client.acquire("outage", { waitMs: 2000 }), (error) => {
     return error instanceof UnavailableError && cluster.endpoints.every((endpoint) => error.message.includes(endpoint));
   });
 });

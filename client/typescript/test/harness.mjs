@@ -18,7 +18,7 @@ export const binary = join(root, "bin/holdfast");
 /** Runs a program that must exit by itself with status 0, and resolves to its output. */
 export async function run(program, args, options = {}) {
   try {
-    return await promisify(execFile)(program, args, { timeout: 60_000, ...options });
+    return await promisify(execFile)(program, args, { timeout: 180_000, ...options });
   } catch (error) {
     throw new Error(`${error.message}\n${error.stdout}`);
   }
@@ -26,54 +26,86 @@ export async function run(program, args, options = {}) {
 
 /** Resolves to the first truthy result of `condition`. */
 export async function eventually(condition) {
-  for (const deadline = Date.now() + 30_000; Date.now() < deadline; await sleep(20)) {
+  for (const deadline = Date.now() + 90_000; Date.now() < deadline; await sleep(20)) {
     const result = await condition();
     if (result) return result;
   }
   throw new Error(`timed out waiting for ${condition}`);
 }
 
-function isFree(port) {
+/** Resolves to a server on the port, or to nothing if the port is taken. */
+function listen(port) {
   return new Promise((resolve) => {
-    const server = createServer().on("error", () => resolve(false));
-    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
+    const server = createServer().on("error", () => resolve(undefined));
+    server.listen(port, "127.0.0.1", () => resolve(server.unref()));
   });
 }
 
-/** Starts three nodes with "holdfast dev", and waits until they have elected a leader. */
-export async function startCluster(flags = []) {
-  const base = await eventually(async () => {
-    const port = 10_000 + 30 * Math.floor(Math.random() * 200); // below the ephemeral range
-    const free = await Promise.all([0, 10, 20].flatMap((node) => [0, 1, 2, 3].map((i) => isFree(port + node + i))));
-    return free.every(Boolean) && port;
+/**
+ * Resolves to the first of 29 free ports below the ephemeral range. This process listens on the next one until it
+ * exits, which keeps other test files away while a node is starting or down.
+ */
+function reservePorts() {
+  return eventually(async () => {
+    const base = 10_000 + 30 * Math.floor(Math.random() * 200);
+    if (!await listen(base + 29)) return false;
+    const servers = await Promise.all(Array.from({ length: 29 }, (_, i) => listen(base + i)));
+    await Promise.all(servers.map((server) => server && once(server.close(), "close")));
+    return servers.every(Boolean) && base;
   });
+}
+
+/** A node's ports, in the order of their numbers. */
+const PORTS = ["client", "peer", "admin", "http"];
+
+/**
+ * Starts a cluster and waits until it has a leader. By default it is a single node, which no election can disturb.
+ * A replicated one has three nodes, whose timeouts outlast the pauses of a busy machine, and can have TLS.
+ */
+export async function startCluster({ replicated = false, tls = false, flags = [] } = {}) {
+  const base = await reservePorts();
+  const nodes = replicated ? ["n1", "n2", "n3"] : ["n1"];
+  const alive = new Set(nodes);
+  const address = (node, port) => `127.0.0.1:${base + 10 * nodes.indexOf(node) + PORTS.indexOf(port)}`;
+  const probe = (node, path) => fetch(`http://${address(node, "admin")}${path}`, { signal: AbortSignal.timeout(3000) })
+    .then((reply) => reply.ok && node, () => false);
   const dir = mkdtempSync(join(tmpdir(), "holdfast-ts-"));
-  const place = ["--base-port", String(base), "--data-dir", dir];
-  const log = openSync(join(dir, "dev.out"), "w");
-  const dev = spawn(binary, ["dev", ...place, ...flags], { stdio: ["ignore", log, log] });
-  const exited = once(dev, "exit");
-  process.on("exit", () => dev.kill());
+  const args = replicated
+    ? ["dev", `--base-port=${base}`, `--data-dir=${dir}`, `--tls=${tls}`, "--", "--heartbeat-timeout", "2s"]
+    : ["serve", "--node-id=n1", `--data-dir=${dir}/data`, `--peers=n1=${address("n1", "peer")}`,
+      ...PORTS.map((port) => `--${port}-addr=${address("n1", port)}`)];
+  const log = openSync(join(dir, "output"), "w");
+  const output = () => readFileSync(join(dir, "output"), "utf8");
+  const server = spawn(binary, [...args, "--store-timeout", "60s", ...flags], { stdio: ["ignore", log, log] });
+  const exited = once(server, "exit");
+  process.on("exit", () => server.kill());
   await eventually(() => {
-    const output = readFileSync(join(dir, "dev.out"), "utf8");
-    if (dev.exitCode !== null) throw new Error(`holdfast dev exited:\n${output}`);
-    return output.includes("holdfast lock");
+    if (server.exitCode !== null) throw new Error(`holdfast exited:\n${output()}`);
+    return replicated ? output().includes("is ready") : probe("n1", "/v1/leader");
   });
-  const endpoints = [0, 10, 20].map((offset) => `127.0.0.1:${base + offset}`);
-  const leads = (i) => fetch(`http://127.0.0.1:${base + 10 * i + 2}/v1/leader`).then((reply) => reply.ok && `n${i + 1}`, () => false);
+  const endpoints = nodes.map((node) => address(node, "client"));
   return {
     dir,
     endpoints,
+    address,
     /** Returns a client that is closed with the test. */
     client(t, options, addresses = endpoints) {
       const client = new Client(addresses, options);
       t.after(() => client.close());
       return client;
     },
-    leader: () => eventually(async () => (await Promise.all([0, 1, 2].map(leads))).find(Boolean)),
-    signal: (node, signal) => run(binary, ["dev", "stop", node, "--signal", signal, ...place]),
-    restart: (node) => run(binary, ["dev", "start", node, ...place]),
+    /** Waits until a node other than `except` leads, and resolves to its name. */
+    leader: (except) => eventually(async () => {
+      return (await Promise.all(nodes.map((node) => node !== except && probe(node, "/v1/leader")))).find(Boolean);
+    }),
+    ready: () => Promise.all([...alive].map((node) => eventually(() => probe(node, "/readyz")))),
+    /** Signals a live node directly, because the leader could change while "holdfast dev stop" starts. */
+    signal(node, signal) {
+      if (alive.has(node)) process.kill(Number(new RegExp(`${node} +pid (\\d+)`).exec(output())[1]), `SIG${signal}`);
+      if (signal === "KILL") alive.delete(node);
+    },
     async stop() {
-      dev.kill();
+      server.kill();
       await exited;
       rmSync(dir, { recursive: true });
     },

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import { pipeline } from "node:stream";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BusyError, ClosedError, LockLostError, NotHeldError, RefusedError, TimeoutError, WrongClusterError } from "../dist/index.js";
 import { eventually, startCluster, tokens, waiters } from "./harness.mjs";
 
-const cluster = await startCluster(["--", "--max-lease", "1h"]);
+const cluster = await startCluster({ flags: ["--max-lease", "1h"] });
 after(() => cluster.stop());
 
 test("pipelined callers exclude each other, with increasing tokens", async (t) => {
@@ -21,11 +23,29 @@ test("pipelined callers exclude each other, with increasing tokens", async (t) =
   assert.equal(count, 50);
 });
 
-test("any one node leads to the leader", async (t) => {
-  for (const endpoint of cluster.endpoints) {
-    const client = cluster.client(t, {}, endpoint.replace("127.0.0.1", "localhost"));
-    assert.equal(await client.withLock("any/😀\0", {}, () => 42), 42);
-  }
+for (const port of ["admin", "http"]) {
+  test(`the ${port} port as an endpoint is named without waiting, and does not hide a right one`, async (t) => {
+    const wrong = cluster.address("n1", port);
+    const acquire = cluster.client(t, {}, wrong).acquire("port", { waitMs: 600_000, signal: AbortSignal.timeout(30_000) });
+    await assert.rejects(acquire, { name: "UnavailableError", message: /speaks HTTP.*use the client port \(7420/ });
+    await cluster.client(t, {}, [wrong, ...cluster.endpoints]).ping();
+  });
+}
+
+test("an HTTP reply from a known cluster is an outage", async (t) => {
+  let outages = 0;
+  const sockets = [];
+  const proxy = createServer((socket) => {
+    sockets.push(socket.on("error", () => undefined));
+    if (outages-- > 0) socket.end("HTTP/1.1 503 Service Unavailable\r\n\r\n");
+    else pipeline(socket, connect(cluster.endpoints[0].split(":")[1], "127.0.0.1"), socket, () => undefined);
+  }).listen(0, "127.0.0.1").unref();
+  await once(proxy, "listening");
+  const client = cluster.client(t, {}, `127.0.0.1:${proxy.address().port}`);
+  await client.ping();
+  outages = 3;
+  sockets.forEach((socket) => socket.destroy());
+  await client.acquire("proxied");
 });
 
 test("withLock releases when its function throws", async (t) => {
@@ -38,7 +58,7 @@ test("timeout, refusal and a wrong cluster are distinct", async (t) => {
   const client = cluster.client(t);
   await client.acquire("taken");
   await assert.rejects(client.acquire("taken", { waitMs: 0 }), TimeoutError);
-  await assert.rejects(client.acquire("taken", { waitMs: 50 }), { name: "TimeoutError", code: "timeout" });
+  await assert.rejects(client.acquire("taken", { waitMs: 2500 }), { name: "TimeoutError", code: "timeout" });
   await assert.rejects(client.acquire("long", { leaseMs: 7_200_000 }), RefusedError);
   await assert.rejects(cluster.client(t, { clusterName: "other" }).ping(), WrongClusterError);
   await cluster.client(t, { clusterName: client.cluster.name }).ping();
@@ -46,8 +66,8 @@ test("timeout, refusal and a wrong cluster are distinct", async (t) => {
 
 test("a lock is renewed in the background unless that is turned off", async (t) => {
   const client = cluster.client(t);
-  const renewed = await client.acquire("renewed", { leaseMs: 2500 });
-  const manual = await client.acquire("manual", { leaseMs: 3000, autoRenew: false });
+  const renewed = await client.acquire("renewed", { leaseMs: 6000 });
+  const manual = await client.acquire("manual", { leaseMs: 7000, autoRenew: false });
   await manual.renew();
   await client.acquire("manual");
   assert.ok(manual.signal.reason instanceof LockLostError);
@@ -92,7 +112,7 @@ test("atLeastMs and delayMs keep the key taken", async (t) => {
 
 test("another client renews and releases by token, and the holder finds out", async (t) => {
   const [client, other] = [cluster.client(t), cluster.client(t)];
-  const work = client.withLock("token", { leaseMs: 3000 }, async ({ token, signal }) => {
+  const work = client.withLock("token", { leaseMs: 9000 }, async ({ token, signal }) => {
     await other.renew("token", token, { leaseMs: 600_000 });
     assert.ok((await other.holders("token")).holders[0].remainingMs > 500_000);
     await other.release("token", `${token}\n`);
@@ -198,7 +218,7 @@ test("close ends waits and watches, and loses locks without releasing them", asy
 
 test("a call beyond the limit of waiting calls is busy", async (t) => {
   const client = cluster.client(t);
-  const lock = await client.acquire("crowd");
+  const lock = await client.acquire("crowd", { leaseMs: 600_000 }); // the calls below block the event loop
   const controller = new AbortController();
   const calls = Array.from({ length: 12_288 }, () => client.acquire("crowd", { signal: controller.signal }));
   const extra = client.acquire("crowd");

@@ -47,9 +47,7 @@ test("the manual's examples compile against the declarations, and run", async ()
   const setup = 'import { Client } from "holdfast";\nconst client = new Client("127.0.0.1:7420");\n';
   const examples = [first, ...rest.map((code) => setup + code), ...blocks(join(root, "README.md"))];
   assert.ok(examples.length >= 7);
-  examples.forEach((code, i) => writeFileSync(join(cwd, `example${i}.mts`), code.replace(/127\.0\.0\.1:74([234])0/g, (_, n) => {
-    return cluster.endpoints[n - 2];
-  })));
+  examples.forEach((code, i) => writeFileSync(join(cwd, `example${i}.mts`), code.replace(/127\.0\.0\.1:74[234]0/g, cluster.endpoints[0])));
   writeFileSync(join(cwd, "mistakes.cts"), `${setup}
     // @ts-expect-error: a duration must name its unit
     client.acquire("k", { wait: 30 });

@@ -27,19 +27,19 @@ describe("a process", { concurrency: 3 }, () => {
   it("finds a lock lost at the first check after blocking the event loop", () => passes(`
     const checks = [${checks.map((check) => `(lock, signal) => ${check}`)}];
     const cases = await Promise.all(checks.flatMap((check, i) => [
-      client.acquire("blocked/" + i, { leaseMs: 2000 }),
-      client.acquireAll(["blocked/a" + i, "blocked/b" + i], { leaseMs: 2000 }),
+      client.acquire("blocked/" + i, { leaseMs: 5000 }),
+      client.acquireAll(["blocked/a" + i, "blocked/b" + i], { leaseMs: 5000 }),
     ].map(async (call) => ({ check, lock: await call, signal: (await call).signal }))));
     let events = 0;
     for (const { signal } of cases) signal.addEventListener("abort", () => events++);
     assert.ok(cases.every(({ signal }) => signal instanceof AbortSignal && !signal.aborted));
-    block(1900);
+    block(4600);
     for (const { check, lock, signal } of cases) check(lock, signal);
     assert.equal(events, cases.length)`));
 
   it("fails a withLock whose function blocked beyond the lease", () => passes(`
     let ran = false;
-    await assert.rejects(client.withLock("blocked", { leaseMs: 2000 }, () => { ran = block(2000); }), holdfast.LockLostError);
+    await assert.rejects(client.withLock("blocked", { leaseMs: 4000 }, () => { ran = block(4000); }), holdfast.LockLostError);
     assert.ok(ran)`));
 
   it("does not report a timeout for an immediate attempt that was never sent", () => passes(`
@@ -51,7 +51,7 @@ describe("a process", { concurrency: 3 }, () => {
 
   it("tells a function to stop while the lock is still held", () => passes(`
     let held;
-    await assert.rejects(client.withLock("notice", { leaseMs: 4000, autoRenew: false }, async (lock) => {
+    await assert.rejects(client.withLock("notice", { leaseMs: 10_000, autoRenew: false }, async (lock) => {
       await new Promise((resolve) => lock.signal.addEventListener("abort", resolve));
       held = lock.held;
     }), holdfast.LockLostError);
@@ -72,6 +72,6 @@ describe("a process", { concurrency: 3 }, () => {
   it("exits after leaving a watch", () => passes("for await (const state of client.watch('left')) break"));
   it("exits after close", () => passes("await client.acquire('closed'); await client.close()"));
   it("stays alive while it waits", () => passes(`
-    await client.acquire("alive", { leaseMs: 1000, autoRenew: false });
+    await client.acquire("alive", { leaseMs: 4000, autoRenew: false });
     await client.acquire("alive")`));
 });

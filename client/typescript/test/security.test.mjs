@@ -15,7 +15,7 @@ writeFileSync(join(dir, "access.yaml"), `clients:
   dev: {acquire: dev/, admin: true}
   billing: {acquire: billing/, secrets: "sha256:${createHash("sha256").update(secret.trim()).digest("hex")}"}
 `);
-const cluster = await startCluster(["--tls", "--", "--access-file", join(dir, "access.yaml")]);
+const cluster = await startCluster({ replicated: true, tls: true, flags: ["--access-file", join(dir, "access.yaml")] });
 const pem = (name) => readFileSync(join(cluster.dir, "certs", `${name}.pem`));
 const tls = { ca: pem("ca"), cert: pem("dev"), key: pem("dev-key") };
 
