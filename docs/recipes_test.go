@@ -34,13 +34,23 @@ type script struct {
 	stdout *bufio.Reader
 }
 
+// timedPipe limits the duration of each read, however long ago the script started.
+type timedPipe struct{ file *os.File }
+
+func (p timedPipe) Read(b []byte) (int, error) {
+	if err := p.file.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		return 0, err
+	}
+	return p.file.Read(b)
+}
+
 func (r recipe) start(code string) script {
 	r.Helper()
 	if _, err := exec.LookPath("jq"); err != nil && strings.Contains(code, "jq ") {
 		r.Skip("NOT TESTED: the recipe needs jq")
 	}
 	cmd := exec.Command("sh", "-ec", code)
-	cmd.Dir, cmd.Env, cmd.Stderr, cmd.WaitDelay = r.TempDir(), shellEnv(r.T, r.node), r.Output(), time.Second
+	cmd.Dir, cmd.Env, cmd.Stderr, cmd.WaitDelay = r.TempDir(), shellEnv(r.T, r.node), r.Output(), clustertest.Patience
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	for _, name := range userProgram.FindAllString(code, -1) {
 		r.check(os.WriteFile(filepath.Join(cmd.Dir, name), []byte("#!/bin/sh\necho \"$0\" \"$@\"\nread -r _ || true\n"), 0o700))
@@ -49,7 +59,6 @@ func (r recipe) start(code string) script {
 	r.check(err)
 	stdout, err := cmd.StdoutPipe()
 	r.check(err)
-	r.check(stdout.(*os.File).SetReadDeadline(time.Now().Add(time.Minute)))
 	r.check(cmd.Start())
 	r.Cleanup(func() {
 		if cmd.ProcessState == nil {
@@ -57,7 +66,7 @@ func (r recipe) start(code string) script {
 			_ = cmd.Wait()
 		}
 	})
-	return script{r.T, cmd, stdin, bufio.NewReader(stdout)}
+	return script{r.T, cmd, stdin, bufio.NewReader(timedPipe{stdout.(*os.File)})}
 }
 
 func (s script) prints(want string) {
