@@ -27,6 +27,14 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+const (
+	// longest is the longest lease and wait of protocol version 1, in seconds. It outlasts a browser.
+	longest     = 255
+	browserLife = 4 * time.Minute
+	// patience allows for slow refreshes: after a response, the page waits ten times as long as it took.
+	patience = 90 * time.Second
+)
+
 // browser is one tab of a headless Chromium.
 type browser struct {
 	t   testing.TB
@@ -48,10 +56,11 @@ func openBrowser(t *testing.T) *browser {
 	if path == "" {
 		t.Skip("SKIPPED, the status page is not tested: no chromium is installed (Debian: apt-get install chromium)")
 	}
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WindowSize(1280, 1000))
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.WindowSize(1280, 1000),
+		chromedp.WSURLReadTimeout(patience))
 	alloc, cancel := chromedp.NewExecAllocator(context.Background(), opts...)
 	t.Cleanup(cancel)
-	ctx, cancelTab := context.WithTimeout(alloc, 3*time.Minute)
+	ctx, cancelTab := context.WithTimeout(alloc, browserLife)
 	t.Cleanup(cancelTab)
 	ctx, _ = chromedp.NewContext(ctx)
 	t.Cleanup(func() { _ = chromedp.Cancel(ctx) })
@@ -106,11 +115,26 @@ func (b *browser) text(selector string) string {
 
 func (b *browser) shows(selector, want string) {
 	b.t.Helper()
-	clustertest.Eventually(b.t, func() error {
+	clustertest.Within(b.t, patience, func() error {
 		if got := b.text(selector); !strings.Contains(got, want) {
 			return fmt.Errorf("%s shows %q, not %q", selector, got, want)
 		}
 		return nil
+	})
+}
+
+// submit presses Enter in a form's field and waits until the next page has loaded.
+func (b *browser) submit(field chromedp.CSS) {
+	b.t.Helper()
+	get(b, chromedp.Evaluate[bool](`window.submitted = true`))
+	b.do(chromedp.SendKeys(field, kb.Enter))
+	clustertest.Within(b.t, patience, func() error {
+		// Evaluation fails while the document is being replaced.
+		loaded, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](`!window.submitted && document.readyState === "complete"`))
+		if err == nil && !loaded {
+			err = errors.New("the next page has not loaded")
+		}
+		return err
 	})
 }
 
@@ -165,15 +189,15 @@ func TestStatusPage(t *testing.T) {
 	conn.Send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte("billing/<b>host-7</b>")})
 	conn.Expect(wire.OpHelloOK, 1)
 	for i := range 12 {
-		conn.Lock(fmt.Sprintf("invoices/2026/%02d", i+1), uint8(20*(i+1)))
+		conn.Lock(fmt.Sprintf("invoices/2026/%02d", i+1), longest)
 	}
 	hot := "queue/<script>document.title='owned'</script>"
-	conn.Lock(hot, 120)
+	conn.Lock(hot, longest)
 	conn.Lock("cache/brief", 1)
 	for i := range 7 {
-		conn.Queue(hot, 120, 10, uint32(i+1))
+		conn.Queue(hot, longest, 10, uint32(i+1))
 	}
-	conn.Queue("invoices/2026/01", 120, 10, 1)
+	conn.Queue("invoices/2026/01", longest, 10, 1)
 
 	b.do(chromedp.Navigate("http://" + leader.Admin + "/"))
 	b.shows(".health", leader.ID+" is the leader")
@@ -183,7 +207,7 @@ func TestStatusPage(t *testing.T) {
 	// The page refreshes itself, and preserves the input and the focus.
 	b.do(chromedp.Focus(search), chromedp.SendKeys(search, "invoices/"))
 	b.shows("#locks-title", "invoices/ 12")
-	conn.Lock("invoices/2026/13", 240)
+	conn.Lock("invoices/2026/13", longest)
 	b.shows("#locks", "invoices/2026/13")
 	b.shows(".events", "lease of cache/brief expired")
 	if text := b.text("#locks"); strings.Contains(text, "queue/") {
@@ -193,7 +217,9 @@ func TestStatusPage(t *testing.T) {
 		t.Errorf("the focus is on %q", focused)
 	}
 	get(b, chromedp.Evaluate[bool](`document.activeElement.select(), true`))
-	b.do(chromedp.SendKeys(search, kb.Backspace+kb.Enter))
+	b.do(chromedp.SendKeys(search, kb.Backspace))
+	b.shows("#locks", hot)
+	b.submit(search)
 	b.shows("#locks", hot)
 	b.checkAccessibleNames()
 	b.screenshot(t, "leader", "light")
@@ -204,8 +230,8 @@ func TestStatusPage(t *testing.T) {
 	long.Send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte(strings.Repeat("L", wire.MaxLabelLen))})
 	long.Expect(wire.OpHelloOK, 1)
 	longKey := strings.Repeat("a", wire.MaxKeyLen)
-	long.Lock(longKey, 120)
-	long.Queue(longKey, 120, 10, 1)
+	long.Lock(longKey, longest)
+	long.Queue(longKey, longest, 10, 1)
 	long.Lock(longKey[1:], 1)
 	b.shows(".events", longKey[:40])
 	b.shows("#hot-title + table", longKey)
