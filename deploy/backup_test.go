@@ -1,10 +1,10 @@
 package deploy
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -13,6 +13,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 // TestBackupJob checks that the backup job can reach the nodes and its volume, then runs the job's
@@ -57,32 +59,30 @@ func TestBackupJob(t *testing.T) {
 		t.Errorf("fetch.yaml mounts volume %s, want %s, with the job's namespace and user", got, want)
 	}
 
-	// Map the nodes' DNS names to a local dev cluster.
+	// Map the five nodes' DNS names to a local cluster of three.
+	local, absent := clustertest.Start(t, 3).Nodes, privateHost()
+	admins := []string{local[0].Admin, local[1].Admin, local[2].Admin, absent + ":17432", absent + ":17442"}
+	var names []string
+	for i, addr := range admins {
+		names = append(names, fmt.Sprintf("holdfast-%d.%s:7422", i, cluster.set.Spec.ServiceName), addr)
+	}
 	c := pod.Spec.Containers[0]
 	env := append(os.Environ(), imageEnv(t)...)
 	for _, v := range c.Env {
-		value := regexp.MustCompile(`holdfast-(\d)\.`+cluster.set.Spec.ServiceName+`:7422`).ReplaceAllString(v.Value, "127.0.0.1:183${1}2")
-		if v.Name == "HOLDFAST_ADMIN_ENDPOINTS" && value != "127.0.0.1:18302,127.0.0.1:18312,127.0.0.1:18322,127.0.0.1:18332,127.0.0.1:18342" {
+		value := strings.NewReplacer(names...).Replace(v.Value)
+		if v.Name == "HOLDFAST_ADMIN_ENDPOINTS" && value != strings.Join(admins, ",") {
 			t.Fatalf("%s does not list the five nodes: %s", v.Name, v.Value)
 		}
 		env = append(env, v.Name+"="+value)
 	}
 	dir := t.TempDir()
-	dev := exec.Command(program(t), "dev", "--base-port", "18300", "--data-dir", filepath.Join(dir, "data"))
-	if err := dev.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = dev.Process.Signal(os.Interrupt)
-		_ = dev.Wait()
-	}()
 	args := strings.Split(strings.ReplaceAll(strings.Join(c.Args, "\n"), c.VolumeMounts[0].MountPath, dir), "\n")
 	eventually(t, func() error {
 		cmd := exec.Command(program(t), args...)
 		cmd.Env = env
 		return cmd.Run()
 	})
-	files, err := filepath.Glob(filepath.Join(dir, "dev-*.tar"))
+	files, err := filepath.Glob(filepath.Join(dir, "test-*.tar"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("files %v, %v", files, err)
 	}

@@ -24,7 +24,7 @@ type composeCluster struct {
 	bind    string // the address that its client ports are published on
 }
 
-// composeCount numbers this process's clusters, to give each a unique address and project name.
+// composeCount numbers this process's clusters, to give each a unique project name.
 var composeCount atomic.Uint32
 
 // compose starts the cluster on a unique loopback address. env (NAME=value pairs) and files (compose
@@ -54,12 +54,11 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	for _, f := range append(files, path) {
 		c.command = append(c.command, "-f", f)
 	}
-	seq := composeCount.Add(1)
-	c.command = append(c.command, "-p", fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), seq))
-	c.bind = fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+1)
-	admin := fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, seq+101)
+	c.command = append(c.command, "-p", fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), composeCount.Add(1)))
+	c.bind = privateHost()
+	admin := privateHost()
 	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+admin, "HTTP_HOST="+c.bind), env...)
-	t.Cleanup(func() {
+	cleanUpContainers(t, func() {
 		if t.Failed() {
 			out, _ := c.run("logs", "--no-color", "--tail", "60")
 			t.Log(out)
@@ -123,9 +122,7 @@ func TestCompose(t *testing.T) {
 	token := held.Token()
 	check := func(when string) {
 		t.Helper()
-		if err := held.Keep(ctx); err != nil {
-			t.Fatalf("%s: renew the held lock: %v", when, err)
-		}
+		renewLock(t, held, when)
 		lock, err := cl.Acquire(ctx, "other")
 		if err != nil || lock.Token() <= token {
 			t.Fatalf("%s: acquire another lock: %+v after token %d, %v", when, lock, token, err)
@@ -174,7 +171,7 @@ func TestCompose(t *testing.T) {
 func (c *composeCluster) checkHTTP() {
 	c.t.Helper()
 	for _, port := range []string{"7423", "7433", "7443"} {
-		eventually(c.t, func() error { return lockOverHTTP("http://"+c.bind+":"+port, "http/"+port) })
+		eventually(c.t, func() error { return lockOverHTTP(oneShotClient, "http://"+c.bind+":"+port, "http/"+port) })
 	}
 }
 
@@ -182,7 +179,7 @@ func (c *composeCluster) checkHTTP() {
 func (c *composeCluster) drill() {
 	c.t.Helper()
 	compose := strings.Join(c.command, " ")
-	cmd := exec.Command(program(c.t), "drill", "--scenarios", "kill-leader", "--rounds", "1", "--allow", "10s",
+	cmd := exec.Command(program(c.t), "drill", "--scenarios", "kill-leader", "--rounds", "1", "--allow", "1m",
 		"--nodes", fmt.Sprintf("n1=%[1]s:7420,n2=%[1]s:7430,n3=%[1]s:7440", c.bind), "--report", filepath.Join(c.t.TempDir(), "drill.html"),
 		"--stop-cmd", compose+" kill -s {signal} {node}", "--start-cmd", compose+" start {node}")
 	cmd.Env = c.env

@@ -71,18 +71,33 @@ func removeImage() {
 	}
 }
 
+// tryDocker runs a docker command and returns its standard output.
+func tryDocker(args ...string) (string, error) {
+	out, err := exec.Command("docker", args...).Output()
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
+		err = fmt.Errorf("%w: %s%s", err, out, exit.Stderr)
+	}
+	if err != nil {
+		return "", fmt.Errorf("docker %s: %w", strings.Join(args, " "), err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
 // docker runs a docker command that must succeed.
 func docker(t testing.TB, args ...string) string {
 	t.Helper()
-	cmd := exec.Command("docker", args...)
-	out, err := cmd.Output()
+	out, err := tryDocker(args...)
 	if err != nil {
-		if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-			err = fmt.Errorf("%w: %s", err, exit.Stderr)
-		}
-		t.Fatalf("docker %s: %v", strings.Join(args, " "), err)
+		t.Fatal(err)
 	}
-	return strings.TrimSpace(string(out))
+	return out
+}
+
+// cleanUpContainers is t.Cleanup for a function that removes containers. It runs before the test's temporary
+// directories are removed, because the containers may mount them.
+func cleanUpContainers(t testing.TB, remove func()) {
+	t.TempDir() // the first call registers the removal of all
+	t.Cleanup(remove)
 }
 
 // fleet is a set of nodes in containers, identified by their host names on the container network. The
@@ -120,7 +135,7 @@ func (f *fleet) dial(ctx context.Context, network, addr string) (net.Conn, error
 
 // get fetches path from a node's admin port and decodes the JSON response into v, if it is not nil.
 func (f *fleet) get(host, path string, v any) (code int, err error) {
-	cl := http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: f.dial}}
+	cl := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: f.dial}}
 	resp, err := cl.Get("http://" + net.JoinHostPort(host, "7422") + path)
 	if err != nil {
 		return 0, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -57,10 +58,25 @@ func TestCertificatesCoverClusterNames(t *testing.T) {
 	}
 }
 
-// exec runs a holdfast command in a pod, as "kubectl exec" does.
-func (s *podSet) exec(i int, args ...string) string {
+// underLeader makes pod i the leader and runs step. A failure of step fails the test, unless there was an
+// election meanwhile; then it starts again.
+func (s *podSet) underLeader(i int, step func() error) {
 	s.t.Helper()
-	return docker(s.t, append([]string{"exec", s.prefix + s.pod(i), "/holdfast"}, args...)...)
+	eventually(s.t, func() error {
+		if err := s.exec(0, "leader", "transfer", s.pod(i)); err != nil {
+			return err
+		}
+		s.awaitHealthy()
+		leader := s.awaitLeader(s.size, s.hosts()...)
+		if leader.Node != s.pod(i) {
+			return fmt.Errorf("%s leads after a transfer to %s", leader.Node, s.pod(i))
+		}
+		err := step()
+		if err != nil && s.awaitLeader(s.size, s.hosts()...).Term == leader.Term {
+			s.t.Fatalf("with %s as the leader: %v", s.pod(i), err)
+		}
+		return err
+	})
 }
 
 // loadBalancers returns the network as seen from outside: only the external name of each pod resolves, and
@@ -102,37 +118,33 @@ func TestClientsOutsideAndInside(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ping := func(from *fleet, endpoints ...string) {
-		t.Helper()
+	ping := func(from *fleet, endpoints ...string) error {
 		cl, err := client.Open(t.Context(), endpoints, client.WithDialer(from.dial), client.WithTLS(conf))
 		if err != nil {
-			t.Fatalf("%v: %v", endpoints, err)
+			return fmt.Errorf("%v: %w", endpoints, err)
 		}
 		cl.Close()
+		return nil
 	}
-	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: outside.dial, TLSClientConfig: conf}}
+	web := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: outside.dial, TLSClientConfig: conf}}
 	laptop := slices.Concat([]string{"run", "--rm", "--network", "host", "--dns", "127.0.0.1", "--volume", s.secret + ":/certs:ro"}, s.portForward(), []string{
 		"--env", "HOLDFAST_TLS_CA=/certs/ca.pem", "--env", "HOLDFAST_TLS_CERT=/certs/ops.pem", "--env", "HOLDFAST_TLS_KEY=/certs/ops-key.pem", s.image,
 	})
 	for leader := range s.size {
-		s.exec(0, "leader", "transfer", s.pod(leader))
-		s.awaitHealthy()
-		for _, host := range hosts {
-			ping(outside, host+":7420")
-			resp, err := web.Post("https://"+host+":7423/v1/acquire", "application/json", strings.NewReader(`{"key": "k", "shared": true}`))
-			if err != nil {
-				t.Fatal(err)
+		s.underLeader(leader, func() (err error) {
+			for _, host := range hosts {
+				err = errors.Join(err, ping(outside, host+":7420"), lockOverHTTP(web, "https://"+host+":7423", "k"))
 			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
-				t.Errorf("HTTP acquire at %s: %s", host, resp.Status)
-			}
-		}
-		ping(&s.fleet, s.endpoints()...)
-		s.exec(0, "ping")
-		docker(t, append(laptop, "acquire", s.pod(leader))...)
+			// Nothing renews this lock. It is shared so that a repetition does not wait.
+			_, fromLaptop := tryDocker(append(laptop, "acquire", s.pod(leader), "--shared", "--lease", "1h")...)
+			return errors.Join(err, fromLaptop, ping(&s.fleet, s.endpoints()...), s.exec(0, "ping"))
+		})
 	}
-	if out := docker(t, append(laptop, "locks")...); !strings.Contains(out, s.pod(0)) {
-		t.Errorf("the laptop does not see its lock:\n%s", out)
+	out := docker(t, append(laptop, "locks", "--timeout", "1m")...)
+	for i := range s.size {
+		if !strings.Contains(out, "\n"+s.pod(i)+" ") {
+			t.Errorf("the laptop does not see its lock %s:\n%s", s.pod(i), out)
+		}
 	}
 }
 
@@ -148,10 +160,14 @@ esac
 `
 
 // portForward runs the port-forward script, and itself forwards the ports that the script asks kubectl for. It
-// returns the variables that the script prints, as options for "docker run".
+// returns the variables that the script prints, as options for "docker run", with free ports in place of those.
 func (s *podSet) portForward() (options []string) {
 	t, dir := s.t, s.t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(fakeKubectl), 0o755); err != nil {
+	// A child that another test forked during the write would keep the file open, and it could not run (ETXTBSY).
+	syscall.ForkLock.RLock()
+	err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(fakeKubectl), 0o755)
+	syscall.ForkLock.RUnlock()
+	if err != nil {
 		t.Fatal(err)
 	}
 	r, w, err := os.Pipe()
@@ -175,6 +191,7 @@ func (s *podSet) portForward() (options []string) {
 	})
 	_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
 	lines := bufio.NewScanner(r)
+	var moved []string // pairs of a requested address and the one in use
 	for forwards := 0; forwards < s.size || len(options) < 4; {
 		if !lines.Scan() {
 			t.Fatalf("the script started %d forwards and printed %v: %v", forwards, options, lines.Err())
@@ -185,16 +202,19 @@ func (s *podSet) portForward() (options []string) {
 			forwards++
 			for ports := range strings.FieldsSeq(m[2]) {
 				local, remote, _ := strings.Cut(ports, ":")
-				s.forward(local, m[1]+"."+s.set.Spec.ServiceName+"."+s.set.Namespace+".svc:"+remote)
+				moved = append(moved, "127.0.0.1:"+local, s.forward(m[1]+"."+s.set.Spec.ServiceName+"."+s.set.Namespace+".svc:"+remote))
 			}
 		}
+	}
+	for i := range options {
+		options[i] = strings.NewReplacer(moved...).Replace(options[i])
 	}
 	return options
 }
 
-// forward relays the connections to a loopback port to addr until the test ends.
-func (s *podSet) forward(port, addr string) {
-	ln, err := net.Listen("tcp", "127.0.0.1:"+port)
+// forward relays the connections to a free loopback port to addr until the test ends, and returns its address.
+func (s *podSet) forward(addr string) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -214,4 +234,5 @@ func (s *podSet) forward(port, addr string) {
 			}()
 		}
 	}()
+	return ln.Addr().String()
 }

@@ -19,8 +19,8 @@ import (
 // startHAProxy runs the shipped configuration, changed only in its addresses, and returns those that it listens on.
 func startHAProxy(t *testing.T, program string, c *clustertest.Cluster) (clients, api string) {
 	t.Helper()
-	spare := clustertest.New(t, 1).Nodes[0] // never started: it provides free ports
-	clients, api = spare.Client, spare.Admin
+	host := privateHost()
+	clients, api = host+":17420", host+":17423"
 	pairs := []string{"bind :7420", "bind " + clients, "bind :7423", "bind " + api}
 	for i, n := range c.Nodes {
 		_, admin, _ := net.SplitHostPort(n.Admin)
@@ -60,7 +60,7 @@ func TestHAProxy(t *testing.T) {
 	if _, noCurl := exec.LookPath("curl"); err != nil || noCurl != nil {
 		untested(t, "haproxy or curl is not installed")
 	}
-	c := clustertest.StartHTTP(t, 3)
+	c := clustertest.StartHTTP(t, 3, relaxedFlags...)
 	clients, api := startHAProxy(t, haproxy, c)
 	url := "http://" + api + "/v1/"
 	call := func(path string, args ...string) (fields map[string]any) {
@@ -101,9 +101,11 @@ func TestHAProxy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	grant := fmt.Sprintf(`"key":"http","token":%q`, call("acquire", "-d", `{"key":"http","lease":"2m"}`)["token"])
+	grant := fmt.Sprintf(`"key":"http","token":%q`, call("acquire", "-d", `{"key":"http","lease":"1h"}`)["token"])
 
-	leaver := clustertest.StartProcess(t, nil, "curl", "-q", "--noproxy", "*", url+"acquire", "-d", `{"key":"http","wait":"1h"}`)
+	// The balancer rejects connections while a stalled leader fails its health check.
+	leaver := clustertest.StartProcess(t, nil, "curl", "-q", "--noproxy", "*", "--retry", "60", "--retry-delay", "1", "--retry-all-errors",
+		url+"acquire", "-d", `{"key":"http","wait":"1h"}`)
 	awaitWaiters(1)
 	leaver.Kill()
 	awaitWaiters(0)
@@ -116,7 +118,7 @@ func TestHAProxy(t *testing.T) {
 	c.WaitLeader().Kill()
 	eventually(t, onlyLeader)
 	awaitWaiters(1) // the Go client has queued again
-	call("renew", "-d", `{`+grant+`,"lease":"2m"}`)
+	call("renew", "-d", `{`+grant+`,"lease":"1h"}`)
 	call("release", "-d", `{`+grant+`}`)
 	if err := <-granted; err != nil {
 		t.Errorf("acquire the key that curl released: %v", err)

@@ -39,7 +39,7 @@ func newHelmCluster(t *testing.T, r helmRelease) *helmCluster {
 		c.secrets[s.Name] = s.Data
 	}
 	docker(t, "network", "create", c.prefix+"net")
-	t.Cleanup(func() {
+	cleanUpContainers(t, func() {
 		for _, id := range strings.Fields(docker(t, "ps", "-aq", "--filter", "name="+c.prefix)) {
 			if t.Failed() {
 				out, _ := exec.Command("docker", "logs", "--tail", "20", id).CombinedOutput()
@@ -196,7 +196,7 @@ func (c *helmCluster) awaitReady(n int) {
 }
 
 // fastValues skip the readiness delay, and have the timeouts of relaxedTimeouts.
-const fastValues = "\nsettings: {ready-delay: 0s, heartbeat-timeout: 2s}\n"
+const fastValues = "\nsettings: {ready-delay: 0s, heartbeat-timeout: " + relaxedTimeout + "}\n"
 
 // The default values, under the longest release name and namespace.
 func TestChartDefaultCluster(t *testing.T) {
@@ -247,9 +247,7 @@ func TestChartSecureCluster(t *testing.T) {
 	}
 	config := &tls.Config{ServerName: *scrape.ServerName, RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
 	config.RootCAs.AppendCertsFromPEM(value(scrape.CA.Secret))
-	if err := c.get(1, string(*endpoint.Scheme), "/metrics", config); err != nil {
-		t.Error(err)
-	}
+	eventually(t, func() error { return c.get(1, string(*endpoint.Scheme), "/metrics", config) })
 }
 
 // The README's steps take a cluster from one node to three and back while a lock is held. Its commands
@@ -271,7 +269,7 @@ func TestChartScales(t *testing.T) {
 
 	c.start(0)
 	c.awaitReady(1)
-	c.exec("acquire", "held", "--lease", "255s")
+	c.exec("acquire", "held", "--lease", "1h")
 	c.out = release("replicas: 1\nprepareToGrow: true").render(t)
 	c.restart(0)
 	c.awaitReady(1)

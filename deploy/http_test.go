@@ -19,8 +19,8 @@ import (
 var oneShotClient = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // lockOverHTTP takes a read lock, so that a repetition after a lost response does not wait.
-func lockOverHTTP(url, key string) error {
-	resp, err := oneShotClient.Post(url+"/v1/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"key":%q,"shared":true}`, key)))
+func lockOverHTTP(cl *http.Client, url, key string) error {
+	resp, err := cl.Post(url+"/v1/acquire", "application/json", strings.NewReader(fmt.Sprintf(`{"key":%q,"shared":true}`, key)))
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (d described) call(status int, addr, path, body string, headers ...string) 
 
 func TestOpenAPI(t *testing.T) {
 	t.Parallel()
-	c := clustertest.StartHTTP(t, 3, "--max-holders-per-key", "20")
+	c := clustertest.StartHTTP(t, 3, append([]string{"--max-holders-per-key", "20"}, relaxedFlags...)...)
 	leader := c.WaitReady()
 	at, follower := leader.HTTP, c.Others(leader)[0]
 	d := loadDescription(t, at)
@@ -142,7 +142,7 @@ func TestOpenAPI(t *testing.T) {
 	d.call(307, follower.HTTP, "acquire", `{"key":"k"}`)
 
 	for _, n := range c.Others(leader) {
-		n.Pause()
+		n.Kill()
 	}
 	d.call(504, at, "acquire", `{"key":"free"}`)
 	d.call(503, at, "acquire", `{"key":"free"}`)

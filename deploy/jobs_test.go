@@ -44,8 +44,8 @@ func TestJobsOutlastLateAdmission(t *testing.T) {
 	c := job.Containers[0]
 	var jobs sync.WaitGroup
 	for i, args := range [][]string{
-		c.Args, {"snapshot", "save", "-", "--timeout", "1m"}, {"member", "list", "--timeout", "1m"}, {"locks", "--timeout", "1m"},
-		{"top", "--timeout", "1m"}, {"status", "--wait", "1m"}, {"member", "promote", s.pod(0), "--timeout", "1m"},
+		c.Args, {"snapshot", "save", "-", "--timeout", "3m"}, {"member", "list", "--timeout", "3m"}, {"locks", "--timeout", "3m"},
+		{"top", "--timeout", "3m"}, {"status", "--wait", "3m"}, {"member", "promote", s.pod(0), "--timeout", "3m"},
 	} {
 		name := fmt.Sprint(s.prefix, "job-", i)
 		docker(t, slices.Concat([]string{

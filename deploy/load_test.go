@@ -27,10 +27,6 @@ type load struct {
 
 const loadClients = 12
 
-// relaxedTimeouts prevents spurious elections: with a dozen processes on two cores, a leader can miss
-// the default 250 ms heartbeat timeout. Leadership transfer does not wait for any of these timeouts.
-var relaxedTimeouts = []string{"HOLDFAST_HEARTBEAT_TIMEOUT=2s", "HOLDFAST_ELECTION_TIMEOUT=2s", "HOLDFAST_LEADER_LEASE_TIMEOUT=2s"}
-
 // startLoad runs the load until end is called. Each client has its own connections, so the servers see
 // them as separate processes.
 func startLoad(t testing.TB, f *fleet, endpoints []string, options ...client.Option) *load {
@@ -93,6 +89,18 @@ func (l *load) record(err error) {
 func (l *load) end() {
 	l.stop()
 	l.done.Wait()
+}
+
+// renewLock checks that a lock is still held after a fault. The client may need longer than one call to find
+// the leader again, and a lock that is lost stays lost.
+func renewLock(t testing.TB, lock *client.Lock, when string) {
+	t.Helper()
+	eventually(t, func() error {
+		if err := lock.Keep(t.Context()); err != nil {
+			return fmt.Errorf("renew the lock %s: %w", when, err)
+		}
+		return nil
+	})
 }
 
 // rollingTarget is the target for the longest interval without a grant during a rolling restart. It is

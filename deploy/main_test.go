@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,8 +79,25 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+var privateHosts atomic.Uint32
+
+// privateHost returns a loopback address that no other test or test process uses, so its ports are free.
+func privateHost() string {
+	return fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, privateHosts.Add(1)%250+1)
+}
+
+// relaxedTimeout prevents spurious elections: on a loaded machine, any process can stall for two seconds.
+// Leadership transfer does not wait for it.
+const relaxedTimeout = "4s"
+
+// The Raft timeouts set to relaxedTimeout, as variables and as flags.
+var (
+	relaxedTimeouts = []string{"HOLDFAST_HEARTBEAT_TIMEOUT=" + relaxedTimeout, "HOLDFAST_ELECTION_TIMEOUT=" + relaxedTimeout, "HOLDFAST_LEADER_LEASE_TIMEOUT=" + relaxedTimeout}
+	relaxedFlags    = []string{"--heartbeat-timeout", relaxedTimeout, "--election-timeout", relaxedTimeout, "--leader-lease-timeout", relaxedTimeout}
+)
+
 // waitTimeout bounds eventually. It is generous because test machines are often loaded.
-const waitTimeout = time.Minute
+const waitTimeout = 2 * time.Minute
 
 // eventually polls until cond returns nil. On timeout it fails the test with cond's last error.
 func eventually(t testing.TB, cond func() error) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -22,6 +21,8 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/cog"
 	"github.com/grafana/grafana-foundation-sdk/go/cog/plugins"
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
+
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 // promtool runs Prometheus' own checker.
@@ -126,7 +127,7 @@ func TestDashboardQueriesReturnData(t *testing.T) {
 		untested(t, "prometheus is not installed")
 	}
 	node, _ := scrape(t)
-	dir, addr := t.TempDir(), freeAddrs(t, 1)[0]
+	dir, addr := t.TempDir(), privateHost()+":19090"
 	config := fmt.Sprintf("scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]\n", node)
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
@@ -166,31 +167,16 @@ func TestMetricsExist(t *testing.T) {
 // scrape starts a single node and returns its admin address and its /metrics page.
 func scrape(t *testing.T) (addr, page string) {
 	t.Helper()
-	addrs := freeAddrs(t, 3)
 	certs := t.TempDir() // some metrics exist only with TLS
-	if out, err := exec.Command(program(t), "certs", certs, "--peers", "n1="+addrs[1]).CombinedOutput(); err != nil {
+	if out, err := exec.Command(program(t), "certs", certs, "--peers", "n1=127.0.0.1:7421").CombinedOutput(); err != nil {
 		t.Fatalf("certs: %v\n%s", err, out)
 	}
-	run(t, exec.Command(program(t), "serve", "--client-tls-cert", certs+"/n1.pem", "--client-tls-key", certs+"/n1-key.pem", "--node-id", "n1", "--data-dir", t.TempDir(), "--peers", "n1="+addrs[1],
-		"--client-addr", addrs[0], "--peer-addr", addrs[1], "--admin-addr", addrs[2]))
+	addr = clustertest.Start(t, 1, "--client-tls-cert", certs+"/n1.pem", "--client-tls-key", certs+"/n1-key.pem").Nodes[0].Admin
 	eventually(t, func() (err error) {
-		page, err = fetch("http://" + addrs[2] + "/metrics")
+		page, err = fetch("http://" + addr + "/metrics")
 		return err
 	})
-	return addrs[2], page
-}
-
-func freeAddrs(t *testing.T, n int) (addrs []string) {
-	t.Helper()
-	for range n {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer ln.Close()
-		addrs = append(addrs, ln.Addr().String())
-	}
-	return addrs
+	return addr, page
 }
 
 // run starts a process that is killed when the test ends. Its output is logged if the test fails.

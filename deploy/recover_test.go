@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,11 +41,16 @@ func TestStatefulSetRecovers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.awaitHealthy() // the grant has reached the last node too
+	const survivor = 2
+	eventually(t, func() error { // a quorum has the grant, but it need not include the survivor
+		if s.status(survivor).AppliedIndex < s.awaitLeader(s.size, s.hosts()...).AppliedIndex {
+			return errors.New("the survivor is behind the leader")
+		}
+		return nil
+	})
 	for i := range s.size {
 		s.remove(i)
 	}
-	const survivor = 2
 	for i := range survivor {
 		docker(t, "volume", "rm", s.volume(i))
 	}
@@ -59,9 +65,7 @@ func TestStatefulSetRecovers(t *testing.T) {
 		s.create(i)
 	}
 	s.awaitHealthy()
-	if err := lock.Keep(ctx); err != nil {
-		t.Errorf("renew the lock after recovery: %v", err)
-	}
+	renewLock(t, lock, "after recovery")
 }
 
 // The documented recovery script for hosts without containers stops if "holdfast recover" fails: it

@@ -1,9 +1,11 @@
 package deploy
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -103,6 +105,8 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 	l := startLoad(t, clients, s.endpoints())
 	var expiring sync.WaitGroup
 	defer expiring.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	for i := 2; i >= 0; i-- {
 		s.remove(i)
 		leader := s.awaitServingLeader(i)
@@ -110,8 +114,9 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 		ips[i] = ip
 		dns.publish(i, i, ip)
 		dns.publish(leader, i, ip)
-		s.create(i)
 		expiring.Go(func() {
+			// The cache time counts from the start of the node. Docker can take seconds to report that.
+			awaitListener(ctx, ip+":7422")
 			time.Sleep(*dnsCache - hostsFileCache)
 			dns.publish(3-i-leader, i, ip)
 			time.Sleep(hostsFileCache)
@@ -119,7 +124,8 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 			defer clients.mu.Unlock()
 			clients.ips[s.host(i)] = ip
 		})
-		eventually(t, func() error { return s.probe(i, s.set.Spec.Template.Spec.Containers[0].ReadinessProbe) })
+		s.create(i)
+		s.awaitProbes(i, s.set.Spec.Template.Spec.Containers[0].ReadinessProbe)
 		// Clients can retry through a short cache time, so their failures alone would not show an early probe.
 		clients.mu.Lock()
 		stale := clients.ips[s.host(i)] != ip
@@ -133,6 +139,16 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 		t.Errorf("%d locks acquired and %d failures, such as %v", l.acquired, len(l.failed), l.failed[:min(len(l.failed), 3)])
 	}
 	note("%s: DNS cache of %v: %d locks acquired, %d failures, longest gap %v", t.Name(), *dnsCache, l.acquired, len(l.failed), l.gap.Round(time.Millisecond))
+}
+
+// awaitListener returns when addr accepts a connection or ctx ends.
+func awaitListener(ctx context.Context, addr string) {
+	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
+		if conn, err := (&net.Dialer{Timeout: 500 * time.Millisecond}).DialContext(ctx, "tcp", addr); err == nil {
+			conn.Close()
+			return
+		}
+	}
 }
 
 // awaitServingLeader returns the pod that leads while another is stopped.

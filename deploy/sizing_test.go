@@ -35,8 +35,7 @@ func TestSizing(t *testing.T) {
 		}
 	})
 	base := 17420
-	run(t, exec.Command(program(t), "dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--",
-		"--heartbeat-timeout", "2s", "--election-timeout", "2s", "--leader-lease-timeout", "2s")) // see relaxedTimeouts
+	run(t, exec.Command(program(t), append([]string{"dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--"}, relaxedFlags...)...))
 	addr := func(node, port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(base+10*node+port)) }
 	ctx := context.Background()
 	var cl *client.Client

@@ -43,7 +43,7 @@ func newPodSet(t *testing.T, set *appsv1.StatefulSet) *podSet {
 	s := &podSet{fleet: fleet{t: t, ips: map[string]string{}}, set: set, image: needImage(t)}
 	s.prefix = fmt.Sprintf("holdfast-test-%d-%s-", os.Getpid(), t.Name())
 	docker(t, "network", "create", s.prefix+"net")
-	t.Cleanup(func() {
+	cleanUpContainers(t, func() {
 		for i := range s.size {
 			if t.Failed() {
 				out, _ := exec.Command("docker", "logs", "--tail", "40", s.prefix+s.pod(i)).CombinedOutput()
@@ -151,27 +151,36 @@ func (s *podSet) scale(size int) {
 	s.awaitHealthy()
 }
 
-// awaitHealthy waits until all pods are ready voters, then checks their probes.
+// awaitProbes waits until a pod passes each of the probes. The kubelet also tolerates a failed attempt.
+func (s *podSet) awaitProbes(i int, probes ...*corev1.Probe) {
+	s.t.Helper()
+	for _, p := range probes {
+		eventually(s.t, func() error { return s.probe(i, p) })
+	}
+}
+
+// awaitHealthy waits until all pods are ready voters and pass their probes.
 func (s *podSet) awaitHealthy() {
 	s.t.Helper()
 	s.awaitLeader(s.size, s.hosts()...)
 	c := s.set.Spec.Template.Spec.Containers[0]
 	for i := range s.size {
-		for _, p := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
-			if err := s.probe(i, p); err != nil {
-				s.t.Error(err)
-			}
-		}
+		s.awaitProbes(i, c.StartupProbe, c.LivenessProbe, c.ReadinessProbe)
 	}
 }
 
-func (s *podSet) incarnation(i int) string {
+// exec runs a holdfast command in a pod, as "kubectl exec" does.
+func (s *podSet) exec(i int, args ...string) error {
+	_, err := tryDocker(append([]string{"exec", s.prefix + s.pod(i), "/holdfast"}, args...)...)
+	return err
+}
+
+func (s *podSet) status(i int) (st admin.Status) {
 	s.t.Helper()
-	var st admin.Status
 	if code, err := s.get(s.host(i), "/v1/status", &st); err != nil || code != http.StatusOK {
 		s.t.Fatalf("status of %s: %d %v", s.pod(i), code, err)
 	}
-	return st.Incarnation
+	return st
 }
 
 // TestStatefulSetScales grows one node to three and then five, following docs/kubernetes.md. One pod
@@ -193,9 +202,7 @@ func TestStatefulSetScales(t *testing.T) {
 	}
 	renew := func(when string) {
 		t.Helper()
-		if err := lock.Keep(ctx); err != nil {
-			t.Fatalf("%s: %v", when, err)
-		}
+		renewLock(t, lock, when)
 	}
 
 	// Switch to the larger set's environment first, then scale up.
@@ -227,12 +234,12 @@ func TestStatefulSetScales(t *testing.T) {
 	s.awaitHealthy()
 	renew("with a new address")
 
-	before := s.incarnation(2)
+	before := s.status(2).Incarnation
 	s.kill(2)
 	docker(t, "volume", "rm", s.volume(2))
 	s.create(2)
 	s.awaitHealthy()
-	if after := s.incarnation(2); after == before {
+	if after := s.status(2).Incarnation; after == before {
 		t.Errorf("%s lost its volume but still has incarnation %s", s.pod(2), after)
 	}
 	renew("with a lost volume")
@@ -284,7 +291,7 @@ func TestStatefulSet(t *testing.T) {
 		t.Error("a client without a certificate was accepted")
 	}
 	for _, args := range [][]string{{"ping"}, {"acquire", "k"}, {"query", "k"}, {"top"}, {"member", "list"}, {"healthcheck", "--ready"}} {
-		s.exec(0, args...)
+		eventually(t, func() error { return s.exec(0, args...) })
 	}
 	rollingRestart(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {
 		i := slices.Index(s.hosts(), host)
@@ -301,11 +308,7 @@ func TestStatefulSet(t *testing.T) {
 		}
 		return nil
 	})
-	for _, p := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe} {
-		if err := s.probe(0, p); err != nil {
-			t.Error(err)
-		}
-	}
+	s.awaitProbes(0, c.StartupProbe, c.LivenessProbe)
 	s.create(1)
 	s.create(2)
 	s.awaitHealthy()
