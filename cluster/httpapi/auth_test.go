@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -123,15 +122,14 @@ func TestCertificates(t *testing.T) {
 		must(t, err)
 	})
 	s.do("leader", "").want(400, "HTTPS")
-	s.scheme = "https://"
 	use := func(files secure.Files) {
 		config, err := secure.Caller(files)
 		must(t, err)
-		s.client.CloseIdleConnections()
-		s.client.Transport = &http.Transport{TLSClientConfig: config}
+		s.disconnect()
+		s.tls, config.ServerName = config, "127.0.0.1"
 	}
 	use(secure.Files{CA: filepath.Join(sec.dir, "ca")})
-	if _, err := s.client.Do(s.request("leader", "")); err == nil {
+	if _, err := s.roundTrip(s.request("leader", "")); err == nil {
 		t.Error("a caller without a certificate was served")
 	}
 	use(save(ca.Client("unlisted", time.Hour)))

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,7 +27,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 30 * time.Second
+const (
+	patience = 30 * time.Second
+	// shortTimeout is for a timeout of the server that a test waits out. It outlasts a stall of a busy machine.
+	shortTimeout = 3 * time.Second
+)
 
 // memNode is a node whose log is applied at once, unless a test holds entries back or fails them.
 type memNode struct {
@@ -76,8 +81,8 @@ type site struct {
 	api              *Server
 	registry         *prometheus.Registry
 	addr, clientAddr string
-	client           *http.Client
-	scheme           string
+	conn             net.Conn    // see roundTrip; nil if it is closed
+	tls              *tls.Config // if not nil, roundTrip uses TLS
 	failWrites       atomic.Bool // writes to HTTP connections fail
 	remote           atomic.Bool // new HTTP connections appear to come from another machine
 }
@@ -88,7 +93,7 @@ func newSite(t *testing.T, configure ...func(*frontend.Config)) *site {
 	for _, f := range configure {
 		f(&cfg)
 	}
-	s := &site{t: t, registry: prometheus.NewRegistry(), scheme: "http://", node: &memNode{
+	s := &site{t: t, registry: prometheus.NewRegistry(), node: &memNode{
 		table: fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) }), index: 1,
 		status: cluster.Status{NodeID: "n1", ClusterName: "test", Role: cluster.RoleLeader, LeaderID: "n1"},
 	}}
@@ -103,10 +108,6 @@ func newSite(t *testing.T, configure ...func(*frontend.Config)) *site {
 	clients, err := frontend.Listen("127.0.0.1:0")
 	must(t, err)
 	s.addr, s.clientAddr = ln.Addr().String(), clients.Addr().String()
-	s.client = &http.Client{
-		Timeout: patience, Transport: &http.Transport{},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = s.front.Serve(clients) })
 	serving.Go(func() {
@@ -115,7 +116,6 @@ func newSite(t *testing.T, configure ...func(*frontend.Config)) *site {
 		}
 	})
 	t.Cleanup(func() {
-		s.client.CloseIdleConnections()
 		s.shutdown()
 		serving.Wait()
 	})
@@ -220,7 +220,7 @@ func (s *site) request(path, body string, headers ...string) *http.Request {
 	if body == "" {
 		method = http.MethodGet
 	}
-	req, err := http.NewRequest(method, s.scheme+s.addr+"/v1/"+path, strings.NewReader(body))
+	req, err := http.NewRequest(method, "http://"+s.addr+"/v1/"+path, strings.NewReader(body))
 	must(s.t, err)
 	for i := 0; i < len(headers); i += 2 {
 		req.Header.Set(headers[i], headers[i+1])
@@ -229,9 +229,35 @@ func (s *site) request(path, body string, headers ...string) *http.Request {
 	return req
 }
 
+// roundTrip sends every request on one connection, until a response announces its end. An http.Transport would
+// make the number of connections depend on timing: it discards one if its writer is descheduled for 50 ms.
+func (s *site) roundTrip(req *http.Request) (*http.Response, error) {
+	if s.conn == nil {
+		if s.conn = s.dial(s.addr); s.tls != nil {
+			s.conn = tls.Client(s.conn, s.tls)
+		}
+	}
+	if err := errors.Join(s.conn.SetDeadline(time.Now().Add(patience)), req.Write(s.conn)); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(bufio.NewReader(s.conn), req)
+}
+
+// disconnect closes the connection of roundTrip.
+func (s *site) disconnect() {
+	if s.conn != nil {
+		s.conn.Close()
+		s.conn = nil
+	}
+}
+
 func (s *site) do(path, body string, headers ...string) response {
 	s.t.Helper()
-	return s.decode(s.client.Do(s.request(path, body, headers...)))
+	r := s.decode(s.roundTrip(s.request(path, body, headers...)))
+	if r.Close {
+		s.disconnect()
+	}
+	return r
 }
 
 // acquire returns the fields that name the new grant, as part of a JSON object.

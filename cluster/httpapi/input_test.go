@@ -105,7 +105,8 @@ func TestOversizedRequests(t *testing.T) {
 }
 
 func TestSlowRequests(t *testing.T) {
-	s := newSite(t, func(c *frontend.Config) { c.FrameTimeout = time.Second })
+	t.Parallel()
+	s := newSite(t, func(c *frontend.Config) { c.FrameTimeout = shortTimeout })
 	silent, headers, body := s.dial(s.addr), s.sendRaw(post), s.sendRaw(post+"Content-Length: 99\r\n\r\n"+`{"key":"k"}`)
 	silent.closed()
 	headers.closed()

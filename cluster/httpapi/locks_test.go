@@ -45,13 +45,16 @@ func TestDefaultsAreThoseOfTheClient(t *testing.T) {
 
 // The wait outlasts the timeouts for reading and writing, and is reported as no longer than it was.
 func TestWaiterIsGranted(t *testing.T) {
-	const limit = 500 * time.Millisecond
-	s := newSite(t, func(c *frontend.Config) { c.FrameTimeout, c.WriteTimeout = limit, limit })
-	s.do("acquire", `{"key":"k","lease":1}`).want(200)
-	sent := time.Now()
-	waited, err := strconv.ParseInt(s.do("acquire", `{"key":"k"}`).want(200).field("waited_ms"), 10, 64)
-	if most := time.Since(sent).Milliseconds(); err != nil || waited == 0 || waited > most {
-		t.Errorf("waited_ms is %d (%v), want 1 to %d", waited, err, most)
+	t.Parallel()
+	s := newSite(t, func(c *frontend.Config) { c.FrameTimeout, c.WriteTimeout = shortTimeout, shortTimeout })
+	grant, sent := s.acquire("k"), time.Now()
+	waiter := s.send("acquire", `{"key":"k"}`)
+	s.awaitWaiters(1)
+	time.Sleep(shortTimeout + shortTimeout/10)
+	s.do("release", "{"+grant+"}").want(200)
+	waited, err := strconv.ParseInt(waiter.response().want(200).field("waited_ms"), 10, 64)
+	if least, most := shortTimeout.Milliseconds(), time.Since(sent).Milliseconds(); err != nil || waited < least || waited > most {
+		t.Errorf("waited_ms is %d (%v), want %d to %d", waited, err, least, most)
 	}
 }
 
@@ -140,7 +143,8 @@ func TestFollower(t *testing.T) {
 }
 
 func TestShutdownRedirectsWaiters(t *testing.T) {
-	s := newSite(t)
+	t.Parallel()
+	s := newSite(t, func(c *frontend.Config) { c.CloseGrace = shortTimeout })
 	s.acquire("k")
 	waiter, silent := s.send("acquire", `{"key":"k"}`), s.dial(s.addr)
 	s.await(func(st frontend.Stats) bool { return st.Waiters == 1 && st.Sessions == 3 })
@@ -208,7 +212,7 @@ func TestSessionLimitsAreShared(t *testing.T) {
 		func(c *frontend.Config) { c.MaxSessions = 2 },
 		func(c *frontend.Config) { c.MaxSessionsPerAddress = 2 },
 	} {
-		s := newSite(t, limit)
+		s := newSite(t, limit, func(c *frontend.Config) { c.FirstFrameTimeout, c.FrameTimeout = time.Hour, time.Hour })
 		s.dial(s.clientAddr)
 		first := s.send("acquire", `{"key":"k"}`)
 		first.response().want(200)
