@@ -38,6 +38,11 @@ func (c *testCluster) leader() *testNode {
 	return found
 }
 
+// other returns a node that is not tn.
+func (c *testCluster) other(tn *testNode) *testNode {
+	return c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n != tn })]
+}
+
 // depose makes a node other than tn the leader. A node that resigns may be re-elected, especially in a
 // small cluster.
 func (c *testCluster) depose(tn *testNode) {
@@ -98,9 +103,16 @@ func grantOp(key string) fsm.Op {
 	return fsm.Op{Kind: fsm.KindGrant, Key: key, Owner: 1, Lease: 100 * time.Second}
 }
 
-// grant commits a grant through the current leader and returns its token. The token may come from an
-// earlier attempt whose outcome was unknown because the leader was deposed.
+// grant commits an exclusive grant and returns its token.
 func (c *testCluster) grant(key string) uint64 {
+	c.t.Helper()
+	return c.grantAll(grantOp(key))
+}
+
+// grantAll commits grants in one entry through the current leader and returns the first token. If the leader
+// is deposed and the outcome is unknown, it tries again. The token may then come from the earlier attempt,
+// and a key with room may be granted twice.
+func (c *testCluster) grantAll(ops ...fsm.Op) uint64 {
 	c.t.Helper()
 	unknown := false
 	for range 20 {
@@ -109,12 +121,12 @@ func (c *testCluster) grant(key string) uint64 {
 		if !ok {
 			continue
 		}
-		p := tn.propose(term.epoch, term.base, grantOp(key))
+		p := tn.propose(term.epoch, term.base, ops...)
 		if p.err == nil && !p.res.Stale && (p.res.Outcomes[0].Code == fsm.Granted || unknown) {
 			return p.res.Outcomes[0].Token // the holder's, if it is held
 		}
 		unknown = unknown || errors.Is(p.err, fsm.ErrUnknown)
-		c.t.Logf("grant %s: %+v, %v", key, p.res, p.err)
+		c.t.Logf("grant %s: %+v, %v", ops[0].Key, p.res, p.err)
 	}
 	c.t.Fatal("no grant went through")
 	return 0

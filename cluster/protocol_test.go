@@ -33,11 +33,23 @@ func (c *testCluster) awaitGate(oldest uint8, refusal string) {
 	}
 }
 
+// awaitRefusal repeats an operation until the leader refuses it with the given text. Before that, it may be
+// refused only because a stalled node did not answer a probe.
+func (c *testCluster) awaitRefusal(text string, f func(context.Context, *Node) error) {
+	c.t.Helper()
+	eventually(c.t, "the refusal "+text, func() bool {
+		err := c.operate(f)
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), text) && !strings.Contains(err.Error(), "answer") {
+			c.t.Fatalf("got %v, want a refusal with %q", err, text)
+		}
+		return strings.Contains(err.Error(), text)
+	})
+}
+
 func TestExtendedOpsNeedEveryMember(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
-	first := c.leader()
-	_, id := first.n.ClusterIdentity()
+	_, id := c.leader().n.ClusterIdentity()
 	for _, tn := range c.nodes {
 		if err := tn.n.CheckExtendedOps(); err != nil {
 			t.Errorf("%s in a new cluster: %v", tn.cfg.NodeID, err)
@@ -51,13 +63,18 @@ func TestExtendedOpsNeedEveryMember(t *testing.T) {
 	follower := c.follower()
 	follower.restartAs(protocolBasic)
 	c.awaitGate(protocolBasic, "member "+follower.cfg.NodeID+" runs an older release")
-	_, err := c.leader().n.Restore(t.Context(), backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...))
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "member "+follower.cfg.NodeID) || c.leader().n.table.Extended() {
-		t.Errorf("restore of an extended backup in a mixed cluster: %v", err)
+	c.awaitRefusal("member "+follower.cfg.NodeID, func(ctx context.Context, n *Node) error {
+		_, err := n.Restore(ctx, backup.Manifest{Cluster: "test"}, savedWith(t, extendedOps...))
+		return err
+	})
+	if c.leader().n.table.Extended() {
+		t.Error("a mixed cluster restored part of an extended backup")
 	}
 	follower.restartAs(protocolExtended)
 	c.awaitGate(protocolExtended, "")
 
+	first := c.leader()
+	follower = c.other(first)
 	first.kill()
 	if err := c.leader().n.CheckExtendedOps(); err != nil {
 		t.Errorf("after the leader died: %v", err)
@@ -77,11 +94,8 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3).start()
 	c.grant("plain")
-	lead, lost := c.leader(), c.follower()
-	term, _ := lead.f.current()
-	if p := lead.propose(term.epoch, term.base, fsm.Op{Kind: fsm.KindGrant, Key: "pool", Lease: time.Minute, Limit: 2}); p.err != nil {
-		t.Fatal(p.err)
-	}
+	c.grantAll(fsm.Op{Kind: fsm.KindGrant, Key: "pool", Lease: time.Minute, Limit: 2})
+	lost := c.follower()
 	before := lost.n.id.Self
 	lost.kill()
 	lost.wipe()
@@ -89,15 +103,12 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 
 	want := "node " + lost.cfg.NodeID + " runs an older release"
 	eventually(t, "both sides to log the refusal", func() bool {
-		return lead.lines.has(want) && strings.Contains(lost.n.Status().Waiting, want)
+		return c.leaderOfRest(lost).lines.has(want) && strings.Contains(lost.n.Status().Waiting, want)
 	})
-	err := c.operate(func(ctx context.Context, n *Node) error {
+	c.awaitRefusal(want, func(ctx context.Context, n *Node) error {
 		return n.ReplaceMember(ctx, lost.cfg.NodeID, lost.cfg.PeerAddr)
 	})
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
-		t.Errorf("replace: %v", err)
-	}
-	if servers := lead.n.servers(); len(servers) != 3 || !strings.Contains(fmt.Sprint(servers), before.String()) {
+	if servers := c.leaderOfRest(lost).n.servers(); len(servers) != 3 || !strings.Contains(fmt.Sprint(servers), before.String()) {
 		t.Errorf("the configuration changed: %v", servers)
 	}
 
@@ -105,7 +116,7 @@ func TestExtendedClusterRefusesOlderRelease(t *testing.T) {
 	c.voters(c.nodes...)
 	c.awaitGate(protocolExtended, "")
 
-	lead.kill()
+	c.other(lost).kill()
 	lost.restartAs(protocolExtended)
 	eventually(t, "no report to be needed", func() bool { return lost.n.CheckExtendedOps() == nil && lost.n.table.Extended() })
 }

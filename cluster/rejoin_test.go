@@ -18,13 +18,7 @@ import (
 
 func (c *testCluster) follower() *testNode {
 	c.t.Helper()
-	lead := c.leader()
-	for _, tn := range c.nodes {
-		if tn != lead {
-			return tn
-		}
-	}
-	return nil
+	return c.other(c.leader())
 }
 
 func TestWipedNodeRejoinsUnderANewIdentity(t *testing.T) {

@@ -151,12 +151,12 @@ func TestOversizedEntry(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
 			c := newClusterOn(t, 3, store).start()
-			lead, follower := c.leader(), c.follower()
-			term, _ := lead.f.current()
-			if p := lead.propose(term.epoch, term.base, ops...); p.err != nil {
-				t.Fatal(p.err)
+			c.grantAll(ops...)
+			follower := c.follower()
+			applied := func() bool { // an election can make grantAll commit the entry again
+				n := follower.n.table.Len()
+				return n > 0 && n%len(ops) == 0
 			}
-			applied := func() bool { return follower.n.table.Len() == len(ops) }
 			eventually(t, "the entry to be replicated", applied)
 			follower.kill()
 			follower.start()

@@ -11,10 +11,8 @@ import (
 func TestRedirectsStopNamingASilentLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2).start()
-	leader, follower := c.leader(), c.nodes[0]
-	if follower == leader {
-		follower = c.nodes[1]
-	}
+	leader := c.leader()
+	follower := c.other(leader)
 	r := follower.n.raft.Load()
 	follower.n.reloadConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour })
 	leader.kill()
