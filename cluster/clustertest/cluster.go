@@ -65,7 +65,7 @@ func StartHTTP(t testing.TB, size int, flags ...string) *Cluster {
 // assignPorts gives every node four free ports and returns the listeners that reserve them.
 func (c *Cluster) assignPorts() []net.Listener {
 	c.t.Helper()
-	held, err := reserve(4 * len(c.Nodes))
+	held, err := reserve(c.t, 4*len(c.Nodes))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func verdict(t *testing.T, report string) bool {
 func reserveRow(t *testing.T, n int) int {
 	t.Helper()
 	for range 100 {
-		lns, err := reserve(n)
+		lns, err := reserve(t, n)
 		if err != nil {
 			t.Fatal(err)
 		}

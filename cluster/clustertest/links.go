@@ -27,7 +27,7 @@ func StartProxied(t testing.TB, size int, flags ...string) *Cluster {
 func (n *Node) interpose() {
 	n.t.Helper()
 	n.closeProxies()
-	lns, err := reserve(2)
+	lns, err := reserve(n.t, 2)
 	if err != nil {
 		n.t.Fatal(err)
 	}

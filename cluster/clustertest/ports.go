@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"testing"
 )
 
 var lastPort = struct {
@@ -17,8 +18,11 @@ var lastPort = struct {
 const firstPort, endPort = 20_000, 32_000
 
 // reserve returns n listeners on free loopback ports. Close them just before starting the process that
-// needs the ports. A conflict is then rare enough to handle by retrying.
-func reserve(n int) ([]net.Listener, error) {
+// needs the ports. A conflict with another program is then rare enough to handle by retrying.
+//
+// The UDP port of the same number stays bound until the test ends. That keeps the harness of another test
+// process from taking the port of a node that is down.
+func reserve(t testing.TB, n int) ([]net.Listener, error) {
 	lastPort.Lock()
 	defer lastPort.Unlock()
 	var got []net.Listener
@@ -27,10 +31,17 @@ func reserve(n int) ([]net.Listener, error) {
 		if lastPort.n >= endPort {
 			lastPort.n = firstPort
 		}
-		ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", lastPort.n))
+		addr := fmt.Sprintf("127.0.0.1:%d", lastPort.n)
+		claim, err := net.ListenPacket("udp", addr)
 		if err != nil {
 			continue
 		}
+		ln, err := net.Listen("tcp", addr)
+		if err != nil {
+			_ = claim.Close()
+			continue
+		}
+		t.Cleanup(func() { _ = claim.Close() })
 		if got = append(got, ln); len(got) == n {
 			return got, nil
 		}
