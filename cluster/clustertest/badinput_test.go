@@ -30,7 +30,7 @@ func TestBadInput(t *testing.T) {
 		t.Fatalf("only %d rows, %d of them for version 1", len(rows), version1)
 	}
 	good := one.Nodes[0].Dial()
-	token := good.Lock("good", 60)
+	token := good.Lock("good", 255)
 	for _, node := range []*Node{one.Nodes[0], three.Nodes[0]} {
 		for i, row := range rows {
 			t.Run(node.Client+"/"+row[0], func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,11 +64,15 @@ func queueReaders(t testing.TB, leader *Node, key string) (wake func()) {
 func TestReleaseWakesReadersTogether(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3, steadyTimeouts...)
-	leader := c.WaitReady()
-	queueReaders(t, leader, "k")()
-	follower := c.Others(leader)[0]
+	var key string
+	c.inOneTerm(func(t testing.TB, leader *Node) {
+		key = freshKey("k")
+		queueReaders(t, leader, key)()
+	})
+	follower := c.Others(c.WaitReady())[0]
 	c.WaitApplied(follower)
 	log, _ := executed(t, follower)
+	log = slices.DeleteFunc(log, func(d verify.Done) bool { return d.Key != key })
 	if len(log) != 2+queuedReaders {
 		t.Fatalf("the log has %d operations, want the writer's 2 and %d grants", len(log), queuedReaders)
 	}

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // curl starts a request to a node's HTTP API that follows redirects. Its output ends with the final status and URL.
@@ -31,47 +33,56 @@ func TestHTTPRedirects(t *testing.T) {
 		t.Skip("NOT TESTED: curl is not installed")
 	}
 	c := StartHTTP(t, 3)
-	first := c.WaitReady()
+	c.inOneTerm(func(t testing.TB, leader *Node) { checkRedirects(t, c, leader) })
+	stopped := stopUnderWaiter(t, c)
+	for _, addr := range []string{strings.Replace(stopped.HTTP, "127.0.0.1", "localhost", 1), ""} {
+		want := []string{"200 http://" + addr}
+		if stopped.HTTP = addr; addr == "" {
+			want = []string{"503", stopped.ID + ", has advertised no HTTP address"}
+		}
+		stopped.Start()
+		c.WaitReady()
+		c.ledBy(stopped, func(t testing.TB, leader *Node) {
+			if err := curlPrints(curl(c.Others(leader)[0], "acquire", `{"key":"`+freshKey("k")+`"}`), want...); err != nil {
+				t.Error(err)
+			}
+		})
+		stopped.Stop()
+	}
+}
+
+// checkRedirects requires every node to name the leader's HTTP address, and to send an acquire there.
+func checkRedirects(t testing.TB, c *Cluster, leader *Node) {
 	for _, n := range c.Nodes {
-		if err := curlPrints(curl(n, "acquire", `{"key":"`+n.ID+`"}`), "200 http://"+first.HTTP); err != nil {
+		if err := curlPrints(curl(n, "acquire", `{"key":"`+freshKey(n.ID)+`"}`), "200 http://"+leader.HTTP); err != nil {
 			t.Error(err)
 		}
-		if s := n.status(); s.HTTPAddr != n.HTTP || s.Leader.HTTPAddr != first.HTTP {
+		if s := n.status(); s.HTTPAddr != n.HTTP || s.Leader.HTTPAddr != leader.HTTP {
 			t.Errorf("%s reports HTTP at %q, and at the leader %q", n.ID, s.HTTPAddr, s.Leader.HTTPAddr)
 		}
-		if code, _, err := n.Get("/v1/leader"); err != nil || (code == http.StatusOK) != (n == first) {
-			t.Errorf("/v1/leader of %s: %d, %v; the leader is %s", n.ID, code, err, first.ID)
+		if code, _, err := n.Get("/v1/leader"); err != nil || (code == http.StatusOK) != (n == leader) {
+			t.Errorf("/v1/leader of %s: %d, %v; the leader is %s", n.ID, code, err, leader.ID)
 		}
 	}
+}
 
-	token := c.Obtain("held", 200)
-	waiter := curl(first, "acquire", `{"key":"held","wait":"1m"}`)
-	Eventually(t, func() error {
-		if n := c.Query("held").Waiters; n != 1 {
-			return fmt.Errorf("%d waiters", n)
-		}
-		return nil
+// stopUnderWaiter stops the leader while an HTTP request waits there, and requires the request to move on.
+func stopUnderWaiter(t *testing.T, c *Cluster) (stopped *Node) {
+	var key string
+	var token uint64
+	var waiter *Process
+	c.inOneTerm(func(t testing.TB, leader *Node) {
+		stopped, key = leader, freshKey("held")
+		conn := leader.Dial()
+		token = conn.Lock(key, 255)
+		waiter = curl(leader, "acquire", `{"key":"`+key+`","wait":"1h"}`)
+		Eventually(t, func() error { return waiters(conn.Query(key), 1) })
 	})
-	first.Stop()
-	second := c.WaitReady()
-	second.Dial().Release("held", token)
-	// A slow election leaves the old leader without an address to name.
-	if err := curlPrints(waiter, "200 http://"+second.HTTP); err != nil && !waiter.Out.Has("no_leader") {
-		t.Error(err)
+	stopped.Stop()
+	c.Ask(wire.Request{Op: wire.OpRelease, Token: token, Text: []byte(key)})
+	// Only the next leader can grant it. A slow election leaves the old leader without an address to name.
+	if err := curlPrints(waiter, "200 http://"); err != nil && !waiter.Out.Has("no_leader") || waiter.Out.Has("200 http://"+stopped.HTTP) {
+		t.Errorf("the waiter got %s%s", waiter.Out, waiter.Err)
 	}
-
-	for _, addr := range []string{strings.Replace(first.HTTP, "127.0.0.1", "localhost", 1), ""} {
-		want := []string{"200 http://" + addr}
-		if first.HTTP = addr; addr == "" {
-			want = []string{"503", first.ID + ", has advertised no HTTP address"}
-		}
-		first.Start()
-		c.WaitReady()
-		(&nemesis{load: &load{t: t, c: c}}).promote(first)
-		c.WaitReady()
-		if err := curlPrints(curl(second, "acquire", `{"key":"at `+addr+`"}`), want...); err != nil {
-			t.Error(err)
-		}
-		first.Stop()
-	}
+	return stopped
 }

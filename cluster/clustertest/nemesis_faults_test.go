@@ -281,9 +281,9 @@ func (n *nemesis) wallClocks() {
 	node.Start()
 	n.healed()
 	for range 3 { // the wall clock matters only at the start of a term
-		n.promote(node)
+		n.c.promote(node)
 		n.c.WaitReady()
-		n.promote(n.c.Others(node)[0])
+		n.c.promote(n.c.Others(node)[0])
 		n.healed()
 	}
 	over()

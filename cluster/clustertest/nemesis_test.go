@@ -199,17 +199,6 @@ func (n *nemesis) leads(some []*Node, limit time.Duration) {
 	})
 }
 
-// promote transfers leadership to a node, and retries if an election interferes.
-func (n *nemesis) promote(node *Node) {
-	Eventually(n.t, func() error {
-		if s, err := node.Status(); err == nil && s.Role == "leader" && s.Ready {
-			return nil
-		}
-		n.c.CLI("leader", "transfer", node.ID).Wait(Patience)
-		return fmt.Errorf("%s does not lead", node.ID)
-	})
-}
-
 // waitForProgress waits until the clients make progress, before any fault is injected.
 func (n *nemesis) waitForProgress() {
 	n.t.Helper()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -22,7 +23,9 @@ func TestMixedVersions(t *testing.T) {
 		n.Program = m.old
 	}
 	m.c.Start()
-	m.token = m.c.WaitReady().Dial().Lock("held", 255)
+	m.last = m.c.WaitReady()
+	m.first, m.second = m.c.Others(m.last)[0], m.c.Others(m.last)[1]
+	m.token = m.c.Obtain("held", 255)
 
 	for _, step := range []func(){
 		m.newClientWithOldCluster, m.newFollowerRedirectsToOldLeader, m.newLeaderWaitsForLastMember,
@@ -41,6 +44,8 @@ type mixed struct {
 	c     *Cluster
 	old   string // the released program
 	token uint64 // of the key "held"
+
+	first, second, last *Node // in the order of their first upgrade
 }
 
 // restart runs each node in turn on a program; "" is this version.
@@ -69,76 +74,93 @@ func (m *mixed) awaitOldest(version uint8, nodes ...*Node) {
 	}
 }
 
-// checkClient requires that this version's client gets plain locks, and that no extended request is executed.
-func (m *mixed) checkClient(endpoints string, options ...client.Option) *client.Client {
+// awaitReports waits until the nodes know that every member has this version. A welcome cannot show that: it
+// names version 2 also if a member has not reported yet.
+func (m *mixed) awaitReports() {
 	m.t.Helper()
-	ctx := m.t.Context()
+	for _, n := range m.c.Nodes {
+		Eventually(m.t, func() error {
+			if s := n.status(); s.Protocol2 != admin.Protocol2Available {
+				return fmt.Errorf("on %s, protocol 2 is %s: %s", n.ID, s.Protocol2, s.Protocol2Problem)
+			}
+			return nil
+		})
+	}
+	m.awaitOldest(wire.Version2, m.c.Nodes...)
+}
+
+// checkClient requires that this version's client gets plain locks, and that no extended request is executed.
+func (m *mixed) checkClient(t testing.TB, endpoints string, options ...client.Option) *client.Client {
+	t.Helper()
+	ctx := t.Context()
 	cl, err := client.Open(ctx, strings.Split(endpoints, ","), options...)
 	if err != nil {
-		m.t.Fatal(err)
+		t.Fatal(err)
 	}
-	m.t.Cleanup(cl.Close)
+	t.Cleanup(cl.Close)
 	for name, option := range map[string]client.AcquireOption{
 		"limit": client.WithLimit(2), "shared": client.WithShared(), "value": client.WithValue("v"), "lease": client.WithLease(time.Hour),
 	} {
 		if _, err := cl.Acquire(ctx, "new", option); !errors.Is(err, client.ErrUnsupported) || errors.Is(err, client.ErrIndeterminate) {
-			m.t.Errorf("acquire with %s: %v, want ErrUnsupported", name, err)
+			t.Errorf("acquire with %s: %v, want ErrUnsupported", name, err)
 		}
 	}
 	if err := cl.ReleaseTokenAfter(ctx, "held", m.token, time.Minute); !errors.Is(err, client.ErrUnsupported) {
-		m.t.Errorf("delayed release: %v, want ErrUnsupported", err)
+		t.Errorf("delayed release: %v, want ErrUnsupported", err)
 	}
 	if s := m.c.Query("new"); s.Token != 0 || s.Waiters != 0 {
-		m.t.Errorf("an unsupported acquire left token %d and %d waiters", s.Token, s.Waiters)
+		t.Errorf("an unsupported acquire left token %d and %d waiters", s.Token, s.Waiters)
 	}
-	lock, err := cl.Acquire(ctx, "plain")
+	lock, err := cl.Acquire(ctx, freshKey("plain"))
 	if err == nil {
 		err = errors.Join(lock.Keep(ctx), lock.Release(ctx))
 	}
 	if err != nil {
-		m.t.Fatalf("plain lock: %v", err)
+		t.Fatalf("plain lock: %v", err)
 	}
 	return cl
 }
 
 func (m *mixed) newClientWithOldCluster() {
-	cl := m.checkClient(m.c.Endpoints())
-	if _, err := cl.Holders(m.t.Context(), "held"); !errors.Is(err, client.ErrUnsupported) {
-		m.t.Errorf("holders: %v, want ErrUnsupported", err)
-	}
-	if info := cl.Cluster(); info != (client.ClusterInfo{}) {
-		m.t.Errorf("the release has no identity to report, but the client has %+v", info)
-	}
+	m.c.inOneTerm(func(t testing.TB, _ *Node) {
+		cl := m.checkClient(t, m.c.Endpoints())
+		if _, err := cl.Holders(t.Context(), "held"); !errors.Is(err, client.ErrUnsupported) {
+			t.Errorf("holders: %v, want ErrUnsupported", err)
+		}
+		if info := cl.Cluster(); info != (client.ClusterInfo{}) {
+			t.Errorf("the release has no identity to report, but the client has %+v", info)
+		}
+	})
 }
 
 func (m *mixed) newFollowerRedirectsToOldLeader() {
-	follower := m.c.Others(m.c.WaitReady())[0]
-	m.restart("", follower)
-	m.awaitOldest(wire.Version, follower)
-	if m.c.WaitReady() == follower {
-		m.t.Fatal("the upgraded node took the leadership")
-	}
-	m.checkClient(follower.Client, client.WithClusterName(m.c.Name))
+	m.restart("", m.first)
+	m.awaitOldest(wire.Version, m.first)
+	m.c.ledBy(m.last, func(t testing.TB, _ *Node) { m.checkClient(t, m.first.Client, client.WithClusterName(m.c.Name)) })
 }
 
 func (m *mixed) newLeaderWaitsForLastMember() {
-	last := m.c.WaitReady()
-	leader, second := m.c.Others(last)[0], m.c.Others(last)[1]
-	m.restart("", second)
-	m.c.operate("leader", "transfer", leader.ID)
-	m.c.WaitReady()
-	m.checkRefusedFor(last)
-	m.checkClient(m.c.Endpoints())
-	m.waitAndWatch()
+	m.restart("", m.second)
+	m.c.ledBy(m.first, func(t testing.TB, leader *Node) {
+		m.checkRefusedFor(t, leader, m.last)
+		m.checkClient(t, m.c.Endpoints())
+		waitAndWatch(t, leader)
+	})
 
-	m.restart("", last)
-	m.awaitOldest(wire.Version2, m.c.Nodes...)
+	m.restart("", m.last)
+	m.awaitReports()
 }
 
 // checkRefusedFor requires the leader to refuse every kind of extended operation because of one member.
-func (m *mixed) checkRefusedFor(member *Node) {
-	m.t.Helper()
-	conn, _ := m.c.WaitReady().dial2(m.t)
+func (m *mixed) checkRefusedFor(t testing.TB, leader, member *Node) {
+	t.Helper()
+	Eventually(t, func() error { // another member's report of its upgrade may still be in flight
+		if problem := leader.status().Protocol2Problem; !strings.Contains(problem, "member "+member.ID) {
+			return fmt.Errorf("the leader's status does not name %s: %q", member.ID, problem)
+		}
+		return nil
+	})
+	conn, _ := leader.dial2(t)
 	defer conn.Close()
 	for _, req := range []wire.Request{
 		{Op: wire.OpAcquireExt, Limit: 2, LeaseMS: 10_000, Text: []byte("new")},
@@ -148,68 +170,70 @@ func (m *mixed) checkRefusedFor(member *Node) {
 		{Op: wire.OpReleaseAfter, Token: m.token, DelayMS: 1000, Text: []byte("held")},
 	} {
 		if r := conn.Ask(req); r.Op != wire.OpRefused || r.Code != wire.CodeUnsupported || !strings.Contains(r.Text, "member "+member.ID) {
-			m.t.Errorf("%+v: reply %v, code %d, %q", req, r, r.Code, r.Text)
+			t.Errorf("%+v: reply %v, code %d, %q", req, r, r.Code, r.Text)
 		}
 	}
 }
 
 // waitAndWatch uses the requests of version 2 that need no new kind of log entry.
-func (m *mixed) waitAndWatch() {
-	m.t.Helper()
-	conn, _ := m.c.WaitReady().dial2(m.t)
+func waitAndWatch(t testing.TB, leader *Node) {
+	t.Helper()
+	conn, _ := leader.dial2(t)
 	defer conn.Close()
-	key, waiter, watcher := []byte("queue"), NewOwner(), NewOwner()
-	first := conn.Lock("queue", 200)
+	key, waiter, watcher := []byte(freshKey("queue")), NewOwner(), NewOwner()
+	first := conn.Lock(string(key), 200)
 	page := conn.Ask(wire.Request{Op: wire.OpHolders, Text: key})
 	conn.Send(
 		wire.Request{Op: wire.OpAcquireExt, Owner: waiter, Limit: 1, LeaseMS: 200_000, WaitMS: wire.MaxWaitMS, WaitedMS: 5, Text: key},
 		wire.Request{Op: wire.OpHolders, Owner: watcher, HoldersVersion: page.HoldersVersion, WaitMS: wire.MaxWaitMS, Text: key},
 	)
 	conn.Quiet()
-	m.c.Ask(wire.Request{Op: wire.OpRelease, Token: first, Text: key})
+	leader.Dial().Release(string(key), first)
 	replies := map[uint64]Reply{}
 	for range 2 {
 		r := conn.Next()
 		replies[r.Owner] = r
 	}
 	if replies[waiter].Op != wire.OpGranted || replies[watcher].Op != wire.OpPage {
-		m.t.Fatalf("the waiter got %v and the watcher %v", replies[waiter], replies[watcher])
+		t.Fatalf("the waiter got %v and the watcher %v", replies[waiter], replies[watcher])
 	}
 	token := replies[waiter].Token
 	if r := conn.Ask(wire.Request{Op: wire.OpKeepExt, Token: token, LeaseMS: 255_000, Text: key}); r.Op != wire.OpKept {
-		m.t.Errorf("renewal for whole seconds: %v %q", r, r.Text)
+		t.Errorf("renewal for whole seconds: %v %q", r, r.Text)
 	}
 	if r := conn.Ask(wire.Request{Op: wire.OpReleaseAfter, Token: token, Text: key}); r.Op != wire.OpReleased {
-		m.t.Errorf("release without a delay: %v %q", r, r.Text)
+		t.Errorf("release without a delay: %v %q", r, r.Text)
 	}
 }
 
 // downgrade returns to the release, which must read this version's log, snapshots and backup.
 func (m *mixed) downgrade() {
-	m.waitAndWatch()
+	m.c.inOneTerm(waitAndWatch)
 	m.c.awaitSnapshots()
 	file := filepath.Join(m.t.TempDir(), "backup.tar")
-	m.c.operate("snapshot", "save", file)
+	m.c.inOneTerm(func(testing.TB, *Node) { m.c.operate("snapshot", "save", file) })
 	m.c.runReleased(0, "snapshot", "inspect", file)
-	m.waitAndWatch() // once more, for the log after the snapshot
+	m.c.inOneTerm(waitAndWatch) // once more, for the log after the snapshot
 
 	leader := m.c.WaitReady()
 	followers := m.c.Others(leader)
 	m.restart(m.old, followers[0])
 	m.awaitOldest(wire.Version, leader, followers[1])
-	m.checkRefusedFor(followers[0])
+	m.c.ledBy(leader, func(t testing.TB, _ *Node) { m.checkRefusedFor(t, leader, followers[0]) })
 	m.restart(m.old, followers[1], leader)
-	m.c.runReleased(0, "snapshot", "restore", file)
+	m.c.inOneTerm(func(testing.TB, *Node) { m.c.runReleased(0, "snapshot", "restore", file) })
 	m.c.WaitReady()
 }
 
 func (m *mixed) firstUseAfterLeaderDied() {
 	m.restart("", m.c.Nodes...)
-	m.awaitOldest(wire.Version2, m.c.Nodes...)
+	m.awaitReports()
 	dead := m.c.WaitReady()
 	dead.Kill()
-	conn, _ := m.c.WaitReady().dial2(m.t)
-	conn.acquireExt(wire.Request{Limit: 2, LeaseMS: 3_600_000, Text: []byte("pool")})
+	m.c.inOneTerm(func(t testing.TB, leader *Node) {
+		conn, _ := leader.dial2(t)
+		conn.acquireExt(wire.Request{Limit: 2, LeaseMS: 3_600_000, Text: []byte(freshKey("pool"))})
+	})
 	dead.Start()
 	m.c.WaitReady()
 	m.c.WaitApplied(dead)
@@ -248,30 +272,34 @@ func TestReleasedClient(t *testing.T) {
 	t.Parallel()
 	releasedBinary(t)
 	c := Start(t, 3)
-	leader := c.WaitReady()
+	c.inOneTerm(func(t testing.TB, leader *Node) { useReleasedClient(t, c, leader) })
+}
+
+func useReleasedClient(t testing.TB, c *Cluster, leader *Node) {
 	conn, _ := leader.dial2(t)
-	pool := wire.Request{Limit: 2, LeaseMS: 3_600_000, Value: []byte("v"), Text: []byte("pool")}
-	oldest := conn.acquireExt(pool) // the first request of a new cluster
-	newest := conn.acquireExt(pool)
+	pool := freshKey("pool")
+	req := wire.Request{Limit: 2, LeaseMS: 3_600_000, Value: []byte("v"), Text: []byte(pool)}
+	oldest := conn.acquireExt(req) // the first request of a new cluster
+	newest := conn.acquireExt(req)
 
 	viaFollower := "--endpoints=" + c.Others(leader)[0].Client
-	if out := c.runReleased(0, "lock", viaFollower, "job", "--", "sh", "-c", "echo $HOLDFAST_TOKEN"); strings.TrimSpace(out) != fmt.Sprint(newest+1) {
+	if out := c.runReleased(0, "lock", viaFollower, freshKey("job"), "--", "sh", "-c", "echo $HOLDFAST_TOKEN"); strings.TrimSpace(out) != fmt.Sprint(newest+1) {
 		t.Errorf("token %q after %d", out, newest)
 	}
-	if out := c.runReleased(0, "query", "pool", "-o", "json"); !strings.Contains(out, fmt.Sprintf(`"%d"`, oldest)) {
+	if out := c.runReleased(0, "query", pool, "-o", "json"); !strings.Contains(out, fmt.Sprintf(`"%d"`, oldest)) {
 		t.Errorf("query does not report the oldest holder, %d:\n%s", oldest, out)
 	}
-	c.runReleased(0, "keep", "pool", fmt.Sprint(newest), "--lease", "200s")
-	c.runReleased(0, "release", "pool", fmt.Sprint(oldest))
-	c.runReleased(75, "lock", "pool", "--wait", "0", "--", "true") // a free slot is not an exclusive lock
+	c.runReleased(0, "keep", pool, fmt.Sprint(newest), "--lease", "200s")
+	c.runReleased(0, "release", pool, fmt.Sprint(oldest))
+	c.runReleased(75, "lock", pool, "--wait", "0", "--", "true") // a free slot is not an exclusive lock
 	for _, args := range [][]string{{"ping"}, {"status"}, {"locks"}, {"member", "list"}} {
 		c.runReleased(0, args...)
 	}
 	if out := c.runReleased(70, "snapshot", "save", filepath.Join(t.TempDir(), "backup.tar")); !strings.Contains(out, "newer holdfast") {
 		t.Errorf("saving a backup that it cannot verify: %s", out)
 	}
-	c.runReleased(0, "release", "pool", fmt.Sprint(newest))
-	c.runReleased(0, "lock", "pool", "--wait", "0", "--", "true")
+	c.runReleased(0, "release", pool, fmt.Sprint(newest))
+	c.runReleased(0, "lock", pool, "--wait", "0", "--", "true")
 }
 
 // runReleased runs a command of the last release and checks its exit code. It returns standard output after
@@ -292,18 +320,19 @@ func (c *Cluster) runReleased(code int, args ...string) string {
 // a low --snapshot-threshold.
 func (c *Cluster) awaitSnapshots() {
 	c.t.Helper()
-	leader := c.WaitReady()
-	conn, index := leader.Dial(), leader.status().LastIndex
-	defer conn.Close()
-	for _, n := range c.Nodes {
-		Eventually(c.t, func() error {
-			if newestSnapshot(n) >= index {
-				return nil
-			}
-			conn.Release("filler", conn.Lock("filler", 10))
-			return fmt.Errorf("%s has no snapshot at index %d", n.ID, index)
-		})
-	}
+	c.inOneTerm(func(t testing.TB, leader *Node) {
+		conn, index, key := leader.Dial(), leader.status().LastIndex, freshKey("filler")
+		defer conn.Close()
+		for _, n := range c.Nodes {
+			Eventually(t, func() error {
+				if newestSnapshot(n) >= index {
+					return nil
+				}
+				conn.Release(key, conn.Lock(key, 10))
+				return fmt.Errorf("%s has no snapshot at index %d", n.ID, index)
+			})
+		}
+	})
 }
 
 // acquireExt sends an extended acquire that must be granted at once, and returns the token.

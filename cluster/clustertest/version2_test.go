@@ -13,7 +13,7 @@ import (
 const testLabel = "web1/test/1"
 
 // dial2 opens a version 2 session and returns it with the reply to its hello.
-func (n *Node) dial2(t *testing.T) (*Conn, Reply) {
+func (n *Node) dial2(t testing.TB) (*Conn, Reply) {
 	t.Helper()
 	c := Dial(t, n.Client)
 	c.r = wire.NewReplyReader2(c.Conn)

@@ -17,20 +17,20 @@ func TestWorkloadFallsBack(t *testing.T) {
 	c.Nodes[0].Program = releasedBinary(t)
 	c.Start()
 	c.WaitReady()
-	n := &nemesis{load: startLoad(t, c, seed(t), 0, 0, 0, func(w *verify.Workload) {
+	l := startLoad(t, c, seed(t), 0, 0, 0, func(w *verify.Workload) {
 		w.Sharers, w.Semaphores, w.ReadWrite = 8, []string{"semaphore"}, []string{"readwrite"}
-	})}
+	})
 	for _, leader := range c.Nodes[:2] {
-		n.promote(leader)
 		Eventually(t, func() error {
-			if !slices.ContainsFunc(n.rec.History().Ops, func(op verify.Op) bool { return op.Result == verify.Acquired && op.Server == leader.ID }) {
+			c.promote(leader) // again after an election
+			if !slices.ContainsFunc(l.rec.History().Ops, func(op verify.Op) bool { return op.Result == verify.Acquired && op.Server == leader.ID }) {
 				return fmt.Errorf("%s has granted nothing", leader.ID)
 			}
 			return nil
 		})
 	}
-	h := n.calm()
-	n.verify(h)
+	h := l.calm()
+	l.verify(h)
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.Result == verify.Acquired && op.Limit > 1 || op.Result == verify.Released && op.Delay > 0 {
 			t.Errorf("%v, which the old member cannot apply", op)
