@@ -67,22 +67,30 @@ func TestRedirectToAnotherCluster(t *testing.T) {
 	prod.Start()
 	Eventually(t, func() error {
 		for _, n := range prod.Nodes {
-			before, err := n.Status()
-			if err != nil || before.Role != "follower" || before.Leader.ClientAddr == "" {
-				continue
-			}
-			cl, err := client.Open(t.Context(), []string{n.Client})
-			if err == nil {
-				cl.Close()
-			}
-			if errors.Is(err, client.ErrWrongCluster) && strings.Contains(err.Error(), `"prod"`) && strings.Contains(err.Error(), `"staging"`) {
-				t.Log(err)
-				return nil
-			}
-			if after := n.status(); after.Term == before.Term && after.Leader.ClientAddr != "" { // no election interfered
-				t.Fatalf("got %v, want an error that names both clusters", err)
+			if s, err := n.Status(); err == nil && s.Role == "follower" && s.Leader.ClientAddr != "" {
+				return checkWrongCluster(t, n, s.Term)
 			}
 		}
 		return errors.New("no follower knows a leader")
 	})
+}
+
+// checkWrongCluster opens a client at a follower of the given term. It returns an error if an election or a
+// stalled node kept the client from meeting the other cluster.
+func checkWrongCluster(t *testing.T, follower *Node, term uint64) error {
+	cl, err := client.Open(t.Context(), []string{follower.Client})
+	if err == nil {
+		cl.Close()
+		if follower.status().Term != term {
+			return errors.New("the follower was elected")
+		}
+	}
+	if errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrWrongCluster) {
+		return err
+	}
+	if !errors.Is(err, client.ErrWrongCluster) || !strings.Contains(err.Error(), `"prod"`) || !strings.Contains(err.Error(), `"staging"`) {
+		t.Fatalf("got %v, want an error that names both clusters", err)
+	}
+	t.Log(err)
+	return nil
 }
