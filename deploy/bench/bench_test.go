@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -29,9 +30,11 @@ func TestMain(m *testing.M) {
 	if out, err := exec.Command("make", "-s", "-C", "../..", "build", "BIN="+holdfastPath).CombinedOutput(); err != nil {
 		panic(string(out))
 	}
-	for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} { // avoids spurious elections on a busy machine
-		os.Setenv("HOLDFAST_"+name+"_TIMEOUT", "2s")
+	// On a loaded machine any process can stall for two seconds, and an election would fail a measurement.
+	for _, name := range []string{"HEARTBEAT", "ELECTION", "LEADER_LEASE"} {
+		os.Setenv("HOLDFAST_"+name+"_TIMEOUT", "3s")
 	}
+	os.Setenv("ETCD_ELECTION_TIMEOUT", "3000")
 	code := m.Run()
 	_ = os.RemoveAll(dir)
 	os.Exit(code)
@@ -71,14 +74,19 @@ func TestGrowth(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	defer func(before bench.Patience) { bench.Usual = before }(bench.Usual)
-	bench.Usual = bench.Patience{Shortest: time.Second, Longest: 2 * time.Second, Lease: time.Second}
 	out := run(t, limits, 32_500, "-scale", "1000", "-duration", "2s")
-	if strings.Contains(out, "| 0 timeouts") || strings.Contains(out, "| 0 grants") {
-		t.Error("no waiting acquire timed out, or none was granted")
-	}
 	if n := strings.Count(out, "\n| "); n != 17 {
 		t.Errorf("got %d table rows, want 17", n)
+	}
+}
+
+// The measurement is long enough to contain timeouts and grants even if a process stalls.
+func TestLimitsOfWaiting(t *testing.T) {
+	defer func(before bench.Patience) { bench.Usual = before }(bench.Usual)
+	bench.Usual = bench.Patience{Shortest: time.Second, Longest: 2 * time.Second, Lease: time.Second}
+	out := run(t, limits, 32_500, "-only", "waiting", "-scale", "1000", "-duration", "8s")
+	if !regexp.MustCompile(`(?s)\| [1-9]\d* timeouts.*\| [1-9]\d* grants`).MatchString(out) {
+		t.Error("no waiting acquire timed out, or none was granted")
 	}
 }
 

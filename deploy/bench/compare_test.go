@@ -63,7 +63,7 @@ func TestRenewals(t *testing.T) {
 	}
 	defer d.remove()
 	// A busy machine may fall short of the rate, which is reported as an error beside the figures.
-	if f, err := d.renewals(t.Context(), 200, 0, time.Second); f[renewalsPerSecond] <= 0 || f[coreShare] <= 0 {
+	if f, err := d.renewals(t.Context(), 200, 0, renewalPeriod); f[renewalsPerSecond] <= 0 || f[coreShare] <= 0 {
 		t.Errorf("got %v, %v; want renewals and CPU time", f, err)
 	}
 }
