@@ -112,6 +112,7 @@ test-long:
 	$(GO) test -tags $(TAGS) -count=1 -run TestRepeatedAndReorderedMessages -v ./cluster -messages 30s
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 10m -raftfault.length 15s
 	$(GO) test -tags $(TAGS) -count=1 -race -run 'TestRaftFaults$$' -v ./cluster -raftfault.time 2m
+	$(GO) test -tags $(TAGS) -count=10 -run TestWaitersKeepTheirOrder ./cluster/clustertest -apart 50ms
 	$(GO) test -tags $(TAGS) -count=1 -run TestClientSoak -v -race ./cluster/clustertest -client-soak 60s
 	$(GO) test -tags $(TAGS) -count=1 -timeout 1h -run TestClientMutants -v ./cluster/clustertest/mutants -client
 	$(GO) test -tags $(TAGS) -count=1 -timeout 30m -race -v -run 'TestCancelRacesGrant|TestCutAtEveryByte' ./cluster/clustertest -scale long

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"errors"
+	"flag"
 	"slices"
 	"strings"
 	"testing"
@@ -11,12 +12,15 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+// The new leader subtracts the time that a client reports from the time at which it handles the request. A
+// stall between the two moves that client back by as much, so the default allows for a busy machine.
+// "make test-long" checks the 50 ms that an idle one must keep.
+var apart = flag.Duration("apart", 1500*time.Millisecond, "time between the arrivals in TestWaitersKeepTheirOrder")
+
 // TestWaitersKeepTheirOrder queues clients, and replaces the leader before they are served.
 func TestWaitersKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	// The new leader subtracts the time that a client reports from the time at which it handles the request. A
-	// stall between the two moves that client back by as much, so the clients must be further apart.
-	const jobs, apart = 7, 1500 * time.Millisecond
+	const jobs = 8
 	for name, fault := range map[string]func(*Node){"planned stop": (*Node).Stop, "kill -9": (*Node).Kill} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -25,7 +29,7 @@ func TestWaitersKeepTheirOrder(t *testing.T) {
 			grants := make([]*client.Ticket, jobs)
 			for i := range grants {
 				if i > 0 {
-					At(time.Now().Add(apart))
+					At(time.Now().Add(*apart))
 				}
 				cl, err := client.Open(t.Context(), strings.Split(c.Endpoints(), ","))
 				if err != nil {
