@@ -80,13 +80,13 @@ class Acquire:
             if orphans.owners and not isinstance(error, Indeterminate):
                 expired = isinstance(error, (Timeout, Unavailable)) and engine.now() >= self.send_by
                 if not (isinstance(error, Timeout) or expired) or not (yield from orphans.confirm(self.deadline)):
-                    error = Indeterminate(f"an earlier attempt was not answered, and then: {error}")
+                    error = Indeterminate(f"an earlier attempt may hold the key, and then: {error}")
                 elif expired:
                     error = Timeout(f"not granted within {self.spec.wait:g} s")
             error.args = (f"{self._name(key)}: {error}",)
             raise error from None
         finally:
-            orphans.calling = False
+            orphans.finish()
 
     def _attempt(self, key: bytes, orphans: "Orphans", again: bool) -> Steps[Lease]:
         """Send one owner until a node may have executed it, and never after that."""
@@ -104,7 +104,11 @@ class Acquire:
                 orphans.add(owner, request.sent_at + wait)
                 raise Indeterminate(f"the request was sent but not answered: {link.error}")
             if reply.op in "AG":
-                return (yield from self._accept(key, request, reply, generation))
+                try:
+                    return (yield from self._accept(key, request, reply, generation))
+                except Indeterminate:
+                    orphans.add(owner, engine.now())
+                    raise
             if reply.op == "T":
                 if engine.task.cancelled:
                     raise engine.interruption()
@@ -166,7 +170,7 @@ class Acquire:
 
 
 class Orphans:
-    """The unanswered attempts of one acquire. Any grant to them is released in the background."""
+    """The indeterminate attempts of one acquire. Any grant to them is released in the background."""
 
     def __init__(self, engine: Engine, key: bytes, spec: Spec) -> None:
         self.engine = engine
@@ -186,6 +190,12 @@ class Orphans:
             self._task = self.engine.start(Task(self._hunt()))
             self._task.finishes = True
 
+    def finish(self) -> None:
+        """Report that the caller no longer waits. A few more queries follow."""
+        self.calling = False
+        if self._task:
+            self.engine.wake(self._task)
+
     def confirm(self, until: float) -> Steps[bool]:
         """Report whether the leader shows, after every wait has ended, that none of them holds the key."""
         engine = self.engine
@@ -200,16 +210,17 @@ class Orphans:
         engine, pauses = self.engine, [3, 1, 0.2, 0.05]
         long = max(self.spec.wait, self.spec.lease) > wire.MAX_SECONDS_V1
         while True:
+            closing, calling = engine.closing, self.calling  # a round misses the grants made after it began
             try:
                 yield from self._query()
             except Error as error:
                 log.debug("failed to look for an orphaned grant of %r: %s", self.key.decode(), error)
             now = engine.now()
-            if engine.closing or self._clear_at >= self._wait_end and self._confirming:
+            if closing and not calling or self._clear_at >= self._wait_end and self._confirming:
                 return
-            if self.calling:
+            if calling:
                 until = now + (CONFIRM_DELAY if self._confirming else 1)
-                while self.calling and engine.now() < until and not engine.closing:
+                while self.calling and engine.now() < until and engine.closing == closing:
                     yield until
                     if self._confirming:
                         until = min(until, max(self._wait_end, now + CONFIRM_DELAY))
@@ -232,7 +243,7 @@ class Orphans:
             token, owner = reply.fields[:2]
             if token and owner in self.owners:
                 found = True
-                yield from release(engine, self.key, token, engine.generation)
+                yield from release(engine, self.key, token, engine.generation, patience=self.spec.lease)
         if not found:
             self._clear_at = began
             if self._confirming:

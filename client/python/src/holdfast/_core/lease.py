@@ -30,8 +30,9 @@ def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, gene
     return sent_at
 
 
-def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf) -> Steps[None]:
-    """Release a grant, but keep the key taken until the given time."""
+def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf,
+            patience: float = 0) -> Steps[None]:
+    """Release a grant, but keep the key taken until the given time. Keep trying for `patience`, or at least 5 s."""
     def build(link: Link, owner: int) -> bytes:
         delay = taken_until - engine.now()
         if delay <= 0:
@@ -40,7 +41,8 @@ def release(engine: Engine, key: bytes, token: int, generation: int, taken_until
         return wire.encode(b"D", math.ceil(delay * 1000), owner, token, text=key)
 
     engine.task.finishes = True
-    reply, _, repeated = yield from engine.call(build, engine.now() + TRANSPORT_TIMEOUT, generation=generation)
+    until = engine.now() + max(patience, TRANSPORT_TIMEOUT)
+    reply, _, repeated = yield from engine.call(build, until, generation=generation)
     if reply.op == "N" and not repeated:
         raise NotHeld(f"token {token} does not hold {key.decode()!r}")
 
@@ -134,17 +136,18 @@ class Lease:
         if self._reason:
             self.lose(self._reason)
 
-    def release(self, taken_until: float) -> Steps[None]:
+    def release(self, taken_until: float, patience: float = 0) -> Steps[None]:
         self.give_up()
         self._end()
         if not self._release_sent:
             self._release_sent = True
-            yield from release(self.engine, self.key, self.token, self.generation, taken_until)
+            yield from release(self.engine, self.key, self.token, self.generation, taken_until, patience)
 
     def discard(self, used: bool = False) -> None:
-        """Release in the background. The release of a grant that no caller used is never delayed."""
+        """Release in the background. For a grant that no caller used, do so without delay and try for a lease."""
         self.give_up()
-        self.engine.start(Task(self.release(self.taken_until if used else -math.inf))).finishes = True
+        steps = self.release(self.taken_until) if used else self.release(-math.inf, patience=self.length)
+        self.engine.start(Task(steps)).finishes = True
 
 
 def release_all(engine: Engine, leases: list[Lease]) -> Steps[None]:
