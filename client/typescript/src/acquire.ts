@@ -1,14 +1,14 @@
 // The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
 
-import type { Cluster } from "./cluster";
 import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
 import type { Terms } from "./input";
 import { Orphans } from "./orphans";
 import { discard, keep, TRANSPORT_MS } from "./requests";
 import type { GrantRef } from "./requests";
+import type { Runtime } from "./runtime";
 import { newOwner } from "./session";
 import type { Exchange, Session } from "./session";
-import { aborted, backoff, now, until } from "./time";
+import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, MAX_SHORT_MS } from "./wire";
 import type { Request } from "./wire";
@@ -37,7 +37,7 @@ export class Acquire {
 
   /** The wait counts from `since`, which precedes the call if it is one of several keys. */
   constructor(
-    private readonly cluster: Cluster,
+    private readonly runtime: Runtime,
     private readonly key: string,
     private readonly terms: Terms,
     private readonly signals: Signals,
@@ -76,15 +76,21 @@ export class Acquire {
     return new TimeoutError(`${this.#name}: the key was not free within ${this.terms.waitMs} ms`);
   }
 
+  #addOrphan(owner: bigint, queuedUntil: number): void {
+    this.#orphans ??= new Orphans(this.runtime, this.key, this.terms);
+    this.#orphans.add(owner, queuedUntil);
+  }
+
   /** Returns the call's error. A definite failure of the last attempt says nothing about the earlier ones. */
   async #conclude(error: unknown): Promise<unknown> {
     if (!this.#orphans) return error;
     if (error instanceof TimeoutError && await this.#orphans.confirmNone(this.#deadline, this.signals)) return error;
-    return this.#indeterminate(`an earlier attempt got no reply, and the last one failed: ${messageOf(error)}`, error);
+    return this.#indeterminate(`an earlier attempt may hold the key, and the last one failed: ${messageOf(error)}`, error);
   }
 
   /** Makes one attempt, with one owner. */
   async #attempt(): Promise<Grant> {
+    const { cluster } = this.runtime;
     const owner = newOwner();
     for (let first = true; ; first = false) {
       aborted(this.signals)?.throwIfAborted();
@@ -93,7 +99,7 @@ export class Acquire {
         if (first && this.terms.waitMs > 0) throw this.#timeout();
         throw new UnavailableError(`${this.#name}: no leader took the request in time`);
       }
-      const session = this.cluster.session ?? await this.cluster.leader(this.#sendDeadline, this.signals);
+      const session = cluster.session ?? await cluster.leader(this.#sendDeadline, this.signals);
       this.#checkSupport(session);
       const exchange = session.sendAcquire((time) => this.#build(session, time), owner);
       await until(exchange.settled, this.#sendDeadline, this.signals);
@@ -113,8 +119,7 @@ export class Acquire {
         case "E":
           throw refusal(this.#name, outcome);
         case "unknown":
-          this.#orphans ??= new Orphans(this.cluster, this.key, this.terms);
-          this.#orphans.add(owner, waitEnd(exchange));
+          this.#addOrphan(owner, waitEnd(exchange));
           throw this.#indeterminate(outcome.cause.message, outcome.cause);
         default: // redirected or unsent
           this.#resent ||= outcome?.op === "M";
@@ -158,7 +163,7 @@ export class Acquire {
     }
     if (exchange.outcome) return;
     if (now() < this.#deadline) {
-      void this.#abandon(exchange);
+      this.runtime.cleanUp(this.#abandon(exchange));
       throw this.#indeterminate("the cancel was not answered", aborted(this.signals)?.reason);
     }
     session.close(new Error(`${session.address.name} did not answer an acquire by its deadline`));
@@ -169,11 +174,11 @@ export class Acquire {
     await until(exchange.settled, this.#deadline);
     if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
     const outcome = await exchange.settled;
-    if (outcome.op === "A" || outcome.op === "G") await discard(this.cluster, this.#grantOf(exchange, outcome));
+    if (outcome.op === "A" || outcome.op === "G") await discard(this.runtime.cluster, this.#grantOf(exchange, outcome), this.terms.leaseMs);
     if (outcome.op !== "unknown") return;
-    const orphans = new Orphans(this.cluster, this.key, this.terms);
-    orphans.finish();
+    const orphans = new Orphans(this.runtime, this.key, this.terms);
     orphans.add(exchange.owner, waitEnd(exchange));
+    orphans.finish();
   }
 
   #grantOf({ session, sentAt, settledAt }: Exchange, reply: { token: bigint; slot: number; waitedMs: number }): Grant {
@@ -184,8 +189,8 @@ export class Acquire {
   }
 
   /** The final validity check. A grant that fails it is released. */
-  async #deliver({ sentAt }: Exchange, grant: Grant): Promise<Grant> {
-    const { cluster, signals, terms } = this;
+  async #deliver({ owner, sentAt }: Exchange, grant: Grant): Promise<Grant> {
+    const { runtime: { cluster }, signals, terms } = this;
     if (grant.receivedAt - sentAt > MAX_SHORT_MS) {
       // The clocks may have drifted apart by more than the margin.
       grant.leaseStart = await keep(cluster, grant, terms.leaseMs, this.#deadline, signals).catch(() => -Infinity);
@@ -194,11 +199,8 @@ export class Acquire {
     const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, terms.leaseMs));
     if (!gaveUp && now() < deadline && grant.generation === cluster.generation) return grant;
 
-    let released = false;
-    const releasing = discard(cluster, grant).then((ended) => {
-      released = ended;
-    });
-    await until(releasing, Math.min(now() + CANCEL_MS, this.#deadline));
+    const released = await confirmed(discard(cluster, grant, terms.leaseMs), Math.min(now() + CANCEL_MS, this.#deadline));
+    if (!released) this.#addOrphan(owner, grant.receivedAt);
     throw gaveUp && released ? gaveUp.reason : this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
   }
 }

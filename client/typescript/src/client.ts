@@ -151,7 +151,7 @@ export class Client {
 
   async #acquire(key: string, terms: Terms, signal: AbortSignal | undefined): Promise<HeldLock> {
     const runtime = this.#runtime;
-    const grant = await runtime.queue(() => new Acquire(runtime.cluster, key, terms, runtime.signals(signal), now()).run());
+    const grant = await runtime.queue(() => new Acquire(runtime, key, terms, runtime.signals(signal), now()).run());
     return new HeldLock(runtime, grant, terms);
   }
 

@@ -6,10 +6,10 @@ import type { Lock, ReleaseOptions } from "./api";
 import { LockLostError, messageOf, NotHeldError, quote } from "./errors";
 import { checkDuration, checkOptions } from "./input";
 import type { Terms } from "./input";
-import { discard, keep, release } from "./requests";
+import { discard, keep, release, TRANSPORT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
-import { at, now } from "./time";
+import { at, confirmed, now } from "./time";
 import type { Cancel } from "./time";
 
 const MAX_RENEWAL_INTERVAL_MS = 85_000;
@@ -76,10 +76,10 @@ export class HeldLock implements Lock {
     await this.#releasing;
   }
 
-  /** Releases a lock under which no work was done, and resolves to whether it has certainly ended. */
+  /** Releases a lock under which no work was done, and resolves to whether it has certainly ended within 5 s. */
   discard(): Promise<boolean> {
     this.#end();
-    return discard(this.#runtime.cluster, this.#grant);
+    return confirmed(discard(this.#runtime.cluster, this.#grant, this.#terms.leaseMs), now() + TRANSPORT_MS);
   }
 
   /** Makes the signal abort early enough for a function under the lock to stop. */

@@ -83,7 +83,7 @@ export async function acquireAll(runtime: Runtime, keys: string[], terms: Terms,
     const loss = new AbortController();
     try {
       for (const key of keys) {
-        const grant = await new Acquire(runtime.cluster, key, terms, [...signals, loss.signal], since).run();
+        const grant = await new Acquire(runtime, key, terms, [...signals, loss.signal], since).run();
         const lock = new HeldLock(runtime, grant, { ...terms, autoRenew: true });
         lock.onLoss((error) => loss.abort(error));
         locks.push(lock);

@@ -1,9 +1,9 @@
 // Clean-up after the attempts of an acquire whose outcome is unknown. It is best effort: the guarantee is the lease.
 
-import type { Cluster } from "./cluster";
 import type { Terms } from "./input";
 import { discard, find, TRANSPORT_MS } from "./requests";
-import { aborted, now, sleep, until } from "./time";
+import type { Runtime } from "./runtime";
+import { aborted, confirmed, now, sleep, until } from "./time";
 import type { Signals } from "./time";
 import { MAX_SHORT_MS } from "./wire";
 
@@ -19,7 +19,7 @@ export class Orphans {
   #waitEnd = 0;
   readonly #callEnded = new AbortController();
 
-  constructor(private readonly cluster: Cluster, private readonly key: string, private readonly terms: Terms) {}
+  constructor(private readonly runtime: Runtime, private readonly key: string, private readonly terms: Terms) {}
 
   get count(): number {
     return this.#owners.length;
@@ -33,28 +33,28 @@ export class Orphans {
   /** Reports that the caller no longer waits. A few more queries follow. */
   finish(): void {
     this.#callEnded.abort();
+    void this.#followUp();
   }
 
   /** Resolves to whether the leader confirms in time that no attempt holds the key or can still get it. */
   async confirmNone(deadline: number, signals: Signals): Promise<boolean> {
     for (let next = this.#waitEnd; next < deadline && !aborted(signals); next = now() + COMMIT_MS) {
       await until(undefined, next, signals);
-      const sweep = { clean: false };
-      await until(this.#sweep(deadline, signals).then((clean) => Object.assign(sweep, { clean })), deadline, signals);
-      if (sweep.clean) return true;
+      if (await confirmed(this.#sweep(deadline, signals), deadline, signals)) return true;
     }
     return false;
   }
 
   /** Releases the grants of all attempts, and resolves to true if there were none. It never rejects. */
   async #sweep(deadline: number, signals: Signals = []): Promise<boolean> {
+    const { cluster } = this.runtime;
     let clean = true;
     try {
       for (const owner of this.#owners) {
-        const grant = await find(this.cluster, this.key, owner, deadline, signals);
+        const grant = await find(cluster, this.key, owner, deadline, signals);
         if (!grant) continue;
         clean = false;
-        await discard(this.cluster, grant);
+        await discard(cluster, grant, this.terms.leaseMs);
       }
     } catch {
       return false;
@@ -63,16 +63,22 @@ export class Orphans {
   }
 
   async #poll(): Promise<void> {
-    const { closed } = this.cluster;
-    const waiting = [closed, this.#callEnded.signal];
+    const waiting = [this.runtime.cluster.closed, this.#callEnded.signal];
     // An earlier attempt may still be ahead in the queue, and would block the call for a whole lease.
     while (!aborted(waiting)) {
       const clean = await this.#sweep(now() + TRANSPORT_MS, waiting);
       await sleep(clean ? 1000 : COMMIT_MS, waiting);
     }
+  }
+
+  async #followUp(): Promise<void> {
+    const { closed } = this.runtime.cluster;
     const { waitMs, leaseMs } = this.terms;
     const expiry = Math.max(this.#waitEnd, now()) + leaseMs + TRANSPORT_MS;
-    await this.#sweep(expiry);
+    // An attempt may have been granted together with the last one, and the caller may close the client at once.
+    const first = this.#sweep(expiry);
+    this.runtime.cleanUp(first);
+    await first;
     for (const pause of FINAL_PAUSES_MS) {
       await sleep(pause, [closed]);
       await this.#sweep(expiry);

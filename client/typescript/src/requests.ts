@@ -98,11 +98,13 @@ function notHeld(name: string, token: bigint): NotHeldError {
 }
 
 /** Releases a grant, and keeps its key taken until `holdUntil`. */
-export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
+export async function release(
+  cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals, timeoutMs = TRANSPORT_MS,
+): Promise<void> {
   const { key, token } = grant;
   const name = () => `release ${quote(key)}`;
   const { reply, repeated } = await call(cluster, {
-    name, signals, deadline: now() + TRANSPORT_MS, mutates: true,
+    name, signals, deadline: now() + timeoutMs, mutates: true,
     check(session) {
       checkGeneration(grant, session);
       if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
@@ -112,9 +114,12 @@ export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, 
   if (reply.op === "N" && !repeated) throw notHeld(name(), token);
 }
 
-/** Releases a grant that no caller has used, and resolves to whether it has certainly ended. It never rejects. */
-export function discard(cluster: Cluster, grant: GrantRef): Promise<boolean> {
-  return release(cluster, grant).then(() => true, (error) => error instanceof NotHeldError);
+/**
+ * Releases a grant that no caller has used, and resolves to whether it has certainly ended. It keeps trying for a
+ * whole lease, and never rejects.
+ */
+export function discard(cluster: Cluster, grant: GrantRef, leaseMs: number): Promise<boolean> {
+  return release(cluster, grant, 0, [], Math.max(leaseMs, TRANSPORT_MS)).then(() => true, (error) => error instanceof NotHeldError);
 }
 
 /** Renews a grant, and resolves to the time from which the new lease counts. */

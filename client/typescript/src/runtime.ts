@@ -67,6 +67,11 @@ export class Runtime {
     return until(work, now() + 500);
   }
 
+  /** Makes `close` and the exit of the process wait a moment for work that no caller awaits. The work goes on after that. */
+  cleanUp(work: Promise<unknown>): void {
+    void this.keepAlive(until(work, now() + CLOSE_MS));
+  }
+
   close(): Promise<void> {
     this.#closed ??= this.keepAlive(this.#close());
     return this.#closed;
@@ -75,7 +80,11 @@ export class Runtime {
   async #close(): Promise<void> {
     this.#closing.abort(new ClosedError("the client is closed"));
     this.locks.forEach((lock) => lock.lose("the client was closed"));
-    await until(Promise.allSettled(this.#calls), now() + CLOSE_MS);
+    const deadline = now() + CLOSE_MS;
+    const others = () => [...this.#calls].filter((call) => call !== this.#closed);
+    do {
+      await until(Promise.allSettled(others()), deadline);
+    } while (others().length > 0 && now() < deadline); // a call can leave a clean-up behind
     this.cluster.close();
   }
 

@@ -99,6 +99,15 @@ export function until(promise: Promise<unknown> | undefined, deadline: number, s
   });
 }
 
+/** Resolves to whether the promise has resolved to true before the deadline passes or a signal aborts. */
+export async function confirmed(promise: Promise<boolean>, deadline: number, signals: Signals = []): Promise<boolean> {
+  let result = false;
+  await until(promise.then((value) => {
+    result = value;
+  }), deadline, signals);
+  return result;
+}
+
 export function sleep(ms: number, signals: Signals): Promise<void> {
   return until(undefined, now() + ms, signals);
 }
