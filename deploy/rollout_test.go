@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
@@ -15,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
 )
 
 const (
@@ -115,8 +118,8 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 		dns.publish(i, i, ip)
 		dns.publish(leader, i, ip)
 		expiring.Go(func() {
-			// The cache time counts from the start of the node. Docker can take seconds to report that.
-			awaitListener(ctx, ip+":7422")
+			// The cache time counts from here, so that neither Docker's speed nor the leader's affects the result.
+			awaitFollowing(ctx, ip)
 			time.Sleep(*dnsCache - hostsFileCache)
 			dns.publish(3-i-leader, i, ip)
 			time.Sleep(hostsFileCache)
@@ -141,12 +144,15 @@ func TestRolloutWithStaleDNS(t *testing.T) {
 	note("%s: DNS cache of %v: %d locks acquired, %d failures, longest gap %v", t.Name(), *dnsCache, l.acquired, len(l.failed), l.gap.Round(time.Millisecond))
 }
 
-// awaitListener returns when addr accepts a connection or ctx ends.
-func awaitListener(ctx context.Context, addr string) {
-	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
-		if conn, err := (&net.Dialer{Timeout: 500 * time.Millisecond}).DialContext(ctx, "tcp", addr); err == nil {
-			conn.Close()
-			return
+// awaitFollowing returns when the node at ip, which may not have started yet, knows a leader, or ctx ends.
+func awaitFollowing(ctx context.Context, ip string) {
+	dialer := net.Dialer{Timeout: 500 * time.Millisecond} // an unused address does not refuse connections
+	cl := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialer.DialContext}}
+	var st admin.Status
+	for tick := time.Tick(100 * time.Millisecond); st.Leader.Node == "" && ctx.Err() == nil; <-tick {
+		if resp, err := cl.Get("http://" + ip + ":7422/v1/status"); err == nil {
+			_ = json.NewDecoder(resp.Body).Decode(&st)
+			resp.Body.Close()
 		}
 	}
 }
