@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,8 +15,11 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 )
 
-// operate runs an operator command, which must succeed. It retries if the command was refused because a
-// briefly stalled node did not respond to the leader's probe.
+// stalled matches the errors that a briefly stalled node causes: it misses the leader's probe, or one of the
+// steps of a leadership transfer.
+var stalled = regexp.MustCompile(`answer|is lagging|no voter took over`)
+
+// operate runs an operator command, which must succeed. It retries if a stalled node made the command fail.
 func (c *Cluster) operate(args ...string) (out string) {
 	c.t.Helper()
 	Eventually(c.t, func() error {
@@ -26,7 +30,7 @@ func (c *Cluster) operate(args ...string) (out string) {
 			return nil
 		}
 		err := fmt.Errorf("holdfast %s: exit code %d\n%s", strings.Join(args, " "), code, p.Err)
-		if !p.Err.Has("answer") {
+		if !stalled.MatchString(p.Err.String()) {
 			c.t.Fatal(err)
 		}
 		return err
