@@ -16,7 +16,8 @@
 // operations. It batches operations into entries of at most MaxBatchOps operations and about 128 KiB.
 // While MaxEntriesInflight entries are in flight it only collects input. Afterwards it may delay the
 // next entry by up to 4 ms for the clients that it has just answered (group commit, see linger).
-// Entries of nothing but renewals are at least 10 ms apart.
+// Entries of nothing but renewals are at least 10 ms apart, and the renewals that the readiness loop reads in
+// between wait in the channel without waking the sequencer.
 //
 // Each session's outbox buffers replies and sends each batch with one write. A short batch for a plain
 // TCP session is written at once, and only what the socket does not take needs a writer goroutine.

@@ -161,7 +161,7 @@ func (p *poller) round(ids []int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var first *inbound
-	last := &first
+	last, urgent := &first, false
 	for _, id := range ids {
 		s := p.sessions[id]
 		if s == nil {
@@ -173,6 +173,7 @@ func (p *poller) round(ids []int32) {
 			s.in = nil
 			s.acquireQuota(len(in.reqs))
 			*last, last = in, &in.next
+			urgent = urgent || !keep || !in.onlyRenewals()
 		}
 		if !keep {
 			p.remove(s, c)
@@ -180,7 +181,7 @@ func (p *poller) round(ids []int32) {
 		}
 	}
 	if first != nil {
-		p.srv.deliver(first)
+		p.srv.deliver(first, urgent)
 	}
 }
 

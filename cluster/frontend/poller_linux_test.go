@@ -131,6 +131,30 @@ func TestPolledSessionKeepsItsOrder(t *testing.T) {
 	}
 }
 
+// Renewals do not wake a sequencer that is collecting them. Any other request does, and takes them along in order.
+func TestRequestEndsTheCollectionOfRenewals(t *testing.T) {
+	for _, key := range []string{"k", strings.Repeat("k", wire.MaxKeyLen)} { // several long ones go to the reader
+		for _, renewals := range []uint64{1, 2, 3 * sessionQuota} {
+			b := overTCP(t, nil) // with an empty table, the sequencer sets no other timer
+			conn, replies, _ := b.dialLent()
+			b.srv.do(func() { b.srv.q.renewalsAt = b.srv.q.mono + time.Hour })
+			for owner := range renewals {
+				b.write(conn, frames(keep(owner, "k", 1, 60)))
+				b.await("the renewal is delivered", func() bool {
+					return b.srv.stats.queue.Load() > int64(owner) || len(b.srv.inbox) > 0
+				})
+			}
+			b.write(conn, frames(release(renewals, key, 1), release(renewals+1, key, 1), release(renewals+2, key, 1)))
+			for want := range renewals + 3 {
+				var r wire.Reply
+				if err := replies.Read(&r); err != nil || r.Op != wire.OpNotHeld || r.Owner != want {
+					t.Fatalf("after %d renewals: got %c for %d (%v), want the reply to %d", renewals, r.Op, r.Owner, err, want)
+				}
+			}
+		}
+	}
+}
+
 // Everything that ends a session also ends one that is lent.
 func TestPolledSessionEnds(t *testing.T) {
 	queued := frames(acquire(2, "k", 255, 60))

@@ -166,9 +166,18 @@ func (q *sequencer) shouldDelay() bool {
 // Any other operation takes the pending renewals along at once.
 const renewalInterval = 10 * time.Millisecond
 
+// collectsRenewals reports whether only renewals are pending, and a timer ends their wait within renewalInterval.
+func (q *sequencer) collectsRenewals() bool {
+	return q.leading && q.inflight == 0 && q.renewing > 0 && q.onlyRenewals() && q.mono < q.renewalsAt
+}
+
+func (q *sequencer) onlyRenewals() bool {
+	return q.renewing == len(q.ops) && len(q.admission.keys) == 0
+}
+
 // batchUntil returns the monotonic time until which the pending operations wait for more.
 func (q *sequencer) batchUntil() time.Duration {
-	if q.renewing == len(q.ops) && len(q.admission.keys) == 0 {
+	if q.onlyRenewals() {
 		return max(q.renewalsAt, q.linger.until())
 	}
 	return q.linger.until()

@@ -46,6 +46,7 @@ type Server struct {
 	q *sequencer // owned by run
 
 	inbox    chan *inbound
+	urgent   chan struct{} // signalled after a delivery that must not wait for the next entry of renewals
 	results  chan commitResult
 	control  chan func()
 	stop     chan struct{} // closed to stop the sequencer
@@ -80,7 +81,8 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, clocks: clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
-		inbox: make(chan *inbound, inboxSize), results: make(chan commitResult), control: make(chan func()),
+		inbox: make(chan *inbound, inboxSize), urgent: make(chan struct{}, 1),
+		results: make(chan commitResult), control: make(chan func()),
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}),
 	}
@@ -152,13 +154,18 @@ func (s *Server) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		inbox := s.inbox
-		if s.q.full() {
+		inbox, urgent := s.inbox, chan struct{}(nil)
+		switch {
+		case s.q.full():
 			inbox = nil // backpressure: sessions block and stop reading their sockets
+		case s.q.collectsRenewals() && len(inbox) == 0:
+			inbox, urgent = nil, s.urgent // further renewals can wait for the timer
 		}
 		select {
 		case in := <-inbox:
 			s.handleInbound(in)
+		case <-urgent:
+			s.q.advanceClock(s.now())
 		case f := <-s.results:
 			s.q.advanceClock(s.now())
 			s.q.resolve(f)
@@ -217,14 +224,21 @@ func (s *Server) handleInbound(in *inbound) (requests int) {
 	return requests
 }
 
-// deliver passes input to the sequencer. It returns false if the server is stopping.
-func (s *Server) deliver(in *inbound) bool {
+// deliver passes input to the sequencer. It returns false if the server is stopping. Input that is not urgent
+// does not wake a sequencer that is collecting renewals, and must hold nothing else.
+func (s *Server) deliver(in *inbound, urgent bool) bool {
 	select {
 	case s.inbox <- in:
-		return true
 	case <-s.stop:
 		return false
 	}
+	if urgent || len(s.inbox) > inboxSize/2 {
+		select {
+		case s.urgent <- struct{}{}:
+		default:
+		}
+	}
+	return true
 }
 
 // sessionEnded unregisters a session. It is the last call of the session's goroutine.

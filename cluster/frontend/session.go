@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,10 @@ func (in *inbound) add(req *wire.Request, readAt timestamp) {
 		lease: time.Duration(req.Lease)*time.Second + millis(req.LeaseMS),
 		delay: millis(req.DelayMS), waited: millis(req.WaitedMS),
 	})
+}
+
+func (in *inbound) onlyRenewals() bool {
+	return !slices.ContainsFunc(in.reqs, func(r request) bool { return r.op != wire.OpKeep && r.op != wire.OpKeepExt })
 }
 
 // session is one client connection. Its reader goroutine decodes requests and
@@ -162,7 +167,7 @@ func (s *session) submit() bool {
 	}
 	s.in = nil
 	s.acquireQuota(len(in.reqs))
-	return s.srv.deliver(in)
+	return s.srv.deliver(in, true)
 }
 
 // readSome blocks for one request, then also reads those already buffered behind it. It takes an inbound
