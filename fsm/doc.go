@@ -65,11 +65,11 @@
 // # Restoring a backup
 //
 // The leader stages the backup's grants over many entries and then commits them atomically with a
-// Takeover that carries their count. Each gets a full lease; keys that are held are skipped. The
-// grants keep their tokens only if this cluster has never issued one ([Table.Unused]), since an old
-// token could otherwise follow a newer one for the same key. Staged grants are in neither snapshots
-// nor the hash, so no snapshot is taken while any are staged. After quorum loss, [Table.Refound]
-// derives the initial state of a new cluster.
+// Takeover that carries their count. Each gets a full lease, unless the key's current holders leave
+// no room for it. The grants keep their tokens only if this cluster has never issued one
+// ([Table.Unused]), since an old token could otherwise follow a newer one for the same key. Staged
+// grants are in neither snapshots nor the hash, so no snapshot is taken while any are staged. After
+// quorum loss, [Table.Refound] derives the initial state of a new cluster.
 //
 // # Invariants
 //

@@ -90,7 +90,7 @@ func TestRestoreSeveralHolders(t *testing.T) {
 	for _, used := range []bool{false, true} {
 		r := started(t)
 		if used {
-			r.do(0, sharedGrant("readers", Unlimited))
+			r.do(0, sharedGrant("other", Unlimited))
 		}
 		unused := r.Unused()
 		for _, key := range mixedKeys {
@@ -102,12 +102,6 @@ func TestRestoreSeveralHolders(t *testing.T) {
 		r.do(0, takeover(2000, uint64(backup.Len()), unused))
 		for _, key := range mixedKeys {
 			got, want := r.Holders(key, 0, 10).Grants, backup.Holders(key, 0, 10).Grants
-			if used && key == "readers" {
-				if len(got) != 1 || got[0].Token != 1001 {
-					t.Errorf("a held key did not stay with its holder: %+v", got)
-				}
-				continue
-			}
 			if !slices.EqualFunc(got, want, func(got, want Grant) bool {
 				if used && got.Token > 2000 {
 					want.Token = got.Token
@@ -119,6 +113,37 @@ func TestRestoreSeveralHolders(t *testing.T) {
 		}
 		if r.LongestLease() != 2*time.Hour || throughSnapshot(t, r.Table).Hash() != r.Hash() {
 			t.Errorf("used %v: longest lease %s, or the table does not survive a snapshot", used, r.LongestLease())
+		}
+	}
+}
+
+// The holders in a backup may still be running, so they count beside those that came before the restore.
+func TestRestoreJoinsCurrentHolders(t *testing.T) {
+	for name, c := range map[string]struct {
+		current, staged uint32 // limits
+		token           uint64 // of the first of two staged grants; the current holder has 1001
+		want            int
+	}{
+		"readers":                     {Unlimited, Unlimited, 7, 3},
+		"semaphore with room for all": {3, 3, 7, 3},
+		"semaphore with room for one": {2, 3, 7, 2},
+		"current writer":              {1, Unlimited, 7, 1},
+		"writer in the backup":        {Unlimited, 1, 7, 1},
+		"holder in both":              {Unlimited, Unlimited, 1001, 2},
+	} {
+		r := started(t)
+		grant := sharedGrant("k", c.current)
+		current := r.do(0, grant)[0]
+		for i := range uint32(2) {
+			r.do(0, Op{Kind: KindStage, Key: "k", Token: c.token + uint64(i), Owner: grant.Owner, Lease: time.Minute, Limit: c.staged, Slot: i % c.staged})
+		}
+		r.do(0, takeover(2000, 2, 0))
+		if got := r.Holders("k", 0, 10).Grants; len(got) != c.want || got[0].Token != current.Token {
+			t.Errorf("%s: the holders are %+v, want %d", name, got, c.want)
+		}
+		writer := r.do(0, Op{Kind: KindRelease, Key: "k", Token: current.Token}, sharedGrant("k", 1))[1]
+		if (writer.Code == Granted) != (c.want == 1) || throughSnapshot(t, r.Table).Hash() != r.Hash() {
+			t.Errorf("%s: a writer got %+v, or the table does not survive a snapshot", name, writer)
 		}
 	}
 }

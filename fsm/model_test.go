@@ -56,13 +56,18 @@ func (m *model) takeOver(index uint64, to Takeover) Outcome {
 	if !commit {
 		return Outcome{Code: TookOver}
 	}
-	staged = slices.DeleteFunc(staged, func(op Op) bool { return len(m.counted(op.Key)) > 0 })
+	staged = slices.DeleteFunc(staged, func(op Op) bool {
+		return slices.ContainsFunc(m.counted(op.Key), func(g Grant) bool { return g.Token == op.Token && g.Owner == op.Owner })
+	})
 	if m.extended {
 		slices.SortStableFunc(staged, func(a, b Op) int { return cmp.Compare(a.Token, b.Token) })
 	}
 	out := Outcome{Code: Restored}
 	for _, op := range staged {
-		if holders := m.counted(op.Key); fits(holders, op.Limit) && !slotTaken(holders, op.Slot) {
+		if holders := m.counted(op.Key); fits(holders, op.Limit) {
+			if slotTaken(holders, op.Slot) {
+				op.Slot = lowestFreeSlot(holders)
+			}
 			m.add(op, op.Slot)
 			out.Token++
 		}
@@ -83,6 +88,13 @@ func fits(holders []Grant, limit uint32) bool {
 
 func slotTaken(holders []Grant, slot uint32) bool {
 	return slices.ContainsFunc(holders, func(g Grant) bool { return g.Slot == slot })
+}
+
+func lowestFreeSlot(holders []Grant) (slot uint32) {
+	for slotTaken(holders, slot) {
+		slot++
+	}
+	return slot
 }
 
 func (m *model) add(op Op, slot uint32) Grant {
@@ -106,10 +118,7 @@ func (m *model) execute(op Op, blocked bool) Outcome {
 		if blocked || !fits(holders, op.Limit) {
 			return Outcome{Code: Held, Shared: holders[0].Limit > 1, Token: holders[0].Token, Deadline: holders[0].Deadline}
 		}
-		slot := uint32(0)
-		for slotTaken(holders, slot) {
-			slot++
-		}
+		slot := lowestFreeSlot(holders)
 		g := m.add(op, slot)
 		return Outcome{Code: Granted, Shared: g.Limit > 1, Slot: slot, Token: g.Token, Deadline: g.Deadline}
 	}

@@ -18,8 +18,9 @@ func (t *Table) stage(op *Op) Outcome {
 	return Outcome{Code: Staged}
 }
 
-// commitStaged inserts the staged grants, each with a full lease starting now. A key that is currently
-// held stays with its holders.
+// commitStaged inserts the staged grants, each with a full lease starting now. Current holders stay, and a
+// staged grant joins them if the grant rule admits it: its holder may still be running, and must keep a
+// writer out after the current holders have gone.
 //
 // keepTokens means that this cluster has never issued a token. The grants then keep their original
 // tokens, and their holders can continue. Otherwise a key may have been granted and released since the
@@ -28,16 +29,19 @@ func (t *Table) stage(op *Op) Outcome {
 func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 	s := &t.state
 	out := Outcome{Code: Restored}
-	staged = slices.DeleteFunc(staged, func(g grantRecord) bool {
-		at, old := t.findOldest(g.key)
-		return at.occupied() && (old.shared() || old.deadline > s.clock)
+	staged = slices.DeleteFunc(staged, func(g grantRecord) bool { // a backup of this cluster may list a current holder
+		at, old := t.findToken(g.key, g.token)
+		return at.occupied() && old.shared() && old.owner == g.owner
 	})
 	if s.extended() { // otherwise the order, which decides the new tokens, must be that of older releases
 		sortByToken(staged)
 	}
 	for _, g := range staged {
-		if at, old := t.find(g.key, 0); at.occupied() && old.deadline <= s.clock {
+		if at, old := t.find(g.key, 0); at.occupied() && !old.shared() && old.deadline <= s.clock {
 			t.remove(at, &old)
+		}
+		if at, old := t.find(g.key, g.slot); at.occupied() && old.shared() {
+			g.slot = t.groups[g.key].freeSlot()
 		}
 		renumber := !keepTokens || g.token > s.lastToken
 		if renumber {
@@ -60,7 +64,7 @@ func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 // has either of them, or if the grant rule forbids it.
 func (t *Table) place(g *grantRecord) bool {
 	if grp := t.groups[g.key]; grp != nil {
-		if _, taken := grp.slotOf(g.token); taken || !grp.Admits(g.holder.limit) {
+		if _, taken := grp.slotOf(g.token); taken || !grp.Admits(g.holder.limit) || grp.Len() >= MaxHolders {
 			return false
 		}
 	} else if g.slot != 0 {
