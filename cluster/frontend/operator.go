@@ -18,13 +18,23 @@ var (
 	ErrNotHeld = errors.New("token is not an active grant of the key")
 )
 
-// Break forcibly ends exactly one grant, even after a delayed release, and returns it. As with a client's release, the next waiter
-// is granted in the same log entry. An error other than ErrNotLeading and ErrNotHeld means that it is
-// unknown whether the grant was released.
+// Break forcibly ends exactly one grant, even after a delayed release, and returns it. As with a client's
+// release, the next waiter is granted in the same log entry. An error other than ErrNotLeading and ErrNotHeld
+// means that it is unknown whether the grant was released.
 func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
 	if key == "" || len(key) > fsm.MaxKeyLen || token == 0 {
 		return fsm.Grant{}, ErrNotHeld
 	}
+	grant, err := s.tryBreak(ctx, key, token)
+	if errors.Is(err, ErrNotHeld) && !grant.Released {
+		if now, _ := s.q.table.LookupToken(key, token); now.Released { // the holder's delayed release came first
+			return s.tryBreak(ctx, key, token)
+		}
+	}
+	return grant, err
+}
+
+func (s *Server) tryBreak(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
 	var grant fsm.Grant
 	res := make(chan error, 1)
 	res <- ErrNotLeading // the result if the server has stopped and do runs nothing

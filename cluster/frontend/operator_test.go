@@ -45,6 +45,27 @@ func TestBreakEndsExactlyOneGrant(t *testing.T) {
 	})
 }
 
+func TestBreakBehindADelayedRelease(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(1, "k", 0, 100))
+		held := p.next(wire.OpAcquired, 1)
+		b.log.set(true, nil)
+		p.send(releaseAfter(2, "k", held.Token, time.Hour))
+		synctest.Wait()
+		broken := make(chan error)
+		go func() {
+			_, err := b.srv.Break(context.Background(), "k", held.Token)
+			broken <- err
+		}()
+		synctest.Wait()
+		b.log.set(false, nil)
+		if err := <-broken; err != nil || b.table.Len() != 0 {
+			t.Errorf("%v, and %d grants are left", err, b.table.Len())
+		}
+	})
+}
+
 func TestBreakReportsUnknownOutcome(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial()
