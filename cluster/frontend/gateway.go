@@ -89,7 +89,9 @@ func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Reque
 	sess.identity = identity
 	c.sess.call.Store(sess.out)
 	defer c.sess.call.Store(nil)
+	sess.denialLogged.Store(c.sess.denialLogged.Load()) // one warning per connection, not per call
 	sess.run()
+	c.sess.denialLogged.Store(sess.denialLogged.Load())
 	return conn.err
 }
 

@@ -79,6 +79,22 @@ func TestSecrets(t *testing.T) {
 	}
 }
 
+func TestOneDenialIsLoggedPerConnection(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	log, err := os.Create(path)
+	must(t, err)
+	t.Cleanup(func() { log.Close() })
+	s := newSite(t, newSecurity(t).access, func(c *frontend.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
+	grant := s.acquire("jobs/1", app...)
+	for range 3 {
+		s.do("release", "{"+grant+"}", ops...).fails(forbidden) // denied by the table
+		s.do("acquire", `{"key":"other"}`, app...).fails(forbidden)
+	}
+	if text := readFile(t, path); strings.Count(text, "denied a client request") != 1 {
+		t.Errorf("want one denial in the log:\n%s", text)
+	}
+}
+
 func TestPlainSecretFromAnotherMachine(t *testing.T) {
 	for allowed, status := range map[bool]int{false: 401, true: 200} {
 		s := newSite(t, newSecurity(t).access, func(c *frontend.Config) { c.PlainSecrets = allowed })
