@@ -51,6 +51,21 @@ func TestHTTPRedirects(t *testing.T) {
 	}
 }
 
+// curl follows a follower of "prod" to an address at which "staging" answers, and gets no lock there.
+func TestHTTPRedirectToAnotherCluster(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("NOT TESTED: curl is not installed")
+	}
+	staging := StartHTTP(t, 1)
+	prod := StartHTTP(t, 3, "--advertise-http-addr", staging.WaitLeader().HTTP)
+	prod.inOneTerm(func(t testing.TB, leader *Node) {
+		if err := curlPrints(curl(prod.Others(leader)[0], "acquire", `{"key":"k"}`), "wrong_cluster", "412 http://"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // checkRedirects requires every node to name the leader's HTTP address, and to send an acquire there.
 func checkRedirects(t testing.TB, c *Cluster, leader *Node) {
 	for _, n := range c.Nodes {

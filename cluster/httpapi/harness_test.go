@@ -95,7 +95,7 @@ func newSite(t *testing.T, configure ...func(*frontend.Config)) *site {
 	}
 	s := &site{t: t, registry: prometheus.NewRegistry(), node: &memNode{
 		table: fsm.NewTable(func(key string) uint32 { return crc32.ChecksumIEEE([]byte(key)) }), index: 1,
-		status: cluster.Status{NodeID: "n1", ClusterName: "test", Role: cluster.RoleLeader, LeaderID: "n1"},
+		status: cluster.Status{NodeID: "n1", ClusterName: "test", ClusterID: "01", Role: cluster.RoleLeader, LeaderID: "n1"},
 	}}
 	takeover, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1"}}}})
 	must(t, err)

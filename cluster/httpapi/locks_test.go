@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -135,11 +136,43 @@ func TestFollower(t *testing.T) {
 	s.do("acquire", `{"key":"k"}`).fails(noLeader, "n2", "--http-addr")
 	s.follow("[fd00::2]:7423")
 	s.do("leader", "").want(503, notLeader.code)
-	if to := s.do("holders?key=a%2Bb%26", "").fails(notLeader).Header.Get("Location"); to != "http://[fd00::2]:7423/v1/holders?key=a%2Bb%26" {
+	if to := s.do("holders?key=a%2Bb%26", "").fails(notLeader).Header.Get("Location"); to != "http://[fd00::2]:7423/v1/holders?cluster_id=01&key=a%2Bb%26" {
 		t.Errorf("redirected to %s", to)
 	}
 	s.front.Lead(1, 0)
 	s.acquire("k") // on the connection that was redirected
+}
+
+// On every route, a redirect is executed in its own cluster and in no other (etcd 7588).
+func TestRedirectStaysInItsCluster(t *testing.T) {
+	follower, leader := newSite(t), newSite(t)
+	follower.front.Follow()
+	follower.follow("n2:7423")
+	for path, body := range map[string]string{
+		"acquire": `{"key":"k"}`, "renew": `{"key":"x","token":1,"lease":9}`, "release": `{"key":"x","token":1}`, "holders?key=k": "",
+	} {
+		location := follower.do(path, body).fails(notLeader).Header.Get("Location")
+		redirected := strings.TrimPrefix(location, "http://n2:7423/v1/")
+		if again := follower.do(redirected, body).fails(notLeader).Header.Get("Location"); again != location {
+			t.Errorf("%s was redirected to %s", location, again)
+		}
+		applied := leader.node.table.AppliedIndex()
+		leader.node.with(func() { leader.node.status.ClusterID = "02" })
+		leader.do(redirected, body).fails(wrongCluster, `"01"`, "02", "--advertise-http-addr")
+		leader.do(redirected+"&cluster_id=02", body).fails(badRequest)
+		leader.do(redirected+"&%", body).fails(badRequest)
+		leader.node.with(func() { leader.node.status.ClusterID = "" })
+		leader.do(redirected, body).fails(noLeader)
+		if path == "acquire" && leader.node.table.AppliedIndex() != applied {
+			t.Error("another cluster executed the request")
+		}
+		leader.node.with(func() { leader.node.status.ClusterID = "01" })
+		if r := leader.do(redirected, body); strings.Contains(body, "token") {
+			r.fails(notHeld)
+		} else if r.StatusCode != http.StatusOK {
+			t.Errorf("%s: %s", location, r.Status)
+		}
+	}
 }
 
 func TestShutdownRedirectsWaiters(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 
@@ -169,24 +168,6 @@ func (x *exchange) listHolders(reply *wire.Reply) error {
 		body.Holders[i] = holder{h.Token, h.Slot, h.Limit, shared, h.RemainingMS, h.Released, h.Label, h.Value}
 	}
 	return x.respond(http.StatusOK, resultOK, body)
-}
-
-// redirect answers a request that was not executed here. live reports whether this node is in contact with
-// a serving leader.
-func (x *exchange) redirect(live bool) {
-	switch status := x.s.cfg.Node.Status(); {
-	case !live || status.LeaderID == "" || status.LeaderID == status.NodeID:
-		x.fail(noLeader, "no leader is available, and the request was not executed: retry here or at another node")
-	case status.LeaderHTTPAddr == "":
-		x.fail(noLeader, "the leader, %s, has advertised no HTTP address, and the request was not executed: start every node with --http-addr", status.LeaderID)
-	default:
-		to := url.URL{Scheme: "http", Host: status.LeaderHTTPAddr, Path: x.route.path, RawQuery: x.r.URL.RawQuery}
-		if x.r.TLS != nil {
-			to.Scheme = "https"
-		}
-		x.w.Header().Set("Location", to.String())
-		x.fail(notLeader, "this node is not the leader: repeat the request at %s (curl does so with -L)", &to)
-	}
 }
 
 // noReply answers a request whose session ended first. If the caller has disconnected, it may still read the

@@ -120,11 +120,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 func (x *exchange) call() {
 	conn := x.r.Context().Value(connectionKey{}).(*connection)
 	identity, ok := x.authenticate(conn)
-	if !ok {
-		return
-	}
-	if err := web.CheckCluster(x.r, x.s.cfg.Node.Status); err != nil {
-		x.fail(wrongCluster, "%v", err)
+	if !ok || !x.checkCluster() {
 		return
 	}
 	f := x.readFields()
