@@ -21,7 +21,10 @@ import (
 	"time"
 
 	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
+	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/util/jsonpath"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
@@ -148,24 +151,54 @@ func TestClientsOutsideAndInside(t *testing.T) {
 	}
 }
 
-// fakeKubectl reports three replicas and logs each port-forward. The first for each pod fails, as when the pod
+// fakeKubectl reports $STATEFULSET and logs each port-forward. The first for each pod fails, as when the pod
 // is being replaced.
 const fakeKubectl = `#!/bin/sh
 case "$*" in
 config*) echo test ;;
-*" get statefulset "*) echo 3 ;;
+*" get statefulset "*) printf %s "$STATEFULSET" ;;
 *) mkdir "$(dirname "$0")/${8#pod/}" 2>/dev/null && exit 1
    echo "$*" >&3; exec sleep 600 ;;
 esac
 `
 
-// portForward runs the port-forward script, and itself forwards the ports that the script asks kubectl for. It
-// returns the variables that the script prints, as options for "docker run", with free ports in place of those.
-func (s *podSet) portForward() (options []string) {
-	t, dir := s.t, s.t.TempDir()
+// The script's admin endpoints have the scheme of the nodes' admin port.
+func TestPortForwardPrintsAdminScheme(t *testing.T) {
+	for _, c := range []struct {
+		name, scheme string
+		set          *appsv1.StatefulSet
+	}{
+		{"manifests with TLS", "http", render(t, "kubernetes/tls").set},
+		{"chart with TLS", "http", helmRelease{values: "tls: {secretName: nodes}"}.render(t).set(t)},
+		{"chart with TLS and an access file", "https", helmRelease{values: secureValues}.render(t).set(t)},
+	} {
+		lines, got := startPortForward(t, c.set), ""
+		for found := false; !found && lines.Scan(); {
+			got, found = strings.CutPrefix(lines.Text(), "export HOLDFAST_ADMIN_ENDPOINTS=")
+		}
+		if want := fmt.Sprintf("%s://127.0.0.1:15422,%[1]s://127.0.0.1:15432,%[1]s://127.0.0.1:15442", c.scheme); got != want {
+			t.Errorf("%s: got %q, want %q", c.name, got, want)
+		}
+	}
+}
+
+// startPortForward runs the port-forward script for set until the test ends. It returns the output of the
+// script and of fakeKubectl.
+func startPortForward(t testing.TB, set *appsv1.StatefulSet) *bufio.Scanner {
+	t.Helper()
+	query := jsonpath.New("kubectl").AllowMissingKeys(true)
+	var answer strings.Builder
+	if err := query.Parse(regexp.MustCompile(`'jsonpath=(.*)'`).FindStringSubmatch(read(t, "kubernetes/port-forward"))[1]); err != nil {
+		t.Fatal(err)
+	}
+	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(set)
+	if err := errors.Join(err, query.Execute(&answer, fields)); err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
 	// A child that another test forked during the write would keep the file open, and it could not run (ETXTBSY).
 	syscall.ForkLock.RLock()
-	err := os.WriteFile(filepath.Join(dir, "kubectl"), []byte(fakeKubectl), 0o755)
+	err = os.WriteFile(filepath.Join(dir, "kubectl"), []byte(fakeKubectl), 0o755)
 	syscall.ForkLock.RUnlock()
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +208,7 @@ func (s *podSet) portForward() (options []string) {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("kubernetes/port-forward", "holdfast", "holdfast", "15420")
-	cmd.Env, cmd.Stdout, cmd.ExtraFiles = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH")), w, []*os.File{w}
+	cmd.Env, cmd.Stdout, cmd.ExtraFiles = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "STATEFULSET="+answer.String()), w, []*os.File{w}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +223,13 @@ func (s *podSet) portForward() (options []string) {
 		r.Close()
 	})
 	_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
-	lines := bufio.NewScanner(r)
+	return bufio.NewScanner(r)
+}
+
+// portForward runs the port-forward script, and itself forwards the ports that the script asks kubectl for. It
+// returns the variables that the script prints, as options for "docker run", with free ports in place of those.
+func (s *podSet) portForward() (options []string) {
+	t, lines := s.t, startPortForward(s.t, s.set)
 	var moved []string // pairs of a requested address and the one in use
 	for forwards := 0; forwards < s.size || len(options) < 4; {
 		if !lines.Scan() {
