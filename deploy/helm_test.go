@@ -15,7 +15,6 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common"
 	"helm.sh/helm/v4/pkg/chart/v2/lint"
 	"helm.sh/helm/v4/pkg/chart/v2/lint/support"
-	"helm.sh/helm/v4/pkg/strvals"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -278,6 +277,26 @@ func TestChartNetworkPolicy(t *testing.T) {
 	}
 }
 
+// A policy applies to the port of the DNS pod, not that of its Service. On OpenShift the two differ.
+func TestNetworkPoliciesAllowDNS(t *testing.T) {
+	for name, p := range map[string]*networkingv1.NetworkPolicy{
+		"chart":     oneOf[*networkingv1.NetworkPolicy](t, helmRelease{}.render(t).objects),
+		"manifests": render(t, "kubernetes/plain").policy,
+	} {
+		var open []string
+		for _, rule := range p.Spec.Egress {
+			for _, port := range rule.Ports {
+				if len(rule.To) == 0 {
+					open = append(open, fmt.Sprintf("%s/%s", port.Port, *port.Protocol))
+				}
+			}
+		}
+		if want := []string{"53/UDP", "53/TCP", "5353/UDP", "5353/TCP"}; !slices.Equal(open, want) {
+			t.Errorf("%s: nodes may connect to %v, want %v", name, open, want)
+		}
+	}
+}
+
 // Each pod advertises the node ports of the Service that selects it.
 func TestChartNodePorts(t *testing.T) {
 	out := helmRelease{values: "{replicas: 5, external: {enabled: true, type: NodePort, nodePort: 31000}}"}.render(t)
@@ -335,13 +354,9 @@ func TestChartRenamesChangedJob(t *testing.T) {
 
 // The README's values for one machine leave a machine with two CPUs and 2 GiB half free for the control plane.
 func TestChartFitsOneMachine(t *testing.T) {
-	flag := regexp.MustCompile(`--set (antiAffinity=soft\S*)`).FindStringSubmatch(read(t, chartDir+"/README.md"))
-	if flag == nil {
+	values := regexp.MustCompile("antiAffinity: soft\n[^`]*").FindString(read(t, chartDir+"/README.md"))
+	if values == "" {
 		t.Fatal("the README has no values for one machine")
-	}
-	values, err := strvals.ToYAML(flag[1])
-	if err != nil {
-		t.Fatal(err)
 	}
 	set := helmRelease{values: values}.render(t).set(t)
 	n, requests := int64(*set.Spec.Replicas), set.Spec.Template.Spec.Containers[0].Resources.Requests

@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 )
 
 func TestChartRejectsMistakes(t *testing.T) {
@@ -44,6 +45,11 @@ func TestChartRejectsMistakes(t *testing.T) {
 		"access: {secretName: s}":                                "an access file needs TLS",
 		"{access: {secretName: s}, tls: {secretName: s}}":        "set operator.tlsSecretName",
 		"operator: {tlsSecretName: s}":                           "TLS is off",
+
+		"extraEnv: [{name: HOLDFAST_LOG_FORMAT, value: text}]":           "extraEnv repeats the variable HOLDFAST_LOG_FORMAT",
+		"extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]":                    "extraEnv repeats the variable GOMEMLIMIT",
+		"extraEnv: [{name: A, value: a}, {name: A, value: b}]":           "extraEnv repeats the variable A",
+		secureValues + "extraEnv: [{name: HOLDFAST_TLS_CA, value: /ca}]": "extraEnv repeats the variable HOLDFAST_TLS_CA",
 	} {
 		if _, err := (helmRelease{values: values}).template(t); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\ngot %v, want an error with %q", values, err, want)
@@ -52,6 +58,7 @@ func TestChartRejectsMistakes(t *testing.T) {
 }
 
 func TestChartGuardsUpgrades(t *testing.T) {
+	const dirSetting, dirVariable = "settings: {data-dir: /data/a}", "extraEnv: [{name: HOLDFAST_DATA_DIR, value: /data/a}]"
 	for _, c := range []struct {
 		from  string
 		ready int // pods
@@ -70,6 +77,13 @@ func TestChartGuardsUpgrades(t *testing.T) {
 		{"replicas: 5", 3, "replicas: 3", ""},
 		{"", 2, "replicas: 1", "member remove holdfast-1"},
 		{"", 1, "replicas: 1", ""},
+		{"", 0, dirSetting, ""},
+		{dirSetting, 3, dirSetting, ""},
+		{dirSetting, 0, "settings: {data-dir: /data/b}", ""},
+		{dirSetting, 3, "settings: {founders: 3}", "set settings.data-dir=/data/a"},
+		{dirSetting, 3, "settings: {data-dir: ''}", "set settings.data-dir=/data/a"},
+		{dirVariable, 3, dirVariable, ""},
+		{dirVariable, 3, "", "set settings.data-dir=/data/a"},
 	} {
 		before := helmRelease{values: c.from}.render(t)
 		live := before.objects
@@ -87,6 +101,47 @@ func TestChartGuardsUpgrades(t *testing.T) {
 		_, err := helmRelease{values: c.to, live: live}.template(t)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("from %q with %d ready pods to %q: got %v, want %q", c.from, c.ready, c.to, err, c.want)
+		}
+	}
+}
+
+// A release does not start fewer pods than the cluster on its old volumes may have voters.
+func TestChartGuardsOldClaims(t *testing.T) {
+	const uninstalled = -1
+	for _, c := range []struct {
+		running  int32 // the replicas of the live StatefulSet
+		claims   []int
+		replicas int
+		want     string // in the error; empty if the release is allowed
+	}{
+		{uninstalled, []int{0, 1, 2}, 3, ""},
+		{uninstalled, []int{0, 1, 2}, 5, ""},
+		{uninstalled, []int{0, 1, 2, 3, 4}, 5, ""},
+		{uninstalled, []int{0, 1, 2}, 1, "set replicas=3"},
+		{uninstalled, []int{0, 1}, 1, "delete pvc data-holdfast-1"},
+		{uninstalled, []int{0, 1, 2, 3, 4}, 1, "set replicas=5"},
+		{uninstalled, []int{0, 1, 2, 3}, 3, "set replicas=5"},
+		{uninstalled, []int{0, 1, 2, 4}, 3, "delete pvc data-holdfast-4"},
+		{0, []int{0, 1, 2, 3, 4}, 3, "set replicas=5"},
+		{0, []int{2}, 3, ""},
+		{3, []int{0, 1, 2, 3, 4}, 3, ""}, // after scaling down
+	} {
+		set := helmRelease{}.render(t).set(t)
+		var live []runtime.Object
+		if c.running != uninstalled {
+			set.Spec.Replicas = &c.running
+			live = append(live, set)
+		}
+		for _, i := range c.claims {
+			name := fmt.Sprintf("%s-%s-%d", set.Spec.VolumeClaimTemplates[0].Name, set.Name, i)
+			live = append(live, &corev1.PersistentVolumeClaim{
+				TypeMeta:   metav1.TypeMeta{Kind: "PersistentVolumeClaim"},
+				ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: set.Namespace},
+			})
+		}
+		_, err := helmRelease{values: fmt.Sprint("replicas: ", c.replicas), live: live}.template(t)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }

@@ -132,7 +132,7 @@ metricsJob: ""
 
 # Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.
 settings: {}
-extraEnv: []
+extraEnv: [] # further variables; none that the chart sets
 podAnnotations: {}
 podLabels: {}
 terminationGracePeriodSeconds: 30 # longer than the setting shutdown-grace

@@ -33,8 +33,12 @@ spec:
   egress:
     - to:
         - podSelector: *nodes
-    - ports: # DNS
+    - ports: # DNS; OpenShift's DNS pods listen on 5353
         - port: 53
           protocol: UDP
         - port: 53
+          protocol: TCP
+        - port: 5353
+          protocol: UDP
+        - port: 5353
           protocol: TCP

@@ -34,6 +34,14 @@
 {{- fail "the certificate must name the address that nodes advertise: set external.host, or list the machines in tls.certManager.extraIpAddresses" -}}
 {{- end -}}
 {{- end -}}
+
+{{- $seen := dict -}}
+{{- range include "holdfast.env" . | fromYamlArray -}}
+{{- if hasKey $seen .name -}}
+{{- fail (printf "extraEnv repeats the variable %s: remove that entry. Override a flag under settings, and GOMEMLIMIT with resources.limits.memory" .name) -}}
+{{- end -}}
+{{- $_ := set $seen .name true -}}
+{{- end -}}
 {{- end }}
 
 {{/* Changes that would break the running cluster. "helm template" cannot look it up, and skips these. */}}
@@ -42,6 +50,17 @@
 {{- $ns := .Release.Namespace -}}
 {{- $replicas := int .Values.replicas -}}
 {{- $live := lookup "apps/v1" "StatefulSet" $ns $name -}}
+
+{{- /* Without pods, only the claims show how many members the cluster may have. */ -}}
+{{- if not (dig "spec" "replicas" 0 $live) -}}
+{{- range $i := untilStep 4 (sub $replicas 1 | int) -1 -}}
+{{- $claim := printf "data-%s-%d" $name $i -}}
+{{- if lookup "v1" "PersistentVolumeClaim" $ns $claim -}}
+{{- fail (printf "the claim %s is from a larger cluster, which may have no quorum without that node: set replicas=%d. Only if the node was removed from the cluster, run \"kubectl -n %s delete pvc %s\" instead" $claim (ternary 5 3 (gt $i 2)) $ns $claim) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- if $live -}}
 {{- $env := dict -}}
 {{- range (first $live.spec.template.spec.containers).env -}}
@@ -50,6 +69,16 @@
 {{- $cluster := get $env "HOLDFAST_CLUSTER_NAME" -}}
 {{- if and $cluster (ne $cluster (include "holdfast.clusterName" .)) -}}
 {{- fail (printf "the cluster name is stored on the nodes' volumes and cannot change: set clusterName=%s" $cluster) -}}
+{{- end -}}
+
+{{- /* After a recovery, the default directory still has the state from before it. */ -}}
+{{- $newEnv := dict -}}
+{{- range include "holdfast.env" . | fromYamlArray -}}
+{{- $_ := set $newEnv .name .value -}}
+{{- end -}}
+{{- $dir := get $env "HOLDFAST_DATA_DIR" -}}
+{{- if and $dir (not (get $newEnv "HOLDFAST_DATA_DIR")) -}}
+{{- fail (printf "the nodes would leave their data directory and return to an old or empty state: set settings.data-dir=%s, and pass all your values with -f to every upgrade" $dir) -}}
 {{- end -}}
 
 {{- /* The new pods would wait for the old one to list them, and its update would wait for them. */ -}}

@@ -53,7 +53,9 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "holdfast.selector" . | nindent 14 }}
-    - ports: # DNS
+    - ports: # DNS; OpenShift's DNS pods listen on 5353
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
 {{- end }}
