@@ -3,21 +3,28 @@ package deploy
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-lock/holdfast/client"
 )
 
 // TestStatefulSetRecovers follows docs/kubernetes.md after two of three volumes are lost. The pod in
 // kubernetes/recover.yaml creates a new data directory from the third, and all nodes start at once.
-// They must form one cluster in which the lock is still held.
+// They must form one cluster that keeps clients out, and in which the lock is still held when they return.
 func TestStatefulSetRecovers(t *testing.T) {
 	t.Parallel()
 	pod := decode(t, []byte(read(t, "kubernetes/recover.yaml"))).(*corev1.Pod)
@@ -61,11 +68,93 @@ func TestStatefulSetRecovers(t *testing.T) {
 		t.Errorf("docs/kubernetes.md does not name the new directory, %s", data)
 	}
 	s.env = append([]string{data, "HOLDFAST_FOUNDERS=0"}, relaxedTimeouts...)
+	recovered := s.env
+	s.env = slices.Concat(recovered, documented(t, "kubernetes.md", "## Recover from one survivor", "`(HOLDFAST_\\w+=\\S+)`"))
 	for i := range s.size {
 		s.create(i)
 	}
 	s.awaitHealthy()
+	s.checkLockPorts(syscall.ECONNREFUSED, s.hosts()...)
+
+	s.env = recovered
+	for i := range s.size {
+		s.remove(i)
+	}
+	for i := range s.size {
+		s.create(i)
+	}
+	s.awaitHealthy()
+	s.checkLockPorts(nil, s.hosts()...)
 	renewLock(t, lock, "after recovery")
+}
+
+// documented returns the first group of each match of pattern in a page of the manual, after a heading.
+func documented(t *testing.T, page, heading, pattern string) (groups []string) {
+	t.Helper()
+	_, section, _ := strings.Cut(read(t, "../docs/"+page), "\n"+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(section, -1) {
+		groups = append(groups, m[1])
+	}
+	if len(groups) == 0 {
+		t.Fatalf("%s has no %s under %q", page, pattern, heading)
+	}
+	return groups
+}
+
+// checkLockPorts checks the result of connecting to each port that grants locks.
+func (f *fleet) checkLockPorts(want error, hosts ...string) {
+	f.t.Helper()
+	for _, host := range hosts {
+		for _, port := range []string{"7420", "7423"} {
+			conn, err := f.dial(f.t.Context(), "tcp", net.JoinHostPort(host, port))
+			if err == nil {
+				conn.Close()
+			}
+			if !errors.Is(err, want) {
+				f.t.Errorf("connect to %s:%s: got %v, want %v", host, port, err, want)
+			}
+		}
+	}
+}
+
+// With the values that docs/kubernetes.md gives for a recovery, a release takes no backup and keeps clients out.
+func TestChartRecoveryValues(t *testing.T) {
+	t.Parallel()
+	values := map[string]any{}
+	for _, text := range []string{
+		documented(t, "kubernetes.md", "## Recover from one survivor", "```yaml\n([^`]*)")[0],
+		"replicas: 1\nbackup: {enabled: true}" + fastValues,
+	} {
+		more, err := common.ReadValues([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		values = chartutil.MergeTables(values, more) // the earlier value wins
+	}
+	merged, err := yaml.Marshal(values)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newHelmCluster(t, helmRelease{values: string(merged)})
+	for kind := range c.out.pods() {
+		if kind == "Job" || kind == "CronJob" {
+			t.Errorf("a %s would back up the new cluster", kind)
+		}
+	}
+	c.start(0)
+	c.awaitReady(1)
+	c.fleet.checkLockPorts(syscall.ECONNREFUSED, c.pod(0))
+}
+
+// The flags in docs/recovery.md keep clients out of a node that has the HTTP API on.
+func TestRecoveryFlagsKeepClientsOut(t *testing.T) {
+	t.Parallel()
+	flags := documented(t, "recovery.md", "### Keep clients out", "`(--[a-z]+-addr [^`]+)`")
+	s := newPodSet(t, render(t, "kubernetes/single").set)
+	s.set.Spec.Template.Spec.Containers[0].Args = strings.Fields("serve " + strings.Join(flags, " "))
+	s.scale(1)
+	s.checkLockPorts(syscall.ECONNREFUSED, s.host(0))
 }
 
 // The documented recovery script for hosts without containers stops if "holdfast recover" fails: it
