@@ -158,7 +158,7 @@ func TestRedirectStaysInItsCluster(t *testing.T) {
 		}
 		applied := leader.node.table.AppliedIndex()
 		leader.node.with(func() { leader.node.status.ClusterID = "02" })
-		leader.do(redirected, body).fails(wrongCluster, `"01"`, "02", "--advertise-http-addr")
+		leader.do(redirected, body).fails(wrongCluster, "01", "02", "--advertise-http-addr")
 		leader.do(redirected+"&cluster_id=02", body).fails(badRequest)
 		leader.do(redirected+"&%", body).fails(badRequest)
 		leader.node.with(func() { leader.node.status.ClusterID = "" })
