@@ -86,6 +86,26 @@ func TestGrantWithoutLeaseLeft(t *testing.T) {
 	})
 }
 
+// The caller may collect a grant before the timer that would discard it has run, so it checks the lease itself.
+func TestLeaseIsCheckedWhenCollected(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, p := w.open()
+		ticket := cl.Submit("k", WithWait(10*time.Second), WithLease(time.Second), WithoutRenewal())
+		p.reply(wire.Reply{Op: wire.OpAcquired, Owner: p.expect(wire.OpAcquire).Owner, Token: 5})
+		<-ticket.Done()
+		cl.lock()
+		cl.unschedule(&ticket.call.timer)
+		cl.unlock()
+		time.Sleep(time.Second)
+		_, err := ticket.Result()
+		wantErr(t, err, ErrIndeterminate)
+		if rel := p.expect(wire.OpRelease); rel.Token != 5 {
+			t.Fatalf("sent %+v", rel)
+		}
+	})
+}
+
 func TestWaitedCountsForTheLease(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")

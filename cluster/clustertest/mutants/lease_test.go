@@ -5,7 +5,7 @@ var leaseMutants = []mutant{
 	// A grant that was delayed in transit is delivered although another client may hold the key.
 	{"lease not rechecked after the wait", "client/ticket.go",
 		"case now >= k.deliverBy():", "case now >= k.deadline:",
-		"./client", "TestGrantWithoutLeaseLeft"},
+		"./client", "TestLeaseIsCheckedWhenCollected"},
 	// One Acquire is granted the lock twice.
 	{"retry after possible send", "client/session.go",
 		"case k.op == wire.OpAcquire:\n\t\t\tk.scope", "case k.op == wire.OpAcquire && k.abandonErr != nil:\n\t\t\tk.scope",
