@@ -182,6 +182,14 @@ func TestPortForwardPrintsAdminScheme(t *testing.T) {
 	}
 }
 
+// The script leaves nothing running, even if it is stopped while its children are starting.
+func TestPortForwardStopsDuringStartup(t *testing.T) {
+	set := render(t, "kubernetes/plain").set
+	for range 10 {
+		t.Run("", func(t *testing.T) { startPortForward(t, set).Scan() }) // its cleanup makes the check
+	}
+}
+
 // startPortForward runs the port-forward script for set until the test ends. It returns the output of the
 // script and of fakeKubectl.
 func startPortForward(t testing.TB, set *appsv1.StatefulSet) *bufio.Scanner {
@@ -215,11 +223,12 @@ func startPortForward(t testing.TB, set *appsv1.StatefulSet) *bufio.Scanner {
 	w.Close()
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
-		_ = cmd.Wait()
 		_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.ReadAll(r); err != nil {
-			t.Errorf("the script left a kubectl running: %v", err)
+			t.Errorf("the script left a process running: %v", err)
+			_ = cmd.Process.Kill()
 		}
+		_ = cmd.Wait()
 		r.Close()
 	})
 	_ = r.SetReadDeadline(time.Now().Add(waitTimeout))
