@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -63,8 +64,9 @@ type counter struct {
 	stale   int
 }
 
-// serve answers one caller until its output ends.
-func (c *counter) serve(name string, requests io.Reader, replies io.Writer) {
+// serve answers one caller until its output ends. Once stopping is set, it ends the caller's input instead of
+// replying. Ending it at any other moment would make the caller release its lock with a request still on its way.
+func (c *counter) serve(name string, requests io.Reader, replies io.WriteCloser, stopping *atomic.Bool) {
 	var notBefore time.Time // the caller's current lock was requested after this
 	for lines := bufio.NewScanner(requests); lines.Scan(); {
 		var op string
@@ -83,6 +85,11 @@ func (c *counter) serve(name string, requests io.Reader, replies io.Writer) {
 		}
 		if op == "write" || reply == "stale" {
 			notBefore = time.Now()
+		}
+		if stopping.Load() {
+			replies.Close()
+			_, _ = io.Copy(io.Discard, requests)
+			return
 		}
 		fmt.Fprintln(replies, reply)
 	}
@@ -134,9 +141,10 @@ func (c *counter) start(l language) (stop func()) {
 	}
 	kill := func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	var served sync.WaitGroup
-	served.Go(func() { c.serve(l.name, stdout, stdin) })
+	var stopping atomic.Bool
+	served.Go(func() { c.serve(l.name, stdout, stdin, &stopping) })
 	stop = sync.OnceFunc(func() {
-		stdin.Close()
+		stopping.Store(true)
 		defer time.AfterFunc(clustertest.Patience, kill).Stop()
 		served.Wait()
 		if err := cmd.Wait(); err != nil || c.t.Failed() {
