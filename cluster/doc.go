@@ -115,6 +115,7 @@
 //
 // A follower is ready once it has applied the log it started with and is within [InFlight] entries of the
 // leader's commit index. During a rolling restart, wait for readiness before stopping the next node.
+// [Node.AwaitSafeStop] does that for an orchestrator that does not.
 //
 // Liveness never depends on peers. The node periodically sends raft's main loop a request without side
 // effects, and reports the loop stuck after six consecutive checks with neither an answer nor progress.

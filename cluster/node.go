@@ -60,6 +60,7 @@ type Node struct {
 	protocols peerProtocols
 	health    followerHealth
 	handovers handovers
+	departure departure
 	successor atomic.Pointer[transport.ProbeResponse] // see probeSuccessor
 
 	outbound     raft.Transport // transport, or a test's wrapper around it

@@ -27,6 +27,7 @@ func (n *Node) handleProbe() transport.ProbeResponse {
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
 		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true, Slow: n.handovers.recentlySlow(),
 	}
+	n.describeDeparture(&resp)
 	r := n.raft.Load()
 	if r == nil {
 		return resp

@@ -9,7 +9,6 @@ import (
 	"net/http/httptest"
 	"path"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -26,7 +25,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// apiServer is as much of the Kubernetes API as the helm command uses. It stores objects, applies patches and
+// apiServer is as much of the Kubernetes API as the helm and kubectl commands use. It stores objects, applies patches and
 // refuses changes to immutable fields. It has no controllers, but runs the pod of each hook when it is created.
 type apiServer struct {
 	t   *testing.T
@@ -252,21 +251,4 @@ func (s *apiServer) live() (out chartOutput) {
 		out.objects = append(out.objects, s.typed(s.objects[key]))
 	}
 	return out
-}
-
-// kubectlApply sends each object of a manifest to the server, hooks included.
-func (s *apiServer) kubectlApply(manifest string) {
-	s.t.Helper()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, text := range regexp.MustCompile(`(?m)^---$`).Split(manifest, -1)[1:] {
-		obj, err := updated(nil, []byte(text), false)
-		if err == nil {
-			key := obj.GetKind() + "/" + obj.GetName()
-			s.objects[key], err = updated(s.objects[key], []byte(text), false)
-		}
-		if err != nil {
-			s.t.Fatal(err)
-		}
-	}
 }

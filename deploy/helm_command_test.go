@@ -2,11 +2,13 @@ package deploy
 
 import (
 	"debug/buildinfo"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -16,32 +18,52 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// buildHelm returns the helm command of go.mod, or the one that HELM names. It does not use "go tool", which has
-// compiler flags of its own and would compile the Kubernetes packages a second time.
-var buildHelm = sync.OnceValues(func() (string, error) {
-	if path := os.Getenv("HELM"); path != "" {
+// tool returns a function that builds a command into ../bin once, unless the variable names one. It does not use
+// "go tool", which has compiler flags of its own and would compile the Kubernetes packages a second time.
+func tool(variable, pkg string) func() (string, error) {
+	return sync.OnceValues(func() (string, error) {
+		if path := os.Getenv(variable); path != "" {
+			return path, nil
+		}
+		path, _ := filepath.Abs("../bin/" + filepath.Base(pkg))
+		if out, err := exec.Command("go", "build", "-ldflags", "-s -w", "-o", path, pkg).CombinedOutput(); err != nil {
+			return "", fmt.Errorf("build %s: %w\n%s", pkg, err, out)
+		}
 		return path, nil
-	}
-	path, _ := filepath.Abs("../bin/helm")
-	if out, err := exec.Command("go", "build", "-ldflags", "-s -w", "-o", path, "helm.sh/helm/v3/cmd/helm").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build helm: %w\n%s", err, out)
-	}
-	return path, nil
-})
+	})
+}
 
-// helm runs the helm command for the namespace "locks". Its environment names no cluster but this server.
-func (s *apiServer) helm(args ...string) (string, error) {
+var buildHelm, buildKubectl = tool("HELM", "helm.sh/helm/v3/cmd/helm"), tool("KUBECTL", "./internal/kubectl")
+
+func (s *apiServer) path(build func() (string, error)) string {
 	s.t.Helper()
-	path, err := buildHelm()
+	path, err := build()
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	home := s.t.TempDir()
+	return path
+}
+
+// command runs a program in an environment that names no cluster but this server.
+func (s *apiServer) command(name string, args ...string) (string, error) {
+	s.t.Helper()
 	config := fmt.Sprintf("{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c}}], clusters: [{name: c, cluster: {server: %q}}]}", s.url)
-	cmd := exec.Command(path, append(args, "--namespace", "locks")...)
-	cmd.Env = []string{"HOME=" + home, "KUBECONFIG=" + s.file(config), "KUBE_FEATURE_WatchListClient=false"}
+	cmd := exec.Command(name, args...)
+	cmd.Env = []string{"HOME=" + s.t.TempDir(), "KUBECONFIG=" + s.file(config), "KUBE_FEATURE_WatchListClient=false"}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
+}
+
+// helm runs the helm command for the namespace "locks".
+func (s *apiServer) helm(args ...string) (string, error) {
+	s.t.Helper()
+	return s.command(s.path(buildHelm), append(args, "--namespace", "locks")...)
+}
+
+// script runs a shell script in which helm and kubectl are the commands under test.
+func (s *apiServer) script(text string) (string, error) {
+	s.t.Helper()
+	return s.command("/bin/sh", "-c", fmt.Sprintf("helm() { '%s' \"$@\"; }\nkubectl() { '%s' \"$@\"; }\n%s", s.path(buildHelm), s.path(buildKubectl), text))
 }
 
 // file writes a temporary file and returns its path.
@@ -92,8 +114,9 @@ func releasedChart(t *testing.T) string {
 // The command has the schema validator that its release has, and so rejects a schema that later ones accept.
 func TestHelmHasItsOwnValidator(t *testing.T) {
 	t.Parallel()
-	newAPIServer(t).helmFails("items at 0 and 2 are equal", "lint", releasedChart(t))
-	path, _ := buildHelm()
+	s := newAPIServer(t)
+	s.helmFails("items at 0 and 2 are equal", "lint", releasedChart(t))
+	path := s.path(buildHelm)
 	info, err := buildinfo.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -122,10 +145,39 @@ func TestChartWorksWithKubectlApply(t *testing.T) {
 	s := newAPIServer(t)
 	const base = "{backup: {enabled: true}, tls: {secretName: nodes}, operator: {tlsSecretName: ops}, "
 	for _, values := range []string{"replicas: 3}", "replicas: 5}", "image: {tag: v2}, commonLabels: {team: a}}", "access: {clients: {ops: {admin: true}}}}"} {
-		s.kubectlApply(s.mustHelm("template", "locks", chartDir, "--values", s.file(base+values)))
+		if out, err := s.script("helm template locks " + chartDir + " -n locks -f " + s.file(base+values) + " | kubectl apply -f -"); err != nil {
+			t.Fatalf("%s: %v\n%s", values, err, out)
+		}
 	}
-	if pods := allOf[*corev1.Pod](s.live().objects); len(pods) > 0 {
-		t.Errorf("the pod %s was created", pods[0].Name)
+	for _, pod := range allOf[*corev1.Pod](s.live().objects) {
+		if pod.Labels["job-name"] == "" {
+			t.Errorf("the pod %s was created", pod.Name)
+		}
+	}
+}
+
+// The README's recipe applies a release only if its check has passed.
+func TestKubectlRecipeStopsAtFailedCheck(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	recipe := regexp.MustCompile("(?s)\nrender\\(\\) .*?\n```").FindString(read(t, chartDir+"/README.md"))
+	apply := func(values string, check error, timeout string) (replicas int32) {
+		t.Helper()
+		s.run = func(corev1.PodSpec) (string, error) { return "", check }
+		out, err := s.script(strings.NewReplacer("deploy/"+chartDir, chartDir, "locks.yaml", s.file(values), "4m", timeout, "```", "").Replace(recipe))
+		if (err == nil) != (check == nil) {
+			t.Fatalf("%s: the check returned %v, and the recipe %v:\n%s", values, check, err, out)
+		}
+		return *s.live().set(t).Spec.Replicas
+	}
+	if got := apply("replicas: 5", nil, "4m"); got != 5 {
+		t.Errorf("the install has %d replicas", got)
+	}
+	if got := apply("replicas: 3", errors.New("refused"), "1s"); got != 5 {
+		t.Errorf("a refused change has left %d replicas", got)
+	}
+	if got := apply("replicas: 3", nil, "4m"); got != 3 { // the failed Job has the same name
+		t.Errorf("the second attempt has left %d replicas", got)
 	}
 }
 
@@ -177,6 +229,8 @@ func TestHelmProtectsQuorum(t *testing.T) {
 	c.exec("acquire", "held", "--lease", "1h")
 	s.mustHelm(upgrade("replicas: 5")...)
 	c.out = s.live()
+	c.restart(2)
+	c.awaitReady(5)
 	s.helmFails("--election-timeout", s.upgrade(chartDir, "{replicas: 5, settings: {election-timeout: 100ms}}")...)
 
 	docker(t, "rm", "-f", c.prefix+c.pod(3), c.prefix+c.pod(4))
@@ -195,9 +249,22 @@ func TestHelmProtectsQuorum(t *testing.T) {
 	}
 	s.helmFails("the number of voters is 5 instead of 3", "test", "locks", "--logs")
 	s.run = c.runOnce
-	preStop := c.out.set(t).Spec.Template.Spec.Containers[0].Lifecycle.PreStop.Exec.Command
-	t.Log(docker(t, append([]string{"exec", c.prefix + c.pod(2)}, preStop...)...))
-	t.Log(s.mustHelm("test", "locks", "--logs"))
-	docker(t, "stop", c.prefix+c.pod(2))
+
+	// A rollout's first pod keeps serving until the cluster can do without it.
+	last := c.prefix + c.pod(2)
+	docker(t, "kill", "--signal", "TERM", last)
+	eventually(t, func() error {
+		if out, _ := exec.Command("docker", "logs", last).CombinedOutput(); !strings.Contains(string(out), "the quorum needs this node") {
+			return fmt.Errorf("%s does not wait: %s", c.pod(2), out)
+		}
+		return nil
+	})
+	c.exec("member", "remove", c.pod(4))
+	c.exec("member", "remove", c.pod(3))
+	if code := docker(t, "wait", last); strings.TrimSpace(code) != "0" {
+		t.Errorf("%s has exited with %s", c.pod(2), code)
+	}
 	c.exec("query", "held") // fails if the key is free
+	docker(t, "start", last)
+	t.Log(s.mustHelm("test", "locks", "--logs"))
 }

@@ -282,8 +282,10 @@ func TestManifestsAreConsistent(t *testing.T) {
 		if m.services[0].Name != m.set.Spec.ServiceName && m.services[1].Name != m.set.Spec.ServiceName {
 			t.Errorf("%s: there is no service %s", dir, m.set.Spec.ServiceName)
 		}
-		if grace := time.Duration(*pod.Spec.TerminationGracePeriodSeconds) * time.Second; grace < 2*shutdownGrace(t) {
-			t.Errorf("%s: a pod is killed after %v, a node may take %v to stop", dir, grace, shutdownGrace(t))
+		for _, p := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe} { // the default is the pod's, which is days
+			if grace := time.Duration(*p.TerminationGracePeriodSeconds) * time.Second; grace < 2*shutdownGrace(t) || grace > time.Minute {
+				t.Errorf("%s: a node that fails a probe is killed after %v, and may take %v to stop", dir, grace, shutdownGrace(t))
+			}
 		}
 	}
 }

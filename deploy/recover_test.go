@@ -54,9 +54,7 @@ func TestStatefulSetRecovers(t *testing.T) {
 		}
 		return nil
 	})
-	for i := range s.size {
-		s.remove(i)
-	}
+	s.remove(0, 1, 2)
 	for i := range survivor {
 		docker(t, "volume", "rm", s.volume(i))
 	}
@@ -76,9 +74,7 @@ func TestStatefulSetRecovers(t *testing.T) {
 	s.checkLockPorts(syscall.ECONNREFUSED, s.hosts()...)
 
 	s.env = recovered
-	for i := range s.size {
-		s.remove(i)
-	}
+	s.remove(0, 1, 2)
 	for i := range s.size {
 		s.create(i)
 	}

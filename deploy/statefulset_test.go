@@ -111,12 +111,17 @@ func (s *podSet) create(i int) {
 	s.locate(s.host(i), s.prefix+s.pod(i))
 }
 
-// remove stops a pod gracefully, as "kubectl delete pod" and a rolling update do.
-func (s *podSet) remove(i int) {
+// remove stops pods gracefully and at the same time, as "kubectl delete pod" and a rolling update do.
+func (s *podSet) remove(pods ...int) {
 	s.t.Helper()
-	grace := strconv.FormatInt(*s.set.Spec.Template.Spec.TerminationGracePeriodSeconds, 10)
-	docker(s.t, "stop", "-t", grace, s.prefix+s.pod(i))
-	s.kill(i)
+	args := []string{"stop", "-t", strconv.FormatInt(*s.set.Spec.Template.Spec.TerminationGracePeriodSeconds, 10)}
+	for _, i := range pods {
+		args = append(args, s.prefix+s.pod(i))
+	}
+	docker(s.t, args...)
+	for _, i := range pods {
+		s.kill(i)
+	}
 }
 
 func (s *podSet) kill(i int) { s.t.Helper(); docker(s.t, "rm", "-f", s.prefix+s.pod(i)) }

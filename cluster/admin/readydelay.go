@@ -36,6 +36,9 @@ func (d *readyDelay) run(node Node, done <-chan struct{}) {
 	d.since.Store(&now)
 }
 
+// CheckReadyDelay returns an error while Config.ReadyDelay makes /readyz fail.
+func (s *Server) CheckReadyDelay() error { return s.h.delay.check(s.h.cfg) }
+
 func (d *readyDelay) check(cfg Config) error {
 	left := cfg.ReadyDelay
 	if since := d.since.Load(); since != nil {

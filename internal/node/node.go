@@ -77,6 +77,7 @@ func Open(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("start the admin server: %w", err)
 	}
 	member.OnRelay(n.Admin.Relayed)
+	member.OnReadyDelay(n.Admin.CheckReadyDelay)
 	return n, nil
 }
 

@@ -5,9 +5,9 @@
 // and waits for each to be ready, but does not look at the lower ones. This package compares the two views:
 //
 //   - [Check] runs before a change, and refuses one that would stop a member or lose the quorum.
-//   - [Prune] runs before a pod stops, and repairs a scale-down that no check has seen.
 //   - [CheckVoters] runs after a change.
 //
-// None of them calls the Kubernetes API. A pod exists if its name resolves, because the headless Service also
-// publishes pods that are not ready.
+// Neither calls the Kubernetes API. A pod exists if its name resolves, because the headless Service also publishes
+// pods that are not ready. If a change bypasses the check, the nodes themselves keep the quorum: see
+// cluster.Node.AwaitSafeStop.
 package rollout

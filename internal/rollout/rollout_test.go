@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -147,39 +146,19 @@ func TestCheckWaitsForRestartedNode(t *testing.T) {
 	})
 }
 
-// A scale-down past two crashed voters is refused. If it happens anyway, it is reported, and the next pod to stop
-// repairs it first.
+// A scale-down past two crashed voters is refused. If it happens anyway, it is reported.
 func TestScaleDownPastVoters(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 5}, func(t *testing.T, c *virtual.Cluster) {
 		s := &statefulSet{c, 5}
-		prune := func(when string, resolve Resolver, want ...string) {
-			t.Helper()
-			time.Sleep(time.Second)
-			if removed, err := Prune(t.Context(), s.client(), []string{"n5", "n4"}, resolve); err != nil || !slices.Equal(removed, want) {
-				t.Errorf("%s: removed %v, %v; want %v", when, removed, err, want)
-			}
-		}
 		c.Transfer(c.Nodes[1])
 		wantError(t, s.checkVoters(t, 5), "")
 		wantError(t, s.checkVoters(t, 3), "5 instead of 3")
-		s.pods = 3
-		prune("nodes without names respond", s.resolve)
 		c.Nodes[4].Kill()
-		s.pods = 4
-		prune("a voter is spare", s.resolve)
 		wantError(t, s.checkVoters(t, 5), "n5 is unreachable; failures that the cluster tolerates: 1, expected: 2")
 
 		c.Nodes[3].Kill()
-		s.pods = 5
 		wantError(t, s.check(t, 3), "without n5 and n4")
-		prune("the pods exist", s.resolve)
 		s.pods = 3
 		wantError(t, s.checkVoters(t, 3), "tolerates: 0, expected: 1")
-		prune("DNS is down", func(context.Context, string) ([]string, error) { return nil, errors.New("timeout") })
-		prune("the pods are gone", s.resolve, "n5", "n4")
-		wantError(t, s.checkVoters(t, 3), "")
-		wantError(t, s.check(t, 3), "")
-		c.Nodes[1].Stop()
-		c.WaitLeader(c.Nodes[1])
 	})
 }

@@ -62,6 +62,9 @@ type ProbeResponse struct {
 	Crashed     string       `json:"crashed,omitempty"`      // Raft server ID of its leader, if it has seen that process die
 	Pings       bool         `json:"pings,omitempty"`        // it answers pings; set by the Stream
 	Slow        bool         `json:"slow,omitempty"`         // it has recently handed over because it was slow
+	Unready     bool         `json:"unready,omitempty"`      // it is not ready, or within its ready delay
+	Stopping    bool         `json:"stopping,omitempty"`     // it has been told to stop, and may be waiting until that is safe
+	Leaving     bool         `json:"leaving,omitempty"`      // it may stop at any moment
 
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
 }

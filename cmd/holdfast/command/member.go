@@ -46,7 +46,7 @@ waits as a pending joiner until "member add" adds it as a non-voter, and is
 promoted to voter automatically once it has caught up. A node that lost its disk
 rejoins automatically at its old address; at a new address it needs "member
 replace".`,
-		a.newMemberList(), a.newMemberAdd(), a.newMemberPromote(), a.newMemberRemove(), a.newMemberPrune(), a.newMemberReplace())
+		a.newMemberList(), a.newMemberAdd(), a.newMemberPromote(), a.newMemberRemove(), a.newMemberReplace())
 }
 
 func (a *app) newMemberList() *cobra.Command {

@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
@@ -61,35 +58,4 @@ func checkVoters(ctx context.Context, o *adminclient.Client, want int) error {
 		return adminclient.Errorf(adminclient.ErrUnavailable, "%v", err)
 	}
 	return nil
-}
-
-func (a *app) newMemberPrune() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "prune NODE...",
-		Short: "Remove voters that a scale-down left behind, if the quorum depends on it",
-		Long: `Remove the named members if they are unreachable, their host names do not
-resolve, and the cluster can survive the stop of another node only without them.
-Otherwise do nothing. Name the highest ordinal first: the first member whose host
-name resolves ends the list.
-
-The Kubernetes manifests and the Helm chart run this before a pod stops.`,
-		Example: "  holdfast member prune holdfast-4 holdfast-3",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return exactArgs("NODE")(cmd, args[:min(1, len(args))])
-		},
-	}
-	o, shared := a.leaderFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := a.loadAdmins(shared, o); err != nil {
-			return err
-		}
-		removed, err := rollout.Prune(cmd.Context(), o, args, net.DefaultResolver.LookupHost)
-		if len(removed) > 0 {
-			fmt.Fprintf(a.Out, "removed %s (cluster %s)\n", strings.Join(removed, " and "), admin.Visible(o.Cluster()))
-		} else if err == nil {
-			fmt.Fprintln(a.Out, "removed no member")
-		}
-		return err
-	}
-	return cmd
 }

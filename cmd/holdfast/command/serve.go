@@ -149,6 +149,11 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	stopStatus()
 	notifyStatus(log, "")
 	notifySystemd(log, daemon.SdNotifyStopping)
+	if cfg.keepQuorum {
+		if err := awaitSafeStop(ctx, log, n, signals); err != nil {
+			return failf(ExitFailed, "node %s stopped: %v", cfg.node.NodeID, err)
+		}
+	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.Stop(cfg.grace) }()
 	return awaitStop(cfg, log, n, stopped, signals)
@@ -160,6 +165,25 @@ func (c *serveConfig) nodeConfig(log *slog.Logger) node.Config {
 		Logger: log, TLS: c.security.adminPort, Files: &c.security.reloader, Profiles: c.security.profiles,
 		RemoteChanges: c.adminChanges == changesAny, ReadyDelay: c.readyDelay, BackupMaxAge: c.backupMaxAge,
 	}}
+}
+
+// awaitSafeStop waits until the cluster can do without the node, or another signal arrives. It returns the node's
+// failure, if there is one meanwhile.
+func awaitSafeStop(ctx context.Context, log *slog.Logger, n *node.Node, signals <-chan os.Signal) error {
+	ctx, safe := context.WithCancel(ctx)
+	defer safe()
+	go func() {
+		defer safe()
+		n.Cluster.AwaitSafeStop(ctx)
+	}()
+	select {
+	case <-ctx.Done():
+	case sig := <-signals:
+		log.Warn("received a second signal; stopping although the quorum may need this node", "signal", sig.String())
+	case err := <-n.Failed():
+		return err
+	}
+	return nil
 }
 
 // awaitStop waits until the node has stopped or failed, the grace period expires, or a second signal

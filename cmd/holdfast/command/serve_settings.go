@@ -28,6 +28,7 @@ type serveConfig struct {
 	logLevel  string
 	grace     time.Duration
 
+	keepQuorum   bool
 	readyDelay   time.Duration
 	backupMaxAge time.Duration
 }
@@ -58,6 +59,7 @@ func serveSettings(c *serveConfig) *settings.Table {
 	t.Choice(&c.logFormat, "log-format", "Format of the log on stderr", "text", "json")
 	t.Choice(&c.logLevel, "log-level", "Minimum log level", "debug", "info", "warn", "error").Synonyms = map[string]string{"warning": "warn"}
 	t.Duration(&c.grace, "shutdown-grace", "Maximum time for a graceful shutdown on SIGINT or SIGTERM: transferring leadership, answering clients and closing files")
+	t.Bool(&c.keepQuorum, "keep-quorum", "On SIGINT or SIGTERM, keep serving until the other voters are a quorum without this node, unless they are stopping too. A second signal ends the wait")
 	t.Duration(&c.readyDelay, "ready-delay", "Time for which /readyz keeps failing on a follower after it has started and caught up. Where a restart changes the node's IP address, set it above the DNS cache time, so that a rolling restart waits until every host can reach the node")
 	t.Duration(&c.backupMaxAge, "backup-max-age", "Time without a backup after which the alert HoldfastBackupOverdue fires; 0s = no backups are expected")
 	return t

@@ -161,7 +161,8 @@ extraEnv: [] # further variables; none that the chart sets
 commonLabels: {} # for every object and pod, but no selector; a change restarts the nodes
 podAnnotations: {}
 podLabels: {}
-terminationGracePeriodSeconds: 30 # longer than the setting shutdown-grace
+# The longest that a deleted pod keeps serving because the quorum needs it. Otherwise it stops within seconds.
+terminationGracePeriodSeconds: 604800
 # For every pod. On OpenShift, set the three IDs to null.
 podSecurityContext:
   runAsNonRoot: true

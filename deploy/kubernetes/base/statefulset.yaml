@@ -24,9 +24,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than --shutdown-grace (10s), during which a node transfers leadership and redirects
-      # waiting clients to the new leader. SIGTERM triggers this.
-      terminationGracePeriodSeconds: 30
+      # The longest that a deleted pod keeps serving because the quorum needs it; see HOLDFAST_KEEP_QUORUM.
+      # Otherwise it stops within --shutdown-grace (10s).
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -88,6 +88,9 @@ spec:
             # it, and so do rollouts of parallel sets.
             - name: HOLDFAST_READY_DELAY
               value: 35s
+            # A rollout stops the last pod even if another is down. That pod then waits for the other.
+            - name: HOLDFAST_KEEP_QUORUM
+              value: "true"
             # Turns on the alert HoldfastBackupOverdue. The ConfigMap exists only with kubernetes/backup.
             - name: HOLDFAST_BACKUP_MAX_AGE
               valueFrom:
@@ -105,11 +108,6 @@ spec:
             # Makes the Go runtime release unused memory before the container reaches its limit.
             - name: GOMEMLIMIT
               value: 900MiB
-          # If the set was scaled down while its last pods were voters, stopping this one would lose the quorum.
-          lifecycle:
-            preStop:
-              exec:
-                command: [/holdfast, member, prune, holdfast-4, holdfast-3]
           ports:
             - name: client
               containerPort: 7420
@@ -128,6 +126,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 150 # five minutes to check and load a large state
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             httpGet:
               path: /livez
@@ -135,6 +134,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
+            terminationGracePeriodSeconds: 30 # a hung node must not get the pod's time to stop
           readinessProbe:
             httpGet:
               path: /readyz

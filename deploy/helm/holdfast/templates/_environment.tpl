@@ -50,6 +50,7 @@ access file are mounted and reloaded, so changing them does not.
   "advertise-client-addr" (include "holdfast.advertised" (list . 7420 0))
   "advertise-admin-addr" (printf "$(HOLDFAST_NODE_ID).%s-peers.%s.svc:7422" $name .Release.Namespace)
   "ready-delay" "35s"
+  "keep-quorum" true
   "log-format" "json"
 -}}
 {{- if .Values.http.enabled -}}

@@ -1,6 +1,5 @@
 {{/* The template of the nodes' pods. */}}
 {{- define "holdfast.nodePod" -}}
-{{- $name := include "holdfast.name" . -}}
 {{- $tls := include "holdfast.tlsSecret" . -}}
 {{- $access := include "holdfast.accessSecret" . -}}
 {{- $scheme := include "holdfast.adminTLS" . | empty | ternary "HTTP" "HTTPS" -}}
@@ -21,7 +20,7 @@ spec:
   {{- with include "holdfast.priorityClass" . }}
   priorityClassName: {{ quote . }}
   {{- end }}
-  terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+  terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
   affinity:
     {{- include "holdfast.affinity" . | nindent 4 }}
   topologySpreadConstraints:
@@ -39,11 +38,6 @@ spec:
         {{- range include "holdfast.leftoverEnv" . | fromYamlArray }}
         - {{ toJson . }}
         {{- end }}
-      # If the set was scaled down while its last pods were voters, stopping this one would lose the quorum.
-      lifecycle:
-        preStop:
-          exec:
-            command: [/holdfast, member, prune, {{ $name }}-4, {{ $name }}-3]
       ports:
         - {name: client, containerPort: 7420}
         - {name: peer, containerPort: 7421}
@@ -57,11 +51,13 @@ spec:
         periodSeconds: 2
         timeoutSeconds: 5
         failureThreshold: 150 # five minutes to check and load a large state
+        terminationGracePeriodSeconds: 30
       livenessProbe:
         httpGet: {path: /livez, port: admin, scheme: {{ $scheme }}}
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 3
+        terminationGracePeriodSeconds: 30 # a hung node must not get the pod's time to stop
       readinessProbe:
         httpGet: {path: /readyz, port: admin, scheme: {{ $scheme }}}
         periodSeconds: 2
