@@ -23,19 +23,20 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	q.stats.acquires.Add(1)
 	k := q.stateFor(key)
 	mayFit := k.undecided() && r.limit > 1 || !k.undecided() && k.n == 0 && q.mayHaveRoom(k, r.limit)
-	switch exceeded := q.limitFor(s, r, k, mayFit); {
+	bytes := acquireBytes(s, r, key)
+	switch exceeded := q.limitFor(s, r, k, bytes, mayFit); {
 	case !mayFit && r.wait == 0:
 		q.timeOut(s, r.owner, key)
 	case exceeded != noLimit:
 		q.busyAcquire(s, r.owner, key, exceeded)
 	case mayFit:
-		w := q.newWaiter(s, r, k)
-		q.enqueue(w, false)
+		w := q.newWaiter(s, r, k, bytes)
 		q.setTentative(w, true)
+		q.enqueue(w, false)
 		q.examine(k)
 		q.linger.opArrived(q.mono)
 	default:
-		w := q.newWaiter(s, r, k)
+		w := q.newWaiter(s, r, k, bytes)
 		q.enqueue(w, false)
 		q.stats.queued.Add(1)
 		if k.head == w { // it may have passed the others; see requeueWindow
@@ -46,8 +47,8 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 }
 
 // limitFor returns the limit that a new acquire would exceed, or noLimit. Admission checks those of the table.
-func (q *sequencer) limitFor(s *session, r *request, k *keyState, mayFit bool) limit {
-	if exceeded := q.bytesLimit(s, acquireBytes(s, r, k.key)); exceeded != noLimit {
+func (q *sequencer) limitFor(s *session, r *request, k *keyState, bytes int, mayFit bool) limit {
+	if exceeded := q.bytesLimit(s, bytes); exceeded != noLimit {
 		return exceeded
 	}
 	switch {

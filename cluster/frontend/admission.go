@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"container/heap"
 	"math"
 	"slices"
 	"time"
@@ -16,7 +15,7 @@ import (
 // Admission waits while the key has grants in flight, because the table may or may not include them yet.
 // The key is examined again when they are resolved, and when any operation that may make room is.
 
-// never is the waitEnd of a waiter that no timer answers.
+// never is the timerAt of a waiter that no timer answers.
 const never = time.Duration(math.MaxInt64)
 
 // admission is the sequencer's state for this file.
@@ -34,12 +33,13 @@ type admission struct {
 }
 
 // mayHaveRoom reports whether admission might grant k to a waiter with this limit: it fits now, or an
-// unresolved operation may remove a holder.
+// unresolved operation may remove a holder. k must have no grant in flight.
 func (q *sequencer) mayHaveRoom(k *keyState, limit uint32) bool {
 	if k.endsResolved < k.ends {
 		return true
 	}
 	holders := q.table.OccupancyFor(k.key, q.clock.cluster, 0)
+	k.vacant = holders.Len() == 0
 	return holders.Admits(limit)
 }
 
@@ -71,8 +71,8 @@ func (w *waiter) awaitsAdmission() bool {
 // postponeTimeout keeps a waiter whose wait has ended in the queue until admission has seen it, so that it is
 // not answered Timeout when there is room for it. That is how a wait of 0 gets its one attempt.
 func (q *sequencer) postponeTimeout(w *waiter) {
-	w.overdue, w.waitEnd = true, never
-	heap.Fix(&q.waits, w.heapPos)
+	w.overdue = true
+	q.setTimer(w, never)
 	w.key.overdue++
 	w.key.late = append(w.key.late, w)
 }
@@ -176,6 +176,7 @@ func (q *sequencer) settleRest(k *keyState) {
 			q.busyAcquire(w.sess, w.owner, k.key, exceeded)
 		default:
 			q.setTentative(w, false)
+			q.setTimer(w, w.waitEnd)
 			q.stats.queued.Add(1)
 		}
 		w = next
@@ -188,6 +189,9 @@ func (q *sequencer) settleRest(k *keyState) {
 // holdersAfter returns the holders of k once the given releases and expiries are applied, and how many
 // those remove.
 func (q *sequencer) holdersAfter(k *keyState, ending []*fsm.Op) (holders fsm.Occupancy, ended int) {
+	if k.vacant && len(ending) == 0 {
+		return holders, 0
+	}
 	// Read the occupancy first. A holder that an entry in flight removes meanwhile is then counted until
 	// that entry is resolved, instead of being discounted twice.
 	holders = q.table.OccupancyFor(k.key, q.clock.cluster, len(ending))
@@ -232,6 +236,7 @@ func (q *sequencer) startGrant(w *waiter, op *fsm.Op) {
 	a.size += encodedSize(op)
 	w.unmatchedCancels = w.sess.unmatchedCancels
 	w.key.granting++
+	w.key.vacant = false
 	q.grants++
 	w.account.addGranting(1)
 	q.reserve(w, 1)

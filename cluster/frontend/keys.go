@@ -26,6 +26,7 @@ type waiter struct {
 	endsBefore uint64 // keyState.ends when it arrived
 	readAt     timestamp
 	waitEnd    time.Duration // monotonic: when the wait times out; readAt for wait=0
+	timerAt    time.Duration // its place in the wait heap: waitEnd, or never
 
 	// A key's queue is sorted by since, and then by arrival.
 	since   time.Duration // monotonic: when the caller began to wait
@@ -36,11 +37,11 @@ type waiter struct {
 
 	unmatchedCancels uint32 // session.unmatchedCancels when its grant was built
 
-	list       *waitList
-	next, prev *waiter // in list
-	// The session's waiters with this owner, the newest first.
-	nextOwner, prevOwner *waiter
-	heapPos              int // in the wait heap
+	list                 *waitList
+	next, prev           *waiter // in list
+	heapPos              int     // in the wait heap
+	sessionPos           int     // in sessionWaiters.all
+	nextOwner, prevOwner *waiter // in sessionWaiters.byOwner
 }
 
 // before reports whether w belongs ahead of other in a key's queue.
@@ -49,7 +50,7 @@ func (w *waiter) before(other *waiter) bool {
 }
 
 // keyState is what the sequencer knows about a key in addition to the table: its queue, and which of its
-// operations are unresolved. Only the table knows the holders.
+// operations are unresolved. The holders are in the table.
 type keyState struct {
 	key    string
 	cached bool // the state is in the keyCache
@@ -61,6 +62,7 @@ type keyState struct {
 
 	listed   bool // in admission.keys; never while granting
 	granting int  // grants in flight
+	vacant   bool // the table had no holder, and no grant has been proposed since; saves admission a second lookup
 	// ends counts the releases, breaks and expiries built so far, and endsResolved those that are resolved.
 	ends, endsResolved uint64
 }
@@ -111,11 +113,11 @@ func (l *waitList) unlink(w *waiter) {
 	l.n--
 }
 
-// waitHeap orders waiters by the end of their wait (container/heap).
+// waitHeap orders waiters by timerAt (container/heap).
 type waitHeap []*waiter
 
 func (h waitHeap) Len() int           { return len(h) }
-func (h waitHeap) Less(i, j int) bool { return h[i].waitEnd < h[j].waitEnd }
+func (h waitHeap) Less(i, j int) bool { return h[i].timerAt < h[j].timerAt }
 func (h waitHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].heapPos, h[j].heapPos = i, j

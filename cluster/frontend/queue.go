@@ -11,11 +11,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// maxIdleWaiterMap is the largest waiters map that a session retains once the map is empty.
-const maxIdleWaiterMap = 64
-
 // newWaiter returns a waiter for an acquire, from the free list if possible.
-func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
+func (q *sequencer) newWaiter(s *session, r *request, k *keyState, bytes int) *waiter {
 	var w *waiter
 	if last := len(q.freeWaiters) - 1; last >= 0 {
 		w, q.freeWaiters[last], q.freeWaiters = q.freeWaiters[last], nil, q.freeWaiters[:last]
@@ -25,7 +22,7 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState) *waiter {
 	q.arrivals++
 	*w = waiter{
 		sess: s, key: k, owner: r.owner, lease: r.lease, limit: r.limit, value: r.value, reply: wire.OpAcquired,
-		account: q.accountOf(s), bytes: int32(acquireBytes(s, r, k.key)),
+		account: q.accountOf(s), bytes: int32(bytes),
 		endsBefore: k.ends, readAt: r.readAt, waitEnd: r.readAt.mono + r.wait, since: q.mono, arrival: q.arrivals,
 	}
 	if r.op == wire.OpAcquireExt {
@@ -110,7 +107,7 @@ func (k *keyState) remove(w *waiter) {
 	}
 }
 
-// setTentative sets w.tentative, for an acquire in a queue. Time counts as queueing only while it is not set.
+// setTentative sets w.tentative, for an acquire that is in a queue or about to be. Time counts as queueing only while it is not set.
 func (q *sequencer) setTentative(w *waiter, tentative bool) {
 	delta := -1
 	if tentative {
@@ -126,23 +123,23 @@ func (q *sequencer) setTentative(w *waiter, tentative bool) {
 // in-flight slot, once it has more waiters. The server would then not read the session, and so not see it
 // close, for up to a day.
 func (q *sequencer) blocksSession(s *session, wait time.Duration, more int) bool {
-	return wait > math.MaxUint8*time.Second && s.waiting+more >= max(q.cfg.MaxInflightPerSession, 2)
+	return wait > math.MaxUint8*time.Second && len(s.waiters.all)+more >= max(q.cfg.MaxInflightPerSession, 2)
 }
 
 // track adds w to the wait heap and to its session.
 func (q *sequencer) track(w *waiter) {
+	// Most acquires are granted at once. Without a timer they stay at the end of the heap, and leave it cheaply.
+	if w.timerAt = w.waitEnd; w.tentative && w.waitEnd > q.mono {
+		w.timerAt = never
+	}
 	heap.Push(&q.waits, w)
 	q.reserve(w, 1)
-	w.sess.waiting++
-	if w.sess.waiters == nil {
-		w.sess.waiters = make(map[uint64]*waiter)
-	}
-	w.nextOwner = w.sess.waiters[w.owner]
-	if w.nextOwner != nil {
-		w.nextOwner.prevOwner = w
-	}
-	w.sess.waiters[w.owner] = w
-	w.sess.peakWaiters = max(w.sess.peakWaiters, len(w.sess.waiters))
+	w.sess.waiters.add(w)
+}
+
+func (q *sequencer) setTimer(w *waiter, at time.Duration) {
+	w.timerAt = at
+	heap.Fix(&q.waits, w.heapPos)
 }
 
 // dequeue takes w out of its list, the wait heap and its session.
@@ -164,25 +161,10 @@ func (q *sequencer) dequeue(w *waiter) {
 		w.account.addWaiters(-1)
 	}
 	if w.overdue {
-		w.overdue, w.waitEnd = false, q.mono
+		w.overdue = false
 		w.key.endOverdue()
 	}
-	w.sess.waiting--
-	switch {
-	case w.prevOwner != nil:
-		w.prevOwner.nextOwner = w.nextOwner
-	case w.nextOwner != nil:
-		w.sess.waiters[w.owner] = w.nextOwner
-	default:
-		delete(w.sess.waiters, w.owner)
-		if len(w.sess.waiters) == 0 && w.sess.peakWaiters > maxIdleWaiterMap {
-			w.sess.waiters, w.sess.peakWaiters = nil, 0
-		}
-	}
-	if w.nextOwner != nil {
-		w.nextOwner.prevOwner = w.prevOwner
-	}
-	w.nextOwner, w.prevOwner = nil, nil
+	w.sess.waiters.remove(w)
 }
 
 // queuedAcquires returns the number of acquires that wait for a holder.
@@ -198,7 +180,7 @@ func (q *sequencer) waitersFor(key string) uint32 {
 
 // timeOutWaiters handles the waiters whose wait has ended.
 func (q *sequencer) timeOutWaiters() {
-	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
+	for len(q.waits) > 0 && q.waits[0].timerAt <= q.mono {
 		switch w := q.waits[0]; {
 		case w.watch != nil:
 			q.makeDue(w)

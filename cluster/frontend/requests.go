@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -91,10 +90,11 @@ func (q *sequencer) end(op fsm.Op, r record) {
 
 // cancel removes the session's waiters with this owner and answers them Timeout.
 func (q *sequencer) cancel(s *session, owner uint64) {
-	if s.waiters[owner] == nil {
+	waiters := s.waiters.of(owner)
+	if len(waiters) == 0 {
 		s.unmatchedCancels, s.lastUnmatchedOwner = s.unmatchedCancels+1, owner
 	}
-	q.removeWaiters(s.waitersOf(owner), func(w *waiter) {
+	q.removeWaiters(waiters, func(w *waiter) {
 		if w.watch != nil {
 			q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})
 		} else {
@@ -164,20 +164,7 @@ func (q *sequencer) sessionEnded(s *session, lost []grantRef) {
 
 // removeSessionWaiters removes all of a session's queued acquires and calls each for every one.
 func (q *sequencer) removeSessionWaiters(s *session, each func(*waiter)) {
-	var out []*waiter
-	// Sorted, so that the simulation is deterministic.
-	for _, owner := range slices.Sorted(maps.Keys(s.waiters)) {
-		out = append(out, s.waitersOf(owner)...)
-	}
-	q.removeWaiters(out, each)
-}
-
-// waitersOf returns the session's queued acquires with this owner.
-func (s *session) waitersOf(owner uint64) (all []*waiter) {
-	for w := s.waiters[owner]; w != nil; w = w.nextOwner {
-		all = append(all, w)
-	}
-	return all
+	q.removeWaiters(slices.Clone(s.waiters.all), each)
 }
 
 // removeWaiters dequeues the waiters and calls reply for each. It reconciles their keys only afterwards,

@@ -306,7 +306,7 @@ func TestIdleSessionFreesMemory(t *testing.T) {
 					}
 				}
 			}
-			if s.waiters != nil {
+			if s.waiters.all != nil || s.waiters.byOwner != nil {
 				t.Error("idle session retains its waiters map")
 			}
 		}

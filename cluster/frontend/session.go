@@ -91,17 +91,15 @@ type session struct {
 	pollErr error  // what ended the session while it was lent
 
 	// Owned by the sequencer.
-	waiters            map[uint64]*waiter // by owner, chained
-	waiting            int                // number of waiters
-	peakWaiters        int                // largest size of waiters since it was allocated
-	unmatchedCancels   uint32             // cancels that found no queued acquire (being granted, or answered)
-	lastUnmatchedOwner uint64             // owner of the latest such cancel
-	due                waitList           // holders requests that wait for space in the outbox
-	backlogged         bool               // in watchers.backlogged
-	probed             bool               // a probe has been held, which happens at most once
-	dirty              bool               // has unflushed output
-	indeterminate      bool               // one of its requests has an unknown outcome
-	closed             bool               // the session has ended and takes no more replies
+	waiters            sessionWaiters
+	unmatchedCancels   uint32   // cancels that found no queued acquire (being granted, or answered)
+	lastUnmatchedOwner uint64   // owner of the latest such cancel
+	due                waitList // holders requests that wait for space in the outbox
+	backlogged         bool     // in watchers.backlogged
+	probed             bool     // a probe has been held, which happens at most once
+	dirty              bool     // has unflushed output
+	indeterminate      bool     // one of its requests has an unknown outcome
+	closed             bool     // the session has ended and takes no more replies
 }
 
 func newSession(srv *Server, conn net.Conn) *session {

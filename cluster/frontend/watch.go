@@ -1,8 +1,6 @@
 package frontend
 
 import (
-	"container/heap"
-
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -99,8 +97,7 @@ func (q *sequencer) makeDue(w *waiter) {
 	s := w.sess
 	q.unlinkWatcher(w)
 	s.due.insertAfter(s.due.tail, w)
-	w.waitEnd = never
-	heap.Fix(&q.waits, w.heapPos)
+	q.setTimer(w, never)
 	if !s.backlogged {
 		s.backlogged = true
 		q.watchers.few.sessions = append(q.watchers.few.sessions, s) // serveLane moves it if need be
