@@ -2,6 +2,7 @@ package virtual
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/loadtest"
+	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -85,10 +87,13 @@ func TestClientFollowsAKilledLeader(t *testing.T) {
 	})
 }
 
+var waitingClients = flag.Int("clients", 20, "number of clients in TestLiveLeaderKeepsItsClients")
+
 // Waiters on a live leader keep their sessions. A sudden delay or stall costs each a connection to each other address
-// for as long as a probe is held, and a lasting delay none. The count per client does not depend on their number, because clients do not interact.
+// for as long as a probe is held, and a lasting delay none.
 func TestLiveLeaderKeepsItsClients(t *testing.T) {
-	const clients, alias = 20, "alias:7420"
+	const alias = "alias:7420"
+	clients := *waitingClients
 	for name, tc := range map[string]struct {
 		delay, stall time.Duration
 		onset        int64 // the most connections per client
@@ -98,7 +103,8 @@ func TestLiveLeaderKeepsItsClients(t *testing.T) {
 	} {
 		for _, aliased := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/two addresses=%v", name, aliased), func(t *testing.T) {
-				Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				// A client that the session limit turns away at the second address would retry there.
+				Run(t, Config{Tune: func(c *node.Config) { c.FrontEnd.MaxSessions += clients }}, func(t *testing.T, c *Cluster) {
 					leader := c.Leader()
 					conn := leader.Dial()
 					token := conn.Lock("job", 255)
@@ -137,8 +143,8 @@ func TestLiveLeaderKeepsItsClients(t *testing.T) {
 					time.Sleep(3 * time.Second)
 					onset := dials.Swap(0)
 					time.Sleep(10 * time.Second)
-					t.Logf("%.1f connections per client at first, %d in all later", float64(onset)/clients, dials.Load())
-					if onset > clients*tc.onset || dials.Load() > 0 {
+					t.Logf("%.1f connections per client at first, %d in all later", float64(onset)/float64(clients), dials.Load())
+					if onset > int64(clients)*tc.onset || dials.Load() > 0 {
 						t.Errorf("%d clients opened %d connections at first, and %d later", clients, onset, dials.Load())
 					}
 					release(conn, "job", token)
@@ -215,6 +221,26 @@ func TestProbes(t *testing.T) {
 		begin = time.Now()
 		if moved := ask(old, wire.OpMoved); len(moved.Text) > 0 || time.Since(begin) < hold || time.Since(begin) > hold+Prompt {
 			t.Errorf("a node without a leader names %q after %v", moved.Text, time.Since(begin))
+		}
+	})
+}
+
+// Callers that each reuse a key of their own have no queue to lose. A planned stop holds none of them back, wherever in
+// their cycle it falls.
+func TestPlannedStopDelaysNoLoneCaller(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		cl := c.Client()
+		for phase := time.Duration(0); phase < 6*DiskLatency; phase += DiskLatency / 4 {
+			old := c.WaitReady()
+			callers := loadtest.Loop{Period: 6 * DiskLatency, Key: func(int, int) string { return "own" }}.Start(t, cl)
+			time.Sleep(Prompt + phase)
+			begin := time.Now()
+			old.Stop()
+			time.Sleep(300 * time.Millisecond)
+			if gap, errs := callers.LongestGap(begin), callers.Stop(); gap > 4*Prompt || len(errs) > 0 {
+				t.Errorf("stopped %v into a cycle: no grant for %v, and the errors %v", phase, gap, errs)
+			}
+			old.Start()
 		}
 	})
 }
