@@ -31,8 +31,8 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		q.busyAcquire(s, r.owner, key, exceeded)
 	case mayFit:
 		w := q.newWaiter(s, r, k, bytes)
-		q.setTentative(w, true)
 		q.enqueue(w, false)
+		q.setTentative(w, true)
 		q.examine(k)
 		q.linger.opArrived(q.mono)
 	default:

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"container/heap"
 	"math"
 	"slices"
 	"time"
@@ -15,7 +16,7 @@ import (
 // Admission waits while the key has grants in flight, because the table may or may not include them yet.
 // The key is examined again when they are resolved, and when any operation that may make room is.
 
-// never is the timerAt of a waiter that no timer answers.
+// never is the waitEnd of a waiter that no timer answers.
 const never = time.Duration(math.MaxInt64)
 
 // admission is the sequencer's state for this file.
@@ -71,8 +72,8 @@ func (w *waiter) awaitsAdmission() bool {
 // postponeTimeout keeps a waiter whose wait has ended in the queue until admission has seen it, so that it is
 // not answered Timeout when there is room for it. That is how a wait of 0 gets its one attempt.
 func (q *sequencer) postponeTimeout(w *waiter) {
-	w.overdue = true
-	q.setTimer(w, never)
+	w.overdue, w.waitEnd = true, never
+	heap.Fix(&q.waits, w.heapPos)
 	w.key.overdue++
 	w.key.late = append(w.key.late, w)
 }
@@ -176,7 +177,6 @@ func (q *sequencer) settleRest(k *keyState) {
 			q.busyAcquire(w.sess, w.owner, k.key, exceeded)
 		default:
 			q.setTentative(w, false)
-			q.setTimer(w, w.waitEnd)
 			q.stats.queued.Add(1)
 		}
 		w = next

@@ -26,7 +26,6 @@ type waiter struct {
 	endsBefore uint64 // keyState.ends when it arrived
 	readAt     timestamp
 	waitEnd    time.Duration // monotonic: when the wait times out; readAt for wait=0
-	timerAt    time.Duration // its place in the wait heap: waitEnd, or never
 
 	// A key's queue is sorted by since, and then by arrival.
 	since   time.Duration // monotonic: when the caller began to wait
@@ -113,11 +112,11 @@ func (l *waitList) unlink(w *waiter) {
 	l.n--
 }
 
-// waitHeap orders waiters by timerAt (container/heap).
+// waitHeap orders waiters by the end of their wait (container/heap).
 type waitHeap []*waiter
 
 func (h waitHeap) Len() int           { return len(h) }
-func (h waitHeap) Less(i, j int) bool { return h[i].timerAt < h[j].timerAt }
+func (h waitHeap) Less(i, j int) bool { return h[i].waitEnd < h[j].waitEnd }
 func (h waitHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].heapPos, h[j].heapPos = i, j

@@ -107,7 +107,7 @@ func (k *keyState) remove(w *waiter) {
 	}
 }
 
-// setTentative sets w.tentative, for an acquire that is in a queue or about to be. Time counts as queueing only while it is not set.
+// setTentative sets w.tentative, for an acquire in a queue. Time counts as queueing only while it is not set.
 func (q *sequencer) setTentative(w *waiter, tentative bool) {
 	delta := -1
 	if tentative {
@@ -128,18 +128,9 @@ func (q *sequencer) blocksSession(s *session, wait time.Duration, more int) bool
 
 // track adds w to the wait heap and to its session.
 func (q *sequencer) track(w *waiter) {
-	// Most acquires are granted at once. Without a timer they stay at the end of the heap, and leave it cheaply.
-	if w.timerAt = w.waitEnd; w.tentative && w.waitEnd > q.mono {
-		w.timerAt = never
-	}
 	heap.Push(&q.waits, w)
 	q.reserve(w, 1)
 	w.sess.waiters.add(w)
-}
-
-func (q *sequencer) setTimer(w *waiter, at time.Duration) {
-	w.timerAt = at
-	heap.Fix(&q.waits, w.heapPos)
 }
 
 // dequeue takes w out of its list, the wait heap and its session.
@@ -161,7 +152,7 @@ func (q *sequencer) dequeue(w *waiter) {
 		w.account.addWaiters(-1)
 	}
 	if w.overdue {
-		w.overdue = false
+		w.overdue, w.waitEnd = false, q.mono
 		w.key.endOverdue()
 	}
 	w.sess.waiters.remove(w)
@@ -180,7 +171,7 @@ func (q *sequencer) waitersFor(key string) uint32 {
 
 // timeOutWaiters handles the waiters whose wait has ended.
 func (q *sequencer) timeOutWaiters() {
-	for len(q.waits) > 0 && q.waits[0].timerAt <= q.mono {
+	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
 		switch w := q.waits[0]; {
 		case w.watch != nil:
 			q.makeDue(w)

@@ -336,6 +336,25 @@ func TestAcquireQueuesAtMaxQueue(t *testing.T) {
 	})
 }
 
+// An acquire whose wait ends during a slow commit times out without ever counting as a waiter.
+func TestWaitEndsBeforeAdmission(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial()
+		p.send(acquire(1, "k", 0, 100))
+		token := p.next(wire.OpAcquired, 1).Token
+		b.log.Set(true, nil)
+		p.send(release(2, "k", token+1))
+		p.send(acquire(3, "k", 1, 10))
+		time.Sleep(2 * time.Second)
+		b.log.Set(false, nil)
+		p.next(wire.OpNotHeld, 2)
+		p.next(wire.OpTimeout, 3)
+		if n := b.srv.Stats().Queued; n != 0 {
+			t.Errorf("%d acquires were queued", n)
+		}
+	})
+}
+
 // When unread replies exceed the total budget, only the sessions with the largest backlog are closed.
 func TestReplyBudgetShedsSlowReaders(t *testing.T) {
 	const limit = 100 << 10

@@ -220,8 +220,8 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 			wake, ok = t, true
 		}
 	}
-	if len(q.waits) > 0 && q.waits[0].timerAt != never {
-		wakeBy(q.waits[0].timerAt)
+	if len(q.waits) > 0 && q.waits[0].waitEnd != never {
+		wakeBy(q.waits[0].waitEnd)
 	}
 	if q.expiryLog.unlogged() > 0 {
 		wakeBy(q.expiryLog.until)

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"container/heap"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -97,7 +98,8 @@ func (q *sequencer) makeDue(w *waiter) {
 	s := w.sess
 	q.unlinkWatcher(w)
 	s.due.insertAfter(s.due.tail, w)
-	q.setTimer(w, never)
+	w.waitEnd = never
+	heap.Fix(&q.waits, w.heapPos)
 	if !s.backlogged {
 		s.backlogged = true
 		q.watchers.few.sessions = append(q.watchers.few.sessions, s) // serveLane moves it if need be
