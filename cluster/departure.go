@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -51,12 +52,15 @@ func (n *Node) describeDeparture(resp *transport.ProbeResponse) {
 // AwaitSafeStop returns when the node can stop without taking away the quorum, or when ctx ends. The node serves
 // meanwhile, and the caller must stop it afterwards.
 //
-// It also returns if there is no quorum to keep: the cluster has fewer than three voters, it has no leader, or all
-// running voters have been told to stop.
+// It also returns if there is no quorum to keep: the cluster has fewer than three members to begin with, it has no
+// leader, or all running voters have been told to stop.
 func (n *Node) AwaitSafeStop(ctx context.Context) {
 	d := &n.departure
 	d.requested.Store(true)
 	defer d.leaving.Store(true)
+	if len(n.servers()) < 3 { // not voters: a replacement of a lost disk passes through two
+		return
+	}
 	logged := ""
 	for needed := time.Now(); ; {
 		d.leaving.Store(true)
@@ -72,9 +76,14 @@ func (n *Node) AwaitSafeStop(ctx context.Context) {
 		}
 		d.leaving.Store(false)
 		if inUse && missing != logged {
+			n.log.Warn("the stop waits, because the quorum needs this node; repair or replace the others, or after a scale-down remove them as members",
+				"missing", missing)
+			if logged == "" { // a terminating pod may no longer be sent new certificates and access rules
+				transfer, cancel := context.WithTimeout(ctx, transferLimit)
+				_ = n.TransferLeadership(transfer) // Shutdown tries again
+				cancel()
+			}
 			logged = missing
-			n.log.Warn(`the stop waits, because the quorum needs this node; repair the other voters, or remove those that are gone for good with "holdfast member remove"`,
-				"voters", missing)
 		}
 		select {
 		case <-time.After(departureInterval + rand.N(departureInterval)):
@@ -88,7 +97,7 @@ func (n *Node) AwaitSafeStop(ctx context.Context) {
 func (n *Node) missingVoters(ctx context.Context) (missing string, inUse bool) {
 	voters := slices.DeleteFunc(slices.Clone(n.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	self := slices.IndexFunc(voters, func(s raft.Server) bool { return s.ID == n.id.Self.ID() })
-	if self < 0 || len(voters) < 3 {
+	if self < 0 {
 		return "", false
 	}
 	quorum, others := len(voters)/2+1, slices.Delete(voters, self, self+1)
@@ -97,7 +106,8 @@ func (n *Node) missingVoters(ctx context.Context) (missing string, inUse bool) {
 	for _, s := range others {
 		problem := "is unreachable"
 		if i := slices.IndexFunc(found, func(v voter) bool { return v.ID == s.ID }); i >= 0 {
-			problem, inUse = unavailability(found[i].resp), inUse || !found[i].resp.Stopping
+			peer := found[i].resp
+			problem, inUse = unavailability(peer), inUse || !peer.Stopping && peer.LeaderID != ""
 		}
 		if name, _ := serverid.ParseID(s.ID); problem != "" {
 			problems = append(problems, fmt.Sprint(name.Node, " ", problem))
@@ -106,7 +116,7 @@ func (n *Node) missingVoters(ctx context.Context) (missing string, inUse bool) {
 	if len(others)-len(problems) >= quorum {
 		return "", false
 	}
-	return strings.Join(problems, ", "), inUse && n.Ready() == nil
+	return cmp.Or(strings.Join(problems, ", "), "a third voter"), inUse && n.Ready() == nil && n.Liveness() == nil
 }
 
 // unavailability says why a quorum cannot count on a voter that has answered a probe, or returns "".

@@ -87,8 +87,11 @@ func TestStopWaitsForMissingVoter(t *testing.T) {
 					fail(down)
 					safe := terminate(t, stopping)
 					wantNoStop(t, safe, 3*outageTime)
-					if log := stopping.Log(); strings.Count(log, `voters="`+down.ID+` is unreachable"`) != 1 {
+					if log := stopping.Log(); strings.Count(log, `missing="`+down.ID+` is unreachable"`) != 1 {
 						t.Errorf("want one warning that names %s:\n%s", down.ID, log)
+					}
+					if c.Leader() == stopping {
+						t.Error("the node that waits is still the leader")
 					}
 					down.Start()
 					c.WaitReady()
@@ -142,6 +145,33 @@ func TestStopWaitsForMemberRemoval(t *testing.T) {
 		}
 		stopNext(t, safe, stopAttempt)
 	})
+}
+
+// A cluster of three has two voters while it replaces a lost disk, or once the lost node has been removed. Neither
+// ends the wait.
+func TestStopWaitsWithTwoVoters(t *testing.T) {
+	for _, repair := range []string{"replace", "remove"} {
+		t.Run(repair, func(t *testing.T) {
+			withReadyDelay(t, 3, func(t *testing.T, c *Cluster) {
+				lost := c.Nodes[1]
+				lost.Kill()
+				c.WaitReady()
+				safe := terminate(t, c.Nodes[2])
+				wantNoStop(t, safe, stopAttempt)
+				if repair == "remove" {
+					check(t, c.WaitLeader().Parts().Cluster.RemoveMember(t.Context(), lost.ID))
+					wantNoStop(t, safe, 2*outageTime)
+					return
+				}
+				lost.WipeDisk()
+				lost.SetDiskLatency(100 * time.Millisecond) // so that the replacement spans several attempts
+				lost.Start()
+				c.WaitReady()
+				wantNoStop(t, safe, readyDelay-time.Second)
+				stopNext(t, safe, time.Second+stopAttempt)
+			})
+		})
+	}
 }
 
 // An uninstall, a restart of all pods and the repair of a cluster that is down do not hang.

@@ -120,9 +120,9 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	}
 	defer ln.Close()
 	notifyStatus(log, "starting: reading "+cfg.node.DataDir)
-	n, err := node.Open(cfg.nodeConfig(log))
-	if err != nil {
-		return cfg.openError(err)
+	n, err := openNode(cfg, log, signals)
+	if n == nil {
+		return err
 	}
 	cfg.warnIfExposed(log)
 	if err := n.Start(ln); err != nil {
@@ -157,6 +157,34 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.Stop(cfg.grace) }()
 	return awaitStop(cfg, log, n, stopped, signals)
+}
+
+// openNode opens the node. If a signal arrives meanwhile and the grace period expires, it returns no node and no error:
+// a supervisor that allows for --keep-quorum would leave a hung start running for days.
+func openNode(cfg *serveConfig, log *slog.Logger, signals chan os.Signal) (*node.Node, error) {
+	var n *node.Node
+	opened := make(chan error, 1)
+	go func() {
+		var err error
+		n, err = node.Open(cfg.nodeConfig(log))
+		opened <- err
+	}()
+	var err error
+	select {
+	case err = <-opened:
+	case sig := <-signals:
+		select {
+		case err = <-opened:
+			go func() { signals <- sig }() // for the normal stop
+		case <-time.After(cfg.grace):
+			log.Warn("shutdown grace period expired while reading the data directory; exiting immediately", "grace", cfg.grace)
+			return nil, nil
+		}
+	}
+	if err != nil {
+		return nil, cfg.openError(err)
+	}
+	return n, nil
 }
 
 // nodeConfig returns the settings of the node's parts. The certificates and the access file must have been loaded.
