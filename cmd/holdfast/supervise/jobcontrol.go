@@ -50,6 +50,10 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 			r.stop(unix.SIGHUP)
 			r.child.signal(unix.SIGCONT)
 			return
+		} else if r.ttyStops == 2*maxTTYStops { // it ignores SIGHUP, as under nohup
+			r.logf("the command still waits for the terminal: killing the command")
+			r.child.signal(unix.SIGKILL)
+			return
 		}
 	case unix.SIGTSTP:
 	default:

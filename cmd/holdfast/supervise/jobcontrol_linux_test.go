@@ -285,10 +285,14 @@ const leftEnv = "SUPERVISE_TEST_LEFT"
 
 // A command that waits for a terminal it can never get would otherwise hold its lock forever.
 func TestTerminalUnavailable(t *testing.T) {
-	window, lines, wait := session(t, "orphan terminal", `read word; exit 5`)
-	await(t, lines, fmt.Sprintf("code %d", 128+int(unix.SIGHUP)))
-	fmt.Fprintln(window, "exit")
-	wait()
+	signal.Notify(make(chan os.Signal, 1), unix.SIGHUP) // under nohup, children would otherwise inherit that it is ignored
+	defer signal.Reset(unix.SIGHUP)
+	for script, sig := range map[string]unix.Signal{`read word; exit 5`: unix.SIGHUP, `trap "" HUP; read word; exit 5`: unix.SIGKILL} {
+		window, lines, wait := session(t, "orphan terminal", script)
+		await(t, lines, fmt.Sprintf("code %d", 128+int(sig)))
+		fmt.Fprintln(window, "exit")
+		wait()
+	}
 }
 
 // With nested supervisors, the shell sees the stop and "fg" reaches the innermost command.
