@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -63,6 +65,11 @@ func claimPort(port int) (net.PacketConn, error) {
 	claim, err := net.ListenPacket("udp", Addr(port))
 	if err != nil {
 		return nil, err
+	}
+	// A child that is forked meanwhile would keep the probe listening until its exec. Elsewhere, Listen takes this lock.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
 	}
 	probe, err := net.Listen("tcp", Addr(port))
 	if err != nil {
