@@ -256,6 +256,7 @@ func TestDeadlineClosesExactlyThatSession(t *testing.T) {
 		if d := time.Since(begin); d != 8*time.Second {
 			t.Errorf("after %v, want the wait and 5 s", d)
 		}
+		synctest.Wait() // their results would arrive after this one's
 		for i, ch := range got {
 			select {
 			case r := <-ch:
