@@ -18,7 +18,7 @@ var attemptCases = []testCase{
 		n := c.connected()
 		c.timeoutAfterReset(n).fails(adapter.Timeout)
 		first, queries := n.Requests("A")[0], n.Requests("Q")
-		c.assume(len(queries) > 0 && queries[len(queries)-1].At.Sub(first.At) > first.WaitTime()-500*time.Millisecond,
+		c.require(len(queries) > 0 && queries[len(queries)-1].At.Sub(first.At) > first.WaitTime()-500*time.Millisecond,
 			"a timeout was reported without a query after the first attempt's wait")
 	}},
 	{"attempt-timeout:busy-after-a-reset", func(c *trial) {

@@ -29,7 +29,7 @@ var clusterCases = []testCase{
 		a.awaitLoss()
 		a.release(0).reply()
 		holder := cluster.Query("k").Token
-		c.assume(time.Since(obtained) < lease*time.Second/2, "the successor's lease may have expired")
+		c.require(time.Since(obtained) < lease*time.Second/2, "the successor's lease may have expired")
 		c.require(holder == successor, "the former holder released its successor's grant")
 	}},
 	{"arguments:real-cluster", func(c *trial) {
@@ -78,7 +78,7 @@ func survivesFailover(c *trial, fault func(*clustertest.Node)) {
 	c.await("the waiter to queue", queued)
 	fault(cluster.WaitLeader())
 	c.await("the waiter to queue at the new leader", func() bool { return waiter.done() || queued() })
-	c.assume(holder.held() && !waiter.done(), "the holder or the waiter did not survive the failover")
+	c.require(holder.held() && !waiter.done(), "the holder or the waiter did not survive the failover")
 	holder.release(0).succeeds()
 	next := waiter.succeeds().Token
 	c.require(next > token && cluster.Query("k").Token == next, "the waiter has token %d after %d", next, token)

@@ -20,7 +20,7 @@ var connectCases = []testCase{
 	{"pong-first:no-pong", func(c *trial) {
 		n := c.node(manual("P"))
 		c.rejects(n, command{}, n)
-		c.assume(len(n.Requests("P")) > 0, "the client sent no ping")
+		c.require(len(n.Requests("P")) > 0, "the client sent no ping")
 	}},
 	{"tls-host:endpoint", func(c *trial) {
 		ca, certificate := c.certificateFor("127.0.0.2")
@@ -70,7 +70,7 @@ var connectCases = []testCase{
 		if kind == "" {
 			kind = c.acquire(command{Key: "k", WaitMS: long}).reply().Error
 		}
-		c.assume(kind == adapter.Refused, "the result is %q, want refused", kind)
+		c.require(kind == adapter.Refused, "the result is %q, want refused", kind)
 	}},
 	{"all-endpoints:paused-full-and-dead", func(c *trial) {
 		paused, full, n := c.node(silent), c.node(func(c *script.Config) { c.Full = true }), c.node()
@@ -155,7 +155,7 @@ var connectCases = []testCase{
 		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
 		c.sent(n, a)
 		n.Restart(func(c *script.Config) { c.Version1 = false })
-		c.assume(c.sent(n, a).Session.Version2(), "the client uses version 1 with a node that has version 2")
+		c.require(c.sent(n, a).Session.Version2(), "the client uses version 1 with a node that has version 2")
 	}},
 	{"prefer-version-2:tunnel-without-a-far-end", func(c *trial) {
 		n := c.node(func(c *script.Config) { c.HangUp = true })
@@ -193,7 +193,7 @@ func (c *trial) rejects(n *script.Node, open command, endpoints ...*script.Node)
 		c.none(n, lockRequests, "a request went to a node that must be rejected")
 		a.fails(adapter.Unavailable, adapter.Timeout, adapter.Refused)
 	}
-	c.assume(len(n.Sessions()) > 0, "the client never connected to the node")
+	c.require(len(n.Sessions()) > 0, "the client never connected to the node")
 }
 
 // certificateFor returns the file of a new authority, and a node setting with its certificate for ip.

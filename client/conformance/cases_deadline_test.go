@@ -32,8 +32,8 @@ var deadlineCases = []testCase{
 		r := c.sent(n, a)
 		result := a.fails(adapter.Indeterminate)
 		took := result.at.Sub(a.started)
-		c.assume(took >= 2*time.Second+transport-100*time.Millisecond, "gave up after %v, before the total deadline", took)
-		c.assume(result.at.Sub(r.At) < 4*time.Second+transport, "gave up after %v, long after the total deadline", took)
+		c.require(took >= 2*time.Second+transport-100*time.Millisecond, "gave up after %v, before the total deadline", took)
+		c.require(result.at.Sub(r.At) < 4*time.Second+transport, "gave up after %v, long after the total deadline", took)
 		c.once(r)
 	}},
 	{"one-deadline:kept-across-redirects", func(c *trial) {
@@ -45,7 +45,7 @@ var deadlineCases = []testCase{
 		first.Move(target.Addr)
 		c.sent(target, a)
 		took := a.fails(adapter.Indeterminate).at.Sub(first.At)
-		c.assume(took < 8*time.Second+transport, "gave up after %v: the redirect extended the deadline", took)
+		c.require(took < 8*time.Second+transport, "gave up after %v: the redirect extended the deadline", took)
 	}},
 	{"one-deadline:grant-after-the-wait", func(c *trial) {
 		n := c.connected()
@@ -116,7 +116,7 @@ var deadlineCases = []testCase{
 		n.Set(leaderless)
 		r.Move("")
 		took := a.fails(adapter.Unavailable, adapter.Timeout).at.Sub(r.At)
-		c.assume(took < transport+2*time.Second, "gave up after %v, want 5 s", took)
+		c.require(took < transport+2*time.Second, "gave up after %v, want 5 s", took)
 	}},
 	{"wait-zero:one-attempt", func(c *trial) {
 		n := c.connected()

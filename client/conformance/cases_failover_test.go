@@ -19,7 +19,7 @@ var failoverCases = []testCase{
 		current.Set(leader)
 		c.await("a keep at the new leader", func() bool { return len(current.Requests("K")) > 0 || !a.lostAt().IsZero() })
 		sleepUntil(r.At.Add(12 * time.Second))
-		c.assume(a.held(), "the lock was lost although a new leader was available")
+		c.require(a.held(), "the lock was lost although a new leader was available")
 	}},
 	{"unresponsive:waiter-moves-on", func(c *trial) {
 		old, current := c.node(), c.node(leaderless)
@@ -45,7 +45,7 @@ var failoverCases = []testCase{
 		current.Set(leader)
 		failed := time.Now()
 		took := c.sent(current, a).At.Sub(failed)
-		c.assume(took < 3*time.Second, "an idle session with the silent leader delayed the search for %v", took)
+		c.require(took < 3*time.Second, "an idle session with the silent leader delayed the search for %v", took)
 	}},
 	{"unresponsive:looks-elsewhere-early", func(c *trial) {
 		old, current := c.node(term(1, 0xa)), c.node(term(2, 0xb), leaderless)
@@ -56,7 +56,7 @@ var failoverCases = []testCase{
 		old.Set(silent)
 		c.await("a connection to another node", func() bool { return len(current.Sessions()) > before })
 		took := current.Sessions()[before].Accepted.Sub(failed)
-		c.assume(took < time.Second, "the search for another leader began after %v", took)
+		c.require(took < time.Second, "the search for another leader began after %v", took)
 	}},
 	{"slow-leader:no-new-connections", func(c *trial) {
 		n := c.node(term(1, 0xa), delayed(250*time.Millisecond))
@@ -68,7 +68,7 @@ var failoverCases = []testCase{
 		before := len(n.Sessions()) + len(follower.Sessions())
 		time.Sleep(3 * time.Second)
 		opened := len(n.Sessions()) + len(follower.Sessions()) - before
-		c.assume(opened == 0, "%d new connections while the leader answered every ping", opened)
+		c.require(opened == 0, "%d new connections while the leader answered every ping", opened)
 		r.Grant(7)
 		a.granted(7)
 	}},
@@ -82,7 +82,7 @@ var failoverCases = []testCase{
 		n.Set(silent)
 		c.await("a probe at the follower", func() bool { return len(follower.Requests("P")) > before })
 		probe := follower.Requests("P")[before]
-		c.assume(probe.Owner == wire.ProbeOwner|0x0a05, "the probe does not name the silent leader's epoch: %v", probe)
+		c.require(probe.Owner == wire.ProbeOwner|0x0a05, "the probe does not name the silent leader's epoch: %v", probe)
 	}},
 	{"evidence:later-leader", func(c *trial) {
 		old, current := c.node(term(1, 0xa)), c.node(term(2, 0xb), leaderless)
@@ -93,7 +93,7 @@ var failoverCases = []testCase{
 		current.Set(leader)
 		second := c.sent(current, a)
 		took := second.At.Sub(second.Session.Accepted)
-		c.assume(took < 400*time.Millisecond, "the call stayed with the old leader for %v after the new one was found", took)
+		c.require(took < 400*time.Millisecond, "the call stayed with the old leader for %v after the new one was found", took)
 		second.Grant(7)
 		a.granted(7)
 	}},
@@ -127,7 +127,7 @@ func outlastsAStall(c *trial, changes ...func(*script.Config)) {
 		other.Set(change)
 	}
 	time.Sleep(3 * time.Second)
-	c.assume(!a.done() && !r.Session.Ended(), "the session was given up without evidence of a later leader")
+	c.require(!a.done() && !r.Session.Ended(), "the session was given up without evidence of a later leader")
 	r.Grant(7)
 	a.granted(7)
 }

@@ -19,9 +19,9 @@ var featureCases = []testCase{
 		c.next(n, "W").Page(newlines, 1, 0, 7)
 		w.lists(7)
 		r := c.next(n, "W")
-		c.assume(r.HoldersVersion == newlines && r.WaitTime() > 0, "the watch does not wait for a change of the last version: %v", r)
+		c.require(r.HoldersVersion == newlines && r.WaitTime() > 0, "the watch does not wait for a change of the last version: %v", r)
 		time.Sleep(min(r.WaitTime(), transport+1500*time.Millisecond))
-		c.assume(!r.Session.Ended() && len(n.Requests("W")) == 2, "a waiting watch was treated as overdue")
+		c.require(!r.Session.Ended() && len(n.Requests("W")) == 2, "a waiting watch was treated as overdue")
 		r.Page(2, 0, 0)
 		w.lists()
 		r = c.next(n, "W")
@@ -34,7 +34,7 @@ var featureCases = []testCase{
 		for _, page := range []struct{ after, version, next, token uint64 }{{0, 1, 5, 5}, {5, 2, 0, 7}, {0, 2, 6, 6}, {6, 2, 0, 7}} {
 			r := c.next(n, "W")
 			c.require(!w.done(), "an incomplete or inconsistent list was reported")
-			c.assume(r.Token == page.after, "want the page after %d, got %v", page.after, r)
+			c.require(r.Token == page.after, "want the page after %d, got %v", page.after, r)
 			r.Page(page.version, 2, page.next, page.token)
 		}
 		w.lists(6, 7)
@@ -156,13 +156,13 @@ var featureCases = []testCase{
 		first.Grant(1)
 		second := c.sent(n, a)
 		sleepUntil(second.At.Add(3 * time.Second))
-		c.assume(len(n.Requests("K")) > 0, "the first key was not renewed while the call waited for the second")
+		c.require(len(n.Requests("K")) > 0, "the first key was not renewed while the call waited for the second")
 		second.Grant(2)
 		delivered := a.succeeds().at
-		c.assume(a.held(), "the keys were delivered although one is not held")
+		c.require(a.held(), "the keys were delivered although one is not held")
 		sleepUntil(delivered.Add(2 * time.Second))
 		keeps := n.Requests("K")
-		c.assume(keeps[len(keeps)-1].At.Before(delivered.Add(500*time.Millisecond)), "the renewals go on after the delivery")
+		c.require(keeps[len(keeps)-1].At.Before(delivered.Add(500*time.Millisecond)), "the renewals go on after the delivery")
 	}},
 	{"several-keys:lost-while-waiting", func(c *trial) {
 		n := c.connected(manual("K"))
@@ -196,7 +196,7 @@ func (c *trial) acquireAll(n *script.Node, cmd command, keys ...string) *call {
 	c.await("an acquire", func() bool { return a.done() || len(n.Requests("A")) > 0 })
 	if a.done() {
 		kind := a.reply().Error
-		c.assume(kind == adapter.Unimplemented, "the call ended with %q before any key was granted", kind)
+		c.require(kind == adapter.Unimplemented, "the call ended with %q before any key was granted", kind)
 		c.t.Skip("the client cannot acquire several keys")
 	}
 	return a

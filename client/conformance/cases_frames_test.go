@@ -23,7 +23,7 @@ var frameCases = []testCase{
 			a, r := c.hold(n, key, long, 1<<64-1-uint64(i))
 			c.require(r.Key == key, "the key on the wire is %q, want %q", r.Key, key)
 			a.release(0).succeeds()
-			c.assume(len(n.Requests("R")) <= i+1, "a release was repeated although it was answered")
+			c.require(len(n.Requests("R")) <= i+1, "a release was repeated although it was answered")
 			c.released(n, key, 1<<64-1-uint64(i))
 		}
 	}},

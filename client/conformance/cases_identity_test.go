@@ -63,7 +63,7 @@ var identityCases = []testCase{
 		a := c.acquire(command{Key: "k"})
 		used := func() bool { return len(first.Requests("A"))+len(second.Requests("A")) > 0 }
 		c.await("the result", func() bool { return a.done() || used() })
-		c.assume(!used(), "the client used one of two clusters")
+		c.require(!used(), "the client used one of two clusters")
 		a.fails(adapter.Unavailable, adapter.Timeout, adapter.Refused)
 	}},
 	{"new-cluster:locks-are-lost", func(c *trial) {

@@ -15,7 +15,7 @@ var leaseCases = []testCase{
 		n := c.connected()
 		a, r := c.hold(n, "k", 4000, newlines)
 		sleepUntil(r.At.Add(6 * time.Second))
-		c.assume(a.held() && a.lostAt().IsZero(), "the lock was not kept beyond its first lease")
+		c.require(a.held() && a.lostAt().IsZero(), "the lock was not kept beyond its first lease")
 		keep := c.next(n, "K")
 		c.require(keep.Key == "k" && keep.Token == newlines && keep.LeaseTime() == 4*time.Second, "the keep does not match the lock: %v", keep)
 	}},
@@ -24,7 +24,7 @@ var leaseCases = []testCase{
 		a := c.acquire(command{Key: "k", WaitMS: long, LeaseMS: 3000, Forget: true})
 		c.sent(n, a).Grant(7)
 		sleepUntil(a.granted(7).at.Add(3 * time.Second))
-		c.assume(len(n.Requests("K")) >= 2, "the renewals stopped when the lock and the client were garbage collected")
+		c.require(len(n.Requests("K")) >= 2, "the renewals stopped when the lock and the client were garbage collected")
 		c.none(n, "R", "the lock was released when it was garbage collected")
 	}},
 	{"renew:after-a-reset", func(c *trial) {
@@ -33,14 +33,14 @@ var leaseCases = []testCase{
 		c.keep(n, a)
 		n.Restart(manual(""))
 		sleepUntil(r.At.Add(6 * time.Second))
-		c.assume(a.held(), "the lock was lost although its keep could have been retried")
+		c.require(a.held(), "the lock was lost although its keep could have been retried")
 	}},
 	{"keep-holding:without-a-leader", func(c *trial) {
 		n := c.connected()
 		a, r := c.hold(n, "k", 9000, 7)
 		n.Restart(leaderless)
 		sleepUntil(r.At.Add(4 * time.Second))
-		c.assume(a.held() && a.lostAt().IsZero(), "the lock was given up long before its lease deadline")
+		c.require(a.held() && a.lostAt().IsZero(), "the lock was given up long before its lease deadline")
 	}},
 	{"lease-deadline:from-the-acquire", func(c *trial) {
 		n := c.connected(manual("K"))
@@ -89,7 +89,7 @@ var leaseCases = []testCase{
 		r.Reply(r.Granted(7, 0))
 		a.granted(7)
 		late := a.awaitLoss().Sub(r.At.Add(5 * time.Second))
-		c.assume(late < 0, "the loss signal came %v after the server could have granted the key again", late)
+		c.require(late < 0, "the loss signal came %v after the server could have granted the key again", late)
 	}},
 	{"check-clock:after-a-pause", func(c *trial) {
 		n := c.connected(manual("K"))
@@ -111,7 +111,7 @@ var leaseCases = []testCase{
 		a, _ := c.hold(n, "k", 9000, 7)
 		keep := c.keep(n, a)
 		keep.Answer(wire.OpNotHeld)
-		c.assume(a.awaitLoss().Sub(keep.At) < 2*time.Second, "the lock outlived the N")
+		c.require(a.awaitLoss().Sub(keep.At) < 2*time.Second, "the lock outlived the N")
 		c.require(!a.held(), "the lock counts as held after its loss signal")
 	}},
 	{"release:ends-the-lock-at-once", func(c *trial) {
@@ -140,15 +140,15 @@ var leaseCases = []testCase{
 		release := a.release(0)
 		c.next(n, "R").Answer(wire.OpNotHeld)
 		c.await("the result", release.done)
-		c.assume(len(n.Requests("R")) == 1, "the release was repeated, so N may mean that it succeeded")
+		c.require(len(n.Requests("R")) == 1, "the release was repeated, so N may mean that it succeeded")
 		release.fails(adapter.NotHeld)
 	}},
 }
 
-// keep waits for a keep of the lock. A starved client may lose the lock without sending one.
+// keep waits for a keep of the lock.
 func (c *trial) keep(n *script.Node, a *call) (r *script.Request) {
 	c.await("a keep", func() bool { r = c.poll(n, "K"); return r != nil || !a.lostAt().IsZero() })
-	c.assume(r != nil, "the lock was lost without a keep")
+	c.require(r != nil, "the lock was lost without a keep")
 	return r
 }
 

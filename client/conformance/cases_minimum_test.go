@@ -33,7 +33,7 @@ var minimumCases = []testCase{
 		n := c.connected(manual("K"))
 		a, keep := c.extending(n)
 		settle()
-		c.assume(!a.done(), "the lock was delivered before its lease covered the minimum")
+		c.require(!a.done(), "the lock was delivered before its lease covered the minimum")
 		n.Set(manual(""))
 		keep.Answer(wire.OpKept)
 		a.granted(7)
@@ -66,7 +66,7 @@ var minimumCases = []testCase{
 		second.Grant(2)
 		a.succeeds()
 		for _, key := range a.Keys {
-			c.assume(slices.ContainsFunc(n.Requests("K"), func(keep *script.Request) bool { return keep.Key == key && covers(keep, complete) }),
+			c.require(slices.ContainsFunc(n.Requests("K"), func(keep *script.Request) bool { return keep.Key == key && covers(keep, complete) }),
 				"%q was delivered before its lease covered the minimum", key)
 		}
 		a.release(0).succeeds()
@@ -83,7 +83,7 @@ func (c *trial) extending(n *script.Node) (a *call, keep *script.Request) {
 	c.require(r.LeaseTime() == time.Minute, "the acquire does not have the caller's lease: %v", r)
 	r.Grant(7)
 	c.await("a keep", func() bool { keep = c.poll(n, "K"); return keep != nil || a.done() })
-	c.assume(keep != nil, "the lock was delivered before its lease covered the minimum")
+	c.require(keep != nil, "the lock was delivered before its lease covered the minimum")
 	c.require(keep.Token == 7 && covers(keep, r.At), "the keep does not cover the minimum: %v", keep)
 	return a, keep
 }

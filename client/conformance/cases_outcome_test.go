@@ -31,7 +31,7 @@ var outcomeCases = []testCase{
 		second := c.sent(current, moved)
 		unanswered.fails(adapter.Indeterminate)
 		settle()
-		c.assume(!second.Session.Ended(), "the client closed a session that did not carry the acquire")
+		c.require(!second.Session.Ended(), "the client closed a session that did not carry the acquire")
 		c.await("the old session to be closed", first.Session.Ended)
 		second.Grant(7)
 		moved.granted(7)

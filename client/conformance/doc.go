@@ -8,12 +8,13 @@
 //
 // # Writing a case
 //
-// A case must hold on an overloaded machine, where any step can take seconds:
+// A case runs once, so that it also catches a client that breaks a rule only sometimes. It must hold on a
+// busy machine:
 //
-//   - Use require for orders, and for bounds that a delay cannot break. A request was sent no later than
-//     a node read it, and a call started no earlier than its command was written.
-//   - Use assume for what a starved client may legitimately miss, such as a grant with a short lease.
-//     The case is then repeated, and fails only if it misses every time.
+//   - Prefer orders, and bounds that a delay cannot break. A request was sent no later than a node read it,
+//     and a call started no earlier than its command was written.
+//   - Where a rule sets a time limit, put the bound halfway between a correct client and the fault, and make
+//     leases last for seconds.
 //   - Check only what the rule requires. A client may open several sessions, ping at any time, and choose
 //     between equivalent ops.
 package conformance

@@ -120,17 +120,13 @@ func TestFaultsAreCaught(t *testing.T) {
 	}
 	concurrently(t, names, func(t *testing.T, i int) {
 		f := faults[i]
-		var got *failure
-		for range attempts { // starvation can hide a fault, or fail the case for another reason
-			if got = try(t, self(t, "faulty")+" "+f.name, f.testCase(t)); got != nil && strings.Contains(got.message, f.message) {
-				t.Logf("%s: %s", f.caughtBy, got.message)
-				return
-			}
-		}
+		got := try(t, self(t, "faulty")+" "+f.name, f.testCase(t))
 		if got == nil {
 			t.Fatalf("the client passes %s", f.caughtBy)
 		}
-		t.Fatalf("%s fails with %q, want %q\n%s", f.caughtBy, got.message, f.message, got.transcript)
+		if !strings.Contains(got.message, f.message) {
+			t.Fatalf("%s fails with %q, want %q\n%s", f.caughtBy, got.message, f.message, got.transcript)
+		}
 	})
 }
 

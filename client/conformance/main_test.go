@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/caller"
@@ -88,13 +87,6 @@ func concurrently(t *testing.T, names []string, run func(t *testing.T, i int)) {
 	wg.Wait()
 }
 
-// A case that misses an assumption, or fails while the suite itself stalls, is repeated up to attempts times
-// and for about repeatFor.
-const (
-	attempts  = 10
-	repeatFor = 5 * patience
-)
-
 // runCases requires an adapter to pass the cases.
 func runCases(t *testing.T, command string, cases []testCase) {
 	var names []string
@@ -102,15 +94,8 @@ func runCases(t *testing.T, command string, cases []testCase) {
 		names = append(names, tc.name)
 	}
 	concurrently(t, names, func(t *testing.T, i int) {
-		for attempt, start := 1, time.Now(); ; attempt++ {
-			f := try(t, command, cases[i])
-			if f == nil {
-				return
-			}
-			if !f.repeat || attempt == attempts || time.Since(start) > repeatFor {
-				t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
-			}
-			t.Logf("attempt %d: %s", attempt, f.message)
+		if f := try(t, command, cases[i]); f != nil {
+			t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
 		}
 	})
 }

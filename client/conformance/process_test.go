@@ -170,7 +170,7 @@ func (p *process) tryOpen(cmd command, nodes ...*script.Node) string {
 
 func (p *process) open(cmd command, nodes ...*script.Node) {
 	kind := p.tryOpen(cmd, nodes...)
-	p.c.assume(kind == "", "open failed: %s", kind)
+	p.c.require(kind == "", "open failed: %s", kind)
 }
 
 // acquire starts an acquire. The lease defaults to a long one.
@@ -198,23 +198,18 @@ func (a *call) reply() reply {
 	return r
 }
 
-// fails requires one of the given kinds of error. A starved client may report an indeterminate outcome
-// or an unavailable cluster instead of any other.
+// fails requires one of the given kinds of error.
 func (a *call) fails(kinds ...string) reply {
 	r := a.reply()
 	a.p.c.require(r.Error != "", "%s succeeded, want %s", a.Op, strings.Join(kinds, " or "))
-	check := a.p.c.require
-	if r.Error == adapter.Indeterminate || r.Error == adapter.Unavailable {
-		check = a.p.c.assume
-	}
-	check(slices.Contains(kinds, r.Error), "the result of %s is %s, want %s", a.Op, r.Error, strings.Join(kinds, " or "))
+	a.p.c.require(slices.Contains(kinds, r.Error), "the result of %s is %s, want %s", a.Op, r.Error, strings.Join(kinds, " or "))
 	return r
 }
 
 // succeeds waits for a reply without an error.
 func (a *call) succeeds() reply {
 	r := a.reply()
-	a.p.c.assume(r.Error == "", "the result of %s is %s, want success", a.Op, r.Error)
+	a.p.c.require(r.Error == "", "the result of %s is %s, want success", a.Op, r.Error)
 	return r
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -38,23 +39,17 @@ func watchStalls() (longest func() time.Duration) {
 	})
 }
 
-// TestOnlyAStallExcusesAViolation is not parallel, because it stops the whole process.
-func TestOnlyAStallExcusesAViolation(t *testing.T) {
+// TestAFailureNamesAStall is not parallel, because it stops the whole process.
+func TestAFailureNamesAStall(t *testing.T) {
 	ownTest(t)
-	violation := func(c *trial) { c.require(false, "violation") }
 	f := try(t, "cat", testCase{run: func(c *trial) {
 		pause := exec.Command("sh", "-c", `kill -STOP $0; sleep 0.5; kill -CONT $0`, strconv.Itoa(os.Getpid()))
 		if err := pause.Run(); err != nil {
 			t.Fatal(err)
 		}
-		violation(c)
+		c.require(false, "violation")
 	}})
-	if !f.repeat {
-		t.Error("a violation after a stall is final")
-	}
-	for start := time.Now(); try(t, "cat", testCase{run: violation}).repeat; {
-		if time.Since(start) > patience {
-			t.Fatal("a violation without a stall is never final")
-		}
+	if !strings.Contains(f.transcript, "the suite itself stalled") {
+		t.Errorf("the transcript does not mention the stall:\n%s", f.transcript)
 	}
 }

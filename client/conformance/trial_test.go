@@ -42,7 +42,6 @@ type trial struct {
 // A failure ends a trial, by a panic that try recovers.
 type failure struct {
 	message    string
-	repeat     bool // starvation could explain it
 	transcript string
 }
 
@@ -57,8 +56,7 @@ func try(t *testing.T, command string, tc testCase) (f *failure) {
 		case *failure:
 			f = r
 			if stall > stallLimit {
-				c.logf("the suite itself stalled for %v during this run", stall)
-				f.repeat = true
+				c.logf("the suite itself stalled for %v: the machine may be too busy for this case", stall)
 			}
 			f.transcript = c.tail()
 		default:
@@ -98,13 +96,6 @@ func (c *trial) require(ok bool, format string, args ...any) {
 	}
 }
 
-// assume repeats the case unless ok. It is for conditions that a starved client can miss.
-func (c *trial) assume(ok bool, format string, args ...any) {
-	if !ok {
-		panic(&failure{message: fmt.Sprintf(format, args...), repeat: true})
-	}
-}
-
 func (c *trial) requireWellFormed() {
 	for _, n := range c.nodes {
 		c.require(n.Malformed() == nil, "the client sent a malformed frame: %v", n.Malformed())
@@ -115,7 +106,7 @@ func (c *trial) requireWellFormed() {
 func (c *trial) await(what string, done func() bool) {
 	for start := time.Now(); !done(); time.Sleep(5 * time.Millisecond) {
 		c.requireWellFormed()
-		c.assume(time.Since(start) < patience, "waited %v for %s", patience, what)
+		c.require(time.Since(start) < patience, "waited %v for %s", patience, what)
 	}
 }
 
@@ -192,10 +183,10 @@ func (c *trial) next(n *script.Node, kind string) (r *script.Request) {
 	return r
 }
 
-// sent waits for the acquire that a call sends. A starved client may end the call without one.
+// sent waits for the acquire that a call sends.
 func (c *trial) sent(n *script.Node, a *call) (r *script.Request) {
 	c.await("an acquire", func() bool { r = c.poll(n, "A"); return r != nil || a.done() })
-	c.assume(r != nil, "the call ended without sending an acquire")
+	c.require(r != nil, "the call ended without sending an acquire")
 	return r
 }
 
