@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"container/heap"
+
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
