@@ -61,25 +61,14 @@ func TestCertificatesCoverClusterNames(t *testing.T) {
 	}
 }
 
-// underLeader makes pod i the leader and runs step. A failure of step fails the test, unless there was an
-// election meanwhile; then it starts again.
-func (s *podSet) underLeader(i int, step func() error) {
+// promote makes pod i the leader.
+func (s *podSet) promote(i int) {
 	s.t.Helper()
-	eventually(s.t, func() error {
-		if err := s.exec(0, "leader", "transfer", s.pod(i)); err != nil {
-			return err
-		}
-		s.awaitHealthy()
-		leader := s.awaitLeader(s.size, s.hosts()...)
-		if leader.Node != s.pod(i) {
-			return fmt.Errorf("%s leads after a transfer to %s", leader.Node, s.pod(i))
-		}
-		err := step()
-		if err != nil && s.awaitLeader(s.size, s.hosts()...).Term == leader.Term {
-			s.t.Fatalf("with %s as the leader: %v", s.pod(i), err)
-		}
-		return err
-	})
+	eventually(s.t, func() error { return s.exec(0, "leader", "transfer", s.pod(i)) })
+	s.awaitHealthy()
+	if leader := s.awaitLeader(s.size, s.hosts()...); leader.Node != s.pod(i) {
+		s.t.Fatalf("%s leads after a transfer to %s", leader.Node, s.pod(i))
+	}
 }
 
 // loadBalancers returns the network as seen from outside: only the external name of each pod resolves, and
@@ -134,14 +123,15 @@ func TestClientsOutsideAndInside(t *testing.T) {
 		"--env", "HOLDFAST_TLS_CA=/certs/ca.pem", "--env", "HOLDFAST_TLS_CERT=/certs/ops.pem", "--env", "HOLDFAST_TLS_KEY=/certs/ops-key.pem", s.image,
 	})
 	for leader := range s.size {
-		s.underLeader(leader, func() (err error) {
-			for _, host := range hosts {
-				err = errors.Join(err, ping(outside, host+":7420"), lockOverHTTP(web, "https://"+host+":7423", "k"))
-			}
-			// Nothing renews this lock. It is shared so that a repetition does not wait.
-			_, fromLaptop := tryDocker(append(laptop, "acquire", s.pod(leader), "--shared", "--lease", "1h")...)
-			return errors.Join(err, fromLaptop, ping(&s.fleet, s.endpoints()...), s.exec(0, "ping"))
-		})
+		s.promote(leader)
+		var err error
+		for _, host := range hosts {
+			err = errors.Join(err, ping(outside, host+":7420"), lockOverHTTP(web, "https://"+host+":7423", "k"))
+		}
+		_, fromLaptop := tryDocker(append(laptop, "acquire", s.pod(leader), "--lease", "1h")...) // nothing renews this lock
+		if err := errors.Join(err, fromLaptop, ping(&s.fleet, s.endpoints()...), s.exec(0, "ping")); err != nil {
+			t.Fatalf("with %s as the leader: %v", s.pod(leader), err)
+		}
 	}
 	out := docker(t, append(laptop, "locks", "--timeout", "1m")...)
 	for i := range s.size {
