@@ -37,9 +37,14 @@ func newCluster(t testing.TB, c *Cluster, size int) *Cluster {
 	dir := t.TempDir()
 	for i := range size {
 		id := fmt.Sprintf("n%d", i+1)
-		c.Nodes = append(c.Nodes, &Node{ID: id, Dir: filepath.Join(dir, id), t: t, c: c, log: &Log{}})
+		n := &Node{ID: id, Dir: filepath.Join(dir, id), t: t, c: c, log: &Log{}}
+		port := testport.Reserve(t, 3)
+		n.Client, n.Peer, n.Admin = testport.Addr(port), testport.Addr(port+1), testport.Addr(port+2)
+		if c.proxied {
+			n.interpose()
+		}
+		c.Nodes = append(c.Nodes, n)
 	}
-	c.assignPorts()
 	t.Cleanup(c.finish)
 	return c
 }
@@ -62,43 +67,15 @@ func StartHTTP(t testing.TB, size int, flags ...string) *Cluster {
 	return c
 }
 
-// assignPorts gives every node four free ports.
-func (c *Cluster) assignPorts() {
-	c.t.Helper()
-	for _, n := range c.Nodes {
-		port := testport.Reserve(c.t, 4)
-		n.Client, n.Peer, n.Admin = testport.Addr(port), testport.Addr(port+1), testport.Addr(port+2)
-		if c.HTTP {
-			n.HTTP = testport.Addr(port + 3)
-		}
-		if c.proxied {
-			n.interpose()
-		}
-	}
-}
-
-// Start starts all nodes of a cluster that has never run. If another process has taken one of the ports,
-// it retries with new ones.
+// Start starts all nodes of a cluster that has never run.
 func (c *Cluster) Start() {
 	c.t.Helper()
-	c.binary() // the build is slow, so finish it before the ports are chosen
-	for range 5 {
-		c.assignPorts()
-		err := c.startAll()
-		if err == nil {
-			return
+	for _, n := range c.Nodes {
+		if c.HTTP {
+			n.HTTP = testport.Addr(testport.Reserve(c.t, 1))
 		}
-		if !errors.Is(err, errPortTaken) {
-			c.t.Fatal(err)
-		}
-		for _, n := range c.Nodes {
-			if n.running {
-				n.Kill()
-				n.WipeDisk()
-			}
-		}
+		n.Start()
 	}
-	c.t.Fatal("start cluster: a port was in use on every attempt")
 }
 
 // binary returns the nodes' program. Only proxied clusters, which run under load, get the race detector,
@@ -106,15 +83,6 @@ func (c *Cluster) Start() {
 func (c *Cluster) binary() string {
 	c.t.Helper()
 	return binary(c.t, c.proxied)
-}
-
-func (c *Cluster) startAll() error {
-	for _, n := range c.Nodes {
-		if err := n.start(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (c *Cluster) peers() string {

@@ -25,10 +25,9 @@ func StartProxied(t testing.TB, size int, flags ...string) *Cluster {
 	return c
 }
 
-// interpose puts proxies in front of the node's current addresses.
+// interpose puts proxies in front of the node's addresses.
 func (n *Node) interpose() {
 	n.t.Helper()
-	n.closeProxies()
 	listen := func() net.Listener {
 		ln, err := net.Listen("tcp", testport.Addr(testport.Reserve(n.t, 1)))
 		if err != nil {

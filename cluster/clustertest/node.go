@@ -3,7 +3,6 @@ package clustertest
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -51,9 +50,6 @@ func timeouts(limit string) []string {
 	return []string{"--heartbeat-timeout", limit, "--election-timeout", limit, "--leader-lease-timeout", limit, "--commit-timeout", "100ms"}
 }
 
-// errPortTaken means that another process listens on one of the node's ports.
-var errPortTaken = errors.New("port in use")
-
 func (n *Node) args() []string {
 	args := []string{
 		"serve", "--node-id", n.ID, "--data-dir", n.Dir, "--cluster-name", n.c.Name,
@@ -80,55 +76,27 @@ func (n *Node) args() []string {
 // Start starts the node on its existing data and returns once it serves. It may not know a leader yet.
 func (n *Node) Start() {
 	n.t.Helper()
-	err := poll(5*time.Second, func() error {
-		err := n.start()
-		if err != nil && !errors.Is(err, errPortTaken) {
-			n.t.Fatal(err)
-		}
-		return err
-	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
-}
-
-// TryStart starts the node and returns its process at once. Use it when the node should refuse to start.
-func (n *Node) TryStart() *Process {
-	n.t.Helper()
-	return n.process()
-}
-
-func (n *Node) process() *Process {
-	n.t.Helper()
-	line := append(append(append([]string{}, n.Within...), cmp.Or(n.Program, n.c.binary())), n.args()...)
-	return StartProcess(n.t, n.Env, line[0], line[1:]...)
-}
-
-func (n *Node) start() error {
-	n.t.Helper()
 	if n.running {
 		n.t.Fatalf("%s is already running", n.ID)
 	}
-	proc := n.process()
-	err := poll(Patience, func() error {
+	proc := n.TryStart()
+	Eventually(n.t, func() error {
 		if proc.Ended() || proc.Err.Has("msg=serving") {
 			return nil
 		}
 		return fmt.Errorf("%s is not serving yet:\n%s", n.ID, proc.Err)
 	})
-	if err != nil {
-		return err
-	}
 	if proc.Ended() {
-		_, _ = io.WriteString(n.log, proc.Err.String())
-		err := fmt.Errorf("%s exited with code %d instead of serving:\n%s", n.ID, proc.code(), proc.Err)
-		if proc.Err.Has("address already in use") {
-			err = fmt.Errorf("%w: %w", errPortTaken, err)
-		}
-		return err
+		n.t.Fatalf("%s exited with code %d instead of serving:\n%s", n.ID, proc.code(), proc.Err)
 	}
 	n.proc, n.running, n.paused = proc, true, false
-	return nil
+}
+
+// TryStart starts the node and returns its process at once. Use it when the node should refuse to start.
+func (n *Node) TryStart() *Process {
+	n.t.Helper()
+	line := append(append(append([]string{}, n.Within...), cmp.Or(n.Program, n.c.binary())), n.args()...)
+	return StartProcess(n.t, n.Env, line[0], line[1:]...)
 }
 
 // ended records that the node's process has exited, and checks its log.

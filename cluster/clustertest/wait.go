@@ -16,22 +16,18 @@ func Eventually(t testing.TB, cond func() error) {
 	Within(t, Patience, cond)
 }
 
-// Within is Eventually with its own limit.
+// Within is Eventually with its own limit. It backs off as it waits: the cluster competes for the same CPUs, and
+// most conditions query several nodes over HTTP.
 func Within(t testing.TB, limit time.Duration, cond func() error) {
 	t.Helper()
-	if err := poll(limit, cond); err != nil {
-		t.Fatalf("condition not met within %v: %v", limit, err)
-	}
-}
-
-// poll backs off as it waits: the cluster competes for the same CPUs, and most conditions query several
-// nodes over HTTP.
-func poll(limit time.Duration, cond func() error) error {
 	for begin := time.Now(); ; {
 		err := cond()
+		if err == nil {
+			return
+		}
 		waited := time.Since(begin)
-		if err == nil || waited > limit {
-			return err
+		if waited > limit {
+			t.Fatalf("condition not met within %v: %v", limit, err)
 		}
 		<-time.After(min(5*time.Millisecond+waited/10, 100*time.Millisecond))
 	}
