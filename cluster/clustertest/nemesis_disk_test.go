@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
+	"testing"
 	"time"
 )
 
@@ -98,21 +100,15 @@ func (n *nemesis) cutPower() {
 func (n *nemesis) killInSnapshot() {
 	node := n.node()
 	over := n.fault("kill -9 in a snapshot", node, false)
-	partial := filepath.Join(node.Dir, "snapshots", "*.tmp")
-	// The file exists for a millisecond or two. Eventually polls too slowly to see it.
-	tick := time.NewTicker(500 * time.Microsecond)
-	defer tick.Stop()
-	for begin := time.Now(); ; <-tick.C {
-		if found, _ := filepath.Glob(partial); len(found) > 0 {
-			break
-		}
-		if time.Since(begin) > Patience {
-			whole, _ := filepath.Glob(filepath.Join(node.Dir, "snapshots", "*"))
-			n.t.Fatalf("no snapshot was seen being written within %v; there are %v", Patience, whole)
-		}
+	dir := filepath.Join(node.Dir, "snapshots")
+	created := watchCreations(n.t, dir)
+	defer created.Close()
+	if _, err := created.Read(make([]byte, 4096)); err != nil {
+		n.t.Fatalf("wait for a snapshot in %s: %v", dir, err)
 	}
 	node.Kill()
-	left, _ := filepath.Glob(partial)
+	left, _ := filepath.Glob(filepath.Join(dir, "*.tmp"))
+	n.t.Logf("the kill left %d partial snapshots", len(left))
 	node.Start()
 	n.healed()
 	for _, path := range left {
@@ -120,8 +116,24 @@ func (n *nemesis) killInSnapshot() {
 			n.t.Errorf("%s was not removed", path)
 		}
 	}
-	if all, _ := filepath.Glob(filepath.Join(node.Dir, "snapshots", "*")); len(all) > 4 {
+	if all, _ := filepath.Glob(filepath.Join(dir, "*")); len(all) > 4 {
 		n.t.Errorf("%d snapshots were kept: %v", len(all), all)
 	}
 	over()
+}
+
+// watchCreations returns a file whose Read waits, for at most Patience, until an entry is created in dir. Polling could
+// miss a partial snapshot, which exists for a millisecond or two.
+func watchCreations(t testing.TB, dir string) *os.File {
+	t.Helper()
+	fd, err := syscall.InotifyInit1(syscall.IN_CLOEXEC | syscall.IN_NONBLOCK)
+	if err != nil {
+		t.Fatal(err)
+	}
+	events := os.NewFile(uintptr(fd), "inotify")
+	_, err = syscall.InotifyAddWatch(fd, dir, syscall.IN_CREATE)
+	if err := errors.Join(err, events.SetReadDeadline(time.Now().Add(Patience))); err != nil {
+		t.Fatal(err)
+	}
+	return events
 }
