@@ -15,6 +15,7 @@ export GO PYTHON
 COMPILE = $(GO) build -tags $(TAGS) -ldflags '$(LDFLAGS)'
 GOTEST ?= $(GO) test
 TEST    = $(GOTEST) -count=1 -vet=off -tags $(TAGS)
+RACE   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
 .PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' Makefile)
 
@@ -33,8 +34,8 @@ test:
 	$(TEST) $(FAST)
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 test-race:
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) -race -cpu 1 $(filter-out %/fsm %/wire %/docs,$(FAST))
-test-integration: test-processes test-conformance test-python test-typescript test-java test-deploy
+	$(RACE) $(TEST) -race -cpu 1 $(filter-out %/fsm %/wire %/docs,$(FAST))
+test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
 test-mutants:
 	$(TEST),integration -timeout 20m ./cluster/clustertest/mutants
 test-all: test test-race test-integration test-mutants
@@ -43,6 +44,8 @@ test-all: test test-race test-integration test-mutants
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
 test-processes: build
 	$(INTEGRATION) $$(.ci/integration-tests)
+test-processes-race: build
+	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests client internal cmd/holdfast/supervise cluster/clustertest/faults_test.go)
 test-conformance: build
 	$(INTEGRATION) ./client/conformance
 test-python: build
