@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,62 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
-
-// lossyNet lets a test script the fate of single RPCs. It never alters or forges one.
-type lossyNet struct {
-	mu       sync.Mutex
-	appends  func(p *transport.Transport, to string, send func() error, req *raft.AppendEntriesRequest) error // not nil = lost
-	snapshot func(to string, data io.Reader) (io.Reader, error)
-}
-
-type lossyTransport struct {
-	*transport.Transport
-	net *lossyNet
-}
-
-var errLost = errors.New("i/o timeout (test)")
-
-func (a *lossyNet) set(f func()) { a.mu.Lock(); defer a.mu.Unlock(); f() }
-
-func (a *lossyNet) wire(tn *testNode) {
-	tn.opt.trans = func(p *transport.Transport) raft.Transport { return &lossyTransport{p, a} }
-}
-
-func (t *lossyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	t.net.mu.Lock()
-	f := t.net.appends
-	t.net.mu.Unlock()
-	if f != nil && !transport.IsHeartbeat(req) {
-		same := *req
-		same.Entries = slices.Clone(req.Entries)
-		later := func() error {
-			var r raft.AppendEntriesResponse
-			if err := t.NetworkTransport.AppendEntries(id, to, &same, &r); err != nil || !r.Success {
-				return fmt.Errorf("refused (%v)", err)
-			}
-			return nil
-		}
-		if err := f(t.Transport, nodeIDOf(id), later, req); err != nil {
-			return err
-		}
-	}
-	return t.Transport.AppendEntries(id, to, req, resp)
-}
-
-func (t *lossyTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
-	t.net.mu.Lock()
-	f := t.net.snapshot
-	t.net.mu.Unlock()
-	if f != nil {
-		if data, err = f(nodeIDOf(id), data); err != nil {
-			return err
-		}
-	}
-	return t.Transport.InstallSnapshot(id, to, req, resp, data)
-}
 
 // midway calls f before it returns the last byte of a snapshot.
 type midway struct {
@@ -97,7 +41,7 @@ func (m *midway) Read(b []byte) (int, error) {
 func TestLateAppendAfterSnapshot(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
-		c, net := newCluster(t, 3), &lossyNet{}
+		c, net := newCluster(t, 3), new(rpcScript)
 		tune := func(tn *testNode) {
 			tn.cfg.TrailingLogs = 64 // the test triggers the snapshots
 			net.wire(tn)
@@ -152,35 +96,32 @@ func TestLateAppendAfterSnapshot(t *testing.T) {
 		var late atomic.Pointer[func() error]
 		var snapshotsPass, logPasses, second atomic.Bool
 		fate := make(chan error, 1)
-		net.set(func() {
-			net.appends = func(_ *transport.Transport, to string, later func() error, req *raft.AppendEntriesRequest) error {
-				if to != f.cfg.NodeID || logPasses.Load() {
-					return nil
-				}
-				if s := s0.Load(); s != 0 && req.PrevLogEntry == s && late.CompareAndSwap(nil, &later) {
-					snapshotsPass.Store(false)
-					t.Logf("delayed: the message with entries %d..%d", s+1, s+uint64(len(req.Entries)))
-				}
+		net.onAppend(func(call appendCall) error {
+			if call.to != f.cfg.NodeID || logPasses.Load() {
+				return call.send()
+			}
+			if s := s0.Load(); s != 0 && call.PrevLogEntry == s && late.CompareAndSwap(nil, &call.replay) {
+				snapshotsPass.Store(false)
+				t.Logf("delayed: the message with entries %d..%d", s+1, s+uint64(len(call.Entries)))
+			}
+			return errLost
+		})
+		net.onSnapshot(func(call snapshotCall) error {
+			if call.to == f.cfg.NodeID && !snapshotsPass.Load() {
 				return errLost
 			}
-			net.snapshot = func(to string, data io.Reader) (io.Reader, error) {
-				switch {
-				case to != f.cfg.NodeID:
-					return data, nil
-				case !snapshotsPass.Load():
-					return nil, errLost
-				case !second.CompareAndSwap(true, false):
-					return data, nil
-				}
-				all, _ := io.ReadAll(data)
-				return &midway{all, func() {
+			if call.to == f.cfg.NodeID && second.CompareAndSwap(true, false) {
+				all, _ := io.ReadAll(call.data)
+				call.data = &midway{all, func() {
 					for end := time.Now().Add(time.Second); len(f.n.applier.snapshotting) == 0 && time.Now().Before(end); {
 						time.Sleep(time.Millisecond)
 					}
 					go func() { fate <- (*late.Load())() }() // it arrives while the snapshot is being received
 					time.Sleep(200 * time.Millisecond)       // the rest of the snapshot is delayed too
-				}}, nil
+				}}
 			}
+			_, err := call.send(call.data)
+			return err
 		})
 		grants(100)
 		s0.Store(snapshot())

@@ -17,32 +17,22 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// sizeRecorder records the size of the largest AppendEntries RPC.
-type sizeRecorder struct {
-	*transport.Transport
-	most *atomic.Int64
-}
-
-func (w sizeRecorder) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := w.Transport.AppendEntries(id, target, args, resp)
-	size := 0
-	for _, l := range args.Entries {
-		size += len(l.Data)
-	}
-	for most := w.most.Load(); int64(size) > most && !w.most.CompareAndSwap(most, int64(size)); most = w.most.Load() {
-	}
-	return err
-}
-
 // A lagging node receives the log in RPCs small enough for a slow network and disk.
 func TestAppendEntriesIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		var most atomic.Int64
 		c := newCluster(t, 3)
-		for _, tn := range c.nodes {
-			tn.opt.trans = func(p *transport.Transport) raft.Transport { return sizeRecorder{p, &most} }
-		}
+		scriptRPCs(c).onAppend(func(call appendCall) error {
+			err := call.send() // which trims the entries to those that it sends
+			var size int64
+			for _, l := range call.Entries {
+				size += int64(len(l.Data))
+			}
+			for old := most.Load(); size > old && !most.CompareAndSwap(old, size); old = most.Load() {
+			}
+			return err
+		})
 		c.start()
 		c.grant("a")
 		behind := c.follower()
@@ -66,41 +56,26 @@ func TestAppendEntriesIsBoundedInBytes(t *testing.T) {
 	})
 }
 
-// heartbeatOnlyTransport delivers heartbeats to one peer, but no log entries.
-type heartbeatOnlyTransport struct {
-	*transport.Transport
-	whom *atomic.Value
-}
-
-func (s heartbeatOnlyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !transport.IsHeartbeat(args) && s.whom.Load() == id {
-		return errors.New("too long for the link")
-	}
-	return s.Transport.AppendEntries(id, to, args, resp)
-}
-
 // A follower that gets heartbeats but no entries is not ready: an operator who relied on it would stop
 // another node.
 func TestFollowerWithoutEntriesIsNotReady(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		var whom atomic.Value
-		whom.Store(raft.ServerID(""))
+		rpcs := scriptRPCs(c)
 		for _, tn := range c.nodes {
 			tn.cfg.PeerTimeout = tn.cfg.ElectionTimeout
-			tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
 		}
 		c.start()
 		c.grant("a")
 		tn := c.follower()
 		eventually(t, "ready", func() bool { return tn.n.Ready() == nil })
-		whom.Store(tn.n.id.Self.ID())
+		restore := rpcs.withholdLog(tn)
 		eventually(t, "no longer ready", func() bool {
 			err := tn.n.Ready()
 			return err != nil && strings.Contains(err.Error(), "log entries do not")
 		})
-		whom.Store(raft.ServerID(""))
+		restore()
 		eventually(t, "ready again", func() bool { return tn.n.Ready() == nil })
 	})
 }
@@ -111,16 +86,12 @@ func TestRemovalDoesNotCountLaggingVoters(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		var whom atomic.Value
-		whom.Store(raft.ServerID(""))
-		for _, tn := range c.nodes {
-			tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
-		}
+		rpcs := scriptRPCs(c)
 		c.start()
 		c.grant("a")
 		lead, lags := c.leader(), c.follower()
 		other := c.nodes[slices.IndexFunc(c.nodes, func(tn *testNode) bool { return tn != lead && tn != lags })]
-		whom.Store(lags.n.id.Self.ID())
+		restore := rpcs.withholdLog(lags)
 		term, _ := lead.f.current()
 		for range 2 * InFlight {
 			if p := lead.propose(term.epoch, term.base, fsm.Op{Kind: fsm.KindTick}); p.err != nil {
@@ -130,7 +101,7 @@ func TestRemovalDoesNotCountLaggingVoters(t *testing.T) {
 		if err := lead.n.RemoveMember(t.Context(), other.cfg.NodeID); !errors.Is(err, ErrRefused) {
 			t.Errorf("removed: %v", err)
 		}
-		whom.Store(raft.ServerID(""))
+		restore()
 		eventually(t, "the voter to catch up", func() bool { return lags.n.Table().AppliedIndex() == lead.n.Table().AppliedIndex() })
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, other.cfg.NodeID) })
 	})

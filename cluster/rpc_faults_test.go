@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 var messagesFor = flag.Duration("messages", 3*time.Second, "TestRepeatedAndReorderedMessages: length of the faults, in virtual time")
@@ -150,26 +147,26 @@ func TestSnapshotThatStopsHalfWay(t *testing.T) {
 	})
 }
 
-// responseDropper drops the response to the first entries that follow a snapshot.
-type responseDropper struct {
-	*transport.Transport
-	sent, lost atomic.Bool
-}
-
-func (f *responseDropper) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	err := f.Transport.InstallSnapshot(id, to, args, resp, data)
-	if err == nil && resp.Success {
-		f.sent.Store(true)
-	}
-	return err
-}
-
-func (f *responseDropper) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := f.Transport.AppendEntries(id, to, args, resp)
-	if err == nil && len(args.Entries) > 0 && f.sent.Load() && f.lost.CompareAndSwap(false, true) {
-		return errResponseDropped
-	}
-	return err
+// dropResponseAfterSnapshot drops the response to the first entries that follow a snapshot. The result tells whether
+// it has done so.
+func dropResponseAfterSnapshot(c *testCluster) (dropped func() bool) {
+	var sent, lost atomic.Bool
+	rpcs := scriptRPCs(c)
+	rpcs.onSnapshot(func(call snapshotCall) error {
+		installed, err := call.send(call.data)
+		if installed {
+			sent.Store(true)
+		}
+		return err
+	})
+	rpcs.onAppend(func(call appendCall) error {
+		err := call.send()
+		if err == nil && len(call.Entries) > 0 && sent.Load() && lost.CompareAndSwap(false, true) {
+			return errResponseDropped
+		}
+		return err
+	})
+	return lost.Load
 }
 
 // A node whose log starts after a snapshot can still match the entry before its first one, so the leader
@@ -181,14 +178,9 @@ func TestResponseLostAfterASnapshot(t *testing.T) {
 		simulateSub(t, store, func(t *testing.T) {
 			c := newClusterOn(t, 3, LogStoreBolt) // unlike the WAL, bolt never serves compacted entries
 			snapshotOften(c)
-			var all []*responseDropper
+			dropped := dropResponseAfterSnapshot(c)
 			for _, tn := range c.nodes {
 				tn.cfg.SnapshotThreshold = threshold
-				tn.opt.trans = func(p *transport.Transport) raft.Transport {
-					f := &responseDropper{Transport: p}
-					all = append(all, f)
-					return f
-				}
 			}
 			c.start()
 			c.grant("before")
@@ -215,9 +207,7 @@ func TestResponseLostAfterASnapshot(t *testing.T) {
 			})
 			tn.cfg.LogStore = store
 			tn.start()
-			eventually(t, "a response to be dropped", func() bool {
-				return slices.ContainsFunc(all, func(f *responseDropper) bool { return f.lost.Load() })
-			})
+			eventually(t, "a response to be dropped", dropped)
 			c.voters(c.nodes...)
 			eventually(t, "the same state", func() bool { return tn.n.Table().Hash() == c.leader().n.Table().Hash() })
 		})

@@ -2,12 +2,7 @@ package cluster
 
 import (
 	"errors"
-	"sync/atomic"
 	"testing"
-
-	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // A target that gets no entries is refused however often it is asked for, and no proposal is rejected meanwhile.
@@ -15,14 +10,10 @@ func TestTransferToAStalledNodePausesNothing(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
-		var whom atomic.Value
-		whom.Store(raft.ServerID(""))
-		for _, tn := range c.nodes {
-			tn.opt.trans = func(p *transport.Transport) raft.Transport { return heartbeatOnlyTransport{p, &whom} }
-		}
+		rpcs := scriptRPCs(c)
 		c.start()
 		lead, stalled := c.leader(), c.follower()
-		whom.Store(stalled.n.id.Self.ID())
+		restore := rpcs.withholdLog(stalled)
 		c.grant("a")
 		term, _ := lead.f.current()
 		for range 2 {
@@ -38,7 +29,7 @@ func TestTransferToAStalledNodePausesNothing(t *testing.T) {
 				t.Fatalf("transfer: %v", err)
 			}
 		}
-		whom.Store(raft.ServerID(""))
+		restore()
 		c.handOver(stalled)
 		if now := c.leader(); now != stalled {
 			t.Errorf("%s leads, want %s", now.cfg.NodeID, stalled.cfg.NodeID)

@@ -117,38 +117,27 @@ func TestNoTransferToABusyVoter(t *testing.T) {
 	simulateSub(t, "busy during the first transfer", func(t *testing.T) { transferToBusyVoter(t, raftTimeout/3) })
 }
 
-// delayingTransport delays AppendEntries RPCs to one peer.
-type delayingTransport struct {
-	*transport.Transport
-	to  *atomic.Value // raft.ServerID
-	by  time.Duration
-	met *atomic.Bool // such an RPC was sent
-}
-
-func (d delayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if len(args.Entries) > 0 && d.to.Load() == id {
-		d.met.Store(true)
-		time.Sleep(d.by)
-	}
-	return d.Transport.AppendEntries(id, to, args, resp)
-}
-
 func transferToBusyVoter(t *testing.T, late time.Duration) {
-	var slow atomic.Value
 	var met atomic.Bool
 	c := newCluster(t, 3)
+	rpcs := scriptRPCs(c)
 	hooks := map[*testNode]*armed{}
 	for _, tn := range c.nodes {
 		hooks[tn] = &armed{}
 		tn.opt.hook, tn.cfg.StoreTimeout, tn.cfg.PeerTimeout = hooks[tn].call, time.Minute, time.Minute
-		tn.opt.trans = func(p *transport.Transport) raft.Transport { return delayingTransport{p, &slow, late, &met} }
 	}
 	c.start()
 	c.grant("a")
 	busy, release := c.follower(), make(chan struct{})
 	defer close(release)
 	eventually(t, "the voter to have all entries", func() bool { _, a := busy.n.Table().Lookup("a"); return a })
-	slow.Store(busy.n.id.Self.ID())
+	rpcs.onAppend(func(call appendCall) error {
+		if len(call.Entries) > 0 && call.to == busy.cfg.NodeID {
+			met.Store(true)
+			time.Sleep(late)
+		}
+		return call.send()
+	})
 	hooks[busy].arm(func(op storage.Op, _ uint64, after bool) error {
 		if op == storage.OpAppend && !after {
 			<-release
@@ -212,17 +201,6 @@ func TestNoTransferToALaggingVoter(t *testing.T) {
 	})
 }
 
-// slowSnapshotTransport sends snapshots slowly.
-type slowSnapshotTransport struct {
-	*transport.Transport
-	takes time.Duration
-}
-
-func (d slowSnapshotTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	half := io.LimitReader(data, args.Size/2)
-	return d.Transport.InstallSnapshot(id, to, args, resp, io.MultiReader(half, pause(d.takes), data))
-}
-
 // pause is a reader that sleeps and then returns EOF.
 type pause time.Duration
 
@@ -240,8 +218,11 @@ func TestQuorumThatNeedsALongSnapshot(t *testing.T) {
 		snapshotOften(c)
 		for _, tn := range c.nodes {
 			tn.cfg.ProposeTimeout, tn.cfg.PeerTimeout = 300*time.Millisecond, time.Minute
-			tn.opt.trans = func(p *transport.Transport) raft.Transport { return slowSnapshotTransport{p, 1500 * time.Millisecond} }
 		}
+		scriptRPCs(c).onSnapshot(func(call snapshotCall) error {
+			_, err := call.send(io.MultiReader(io.LimitReader(call.data, call.size/2), pause(1500*time.Millisecond), call.data))
+			return err
+		})
 		c.start()
 		c.grant("before")
 		behind, lead := c.follower(), c.leader()
