@@ -168,7 +168,7 @@ func TestPortWithACA(t *testing.T) {
 		}
 		tr := &http.Transport{TLSClientConfig: conf}
 		t.Cleanup(tr.CloseIdleConnections)
-		return &http.Client{Transport: tr, Timeout: 10 * time.Second}
+		return &http.Client{Transport: tr}
 	}
 	get := func(c *http.Client, path string, want int) {
 		t.Helper()

@@ -184,12 +184,12 @@ func TestPolledSessionEnds(t *testing.T) {
 // A client that stops reading fills its socket with direct writes. It loses its session, and exactly the
 // grants that the socket did not take are released.
 func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
-	b := overTCP(t, func(c *Config) { c.WriteTimeout = 100 * time.Millisecond })
+	b := overTCP(t, func(c *Config) { c.WriteTimeout = time.Hour }) // the test makes it expire, between batches
 	conn, replies, sess := b.dialLent()
 	_ = sess.conn.(*polledConn).SetWriteBuffer(1)
 	blocked := func() bool { return sess.out.size() > 0 }
 	sent := uint64(0)
-	for ; b.srv.Stats().Sessions > 0 && !blocked(); sent += 100 {
+	for ; !blocked(); sent += 100 {
 		var reqs []wire.Request
 		for i := range uint64(100) {
 			reqs = append(reqs, acquire(sent+i, string(rune(0x10000+sent+i)), 0, 255))
@@ -198,7 +198,10 @@ func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
 		b.await("the batch is granted", func() bool { return b.srv.Stats().Granted == sent+100 })
 		b.srv.do(func() {}) // the sequencer has flushed
 	}
-	b.await("the session has ended", func() bool { return b.srv.Stats().Sessions == 0 })
+	b.await("the session has ended", func() bool {
+		_ = sess.conn.SetWriteDeadline(time.Now())
+		return b.srv.Stats().Sessions == 0
+	})
 	delivered := 0
 	var err error
 	for ; err == nil; delivered++ {

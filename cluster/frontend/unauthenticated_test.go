@@ -156,7 +156,6 @@ func TestOneAddressCannotHaveAllSessions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 		frame, _ := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: 1, Owner: 1})
 		_, _ = c.Write(frame)
 		_, err = c.Read(make([]byte, 1))

@@ -93,9 +93,7 @@ func TestRefreshCachesAllAddresses(t *testing.T) {
 		c, _ := net.Pipe()
 		return c, nil
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	if _, err := d.Dial(ctx, endpoint); err != nil {
+	if _, err := d.Dial(t.Context(), endpoint); err != nil {
 		t.Error(err)
 	}
 }
