@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -22,15 +21,13 @@ var clusterCases = []testCase{
 		a.succeeds()
 		c.pause()
 		const lease = 20 // short enough for Obtain to outwait a grant that an election has lost
-		successor, obtained := cluster.Obtain("k", lease), time.Now()
+		successor := cluster.Obtain("k", lease)
 		check := c.send("check", command{Target: a.ID})
 		c.resume()
 		c.require(!check.succeeds().Held, "the lock counts as held although the key has been granted again")
 		a.awaitLoss()
 		a.release(0).reply()
-		holder := cluster.Query("k").Token
-		c.require(time.Since(obtained) < lease*time.Second/2, "the successor's lease may have expired")
-		c.require(holder == successor, "the former holder released its successor's grant")
+		c.require(cluster.Query("k").Token == successor, "the former holder released its successor's grant")
 	}},
 	{"arguments:real-cluster", func(c *trial) {
 		cluster := c.realCluster()

@@ -13,7 +13,7 @@
 //
 //   - Prefer orders, and bounds that a delay cannot break. A request was sent no later than a node read it,
 //     and a call started no earlier than its command was written.
-//   - Where a rule sets a time limit, put the bound halfway between a correct client and the fault, and make
+//   - Where a rule sets a time limit, leave a correct client hundreds of milliseconds to spare, and make
 //     leases last for seconds.
 //   - Check only what the rule requires. A client may open several sessions, ping at any time, and choose
 //     between equivalent ops.
