@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testport"
 )
 
 // TestBackupJob checks that the backup job can reach the nodes and its volume, then runs the job's
@@ -61,8 +62,8 @@ func TestBackupJob(t *testing.T) {
 	}
 
 	// Map the five nodes' DNS names to a local cluster of three.
-	local, absent := clustertest.Start(t, 3).Nodes, privateHost()
-	admins := []string{local[0].Admin, local[1].Admin, local[2].Admin, absent + ":17432", absent + ":17442"}
+	local, absent := clustertest.Start(t, 3).Nodes, testport.Reserve(t, 2)
+	admins := []string{local[0].Admin, local[1].Admin, local[2].Admin, testport.Addr(absent), testport.Addr(absent + 1)}
 	var names []string
 	for i, addr := range admins {
 		names = append(names, fmt.Sprintf("holdfast-%d.%s:7422", i, cluster.set.Spec.ServiceName), addr)
@@ -78,11 +79,11 @@ func TestBackupJob(t *testing.T) {
 	}
 	dir := t.TempDir()
 	args := strings.Split(strings.ReplaceAll(strings.Join(c.Args, "\n"), c.VolumeMounts[0].MountPath, dir), "\n")
-	eventually(t, func() error {
-		cmd := exec.Command(program(t), args...)
-		cmd.Env = env
-		return cmd.Run()
-	})
+	cmd := exec.Command(program(t), args...)
+	cmd.Env = env
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
 	files, err := filepath.Glob(filepath.Join(dir, "test-*.tar"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("files %v, %v", files, err)

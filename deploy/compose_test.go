@@ -173,25 +173,44 @@ func TestCompose(t *testing.T) {
 	c.drill()
 }
 
+var privateHosts atomic.Uint32
+
+// privateHost returns a loopback address that no other test or test process uses. The published ports are fixed.
+func privateHost() string {
+	return fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, privateHosts.Add(1)%250+1)
+}
+
 // checkHTTP takes a lock through each node's published HTTP port.
 func (c *composeCluster) checkHTTP() {
 	c.t.Helper()
 	for _, port := range []string{"7423", "7433", "7443"} {
-		eventually(c.t, func() error { return lockOverHTTP(oneShotClient, "http://"+c.bind+":"+port, "http/"+port) })
+		url := "http://" + c.bind + ":" + port
+		eventually(c.t, func() error { // until a follower has learned the leader's HTTP address
+			body, err := fetch(url + "/v1/holders?key=k")
+			if err == nil && !strings.Contains(body, `"holders"`) {
+				err = errors.New(body)
+			}
+			return err
+		})
+		if err := lockOverHTTP(oneShotClient, url, "http/"+port); err != nil {
+			c.t.Fatal(err)
+		}
 	}
 }
 
-// checkRedis takes a lock through the gateway's published port, and waits for its container to be healthy.
+// checkRedis waits for the gateway's container to be healthy, and takes a lock through its published port.
 func (c *composeCluster) checkRedis() {
 	c.t.Helper()
 	eventually(c.t, func() error {
-		out, err := exec.Command("redis-cli", "-h", c.bind, "-p", "7424", "SET", rand.Text(), "a", "NX", "EX", "60").CombinedOutput()
-		health := docker(c.t, "inspect", "-f", "{{.State.Health.Status}}", c.container("redis-gateway"))
-		if string(out) != "OK\n" || health != "healthy" {
-			return errors.Join(fmt.Errorf("the gateway is %s, and redis-cli printed %q", health, out), err)
+		if health := docker(c.t, "inspect", "-f", "{{.State.Health.Status}}", c.container("redis-gateway")); health != "healthy" {
+			return fmt.Errorf("the gateway is %s", health)
 		}
 		return nil
 	})
+	out, err := exec.Command("redis-cli", "-h", c.bind, "-p", "7424", "SET", rand.Text(), "a", "NX", "EX", "60").CombinedOutput()
+	if string(out) != "OK\n" {
+		c.t.Fatalf("redis-cli printed %q: %v", out, err)
+	}
 }
 
 // drill runs a failover drill against the containers, including all its client-side checks.

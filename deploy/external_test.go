@@ -64,7 +64,7 @@ func TestCertificatesCoverClusterNames(t *testing.T) {
 // promote makes pod i the leader.
 func (s *podSet) promote(i int) {
 	s.t.Helper()
-	eventually(s.t, func() error { return s.exec(0, "leader", "transfer", s.pod(i)) })
+	s.must(0, "leader", "transfer", s.pod(i))
 	s.awaitHealthy()
 	if leader := s.awaitLeader(s.size, s.hosts()...); leader.Node != s.pod(i) {
 		s.t.Fatalf("%s leads after a transfer to %s", leader.Node, s.pod(i))

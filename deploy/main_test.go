@@ -5,11 +5,9 @@
 package deploy
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,13 +54,6 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-var privateHosts atomic.Uint32
-
-// privateHost returns a loopback address that no other test or test process uses, so its ports are free.
-func privateHost() string {
-	return fmt.Sprintf("127.%d.%d.%d", os.Getpid()/250%250+1, os.Getpid()%250, privateHosts.Add(1)%250+1)
-}
-
 // relaxedTimeout prevents spurious elections: on a loaded machine, any process can stall for two seconds.
 // Leadership transfer does not wait for it.
 const relaxedTimeout = "4s"
@@ -79,19 +70,5 @@ const waitTimeout = 2 * time.Minute
 // eventually polls until cond returns nil. On timeout it fails the test with cond's last error.
 func eventually(t testing.TB, cond func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-	defer cancel()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("timed out after %v: %v", waitTimeout, err)
-		case <-tick.C:
-		}
-	}
+	clustertest.Within(t, waitTimeout, cond)
 }

@@ -14,7 +14,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+	"github.com/holdfast-lock/holdfast/internal/testport"
 )
 
 // promtool runs Prometheus' own checker.
@@ -130,14 +130,18 @@ func TestDashboardQueriesReturnData(t *testing.T) {
 		untested(t, "prometheus is not installed")
 	}
 	node, _ := scrape(t)
-	dir, addr := t.TempDir(), privateHost()+":19090"
+	dir, addr := t.TempDir(), testport.Addr(testport.Reserve(t, 1))
 	config := fmt.Sprintf("scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]\n", node)
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, exec.Command(path, "--config.file", filepath.Join(dir, "prometheus.yaml"), "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr))
+	prometheus := clustertest.StartProcess(t, nil, path, "--config.file", filepath.Join(dir, "prometheus.yaml"),
+		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr)
 	for _, q := range queries(t) {
 		eventually(t, func() error {
+			if prometheus.Ended() {
+				t.Fatalf("prometheus exited:\n%s", prometheus.Err)
+			}
 			body, err := fetch("http://" + addr + "/api/v1/query?query=" + url.QueryEscape(q))
 			if err == nil && !strings.Contains(body, `"value":`) {
 				err = fmt.Errorf("%s returned no data: %s", q, body)
@@ -181,24 +185,6 @@ func scrape(t *testing.T) (addr, page string) {
 		return err
 	})
 	return addr, page
-}
-
-// run starts a process that is killed when the test ends. Its output is logged if the test fails.
-func run(t *testing.T, cmd *exec.Cmd) {
-	t.Helper()
-	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &log, &log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s:\n%s", cmd.Path, &log)
-		}
-	})
 }
 
 func fetch(url string) (body string, err error) {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 var sizing = flag.Int("sizing", 0, "hold this many locks and print each node's memory and disk use, for docs/performance.md")
@@ -35,7 +36,7 @@ func TestSizing(t *testing.T) {
 		}
 	})
 	base := 17420
-	run(t, exec.Command(program(t), append([]string{"dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--"}, relaxedFlags...)...))
+	clustertest.StartProcess(t, nil, program(t), append([]string{"dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--"}, relaxedFlags...)...)
 	addr := func(node, port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(base+10*node+port)) }
 	ctx := context.Background()
 	var cl *client.Client

@@ -180,6 +180,14 @@ func (s *podSet) exec(i int, args ...string) error {
 	return err
 }
 
+// must is exec for a command that must succeed.
+func (s *podSet) must(i int, args ...string) {
+	s.t.Helper()
+	if err := s.exec(i, args...); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
 func (s *podSet) status(i int) (st admin.Status) {
 	s.t.Helper()
 	if code, err := s.get(s.host(i), "/v1/status", &st); err != nil || code != http.StatusOK {
@@ -252,14 +260,8 @@ func TestStatefulSetScales(t *testing.T) {
 	// Scale down: remove each member with a command in the leader's pod, then delete its pod.
 	for s.size > 3 {
 		last := s.size - 1
-		eventually(t, func() error { // a leader that is being removed transfers leadership first
-			leader := s.awaitLeader(s.size, s.hosts()...).Leader.Node
-			out, err := exec.Command("docker", "exec", s.prefix+leader, "/holdfast", "member", "remove", s.pod(last)).CombinedOutput()
-			if err != nil {
-				return fmt.Errorf("member remove on %s: %w: %s", leader, err, out)
-			}
-			return nil
-		})
+		leader := s.awaitLeader(s.size, s.hosts()...).Leader.Node
+		docker(t, "exec", s.prefix+leader, "/holdfast", "member", "remove", s.pod(last))
 		s.remove(last)
 		docker(t, "volume", "rm", s.volume(last))
 		s.size--
@@ -296,7 +298,7 @@ func TestStatefulSet(t *testing.T) {
 		t.Error("a client without a certificate was accepted")
 	}
 	for _, args := range [][]string{{"ping"}, {"acquire", "k"}, {"query", "k"}, {"top"}, {"member", "list"}, {"healthcheck", "--ready"}} {
-		eventually(t, func() error { return s.exec(0, args...) })
+		s.must(0, args...)
 	}
 	rollingRestart(t, &s.fleet, []string{s.host(2), s.host(1), s.host(0)}, func(host string) {
 		i := slices.Index(s.hosts(), host)

@@ -103,18 +103,22 @@ func TestHAProxy(t *testing.T) {
 	c := clustertest.StartHTTP(t, 3, relaxedFlags...)
 	clients, api := startHAProxy(t, haproxy, c)
 	url := "http://" + api + "/v1/"
-	call := func(path string, args ...string) (fields map[string]any) {
+	call := func(path string, args ...string) map[string]any {
 		t.Helper()
-		eventually(t, func() (err error) { fields, err = curl(append(args, url+path)...); return err })
+		fields, err := curl(append(args, url+path)...)
+		if err != nil {
+			t.Fatal(err)
+		}
 		return fields
 	}
 	awaitWaiters := func(n float64) {
 		t.Helper()
 		eventually(t, func() error {
-			if got := call("holders?key=http")["waiters"]; got != n {
-				return fmt.Errorf("%v waiters, want %v", got, n)
+			fields, err := curl(url + "holders?key=http")
+			if err == nil && fields["waiters"] != n {
+				err = fmt.Errorf("%v waiters, want %v", fields["waiters"], n)
 			}
-			return nil
+			return err
 		})
 	}
 	awaitOnlyLeader(t, url)
@@ -137,9 +141,7 @@ func TestHAProxy(t *testing.T) {
 	}
 	grant := fmt.Sprintf(`"key":"http","token":%q`, call("acquire", "-d", `{"key":"http","lease":"1h"}`)["token"])
 
-	// The balancer rejects connections while a stalled leader fails its health check.
-	leaver := clustertest.StartProcess(t, nil, "curl", "-q", "--noproxy", "*", "--retry", "60", "--retry-delay", "1", "--retry-all-errors",
-		url+"acquire", "-d", `{"key":"http","wait":"1h"}`)
+	leaver := clustertest.StartProcess(t, nil, "curl", "-q", "--noproxy", "*", url+"acquire", "-d", `{"key":"http","wait":"1h"}`)
 	awaitWaiters(1)
 	leaver.Kill()
 	awaitWaiters(0)
