@@ -44,8 +44,9 @@ test-all: test test-race test-integration test-mutants
 INTEGRATION = $(TEST),integration -timeout 15m -parallel 5 -artifacts -outputdir $(CURDIR)/bin
 test-processes: build
 	$(INTEGRATION) $$(.ci/integration-tests)
+RACED = client internal cmd/holdfast/supervise cluster/clustertest/faults_test.go
 test-processes-race: build
-	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests client internal cmd/holdfast/supervise cluster/clustertest/faults_test.go)
+	$(RACE) $(INTEGRATION) -race -skip TestFaults $$(.ci/integration-tests $(RACED))
 test-conformance: build
 	$(INTEGRATION) ./client/conformance
 test-python: build
