@@ -92,14 +92,9 @@ func recordSurface(t *testing.T, program string, protocol uint8, routes []string
 	s.recordMetrics(leader)
 	s.recordLines(strings.NewReplacer("TOKEN", token),
 		"release k TOKEN -o json", "keep k TOKEN", "bench --clients 1 --warmup 0s --duration 1s -o json")
-	Eventually(t, func() error { // a busy follower is refused as a transfer target
-		p := s.run("leader", "transfer", c.Others(leader)[0].ID, "-o", "json")
-		if p.code() != 0 {
-			return fmt.Errorf("leader transfer: %s", p.Err)
-		}
-		s.recordJSON("leader transfer", p.Out.String())
-		return nil
-	})
+	s.recordJSON("leader transfer", awaitTransfer(t, func() *Process {
+		return s.run("leader", "transfer", c.Others(leader)[0].ID, "-o", "json")
+	}))
 	for _, n := range c.Nodes {
 		n.Kill()
 	}

@@ -9,30 +9,45 @@ import (
 	"testing"
 )
 
-// stalled matches the errors that a briefly stalled node causes: it misses the leader's probe, or one of the
-// steps of a leadership transfer.
-var stalled = regexp.MustCompile(`answer|is lagging|no voter took over`)
-
-// operate runs an operator command, which must succeed. It retries if a stalled node made the command fail.
-func (c *Cluster) operate(args ...string) (out string) {
+// operate runs an operator command, which must succeed.
+func (c *Cluster) operate(args ...string) string {
 	c.t.Helper()
-	Eventually(c.t, func() error {
-		p := c.CLI(args...)
-		code := p.Wait(2 * Patience)
-		if code == 0 {
+	p := c.CLI(args...)
+	if code := p.Wait(2 * Patience); code != 0 {
+		c.t.Fatalf("holdfast %s: exit code %d\n%s", strings.Join(args, " "), code, p.Err)
+	}
+	return p.Out.String()
+}
+
+// notCaughtUp matches the refusals of a leader that has not begun a transfer, because the target is behind.
+var notCaughtUp = regexp.MustCompile(`is lagging|is unreachable|did not catch up`)
+
+// awaitTransfer waits until the leader accepts the target of a "leader transfer", which must then succeed. Only the
+// leader can tell when that is: a ready follower under load falls behind at any time.
+func awaitTransfer(t testing.TB, start func() *Process) (out string) {
+	t.Helper()
+	Eventually(t, func() error {
+		p := start()
+		if p.Wait(2*Patience) == 0 {
 			out = p.Out.String()
 			return nil
 		}
-		err := fmt.Errorf("holdfast %s: exit code %d\n%s", strings.Join(args, " "), code, p.Err)
-		if !stalled.MatchString(p.Err.String()) {
-			c.t.Fatal(err)
+		if !notCaughtUp.MatchString(p.Err.String()) {
+			t.Fatalf("leader transfer: %s", p.Err)
 		}
-		return err
+		return fmt.Errorf("leader transfer: %s", p.Err)
 	})
 	return out
 }
 
-// promote transfers leadership to a node, and waits until it is a ready leader.
+// transfer moves the leadership to a node.
+func (c *Cluster) transfer(to *Node) {
+	c.t.Helper()
+	awaitTransfer(c.t, func() *Process { return c.CLI("leader", "transfer", to.ID) })
+}
+
+// promote sets up a test that needs a node as the ready leader, whatever elections are going on. To test a
+// transfer, use transfer.
 func (c *Cluster) promote(node *Node) {
 	c.t.Helper()
 	Eventually(c.t, func() error {

@@ -20,7 +20,7 @@ func TestHTTPWaiterIsRedirectedToARelease(t *testing.T) {
 		old.Program = r.binary(t)
 		c.Start()
 		if c.WaitReady() != first {
-			c.operate("leader", "transfer", first.ID)
+			c.transfer(first)
 		}
 		c.WaitReady()
 		c.awaitProtocol2() // the same probes carry the HTTP addresses
@@ -49,7 +49,7 @@ func TestHTTPWaiterIsRedirectedToARelease(t *testing.T) {
 				return nil
 			})
 			if next != nil {
-				c.operate("leader", "transfer", next.ID)
+				c.transfer(next)
 			}
 		}
 		c.Ask(wire.Request{Op: wire.OpRelease, Token: token, Text: []byte("job")})

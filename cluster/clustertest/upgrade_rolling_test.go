@@ -46,9 +46,9 @@ func (u *upgrade) run() {
 	first, second := u.c.Others(last)[0], u.c.Others(last)[1]
 
 	u.step("new follower gets a snapshot from an old leader", last, func() { u.restartBehind(first, "") })
-	u.step("transfer from old to new", first, func() { u.c.operate("leader", "transfer", first.ID) })
+	u.step("transfer from old to new", first, func() { u.c.transfer(first) })
 	u.step("old follower gets a snapshot from a new leader", first, func() { u.restartBehind(second, u.old) })
-	u.step("transfer from new to old", last, func() { u.c.operate("leader", "transfer", last.ID) })
+	u.step("transfer from new to old", last, func() { u.c.transfer(last) })
 	u.step("second follower is upgraded", last, func() { second.Stop(); u.start(second, "") })
 	u.step("leader is upgraded", nil, func() { last.Stop(); u.start(last, "") })
 
