@@ -36,7 +36,8 @@ func TestSizing(t *testing.T) {
 		}
 	})
 	base := 17420
-	clustertest.StartProcess(t, nil, program(t), append([]string{"dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--"}, relaxedFlags...)...)
+	dev := []string{"dev", "--base-port", strconv.Itoa(base), "--data-dir", dir, "--"}
+	clustertest.StartProcess(t, nil, program(t), append(dev, relaxedFlags...)...)
 	addr := func(node, port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(base+10*node+port)) }
 	ctx := context.Background()
 	var cl *client.Client
