@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -66,17 +65,27 @@ func claimPort(port int) (net.PacketConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A child that is forked meanwhile would keep the probe listening until its exec. Elsewhere, Listen takes this lock.
-	if runtime.GOOS == "linux" {
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-	}
-	probe, err := net.Listen("tcp", Addr(port))
-	if err != nil {
+	if err := probe(port); err != nil {
 		_ = claim.Close()
 		return nil, err
 	}
-	return claim, probe.Close()
+	return claim, nil
+}
+
+// probe fails if a program listens on the TCP port. It only binds: a child that is forked meanwhile has a copy of the
+// socket until its exec, and a listening copy would keep the port from its user.
+func probe(port int) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	defer syscall.Close(fd)
+	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	return syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
 }
 
 // Addr returns the loopback address of a port.
