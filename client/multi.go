@@ -172,14 +172,14 @@ func (l *Lock) joinSet(config acquireConfig, extend bool) time.Duration {
 }
 
 // extendToMinimum renews the lock for its minimum hold time. Without a reply in time, it leaves that to a
-// background renewal.
+// background renewal, unless ctx is done: the caller has then given up, or lost one of the keys.
 func (l *Lock) extendToMinimum(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := l.keepNow(ctx, l.c.now())
+	err := l.keepNow(limited, l.c.now())
 	l.c.lock()
 	defer l.c.unlock()
-	if l.minimumDue && l.state == held {
+	if l.minimumDue && l.state == held && ctx.Err() == nil {
 		l.nextRenewal = l.c.now()
 		l.arm()
 	}
