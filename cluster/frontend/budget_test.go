@@ -97,6 +97,8 @@ func TestReservedBytesBoundTheHeap(t *testing.T) {
 					p.next(wire.OpAcquired, 0)
 				}
 				b.takeOver() // forgets the keys' states
+				// The grants have filled the free list, by an amount that depends on how they were batched.
+				b.srv.do(func() { b.srv.q.freeWaiters = nil })
 				heap, counted := liveHeap(), b.srv.Stats().MemoryUsed
 				p.send(requests...)
 				heap, counted = liveHeap()-heap, b.srv.Stats().MemoryUsed-counted
