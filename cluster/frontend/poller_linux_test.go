@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,6 +154,29 @@ func TestRequestEndsTheCollectionOfRenewals(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Renewals that the sequencer has not taken yet hold their session's quota. A reader that needs it does not wait for
+// their timer.
+func TestCollectedRenewalsDoNotBlockTheReader(t *testing.T) {
+	const renewals = sessionQuota - pollRequests // few enough for the session to stay lent
+	b := overTCP(t, nil)
+	conn, _, sess := b.dialLent()
+	b.srv.do(func() { b.srv.q.renewalsAt = b.srv.q.mono + time.Hour })
+	for owner := range renewals {
+		b.write(conn, frames(keep(uint64(owner), "k", 1, 60)))
+		b.await("the renewal is read", func() bool {
+			sess.flowMu.Lock()
+			defer sess.flowMu.Unlock()
+			return sess.inflight > owner
+		})
+	}
+	var charged atomic.Bool
+	go func() {
+		sess.acquireQuota(readChunk) // as the reader does for a full message
+		charged.Store(true)
+	}()
+	b.await("the quota is free", charged.Load)
 }
 
 // Everything that ends a session also ends one that is lent.

@@ -31,6 +31,7 @@ func (s *session) acquireQuota(n int) {
 	s.flowMu.Lock()
 	defer s.flowMu.Unlock()
 	for s.quotaUsed+n > sessionQuota && !s.closing {
+		s.srv.wake() // renewals in the inbox may hold the quota
 		s.flowCond.Wait()
 	}
 	s.quotaUsed += n

@@ -51,7 +51,7 @@ type Server struct {
 	q *sequencer // owned by run
 
 	inbox     chan *inbound
-	urgent    chan struct{} // signalled after a delivery that must not wait for the next entry of renewals
+	urgent    chan struct{} // signalled when the inbox must not wait for the next entry of renewals
 	results   chan commitResult
 	control   chan func()
 	stop      chan struct{} // closed to stop the sequencer
@@ -250,12 +250,17 @@ func (s *Server) deliver(in *inbound, urgent bool) bool {
 		return false
 	}
 	if urgent || len(s.inbox) > inboxSize/2 {
-		select {
-		case s.urgent <- struct{}{}:
-		default:
-		}
+		s.wake()
 	}
 	return true
+}
+
+// wake makes a sequencer that is collecting renewals take its input.
+func (s *Server) wake() {
+	select {
+	case s.urgent <- struct{}{}:
+	default:
+	}
 }
 
 // sessionEnded unregisters a session. It is the last call of the session's goroutine.
