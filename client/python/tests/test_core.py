@@ -1,5 +1,6 @@
 """The core on a fake clock and network: the rules that take too long, or are too exact, for real time."""
 
+import itertools
 import struct
 from collections.abc import Callable
 
@@ -57,9 +58,13 @@ class World:
                 self.events.pop(0)()
             elif self.time < end:
                 self.time = min(max(self.engine.due, self.time + 0.001), end)
-                self.engine.tick()
+                self.engine.tick(self.read_all)
             else:
                 return
+
+    def read_all(self) -> None:
+        while self.events:
+            self.events.pop(0)()
 
     def acquire(self, **options: float) -> Acquire:
         call = Acquire(self.engine, [b"k"], Spec(**options))
@@ -118,6 +123,40 @@ def test_unanswered_acquire_resets_its_session_at_the_deadline(world: World) -> 
     assert isinstance(call.task.error, holdfast.Indeterminate) and world.resets == 1 and world.ops == "AF"
     world.reply("S", 7, world.requests[0][1][2], 1000, 0)
     assert world.ops == "AFR" and world.requests[-1][1][1] == 7
+
+
+def answer_during_pause(op: str, silent: bool, reading: int) -> tuple[World, Task] | None:
+    """Pause at that reading of the clock after an acquire or a release is sent, if it comes within 3 s."""
+    world = World()
+    held = world.acquire(lease=200)
+    world.reply("A", 7, 0)
+    link, readings = world.link, itertools.count()
+
+    def now() -> float:
+        if len(world.requests) == 2 and next(readings) == reading:
+            world.time += 30
+            reply = struct.pack(">cQ", op.encode(), next(iter(link.pending))) + b"\n"
+            world.events.append(lambda: link.received(reply))
+        return world.time
+
+    world.engine.now = now
+    world.write = lambda *args: silent and args[1][:1] == b"P" or World.write(world, *args)
+    task = Acquire(world.engine, [b"other"], Spec(wait=0)).task if op == "T" else Task(held.leases[0].release(0))
+    world.engine.start(task)
+    world.advance(3)
+    return (world, task) if world.time >= 30 else None
+
+
+@pytest.mark.parametrize("silent", [False, True])
+@pytest.mark.parametrize("op, error", [("T", holdfast.Timeout), ("R", type(None))])
+def test_reply_that_arrives_during_a_pause_counts(op: str, error: type, silent: bool) -> None:
+    reading = 0
+    while paused := answer_during_pause(op, silent, reading):
+        world, task = paused
+        world.advance(1)
+        assert task.done and type(task.error) is error, reading
+        reading += 1
+    assert reading > 10
 
 
 def test_long_wait_is_cancelled_at_its_end_and_renewed_before_delivery(world: World) -> None:

@@ -108,9 +108,11 @@ class Network:
 
     def _tick(self) -> None:
         self._timer, self._timer_at = None, math.inf
-        for link in list(self._connections):  # after a pause, replies that have arrived count before any timeout
+        self.engine.tick(self._read_all)
+
+    def _read_all(self) -> None:
+        for link in list(self._connections):
             self._read(link)
-        self.engine.tick()
 
     def move_to(self, loop: "asyncio.AbstractEventLoop") -> None:
         """Continue on another loop, after the previous one was closed."""

@@ -172,10 +172,9 @@ class Acquire:
         cancel_at = self.send_by if self.spec.wait > wire.MAX_SECONDS_V1 else math.inf
         cancel_sent = False
         while request.waiting:
-            now = engine.now()
-            if now >= self.deadline:
+            if engine.polled_at >= self.deadline:
                 link.close(Unavailable(f"{link.address} did not answer an acquire by its deadline"))
-            elif not cancel_sent and (engine.task.cancelled or now >= cancel_at):
+            elif not cancel_sent and (engine.task.cancelled or engine.now() >= cancel_at):
                 cancel_sent, cancel_at = True, math.inf
                 link.cancel(request)
             else:

@@ -277,7 +277,7 @@ class Discovery:
     def _reply(self, request: Request) -> Steps[wire.Reply]:
         until = self.engine.now() + self.config.connect_timeout
         while request.reply is None:
-            if request.link.error or self.engine.now() >= until:
+            if request.link.error or self.engine.polled_at >= until:
                 raise request.link.error or Unavailable(f"no reply within {self.config.connect_timeout:g} s")
             yield until
         if request.reply.op == "E":

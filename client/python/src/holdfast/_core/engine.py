@@ -158,7 +158,7 @@ class Engine(Scheduler):
             elif not self._suspect(link):
                 yield link.overdue_at()
             else:
-                if now >= self._close_at(link, link.pinged_at):
+                if self.polled_at >= self._close_at(link, link.pinged_at):
                     link.close(Unavailable(f"{link.address} does not respond"))
                 elif self.needs_leader():
                     self.discovery.search()
@@ -202,6 +202,8 @@ class Engine(Scheduler):
                 try:
                     link = yield from self.session(until)
                 except Error:
+                    while self.polled_at < until <= self.now() and any(request.waiting for request in sent):
+                        yield until
                     if answer := _answer(sent):
                         return answer
                     raise
@@ -214,7 +216,7 @@ class Engine(Scheduler):
                     continue
                 sent.append(request)
                 retry_at = min(request.sent_at + timeout, until)
-                while request.waiting and self.now() < retry_at and not self.task.cancelled:
+                while request.waiting and self.polled_at < retry_at and not self.task.cancelled:
                     yield retry_at
                     if answer := _answer(sent):
                         return answer

@@ -36,6 +36,7 @@ class Scheduler:
     def __init__(self, now: Callable[[], float]) -> None:
         self.now = now
         self.due = math.inf  # no task needs a tick before this time
+        self.polled_at = -math.inf  # replies that had arrived by then have been read; they time out by this, not now
         self.tasks: dict[Task[Any], None] = {}
         self._ready: deque[Task[Any]] = deque()
         self.defer: Callable[[Callable[[], object]], object] = lambda event: event()  # a driver runs it elsewhere
@@ -66,9 +67,11 @@ class Scheduler:
         while self.now() < until and not self.task.cancelled:
             yield until
 
-    def tick(self) -> None:
-        """Wake the tasks whose time has come."""
-        now, self.due = self.now(), math.inf
+    def tick(self, read_all: Callable[[], object]) -> None:
+        """Read every connection, and wake the tasks whose time had come before that."""
+        now = self.now()  # first, because the process may be paused at any point
+        read_all()
+        self.polled_at, self.due = now, math.inf
         for task in self.tasks:
             if task.wake_at <= now:
                 self._ready.append(task)
