@@ -282,13 +282,12 @@ export class Session {
 
   #scheduleCheck(time: number): void {
     this.#cancelCheck?.();
-    this.#cancelCheck = at(time, () => this.#checkHealth());
+    this.#cancelCheck = at(time, (polledAt) => this.#checkHealth(polledAt));
   }
 
-  #checkHealth(): void {
+  #checkHealth(time: number): void {
     this.#cancelCheck = undefined;
     if (this.#pending.size === 0) return;
-    const time = now();
     const pingAt = Math.max(this.#heardAt, this.#busySince) + PING_AFTER_MS;
     if (time >= pingAt) this.#sendPing();
     const unanswered = time - (this.#pingedAt ?? time);

@@ -43,15 +43,15 @@ export function now(): number {
 
 export type Cancel = () => void;
 
-/** Calls back at the given time, but only after the replies that have arrived by then have been read. */
-export function at(time: number, callback: () => void): Cancel {
+/** Calls back with a time, no earlier than the given one, once the replies that had arrived by then have been read. */
+export function at(time: number, callback: (polledAt: number) => void): Cancel {
   let cancelled = false;
   // Short steps, because timers stop while the machine is suspended.
-  const arm = () => startTimer(() => afterInput(fire), Math.min(Math.max(Math.ceil(time - now()), 1), 1000));
+  const arm = () => startTimer(fire, Math.min(Math.max(Math.ceil(time - now()), 1), 1000));
   const fire = () => {
-    if (cancelled) return;
-    if (now() < time) timer = arm();
-    else callback();
+    const polledAt = now(); // before the poll, because the process may be paused at any point
+    if (polledAt < time) timer = arm();
+    else afterInput(() => cancelled || callback(polledAt));
   };
   let timer = arm();
   return () => {
