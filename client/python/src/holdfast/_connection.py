@@ -19,6 +19,7 @@ from ._core.options import is_ip
 from ._runtime import patched_by
 
 Address = tuple[int, Any]  # the family, and what connect takes
+_CHUNK = 65536
 _LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
 
 
@@ -67,8 +68,16 @@ class Connection:
             with suppress(OSError):  # the next read tells more, such as the node's alert
                 self.sock.sendall(self._outgoing.read())  # fits in the empty buffer of a new socket
 
+    def _recv(self) -> bytes:
+        """Read all that has arrived, so that no timeout overtakes a reply, but no more than the socket holds."""
+        data = self.sock.recv(_CHUNK)
+        if len(data) == _CHUNK:
+            with suppress(OSError):  # after an error, the next read finds the end of the stream
+                data += self.sock.recv(self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF))
+        return data
+
     def _fill(self) -> None:
-        if data := self.sock.recv(65536):
+        if data := self._recv():
             self._incoming.write(data)
         else:
             self._incoming.write_eof()
@@ -77,11 +86,11 @@ class Connection:
         """Yield what has arrived, and b"" at the end of the stream."""
         try:
             if not self.tls:
-                yield self.sock.recv(65536)
+                yield self._recv()
                 return
             with suppress(BlockingIOError):
                 self._fill()
-            while data := self.tls.read(65536):
+            while data := self.tls.read(_CHUNK):
                 yield data
             yield b""
         except (BlockingIOError, ssl.SSLWantReadError):

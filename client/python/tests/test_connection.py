@@ -1,0 +1,33 @@
+"""The non-blocking socket, on a socket pair."""
+
+import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import until
+
+from holdfast._connection import Connection
+
+
+def start_tls(connection: Connection, peer: socket.socket, secured: dict[str, str]) -> ssl.SSLSocket:
+    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    server.load_cert_chain(secured["HOLDFAST_TLS_CERT"], secured["HOLDFAST_TLS_KEY"])
+    client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
+    connection.start_tls(client, "peer")
+    with ThreadPoolExecutor() as pool:
+        accepted = pool.submit(server.wrap_socket, peer, server_side=True)
+        until(connection.shake_hands)
+        return accepted.result()
+
+
+@pytest.mark.parametrize("tls", [False, True])
+@pytest.mark.parametrize("size", [1, 65_535, 65_536, 65_537, 150_000])
+def test_one_poll_reads_all_that_arrived_during_a_pause(secured: dict[str, str], tls: bool, size: int) -> None:
+    ours, peer = socket.socketpair()
+    peer.settimeout(30)
+    connection, replies = Connection(ours), bytes(n % 251 for n in range(size))
+    with ours, (start_tls(connection, peer, secured) if tls else peer) as sender:
+        sender.sendall(replies)
+        chunks = list(connection.receive())
+        assert all(chunks) and b"".join(chunks) == replies
