@@ -10,7 +10,9 @@ import java.util.function.Function;
 public final class Watch {
     private final Engine engine;
     private final Key key;
-    private volatile long version;
+    private long version;
+    /** The latest future. Only its outcome tells whether the caller got the result: a cancellation may overtake it. */
+    private CompletableFuture<Holders> latest;
 
     Watch(Engine engine, Key key) {
         this.engine = engine;
@@ -19,16 +21,26 @@ public final class Watch {
 
     /** Returns the holders: at once on the first call, and then when they differ from the previous result. */
     public Holders next() throws InterruptedException {
-        return seen(Calls.await(new Listing(engine, key, true, version)));
+        return seen(Calls.await(listing()));
     }
 
     /** Starts {@link #next}. Cancelling the future ends the wait, and loses no change. */
-    public CompletableFuture<Holders> nextAsync() {
-        return Calls.future(new Listing(engine, key, true, version), Function.identity()).thenApply(this::seen);
+    public synchronized CompletableFuture<Holders> nextAsync() {
+        latest = Calls.future(listing(), Function.identity());
+        return latest;
     }
 
-    private Holders seen(Holders holders) {
+    private synchronized Listing listing() {
+        Holders delivered = latest == null ? null : latest.exceptionally(error -> null).getNow(null);
+        if (delivered != null) {
+            seen(delivered);
+        }
+        return new Listing(engine, key, true, version);
+    }
+
+    private synchronized Holders seen(Holders holders) {
         version = holders.version();
+        latest = null;
         return holders;
     }
 }
