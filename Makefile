@@ -69,6 +69,10 @@ test-long soak fuzz drill: build
 lint:
 	.ci/lint
 
+# Only tests use these large libraries. They compile a third faster without inlining and debug information.
+TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
+lint test-deploy: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:
 	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) ./client ./cluster/frontend ./fsm ./wire
@@ -89,4 +93,4 @@ release:
 # Fails if the Go API has changed incompatibly since a release in .ci/releases, or differs from its listing
 # in .ci/api.txt. "make api UPDATE=1" rewrites the listing.
 api:
-	cd .ci/apicheck && $(GO) test . && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"
+	cd .ci/apicheck && $(GO) test ./... && $(GO) run . $(if $(UPDATE),-update) "$(CURDIR)"

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+func TestErrorsOfOnePlatform(t *testing.T) {
+	dir := t.TempDir()
+	err := os.CopyFS(dir, fstest.MapFS{
+		"go.mod":              {Data: []byte("module m\n")},
+		"m.go":                {Data: []byte("package m\nimport \"m/dep\"\nvar _ = dep.Pause\n")},
+		"dep/dep.go":          {Data: []byte("package dep\nvar _ int = 1 << 40\n")},
+		"dep/pause_linux.go":  {Data: []byte("package dep\nfunc Pause() {}\n")},
+		"dep/pause_darwin.go": {Data: []byte("package dep\nfunc Pause() { missing() }\n")},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := check(dir, "linux/amd64", "."); err != nil {
+		t.Error(err)
+	}
+	for platform, want := range map[string]string{
+		"darwin/arm64":  "undefined: missing",
+		"windows/amd64": "undefined: dep.Pause",
+		"linux/386":     "overflows",
+	} {
+		if err := check(dir, platform, "."); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", platform, err, want)
+		}
+	}
+	if check(dir, "linux/amd64", "./absent") == nil {
+		t.Error("a missing package passes")
+	}
+}
