@@ -4,12 +4,15 @@ package mutants
 
 import (
 	"encoding/json"
+	"go/build"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
+
+const tags = "hashicorpmetrics,integration"
 
 // TestMutants compiles each mutant with a build overlay, leaving the sources untouched, and runs its
 // test.
@@ -23,7 +26,7 @@ func TestMutants(t *testing.T) {
 func (m mutant) noticed(t *testing.T) {
 	t.Parallel()
 	// Nearly all the time goes into compiling the package under test, so do not optimize it.
-	cmd := exec.Command("go", "test", "-tags", "hashicorpmetrics,integration", "-gcflags=-N -l -dwarf=false", "-count=1", "-vet=off",
+	cmd := exec.Command("go", "test", "-tags", tags, "-gcflags=-N -l -dwarf=false", "-count=1", "-vet=off",
 		"-timeout", "2m", "-failfast", "-overlay", m.overlay(t), "-run", "^"+m.test+"$", m.pkg)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
@@ -45,7 +48,11 @@ func (m mutant) overlay(t *testing.T) string {
 	}
 	dir := t.TempDir()
 	changed, list := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
-	replace, err := json.Marshal(map[string]map[string]string{"Replace": {path: changed}})
+	files := map[string]string{path: changed}
+	for _, file := range m.unusedTestFiles(t) {
+		files[file] = "" // deleted
+	}
+	replace, err := json.Marshal(map[string]map[string]string{"Replace": files})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,6 +62,34 @@ func (m mutant) overlay(t *testing.T) string {
 		}
 	}
 	return list
+}
+
+// unusedTestFiles returns the files of the external test package, unless the mutant's test is among them.
+// They may import the whole server, which would be compiled and linked for each mutant.
+func (m mutant) unusedTestFiles(t *testing.T) (files []string) {
+	t.Helper()
+	dir, err := filepath.Abs(filepath.Join(root, m.pkg))
+	if err != nil {
+		t.Fatal(err)
+	}
+	context := build.Default
+	context.BuildTags = strings.Split(tags, ",")
+	pkg, err := context.ImportDir(dir, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range pkg.XTestGoFiles {
+		file := filepath.Join(dir, name)
+		src, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(string(src), "func "+m.test+"(") {
+			return nil
+		}
+		files = append(files, file)
+	}
+	return files
 }
 
 // firstFailure returns the test's first failure message.
