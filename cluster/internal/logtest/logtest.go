@@ -10,6 +10,9 @@ import (
 
 // Log applies entries to a table in the order proposed, and keeps none. It commits at once, unless a test
 // delays entries, holds them back or fails them. It implements frontend.Log.
+//
+// It also reports results in order, so that a test can expect an exact sequence of replies. Raft does not promise
+// that; the front end's simulation covers the other orders.
 type Log struct {
 	table *fsm.Table
 
@@ -19,6 +22,8 @@ type Log struct {
 	held  []func()
 	delay time.Duration
 	fail  error
+	// reported is closed once the latest result has been reported. It is nil before the first.
+	reported chan struct{}
 }
 
 // New returns the log of an empty table.
@@ -45,13 +50,21 @@ func (l *Log) Propose(entry []byte, done func(fsm.Result, error)) {
 
 // complete requires l.mu.
 func (l *Log) complete(entry []byte, fail error, done func(fsm.Result, error)) {
-	if fail != nil {
-		go done(fsm.Result{}, fail)
-		return
+	res, err := fsm.Result{}, fail
+	if fail == nil {
+		l.index++
+		res = l.table.Apply(l.index, entry)
+		err = res.Err
 	}
-	l.index++
-	res := l.table.Apply(l.index, entry)
-	go done(res, res.Err)
+	previous, reported := l.reported, make(chan struct{})
+	l.reported = reported
+	go func() {
+		defer close(reported)
+		if previous != nil {
+			<-previous
+		}
+		done(res, err)
+	}()
 }
 
 // LeaderClientAddr knows no leader.
