@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -205,8 +206,8 @@ func TestGrantStuckBehindBlockedWriteIsReleased(t *testing.T) {
 func TestGrantWhoseWriteFailedIsReleased(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p, q := b.dialNoRead(), b.dial()
-		p.send(acquire(1, "a", 0, 200), acquire(2, "b", 0, 200)) // both in the one write that blocks
-		_, _ = p.conn.Read(make([]byte, 30))                     // the first frame and a part of the second
+		p.send(acquire(1, "a", 0, 200), acquire(2, "b", 0, 200))
+		_, _ = io.ReadFull(p.conn, make([]byte, 30)) // the first frame and a part of the second
 		time.Sleep(b.srv.cfg.WriteTimeout + time.Millisecond)
 		q.send(acquire(4, "b", 0, 10), acquire(5, "a", 0, 10))
 		q.next(wire.OpTimeout, 4) // its frame was partly sent, so it is left to expire
