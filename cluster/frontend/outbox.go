@@ -62,6 +62,13 @@ const (
 	flushGroup = 64
 )
 
+// directWriter is a connection that can write without blocking, as polledConn does.
+type directWriter interface {
+	tryWrite(p []byte) (int, error)
+}
+
+var _ directWriter = (*polledConn)(nil)
+
 // outbox is the bounded output buffer of one session. Any goroutine may put a reply into it. The writer
 // goroutine exists only while there is output, so an idle session costs none, and all replies of one
 // batch are sent in one write.
@@ -153,7 +160,7 @@ func (o *outbox) flush() {
 		o.signal()
 		return
 	}
-	if c, ok := o.conn.(*polledConn); ok && len(o.pending.buf) <= maxDirectWrite {
+	if c, ok := o.conn.(directWriter); ok && len(o.pending.buf) <= maxDirectWrite {
 		o.pending.sent, _ = c.tryWrite(o.pending.buf) // after an error the writer's attempt fails too
 		if o.pending.sent == len(o.pending.buf) {
 			o.budget.add(-o.pending.sent)

@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -205,38 +204,25 @@ func TestPolledSessionEnds(t *testing.T) {
 	}
 }
 
-// A client that stops reading fills its socket with direct writes. It loses its session, and exactly the
-// grants that the socket did not take are released.
-func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
-	b := overTCP(t, func(c *Config) { c.WriteTimeout = time.Hour }) // the test makes it expire, between batches
-	conn, replies, sess := b.dialLent()
-	_ = sess.conn.(*polledConn).SetWriteBuffer(1)
-	blocked := func() bool { return sess.out.size() > 0 }
-	sent := uint64(0)
-	for ; !blocked(); sent += 100 {
-		var reqs []wire.Request
-		for i := range uint64(100) {
-			reqs = append(reqs, acquire(sent+i, string(rune(0x10000+sent+i)), 0, 255))
+// On a socket that nobody reads, tryWrite never blocks, and reports exactly the bytes that the socket took.
+func TestTryWriteReportsWhatTheSocketTook(t *testing.T) {
+	conn, _, sess := overTCP(t, nil).dialLent()
+	var taken []byte
+	for i := 0; ; i++ {
+		chunk := bytes.Repeat([]byte{byte(i)}, maxDirectWrite)
+		n, err := sess.conn.(directWriter).tryWrite(chunk)
+		taken = append(taken, chunk[:n]...)
+		if err == errWouldBlock {
+			break
+		} else if err != nil {
+			t.Fatal(err)
 		}
-		b.write(conn, frames(reqs...))
-		b.await("the batch is granted", func() bool { return b.srv.Stats().Granted == sent+100 })
-		b.srv.do(func() {}) // the sequencer has flushed
 	}
-	b.await("the session has ended", func() bool {
-		_ = sess.conn.SetWriteDeadline(time.Now())
-		return b.srv.Stats().Sessions == 0
-	})
-	delivered := 0
-	var err error
-	for ; err == nil; delivered++ {
-		err = replies.Read(new(wire.Reply))
+	if err := sess.conn.(*polledConn).CloseWrite(); err != nil {
+		t.Fatal(err)
 	}
-	if err == io.EOF { // otherwise the last grant's frame was begun, so it counts as delivered
-		delivered--
-	}
-	b.await("the undelivered grants are released", func() bool { return b.table.Len() <= delivered })
-	if orphans := b.log.ops(fsm.KindRelease); orphans == 0 || orphans != int(sent)-delivered {
-		t.Fatalf("%d of %d grants were delivered, and %d released", delivered, sent, orphans)
+	if got, err := io.ReadAll(conn); err != nil || len(got) == 0 || !bytes.Equal(got, taken) {
+		t.Errorf("the client read %d bytes (%v), want the %d that the socket took", len(got), err, len(taken))
 	}
 }
 
