@@ -119,8 +119,9 @@ func TestOpenAPI(t *testing.T) {
 	d.call(409, at, "release", `{"key":"k","token":"`+token+`"}`)
 	d.call(409, at, "renew", `{"key":"k","lease":60,"token":"`+token+`"}`)
 	reader := `{"key":"rw","shared":true,"lease":"1h","value":"` + strings.Repeat("v", 1024) + `"}`
+	var readers []string
 	for range 20 {
-		d.call(200, at, "acquire", reader)
+		readers = append(readers, d.call(200, at, "acquire", reader)["token"].(string))
 	}
 	d.call(429, at, "acquire", reader)
 	d.call(200, at, "holders?key=rw&after="+d.call(200, at, "holders?key=rw", "")["next"].(string), "")
@@ -141,6 +142,12 @@ func TestOpenAPI(t *testing.T) {
 	d.call(503, follower.Admin, "leader", "")
 	d.call(307, follower.HTTP, "acquire", `{"key":"k"}`)
 
+	// While a key is held, the leader proposes ticks. An acquire that waits behind one is never proposed, and gets 503.
+	for _, token := range readers {
+		d.call(200, at, "release", `{"key":"rw","token":"`+token+`"}`)
+	}
+	token = d.call(200, at, "acquire", `{"key":"k","wait":"1m"}`)["token"].(string) // after the release's delay
+	d.call(200, at, "release", `{"key":"k","token":"`+token+`"}`)
 	for _, n := range c.Others(leader) {
 		n.Kill()
 	}
