@@ -122,9 +122,11 @@ func TestExitCodeIsPassedOn(t *testing.T) {
 
 func TestSignalReachesTheWholeGroup(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1} {
-		if signal.Ignored(sig) { // by nohup or a script; catch it, or the command would inherit SIG_IGN
-			signal.Notify(make(chan os.Signal, 1), sig)
-		}
+		// Under nohup or in a script's background job, the command would otherwise inherit SIG_IGN.
+		// signal.Ignored cannot tell: it stays false once any test has caught the signal.
+		caught := make(chan os.Signal, 1)
+		signal.Notify(caught, sig)
+		defer signal.Stop(caught)
 		name := strconv.Itoa(int(sig))
 		// A signal sent only to the outer shell would miss the inner one.
 		tr := start(t, newFakeLock(time.Minute), time.Minute, time.Second, `
