@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster"
@@ -66,6 +67,8 @@ type viewCache struct {
 	at     time.Time
 	roster cluster.Roster
 	view   frontend.View
+
+	outdated atomic.Bool // a member has failed to respond since the last lookup began
 }
 
 const (
@@ -77,7 +80,7 @@ func (h *handler) cachedView(ctx context.Context) (cluster.Roster, frontend.View
 	g := &h.cache
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if time.Since(g.at) > viewTTL {
+	if g.outdated.Swap(false) || time.Since(g.at) > viewTTL {
 		g.roster, g.view = h.cfg.Node.Roster(context.WithoutCancel(ctx)), frontend.View{}
 		if h.cfg.Clients.Alive(aliveTimeout) == nil {
 			g.view = h.cfg.Clients.View(hotKeys)

@@ -95,6 +95,7 @@ func (h *handler) relay(w http.ResponseWriter, r *http.Request, member, route st
 	case errors.Is(err, cluster.ErrRefused):
 		writeError(w, http.StatusNotFound, "%s is not a member: /v1/members lists them", printable(member))
 	case err != nil:
+		h.cache.outdated.Store(true) // the client may ask /v1/members for the reason
 		writeError(w, http.StatusBadGateway, "%v", err)
 	case json.Unmarshal(answer, &res) != nil || res.Status < 200 || res.Status > 599:
 		writeError(w, http.StatusBadGateway, "%s runs a version that serves reads only on its own admin port", printable(member))

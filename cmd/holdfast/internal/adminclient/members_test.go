@@ -44,6 +44,10 @@ func TestOneAdminPortDescribesTheCluster(t *testing.T) {
 			}
 		}
 		expect("", local.ID+" follower", leader.ID+" leader", other.ID+" follower")
+		local.Get("/v1/members")
+		other.Kill() // while the local node has it in its cached list of members
+		expect("", local.ID+" follower", leader.ID+" leader", other.ID+" down")
+		other.Start()
 		other.PowerOff()
 		time.Sleep(time.Second)
 		expect("", local.ID+" follower", leader.ID+" leader", other.ID+" down")
