@@ -83,6 +83,7 @@ func TestSignIn(t *testing.T) {
 
 	b.do(chromedp.Navigate("https://" + follower.Admin))
 	b.shows("header", "Sign out ops")
+	b.shows("#stuck-title", "only the leader knows")
 	b.checkWidths(t, "signed-in")
 	b.submit("header form button")
 	signIn("reports")
