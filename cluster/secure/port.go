@@ -56,6 +56,7 @@ type credentials struct {
 	cert     tls.Certificate
 	earliest *x509.Certificate // the first to expire in the chain from cert to its CA, inclusive
 	cas      *x509.CertPool    // nil if client certificates are not requested
+	caDigest string
 	config   *tls.Config
 }
 
@@ -92,7 +93,7 @@ func (p *Port) load(files [][]byte) error {
 		return fmt.Errorf("the certificate is not valid until %s; it will be loaded then", from.Format(time.RFC3339))
 	}
 	if files[2] != nil {
-		m.cas = x509.NewCertPool()
+		m.cas, m.caDigest = x509.NewCertPool(), digestCAs(files[2])
 		if !m.cas.AppendCertsFromPEM(files[2]) {
 			return errors.New("no certificate found in the CA file")
 		}

@@ -30,3 +30,14 @@ func TestDigestDependsOnlyOnMeaning(t *testing.T) {
 		seen[got] = b
 	}
 }
+
+func TestCADigestDependsOnlyOnTheCertificates(t *testing.T) {
+	const a = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+	b := strings.Replace(a, "AAAA", "BBBB", 1)
+	both := digestCAs([]byte(a + b))
+	for text, same := range map[string]bool{b + "# old\n" + a + b: true, a: false, b: false} {
+		if (digestCAs([]byte(text)) == both) != same {
+			t.Errorf("%q has the digest of both certificates: %t", text, !same)
+		}
+	}
+}

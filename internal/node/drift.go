@@ -67,7 +67,12 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 func sharedSettings(cfg *Config) drift.Settings {
 	f := &cfg.FrontEnd
 	isSet := map[bool]string{true: "set", false: "unset"}
-	hasCA := func(p *secure.Port) string { return isSet[p != nil && p.Asks()] }
+	cas := func(p *secure.Port) string {
+		if p == nil || !p.Asks() {
+			return isSet[false]
+		}
+		return "digest " + seam.CADigest(p)
+	}
 	rules := isSet[false]
 	if f.Access != nil {
 		rules = "digest " + seam.AccessDigest(f.Access)
@@ -75,8 +80,9 @@ func sharedSettings(cfg *Config) drift.Settings {
 	return drift.Settings{
 		"access-file":         rules,
 		"client-tls-cert":     isSet[f.TLS != nil],
-		"client-tls-ca":       hasCA(f.TLS),
-		"admin-tls-ca":        hasCA(cfg.Admin.TLS),
+		"client-tls-ca":       cas(f.TLS),
+		"admin-tls-ca":        cas(cfg.Admin.TLS),
+		"peer-tls-ca":         cas(cfg.Cluster.PeerTLS),
 		"http-addr":           isSet[cfg.Cluster.AdvertiseHTTPAddr != ""],
 		"plain-secrets":       isSet[f.PlainSecrets],
 		"heartbeat-timeout":   cfg.Cluster.HeartbeatTimeout.String(),

@@ -3,6 +3,9 @@ package seam
 // AccessDigest returns a short hash of the current rules of a *secure.Access.
 var AccessDigest func(access any) string
 
+// CADigest returns a short hash of the CAs that a *secure.Port trusts.
+var CADigest func(port any) string
+
 // AccessPrefixes returns the sorted key prefixes on which a *secure.Access gives an identity these rights.
 var AccessPrefixes func(access any, identity string) (query, queryOrBreak []string)
 
