@@ -112,6 +112,14 @@ func TestDurationsIgnoreClockSteps(t *testing.T) {
 	}
 }
 
+func TestDelaysHaveTheFormatOfDurations(t *testing.T) {
+	for _, ended := range []string{Released, Broken} {
+		if got := (Row{Ended: ended, DelayMS: 599_805}).Outcome(); !strings.HasSuffix(got, " 9m59s") {
+			t.Errorf("the outcome is %q, want a delay of 9m59s", got)
+		}
+	}
+}
+
 // TestFixture pins the format. The files in testdata/v1 must stay readable when another format is added.
 func TestFixture(t *testing.T) {
 	withNode(t, func(n *node) {

@@ -55,14 +55,14 @@ func (g Grant) ModeText() string { return activity.DescribeMode(g.Mode, g.Limit)
 
 // Outcome describes for display how the grant ended. The text is not escaped.
 func (r Row) Outcome() string {
-	text, delay := r.Ended, time.Duration(r.DelayMS)*time.Millisecond
+	text, delay := r.Ended, activity.FormatMillis(r.DelayMS)
 	if r.BrokenBy != "" {
 		text += " by " + r.BrokenBy
 	}
 	switch {
-	case delay > 0 && r.Ended == Broken:
+	case r.DelayMS > 0 && r.Ended == Broken:
 		return fmt.Sprintf("%s, during a release delay of %s", text, delay)
-	case delay > 0:
+	case r.DelayMS > 0:
 		return fmt.Sprintf("%s with a delay of %s", text, delay)
 	}
 	return text
@@ -89,7 +89,7 @@ func (g Gap) What() string {
 	}
 	what := "no records"
 	if g.Partial {
-		what = "busy identities may lack records"
+		what = "incomplete records" // even for a quiet identity, because the archives do not keep earlier gaps
 	}
 	if len(kinds) == len(streamKinds) {
 		return what
