@@ -23,6 +23,37 @@ func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
 	return blocks
 }
 
+// followSetupPage runs the page's examples in one shell. A job holds a lock during all changes of the cluster.
+func followSetupPage(t *testing.T, h *hosts) {
+	// What happens after each example.
+	events := []struct{ example, then string }{
+		{"--cluster-name", "cp -r prod/clients/ops outdated"},
+		{"--expect-voters", ""},
+		{"echo locked", `ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
+	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
+until holdfast locks | grep billing/job; do sleep 0.1; done`},
+		{"--clients reports", `holdfast leader transfer n3
+ssh 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
+		{"systemctl restart", `holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
+ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
+		{"member replace", ". prod/clients/ops/holdfast.env"},
+		{"--reissue ca", `until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
+holdfast status --wait 1m --expect-voters 3`},
+		{"member add", "touch 10.0.0.9/home/finish; wait $job; holdfast history billing/job"},
+	}
+	blocks, script := shellBlocks(t, "setup.md", "Set up a secured cluster"), ""
+	if len(blocks) != len(events) {
+		t.Fatalf("the page has %d examples, want %d", len(blocks), len(events))
+	}
+	for i, e := range events {
+		if !strings.Contains(blocks[i], e.example) {
+			t.Fatalf("example %d lacks %q:\n%s", i+1, e.example, blocks[i])
+		}
+		script += blocks[i] + "[ $? = 0 ]\n" + e.then + "\n" // sh -e ignores a failure before &&
+	}
+	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, script)
+}
+
 // TestSecuredSetup runs the set-up page as it is written, and then the manual's procedures on its nodes.
 func TestSecuredSetup(t *testing.T) {
 	t.Parallel()
@@ -30,8 +61,8 @@ func TestSecuredSetup(t *testing.T) {
 		return
 	}
 	const n1, n2 = "10.0.0.1", "10.0.0.2"
-	h := startHosts(t, 1, 2, 3, 4, 9)
-	h.expect(0, `(?s)\nlocked\n.*added n4`, strings.Join(shellBlocks(t, "setup.md", "Set up a secured cluster"), ""))
+	h := startHosts(t, 1, 2, 3, 4, 8, 9)
+	followSetupPage(t, h)
 	as := func(client, command string) string {
 		return ". prod/clients/" + client + "/holdfast.env; holdfast " + command
 	}
@@ -67,12 +98,19 @@ func TestSecuredSetup(t *testing.T) {
 	h.on(n1, 78, `chmod g\+x /etc/holdfast"`, "chmod 700 /etc/holdfast; "+check)
 	h.on(n1, 0, "", "chmod 755 /etc/holdfast")
 
+	// A host that has missed the end of a CA's replacement differs from the others.
+	const digests = `for i in 1 2; do curl -fsS --cacert prod/certs/ca.pem --cert prod/certs/ops.pem --key prod/certs/ops-key.pem \
+https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0-9a-f]*' | sort -u | wc -l`
+	h.expect(0, "^3\n$", digests)
+	h.expect(0, "", "cat outdated/ca.pem >>10.0.0.1/etc/holdfast/ca.pem")
+	Eventually(t, func() error { return h.try(0, "^6\n$", digests) })
+
 	h.on(n1, 0, "removed member n4", "holdfast member remove n4")
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Inspect a cluster")[0])
 	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "recovery.md", "Backup and restore")[0])
 	h.expect(0, "reloads", "holdfast setup prod --reissue all; scp -r prod/nodes/n2 10.0.0.2:; ssh 10.0.0.2 holdfast install n2")
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Rolling restart")[0])
-	h.expect(0, "", "for i in 1 3 4; do ssh 10.0.0.$i 'kill -9 $(cat service.pid)'; done")
+	h.expect(0, "", "for i in 1 4 8; do ssh 10.0.0.$i 'kill -9 $(cat service.pid)'; done")
 	h.on(n2, 0, `n2 +leader`, shellBlocks(t, "recovery.md", "Recover from one survivor")[0])
 	h.on(n2, 0, "reports/1", "holdfast break reports/1")
 }

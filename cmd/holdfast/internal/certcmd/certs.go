@@ -84,7 +84,7 @@ func Issue(dir string, cfg Request) (made []string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, exit.Errorf(exit.Failed, "%v", err)
 	}
-	ca, isNew, err := openCA(dir, 10*cfg.Life)
+	ca, isNew, err := openCA(dir, cfg.Life)
 	if err != nil {
 		return nil, exit.Errorf(exit.Failed, "open the CA in %s: %v", dir, err)
 	}
@@ -158,18 +158,25 @@ const (
 	keySuffix = "-key" // secure.Pair.Save appends it to the name of a key file
 )
 
+// CreateCA writes a new CA to dir, over any that is there. It lasts ten times the life of its certificates.
+func CreateCA(dir string, life time.Duration) (*secure.CA, error) {
+	ca, err := secure.NewCA("holdfast "+filepath.Base(dir), 10*min(life, maxCertLife))
+	if err != nil {
+		return nil, err
+	}
+	pair, err := ca.Pair()
+	if err == nil {
+		_, err = pair.Save(dir, caName)
+	}
+	return ca, err
+}
+
 // openCA loads the directory's CA, or creates one.
 func openCA(dir string, life time.Duration) (ca *secure.CA, isNew bool, err error) {
 	cert, errCert := textfile.Read(filepath.Join(dir, caName+".pem"))
 	key, errKey := textfile.Read(filepath.Join(dir, caName+keySuffix+".pem"))
 	if errors.Is(errCert, fs.ErrNotExist) && errors.Is(errKey, fs.ErrNotExist) {
-		if ca, err = secure.NewCA("holdfast "+filepath.Base(dir), life); err != nil {
-			return nil, false, err
-		}
-		pair, err := ca.Pair()
-		if err == nil {
-			_, err = pair.Save(dir, caName)
-		}
+		ca, err = CreateCA(dir, life)
 		return ca, true, err
 	}
 	if err := errors.Join(errCert, errKey); err != nil {

@@ -111,10 +111,8 @@ func (s source) checkReplaces(old source) error {
 	if old.identity != s.identity || old.cluster != s.cluster {
 		return fmt.Errorf("holds %s of cluster %s, not %s of %s", old.identity, old.cluster, s.identity, s.cluster)
 	}
-	trusted := x509.VerifyOptions{Roots: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
-	trusted.Roots.AppendCertsFromPEM(old.files[caFile])
-	if _, err := s.cert.Verify(trusted); errors.As(err, new(x509.UnknownAuthorityError)) {
-		return errors.New("holds a CA that did not issue this certificate")
+	if unknownIssuer(s.cert, old.files[caFile]) {
+		return errors.New("holds a CA that did not issue this certificate (if you are replacing the CA, first copy ca.pem to every host)")
 	}
 	return nil
 }

@@ -47,7 +47,8 @@ func environment(p plan) []byte {
 		}
 		return strings.Join(list, ",")
 	}
-	text, export := "# Load this file with \".\" in a shell, or with EnvironmentFile= in systemd, which ignores the last line.\n", "export"
+	text := "# Load this file with \".\" in a shell, EnvironmentFile= in systemd or --env-file in Docker.\n"
+	export := "# A shell runs this line. The others accept only assignments, and read it as one.\nFOR_SHELLS= export"
 	for _, v := range [][2]string{
 		{"CLUSTER_NAME", p.name}, {"ENDPOINTS", addrs(connect.ClientPort)}, {"ADMIN_ENDPOINTS", addrs(connect.AdminPort)},
 		{"TLS_CA", caFile}, {"TLS_CERT", certFile}, {"TLS_KEY", keyFile},
@@ -59,10 +60,11 @@ func environment(p plan) []byte {
 }
 
 var (
-	plainWord    = regexp.MustCompile(`^[\w./:,@-]*$`)
+	plainWord    = regexp.MustCompile(`^[\pL\pN_./:,@%+\[\]-]*$`)
 	pathVariable = regexp.MustCompile(`(?m)^(HOLDFAST_TLS_\w+=)(?:.*/(?:nodes|clients)/[^/\n]+/)?((?:ca|cert|key)\.pem)['"]?[ \t]*$`)
 )
 
+// quote quotes a value only if a shell's assignment needs it, because Docker would keep the quotes.
 func quote(value string) string {
 	if plainWord.MatchString(value) {
 		return value

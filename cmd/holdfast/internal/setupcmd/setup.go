@@ -25,6 +25,7 @@ const (
 	configFile = "holdfast.yaml"
 	envFile    = "holdfast.env"
 	caFile     = "ca.pem"
+	oldCAFile  = "old-ca.pem" // replaced CAs that are still trusted
 	certFile   = "cert.pem"
 	keyFile    = "key.pem"
 	secretFile = "secret"
@@ -59,7 +60,7 @@ replaces a key only with --reissue.`,
 	t := env.Flags(cmd)
 	r.declare(t)
 	t.List(&r.admins, "admins", "name,...", "Clients to add that may use every key and administer the cluster")
-	t.List(&r.reissue, "reissue", "name,...", "Nodes and clients that get a new key and certificate, or \"all\"")
+	t.List(&r.reissue, "reissue", "name,...", "Nodes and clients that get a new key and certificate, or \"all\"; \"ca\" creates a new CA")
 	t.Duration(&r.life, "life", "Validity period of new certificates, at least 1d; a new CA is valid ten times as long")
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return failed(setUp(env, args[0], r)) }
 	return cmd
