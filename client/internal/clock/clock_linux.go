@@ -52,6 +52,10 @@ func (u *slewCorrected) compare() {
 	defer u.mu.Unlock()
 	at := u.clock()
 	raw, ok := u.raw()
+	for attempts := 1; attempts < maxReadAttempts && u.clock()-at >= tolerance; attempts++ {
+		at = u.clock() // preempted between the reads, which would count as lag
+		raw, ok = u.raw()
+	}
 	if ok && u.lastRaw != 0 {
 		// The lag is negative after a suspend, or if the two reads were closer together than last time.
 		u.behind = max(u.behind+(raw-u.lastRaw)-(at-u.lastClock), -compareSlack)

@@ -39,6 +39,27 @@ func TestClockIsNeverSlow(t *testing.T) {
 	run(30*time.Second, 0.917)
 }
 
+// Time that passes between two reads is not slewing. It would shorten every lease, and change a waiter's place.
+func TestPreemptionIsNotSlewing(t *testing.T) {
+	for preempted := range 12 {
+		now, reads := time.Hour, 0
+		read := func() time.Duration {
+			if reads++; reads == preempted {
+				now += time.Second
+			}
+			return now
+		}
+		u := slewCorrected{clock: read, raw: func() (time.Duration, bool) { return read(), true }}
+		for range 12 {
+			now += compareInterval
+			u.now()
+		}
+		if got := u.now(); got != now {
+			t.Errorf("after a preemption before read %d, the clock is off by %v", preempted, got-now)
+		}
+	}
+}
+
 // bootClock stays correct whatever happens to the other clocks, and makes a system call only when needed.
 func TestBootClockAvoidsSystemCalls(t *testing.T) {
 	wall, mono, boot, asked := 50*365*24*time.Hour, time.Minute, time.Hour, 0
