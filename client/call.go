@@ -47,6 +47,7 @@ type call struct {
 	state          callState
 	redirects      uint8         // Moved replies so far
 	retried        bool          // an earlier attempt may have been executed
+	patient        bool          // a renewal that can wait for an announcement until its first attempt times out
 	signaled       bool          // done has been signaled
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
@@ -92,6 +93,11 @@ func (k *call) sendUntil() time.Duration {
 // the deadline of the whole operation.
 func (k *call) onTimer(now time.Duration) {
 	c := k.c
+	if k.patient {
+		k.patient = false
+		c.promptCalls++
+		poke(c.wakeDiscovery)
+	}
 	switch {
 	case k.state == waiting || k.state == queued:
 		if now < k.sendUntil() {
@@ -149,7 +155,7 @@ func (k *call) readOnly() bool {
 
 // isPrompt reports whether a leader answers the call at once, and a caller or a lease depends on that.
 func (k *call) isPrompt() bool {
-	return k.op != wire.OpAcquire && k.op != wire.OpHolders && k.selector.holder == 0
+	return k.op != wire.OpAcquire && k.op != wire.OpHolders && k.selector.holder == 0 && !k.patient
 }
 
 // settle ends a call, or the current attempt of an acquire. Requires c.mu.

@@ -64,6 +64,9 @@ type Client struct {
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
 	refilling     bool             // refillStandbys is running
 	sessionLostAt time.Duration    // when a session last ended
+	lostNode      uint64           // of that session
+	promotedAt    time.Duration    // when a session last began to carry calls
+	returnAt      time.Duration    // no dial starts before it; see noteSessionLost
 	growing       bool             // an additional session is being opened
 	growAt        time.Duration    // earliest time to open another one
 	locks         map[uint64]*Lock // held locks by token
@@ -161,7 +164,7 @@ func (c *Client) submit(k *call) {
 	c.openCalls++
 	if k.isPrompt() {
 		c.promptCalls++
-	} else if k.op != wire.OpQuery {
+	} else if k.op == wire.OpAcquire || k.op == wire.OpHolders {
 		c.lastWaitAt = k.start
 	}
 	first := k.sendUntil()
@@ -305,7 +308,7 @@ func (c *Client) removeSession(s *session) {
 			break
 		}
 	}
-	c.sessionLostAt = c.now()
+	c.noteSessionLost(s, c.now())
 	for _, t := range c.sessions {
 		if s.standby && t.quiet {
 			c.schedule(&t.timer, c.now()) // it may have relied on s for news

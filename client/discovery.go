@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -82,19 +83,22 @@ func (c *Client) recordFailure(address target, err error, now time.Duration) {
 	a.next = now + pause/2 + rand.N(pause/2)
 }
 
-// backOffOverload adds to the backoff after a handshake that ended with err after the time took. The pause grows with the
-// time that slow failures have cost, so the load on a node that sheds handshakes falls. A quick failure, as during an
-// election, costs the node little and adds nothing. Requires c.mu.
+// backOffOverload adds to the backoff after a handshake that found no leader, and ended with err after the time took. The
+// pause grows with the fleet, and with the time that slow failures have cost, so the load on a node that sheds handshakes
+// falls. A lone client's quick failure, as during an election, costs the node little and adds nothing. Requires c.mu.
 func (c *Client) backOffOverload(a *addr, err error, took time.Duration) {
-	if err == nil || took < slowFailure || isDialError(err) || isRejection(err) {
-		a.wasted = 0
-		return
+	pause, wasted := 2*c.spread, a.wasted
+	a.wasted = 0
+	switch moved, answered := errors.AsType[*movedError](err); {
+	case answered && moved.leader != "": // it may be a load balancer that also leads there
+		pause = c.spread / 2
+	case !answered && took >= slowFailure && !isDialError(err) && !isRejection(err):
+		pause += rand.N(wasted + 1)
+		a.wasted = min(2*wasted+took, time.Second+3*c.spread)
 	}
-	pause := rand.N(a.wasted + 1)
-	if a.next += pause; c.spread > 0 { // the fleet overloads the other nodes too
-		c.search.nextDial += pause
+	if pause > 0 {
+		a.next += min(pause, c.slack(c.now()))
 	}
-	a.wasted = min(2*a.wasted+took, time.Second+3*c.spread)
 }
 
 // resetBackoff records that address has answered a call as the leader. It resets the backoff of every
@@ -134,7 +138,7 @@ func (c *Client) addHint(moved *movedError, from target, now time.Duration) {
 	}
 	c.addrs[target{name: leader}].referral = referral
 	for t, a := range c.addrs {
-		if t.name == leader && (news || a.wasted == 0) {
+		if t.name == leader && (news || a.wasted == 0 && c.spread == 0) {
 			a.next = min(a.next, now+firstBackoff)
 		}
 	}
@@ -196,7 +200,7 @@ func (c *Client) discoverLeader() {
 		c.lock()
 		now := c.now()
 		if !c.needsLeader() {
-			c.search = search{ended: now}
+			c.search = search{}
 			cancel()
 			keepDialing := c.refilling
 			c.unlock()
@@ -256,7 +260,7 @@ func (c *Client) tryAddr(ctx, dials context.Context, address target, a *addr) {
 	}
 	now := c.now()
 	if a.dialing = false; ctx.Err() == nil {
-		c.search.nextDial = min(c.search.nextDial, now+jitter(2*c.spread))
+		c.search.nextDial = 0
 	}
 	switch {
 	case leads && ctx.Err() == nil && c.needsLeader():
@@ -274,14 +278,13 @@ func (c *Client) tryAddr(ctx, dials context.Context, address target, a *addr) {
 	case err == nil:
 		c.keepSpare(g, now)
 		c.recordFailure(address, g.moved, now)
+		c.backOffOverload(a, g.moved, now-a.dialedAt)
 		c.addHint(g.moved, address, now)
 		c.failIfHopeless()
 	default:
 		c.recordFailure(address, err, now)
-		c.failIfHopeless()
-	}
-	if ctx.Err() == nil {
 		c.backOffOverload(a, err, now-a.dialedAt)
+		c.failIfHopeless()
 	}
 	poke(c.wakeDiscovery)
 }

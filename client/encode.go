@@ -103,7 +103,7 @@ func (k *call) extend(req *wire.Request, wait, now time.Duration) {
 	case wire.OpAcquire:
 		req.Op, req.Limit, req.Value = wire.OpAcquireExt, k.acquire.limit, append(req.Text[len(req.Text):], k.acquire.value...)
 		if k.waitEnd > k.start {
-			req.WaitedMS = uint32(min(max(now-k.start, 0).Milliseconds(), math.MaxUint32))
+			req.WaitedMS = uint32(min(max(k.c.now()-k.start, 0).Milliseconds(), math.MaxUint32)) // a stale time would cost it places
 		}
 	case wire.OpKeep:
 		req.Op = wire.OpKeepExt

@@ -6,7 +6,6 @@ package client
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -73,9 +72,9 @@ func (s *session) closeAfter() (time.Duration, error) {
 // allowedSilence returns how long the session may be silent before it is pinged. Requires c.mu.
 func (s *session) allowedSilence() time.Duration {
 	switch {
-	case s.unheard || s.load > s.acquires+s.watches || !s.usable():
+	case s.unheard || s.load > s.acquires+s.watches && (s.c.promptCalls > 0 || s.c.spread == 0) || !s.usable():
 		return pingAfter
-	case slices.ContainsFunc(s.c.sessions, (*session).standsBy):
+	case s.c.hasStandby():
 		return idlePingAfter
 	}
 	return pingAfter + 2*s.c.spread

@@ -37,6 +37,7 @@ type Lock struct {
 	endedOnServer bool // the cluster has ended the grant, or a release is in flight
 	renews        bool
 	minimumDue    bool          // no renewal has extended the lease to holdUntil yet
+	overdueAt     time.Duration // of renewCall
 	inJeopardy    bool          // see Hooks.Jeopardy
 	runsFunc      bool          // a Do or Campaign function runs under it and may outlast it
 	timer                       // for renewal and expiry

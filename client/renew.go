@@ -17,7 +17,7 @@ func (l *Lock) arm() {
 		at = min(at, l.nextRenewal)
 	}
 	if l.renewCall != nil && !l.inJeopardy {
-		at = min(at, l.renewCall.start+attemptTimeoutFor(l.Lease()))
+		at = min(at, l.overdueAt)
 	}
 	if l.onNearExpiry != nil {
 		at = min(at, l.validUntil-warningLead(l.Lease()))
@@ -38,15 +38,26 @@ func (l *Lock) onTimer(now time.Duration) {
 		l.onNearExpiry = nil
 	}
 	if l.wantsRenewal() && now >= l.nextRenewal {
-		l.renewCall = l.newRenewCall(now, l.validUntil, l.onRenewalDone)
-		l.c.submit(l.renewCall)
+		l.startRenewal(now)
 	}
-	if l.renewCall != nil && !l.inJeopardy && now >= l.renewCall.start+attemptTimeoutFor(l.Lease()) {
+	if l.renewCall != nil && !l.inJeopardy && now >= l.overdueAt {
 		l.enterJeopardy(l.overdueError())
 	}
 	if l.state == held {
 		l.arm()
 	}
+}
+
+// startRenewal submits a background renewal. In a fleet it spends up to a third of the remaining lease on waiting for a
+// slow leader or for the announcement of the next one, because pings and probes from every holder would delay both.
+// Requires c.mu.
+func (l *Lock) startRenewal(now time.Duration) {
+	c, k := l.c, l.newRenewCall(now, l.validUntil, l.onRenewalDone)
+	if k.patient = c.spread > 0 && c.hasStandby(); k.patient {
+		k.attemptTimeout = max(k.attemptTimeout, min(2*c.spread, (l.validUntil-now)/3))
+	}
+	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
+	c.submit(k)
 }
 
 // overdueError explains why a renewal has no reply yet. Requires c.mu.

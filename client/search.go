@@ -4,7 +4,7 @@ package client
 // addresses at once. In a fleet, every pause grows with Client.spread, so that the load on the nodes does not.
 
 import (
-	"slices"
+	"math/rand/v2"
 	"time"
 )
 
@@ -21,19 +21,38 @@ const (
 
 // search is the state of one leader discovery. Guarded by Client.mu.
 type search struct {
-	running      bool // discoverLeader is running
-	began, ended time.Duration
-	listenUntil  time.Duration // a new leader has announced itself by then
-	nextDial     time.Duration // of any address
+	running     bool // discoverLeader is running
+	began       time.Duration
+	listenUntil time.Duration // a new leader has announced itself by then
+	nextDial    time.Duration // of any address
 }
 
 // searchDelay returns how much longer discovery only listens for an announcement. It does so if no caller expects a
 // prompt reply, as with a client that has been waiting for a key. Requires c.mu.
 func (c *Client) searchDelay(now time.Duration) time.Duration {
-	if c.promptCalls > 0 || c.search.began-c.lastWaitAt < recentCall || !slices.ContainsFunc(c.sessions, (*session).standsBy) {
+	if c.promptCalls > 0 || c.search.began-c.lastWaitAt < recentCall || !c.hasStandby() {
 		return 0
 	}
 	return c.search.listenUntil - now
+}
+
+// slack returns a third of the shortest time that a lease has left. A fleet's pauses stay within it, so that holders get
+// further attempts, and those with the least time get them first. Requires c.mu.
+func (c *Client) slack(now time.Duration) time.Duration {
+	left := MaxExtendedLease
+	for _, l := range c.locks {
+		left = min(left, l.validUntil-now)
+	}
+	return max(left, 0) / 3
+}
+
+// noteSessionLost delays the next dial by a random time if the sessions with all nodes have ended together, because the
+// whole fleet is then about to dial. Requires c.mu.
+func (c *Client) noteSessionLost(s *session, now time.Duration) {
+	if len(c.sessions) == 0 && now-c.sessionLostAt < c.spread && c.lostNode != 0 && s.term.node != c.lostNode {
+		c.returnAt = now + rand.N(2*min(3*c.spread, c.slack(now))+1)
+	}
+	c.sessionLostAt, c.lostNode = now, s.term.node
 }
 
 // probeStandbys asks the followers for the leader, and returns when to do so again. Requires c.mu.
@@ -66,7 +85,7 @@ func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration, 
 			best, due, ok = t, at, true
 		}
 	}
-	return best, max(due, c.search.nextDial), ok
+	return best, max(due, c.search.nextDial, c.returnAt), ok
 }
 
 // sparedUntil returns the time before which an open session makes dialing t pointless. A sole endpoint is not spared,
@@ -79,7 +98,7 @@ func (c *Client) sparedUntil(t target, a *addr) time.Duration {
 		return max(c.search.began, a.dialedAt) + deadTimeout + c.refillPause() // by then the name may lead to another node
 	}
 	for _, s := range c.sessions {
-		if (s.addr == t || s.subscribed && s.term.node == a.node) && s.suspected && s.spared {
+		if (s.addr == t || s.subscribed && s.term.node == a.node) && s.suspected && (s.spared || c.spread > 0) {
 			return s.suspectedAt + spareTime + 2*c.spread
 		}
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,6 +55,41 @@ func TestFleetDialsOneAddressAtATime(t *testing.T) {
 			t.Errorf("%d and %d attempts in a minute", a, b)
 		}
 	})
+}
+
+func TestFleetReturnsGraduallyAfterLosingAllNodes(t *testing.T) {
+	for _, nodes := range [][]string{{"a:1"}, {"a:1", "b:1"}} {
+		const clients = 60
+		early := 0
+		for range clients {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t, nodes...)
+				opening := w.opening()
+				var peers []*peer
+				for i, name := range nodes {
+					p := w.next(name)
+					p.reply(wire.Reply{Op: wire.OpView, Owner: p.expect(wire.OpPing).Owner, Epoch: 1, Node: uint64(i + 1), SpreadMS: 2000, Version: 2, Role: wire.RoleLeader * uint8(1-i)})
+					peers = append(peers, p)
+				}
+				peers[0].pong(peers[0].expect(wire.OpPing))
+				cl := <-opening
+				defer cl.Close()
+				synctest.Wait()
+				for _, p := range peers {
+					_ = p.conn.Close()
+				}
+				synctest.Wait()
+				cl.Submit("k", WithWait(time.Hour))
+				time.Sleep(3 * maxSpread)
+				if slices.ContainsFunc(nodes, func(name string) bool { return w.dialled(name) > 1 }) {
+					early++
+				}
+			})
+		}
+		if early == 0 || (early == clients) != (len(nodes) == 1) { // one lost session says nothing about the fleet
+			t.Errorf("after losing %v, %d of %d clients dialed in the first half of the period", nodes, early, clients)
+		}
+	}
 }
 
 // The leader's advertised address turns into a proxy that closes every connection, while an endpoint still leads to it.

@@ -51,7 +51,7 @@ type session struct {
 	term        term          // the epoch is the latest in which the node has led
 	standby     bool          // the node does not lead; see standby.go
 	probeAt     time.Duration // standby: earliest time of the next probe
-	unheard     bool          // a call was added since the last read
+	unheard     bool          // a recent acquire or watch was added since the last read
 	quiet       bool          // the timer is set for idlePingAfter
 	pingDue     bool
 	limit       error         // the cause of Busy replies, from the latest notice
@@ -89,7 +89,8 @@ func (s *session) add(k *call, now time.Duration) {
 	s.count(k, 1)
 	s.out = append(s.out, k)
 	s.added.Add(1)
-	if s.unheard = true; s.timer.pos == 0 || s.quiet {
+	s.unheard = s.unheard || now-s.c.lastWaitAt < recentCall
+	if s.timer.pos == 0 || s.quiet {
 		s.lastRead, s.quiet = now, false // no reply was outstanding until now
 		s.c.schedule(&s.timer, now+pingAfter)
 	}

@@ -36,6 +36,8 @@ func anySession(*session) bool { return true }
 // standsBy reports whether the session is a standby session on which an announcement can be expected.
 func (s *session) standsBy() bool { return s.standby && !s.suspected && !s.draining }
 
+func (c *Client) hasStandby() bool { return slices.ContainsFunc(c.sessions, (*session).standsBy) }
+
 // closeStandbys closes the standby sessions of all clusters but that of peer. Requires c.mu.
 func (c *Client) closeStandbys(peer identity) {
 	for _, s := range c.sessions {
@@ -106,7 +108,7 @@ func (s *session) promote(now time.Duration) {
 			alive++
 		}
 	}
-	s.standby, s.answered = false, false
+	s.standby, s.answered, c.promotedAt = false, false, now
 	for _, t := range c.sessions {
 		switch {
 		case t == s || t.standby || t.draining:
@@ -175,7 +177,7 @@ func (c *Client) refillStandbys() {
 		}
 		c.lock()
 		now := c.now()
-		if c.closed || c.search.running || now-c.search.ended < pause/2 {
+		if c.closed || c.search.running || now-c.promotedAt < pause/2 {
 			c.unlock()
 			continue
 		}

@@ -55,12 +55,52 @@ var fleetCases = []testCase{
 		c.sent(n, a)
 	}},
 	{"pacing:one-handshake-at-a-time", func(c *trial) {
-		f := c.waitingAtPair(spread(2000))
+		f := c.waitingAtPair(spread(1000))
 		f.next.Restart(silent)
 		f.old.Restart(silent)
 		c.await("a connection", func() bool { return f.count() > f.connections })
-		time.Sleep(2500 * time.Millisecond)
+		time.Sleep(1500 * time.Millisecond)
 		c.require(f.count() == f.connections+1, "%d handshakes at once", f.count()-f.connections)
+	}},
+	{"pacing:pauses-fit-the-lease", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		_, grant := c.hold(f.old, "held", 6000, 7)
+		f.next.Restart(full)
+		f.old.Restart(full)
+		before := len(f.old.Sessions())
+		sleepUntil(grant.At.Add(6 * time.Second))
+		attempts := len(f.old.Sessions()) - before
+		c.require(attempts >= 2 && attempts <= 10, "%d attempts at one node within the lease", attempts)
+	}},
+	{"pacing:renewal-waits-for-a-silent-leader", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		c.hold(f.old, "held", 9000, 7)
+		c.next(f.old, "K")
+		f.old.Set(silent)
+		before, keep := len(f.next.Requests("P")), c.next(f.old, "K")
+		c.await("a probe", func() bool { return len(f.next.Requests("P")) > before })
+		waited := f.next.Requests("P")[before].At.Sub(keep.At)
+		c.require(waited > 1200*time.Millisecond, "the renewal caused a probe after %v", waited)
+		f.next.Announce(term(2, 0xb), leader)
+		c.next(f.next, "K")
+	}},
+	{"pacing:renewal-ends-the-listening", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		c.hold(f.old, "held", 4000, 7)
+		c.next(f.old, "K")
+		settle()
+		f.next.Set(term(2, 0xb))
+		f.next.Set(leader)
+		f.old.Restart(full)
+		c.next(f.next, "K")
+	}},
+	{"overload:slow-renewal-needs-no-handshake", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		f.old.Set(func(c *script.Config) { c.Manual += "K" })
+		c.hold(f.old, "held", 6000, 7)
+		c.next(f.old, "K")
+		c.next(f.old, "K")
+		c.require(f.count() == f.connections, "a slow renewal caused %d new connections", f.count()-f.connections)
 	}},
 	{"refill:restarted-follower", func(c *trial) {
 		f := c.waitingAtPair()

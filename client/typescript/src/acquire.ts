@@ -99,9 +99,11 @@ export class Acquire {
         if (first && this.terms.waitMs > 0) throw this.#timeout();
         throw new UnavailableError(`${this.#name}: no leader took the request in time`);
       }
-      const session = cluster.session ?? await cluster.leader(this.#sendDeadline, this.signals, now() - this.#start < RECENT_CALL_MS);
+      const prompt = now() - this.#start < RECENT_CALL_MS;
+      const session = cluster.session ?? await cluster.leader(this.#sendDeadline, this.signals, prompt ? 0 : Infinity);
       this.#checkSupport(session);
       const exchange = session.sendAcquire((time) => this.#build(session, time), owner, this.#sendDeadline);
+      exchange.patient = !prompt;
       await until(exchange.settled, this.#sendDeadline, this.signals);
       session.withdraw(exchange);
       if (!exchange.outcome) await this.#awaitLateReply(exchange);

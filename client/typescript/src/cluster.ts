@@ -29,14 +29,14 @@ export class Cluster {
   readonly #waiters = new Set<() => void>();
   readonly #stop = new AbortController();
   #search?: Search;
-  #searchEnd = -Infinity;
+  #foundAt = -Infinity;
   /** The epoch in the latest announcement by a follower. */
   #announced = 0n;
   #refilling = false;
   #cancelTimer?: Cancel;
 
-  constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void) {
-    this.#sessions = new Sessions(config.observer, (session, view) => this.#changed(session, view));
+  constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void, leaseEnd: () => number) {
+    this.#sessions = new Sessions(config.observer, (session, view) => this.#changed(session, view), leaseEnd);
     for (const address of config.endpoints) this.#addHost(address, true);
   }
 
@@ -46,6 +46,16 @@ export class Cluster {
 
   get generation(): number {
     return this.#sessions.generation;
+  }
+
+  get inFleet(): boolean {
+    return this.#sessions.spreadMs > 0;
+  }
+
+  /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. */
+  patientUntil(deadline: number): number {
+    if (!this.inFleet || this.#sessions.standbys.length === 0) return 0;
+    return now() + Math.min(2 * this.#sessions.spreadMs, (deadline - now()) / 3);
   }
 
   /** Aborts when the cluster is closed, which ends all background work. */
@@ -59,13 +69,15 @@ export class Cluster {
   }
 
   /**
-   * Waits for a usable session. It throws at the deadline, when a signal aborts, or once every node has refused. Unless a
-   * caller expects a prompt reply, a client in a fleet first waits for the leader to announce itself.
+   * Waits for a usable session. It throws at the deadline, when a signal aborts, or once every node has refused. Before
+   * `promptAt`, a client in a fleet first waits for the leader to announce itself.
    */
-  async leader(deadline: number, signals: Signals, prompt = false): Promise<Session> {
+  async leader(deadline: number, signals: Signals, promptAt = Infinity): Promise<Session> {
     const all = [...signals, this.closed];
     let wake = (): void => undefined;
     const waiter = () => wake();
+    const prompt = now() >= promptAt;
+    const cancel = !prompt && promptAt < deadline ? at(promptAt, () => this.#poll(true)) : undefined;
     this.#waiters.add(waiter);
     try {
       for (let first = true; ; first = false) {
@@ -78,6 +90,7 @@ export class Cluster {
         }), deadline, all);
       }
     } finally {
+      cancel?.();
       this.#waiters.delete(waiter);
     }
   }
@@ -123,7 +136,6 @@ export class Cluster {
     this.#cancelTimer?.();
     this.#search.stop.abort();
     this.#search = undefined;
-    this.#searchEnd = now();
   }
 
   /** Dials the endpoints that have no session. This yields to a search, and to those of the rest of the fleet. */
@@ -133,7 +145,7 @@ export class Cluster {
       const pause = refillPause(this.#sessions.spreadMs);
       await sleep(jitter(pause), [this.closed]);
       if (this.closed.aborted) return;
-      if (this.#search || now() - this.#searchEnd < pause / 2) continue;
+      if (this.#search || now() - this.#foundAt < pause / 2) continue;
       // Rounds do not overlap, because a lookup or a TCP connect keeps the process alive while it lasts.
       await Promise.allSettled(this.#targets.map(async (target) => {
         if (!target.host.endpoint || target.dialing || now() < target.refillAt) return;
@@ -156,6 +168,7 @@ export class Cluster {
       this.#follow(session);
     }
     if (session.usable) {
+      this.#foundAt = now();
       for (const each of this.#targets) {
         each.wastedMs = 0;
         each.shortenBackoff();
@@ -187,22 +200,25 @@ export class Cluster {
       if (!session?.supervisor) session?.retire();
       target.outcome = { peer: handshake?.session?.peer, error };
       target.accepts = Boolean(handshake?.session?.routes.size);
-      this.#failed(target, error, !session && target.accepts);
+      this.#failed(target, error, session);
     } finally {
       cancel?.();
       target.dialing = false;
-      search?.dialEnded(target);
+      search?.dialEnded();
       this.#poll();
     }
   }
 
-  /** Backs off. Midway means that the connection was open, but the handshake did not end. */
-  #failed(target: Target, error: unknown, midway: boolean): void {
+  /** Backs off. There is a session if the handshake has ended. */
+  #failed(target: Target, error: unknown, session?: Session): void {
     const took = now() - target.dialedAt;
     const rejected = error instanceof RefusedError || error instanceof WrongClusterError;
-    const overloaded = midway && took >= SLOW_FAILURE_MS && !rejected;
+    const overloaded = !session && target.accepts && took >= SLOW_FAILURE_MS && !rejected;
     if (!overloaded) target.wastedMs = 0;
     target.backOff(this.#search && now() - this.#search.start > 2000 ? MAX_BACKOFF_MS : undefined);
+    // An address that names a leader may be a load balancer that also leads there.
+    const pause = this.#sessions.spreadMs * (session?.moved ? 0.5 : 2) + Math.random() * target.wastedMs;
+    if (this.#search) target.retryAt += this.#sessions.withinSlack(pause);
     if (overloaded) target.wastedMs = Math.min(2 * target.wastedMs + took, 1000 + 3 * this.#sessions.spreadMs);
     if (rejected) target.refillAt = now() + RECHECK_MS;
     if (!this.#search) return;
@@ -235,7 +251,7 @@ export class Cluster {
     const host = this.#learn(session);
     const news = this.#search?.noteLeader(host);
     for (const target of host?.targets ?? []) {
-      if (news || target.wastedMs === 0) target.shortenBackoff();
+      if (news || (target.wastedMs === 0 && !this.inFleet)) target.shortenBackoff();
     }
   }
 

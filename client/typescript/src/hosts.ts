@@ -69,7 +69,7 @@ export class Target {
     const time = now();
     if (time - this.#failedAt > 2000) this.#failures = 0;
     this.#failedAt = time;
-    this.retryAt = time + backoff(this.#failures++, maxMs) + Math.random() * this.wastedMs;
+    this.retryAt = time + backoff(this.#failures++, maxMs);
   }
 
   shortenBackoff(): void {

@@ -233,24 +233,25 @@ export class HeldLock implements Lock {
 
   #renewInBackground(): void {
     this.#renewAt = Infinity;
-    this.#renew().catch(() => {
+    this.#renew(this.#extended ? 0 : this.#runtime.cluster.patientUntil(this.#deadline)).catch(() => {
       this.#renewAt = now() + Math.min(this.#interval / 3, 1000);
       this.#arm();
     });
   }
 
-  async #renew(): Promise<void> {
+  async #renew(patientUntil = 0): Promise<void> {
     if (!this.held) throw this.#endedError();
     const extended = this.#extended;
     const rest = extended ? Math.min(Math.ceil((this.#holdUntil - now()) / 1000) * 1000, this.#terms.atLeastMs) : 0;
     const leaseMs = Math.max(this.#terms.leaseMs, rest);
     this.#renewals ??= new AbortController();
+    const overdueAt = Math.max(now() + renewalPatience(this.#terms.leaseMs), patientUntil);
     const cancelWatch = this.#runtime.observer.active
-      ? at(now() + renewalPatience(this.#terms.leaseMs), () => this.#endanger(new UnavailableError("a renewal is overdue")))
+      ? at(overdueAt, () => this.#endanger(new UnavailableError("a renewal is overdue")))
       : undefined;
     let start: number;
     try {
-      start = await keep(this.#runtime.cluster, this.#grant, leaseMs, this.#deadline, [this.#renewals.signal]);
+      start = await keep(this.#runtime.cluster, this.#grant, leaseMs, this.#deadline, [this.#renewals.signal], patientUntil);
     } catch (error) {
       this.#renewalError = error;
       if (error instanceof NotHeldError) this.lose(ENDED_BY_CLUSTER);

@@ -31,6 +31,8 @@ interface Call {
   mutates?: boolean;
   /** Whether the request waits for a key, or no caller waits for it. */
   background?: boolean;
+  /** Until then it is treated like a background request, and not repeated. */
+  patientUntil?: number;
   /** Throws if the request cannot be sent on the session. */
   check?: (session: Session) => void;
   build: (time: number, session: Session) => Request;
@@ -58,24 +60,27 @@ function findAnswer(attempts: Exchange[]): Answer | undefined {
 
 /** Sends a request, on other sessions if necessary, until it is answered. It throws for `E` and `B`. */
 export async function call(cluster: Cluster, c: Call): Promise<Answer> {
-  const { deadline, signals = [], patienceMs = 1000 } = c;
+  const { deadline, signals = [], patienceMs = 1000, patientUntil = 0 } = c;
+  const promptAt = c.background ? Infinity : patientUntil;
   let attempts: Exchange[] = [];
   let answer: Answer | undefined;
   try {
     while (!answer) {
       aborted(signals)?.throwIfAborted();
-      const session = cluster.session ?? await cluster.leader(deadline, signals, !c.background);
+      const session = cluster.session ?? await cluster.leader(deadline, signals, promptAt);
       if (attempts.length > 0 && findAnswer(attempts)) break;
       if (now() >= deadline) throw new UnavailableError("the leader did not answer in time");
       c.check?.(session);
       const attempt = session.send((time) => (time < deadline && !aborted(signals) ? c.build(time, session) : undefined));
+      attempt.patient = cluster.inFleet && now() < promptAt;
       attempts = [...attempts.filter(isOpen), attempt];
       const settled = attempts.length === 1 ? attempt.settled : Promise.race(attempts.filter((a) => !a.outcome).map((a) => a.settled));
-      await until(settled, Math.min(deadline, now() + patienceMs), signals);
+      await until(settled, Math.min(deadline, Math.max(now() + patienceMs, patientUntil)), signals);
       session.withdraw(attempt);
       answer = findAnswer(attempts);
       if (attempt.request?.op === "W") session.cancel(attempt);
-      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt();
+      // In a fleet, a handshake from each client would make a slow leader slower.
+      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt(cluster.inFleet ? now() : undefined);
     }
   } catch (cause) {
     if (!findAnswer(attempts)) {
@@ -132,11 +137,13 @@ export function renewalPatience(leaseMs: number): number {
 }
 
 /** Renews a grant, and resolves to the time from which the new lease counts. */
-export async function keep(cluster: Cluster, grant: GrantRef, leaseMs: number, deadline: number, signals: Signals): Promise<number> {
+export async function keep(
+  cluster: Cluster, grant: GrantRef, leaseMs: number, deadline: number, signals: Signals, patientUntil = 0,
+): Promise<number> {
   const { key, token } = grant;
   const name = () => `renew ${quote(key)}`;
   const { reply, sentAt } = await call(cluster, {
-    name, signals, deadline, mutates: true, patienceMs: renewalPatience(leaseMs),
+    name, signals, deadline, mutates: true, patienceMs: renewalPatience(leaseMs), patientUntil,
     check(session) {
       checkGeneration(grant, session);
       if (!session.peer && !isShort(leaseMs)) throw needsVersion2(`a lease of ${leaseMs} ms`);

@@ -42,7 +42,8 @@ export class Runtime {
 
   constructor(config: Config) {
     this.observer = config.observer;
-    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
+    const leaseEnd = () => [...this.locks].reduce((time, lock) => Math.min(time, lock.deadline), Infinity);
+    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)), leaseEnd);
   }
 
   /** Returns the signals that end a call: the caller's, and the one for closing the client. */

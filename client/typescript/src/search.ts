@@ -44,7 +44,7 @@ export class Search {
   /** Starts the probes and handshakes that are due, and returns when to look again. */
   advance(dial: (target: Target) => void): number {
     const time = now();
-    const { standbys, spreadMs } = this.sessions;
+    const { standbys, spreadMs, returnAt } = this.sessions;
     if (time < this.listenUntil && standbys.length > 0) return this.listenUntil;
     let next = time + MAX_BACKOFF_MS;
     const isDue = (due: number) => {
@@ -55,17 +55,15 @@ export class Search {
       if (isDue(session.probedAt < this.start ? session.heardAt + MIN_BACKOFF_MS : session.probedAt + this.#probePause)) session.ping();
     }
     for (const target of this.#candidates().sort((a, b) => a.retryAt - b.retryAt)) {
-      if (target.dialing || !isDue(Math.max(target.retryAt, this.#sparedUntil(target), this.#nextDial))) continue;
+      if (target.dialing || !isDue(Math.max(target.retryAt, this.#sparedUntil(target), this.#nextDial, returnAt))) continue;
       this.#nextDial = time + 10 * spreadMs; // or until this handshake ends
       dial(target);
     }
     return next;
   }
 
-  dialEnded({ wastedMs }: Target): void {
-    const { spreadMs } = this.sessions;
-    // A fleet that overloads one node overloads the others too.
-    if (spreadMs > 0) this.#nextDial = Math.min(this.#nextDial, now() + jitter(2 * spreadMs)) + Math.random() * wastedMs;
+  dialEnded(): void {
+    this.#nextDial = 0;
   }
 
   get #probePause(): number {

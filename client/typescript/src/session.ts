@@ -54,6 +54,8 @@ export interface Supervisor {
 export class Exchange {
   /** Set when the request is written. From then on it may have been sent. */
   request?: Request;
+  /** Whether no caller expects a prompt reply, so that it causes no ping. */
+  patient = false;
   sentAt = 0;
   outcome?: Outcome;
   settledAt = 0;
@@ -85,7 +87,7 @@ export class Session {
   refusalCode?: number;
   /** Whether the node has left a ping or a request unanswered for too long. */
   suspect = false;
-  /** Since when the node has been suspect, if that is only because of a late pong. */
+  /** Since when the node has been suspect, if its address is to be left alone for a while. */
   silentSince?: number;
   term: Term = { epoch: 0n, node: 0n };
   /** The leader's address or "", unless this node leads. */
@@ -271,12 +273,12 @@ export class Session {
       }
       exchange.owner ||= owners.pop() as bigint;
       exchange.sentAt = time;
+      if (!this.#unheard && (!exchange.patient || this.#pending.size === 0)) this.#busySince = time;
+      this.#unheard ||= !exchange.patient;
       this.#pending.set(exchange.owner, exchange);
       frames.push(encode(exchange.request, exchange.owner));
     }
     if (!frames[0]) return;
-    if (!this.#unheard) this.#busySince = time;
-    this.#unheard = true;
     this.#stream.write(frames.length === 1 ? frames[0] : Buffer.concat(frames));
     if (this.supervisor && !this.#cancelCheck) this.#scheduleCheck(time + MIN_PATIENCE_MS);
   }
@@ -337,8 +339,8 @@ export class Session {
 
   get #allowedSilence(): number {
     if (this.#unheard || !this.usable || !this.supervisor) return PING_AFTER_MS;
-    for (const { request } of this.#pending.values()) {
-      if (request && !"AXW".includes(request.op)) return PING_AFTER_MS;
+    for (const { request, patient } of this.#pending.values()) {
+      if (request && !patient && !"AXW".includes(request.op)) return PING_AFTER_MS;
     }
     return this.supervisor.idleSilenceMs;
   }

@@ -22,10 +22,15 @@ export class Sessions implements Supervisor {
   latest?: Session;
   /** How long the nodes take to announce a leader. It is 0 unless they have hundreds of clients. */
   spreadMs = 0;
+  /** No search dials before it. */
+  returnAt = 0;
   #open: Session[] = [];
   #lostAt = -Infinity;
+  #lostNode = 0n;
 
-  constructor(private readonly observer: Observer, private readonly onChange: Supervisor["changed"]) {}
+  constructor(
+    private readonly observer: Observer, private readonly onChange: Supervisor["changed"], private readonly leaseEnd: () => number,
+  ) {}
 
   /** The session with the leader, if there is a usable one. */
   get leader(): Session | undefined {
@@ -48,6 +53,11 @@ export class Sessions implements Supervisor {
 
   get idleSilenceMs(): number {
     return this.standbys.length > 0 ? IDLE_PING_AFTER_MS : PING_AFTER_MS + 2 * this.spreadMs;
+  }
+
+  /** Limits a pause to a third of the shortest time that a lease has left. */
+  withinSlack(pauseMs: number): number {
+    return pauseMs && Math.min(pauseMs, Math.max(this.leaseEnd() - now(), 0) / 3);
   }
 
   /** Uses a connection to a leader whose identity was accepted. */
@@ -80,7 +90,11 @@ export class Sessions implements Supervisor {
     const { error, moved } = session;
     if (error) {
       this.#open = this.#open.filter((other) => other !== session);
+      if (this.#open.length === 0 && now() - this.#lostAt < this.spreadMs && session.term.node !== this.#lostNode) {
+        this.returnAt = now() + Math.random() * 2 * this.withinSlack(3 * this.spreadMs); // the whole fleet is about to dial
+      }
       this.#lostAt = now();
+      this.#lostNode = session.term.node;
     }
     if (view?.op === "V") {
       if (view.leads && view.owner === STANDBY_OWNER && now() - this.#lostAt > SPREAD_MEMORY_MS) this.spreadMs = 0;

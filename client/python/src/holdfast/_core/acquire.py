@@ -133,11 +133,12 @@ class Acquire:
                 raise Unavailable("no leader took the request in time")
             raise Timeout(f"not granted within {spec.wait:g} s")
         while True:
+            prompt = engine.now() - self.began < RECENT_CALL
             link = yield from engine.session(self.send_by, fresh=self.send_by - engine.now() > SHORT_WAIT,
-                                             prompt=engine.now() - self.began < RECENT_CALL)
+                                             prompt_at=-math.inf if prompt else math.inf)
             owner = owner or new_owner()  # only now, or a memory image of a waiting call would repeat it
             frame, wait = self._frame(link, key, owner, again)
-            if (request := link.send(owner, frame, droppable=True)) is None:
+            if (request := link.send(owner, frame, droppable=True, patient=not prompt)) is None:
                 continue
             generation = engine.generation
             yield from self._await(request)
@@ -290,7 +291,7 @@ class Orphans:
                 return wire.encode(b"Q", owner, text=self.key)
 
             until = engine.now() + max(TRANSPORT_TIMEOUT, self.spec.lease)
-            reply, _, _ = yield from engine.call(build, until, prompt=False)
+            reply, _, _ = yield from engine.call(build, until, patience=math.inf)
             token, owner = reply.fields[:2]
             if token and owner in self.owners:
                 found = True

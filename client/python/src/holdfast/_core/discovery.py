@@ -1,6 +1,7 @@
 """Finds the leader, checks its cluster identity, and opens standby sessions (PROTOCOL.md, sections 15 and 20)."""
 
 import math
+import random
 from collections.abc import Callable
 from logging import DEBUG, WARNING
 
@@ -28,7 +29,7 @@ class Discovery:
         self._on_renamed = on_renamed
         self._search: Search | None = None
         self._task: Task[None] | None = None  # of the latest search
-        self._searched_at = -math.inf  # when it ended
+        self._found_at = -math.inf  # when a leader last identified itself
         self._announced = 0  # the epoch in the latest announcement by a follower
         self._refilling = False
         sessions.on_view, sessions.on_overdue = self._viewed, self.search
@@ -62,7 +63,7 @@ class Discovery:
                     continue
                 due = min(due, search.probe())
             yield min(due, now + 0.05)
-        self._search, self._searched_at = None, self.scheduler.now()
+        self._search = None
 
     def _refill(self) -> Steps[None]:
         """Dial the endpoints that have no session. This yields to a search, and to those of the rest of the fleet."""
@@ -71,7 +72,7 @@ class Discovery:
             pause = refill_pause(sessions.spread)
             yield from scheduler.sleep(scheduler.now() + jitter(pause))
             now = scheduler.now()
-            if sessions.closed or self._search or now - self._searched_at < pause / 2:
+            if sessions.closed or self._search or now - self._found_at < pause / 2:
                 continue
             covered = {route for link in sessions.open if not link.retired for route in link.routes}
             for a in self.addresses.values():
@@ -113,7 +114,7 @@ class Discovery:
     def _follow(self, link: Link) -> None:
         target = self._learn(link)
         news = self._search and self._search.note_leader(target)
-        if target and target.name != link.address and (news or not target.wasted):
+        if target and target.name != link.address and (news or not (target.wasted or self.sessions.spread)):
             target.next_at = min(target.next_at, target.tried_at + MIN_BACKOFF)
 
     def _learn(self, link: Link) -> Address | None:
@@ -156,11 +157,11 @@ class Discovery:
             if not link:
                 self._record(address, Identity())
                 address.accepts = bool(handshake.link and handshake.link.routes)
-            self._failed(address, error, not link and address.accepts)
+            self._failed(address, error, link)
         finally:
             address.dialing = False
             if self._search:
-                self._search.dial_ended(address)
+                self._search.dial_ended()
             if handshake.link and handshake.link.resolved:
                 address.routes = handshake.link.resolved
             self._wake()
@@ -169,16 +170,19 @@ class Discovery:
     def _record(address: Address, peer: Identity) -> None:
         address.tried, address.seen = True, peer if address.endpoint else Identity()
 
-    def _failed(self, address: Address, error: Error, midway: bool) -> None:
-        """Back off. Midway means that the connection was open, but the handshake did not end."""
+    def _failed(self, address: Address, error: Error, link: Link | None) -> None:
+        """Back off. There is a link if the handshake has ended."""
         now, rejected = self.scheduler.now(), isinstance(error, _REJECTIONS)
         if str(error) != str(address.error):
             self.scheduler.log(DEBUG, "no leader at %s: %s", address.name, str(error))
         address.error, took = error, now - address.dialed_at
-        overloaded = midway and took >= SLOW_FAILURE and not rejected
+        overloaded = not link and address.accepts and took >= SLOW_FAILURE and not rejected
         if not overloaded:
             address.wasted = 0
         address.back_off(now, self._search is not None and now - self._search.began > 2)
+        if self._search:  # an address that names a leader may be a load balancer that also leads there
+            pause = self.sessions.spread * (0.5 if link and link.moved else 2) + random.uniform(0, address.wasted)
+            address.next_at += self.sessions.within_slack(pause)
         if overloaded:
             address.wasted = min(2 * address.wasted + took, 1 + 3 * self.sessions.spread)
         if rejected:
@@ -212,6 +216,7 @@ class Discovery:
             raise _not_leader(link)
 
     def _found(self, leader: Link) -> None:
+        self._found_at = self.scheduler.now()
         for address in self.addresses.values():
             address.failures, address.wasted = 0, 0
             address.next_at = min(address.next_at, address.tried_at + MIN_BACKOFF)

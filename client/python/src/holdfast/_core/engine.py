@@ -33,7 +33,7 @@ class Engine(Scheduler):
     def __init__(self, config: Config, network: Network, now: Callable[[], float]) -> None:
         super().__init__(now)
         self.config = config
-        self.sessions = Sessions(self, network)
+        self.sessions = Sessions(self, network, lambda: min((x.valid_until for x in self.leases), default=math.inf))
         self.discovery = Discovery(config, self.sessions, self._renamed)
         self.leases: set["Lease"] = set()
         self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
@@ -65,7 +65,7 @@ class Engine(Scheduler):
         for lease in list(self.leases):
             lease.lose(reason)
 
-    def session(self, until: float, *, prompt: bool, fresh: bool = False) -> Steps[Link]:
+    def session(self, until: float, *, prompt_at: float, fresh: bool = False) -> Steps[Link]:
         """Wait for a session with the leader. A fresh one has had a reply within the last second."""
         task, sessions = self.task, self.sessions
         try:
@@ -84,22 +84,24 @@ class Engine(Scheduler):
                 if error := sessions.waiters.setdefault(task, None):
                     raise error
                 if sessions.needs_leader():
-                    self.discovery.search(prompt)
-                yield until
+                    self.discovery.search(now >= prompt_at)
+                yield prompt_at if now < prompt_at < until else until
         finally:
             sessions.waiters.pop(task, None)
 
     def call(self, build: Callable[[Link, int], bytes], until: float, *, timeout: float = 1.0,
-             generation: int | None = None, prompt: bool = True) -> Steps[tuple[wire.Reply, float, bool]]:
-        """Repeat a request until it is answered, on another session after each timeout.
+             generation: int | None = None, patience: float = 0) -> Steps[tuple[wire.Reply, float, bool]]:
+        """Repeat a request after each timeout until it is answered.
 
+        No caller expects a reply within `patience`, which is infinite for a watch or a clean-up.
         Return the reply, when its request was sent, and whether another attempt may have been executed.
         """
         sent: list[Request] = []
+        prompt_at = self.now() + patience if patience else -math.inf
         try:
             while True:
                 try:
-                    link = yield from self.session(until, prompt=prompt)
+                    link = yield from self.session(until, prompt_at=prompt_at)
                 except Error:
                     while self.polled_at < until <= self.now() and any(request.waiting for request in sent):
                         yield until
@@ -110,18 +112,23 @@ class Engine(Scheduler):
                     return answer
                 if generation not in (None, self.generation):
                     raise NotHeld("the token belongs to a cluster that has been replaced")
-                owner = new_owner()
-                if (request := link.send(owner, build(link, owner))) is None:
+                owner, patient = new_owner(), self.sessions.spread > 0 and self.now() < prompt_at
+                if (request := link.send(owner, build(link, owner), patient=patient)) is None:
                     continue
                 sent.append(request)
                 retry_at = min(request.sent_at + timeout, until)
+                if retry_at < prompt_at < until:
+                    retry_at = prompt_at
                 while request.waiting and self.polled_at < retry_at and not self.task.cancelled:
                     yield retry_at
                     if answer := _answer(sent):
                         return answer
                 if request.waiting and not self.task.cancelled:
-                    self.log(DEBUG, "no reply from %s, retrying on another session", link.address)
-                    link.retire()
+                    self.log(DEBUG, "no reply from %s, retrying", link.address)
+                    if self.sessions.spread:  # a handshake from each client would make a slow leader slower
+                        link.ping()
+                    else:
+                        link.retire()
         except Unavailable as error:
             if any(r.reply is None and r.op in b"RDKL" for r in sent):
                 raise Indeterminate(f"the request was sent but not answered: {error}") from None

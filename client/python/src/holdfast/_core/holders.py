@@ -1,6 +1,7 @@
 """Listing and watching the holders of a key (PROTOCOL.md, section 12)."""
 
 import random
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 from logging import DEBUG, WARNING
@@ -41,7 +42,7 @@ def _page(engine: Engine, key: bytes, known: int, after: int) -> Steps[wire.Repl
         return wire.encode(b"W", wait * 1000, owner, known, after, text=key)
 
     until = engine.now() + wait + TRANSPORT_TIMEOUT
-    reply, _, _ = yield from engine.call(build, until, timeout=wait + 2, prompt=not wait)
+    reply, _, _ = yield from engine.call(build, until, timeout=wait + 2, patience=math.inf if wait else 0)
     if reply.op == "B":
         raise Busy(reply.text or "the server has too many watchers, try again later")
     if reply.op == "T":

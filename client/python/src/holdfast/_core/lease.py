@@ -17,7 +17,8 @@ def usable(lease: int) -> float:
     return lease - min(lease / 10, 0.5 + max(lease - wire.MAX_SECONDS_V1, 0) / 1000)
 
 
-def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, generation: int) -> Steps[float]:
+def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, generation: int,
+          patience: float = 0) -> Steps[float]:
     """Renew a grant, and return the time from which the new lease counts."""
     def build(link: Link, owner: int) -> bytes:
         if lease <= wire.MAX_SECONDS_V1:
@@ -25,7 +26,8 @@ def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, gene
         require_version2(link, "a lease over 255 s")
         return wire.encode(b"L", lease * 1000, owner, token, text=key)
 
-    reply, sent_at, _ = yield from engine.call(build, until, timeout=min(lease / 6, 1), generation=generation)
+    reply, sent_at, _ = yield from engine.call(build, until, timeout=min(lease / 6, 1), generation=generation,
+                                               patience=patience)
     if reply.op == "N":
         raise NotHeld(f"token {token} does not hold {key.decode()!r}")
     return sent_at
@@ -126,12 +128,12 @@ class Lease:
             for listener in self.listeners[:]:
                 listener()
 
-    def renew(self, length: int, until: float, once: int = 0) -> Steps[None]:
+    def renew(self, length: int, until: float, once: int = 0, patience: float = 0) -> Steps[None]:
         """Renew with this length from now on. `once` is a greater length for this renewal only."""
         asked = max(length, once)
         if not self.failure() and not self.released:
             try:
-                sent_at = yield from renew(self.engine, self.key, self.token, asked, until, self.generation)
+                sent_at = yield from renew(self.engine, self.key, self.token, asked, until, self.generation, patience)
             except NotHeld:
                 self.lose("the cluster no longer knows its token; it has expired, or was released or broken")
             else:
@@ -178,13 +180,17 @@ class Lease:
                 self._report_leak()
                 yield min(renew_at, self.valid_until, engine.now() + 1)
                 continue
-            patience = min(self.length / 6, 1)
-            watcher = engine.start(Task(self._watch_renewal(patience), daemon=True))
+            timeout = min(self.length / 6, 1)
+            patience = engine.sessions.renewal_patience(self.valid_until - engine.now())
+            watcher = engine.start(Task(self._watch_renewal(max(timeout, patience)), daemon=True))
             try:
-                yield from self._extend(self.extending) if self.extending else self.renew(self.length, self.valid_until)
+                if self.extending:
+                    yield from self._extend(self.extending)
+                else:
+                    yield from self.renew(self.length, self.valid_until, patience=patience)
             except Error as error:
                 self._endanger(error)
-                yield from engine.sleep(min(engine.now() + patience, self.valid_until))
+                yield from engine.sleep(min(engine.now() + timeout, self.valid_until))
             engine.cancel(watcher)
         if self._reason:
             self.lose(self._reason)

@@ -72,6 +72,7 @@ class Request:
     task: Task[Any]
     sent_at: float
     reply: wire.Reply | None = None
+    patient: bool = False  # in a fleet, no caller expects a prompt reply to it, so it causes no ping
 
     @property
     def waiting(self) -> bool:
@@ -120,15 +121,15 @@ class Link:
         self.on_view: Callable[[wire.Reply], object] = lambda _: None  # a V, or an M from the leader
         self._decoder = wire.Decoder()
 
-    def expect(self, op: int, owner: int, sent_at: float) -> Request:
-        if not self.unheard or not self.pending:
-            self.unheard, self.busy_at = True, sent_at
-        request = self.pending[owner] = Request(self, op, owner, self.scheduler.task, sent_at)
+    def expect(self, op: int, owner: int, sent_at: float, patient: bool = False) -> Request:
+        if not (self.unheard or patient) or not self.pending:
+            self.unheard, self.busy_at = not patient, sent_at
+        request = self.pending[owner] = Request(self, op, owner, self.scheduler.task, sent_at, None, patient)
         return request
 
-    def send(self, owner: int, frame: bytes, droppable: bool = False) -> Request | None:
+    def send(self, owner: int, frame: bytes, droppable: bool = False, patient: bool = False) -> Request | None:
         """Return the request, or None if it is definitely unsent."""
-        request = self.expect(frame[0], owner, self.scheduler.now())
+        request = self.expect(frame[0], owner, self.scheduler.now(), patient)
         if self.network.write(self, frame, droppable):
             return request
         self.pending.pop(owner, None)

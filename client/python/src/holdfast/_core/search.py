@@ -51,7 +51,7 @@ class Address:
         pause = MAX_BACKOFF if slow else min(MIN_BACKOFF * 2 ** min(self.failures, 3), 0.1)
         self.failures += 1
         self.tried_at = now
-        self.next_at = now + max(MIN_BACKOFF, random.uniform(pause / 2, pause)) + random.uniform(0, self.wasted)
+        self.next_at = now + max(MIN_BACKOFF, random.uniform(pause / 2, pause))
 
 
 class Search:
@@ -77,9 +77,8 @@ class Search:
     def dial_began(self) -> None:
         self._next_dial = self.now() + 10 * self.sessions.spread  # or until this handshake ends
 
-    def dial_ended(self, address: Address) -> None:
-        if spread := self.sessions.spread:  # a fleet that overloads one node overloads the others too
-            self._next_dial = min(self._next_dial, self.now() + jitter(2 * spread)) + random.uniform(0, address.wasted)
+    def dial_ended(self) -> None:
+        self._next_dial = -math.inf
 
     def _probe_pause(self) -> float:
         return MAX_BACKOFF + 2 * self.sessions.spread
@@ -100,7 +99,7 @@ class Search:
         named = self._named
         candidates = [named] if named and self._has_priority(named) else self.addresses.values()
         best = min((address for address in candidates if not address.dialing), key=self._due, default=None)
-        return max(self._due(best), self._next_dial) if best else math.inf, best
+        return max(self._due(best), self._next_dial, self.sessions.return_at) if best else math.inf, best
 
     def _due(self, address: Address) -> float:
         spared = self.spared(address)

@@ -1,6 +1,7 @@
 """The open sessions: the one with the leader, the standby sessions, and their health checks."""
 
 import math
+import random
 from collections.abc import Callable
 from functools import partial
 from logging import DEBUG
@@ -21,7 +22,7 @@ SPREAD_MEMORY = 60.0  # after a session has ended, because a restarted node has 
 
 
 class Sessions:
-    def __init__(self, scheduler: Scheduler, network: Network) -> None:
+    def __init__(self, scheduler: Scheduler, network: Network, lease_end: Callable[[], float]) -> None:
         self.scheduler = scheduler
         self.network = network
         self.cluster = Identity()  # the latest accepted one with an ID
@@ -34,7 +35,9 @@ class Sessions:
         self.on_disconnected: Callable[[str, Error], object] = lambda *_: None
         self.on_view: Callable[[Link, wire.Reply], object] = lambda *_: None
         self.on_overdue: Callable[[bool], object] = lambda prompt: None
-        self._lost_at = -math.inf
+        self.return_at = -math.inf  # no search dials before it
+        self._lease_end = lease_end  # the earliest one
+        self._lost_at, self._lost_node = -math.inf, 0
         self._dialed: set[Link] = set()
 
     def dial(self, address: str, skip: set[str]) -> Link:
@@ -60,6 +63,14 @@ class Sessions:
     def standbys(self) -> list[Link]:
         """Return the sessions on which an announcement can be expected."""
         return [link for link in self.open if not (link.promoted or link.retired or link.suspect())]
+
+    def within_slack(self, pause: float) -> float:
+        """Limit a pause to a third of the shortest time that a lease has left."""
+        return pause and min(pause, max(self._lease_end() - self.scheduler.now(), 0) / 3)
+
+    def renewal_patience(self, left: float) -> float:
+        """Return how long a background renewal waits for a slow leader, or for the announcement of the next one."""
+        return min(2 * self.spread, left / 3) if self.spread and self.standbys() else 0
 
     def needs_leader(self) -> bool:
         if link := self.leader():
@@ -97,7 +108,10 @@ class Sessions:
 
     def _ended(self, link: Link, why: Error) -> None:
         self.open.remove(link)
-        self._lost_at = self.scheduler.now()
+        now = self.scheduler.now()
+        if not self.open and now - self._lost_at < self.spread and link.term.node != self._lost_node:
+            self.return_at = now + random.uniform(0, 2 * self.within_slack(3 * self.spread))  # the whole fleet dials
+        self._lost_at, self._lost_node = now, link.term.node
         self._demote(link, why)
 
     def _viewed(self, link: Link, reply: wire.Reply) -> None:
@@ -143,7 +157,8 @@ class Sessions:
             self.on_disconnected(link.address, why)
 
     def _allowed_silence(self, link: Link) -> float:
-        if link.unheard or link is not self.leader() or any(r.op not in wire.WAITING for r in link.pending.values()):
+        waits = (request.patient or request.op in wire.WAITING for request in link.pending.values())
+        if link.unheard or link is not self.leader() or not all(waits):
             return PING_AFTER
         return IDLE_PING_AFTER if self.standbys() else PING_AFTER + 2 * self.spread
 

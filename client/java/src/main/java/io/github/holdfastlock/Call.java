@@ -6,12 +6,14 @@ import static io.github.holdfastlock.Clock.SECOND;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Repeats a request that is safe to repeat until it is answered, on another session after each timeout. */
+/** Repeats a request that is safe to repeat after each timeout, until it is answered. */
 final class Call extends Job<Link.Request> {
     private static final int ANY_GENERATION = -1;
 
     /** Whether the request waits for a key, or no caller waits for it. */
     boolean background;
+    /** Until then it is treated like a background request, and not repeated. */
+    long patientUntil = Clock.PAST;
 
     private final Encoder encoder;
     private long until;
@@ -80,18 +82,26 @@ final class Call extends Job<Link.Request> {
             if (!timedOut(retryAt())) {
                 return;
             }
-            latest.link().retire();
+            if (engine.sessions.spread > 0) { // a handshake from each client would make a slow leader slower
+                latest.link().ping();
+            } else {
+                latest.link().retire();
+            }
         }
         latest = null;
-        Link link = engine.session(this, until, false, !background);
+        boolean patient = Clock.now() < patientUntil;
+        Link link = engine.session(this, until, false, !background && !patient);
         if (link != null) {
             if (generation != ANY_GENERATION && generation != engine.generation) {
                 throw new NotHeldException("the token belongs to a cluster that has been replaced");
             }
             long owner = engine.requestOwner();
-            latest = link.send(this, owner, encoder.encode(link, owner));
+            latest = link.send(this, owner, encoder.encode(link, owner),
+                    patient || background && engine.sessions.spread > 0);
             sent.add(latest);
             sleepUntil(retryAt());
+        } else if (patient) {
+            sleepUntil(patientUntil);
         }
     }
 
@@ -104,7 +114,7 @@ final class Call extends Job<Link.Request> {
     }
 
     private long retryAt() {
-        return Math.min(latest.sentAt + timeout, until);
+        return Math.min(Math.max(latest.sentAt + timeout, patientUntil), until);
     }
 
     private void answered(Link.Request request) {

@@ -80,10 +80,11 @@ final class Claim extends Job<Grant> {
             throw sentBefore ? timeout() : new LockTimeoutException("the wait of " + Text.duration(options.waitNanos())
                     + " ended before the request was sent; lengthen it, or use tryLock");
         }
-        Link link = engine.session(this, call.sendBy, call.sendBy - now > SHORT_WAIT, now - began < Search.RECENT_CALL);
+        boolean prompt = now - began < Search.RECENT_CALL;
+        Link link = engine.session(this, call.sendBy, call.sendBy - now > SHORT_WAIT, prompt);
         if (link != null) {
             owner = owner != 0 ? owner : engine.owners.next();
-            request = link.send(this, owner, encode(link));
+            request = link.send(this, owner, encode(link), !prompt);
             link.flushBy(call.sendBy);
             generation = engine.generation;
             sentBefore = true;

@@ -80,8 +80,7 @@ final class Dialer extends Task {
         triedAt = Clock.now();
         boolean slow = triedAt - engine.discovery.search.began > 2 * SECOND;
         long pause = slow ? MAX_BACKOFF : Math.min(MIN_BACKOFF << Math.min(failures, 3), 100 * MILLI);
-        nextAt = triedAt + Math.max(MIN_BACKOFF, Clock.jitter(pause))
-                + ThreadLocalRandom.current().nextLong(wasted + 1);
+        nextAt = triedAt + Math.max(MIN_BACKOFF, Clock.jitter(pause));
         failures++;
     }
 
@@ -240,15 +239,25 @@ final class Dialer extends Task {
         if (error != null) {
             discovery.follow(link);
             backOff();
+            extendBackoff();
         }
         finish();
+    }
+
+    /** Adds the pause of a fleet. An address that names a leader may be a load balancer that also leads there. */
+    private void extendBackoff() {
+        if (engine.discovery.search.running()) {
+            long spread = engine.sessions.spread;
+            long pause = link.moved == null || link.moved.isEmpty() ? 2 * spread : spread / 2;
+            nextAt += engine.sessions.withinSlack(pause + ThreadLocalRandom.current().nextLong(wasted + 1));
+        }
     }
 
     private void finish() {
         routes = link.resolved().isEmpty() ? routes : link.resolved();
         accepts = link.accepted();
         link = null;
-        engine.discovery.search.dialEnded(this);
+        engine.discovery.search.dialEnded();
     }
 
     /** Reports whether the latest attempt has failed in a way that waiting does not cure. */
@@ -278,6 +287,7 @@ final class Dialer extends Task {
         shed = overloaded && took < engine.config.connectTimeout();
         wasted = overloaded ? wasted : 0;
         backOff();
+        extendBackoff();
         wasted = overloaded ? Math.min(2 * wasted + took, SECOND + 3 * engine.sessions.spread) : 0;
         refillAt = rejected() ? triedAt + Refill.RECHECK_AFTER : refillAt;
         finish();

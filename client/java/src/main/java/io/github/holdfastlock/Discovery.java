@@ -96,7 +96,8 @@ final class Discovery {
     void follow(Link link) {
         Dialer target = link.moved.isEmpty() ? null : learn(link);
         boolean news = search.noteLeader(target);
-        if (target != null && !target.address.equals(link.address) && (news || target.wasted == 0)) {
+        if (target != null && !target.address.equals(link.address)
+                && (news || target.wasted == 0 && engine.sessions.spread == 0)) {
             target.shortenBackoff();
         }
     }

@@ -217,8 +217,10 @@ final class Hold extends Task {
         }
         long minimum = grant.requested ? Clock.ceil(takenUntil - now, SECOND) : 0;
         grant.keepSeconds = Math.max(options.leaseSeconds(), minimum);
-        grant.keep = Call.keep(engine, grant, grant.keepSeconds, grant.validUntil).started(this::wake);
-        grant.overdueAt = now + patience();
+        Call keep = Call.keep(engine, grant, grant.keepSeconds, grant.validUntil);
+        keep.patientUntil = grant.requested ? PAST : now + engine.sessions.renewalPatience(grant.validUntil - now);
+        grant.keep = keep.started(this::wake);
+        grant.overdueAt = Math.max(now + patience(), keep.patientUntil);
         return grant.overdueAt;
     }
 

@@ -75,6 +75,7 @@ final class Link {
         final long sentAt = Clock.now();
         final Term sentTo = term;
         Wire.Reply reply;
+        private boolean patient;
         private final Task task;
 
         private Request(char op, long owner, Task task) {
@@ -178,9 +179,10 @@ final class Link {
         return false;
     }
 
-    /** Reports whether the node has been heard since the latest request, and all of them wait for keys. */
+    /** Reports whether the node has been heard since the latest request, and all of them can wait. */
     boolean onlyWaits() {
-        return !unheard && pending.values().stream().allMatch(request -> "AXW".indexOf(request.op) >= 0);
+        return !unheard && pending.values().stream()
+                .allMatch(request -> request.patient || "AXW".indexOf(request.op) >= 0);
     }
 
     void requireVersion2(String feature) {
@@ -192,10 +194,16 @@ final class Link {
 
     /** Sends a request, and wakes the task when it is answered or the link is closed. */
     Request send(Task task, long owner, Wire.Frame frame) {
+        return send(task, owner, frame, false);
+    }
+
+    /** No caller expects a prompt reply to a patient request, so it causes no ping. */
+    Request send(Task task, long owner, Wire.Frame frame, boolean patient) {
         ByteBuffer bytes = frame.finish();
         var request = new Request((char) bytes.get(0), owner, task);
-        if (!unheard || pending.isEmpty()) {
-            unheard = true;
+        request.patient = patient;
+        if (!unheard && !patient || pending.isEmpty()) {
+            unheard = !patient;
             busySince = request.sentAt;
         }
         pending.put(owner, request);

@@ -12,7 +12,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.ThreadLocalRandom;
 
 /**
  * Probes the standby sessions and dials the other addresses while the engine needs a leader (search, pacing). A lone
@@ -27,7 +26,6 @@ final class Search extends Task {
     private static final long ANNOUNCE_TIMEOUT = SECOND;
 
     long began = NEVER;
-    long ended = PAST;
     /** The epoch in the latest announcement by a follower. */
     long announced;
 
@@ -75,11 +73,8 @@ final class Search extends Task {
         return news;
     }
 
-    void dialEnded(Dialer dialer) {
-        if (sessions.spread > 0) { // a fleet that overloads one node overloads the others too
-            nextDial = Math.min(nextDial, Clock.now() + Clock.around(2 * sessions.spread))
-                    + ThreadLocalRandom.current().nextLong(dialer.wasted + 1);
-        }
+    void dialEnded() {
+        nextDial = PAST;
         wake();
     }
 
@@ -93,7 +88,6 @@ final class Search extends Task {
             sleepUntil(Math.min(listening ? listenUntil : Math.min(probe(now), dial(now)), now + 50 * MILLI));
         } else if (running()) {
             began = NEVER;
-            ended = now;
         }
     }
 
@@ -120,7 +114,7 @@ final class Search extends Task {
         Dialer best = null;
         long earliest = NEVER;
         for (Dialer dialer : namedHasPriority(now) ? List.of(named) : dialers) {
-            long due = dialer.dialing() ? NEVER : due(dialer);
+            long due = dialer.dialing() ? NEVER : Math.max(due(dialer), sessions.returnAt);
             if (due < earliest) {
                 best = dialer;
                 earliest = due;

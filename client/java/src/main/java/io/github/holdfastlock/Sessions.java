@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
 
 /** The session with the leader, and one with each other node, on which that node announces its election (standby). */
 final class Sessions {
@@ -20,9 +21,13 @@ final class Sessions {
     Link latest;
     /** How long the nodes take to announce a leader. It is 0 unless they have hundreds of clients. */
     long spread;
+    /** No search dials before it. */
+    long returnAt = Clock.PAST;
+    long promotedAt = Clock.PAST;
 
     private final Engine engine;
     private long lostAt = Clock.PAST;
+    private long lostNode;
 
     Sessions(Engine engine) {
         this.engine = engine;
@@ -92,7 +97,26 @@ final class Sessions {
 
     void closed(Link link) {
         demote(link, link.error);
-        lostAt = open.remove(link) ? Clock.now() : lostAt;
+        if (open.remove(link)) {
+            long now = Clock.now();
+            if (open.isEmpty() && now - spread < lostAt && link.term.node() != lostNode) { // the whole fleet dials
+                returnAt = now + ThreadLocalRandom.current().nextLong(2 * withinSlack(3 * spread) + 1);
+            }
+            lostAt = now;
+            lostNode = link.term.node();
+        }
+    }
+
+    /** Limits a pause to a third of the shortest time that a lease has left. */
+    long withinSlack(long pause) {
+        long now = Clock.now();
+        return pause == 0 ? 0 : engine.holds.stream().filter(Hold::held)
+                .mapToLong(hold -> Math.max(hold.validUntil() - now, 0) / 3).reduce(pause, Math::min);
+    }
+
+    /** Returns how long a background renewal waits for a slow leader, or for the announcement of the next one. */
+    long renewalPatience(long left) {
+        return spread == 0 || standbys().isEmpty() ? 0 : Math.min(2 * spread, left / 3);
     }
 
     private boolean accepted(Link link) {
@@ -141,6 +165,7 @@ final class Sessions {
             old.retire();
         }
         latest = link;
+        promotedAt = Clock.now();
         engine.events.post(hooks -> hooks.connected(link.address.toString()));
         link.promoted = true;
         open.forEach(each -> each.watcher.wake());
