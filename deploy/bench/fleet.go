@@ -53,6 +53,17 @@ func (f *fleetRun) shares(ctx context.Context, leader int) (_, _ float64, err er
 	return 100 * used[0].Seconds() / period.Seconds(), 100 * used[1].Seconds() / period.Seconds(), err
 }
 
+// watchingShare returns the percentage of a core that the leader uses while every client also watches a key.
+func (f *fleetRun) watchingShare(ctx context.Context, leader int) (float64, error) {
+	_, _, errWatch := f.call("Watch", 0)
+	share, _, errShare := f.shares(ctx, leader)
+	failed, _, err := f.call("Drain", 0)
+	if failed > 0 {
+		err = fmt.Errorf("%v watches ended early", failed)
+	}
+	return share, errors.Join(errWatch, errShare, err)
+}
+
 // startClients opens the fleet, and measures what it costs while it is idle.
 func (f *fleetRun) startClients(ctx context.Context) (figures, error) {
 	leader, term, err := f.leadership(ctx)
@@ -67,6 +78,9 @@ func (f *fleetRun) startClients(ctx context.Context) (figures, error) {
 		return nil, err
 	}
 	if got[coreShare], _, err = f.shares(ctx, leader); err != nil {
+		return nil, err
+	}
+	if got[watcherShare], err = f.watchingShare(ctx, leader); err != nil {
 		return nil, err
 	}
 	if _, _, err = f.call("Wait", 0); err != nil {

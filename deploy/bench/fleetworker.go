@@ -30,11 +30,15 @@ const (
 	clientsPerWorker = 2500
 	queueLength      = 50
 	queueSpacing     = 100 * time.Millisecond // between two waiters for one key
+	watchSpacing     = 2 * time.Millisecond   // between the watches of two clients
 	fleetTimeout     = 3 * time.Minute        // of one step
 )
 
 // A fleetClient is one instance of a system's usual client, with a lease of 15 s. It waits for a key through failures.
-type fleetClient func(ctx context.Context, key string) (lost <-chan struct{}, unlock func(context.Context) error, err error)
+type fleetClient struct {
+	lock  func(ctx context.Context, key string) (lost <-chan struct{}, unlock func(context.Context) error, err error)
+	watch func(ctx context.Context, key string) // until ctx ends
+}
 
 // FleetShare describes the clients of one worker.
 type FleetShare struct {
@@ -51,7 +55,7 @@ type Worker struct {
 	tls        *tls.Config
 	clients    []fleetClient
 	lost       []<-chan struct{}
-	blockers   []func(context.Context) error // free the keys that the clients wait for
+	blockers   []func(context.Context) error // free the keys that the clients wait for, or end their watches
 	waiters    sync.WaitGroup
 	outOfOrder atomic.Int64
 }
@@ -85,25 +89,31 @@ func (w *Worker) open(ctx context.Context) (fleetClient, error) {
 		return w.openEtcd()
 	}
 	cl, err := client.Open(ctx, w.Endpoints, client.WithTLS(w.tls))
-	return func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
+	return fleetClient{func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
 		l, err := cl.Acquire(ctx, key, client.WithWait(time.Hour), client.WithRetry())
 		if err != nil {
 			return nil, nil, err
 		}
 		return l.Lost(), l.Release, nil
-	}, err
+	}, func(ctx context.Context, key string) {
+		for range cl.Watch(ctx, key) {
+		}
+	}}, err
 }
 
 func (w *Worker) openEtcd() (fleetClient, error) {
 	cl, err := clientv3.New(clientv3.Config{Endpoints: w.Endpoints, TLS: w.tls, Logger: zap.NewNop()})
 	if err != nil {
-		return nil, err
+		return fleetClient{}, err
 	}
 	session, err := concurrency.NewSession(cl, concurrency.WithTTL(int(client.DefaultLease.Seconds())))
-	return func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
+	return fleetClient{func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
 		unlock, err := etcdCaller{session}.Lock(ctx, key)
 		return session.Done(), unlock, err
-	}, err
+	}, func(ctx context.Context, key string) {
+		for range cl.Watch(ctx, key, clientv3.WithPrefix()) {
+		}
+	}}, err
 }
 
 func workerKey(kind string, i int) string { return fmt.Sprint(kind, "-", os.Getpid(), "-", i) }
@@ -142,10 +152,28 @@ func (w *Worker) Handshakes(server int, _ *int) error {
 func (w *Worker) Hold(int, *int) error {
 	return w.each(w.Parallel, func(ctx context.Context, i int) (err error) {
 		if w.clients[i], err = w.open(ctx); err == nil {
-			w.lost[i], _, err = w.clients[i](ctx, workerKey("own", i))
+			w.lost[i], _, err = w.clients[i].lock(ctx, workerKey("own", i))
 		}
 		return err
 	})
+}
+
+// Watch has each client watch a held key until Drain.
+func (w *Worker) Watch(int, *int) (err error) {
+	for i := 0; i < w.Clients && err == nil; i++ {
+		ctx, cancel := context.WithCancel(w.ctx)
+		w.blockers = append(w.blockers, func(ctx context.Context) error {
+			cancel()
+			return pause(ctx, watchSpacing)
+		})
+		w.waiters.Go(func() {
+			if w.clients[i].watch(ctx, workerKey("own", i/queueLength)); ctx.Err() == nil {
+				w.outOfOrder.Add(1)
+			}
+		})
+		err = pause(w.ctx, watchSpacing)
+	}
+	return err
 }
 
 // Wait has the clients queue for keys that one more client holds.
@@ -154,11 +182,11 @@ func (w *Worker) Wait(int, *int) error {
 	latest := make([]atomic.Int64, (w.Clients+queueLength-1)/queueLength) // the client that each key was last granted to
 	for i := 0; i < len(latest) && err == nil; i++ {
 		w.blockers = append(w.blockers, nil)
-		_, w.blockers[i], err = blocker(w.ctx, workerKey("queue", i))
+		_, w.blockers[i], err = blocker.lock(w.ctx, workerKey("queue", i))
 	}
 	for i := 0; i < w.Clients && err == nil; i++ {
 		w.waiters.Go(func() {
-			_, unlock, err := w.clients[i](w.ctx, workerKey("queue", i%len(latest)))
+			_, unlock, err := w.clients[i].lock(w.ctx, workerKey("queue", i%len(latest)))
 			if err != nil || latest[i%len(latest)].Swap(int64(i)) > int64(i) {
 				w.outOfOrder.Add(1)
 			}
@@ -174,7 +202,7 @@ func (w *Worker) Wait(int, *int) error {
 // Serve returns once every client has acquired another key.
 func (w *Worker) Serve(int, *int) error {
 	return w.each(-1, func(ctx context.Context, i int) error {
-		_, unlock, err := w.clients[i](ctx, workerKey("again", i))
+		_, unlock, err := w.clients[i].lock(ctx, workerKey("again", i))
 		if err == nil {
 			go func() { _ = unlock(w.ctx) }()
 		}

@@ -32,6 +32,7 @@ const (
 	servedAgain   // s until every client has had a grant
 	handshakeTime // s for one handshake per client
 	waiterShare   // like coreShare, while the holders also wait
+	watcherShare  // like coreShare, while the holders also watch
 	followerShare // the same for a follower
 	leaderMemory  // MiB
 	peakMemory    // MiB, of any server
@@ -44,7 +45,8 @@ var progressFormats = map[quantity]string{
 	floorSum: "floor %s ms", stepTime: "%s ms each", floorRatio: "%s x floor",
 	healthyRate: "%s/s before", slowTime: "slow for %s s",
 	locksLost: "%s locks lost", elections: "%s elections", outOfOrder: "%s out of order", servedAgain: "all served after %s s",
-	handshakeTime: "handshakes take %s s", waiterShare: "%s%% with waiters", followerShare: "follower %s%%",
+	handshakeTime: "handshakes take %s s", waiterShare: "%s%% with waiters", watcherShare: "%s%% with watchers",
+	followerShare: "follower %s%%",
 	leaderMemory: "leader %s MiB", peakMemory: "peak %s MiB",
 }
 
