@@ -129,9 +129,11 @@ func (a *announcer) nextWake(now time.Duration) (time.Duration, bool) {
 	return now + viewPoll, len(a.told) > 0 && !a.view.leads
 }
 
-func (q *sequencer) spread() time.Duration {
-	return min(time.Duration(max(q.stats.sessions.Load()-unpacedSessions, 0))*announceCost, maxSpread)
+func spreadOf(sessions int) time.Duration {
+	return min(time.Duration(max(sessions-unpacedSessions, 0))*announceCost, maxSpread)
 }
+
+func (q *sequencer) spread() time.Duration { return spreadOf(int(q.stats.sessions.Load())) }
 
 func (q *sequencer) currentView() view {
 	if q.leading {

@@ -14,6 +14,9 @@ const (
 	redirectTimeout = 300 * time.Millisecond
 	// redirectPoll is how often the next leader's address is polled during that time.
 	redirectPoll = 5 * time.Millisecond
+	// redirectBatch is the number of subscribers that are redirected per redirectPoll. Writing to thousands at once would
+	// keep the node from Raft for longer than the heartbeat timeout, just when the next leader needs its answers.
+	redirectBatch = 128
 )
 
 // lead begins a term of leadership: epoch is the index of our Takeover, base
@@ -66,11 +69,15 @@ func (q *sequencer) stepDown(reason string, err error) {
 // pollRedirects answers Moved to the acquires that were queued when leadership was lost, once the next
 // leader is known or redirectTimeout has passed.
 func (q *sequencer) pollRedirects() {
-	if len(q.redirects) == 0 {
+	if len(q.redirects) == 0 || q.mono < q.redirectAt || q.replicated.LeaderClientAddr() == "" && q.mono < q.redirects[0].waitEnd {
 		return
 	}
-	if q.replicated.LeaderClientAddr() != "" || q.mono >= q.redirects[0].waitEnd {
-		q.sendRedirects(anySession)
+	full := len(q.dirty) + redirectBatch
+	q.sendRedirects(func(s *session) bool { // a grace period must not end before the reply
+		return len(q.dirty) < full || s.dirty || !s.subscribed.Load() || s.movedAt.Load() != 0
+	})
+	if len(q.redirects) > 0 {
+		q.redirectAt = q.mono + redirectPoll
 	}
 }
 

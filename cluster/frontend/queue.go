@@ -27,7 +27,7 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState, bytes int) *w
 	}
 	if r.op == wire.OpAcquireExt {
 		w.reply = wire.OpGranted
-		if r.wait > 0 && q.mono-q.announcedAt < requeueWindow {
+		if r.wait > 0 && q.requeueing() {
 			if r.waited > 0 {
 				w.since = r.readAt.mono - r.waited
 			}

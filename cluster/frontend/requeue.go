@@ -32,6 +32,10 @@ type foundOrphan struct {
 	token uint64
 }
 
+// requeueing reports whether a waiter's earlier wait still counts. A fleet that needs handshakes returns slowly, and the
+// spread grows as it does.
+func (q *sequencer) requeueing() bool { return q.mono < q.announcedAt+requeueWindow+10*q.spread() }
+
 func (q *sequencer) reconnecting() bool { return q.mono < q.announcedAt+reconnectTime }
 
 // holdBack delays the grants of key to waiters from before the term.

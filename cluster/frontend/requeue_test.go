@@ -35,6 +35,22 @@ func TestReturningWaiterDoesNotPassOneThatDoesNotFit(t *testing.T) {
 	}
 }
 
+// A fleet that needs handshakes takes longer to return, and the leader learns its size only as it does.
+func TestLateFleetKeepsItsPlaces(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(1, "k", 0, 10))
+		token := p.next(wire.OpAcquired, 1).Token
+		time.Sleep(requeueWindow)
+		for range unpacedSessions + 10 {
+			b.dial2()
+		}
+		p.send(requeued(2, 1, time.Second), requeued(3, 1, 2*time.Second), release(4, "k", token))
+		p.next(wire.OpReleased, 4)
+		p.next(wire.OpGranted, 3)
+	})
+}
+
 func TestOnlyReturningWaitersAreHeldBack(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial2()

@@ -63,6 +63,7 @@ type sequencer struct {
 	firstRejected uint64
 	grants        int // grants of this epoch that are in flight
 	redirects     []*waiter
+	redirectAt    time.Duration // monotonic: when their next batch is due
 	probes        heldProbes
 	announcer     announcer
 	dirty         []*session

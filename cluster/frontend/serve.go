@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -148,16 +150,25 @@ func (s *Server) Close() {
 	}
 }
 
+// startGracePeriods has the sessions close over the spread. The node is still a voter, and must keep answering Raft.
+func (s *Server) startGracePeriods(ctx context.Context) {
+	s.mu.Lock()
+	sessions := slices.Collect(maps.Keys(s.sessions))
+	s.mu.Unlock()
+	for i, sess := range sessions {
+		if i > 0 && i%unpacedSessions == 0 && ctx.Err() == nil {
+			time.Sleep(spreadOf(len(sessions)) * unpacedSessions / time.Duration(len(sessions)))
+		}
+		sess.startGrace()
+	}
+}
+
 // Shutdown stops accepting sessions, answers queued requests with Moved and closes every session
 // gracefully. If ctx is done first, it aborts the remaining sessions. It then stops the sequencer.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Close()
 	s.Follow()
-	s.mu.Lock()
-	for sess := range s.sessions {
-		sess.startGrace()
-	}
-	s.mu.Unlock()
+	s.startGracePeriods(ctx)
 	done := make(chan struct{})
 	go func() { s.active.Wait(); close(done) }()
 	var err error

@@ -21,16 +21,25 @@ type waitingFleet struct {
 	blocker       *client.Lock
 
 	mu      sync.Mutex
-	granted []int // the clients that got the contended key, in order
+	reads   map[string]int // by node and millisecond
+	granted []int          // the clients that got the contended key, in order
 }
 
 type countedConn struct {
 	net.Conn
-	writes *atomic.Int64
+	f *waitingFleet
+}
+
+func (c countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.f.mu.Lock()
+	defer c.f.mu.Unlock()
+	c.f.reads[fmt.Sprint(c.RemoteAddr(), " at ", time.Now().Format(time.StampMilli))]++
+	return n, err
 }
 
 func (c countedConn) Write(p []byte) (int, error) {
-	c.writes.Add(1)
+	c.f.writes.Add(1)
 	return c.Conn.Write(p)
 }
 
@@ -41,14 +50,14 @@ func (f *waitingFleet) dialer(c *Cluster) client.Option {
 			return nil, err
 		}
 		f.conns.Add(1)
-		return countedConn{conn, &f.writes}, nil
+		return countedConn{conn, f}, nil
 	})
 }
 
 func startWaitingFleet(t *testing.T, c *Cluster, size int) *waitingFleet {
 	blocker, err := c.Client().Acquire(t.Context(), "contended")
 	check(t, err)
-	f := &waitingFleet{blocker: blocker}
+	f := &waitingFleet{blocker: blocker, reads: map[string]int{}}
 	for i := range size {
 		cl := c.Client(f.dialer(c))
 		lock, err := cl.Acquire(t.Context(), fmt.Sprint("job/", i))
@@ -107,6 +116,21 @@ func TestLeaderChangeNeedsNoHandshake(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node that redirects or closes all sessions at once misses its heartbeats meanwhile.
+func TestStoppingLeaderPacesItsFleet(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		f := startWaitingFleet(t, c, 400)
+		c.Leader().Stop()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for from, n := range f.reads {
+			if n > 300 {
+				t.Errorf("%d clients heard from %s", n, from)
+			}
+		}
+	})
 }
 
 func TestRollingRestartCostsOneHandshakePerNode(t *testing.T) {
