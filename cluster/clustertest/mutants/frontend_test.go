@@ -57,7 +57,7 @@ var frontendMutants = []mutant{
 		"./cluster/frontend", "TestAttemptBehindARelease"},
 	// Any client can jump the queue at any time.
 	{"time already waited always counts", "cluster/frontend/queue.go",
-		"r.wait > 0 && q.mono-q.announcedAt < requeueWindow", "r.wait > 0",
+		"r.wait > 0 && q.requeueing()", "r.wait > 0",
 		"./cluster/frontend", "TestTimeAlreadyWaited"},
 	{"returning readers pass a writer", "cluster/frontend/queue.go",
 		"q.noteWaiter(w)", "_ = w",
