@@ -60,15 +60,15 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 				j.removed.Store(false)
 				why = j.correctOwnAddress(ctx, own)
 				// A follower talks only to the leader, but must find the others if it fails.
-				if time.Since(lastProbed) > probeInterval || n.awaitsProtocolReport() {
-					n.probeAll(ctx)
+				if time.Since(lastProbed) > probeInterval || n.protocols.awaitsReport() {
+					n.probes.all(ctx)
 					lastProbed = time.Now()
 				}
 				if pause == memberPollInterval {
 					j.reportedServers.Clear() // the log is now current, and authoritative for membership
 				}
 			} else {
-				res := n.probeAll(ctx) // the leader may be a node that this one does not know yet
+				res := n.probes.all(ctx) // the leader may be a node that this one does not know yet
 				long := time.Since(leaderSeen) > leaderlessAfter
 				if why = j.rejoinIfExcluded(ctx, res, long); why == "" && long {
 					why = j.diagnoseNoLeader(res)
@@ -105,7 +105,7 @@ func (j *joiner) setWaiting(why string) {
 // true if this server is already in its own configuration, as a non-voter.
 func (j *joiner) bootstrapOrJoin(ctx context.Context, known bool) string {
 	n := j.n
-	res := n.probeAll(ctx)
+	res := n.probes.all(ctx)
 	if ctx.Err() != nil {
 		return ""
 	}
@@ -217,7 +217,7 @@ func (j *joiner) bootstrap(res []probeResult) string {
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
 	r := n.raft.Load()
 	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
-		n.checkHeartbeatNow() // there is no leader yet, and only this node can be elected
+		n.elections.checkHeartbeatNow() // there is no leader yet, and only this node can be elected
 	} else if !errors.Is(err, context.Canceled) {
 		return fmt.Sprintf("another attempt to bootstrap the cluster (%v)", err)
 	}
@@ -252,7 +252,7 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, res []probeResult, long b
 // diagnoseNoLeader explains why a member has no leader.
 func (j *joiner) diagnoseNoLeader(res []probeResult) string {
 	var unreachable []string
-	members := j.n.handleProbe().Servers
+	members := j.n.probes.answer().Servers
 	for _, p := range res {
 		// Only members can vote, so other peers are not reported.
 		if _, id := findServer(members, serverid.Name{Node: p.peer.ID}); p.err != nil && id != "" {

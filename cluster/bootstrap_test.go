@@ -254,10 +254,10 @@ func TestSuspectedLeader(t *testing.T) {
 			if tn != leader {
 				want = leader.n.id.Self.At(leader.n.addr)
 			}
-			if got := tn.n.suspectedLeader(0); got != want {
+			if got := tn.n.elections.suspectedLeader(0); got != want {
 				t.Errorf("%s suspects %q, want %q", tn.cfg.NodeID, got, want)
 			}
-			if got := tn.n.suspectedLeader(time.Hour); got != "" {
+			if got := tn.n.elections.suspectedLeader(time.Hour); got != "" {
 				t.Errorf("%s suspects %q before the timeout", tn.cfg.NodeID, got)
 			}
 		}

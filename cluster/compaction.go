@@ -46,12 +46,13 @@ type compactor struct {
 	counted uint64
 }
 
-// compactLog runs until the node stops. An idle node has nothing to check and is not woken.
-func (n *Node) compactLog() {
+// run returns when the node stops. An idle node has nothing to check and is not woken.
+func (c *compactor) run() {
+	n := c.n
 	if n.cfg.SnapshotBytes == 0 {
 		return
 	}
-	c := compactor{n: n, inherited: n.store.LastIndex(), pending: -1}
+	c.inherited, c.pending = n.store.LastIndex(), -1
 	for {
 		var timeout <-chan time.Time
 		grown := n.store.LogGrown()

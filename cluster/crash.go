@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,13 +23,18 @@ import (
 // crashPollInterval is how often a follower that has seen a crash asks the other voters.
 const crashPollInterval = 5 * time.Millisecond
 
-// watchCrash checks for a crash whenever a peer's connection closes.
-func (n *Node) watchCrash() {
+type crashDetector struct {
+	n       *Node
+	crashed atomic.Pointer[raft.ServerID] // see crashedLeader
+}
+
+// run checks for a crash whenever a peer's connection closes.
+func (d *crashDetector) run() {
 	for {
 		select {
-		case <-n.stream.Disconnects():
-			n.replaceCrashedLeader()
-		case <-n.ctx.Done():
+		case <-d.n.stream.Disconnects():
+			d.replaceCrashedLeader()
+		case <-d.n.ctx.Done():
 			return
 		}
 	}
@@ -36,7 +42,8 @@ func (n *Node) watchCrash() {
 
 // replaceCrashedLeader returns when the leader proves alive, an election begins, or the heartbeat timeout has
 // passed and raft takes over.
-func (n *Node) replaceCrashedLeader() {
+func (d *crashDetector) replaceCrashedLeader() {
+	n := d.n
 	r := n.raft.Load()
 	term := r.CurrentTerm()
 	addr, id := r.LeaderWithID()
@@ -45,16 +52,16 @@ func (n *Node) replaceCrashedLeader() {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout)
 	defer cancel()
-	defer n.crashed.Store(nil)
+	defer d.crashed.Store(nil)
 	// The leader is checked again after each poll, in case one proxy carries all links and has just come back.
-	for first := false; n.hasCrashed(ctx, raft.Server{ID: id, Address: addr}, term); {
+	for first := false; d.hasCrashed(ctx, raft.Server{ID: id, Address: addr}, term); {
 		if first {
 			n.log.Warn("a quorum has seen the leader crash, starting an election", "leader", nodeID(id))
 			n.transport.Campaign(id)
 			return
 		}
-		n.crashed.Store(&id)
-		if first = n.campaignsFirst(ctx, id, term); !first {
+		d.crashed.Store(&id)
+		if first = d.campaignsFirst(ctx, id, term); !first {
 			time.Sleep(crashPollInterval)
 		}
 	}
@@ -62,20 +69,20 @@ func (n *Node) replaceCrashedLeader() {
 
 // hasCrashed reports whether the leader of the current term has no connection to this node, and either refuses
 // one or has restarted. Silence is not evidence.
-func (n *Node) hasCrashed(ctx context.Context, leader raft.Server, term uint64) bool {
+func (d *crashDetector) hasCrashed(ctx context.Context, leader raft.Server, term uint64) bool {
 	_, peer, err := serverPeer(leader)
-	if err != nil || n.term() != term || n.stream.ConnectedFrom(leader.ID) {
+	if err != nil || d.n.term() != term || d.n.stream.ConnectedFrom(leader.ID) {
 		return false
 	}
-	resp, err := n.stream.Probe(ctx, peer.ID, peer.Addr)
+	resp, err := d.n.stream.Probe(ctx, peer.ID, peer.Addr)
 	restarted := err == nil && resp.Term == term && resp.LeaderID == ""
 	return restarted || errors.Is(err, syscall.ECONNREFUSED) || err != nil && ctx.Err() == nil && secure.IsHangup(err)
 }
 
 // crashedLeader returns the leader whose crash this node reports, or "". Raft closes a connection only after it
 // has handled the last RPC on it, so the log does not change while a crash is reported.
-func (n *Node) crashedLeader() raft.ServerID {
-	if id := n.crashed.Load(); id != nil && !n.stream.ConnectedFrom(*id) {
+func (d *crashDetector) crashedLeader() raft.ServerID {
+	if id := d.crashed.Load(); id != nil && !d.n.stream.ConnectedFrom(*id) {
 		return *id
 	}
 	return ""
@@ -83,12 +90,13 @@ func (n *Node) crashedLeader() raft.ServerID {
 
 // campaignsFirst reports whether a quorum has seen the leader crash and no voter that answers is a better
 // candidate. All voters rank the candidates alike, which avoids a split vote.
-func (n *Node) campaignsFirst(ctx context.Context, leader raft.ServerID, term uint64) bool {
+func (d *crashDetector) campaignsFirst(ctx context.Context, leader raft.ServerID, term uint64) bool {
+	n := d.n
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.HeartbeatTimeout/4) // another voter may be silent
 	defer cancel()
-	own, witnesses := n.handleProbe(), 1
+	own, witnesses := n.probes.answer(), 1
 	own.Server = n.id.Self
-	for _, v := range n.otherVoters(ctx, func(id raft.ServerID) bool { return id != leader }) {
+	for _, v := range n.probes.otherVoters(ctx, func(id raft.ServerID) bool { return id != leader }) {
 		if v.resp.Term > term || betterCandidate(v.resp, own) {
 			return false
 		}

@@ -43,23 +43,12 @@ type departure struct {
 	readyDelay atomic.Pointer[func() error]
 }
 
-// OnReadyDelay sets the check that fails while this node is ready, but must not yet replace another: its new address
-// may not have reached all hosts. Peers in [Node.AwaitSafeStop] do not count on it until the check passes.
-func (n *Node) OnReadyDelay(check func() error) { n.departure.readyDelay.Store(&check) }
-
 // describe fills in the fields that AwaitSafeStop reads from a peer.
 func (d *departure) describe(resp *transport.ProbeResponse) {
 	resp.Stopping, resp.Leaving = d.requested.Load(), d.leaving.Load()
 	delay := d.readyDelay.Load()
 	resp.Unready = resp.State.Unready || delay != nil && (*delay)() != nil
 }
-
-// AwaitSafeStop returns when the node can stop without taking away the quorum, or when ctx ends. The node serves
-// meanwhile, and the caller must stop it afterwards.
-//
-// It also returns if there is no quorum to keep: the cluster has fewer than three members to begin with, too few
-// voters are running, all of them have been told to stop, or they have had no leader for a minute.
-func (n *Node) AwaitSafeStop(ctx context.Context) { n.departure.await(ctx) }
 
 func (d *departure) await(ctx context.Context) {
 	n := d.n
@@ -121,7 +110,7 @@ func (d *departure) survey(ctx context.Context) survey {
 		_, peers[i], _ = serverPeer(l.Server) // the mesh has only valid addresses
 	}
 	running, staying := 1, false
-	probes := n.probeEach(ctx, peers)
+	probes := n.probes.each(ctx, peers)
 	_, leader := n.raft.Load().LeaderWithID()
 	for i, p := range probes {
 		l, voter := links[i], quorum.Voter{Problem: quorum.Unreachable}

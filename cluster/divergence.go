@@ -16,51 +16,52 @@ import (
 
 // A node that counts other voters than its peers can form a second quorum. Two checks detect that and
 // stop the node, so that it neither reports ready nor campaigns.
+type divergenceCheck struct{ n *Node }
 
 // checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
 // log. It runs between inbound RPCs, when only a leader can change either. A restart repairs a mismatch,
 // because raft then reads the configuration from disk.
-func (n *Node) checkOwnConfiguration() {
-	r := n.raft.Load()
+func (d *divergenceCheck) checkOwnConfiguration() {
+	r := d.n.raft.Load()
 	active := r.GetConfiguration().Configuration()
-	if applied, _ := n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
+	if applied, _ := d.n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
 	}
-	want, known := n.newestConfiguration(r)
+	want, known := d.newestConfiguration(r)
 	if !known || slices.Equal(active.Servers, want.Servers) {
 		return
 	}
-	if r.State() == raft.Leader || !slices.Equal(active.Servers, n.servers()) {
+	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.n.servers()) {
 		return // this node was elected and has changed it meanwhile
 	}
-	n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
+	d.n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
 		describeServers(serverInfos(active)), describeServers(serverInfos(want))))
 }
 
 // newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
 // entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
-func (n *Node) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
-	applied, last := n.applier.last.Load(), r.LastIndex()
+func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
+	applied, last := d.n.applier.last.Load(), r.LastIndex()
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
 	}
 	for index := last; index > applied; index-- {
 		var l raft.Log
-		if err := n.store.Log.GetLog(index, &l); err != nil {
+		if err := d.n.store.Log.GetLog(index, &l); err != nil {
 			return raft.Configuration{}, false // applied and compacted meanwhile
 		}
 		if l.Type == raft.LogConfiguration {
 			return raft.DecodeConfiguration(l.Data), true
 		}
 	}
-	conf, _ := n.applier.committedConf()
+	conf, _ := d.n.applier.committedConf()
 	return conf, true
 }
 
 // appliedConfiguration returns nil until the node knows its cluster ID and a configuration.
-func (n *Node) appliedConfiguration() *transport.AppliedConfiguration {
-	cluster := n.id.ClusterID()
-	conf, index := n.applier.committedConf()
+func (d *divergenceCheck) appliedConfiguration() *transport.AppliedConfiguration {
+	cluster := d.n.id.ClusterID()
+	conf, index := d.n.applier.committedConf()
 	if !cluster.Known() || index == 0 {
 		return nil
 	}
@@ -85,9 +86,10 @@ const divergedFile = "DIVERGED"
 
 // comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
-func (n *Node) comparePeerConfiguration(peer transport.ProbeResponse) {
+func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse) {
+	n := d.n
 	applied := n.applier.last.Load() // read first: the configuration is updated before it
-	own := n.appliedConfiguration()
+	own := d.appliedConfiguration()
 	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
 		return
 	}

@@ -200,7 +200,7 @@ func TestResignDuringAnother(t *testing.T) {
 			old.n.Resign("test")
 		}
 		eventually(t, "another leader", func() bool { return c.leader() != old })
-		eventually(t, "the second resignation to be handled", func() bool { return len(old.n.resign) == 0 })
+		eventually(t, "the second resignation to be handled", func() bool { return len(old.n.transfers.resign) == 0 })
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // RelayFunc handles an operator's request that another member has forwarded. The request and the response
@@ -59,17 +58,4 @@ func (n *Node) RelayTo(ctx context.Context, node string, request json.RawMessage
 		}
 	}
 	return nil, failure
-}
-
-func (n *Node) handleForward(ctx context.Context, from serverid.Name, request json.RawMessage) transport.ForwardResponse {
-	f := n.forwardHandler.Load()
-	if f == nil {
-		return transport.ForwardResponse{Refused: "it does not accept forwarded requests"}
-	}
-	// Check the committed configuration: any node can claim to be a member.
-	conf, _ := n.applier.committedConf()
-	if own, _, err := identities(conf, from); err != nil || own == nil {
-		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
-	}
-	return transport.ForwardResponse{Answer: (*f)(ctx, from.Node, request)}
 }

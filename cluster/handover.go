@@ -23,8 +23,9 @@ const (
 	avoidAfterHandover = 10 * time.Minute
 )
 
-// handovers is what a node remembers of handovers.
+// handovers makes this node's handovers, and remembers them.
 type handovers struct {
+	n      *Node
 	count  atomic.Uint64               // from this node
 	own    atomic.Pointer[ownHandover] // the last one that this node attempted because it was slow
 	failed atomic.Pointer[ownHandover] // the same, because it made no progress
@@ -63,8 +64,9 @@ func (h *handovers) pause() time.Duration {
 }
 
 // watchOwnSpeed runs for one term of this node's leadership.
-func (n *Node) watchOwnSpeed(ctx context.Context) {
-	policy, usage, longestWait := health.NewPolicy(n.cfg.NodeID), health.NewUsage(n.cpu()), n.watchWaits()
+func (h *handovers) watchOwnSpeed(ctx context.Context) {
+	n := h.n
+	policy, usage, longestWait := health.NewPolicy(n.cfg.NodeID), health.NewUsage(n.cpu()), h.watchWaits()
 	var m *measurement // nil unless the voters are measuring
 	for {
 		due := time.Now().Add(health.Jitter(health.Window))
@@ -77,19 +79,19 @@ func (n *Node) watchOwnSpeed(ctx context.Context) {
 		suspect := policy.Suspect(now, longestWait(now.Sub(due)), usage.Cores()/float64(runtime.NumCPU()))
 		if m == nil {
 			if suspect && n.voters() > 2 { // of two voters, both are in every quorum
-				m = n.startMeasuring(ctx, pingRequest{Measure: true})
+				m = n.health.start(ctx, pingRequest{Measure: true})
 			}
 			continue
 		}
-		round := n.healthRound(m)
+		round := n.health.round(m)
 		decision := policy.Judge(now, round)
 		n.log.Debug("measured the voters", "reports", round.Reports, "cleared", decision.Cleared)
 		if decision == (health.Decision{}) {
 			continue
 		}
 		m.stop()
-		if h := decision.Handover; h != nil {
-			n.handOverToFaster(h, m.voters[h.To.Node])
+		if plan := decision.Handover; plan != nil {
+			h.toFaster(plan, m.voters[plan.To.Node])
 		}
 		m = nil
 	}
@@ -97,7 +99,8 @@ func (n *Node) watchOwnSpeed(ctx context.Context) {
 
 // watchWaits returns a function to call once per window, with the lateness of that call. It reports how long
 // commits may have had to wait: for this process, its disk, or the quorum's followers.
-func (n *Node) watchWaits() func(late time.Duration) time.Duration {
+func (h *handovers) watchWaits() func(late time.Duration) time.Duration {
+	n := h.n
 	before, own, peers := n.FsyncLatency().Log, health.Delays{}, map[raft.ServerID]health.Delays{}
 	return func(late time.Duration) time.Duration {
 		after := n.FsyncLatency().Log
@@ -116,29 +119,31 @@ func (n *Node) watchWaits() func(late time.Duration) time.Duration {
 	}
 }
 
-// handOverToFaster carries out the policy's decision.
-func (n *Node) handOverToFaster(h *health.Handover, to raft.Server) {
+// toFaster carries out the policy's decision.
+func (h *handovers) toFaster(plan *health.Handover, to raft.Server) {
+	n := h.n
 	term := n.term()
 	short := func(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
 	text := fmt.Sprintf("%s was slow in term %d and handed over to %s: a commit took %v (fsync %v, round trip %v) instead of %v",
-		h.From.Node, term, h.To.Node, short(h.From.Commit), short(h.From.Fsync), short(h.From.RoundTrip), short(h.To.Commit))
-	n.handOver(to, term, text, func() (err error) {
-		n.handovers.own.Store(&ownHandover{time.Now(), h.Streak, term})
-		n.log.Warn("this leader is slow, handing over", "to", h.To.Node,
-			"commit", short(h.From.Commit), "fsync", short(h.From.Fsync), "round_trip", short(h.From.RoundTrip),
-			"to_commit", short(h.To.Commit), "to_fsync", short(h.To.Fsync), "to_round_trip", short(h.To.RoundTrip), "in_a_row", h.Streak)
+		plan.From.Node, term, plan.To.Node, short(plan.From.Commit), short(plan.From.Fsync), short(plan.From.RoundTrip), short(plan.To.Commit))
+	h.handOver(to, term, text, func() (err error) {
+		h.own.Store(&ownHandover{time.Now(), plan.Streak, term})
+		n.log.Warn("this leader is slow, handing over", "to", plan.To.Node,
+			"commit", short(plan.From.Commit), "fsync", short(plan.From.Fsync), "round_trip", short(plan.From.RoundTrip),
+			"to_commit", short(plan.To.Commit), "to_fsync", short(plan.To.Fsync), "to_round_trip", short(plan.To.RoundTrip), "in_a_row", plan.Streak)
 		for i := 0; i < handoverAttempts && !n.deposed(term); i++ {
-			err = n.transferWithin(n.ctx, to, term, 3*n.cfg.ElectionTimeout+2*h.From.Commit)
+			err = n.transfers.attemptWithin(n.ctx, to, term, 3*n.cfg.ElectionTimeout+2*plan.From.Commit)
 		}
 		return err
 	})
 }
 
 // handOver runs transfer, unless another is in progress or the term is over. If it succeeds, all voters show text.
-func (n *Node) handOver(to raft.Server, term uint64, text string, transfer func() error) {
+func (h *handovers) handOver(to raft.Server, term uint64, text string, transfer func() error) {
+	n := h.n
 	select {
-	case n.transferring <- struct{}{}:
-		defer func() { <-n.transferring }()
+	case n.transfers.running <- struct{}{}:
+		defer func() { <-n.transfers.running }()
 	default:
 		return
 	}
@@ -149,23 +154,23 @@ func (n *Node) handOver(to raft.Server, term uint64, text string, transfer func(
 		n.log.Warn("failed to hand over", "to", nodeID(to.ID), "error", err)
 		return
 	}
-	n.handovers.count.Add(1)
-	n.handovers.latest.Store(&text)
+	h.count.Add(1)
+	h.latest.Store(&text)
 	for _, l := range n.mesh.snapshot() {
-		n.spawn(func() { n.announceHandover(l.Server, text) })
+		n.spawn(func() { h.announce(l.Server, text) })
 	}
-	n.awaitSuccessor(n.ctx, to)
+	n.transfers.awaitSuccessor(n.ctx, to)
 }
 
-// announceHandover tells another voter, so that the event is shown whichever node an operator asks.
-func (n *Node) announceHandover(to raft.Server, text string) {
+// announce tells another voter, so that the event is shown whichever node an operator asks.
+func (h *handovers) announce(to raft.Server, text string) {
 	name, peer, err := serverPeer(to)
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(n.ctx)
+	ctx, cancel := context.WithCancel(h.n.ctx)
 	defer cancel()
-	pinger := n.stream.NewPinger(ctx, name, peer.Addr)
+	pinger := h.n.stream.NewPinger(ctx, name, peer.Addr)
 	for range handoverAttempts {
 		if pinger.Ping(pingRequest{Handover: text}, &pingResponse{}) == nil {
 			return

@@ -77,14 +77,14 @@ func TestLaggingVoterIsNoHandoverTarget(t *testing.T) {
 		}
 		c.start().grant("first")
 		behind := c.follower()
-		m := behind.n.startMeasuring(t.Context(), pingRequest{})
+		m := behind.n.health.start(t.Context(), pingRequest{})
 		defer m.stop()
-		eventually(t, "an up-to-date follower", func() bool { return behind.n.healthReport(m).UpToDate })
+		eventually(t, "an up-to-date follower", func() bool { return behind.n.health.ownReport(m).UpToDate })
 		slow.Store(behind)
 		for i := range 2 * InFlight {
 			c.grant(fmt.Sprint("key", i))
 		}
-		if time.Sleep(50 * time.Millisecond); behind.n.healthReport(m).UpToDate {
+		if time.Sleep(50 * time.Millisecond); behind.n.health.ownReport(m).UpToDate {
 			t.Fatal("a lagging follower reports that it is up to date")
 		}
 	})

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -39,46 +38,37 @@ type pingResponse struct {
 // reportLifetime is how long the leader uses a follower's report, and a follower measures without being asked.
 const reportLifetime = 3 * health.Window
 
-// followerHealth is a follower's side of the measurements.
-type followerHealth struct {
+// healthMeter makes this node's measurements. Its state is that of a follower.
+type healthMeter struct {
+	n         *Node
 	measuring atomic.Bool
 	asked     atomic.Bool // since the last window ended
 	report    atomic.Pointer[health.Report]
 }
 
-func (n *Node) handlePing(raw json.RawMessage) any {
-	var req pingRequest
-	_ = json.Unmarshal(raw, &req) // what this release cannot read asks for nothing
-	if req.Handover != "" {
-		n.handovers.latest.Store(&req.Handover)
+// ask keeps a follower measuring, and returns its latest report, if any.
+func (h *healthMeter) ask() *health.Report {
+	if h.asked.Store(true); h.measuring.CompareAndSwap(false, true) {
+		h.n.spawn(h.measureForLeader)
 	}
-	if req.State {
-		return n.mesh.answer(req)
-	}
-	if !req.Measure {
-		return pingResponse{}
-	}
-	if n.health.asked.Store(true); n.health.measuring.CompareAndSwap(false, true) {
-		n.spawn(n.measureForLeader)
-	}
-	return pingResponse{Report: n.health.report.Load()}
+	return h.report.Load()
 }
 
 // measureForLeader publishes a report per window until the leader has stopped asking.
-func (n *Node) measureForLeader() {
-	defer n.health.measuring.Store(false)
-	defer n.health.report.Store(nil)
-	m := n.startMeasuring(n.ctx, pingRequest{})
+func (h *healthMeter) measureForLeader() {
+	defer h.measuring.Store(false)
+	defer h.report.Store(nil)
+	m := h.start(h.n.ctx, pingRequest{})
 	defer m.stop()
 	window := health.Window / 2 // the first report arrives in time for the leader's first round
 	for unasked := time.Duration(0); unasked < reportLifetime; unasked, window = unasked+window, health.Window {
 		select {
 		case <-time.After(window):
-		case <-n.ctx.Done():
+		case <-h.n.ctx.Done():
 			return
 		}
-		n.health.report.Store(new(n.healthReport(m)))
-		if n.health.asked.Swap(false) {
+		h.report.Store(new(h.ownReport(m)))
+		if h.asked.Swap(false) {
 			unasked = 0
 		}
 	}
@@ -100,8 +90,9 @@ type receivedReport struct {
 	at time.Time
 }
 
-// startMeasuring measures this node's disk, and pings the other voters with req.
-func (n *Node) startMeasuring(ctx context.Context, req pingRequest) *measurement {
+// start measures this node's disk, and pings the other voters with req.
+func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
+	n := h.n
 	m := &measurement{voters: map[string]raft.Server{}, reports: map[string]receivedReport{}}
 	ctx, m.stop = context.WithCancel(ctx)
 	pings := map[string]func() error{}
@@ -126,8 +117,9 @@ func (n *Node) startMeasuring(ctx context.Context, req pingRequest) *measurement
 	return m
 }
 
-// healthReport ends a window of m.
-func (n *Node) healthReport(m *measurement) health.Report {
+// ownReport ends a window of m.
+func (h *healthMeter) ownReport(m *measurement) health.Report {
+	n := h.n
 	r := m.Report()
 	r.UpToDate = n.Ready() == nil && n.raft.Load().AppliedIndex()+InFlight >= n.transport.LeaderCommit()
 	r.UpToDate = r.UpToDate && n.handovers.pause() == 0
@@ -137,10 +129,10 @@ func (n *Node) healthReport(m *measurement) health.Report {
 	return r
 }
 
-// healthRound ends a window of the leader's measurement. An older voter might be the leader's fastest follower,
+// round ends a window of the leader's measurement. An older voter might be the leader's fastest follower,
 // so with one the round has no followers, and no handover happens.
-func (n *Node) healthRound(m *measurement) health.Round {
-	round := health.Round{Voters: len(m.voters) + 1, Reports: map[string]health.Report{n.cfg.NodeID: n.healthReport(m)}}
+func (h *healthMeter) round(m *measurement) health.Round {
+	round := health.Round{Voters: len(m.voters) + 1, Reports: map[string]health.Report{h.n.cfg.NodeID: h.ownReport(m)}}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for node, r := range m.reports {

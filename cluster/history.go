@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"io"
-	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
@@ -12,22 +11,6 @@ import (
 
 // historyDir is the directory of the lock history, within the data directory.
 const historyDir = "history"
-
-// History returns the node's lock history for package admin, or nil if Config.HistoryBytes is 0.
-func (n *Node) History() *history.Recorder { return n.history }
-
-// openHistory returns the state machine for raft, which records the history if that is enabled.
-func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
-	dir := filepath.Join(n.cfg.DataDir, historyDir)
-	if !n.hadState { // its log indexes may be those of another cluster
-		history.Discard(dir)
-	}
-	if n.cfg.HistoryBytes == 0 {
-		return adapter
-	}
-	n.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(n.cfg.HistoryBytes), Logger: n.log}, n.table)
-	return recordingFSM{adapter, n.history}
-}
 
 // recordingFSM tells the history about entries and snapshots.
 type recordingFSM struct {

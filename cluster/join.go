@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -73,14 +72,14 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) (proble
 	case own.Address == addr:
 		return ""
 	case m == nil: // the current leader has found this node, but the next one may not
-		return j.rejoinIfExcluded(ctx, n.probeAll(ctx), true)
+		return j.rejoinIfExcluded(ctx, n.probes.all(ctx), true)
 	}
 	err := m.do(ctx, func(ctx context.Context) error {
 		_, index, err := m.conf()
 		if err != nil {
 			return err
 		}
-		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.runID); err != nil {
+		if err := m.checkMoved(ctx, n.id.Self, own, n.addr, n.probes.runID); err != nil {
 			return err
 		}
 		n.log.Info("updating the leader's own address", "addr", n.addr)
@@ -90,30 +89,4 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) (proble
 		return fmt.Sprintf("this node's new address to be committed (%v)", err)
 	}
 	return ""
-}
-
-// handleJoin passes a join request to the leader's membership loop.
-func (n *Node) handleJoin(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
-	m := n.membership.Load()
-	if m == nil {
-		return transport.JoinResponse{State: transport.JoinMoved}
-	}
-	if err := checkAddr(req.Addr, true); err != nil {
-		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
-	}
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
-	defer cancel()
-	var resp transport.JoinResponse
-	err := m.do(ctx, func(ctx context.Context) (err error) {
-		resp, err = m.admit(ctx, from, req)
-		return err
-	})
-	switch {
-	case err == nil:
-		return resp
-	case errors.Is(err, ErrNotLeader):
-		return transport.JoinResponse{State: transport.JoinMoved}
-	}
-	n.warnings.Warn(n.log, "join "+from.String(), "cannot add the node yet", "server", from.String(), "reason", err)
-	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
 }

@@ -135,7 +135,7 @@ func (l *leadership) endTerm(why string) {
 // takeover proposes this node's Takeover; the result arrives on l.results. It is called from run, so a
 // Takeover of an earlier term cannot be appended after this one and end its epoch.
 func (l *leadership) takeover() {
-	term, n, own := l.term, l.n, l.n.newTakeover(wallClock())
+	term, n, own := l.term, l.n, l.n.lead.newTakeover(wallClock())
 	l.retry = nil
 	l.restore.applyTo(own)
 	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{term: term, res: res, err: err}) }
@@ -186,7 +186,7 @@ func (l *leadership) handleTakeoverResult(d takeoverResult) {
 	m := newMembership(ctx, l.n)
 	l.n.spawn(m.run)
 	if l.n.cfg.LeaderHandover {
-		l.n.spawn(func() { l.n.watchOwnSpeed(ctx) })
+		l.n.spawn(func() { l.n.handovers.watchOwnSpeed(ctx) })
 	}
 	l.n.membership.Store(m)
 	l.n.log.Info("leading", "epoch", d.res.Index, "clock", d.res.Clock)
@@ -226,9 +226,9 @@ func tokenFloor(now time.Time) uint64 {
 	return floor
 }
 
-func (n *Node) newTakeover(now time.Time) *fsm.Takeover {
+func (l *leadership) newTakeover(now time.Time) *fsm.Takeover {
 	return &fsm.Takeover{
-		NodeID: n.cfg.NodeID, ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr,
+		NodeID: l.n.cfg.NodeID, ClientAddr: l.n.cfg.AdvertiseClientAddr, AdminAddr: l.n.cfg.AdvertiseAdminAddr,
 		TokenFloor: tokenFloor(now), ClusterID: serverid.NewClusterID(),
 	}
 }

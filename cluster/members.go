@@ -57,13 +57,13 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			Leader: s.ID == leader,
 		}
 		if name == n.id.Self {
-			m.setFromProbe(n.handleProbe())
+			m.setFromProbe(n.probes.answer())
 		} else {
 			ask, at = append(ask, peer), append(at, len(res.Members))
 		}
 		res.Members = append(res.Members, m)
 	}
-	for i, p := range n.probeEach(ctx, ask) {
+	for i, p := range n.probes.each(ctx, ask) {
 		m := &res.Members[at[i]]
 		switch inc := fmt.Sprintf("%016x", p.resp.Server.Incarnation); {
 		case p.err != nil:

@@ -130,10 +130,10 @@ func (m *membership) configure(ctx context.Context, s raft.Server, index uint64)
 
 // commit makes one configuration change and waits for it, unless leadership is being transferred.
 func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Future) error {
-	if err := m.n.appends.enter(); err != nil {
+	if err := m.n.transfers.appends.enter(); err != nil {
 		return err
 	}
-	defer m.n.appends.leave()
+	defer m.n.transfers.appends.leave()
 	return m.n.wait(ctx, change(m.n.raft.Load()))
 }
 
@@ -210,7 +210,7 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 	if _, err := m.probeAs(ctx, server, addr); err != nil {
 		return err
 	}
-	if err := m.n.checkAdmissible(server.ID()); err != nil {
+	if err := m.n.protocols.checkAdmissible(server.ID()); err != nil {
 		return err
 	}
 	m.n.log.Info("adding a non-voter", "server", server.String(), "addr", addr)
@@ -265,7 +265,7 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
 	// The first extended operation may have been in flight when the server was added.
-	if err := m.n.checkAdmissible(s.ID); err != nil {
+	if err := m.n.protocols.checkAdmissible(s.ID); err != nil {
 		return err
 	}
 	m.n.log.Info("promoting a non-voter that has caught up", "server", string(s.ID))
@@ -345,7 +345,7 @@ func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, c
 		}
 		ask, want[peer.ID] = append(ask, peer), name
 	}
-	for _, p := range m.n.probeEach(ctx, ask) {
+	for _, p := range m.n.probes.each(ctx, ask) {
 		if p.err == nil && p.resp.Server == want[p.peer.ID] && p.resp.LastIndex+InFlight >= commit {
 			alive++
 		}

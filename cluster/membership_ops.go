@@ -205,7 +205,7 @@ func (n *Node) RemoveMember(ctx context.Context, node string) error {
 	if err != nil || !self {
 		return err
 	}
-	if err := n.transferLeadership(ctx, ""); err != nil {
+	if err := n.transfers.toNode(ctx, ""); err != nil {
 		return fmt.Errorf("transfer leadership before removing %s: %w", node, err)
 	}
 	return fmt.Errorf("%w: this node has transferred leadership so that it can be removed", ErrNotLeader)
@@ -220,7 +220,7 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	if node == n.cfg.NodeID {
 		return nil
 	}
-	if err := n.transferLeadership(ctx, node); err != nil {
+	if err := n.transfers.toNode(ctx, node); err != nil {
 		return err
 	}
 	// The target can lose the election that deposed this node, even to this node.

@@ -132,7 +132,7 @@ func TestRemovedNodeStaysOutUntilAdded(t *testing.T) {
 		c.change(func(ctx context.Context, n *Node) error { return n.RemoveMember(ctx, id) })
 		c.waits(gone, "this node was removed")
 		lead := c.leaderOfRest(gone)
-		if ans := lead.n.handleJoin(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
+		if ans := (peerHandler{lead.n}).Join(t.Context(), was, transport.JoinRequest{Addr: gone.n.addr}); ans.State != transport.JoinRemoved {
 			t.Fatalf("a delayed join request of the removed node got %+v", ans)
 		}
 		term := lead.n.raft.Load().CurrentTerm()
@@ -306,7 +306,7 @@ func TestRefusedTransferNamesTheReason(t *testing.T) {
 		expect(lead.n.HandOver(t.Context(), "n9"), "n9 is not a member; the members are n1, n2, n3")
 
 		id, server := follower.cfg.NodeID, follower.n.id.Self.ID()
-		expect(lead.n.targetError(id, map[raft.ServerID]uint64{server: 500}), id+" is lagging: it answers, but its log is 500 entries behind")
+		expect(lead.n.transfers.targetError(id, map[raft.ServerID]uint64{server: 500}), id+" is lagging: it answers, but its log is 500 entries behind")
 
 		follower.kill() // a running non-voter would be promoted again
 		expect(lead.n.HandOver(t.Context(), id), id+" is unreachable")

@@ -24,8 +24,6 @@ func init() {
 	}
 }
 
-func (n *Node) observer() quorum.Observer { return n.mesh }
-
 // fullPacket makes a ping larger than an Ethernet frame, so that a link that drops large packets counts as broken.
 var fullPacket = strings.Repeat("x", 1500)
 

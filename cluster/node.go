@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"path/filepath"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -17,7 +18,6 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
-	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -50,7 +50,6 @@ type Node struct {
 	store    *storage.Store
 	applier  *applier
 	history  *history.Recorder // nil if it is turned off
-	runID    uint64            // random; distinguishes this process from one on a copy of its data directory
 	hadState bool              // the data directory was already part of a cluster at startup
 	started  time.Time
 
@@ -59,43 +58,40 @@ type Node struct {
 	stream    *transport.Stream
 	transport *transport.Transport
 	warnings  logging.Limiter
-	protocols peerProtocols
-	health    followerHealth
-	handovers handovers
-	successor atomic.Pointer[transport.ProbeResponse] // see probeSuccessor
+	outbound  raft.Transport // transport, or a test's wrapper around it
 
-	joiner    *joiner
-	readiness *readiness
-	departure *departure
-	mesh      *mesh
-	clients   *audience.Tracker // set by Start
+	// Each part has its own state, and a file with its methods.
+	identity   *identityWriter
+	joiner     *joiner
+	readiness  *readiness
+	departure  *departure
+	probes     *prober
+	protocols  *peerProtocols
+	mesh       *mesh
+	health     *healthMeter
+	elections  *electionTimer
+	crashes    *crashDetector
+	transfers  *transfers
+	handovers  *handovers
+	watchdog   *watchdog
+	divergence *divergenceCheck
+	clients    *audience.Tracker // set by Start
 
-	outbound     raft.Transport // transport, or a test's wrapper around it
-	appends      appendGate
-	transferring chan struct{} // held during a leadership transfer
-
-	notify          chan bool             // raft's leadership changes
-	lead            *leadership           // set by Start
-	failed          chan error            // the one fatal error, for Failed
-	failing         chan struct{}         // closed on that error
-	lastFailure     atomic.Pointer[error] // set before failing is closed
-	failOnce        sync.Once
-	identityChanged chan struct{} // signals new facts for node.json
-	identitySaved   atomic.Int32  // how many identityFacts node.json has
+	notify      chan bool             // raft's leadership changes
+	lead        *leadership           // set by Start
+	failed      chan error            // the one fatal error, for Failed
+	failing     chan struct{}         // closed on that error
+	lastFailure atomic.Pointer[error] // set before failing is closed
+	failOnce    sync.Once
 
 	ctx     context.Context // ends with Shutdown
 	cancel  context.CancelFunc
 	stopped chan struct{} // closed when raft has stopped, or Shutdown has given up on it
 
-	leading        atomic.Bool                   // between Lead and Follow
-	membership     atomic.Pointer[membership]    // nil unless leading
-	forwardHandler atomic.Pointer[RelayFunc]     // nil = forwarded requests are rejected
-	crashed        atomic.Pointer[raft.ServerID] // see crashedLeader
-	resign         chan string                   // reasons to give up leadership
+	leading        atomic.Bool                // between Lead and Follow
+	membership     atomic.Pointer[membership] // nil unless leading
+	forwardHandler atomic.Pointer[RelayFunc]  // nil = forwarded requests are rejected
 	restoring      atomic.Bool
-	stuck          atomic.Bool // see watchMainLoop
-
-	reloadMu sync.Mutex // see reloadConfig
 
 	mu       sync.Mutex
 	stopping bool           // guarded by mu: no new goroutines
@@ -134,10 +130,14 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	cfg.fillDerived()
 	own, _ := cfg.peer(cfg.NodeID)
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, runID: rand.Uint64() | 1, table: seeded.NewTable(),
-		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), identityChanged: make(chan struct{}, 1), resign: make(chan string, 1),
-		transferring: make(chan struct{}, 1), stopped: make(chan struct{}),
+		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
+		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), stopped: make(chan struct{}),
 	}
+	n.identity, n.probes = &identityWriter{n: n, changed: make(chan struct{}, 1)}, &prober{n: n, runID: rand.Uint64() | 1}
+	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
+	n.transfers = &transfers{n: n, running: make(chan struct{}, 1), resign: make(chan string, 1)}
+	n.elections, n.crashes, n.handovers = &electionTimer{n: n}, &crashDetector{n: n}, &handovers{n: n}
+	n.health, n.watchdog, n.divergence = &healthMeter{n: n}, &watchdog{n: n}, &divergenceCheck{n}
 	n.joiner, n.readiness, n.departure = &joiner{n: n}, &readiness{n: n}, &departure{n: n}
 	n.mesh = &mesh{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -170,11 +170,54 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.applier = &applier{
 		BatchingFSM:  n.store.TrackFSM(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry})),
 		self:         n.id.Self.ID(),
-		applied:      n.signalIdentity,
+		applied:      n.identity.signal,
 		snapshotAt:   n.store.SetSnapshotIndex,
 		snapshotting: make(chan struct{}, 1),
 	}
 	return n, nil
+}
+
+// dnsFallbackDelay is how long a dial waits for DNS before it also tries the peer's last known address.
+const dnsFallbackDelay = 100 * time.Millisecond
+
+// openTransport sets up the peer port on ln. It accepts no connections before Start.
+func (n *Node) openTransport(ln net.Listener) {
+	var handler transport.Handler = peerHandler{n}
+	if n.opt.handler != nil {
+		handler = n.opt.handler(handler)
+	}
+	ping := peerHandler{n}.Ping
+	if n.opt.noPings {
+		ping = nil
+	}
+	n.dialer = tcp.NewDialer(dnsFallbackDelay)
+	if dial := n.cfg.machine.Dial; dial != nil {
+		n.dialer.Connect, n.dialer.Resolve = dial, noResolver
+	}
+	n.stream = transport.NewStream(transport.Config{
+		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
+		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
+		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
+		Handler: handler, Ping: ping, Logger: n.log,
+	})
+	n.transport = transport.New(n.stream, transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}, raftState{n}, localLog{n})
+	n.outbound = n.transport
+	if n.opt.trans != nil {
+		n.outbound = n.opt.trans(n.transport)
+	}
+}
+
+// openHistory returns the state machine for raft, which records the history if that is enabled.
+func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
+	dir := filepath.Join(n.cfg.DataDir, historyDir)
+	if !n.hadState { // its log indexes may be those of another cluster
+		history.Discard(dir)
+	}
+	if n.cfg.HistoryBytes == 0 {
+		return adapter
+	}
+	n.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(n.cfg.HistoryBytes), Logger: n.log}, n.table)
+	return recordingFSM{adapter, n.history}
 }
 
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when
@@ -191,14 +234,14 @@ func (n *Node) Start(f FrontEnd) error {
 	n.started = time.Now()
 	n.raft.Store(r)
 	n.spawn(n.lead.run)
-	n.spawn(n.resignLoop)
+	n.spawn(n.transfers.resignLoop)
 	n.stream.Start()
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
-	n.spawn(n.persistIdentity)
-	n.spawn(n.watchMainLoop)
-	n.spawn(n.compactLog)
-	n.spawn(n.watchLeader)
-	n.spawn(n.watchCrash)
+	n.spawn(n.identity.run)
+	n.spawn(n.watchdog.run)
+	n.spawn((&compactor{n: n}).run)
+	n.spawn(n.elections.run)
+	n.spawn(n.crashes.run)
 	n.spawn(n.mesh.run)
 	return nil
 }
@@ -299,57 +342,4 @@ func (n *Node) hasFailed() bool { return n.failure() != nil }
 func (n *Node) fatalEntry(err error) {
 	n.fail(err)
 	runtime.Goexit()
-}
-
-// identityFacts counts what the applied log has established about this node: 1 for the cluster ID, 2 if
-// this data directory is also known to be a member.
-func (n *Node) identityFacts() (count int32) {
-	if n.table.ClusterID() != (serverid.ClusterID{}) {
-		count++
-		if n.applier.member.Load() {
-			count++
-		}
-	}
-	return count
-}
-
-// signalIdentity wakes persistIdentity when there is a new fact to save. It runs after every applied batch
-// and must be cheap.
-func (n *Node) signalIdentity() {
-	if n.identitySaved.Load() == 2 || n.identityFacts() <= n.identitySaved.Load() {
-		return
-	}
-	select {
-	case n.identityChanged <- struct{}{}:
-	default:
-	}
-}
-
-// persistIdentity saves the cluster ID, and that this data directory is a member, in node.json when they
-// are first applied. It fails the node if the log belongs to another cluster than the data directory.
-func (n *Node) persistIdentity() {
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-n.identityChanged:
-		}
-		known := n.identityFacts()
-		cid := serverid.ClusterID(n.table.ClusterID())
-		before := n.id.ClusterID()
-		if err := n.store.Adopt(cid, known == 2); err != nil {
-			n.fail(err)
-			return
-		}
-		n.identitySaved.Store(known)
-		if before != cid {
-			n.log.Info("saved the cluster ID", "cluster_id", cid.String())
-		}
-	}
-}
-
-// needsFollowers reports whether this node is the leader and not the only voter.
-func (n *Node) needsFollowers() bool {
-	r := n.raft.Load()
-	return r != nil && r.State() == raft.Leader && n.voters() > 1
 }

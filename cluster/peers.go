@@ -3,63 +3,84 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
-	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
-
-// dnsFallbackDelay is how long a dial waits for DNS before it also tries the peer's last known address.
-const dnsFallbackDelay = 100 * time.Millisecond
-
-// openTransport sets up the peer port on ln. It accepts no connections before Start.
-func (n *Node) openTransport(ln net.Listener) {
-	var handler transport.Handler = peerHandler{n}
-	if n.opt.handler != nil {
-		handler = n.opt.handler(handler)
-	}
-	ping := n.handlePing
-	if n.opt.noPings {
-		ping = nil
-	}
-	n.dialer = tcp.NewDialer(dnsFallbackDelay)
-	if dial := n.cfg.machine.Dial; dial != nil {
-		n.dialer.Connect, n.dialer.Resolve = dial, noResolver
-	}
-	n.stream = transport.NewStream(transport.Config{
-		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Protocol: n.protocol(),
-		HTTPAddr: n.cfg.AdvertiseHTTPAddr,
-		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
-		Handler: handler, Ping: ping, Logger: n.log,
-	})
-	n.transport = transport.New(n.stream, transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}, raftState{n}, localLog{n})
-	n.outbound = n.transport
-	if n.opt.trans != nil {
-		n.outbound = n.opt.trans(n.transport)
-	}
-}
 
 // peerHandler implements transport.Handler.
 type peerHandler struct{ n *Node }
 
-func (h peerHandler) Probe() transport.ProbeResponse { return h.n.handleProbe() }
+func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.answer() }
 
+func (h peerHandler) Ping(raw json.RawMessage) any {
+	n := h.n
+	var req pingRequest
+	_ = json.Unmarshal(raw, &req) // what this release cannot read asks for nothing
+	if req.Handover != "" {
+		n.handovers.latest.Store(&req.Handover)
+	}
+	if req.State {
+		return n.mesh.answer(req)
+	}
+	if !req.Measure {
+		return pingResponse{}
+	}
+	return pingResponse{Report: n.health.ask()}
+}
+
+// Join passes a join request to the leader's membership loop.
 func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport.JoinRequest) transport.JoinResponse {
-	return h.n.handleJoin(ctx, from, req)
+	n := h.n
+	m := n.membership.Load()
+	if m == nil {
+		return transport.JoinResponse{State: transport.JoinMoved}
+	}
+	if err := checkAddr(req.Addr, true); err != nil {
+		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
+	defer cancel()
+	var resp transport.JoinResponse
+	err := m.do(ctx, func(ctx context.Context) (err error) {
+		resp, err = m.admit(ctx, from, req)
+		return err
+	})
+	switch {
+	case err == nil:
+		return resp
+	case errors.Is(err, ErrNotLeader):
+		return transport.JoinResponse{State: transport.JoinMoved}
+	}
+	n.warnings.Warn(n.log, "join "+from.String(), "cannot add the node yet", "server", from.String(), "reason", err)
+	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
 }
 
-func (h peerHandler) Forward(ctx context.Context, from serverid.Name, req json.RawMessage) transport.ForwardResponse {
-	return h.n.handleForward(ctx, from, req)
+func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request json.RawMessage) transport.ForwardResponse {
+	n := h.n
+	f := n.forwardHandler.Load()
+	if f == nil {
+		return transport.ForwardResponse{Refused: "it does not accept forwarded requests"}
+	}
+	// Check the committed configuration: any node can claim to be a member.
+	conf, _ := n.applier.committedConf()
+	if own, _, err := identities(conf, from); err != nil || own == nil {
+		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
+	}
+	return transport.ForwardResponse{Answer: (*f)(ctx, from.Node, request)}
 }
 
-func (h peerHandler) Reported(peer serverid.Name, protocol uint8) { h.n.recordProtocol(peer, protocol) }
+func (h peerHandler) Reported(peer serverid.Name, protocol uint8) {
+	h.n.protocols.record(peer.ID(), protocol)
+}
 
 func (h peerHandler) Advertised(peer serverid.Name, addr string, takesWaited bool) {
-	h.n.recordHTTPAPI(peer, httpAPI{addr, takesWaited})
+	h.n.protocols.recordHTTPAPI(peer.ID(), addr, takesWaited)
 }
 
 // Hosts returns a node's hosts in the peer list and the latest configuration, and those in the configurations

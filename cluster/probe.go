@@ -15,9 +15,16 @@ import (
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
 
-func (n *Node) handleProbe() transport.ProbeResponse {
+// prober asks the peers for their state, and answers their probes.
+type prober struct {
+	n     *Node
+	runID uint64 // random; distinguishes this process from one on a copy of its data directory
+}
+
+func (pr *prober) answer() transport.ProbeResponse {
+	n := pr.n
 	resp := transport.ProbeResponse{
-		Run: n.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
+		Run: pr.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
 		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true, Slow: n.handovers.recentlySlow(),
 	}
@@ -31,12 +38,12 @@ func (n *Node) handleProbe() transport.ProbeResponse {
 	if resp.Fresh = n.joiner.isFresh(); resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
 	}
-	resp.Crashed = string(n.crashedLeader()) // before LastIndex, which is final once this is set
+	resp.Crashed = string(n.crashes.crashedLeader()) // before LastIndex, which is final once this is set
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role(r))
 	addr, id := r.LeaderWithID()
 	resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
-	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.appliedConfiguration()
+	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.divergence.appliedConfiguration()
 	return resp
 }
 
@@ -54,10 +61,11 @@ type probeResult struct {
 	err  error
 }
 
-// probeAll concurrently probes every other node in the peer list, and the members that are not listed,
+// all concurrently probes every other node in the peer list, and the members that are not listed,
 // because a cluster can outgrow the list that a node was started with. It records the configuration that
 // each one reports.
-func (n *Node) probeAll(ctx context.Context) []probeResult {
+func (pr *prober) all(ctx context.Context) []probeResult {
+	n := pr.n
 	ask := slices.Clone(n.cfg.Peers)
 	home := map[serverid.Name]string{} // addresses in the configuration
 	for _, s := range n.servers() {
@@ -68,10 +76,10 @@ func (n *Node) probeAll(ctx context.Context) []probeResult {
 			}
 		}
 	}
-	res := n.probeEach(ctx, slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID }))
+	res := pr.each(ctx, slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID }))
 	for _, p := range res {
 		if p.err == nil {
-			n.comparePeerConfiguration(p.resp)
+			n.divergence.comparePeerConfiguration(p.resp)
 			n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)
 			if home[p.resp.Server] == p.peer.Addr { // the process at the configured address wins over any clone
 				n.stream.ClearMoved(p.resp.Server)
@@ -87,16 +95,16 @@ func (n *Node) probeAll(ctx context.Context) []probeResult {
 	return res
 }
 
-func (n *Node) probeEach(ctx context.Context, peers []Peer) []probeResult {
+func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	res := make([]probeResult, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			resp, err := n.stream.Probe(ctx, p.ID, p.Addr)
+			resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
 			if err == nil {
-				n.mesh.record(resp.Server.ID(), resp.State)
+				pr.n.mesh.record(resp.Server.ID(), resp.State)
 			}
 			res[i] = probeResult{peer: p, resp: resp, err: err}
 		})
@@ -109,4 +117,30 @@ func (n *Node) probeEach(ctx context.Context, peers []Peer) []probeResult {
 func serverPeer(s raft.Server) (serverid.Name, Peer, error) {
 	name, hostport, err := serverid.ParseAddress(s.Address)
 	return name, Peer{ID: name.Node, Addr: hostport}, err
+}
+
+// voter is another voting member and its probe response.
+type voter struct {
+	raft.Server
+	resp transport.ProbeResponse
+}
+
+// otherVoters probes the other voters that include selects and returns those that answer.
+func (pr *prober) otherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []voter) {
+	var ask []Peer
+	servers := map[string]raft.Server{}
+	for _, s := range pr.n.servers() {
+		if s.Suffrage != raft.Voter || s.ID == pr.n.id.Self.ID() || !include(s.ID) {
+			continue
+		}
+		if _, p, err := serverPeer(s); err == nil {
+			ask, servers[p.ID] = append(ask, p), s
+		}
+	}
+	for _, p := range pr.each(ctx, ask) {
+		if s := servers[p.peer.ID]; p.err == nil && p.resp.Server.ID() == s.ID {
+			found = append(found, voter{s, p.resp})
+		}
+	}
+	return found
 }

@@ -58,7 +58,7 @@ func (w *progressWatch) step() {
 	r := w.n.raft.Load()
 	commit := r.CommitIndex()
 	fsync, idle := w.n.store.LatestFsync()
-	pending := r.LastIndex() > commit || idle == 0 && fsync > 0 && w.n.appends.inFlight.Load() > 0 // bbolt syncs before the index rises
+	pending := r.LastIndex() > commit || idle == 0 && fsync > 0 && w.n.transfers.appends.inFlight.Load() > 0 // bbolt syncs before the index rises
 	if commit != w.commit || !pending {
 		w.stalls.End(time.Now())
 	}
@@ -117,10 +117,10 @@ func (w *progressWatch) replaceIfCutOff() bool {
 // them, this node would win the next election if the target lost.
 func (w *progressWatch) force(to candidate) error {
 	n := w.n
-	n.appends.paused.Store(true)
-	defer n.appends.paused.Store(false)
+	n.transfers.appends.paused.Store(true)
+	defer n.transfers.appends.paused.Store(false)
 	n.transport.Abstain(2 * n.cfg.PeerTimeout)
-	return n.startElection(n.ctx, to.Server, w.term)
+	return n.transfers.startElection(n.ctx, to.Server, w.term)
 }
 
 func (w *progressWatch) replaceIfDeserted() {
@@ -136,7 +136,7 @@ func (w *progressWatch) replaceIfDeserted() {
 	}
 	for _, c := range w.candidates("") {
 		if c.works() && c.epoch == epoch && c.state.Pause == 0 && !c.state.Unready && n.clients.Lost(epoch, c.stranded, c.answered) {
-			w.handOver(c, "was unreachable for its clients", func() error { return n.transferTo(n.ctx, c.Server, w.term) })
+			w.handOver(c, "was unreachable for its clients", func() error { return n.transfers.attempt(n.ctx, c.Server, w.term) })
 			return
 		}
 	}
@@ -171,7 +171,7 @@ func (w *progressWatch) candidates(without string) (found []candidate) {
 func (w *progressWatch) handOver(to candidate, reason string, transfer func() error) {
 	n := w.n
 	text := fmt.Sprintf("%s %s in term %d and handed over to %s", n.cfg.NodeID, reason, w.term, to.node)
-	n.handOver(to.Server, w.term, text, func() error {
+	n.handovers.handOver(to.Server, w.term, text, func() error {
 		n.handovers.noteFailure(w.term)
 		n.log.Warn("this leader makes no progress, handing over", "to", to.node, "reason", "it "+reason)
 		return transfer()

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +39,7 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
-	if err := n.appends.enter(); err != nil {
+	if err := n.transfers.appends.enter(); err != nil {
 		go done(fsm.Result{}, classify(err, 0))
 		return
 	}
@@ -45,7 +47,7 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	var answered atomic.Bool
 	finish := func(res fsm.Result, err error) {
 		if answered.CompareAndSwap(false, true) {
-			n.appends.leave()
+			n.transfers.appends.leave()
 			done(res, err)
 		}
 	}
@@ -89,5 +91,43 @@ func classify(err error, index uint64) error {
 		return fmt.Errorf("%w: %w", fsm.ErrNotExecuted, err)
 	default:
 		return fmt.Errorf("%w: %w", fsm.ErrUnknown, err)
+	}
+}
+
+var errStopped = errors.New("the node has stopped")
+
+// resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
+// queued when it shuts down or that a failed goroutine held, and their Error method would block forever.
+//
+// The method also returns when the future's ShutdownCh is closed. Raft sets that exported field only on futures
+// that it awaits itself, and their types are unexported, hence the reflection.
+func (n *Node) resolve(f raft.Future) error {
+	v := reflect.ValueOf(f)
+	if v.Kind() != reflect.Pointer {
+		return f.Error() // raft did not queue the request
+	}
+	v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(n.stopped))
+	err := f.Error()
+	select {
+	case <-n.stopped:
+		if errors.Is(err, raft.ErrRaftShutdown) {
+			return errStopped // raft's error would imply that it had dealt with the request
+		}
+	default:
+	}
+	return err
+}
+
+// wait waits for a raft future until ctx ends or the node fails.
+func (n *Node) wait(ctx context.Context, f raft.Future) error {
+	done := make(chan error, 1)
+	go func() { done <- n.resolve(f) }()
+	select {
+	case err := <-done:
+		return err
+	case <-n.failing:
+		return n.failure()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -27,50 +27,62 @@ const maxProtocolReports = 256
 // peerProtocols holds the protocol version and HTTP API address that each peer last reported. It includes
 // non-members, because nodes probe each other before they have a configuration.
 type peerProtocols struct {
+	n        *Node
 	mu       sync.Mutex
-	reported map[raft.ServerID]uint8   // guarded by mu
-	httpAPIs map[raft.ServerID]httpAPI // guarded by mu; only of servers in reported
+	reported map[raft.ServerID]protocolReport // guarded by mu
 }
 
-// protocol returns the version that this node reports.
-func (n *Node) protocol() uint8 { return cmp.Or(n.opt.protocol, protocolExtended) }
+// A protocolReport is what a server has said about itself. The address of its HTTP API travels in probes and not in its
+// Takeover, because older releases could not decode a Takeover with another field.
+type protocolReport struct {
+	version     uint8
+	httpAddr    string // empty if it has no HTTP API
+	takesWaited bool   // see Status.LeaderTakesWaited
+}
 
-func (n *Node) recordProtocol(peer serverid.Name, protocol uint8) {
-	p := &n.protocols
+func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.reported == nil {
-		p.reported = map[raft.ServerID]uint8{}
-		p.httpAPIs = map[raft.ServerID]httpAPI{}
-	}
 	if len(p.reported) >= maxProtocolReports {
-		members := n.servers()
-		maps.DeleteFunc(p.reported, func(id raft.ServerID, _ uint8) bool {
+		members := p.n.servers()
+		maps.DeleteFunc(p.reported, func(id raft.ServerID, _ protocolReport) bool {
 			return !slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == id })
 		})
-		maps.DeleteFunc(p.httpAPIs, func(id raft.ServerID, _ httpAPI) bool { return p.reported[id] == protocolUnknown })
 	}
-	p.reported[peer.ID()] = max(protocol, protocolBasic)
+	report := p.reported[peer]
+	report.version = max(version, protocolBasic)
+	p.reported[peer] = report
 }
 
-// protocolOf returns the version that a server last reported, or protocolUnknown.
-func (n *Node) protocolOf(server raft.ServerID) uint8 {
-	if server == n.id.Self.ID() {
-		return n.protocol()
+func (p *peerProtocols) recordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
+	if checkAddr(addr, true) != nil {
+		addr, takesWaited = "", false
 	}
-	n.protocols.mu.Lock()
-	defer n.protocols.mu.Unlock()
-	return n.protocols.reported[server]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if report, ok := p.reported[peer]; ok {
+		p.reported[peer] = protocolReport{report.version, addr, takesWaited}
+	}
+}
+
+// of returns what a server last reported, or the zero value.
+func (p *peerProtocols) of(server raft.ServerID) protocolReport {
+	if n := p.n; server == n.id.Self.ID() {
+		return protocolReport{cmp.Or(n.opt.protocol, protocolExtended), n.cfg.AdvertiseHTTPAddr, true}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reported[server]
 }
 
 // memberWith returns the node ID of a member that last reported the given version. It returns "" if there is
 // none, or if the table is extended: every member that can still apply the log then has version 2.
-func (n *Node) memberWith(protocol uint8) string {
-	if n.table.Extended() {
+func (p *peerProtocols) memberWith(protocol uint8) string {
+	if p.n.table.Extended() {
 		return ""
 	}
-	for _, s := range n.servers() {
-		if n.protocolOf(s.ID) == protocol {
+	for _, s := range p.n.servers() {
+		if p.of(s.ID).version == protocol {
 			return nodeID(s.ID)
 		}
 	}
@@ -84,40 +96,12 @@ func nodeID(server raft.ServerID) string {
 	return string(server)
 }
 
-// awaitsProtocolReport reports whether extended operations are held up by a member that has not reported.
-func (n *Node) awaitsProtocolReport() bool { return n.memberWith(protocolUnknown) != "" }
-
-// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
-func (n *Node) ClusterIdentity() (name string, id [16]byte) {
-	if saved := n.id.ClusterID(); saved.Known() {
-		return n.cfg.ClusterName, saved
-	}
-	return n.cfg.ClusterName, n.table.ClusterID() // a new leader serves clients before it has saved the ID
-}
-
-// OldestProtocol returns 1 if a member is known to run a release without protocol version 2, and otherwise 2.
-func (n *Node) OldestProtocol() uint8 {
-	if n.memberWith(protocolBasic) != "" {
-		return protocolBasic
-	}
-	return protocolExtended
-}
-
-// CheckExtendedOps returns nil if extended operations may be written to the log: the table has already applied
-// one, or every member has reported that it supports them. Otherwise the error names a member and the remedy.
-func (n *Node) CheckExtendedOps() error {
-	if node := n.memberWith(protocolBasic); node != "" {
-		return fmt.Errorf("member %s runs an older release: upgrade it, or run 'holdfast member remove %s'", node, node)
-	}
-	if node := n.memberWith(protocolUnknown); node != "" {
-		return fmt.Errorf("member %s is unreachable and may run an older release: start it, or run 'holdfast member remove %s'", node, node)
-	}
-	return nil
-}
+// awaitsReport reports whether extended operations are held up by a member that has not reported.
+func (p *peerProtocols) awaitsReport() bool { return p.memberWith(protocolUnknown) != "" }
 
 // checkAdmissible refuses a server that could not apply the log. The server must have reported.
-func (n *Node) checkAdmissible(server raft.ServerID) error {
-	if n.table.Extended() && n.protocolOf(server) < protocolExtended {
+func (p *peerProtocols) checkAdmissible(server raft.ServerID) error {
+	if p.n.table.Extended() && p.of(server).version < protocolExtended {
 		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, because features of protocol version 2 have been used: upgrade that node", ErrRefused, nodeID(server))
 	}
 	return nil

@@ -124,11 +124,11 @@ func TestProtocolReportsAreBounded(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		n := newCluster(t, 1).start().leader().n
-		n.recordProtocol(n.id.Self, protocolExtended)
+		peerHandler{n}.Reported(n.id.Self, protocolExtended)
 		for i := range 3 * maxProtocolReports {
-			n.recordProtocol(serverid.Name{Node: "other", Incarnation: uint64(i + 1)}, 0)
+			peerHandler{n}.Reported(serverid.Name{Node: "other", Incarnation: uint64(i + 1)}, 0)
 		}
-		if got := n.protocols.reported; len(got) > maxProtocolReports || got[n.id.Self.ID()] != protocolExtended {
+		if got := n.protocols.reported; len(got) > maxProtocolReports || got[n.id.Self.ID()].version != protocolExtended {
 			t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()])
 		}
 	})
@@ -139,7 +139,7 @@ func TestNonvoterHoldsUpExtendedOps(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := newCluster(t, 1).start().leader().n
 		joiner := serverid.Name{Node: "n2", Incarnation: 1}
-		n.recordProtocol(joiner, 0)
+		peerHandler{n}.Reported(joiner, 0)
 		if err := n.CheckExtendedOps(); err != nil {
 			t.Errorf("before the older server is a member: %v", err)
 		}

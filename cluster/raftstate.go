@@ -50,6 +50,26 @@ func (n *Node) lastContact(r *raft.Raft) time.Time {
 	return last
 }
 
+func (n *Node) voters() (count int) {
+	for _, s := range n.servers() {
+		if s.Suffrage == raft.Voter {
+			count++
+		}
+	}
+	return count
+}
+
+// deposed reports whether this node no longer leads in the given term.
+func (n *Node) deposed(term uint64) bool {
+	return n.raft.Load().State() != raft.Leader || n.term() != term
+}
+
+// needsFollowers reports whether this node is the leader and not the only voter.
+func (n *Node) needsFollowers() bool {
+	r := n.raft.Load()
+	return r != nil && r.State() == raft.Leader && n.voters() > 1
+}
+
 // raftState implements transport.RaftState. Raft may send RPCs before n.raft is set, but receives none.
 type raftState struct{ n *Node }
 
@@ -74,8 +94,8 @@ func (s raftState) SuspendElectionTimeout(suspend bool) {
 		timeout = 3 * n.cfg.PeerTimeout
 	}
 	if n.raft.Load() != nil {
-		n.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout })
-		n.checkHeartbeatNow()
+		n.elections.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout })
+		n.elections.checkHeartbeatNow()
 	}
 }
 
@@ -100,7 +120,7 @@ func (s raftState) VotesUnder(leader raft.ServerID) bool {
 // SuspectedLeader uses a little less than the heartbeat timeout, because the leader's last heartbeat did not
 // reach all followers at the same instant.
 func (s raftState) SuspectedLeader() raft.ServerAddress {
-	return s.n.suspectedLeader(s.n.cfg.HeartbeatTimeout * 15 / 16)
+	return s.n.elections.suspectedLeader(s.n.cfg.HeartbeatTimeout * 15 / 16)
 }
 
 // VoterID makes raft grant its vote to a candidate that this node does not know as a voter. Raft uses the ID
@@ -160,4 +180,4 @@ func (l localLog) WithoutOwnSnapshot(stop <-chan struct{}, f func()) {
 
 func (l localLog) TrackReceive(r io.Reader) io.Reader { return l.n.store.TrackReceive(r) }
 
-func (l localLog) CheckConfiguration() { l.n.checkOwnConfiguration() }
+func (l localLog) CheckConfiguration() { l.n.divergence.checkOwnConfiguration() }

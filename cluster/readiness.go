@@ -14,10 +14,6 @@ import (
 // readyWithin is how many election timeouts a ready follower may go without leader contact.
 const readyWithin = 3
 
-// Ready returns nil if the node is the leader, or a caught-up follower in recent contact with the leader.
-// Otherwise the error gives the reason.
-func (n *Node) Ready() error { return n.readiness.check() }
-
 // lagSamples is for how many intervals of the mesh a follower may lack a committed entry.
 const lagSamples = 4
 

@@ -208,7 +208,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		left := func(m *membership, run uint64) error {
 			return m.checkMoved(t.Context(), clone.n.id.Self, raft.Server{Address: clone.n.id.Self.At(victim.cfg.PeerAddr)}, clone.cfg.PeerAddr, run)
 		}
-		if err := left(own, clone.n.runID); !errors.Is(err, ErrRefused) {
+		if err := left(own, clone.n.probes.runID); !errors.Is(err, ErrRefused) {
 			t.Fatalf("the copy does not see the original: %v", err)
 		}
 		// Raft does not dial the copy, even if a peer list has its address.
@@ -222,7 +222,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 		third.cfg.Peers = clone.cfg.Peers
 		third.start()
 		for range 20 {
-			third.n.probeAll(t.Context())
+			third.n.probes.all(t.Context())
 			conn, err := third.n.stream.Dial(victim.n.id.Self.At(victim.cfg.PeerAddr), time.Second)
 			if err != nil {
 				t.Fatal(err)
@@ -245,7 +245,7 @@ func TestCopyOfADataDirectoryStaysOut(t *testing.T) {
 				t.Errorf("copy %d was accepted once the original stopped answering: %v", run, err)
 			}
 		}
-		if err := errors.Join(left(other, 3), left(own, clone.n.runID)); err != nil {
+		if err := errors.Join(left(other, 3), left(own, clone.n.probes.runID)); err != nil {
 			t.Errorf("a leader, or a process that was never seen beside another, cannot move: %v", err)
 		}
 	})

@@ -42,7 +42,7 @@ func TestReplayingNodeIsNotThePreferredTransferTarget(t *testing.T) {
 			err := restarted.n.Ready()
 			return err != nil && strings.Contains(err.Error(), "catching up")
 		})
-		if targets, _ := lead.n.transferTargets(t.Context()); len(targets) == 0 || targets[0].ID != other.n.id.Self.ID() {
+		if targets, _ := lead.n.transfers.targets(t.Context()); len(targets) == 0 || targets[0].ID != other.n.id.Self.ID() {
 			t.Errorf("the first transfer target of %v is not %s", targets, other.cfg.NodeID)
 		}
 		for i := range 3 * InFlight {

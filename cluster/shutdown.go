@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,66 +18,31 @@ const (
 	historyStopLimit = time.Second
 )
 
+// OnReadyDelay sets the check that fails while this node is ready, but must not yet replace another: its new address
+// may not have reached all hosts. Peers in [Node.AwaitSafeStop] do not count on it until the check passes.
+func (n *Node) OnReadyDelay(check func() error) { n.departure.readyDelay.Store(&check) }
+
+// AwaitSafeStop returns when the node can stop without taking away the quorum, or when ctx ends. The node serves
+// meanwhile, and the caller must stop it afterwards.
+//
+// It also returns if there is no quorum to keep: the cluster has fewer than three members to begin with, too few
+// voters are running, all of them have been told to stop, or they have had no leader for a minute.
+func (n *Node) AwaitSafeStop(ctx context.Context) { n.departure.await(ctx) }
+
+// TransferLeadership transfers leadership to the most caught-up reachable voter and waits until the new
+// leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
+// node that is not raft's leader, and fails if no other voter can take over.
+func (n *Node) TransferLeadership(ctx context.Context) error { return n.transfers.toNode(ctx, "") }
+
 // Resign gives up leadership in the background. It attempts a transfer and, if that fails, mutes the peer
 // port until the leader lease has expired. If no other node can be elected, as in a single-node cluster,
 // the node begins a new term instead. A call made while another is in progress is handled afterwards,
 // because leadership may have been lost and regained in between.
 func (n *Node) Resign(reason string) {
 	select {
-	case n.resign <- reason:
+	case n.transfers.resign <- reason:
 	default: // a request is already queued
 	}
-}
-
-// resignLoop serves Resign.
-func (n *Node) resignLoop() {
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case reason := <-n.resign:
-			if r := n.raft.Load(); r.State() == raft.Leader {
-				n.log.Warn("giving up leadership", "reason", reason)
-				n.stepDown(r)
-			}
-		}
-	}
-}
-
-func (n *Node) stepDown(r *raft.Raft) {
-	if n.voters() > 1 {
-		ctx, cancel := context.WithTimeout(n.ctx, transferLimit)
-		defer cancel()
-		err := n.TransferLeadership(ctx)
-		if err == nil {
-			return
-		}
-		committed := max(r.CommitIndex(), r.AppliedIndex()) // after a restart only the applied index may be known
-		electable := slices.ContainsFunc(n.otherVoters(n.ctx, func(raft.ServerID) bool { return true }), func(v voter) bool { return v.resp.LastIndex >= committed })
-		if n.ctx.Err() != nil || r.State() != raft.Leader {
-			return
-		}
-		if electable {
-			n.log.Warn("leadership transfer failed; muting the peer port to force an election", "error", err)
-			n.stream.Mute(n.cfg.LeaderLeaseTimeout + 2*n.cfg.ElectionTimeout)
-			return
-		}
-		// No other node can be elected. Muting would keep lagging followers from getting the committed
-		// entries.
-	}
-	select {
-	case n.lead.newTerm <- struct{}{}:
-	default:
-	}
-}
-
-func (n *Node) voters() (count int) {
-	for _, s := range n.servers() {
-		if s.Suffrage == raft.Voter {
-			count++
-		}
-	}
-	return count
 }
 
 // Shutdown transfers leadership if the node is the leader, then stops it and closes its files. It returns

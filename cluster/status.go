@@ -1,13 +1,17 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
+	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
 // Role is a node's current role in the cluster.
@@ -83,14 +87,14 @@ func (n *Node) Status() Status {
 			s.LeaderID = name.Node
 			t := n.currentTakeover(r, name.Node)
 			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
-			api := n.httpAPIOf(id)
-			s.LeaderHTTPAddr, s.LeaderTakesWaited = api.addr, api.takesWaited
+			api := n.protocols.of(id)
+			s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
 		}
 	}
-	if next := n.successor.Load(); next != nil {
-		api := n.httpAPIOf(next.Server.ID())
+	if next := n.transfers.successor.Load(); next != nil {
+		api := n.protocols.of(next.Server.ID())
 		s.LeaderID, s.LeaderClientAddr, s.LeaderAdminAddr = next.Server.Node, next.ClientAddr, next.AdminAddr
-		s.LeaderHTTPAddr, s.LeaderTakesWaited = api.addr, api.takesWaited
+		s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
 	}
 	switch last := n.lastContact(r); {
 	case r.State() == raft.Leader:
@@ -151,7 +155,7 @@ func (n *Node) LeaderClientAddr() string {
 	if r == nil {
 		return ""
 	}
-	if next := n.successor.Load(); next != nil {
+	if next := n.transfers.successor.Load(); next != nil {
 		return next.ClientAddr
 	}
 	_, id := r.LeaderWithID()
@@ -182,4 +186,80 @@ func (n *Node) currentTakeover(r *raft.Raft, leader string) fsm.Takeover {
 		return fsm.Takeover{}
 	}
 	return t
+}
+
+// Ready returns nil if the node is the leader, or a caught-up follower in recent contact with the leader.
+// Otherwise the error gives the reason.
+func (n *Node) Ready() error { return n.readiness.check() }
+
+// Liveness returns nil unless the node has failed, its leadership loop does not answer, or raft's
+// main loop is stuck. It never depends on a quorum, on peers or on a leader.
+func (n *Node) Liveness() error {
+	if err := n.failure(); err != nil {
+		return err
+	}
+	if n.raft.Load() == nil {
+		return errors.New("not started")
+	}
+	if n.watchdog.stuck.Load() {
+		return fmt.Errorf("raft's main loop has neither answered nor made progress for %v: restart the node", n.watchdog.stallLimit())
+	}
+	pong, timeout := make(chan struct{}), time.NewTimer(livenessWait)
+	defer timeout.Stop()
+	select {
+	case n.lead.pings <- pong:
+		return nil
+	case <-n.ctx.Done():
+		return errors.New("stopped")
+	case <-timeout.C:
+		return fmt.Errorf("the leadership loop has not answered for %v", livenessWait)
+	}
+}
+
+// History returns the node's lock history for package admin, or nil if Config.HistoryBytes is 0.
+func (n *Node) History() *history.Recorder { return n.history }
+
+func (n *Node) observer() quorum.Observer { return n.mesh }
+
+// FsyncLatency holds the durations of a node's durable writes since the process started.
+type FsyncLatency struct {
+	// Log has one value per batch of log entries: the write and its fsync (two with the bolt
+	// store), or the fsync alone where a leader runs it in parallel with replication.
+	Log latency.Snapshot
+	// Vote has one value per write of Raft's term or vote.
+	Vote latency.Snapshot
+}
+
+// FsyncLatency may be called from any goroutine.
+func (n *Node) FsyncLatency() FsyncLatency {
+	log, vote := n.store.FsyncLatency()
+	return FsyncLatency{Log: log, Vote: vote}
+}
+
+// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
+func (n *Node) ClusterIdentity() (name string, id [16]byte) {
+	if saved := n.id.ClusterID(); saved.Known() {
+		return n.cfg.ClusterName, saved
+	}
+	return n.cfg.ClusterName, n.table.ClusterID() // a new leader serves clients before it has saved the ID
+}
+
+// OldestProtocol returns 1 if a member is known to run a release without protocol version 2, and otherwise 2.
+func (n *Node) OldestProtocol() uint8 {
+	if n.protocols.memberWith(protocolBasic) != "" {
+		return protocolBasic
+	}
+	return protocolExtended
+}
+
+// CheckExtendedOps returns nil if extended operations may be written to the log: the table has already applied
+// one, or every member has reported that it supports them. Otherwise the error names a member and the remedy.
+func (n *Node) CheckExtendedOps() error {
+	if node := n.protocols.memberWith(protocolBasic); node != "" {
+		return fmt.Errorf("member %s runs an older release: upgrade it, or run 'holdfast member remove %s'", node, node)
+	}
+	if node := n.protocols.memberWith(protocolUnknown); node != "" {
+		return fmt.Errorf("member %s is unreachable and may run an older release: start it, or run 'holdfast member remove %s'", node, node)
+	}
+	return nil
 }

@@ -15,7 +15,7 @@ func TestRedirectsStopNamingASilentLeader(t *testing.T) {
 		leader := c.leader()
 		follower := c.other(leader)
 		r := follower.n.raft.Load()
-		follower.n.reloadConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour })
+		follower.n.elections.reloadConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour })
 		leader.kill()
 		eventually(t, "redirects to name no leader", func() bool { return follower.n.LeaderClientAddr() == "" })
 		if _, id := r.LeaderWithID(); id == "" {

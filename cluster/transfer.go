@@ -39,27 +39,32 @@ func (g *appendGate) enter() error {
 
 func (g *appendGate) leave() { g.inFlight.Add(-1) }
 
-// TransferLeadership transfers leadership to the most caught-up reachable voter and waits until the new
-// leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
-// node that is not raft's leader, and fails if no other voter can take over.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.transferLeadership(ctx, "") }
+// transfers moves the leadership away from this node, one transfer at a time.
+type transfers struct {
+	n         *Node
+	appends   appendGate
+	running   chan struct{}                           // held during a transfer
+	resign    chan string                             // reasons to give up leadership
+	successor atomic.Pointer[transport.ProbeResponse] // see probeSuccessor
+}
 
-// transferLeadership is TransferLeadership to one node; "" = the most caught-up.
-func (n *Node) transferLeadership(ctx context.Context, to string) error {
+// toNode is TransferLeadership to one node; "" = the most caught-up.
+func (t *transfers) toNode(ctx context.Context, to string) error {
+	n := t.n
 	r, term := n.raft.Load(), n.term()
 	if r == nil || n.hasFailed() || r.State() != raft.Leader {
 		return nil
 	}
 	select {
-	case n.transferring <- struct{}{}:
-		defer func() { <-n.transferring }()
+	case t.running <- struct{}{}:
+		defer func() { <-t.running }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if n.deposed(term) { // by the transfer that this one has waited for
 		return nil
 	}
-	targets, lagging := n.transferTargets(ctx)
+	targets, lagging := t.targets(ctx)
 	if to != "" {
 		targets = slices.DeleteFunc(targets, func(s raft.Server) bool {
 			name, err := serverid.ParseID(s.ID)
@@ -68,15 +73,15 @@ func (n *Node) transferLeadership(ctx context.Context, to string) error {
 	}
 	switch {
 	case len(targets) == 0 && to != "":
-		return n.targetError(to, lagging)
+		return t.targetError(to, lagging)
 	case len(targets) == 0:
 		return fmt.Errorf("%w: no other voter answers and is up to date", ErrRefused)
 	}
 	var last error
 	for _, target := range targets {
 		n.log.Info("transferring leadership", "to", string(target.ID))
-		if last = n.transferTo(ctx, target, term); n.deposed(term) {
-			n.awaitSuccessor(ctx, target)
+		if last = t.attempt(ctx, target, term); n.deposed(term) {
+			t.awaitSuccessor(ctx, target)
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -86,10 +91,10 @@ func (n *Node) transferLeadership(ctx context.Context, to string) error {
 	return fmt.Errorf("no voter took over: %w", last)
 }
 
-// targetError explains why node is not among the transfer targets. lagging comes from transferTargets.
-func (n *Node) targetError(node string, lagging map[raft.ServerID]uint64) error {
+// targetError explains why node is not among the transfer targets. lagging comes from targets.
+func (t *transfers) targetError(node string, lagging map[raft.ServerID]uint64) error {
 	var members []string
-	for _, s := range n.servers() {
+	for _, s := range t.n.servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil {
 			continue
@@ -110,46 +115,42 @@ func (n *Node) targetError(node string, lagging map[raft.ServerID]uint64) error 
 	return fmt.Errorf("%w: %s is not a member; the members are %s", ErrRefused, node, strings.Join(slices.Compact(members), ", "))
 }
 
-// deposed reports whether this node no longer leads in the given term.
-func (n *Node) deposed(term uint64) bool {
-	return n.raft.Load().State() != raft.Leader || n.term() != term
-}
-
-// transferTo makes one attempt. Each wait for the target's log may take an election timeout, and the fsyncs of a batch
+// attempt makes one attempt. Each wait for the target's log may take an election timeout, and the fsyncs of a batch
 // in progress and of the next.
-func (n *Node) transferTo(ctx context.Context, target raft.Server, term uint64) error {
-	own, _ := n.store.LatestFsync()
+func (t *transfers) attempt(ctx context.Context, target raft.Server, term uint64) error {
+	own, _ := t.n.store.LatestFsync()
 	fsyncs := []time.Duration{0, own}
-	for _, l := range n.mesh.snapshot() { // any of them may be needed to commit
+	for _, l := range t.n.mesh.snapshot() { // any of them may be needed to commit
 		fsyncs = append(fsyncs, l.state.Fsync)
 	}
 	fsyncs = slices.DeleteFunc(fsyncs, func(d time.Duration) bool { return d > quorum.MaxFsync })
-	return n.transferWithin(ctx, target, term, n.cfg.ElectionTimeout+3*slices.Max(fsyncs))
+	return t.attemptWithin(ctx, target, term, t.n.cfg.ElectionTimeout+3*slices.Max(fsyncs))
 }
 
-// transferWithin is transferTo with another limit for each wait.
-func (n *Node) transferWithin(ctx context.Context, target raft.Server, term uint64, limit time.Duration) error {
-	r, peers := n.raft.Load(), n.transport
+// attemptWithin is attempt with another limit for each wait.
+func (t *transfers) attemptWithin(ctx context.Context, target raft.Server, term uint64, limit time.Duration) error {
+	r, peers := t.n.raft.Load(), t.n.transport
 	step := func(ctx context.Context, done func() bool) bool {
-		return poll(ctx, limit, func() bool { return n.deposed(term) || done() }) && !n.deposed(term)
+		return poll(ctx, limit, func() bool { return t.n.deposed(term) || done() }) && !t.n.deposed(term)
 	}
 	// Appends continue during the first step, so a target with a stalled disk interrupts no client.
 	if last := r.LastIndex(); !step(ctx, func() bool { return peers.MatchIndex(target.ID, term) >= last }) {
 		return fmt.Errorf("%w: %s did not catch up within %v", ErrRefused, target.ID, limit)
 	}
-	n.appends.paused.Store(true)
-	defer n.appends.paused.Store(false)
+	t.appends.paused.Store(true)
+	defer t.appends.paused.Store(false)
 	if !step(ctx, func() bool {
-		return n.appends.inFlight.Load() == 0 && peers.MatchIndex(target.ID, term) >= r.LastIndex()
+		return t.appends.inFlight.Load() == 0 && peers.MatchIndex(target.ID, term) >= r.LastIndex()
 	}) {
 		return fmt.Errorf("the last entries were not committed on %s within %v", target.ID, limit)
 	}
-	return n.startElection(ctx, target, term)
+	return t.startElection(ctx, target, term)
 }
 
 // startElection sends TimeoutNow, and waits until the target's RequestVote deposes this node. Appends must be paused:
 // the target first saves its term and vote, and would lose with a log that has fallen behind meanwhile.
-func (n *Node) startElection(ctx context.Context, target raft.Server, term uint64) error {
+func (t *transfers) startElection(ctx context.Context, target raft.Server, term uint64) error {
+	n := t.n
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	fsync := min(n.mesh.fsyncOf(target.ID), quorum.MaxFsync)
@@ -186,10 +187,11 @@ func poll(ctx context.Context, limit time.Duration, cond func() bool) bool {
 }
 
 // awaitSuccessor waits up to a second for the new leader's Takeover to be applied here.
-func (n *Node) awaitSuccessor(ctx context.Context, target raft.Server) {
+func (t *transfers) awaitSuccessor(ctx context.Context, target raft.Server) {
+	n := t.n
 	done := make(chan struct{})
 	defer close(done)
-	n.spawn(func() { n.probeSuccessor(target, done) })
+	n.spawn(func() { t.probeSuccessor(target, done) })
 	poll(ctx, time.Second, func() bool {
 		_, id := n.raft.Load().LeaderWithID()
 		return id != "" && id != n.id.Self.ID() && n.table.Leader().NodeID != n.cfg.NodeID
@@ -201,7 +203,7 @@ const successorPollInterval = 20 * time.Millisecond
 
 // probeSuccessor lets redirects name the target from when it serves until done is closed. A node with a slow disk
 // needs several fsyncs to apply the Takeover, and by then its waiters would have lost their places.
-func (n *Node) probeSuccessor(target raft.Server, done <-chan struct{}) {
+func (t *transfers) probeSuccessor(target raft.Server, done <-chan struct{}) {
 	_, peer, err := serverPeer(target)
 	for err == nil {
 		select {
@@ -209,24 +211,24 @@ func (n *Node) probeSuccessor(target raft.Server, done <-chan struct{}) {
 			return
 		case <-time.After(successorPollInterval):
 		}
-		if p := n.probeEach(n.ctx, []Peer{peer})[0]; p.err == nil && p.resp.Role == string(RoleLeader) {
-			n.successor.Store(&p.resp)
+		if p := t.n.probes.each(t.n.ctx, []Peer{peer})[0]; p.err == nil && p.resp.Role == string(RoleLeader) {
+			t.successor.Store(&p.resp)
 			<-done
-			n.successor.CompareAndSwap(&p.resp, nil)
+			t.successor.CompareAndSwap(&p.resp, nil)
 			return
 		}
 	}
 }
 
-// transferTargets returns the other voters that are reachable and nearly up to date, highest applied index
+// targets returns the other voters that are reachable and nearly up to date, highest applied index
 // first: a node that has just started may have the whole log, but cannot serve until it has applied it.
 // Nodes that are slow, stopping or without a quorum of their own come last. It also returns how many entries each of
 // the remaining reachable voters lags.
-func (n *Node) transferTargets(ctx context.Context) (targets []raft.Server, lagging map[raft.ServerID]uint64) {
-	last, peers := n.raft.Load().LastIndex(), n.transport
-	found := n.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
+func (t *transfers) targets(ctx context.Context) (targets []raft.Server, lagging map[raft.ServerID]uint64) {
+	last, peers := t.n.raft.Load().LastIndex(), t.n.transport
+	found := t.n.probes.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
 	slices.SortStableFunc(found, func(a, b voter) int {
-		return cmp.Or(cmp.Compare(n.drawbacks(a), n.drawbacks(b)), cmp.Compare(b.resp.Applied, a.resp.Applied))
+		return cmp.Or(cmp.Compare(t.drawbacks(a), t.drawbacks(b)), cmp.Compare(b.resp.Applied, a.resp.Applied))
 	})
 	lagging = map[raft.ServerID]uint64{}
 	for _, v := range found {
@@ -240,9 +242,9 @@ func (n *Node) transferTargets(ctx context.Context) (targets []raft.Server, lagg
 }
 
 // drawbacks ranks a transfer's target; 0 is best.
-func (n *Node) drawbacks(v voter) (rank int) {
+func (t *transfers) drawbacks(v voter) (rank int) {
 	if state := v.resp.State; state != nil && len(state.Links) > 0 {
-		if _, ok := state.QuorumFsync(n.voters(), n.cfg.NodeID); !ok {
+		if _, ok := state.QuorumFsync(t.n.voters(), t.n.cfg.NodeID); !ok {
 			rank += 2
 		}
 	}
@@ -252,28 +254,45 @@ func (n *Node) drawbacks(v voter) (rank int) {
 	return rank
 }
 
-// voter is another voting member and its probe response.
-type voter struct {
-	raft.Server
-	resp transport.ProbeResponse
+// resignLoop serves Resign.
+func (t *transfers) resignLoop() {
+	for {
+		select {
+		case <-t.n.ctx.Done():
+			return
+		case reason := <-t.resign:
+			if r := t.n.raft.Load(); r.State() == raft.Leader {
+				t.n.log.Warn("giving up leadership", "reason", reason)
+				t.stepDown(r)
+			}
+		}
+	}
 }
 
-// otherVoters probes the other voters that include selects and returns those that answer.
-func (n *Node) otherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []voter) {
-	var ask []Peer
-	servers := map[string]raft.Server{}
-	for _, s := range n.servers() {
-		if s.Suffrage != raft.Voter || s.ID == n.id.Self.ID() || !include(s.ID) {
-			continue
+func (t *transfers) stepDown(r *raft.Raft) {
+	n := t.n
+	if n.voters() > 1 {
+		ctx, cancel := context.WithTimeout(n.ctx, transferLimit)
+		defer cancel()
+		err := n.TransferLeadership(ctx)
+		if err == nil {
+			return
 		}
-		if _, p, err := serverPeer(s); err == nil {
-			ask, servers[p.ID] = append(ask, p), s
+		committed := max(r.CommitIndex(), r.AppliedIndex()) // after a restart only the applied index may be known
+		electable := slices.ContainsFunc(n.probes.otherVoters(n.ctx, func(raft.ServerID) bool { return true }), func(v voter) bool { return v.resp.LastIndex >= committed })
+		if n.ctx.Err() != nil || r.State() != raft.Leader {
+			return
 		}
+		if electable {
+			n.log.Warn("leadership transfer failed; muting the peer port to force an election", "error", err)
+			n.stream.Mute(n.cfg.LeaderLeaseTimeout + 2*n.cfg.ElectionTimeout)
+			return
+		}
+		// No other node can be elected. Muting would keep lagging followers from getting the committed
+		// entries.
 	}
-	for _, p := range n.probeEach(ctx, ask) {
-		if s := servers[p.peer.ID]; p.err == nil && p.resp.Server.ID() == s.ID {
-			found = append(found, voter{s, p.resp})
-		}
+	select {
+	case n.lead.newTerm <- struct{}{}:
+	default:
 	}
-	return found
 }
