@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -85,10 +86,8 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 			lastLogged = time.Now()
 			n.log.Info("waiting", "for", why)
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // An orchestrator may stop a node while another is down: a StatefulSet's rollout does not look at the lower
@@ -61,7 +62,7 @@ func (d *departure) await(ctx context.Context) {
 	began, logged := time.Now(), ""
 	inUse, viable := began, began
 	n.mesh.pingNow(true)
-	for pause := recheckTime; sleep(ctx, pause); pause = departureInterval + rand.N(departureInterval) {
+	for pause := recheckTime; sleep.For(ctx, pause); pause = departureInterval + rand.N(departureInterval) {
 		d.leaving.Store(true)
 		s := d.survey(ctx)
 		// A link counts only if it has worked since the request to stop.

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // A slow leader hands its leadership to a faster follower. Package health decides; this file acts.
@@ -70,9 +71,7 @@ func (h *handovers) watchOwnSpeed(ctx context.Context) {
 	var m *measurement // nil unless the voters are measuring
 	for {
 		due := time.Now().Add(health.Jitter(health.Window))
-		select {
-		case <-time.After(time.Until(due)):
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Until(due)) {
 			return
 		}
 		now := time.Now()

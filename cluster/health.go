@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Voters measure their health only while the leader asks them to. Its pings carry that request, and their
@@ -62,9 +63,7 @@ func (h *healthMeter) measureForLeader() {
 	defer m.stop()
 	window := health.Window / 2 // the first report arrives in time for the leader's first round
 	for unasked := time.Duration(0); unasked < reportLifetime; unasked, window = unasked+window, health.Window {
-		select {
-		case <-time.After(window):
-		case <-h.n.ctx.Done():
+		if !sleep.For(h.n.ctx, window) {
 			return
 		}
 		h.report.Store(new(h.ownReport(m)))

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 func init() {
@@ -56,7 +57,7 @@ func (l *link) works() bool { return time.Since(l.answered) <= quorum.LinkTimeou
 // run keeps the links in step with the configuration, and this node's own state current.
 func (m *mesh) run() {
 	n := m.n
-	for m.connect(); sleep(n.ctx, m.untilNextPing()); {
+	for m.connect(); sleep.For(n.ctx, m.untilNextPing()); {
 		m.connect()
 		committed := n.transport.LeaderCommit()
 		for _, l := range m.snapshot() {
@@ -219,13 +220,3 @@ func (m *mesh) View() quorum.View {
 
 // StopDelayed implements quorum.Observer.
 func (m *mesh) StopDelayed() bool { return m.n.departure.delayed.Load() }
-
-// sleep waits for d, and reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

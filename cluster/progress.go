@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -46,7 +47,7 @@ type candidate struct {
 // run lasts from the election until the end of Raft's term, because the Takeover can stall too.
 func (w *progressWatch) run() {
 	n := w.n
-	for sleep(n.ctx, health.StallStep) && !n.deposed(w.term) && !n.hasFailed() {
+	for sleep.For(n.ctx, health.StallStep) && !n.deposed(w.term) && !n.hasFailed() {
 		w.step()
 		if !w.replaceIfStalled() && !w.replaceIfCutOff() {
 			w.replaceIfDeserted()
@@ -176,5 +177,5 @@ func (w *progressWatch) handOver(to candidate, reason string, transfer func() er
 		n.log.Warn("this leader makes no progress, handing over", "to", to.node, "reason", "it "+reason)
 		return transfer()
 	})
-	sleep(n.ctx, quorum.Interval) // another attempt needs new reports
+	sleep.For(n.ctx, quorum.Interval) // another attempt needs new reports
 }

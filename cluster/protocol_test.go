@@ -129,7 +129,7 @@ func TestProtocolReportsAreBounded(t *testing.T) {
 			peerHandler{n}.Reported(serverid.Name{Node: "other", Incarnation: uint64(i + 1)}, 0)
 		}
 		if got := n.protocols.reported; len(got) > maxProtocolReports || got[n.id.Self.ID()].version != protocolExtended {
-			t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()])
+			t.Errorf("%d reports, and %d for the member", len(got), got[n.id.Self.ID()].version)
 		}
 	})
 }

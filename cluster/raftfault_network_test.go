@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 type rpcKind string
@@ -107,17 +109,6 @@ func (n *faultyNetwork) port(node string) *faultyPort {
 	return n.ports[node]
 }
 
-// sleepCtx waits for d or until ctx ends, and reports whether ctx is still live.
-func sleepCtx(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
 func (n *faultyNetwork) upTo(limit time.Duration) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -129,7 +120,7 @@ func (n *faultyNetwork) impose(f *linkFault, d time.Duration) {
 	n.mu.Lock()
 	n.links = append(n.links, f)
 	n.mu.Unlock()
-	sleepCtx(n.faults, d)
+	sleep.For(n.faults, d)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.links = slices.DeleteFunc(n.links, func(other *linkFault) bool { return other == f })

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // faultyNode is a testNode that several goroutines stop, start, stall and inspect.
@@ -90,7 +91,7 @@ func (r *raftFaultRun) stallDisk(fn *faultyNode, op storage.Op, after bool) {
 		r.covered.add("stalled writes")
 	}
 	r.network.signal(fn.cfg.NodeID, onDiskStall)
-	sleepCtx(r.faults, time.Until(*until))
+	sleep.For(r.faults, time.Until(*until))
 }
 
 // inspectNode calls f if the node runs. A failed store ends its caller's goroutine, so f gets its own.
@@ -190,7 +191,7 @@ func (r *raftFaultRun) restart(fn *faultyNode, s faultStep) {
 	if s.kind == stepWipe {
 		fn.wipe()
 	}
-	sleepCtx(r.faults, s.lasts)
+	sleep.For(r.faults, s.lasts)
 	r.startNode(fn)
 	r.covered.add(string(s.kind))
 }

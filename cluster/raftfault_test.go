@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 var (
@@ -180,7 +182,7 @@ func (r *raftFaultRun) formed() bool {
 // entry or snapshot hides a diverged configuration.
 func (r *raftFaultRun) watch(fn *faultyNode) {
 	interval := 10 * time.Millisecond
-	for i := 0; sleepCtx(r.ctx, interval); i++ {
+	for i := 0; sleep.For(r.ctx, interval); i++ {
 		r.inspectNode(fn, func(n *Node) {
 			r.check.inspect(n)
 			if i%10 == 0 {
@@ -199,7 +201,7 @@ func (r *raftFaultRun) runSchedule() {
 	var wg sync.WaitGroup
 	for range 32 { // enough for group commit to keep the log growing on a slow disk
 		wg.Go(func() {
-			for sleepCtx(r.faults, rand.N(2*r.plan.thinkTime)) {
+			for sleep.For(r.faults, rand.N(2*r.plan.thinkTime)) {
 				if leaders := r.leaders(); len(leaders) > 0 {
 					r.clients.propose(r.faults, leaders[rand.N(len(leaders))])
 				}
@@ -208,11 +210,11 @@ func (r *raftFaultRun) runSchedule() {
 	}
 	r.began = time.Now()
 	for _, s := range r.plan.steps {
-		if sleepCtx(r.faults, s.at-time.Since(r.began)) {
+		if sleep.For(r.faults, s.at-time.Since(r.began)) {
 			wg.Go(func() { r.execute(s) })
 		}
 	}
-	sleepCtx(r.faults, r.plan.length-time.Since(r.began))
+	sleep.For(r.faults, r.plan.length-time.Since(r.began))
 	r.log.Info("healing all faults")
 	r.heal()
 	wg.Wait()
@@ -222,7 +224,7 @@ func (r *raftFaultRun) runSchedule() {
 // await polls a condition, and reports whether it came true before the round failed.
 func (r *raftFaultRun) await(what string, cond func() bool) bool {
 	const limit = time.Minute
-	for end := time.Now().Add(limit); r.ctx.Err() == nil && !cond(); sleepCtx(r.ctx, 20*time.Millisecond) {
+	for end := time.Now().Add(limit); r.ctx.Err() == nil && !cond(); sleep.For(r.ctx, 20*time.Millisecond) {
 		if time.Now().After(end) {
 			r.violated("liveness: not within %v: %s\n%s", limit, what, r.describeNodes())
 		}

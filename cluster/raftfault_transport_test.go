@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // faultyTransport is between one node's raft and its Transport. It shows the checker what
@@ -53,8 +54,8 @@ func (t *faultyTransport) call(rpc faultyRPC) error {
 	case actDropResponse:
 		return errors.Join(rpc.send(rpc.target), errResponseDropped)
 	case actDelay:
-		sleepCtx(n.faults, n.upTo(longestDelay))
-		defer sleepCtx(n.faults, n.upTo(longestDelay))
+		sleep.For(n.faults, n.upTo(longestDelay))
+		defer sleep.For(n.faults, n.upTo(longestDelay))
 	}
 	if rpc.kind == rpcVote {
 		n.signal(to, onVoteRequest)
@@ -126,9 +127,9 @@ type snapshotGap struct {
 func (g snapshotGap) Read([]byte) (int, error) {
 	n := g.t.network
 	pause := n.upTo(n.plan.snapshotPause)
-	sleepCtx(n.faults, pause/2)
+	sleep.For(n.faults, pause/2)
 	n.signal(g.to, onSnapshotArriving)
-	sleepCtx(n.faults, pause/2)
+	sleep.For(n.faults, pause/2)
 	if n.decide(g.t.self, g.to, rpcSnapshot) == actDropRequest {
 		n.covered.add("snapshots broken off")
 		return 0, io.ErrUnexpectedEOF

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/web"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -138,10 +139,8 @@ func (h *handler) takeLeadership(ctx context.Context, who operator) result {
 	ctx, cancel = context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
 	for h.cfg.Node.Status().Role != cluster.RoleLeader {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return h.errorResult(cluster.ErrNotLeader)
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return res

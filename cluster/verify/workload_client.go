@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // caller carries a client's requests to the cluster. The client decides what to ask, and the caller how
@@ -149,7 +151,7 @@ func (c *client) hold(ctx context.Context, g Op) {
 	case n < 3:
 		c.caller.disconnect()
 	case n < 4: // the holder outlives its lease without noticing
-		sleep(ctx, g.Lease+c.milliseconds(time.Second))
+		sleep.For(ctx, g.Lease+c.milliseconds(time.Second))
 		c.access(&g)
 		c.request(ctx, Release, &g)
 	case c.caller.extended() && c.rng.IntN(6) == 0: // the token must stop working, although the key stays taken
@@ -223,14 +225,7 @@ func (c *client) milliseconds(most time.Duration) time.Duration {
 
 // pause sleeps for a random time up to d.
 func (c *client) pause(ctx context.Context, d time.Duration) {
-	sleep(ctx, time.Duration(c.rng.Int64N(int64(d))))
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	sleep.For(ctx, time.Duration(c.rng.Int64N(int64(d))))
 }
 
 func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -70,9 +72,7 @@ type meter struct {
 
 func (m *meter) run(ctx context.Context, interval time.Duration, operation func() error) {
 	for pause := time.Duration(0); ; {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return
 		}
 		if pause = errorPause; operation() == nil {

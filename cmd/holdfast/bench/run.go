@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Locker is a client of the service under test. Errors are counted by their text, so it must identify
@@ -115,10 +117,7 @@ func (r *run) next(now time.Time) (time.Time, bool) {
 
 // pause backs off so that a failing service is not called in a tight loop.
 func (r *run) pause() {
-	select {
-	case <-time.After(10 * time.Millisecond):
-	case <-r.ctx.Done():
-	}
+	sleep.For(r.ctx, 10*time.Millisecond)
 }
 
 // shortestPause is the minimum time between the pacer's wake-ups. Waking for each of tens of thousands

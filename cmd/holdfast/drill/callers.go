@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -49,10 +50,7 @@ func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, pre
 		}
 		op.Return = rec.Now()
 		rec.Add(op)
-		select {
-		case <-time.After(callerPause):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, callerPause)
 	}
 }
 

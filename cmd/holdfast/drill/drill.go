@@ -27,6 +27,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Config describes the cluster and the scenarios to run.
@@ -239,13 +240,7 @@ func startLoad(ctx context.Context, f *fleet, rec *verify.Recorder, exclusiveOnl
 }
 
 // settle waits for settleTime.
-func settle(ctx context.Context) error { return sleep(ctx, settleTime) }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+func settle(ctx context.Context) error {
+	sleep.For(ctx, settleTime)
+	return ctx.Err()
 }

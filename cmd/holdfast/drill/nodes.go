@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -204,7 +205,7 @@ func (f *fleet) revive(ctx context.Context, nodes ...int) error {
 	}
 	// A follower receives the entries it missed only after it has replayed its own log. The next node
 	// must not be stopped before then.
-	_ = sleep(ctx, catchUp)
+	sleep.For(ctx, catchUp)
 	return f.waitHealthy(ctx)
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -32,7 +33,8 @@ func slowLeader(ctx context.Context, r *round) error {
 	}()
 	_, err = r.leader(limited, at)
 	for err == nil && r.recentGrants() < healthy/2 {
-		err = sleep(limited, rateWindow/3)
+		sleep.For(limited, rateWindow/3)
+		err = limited.Err()
 	}
 	r.recovery, r.stayedSlow = Millis(time.Since(began)), err != nil
 	cancel()
@@ -49,7 +51,7 @@ func (r *round) starve(ctx context.Context, at int) error {
 	for ctx.Err() == nil {
 		err := r.signal(whole, at, sigStop)
 		if err == nil {
-			_ = sleep(ctx, starvePause)
+			sleep.For(ctx, starvePause)
 		}
 		if err := errors.Join(err, r.signal(whole, at, sigCont)); err != nil {
 			return err

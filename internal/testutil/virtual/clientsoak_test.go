@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -118,7 +119,7 @@ func (s *soak) turn(ctx context.Context, cl *client.Client, rng *rand.Rand) {
 	lock, err := cl.Acquire(waiting, k.name, opts...)
 	if err != nil {
 		s.count(kindOf(err))
-		pause(ctx, upTo(rng, 50*time.Millisecond))
+		sleep.For(ctx, upTo(rng, 50*time.Millisecond))
 		return
 	}
 	s.count("held")
@@ -128,7 +129,7 @@ func (s *soak) turn(ctx context.Context, cl *client.Client, rng *rand.Rand) {
 		if err := k.alone(lock); err != nil {
 			s.t.Error(err)
 		}
-		pause(ctx, 5*time.Millisecond)
+		sleep.For(ctx, 5*time.Millisecond)
 		if ctx.Err() != nil {
 			return // like a process that exits without releasing
 		}
@@ -149,13 +150,6 @@ func kindOf(err error) string {
 		return e.Kind.Error()
 	}
 	return err.Error()
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 func (k *soakKey) enter(l *client.Lock) {

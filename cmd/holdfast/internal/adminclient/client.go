@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Client calls the admin API of one cluster. Set its fields before the first call. It serves one command, and is
@@ -119,10 +120,8 @@ func (c *Client) onLeader(ctx context.Context, change bool, f func(ctx context.C
 		if err == nil || !retry || errors.Is(err, ErrRefused) || time.Now().After(end) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, RetryInterval) {
 			return err
-		case <-time.After(RetryInterval):
 		}
 	}
 }
@@ -234,10 +233,7 @@ func (c *Client) Retry(ctx context.Context, f func() error) error {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(RetryInterval):
-		}
+		sleep.For(ctx, RetryInterval)
 	}
 	return f()
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/servecmd"
 	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // checkDevMode rejects the flags of "holdfast dev" that do not apply to the selected mode.
@@ -106,9 +107,7 @@ func watchParent(ctx context.Context) <-chan struct{} {
 	parent, exited := os.Getppid(), make(chan struct{})
 	go func() {
 		for os.Getppid() == parent {
-			select {
-			case <-time.After(100 * time.Millisecond):
-			case <-ctx.Done():
+			if !sleep.For(ctx, 100*time.Millisecond) {
 				return
 			}
 		}

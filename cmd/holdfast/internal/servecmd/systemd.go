@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // pingsPerTimeout is how often liveness is checked per watchdog timeout. systemd recommends two;
@@ -63,10 +64,7 @@ func reportStatus(log *slog.Logger, describe func() string) (stop func()) {
 				notifyStatus(log, text)
 				sent = text
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(statusInterval):
-			}
+			sleep.For(ctx, statusInterval)
 		}
 	})
 	return func() {
