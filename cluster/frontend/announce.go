@@ -33,10 +33,10 @@ func (v view) sameLeader(w view) bool {
 	return v.epoch == w.epoch && v.leads == w.leads && v.leader == w.leader
 }
 
-// outdates reports whether a client that knows old should be told v. Clients pace their connections by the leader's
+// outdates reports whether v needs a round after one for old. Clients pace their connections by the leader's
 // spread, so a large change of it counts too.
 func (v view) outdates(old view) bool {
-	resized := 2*max(v.spread, old.spread) > 3*min(v.spread, old.spread)+unpacedSessions*announceCost
+	resized := 4*max(v.spread, old.spread) > 5*min(v.spread, old.spread)+unpacedSessions*announceCost
 	return v.hasLeader() && (!v.sameLeader(old) || v.leads && resized)
 }
 
@@ -91,7 +91,7 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		}
 		s := a.round[0]
 		a.round, a.urgent, a.next = shift(a.round, 1), max(a.urgent-1, 0), a.next+a.step
-		if old, ok := a.told[s]; ok && v.outdates(old) {
+		if old, ok := a.told[s]; ok && (!v.sameLeader(old) || v.leads && v.spread != old.spread) {
 			a.told[s] = v
 			send(s)
 		}

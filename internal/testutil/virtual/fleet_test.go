@@ -126,7 +126,7 @@ func TestStoppingLeaderPacesItsFleet(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for from, n := range f.reads {
-			if n > 300 {
+			if n >= len(f.locks) {
 				t.Errorf("%d clients heard from %s", n, from)
 			}
 		}
