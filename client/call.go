@@ -47,7 +47,7 @@ type call struct {
 	state          callState
 	redirects      uint8         // Moved replies so far
 	retried        bool          // an earlier attempt may have been executed
-	patient        bool          // a renewal that can wait for an announcement until its first attempt times out
+	patient        bool          // a renewal that can wait for an announcement until lock.overdueAt
 	signaled       bool          // done has been signaled
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
@@ -94,6 +94,10 @@ func (k *call) sendUntil() time.Duration {
 func (k *call) onTimer(now time.Duration) {
 	c := k.c
 	if k.patient {
+		if now < k.lock.overdueAt {
+			c.schedule(&k.timer, k.lock.overdueAt)
+			return
+		}
 		k.patient = false
 		c.promptCalls++
 		poke(c.wakeDiscovery)

@@ -212,6 +212,7 @@ func (c *Client) queueFor(k *call) *callList {
 	if k.pos == 0 { // its timer has just fired, which is why it is being queued
 		c.schedule(&k.timer, k.sendUntil())
 	}
+	c.returnInTimeFor(k, c.now())
 	return c.listFor(k.op)
 }
 

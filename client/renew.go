@@ -53,10 +53,10 @@ func (l *Lock) onTimer(now time.Duration) {
 // Requires c.mu.
 func (l *Lock) startRenewal(now time.Duration) {
 	c, k := l.c, l.newRenewCall(now, l.validUntil, l.onRenewalDone)
-	if k.patient = c.spread > 0 && c.hasStandby(); k.patient {
-		k.attemptTimeout = max(k.attemptTimeout, min(2*c.spread, (l.validUntil-now)/3))
-	}
 	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
+	if k.patient = c.spread > 0 && c.hasStandby(); k.patient {
+		l.overdueAt = max(l.overdueAt, now+min(2*c.spread, (l.validUntil-now)/3))
+	}
 	c.submit(k)
 }
 

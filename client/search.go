@@ -50,9 +50,22 @@ func (c *Client) slack(now time.Duration) time.Duration {
 // whole fleet is then about to dial. Requires c.mu.
 func (c *Client) noteSessionLost(s *session, now time.Duration) {
 	if len(c.sessions) == 0 && now-c.sessionLostAt < c.spread && c.lostNode != 0 && s.term.node != c.lostNode {
-		c.returnAt = now + rand.N(2*min(3*c.spread, c.slack(now))+1)
+		c.returnAt = now + rand.N(2*min(4*c.spread, c.slack(now))+1)
+		for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
+			for k := l.first; k != nil; k = k.next {
+				c.returnInTimeFor(k, now)
+			}
+		}
 	}
 	c.sessionLostAt, c.lostNode = now, s.term.node
+}
+
+// returnInTimeFor shortens that delay for a call that could not outlast it. Perhaps only this client's connections were
+// reset. Requires c.mu.
+func (c *Client) returnInTimeFor(k *call, now time.Duration) {
+	if limit := max(k.sendUntil()-now, 0) / 3 * 2; c.returnAt-now > limit {
+		c.returnAt = now + rand.N(limit+1)
+	}
 }
 
 // probeStandbys asks the followers for the leader, and returns when to do so again. Requires c.mu.
@@ -89,7 +102,8 @@ func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration, 
 }
 
 // sparedUntil returns the time before which an open session makes dialing t pointless. A sole endpoint is not spared,
-// because it may be a load balancer and the only way to another leader. Requires c.mu.
+// because it may be a load balancer and the only way to another leader. In a fleet, a silent leader spares every address
+// but that of a successor, because the handshakes would prolong an overload. Requires c.mu.
 func (c *Client) sparedUntil(t target, a *addr) time.Duration {
 	if !c.hasEndpointBesides(t) {
 		return 0
@@ -98,8 +112,12 @@ func (c *Client) sparedUntil(t target, a *addr) time.Duration {
 		return max(c.search.began, a.dialedAt) + deadTimeout + c.refillPause() // by then the name may lead to another node
 	}
 	for _, s := range c.sessions {
-		if (s.addr == t || s.subscribed && s.term.node == a.node) && s.suspected && (s.spared || c.spread > 0) {
-			return s.suspectedAt + spareTime + 2*c.spread
+		same := s.addr == t || s.subscribed && s.term.node == a.node
+		if s.suspected && c.spread > 0 && (same || !s.standby && t.name != c.redirects.leader) {
+			return s.suspectedAt + min(spareTime+4*c.spread, c.slack(c.now()))
+		}
+		if s.suspected && s.spared && same {
+			return s.suspectedAt + spareTime
 		}
 	}
 	return 0

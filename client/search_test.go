@@ -80,7 +80,7 @@ func TestFleetReturnsGraduallyAfterLosingAllNodes(t *testing.T) {
 				}
 				synctest.Wait()
 				cl.Submit("k", WithWait(time.Hour))
-				time.Sleep(3 * maxSpread)
+				time.Sleep(4 * maxSpread)
 				if slices.ContainsFunc(nodes, func(name string) bool { return w.dialled(name) > 1 }) {
 					early++
 				}

@@ -102,6 +102,33 @@ var fleetCases = []testCase{
 		c.next(f.old, "K")
 		c.require(f.count() == f.connections, "a slow renewal caused %d new connections", f.count()-f.connections)
 	}},
+	{"overload:dead-session-is-replaced-within-the-lease", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		c.hold(f.old, "held", 6000, 7)
+		f.old.Set(silent)
+		f.old.Reroute(func(c *script.Config) { c.Silent = false })
+		c.await("a keep on a new session", func() bool {
+			return slices.ContainsFunc(f.old.Requests("K"), func(r *script.Request) bool { return r.Session != f.first.Session })
+		})
+	}},
+	{"overload:slow-leader-causes-no-handshake", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		f.next.Restart(full)
+		f.old.Set(silent)
+		c.acquire(command{Key: "other", WaitMS: long})
+		time.Sleep(2500 * time.Millisecond)
+		c.require(f.count() == f.connections, "%d new connections", f.count()-f.connections)
+	}},
+	{"pacing:pause-fits-a-short-call", func(c *trial) {
+		f := c.waitingAtPair(spread(2000))
+		f.standby.Reset()
+		f.first.Session.Reset()
+		settle()
+		c.acquire(command{Key: "other"})
+		c.await("the immediate attempt", func() bool {
+			return slices.ContainsFunc(f.old.Requests("A"), func(r *script.Request) bool { return r.Key == "other" })
+		})
+	}},
 	{"refill:restarted-follower", func(c *trial) {
 		f := c.waitingAtPair()
 		before, restarted := len(f.next.Requests("P")), time.Now()

@@ -84,6 +84,7 @@ export class Cluster {
         aborted(all)?.throwIfAborted();
         if (this.session) return this.session;
         if (now() >= deadline || (!first && this.#hopeless())) throw this.#explain();
+        this.#sessions.returnBefore(deadline);
         if (first) this.#poll(prompt);
         await until(new Promise<void>((resolve) => {
           wake = resolve;
@@ -174,8 +175,8 @@ export class Cluster {
         each.shortenBackoff();
         if ((session.peer?.oldest ?? 1) > 1) delete each.host.referral.allowVersion1; // any upgrade is over
       }
-      this.#wake();
     }
+    if (session.usable || this.#sessions.returnAt > now()) this.#wake();
     this.#poll();
   }
 

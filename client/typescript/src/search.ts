@@ -91,8 +91,10 @@ export class Search {
     if (covers(standbys, target) && !this.#lacksRoute()) {
       return Math.max(this.start, target.dialedAt) + DEAD_MS + refillPause(spreadMs); // by then it may lead to another node
     }
-    const since = live.find(({ routes, suspect }) => suspect && routes.has(target.route))?.silentSince;
-    return since === undefined ? 0 : since + SPARE_MS + 2 * spreadMs;
+    // In a fleet, a silent leader spares every address but that of a successor.
+    const all = spreadMs > 0 && target.host !== this.#named?.host;
+    const since = live.find(({ routes, suspect, promoted }) => suspect && (routes.has(target.route) || (all && promoted)))?.silentSince;
+    return since === undefined ? 0 : since + (spreadMs > 0 ? this.sessions.withinSlack(SPARE_MS + 4 * spreadMs) : SPARE_MS);
   }
 
   /** Reports whether the named leader is out of reach. The endpoints may then be load balancers that also lead to it. */

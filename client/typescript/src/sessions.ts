@@ -60,6 +60,12 @@ export class Sessions implements Supervisor {
     return pauseMs && Math.min(pauseMs, Math.max(this.leaseEnd() - now(), 0) / 3);
   }
 
+  /** Brings `returnAt` forward for a call, because perhaps only this client's connections were reset. */
+  returnBefore(deadline: number): void {
+    const limit = (deadline - now()) * 2 / 3;
+    if (this.returnAt - now() > limit) this.returnAt = now() + Math.random() * limit;
+  }
+
   /** Uses a connection to a leader whose identity was accepted. */
   adopt(session: Session): void {
     this.#promote(session);
@@ -91,7 +97,7 @@ export class Sessions implements Supervisor {
     if (error) {
       this.#open = this.#open.filter((other) => other !== session);
       if (this.#open.length === 0 && now() - this.#lostAt < this.spreadMs && session.term.node !== this.#lostNode) {
-        this.returnAt = now() + Math.random() * 2 * this.withinSlack(3 * this.spreadMs); // the whole fleet is about to dial
+        this.returnAt = now() + Math.random() * 2 * this.withinSlack(4 * this.spreadMs); // the whole fleet is about to dial
       }
       this.#lostAt = now();
       this.#lostNode = session.term.node;

@@ -84,6 +84,7 @@ class Engine(Scheduler):
                 if error := sessions.waiters.setdefault(task, None):
                     raise error
                 if sessions.needs_leader():
+                    sessions.return_before(until)
                     self.discovery.search(now >= prompt_at)
                 yield prompt_at if now < prompt_at < until else until
         finally:

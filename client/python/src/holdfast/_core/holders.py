@@ -1,7 +1,7 @@
 """Listing and watching the holders of a key (PROTOCOL.md, section 12)."""
 
-import random
 import math
+import random
 from collections.abc import Iterator
 from dataclasses import dataclass
 from logging import DEBUG, WARNING

@@ -117,12 +117,17 @@ class Search:
         """Return until when an open session makes it pointless to dial each route.
 
         A sole endpoint is not spared, because it may be a load balancer and the only way to another leader.
+        In a fleet, a silent leader spares every address but that of a successor.
         """
         if len(address.routes) < 2 and not any(a.endpoint and a is not address for a in self.addresses.values()):
             return {}
         spread = self.sessions.spread
-        spared = {route: link.overdue_at() + SPARE_TIME + 2 * spread
-                  for link in self.sessions.open if link.suspect() and not link.retired for route in link.routes}
+        spared: dict[str, float] = {}
+        for link in self.sessions.open:
+            if link.suspect() and not link.retired:
+                pause = self.sessions.within_slack(SPARE_TIME + 4 * spread) if spread else SPARE_TIME
+                routes = address.routes if spread and link.promoted and address is not self._named else link.routes
+                spared |= dict.fromkeys(routes, link.overdue_at() + pause)
         standing_by = {route for link in self.sessions.standbys() for route in link.routes}
         if not self._lacks_route(standing_by):
             until = max(self.began, address.dialed_at) + DEAD_TIMEOUT + refill_pause(spread)

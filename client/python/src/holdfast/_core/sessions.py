@@ -68,6 +68,12 @@ class Sessions:
         """Limit a pause to a third of the shortest time that a lease has left."""
         return pause and min(pause, max(self._lease_end() - self.scheduler.now(), 0) / 3)
 
+    def return_before(self, deadline: float) -> None:
+        """Bring return_at forward for a call, because perhaps only this client's connections were reset."""
+        now = self.scheduler.now()
+        if self.return_at - now > (limit := (deadline - now) * 2 / 3):
+            self.return_at = now + random.uniform(0, limit)
+
     def renewal_patience(self, left: float) -> float:
         """Return how long a background renewal waits for a slow leader, or for the announcement of the next one."""
         return min(2 * self.spread, left / 3) if self.spread and self.standbys() else 0
@@ -110,7 +116,7 @@ class Sessions:
         self.open.remove(link)
         now = self.scheduler.now()
         if not self.open and now - self._lost_at < self.spread and link.term.node != self._lost_node:
-            self.return_at = now + random.uniform(0, 2 * self.within_slack(3 * self.spread))  # the whole fleet dials
+            self.return_at = now + random.uniform(0, 2 * self.within_slack(4 * self.spread))  # the whole fleet dials
         self._lost_at, self._lost_node = now, link.term.node
         self._demote(link, why)
 

@@ -85,6 +85,7 @@ final class Engine {
         }
         waiters.add(job);
         if (needsLeader()) {
+            sessions.returnWithin(now, until - now);
             discovery.search.start(prompt);
         }
         job.sleepUntil(until);

@@ -157,8 +157,11 @@ final class Search extends Task {
         }
         for (Link link : sessions.open) {
             if (link.suspect() && !link.retired) {
-                for (InetSocketAddress route : link.routes) {
-                    spared.put(route, link.overdueAt() + SPARE_TIME + 2 * sessions.spread);
+                // In a fleet, a silent leader spares every address but that of a successor.
+                boolean all = sessions.spread > 0 && link.promoted && dialer != named;
+                long pause = sessions.spread > 0 ? sessions.withinSlack(SPARE_TIME + 4 * sessions.spread) : SPARE_TIME;
+                for (InetSocketAddress route : all ? dialer.routes : link.routes) {
+                    spared.put(route, link.overdueAt() + pause);
                 }
             }
         }

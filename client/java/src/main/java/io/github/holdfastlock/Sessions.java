@@ -100,10 +100,17 @@ final class Sessions {
         if (open.remove(link)) {
             long now = Clock.now();
             if (open.isEmpty() && now - spread < lostAt && link.term.node() != lostNode) { // the whole fleet dials
-                returnAt = now + ThreadLocalRandom.current().nextLong(2 * withinSlack(3 * spread) + 1);
+                returnAt = now + ThreadLocalRandom.current().nextLong(2 * withinSlack(4 * spread) + 1);
             }
             lostAt = now;
             lostNode = link.term.node();
+        }
+    }
+
+    /** Brings the return forward for a call, because perhaps only this client's connections were reset. */
+    void returnWithin(long now, long left) {
+        if (returnAt > now + left / 3 * 2) {
+            returnAt = now + ThreadLocalRandom.current().nextLong(left / 3 * 2 + 1);
         }
     }
 
