@@ -47,7 +47,7 @@ var progressFormats = map[quantity]string{
 	locksLost: "%s locks lost", elections: "%s elections", outOfOrder: "%s out of order", servedAgain: "all served after %s s",
 	handshakeTime: "handshakes take %s s", waiterShare: "%s%% with waiters", watcherShare: "%s%% with watchers",
 	followerShare: "follower %s%%",
-	leaderMemory: "leader %s MiB", peakMemory: "peak %s MiB",
+	leaderMemory:  "leader %s MiB", peakMemory: "peak %s MiB",
 }
 
 // figures is the outcome of one measurement.
