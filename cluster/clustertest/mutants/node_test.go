@@ -4,12 +4,12 @@ package mutants
 var nodeMutants = []mutant{
 	// A node goes on with other voters than its peers.
 	{"a diverged configuration is not noticed", "cluster/probe.go",
-		"n.comparePeerConfiguration(p.resp)", "_ = p.resp",
+		"n.divergence.comparePeerConfiguration(p.resp)", "_ = p.resp",
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 
 	// A failover takes up to three heartbeat timeouts.
 	{"a follower waits for raft's own timer", "cluster/election.go",
-		"left = limit\n\t\t\tn.checkHeartbeatNow()", "left = limit",
+		"left = limit\n\t\t\te.checkHeartbeatNow()", "left = limit",
 		"./cluster", "TestKilledLeaderIsReplaced"},
 
 	// One rejected link deposes a leader that a quorum hears.
@@ -32,13 +32,13 @@ var nodeMutants = []mutant{
 
 	// A node of an older release stops on an entry that it cannot read.
 	{"a member's protocol version is not checked", "cluster/protocol.go",
-		"p.reported[peer.ID()] = max(protocol, protocolBasic)", "p.reported[peer.ID()] = max(protocol, protocolExtended)",
+		"report.version = max(version, protocolBasic)", "report.version = max(version, protocolExtended)",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
 	{"a restore ignores older members", "cluster/restore.go",
 		"if slices.ContainsFunc(grants, needsExtendedOp) {", "if false {",
 		"./cluster", "TestExtendedOpsNeedEveryMember"},
 	{"an extended cluster admits an older release", "cluster/protocol.go",
-		"if n.table.Extended() && n.protocolOf(server) < protocolExtended {", "if false {",
+		"if p.n.table.Extended() && p.of(server).version < protocolExtended {", "if false {",
 		"./cluster", "TestExtendedClusterRefusesOlderRelease"},
 
 	// After a restore, a job that has already run can free its key and run again.
