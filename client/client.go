@@ -40,33 +40,29 @@ type Client struct {
 	// mu guards the fields below and the state of all sessions, calls, locks and timers. It is held briefly
 	// and never across I/O. The reader and the writer take it once per batch. Use lock and unlock instead
 	// of locking it directly.
-	mu           sync.Mutex
-	sessions     []*session // open sessions, usable or not
-	urgent       callList   // releases, renewals, queries and pings without a session
-	waiting      callList   // acquires without a session
-	watching     callList   // holders requests without a session
-	openCalls    int        // calls not settled
-	timers       timers
-	newTimers    []*timer      // scheduled, but not yet in the heap
-	wakeAt       time.Duration // when the scheduler next wakes up
-	addrs        map[target]*addr
-	addrTried    chan struct{} // closed and replaced whenever discovery finishes a handshake
-	cluster      identity      // the latest admitted identity; zero while every leader has spoken version 1
-	leader       identity      // of the latest session
-	generation   generation    // of cluster
-	replacedErr  error         // explains the latest change of generation
-	redirects    redirectRun   // the latest redirects of this discovery
-	slowLookupAt time.Duration // when the first lookup of a name last succeeded after a delay
-	search       search
-	// spread is how long the nodes take to announce a leader to all their clients. It is 0 unless there are hundreds.
-	spread        time.Duration
+	mu            sync.Mutex
+	sessions      []*session // open sessions, usable or not
+	urgent        callList   // releases, renewals, queries and pings without a session
+	waiting       callList   // acquires without a session
+	watching      callList   // holders requests without a session
+	openCalls     int        // calls not settled
+	timers        timers
+	newTimers     []*timer      // scheduled, but not yet in the heap
+	wakeAt        time.Duration // when the scheduler next wakes up
+	addrs         map[target]*addr
+	addrTried     chan struct{} // closed and replaced whenever discovery finishes a handshake
+	cluster       identity      // the latest admitted identity; zero while every leader has spoken version 1
+	leader        identity      // of the latest session
+	generation    generation    // of cluster
+	replacedErr   error         // explains the latest change of generation
+	redirects     redirectRun   // the latest redirects of this discovery
+	slowLookupAt  time.Duration // when the first lookup of a name last succeeded after a delay
+	search        search
+	pacing        pacing
 	promptCalls   int              // open calls that a leader answers at once
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
 	refilling     bool             // refillStandbys is running
-	sessionLostAt time.Duration    // when a session last ended
-	lostNode      uint64           // of that session
 	promotedAt    time.Duration    // when a session last began to carry calls
-	returnAt      time.Duration    // no dial starts before it; see noteSessionLost
 	growing       bool             // an additional session is being opened
 	growAt        time.Duration    // earliest time to open another one
 	locks         map[uint64]*Lock // held locks by token
@@ -212,7 +208,7 @@ func (c *Client) queueFor(k *call) *callList {
 	if k.pos == 0 { // its timer has just fired, which is why it is being queued
 		c.schedule(&k.timer, k.sendUntil())
 	}
-	c.returnInTimeFor(k, c.now())
+	c.pacing.returnBefore(k.sendUntil(), c.now())
 	return c.listFor(k.op)
 }
 
@@ -294,7 +290,7 @@ func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
 	c.wg.Add(2)
 	go s.writeLoop()
 	go s.readLoop(g.replies)
-	if c.noteSpread(g.spreadMS); g.subscribed && !c.refilling {
+	if c.pacing.noteSpread(g.spreadMS, false, now); g.subscribed && !c.refilling {
 		c.refilling = true
 		c.wg.Go(c.refillStandbys)
 	}

@@ -87,14 +87,14 @@ func (c *Client) recordFailure(address target, err error, now time.Duration) {
 // pause grows with the fleet, and with the time that slow failures have cost, so the load on a node that sheds handshakes
 // falls. A lone client's quick failure, as during an election, costs the node little and adds nothing. Requires c.mu.
 func (c *Client) backOffOverload(a *addr, err error, took time.Duration) {
-	pause, wasted := 2*c.spread, a.wasted
+	pause, wasted := 2*c.pacing.spread, a.wasted
 	a.wasted = 0
 	switch moved, answered := errors.AsType[*movedError](err); {
 	case answered && moved.leader != "": // it may be a load balancer that also leads there
-		pause = c.spread / 2
+		pause = c.pacing.spread / 2
 	case !answered && took >= slowFailure && !isDialError(err) && !isRejection(err):
 		pause += rand.N(wasted + 1)
-		a.wasted = min(2*wasted+took, time.Second+3*c.spread)
+		a.wasted = min(2*wasted+took, time.Second+3*c.pacing.spread)
 	}
 	if pause > 0 {
 		a.next += min(pause, c.slack(c.now()))
@@ -138,7 +138,7 @@ func (c *Client) addHint(moved *movedError, from target, now time.Duration) {
 	}
 	c.addrs[target{name: leader}].referral = referral
 	for t, a := range c.addrs {
-		if t.name == leader && (news || a.wasted == 0 && c.spread == 0) {
+		if t.name == leader && (news || a.wasted == 0 && c.pacing.spread == 0) {
 			a.next = min(a.next, now+firstBackoff)
 		}
 	}
@@ -172,7 +172,7 @@ func (c *Client) startDiscovery() {
 		return
 	}
 	now := c.now()
-	c.search, c.redirects = search{running: true, began: now, listenUntil: now + 3*c.spread/2 + jitter(c.spread)}, redirectRun{}
+	c.search, c.redirects = search{running: true, began: now, listenUntil: now + 3*c.pacing.spread/2 + jitter(c.pacing.spread)}, redirectRun{}
 	for _, a := range c.addrs {
 		a.tried, a.seen, a.negotiation.leader = false, sighting{}, ""
 		if isRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
@@ -234,7 +234,7 @@ func (c *Client) dialDue(ctx, dials context.Context, now time.Duration) time.Dur
 			return due
 		}
 		a := c.addrs[t]
-		a.dialing, a.dialedAt, c.search.nextDial = true, now, now+10*c.spread // or until this handshake ends
+		a.dialing, a.dialedAt, c.search.nextDial = true, now, now+10*c.pacing.spread // or until this handshake ends
 		c.wg.Add(1)
 		go c.tryAddr(ctx, dials, t, a)
 	}

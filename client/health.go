@@ -56,7 +56,7 @@ func (s *session) patience() time.Duration {
 func (s *session) closeAfter() (time.Duration, error) {
 	timeout, why := deadTimeout, errUnresponsive
 	if s.standby && s.load == 0 {
-		return timeout + 4*s.c.spread, why
+		return timeout + 4*s.c.pacing.spread, why
 	}
 	for _, t := range s.c.sessions {
 		switch known := s.term.known() && t.term.known(); {
@@ -72,12 +72,12 @@ func (s *session) closeAfter() (time.Duration, error) {
 // allowedSilence returns how long the session may be silent before it is pinged. Requires c.mu.
 func (s *session) allowedSilence() time.Duration {
 	switch {
-	case s.unheard || s.load > s.acquires+s.watches && (s.c.promptCalls > 0 || s.c.spread == 0) || !s.usable():
+	case s.unheard || s.load > s.acquires+s.watches && (s.c.promptCalls > 0 || s.c.pacing.spread == 0) || !s.usable():
 		return pingAfter
 	case s.c.hasStandby():
 		return idlePingAfter
 	}
-	return pingAfter + 2*s.c.spread
+	return pingAfter + 2*s.c.pacing.spread
 }
 
 // onTimer runs the health check of a session with outstanding calls.

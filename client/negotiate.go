@@ -34,7 +34,7 @@ func (c *Client) handshake(ctx context.Context, t target) (*nodeConn, error) {
 	}
 	var known negotiation
 	c.lock()
-	h := greeting{c: c, target: t, address: address, expect: c.expectationFor(t), probe: c.probeOwner(), spread: c.spread}
+	h := greeting{c: c, target: t, address: address, expect: c.expectationFor(t), probe: c.probeOwner(), spread: c.pacing.spread}
 	a := c.addrs[t]
 	if a != nil {
 		known = a.negotiation

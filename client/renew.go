@@ -54,8 +54,8 @@ func (l *Lock) onTimer(now time.Duration) {
 func (l *Lock) startRenewal(now time.Duration) {
 	c, k := l.c, l.newRenewCall(now, l.validUntil, l.onRenewalDone)
 	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
-	if k.patient = c.spread > 0 && c.hasStandby(); k.patient {
-		l.overdueAt = max(l.overdueAt, now+min(2*c.spread, (l.validUntil-now)/3))
+	if k.patient = c.pacing.spread > 0 && c.hasStandby(); k.patient {
+		l.overdueAt = max(l.overdueAt, now+min(2*c.pacing.spread, (l.validUntil-now)/3))
 	}
 	c.submit(k)
 }

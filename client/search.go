@@ -1,12 +1,9 @@
 package client
 
 // This file decides when discovery probes a standby session and when it dials an address. A lone client tries all
-// addresses at once. In a fleet, every pause grows with Client.spread, so that the load on the nodes does not.
+// addresses at once. In a fleet, every pause grows with pacing.spread, so that the load on the nodes does not.
 
-import (
-	"math/rand/v2"
-	"time"
-)
+import "time"
 
 const (
 	// recentCall is how long after its start an acquire or a watch is still expected to be answered promptly.
@@ -46,25 +43,15 @@ func (c *Client) slack(now time.Duration) time.Duration {
 	return max(left, 0) / 3
 }
 
-// noteSessionLost delays the next dial by a random time if the sessions with all nodes have ended together, because the
-// whole fleet is then about to dial. Requires c.mu.
+// noteSessionLost delays the next dial if the sessions with all nodes have ended together. Requires c.mu.
 func (c *Client) noteSessionLost(s *session, now time.Duration) {
-	if len(c.sessions) == 0 && now-c.sessionLostAt < c.spread && c.lostNode != 0 && s.term.node != c.lostNode {
-		c.returnAt = now + rand.N(2*min(4*c.spread, c.slack(now))+1)
+	if c.pacing.noteLoss(s.term.node, now) && len(c.sessions) == 0 {
+		c.pacing.delayReturn(c.slack(now), now)
 		for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 			for k := l.first; k != nil; k = k.next {
-				c.returnInTimeFor(k, now)
+				c.pacing.returnBefore(k.sendUntil(), now)
 			}
 		}
-	}
-	c.sessionLostAt, c.lostNode = now, s.term.node
-}
-
-// returnInTimeFor shortens that delay for a call that could not outlast it. Perhaps only this client's connections were
-// reset. Requires c.mu.
-func (c *Client) returnInTimeFor(k *call, now time.Duration) {
-	if limit := max(k.sendUntil()-now, 0) / 3 * 2; c.returnAt-now > limit {
-		c.returnAt = now + rand.N(limit+1)
 	}
 }
 
@@ -76,7 +63,7 @@ func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
 			continue
 		}
 		if s.probeAt <= now {
-			s.probeAt = now + c.probePause()
+			s.probeAt = now + c.pacing.probePause()
 			s.ping(now)
 		}
 		next = min(next, s.probeAt)
@@ -86,19 +73,28 @@ func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
 
 // nextTarget returns the address to dial next, and when. ok is false if there is none. Requires c.mu.
 func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration, ok bool) {
-	// In a fleet, a handshake with another follower would only take time from the leader that one of them names. That
-	// ends in time, because its address may be a broken route.
 	named := target{name: c.redirects.leader}
-	if a := c.addrs[named]; a != nil && c.spread > 0 && c.sessionWith(named, (*session).standsBy) == nil && now-c.redirects.last < 3*c.probePause() &&
-		(a.dialedAt < c.redirects.first || a.answered && !isDialError(a.err) && now-c.redirects.first < 15*c.spread) {
-		return named, max(a.next, c.sparedUntil(named, a), c.search.nextDial), !a.dialing
-	}
+	onlyNamed := c.hasPriority(named, now)
 	for t, a := range c.addrs {
-		if at := max(a.next, c.sparedUntil(t, a)); !a.dialing && (!ok || at < due) {
+		if a.dialing || onlyNamed && t != named {
+			continue
+		}
+		if at := max(a.next, c.sparedUntil(t, a)); !ok || at < due {
 			best, due, ok = t, at, true
 		}
 	}
-	return best, max(due, c.search.nextDial, c.returnAt), ok
+	return best, max(due, c.search.nextDial, c.pacing.returnAt), ok
+}
+
+// hasPriority reports whether to dial only the leader that followers have named. In a fleet, a handshake with another
+// follower would take time from it. That ends in time, because its address may be a broken route. Requires c.mu.
+func (c *Client) hasPriority(named target, now time.Duration) bool {
+	a, r := c.addrs[named], c.redirects
+	if a == nil || c.pacing.spread == 0 || c.sessionWith(named, (*session).standsBy) != nil {
+		return false
+	}
+	trusted := a.answered && !isDialError(a.err) && now-r.first < 15*c.pacing.spread
+	return now-r.last < 3*c.pacing.probePause() && (a.dialedAt < r.first || trusted)
 }
 
 // sparedUntil returns the time before which an open session makes dialing t pointless. A sole endpoint is not spared,
@@ -109,12 +105,12 @@ func (c *Client) sparedUntil(t target, a *addr) time.Duration {
 		return 0
 	}
 	if c.sessionWith(t, (*session).standsBy) != nil && !c.lacksRouteToLeader() {
-		return max(c.search.began, a.dialedAt) + deadTimeout + c.refillPause() // by then the name may lead to another node
+		return max(c.search.began, a.dialedAt) + deadTimeout + c.pacing.refillPause() // by then the name may lead to another node
 	}
 	for _, s := range c.sessions {
 		same := s.addr == t || s.subscribed && s.term.node == a.node
-		if s.suspected && c.spread > 0 && (same || !s.standby && t.name != c.redirects.leader) {
-			return s.suspectedAt + min(spareTime+4*c.spread, c.slack(c.now()))
+		if s.suspected && c.pacing.spread > 0 && (same || !s.standby && t.name != c.redirects.leader) {
+			return s.suspectedAt + min(spareTime+4*c.pacing.spread, c.slack(c.now()))
 		}
 		if s.suspected && s.spared && same {
 			return s.suspectedAt + spareTime
@@ -129,7 +125,7 @@ func (c *Client) lacksRouteToLeader() bool {
 	r := c.redirects
 	named := target{name: r.leader}
 	a := c.addrs[named]
-	return r.leader != "" && r.last-r.first >= announceTimeout+2*c.spread &&
+	return r.leader != "" && r.last-r.first >= announceTimeout+2*c.pacing.spread &&
 		(a == nil || !a.answered || c.sessionWith(named, (*session).standsBy) != nil)
 }
 

@@ -6,19 +6,14 @@ package client
 
 import (
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-const (
-	// maxSpread limits how much a node can slow the client down; see Client.spread.
-	maxSpread = 2 * time.Second
-	// rejectedPause is how long an address that answered, but gave no session, is left alone in the background.
-	rejectedPause = 30 * time.Second
-)
+// rejectedPause is how long an address that answered, but gave no session, is left alone in the background.
+const rejectedPause = 30 * time.Second
 
 // sessionWith returns an open session with the node at t that satisfies match, or nil. Requires c.mu.
 func (c *Client) sessionWith(t target, match func(*session) bool) *session {
@@ -53,10 +48,7 @@ func (s *session) receiveView(v *wire.Reply, now time.Duration) {
 	if s.err != nil || s.draining {
 		return
 	}
-	if leads && v.Owner == wire.StandbyOwner && now-c.sessionLostAt > time.Minute {
-		c.spread = 0 // only this can lower it: a node that has just restarted has not seen the whole fleet yet
-	}
-	c.noteSpread(v.SpreadMS)
+	c.pacing.noteSpread(v.SpreadMS, leads && v.Owner == wire.StandbyOwner, now)
 	s.peer.oldest = v.Version
 	if a := c.addrs[s.addr]; a != nil {
 		c.recordAttempt(a, s.peer)
@@ -151,26 +143,13 @@ func (s *session) demote(why error, now time.Duration) {
 	}
 }
 
-// noteSpread raises c.spread to what a node has reported. Requires c.mu.
-func (c *Client) noteSpread(ms uint32) { c.spread = max(c.spread, min(milliseconds(ms), maxSpread)) }
-
-// probePause returns the time between two probes on a standby session while the client has no leader.
-func (c *Client) probePause() time.Duration { return maxBackoff + 2*c.spread }
-
-// refillPause returns the mean time between attempts to open a missing standby session. It grows with the fleet, so
-// that a restarted node gets a few hundred handshakes a second.
-func (c *Client) refillPause() time.Duration { return 2*time.Second + 12*c.spread }
-
-// jitter returns a random duration between half of d and one and a half times d.
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
-
 // refillStandbys opens a session with each endpoint that has none, in the background. It starts with the first
 // subscribed session, and yields to discovery, its own and that of the rest of the fleet.
 func (c *Client) refillStandbys() {
 	lookedUp := c.now()
 	for {
 		c.lock()
-		pause := c.refillPause()
+		pause := c.pacing.refillPause()
 		c.unlock()
 		if !c.sleep(jitter(pause)) {
 			return
@@ -182,7 +161,7 @@ func (c *Client) refillStandbys() {
 			continue
 		}
 		// A node that returns may add an address to a name.
-		lookUp := now-c.sessionLostAt < dnsRefreshInterval || now-lookedUp > dnsRefreshInterval
+		lookUp := now-c.pacing.lostAt < dnsRefreshInterval || now-lookedUp > dnsRefreshInterval
 		for t, a := range c.addrs {
 			switch {
 			case !a.endpoint || a.dialing:
@@ -221,7 +200,7 @@ func (c *Client) keepSpare(g *nodeConn, now time.Duration) {
 		return
 	}
 	s := c.startSession(g, now)
-	if s.probeAt = now + c.probePause(); g.moved == nil {
+	if s.probeAt = now + c.pacing.probePause(); g.moved == nil {
 		s.receiveLeadership(g.term.epoch, now)
 	}
 }
