@@ -61,11 +61,13 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	if err != nil {
 		return nil, dialError{err}
 	}
+	_ = raw.SetDeadline(time.Time{}) // a custom dialer may have left one
 	raw = c.withAsyncClose(raw)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	limit := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
-	defer limit.Stop()
+	limit := stepTimer{expire: func() { cancel(context.DeadlineExceeded) }}
+	limit.start(timeout)
+	defer limit.stop()
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
@@ -74,7 +76,7 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	if h.spread > 0 {
 		in.onFirstByte = func() {
 			timeout += 3 * h.spread
-			limit.Reset(timeout)
+			limit.start(timeout)
 		}
 	}
 	if c.cfg.tls != nil {
@@ -85,10 +87,7 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 		in = &headConn{Conn: conn}
 	}
 	g := &nodeConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader2(in)}
-	err = h.probeLeader(g, version, func() {
-		limit.Reset(timeout)
-		_ = conn.SetDeadline(time.Now().Add(timeout))
-	})
+	err = h.probeLeader(g, version, func() { limit.start(timeout) })
 	usable := g.moved == nil || g.subscribed
 	if err == nil && usable && !stop() {
 		err = ctx.Err() // ctx closed the connection just after the pong
@@ -188,7 +187,7 @@ func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error
 			return nil
 		case g.subscribed && reply.Role != wire.RoleLeader:
 			g.moved, g.term = &movedError{string(reply.Text), g.peer}, term{node: reply.Node}
-			return g.conn.SetDeadline(time.Time{})
+			return nil
 		case reply.Op == wire.OpRefused:
 			return refusal(&reply)
 		case (reply.Op == wire.OpHelloOK || reply.Op == wire.OpWelcome) && reply.Owner == hello:
@@ -197,7 +196,7 @@ func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error
 			return errNotJoined // it has joined since the welcome, and the next one will show where
 		case leads:
 			g.term, g.roundTrip = term{reply.Epoch, reply.Node}, cmp.Or(g.roundTrip, time.Since(begin))
-			return g.conn.SetDeadline(time.Time{})
+			return nil
 		default:
 			return fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))
 		}
