@@ -144,7 +144,8 @@ func (s *session) demote(why error, now time.Duration) {
 }
 
 // refillStandbys opens a session with each endpoint that has none, in the background. It starts with the first
-// subscribed session, and yields to discovery, its own and that of the rest of the fleet.
+// subscribed session, and yields to discovery, its own and that of the rest of the fleet. A holder without a
+// leader leaves the dialing to its next renewal, which handshakes with every node would delay.
 func (c *Client) refillStandbys() {
 	lookedUp := c.now()
 	for {
@@ -156,7 +157,7 @@ func (c *Client) refillStandbys() {
 		}
 		c.lock()
 		now := c.now()
-		if c.closed || c.search.running || now-c.promotedAt < pause/2 {
+		if c.closed || c.search.running || len(c.locks) > 0 && !c.anyUsable() || now-c.promotedAt < pause/2 {
 			c.unlock()
 			continue
 		}

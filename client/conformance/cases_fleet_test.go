@@ -147,6 +147,29 @@ var fleetCases = []testCase{
 		time.Sleep(3 * time.Second)
 		c.require(f.count() == f.connections, "the client returned to a restarted node too soon for its fleet")
 	}},
+	{"refill:yields-to-a-renewal", func(c *trial) {
+		f := c.waitingAtPair(spread(10))
+		f.first.Grant(7)
+		f.call.granted(7)
+		f.old.Restart(silent)
+		f.next.Restart(silent)
+		time.Sleep(4 * time.Second)
+		c.require(f.count() == f.connections, "a holder without a leader opened %d connections", f.count()-f.connections)
+	}},
+	{"paused-client:handshake-goes-on", func(c *trial) {
+		ca, certificate := c.certificateFor("127.0.0.1")
+		n := c.node(certificate)
+		c.open(command{CA: ca, ConnectMS: 3000}, n)
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(n, a)
+		before := len(n.Sessions())
+		n.Restart(delayed(time.Second))
+		c.await("a connection", func() bool { return len(n.Sessions()) > before })
+		settle()
+		s := n.Sessions()[before]
+		c.whilePaused(s.Accepted.Add(3*time.Second), func() {})
+		c.require(c.sent(n, a).Session == s, "the client gave up a handshake that was answered in time")
+	}},
 	{"standby:silent-leader", func(c *trial) {
 		f := c.waitingAtPair()
 		f.old.Set(silent)

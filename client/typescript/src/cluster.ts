@@ -146,7 +146,7 @@ export class Cluster {
       const pause = refillPause(this.#sessions.spreadMs);
       await sleep(jitter(pause), [this.closed]);
       if (this.closed.aborted) return;
-      if (this.#search || now() - this.#foundAt < pause / 2) continue;
+      if (this.#search || this.#sessions.renewalWillSearch || now() - this.#foundAt < pause / 2) continue;
       // Rounds do not overlap, because a lookup or a TCP connect keeps the process alive while it lasts.
       await Promise.allSettled(this.#targets.map(async (target) => {
         if (!target.host.endpoint || target.dialing || now() < target.refillAt) return;

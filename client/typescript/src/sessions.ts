@@ -37,6 +37,11 @@ export class Sessions implements Supervisor {
     return this.latest?.usable ? this.latest : undefined;
   }
 
+  /** Whether this is a holder without a leader. Handshakes with every node would delay its next renewal. */
+  get renewalWillSearch(): boolean {
+    return !this.leader && this.leaseEnd() < Infinity;
+  }
+
   get live(): Session[] {
     return this.#open.filter((session) => session.live);
   }

@@ -72,7 +72,7 @@ class Discovery:
             pause = refill_pause(sessions.spread)
             yield from scheduler.sleep(scheduler.now() + jitter(pause))
             now = scheduler.now()
-            if sessions.closed or self._search or now - self._found_at < pause / 2:
+            if sessions.closed or self._search or sessions.renewal_will_search() or now - self._found_at < pause / 2:
                 continue
             covered = {route for link in sessions.open if not link.retired for route in link.routes}
             for a in self.addresses.values():

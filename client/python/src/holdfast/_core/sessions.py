@@ -78,6 +78,10 @@ class Sessions:
         """Return how long a background renewal waits for a slow leader, or for the announcement of the next one."""
         return min(2 * self.spread, left / 3) if self.spread and self.standbys() else 0
 
+    def renewal_will_search(self) -> bool:
+        """Whether this is a holder without a leader. Handshakes with every node would delay its next renewal."""
+        return not self.leader() and self._lease_end() < math.inf
+
     def needs_leader(self) -> bool:
         if link := self.leader():
             return link.suspect()

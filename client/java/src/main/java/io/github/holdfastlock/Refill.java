@@ -29,7 +29,7 @@ final class Refill extends Task {
         long now = Clock.now();
         long pause = pause(engine.sessions.spread);
         Search search = engine.discovery.search;
-        if (now >= dueAt && !engine.closing() && !search.running()
+        if (now >= dueAt && !engine.closing() && !search.running() && !engine.sessions.renewalWillSearch()
                 && now - engine.sessions.promotedAt >= pause / 2) {
             Set<InetSocketAddress> covered = Sessions.routes(engine.sessions.open);
             for (Dialer dialer : dialers) {

@@ -38,6 +38,11 @@ final class Sessions {
         return latest != null && latest.promoted && !latest.retired ? latest : null;
     }
 
+    /** Whether this is a holder without a leader. Handshakes with every node would delay its next renewal. */
+    boolean renewalWillSearch() {
+        return leader() == null && engine.holds.stream().anyMatch(Hold::held);
+    }
+
     /** Returns the sessions on which an announcement can be expected. */
     List<Link> standbys() {
         return open.stream().filter(link -> !link.promoted && !link.retired && !link.suspect()).toList();
