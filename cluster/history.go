@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"io"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -16,10 +17,13 @@ const historyDir = "history"
 type recordingFSM struct {
 	adapter *fsm.Adapter
 	history *history.Recorder
+	raft    *atomic.Pointer[raft.Raft] // nil until it has started
 }
 
 func (f recordingFSM) Apply(l *raft.Log) any {
-	return f.history.Apply(l.Index, l.AppendedAt, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
+	r := f.raft.Load()
+	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: r != nil && r.CurrentTerm() == l.Term}
+	return f.history.Apply(e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
 }
 
 func (f recordingFSM) ApplyBatch(logs []*raft.Log) []any {

@@ -217,7 +217,7 @@ func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 		return adapter
 	}
 	n.history = history.Open(history.Config{Dir: dir, MaxBytes: int64(n.cfg.HistoryBytes), Logger: n.log}, n.table)
-	return recordingFSM{adapter, n.history}
+	return recordingFSM{adapter, n.history, &n.raft}
 }
 
 // Start runs the node. It bootstraps, joins or rejoins its cluster in the background, and calls f when

@@ -16,13 +16,15 @@
 // a full queue, a failed write, a power cut, corruption and a deleted segment all look the same to a query.
 //
 // When a stream is full, the rows of its oldest segment move to one archive per identity (retention.go). The largest
-// archive is trimmed first, so a flood displaces only the rows of identities that exceed an equal share.
+// archive is trimmed first, so a flood displaces only the rows of identities that exceed an equal share. Likewise, when a
+// full queue drops a block, the next block carries its rows of the smallest identities, ahead of its own range.
 //
 // # Start times
 //
 // The lock table does not know when a grant began. Tokens increase in log order, so one record per entry dates all
 // of its grants (starts.go). These records are saved with each snapshot, and the log supplies the later ones.
-// They move with each step of the wall clock (steps.go).
+// They move with each step of the wall clock (steps.go). Only there can nodes differ: one that replays a leader change
+// does not see that the new leader's clock was ahead.
 //
 // # Invariants
 //

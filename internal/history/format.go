@@ -19,6 +19,12 @@ type block struct {
 	rows           int    // not stored
 }
 
+// carries reports whether the block begins with rows from the gap before it.
+func (b *block) carries() bool {
+	index, n := binary.Uvarint(b.entries)
+	return n > 0 && index <= b.after
+}
+
 const (
 	frameLen  = 4 + 4
 	headerLen = 4 * 8

@@ -23,6 +23,7 @@ type node struct {
 	rec      *Recorder
 	began    time.Time
 	skew     time.Duration // of the wall clock
+	stopped  time.Duration // for which the cluster clock has stood still
 	log      []logEntry
 	snapshot []byte
 	warnings bytes.Buffer
@@ -39,7 +40,7 @@ func withNode(t *testing.T, test func(*node)) {
 		n.cfg = Config{Dir: filepath.Join(t.TempDir(), "history"), MaxBytes: MinBytes, Logger: slog.New(slog.NewTextHandler(&n.warnings, nil))}
 		n.start()
 		defer n.stop()
-		n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100}})
+		n.elect(0)
 		test(n)
 	})
 }
@@ -55,7 +56,7 @@ func (n *node) start() {
 		n.rec.Restored()
 	}
 	for index := n.table.AppliedIndex() + 1; index <= uint64(len(n.log)); index++ {
-		n.replay(index)
+		n.replay(index, false)
 	}
 }
 
@@ -112,16 +113,23 @@ func (n *node) takeSnapshot() {
 	n.snapshot = b.Bytes()
 }
 
-func (n *node) replay(index uint64) fsm.Result {
+func (n *node) replay(index uint64, current bool) fsm.Result {
 	e := n.log[index-1]
-	return n.rec.Apply(index, e.at, func() fsm.Result { return n.table.Apply(index, e.data) })
+	return n.rec.Apply(Entry{index, e.at, current}, func() fsm.Result { return n.table.Apply(index, e.data) })
 }
 
 func (n *node) apply(ops ...fsm.Op) []fsm.Outcome {
-	data, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: n.table.Epoch(), Stamp: time.Since(n.began), Ops: ops})
+	data, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: n.table.Epoch(), Stamp: time.Since(n.began) - n.stopped, Ops: ops})
 	check(n.t, err)
 	n.log = append(n.log, logEntry{data, time.Now().Add(n.skew)})
-	return n.replay(uint64(len(n.log))).Outcomes
+	return n.replay(uint64(len(n.log)), true).Outcomes
+}
+
+// elect starts the next epoch after an outage.
+func (n *node) elect(outage time.Duration) {
+	time.Sleep(outage)
+	n.stopped += outage
+	n.apply(fsm.Op{Kind: fsm.KindTakeover, Takeover: &fsm.Takeover{NodeID: "n1", TokenFloor: 100}})
 }
 
 func grant(key string) fsm.Op {

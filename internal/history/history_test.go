@@ -106,9 +106,29 @@ func TestDurationsIgnoreClockSteps(t *testing.T) {
 			}
 		}
 	})
-	d := stepDetector{epoch: 1}
-	if outage, behind := d.observe(2, 9000, 0), d.observe(3, 1000, 0); outage != 0 || behind != -8000 {
-		t.Errorf("an outage is a step of %d, and a new leader that is 8s behind one of %d", outage, behind)
+}
+
+func TestDurationsAcrossLeaders(t *testing.T) {
+	for _, c := range []struct {
+		outage, skew time.Duration
+		replayed     bool
+	}{{0, time.Hour, false}, {0, -time.Hour, false}, {time.Minute, 3 * time.Second, false}, {time.Hour, 0, false}, {time.Hour, 0, true}} {
+		withNode(t, func(n *node) {
+			token := n.acquire("k")
+			for range 2 {
+				n.skew += c.skew
+				n.elect(c.outage)
+			}
+			if c.replayed {
+				n.stop()
+				n.start()
+			}
+			time.Sleep(4 * time.Second)
+			n.apply(end(fsm.KindRelease, "k", token))
+			if held, want := *n.query(Query{}).Rows[0].DurationMS, 4000+2*c.outage.Milliseconds(); held != want {
+				t.Errorf("%+v: %dms became %dms", c, want, held)
+			}
+		})
 	}
 }
 

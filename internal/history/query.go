@@ -83,6 +83,7 @@ type search struct {
 	stream   int
 	found    int    // rows of this stream
 	newer    *block // the block that was scanned last
+	carried  bool   // newer has rows from the gap before it
 	archived bool   // the scan has reached the archives, which lie within one gap
 }
 
@@ -114,8 +115,8 @@ func newestFirst(a, b Row) int { return b.at.compare(a.at) }
 
 // scanSegments is scanBlocks for files.
 func (s *search) scanSegments(ctx context.Context, r *Recorder, segments []segment) bool {
-	for _, seg := range slices.Backward(segments) {
-		if seg.after >= s.Before.index { // earlier pages had all of its rows and gaps
+	for i, seg := range slices.Backward(segments) {
+		if i > 0 && segments[i-1].after >= s.Before.index { // earlier pages had its gaps and rows, even carried ones
 			s.newer = &block{after: seg.after}
 			continue
 		}
@@ -144,7 +145,8 @@ func (s *search) scanBlocks(blocks []block) bool {
 				s.addGap(&b)
 			}
 		}
-		if b.after < s.Before.index && b.to+wire.MaxLeaseMS >= s.since && bytes.Contains(b.entries, s.text) {
+		s.carried = b.carries()
+		if (b.after < s.Before.index || s.carried) && b.to+wire.MaxLeaseMS >= s.since && bytes.Contains(b.entries, s.text) {
 			b.eachRow(func(r *rawRow) {
 				at := Cursor{r.index, r.token*streamCount + uint64(s.stream)}
 				if r.index <= last && at.compare(s.Before) < 0 && s.matches(r) {
@@ -190,7 +192,7 @@ func (s *search) addGap(older *block) {
 	if gap.From != nil && gap.From.Before(*same.From) {
 		same.From = gap.From
 	}
-	same.Partial = same.Partial || s.archived
+	same.Partial = same.Partial || s.archived || s.carried
 	same.Missing = append(same.Missing, streamKinds[s.stream].missing)
 }
 

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -113,12 +114,18 @@ func (r *Recorder) Close(ctx context.Context) {
 	}
 }
 
-// Apply calls apply, which must apply the log entry with this index to the table, and records its effects. appended
-// is the time at which the leader appended the entry.
-func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Result) fsm.Result {
+// Entry describes a log entry.
+type Entry struct {
+	Index    uint64
+	Appended time.Time // by the leader's wall clock
+	Current  bool      // its term is this node's current one
+}
+
+// Apply calls apply, which must apply the entry to the table, and records its effects.
+func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.index, r.now = index, appended.UnixMilli()
+	r.index, r.now = e.Index, e.Appended.UnixMilli()
 	r.endings, r.keys = r.endings[:0], r.keys[:0]
 	res := apply()
 	if res.Err != nil {
@@ -128,7 +135,7 @@ func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Resu
 		r.steps = stepDetector{}
 	}
 	if !res.Stale {
-		r.starts.shift(r.steps.observe(r.table.Epoch(), r.now, res.Clock))
+		r.starts.shift(r.steps.observe(e, r.table.Epoch(), res.Clock))
 	}
 	for i := range r.endings {
 		r.record(&r.endings[i])
@@ -141,16 +148,16 @@ func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Resu
 	}
 	for i := range r.streams {
 		s := &r.streams[i]
-		if index <= s.open.through {
+		if e.Index <= s.open.through {
 			continue
 		}
 		if s.open.from == 0 || s.open.after == s.open.through && r.now < s.open.from {
 			s.open.from = r.now
 		}
-		s.open.through, s.open.to = index, max(s.open.to, r.now)
-		if s.entry.moveTo(&s.open, index, r.now); len(s.open.entries) >= blockBytes {
+		s.open.through, s.open.to = e.Index, max(s.open.to, r.now)
+		if s.entry.moveTo(&s.open, e.Index, r.now); len(s.open.entries) >= blockBytes {
 			r.seal(s)
-			s.open.entries = make([]byte, 0, blockBytes+blockBytes/4)
+			s.open.entries = slices.Grow(s.open.entries, blockBytes+blockBytes/4-len(s.open.entries))
 		}
 	}
 	return res
@@ -202,7 +209,7 @@ func (r *Recorder) Restored() {
 	index := r.table.AppliedIndex()
 	for i := range r.streams {
 		if s := &r.streams[i]; index > s.open.through {
-			s.open = block{after: index, through: index, from: time.Now().UnixMilli()}
+			s.open.after, s.open.through, s.open.from = index, index, time.Now().UnixMilli()
 		}
 	}
 }
@@ -223,17 +230,21 @@ func (r *Recorder) checkpoint() {
 	r.wakeWriter()
 }
 
-// seal passes the open block to the writer, or drops it if the writer is too far behind.
+// seal passes the open block to the writer, or drops it if the writer is too far behind. The rows of quiet identities
+// then move to the next block.
 func (r *Recorder) seal(s *stream) {
 	if s.open.after == s.open.through {
 		return
 	}
+	next := block{after: s.open.through, through: s.open.through}
 	if s.queued < maxQueueBytes {
 		s.queue, s.queued = append(s.queue, s.open), s.queued+s.open.memory()
 	} else {
-		r.dropped += uint64(s.open.rows)
+		quiet := quietRows(&s.open, blockBytes/2)
+		next.entries, next.rows, next.to = quiet.entries, quiet.rows, s.open.to
+		r.dropped += uint64(s.open.rows - quiet.rows)
 	}
-	s.open = block{after: s.open.through, through: s.open.through}
+	s.open = next
 	r.wakeWriter()
 }
 

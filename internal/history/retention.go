@@ -1,10 +1,12 @@
 package history
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 )
@@ -74,35 +76,65 @@ func (w *writer) archive(stream int, next segment, blocks []byte, maxSize int64)
 
 // splitByIdentity returns a segment's blocks once for each identity, with only its rows. It drops rows without one.
 func splitByIdentity(data []byte) map[string][]byte {
-	type part struct {
-		block
-		entry rowWriter
-		index uint64
-		at    int64
-	}
 	encoded := make(map[string][]byte)
 	blocks, _ := parseBlocks(data)
 	for _, b := range blocks {
-		parts := make(map[string]*part)
+		parts := make(map[string]*excerpt)
 		b.eachRow(func(r *rawRow) {
 			if len(r.identity) == 0 {
 				return
 			}
 			p := parts[string(r.identity)]
 			if p == nil {
-				p = &part{block: block{after: b.after, through: b.through, from: b.from, to: b.to}}
+				p = &excerpt{block: block{after: b.after, through: b.through, from: b.from, to: b.to}}
 				parts[string(r.identity)] = p
 			}
-			if p.index != r.index {
-				p.entry.moveTo(&p.block, p.index, p.at)
-				p.index, p.at = r.index, r.at
-			}
-			p.entry.copyRow(r)
+			p.add(r)
 		})
 		for identity, p := range parts {
-			p.entry.moveTo(&p.block, p.index, p.at)
-			encoded[identity] = p.appendTo(encoded[identity])
+			encoded[identity] = p.finish().appendTo(encoded[identity])
 		}
 	}
 	return encoded
+}
+
+// quietRows returns the rows of those identities in b that take the least space, and about limit bytes together.
+func quietRows(b *block, limit int) *block {
+	const entryHeader = 16 // at worst, each row is an entry
+	sizes := make(map[string]int)
+	b.eachRow(func(r *rawRow) { sizes[string(r.identity)] += entryHeader + len(r.encoded) + len(r.by) })
+	bySize := func(x, y string) int { return cmp.Or(cmp.Compare(sizes[x], sizes[y]), cmp.Compare(x, y)) }
+	for _, identity := range slices.SortedFunc(maps.Keys(sizes), bySize) {
+		if limit -= sizes[identity]; limit < 0 {
+			delete(sizes, identity)
+		}
+	}
+	var quiet excerpt
+	b.eachRow(func(r *rawRow) {
+		if sizes[string(r.identity)] > 0 {
+			quiet.add(r)
+		}
+	})
+	return quiet.finish()
+}
+
+// An excerpt builds a block from all rows that some identities have in another.
+type excerpt struct {
+	block
+	entry rowWriter
+	index uint64 // of entry
+	at    int64
+}
+
+func (e *excerpt) add(r *rawRow) {
+	if e.index != r.index {
+		e.finish()
+		e.index, e.at = r.index, r.at
+	}
+	e.entry.copyRow(r)
+}
+
+func (e *excerpt) finish() *block {
+	e.entry.moveTo(&e.block, e.index, e.at)
+	return &e.block
 }

@@ -33,6 +33,48 @@ func (n *node) endTogether(stream, loud, quiet int) {
 	synctest.Wait()
 }
 
+// rowByRow returns the rows under a prefix, from pages of one row.
+func (n *node) rowByRow(prefix string) (all Page) {
+	for q := (Query{Prefix: prefix, Limit: 1}); ; {
+		page := n.query(q)
+		if all.Rows = append(all.Rows, page.Rows...); page.Next == "" {
+			return all
+		}
+		q.Before, _ = ParseCursor(page.Next)
+	}
+}
+
+func TestFullQueueSparesOtherIdentities(t *testing.T) {
+	const rounds, loud = 30, 500
+	for stream := range streamCount {
+		withNode(t, func(n *node) {
+			n.stop()
+			hung := make(chan struct{})
+			n.cfg.MaxBytes, n.cfg.freeSpace = MinBytes*2, func(string) (int64, bool) { <-hung; return 0, false }
+			n.start()
+			for range rounds {
+				n.endTogether(stream, loud, 1)
+			}
+			page, dropped := n.query(Query{Prefix: "loud/"}), int(n.rec.Stats().Dropped)
+			if dropped == 0 || len(page.Rows)+dropped != rounds*loud || len(page.Gaps) != 1 || !page.Gaps[0].Partial {
+				t.Errorf("stream %d: %d rows, %d dropped, gaps %+v", stream, len(page.Rows), dropped, page.Gaps)
+			}
+			want := n.describe(n.rowByRow("quiet/"))
+			close(hung)
+			synctest.Wait()
+			for restarts := range 6 { // the rows reach a segment, and then an archive
+				n.endTogether(stream, loud, 0)
+				n.takeSnapshot()
+				n.stop()
+				n.start()
+				if got := n.describe(n.rowByRow("quiet/")); len(want) != rounds || !slices.Equal(got, want) {
+					t.Fatalf("stream %d: %d rows of %d, and %d after restart %d", stream, len(want), rounds, len(got), restarts)
+				}
+			}
+		})
+	}
+}
+
 func TestFloodSparesOtherIdentities(t *testing.T) {
 	for stream := range streamCount {
 		withNode(t, func(n *node) {
@@ -48,14 +90,7 @@ func TestFloodSparesOtherIdentities(t *testing.T) {
 				n.stop()
 				n.start()
 			}
-			var got Page
-			for q := (Query{Prefix: "quiet/", Limit: 1}); ; {
-				page := n.query(q)
-				if got.Rows = append(got.Rows, page.Rows...); page.Next == "" {
-					break
-				}
-				q.Before, _ = ParseCursor(page.Next)
-			}
+			got := n.rowByRow("quiet/")
 			if len(want) != 6 || !slices.Equal(n.describe(got), want) {
 				t.Errorf("stream %d: %q, want %q", stream, n.describe(got), want)
 			}

@@ -22,7 +22,6 @@ func newHistory(env *cli.Env) *cobra.Command {
 		Long: `Show the grants that have ended, newest first: who held each, from when, for how
 long, and whether it was released, expired, or broken and by whom. For a KEY, a
 prefix or a period, current holders come first, as "still held". Times are local.
-A new leader whose clock is ahead lengthens the durations of inherited grants.
 
 --since and --until select the grants that were held at some time in that period.
 Each takes a duration before now (90m, 2d), a time of day (03:15), today or
