@@ -51,10 +51,13 @@ func (e dialError) Unwrap() error { return e.error }
 
 func isDialError(err error) bool { return errors.As(err, &dialError{}) }
 
-func isBadSecret(err error) bool {
+func hasCode(err error, code wire.Code) bool {
 	var why *wire.Refusal
-	return errors.As(err, &why) && why.Code == wire.CodeBadSecret
+	return errors.As(err, &why) && why.Code == code
 }
+
+func isBadSecret(err error) bool    { return hasCode(err, wire.CodeBadSecret) }
+func isSessionLimit(err error) bool { return hasCode(err, wire.CodeSessionLimit) }
 
 // isRejection reports whether a node and this client are configured in ways that exclude a session.
 func isRejection(err error) bool {
@@ -216,6 +219,9 @@ func (c *Client) whyNoLeader() error {
 	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
 	if wrong {
 		return wrongCluster("%v", all)
+	}
+	if slices.ContainsFunc(all, isSessionLimit) {
+		return fmt.Errorf("%w (%v)", errSessionLimit, all)
 	}
 	return opaque{all}
 }

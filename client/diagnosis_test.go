@@ -35,6 +35,21 @@ func TestRedirectToUnreachableLeader(t *testing.T) {
 	}
 }
 
+func TestSessionLimitIsNoOutage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.run("a:1", redirectTo("b:1"))
+		w.run("b:1", func(r wire.Request) wire.Reply {
+			return wire.Reply{Op: wire.OpRefused, Owner: r.Owner, Code: wire.CodeSessionLimit, Text: []byte("its quota of 2 sessions")}
+		})
+		_, _, err := w.timeOpen("a:1,b:1")
+		wantErr(t, err, ErrUnavailable)
+		if text := err.Error(); strings.Contains(text, "no leader") || !strings.Contains(text, "b:1: its quota of 2 sessions") {
+			t.Error(text)
+		}
+	})
+}
+
 // The client has a port-forward to the leader, which then becomes a follower.
 func TestLeadershipMovesOutOfReach(t *testing.T) {
 	bubble(t, func(t *testing.T) {

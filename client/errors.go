@@ -83,7 +83,7 @@ func (e *Error) Error() string {
 	switch {
 	case e.Cause == nil:
 		s += ": " + e.Kind.Error()
-	case errors.Is(e.Kind, ErrRefused), errors.Is(e.Kind, ErrBusy):
+	case errors.Is(e.Kind, ErrRefused), errors.Is(e.Kind, ErrBusy), errors.Is(e.Cause, errSessionLimit) && errors.Is(e.Kind, ErrUnavailable):
 		s += ": " + terse{e.Cause}.Error()
 	default:
 		s += ": " + e.Kind.Error() + " (" + e.Cause.Error() + ")"
@@ -110,6 +110,7 @@ func (e *Error) Unwrap() []error {
 var (
 	errNoReply         = errors.New("no reply in time")
 	errLateGrant       = errors.New("grant arrived too late and is being released")
+	errSessionLimit    = errors.New("refused at a limit of sessions")
 	errStillQueued     = errors.New("request was still queued in the client")
 	errDrained         = errors.New("session no longer needed")
 	errUnresponsive    = errors.New("no response")
