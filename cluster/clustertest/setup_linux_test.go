@@ -3,10 +3,14 @@
 package clustertest
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
 // shellBlocks returns the shell examples that follow a heading of the manual.
@@ -32,6 +36,7 @@ func followSetupPage(t *testing.T, h *hosts) {
 		{"echo locked", `ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
+		{"push_all()", ""},
 		{"--clients reports", `holdfast leader transfer n3
 ssh 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
 		{"systemctl restart", `holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
@@ -40,6 +45,10 @@ ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
 		{"--reissue ca", `until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
 		{"member add", "touch 10.0.0.9/home/finish; wait $job; holdfast history billing/job"},
+		{"prod2", `for i in 1 2 3; do
+	scp -r prod2/nodes/m$i 10.0.0.1$i:; ssh 10.0.0.1$i "holdfast install m$i && systemctl enable --now holdfast"
+done
+. prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3`},
 	}
 	blocks, script := shellBlocks(t, "setup.md", "Set up a secured cluster"), ""
 	if len(blocks) != len(events) {
@@ -54,6 +63,48 @@ holdfast status --wait 1m --expect-voters 3`},
 	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, script)
 }
 
+// addSecuredShard moves a key to prod2 in the manual's three steps, with the certificate that billing has for prod.
+func addSecuredShard(t *testing.T, h *hosts) {
+	dir := h.dir + "/prod/clients/billing/"
+	config, err := secure.Caller(secure.Files{CA: dir + "ca.pem", Cert: dir + "cert.pem", Key: dir + "key.pem"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := func(clusters, next map[string][]string) *client.Sharded {
+		s, err := client.OpenSharded(t.Context(), client.Shards{Clusters: clusters, Next: next}, client.WithTLS(config))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(s.Close)
+		return s
+	}
+	one := map[string][]string{"prod": {"10.0.0.1"}}
+	two := map[string][]string{"prod": {"10.0.0.1"}, "prod2": {"10.0.0.11"}}
+	after, key := open(two, nil), "billing/"
+	for after.Home(key) != "prod2" {
+		key += "k"
+	}
+	token := func(s *client.Sharded) uint64 {
+		l, err := s.Acquire(t.Context(), key, client.WithRetry())
+		if err == nil {
+			err = l.Release(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l.Token()
+	}
+	before := token(open(one, nil))
+	if _, err := open(one, two).Acquire(t.Context(), key); !errors.Is(err, client.ErrMoving) {
+		t.Fatalf("acquire of a moving key: %v", err)
+	}
+	h.expect(0, "LONGEST-LEASE", "for c in prod prod2; do . $c/clients/ops/holdfast.env; holdfast status; holdfast leader transfer; done")
+	if moved := token(after); moved <= before {
+		t.Errorf("token %d follows %d", moved, before)
+	}
+	h.expect(0, "", "for i in 1 2 3; do ssh 10.0.0.1$i 'kill -9 $(cat service.pid)'; done")
+}
+
 // TestSecuredSetup runs the set-up page as it is written, and then the manual's procedures on its nodes.
 func TestSecuredSetup(t *testing.T) {
 	t.Parallel()
@@ -61,12 +112,13 @@ func TestSecuredSetup(t *testing.T) {
 		return
 	}
 	const n1, n2 = "10.0.0.1", "10.0.0.2"
-	h := startHosts(t, 1, 2, 3, 4, 8, 9)
+	h := startHosts(t, 1, 2, 3, 4, 8, 9, 11, 12, 13)
 	followSetupPage(t, h)
+	addSecuredShard(t, h)
 	as := func(client, command string) string {
 		return ". prod/clients/" + client + "/holdfast.env; holdfast " + command
 	}
-	Eventually(t, func() error { return h.try(0, "", as("reports", "acquire reports/1 --lease 255")) })
+	h.on("app@10.0.0.9", 0, "", ". /etc/holdfast/clients/reports/holdfast.env; holdfast acquire reports/1 --lease 255")
 
 	// A filtered list says so, in the same words whether or not hidden keys exist.
 	const only = `holdfast: identity "billing" may see only keys that start with "billing/"`
