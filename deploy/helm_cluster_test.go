@@ -205,6 +205,27 @@ func (c *helmCluster) awaitReady(n int) {
 	}
 }
 
+// issueCertificates stands in for cert-manager. It returns the directory of the files.
+func (c *helmCluster) issueCertificates() string {
+	t := c.t
+	dir := t.TempDir()
+	for _, cert := range allOf[*certsv1.Certificate](c.out.objects) {
+		spec := cert.Spec
+		args := []string{"certs", dir, "--clients", spec.CommonName}
+		if spec.IsCA {
+			continue
+		} else if len(spec.DNSNames) > 0 {
+			args = []string{"certs", dir, "--peers", spec.CommonName + "=localhost", "--hosts", strings.Join(spec.DNSNames, ",")}
+		}
+		if out, err := exec.Command(program(t), args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		file := func(name string) []byte { return []byte(read(t, filepath.Join(dir, name+".pem"))) }
+		c.secrets[spec.SecretName] = map[string][]byte{"ca.crt": file("ca"), "tls.crt": file(spec.CommonName), "tls.key": file(spec.CommonName + "-key")}
+	}
+	return dir
+}
+
 // fastValues skip the readiness delay, and have the timeouts of relaxedTimeouts.
 const fastValues = "\nsettings: {ready-delay: 0s, heartbeat-timeout: " + relaxedTimeout + "}\n"
 
@@ -223,21 +244,7 @@ func TestChartDefaultCluster(t *testing.T) {
 func TestChartSecureCluster(t *testing.T) {
 	t.Parallel()
 	c := newHelmCluster(t, helmRelease{name: "locks", namespace: "prod", values: secureValues + "check: {quorum: true}" + fastValues})
-	dir := t.TempDir()
-	for _, cert := range allOf[*certsv1.Certificate](c.out.objects) {
-		spec := cert.Spec
-		args := []string{"certs", dir, "--clients", spec.CommonName}
-		if spec.IsCA {
-			continue
-		} else if len(spec.DNSNames) > 0 {
-			args = []string{"certs", dir, "--peers", spec.CommonName + "=localhost", "--hosts", strings.Join(spec.DNSNames, ",")}
-		}
-		if out, err := exec.Command(program(t), args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		file := func(name string) []byte { return []byte(read(t, filepath.Join(dir, name+".pem"))) }
-		c.secrets[spec.SecretName] = map[string][]byte{"ca.crt": file("ca"), "tls.crt": file(spec.CommonName), "tls.key": file(spec.CommonName + "-key")}
-	}
+	c.issueCertificates()
 	c.start(0, 1, 2)
 	c.awaitReady(3)
 	c.helmTest()

@@ -113,25 +113,32 @@ func (f *fleet) checkLockPorts(want error, hosts ...string) {
 	}
 }
 
-// With the values that docs/kubernetes.md gives for a recovery, a release takes no backup and keeps clients out.
-func TestChartRecoveryValues(t *testing.T) {
-	t.Parallel()
+// recoveryValues returns the values that keep clients out of a release.
+func recoveryValues(t *testing.T) string {
+	return documented(t, "kubernetes.md", "## Recover from one survivor", "```yaml\n([^`]*)")[0]
+}
+
+// mergeValues merges files of values, of which the earlier wins.
+func mergeValues(t *testing.T, texts ...string) string {
 	values := map[string]any{}
-	for _, text := range []string{
-		documented(t, "kubernetes.md", "## Recover from one survivor", "```yaml\n([^`]*)")[0],
-		"replicas: 1\nbackup: {enabled: true}" + fastValues,
-	} {
+	for _, text := range texts {
 		more, err := chartutil.ReadValues([]byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
-		values = chartutil.MergeTables(values, more) // the earlier value wins
+		values = chartutil.MergeTables(values, more)
 	}
 	merged, err := yaml.Marshal(values)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newHelmCluster(t, helmRelease{values: string(merged)})
+	return string(merged)
+}
+
+// With the values that docs/kubernetes.md gives for a recovery, a release takes no backup and keeps clients out.
+func TestChartRecoveryValues(t *testing.T) {
+	t.Parallel()
+	c := newHelmCluster(t, helmRelease{values: mergeValues(t, recoveryValues(t), "replicas: 1\nbackup: {enabled: true}"+fastValues)})
 	for kind := range c.out.pods() {
 		if kind == "Job" || kind == "CronJob" {
 			t.Errorf("a %s would back up the new cluster", kind)
