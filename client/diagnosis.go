@@ -220,10 +220,16 @@ func (c *Client) whyNoLeader() error {
 	if wrong {
 		return wrongCluster("%v", all)
 	}
-	if slices.ContainsFunc(all, isSessionLimit) {
-		return fmt.Errorf("%w (%v)", errSessionLimit, all)
+	if i := slices.IndexFunc(all, isSessionLimit); i >= 0 && !slices.ContainsFunc(all, suggestsOutage) {
+		return explained{errSessionLimit, all[i].Error()}
 	}
 	return opaque{all}
+}
+
+// suggestsOutage reports whether a node has neither named a leader nor refused the client at a limit.
+func suggestsOutage(err error) bool {
+	moved, ok := errors.AsType[*movedError](err)
+	return !isSessionLimit(err) && (!ok || moved.leader == "")
 }
 
 // joined is like errors.Join but formats on one line.

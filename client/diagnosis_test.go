@@ -47,6 +47,9 @@ func TestSessionLimitIsNoOutage(t *testing.T) {
 		if text := err.Error(); strings.Contains(text, "no leader") || !strings.Contains(text, "b:1: its quota of 2 sessions") {
 			t.Error(text)
 		}
+		if _, _, err := w.timeOpen("down:1,b:1"); !strings.Contains(err.Error(), "no leader could be reached") {
+			t.Errorf("a full node hides one that is down: %v", err)
+		}
 	})
 }
 

@@ -110,7 +110,7 @@ func (e *Error) Unwrap() []error {
 var (
 	errNoReply         = errors.New("no reply in time")
 	errLateGrant       = errors.New("grant arrived too late and is being released")
-	errSessionLimit    = errors.New("refused at a limit of sessions")
+	errSessionLimit    = errors.New("session limit")
 	errStillQueued     = errors.New("request was still queued in the client")
 	errDrained         = errors.New("session no longer needed")
 	errUnresponsive    = errors.New("no response")
