@@ -7,7 +7,10 @@
 #   docker compose exec n1 /holdfast ping --tls-ca /tls/ca.pem --tls-cert /tls/node.pem --tls-key /tls/node-key.pem
 #
 # Each container mounts only the CA certificate and its own certificate and key. It keeps seeing the
-# files it was started with, so after replacing them, restart the containers one at a time.
+# files it was started with, so to renew them, repeat the first two commands and restart one container
+# at a time. Go on only once "docker compose exec n1 /holdfast healthcheck --ready" succeeds for it.
+#
+# The admin ports have no TLS, so run operator commands without the HOLDFAST_TLS_* variables.
 #
 #   CERTS   certificate directory (default ./certs)
 x-tls: &tls

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -104,11 +105,17 @@ func Issue(dir string, cfg Request) (made []string, err error) {
 			return exit.Usagef("invalid certificate name %q: use a unique file name other than \"ca\" that does not start with a dot or end in %s", name, keySuffix)
 		}
 		taken[name] = true
+		key := filepath.Join(dir, name+keySuffix+".pem")
+		owner, mode := ownership(key)
 		if err == nil {
 			_, err = pair.Save(dir, name)
 		}
 		if err != nil {
 			return exit.Errorf(exit.Failed, "issue the certificate for %s: %v", name, err)
+		}
+		if now, _ := ownership(key); owner != "" && owner != now && cfg.Warnings != nil {
+			fmt.Fprintf(cfg.Warnings, "holdfast: warning: %s has a new owner, so its user may fail to read it; "+
+				"restore that with chown %s and chmod %o\n", escape.Text(key), owner, mode)
 		}
 		made = append(made, name)
 		return nil
@@ -132,6 +139,16 @@ func Issue(dir string, cfg Request) (made []string, err error) {
 		}
 	}
 	return made, nil
+}
+
+// ownership returns a file's owner as UID:GID, and its permissions. owner is empty if there is no such file.
+func ownership(path string) (owner string, mode fs.FileMode) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", 0
+	}
+	stat := info.Sys().(*syscall.Stat_t)
+	return fmt.Sprintf("%d:%d", stat.Uid, stat.Gid), info.Mode().Perm()
 }
 
 // certPeer returns the ID and host in an item of --peers. A certificate's host may also be a wildcard.
