@@ -102,7 +102,7 @@ func (g *Gate) leave(used time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.rest += min(used, maxWait) / restDivisor; g.rest >= minRest {
-		time.AfterFunc(g.rest, func() { g.leave(0) })
+		time.AfterFunc(g.rest, g.endRest)
 		g.rest = 0
 		return
 	}
@@ -116,4 +116,11 @@ func (g *Gate) leave(used time.Duration) {
 	default:
 		close(g.fresh.Remove(g.fresh.Back()).(waiter).turn)
 	}
+}
+
+// endRest frees a slot once the goroutines that wait for the CPU have had a turn. A timer runs ahead of them, and so
+// does each handshake that is passed the slot, which would leave a busy node's sessions and Raft only the rests.
+func (g *Gate) endRest() {
+	runtime.Gosched()
+	g.leave(0)
 }

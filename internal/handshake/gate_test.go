@@ -158,3 +158,25 @@ func TestClientThatHasLeftCostsNothing(t *testing.T) {
 		t.Errorf("%v after %d computations", err, s.computed.Load())
 	}
 }
+
+func TestWaitingGoroutinesRunBeforeTheNextHandshake(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const rounds, sessions = 100, 10
+	var first atomic.Int64
+	for range rounds {
+		var g Gate
+		var running sync.WaitGroup
+		for range sessions {
+			running.Go(func() {
+				g.mu.Lock()
+				defer g.mu.Unlock()
+				first.Add(int64(1 - g.free))
+			})
+		}
+		g.endRest()
+		running.Wait()
+	}
+	if first.Load() < rounds*sessions/2 { // the scheduler sometimes resumes a goroutine out of turn
+		t.Errorf("%d of %d goroutines ran before the slot was free", first.Load(), rounds*sessions)
+	}
+}
