@@ -211,7 +211,7 @@ func (n *Node) RemoveMember(ctx context.Context, node string) error {
 	return fmt.Errorf("%w: this node has transferred leadership so that it can be removed", ErrNotLeader)
 }
 
-// HandOver transfers leadership to the named node or, if node is empty, to the most caught-up reachable
+// HandOver transfers leadership to the named node or, if node is empty, to a caught-up, reachable
 // voter. It does nothing if the named node is already the leader.
 func (n *Node) HandOver(ctx context.Context, node string) error {
 	if !n.leading.Load() {

@@ -35,6 +35,9 @@ func (pr *prober) answer() transport.ProbeResponse {
 	if r == nil {
 		return resp
 	}
+	if n.clients.Sessions != nil {
+		resp.Sessions = n.clients.Sessions()
+	}
 	if resp.Fresh = n.joiner.isFresh(); resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
 	}

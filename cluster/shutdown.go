@@ -29,7 +29,7 @@ func (n *Node) OnReadyDelay(check func() error) { n.departure.readyDelay.Store(&
 // voters are running, all of them have been told to stop, or they have had no leader for a minute.
 func (n *Node) AwaitSafeStop(ctx context.Context) { n.departure.await(ctx) }
 
-// TransferLeadership transfers leadership to the most caught-up reachable voter and waits until the new
+// TransferLeadership transfers leadership to a caught-up, reachable voter and waits until the new
 // leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
 // node that is not raft's leader, and fails if no other voter can take over.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.transfers.toNode(ctx, "") }

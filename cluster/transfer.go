@@ -48,7 +48,7 @@ type transfers struct {
 	successor atomic.Pointer[transport.ProbeResponse] // see probeSuccessor
 }
 
-// toNode is TransferLeadership to one node; "" = the most caught-up.
+// toNode is TransferLeadership to one node; "" = the first of targets.
 func (t *transfers) toNode(ctx context.Context, to string) error {
 	n := t.n
 	r, term := n.raft.Load(), n.term()
@@ -220,15 +220,24 @@ func (t *transfers) probeSuccessor(target raft.Server, done <-chan struct{}) {
 	}
 }
 
+// fewSessions is a number of clients whose handshakes hardly delay a new leader.
+const fewSessions = 256
+
 // targets returns the other voters that are reachable and nearly up to date, highest applied index
 // first: a node that has just started may have the whole log, but cannot serve until it has applied it.
-// Nodes that are slow, stopping or without a quorum of their own come last. It also returns how many entries each of
-// the remaining reachable voters lags.
+// Nodes that are slow, stopping or without a quorum of their own come last, and before them those that a fleet has yet
+// to return to after a restart. It also returns how many entries each of the remaining reachable voters lags.
 func (t *transfers) targets(ctx context.Context) (targets []raft.Server, lagging map[raft.ServerID]uint64) {
 	last, peers := t.n.raft.Load().LastIndex(), t.n.transport
 	found := t.n.probes.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
+	var most int64
+	for _, v := range found {
+		most = max(most, v.resp.Sessions)
+	}
+	missing := func(v voter) int64 { return (most - v.resp.Sessions) / fewSessions }
 	slices.SortStableFunc(found, func(a, b voter) int {
-		return cmp.Or(cmp.Compare(t.drawbacks(a), t.drawbacks(b)), cmp.Compare(b.resp.Applied, a.resp.Applied))
+		return cmp.Or(cmp.Compare(t.drawbacks(a), t.drawbacks(b)), cmp.Compare(missing(a), missing(b)),
+			cmp.Compare(b.resp.Applied, a.resp.Applied))
 	})
 	lagging = map[raft.ServerID]uint64{}
 	for _, v := range found {

@@ -40,7 +40,7 @@ type Node interface {
 	ReplaceMember(ctx context.Context, node, addr string) error
 	PromoteMember(ctx context.Context, node string) error
 	RemoveMember(ctx context.Context, node string) error
-	HandOver(ctx context.Context, node string) error // transfers leadership; "" = to the most up-to-date voter
+	HandOver(ctx context.Context, node string) error // transfers leadership; "" = to an up-to-date voter
 	Restore(ctx context.Context, m backup.Manifest, table *fsm.Table) (cluster.Restoration, error)
 
 	// Relay forwards a change to the leader, where Server.Relayed handles it.

@@ -103,6 +103,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	s.hosts.Max = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt) // shedsHost needs the counts
 	s.replyBudget.limit, s.replyBudget.onExceeded = cfg.maxUnread(), s.shedSlowReaders
 	s.audience.Backlogged = func() bool { return len(s.inbox) > 0 || s.stats.queue.Load() > int64(cfg.MaxBatchOps) }
+	s.audience.Sessions = s.stats.sessions.Load
 	s.inbounds.New = func() any { return new(inbound) }
 	s.q = newSequencer(cfg, table, log, &s.stats, func(e *entry, res fsm.Result, err error) {
 		select {

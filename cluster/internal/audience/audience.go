@@ -52,6 +52,8 @@ type Stranded map[Client]time.Duration
 type Tracker struct {
 	// Backlogged, if not nil, reports whether requests wait to be handled. Silence then says nothing about a client.
 	Backlogged func() bool
+	// Sessions, if not nil, returns the number of open client sessions.
+	Sessions func() int64
 
 	mu      sync.Mutex
 	epoch   uint64 // of the leader that clients refers to

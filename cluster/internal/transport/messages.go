@@ -66,6 +66,7 @@ type ProbeResponse struct {
 	Unready     bool         `json:"unready,omitempty"`      // it is not ready, or within its ready delay
 	Stopping    bool         `json:"stopping,omitempty"`     // it has been told to stop, and may be waiting until that is safe
 	Leaving     bool         `json:"leaving,omitempty"`      // it may stop at any moment
+	Sessions    int64        `json:"sessions,omitempty"`     // of clients
 
 	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release

@@ -118,6 +118,23 @@ func TestLeaderChangeNeedsNoHandshake(t *testing.T) {
 	}
 }
 
+func TestLeaderHandsOverToWhereItsFleetIs(t *testing.T) {
+	for restarted := range 2 {
+		Run(t, Config{}, func(t *testing.T, c *Cluster) {
+			f := startWaitingFleet(t, c, 400)
+			old := c.Leader()
+			followers := c.Others(old)
+			followers[restarted].Stop()
+			followers[restarted].Start()
+			time.Sleep(500 * time.Millisecond)
+			if old.Stop(); c.Leader() == followers[restarted] {
+				t.Error("the new leader is the node that most clients have yet to return to")
+			}
+			f.finish(t)
+		})
+	}
+}
+
 // A node that redirects or closes all sessions at once misses its heartbeats meanwhile.
 func TestStoppingLeaderPacesItsFleet(t *testing.T) {
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {

@@ -176,7 +176,7 @@ func (c *Client) RemoveMember(ctx context.Context, node string) (admin.Changed, 
 	return c.change(ctx, "/v1/members/remove", admin.Change{Node: node})
 }
 
-// TransferLeadership makes node the leader or, if that is "", the most up-to-date voter.
+// TransferLeadership makes node the leader or, if that is "", an up-to-date voter.
 func (c *Client) TransferLeadership(ctx context.Context, node string) (admin.Changed, error) {
 	return c.change(ctx, "/v1/leader/transfer", admin.Change{Node: node})
 }

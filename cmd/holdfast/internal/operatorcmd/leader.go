@@ -15,7 +15,7 @@ func newLeader(env *cli.Env) *cobra.Command {
 	transfer := &cobra.Command{
 		Use:   "transfer [NODE]",
 		Short: "Transfer leadership to another node",
-		Long: `Transfer leadership to NODE, or to the most up-to-date reachable voter. No lock
+		Long: `Transfer leadership to NODE, or to a reachable voter that is up to date. No lock
 is lost, and waiting clients continue to wait at the new leader.`,
 		Args: cli.RangeArgs(0, "NODE"),
 	}
