@@ -23,8 +23,8 @@
 //
 // The lock table does not know when a grant began. Tokens increase in log order, so one record per entry dates all
 // of its grants (starts.go). These records are saved with each snapshot, and the log supplies the later ones.
-// They move with each step of the wall clock (steps.go). Only there can nodes differ: one that replays a leader change
-// does not see that the new leader's clock was ahead.
+// They move with each step of the wall clock (steps.go). Only there can nodes differ: one that applies a leader change
+// late cannot tell how much of it was an outage, and how much the lead of the new leader's clock.
 //
 // # Invariants
 //

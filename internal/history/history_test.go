@@ -132,6 +132,20 @@ func TestDurationsAcrossLeaders(t *testing.T) {
 	}
 }
 
+// A follower is paused through an outage, and then applies the old leader's last entry just before the next one's first.
+func TestLateEntryIsNoClockStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var d stepDetector
+		began := time.Now()
+		d.observe(Entry{1, began, true}, 1, 0)
+		time.Sleep(time.Minute)
+		d.observe(Entry{2, began.Add(time.Second), true}, 1, time.Second)
+		if step := d.observe(Entry{3, time.Now(), true}, 3, time.Second); step != 0 {
+			t.Errorf("a step of %dms", step)
+		}
+	})
+}
+
 func TestDelaysHaveTheFormatOfDurations(t *testing.T) {
 	for _, ended := range []string{Released, Broken} {
 		if got := (Row{Ended: ended, DelayMS: 599_805}).Outcome(); !strings.HasSuffix(got, " 9m59s") {

@@ -155,7 +155,7 @@ func (s *search) scanBlocks(blocks []block) bool {
 				}
 			})
 		}
-		if s.newer = &b; s.found > s.Limit {
+		if s.newer = &b; s.found > s.Limit && (!s.carried || s.archived) { // the gap may belong on this page
 			return false
 		}
 	}

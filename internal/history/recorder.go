@@ -3,7 +3,6 @@ package history
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -151,14 +150,14 @@ func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
 		if e.Index <= s.open.through {
 			continue
 		}
+		if len(s.open.entries) >= blockBytes {
+			r.rotate(s)
+		}
 		if s.open.from == 0 || s.open.after == s.open.through && r.now < s.open.from {
 			s.open.from = r.now
 		}
 		s.open.through, s.open.to = e.Index, max(s.open.to, r.now)
-		if s.entry.moveTo(&s.open, e.Index, r.now); len(s.open.entries) >= blockBytes {
-			r.seal(s)
-			s.open.entries = slices.Grow(s.open.entries, blockBytes+blockBytes/4-len(s.open.entries))
-		}
+		s.entry.moveTo(&s.open, e.Index, r.now)
 	}
 	return res
 }
@@ -209,7 +208,8 @@ func (r *Recorder) Restored() {
 	index := r.table.AppliedIndex()
 	for i := range r.streams {
 		if s := &r.streams[i]; index > s.open.through {
-			s.open.after, s.open.through, s.open.from = index, index, time.Now().UnixMilli()
+			r.seal(s)
+			s.open = block{after: index, through: index, from: time.Now().UnixMilli()}
 		}
 	}
 }
@@ -224,27 +224,34 @@ func (r *Recorder) Checkpoint() {
 
 func (r *Recorder) checkpoint() {
 	for i := range r.streams {
-		r.seal(&r.streams[i])
+		if s := &r.streams[i]; s.queued < maxQueueBytes { // otherwise the writer seals it when it has caught up
+			r.seal(s)
+		}
 	}
 	r.unsaved = r.starts.encode()
 	r.wakeWriter()
 }
 
-// seal passes the open block to the writer, or drops it if the writer is too far behind. The rows of quiet identities
-// then move to the next block.
+// rotate replaces a full open block, just before an entry is added. If the writer is too far behind, it drops the block,
+// and the next one carries the rows of its quiet identities.
+func (r *Recorder) rotate(s *stream) {
+	if s.queued < maxQueueBytes {
+		r.seal(s)
+	} else {
+		quiet := quietRows(&s.open, blockBytes/2)
+		r.dropped += uint64(s.open.rows - quiet.rows)
+		s.open = block{after: s.open.through, through: s.open.through, to: s.open.to, entries: quiet.entries, rows: quiet.rows}
+	}
+	s.open.entries = append(make([]byte, 0, blockBytes+blockBytes/4), s.open.entries...)
+}
+
+// seal passes the open block to the writer.
 func (r *Recorder) seal(s *stream) {
 	if s.open.after == s.open.through {
 		return
 	}
-	next := block{after: s.open.through, through: s.open.through}
-	if s.queued < maxQueueBytes {
-		s.queue, s.queued = append(s.queue, s.open), s.queued+s.open.memory()
-	} else {
-		quiet := quietRows(&s.open, blockBytes/2)
-		next.entries, next.rows, next.to = quiet.entries, quiet.rows, s.open.to
-		r.dropped += uint64(s.open.rows - quiet.rows)
-	}
-	s.open = next
+	s.queue, s.queued = append(s.queue, s.open), s.queued+s.open.memory()
+	s.open = block{after: s.open.through, through: s.open.through}
 	r.wakeWriter()
 }
 

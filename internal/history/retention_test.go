@@ -35,9 +35,14 @@ func (n *node) endTogether(stream, loud, quiet int) {
 
 // rowByRow returns the rows under a prefix, from pages of one row.
 func (n *node) rowByRow(prefix string) (all Page) {
+	gaps := 0
 	for q := (Query{Prefix: prefix, Limit: 1}); ; {
 		page := n.query(q)
+		gaps += len(page.Gaps)
 		if all.Rows = append(all.Rows, page.Rows...); page.Next == "" {
+			if want := len(n.query(Query{Prefix: prefix}).Gaps); gaps != want {
+				n.t.Errorf("the pages have %d gaps, want %d", gaps, want)
+			}
 			return all
 		}
 		q.Before, _ = ParseCursor(page.Next)
@@ -63,13 +68,13 @@ func TestFullQueueSparesOtherIdentities(t *testing.T) {
 			close(hung)
 			synctest.Wait()
 			for restarts := range 6 { // the rows reach a segment, and then an archive
-				n.endTogether(stream, loud, 0)
 				n.takeSnapshot()
 				n.stop()
 				n.start()
 				if got := n.describe(n.rowByRow("quiet/")); len(want) != rounds || !slices.Equal(got, want) {
 					t.Fatalf("stream %d: %d rows of %d, and %d after restart %d", stream, len(want), rounds, len(got), restarts)
 				}
+				n.endTogether(stream, loud, 0)
 			}
 		})
 	}

@@ -18,7 +18,7 @@ type stepDetector struct {
 	epoch  uint64 // 0 before the first entry
 	offset int64  // wall clock minus cluster clock, in milliseconds
 
-	seenAt   time.Time // when this node last applied a current entry; only its monotonic reading is used
+	seenAt   time.Time // when this node applied the current entry with the least delay; a monotonic reading
 	seenWall int64     // the time of that entry, moved along with later steps
 }
 
@@ -26,10 +26,11 @@ type stepDetector struct {
 func (d *stepDetector) observe(e Entry, epoch uint64, clock time.Duration) (step int64) {
 	wall := e.Appended.UnixMilli()
 	jump := wall - clock.Milliseconds() - d.offset
+	lead := wall - d.seenWall - time.Since(d.seenAt).Milliseconds()
 	switch {
 	case d.epoch == 0:
 	case epoch != d.epoch && jump > 0:
-		if lead := wall - d.seenWall - time.Since(d.seenAt).Milliseconds(); !d.seenAt.IsZero() && lead >= minLead {
+		if !d.seenAt.IsZero() && lead >= minLead {
 			step = min(lead, jump)
 		}
 	case max(jump, -jump) < minStep:
@@ -38,7 +39,7 @@ func (d *stepDetector) observe(e Entry, epoch uint64, clock time.Duration) (step
 		step = jump
 	}
 	d.epoch, d.offset, d.seenWall = epoch, d.offset+jump, d.seenWall+step
-	if e.Current {
+	if e.Current && (d.seenAt.IsZero() || lead >= step) {
 		d.seenAt, d.seenWall = time.Now(), wall
 	}
 	return step
