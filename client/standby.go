@@ -144,8 +144,7 @@ func (s *session) demote(why error, now time.Duration) {
 }
 
 // refillStandbys opens a session with each endpoint that has none, in the background. It starts with the first
-// subscribed session, and yields to discovery, its own and that of the rest of the fleet. A holder without a
-// leader leaves the dialing to its next renewal, which handshakes with every node would delay.
+// subscribed session, and yields to discovery, its own and that of the rest of the fleet.
 func (c *Client) refillStandbys() {
 	lookedUp := c.now()
 	for {
@@ -157,7 +156,7 @@ func (c *Client) refillStandbys() {
 		}
 		c.lock()
 		now := c.now()
-		if c.closed || c.search.running || len(c.locks) > 0 && !c.anyUsable() || now-c.promotedAt < pause/2 {
+		if c.closed || c.search.running || c.renewalWillSearch(now) || now-c.promotedAt < pause/2 {
 			c.unlock()
 			continue
 		}
@@ -176,6 +175,12 @@ func (c *Client) refillStandbys() {
 		}
 		c.unlock()
 	}
+}
+
+// renewalWillSearch reports whether the client has no leader, and a lease that ends within a minute. Handshakes with
+// every node would delay its renewal. Requires c.mu.
+func (c *Client) renewalWillSearch(now time.Duration) bool {
+	return !c.anyUsable() && 3*c.slack(now) < time.Minute
 }
 
 // refill performs one handshake for refillStandbys.

@@ -37,9 +37,9 @@ export class Sessions implements Supervisor {
     return this.latest?.usable ? this.latest : undefined;
   }
 
-  /** Whether this is a holder without a leader. Handshakes with every node would delay its next renewal. */
+  /** Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal. */
   get renewalWillSearch(): boolean {
-    return !this.leader && this.leaseEnd() < Infinity;
+    return !this.leader && this.leaseEnd() < now() + 60_000;
   }
 
   get live(): Session[] {

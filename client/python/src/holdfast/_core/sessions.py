@@ -79,8 +79,8 @@ class Sessions:
         return min(2 * self.spread, left / 3) if self.spread and self.standbys() else 0
 
     def renewal_will_search(self) -> bool:
-        """Whether this is a holder without a leader. Handshakes with every node would delay its next renewal."""
-        return not self.leader() and self._lease_end() < math.inf
+        """Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal."""
+        return not self.leader() and self._lease_end() < self.scheduler.now() + 60
 
     def needs_leader(self) -> bool:
         if link := self.leader():

@@ -38,9 +38,10 @@ final class Sessions {
         return latest != null && latest.promoted && !latest.retired ? latest : null;
     }
 
-    /** Whether this is a holder without a leader. Handshakes with every node would delay its next renewal. */
+    /** Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal. */
     boolean renewalWillSearch() {
-        return leader() == null && engine.holds.stream().anyMatch(Hold::held);
+        long soon = Clock.now() + 60 * Clock.SECOND;
+        return leader() == null && engine.holds.stream().anyMatch(hold -> hold.held() && hold.validUntil() < soon);
     }
 
     /** Returns the sessions on which an announcement can be expected. */
