@@ -232,9 +232,11 @@ func (t *transfers) targets(ctx context.Context) (targets []raft.Server, lagging
 	found := t.n.probes.otherVoters(ctx, func(id raft.ServerID) bool { return !peers.Unreachable(id) })
 	var most int64
 	for _, v := range found {
-		most = max(most, v.resp.Sessions)
+		if v.resp.Applied+InFlight >= last { // otherwise its sessions would have to wait
+			most = max(most, v.resp.Sessions)
+		}
 	}
-	missing := func(v voter) int64 { return (most - v.resp.Sessions) / fewSessions }
+	missing := func(v voter) int64 { return max(most-v.resp.Sessions, 0) / fewSessions }
 	slices.SortStableFunc(found, func(a, b voter) int {
 		return cmp.Or(cmp.Compare(t.drawbacks(a), t.drawbacks(b)), cmp.Compare(missing(a), missing(b)),
 			cmp.Compare(b.resp.Applied, a.resp.Applied))
