@@ -23,7 +23,7 @@ type recordingFSM struct {
 func (f recordingFSM) Apply(l *raft.Log) any {
 	r := f.raft.Load()
 	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: r != nil && r.CurrentTerm() == l.Term}
-	return f.history.Apply(e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
+	return history.ApplyEntry(f.history, e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
 }
 
 func (f recordingFSM) ApplyBatch(logs []*raft.Log) []any {

@@ -120,8 +120,14 @@ type Entry struct {
 	Current  bool      // its term is this node's current one
 }
 
-// Apply calls apply, which must apply the entry to the table, and records its effects.
-func (r *Recorder) Apply(e Entry, apply func() fsm.Result) fsm.Result {
+// Apply is ApplyEntry for an entry that is not known to be current.
+func (r *Recorder) Apply(index uint64, appended time.Time, apply func() fsm.Result) fsm.Result {
+	return ApplyEntry(r, Entry{Index: index, Appended: appended}, apply)
+}
+
+// ApplyEntry calls apply, which must apply the entry to the table, and records its effects. It is a function because
+// package cluster exposes the Recorder's methods.
+func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.index, r.now = e.Index, e.Appended.UnixMilli()
