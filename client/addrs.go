@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -100,6 +99,7 @@ func (c *Client) resolve(ctx context.Context, t target) (string, error) {
 		u := target{t.name, i}
 		if c.addrs[u] == nil {
 			c.addrs[u] = &addr{endpoint: a.endpoint, lookedUp: true}
+			c.drawTurn(c.addrs[u], c.now())
 			poke(c.wakeDiscovery)
 		}
 		if b := c.addrs[u]; b.ip != ip {
@@ -131,28 +131,29 @@ func (c *Client) delayed(begin, since time.Duration) bool {
 	c.lock()
 	defer c.unlock()
 	for t, a := range c.addrs {
-		if c.cfg.needsLookup(t.name) && !a.lookedUp || a.wasted > 0 && a.err != nil && !isTimeout(a.err) && c.now()-begin < maxShedTime {
+		if c.cfg.needsLookup(t.name) && !a.lookedUp || a.overloaded && a.err != nil && !isTimeout(a.err) && c.now()-begin < maxShedTime {
 			return true
 		}
 	}
 	return c.slowLookupAt > since+transportTimeout/5
 }
 
-// refreshDNSCache periodically resolves all known node names. The client normally talks only to the leader.
-// If the leader's machine fails and takes a DNS server with it, there is no time to wait for lookups of the
-// other nodes.
-func (c *Client) refreshDNSCache() {
-	defer c.wg.Done()
-	for {
-		c.lock()
-		for t := range c.addrs {
-			if t.index == 0 {
-				c.wg.Go(func() { c.cfg.dialer.Refresh(c.ctx, t.name) })
-			}
-		}
-		c.unlock()
-		if !c.sleep(dnsRefreshInterval/2 + rand.N(dnsRefreshInterval/2)) {
-			return
+// refreshNames resolves all known node names when that is due, and returns when it is due next. If the leader's machine
+// fails and takes a DNS server with it, there is no time to wait for lookups of the other nodes. They are more frequent
+// after a session has ended, because a node that returns may add an address to a name. Requires c.mu.
+func (c *Client) refreshNames(now time.Duration) time.Duration {
+	pause := dnsRefreshInterval / 2
+	if now-c.pacing.lostAt < dnsRefreshInterval {
+		pause = c.pacing.turnPause()
+	}
+	due := now >= c.refreshAt
+	for t := range c.addrs {
+		if due && t.index == 0 && c.cfg.needsLookup(t.name) {
+			c.wg.Go(func() { _, _ = c.resolve(c.ctx, t) })
 		}
 	}
+	if due || c.refreshAt > now+pause*3/2 {
+		c.refreshAt = now + jitter(pause)
+	}
+	return c.refreshAt
 }

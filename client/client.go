@@ -57,12 +57,12 @@ type Client struct {
 	replacedErr   error         // explains the latest change of generation
 	redirects     redirectRun   // the latest redirects of this discovery
 	slowLookupAt  time.Duration // when the first lookup of a name last succeeded after a delay
+	refreshAt     time.Duration // of the next lookup of all names
 	search        search
 	pacing        pacing
 	promptCalls   int              // open calls that a leader answers at once
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
-	refilling     bool             // refillStandbys is running
-	promotedAt    time.Duration    // when a session last began to carry calls
+	subscribed    bool             // a node has accepted a subscription, so standby sessions are possible
 	growing       bool             // an additional session is being opened
 	growAt        time.Duration    // earliest time to open another one
 	locks         map[uint64]*Lock // held locks by token
@@ -125,24 +125,15 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
 		addrs: make(map[target]*addr), locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
-		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1,
+		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1, refreshAt: never,
 	}
-	hasNames := false
 	for _, name := range names {
 		c.addrs[target{name: name}] = &addr{endpoint: true}
-		hasNames = hasNames || cfg.needsLookup(name)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
-	c.wg.Add(1)
-	go func() {
-		defer c.wg.Done()
-		c.runTimers()
-	}()
-	if hasNames {
-		c.wg.Add(1)
-		go c.refreshDNSCache()
-	}
+	c.wg.Go(c.runTimers)
+	c.wg.Go(c.discover)
 	if cfg.hooks.any() || c.logEnabled {
 		go c.eventLoop()
 	} else {
@@ -290,10 +281,9 @@ func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
 	c.wg.Add(2)
 	go s.writeLoop()
 	go s.readLoop(g.replies)
-	if c.pacing.noteSpread(g.spreadMS, false, now); g.subscribed && !c.refilling {
-		c.refilling = true
-		c.wg.Go(c.refillStandbys)
-	}
+	c.subscribed = c.subscribed || g.subscribed
+	c.pacing.noteSpread(g.spreadMS, false, now)
+	c.postponeTurns(now)
 	return s
 }
 
@@ -311,7 +301,6 @@ func (c *Client) removeSession(s *session) {
 			c.schedule(&t.timer, c.now()) // it may have relied on s for news
 		}
 	}
-	poke(c.wakeDiscovery)
 	if !s.draining { // otherwise the failure is already recorded, or the session ended cleanly
 		c.recordFailure(s.addr, s.err, c.now())
 	}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"maps"
@@ -48,13 +47,14 @@ type addr struct {
 	fails    int           // consecutive failures
 	began    time.Duration // time of the first of them
 	refused  int           // consecutive rejections of the secret or the TLS handshake
-	next     time.Duration // earliest time of the next attempt
+	next     time.Duration // end of the backoff
 	err      error         // the latest failure
 
-	node     uint64        // the process that last answered here; see term
-	dialedAt time.Duration // when discovery last dialed it
-	wasted   time.Duration // grows with each consecutive slow failure
-	refillAt time.Duration // earliest time of the next attempt in the background
+	node       uint64        // the process that last answered here; see term
+	dialedAt   time.Duration // when discovery last dialed it
+	turn       time.Duration // when it is dialed although that is not urgent
+	overloaded bool          // the latest handshake was a slow failure
+	declined   bool          // the latest handshake showed that it gives no standby session
 
 	tried       bool     // a handshake has finished in this discovery
 	seen        sighting // endpoints only
@@ -83,29 +83,23 @@ func (c *Client) recordFailure(address target, err error, now time.Duration) {
 	a.next = now + pause/2 + rand.N(pause/2)
 }
 
-// backOffOverload adds to the backoff after a handshake that found no leader, and ended with err after the time took. The
-// pause grows with the fleet, and with the time that slow failures have cost, so the load on a node that sheds handshakes
-// falls. A lone client's quick failure, as during an election, costs the node little and adds nothing. Requires c.mu.
-func (c *Client) backOffOverload(a *addr, err error, took time.Duration) {
-	pause, wasted := 2*c.pacing.spread, a.wasted
-	a.wasted = 0
-	switch moved, answered := errors.AsType[*movedError](err); {
-	case answered && moved.leader != "": // it may be a load balancer that also leads there
-		pause = c.pacing.spread / 2
-	case !answered && took >= slowFailure && !isDialError(err) && !isRejection(err):
-		pause += rand.N(wasted + 1)
-		a.wasted = min(2*wasted+took, time.Second+3*c.pacing.spread)
+// extendBackoff adds a pause after a handshake that found no leader, so that the load on the nodes falls under overload.
+// A lone client's quick failure, as during an election, costs the node little and adds nothing. Requires c.mu.
+func (c *Client) extendBackoff(a *addr, now time.Duration) {
+	pause := 2 * c.pacing.spread
+	if moved, ok := errors.AsType[*movedError](a.err); ok && moved.leader != "" {
+		pause /= 4 // it may be a load balancer that also leads there
+	} else if a.overloaded {
+		pause += rand.N(min(now-a.began, time.Second+3*c.pacing.spread) + 1)
 	}
-	if pause > 0 {
-		a.next += min(pause, c.slack(c.now()))
-	}
+	a.next += c.withinSlack(pause, now)
 }
 
 // resetBackoff records that address has answered a call as the leader. It resets the backoff of every
 // address, so that failures during this discovery do not slow down the next one. Requires c.mu.
 func (c *Client) resetBackoff(address target) {
 	for name, a := range c.addrs {
-		a.fails, a.refused, a.next, a.wasted = 0, 0, 0, 0
+		a.fails, a.refused, a.next, a.overloaded = 0, 0, 0, false
 		if name == address {
 			a.err = nil
 		}
@@ -121,7 +115,7 @@ func (c *Client) addHint(moved *movedError, from target, now time.Duration) {
 	if news && c.addrs[from] != nil {
 		// from may be a load balancer and the only way to the new leader. Return to the short backoff, so
 		// that it gets many attempts before redirectTimeout however long the election took.
-		c.addrs[from].began, c.search.nextDial = now, 0
+		c.addrs[from].began = now
 	}
 	if leader == "" || leader == from.name {
 		return
@@ -138,7 +132,7 @@ func (c *Client) addHint(moved *movedError, from target, now time.Duration) {
 	}
 	c.addrs[target{name: leader}].referral = referral
 	for t, a := range c.addrs {
-		if t.name == leader && (news || a.wasted == 0 && c.pacing.spread == 0) {
+		if t.name == leader && (news || !a.overloaded && c.pacing.spread == 0) {
 			a.next = min(a.next, now+firstBackoff)
 		}
 	}
@@ -165,7 +159,7 @@ func (c *Client) makeRoomForHint() bool {
 	return worst != ""
 }
 
-// startDiscovery starts leader discovery, or wakes it if it is running. Requires c.mu.
+// startDiscovery starts a search, or wakes the one that is running. Requires c.mu.
 func (c *Client) startDiscovery() {
 	if c.search.running {
 		poke(c.wakeDiscovery)
@@ -175,6 +169,9 @@ func (c *Client) startDiscovery() {
 	c.search, c.redirects = search{running: true, began: now, listenUntil: now + 3*c.pacing.spread/2 + jitter(c.pacing.spread)}, redirectRun{}
 	for _, a := range c.addrs {
 		a.tried, a.seen, a.negotiation.leader = false, sighting{}, ""
+		if a.turn <= now { // it had no use for that turn
+			c.drawTurn(a, now)
+		}
 		if isRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil // only failures during this discovery count
 		}
@@ -182,111 +179,93 @@ func (c *Client) startDiscovery() {
 	for _, s := range c.sessions {
 		s.probeAt = min(s.probeAt, s.lastHeard+electionBackoff)
 	}
-	c.wg.Add(1)
-	go c.discoverLeader()
+	poke(c.wakeDiscovery)
 }
 
-// discoverLeader probes the standby sessions and dials the other known addresses, each with its own backoff, until no
-// call needs a leader. At most one instance runs at a time.
-func (c *Client) discoverLeader() {
-	defer c.wg.Done()
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
-	dials, cancelDials := context.WithCancel(c.ctx)
-	defer cancelDials()
-	t := time.NewTimer(0)
+// discover is the goroutine that starts every probe, handshake and lookup of discovery when it is due.
+func (c *Client) discover() {
+	t := time.NewTimer(never)
 	defer t.Stop()
 	for {
-		c.lock()
-		now := c.now()
-		if !c.needsLeader() {
-			c.search = search{}
-			cancel()
-			keepDialing := c.refilling
-			c.unlock()
-			if keepDialing { // the handshakes in progress yield standby sessions
-				c.sleep(4 * c.cfg.dialTimeout)
-			}
-			return
-		}
-		sleep := c.searchDelay(now)
-		if sleep <= 0 {
-			sleep = min(c.probeStandbys(now), c.dialDue(ctx, dials, now)) - now
-		}
-		c.unlock()
-		t.Reset(sleep)
 		select {
 		case <-t.C:
 		case <-c.wakeDiscovery:
-		case <-ctx.Done():
+		case <-c.stop:
+			return
 		}
+		c.lock()
+		now := c.now()
+		var next time.Duration
+		switch c.search.running = c.search.running && c.needsLeader(); {
+		case !c.search.running:
+			next = min(c.refreshNames(now), c.dialDue(now))
+		case c.listens(now):
+			next = c.search.listenUntil
+		default:
+			next = min(c.probeStandbys(now), c.dialDue(now))
+		}
+		c.unlock()
+		t.Reset(next - now)
 	}
 }
 
 // dialDue starts the handshakes that are due, and returns when to look again. Requires c.mu.
-func (c *Client) dialDue(ctx, dials context.Context, now time.Duration) time.Duration {
+func (c *Client) dialDue(now time.Duration) time.Duration {
 	for {
-		t, due, ok := c.nextTarget(now)
-		if !ok {
-			return now + maxBackoff
-		}
+		t, due := c.nextTarget(now)
 		if due > now {
 			return due
 		}
 		a := c.addrs[t]
-		a.dialing, a.dialedAt, c.search.nextDial = true, now, now+10*c.pacing.spread // or until this handshake ends
-		c.wg.Add(1)
-		go c.tryAddr(ctx, dials, t, a)
+		a.dialing, a.dialedAt = true, now
+		c.wg.Go(func() { c.tryAddr(t, a) })
 	}
 }
 
-// tryAddr performs one handshake for discoverLeader and records the result. ctx ends with the discovery, and dials
-// ends the handshake.
-func (c *Client) tryAddr(ctx, dials context.Context, address target, a *addr) {
-	defer c.wg.Done()
-	g, err := c.handshake(dials, address)
+// tryAddr performs one handshake and records the result. A search may begin or end meanwhile.
+func (c *Client) tryAddr(address target, a *addr) {
+	g, err := c.handshake(c.ctx, address)
 	c.lock()
 	defer c.unlock()
-	var peer identity
+	a.overloaded = err != nil && c.now()-a.dialedAt >= slowFailure && !isDialError(err) && !isRejection(err)
 	if err == nil {
-		peer = g.peer
-	}
-	if ctx.Err() == nil {
-		c.recordAttempt(a, peer)
-	}
-	leads := err == nil && g.moved == nil
-	if leads {
-		c.awaitEndpoints(ctx, g.peer)
+		c.recordAttempt(a, g.peer)
+		err = c.useConn(g)
+	} else {
+		c.recordAttempt(a, identity{})
 	}
 	now := c.now()
-	if a.dialing = false; ctx.Err() == nil {
-		c.search.nextDial = 0
-	}
-	switch {
-	case leads && ctx.Err() == nil && c.needsLeader():
-		c.closeStandbys(peer) // their addresses may lead to the new cluster by now
-		if a.err = c.admit(address, g.peer); a.err == nil {
-			c.addSession(g, now)
-			break
-		}
-		c.afterUnlock(func() { reset(g.raw) })
-		c.recordFailure(address, a.err, now)
-		c.failIfHopeless()
-	case leads, err == nil && ctx.Err() != nil:
-		c.keepSpare(g, now)
-	case ctx.Err() != nil: // discovery has ended; the address is not at fault
-	case err == nil:
-		c.keepSpare(g, now)
-		c.recordFailure(address, g.moved, now)
-		c.backOffOverload(a, g.moved, now-a.dialedAt)
-		c.addHint(g.moved, address, now)
-		c.failIfHopeless()
-	default:
+	a.dialing, a.err = false, err
+	a.declined = isRejection(err) || g != nil && (!g.subscribed || c.cluster.hasID() && c.isNew(g.peer))
+	c.drawTurn(a, now)
+	if err != nil && c.needsLeader() {
 		c.recordFailure(address, err, now)
-		c.backOffOverload(a, err, now-a.dialedAt)
+		if c.extendBackoff(a, now); g != nil && g.moved != nil {
+			c.addHint(g.moved, address, now)
+		}
 		c.failIfHopeless()
 	}
 	poke(c.wakeDiscovery)
+}
+
+// useConn makes a session of a connection, or closes it. It returns an error unless the node is an acceptable leader.
+// Requires c.mu, and may unlock it for a while.
+func (c *Client) useConn(g *nodeConn) error {
+	if g.moved != nil {
+		c.keepSpare(g, c.now())
+		return g.moved
+	}
+	if c.awaitEndpoints(g.peer); !c.needsLeader() {
+		c.keepSpare(g, c.now())
+		return nil
+	}
+	c.closeStandbys(g.peer) // their addresses may lead to the new cluster by now
+	if err := c.admit(g.addr, g.peer); err != nil {
+		c.afterUnlock(func() { reset(g.raw) })
+		return err
+	}
+	c.addSession(g, c.now())
+	return nil
 }
 
 // recordAttempt notes that a handshake or a probe has finished, and the identity that an endpoint presented in it.

@@ -102,10 +102,7 @@ func (s *session) onTimer(now time.Duration) {
 	case now-s.pingAt < s.patience():
 		s.c.schedule(&s.timer, s.pingAt+s.patience())
 	case now-s.pingAt < timeout:
-		if !s.suspected {
-			s.suspect(now)
-			s.spared = true
-		}
+		s.suspect(now)
 		s.pingAll(now) // an idle session with this server keeps discovery from running, so it must stay proven
 		s.c.assignCalls(now)
 		s.c.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
@@ -116,7 +113,7 @@ func (s *session) onTimer(now time.Duration) {
 
 // suspect keeps new calls off the session until the server responds. Requires c.mu.
 func (s *session) suspect(now time.Duration) {
-	if s.spared = false; s.err != nil || s.suspected {
+	if s.err != nil || s.suspected {
 		return
 	}
 	s.suspected, s.suspectedAt = true, now
@@ -155,7 +152,7 @@ func (s *session) ping(now time.Duration) {
 // answers once it knows another, and need not be polled. Requires c.mu.
 func (c *Client) probeOwner() uint64 {
 	for _, s := range c.sessions {
-		if s.suspected && s.spared && !s.standby && !c.anyUsable() {
+		if s.suspected && !s.standby && !c.anyUsable() {
 			return wire.ProbeOwner | s.term.epoch&0xffff
 		}
 	}

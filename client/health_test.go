@@ -40,7 +40,7 @@ func TestOnlyALaterLeaderEndsASilentSession(t *testing.T) {
 				p.pong(p.expect(wire.OpPing))
 				cl := <-opening
 				defer cl.Close()
-				synctest.Wait()
+				time.Sleep(defaultDialTimeout - pingAfter) // the handshake with b:1 ends before the acquire
 				w.set("b:1", func(n *node) { n.blackHole = false })
 				time.Sleep(pingAfter)
 				synctest.Wait() // the session's check is due at the same instant

@@ -10,7 +10,6 @@ package client
 //   - session.encode: a token is sent only to the cluster that issued it (see generation).
 
 import (
-	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -227,7 +226,7 @@ func (c *Client) checkUnnamed(t target) error {
 // awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
 // Replacing a known cluster may end all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
 // and unlocks it while waiting.
-func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
+func (c *Client) awaitEndpoints(peer identity) {
 	if !c.isNew(peer) && !c.isDowngrade(peer) && !c.isUnnamed(peer) {
 		return
 	}
@@ -237,14 +236,14 @@ func (c *Client) awaitEndpoints(ctx context.Context, peer identity) {
 	}
 	expired := time.NewTimer(timeout)
 	defer expired.Stop()
-	for waiting := true; waiting && c.hasUntriedEndpoint(); c.lock() {
+	for waiting := true; waiting && c.needsLeader() && c.hasUntriedEndpoint(); c.lock() {
 		tried := c.addrTried
 		c.unlock()
 		select {
 		case <-tried:
 		case <-expired.C:
 			waiting = false
-		case <-ctx.Done():
+		case <-c.stop:
 			waiting = false
 		}
 	}

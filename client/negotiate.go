@@ -45,7 +45,7 @@ func (c *Client) handshake(ctx context.Context, t target) (*nodeConn, error) {
 	if a != nil {
 		c.lock()
 		if a.negotiation = known; err == nil {
-			a.answered, a.node, a.wasted = true, g.term.node, 0
+			a.answered, a.node = true, g.term.node
 		}
 		c.unlock()
 	}

@@ -38,8 +38,8 @@ func (p *pacing) noteLoss(node uint64, now time.Duration) (together bool) {
 }
 
 // delayReturn delays the next dial by a random time, because the whole fleet is about to dial.
-func (p *pacing) delayReturn(slack, now time.Duration) {
-	p.returnAt = now + rand.N(2*min(4*p.spread, slack)+1)
+func (p *pacing) delayReturn(limit, now time.Duration) {
+	p.returnAt = now + rand.N(limit+1)
 }
 
 // returnBefore shortens that delay for a call that could not outlast it. Perhaps only this client's connections were
@@ -53,9 +53,9 @@ func (p *pacing) returnBefore(deadline, now time.Duration) {
 // probePause returns the time between two probes on a standby session while the client has no leader.
 func (p *pacing) probePause() time.Duration { return maxBackoff + 2*p.spread }
 
-// refillPause returns the mean time between attempts to open a missing standby session. It grows with the fleet, so
-// that a restarted node gets a few hundred handshakes a second.
-func (p *pacing) refillPause() time.Duration { return 2*time.Second + 12*p.spread }
+// turnPause returns the mean time between the turns of an address. It grows with the fleet, so that a restarted node gets
+// a few hundred handshakes a second.
+func (p *pacing) turnPause() time.Duration { return 2*time.Second + 8*p.spread }
 
 // jitter returns a random duration between half of d and one and a half times d.
 func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }

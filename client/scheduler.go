@@ -150,16 +150,6 @@ func (c *Client) runTimers() {
 	}
 }
 
-// sleep pauses for d. It returns false as soon as the client stops.
-func (c *Client) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-c.stop:
-		return false
-	}
-}
-
 // poke wakes the goroutine that reads ch without blocking. ch must have a capacity of 1.
 func poke(ch chan struct{}) {
 	select {

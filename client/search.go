@@ -1,9 +1,14 @@
 package client
 
-// This file decides when discovery probes a standby session and when it dials an address. A lone client tries all
-// addresses at once. In a fleet, every pause grows with pacing.spread, so that the load on the nodes does not.
+// This file decides when discovery probes a standby session and when it dials an address. There is one schedule, dialAt:
+// an address that may lead to a needed leader is dialed after its backoff, and any other waits for its turn, which comes
+// every few seconds. In a fleet, every pause grows with pacing.spread, so that the load on the nodes does not.
 
-import "time"
+import (
+	"math"
+	"slices"
+	"time"
+)
 
 const (
 	// recentCall is how long after its start an acquire or a watch is still expected to be answered promptly.
@@ -14,39 +19,59 @@ const (
 	// announceTimeout is how long followers may name a leader that has not announced itself. After that, their
 	// addresses may be load balancers that also lead to it. Followers name a dead leader for less time.
 	announceTimeout = time.Second
+	// declinedPause is the mean time between the turns of an address that has answered, but gave no session.
+	declinedPause = 30 * time.Second
+
+	never time.Duration = math.MaxInt64
 )
 
-// search is the state of one leader discovery. Guarded by Client.mu.
+// search is the time during which calls need a leader. Guarded by Client.mu.
 type search struct {
-	running     bool // discoverLeader is running
+	running     bool
 	began       time.Duration
 	listenUntil time.Duration // a new leader has announced itself by then
-	nextDial    time.Duration // of any address
 }
 
-// searchDelay returns how much longer discovery only listens for an announcement. It does so if no caller expects a
-// prompt reply, as with a client that has been waiting for a key. Requires c.mu.
-func (c *Client) searchDelay(now time.Duration) time.Duration {
-	if c.promptCalls > 0 || c.search.began-c.lastWaitAt < recentCall || !c.hasStandby() {
-		return 0
+// listens reports whether the search only waits for an announcement. It does so if no caller expects a prompt reply, as
+// with a client that has been waiting for a key. Requires c.mu.
+func (c *Client) listens(now time.Duration) bool {
+	return now < c.search.listenUntil && c.promptCalls == 0 && c.search.began-c.lastWaitAt >= recentCall && c.hasStandby()
+}
+
+// withinSlack limits a pause to a third of the shortest time that a lease has left, so that holders get further attempts,
+// and those with the least time get them first. Requires c.mu.
+func (c *Client) withinSlack(pause, now time.Duration) time.Duration {
+	if pause > 0 {
+		for _, l := range c.locks {
+			pause = min(pause, max(l.validUntil-now, 0)/3)
+		}
 	}
-	return c.search.listenUntil - now
+	return pause
 }
 
-// slack returns a third of the shortest time that a lease has left. A fleet's pauses stay within it, so that holders get
-// further attempts, and those with the least time get them first. Requires c.mu.
-func (c *Client) slack(now time.Duration) time.Duration {
-	left := MaxExtendedLease
-	for _, l := range c.locks {
-		left = min(left, l.validUntil-now)
+// drawTurn sets the next turn of an address. Requires c.mu.
+func (c *Client) drawTurn(a *addr, now time.Duration) {
+	pause := c.pacing.turnPause()
+	if a.declined {
+		pause = declinedPause
 	}
-	return max(left, 0) / 3
+	a.turn = now + jitter(pause)
 }
 
-// noteSessionLost delays the next dial if the sessions with all nodes have ended together. Requires c.mu.
+// postponeTurns follows every change of the sessions or the leader. The rest of the fleet may be going through the same
+// change, and its handshakes are more urgent. Requires c.mu.
+func (c *Client) postponeTurns(now time.Duration) {
+	for _, a := range c.addrs {
+		c.drawTurn(a, now)
+	}
+	poke(c.wakeDiscovery)
+}
+
+// noteSessionLost delays the next dial if the client has lost its sessions with all nodes. Requires c.mu.
 func (c *Client) noteSessionLost(s *session, now time.Duration) {
+	c.postponeTurns(now)
 	if c.pacing.noteLoss(s.term.node, now) && len(c.sessions) == 0 {
-		c.pacing.delayReturn(c.slack(now), now)
+		c.pacing.delayReturn(2*c.withinSlack(4*c.pacing.spread, now), now)
 		for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 			for k := l.first; k != nil; k = k.next {
 				c.pacing.returnBefore(k.sendUntil(), now)
@@ -57,8 +82,9 @@ func (c *Client) noteSessionLost(s *session, now time.Duration) {
 
 // probeStandbys asks the followers for the leader, and returns when to do so again. Requires c.mu.
 func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
-	next = now + maxBackoff
+	next = never
 	for _, s := range c.sessions {
+		next = min(next, now+maxBackoff) // it may answer meanwhile
 		if !s.standsBy() || s.pingAt != 0 {
 			continue
 		}
@@ -71,50 +97,62 @@ func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
 	return next
 }
 
-// nextTarget returns the address to dial next, and when. ok is false if there is none. Requires c.mu.
-func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration, ok bool) {
-	named := target{name: c.redirects.leader}
-	onlyNamed := c.hasPriority(named, now)
+// nextTarget returns the address to dial next, and when. In a fleet, all but the named leader wait for the handshake in
+// progress. Requires c.mu.
+func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration) {
+	var busyUntil time.Duration
+	for _, a := range c.addrs {
+		if a.dialing {
+			busyUntil = max(busyUntil, a.dialedAt+10*c.pacing.spread)
+		}
+	}
+	due = never
 	for t, a := range c.addrs {
-		if a.dialing || onlyNamed && t != named {
-			continue
+		at := c.dialAt(t, a, now)
+		if t != c.namedLeader() {
+			at = max(at, busyUntil)
 		}
-		if at := max(a.next, c.sparedUntil(t, a)); !ok || at < due {
-			best, due, ok = t, at, true
+		if !a.dialing && at < due {
+			best, due = t, at
 		}
 	}
-	return best, max(due, c.search.nextDial, c.pacing.returnAt), ok
+	return best, max(due, c.pacing.returnAt)
 }
 
-// hasPriority reports whether to dial only the leader that followers have named. In a fleet, a handshake with another
-// follower would take time from it. That ends in time, because its address may be a broken route. Requires c.mu.
-func (c *Client) hasPriority(named target, now time.Duration) bool {
-	a, r := c.addrs[named], c.redirects
-	if a == nil || c.pacing.spread == 0 || c.sessionWith(named, (*session).standsBy) != nil {
-		return false
+// namedLeader returns the address that the followers name. Requires c.mu.
+func (c *Client) namedLeader() target { return target{name: c.redirects.leader} }
+
+// dialAt returns when t is due to be dialed. Requires c.mu.
+func (c *Client) dialAt(t target, a *addr, now time.Duration) time.Duration {
+	if c.search.running {
+		return max(a.next, min(a.turn, c.sparedUntil(t, a, now)))
 	}
-	trusted := a.answered && !isDialError(a.err) && now-r.first < 15*c.pacing.spread
-	return now-r.last < 3*c.pacing.probePause() && (a.dialedAt < r.first || trusted)
+	if c.subscribed && !c.closed && a.endpoint && c.sessionWith(t, anySession) == nil {
+		return a.turn
+	}
+	return never
 }
 
-// sparedUntil returns the time before which an open session makes dialing t pointless. A sole endpoint is not spared,
-// because it may be a load balancer and the only way to another leader. In a fleet, a silent leader spares every address
-// but that of a successor, because the handshakes would prolong an overload. Requires c.mu.
-func (c *Client) sparedUntil(t target, a *addr) time.Duration {
-	if !c.hasEndpointBesides(t) {
+// sparedUntil returns until when a search expects nothing of t that the open sessions will not bring. Requires c.mu.
+func (c *Client) sparedUntil(t target, a *addr, now time.Duration) time.Duration {
+	spread, named := c.pacing.spread, c.addrs[c.namedLeader()]
+	// In a fleet, a client with a session waits for news on it, and then for the leader that is named.
+	waits := spread > 0 && t.name != c.redirects.leader && slices.ContainsFunc(c.sessions, func(s *session) bool { return !s.draining })
+	switch {
+	case waits && named != nil && named.overloaded:
+		return never
+	case !c.hasEndpointBesides(t): // it may be a load balancer, and the only way to another leader
 		return 0
-	}
-	if c.sessionWith(t, (*session).standsBy) != nil && !c.lacksRouteToLeader() {
-		return max(c.search.began, a.dialedAt) + deadTimeout + c.pacing.refillPause() // by then the name may lead to another node
+	case c.sessionWith(t, (*session).standsBy) != nil && !c.lacksRouteToLeader():
+		return never
 	}
 	for _, s := range c.sessions {
-		same := s.addr == t || s.subscribed && s.term.node == a.node
-		if s.suspected && c.pacing.spread > 0 && (same || !s.standby && t.name != c.redirects.leader) {
-			return s.suspectedAt + min(spareTime+4*c.pacing.spread, c.slack(c.now()))
+		if s.suspected && (s.addr == t || s.subscribed && s.term.node == a.node) {
+			return s.suspectedAt + c.withinSlack(spareTime+4*spread, now)
 		}
-		if s.suspected && s.spared && same {
-			return s.suspectedAt + spareTime
-		}
+	}
+	if waits { // not for long, because that node may be cut off
+		return max(c.search.began, c.redirects.first) + c.withinSlack(c.pacing.probePause(), now)
 	}
 	return 0
 }
@@ -122,8 +160,7 @@ func (c *Client) sparedUntil(t target, a *addr) time.Duration {
 // lacksRouteToLeader reports whether followers have named a leader for announceTimeout, at an address that has never
 // answered or that leads to a follower. Requires c.mu.
 func (c *Client) lacksRouteToLeader() bool {
-	r := c.redirects
-	named := target{name: r.leader}
+	r, named := c.redirects, c.namedLeader()
 	a := c.addrs[named]
 	return r.leader != "" && r.last-r.first >= announceTimeout+2*c.pacing.spread &&
 		(a == nil || !a.answered || c.sessionWith(named, (*session).standsBy) != nil)

@@ -66,7 +66,6 @@ type session struct {
 	answered    bool          // a call has been answered since the handshake
 	suspected   bool          // a reply is overdue: no new calls until the server responds
 	suspectedAt time.Duration // when it last became suspected
-	spared      bool          // suspected of nothing but a late pong; see spareTime
 	draining    bool          // not the leader, or superseded: closed once it has no calls
 	err         error         // why the session ended; nil while it is open
 }

@@ -12,9 +12,6 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// rejectedPause is how long an address that answered, but gave no session, is left alone in the background.
-const rejectedPause = 30 * time.Second
-
 // sessionWith returns an open session with the node at t that satisfies match, or nil. Requires c.mu.
 func (c *Client) sessionWith(t target, match func(*session) bool) *session {
 	a := c.addrs[t]
@@ -62,7 +59,6 @@ func (s *session) receiveView(v *wire.Reply, now time.Duration) {
 	for _, t := range c.sessions {
 		if t.usable() && t.term.known() && t.term.epoch < v.Epoch {
 			t.suspect(now) // its answer shows whether it was elected again
-			t.spared = true
 		}
 	}
 	if c.assignCalls(now); c.search.running && moved.leader != "" && v.Owner == wire.StandbyOwner {
@@ -100,7 +96,7 @@ func (s *session) promote(now time.Duration) {
 			alive++
 		}
 	}
-	s.standby, s.answered, c.promotedAt = false, false, now
+	s.standby, s.answered = false, false
 	for _, t := range c.sessions {
 		switch {
 		case t == s || t.standby || t.draining:
@@ -121,7 +117,7 @@ func (s *session) promote(now time.Duration) {
 		c.queueEvent(func() { f(s.addr.name) })
 	}
 	c.assignCalls(now)
-	poke(c.wakeDiscovery)
+	c.postponeTurns(now)
 }
 
 // demote stops sending calls to a node that does not lead, and keeps reading their replies. The session stays open
@@ -141,61 +137,6 @@ func (s *session) demote(why error, now time.Duration) {
 	if a := s.c.addrs[s.addr]; a != nil {
 		s.probeAt = a.next // a leader that merely rejected one request is asked again after the backoff
 	}
-}
-
-// refillStandbys opens a session with each endpoint that has none, in the background. It starts with the first
-// subscribed session, and yields to discovery, its own and that of the rest of the fleet.
-func (c *Client) refillStandbys() {
-	lookedUp := c.now()
-	for {
-		c.lock()
-		pause := c.pacing.refillPause()
-		c.unlock()
-		if !c.sleep(jitter(pause)) {
-			return
-		}
-		c.lock()
-		now := c.now()
-		if c.closed || c.search.running || c.renewalWillSearch(now) || now-c.promotedAt < pause/2 {
-			c.unlock()
-			continue
-		}
-		// A node that returns may add an address to a name.
-		lookUp := now-c.pacing.lostAt < dnsRefreshInterval || now-lookedUp > dnsRefreshInterval
-		for t, a := range c.addrs {
-			switch {
-			case !a.endpoint || a.dialing:
-			case now >= a.refillAt && c.sessionWith(t, anySession) == nil:
-				a.dialing = true
-				c.wg.Go(func() { c.refill(t, a) })
-			case lookUp && t.index == 0:
-				lookedUp = now
-				c.wg.Go(func() { _, _ = c.resolve(c.ctx, t) })
-			}
-		}
-		c.unlock()
-	}
-}
-
-// renewalWillSearch reports whether the client has no leader, and a lease that ends within a minute. Handshakes with
-// every node would delay its renewal. Requires c.mu.
-func (c *Client) renewalWillSearch(now time.Duration) bool {
-	return !c.anyUsable() && 3*c.slack(now) < time.Minute
-}
-
-// refill performs one handshake for refillStandbys.
-func (c *Client) refill(t target, a *addr) {
-	g, err := c.handshake(c.ctx, t)
-	c.lock()
-	defer c.unlock()
-	a.dialing = false
-	if err == nil && (!g.subscribed || c.isNew(g.peer)) || isRejection(err) {
-		a.refillAt = c.now() + rejectedPause
-	}
-	if err == nil {
-		c.keepSpare(g, c.now())
-	}
-	poke(c.wakeDiscovery)
 }
 
 // keepSpare keeps a connection that no discovery waits for, if it is the only one with its node. Requires c.mu.

@@ -147,14 +147,22 @@ var fleetCases = []testCase{
 		time.Sleep(3 * time.Second)
 		c.require(f.count() == f.connections, "the client returned to a restarted node too soon for its fleet")
 	}},
-	{"refill:goes-on-under-a-long-lease", func(c *trial) {
-		f := c.holdingWithoutSessions(long)
-		c.await("a connection", func() bool { return f.count() > f.connections })
+	{"refill:one-handshake-at-a-time", func(c *trial) {
+		f := c.waitingAtPair(spread(250))
+		f.first.Grant(7)
+		f.call.granted(7)
+		f.old.Restart(silent)
+		f.next.Restart(silent)
+		c.await("a connection from a holder without a leader", func() bool { return f.count() > f.connections })
+		time.Sleep(time.Second)
+		c.require(f.count() == f.connections+1, "%d handshakes at once", f.count()-f.connections)
 	}},
-	{"refill:yields-to-a-renewal", func(c *trial) {
-		f := c.holdingWithoutSessions(59_000)
-		time.Sleep(4 * time.Second)
-		c.require(f.count() == f.connections, "a holder without a leader opened %d connections", f.count()-f.connections)
+	{"search:follower-is-cut-off", func(c *trial) {
+		f := c.waitingAtPair(spread(1000))
+		c.hold(f.old, "held", 6000, 7)
+		f.next.Set(leaderless)
+		f.old.Restart(term(2, 0xc))
+		c.next(f.old, "K")
 	}},
 	{"paused-client:handshake-goes-on", func(c *trial) {
 		ca, certificate := c.certificateFor("127.0.0.1")
@@ -313,17 +321,6 @@ func (c *trial) waitingAtPair(changes ...func(*script.Config)) *pair {
 	sessions := slices.DeleteFunc(f.next.Sessions(), (*script.Session).Ended)
 	c.require(len(sessions) == 1, "the client has kept %d sessions with the follower", len(sessions))
 	f.standby, f.connections = sessions[0], f.count()
-	return f
-}
-
-// holdingWithoutSessions restarts both nodes of a client that has just acquired a lock, and waits for none.
-func (c *trial) holdingWithoutSessions(leaseMS int) *pair {
-	f := c.waitingAtPair(spread(10))
-	f.first.Grant(7)
-	f.call.granted(7)
-	c.hold(f.old, "held", leaseMS, 8)
-	f.old.Restart(silent)
-	f.next.Restart(silent)
 	return f
 }
 

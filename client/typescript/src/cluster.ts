@@ -9,10 +9,11 @@ import { Host, MAX_ADDRESSES, MAX_BACKOFF_MS } from "./hosts";
 import type { Target } from "./hosts";
 import { checkAgreement, describe } from "./identity";
 import type { Expectation, Identity } from "./identity";
-import { covers, RECENT_CALL_MS, refillPause, Search } from "./search";
+import { covers, RECENT_CALL_MS, Schedule } from "./search";
+import type { Search } from "./search";
 import type { Session } from "./session";
 import { Sessions } from "./sessions";
-import { aborted, at, jitter, now, onAbort, sleep, until } from "./time";
+import { aborted, at, now, onAbort, until } from "./time";
 import type { Cancel, Signals } from "./time";
 import { STANDBY_OWNER, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
@@ -20,23 +21,20 @@ import type { Reply } from "./wire";
 const AGREEMENT_MS = 200;
 /** A handshake that fails this late, on an open connection, suggests that the node is overloaded. */
 const SLOW_FAILURE_MS = 200;
-/** In the background: for a node that gave no session, and for the addresses of a host name. */
-const RECHECK_MS = 30_000;
 
 export class Cluster {
   readonly #hosts = new Map<string, Host>();
   readonly #sessions: Sessions;
   readonly #waiters = new Set<() => void>();
   readonly #stop = new AbortController();
-  #search?: Search;
-  #foundAt = -Infinity;
+  readonly #schedule: Schedule;
   /** The epoch in the latest announcement by a follower. */
   #announced = 0n;
-  #refilling = false;
   #cancelTimer?: Cancel;
 
   constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void, leaseEnd: () => number) {
     this.#sessions = new Sessions(config.observer, (session, view) => this.#changed(session, view), leaseEnd);
+    this.#schedule = new Schedule(this.#sessions, () => this.#targets);
     for (const address of config.endpoints) this.#addHost(address, true);
   }
 
@@ -99,7 +97,7 @@ export class Cluster {
   close(): void {
     const error = new ClosedError("the client is closed");
     this.#stop.abort(error);
-    this.#endSearch();
+    this.#poll();
     this.#sessions.closeAll(error);
   }
 
@@ -115,45 +113,25 @@ export class Cluster {
     return [...this.#hosts.values()].flatMap((host) => host.targets);
   }
 
-  /** Advances the search, or ends it if it is not needed. */
+  get #search(): Search | undefined {
+    return this.#schedule.search;
+  }
+
+  /** Starts or ends the search, and sets the timer for whatever is due next. */
   #poll(prompt = false): void {
     const { overdue, latest } = this.#sessions;
     if (this.session || this.closed.aborted || (this.#waiters.size === 0 && overdue.length === 0)) {
-      this.#endSearch();
-      return;
+      this.#schedule.endSearch();
+    } else {
+      const search = this.#search ?? this.#schedule.startSearch();
+      // Followers announce a leader after it has announced itself, so then the client has no session with it.
+      const missed = this.#announced > (latest?.term.epoch ?? 0n);
+      const recent = overdue.some(({ calls }) => calls.some(({ request, sentAt }) => !request || sentAt > search.start - RECENT_CALL_MS));
+      if (prompt || missed || recent) search.listenUntil = 0;
     }
-    if (!this.#search) this.#targets.forEach((target) => delete target.outcome);
-    const search = this.#search ??= new Search(this.#sessions, () => this.#targets);
-    // Followers announce a leader after it has announced itself, so then the client has no session with it.
-    const missed = this.#announced > (latest?.term.epoch ?? 0n);
-    const recent = overdue.some(({ calls }) => calls.some(({ request, sentAt }) => !request || sentAt > search.start - RECENT_CALL_MS));
-    if (prompt || missed || recent) search.listenUntil = 0;
+    const next = this.closed.aborted ? Infinity : this.#schedule.advance((target) => void this.#try(target));
     this.#cancelTimer?.();
-    this.#cancelTimer = at(search.advance((target) => void this.#try(target)), () => this.#poll());
-  }
-
-  #endSearch(): void {
-    if (!this.#search) return;
-    this.#cancelTimer?.();
-    this.#search.stop.abort();
-    this.#search = undefined;
-  }
-
-  /** Dials the endpoints that have no session. This yields to a search, and to those of the rest of the fleet. */
-  async #refill(): Promise<void> {
-    this.#refilling = true;
-    for (;;) {
-      const pause = refillPause(this.#sessions.spreadMs);
-      await sleep(jitter(pause), [this.closed]);
-      if (this.closed.aborted) return;
-      if (this.#search || this.#sessions.renewalWillSearch || now() - this.#foundAt < pause / 2) continue;
-      // Rounds do not overlap, because a lookup or a TCP connect keeps the process alive while it lasts.
-      await Promise.allSettled(this.#targets.map(async (target) => {
-        if (!target.host.endpoint || target.dialing || now() < target.refillAt) return;
-        if (!covers(this.#sessions.live, target)) await this.#try(target);
-        else if (now() - target.host.lookedUpAt > RECHECK_MS) await target.host.resolve();
-      }));
-    }
+    this.#cancelTimer = next < Infinity ? at(next, () => this.#poll()) : undefined;
   }
 
   #wake(): void {
@@ -169,9 +147,8 @@ export class Cluster {
       this.#follow(session);
     }
     if (session.usable) {
-      this.#foundAt = now();
       for (const each of this.#targets) {
-        each.wastedMs = 0;
+        each.overloaded = false;
         each.shortenBackoff();
         if ((session.peer?.oldest ?? 1) > 1) delete each.host.referral.allowVersion1; // any upgrade is over
       }
@@ -187,42 +164,39 @@ export class Cluster {
     let handshake: Handshake | undefined;
     let session: Session | undefined;
     const cancel = search && onAbort(search.stop.signal, () => handshake?.stopConnecting());
-    target.dialing = true;
-    target.dialedAt = now();
+    Object.assign(target, { dialing: true, declined: false, dialedAt: now() });
     try {
       await host.resolve();
       this.#poll(); // there may be new targets
-      if (target.ip === undefined || search?.stop.signal.aborted) return;
+      if (target.ip === undefined || (search ? search.stop.signal.aborted : covers(this.#sessions.live, target))) return;
       handshake = new Handshake(this.config, host.address, target.ip, this.#expectation(host), this.closed, this.#sessions.spreadMs);
       session = await handshake.run(this.#sessions.overdue.find(({ silentSince }) => silentSince !== undefined)?.term.epoch);
-      Object.assign(target, { answered: true, accepts: true, wastedMs: 0, outcome: { peer: session.peer } });
+      Object.assign(target, { answered: true, overloaded: false, outcome: { peer: session.peer } });
       await this.#use(session, target);
     } catch (error) {
       if (!session?.supervisor) session?.retire();
       target.outcome = { peer: handshake?.session?.peer, error };
-      target.accepts = Boolean(handshake?.session?.routes.size);
+      target.declined ||= error instanceof RefusedError || error instanceof WrongClusterError;
+      target.overloaded = !session && !target.declined && Boolean(handshake?.session?.routes.size) && now() - target.dialedAt >= SLOW_FAILURE_MS;
       this.#failed(target, error, session);
     } finally {
       cancel?.();
       target.dialing = false;
-      search?.dialEnded();
+      // Turns that have passed meanwhile are drawn again too, so that the process can exit between attempts.
+      this.#targets.filter((each) => each === target || (!search && each.turn <= now())).forEach((each) => this.#schedule.drawTurn(each));
       this.#poll();
     }
   }
 
   /** Backs off. There is a session if the handshake has ended. */
   #failed(target: Target, error: unknown, session?: Session): void {
-    const took = now() - target.dialedAt;
-    const rejected = error instanceof RefusedError || error instanceof WrongClusterError;
-    const overloaded = !session && target.accepts && took >= SLOW_FAILURE_MS && !rejected;
-    if (!overloaded) target.wastedMs = 0;
-    target.backOff(this.#search && now() - this.#search.start > 2000 ? MAX_BACKOFF_MS : undefined);
-    // An address that names a leader may be a load balancer that also leads there.
-    const pause = this.#sessions.spreadMs * (session?.moved ? 0.5 : 2) + Math.random() * target.wastedMs;
-    if (this.#search) target.retryAt += this.#sessions.withinSlack(pause);
-    if (overloaded) target.wastedMs = Math.min(2 * target.wastedMs + took, 1000 + 3 * this.#sessions.spreadMs);
-    if (rejected) target.refillAt = now() + RECHECK_MS;
     if (!this.#search) return;
+    const { start } = this.#search;
+    const { spreadMs } = this.#sessions;
+    target.backOff(now() - start > 2000 ? MAX_BACKOFF_MS : undefined);
+    let pause = spreadMs * (session?.moved ? 0.5 : 2); // a load balancer may also lead to the named leader
+    if (target.overloaded) pause += Math.random() * Math.min(Math.max(target.dialedAt - start, 0), 1000 + 3 * spreadMs);
+    target.retryAt += this.#sessions.withinSlack(pause);
     this.config.observer.log("debug", () => `${target.host.address.name}: ${messageOf(error)}`);
     if (this.#hopeless()) this.#wake();
   }
@@ -235,9 +209,8 @@ export class Cluster {
     if (search && search === this.#search && session.moved === undefined) {
       this.#admit(session, target.host);
     } else if (!this.#sessions.keep(session) && session.peer?.id !== "") {
-      target.refillAt = now() + RECHECK_MS;
+      target.declined = true;
     }
-    if (session.subscribed && !this.#refilling) void this.#refill();
     if (session.moved === undefined) return;
     this.#follow(session);
     throw notLeader(session);
@@ -250,9 +223,9 @@ export class Cluster {
 
   #follow(session: Session): void {
     const host = this.#learn(session);
-    const news = this.#search?.noteLeader(host);
+    const news = this.#schedule.noteLeader(host);
     for (const target of host?.targets ?? []) {
-      if (news || (target.wastedMs === 0 && !this.inFleet)) target.shortenBackoff();
+      if (news || (!target.overloaded && !this.inFleet)) target.shortenBackoff();
     }
   }
 

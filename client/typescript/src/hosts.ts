@@ -40,14 +40,14 @@ export class Target {
   dialing = false;
   /** Whether a node has ever answered a handshake here. */
   answered = false;
-  /** Whether the latest attempt got a TCP connection. */
-  accepts = true;
+  /** Whether the latest handshake was a slow failure. */
+  overloaded = false;
+  /** Whether the latest handshake showed that it gives no standby session. */
+  declined = false;
   dialedAt = -Infinity;
   retryAt = 0;
-  /** No attempt in the background starts before it. */
-  refillAt = 0;
-  /** Grows with each consecutive slow failure. */
-  wastedMs = 0;
+  /** When it is dialed although that is not urgent. */
+  turn = 0;
   /** Of the latest handshake or probe in this search. */
   outcome?: { peer?: Identity; error?: unknown };
   #failures = 0;

@@ -1,9 +1,10 @@
-// When to probe a standby session, and when to dial an address (wire/PROTOCOL.md, section 15, "Fleets"). A lone client
-// tries all addresses at once. In a fleet, every pause grows with the spread, so that the load on the nodes does not.
+// When to probe a standby session, and when to dial an address (wire/PROTOCOL.md, section 15, "Fleets"). There is one
+// schedule: an address that may lead to a needed leader is dialed after its backoff, and any other waits for its turn.
+// In a fleet, every pause grows with the spread, so that the load on the nodes does not.
 
 import { MAX_BACKOFF_MS, MIN_BACKOFF_MS } from "./hosts";
 import type { Host, Target } from "./hosts";
-import { DEAD_MS } from "./session";
+import { isIP } from "./node";
 import type { Session } from "./session";
 import type { Sessions } from "./sessions";
 import { jitter, now } from "./time";
@@ -14,87 +15,107 @@ export const RECENT_CALL_MS = 1000;
 const SPARE_MS = 400;
 /** How long followers may name a leader that has not announced itself. */
 const ANNOUNCE_MS = 1000;
-
-export const refillPause = (spreadMs: number): number => 2000 + 12 * spreadMs;
+/** For a node that gave no session, and for the addresses of a host name. */
+const RECHECK_MS = 30_000;
 
 export const covers = (sessions: Session[], { route }: Target): boolean => sessions.some(({ routes }) => routes.has(route));
 
-/** The schedule of one search for the leader. */
-export class Search {
-  readonly start = now();
-  readonly stop = new AbortController();
+/** The time during which calls need a leader. */
+export interface Search {
+  readonly start: number;
+  readonly stop: AbortController;
   /** Until then it only listens for an announcement. */
   listenUntil: number;
-  #nextDial = 0;
+}
+
+export class Schedule {
+  search?: Search;
+  #changes = 0;
   /** The leader that the latest redirects have named. */
   #named?: { host: Host; since: number; at: number };
 
-  constructor(private readonly sessions: Sessions, private readonly targets: () => Target[]) {
-    this.listenUntil = this.start + 1.5 * sessions.spreadMs + jitter(sessions.spreadMs);
+  constructor(private readonly sessions: Sessions, private readonly targets: () => Target[]) {}
+
+  startSearch(): Search {
+    const { spreadMs } = this.sessions;
+    for (const target of this.targets()) {
+      delete target.outcome;
+      if (target.turn <= now()) this.drawTurn(target); // it had no use for that turn
+    }
+    this.#named = undefined;
+    this.search = { start: now(), stop: new AbortController(), listenUntil: now() + 1.5 * spreadMs + jitter(spreadMs) };
+    return this.search;
+  }
+
+  endSearch(): void {
+    const { search } = this;
+    this.search = undefined;
+    search?.stop.abort();
+  }
+
+  drawTurn(target: Target): void {
+    target.turn = now() + jitter(target.declined ? RECHECK_MS : 2000 + 8 * this.sessions.spreadMs);
   }
 
   /** Records the leader that a follower names, and returns whether it is a new one. */
   noteLeader(host: Host | undefined): boolean {
     const same = this.#named?.host === host ? this.#named : undefined;
     this.#named = host && { host, since: same?.since ?? now(), at: now() };
-    if (host && !same) this.#nextDial = 0;
     return !same;
   }
 
   /** Starts the probes and handshakes that are due, and returns when to look again. */
   advance(dial: (target: Target) => void): number {
+    const { search, sessions: { standbys, spreadMs, returnAt, changes } } = this;
     const time = now();
-    const { standbys, spreadMs, returnAt } = this.sessions;
-    if (time < this.listenUntil && standbys.length > 0) return this.listenUntil;
-    let next = time + MAX_BACKOFF_MS;
+    const targets = this.targets();
+    // The rest of the fleet may be going through the same change, and its handshakes are more urgent.
+    if (changes !== this.#changes) targets.forEach((target) => this.drawTurn(target));
+    this.#changes = changes;
+    if (search && time < search.listenUntil && standbys.length > 0) return search.listenUntil;
+    let next = search ? time + MAX_BACKOFF_MS : Infinity;
     const isDue = (due: number) => {
       if (due > time) next = Math.min(next, due);
       return due <= time;
     };
     for (const session of standbys) {
-      if (isDue(session.probedAt < this.start ? session.heardAt + MIN_BACKOFF_MS : session.probedAt + this.#probePause)) session.ping();
+      if (search && isDue(session.probedAt < search.start ? session.heardAt + MIN_BACKOFF_MS : session.probedAt + this.#probePause)) session.ping();
     }
-    for (const target of this.#candidates().sort((a, b) => a.retryAt - b.retryAt)) {
-      if (target.dialing || !isDue(Math.max(target.retryAt, this.#sparedUntil(target), this.#nextDial, returnAt))) continue;
-      this.#nextDial = time + 10 * spreadMs; // or until this handshake ends
-      dial(target);
+    for (const target of targets.sort((a, b) => a.retryAt - b.retryAt || (spreadMs && a.turn - b.turn))) {
+      // In a fleet, all but the named leader wait for the handshake in progress.
+      const busy = spreadMs > 0 && target !== this.#named?.host.targets[0] ? targets.filter(({ dialing }) => dialing) : [];
+      const due = Math.max(this.#dialAt(target), returnAt, ...busy.map(({ dialedAt }) => dialedAt + 10 * spreadMs));
+      if (!target.dialing && isDue(due)) dial(target);
     }
     return next;
-  }
-
-  dialEnded(): void {
-    this.#nextDial = 0;
   }
 
   get #probePause(): number {
     return MAX_BACKOFF_MS + 2 * this.sessions.spreadMs;
   }
 
-  /** In a fleet, a handshake with another follower would only take time from the leader that one of them names. */
-  #candidates(): Target[] {
-    const named = this.#named;
-    const leader = named?.host.targets[0];
-    if (!named || !leader || this.sessions.spreadMs === 0 || covers(this.sessions.standbys, leader)) return this.targets();
-    const recent = now() - named.at < 3 * this.#probePause;
-    // The trust ends in time, because its address may be a broken route.
-    const trusted = leader.answered && leader.accepts && now() - named.since < 15 * this.sessions.spreadMs;
-    return recent && (leader.dialedAt < named.since || trusted) ? [leader] : this.targets();
+  #dialAt(target: Target): number {
+    const { host, turn } = target;
+    if (this.search) return Math.max(target.retryAt, Math.min(turn, this.#sparedUntil(target, this.search)));
+    // A lookup or a TCP connect keeps the process alive while it lasts, so they do not overlap.
+    if (!this.sessions.subscribed || !host.endpoint || this.targets().some(({ dialing }) => dialing)) return Infinity;
+    if (!covers(this.sessions.live, target)) return turn;
+    return isIP(host.address.host) ? Infinity : Math.max(turn, host.lookedUpAt + RECHECK_MS);
   }
 
-  /**
-   * Returns until when an open session makes dialing pointless. A sole endpoint is not spared, because it may be a load
-   * balancer and the only way to another leader.
-   */
-  #sparedUntil(target: Target): number {
+  /** Returns until when a search expects nothing of the target that the open sessions will not bring. */
+  #sparedUntil(target: Target, { start }: Search): number {
     const { live, standbys, spreadMs } = this.sessions;
+    const named = this.#named;
+    // In a fleet, a client with a session waits for news on it, and then for the leader that is named.
+    const waits = spreadMs > 0 && live.length > 0 && target.host !== named?.host;
+    if (waits && named?.host.targets[0]?.overloaded) return Infinity;
+    // A sole endpoint may be a load balancer, and the only way to another leader.
     if (!this.targets().some((other) => other.host.endpoint && other !== target)) return 0;
-    if (covers(standbys, target) && !this.#lacksRoute()) {
-      return Math.max(this.start, target.dialedAt) + DEAD_MS + refillPause(spreadMs); // by then it may lead to another node
-    }
-    // In a fleet, a silent leader spares every address but that of a successor.
-    const all = spreadMs > 0 && target.host !== this.#named?.host;
-    const since = live.find(({ routes, suspect, promoted }) => suspect && (routes.has(target.route) || (all && promoted)))?.silentSince;
-    return since === undefined ? 0 : since + (spreadMs > 0 ? this.sessions.withinSlack(SPARE_MS + 4 * spreadMs) : SPARE_MS);
+    if (covers(standbys, target) && !this.#lacksRoute()) return Infinity;
+    const since = live.find(({ routes, suspect }) => suspect && routes.has(target.route))?.silentSince;
+    if (since !== undefined) return since + this.sessions.withinSlack(SPARE_MS + 4 * spreadMs);
+    return waits ? (named?.since ?? start) + this.sessions.withinSlack(this.#probePause) : 0; // that node may be cut off
   }
 
   /** Reports whether the named leader is out of reach. The endpoints may then be load balancers that also lead to it. */

@@ -19,7 +19,7 @@ const MAX_PATIENCE_MS = 1000;
 const POLLING_PATIENCE_MS = 750;
 /** The time for a pong if another address leads and either node is too old to identify itself. */
 const REPLACED_MS = 1250;
-export const DEAD_MS = 5000;
+const DEAD_MS = 5000;
 const IDLE_MS = 1000;
 
 /** Builds a request immediately before it is written, or returns nothing if it must no longer be sent. */

@@ -22,7 +22,11 @@ export class Sessions implements Supervisor {
   latest?: Session;
   /** How long the nodes take to announce a leader. It is 0 unless they have hundreds of clients. */
   spreadMs = 0;
-  /** No search dials before it. */
+  /** Whether a node has accepted a subscription, so that standby sessions are possible. */
+  subscribed = false;
+  /** Counts the changes of the sessions and of the leader. */
+  changes = 0;
+  /** Nothing is dialed before it. */
   returnAt = 0;
   #open: Session[] = [];
   #lostAt = -Infinity;
@@ -35,11 +39,6 @@ export class Sessions implements Supervisor {
   /** The session with the leader, if there is a usable one. */
   get leader(): Session | undefined {
     return this.latest?.usable ? this.latest : undefined;
-  }
-
-  /** Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal. */
-  get renewalWillSearch(): boolean {
-    return !this.leader && this.leaseEnd() < now() + 60_000;
   }
 
   get live(): Session[] {
@@ -104,6 +103,7 @@ export class Sessions implements Supervisor {
       if (this.#open.length === 0 && now() - this.#lostAt < this.spreadMs && session.term.node !== this.#lostNode) {
         this.returnAt = now() + Math.random() * 2 * this.withinSlack(4 * this.spreadMs); // the whole fleet is about to dial
       }
+      this.changes++;
       this.#lostAt = now();
       this.#lostNode = session.term.node;
     }
@@ -130,6 +130,8 @@ export class Sessions implements Supervisor {
     const twins = this.live.filter((other) => other.term.node === session.term.node);
     this.#open = [...this.#open, session];
     this.#noteSpread(session);
+    this.subscribed ||= session.subscribed;
+    this.changes++;
     session.supervisor = this;
     twins.forEach((twin) => twin.retire());
   }
@@ -138,6 +140,7 @@ export class Sessions implements Supervisor {
     const old = this.latest;
     const { name } = session.address;
     this.latest = session;
+    this.changes++;
     session.promoted = true;
     session.generation = this.generation;
     if (old?.promoted && old !== session) {

@@ -10,13 +10,12 @@ from . import options, wire
 from .handshake import Handshake
 from .link import Identity, Link, Rejected, WrongPort
 from .scheduler import Steps, Task
-from .search import MAX_BACKOFF, MIN_BACKOFF, Address, Search, jitter, refill_pause
+from .search import MAX_BACKOFF, MIN_BACKOFF, Address, Search
 from .sessions import Sessions
 
 AGREEMENT_TIMEOUT = 0.2  # for the other endpoints to present their ID before the first one is accepted
 MAX_HINTS = 8
 SLOW_FAILURE = 0.2  # a handshake that fails this late, on an open connection, suggests that the node is overloaded
-RECHECK_AFTER = 30.0  # in the background: a node that gave no session, and the addresses of a host name
 _REJECTIONS = Refused, Rejected, WrongCluster
 
 
@@ -27,59 +26,44 @@ class Discovery:
         self.scheduler = sessions.scheduler
         self.addresses = {name: Address(name, True) for name in config.endpoints}
         self._on_renamed = on_renamed
-        self._search: Search | None = None
-        self._task: Task[None] | None = None  # of the latest search
-        self._found_at = -math.inf  # when a leader last identified itself
+        self._search = Search(sessions, self.addresses)
+        self._task = self.scheduler.start(Task(self._run(), daemon=True))
         self._announced = 0  # the epoch in the latest announcement by a follower
-        self._refilling = False
-        sessions.on_view, sessions.on_overdue = self._viewed, self.search
+        sessions.on_view, sessions.on_overdue, sessions.on_change = self._viewed, self.search, self._postpone_turns
 
     def search(self, prompt: bool) -> None:
         """Look for a leader while one is needed. Unless a caller expects a prompt reply, first only listen."""
-        if self._search is None:
-            self._search = Search(self.sessions, self.addresses)
-            for address in self.addresses.values():
-                address.tried, address.error, address.seen, address.named = False, None, Identity(), ""
-            self._task = self.scheduler.start(Task(self._run(self._search), daemon=True))
+        if not self._search.running:
+            self._search.start()
+            self._wake()
         if prompt and self._search.listen_until > -math.inf:
             self._search.listen_until = -math.inf
             self._wake()
 
     def _wake(self) -> None:
-        if self._task:
-            self.scheduler.wake(self._task)
+        self.scheduler.wake(self._task)
 
-    def _run(self, search: Search) -> Steps[None]:
-        sessions = self.sessions
-        while sessions.needs_leader():
-            now, due = self.scheduler.now(), search.listen_until
+    def _postpone_turns(self) -> None:
+        """The rest of the fleet may be going through the same change, and its handshakes are more urgent."""
+        for address in self.addresses.values():
+            self._search.draw_turn(address)
+        self._wake()
+
+    def _run(self) -> Steps[None]:
+        sessions, search = self.sessions, self._search
+        while not sessions.closed:
+            search.running = search.running and sessions.needs_leader()
+            now = self.scheduler.now()
             # Followers announce a leader after it has announced itself, so then the client has no session with it.
             missed = sessions.latest and self._announced > sessions.latest.term.epoch
-            if now >= due or missed or not sessions.standbys():
-                due, address = search.next_address()
-                if address and due <= now:
-                    search.dial_began()
-                    self._dial(address, {route for route, until in search.spared(address).items() if until > now})
-                    continue
-                due = min(due, search.probe())
-            yield min(due, now + 0.05)
-        self._search = None
-
-    def _refill(self) -> Steps[None]:
-        """Dial the endpoints that have no session. This yields to a search, and to those of the rest of the fleet."""
-        scheduler, sessions = self.scheduler, self.sessions
-        while not sessions.closed:
-            pause = refill_pause(sessions.spread)
-            yield from scheduler.sleep(scheduler.now() + jitter(pause))
-            now = scheduler.now()
-            if sessions.closed or self._search or sessions.renewal_will_search() or now - self._found_at < pause / 2:
+            if search.running and now < search.listen_until and not missed and sessions.standbys():
+                yield min(search.listen_until, now + 0.05)
                 continue
-            covered = {route for link in sessions.open if not link.retired for route in link.routes}
-            for a in self.addresses.values():
-                stale = a.name not in a.routes and now - a.dialed_at > RECHECK_AFTER
-                missing = not a.routes or a.routes - covered
-                if a.endpoint and not a.dialing and now >= a.refill_at and (missing or stale):
-                    self._dial(a, covered)
+            due, address = search.next_address()
+            if address and due <= now:
+                self._dial(address, search.skipped(address))
+            else:
+                yield min(due, search.probe(), now + 0.05) if search.running else due
 
     def failure(self) -> Error:
         """Explain why there is no leader."""
@@ -113,8 +97,8 @@ class Discovery:
 
     def _follow(self, link: Link) -> None:
         target = self._learn(link)
-        news = self._search and self._search.note_leader(target)
-        if target and target.name != link.address and (news or not (target.wasted or self.sessions.spread)):
+        news = self._search.note_leader(target)
+        if target and target.name != link.address and (news or not (target.overloaded or self.sessions.spread)):
             target.next_at = min(target.next_at, target.tried_at + MIN_BACKOFF)
 
     def _learn(self, link: Link) -> Address | None:
@@ -150,18 +134,18 @@ class Discovery:
         address, link = handshake.address, None
         try:
             link = yield from handshake.run()
-            address.answered, address.accepts, address.wasted = True, True, 0
+            address.answered, address.overloaded, address.declined = True, False, False
             self._record(address, link.peer)
             yield from self._use(address, link)
         except Error as error:
             if not link:
                 self._record(address, Identity())
-                address.accepts = bool(handshake.link and handshake.link.routes)
+                slow = self.scheduler.now() - address.dialed_at >= SLOW_FAILURE and not isinstance(error, _REJECTIONS)
+                address.overloaded, address.declined = slow and bool(handshake.link and handshake.link.routes), False
             self._failed(address, error, link)
         finally:
             address.dialing = False
-            if self._search:
-                self._search.dial_ended()
+            self._search.draw_turn(address)
             if handshake.link and handshake.link.resolved:
                 address.routes = handshake.link.resolved
             self._wake()
@@ -172,29 +156,26 @@ class Discovery:
 
     def _failed(self, address: Address, error: Error, link: Link | None) -> None:
         """Back off. There is a link if the handshake has ended."""
-        now, rejected = self.scheduler.now(), isinstance(error, _REJECTIONS)
         if str(error) != str(address.error):
             self.scheduler.log(DEBUG, "no leader at %s: %s", address.name, str(error))
-        address.error, took = error, now - address.dialed_at
-        overloaded = not link and address.accepts and took >= SLOW_FAILURE and not rejected
-        if not overloaded:
-            address.wasted = 0
-        address.back_off(now, self._search is not None and now - self._search.began > 2)
-        if self._search:  # an address that names a leader may be a load balancer that also leads there
-            pause = self.sessions.spread * (0.5 if link and link.moved else 2) + random.uniform(0, address.wasted)
-            address.next_at += self.sessions.within_slack(pause)
-        if overloaded:
-            address.wasted = min(2 * address.wasted + took, 1 + 3 * self.sessions.spread)
-        if rejected:
-            address.refill_at = now + RECHECK_AFTER
-        if self._search and self._hopeless():
+        address.error = error
+        address.declined |= isinstance(error, _REJECTIONS)
+        if not self._search.running:
+            return
+        now, spread = self.scheduler.now(), self.sessions.spread
+        address.back_off(now, now - self._search.began > 2)
+        pause = spread * (0.5 if link and link.moved else 2)  # a load balancer may also lead to the named leader
+        if address.overloaded:
+            pause += random.uniform(0, min(max(address.dialed_at - self._search.began, 0), 1 + 3 * spread))
+        address.next_at += self.sessions.within_slack(pause)
+        if self._hopeless():
             for task in self.sessions.waiters:
                 self.sessions.waiters[task] = self.failure()
                 self.scheduler.wake(task)
 
     def _use(self, address: Address, link: Link) -> Steps[None]:
         """Make a session of a connection that has completed the handshake. Raise unless the node leads."""
-        searching = self._search is not None
+        searching = self._search.running
         if link.moved is None and searching:
             yield from self._await_endpoints(link.peer)
         if link.moved is None and searching and self.sessions.needs_leader():
@@ -206,19 +187,15 @@ class Discovery:
             self.sessions.adopt(link)
             self._found(link)
         elif not self.sessions.keep(link) and (link.peer.id or not link.subscribed):
-            address.refill_at = self.scheduler.now() + RECHECK_AFTER
-        if link.subscribed and not self._refilling:
-            self._refilling = True
-            self.scheduler.start(Task(self._refill(), daemon=True))
+            address.declined = True
         if link.moved is not None:
             address.named = link.moved
             self._follow(link)
             raise _not_leader(link)
 
     def _found(self, leader: Link) -> None:
-        self._found_at = self.scheduler.now()
         for address in self.addresses.values():
-            address.failures, address.wasted = 0, 0
+            address.failures, address.overloaded = 0, False
             address.next_at = min(address.next_at, address.tried_at + MIN_BACKOFF)
             address.allow_v1 &= leader.peer.oldest < 2  # any upgrade is over
             if address.name == leader.address:

@@ -1,7 +1,7 @@
 """When to probe a standby session, and when to dial an address (PROTOCOL.md, section 15, "Fleets").
 
-A lone client tries all addresses at once. In a fleet, every pause grows with the spread, so that the load on the
-nodes does not.
+There is one schedule: an address that may lead to a needed leader is dialed after its backoff, and any other waits for
+its turn. In a fleet, every pause grows with the spread, so that the load on the nodes does not.
 """
 
 import math
@@ -10,19 +10,16 @@ from dataclasses import dataclass, field
 
 from ..errors import Error
 from .link import Identity
-from .sessions import DEAD_TIMEOUT, Sessions
+from .sessions import Sessions
 
 MIN_BACKOFF, MAX_BACKOFF = 0.02, 0.4
 SPARE_TIME = 0.4  # for which the address of a silent node is left alone, because the node may just be slow
 ANNOUNCE_TIMEOUT = 1.0  # for which followers may name a leader that has not announced itself
+RECHECK_AFTER = 30.0  # a node that gave no session, and the addresses of a host name
 
 
 def jitter(pause: float) -> float:
     return pause * random.uniform(0.5, 1.5)
-
-
-def refill_pause(spread: float) -> float:
-    return 2 + 12 * spread
 
 
 @dataclass(eq=False)
@@ -32,10 +29,10 @@ class Address:
     routes: set[str] = field(default_factory=set)  # from the latest lookup; see Link.routes
     dialing: bool = False
     answered: bool = False  # a handshake, at any time
-    accepts: bool = True  # the latest attempt got a TCP connection
+    overloaded: bool = False  # the latest handshake was a slow failure
+    declined: bool = False  # the latest handshake showed that it gives no standby session
     dialed_at: float = -math.inf
-    refill_at: float = -math.inf  # no attempt in the background starts before it
-    wasted: float = 0.0  # grows with each consecutive slow failure
+    turn: float = -math.inf  # when it is dialed although that is not urgent
     next_at: float = -math.inf
     tried_at: float = -math.inf
     failures: int = 0
@@ -55,30 +52,34 @@ class Address:
 
 
 class Search:
-    """The schedule of one search for the leader."""
+    """The schedule. A search is running while calls need a leader."""
 
     def __init__(self, sessions: Sessions, addresses: dict[str, Address]) -> None:
         self.sessions = sessions
         self.addresses = addresses
         self.now = sessions.scheduler.now
-        self.began = self.now()
-        self.listen_until = self.began + 1.5 * sessions.spread + jitter(sessions.spread)  # for an announcement
-        self._next_dial = -math.inf  # of any address
+        self.running = False
+        self.began = self.listen_until = -math.inf  # it listens for an announcement first
         self._named: Address | None = None  # as the leader, by the latest redirects
         self._named_since = self._named_at = -math.inf
+
+    def start(self) -> None:
+        self.running, self.began, self._named = True, self.now(), None
+        self.listen_until = self.began + 1.5 * self.sessions.spread + jitter(self.sessions.spread)
+        for address in self.addresses.values():
+            address.tried, address.error, address.seen, address.named = False, None, Identity(), ""
+            if address.turn <= self.began:  # it had no use for that turn
+                self.draw_turn(address)
+
+    def draw_turn(self, address: Address) -> None:
+        address.turn = self.now() + jitter(RECHECK_AFTER if address.declined else 2 + 8 * self.sessions.spread)
 
     def note_leader(self, address: Address | None) -> bool:
         """Record the leader that a follower names, and report whether it is a new one."""
         news, self._named, self._named_at = address is not self._named, address, self.now()
-        if news and address:
-            self._named_since, self._next_dial = self._named_at, -math.inf
+        if news:
+            self._named_since = self._named_at
         return news
-
-    def dial_began(self) -> None:
-        self._next_dial = self.now() + 10 * self.sessions.spread  # or until this handshake ends
-
-    def dial_ended(self) -> None:
-        self._next_dial = -math.inf
 
     def _probe_pause(self) -> float:
         return MAX_BACKOFF + 2 * self.sessions.spread
@@ -95,44 +96,50 @@ class Search:
         return again
 
     def next_address(self) -> tuple[float, Address | None]:
-        """Return when to dial next, and which address."""
-        named = self._named
-        candidates = [named] if named and self._has_priority(named) else self.addresses.values()
-        best = min((address for address in candidates if not address.dialing), key=self._due, default=None)
-        return max(self._due(best), self._next_dial, self.sessions.return_at) if best else math.inf, best
+        """Return when to dial next, and what. In a fleet, all but the named leader wait for a handshake in progress."""
+        addresses, spread = self.addresses.values(), self.sessions.spread
+        busy_until = max((a.dialed_at + 10 * spread for a in addresses if a.dialing), default=-math.inf)
+        due = {a: max(self._due(a), -math.inf if a is self._named else busy_until) for a in addresses if not a.dialing}
+        best = min(due, key=lambda a: (due[a], a.turn if spread else 0), default=None)
+        return max(due[best], self.sessions.return_at) if best else math.inf, best
 
     def _due(self, address: Address) -> float:
-        spared = self.spared(address)
-        return max(address.next_at, min((spared.get(route, -math.inf) for route in address.routes), default=-math.inf))
+        spared = min(self._spared_until(address, route) for route in address.routes or {""})
+        if self.running:
+            return max(address.next_at, min(address.turn, spared))
+        if not (self.sessions.subscribed and address.endpoint):
+            return math.inf
+        if address.name not in address.routes:
+            spared = min(spared, address.dialed_at + RECHECK_AFTER)
+        return max(address.turn, spared)
 
-    def _has_priority(self, named: Address) -> bool:
-        """In a fleet, a handshake with another follower would only take time from the leader."""
-        if not self.sessions.spread or any(link.routes & named.routes for link in self.sessions.standbys()):
-            return False
-        recent = self.now() - self._named_at < 3 * self._probe_pause()
-        trusted = self.now() - self._named_since < 15 * self.sessions.spread  # it may be a broken route
-        return recent and (named.dialed_at < self._named_since or named.answered and named.accepts and trusted)
+    def skipped(self, address: Address) -> set[str]:
+        """Return the routes to leave out when the address is dialed now."""
+        if self.running and address.turn <= self.now():
+            return set()
+        routes = {route for link in self.sessions.open for route in link.routes}
+        return {route for route in routes if self._spared_until(address, route) > self.now()}
 
-    def spared(self, address: Address) -> dict[str, float]:
-        """Return until when an open session makes it pointless to dial each route.
-
-        A sole endpoint is not spared, because it may be a load balancer and the only way to another leader.
-        In a fleet, a silent leader spares every address but that of a successor.
-        """
+    def _spared_until(self, address: Address, route: str) -> float:
+        """Return until when a route promises nothing that the open sessions will not bring."""
+        sessions, named = self.sessions, self._named
+        links = [link for link in sessions.open if route in link.routes and not link.retired]
+        if not self.running:
+            return math.inf if links else -math.inf
+        standing_by = {each for link in sessions.standbys() for each in link.routes}
+        # In a fleet, a client with a session waits for news on it, and then for the leader that is named.
+        waits = sessions.spread and address is not named and not all(link.retired for link in sessions.open)
+        if waits and named and named.overloaded:
+            return math.inf
         if len(address.routes) < 2 and not any(a.endpoint and a is not address for a in self.addresses.values()):
-            return {}
-        spread = self.sessions.spread
-        spared: dict[str, float] = {}
-        for link in self.sessions.open:
-            if link.suspect() and not link.retired:
-                pause = self.sessions.within_slack(SPARE_TIME + 4 * spread) if spread else SPARE_TIME
-                routes = address.routes if spread and link.promoted and address is not self._named else link.routes
-                spared |= dict.fromkeys(routes, link.overdue_at() + pause)
-        standing_by = {route for link in self.sessions.standbys() for route in link.routes}
-        if not self._lacks_route(standing_by):
-            until = max(self.began, address.dialed_at) + DEAD_TIMEOUT + refill_pause(spread)
-            spared |= dict.fromkeys(standing_by, until)  # by then the address may lead to another node
-        return spared
+            return -math.inf  # it may be a load balancer, and the only way to another leader
+        if route in standing_by and not self._lacks_route(standing_by):
+            return math.inf
+        if silent := next((link for link in links if link.suspect()), None):
+            return silent.overdue_at() + sessions.within_slack(SPARE_TIME + 4 * sessions.spread)
+        if waits:  # not for long, because that node may be cut off
+            return max(self.began, self._named_since) + sessions.within_slack(self._probe_pause())
+        return -math.inf
 
     def _lacks_route(self, standing_by: set[str]) -> bool:
         """Whether the named leader is out of reach. The endpoints may then be load balancers that also lead to it."""

@@ -31,11 +31,13 @@ class Sessions:
         self.spread = 0.0  # how long the nodes take to announce a leader; 0 unless they have hundreds of clients
         self.waiters: dict[Task[Any], Error | None] = {}  # tasks that need a session
         self.closed = False
+        self.subscribed = False  # a node has accepted a subscription, so standby sessions are possible
+        self.on_change: Callable[[], object] = lambda: None  # of the sessions or the leader
         self.on_connected: Callable[[str], object] = lambda _: None
         self.on_disconnected: Callable[[str, Error], object] = lambda *_: None
         self.on_view: Callable[[Link, wire.Reply], object] = lambda *_: None
         self.on_overdue: Callable[[bool], object] = lambda prompt: None
-        self.return_at = -math.inf  # no search dials before it
+        self.return_at = -math.inf  # nothing is dialed before it
         self._lease_end = lease_end  # the earliest one
         self._lost_at, self._lost_node = -math.inf, 0
         self._dialed: set[Link] = set()
@@ -78,10 +80,6 @@ class Sessions:
         """Return how long a background renewal waits for a slow leader, or for the announcement of the next one."""
         return min(2 * self.spread, left / 3) if self.spread and self.standbys() else 0
 
-    def renewal_will_search(self) -> bool:
-        """Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal."""
-        return not self.leader() and self._lease_end() < self.scheduler.now() + 60
-
     def needs_leader(self) -> bool:
         if link := self.leader():
             return link.suspect()
@@ -115,6 +113,8 @@ class Sessions:
         self.spread = max(self.spread, min(link.spread, MAX_SPREAD))
         link.task = self.scheduler.start(Task(self._monitor(link), daemon=True))
         link.on_view, link.on_close = partial(self._viewed, link), partial(self._ended, link)
+        self.subscribed |= link.subscribed
+        self.on_change()
 
     def _ended(self, link: Link, why: Error) -> None:
         self.open.remove(link)
@@ -123,6 +123,7 @@ class Sessions:
             self.return_at = now + random.uniform(0, 2 * self.within_slack(4 * self.spread))  # the whole fleet dials
         self._lost_at, self._lost_node = now, link.term.node
         self._demote(link, why)
+        self.on_change()
 
     def _viewed(self, link: Link, reply: wire.Reply) -> None:
         if reply.op == "V":
@@ -158,6 +159,7 @@ class Sessions:
             self.scheduler.wake(each.task)
         self.scheduler.log(DEBUG, "connected to the leader at %s", link.address)
         self.on_connected(link.address)
+        self.on_change()
 
     def _demote(self, link: Link, why: Error) -> None:
         if link.promoted:

@@ -28,23 +28,23 @@ final class Dialer extends Task {
     List<InetSocketAddress> routes = List.of();
     /** Whether a node has ever answered a handshake here. */
     boolean reached;
-    /** Whether the latest attempt got a TCP connection. */
-    boolean accepts;
     int failures;
-    /** Grows with each consecutive slow failure (overload). */
-    long wasted;
-    /** Whether the latest failure was a slow one, and no timeout. */
+    /** Whether the latest handshake was a slow failure (overload), and whether that was no timeout. */
+    boolean overloaded;
     boolean shed;
     long dialedAt = PAST;
-    /** The earliest times of the next attempt in a search, and in the background. */
+    /** The end of the backoff. */
     long nextAt = PAST;
-    long refillAt = PAST;
+    /** When it is dialed although that is not urgent. */
+    long turn = PAST;
     // The outcome of the latest attempt in this search. Only an endpoint's identity counts as seen.
     boolean tried;
     HoldfastException error;
     Identity seen = Identity.NONE;
 
     private long triedAt = PAST;
+    /** Whether the latest handshake showed that it gives no standby session. */
+    private boolean declined;
     // The attempt in progress.
     private final Queue<Link.Request> unanswered = new ArrayDeque<>();
     private Set<InetSocketAddress> skip;
@@ -65,6 +65,13 @@ final class Dialer extends Task {
         tried = false;
         error = null;
         seen = Identity.NONE;
+        if (turn <= Clock.now()) { // it had no use for that turn
+            drawTurn();
+        }
+    }
+
+    void drawTurn() {
+        turn = Clock.now() + Clock.around(declined ? Search.RECHECK_AFTER : 2 * SECOND + 8 * engine.sessions.spread);
     }
 
     void referred(Identity by, boolean upgrading) {
@@ -102,6 +109,7 @@ final class Dialer extends Task {
     /** Starts an attempt, at any of the host's addresses but the given ones. */
     void start(Set<InetSocketAddress> spared) {
         skip = spared;
+        declined = false;
         dialedAt = Clock.now();
         dial(2);
     }
@@ -229,35 +237,34 @@ final class Dialer extends Task {
             }
             discovery.admit(link);
         } else if (!engine.sessions.keep(link) && (!link.subscribed || link.peer.joined())) {
-            refillAt = Clock.now() + Refill.RECHECK_AFTER;
+            declined = true;
         }
-        if (link.subscribed) {
-            discovery.refill.wake();
-        }
-        wasted = 0;
+        overloaded = false;
         error = link.moved == null ? null : Discovery.notLeader(link);
         if (error != null) {
             discovery.follow(link);
-            backOff();
-            extendBackoff();
+            backOffHandshake();
         }
         finish();
     }
 
-    /** Adds the pause of a fleet. An address that names a leader may be a load balancer that also leads there. */
-    private void extendBackoff() {
-        if (engine.discovery.search.running()) {
+    /** Includes the pause of a fleet. An address that names a leader may be a load balancer that also leads there. */
+    private void backOffHandshake() {
+        Search search = engine.discovery.search;
+        if (search.running()) {
             long spread = engine.sessions.spread;
             long pause = link.moved == null || link.moved.isEmpty() ? 2 * spread : spread / 2;
-            nextAt += engine.sessions.withinSlack(pause + ThreadLocalRandom.current().nextLong(wasted + 1));
+            long extra = overloaded ? Math.min(Math.max(dialedAt - search.began, 0), SECOND + 3 * spread) : 0;
+            backOff();
+            nextAt += engine.sessions.withinSlack(pause + ThreadLocalRandom.current().nextLong(extra + 1));
         }
     }
 
     private void finish() {
         routes = link.resolved().isEmpty() ? routes : link.resolved();
-        accepts = link.accepted();
+        drawTurn();
         link = null;
-        engine.discovery.search.dialEnded();
+        engine.discovery.search.wake();
     }
 
     /** Reports whether the latest attempt has failed in a way that waiting does not cure. */
@@ -283,13 +290,10 @@ final class Dialer extends Task {
             report(Identity.NONE);
         }
         long took = Clock.now() - dialedAt;
-        boolean overloaded = !answered && link.accepted() && took >= SLOW_FAILURE && !rejected();
+        overloaded = !answered && link.accepted() && took >= SLOW_FAILURE && !rejected();
         shed = overloaded && took < engine.config.connectTimeout();
-        wasted = overloaded ? wasted : 0;
-        backOff();
-        extendBackoff();
-        wasted = overloaded ? Math.min(2 * wasted + took, SECOND + 3 * engine.sessions.spread) : 0;
-        refillAt = rejected() ? triedAt + Refill.RECHECK_AFTER : refillAt;
+        declined = rejected();
+        backOffHandshake();
         finish();
         if (engine.discovery.search.running() && engine.discovery.hopeless()) {
             engine.failWaiters();

@@ -20,7 +20,6 @@ final class Discovery {
     /** The latest cluster with an ID. */
     Identity cluster = Identity.NONE;
     final Search search;
-    final Refill refill;
 
     private final Engine engine;
     private final Map<Endpoint, Dialer> dialers = new LinkedHashMap<>();
@@ -28,7 +27,6 @@ final class Discovery {
     Discovery(Engine engine) {
         this.engine = engine;
         search = new Search(engine, dialers.values());
-        refill = new Refill(engine, dialers.values());
         for (Endpoint endpoint : engine.config.endpoints()) {
             dialers.put(endpoint, new Dialer(engine, endpoint, true));
         }
@@ -97,7 +95,7 @@ final class Discovery {
         Dialer target = link.moved.isEmpty() ? null : learn(link);
         boolean news = search.noteLeader(target);
         if (target != null && !target.address.equals(link.address)
-                && (news || target.wasted == 0 && engine.sessions.spread == 0)) {
+                && (news || !target.overloaded && engine.sessions.spread == 0)) {
             target.shortenBackoff();
         }
     }
@@ -186,10 +184,10 @@ final class Discovery {
     void found(Link leader) {
         for (Dialer dialer : dialers.values()) {
             dialer.failures = 0;
-            dialer.wasted = 0;
+            dialer.overloaded = false;
             dialer.shortenBackoff();
             dialer.allowVersion1 &= leader.peer.oldest() < 2; // any upgrade is over
         }
-        search.wake();
+        search.postponeTurns();
     }
 }

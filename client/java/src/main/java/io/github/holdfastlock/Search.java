@@ -8,18 +8,17 @@ import static io.github.holdfastlock.Clock.SECOND;
 import java.net.InetSocketAddress;
 import java.util.Collection;
 import java.util.Collections;
-import java.util.HashMap;
-import java.util.List;
-import java.util.Map;
 import java.util.Set;
 
 /**
- * Probes the standby sessions and dials the other addresses while the engine needs a leader (search, pacing). A lone
- * client tries all addresses at once. In a fleet, every pause grows with the spread, so that the nodes' load does not.
+ * Starts every probe and handshake (search, refill, pacing). An address that may lead to a needed leader is dialed
+ * after its backoff, and any other waits for its turn. In a fleet, every pause grows with the spread.
  */
 final class Search extends Task {
     /** For which an acquire or a watch is still expected to be answered promptly. */
     static final long RECENT_CALL = SECOND;
+    /** For a node that gave no session, and for the addresses of a host name. */
+    static final long RECHECK_AFTER = 30 * SECOND;
     /** For which the address of a silent node is left alone, because the node may just be slow. */
     private static final long SPARE_TIME = 400 * MILLI;
     /** For which followers may name a leader that has not announced itself. */
@@ -32,10 +31,9 @@ final class Search extends Task {
     private final Sessions sessions = engine.sessions;
     private final Collection<Dialer> dialers;
     private long listenUntil;
-    private long nextDial;
     /** The leader that the latest redirects have named. */
     private Dialer named;
-    private long namedSince;
+    private long namedSince = PAST;
     private long namedAt;
 
     Search(Engine engine, Collection<Dialer> dialers) {
@@ -52,7 +50,6 @@ final class Search extends Task {
         if (!running()) {
             dialers.forEach(Dialer::reset);
             listenUntil = Clock.now() + 3 * sessions.spread / 2 + Clock.around(sessions.spread);
-            nextDial = PAST;
             named = null;
             began = Clock.now();
         }
@@ -65,16 +62,16 @@ final class Search extends Task {
         boolean news = leader != named;
         named = leader;
         namedAt = Clock.now();
-        if (news && leader != null) {
+        if (news) {
             namedSince = namedAt;
-            nextDial = PAST;
         }
         wake();
         return news;
     }
 
-    void dialEnded() {
-        nextDial = PAST;
+    /** Follows every change of the sessions or the leader, because the rest of the fleet may need handshakes now. */
+    void postponeTurns() {
+        dialers.forEach(Dialer::drawTurn);
         wake();
     }
 
@@ -86,8 +83,9 @@ final class Search extends Task {
             boolean missed = sessions.latest != null && sessions.latest.term.before(announced);
             boolean listening = now < listenUntil && !missed && !sessions.standbys().isEmpty();
             sleepUntil(Math.min(listening ? listenUntil : Math.min(probe(now), dial(now)), now + 50 * MILLI));
-        } else if (running()) {
+        } else {
             began = NEVER;
+            sleepUntil(dial(now));
         }
     }
 
@@ -111,71 +109,70 @@ final class Search extends Task {
 
     /** Starts the next handshake if it is due, and returns when to look again. */
     private long dial(long now) {
+        // In a fleet, all but the named leader wait for the handshake in progress.
+        long busyUntil = dialers.stream().filter(Dialer::dialing)
+                .mapToLong(dialer -> dialer.dialedAt + 10 * sessions.spread).max().orElse(PAST);
         Dialer best = null;
         long earliest = NEVER;
-        for (Dialer dialer : namedHasPriority(now) ? List.of(named) : dialers) {
-            long due = dialer.dialing() ? NEVER : Math.max(due(dialer), sessions.returnAt);
-            if (due < earliest) {
+        for (Dialer dialer : dialers) {
+            long due = dialer.dialing() ? NEVER : Math.max(due(dialer), dialer == named ? PAST : busyUntil);
+            if (best == null || due < earliest || due == earliest && sessions.spread > 0 && dialer.turn < best.turn) {
                 best = dialer;
                 earliest = due;
             }
         }
-        if (Math.max(earliest, nextDial) <= now) {
-            Map<InetSocketAddress, Long> spared = spared(best);
-            spared.values().removeIf(until -> until <= now);
-            best.start(spared.keySet());
-            nextDial = now + 10 * sessions.spread; // or until this handshake ends
+        earliest = Math.max(earliest, sessions.returnAt);
+        if (earliest <= now) {
+            best.start(skipped(best, now));
         }
-        return Math.max(earliest, nextDial);
+        return earliest;
     }
 
     private long due(Dialer dialer) {
-        Map<InetSocketAddress, Long> spared = spared(dialer);
-        return Math.max(dialer.nextAt,
-                dialer.routes.stream().mapToLong(route -> spared.getOrDefault(route, PAST)).min().orElse(PAST));
-    }
-
-    /** In a fleet, a handshake with another follower would only take time from the leader. */
-    private boolean namedHasPriority(long now) {
-        if (named == null || sessions.spread == 0 || reachesNamed(Sessions.routes(sessions.standbys()))) {
-            return false;
+        long spared = dialer.routes.stream().mapToLong(route -> sparedUntil(dialer, route)).min().orElse(PAST);
+        if (running()) {
+            return Math.max(dialer.nextAt, Math.min(dialer.turn, spared));
         }
-        // The trust ends in time, because its address may be a broken route.
-        boolean trusted = named.reached && named.accepts && now - namedSince < 15 * sessions.spread;
-        return now - namedAt < 3 * probePause() && (named.dialedAt < namedSince || trusted);
+        boolean wanted = sessions.subscribed && dialer.configured && !engine.closing();
+        return wanted ? Math.max(dialer.turn, Math.min(spared, dialer.dialedAt + RECHECK_AFTER)) : NEVER;
     }
 
-    private boolean reachesNamed(Set<InetSocketAddress> routes) {
-        return !Collections.disjoint(routes, named.routes);
+    /** Returns the routes to leave out when the address is dialed now. */
+    private Set<InetSocketAddress> skipped(Dialer dialer, long now) {
+        Set<InetSocketAddress> routes = Sessions.routes(sessions.open);
+        routes.removeIf(route -> running() && Math.min(dialer.turn, sparedUntil(dialer, route)) <= now);
+        return routes;
     }
 
-    /** Returns until when an open session makes it pointless to dial each route. */
-    private Map<InetSocketAddress, Long> spared(Dialer dialer) {
-        var spared = new HashMap<InetSocketAddress, Long>();
-        if (dialer.configured && engine.config.endpoints().size() == 1 && dialer.routes.size() < 2) {
-            return spared; // it may be a load balancer, and the only way to another leader
-        }
-        for (Link link : sessions.open) {
-            if (link.suspect() && !link.retired) {
-                // In a fleet, a silent leader spares every address but that of a successor.
-                boolean all = sessions.spread > 0 && link.promoted && dialer != named;
-                long pause = sessions.spread > 0 ? sessions.withinSlack(SPARE_TIME + 4 * sessions.spread) : SPARE_TIME;
-                for (InetSocketAddress route : all ? dialer.routes : link.routes) {
-                    spared.put(route, link.overdueAt() + pause);
-                }
-            }
+    /** Returns until when a route promises nothing that the open sessions will not bring. */
+    private long sparedUntil(Dialer dialer, InetSocketAddress route) {
+        if (!running()) {
+            return Sessions.routes(sessions.open).contains(route) ? NEVER : PAST;
         }
         Set<InetSocketAddress> standingBy = Sessions.routes(sessions.standbys());
-        if (!lacksRoute(standingBy)) {
-            long until = Math.max(began, dialer.dialedAt) + Engine.TRANSPORT_TIMEOUT + Refill.pause(sessions.spread);
-            standingBy.forEach(route -> spared.put(route, until)); // by then it may lead to another node
+        // In a fleet, a client with a session waits for news on it, and then for the leader that is named.
+        boolean waits = sessions.spread > 0 && dialer != named && !Sessions.routes(sessions.open).isEmpty();
+        if (waits && named != null && named.overloaded) {
+            return NEVER;
         }
-        return spared;
+        if (dialer.configured && engine.config.endpoints().size() == 1 && dialer.routes.size() < 2) {
+            return PAST; // it may be a load balancer, and the only way to another leader
+        }
+        if (standingBy.contains(route) && !lacksRoute(standingBy)) {
+            return NEVER;
+        }
+        for (Link link : sessions.open) {
+            if (link.suspect() && !link.retired && link.routes.contains(route)) {
+                return link.overdueAt() + sessions.withinSlack(SPARE_TIME + 4 * sessions.spread);
+            }
+        }
+        // It does not wait for long, because that node may be cut off.
+        return waits ? Math.max(began, namedSince) + sessions.withinSlack(probePause()) : PAST;
     }
 
     /** Reports whether the named leader is out of reach. The endpoints may then be load balancers that lead to it. */
     private boolean lacksRoute(Set<InetSocketAddress> standingBy) {
         return named != null && namedAt - namedSince >= ANNOUNCE_TIMEOUT + 2 * sessions.spread
-                && (!named.reached || reachesNamed(standingBy));
+                && (!named.reached || !Collections.disjoint(standingBy, named.routes));
     }
 }

@@ -21,9 +21,10 @@ final class Sessions {
     Link latest;
     /** How long the nodes take to announce a leader. It is 0 unless they have hundreds of clients. */
     long spread;
-    /** No search dials before it. */
+    /** Nothing is dialed before it. */
     long returnAt = Clock.PAST;
-    long promotedAt = Clock.PAST;
+    /** Whether a node has accepted a subscription, so that standby sessions are possible. */
+    boolean subscribed;
 
     private final Engine engine;
     private long lostAt = Clock.PAST;
@@ -36,12 +37,6 @@ final class Sessions {
     /** Returns the session in use, even if its ping is overdue, or null. */
     Link leader() {
         return latest != null && latest.promoted && !latest.retired ? latest : null;
-    }
-
-    /** Whether a lease ends soon, and there is no leader. Handshakes with every node would delay its renewal. */
-    boolean renewalWillSearch() {
-        long soon = Clock.now() + 60 * Clock.SECOND;
-        return leader() == null && engine.holds.stream().anyMatch(hold -> hold.held() && hold.validUntil() < soon);
     }
 
     /** Returns the sessions on which an announcement can be expected. */
@@ -110,6 +105,7 @@ final class Sessions {
             }
             lostAt = now;
             lostNode = link.term.node();
+            engine.discovery.search.postponeTurns();
         }
     }
 
@@ -153,6 +149,8 @@ final class Sessions {
         open.add(link);
         spread = Math.max(spread, Math.min(link.spread, MAX_SPREAD));
         link.watcher = new Monitor(engine, link);
+        subscribed |= link.subscribed;
+        engine.discovery.search.postponeTurns();
     }
 
     private void updateRole(Link link) {
@@ -178,7 +176,6 @@ final class Sessions {
             old.retire();
         }
         latest = link;
-        promotedAt = Clock.now();
         engine.events.post(hooks -> hooks.connected(link.address.toString()));
         link.promoted = true;
         open.forEach(each -> each.watcher.wake());
