@@ -143,7 +143,7 @@ func (c *Client) delayed(begin, since time.Duration) bool {
 // after a session has ended, because a node that returns may add an address to a name. Requires c.mu.
 func (c *Client) refreshNames(now time.Duration) time.Duration {
 	pause := dnsRefreshInterval / 2
-	if now-c.pacing.lostAt < dnsRefreshInterval {
+	if c.subscribed && now-c.pacing.lostAt < dnsRefreshInterval {
 		pause = c.pacing.turnPause()
 	}
 	due := now >= c.refreshAt

@@ -52,7 +52,7 @@ type addr struct {
 
 	node       uint64        // the process that last answered here; see term
 	dialedAt   time.Duration // when discovery last dialed it
-	turn       time.Duration // when it is dialed although that is not urgent
+	turn       time.Duration // when it is dialed although that is not urgent; 0 means at once, even in a fleet
 	overloaded bool          // the latest handshake was a slow failure
 	declined   bool          // the latest handshake showed that it gives no standby session
 
@@ -161,15 +161,14 @@ func (c *Client) makeRoomForHint() bool {
 
 // startDiscovery starts a search, or wakes the one that is running. Requires c.mu.
 func (c *Client) startDiscovery() {
-	if c.search.running {
-		poke(c.wakeDiscovery)
+	if poke(c.wakeDiscovery); c.search.running {
 		return
 	}
 	now := c.now()
 	c.search, c.redirects = search{running: true, began: now, listenUntil: now + 3*c.pacing.spread/2 + jitter(c.pacing.spread)}, redirectRun{}
-	for _, a := range c.addrs {
+	for t, a := range c.addrs {
 		a.tried, a.seen, a.negotiation.leader = false, sighting{}, ""
-		if a.turn <= now { // it had no use for that turn
+		if a.turn <= now || c.sessionWith(t, anySession) != nil { // an open session gets time to bring news
 			c.drawTurn(a, now)
 		}
 		if isRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
@@ -179,7 +178,6 @@ func (c *Client) startDiscovery() {
 	for _, s := range c.sessions {
 		s.probeAt = min(s.probeAt, s.lastHeard+electionBackoff)
 	}
-	poke(c.wakeDiscovery)
 }
 
 // discover is the goroutine that starts every probe, handshake and lookup of discovery when it is due.
@@ -235,7 +233,7 @@ func (c *Client) tryAddr(address target, a *addr) {
 		c.recordAttempt(a, identity{})
 	}
 	now := c.now()
-	a.dialing, a.err = false, err
+	a.dialing, a.err, a.next = false, err, now
 	a.declined = isRejection(err) || g != nil && (!g.subscribed || c.cluster.hasID() && c.isNew(g.peer))
 	c.drawTurn(a, now)
 	if err != nil && c.needsLeader() {
@@ -255,7 +253,8 @@ func (c *Client) useConn(g *nodeConn) error {
 		c.keepSpare(g, c.now())
 		return g.moved
 	}
-	if c.awaitEndpoints(g.peer); !c.needsLeader() {
+	began := c.search.began // the next search forgets what the endpoints have presented
+	if c.awaitEndpoints(g.peer); !c.needsLeader() || c.search.began != began {
 		c.keepSpare(g, c.now())
 		return nil
 	}

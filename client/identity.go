@@ -234,6 +234,7 @@ func (c *Client) awaitEndpoints(peer identity) {
 	if c.isNew(peer) && c.cluster.hasID() {
 		timeout = maxBackoff + c.cfg.dialTimeout
 	}
+	c.hurryEndpoints()
 	expired := time.NewTimer(timeout)
 	defer expired.Stop()
 	for waiting := true; waiting && c.needsLeader() && c.hasUntriedEndpoint(); c.lock() {

@@ -62,9 +62,21 @@ func (c *Client) drawTurn(a *addr, now time.Duration) {
 // change, and its handshakes are more urgent. Requires c.mu.
 func (c *Client) postponeTurns(now time.Duration) {
 	for _, a := range c.addrs {
-		c.drawTurn(a, now)
+		if !a.declined {
+			c.drawTurn(a, now)
+		}
 	}
 	poke(c.wakeDiscovery)
+}
+
+// hurryEndpoints ends the pauses of the endpoints that have yet to present their identity. Requires c.mu.
+func (c *Client) hurryEndpoints() {
+	for _, a := range c.addrs {
+		if a.endpoint && !a.tried && !a.dialing {
+			a.next, a.turn = 0, 0
+			poke(c.wakeDiscovery)
+		}
+	}
 }
 
 // noteSessionLost delays the next dial if the client has lost its sessions with all nodes. Requires c.mu.
@@ -102,14 +114,14 @@ func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
 func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration) {
 	var busyUntil time.Duration
 	for _, a := range c.addrs {
-		if a.dialing {
+		if a.dialing && a.dialedAt >= c.search.began {
 			busyUntil = max(busyUntil, a.dialedAt+10*c.pacing.spread)
 		}
 	}
 	due = never
 	for t, a := range c.addrs {
 		at := c.dialAt(t, a, now)
-		if t != c.namedLeader() {
+		if t != c.namedLeader() && a.turn != 0 {
 			at = max(at, busyUntil)
 		}
 		if !a.dialing && at < due {
@@ -139,10 +151,10 @@ func (c *Client) sparedUntil(t target, a *addr, now time.Duration) time.Duration
 	// In a fleet, a client with a session waits for news on it, and then for the leader that is named.
 	waits := spread > 0 && t.name != c.redirects.leader && slices.ContainsFunc(c.sessions, func(s *session) bool { return !s.draining })
 	switch {
-	case waits && named != nil && named.overloaded:
-		return never
 	case !c.hasEndpointBesides(t): // it may be a load balancer, and the only way to another leader
 		return 0
+	case waits && named != nil && named.answered && named.overloaded:
+		return never
 	case c.sessionWith(t, (*session).standsBy) != nil && !c.lacksRouteToLeader():
 		return never
 	}

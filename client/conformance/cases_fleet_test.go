@@ -164,6 +164,24 @@ var fleetCases = []testCase{
 		f.old.Restart(term(2, 0xc))
 		c.next(f.old, "K")
 	}},
+	{"search:named-address-hangs", func(c *trial) {
+		balancer := c.node(subscribable, term(1, 0xa), spread(2000))
+		hanging := c.node(full, delayed(250*time.Millisecond))
+		c.open(command{}, balancer)
+		c.hold(balancer, "held", 6000, 7)
+		balancer.Announce(follows(hanging))
+		c.await("a second attempt at the named address", func() bool { return len(hanging.Sessions()) > 1 })
+		balancer.Reroute(term(2, 0xb), leader)
+		c.next(balancer, "K")
+	}},
+	{"mixed-endpoints:in-a-fleet", func(c *trial) {
+		f := c.waitingAtPair(spread(300))
+		f.old.Restart(otherID)
+		f.next.Restart(func(c *script.Config) { leader(c); term(2, 0xb)(c); c.ID = 0xcc })
+		c.await("a connection", func() bool { return f.count() > f.connections })
+		time.Sleep(2500 * time.Millisecond)
+		c.require(len(f.old.Requests("A"))+len(f.next.Requests("A")) == 1, "a cluster was accepted without asking the other endpoint")
+	}},
 	{"paused-client:handshake-goes-on", func(c *trial) {
 		ca, certificate := c.certificateFor("127.0.0.1")
 		n := c.node(certificate)

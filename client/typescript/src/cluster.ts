@@ -182,6 +182,7 @@ export class Cluster {
     } finally {
       cancel?.();
       target.dialing = false;
+      target.retryAt = Math.max(target.retryAt, now());
       // Turns that have passed meanwhile are drawn again too, so that the process can exit between attempts.
       this.#targets.filter((each) => each === target || (!search && each.turn <= now())).forEach((each) => this.#schedule.drawTurn(each));
       this.#poll();
@@ -251,6 +252,8 @@ export class Cluster {
     const endpoints = () => this.#targets.filter(({ host }) => host.endpoint);
     // Replacing a cluster ends all locks, so for that every endpoint gets a full attempt.
     const deadline = now() + (peer && this.identity ? MAX_BACKOFF_MS + this.config.connectTimeoutMs : AGREEMENT_MS);
+    endpoints().filter(({ outcome }) => !outcome).forEach((target) => Object.assign(target, { retryAt: 0, turn: -Infinity }));
+    this.#poll();
     while (search === this.#search && now() < deadline && endpoints().some(({ outcome }) => !outcome)) {
       await until(undefined, now() + 2);
     }

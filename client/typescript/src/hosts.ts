@@ -46,7 +46,7 @@ export class Target {
   declined = false;
   dialedAt = -Infinity;
   retryAt = 0;
-  /** When it is dialed although that is not urgent. */
+  /** When it is dialed although that is not urgent. -Infinity means at once, even in a fleet. */
   turn = 0;
   /** Of the latest handshake or probe in this search. */
   outcome?: { peer?: Identity; error?: unknown };

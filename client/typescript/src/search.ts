@@ -40,7 +40,7 @@ export class Schedule {
     const { spreadMs } = this.sessions;
     for (const target of this.targets()) {
       delete target.outcome;
-      if (target.turn <= now()) this.drawTurn(target); // it had no use for that turn
+      if (target.turn <= now() || covers(this.sessions.live, target)) this.drawTurn(target); // a session gets time to bring news
     }
     this.#named = undefined;
     this.search = { start: now(), stop: new AbortController(), listenUntil: now() + 1.5 * spreadMs + jitter(spreadMs) };
@@ -70,7 +70,7 @@ export class Schedule {
     const time = now();
     const targets = this.targets();
     // The rest of the fleet may be going through the same change, and its handshakes are more urgent.
-    if (changes !== this.#changes) targets.forEach((target) => this.drawTurn(target));
+    if (changes !== this.#changes) targets.filter(({ declined }) => !declined).forEach((target) => this.drawTurn(target));
     this.#changes = changes;
     if (search && time < search.listenUntil && standbys.length > 0) return search.listenUntil;
     let next = search ? time + MAX_BACKOFF_MS : Infinity;
@@ -83,7 +83,8 @@ export class Schedule {
     }
     for (const target of targets.sort((a, b) => a.retryAt - b.retryAt || (spreadMs && a.turn - b.turn))) {
       // In a fleet, all but the named leader wait for the handshake in progress.
-      const busy = spreadMs > 0 && target !== this.#named?.host.targets[0] ? targets.filter(({ dialing }) => dialing) : [];
+      const waits = spreadMs > 0 && target.turn > -Infinity && target !== this.#named?.host.targets[0];
+      const busy = waits ? targets.filter(({ dialing, dialedAt }) => dialing && dialedAt >= (search?.start ?? 0)) : [];
       const due = Math.max(this.#dialAt(target), returnAt, ...busy.map(({ dialedAt }) => dialedAt + 10 * spreadMs));
       if (!target.dialing && isDue(due)) dial(target);
     }
@@ -109,9 +110,9 @@ export class Schedule {
     const named = this.#named;
     // In a fleet, a client with a session waits for news on it, and then for the leader that is named.
     const waits = spreadMs > 0 && live.length > 0 && target.host !== named?.host;
-    if (waits && named?.host.targets[0]?.overloaded) return Infinity;
     // A sole endpoint may be a load balancer, and the only way to another leader.
     if (!this.targets().some((other) => other.host.endpoint && other !== target)) return 0;
+    if (waits && named?.host.targets[0]?.answered && named.host.targets[0].overloaded) return Infinity;
     if (covers(standbys, target) && !this.#lacksRoute()) return Infinity;
     const since = live.find(({ routes, suspect }) => suspect && routes.has(target.route))?.silentSince;
     if (since !== undefined) return since + this.sessions.withinSlack(SPARE_MS + 4 * spreadMs);

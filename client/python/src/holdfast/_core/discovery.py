@@ -46,7 +46,8 @@ class Discovery:
     def _postpone_turns(self) -> None:
         """The rest of the fleet may be going through the same change, and its handshakes are more urgent."""
         for address in self.addresses.values():
-            self._search.draw_turn(address)
+            if not address.declined:
+                self._search.draw_turn(address)
         self._wake()
 
     def _run(self) -> Steps[None]:
@@ -144,7 +145,7 @@ class Discovery:
                 address.overloaded, address.declined = slow and bool(handshake.link and handshake.link.routes), False
             self._failed(address, error, link)
         finally:
-            address.dialing = False
+            address.dialing, address.next_at = False, max(address.next_at, self.scheduler.now())
             self._search.draw_turn(address)
             if handshake.link and handshake.link.resolved:
                 address.routes = handshake.link.resolved
@@ -175,10 +176,10 @@ class Discovery:
 
     def _use(self, address: Address, link: Link) -> Steps[None]:
         """Make a session of a connection that has completed the handshake. Raise unless the node leads."""
-        searching = self._search.running
+        searching, began = self._search.running, self._search.began  # the next search forgets the endpoints' IDs
         if link.moved is None and searching:
             yield from self._await_endpoints(link.peer)
-        if link.moved is None and searching and self.sessions.needs_leader():
+        if link.moved is None and searching and self._search.began == began and self.sessions.needs_leader():
             try:
                 self._admit(link)
             except Error as error:
@@ -211,6 +212,10 @@ class Discovery:
         if self._is_new(peer) or self._is_downgrade(peer):
             now, replaces = self.scheduler.now, self._is_new(peer) and self.sessions.cluster.id
             until = now() + (MAX_BACKOFF + self.config.connect_timeout if replaces else AGREEMENT_TIMEOUT)
+            for a in self.addresses.values():
+                if a.endpoint and not a.tried:
+                    a.next_at = a.turn = -math.inf
+            self._wake()
             while now() < until and any(a.endpoint and not a.tried for a in self.addresses.values()):
                 yield now() + 0.002
 

@@ -32,7 +32,7 @@ class Address:
     overloaded: bool = False  # the latest handshake was a slow failure
     declined: bool = False  # the latest handshake showed that it gives no standby session
     dialed_at: float = -math.inf
-    turn: float = -math.inf  # when it is dialed although that is not urgent
+    turn: float = -math.inf  # when it is dialed although that is not urgent; -inf means at once, even in a fleet
     next_at: float = -math.inf
     tried_at: float = -math.inf
     failures: int = 0
@@ -68,7 +68,7 @@ class Search:
         self.listen_until = self.began + 1.5 * self.sessions.spread + jitter(self.sessions.spread)
         for address in self.addresses.values():
             address.tried, address.error, address.seen, address.named = False, None, Identity(), ""
-            if address.turn <= self.began:  # it had no use for that turn
+            if address.turn <= self.began or address.routes <= self._covered():  # a session gets time to bring news
                 self.draw_turn(address)
 
     def draw_turn(self, address: Address) -> None:
@@ -98,8 +98,9 @@ class Search:
     def next_address(self) -> tuple[float, Address | None]:
         """Return when to dial next, and what. In a fleet, all but the named leader wait for a handshake in progress."""
         addresses, spread = self.addresses.values(), self.sessions.spread
-        busy_until = max((a.dialed_at + 10 * spread for a in addresses if a.dialing), default=-math.inf)
-        due = {a: max(self._due(a), -math.inf if a is self._named else busy_until) for a in addresses if not a.dialing}
+        busy = [a.dialed_at + 10 * spread for a in addresses if a.dialing and a.dialed_at >= self.began]
+        due = {a: self._due(a) if a is self._named or a.turn == -math.inf else max([self._due(a), *busy])
+               for a in addresses if not a.dialing}
         best = min(due, key=lambda a: (due[a], a.turn if spread else 0), default=None)
         return max(due[best], self.sessions.return_at) if best else math.inf, best
 
@@ -115,10 +116,13 @@ class Search:
 
     def skipped(self, address: Address) -> set[str]:
         """Return the routes to leave out when the address is dialed now."""
-        if self.running and address.turn <= self.now():
+        routes = self._covered()
+        if self.running and address.turn <= self.now() and address.routes <= routes:
             return set()
-        routes = {route for link in self.sessions.open for route in link.routes}
         return {route for route in routes if self._spared_until(address, route) > self.now()}
+
+    def _covered(self) -> set[str]:
+        return {route for link in self.sessions.open if not link.retired for route in link.routes}
 
     def _spared_until(self, address: Address, route: str) -> float:
         """Return until when a route promises nothing that the open sessions will not bring."""
@@ -129,10 +133,10 @@ class Search:
         standing_by = {each for link in sessions.standbys() for each in link.routes}
         # In a fleet, a client with a session waits for news on it, and then for the leader that is named.
         waits = sessions.spread and address is not named and not all(link.retired for link in sessions.open)
-        if waits and named and named.overloaded:
-            return math.inf
         if len(address.routes) < 2 and not any(a.endpoint and a is not address for a in self.addresses.values()):
             return -math.inf  # it may be a load balancer, and the only way to another leader
+        if waits and named and named.answered and named.overloaded:
+            return math.inf
         if route in standing_by and not self._lacks_route(standing_by):
             return math.inf
         if silent := next((link for link in links if link.suspect()), None):

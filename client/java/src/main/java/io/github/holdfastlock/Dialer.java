@@ -32,10 +32,12 @@ final class Dialer extends Task {
     /** Whether the latest handshake was a slow failure (overload), and whether that was no timeout. */
     boolean overloaded;
     boolean shed;
+    /** Whether the latest handshake showed that it gives no standby session. */
+    boolean declined;
     long dialedAt = PAST;
     /** The end of the backoff. */
     long nextAt = PAST;
-    /** When it is dialed although that is not urgent. */
+    /** When it is dialed although that is not urgent. PAST means at once, even in a fleet. */
     long turn = PAST;
     // The outcome of the latest attempt in this search. Only an endpoint's identity counts as seen.
     boolean tried;
@@ -43,8 +45,6 @@ final class Dialer extends Task {
     Identity seen = Identity.NONE;
 
     private long triedAt = PAST;
-    /** Whether the latest handshake showed that it gives no standby session. */
-    private boolean declined;
     // The attempt in progress.
     private final Queue<Link.Request> unanswered = new ArrayDeque<>();
     private Set<InetSocketAddress> skip;
@@ -65,8 +65,8 @@ final class Dialer extends Task {
         tried = false;
         error = null;
         seen = Identity.NONE;
-        if (turn <= Clock.now()) { // it had no use for that turn
-            drawTurn();
+        if (turn <= Clock.now() || Sessions.routes(engine.sessions.open).containsAll(routes)) {
+            drawTurn(); // an open session gets time to bring news
         }
     }
 
@@ -226,12 +226,14 @@ final class Dialer extends Task {
 
     private void conclude() {
         Discovery discovery = engine.discovery;
-        if (link.moved == null && discovery.search.running() && engine.needsLeader()) {
+        // A later search has forgotten the IDs that the endpoints presented.
+        if (link.moved == null && discovery.search.began <= progressAt && engine.needsLeader()) {
             if (link.error != null) {
                 throw link.error;
             }
             long admitAt = discovery.admitAt(link.peer, progressAt);
             if (!timedOut(admitAt)) {
+                discovery.search.hurryEndpoints();
                 sleepUntil(admitAt);
                 return;
             }
@@ -262,6 +264,7 @@ final class Dialer extends Task {
 
     private void finish() {
         routes = link.resolved().isEmpty() ? routes : link.resolved();
+        nextAt = Math.max(nextAt, Clock.now());
         drawTurn();
         link = null;
         engine.discovery.search.wake();

@@ -71,7 +71,18 @@ final class Search extends Task {
 
     /** Follows every change of the sessions or the leader, because the rest of the fleet may need handshakes now. */
     void postponeTurns() {
-        dialers.forEach(Dialer::drawTurn);
+        dialers.stream().filter(dialer -> !dialer.declined).forEach(Dialer::drawTurn);
+        wake();
+    }
+
+    /** Ends the pauses of the endpoints that have yet to present their identity. */
+    void hurryEndpoints() {
+        for (Dialer dialer : dialers) {
+            if (dialer.configured && !dialer.tried) {
+                dialer.nextAt = PAST;
+                dialer.turn = PAST;
+            }
+        }
         wake();
     }
 
@@ -110,12 +121,13 @@ final class Search extends Task {
     /** Starts the next handshake if it is due, and returns when to look again. */
     private long dial(long now) {
         // In a fleet, all but the named leader wait for the handshake in progress.
-        long busyUntil = dialers.stream().filter(Dialer::dialing)
+        long busyUntil = dialers.stream().filter(dialer -> dialer.dialing() && (!running() || dialer.dialedAt >= began))
                 .mapToLong(dialer -> dialer.dialedAt + 10 * sessions.spread).max().orElse(PAST);
         Dialer best = null;
         long earliest = NEVER;
         for (Dialer dialer : dialers) {
-            long due = dialer.dialing() ? NEVER : Math.max(due(dialer), dialer == named ? PAST : busyUntil);
+            boolean urgent = dialer == named || dialer.turn == PAST;
+            long due = dialer.dialing() ? NEVER : Math.max(due(dialer), urgent ? PAST : busyUntil);
             if (best == null || due < earliest || due == earliest && sessions.spread > 0 && dialer.turn < best.turn) {
                 best = dialer;
                 earliest = due;
@@ -140,7 +152,8 @@ final class Search extends Task {
     /** Returns the routes to leave out when the address is dialed now. */
     private Set<InetSocketAddress> skipped(Dialer dialer, long now) {
         Set<InetSocketAddress> routes = Sessions.routes(sessions.open);
-        routes.removeIf(route -> running() && Math.min(dialer.turn, sparedUntil(dialer, route)) <= now);
+        boolean any = dialer.turn <= now && routes.containsAll(dialer.routes);
+        routes.removeIf(route -> running() && (any || sparedUntil(dialer, route) <= now));
         return routes;
     }
 
@@ -152,11 +165,11 @@ final class Search extends Task {
         Set<InetSocketAddress> standingBy = Sessions.routes(sessions.standbys());
         // In a fleet, a client with a session waits for news on it, and then for the leader that is named.
         boolean waits = sessions.spread > 0 && dialer != named && !Sessions.routes(sessions.open).isEmpty();
-        if (waits && named != null && named.overloaded) {
-            return NEVER;
-        }
         if (dialer.configured && engine.config.endpoints().size() == 1 && dialer.routes.size() < 2) {
             return PAST; // it may be a load balancer, and the only way to another leader
+        }
+        if (waits && named != null && named.reached && named.overloaded) {
+            return NEVER;
         }
         if (standingBy.contains(route) && !lacksRoute(standingBy)) {
             return NEVER;
