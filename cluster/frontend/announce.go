@@ -13,6 +13,9 @@ const (
 	unpacedSessions = 256
 	announceCost    = 200 * time.Microsecond
 	maxSpread       = 2 * time.Second
+	// maxCatchUp is how much of a delay a round makes up for. A node that is later than that is short of CPU, for example
+	// during a garbage collection, so its round takes longer instead.
+	maxCatchUp = 2 * redirectPoll
 	// searchTime is how long after a probe a client counts as looking for the leader. It exceeds the time between probes.
 	searchTime = time.Second + 2*maxSpread
 	// viewPoll is how often a follower checks for a new leader while no client is looking for one.
@@ -79,12 +82,10 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 	if v.outdates(a.view) && (len(a.round) == 0 || !v.sameLeader(a.view)) {
 		a.startRound(v, now)
 	}
-	for n := 0; len(a.round) > 0; n++ {
+	a.next = max(a.next, now-maxCatchUp)
+	for len(a.round) > 0 {
 		if a.urgent == 0 {
 			a.next = max(a.next, a.restAt)
-		}
-		if n == unpacedSessions { // the node is late, and catching up would be a burst
-			a.next = max(a.next, now+a.step)
 		}
 		if a.next > now {
 			return
@@ -135,6 +136,9 @@ func spreadOf(sessions int) time.Duration {
 
 func (q *sequencer) spread() time.Duration { return spreadOf(int(q.stats.sessions.Load())) }
 
+// pacing reports whether the sequencer is part of the way through telling its sessions of a leader change.
+func (q *sequencer) pacing() bool { return len(q.announcer.round)+len(q.redirects) > 0 }
+
 func (q *sequencer) currentView() view {
 	if q.leading {
 		return view{epoch: q.epoch, leads: true, spread: q.spread()}
@@ -145,6 +149,7 @@ func (q *sequencer) currentView() view {
 // announce sends the announcements that are due. A session without a free slot is busy, and learns from its replies.
 func (q *sequencer) announce() {
 	if len(q.announcer.told) == 0 {
+		q.announcer.round = nil
 		return
 	}
 	v := q.currentView()

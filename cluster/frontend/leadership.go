@@ -27,7 +27,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.leading, q.epoch = true, epoch
 	q.clock.start(base, q.timestamp)
 	q.ledAt, q.stamped, q.retryAt = q.mono, q.mono, 0
-	q.announcedAt = q.mono + leaderRound(q.spread())
+	q.announcedAt, q.announcing = q.mono+leaderRound(q.spread()), true
 	q.stats.leading.Store(true)
 	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
 }

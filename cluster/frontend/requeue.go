@@ -36,7 +36,14 @@ type foundOrphan struct {
 // spread grows as it does.
 func (q *sequencer) requeueing() bool { return q.mono < q.announcedAt+requeueWindow+10*q.spread() }
 
-func (q *sequencer) reconnecting() bool { return q.mono < q.announcedAt+reconnectTime }
+func (q *sequencer) reconnecting() bool { return q.announcing || q.mono < q.announcedAt+reconnectTime }
+
+// trackAnnouncement moves announcedAt if the first round of the term takes longer than planned.
+func (q *sequencer) trackAnnouncement() {
+	if q.announcing {
+		q.announcedAt, q.announcing = max(q.announcedAt, q.mono), len(q.announcer.round) > 0
+	}
+}
 
 // holdBack delays the grants of key to waiters from before the term.
 func (q *sequencer) holdBack(key string) {

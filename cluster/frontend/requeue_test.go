@@ -51,6 +51,26 @@ func TestLateFleetKeepsItsPlaces(t *testing.T) {
 	})
 }
 
+// A waiter cannot return before it has been told of the leader, however long a stall delays that.
+func TestStalledAnnouncementKeepsThePlaces(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		p := b.dial2()
+		p.send(acquire(1, "k", 0, 10))
+		token := p.next(wire.OpAcquired, 1).Token
+		for range unpacedSessions + 100 {
+			b.dial().send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner},
+				wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner})
+		}
+		b.takeOver()
+		p.send(requeued(2, 1, time.Second), release(3, "k", token))
+		p.next(wire.OpReleased, 3)
+		b.srv.do(func() { time.Sleep(time.Second) })
+		time.Sleep(reconnectTime / 2)
+		p.send(requeued(4, 1, 5*time.Second))
+		p.next(wire.OpGranted, 4)
+	})
+}
+
 func TestOnlyReturningWaitersAreHeldBack(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {
 		p := b.dial2()

@@ -31,6 +31,7 @@ type sequencer struct {
 	timestamp                 // time of the latest advanceClock
 	ledAt       time.Duration // monotonic time at which the term began
 	announcedAt time.Duration // monotonic time by which the term has been announced to every subscriber
+	announcing  bool          // that is in progress
 	stamped     time.Duration // monotonic time of the latest proposal
 	renewalsAt  time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	retryAt     time.Duration // monotonic; nothing is proposed before it
@@ -160,6 +161,7 @@ func (q *sequencer) flush() {
 	}
 	q.answerHeldProbes()
 	q.announce()
+	q.trackAnnouncement()
 	q.summarizeExpiries()
 	q.answerWatchers()
 	q.releaseReservations()

@@ -152,12 +152,14 @@ func (s *Server) Close() {
 
 // startGracePeriods has the sessions close over the spread. The node is still a voter, and must keep answering Raft.
 func (s *Server) startGracePeriods(ctx context.Context) {
+	const batch = 64
 	s.mu.Lock()
 	sessions := slices.Collect(maps.Keys(s.sessions))
 	s.mu.Unlock()
 	for i, sess := range sessions {
-		if i > 0 && i%unpacedSessions == 0 && ctx.Err() == nil {
-			time.Sleep(spreadOf(len(sessions)) * unpacedSessions / time.Duration(len(sessions)))
+		if i > 0 && i%batch == 0 && ctx.Err() == nil {
+			time.Sleep(spreadOf(len(sessions)) * batch / time.Duration(len(sessions)))
+			runtime.Gosched() // see Server.run
 		}
 		sess.startGrace()
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -193,7 +194,11 @@ func (s *Server) run() {
 			return
 		}
 		s.gather()
-		s.q.flush()
+		if s.q.flush(); s.q.pacing() {
+			// Timers and channels wake this goroutine ahead of those that wait for the CPU. It would add to them faster
+			// than they run, and Raft's goroutines wait in the same queue.
+			runtime.Gosched()
+		}
 		if wake, ok := s.q.nextWake(); ok {
 			timer.Reset(max(wake-s.mono(), 0))
 		} else {

@@ -237,7 +237,8 @@ func (s *session) readSome() error {
 		}
 		if s.socket != nil && millis(req.WaitedMS) > socketClockTick {
 			// A new leader may read a fleet's sockets late and in any order, which must not reorder the waiters.
-			req.WaitedMS += uint32(max(inputAge(s.socket)-socketClockTick, 0).Milliseconds())
+			age := inputAge(s.socket) - (s.srv.mono() - readAt.mono)
+			req.WaitedMS += uint32(max(age-socketClockTick, 0).Milliseconds())
 		}
 		s.in.add(&req, readAt)
 	}
