@@ -26,6 +26,9 @@ func (f *fleetRun) call(method string, arg int) (sum, seconds float64, err error
 	for _, n := range results {
 		sum += float64(n)
 	}
+	if err != nil {
+		err = fmt.Errorf("step %s failed after %v: %w", method, time.Since(began).Round(time.Second), err)
+	}
 	return sum, time.Since(began).Seconds(), err
 }
 

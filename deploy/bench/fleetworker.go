@@ -86,7 +86,7 @@ func startWorker(ctx context.Context, prefix []string) (_ *rpc.Client, stop func
 
 func (w *Worker) open(ctx context.Context) (fleetClient, error) {
 	if w.Etcd {
-		return w.openEtcd()
+		return w.openEtcd(ctx)
 	}
 	cl, err := client.Open(ctx, w.Endpoints, client.WithTLS(w.tls))
 	return fleetClient{func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
@@ -101,14 +101,21 @@ func (w *Worker) open(ctx context.Context) (fleetClient, error) {
 	}}, err
 }
 
-func (w *Worker) openEtcd() (fleetClient, error) {
+func (w *Worker) openEtcd(ctx context.Context) (fleetClient, error) {
 	cl, err := clientv3.New(clientv3.Config{Endpoints: w.Endpoints, TLS: w.tls, Logger: zap.NewNop()})
 	if err != nil {
 		return fleetClient{}, err
 	}
-	session, err := concurrency.NewSession(cl, concurrency.WithTTL(int(client.DefaultLease.Seconds())))
+	ttl := concurrency.WithTTL(int(client.DefaultLease.Seconds()))
+	session, err := concurrency.NewSession(cl, ttl)
+	for err != nil && pause(ctx, time.Second) == nil {
+		session, err = concurrency.NewSession(cl, ttl)
+	}
 	return fleetClient{func(ctx context.Context, key string) (<-chan struct{}, func(context.Context) error, error) {
 		unlock, err := etcdCaller{session}.Lock(ctx, key)
+		for err != nil && session.Ctx().Err() == nil && pause(ctx, time.Second) == nil { // as client.WithRetry does
+			unlock, err = etcdCaller{session}.Lock(ctx, key)
+		}
 		return session.Done(), unlock, err
 	}, func(ctx context.Context, key string) {
 		for range cl.Watch(ctx, key, clientv3.WithPrefix()) {
