@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	// batchBytes is the approximate size of one Write: large enough for hundreds of requests, and small
 	// enough that the waits encoded in it are not stale when they are sent.
 	batchBytes = 64 << 10
+	// frameOverhead exceeds the size of a request without its key and value.
+	frameOverhead = 64
 	// maxYield limits how long the writer keeps yielding to callers. When many goroutines are CPU-bound, a
 	// single yield already takes that long.
 	maxYield = 100 * time.Microsecond
@@ -210,11 +213,11 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		} else if k.owner == 0 {
 			k.owner = newOwner()
 		}
-		off := len(buf)
-		buf = k.append(buf, s.peer.version2(), now)
-		k.state, k.sentAt, k.sentTo = possiblySent, now, s.term
+		// These allocate first. A garbage collection can delay that, and the frame says how long the call has waited.
 		s.pending[k.owner] = k
-		s.inWrite = append(s.inWrite, frame{off, k.owner})
+		s.inWrite = append(s.inWrite, frame{len(buf), k.owner})
+		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), s.peer.version2(), now)
+		k.state, k.sentAt, k.sentTo = possiblySent, now, s.term
 		if k.op != wire.OpAcquire && k.at > now+k.attemptTimeout {
 			c.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
 		}
