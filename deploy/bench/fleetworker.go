@@ -192,8 +192,10 @@ func (w *Worker) Wait(int, *int) error {
 		_, w.blockers[i], err = blocker.lock(w.ctx, workerKey("queue", i))
 	}
 	for i := 0; i < w.Clients && err == nil; i++ {
+		key, running := workerKey("queue", i%len(latest)), make(chan struct{})
 		w.waiters.Go(func() {
-			_, unlock, err := w.clients[i].lock(w.ctx, workerKey("queue", i%len(latest)))
+			close(running)
+			_, unlock, err := w.clients[i].lock(w.ctx, key)
 			if err != nil || latest[i%len(latest)].Swap(int64(i)) > int64(i) {
 				w.outOfOrder.Add(1)
 			}
@@ -201,6 +203,7 @@ func (w *Worker) Wait(int, *int) error {
 				_ = unlock(w.ctx)
 			}
 		})
+		<-running // a busy process starts its goroutines in any order
 		err = pause(w.ctx, queueSpacing/time.Duration(len(latest)))
 	}
 	return err
