@@ -55,7 +55,7 @@ func (p *pacing) probePause() time.Duration { return maxBackoff + 2*p.spread }
 
 // turnPause returns the mean time between the turns of an address. It grows with the fleet, so that a restarted node gets
 // a few hundred handshakes a second.
-func (p *pacing) turnPause() time.Duration { return 2*time.Second + 8*p.spread }
+func (p *pacing) turnPause() time.Duration { return 2*time.Second + 10*p.spread }
 
 // jitter returns a random duration between half of d and one and a half times d.
 func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }

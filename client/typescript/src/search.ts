@@ -54,7 +54,7 @@ export class Schedule {
   }
 
   drawTurn(target: Target): void {
-    target.turn = now() + jitter(target.declined ? RECHECK_MS : 2000 + 8 * this.sessions.spreadMs);
+    target.turn = now() + jitter(target.declined ? RECHECK_MS : 2000 + 10 * this.sessions.spreadMs);
   }
 
   /** Records the leader that a follower names, and returns whether it is a new one. */

@@ -29,7 +29,7 @@ func (c *Client) standby(addr string) *session {
 func (c *Client) refill() {
 	for !c.has("no-refill") {
 		if time.Sleep(2 * time.Second); !c.has("eager-refill") {
-			time.Sleep(8 * c.spread())
+			time.Sleep(10 * c.spread())
 		}
 		c.dialing.Lock()
 		for _, addr := range c.config.Endpoints {

@@ -72,7 +72,7 @@ class Search:
                 self.draw_turn(address)
 
     def draw_turn(self, address: Address) -> None:
-        address.turn = self.now() + jitter(RECHECK_AFTER if address.declined else 2 + 8 * self.sessions.spread)
+        address.turn = self.now() + jitter(RECHECK_AFTER if address.declined else 2 + 10 * self.sessions.spread)
 
     def note_leader(self, address: Address | None) -> bool:
         """Record the leader that a follower names, and report whether it is a new one."""

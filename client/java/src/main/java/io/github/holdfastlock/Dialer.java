@@ -71,7 +71,7 @@ final class Dialer extends Task {
     }
 
     void drawTurn() {
-        turn = Clock.now() + Clock.around(declined ? Search.RECHECK_AFTER : 2 * SECOND + 8 * engine.sessions.spread);
+        turn = Clock.now() + Clock.around(declined ? Search.RECHECK_AFTER : 2 * SECOND + 10 * engine.sessions.spread);
     }
 
     void referred(Identity by, boolean upgrading) {
