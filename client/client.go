@@ -125,7 +125,8 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
 		addrs: make(map[target]*addr), locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
-		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1, refreshAt: never,
+		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1,
+		refreshAt: never, pacing: pacing{returnAt: -returnTime},
 	}
 	for _, name := range names {
 		c.addrs[target{name: name}] = &addr{endpoint: true}

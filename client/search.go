@@ -19,6 +19,9 @@ const (
 	// announceTimeout is how long followers may name a leader that has not announced itself. After that, their
 	// addresses may be load balancers that also lead to it. Followers name a dead leader for less time.
 	announceTimeout = time.Second
+	// returnTime is how long a fleet that has lost all sessions takes no turns. Its leases last about that long, and need
+	// the handshakes first.
+	returnTime = 10 * time.Second
 	// declinedPause is the mean time between the turns of an address that has answered, but gave no session.
 	declinedPause = 30 * time.Second
 
@@ -55,7 +58,7 @@ func (c *Client) drawTurn(a *addr, now time.Duration) {
 	if a.declined {
 		pause = declinedPause
 	}
-	a.turn = now + jitter(pause)
+	a.turn = max(now, c.pacing.returnAt+returnTime) + jitter(pause)
 }
 
 // postponeTurns follows every change of the sessions or the leader. The rest of the fleet may be going through the same
@@ -81,7 +84,7 @@ func (c *Client) hurryEndpoints() {
 
 // noteSessionLost delays the next dial if the client has lost its sessions with all nodes. Requires c.mu.
 func (c *Client) noteSessionLost(s *session, now time.Duration) {
-	c.postponeTurns(now)
+	defer c.postponeTurns(now)
 	if c.pacing.noteLoss(s.term.node, now) && len(c.sessions) == 0 {
 		c.pacing.delayReturn(2*c.withinSlack(4*c.pacing.spread, now), now)
 		for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
@@ -114,7 +117,7 @@ func (c *Client) probeStandbys(now time.Duration) (next time.Duration) {
 func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration) {
 	var busyUntil time.Duration
 	for _, a := range c.addrs {
-		if a.dialing && a.dialedAt >= c.search.began {
+		if a.dialing {
 			busyUntil = max(busyUntil, a.dialedAt+10*c.pacing.spread)
 		}
 	}

@@ -147,15 +147,15 @@ var fleetCases = []testCase{
 		time.Sleep(3 * time.Second)
 		c.require(f.count() == f.connections, "the client returned to a restarted node too soon for its fleet")
 	}},
-	{"refill:one-handshake-at-a-time", func(c *trial) {
-		f := c.waitingAtPair(spread(250))
+	{"refill:yields-to-a-returning-fleet", func(c *trial) {
+		f := c.waitingAtPair(spread(200))
 		f.first.Grant(7)
 		f.call.granted(7)
 		f.old.Restart(silent)
 		f.next.Restart(silent)
-		c.await("a connection from a holder without a leader", func() bool { return f.count() > f.connections })
-		time.Sleep(time.Second)
-		c.require(f.count() == f.connections+1, "%d handshakes at once", f.count()-f.connections)
+		time.Sleep(7 * time.Second)
+		c.require(f.count() == f.connections, "%d connections that no call needs", f.count()-f.connections)
+		c.await("a connection", func() bool { return f.count() > f.connections })
 	}},
 	{"search:follower-is-cut-off", func(c *trial) {
 		f := c.waitingAtPair(spread(1000))

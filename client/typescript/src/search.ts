@@ -15,6 +15,8 @@ export const RECENT_CALL_MS = 1000;
 const SPARE_MS = 400;
 /** How long followers may name a leader that has not announced itself. */
 const ANNOUNCE_MS = 1000;
+/** How long a fleet that has lost all sessions takes no turns, because its leases come first. */
+const RETURN_MS = 10_000;
 /** For a node that gave no session, and for the addresses of a host name. */
 const RECHECK_MS = 30_000;
 
@@ -54,7 +56,8 @@ export class Schedule {
   }
 
   drawTurn(target: Target): void {
-    target.turn = now() + jitter(target.declined ? RECHECK_MS : 2000 + 10 * this.sessions.spreadMs);
+    const start = Math.max(now(), this.sessions.returnAt + RETURN_MS);
+    target.turn = start + jitter(target.declined ? RECHECK_MS : 2000 + 10 * this.sessions.spreadMs);
   }
 
   /** Records the leader that a follower names, and returns whether it is a new one. */
@@ -84,7 +87,7 @@ export class Schedule {
     for (const target of targets.sort((a, b) => a.retryAt - b.retryAt || (spreadMs && a.turn - b.turn))) {
       // In a fleet, all but the named leader wait for the handshake in progress.
       const waits = spreadMs > 0 && target.turn > -Infinity && target !== this.#named?.host.targets[0];
-      const busy = waits ? targets.filter(({ dialing, dialedAt }) => dialing && dialedAt >= (search?.start ?? 0)) : [];
+      const busy = waits ? targets.filter(({ dialing }) => dialing) : [];
       const due = Math.max(this.#dialAt(target), returnAt, ...busy.map(({ dialedAt }) => dialedAt + 10 * spreadMs));
       if (!target.dialing && isDue(due)) dial(target);
     }

@@ -27,7 +27,7 @@ export class Sessions implements Supervisor {
   /** Counts the changes of the sessions and of the leader. */
   changes = 0;
   /** Nothing is dialed before it. */
-  returnAt = 0;
+  returnAt = -Infinity;
   #open: Session[] = [];
   #lostAt = -Infinity;
   #lostNode = 0n;

@@ -15,6 +15,7 @@ from .sessions import Sessions
 MIN_BACKOFF, MAX_BACKOFF = 0.02, 0.4
 SPARE_TIME = 0.4  # for which the address of a silent node is left alone, because the node may just be slow
 ANNOUNCE_TIMEOUT = 1.0  # for which followers may name a leader that has not announced itself
+RETURN_TIME = 10.0  # for which a fleet that has lost all sessions takes no turns, because its leases come first
 RECHECK_AFTER = 30.0  # a node that gave no session, and the addresses of a host name
 
 
@@ -72,7 +73,8 @@ class Search:
                 self.draw_turn(address)
 
     def draw_turn(self, address: Address) -> None:
-        address.turn = self.now() + jitter(RECHECK_AFTER if address.declined else 2 + 10 * self.sessions.spread)
+        start = max(self.now(), self.sessions.return_at + RETURN_TIME)
+        address.turn = start + jitter(RECHECK_AFTER if address.declined else 2 + 10 * self.sessions.spread)
 
     def note_leader(self, address: Address | None) -> bool:
         """Record the leader that a follower names, and report whether it is a new one."""
@@ -98,7 +100,7 @@ class Search:
     def next_address(self) -> tuple[float, Address | None]:
         """Return when to dial next, and what. In a fleet, all but the named leader wait for a handshake in progress."""
         addresses, spread = self.addresses.values(), self.sessions.spread
-        busy = [a.dialed_at + 10 * spread for a in addresses if a.dialing and a.dialed_at >= self.began]
+        busy = [a.dialed_at + 10 * spread for a in addresses if a.dialing]
         due = {a: self._due(a) if a is self._named or a.turn == -math.inf else max([self._due(a), *busy])
                for a in addresses if not a.dialing}
         best = min(due, key=lambda a: (due[a], a.turn if spread else 0), default=None)

@@ -17,6 +17,8 @@ final class Dialer extends Task {
     static final long MIN_BACKOFF = 20 * MILLI;
     /** A handshake that fails this late, on an open connection, suggests that the node is overloaded. */
     private static final long SLOW_FAILURE = 200 * MILLI;
+    /** For which a fleet that has lost all sessions takes no turns, because its leases come first. */
+    private static final long RETURN_TIME = 10 * SECOND;
 
     final Endpoint address;
     /** Whether it is an endpoint, as opposed to the target of a redirect. */
@@ -71,7 +73,8 @@ final class Dialer extends Task {
     }
 
     void drawTurn() {
-        turn = Clock.now() + Clock.around(declined ? Search.RECHECK_AFTER : 2 * SECOND + 10 * engine.sessions.spread);
+        long start = Math.max(Clock.now(), engine.sessions.returnAt + RETURN_TIME);
+        turn = start + Clock.around(declined ? Search.RECHECK_AFTER : 2 * SECOND + 10 * engine.sessions.spread);
     }
 
     void referred(Identity by, boolean upgrading) {

@@ -121,7 +121,7 @@ final class Search extends Task {
     /** Starts the next handshake if it is due, and returns when to look again. */
     private long dial(long now) {
         // In a fleet, all but the named leader wait for the handshake in progress.
-        long busyUntil = dialers.stream().filter(dialer -> dialer.dialing() && (!running() || dialer.dialedAt >= began))
+        long busyUntil = dialers.stream().filter(Dialer::dialing)
                 .mapToLong(dialer -> dialer.dialedAt + 10 * sessions.spread).max().orElse(PAST);
         Dialer best = null;
         long earliest = NEVER;
