@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -55,19 +56,25 @@ type greeting struct {
 func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error) {
 	c, t := h.c, h.target
 	timeout := c.cfg.dialTimeout + h.spread
-	dialCtx, cancelDial := context.WithTimeout(ctx, timeout)
-	defer cancelDial()
-	raw, err := c.connect(dialCtx, h.address)
-	if err != nil {
-		return nil, dialError{err}
-	}
-	_ = raw.SetDeadline(time.Time{}) // a custom dialer may have left one
-	raw = c.withAsyncClose(raw)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	limit := stepTimer{expire: func() { cancel(context.DeadlineExceeded) }}
 	limit.start(timeout)
 	defer limit.stop()
+	dialCtx := ctx
+	if c.cfg.dial != nil { // a custom dialer enforces the limit itself
+		limit.stop()
+		var cancelDial context.CancelFunc
+		dialCtx, cancelDial = context.WithTimeout(ctx, timeout)
+		defer cancelDial()
+	}
+	raw, err := c.connect(dialCtx, h.address)
+	if err != nil {
+		return nil, dialError{err}
+	}
+	limit.start(timeout)
+	_ = raw.SetDeadline(time.Time{}) // a custom dialer may have left one
+	raw = c.withAsyncClose(raw)
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
@@ -135,7 +142,11 @@ func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) 
 	if c.cfg.dial != nil {
 		return c.cfg.dial(ctx, "tcp", address)
 	}
-	return c.cfg.dialer.Connect(ctx, "tcp", address)
+	conn, err := c.cfg.dialer.Connect(ctx, "tcp", address)
+	if err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+		err = fmt.Errorf("dial tcp %s: %w", address, os.ErrDeadlineExceeded)
+	}
+	return conn, err
 }
 
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +28,33 @@ func TestStepTimerAllowsOnceForALateProcess(t *testing.T) {
 			s.stop()
 			if s.fire(); len(expired) > 0 {
 				t.Error("the timer of a finished step ended the handshake")
+			}
+		})
+	}
+}
+
+// A context's deadline makes no allowance for a late process, so only a custom dialer gets one.
+func TestStepTimerLimitsConnecting(t *testing.T) {
+	for _, custom := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			hang := func(ctx context.Context, _, _ string) (net.Conn, error) {
+				if _, has := ctx.Deadline(); has != custom {
+					t.Errorf("custom dialer: %v, deadline: %v", custom, has)
+				}
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			c, err := newClient([]string{"127.0.0.1:1"}, []Option{withClock(testClock())})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if c.cfg.dialer.Connect = hang; custom {
+				c.cfg.dial = hang
+			}
+			began := time.Now()
+			if _, err = c.handshake(t.Context(), target{name: "127.0.0.1:1"}); !isTimeout(err) || time.Since(began) != defaultDialTimeout {
+				t.Errorf("got %v after %v", err, time.Since(began))
 			}
 		})
 	}
