@@ -121,17 +121,17 @@ func (c *Client) nextTarget(now time.Duration) (best target, due time.Duration) 
 			busyUntil = max(busyUntil, a.dialedAt+10*c.pacing.spread)
 		}
 	}
-	due = never
+	due, turn := never, never
 	for t, a := range c.addrs {
-		at := c.dialAt(t, a, now)
+		at := max(c.dialAt(t, a, now), c.pacing.returnAt)
 		if t != c.namedLeader() && a.turn != 0 {
 			at = max(at, busyUntil)
 		}
-		if !a.dialing && at < due {
-			best, due = t, at
+		if !a.dialing && (at < due || at == due && a.turn < turn) { // the turns divide a returning fleet among the nodes
+			best, due, turn = t, at, a.turn
 		}
 	}
-	return best, max(due, c.pacing.returnAt)
+	return best, due
 }
 
 // namedLeader returns the address that the followers name. Requires c.mu.

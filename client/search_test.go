@@ -116,3 +116,21 @@ func TestFleetLeavesABrokenRoute(t *testing.T) {
 		}
 	})
 }
+
+// All clients lose their sessions in the same order, which must not send them all to one node.
+func TestReturningFleetIsDividedAmongTheNodes(t *testing.T) {
+	const size, now = 3000, time.Minute
+	first := map[string]int{}
+	for range size {
+		c := &Client{addrs: map[target]*addr{}, search: search{running: true}, pacing: pacing{spread: time.Second, returnAt: now}}
+		for i, name := range []string{"a:1", "b:1", "c:1"} {
+			c.addrs[target{name: name}] = &addr{endpoint: true, next: time.Duration(i) * time.Second}
+		}
+		c.postponeTurns(now)
+		best, _ := c.nextTarget(now)
+		first[best.name]++
+	}
+	if min(first["a:1"], first["b:1"], first["c:1"]) < size/4 {
+		t.Errorf("first handshakes: %v", first)
+	}
+}

@@ -84,7 +84,9 @@ export class Schedule {
     for (const session of standbys) {
       if (search && isDue(session.probedAt < search.start ? session.heardAt + MIN_BACKOFF_MS : session.probedAt + this.#probePause)) session.ping();
     }
-    for (const target of targets.sort((a, b) => a.retryAt - b.retryAt || (spreadMs && a.turn - b.turn))) {
+    // The turns divide a returning fleet among the nodes.
+    targets.sort((a, b) => Math.max(a.retryAt, returnAt) - Math.max(b.retryAt, returnAt) || (spreadMs && a.turn - b.turn));
+    for (const target of targets) {
       // In a fleet, all but the named leader wait for the handshake in progress.
       const waits = spreadMs > 0 && target.turn > -Infinity && target !== this.#named?.host.targets[0];
       const busy = waits ? targets.filter(({ dialing }) => dialing) : [];

@@ -104,12 +104,12 @@ class Search:
         due = {a: self._due(a) if a is self._named or a.turn == -math.inf else max([self._due(a), *busy])
                for a in addresses if not a.dialing}
         best = min(due, key=lambda a: (due[a], a.turn if spread else 0), default=None)
-        return max(due[best], self.sessions.return_at) if best else math.inf, best
+        return due[best] if best else math.inf, best
 
     def _due(self, address: Address) -> float:
         spared = min(self._spared_until(address, route) for route in address.routes or {""})
         if self.running:
-            return max(address.next_at, min(address.turn, spared))
+            return max(address.next_at, self.sessions.return_at, min(address.turn, spared))
         if not (self.sessions.subscribed and address.endpoint):
             return math.inf
         if address.name not in address.routes:

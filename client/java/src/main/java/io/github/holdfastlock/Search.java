@@ -133,7 +133,6 @@ final class Search extends Task {
                 earliest = due;
             }
         }
-        earliest = Math.max(earliest, sessions.returnAt);
         if (earliest <= now) {
             best.start(skipped(best, now));
         }
@@ -143,7 +142,7 @@ final class Search extends Task {
     private long due(Dialer dialer) {
         long spared = dialer.routes.stream().mapToLong(route -> sparedUntil(dialer, route)).min().orElse(PAST);
         if (running()) {
-            return Math.max(dialer.nextAt, Math.min(dialer.turn, spared));
+            return Math.max(Math.max(dialer.nextAt, sessions.returnAt), Math.min(dialer.turn, spared));
         }
         boolean wanted = sessions.subscribed && dialer.configured && !engine.closing();
         return wanted ? Math.max(dialer.turn, Math.min(spared, dialer.dialedAt + RECHECK_AFTER)) : NEVER;
