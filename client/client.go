@@ -65,10 +65,11 @@ type Client struct {
 	subscribed    bool             // a node has accepted a subscription, so standby sessions are possible
 	growing       bool             // an additional session is being opened
 	growAt        time.Duration    // earliest time to open another one
-	locks         map[uint64]*Lock // held locks by token
+	locks         map[uint64]*Lock // by token: the locks that are held or lingering
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
 	awaited       map[*Lock]bool   // lost by Close, and to be released when their functions return
 	orphans       map[*orphan]bool // those being searched for
+	releasing     int              // unfinished background releases
 	closed        bool             // Close has begun: only releases continue
 	terminated    bool             // Close has stopped waiting for releases too
 	deferred      []func()         // calls into external code, run by unlock

@@ -109,7 +109,6 @@ func (c *Client) releaseAwaited(ctx context.Context, l *Lock, holdUntil time.Dur
 
 // endLocks marks the held locks as lost, and releases them if WithReleaseOnClose asks for that. Requires c.mu.
 func (c *Client) endLocks() {
-	now := c.now()
 	locks := slices.Collect(maps.Values(c.locks))
 	c.awaited = make(map[*Lock]bool)
 	for _, l := range locks {
@@ -123,7 +122,7 @@ func (c *Client) endLocks() {
 		c.afterContextsDone(func() {
 			for _, l := range locks {
 				if !l.runsFunc {
-					c.releaseInBackground(l.grantRef(), l.holdUntil, now+closeTimeout)
+					c.releaseInBackground(l.grantRef(), l.holdUntil)
 				}
 			}
 		})

@@ -13,12 +13,13 @@ import (
 //
 // That context is cancelled when ctx is done, or when the lock is about to expire because it could not be
 // renewed. The cancellation comes a fifth of the lease (at most 2 s) before the lock is lost, to give f
-// time to stop.
+// time to stop. If f runs on, the client still tries to renew the grant, so that no other holder starts beside f
+// after an outage of the cluster. The lock stays lost for the caller.
 //
 // If the acquire fails, Do returns the error of [Client.Acquire] without calling f. Otherwise it returns
 // f's error, joined with one that matches [ErrNotHeld] if the lock was lost before f returned. If the lock
-// is lost before f can start, f is not called. A release that cannot reach a leader is only logged, because
-// f did its work under the lock and lease expiry frees the key. If the cluster refuses the delay that
+// is lost before f can start, f is not called. A release that cannot reach a leader is logged and retried in
+// the background, because f did its work under the lock. If the cluster refuses the delay that
 // [WithAtLeast] needs, that error is joined too.
 func (c *Client) Do(ctx context.Context, key string, f func(ctx context.Context) error, opts ...AcquireOption) error {
 	l, err := c.Acquire(ctx, key, append(opts[:len(opts):len(opts)], WithRetry())...)
@@ -130,7 +131,7 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 	case l.delayRefused(released):
 		err = errors.Join(err, released)
 	case released != nil:
-		l.c.logUnlocked(slog.LevelWarn, "failed to release lock, it will expire with its lease", "key", l.key, "token", l.token, "err", released)
+		l.c.logUnlocked(slog.LevelWarn, "release not confirmed, the key stays taken until a retry succeeds or its lease expires", "key", l.key, "token", l.token, "err", released)
 	}
 	return ended, err
 }

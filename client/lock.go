@@ -182,6 +182,24 @@ func (l *Lock) lose(why error) {
 	l.c.logLocked(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
 }
 
+// lingers reports whether the lock is lost for its caller but still renewed. Its grant outlives an outage of the
+// cluster, and its function may not have stopped, so renewals keep other holders out until that function returns.
+// Other locks never linger, because a program may drop a lost handle without releasing it. Requires c.mu.
+func (l *Lock) lingers() bool {
+	return l.state == lost && l.runsFunc && l.renews && !l.endedOnServer && !l.c.closed
+}
+
+// renewable reports whether a renewal may be sent. Requires c.mu.
+func (l *Lock) renewable() bool { return l.state == held || l.lingers() }
+
+// forget removes a lock that is no longer renewable from the client. Requires c.mu.
+func (l *Lock) forget() {
+	if l.c.locks[l.token] == l { // another cluster may have issued the same token since
+		delete(l.c.locks, l.token)
+	}
+	l.c.unschedule(&l.timer)
+}
+
 // finish moves a held lock to its final state. Later calls do nothing. Requires c.mu.
 func (l *Lock) finish(how lockState) {
 	if l.state != held {
@@ -197,8 +215,9 @@ func (l *Lock) finish(how lockState) {
 		why := l.endReason()
 		c.queueEvent(func() { f(l, why) })
 	}
-	delete(c.locks, l.token)
-	c.unschedule(&l.timer)
+	if !l.lingers() {
+		l.forget()
+	}
 	if cancel := l.cancel; cancel != nil {
 		c.afterUnlock(func() { cancel(cause) })
 	}
@@ -247,7 +266,8 @@ func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.en
 
 // Release cancels the lock's [Lock.Context] and releases the lock. It waits up to 5 s, following leader
 // changes. If that time passes or ctx is done first, Release returns and the client keeps trying in the
-// background until the lease expires.
+// background until a leader answers or the client is closed. So it does for a lost lock, whose grant may have
+// outlived an outage.
 //
 // Release returns:
 //   - nil if this call ended the grant;
@@ -255,8 +275,7 @@ func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.en
 //   - [ErrUnavailable] if nothing could be sent;
 //   - [ErrIndeterminate] if the lock may have been released.
 //
-// In every case the caller no longer holds the lock, and the key is free by the end of its lease at the
-// latest.
+// In every case the caller no longer holds the lock.
 //
 // If the reply to a release is lost, the retry finds nothing to release. Within the lease this counts as
 // success, because only this call, an operator or another user of the token can have ended the grant. After
@@ -304,14 +323,14 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	return err
 }
 
-// onReleaseDone reconsiders a release of a Lock that failed while the lease was still valid. Requires c.mu.
+// onReleaseDone reconsiders a release of a Lock that failed. Requires c.mu.
 func (k *call) onReleaseDone() {
 	switch c, l := k.c, k.lock; {
-	case k.kind == nil || c.now() >= l.validUntil:
-	case errors.Is(k.kind, ErrNotHeld) && k.retried:
+	case k.kind == nil:
+	case errors.Is(k.kind, ErrNotHeld) && k.retried && c.now() < l.validUntil:
 		k.kind, k.cause = nil, nil // an earlier attempt has ended the grant
-	case (errors.Is(k.kind, ErrUnavailable) || errors.Is(k.kind, ErrIndeterminate)) && !c.closed:
-		c.releaseInBackground(l.grantRef(), k.holdUntil, l.validUntil) // another client may be waiting for the key
+	case k.unanswered() && !c.closed:
+		c.releaseInBackground(l.grantRef(), k.holdUntil) // another client may be waiting for the key
 	}
 }
 
@@ -322,9 +341,10 @@ func (l *Lock) beginRelease(k *call) {
 	defer c.unlock()
 	if l.checkExpiry(k.start); l.state != held {
 		if l.state == lost && !l.endedOnServer && !c.closed {
-			// The cluster may keep the grant a little longer, so free the key now.
+			// The cluster may still have the grant.
 			l.endedOnServer = true
-			c.releaseInBackground(l.grantRef(), k.holdUntil, k.deadline)
+			l.forget()
+			c.releaseInBackground(l.grantRef(), k.holdUntil)
 		}
 		k.reject(ErrNotHeld, l.endReason())
 		return

@@ -131,7 +131,7 @@ func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) 
 			if errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated) || s.locks[i].delayRefused(released) {
 				err = errors.Join(err, released)
 			} else if l := s.locks[i]; released != nil {
-				l.c.logUnlocked(slog.LevelWarn, "failed to release lock, it will expire with its lease", "key", l.Key(), "token", l.Token(), "err", released)
+				l.c.logUnlocked(slog.LevelWarn, "release not confirmed, the key stays taken until a retry succeeds or its lease expires", "key", l.Key(), "token", l.Token(), "err", released)
 			}
 		}
 	}()

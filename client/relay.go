@@ -81,7 +81,12 @@ func (r *relayed) extend(req *wire.Request) {
 // releaseUndelivered releases a grant that its caller never had. A gateway's caller may have adopted it through another
 // gateway, so that is left to the leader to judge. Requires c.mu.
 func (c *Client) releaseUndelivered(g grantRef, adoptable bool, until time.Duration) {
-	if k := c.releaseInBackground(g, 0, until); adoptable {
-		k.relay = &relayed{Request: relay.Request{Op: wire.OpAbandon}}
+	if !adoptable {
+		c.releaseInBackground(g, 0)
+		return
 	}
+	now := c.now()
+	k := new(call).asRelease(g, 0, now, max(until, now+transportTimeout))
+	k.relay = &relayed{Request: relay.Request{Op: wire.OpAbandon}}
+	c.submit(k)
 }

@@ -12,6 +12,12 @@ import (
 
 // arm sets the lock's timer to its next event. Requires c.mu.
 func (l *Lock) arm() {
+	if l.state != held {
+		if l.lingers() && l.wantsRenewal() {
+			l.c.schedule(&l.timer, l.nextRenewal)
+		}
+		return
+	}
 	at := l.validUntil
 	if l.wantsRenewal() {
 		at = min(at, l.nextRenewal)
@@ -30,7 +36,8 @@ func (l *Lock) wantsRenewal() bool { return (l.renews || l.minimumDue) && l.rene
 
 // onTimer expires the lock, warns that it is about to expire, starts a renewal or reports an overdue one.
 func (l *Lock) onTimer(now time.Duration) {
-	if l.checkExpiry(now); l.state != held {
+	l.checkExpiry(now)
+	if !l.renewable() {
 		return
 	}
 	if l.onNearExpiry != nil && now >= l.validUntil-warningLead(l.Lease()) {
@@ -43,16 +50,18 @@ func (l *Lock) onTimer(now time.Duration) {
 	if l.renewCall != nil && !l.inJeopardy && now >= l.overdueAt {
 		l.enterJeopardy(l.overdueError())
 	}
-	if l.state == held {
-		l.arm()
-	}
+	l.arm()
 }
 
 // startRenewal submits a background renewal. In a fleet it spends up to a third of the remaining lease on waiting for a
 // slow leader or for the announcement of the next one, because pings and probes from every holder would delay both.
 // Requires c.mu.
 func (l *Lock) startRenewal(now time.Duration) {
-	c, k := l.c, l.newRenewCall(now, l.validUntil, l.onRenewalDone)
+	deadline := l.validUntil
+	if l.lingers() {
+		deadline = now + l.Lease()
+	}
+	c, k := l.c, l.newRenewCall(now, deadline, l.onRenewalDone)
 	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
 	if k.patient = c.pacing.spread > 0 && c.hasStandby(); k.patient {
 		l.overdueAt = max(l.overdueAt, now+min(2*c.pacing.spread, (l.validUntil-now)/3))
@@ -72,7 +81,7 @@ func (l *Lock) overdueError() error {
 // enterJeopardy reports that a renewal is overdue or has failed while the lock is still held.
 // Requires c.mu.
 func (l *Lock) enterJeopardy(why error) {
-	if l.inJeopardy {
+	if l.inJeopardy || l.state != held {
 		return
 	}
 	l.inJeopardy = true
@@ -84,7 +93,7 @@ func (l *Lock) enterJeopardy(why error) {
 
 // leaveJeopardy reports that a lock in jeopardy has been renewed. Requires c.mu.
 func (l *Lock) leaveJeopardy() {
-	if !l.inJeopardy {
+	if !l.inJeopardy || l.state != held {
 		return
 	}
 	l.inJeopardy = false
@@ -110,12 +119,9 @@ func (l *Lock) newRenewCall(now, deadline time.Duration, onSettle func(*call)) *
 // onRenewalDone handles the outcome of a background renewal. Requires c.mu.
 func (l *Lock) onRenewalDone(k *call) {
 	l.renewCall = nil
-	if l.state != held {
-		return
-	}
 	now := l.c.now()
 	l.applyRenewal(k, now)
-	if l.state != held {
+	if !l.renewable() {
 		return
 	}
 	if k.kind != nil {
@@ -128,8 +134,9 @@ func (l *Lock) onRenewalDone(k *call) {
 
 // applyRenewal applies the outcome of a background or explicit renewal. Requires c.mu.
 func (l *Lock) applyRenewal(k *call, now time.Duration) {
-	if l.checkExpiry(now); l.state != held {
-		return // a reply after the lease deadline does not revive the lock
+	l.checkExpiry(now) // first, so that a reply after the lease deadline does not revive the lock
+	if !l.renewable() {
+		return
 	}
 	switch {
 	case k.kind == nil:
@@ -152,7 +159,11 @@ func (l *Lock) applyRenewal(k *call, now time.Duration) {
 // Requires c.mu.
 func (l *Lock) markEnded(why error) {
 	l.endedOnServer = true
-	l.lose(why)
+	if l.state == held {
+		l.lose(why)
+	} else {
+		l.forget()
+	}
 }
 
 // lockOf returns the Lock that a caller holds for this grant, or nil. Requires c.mu.

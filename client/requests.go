@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -39,9 +38,10 @@ func (c *Client) Ping(ctx context.Context) error {
 }
 
 // ReleaseToken releases the grant identified by key and token, for callers that have no [Lock]. Like
-// [Lock.Release], it waits up to 5 s and returns the same errors, with one difference: it always returns
+// [Lock.Release], it waits up to 5 s and returns the same errors, except that it always returns
 // [ErrNotHeld] if a retry finds the grant gone. That error also matches [ErrRepeated], because an earlier
-// attempt whose reply was lost may have released the grant.
+// attempt whose reply was lost may have released the grant. After those 5 s it is not retried in the background,
+// so call it again after [ErrUnavailable] or [ErrIndeterminate].
 //
 // If this client has a Lock for the grant, that Lock is lost immediately.
 func (c *Client) ReleaseToken(ctx context.Context, key string, token uint64) error {
@@ -157,37 +157,4 @@ func (c *Client) dropCall(k *call, why error) {
 	} else {
 		c.settleUnanswered(k, why)
 	}
-}
-
-// A grantRef identifies a grant.
-type grantRef struct {
-	key        string
-	token      uint64
-	generation generation
-}
-
-// asRelease initializes an empty call as a release of g that keeps the key taken until holdUntil.
-func (k *call) asRelease(g grantRef, holdUntil, now, deadline time.Duration) *call {
-	k.op, k.key, k.token, k.generation, k.holdUntil = wire.OpRelease, g.key, g.token, g.generation, holdUntil
-	k.start, k.deadline, k.attemptTimeout = now, deadline, maxAttemptTimeout
-	return k
-}
-
-// releaseInBackground releases a grant by its token, keeping the key taken until holdUntil. It retries
-// until the given time, but for at least transportTimeout; once the client is closed, for closeTimeout.
-// Requires c.mu.
-func (c *Client) releaseInBackground(g grantRef, holdUntil, until time.Duration) *call {
-	now := c.now()
-	k := new(call).asRelease(g, holdUntil, now, max(until, now+transportTimeout))
-	if c.closed {
-		k.deadline = now + closeTimeout
-	}
-	k.onSettle = func(k *call) {
-		if k.kind == ErrRefused && holdUntil > now { //nolint:errorlint // a kind is never wrapped
-			c.logLocked(slog.LevelWarn, "delayed release refused, the lock will expire with its lease", "key", g.key, "token", g.token, "err", k.cause)
-		}
-		c.logLocked(slog.LevelDebug, "background release finished", "key", g.key, "token", g.token, "err", k.kind)
-	}
-	c.submit(k)
-	return k
 }

@@ -246,7 +246,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	switch {
 	case now >= k.sendUntil():
 		kind, cause = s.c.unsentError(k)
-	case k.op == wire.OpKeep && k.lock != nil && k.lock.state != held:
+	case k.op == wire.OpKeep && k.lock != nil && !k.lock.renewable():
 		kind, cause = ErrNotHeld, k.lock.endReason() // renewing would keep the key locked for another lease
 	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
 		kind, cause = ErrNotHeld, s.c.replacedErr // here the same token may be another client's grant

@@ -14,6 +14,9 @@ type fault struct{ name, caughtBy, message string }
 // faults lists first those that take longest to catch.
 var faults = []fault{
 	{"trust-long-wait", "long-wait:renewed-before-delivery", "before the grant was renewed"},
+	{"give-up-release", "background-release:beyond-the-lease", "for a release"},
+	{"loss-ends-renewals", "renew-after-loss:until-the-function-ends", "for a keep"},
+	{"renew-lost-handles", "renew-after-loss:not-for-a-handle", "was renewed"},
 	{"no-cancel", "cancel:confirmed", "for a cancel"},
 	{"forget-cancelled", "cancel:grant-after-the-result", "for a release"},
 	{"drop-late-grant", "late-grant:delayed-in-flight", "for a release"},

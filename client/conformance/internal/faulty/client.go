@@ -196,7 +196,10 @@ func (c *Client) campaign(ctx context.Context, cmd adapter.Command, emit func(ad
 			return kind
 		}
 		emit(adapter.Reply{ID: cmd.ID, Token: l.token})
+		go l.monitor(func() { emit(adapter.Reply{Lost: cmd.ID}) })
+		l.scoped.Store(!c.has("loss-ends-renewals"))
 		<-finish
+		l.scoped.Store(false)
 		if kind := l.release(0); kind != adapter.NotHeld || c.has("deposed-leader-ends") {
 			return kind
 		}

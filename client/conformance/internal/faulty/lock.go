@@ -20,6 +20,7 @@ type lock struct {
 	lease     time.Duration
 	holdUntil time.Time
 	manual    atomic.Bool // renewals have been turned off
+	scoped    atomic.Bool // a function runs under the lock
 
 	mu       sync.Mutex
 	deadline time.Time
@@ -67,7 +68,9 @@ func (l *lock) monitor(lost func()) {
 
 func (l *lock) renew() {
 	for !l.c.has("no-renewal") {
-		if time.Sleep(l.lease / 3); !l.held() || l.manual.Load() {
+		time.Sleep(l.lease / 3)
+		wanted := l.held() || l.scoped.Load() || l.c.has("renew-lost-handles")
+		if !wanted || l.manual.Load() {
 			return
 		}
 		l.keepFor(l.lease)
@@ -115,6 +118,9 @@ func (l *lock) release(delay time.Duration) string {
 	})
 	if kind == adapter.Refused && delay > 0 && l.c.has("plain-release-instead") {
 		return l.release(0)
+	}
+	if kind == adapter.Unavailable && !l.c.has("give-up-release") {
+		go l.release(delay - time.Since(start))
 	}
 	return kind
 }
