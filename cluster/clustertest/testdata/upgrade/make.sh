@@ -7,6 +7,8 @@
 #   *.json        what the release reported about the locks, the directory, the backup and any history
 # If the release has protocol version 2, the keys "snap/..." and "log/..." use all its features, and the
 # log also contains a restore.
+#
+# NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only.
 set -eu
 bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
 trap '[ -z "$node" ] || kill "$node"; rm -rf "$tmp"' EXIT
@@ -92,3 +94,11 @@ for store in wal bolt; do
   "$bin" snapshot inspect backup.tar -o json >backup.json
   tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-$store.tar.gz" -- *
 done
+
+if "$bin" setup --help >/dev/null 2>&1; then
+  cd "$tmp"
+  # The certificates last 20 years, so that tests can use them.
+  "$bin" setup prod --cluster-name prod --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --hosts localhost,127.0.0.1 \
+    --clients billing,reports --admins ops --life 175200h >/dev/null
+  tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-setup.tar.gz" prod
+fi
