@@ -101,7 +101,7 @@ var clientMutants = []mutant{
 		"context.WithTimeout(ctx, timeout)", "context.WithTimeout(ctx, 100*timeout)",
 		"./client", "TestDialIsBounded"},
 	{"held locks not released on Close", "client/close.go",
-		"c.releaseInBackground(l.grantRef(), l.holdUntil)", "_ = now",
+		"c.releaseInBackground(l.grantRef(), l.holdUntil)", "_ = l",
 		"./client", "TestReleaseOnClose"},
 	{"lock not reported lost on Close", "client/close.go",
 		"l.finish(lost)", "l.finish(released)",

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
@@ -26,6 +25,7 @@ type lockConfig struct {
 	*lockRequest
 	argv      []string
 	dialer    *connect.Dialer
+	dialFlags []string // see connectionFlags
 	atLeast   time.Duration
 	killAfter time.Duration
 
@@ -50,9 +50,10 @@ command ends. holdfast does not wait for that time. If the command could not be
 started, the key is freed at once. If holdfast itself is killed, the key also
 stays taken, but for up to --at-least from then.
 
-With --limit N, up to N commands hold the key together. With --shared, any
-number do, but not together with a command that has neither flag. If callers
-disagree, the smallest limit applies. Waiters are served in order of arrival.
+With --limit N, up to N commands hold the key together. With --shared, as many
+do as the nodes allow (16,384 by default), but not together with a command that
+has neither flag. If callers disagree, the smallest limit applies. Waiters are
+served in order of arrival.
 
 Several keys are acquired in sorted order, so callers cannot deadlock. --wait is
 for all of them together, and the other flags apply to each. The command runs
@@ -96,6 +97,8 @@ Losing the lock:
   - In both cases the exit code is 74, regardless of the command's exit code.
   - If holdfast itself is killed, the command gets SIGTERM and then SIGKILL
     within the same time.
+  - If the release reaches no leader, holdfast prints the command that frees
+    the key once the cluster is back.
 
 Child processes:
   - A background process that outlives the command runs without the lock, so
@@ -162,6 +165,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 				return err
 			}
 		}
+		cfg.dialFlags = connectionFlags(cmd)
 		return runLocked(cmd.Context(), env, cfg)
 	}
 	return cmd
@@ -191,24 +195,25 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		return err
 	}
 	defer locks.Close()
-	lock, err := unlessStopped(ctx, signals, locks.Acquire, func(lock heldLock) { releaseBestEffort(lock, 0) })
+	warn := func(format string, args ...any) {
+		env.Warnf("%s: %s%s", cfg.name(), fmt.Sprintf(format, args...), connect.ClusterSuffix(locks.Cluster()))
+	}
+	r := releaser{env: env, cfg: cfg, warn: warn}
+	lock, err := unlessStopped(ctx, signals, locks.Acquire, func(lock heldLock) { r.bestEffort(lock, 0) })
 	if err != nil {
 		return connect.InCluster(locks.Cluster(), err)
 	}
 	granted, cluster := time.Now(), locks.Cluster()
-	warn := func(format string, args ...any) {
-		env.Warnf("%s: %s%s", cfg.name(), fmt.Sprintf(format, args...), connect.ClusterSuffix(cluster))
-	}
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
 		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals, Leash: cfg.watchdog, Log: warn,
 	}, lock)
 	if !result.Started {
-		releaseBestEffort(lock, 0) // without --at-least, so that another machine can run the command
+		r.bestEffort(lock, 0) // without --at-least, so that another machine can run the command
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
 	}
-	return connect.InCluster(cluster, finishLock(cfg, lock, result, max(cfg.atLeast-time.Since(granted), 0), warn))
+	return connect.InCluster(cluster, r.finish(lock, result, max(cfg.atLeast-time.Since(granted), 0)))
 }
 
 // name returns the keys as messages begin with them.
@@ -267,46 +272,6 @@ func notStarted(cfg *lockConfig, result supervise.Result, err error) error {
 		return exit.BySignal(result.Interrupt)
 	}
 	return exit.Errorf(exit.Lost, "%s: the lock was lost before the command could be started", cfg.name())
-}
-
-// finishLock releases the lock after the command has run, and decides the exit code. delay is what remains
-// of --at-least.
-func finishLock(cfg *lockConfig, lock heldLock, result supervise.Result, delay time.Duration, warn func(string, ...any)) error {
-	lost := &exit.Error{Code: exit.Lost, Text: cfg.name() + ": the lock was lost while the command ran"}
-	if result.Lost {
-		if !result.Remains { // otherwise the lease must protect the surviving processes
-			releaseBestEffort(lock, delay)
-		}
-		return lost
-	}
-	ended := &exit.Error{Code: result.Code, Interrupted: result.Interrupted, Typed: result.Typed}
-	longest := max(cfg.lease, cfg.atLeast)
-	if result.Remains { // the lease must protect the surviving processes
-		warn("a child process is still running, so the lock stays held until its lease expires (at most %v)", longest)
-		return ended
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
-	defer cancel()
-	switch err := lock.ReleaseAfter(ctx, delay); {
-	case err == nil, errors.Is(err, client.ErrRepeated): // the lock was held to the end
-	case errors.Is(err, client.ErrNotHeld):
-		lost.Typed = result.Typed
-		return lost
-	default:
-		// The lock was held while the command ran; lease expiry will free the key.
-		warn("release failed, so the lock stays held until its lease expires (at most %v): %s", longest, exit.OneLine(err))
-	}
-	return ended
-}
-
-// releaseTimeout bounds the final release. If it fails, the lease expires instead.
-const releaseTimeout = 5 * time.Second
-
-// releaseBestEffort releases a lock that is no longer needed, with a short timeout.
-func releaseBestEffort(lock heldLock, delay time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = lock.ReleaseAfter(ctx, delay)
 }
 
 func fileOr(w io.Writer, file *os.File) *os.File {

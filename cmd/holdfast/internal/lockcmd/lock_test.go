@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -37,17 +38,18 @@ func (l *fakeLocker) Close()          {}
 // fakeGrant is a lock that never expires.
 type fakeGrant struct {
 	lost       chan struct{}
+	key        string
 	releaseErr error
 	released   int
 	delay      time.Duration // of the last release
 }
 
-func newFakeGrant() *fakeGrant { return &fakeGrant{lost: make(chan struct{})} }
+func newFakeGrant() *fakeGrant { return &fakeGrant{key: "key", lost: make(chan struct{})} }
 
 func (g *fakeGrant) Remaining() time.Duration { return time.Minute }
 func (g *fakeGrant) Lost() <-chan struct{}    { return g.lost }
 func (g *fakeGrant) Grants() map[string]grantID {
-	return map[string]grantID{"key": {token: 42, owner: 7}}
+	return map[string]grantID{g.key: {token: 42, owner: 7}}
 }
 
 func (g *fakeGrant) ReleaseAfter(_ context.Context, delay time.Duration) error {
@@ -125,6 +127,26 @@ func TestLockReleaseErrors(t *testing.T) {
 		code, stderr := runLock(t, granted(g), "exit 0")
 		if code != c.code || !strings.Contains(stderr, c.message) || c.message == "" && stderr != "" {
 			t.Errorf("%s: code %d, stderr %q", name, code, stderr)
+		}
+	}
+}
+
+// A shell must turn the printed command back into the same key, whatever the key contains.
+func TestFailedReleasePrintsItsCommand(t *testing.T) {
+	for _, key := range []string{"key", "two  words", "it's $HOME; `id`", "--wait", `back\slash`, "tab\tand\x1b[31m", "ключ"} {
+		for _, kind := range []error{client.ErrUnavailable, client.ErrIndeterminate} {
+			var stderr bytes.Buffer
+			env := cli.New(nil, nil, os.Stdout, &stderr)
+			g := newFakeGrant()
+			g.key, g.releaseErr = key, kind
+			cfg := &lockConfig{open: func(context.Context, *cli.Env, *lockConfig) (locker, error) { return granted(g), nil }}
+			root := cli.Assemble(env, &cobra.Command{Use: "holdfast"}, lockCommand(env, cfg), newRelease(env))
+			cli.Execute(t.Context(), env, root, []string{"lock", "--key=" + key, "--lease", "10m", "--endpoints", "a:1,b:2", "--", "/bin/true"})
+			_, command, _ := strings.Cut(stderr.String(), "run: ")
+			words, err := exec.Command("sh", "-c", `holdfast() { printf '%s|' "$@"; }; `+command).Output()
+			if want := "release|--endpoints=a:1,b:2|--|" + key + "|42|"; err != nil || string(words) != want {
+				t.Errorf("the shell ran %q, want %q: %v\n%s", words, want, err, &stderr)
+			}
 		}
 	}
 }

@@ -75,7 +75,7 @@ func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return &clientLock{lockSet: locks}, nil
+	return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
 }
 
 // lockSet is the part of client.Locks that a supervised command needs.
@@ -89,7 +89,9 @@ type lockSet interface {
 // clientLock adapts client.Locks to heldLock. It is not safe for concurrent use.
 type clientLock struct {
 	lockSet
-	end time.Time // lease deadline as of the last time the lock was held
+	client  *client.Client
+	cluster string    // the name of the cluster that granted the lock
+	end     time.Time // lease deadline as of the last time the lock was held
 }
 
 // Remaining returns the time left on the lease. If the lock is lost early, it keeps counting down the
@@ -116,9 +118,22 @@ func (l *clientLock) ReleaseAfter(ctx context.Context, delay time.Duration) erro
 	errs := make([]error, len(all))
 	var calls sync.WaitGroup
 	for i, lock := range all {
-		calls.Go(func() { errs[i] = lock.ReleaseAfter(ctx, delay) })
+		calls.Go(func() { errs[i] = l.releaseOne(ctx, lock, delay) })
 	}
 	calls.Wait()
 	// A repeated release found the lock held to the end, and must not hide the loss of another key.
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, client.ErrRepeated) })...)
+}
+
+// releaseOne releases one key. The grant of a lost lock may have outlived an outage, and only a release by token
+// reports whether a leader has answered.
+func (l *clientLock) releaseOne(ctx context.Context, lock *client.Lock, delay time.Duration) error {
+	if lock.Err() == nil || l.client.Cluster().Name != l.cluster { // a token must not go to another cluster
+		return lock.ReleaseAfter(ctx, delay)
+	}
+	err := l.client.ReleaseTokenAfter(ctx, lock.Key(), lock.Token(), delay)
+	if err == nil || errors.Is(err, client.ErrNotHeld) {
+		return client.ErrNotHeld
+	}
+	return fmt.Errorf("%w; %w", client.ErrNotHeld, err)
 }

@@ -1,0 +1,118 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+)
+
+// releaseTimeout bounds the release after a command that held its lock to the end.
+const releaseTimeout = 5 * time.Second
+
+// A releaser ends the lock of one "holdfast lock". The process exits next and cannot retry, so after a failure it
+// tells the user how to free the key.
+type releaser struct {
+	env  *cli.Env
+	cfg  *lockConfig
+	warn func(format string, args ...any)
+}
+
+// finish releases the lock after the command has run, and decides the exit code. delay is what remains
+// of --at-least.
+func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Duration) error {
+	lost := &exit.Error{Code: exit.Lost, Text: r.cfg.name() + ": the lock was lost while the command ran"}
+	if result.Lost {
+		if !result.Remains { // otherwise the lease must protect the surviving processes
+			r.bestEffort(lock, delay)
+		}
+		return lost
+	}
+	ended := &exit.Error{Code: result.Code, Interrupted: result.Interrupted, Typed: result.Typed}
+	if result.Remains { // the lease must protect the surviving processes
+		r.warn("a child process is still running, so the lock stays held until its lease expires (at most %v)", r.longestLease())
+		return ended
+	}
+	err := r.release(lock, delay, releaseTimeout)
+	if errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated) {
+		lost.Typed = result.Typed
+		return lost
+	}
+	return ended
+}
+
+// bestEffort releases a lock that is no longer needed, with a short timeout.
+func (r releaser) bestEffort(lock heldLock, delay time.Duration) {
+	_ = r.release(lock, delay, time.Second) // the exit code is already decided
+}
+
+// release releases the lock, and warns if a key may still be taken.
+func (r releaser) release(lock heldLock, delay, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	err := lock.ReleaseAfter(ctx, delay)
+	unanswered := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrIndeterminate)
+	switch {
+	case unanswered:
+		r.warn("release failed, so the lock stays held until its lease expires (at most %v, not counting an outage): %s",
+			r.longestLease(), exit.OneLine(err))
+		for _, command := range releaseCommands(r.cfg.dialFlags, lock.Grants(), delay) {
+			r.env.Warnf("to free the key once the cluster is reachable, run: %s", command)
+		}
+	case err != nil && !errors.Is(err, client.ErrNotHeld):
+		r.warn("release failed, so the lock stays held until its lease expires (at most %v): %s", r.longestLease(), exit.OneLine(err))
+	}
+	return err
+}
+
+func (r releaser) longestLease() time.Duration { return max(r.cfg.lease, r.cfg.atLeast) }
+
+// connectionFlags returns those flags of cmd's command line that "holdfast release" needs to reach the same cluster.
+func connectionFlags(cmd *cobra.Command) (words []string) {
+	release, _, err := cmd.Root().Find([]string{"release"})
+	if err != nil {
+		return nil
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if release.Flag(f.Name) != nil {
+			words = append(words, "--"+f.Name+"="+printableWord(f.Value.String()))
+		}
+	})
+	return words
+}
+
+// releaseCommands returns, for each grant, the shell command that ends it. delay is what remains of --at-least.
+func releaseCommands(flags []string, grants map[string]grantID, delay time.Duration) (commands []string) {
+	words := append([]string{"holdfast", "release"}, flags...)
+	if delay > 0 {
+		words = append(words, fmt.Sprint("--after=", delay.Truncate(time.Second)+time.Second))
+	}
+	for _, key := range slices.Sorted(maps.Keys(grants)) {
+		commands = append(commands, fmt.Sprintf("%s -- %s %d", strings.Join(words, " "), printableWord(key), grants[key].token))
+	}
+	return commands
+}
+
+// printableWord quotes text for a shell. Messages escape unprintable characters, so printf has to produce those.
+func printableWord(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return shellWord(text)
+	}
+	var octal strings.Builder
+	for _, b := range []byte(text) {
+		fmt.Fprintf(&octal, `\%03o`, b)
+	}
+	return `"$(printf '` + octal.String() + `')"`
+}
