@@ -34,7 +34,7 @@ func TestDrill(t *testing.T) {
 		code = p.Wait(3 * Patience)
 		return code, p.Out.String() + p.Err.String()
 	}
-	if code, out := drill("--scenarios", "kill-leader,stop-leader"); code != 0 || !strings.Contains(out, "stop-leader") {
+	if code, out := drill("--scenarios", "kill-leader,stop-leader,long-outage"); code != 0 || !strings.Contains(out, "stop-leader") || !strings.Contains(out, "0 of 4 jobs") {
 		t.Fatalf("exit code %d\n%s", code, out)
 	}
 	if page, err := os.ReadFile(report); err != nil || !strings.Contains(string(page), "<svg") {

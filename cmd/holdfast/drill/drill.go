@@ -162,6 +162,7 @@ func run(ctx context.Context, cfg Config, f *fleet, s scenario, jobs *holders) (
 		h, all := rec.Since(before)
 		before, now = now, all
 		res.add(h, r.faults)
+		res.jobs.add(r.jobs)
 		if len(res.Rounds) > i { // a fault was injected
 			res.addRecovery(r.recovery, r.stayedSlow)
 			fmt.Fprintf(cfg.Progress, "  %*d/%d  %v\n", len(fmt.Sprint(cfg.Rounds)), i+1, cfg.Rounds, res.Rounds[i])
@@ -210,7 +211,7 @@ func startLoad(ctx context.Context, f *fleet, rec *verify.Recorder, exclusiveOnl
 	for i := range 3 {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))
 	}
-	cl, err := client.Open(ctx, cfg.Endpoints, append(f.credentials.options(), client.WithLabel("holdfast drill"))...)
+	cl, err := f.open(ctx, "holdfast drill")
 	if err != nil {
 		return nil, err
 	}

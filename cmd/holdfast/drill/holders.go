@@ -21,14 +21,9 @@ type holders struct {
 
 // refill starts holders until there are holderCount.
 func (h *holders) refill(ctx context.Context) error {
-	var endpoints []string
-	for _, n := range h.fleet.nodes {
-		endpoints = append(endpoints, n.Addr)
-	}
 	for len(h.locks) < holderCount {
 		name := fmt.Sprint("holder", len(h.clients))
-		cl, err := client.Open(ctx, endpoints,
-			append(h.fleet.credentials.options(), client.WithLabel("holdfast drill "+name), client.WithReleaseOnClose())...)
+		cl, err := h.fleet.open(ctx, "holdfast drill "+name, client.WithReleaseOnClose())
 		if err != nil {
 			return err
 		}

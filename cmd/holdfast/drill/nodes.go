@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -43,6 +44,16 @@ type fleet struct {
 	timeout     time.Duration // Config.Patience
 	credentials Credentials
 	revertedAt  time.Time // when the latest fault was reverted
+}
+
+// open opens a client with the given label.
+func (f *fleet) open(ctx context.Context, label string, opts ...client.Option) (*client.Client, error) {
+	var endpoints []string
+	for _, n := range f.nodes {
+		endpoints = append(endpoints, n.Addr)
+	}
+	opts = append(opts, client.WithLabel(label))
+	return client.Open(ctx, endpoints, append(f.credentials.options(), opts...)...)
 }
 
 // state is a node's state according to its reply to a ping.

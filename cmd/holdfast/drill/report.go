@@ -43,6 +43,7 @@ type Result struct {
 	Faults     []Window           `json:"faults"`
 
 	holders     holderTally
+	jobs        outageTally
 	unrecovered bool              // the cluster did not recover
 	pictures    map[string]string // HTML visualizations, by non-linearizable key
 }
@@ -107,6 +108,9 @@ func (l Limits) with(more time.Duration) Limits {
 	}
 	if l.Recovery > 0 {
 		l.Recovery += Millis(more)
+	}
+	if l.KeysFree > 0 {
+		l.KeysFree += Millis(more)
 	}
 	return l
 }
@@ -185,6 +189,7 @@ func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
 	if r.Limits.NoFailures && r.Failures > 0 {
 		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
 	}
+	r.Violations = append(r.Violations, r.jobs.violations(r.Limits.KeysFree)...)
 	// Most severe first: the terminal shows only a few.
 	slices.SortStableFunc(r.Violations, func(a, b verify.Violation) int { return cmp.Compare(classify(b), classify(a)) })
 	r.OK = len(r.Violations) == 0

@@ -24,6 +24,8 @@ type Limits struct {
 	MaxGap    Millis `json:"max_gap_ms,omitempty"`
 	// Recovery is the time in which a slow leader must be replaced, and the callers have half their rate again.
 	Recovery Millis `json:"recovery_ms,omitempty"`
+	// KeysFree is the time after an outage in which the keys of the jobs that ended during it must be free.
+	KeysFree Millis `json:"keys_free_ms,omitempty"`
 	// NoFailures requires that no acquire by a caller fails or has an unknown outcome.
 	NoFailures bool `json:"no_failures,omitempty"`
 }
@@ -58,6 +60,10 @@ var scenarios = []scenario{
 		name: "kill-all", about: "kill -9 all nodes at once",
 		signals: []string{sigKill}, inject: killAll, outage: true,
 	},
+	{
+		name: "long-outage", about: "kill -9 a majority for 8s, under jobs with a lease of 5s",
+		signals: []string{sigKill}, inject: longOutage, outage: true, limits: Limits{KeysFree: 2000 * ms},
+	},
 }
 
 // Scenarios returns the names of all scenarios and a short description of each.
@@ -80,6 +86,7 @@ type round struct {
 	firstOp    int    // of the history, shortly before this round
 	recovery   Millis // see Round.Recovery
 	stayedSlow bool   // for all of Limits.Recovery
+	jobs       outageTally
 }
 
 // during records a fault on a node that lasts until the returned function is called.

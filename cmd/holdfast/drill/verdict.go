@@ -77,10 +77,19 @@ func (r *Report) Verdict() (worst Verdict) {
 
 // Summary explains the verdict, names the scenarios that led to it, and says what to do.
 func (r *Report) Summary() string {
+	text := r.explain()
 	if tally := r.holders(); tally.Total > 0 {
-		return fmt.Sprintf("%s; %v", r.explain(), tally)
+		text += "; " + tally.String()
 	}
-	return r.explain()
+	return text + r.jobs().clause()
+}
+
+// jobs adds up the jobs of all outages.
+func (r *Report) jobs() (all outageTally) {
+	for _, s := range r.Scenarios {
+		all.add(s.jobs)
+	}
+	return all
 }
 
 func (r *Report) explain() string {
@@ -137,7 +146,7 @@ func (r *Result) excess() (most Millis) {
 	if r.Limits.MaxGap > 0 {
 		most = max(most, r.MaxGap-r.Limits.MaxGap)
 	}
-	return most
+	return max(most, r.jobs.FreeAfter-r.Limits.KeysFree)
 }
 
 // checkBudget adds a violation if a gap exceeds its limit.
@@ -161,6 +170,7 @@ func (r *Result) progress() string {
 	}
 	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked; %v",
 		verdict, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"), r.holders)
+	text += r.jobs.clause()
 	for i, v := range r.Violations {
 		if i == 5 {
 			text += fmt.Sprintf("\n    and %d more", len(r.Violations)-i)
@@ -177,8 +187,9 @@ func (r Result) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Verdict Verdict     `json:"verdict"`
 		Holders holderTally `json:"holders"`
+		Jobs    outageTally `json:"outage_jobs,omitzero"`
 		fields
-	}{r.Verdict(), r.holders, fields(r)})
+	}{r.Verdict(), r.holders, r.jobs, fields(r)})
 }
 
 // MarshalJSON adds the verdict, the suggested allowance, the kinds of lock and the holders to the report.
@@ -189,6 +200,7 @@ func (r Report) MarshalJSON() ([]byte, error) {
 		Allow     Millis      `json:"suggested_allow_ms,omitempty"`
 		LockKinds []string    `json:"lock_kinds"`
 		Holders   holderTally `json:"holders"`
+		Jobs      outageTally `json:"outage_jobs,omitzero"`
 		fields
-	}{r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), fields(r)})
+	}{r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), fields(r)})
 }

@@ -53,7 +53,8 @@ the general codes, such as 69. The other verdicts are:
   slow             no guarantee was broken, but a time budget was exceeded;
                    --allow extends the budget
   unavailable      requests failed, a long-running holder lost its lock
-                   despite a quorum, or the cluster did not recover
+                   despite a quorum, the cluster did not recover, or an outage
+                   let jobs overlap or left a finished job's key taken
   inconclusive     a safety check ran out of time
   unsafe           a guarantee was broken
 
