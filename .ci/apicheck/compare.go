@@ -12,46 +12,27 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// userPackages are the packages that may gain names.
-var userPackages = []string{"client", "client/fence", "holdfasttest", "wire", "wire/tcp"}
-
-// forUsers reports whether one of userPackages declares a name of apidiff's, such as ./wire.Reply.Op. A field may
-// be declared in another package than the struct that embeds it.
-func forUsers(m *apidiff.Module, name string) bool {
-	parts := strings.Split(strings.TrimPrefix(name, "./"), ".")
-	for _, p := range m.Packages {
-		if len(parts) == 3 && p.Path() == m.Path+"/"+parts[0] && p.Scope().Lookup(parts[1]) != nil {
-			if field, _, _ := types.LookupFieldOrMethod(p.Scope().Lookup(parts[1]).Type(), true, p, parts[2]); field != nil {
-				return slices.Contains(userPackages, strings.TrimPrefix(field.Pkg().Path(), m.Path+"/"))
-			}
-		}
-	}
-	return slices.Contains(userPackages, parts[0])
-}
-
-// compare returns the incompatible changes, and the additions outside the packages for users.
+// compare returns the incompatible changes.
 //
 // It is golang.org/x/exp/cmd/apidiff with one difference. That command reports a type that
 // has moved behind an alias as changed, along with every signature that mentions it, and does not compare
 // its fields and methods. This function compares such a type as if it had not moved.
-func compare(oldDir, newDir string) (incompatible, added []string, err error) {
+func compare(oldDir, newDir string) (incompatible []string, err error) {
 	before, err := load(oldDir)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	after, err := load(newDir)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	undoMoves(before, after)
 	for _, c := range apidiff.ModuleChanges(before, after).Changes {
 		if !c.Compatible {
 			incompatible = append(incompatible, c.Message)
-		} else if name, ok := strings.CutSuffix(c.Message, ": added"); ok && !forUsers(after, name) {
-			added = append(added, c.Message)
 		}
 	}
-	return incompatible, added, nil
+	return incompatible, nil
 }
 
 // load returns the packages of the module in dir that other modules can import.

@@ -2,9 +2,8 @@
 //
 //	apicheck [-update] DIR
 //
-// It fails if the API has changed incompatibly since a release in .ci/releases, if it has gained names outside the
-// packages for users since the latest one, or if it differs from the listing in .ci/api.txt. With -update it rewrites
-// that listing, provided that the other checks pass.
+// It fails if the API has changed incompatibly since a release in .ci/releases, or if it differs from the listing in
+// .ci/api.txt. With -update it rewrites that listing, provided that nothing is incompatible.
 package main
 
 import (
@@ -47,8 +46,8 @@ func checkReleases(root string) error {
 	}
 	var results []error
 	releases := regexp.MustCompile(`(?m)^ *(\w+)`).FindAllStringSubmatch(string(text), -1)
-	for i, release := range releases {
-		results = append(results, checkRelease(root, release[1], i == len(releases)-1))
+	for _, release := range releases {
+		results = append(results, checkRelease(root, release[1]))
 	}
 	if len(results) == 0 {
 		return errors.New(releasesFile + " lists no release")
@@ -56,7 +55,7 @@ func checkReleases(root string) error {
 	return errors.Join(results...)
 }
 
-func checkRelease(root, commit string, latest bool) error {
+func checkRelease(root, commit string) error {
 	dir, err := os.MkdirTemp("", "apicheck-")
 	if err != nil {
 		return err
@@ -69,13 +68,9 @@ func checkRelease(root, commit string, latest bool) error {
 	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
 		return fmt.Errorf("unpack release %.7s: %w\n%s", commit, err, out)
 	}
-	changes, added, err := compare(dir, root)
+	changes, err := compare(dir, root)
 	if len(changes) > 0 {
 		return fmt.Errorf("incompatible changes of the Go API since release %.7s:\n  %s", commit, strings.Join(changes, "\n  "))
-	}
-	if latest && len(added) > 0 {
-		return fmt.Errorf("new exported names outside the packages for users since release %.7s:\n  %s\nA released name stays for good. "+
-			"Unexport these, or move them under internal/", commit, strings.Join(added, "\n  "))
 	}
 	return err
 }

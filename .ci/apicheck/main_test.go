@@ -37,7 +37,7 @@ func TestIncompatibleChanges(t *testing.T) {
 		"constant removed":      {`type T struct{ F int }; func (T) M() {}`, ``, "C: removed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			changes, _, err := compare(old, module(t, tc.a, tc.internal))
+			changes, err := compare(old, module(t, tc.a, tc.internal))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,32 +84,6 @@ func TestListing(t *testing.T) {
 	}
 }
 
-func TestOnlyPackagesForUsersGainNames(t *testing.T) {
-	tree := func(path, source string) string {
-		dir := module(t, `import "m/client"; type T struct{ client.C }`, ``)
-		files := fstest.MapFS{"client/c.go": {Data: []byte("package client; type C struct{}")}}
-		files[path] = &fstest.MapFile{Data: []byte(source)}
-		if err := os.CopyFS(dir, files); err != nil {
-			t.Fatal(err)
-		}
-		return dir
-	}
-	old := tree("a/doc.go", "package a")
-	for _, tc := range []struct{ path, source, want string }{
-		{"client/c.go", "package client; type C struct{ Promoted int }; func F() {}; func (*C) M() {}; func (C) N() {}", ""},
-		{"internal/x/new.go", "package x; func F() {}", ""},
-		{"a/new.go", "package a; func f() {}", ""},
-		{"a/new.go", "package a; func F() {}", "F: added"},
-		{"a/new.go", "package a; func (*T) M() {}", "M: added"},
-		{"client/helper/new.go", "package helper; func F() {}", "client/helper: added"},
-	} {
-		_, added, err := compare(old, tree(tc.path, tc.source))
-		if got := strings.Join(added, "\n"); err != nil || (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
-			t.Errorf("%s: got %q (error: %v), want %q", tc.source, got, err, tc.want)
-		}
-	}
-}
-
 // A name that only the second release has must stay too.
 func TestEveryReleaseCounts(t *testing.T) {
 	dir, releases := module(t, `type T int`, ``), ""
@@ -135,7 +109,7 @@ func TestEveryReleaseCounts(t *testing.T) {
 	write(t, dir, "a/a.go", "package a\ntype T int")
 	requireError(t, checkReleases(dir), "C: removed")
 	write(t, dir, "a/a.go", "package a\ntype T int; const C, D = 1, 2")
-	requireError(t, checkReleases(dir), "D: added")
+	requireError(t, checkReleases(dir), "")
 	write(t, dir, releasesFile, strings.Repeat("1", 40))
 	requireError(t, checkReleases(dir), "git fetch --unshallow")
 }
