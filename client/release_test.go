@@ -314,3 +314,30 @@ func TestContextEndsBeforeTheReleaseIsSent(t *testing.T) {
 		})
 	}
 }
+
+func TestBackgroundReleasesAreBounded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, p := w.open()
+		w.set("a:1", func(n *node) { n.blackHole = true })
+		_ = p.conn.Close()
+		synctest.Wait()
+		cl.lock()
+		for token := range uint64(maxBackgroundReleases + 10) {
+			cl.releaseInBackground(grantRef{"k", token + 1, cl.generation}, 0)
+		}
+		cl.unlock()
+		time.Sleep(transportTimeout + time.Second)
+		cl.lock()
+		open := cl.openCalls
+		cl.unlock()
+		if open != maxBackgroundReleases {
+			t.Errorf("%d releases are being retried, want %d", open, maxBackgroundReleases)
+		}
+		start := time.Now()
+		cl.Close()
+		if took := time.Since(start); took > closeTimeout {
+			t.Errorf("they delayed Close by %v", took)
+		}
+	})
+}
