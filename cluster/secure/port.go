@@ -185,6 +185,9 @@ func (p *Port) Name() string { return p.name }
 // Asks reports whether the port requests client certificates.
 func (p *Port) Asks() bool { return p.current.Load().cas != nil }
 
+// Demand returns the port's client certificate policy.
+func (p *Port) Demand() Demand { return p.demand }
+
 const warnInterval = 12 * time.Hour
 
 // warnExpiry logs a warning once a fifth of the certificate's lifetime or less remains, by which time

@@ -15,6 +15,7 @@ type securityConfig struct {
 	client, peer, admin secure.Files
 	minVersion          string
 	accessFile          string
+	certOrSecret        bool
 	profiles            bool
 
 	reloader  secure.Keeper
@@ -44,20 +45,36 @@ func securitySettings(t *settings.Table, c *serveConfig) {
 		"tls1.3": "1.3", "tlsv1.3": "1.3", "tls13": "1.3", "tls1.2": "1.2", "tlsv1.2": "1.2", "tls12": "1.2",
 	}
 	t.String(&s.accessFile, "access-file", "file", "YAML file of client identities and permissions (ACL), reloaded when it changes; if unset, every request is allowed")
+	t.Bool(&s.certOrSecret, "client-cert-or-secret", "Let the client and HTTP ports accept a secret in place of the certificate that --client-tls-ca requires; needs --access-file")
 	t.Bool(&s.profiles, "admin-pprof", "Serve Go profiles at /debug/pprof/ on the admin port")
 	t.Bool(&c.frontend.PlainSecrets, "plain-secrets", "Accept secrets that remote clients send without TLS")
+}
+
+// validate checks the settings that depend on each other, without reading any file.
+func (s *securityConfig) validate() error {
+	switch {
+	case s.certOrSecret && s.accessFile == "":
+		return exit.Configf("--client-cert-or-secret needs --access-file: without the secrets in it, a client would need no credentials at all")
+	case s.certOrSecret && s.client.CA == "":
+		return exit.Configf("--client-cert-or-secret needs --client-tls-ca to verify certificates; to accept only secrets, set neither")
+	}
+	return nil
 }
 
 // open loads the certificates and the access file. Once the reloader runs, it keeps them current.
 func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 	s.reloader.Log = log
+	clientDemand := secure.Required
+	if s.certOrSecret {
+		clientDemand = secure.IfGiven // the access rules then refuse a client that has no secret either
+	}
 	for _, p := range []struct {
 		name   string
 		files  secure.Files
 		demand secure.Demand
 		port   **secure.Port
 	}{
-		{"client", s.client, secure.Required, &c.frontend.TLS},
+		{"client", s.client, clientDemand, &c.frontend.TLS},
 		{"peer", s.peer, secure.Required, &c.node.PeerTLS},
 		{"admin", s.admin, secure.IfGiven, &s.adminPort},
 	} {

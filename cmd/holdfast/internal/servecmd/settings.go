@@ -158,7 +158,7 @@ func (c *serveConfig) finish() error {
 	if c.grace < time.Second {
 		return exit.Configf("--shutdown-grace is %v: use 1s or more", c.grace)
 	}
-	return nil
+	return c.security.validate()
 }
 
 // rejectZeroLimits rejects 0 for the limits in which frontend.Config would take it to mean the default.

@@ -1,0 +1,90 @@
+//go:build integration
+
+package clustertest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
+)
+
+// setupNode is a cluster of one node from "holdfast setup", with the clients billing and ops.
+type setupNode struct {
+	t   *testing.T
+	env []string
+}
+
+// setupNodeShell precedes each script. $DIR/prod is the cluster's directory.
+const setupNodeShell = `cd "$DIR"
+holdfast() { "$BINARY" "$@"; }
+install_node() { holdfast install prod/nodes/n1 --to etc --user "$(id -un)"; }
+https() { curl -sS --noproxy '*' --cacert prod/certs/ca.pem -w ' status %{http_code}\n' "$@"; }
+export HOLDFAST_ENDPOINTS=$CLIENT HOLDFAST_ADMIN_ENDPOINTS=$ADMIN HOLDFAST_TLS_CA=prod/certs/ca.pem
+`
+
+func startSetupNode(t *testing.T, flags ...string) *setupNode {
+	dir, base := t.TempDir(), testport.Reserve(t, 6)
+	n := &setupNode{t: t, env: []string{"DIR=" + dir, "BINARY=" + Binary(t), "PATH=" + os.Getenv("PATH")}}
+	for i, name := range []string{"CLIENT", "PEER", "ADMIN", "HTTP", "GATEWAY", "SIDECAR"} {
+		n.env = append(n.env, name+"="+testport.Addr(base+i))
+	}
+	n.expect(0, "", "holdfast setup prod --cluster-name prod --peers n1=$PEER --clients billing --admins ops; install_node")
+	StartProcess(t, nil, Binary(t), append([]string{"serve", "--config", filepath.Join(dir, "etc/holdfast.yaml"),
+		"--data-dir", filepath.Join(dir, "data"), "--store-timeout", "1m", "--http-addr", testport.Addr(base + 3)}, flags...)...)
+	n.expect(0, "", ". prod/clients/ops/holdfast.env; holdfast status --wait 1m")
+	return n
+}
+
+func (n *setupNode) start(script string) *Process {
+	return StartProcess(n.t, n.env, "sh", "-ec", setupNodeShell+script)
+}
+
+// try runs a script, and checks its exit code and that its output matches a regular expression.
+func (n *setupNode) try(code int, output, script string) error {
+	p := n.start(script)
+	gotCode := p.Wait(3 * Patience)
+	got := p.Out.String() + p.Err.String()
+	if gotCode != code || !regexp.MustCompile(output).MatchString(got) {
+		return fmt.Errorf("%s: exit code %d, want %d and %q:\n%s", script, gotCode, code, output, got)
+	}
+	return nil
+}
+
+func (n *setupNode) expect(code int, output, script string) {
+	n.t.Helper()
+	if err := n.try(code, output, script); err != nil {
+		n.t.Error(err)
+	}
+}
+
+func TestCertificateOrSecret(t *testing.T) {
+	t.Parallel()
+	const (
+		lock    = "holdfast lock billing/k %s -- true"
+		holders = "https https://$HTTP/v1/holders?key=billing/k "
+		secret  = "--secret-file prod/clients/billing/secret"
+	)
+	startSetupNode(t).expect(77, "certificate", fmt.Sprintf(lock, secret))
+
+	n := startSetupNode(t, "--client-cert-or-secret")
+	n.expect(0, "", fmt.Sprintf(lock, secret))
+	n.expect(0, "", fmt.Sprintf(lock, "--tls-cert prod/certs/billing.pem --tls-key prod/certs/billing-key.pem"))
+	n.expect(0, "status 200", holders+`--oauth2-bearer "$(cat prod/clients/billing/secret)"`)
+	n.expect(0, "status 200", holders+"--cert prod/certs/billing.pem --key prod/certs/billing-key.pem")
+
+	n.expect(77, "present a certificate or secret", fmt.Sprintf(lock, ""))
+	n.expect(77, "present a certificate or secret", "holdfast query billing/k")
+	n.expect(0, "status 401", holders)
+	n.expect(0, "status 401", holders+"--oauth2-bearer wrong")
+	n.expect(0, "", "holdfast certs other --clients billing; holdfast secret >other/secret")
+	n.expect(77, "unknown secret", fmt.Sprintf(lock, "--secret-file other/secret"))
+	n.expect(77, "certificate", fmt.Sprintf(lock, "--tls-cert other/billing.pem --tls-key other/billing-key.pem"))
+
+	const check = "holdfast serve --config etc/holdfast.yaml --check-config --client-cert-or-secret "
+	n.expect(78, "needs --access-file", check+"--access-file=")
+	n.expect(78, "needs --client-tls-ca", check+"--client-tls-ca=")
+}
