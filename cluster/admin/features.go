@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
@@ -26,6 +27,7 @@ type features struct {
 	}
 
 	activity activeClients
+	tenants  interface{ Tenants() []activity.Tenant }
 	busy     interface{ BusyReplies() map[string]uint64 }
 	breaker  interface {
 		BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, error)
@@ -53,6 +55,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.drift, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 	resolve(&f.activity, cfg.Clients)
+	resolve(&f.tenants, cfg.Clients)
 	resolve(&f.busy, cfg.Clients)
 	resolve(&f.breaker, cfg.Clients)
 	resolve(&f.lookup, cfg.Locks)

@@ -9,7 +9,6 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/history"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
 // stuckRows is the number of locks on the overview.
@@ -54,10 +53,10 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey) (rows []lockRow, err
 
 // listTenants returns the identities whose clients the sender may list, those nearest to a quota first.
 func (h *handler) listTenants(r *http.Request) (list []activity.Tenant) {
-	if h.cfg.Access == nil || h.cfg.Clients.Alive(aliveTimeout) != nil {
+	if h.cfg.Access == nil || h.has.tenants == nil || h.cfg.Clients.Alive(aliveTimeout) != nil {
 		return nil
 	}
-	list, _ = seam.Tenants(h.cfg.Clients).([]activity.Tenant)
+	list = h.has.tenants.Tenants()
 	if who, _ := h.identify(r); !h.mayQuery(who, "") {
 		list = slices.DeleteFunc(list, func(t activity.Tenant) bool { return t.Identity != who })
 	}

@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
 func (h *handler) identity(w http.ResponseWriter, r *http.Request) {
@@ -17,7 +17,8 @@ func (h *handler) scopeOf(r *http.Request) activity.Scope {
 	all := []string{""}
 	s := activity.Scope{Identity: who, Locks: all, Query: all}
 	if !h.queryFilter(r)("") { // only the empty prefix matches the empty key
-		s.Query, s.Locks = seam.AccessPrefixes(h.cfg.Access, who)
+		s.Query = h.cfg.Access.Prefixes(who, secure.Query)
+		s.Locks = h.cfg.Access.Prefixes(who, secure.Query, secure.Break)
 	}
 	if h.keyFilter(r)("") {
 		s.Locks = all

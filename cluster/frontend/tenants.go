@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -118,7 +117,7 @@ func (s *Server) admitIdentity(sess *session, identity string) error {
 func (s *Server) joinPools(sess *session, identity string) (evict func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if quota := seam.SessionQuota(s.cfg.Access, identity); len(s.pools[allHosts].byIdentity[identity]) >= quota {
+	if quota := s.cfg.Access.SessionQuota(identity); len(s.pools[allHosts].byIdentity[identity]) >= quota {
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
@@ -160,9 +159,12 @@ func (s *session) admit(req *wire.Request) error {
 	return s.refuse(&wire.Refusal{Code: wire.CodeSessionLimit, Owner: req.Owner, Reason: err.Error(), Fatal: true})
 }
 
-// tenants returns what each identity of the access file uses of its quota.
-func (s *Server) tenants() (list []activity.Tenant) {
-	for _, identity := range seam.AccessIdentities(s.cfg.Access) {
+// Tenants returns what each identity of the access file uses of its quota.
+func (s *Server) Tenants() (list []activity.Tenant) {
+	if s.cfg.Access == nil {
+		return nil
+	}
+	for _, identity := range s.cfg.Access.Identities() {
 		quota, used := s.cfg.Access.Quota(identity), s.q.table.Usage(identity)
 		s.mu.Lock()
 		sessions := len(s.pools[allHosts].byIdentity[identity])
@@ -172,7 +174,7 @@ func (s *Server) tenants() (list []activity.Tenant) {
 			Grants:   activity.Use{Used: used.Grants, Quota: quota.Grants},
 			Bytes:    activity.Use{Used: used.Bytes, Quota: quota.Bytes},
 			Waiters:  activity.Use{Quota: quota.Waiters},
-			Sessions: activity.Use{Used: sessions, Quota: seam.SessionQuota(s.cfg.Access, identity)},
+			Sessions: activity.Use{Used: sessions, Quota: s.cfg.Access.SessionQuota(identity)},
 		})
 	}
 	s.do(func() {

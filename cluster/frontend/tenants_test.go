@@ -32,7 +32,7 @@ func TestSessionQuota(t *testing.T) {
 	withRules(t, tenantRules, nil, func(b *harness, g *rulesFile) {
 		first, _ := b.dialAs("small"), b.dialAs("small")
 		b.wantTurnedAway("small", "quota of 2 sessions")
-		if use := b.srv.tenants()[1].Sessions; use != (activity.Use{Used: 2, Quota: 2}) || !strings.Contains(g.log.String(), "identity=small") {
+		if use := b.srv.Tenants()[1].Sessions; use != (activity.Use{Used: 2, Quota: 2}) || !strings.Contains(g.log.String(), "identity=small") {
 			t.Errorf("%+v, and the log has %s", use, &g.log)
 		}
 		first.conn.Close()

@@ -40,7 +40,8 @@ type fullQuota struct {
 	sessions int // on each node
 }
 
-func (a *Access) sessionQuota(identity string) int {
+// SessionQuota returns how many sessions an identity may have on each node, or math.MaxInt if there is no limit.
+func (a *Access) SessionQuota(identity string) int {
 	if a != nil {
 		if c := a.rules.Load().clients[identity]; c != nil {
 			return c.quota.sessions

@@ -7,33 +7,38 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
-func init() {
-	seam.SessionQuota = func(access any, identity string) int { return access.(*Access).sessionQuota(identity) }
-	seam.AccessIdentities = func(access any) []string { return slices.Sorted(maps.Keys(access.(*Access).rules.Load().clients)) }
-	seam.AccessDigest = func(access any) string { return digest(access.(*Access).rules.Load()) }
-	seam.CADigest = func(port any) string { return port.(*Port).current.Load().caDigest }
-	seam.AccessPrefixes = func(access any, identity string) (query, queryOrBreak []string) {
-		c := access.(*Access).rules.Load().clients[identity]
-		if c == nil {
-			c = new(client)
+// Identities returns the sorted names that the rules list.
+func (a *Access) Identities() []string { return slices.Sorted(maps.Keys(a.rules.Load().clients)) }
+
+// Prefixes returns the sorted key prefixes on which an identity has any of the rights. The result is never nil.
+func (a *Access) Prefixes(identity string, rights ...Right) []string {
+	var prefixes []string
+	if c := a.rules.Load().clients[identity]; c != nil {
+		for _, right := range rights {
+			prefixes = append(prefixes, c.keys[right]...)
 		}
-		return shortestPrefixes(c.keys[Query]), shortestPrefixes(c.keys[Query], c.keys[Break])
 	}
+	return shortestPrefixes(prefixes)
 }
 
-// digest identifies what the rules allow, regardless of the file's comments, order, units and encoding.
+// Digest returns a short hash of what the rules allow, regardless of the file's comments, order, units and encoding.
+func (a *Access) Digest() string { return digest(a.rules.Load()) }
+
+// CADigest returns a short hash of the CAs that the port trusts.
+func (p *Port) CADigest() string { return p.current.Load().caDigest }
+
+// digest hashes one line for each fact in the rules. Nodes of different versions compare the result, so these formats
+// must not change. A new kind of rule gets a line of its own, and none in a file that does not use it.
 func digest(r *rules) string {
 	var lines []string
 	for name, c := range r.clients {
-		rest := *c
-		rest.keys = [rightCount][]string{}
-		lines = append(lines, fmt.Sprintf("%q %v", name, rest))
-		for right, prefixes := range c.keys {
-			lines = append(lines, fmt.Sprintf("%q %d %q", name, right, shortestPrefixes(prefixes)))
+		q := c.quota
+		lines = append(lines, fmt.Sprintf("%q {[[] [] []] %t {{%d %d %d %d} %d}}",
+			name, c.admin, q.Grants, q.Bytes, q.Waiters, q.Lease.Nanoseconds(), q.sessions))
+		for i, right := range []Right{Acquire, Query, Break} {
+			lines = append(lines, fmt.Sprintf("%q %d %q", name, i, shortestPrefixes(c.keys[right])))
 		}
 	}
 	for _, s := range r.secrets {
@@ -59,9 +64,9 @@ func digestSet(lines []string) string {
 }
 
 // shortestPrefixes returns the sorted prefixes without those that another one covers. The result is never nil.
-func shortestPrefixes(lists ...[]string) []string {
+func shortestPrefixes(prefixes []string) []string {
 	kept := []string{}
-	for _, p := range slices.Sorted(slices.Values(slices.Concat(lists...))) {
+	for _, p := range slices.Sorted(slices.Values(prefixes)) {
 		if len(kept) == 0 || !strings.HasPrefix(p, kept[len(kept)-1]) {
 			kept = append(kept, p)
 		}

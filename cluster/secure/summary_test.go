@@ -41,3 +41,24 @@ func TestCADigestDependsOnlyOnTheCertificates(t *testing.T) {
 		}
 	}
 }
+
+// The digests are those of released nodes. With any other, a rolling upgrade would report differing rules.
+func TestDigestIsStable(t *testing.T) {
+	everyKey := `default-quota: {grants: 1, lease: 90s}
+clients:
+  billing: {acquire: [b/, a/], query: q/, break: x/, quota: {bytes: 2KiB, waiters: 3, sessions: 4}}
+  "zoë": {admin: true, query: "*", secrets: "` + ProofOf([]byte("secret")).String() + `"}`
+	for text, want := range map[string]string{
+		"clients: {}":  "e3b0c44298fc",
+		"clients: {a}": "4cd3efdd2d3f",
+		everyKey:       "fbc35da1d931",
+	} {
+		r, err := parseRules([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := digest(r); got != want {
+			t.Errorf("digest %s, want %s, of:\n%s", got, want, text)
+		}
+	}
+}

@@ -10,7 +10,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/drift"
-	"github.com/holdfast-lock/holdfast/internal/seam"
 )
 
 // settingsRequest asks a member for its drift.Report. To older versions it is a relayed read of an unknown route.
@@ -71,11 +70,11 @@ func sharedSettings(cfg *Config) drift.Settings {
 		if p == nil || !p.Asks() {
 			return isSet[false]
 		}
-		return "digest " + seam.CADigest(p)
+		return "digest " + p.CADigest()
 	}
 	rules := isSet[false]
 	if f.Access != nil {
-		rules = "digest " + seam.AccessDigest(f.Access)
+		rules = "digest " + f.Access.Digest()
 	}
 	return drift.Settings{
 		"access-file":           rules,
