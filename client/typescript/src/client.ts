@@ -8,7 +8,7 @@ import { LockHandle, LockSetHandle } from "./handle";
 import { listHolders } from "./holders";
 import { checkCallback, checkDuration, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken } from "./input";
 import type { Callback, Terms } from "./input";
-import { refuseLazy } from "./lazy";
+import { finishWork } from "./lazy";
 import { releaseAfterWork } from "./lock";
 import type { HeldLock } from "./lock";
 import { acquireAll, acquireOne } from "./lockset";
@@ -65,7 +65,7 @@ export class Client {
   /**
    * Holds a lock while `fn` runs, and resolves to its result. `lock.signal` aborts a fifth of the lease (at most 2 s)
    * before the lock is lost, and when `options.signal` aborts. After a loss, the call rejects with LockLostError.
-   * It rejects with TypeError if `fn` is or returns a generator, whose body would run after the release.
+   * It rejects with TypeError if `fn` is a generator, or returns one or an observable, whose work would run after the release.
    */
   withLock<T>(key: string, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   withLock<T>(key: string, options: LockOptions, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
@@ -235,7 +235,7 @@ export class Client {
       throw lock.lost ?? signal?.reason;
     }
     const unlink = signal && onAbort(signal, () => lock.interrupt(signal.reason));
-    const [result] = await Promise.allSettled([(async () => refuseLazy(await fn(lock)))()]);
+    const [result] = await Promise.allSettled([(async () => finishWork(await fn(lock)))()]);
     unlink?.();
 
     let failure: unknown = lock.lost;
@@ -249,7 +249,7 @@ export class Client {
       throw new LockLostError(failure.message, { cause: result.reason });
     }
     if (failure) throw failure;
-    return result.value;
+    return result.value();
   }
 }
 

@@ -13,17 +13,43 @@ export function refuseGeneratorFunction(fn: unknown): void {
 }
 
 /** Goes by shape, because a generator that was compiled for an older runtime is a plain object. */
-function isLazy(result: unknown): boolean {
+function isLazyIterator(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return false;
   const value = result as Inspected;
   if (Symbol.asyncIterator in value) return !("pipe" in value || "pipeTo" in value); // a stream may be a connection
   return Symbol.iterator in value && typeof value.next === "function" && !DATA_ITERATOR.test(String(value[Symbol.toStringTag]));
 }
 
-/** Returns the result of a function under a lock, or ends it and throws if it has work left to do. */
-export async function refuseLazy<T>(result: T): Promise<T> {
-  if (!isLazy(result)) return result;
-  const { return: end } = result as Inspected;
-  if (typeof end === "function") await end.call(result);
-  throw new TypeError(`the function returned an iterator, whose work would run without the lock; ${REMEDY}`);
+/** RxJS and its relatives. A subject only passes events on, and a store or a message client has no forEach. */
+function isObservable(result: unknown): boolean {
+  if (typeof result !== "object" || result === null) return false;
+  const has = (method: string) => method in result && typeof (result as Inspected)[method] === "function";
+  const isSubject = has("next") || has("onNext");
+  return has("subscribe") && has("forEach") && !isSubject && !(Symbol.iterator in result);
+}
+
+/** Such as the result of `items.map(async ...)`. */
+function isPromiseArray(result: unknown): result is Promise<unknown>[] {
+  return Array.isArray(result) && result.every((item) => Object.prototype.toString.call(item) === "[object Promise]");
+}
+
+/**
+ * Waits for the work that the result of a function under a lock has started, and throws if it has work yet to start.
+ * It resolves to a function that returns the result for the caller.
+ */
+export async function finishWork<T>(result: T): Promise<() => T> {
+  if (isObservable(result)) {
+    throw new TypeError("the function returned an observable, whose work would run without the lock; return lastValueFrom(observable)");
+  }
+  if (isLazyIterator(result)) {
+    const { return: end } = result as Inspected;
+    if (typeof end === "function") await end.call(result);
+    throw new TypeError(`the function returned an iterator, whose work would run without the lock; ${REMEDY}`);
+  }
+  if (isPromiseArray(result)) {
+    const failed = (await Promise.allSettled([...result])).some(({ status }) => status === "rejected");
+    // Waiting has marked the rejections as handled. With new promises, Node still reports those that the caller ignores.
+    if (failed) return () => result.map((promise) => promise.then()) as T;
+  }
+  return () => result;
 }

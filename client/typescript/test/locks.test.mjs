@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import { PassThrough, pipeline } from "node:stream";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BusyError, ClosedError, LockLostError, NotHeldError, RefusedError, TimeoutError, WrongClusterError } from "../dist/index.js";
-import { eventually, runScript, startCluster, tokens, waiters } from "./harness.mjs";
+import { debianModules, eventually, runScript, startCluster, tokens, waiters } from "./harness.mjs";
 
 const cluster = await startCluster({ flags: ["--max-lease", "1h"] });
 after(() => cluster.stop());
@@ -121,6 +122,7 @@ test("atLeastMs survives SIGKILL", async (t) => {
 
 test("a function whose work would run after the release is refused", async (t) => {
   const client = cluster.client(t);
+  const Rx = createRequire(import.meta.url)(`${debianModules}/rx`);
   function* generator() {
     yield assert.fail("ran");
   }
@@ -129,15 +131,26 @@ test("a function whose work would run after the release is refused", async (t) =
   }
   const lazy = [generator, asyncGenerator].flatMap((fn) => [fn, fn.bind(null), () => fn(), async () => fn()]);
   lazy.push(() => ({ [Symbol.asyncIterator]: asyncGenerator }), () => ({ next: assert.fail, [Symbol.iterator]: generator }));
+  lazy.push(() => Rx.Observable.defer(assert.fail), async () => Rx.Observable.of(1).map(assert.fail));
   for (const fn of lazy) {
     const refusal = { name: "TypeError", message: /without the lock/ };
     await assert.rejects(client.withLock("lazy", {}, fn), refusal);
     await assert.rejects(client.withLocks(["lazy"], {}, fn), refusal);
     await assert.rejects(client.campaign("lazy", {}, fn), refusal);
   }
-  for (const result of [null, "text", [1], new Map().keys(), { next: () => 1 }, { [Symbol.iterator]: generator }, new PassThrough()]) {
+  const data = [null, "text", [], [1], new Map().keys(), { next: () => 1 }, { [Symbol.iterator]: generator }];
+  const services = [new PassThrough(), new Rx.Subject(), { subscribe: assert.fail }, ["server", new Promise(() => undefined)]];
+  for (const result of [...data, ...services]) {
     assert.equal(await client.withLock("lazy", { waitMs: 0 }, () => result), result);
   }
+});
+
+test("an array of promises keeps the lock until all have settled, and hides no failure", async (t) => {
+  const client = cluster.client(t);
+  const results = await client.withLock("batch", (lock) => [Promise.reject(new Error("failed")), client.ping().then(() => lock.held)]);
+  assert.deepEqual((await Promise.allSettled(results)).map(({ value, reason }) => value ?? reason.message), ["failed", true]);
+  const careless = 'await client.withLock("batch", () => [Promise.reject(new RangeError("ignored"))]);';
+  await assert.rejects(runScript(cluster, careless), /RangeError: ignored/);
 });
 
 test("a campaign reports why it cannot run", async (t) => {

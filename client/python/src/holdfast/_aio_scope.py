@@ -82,13 +82,6 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
 
 async def _hand_over(lock: ScopedLock, result: Any) -> object:
     """If result has work left to do, return what takes its place and releases the lock after that work."""
-    if lazy.is_pending(result):
-        result.add_done_callback(lambda _: lock._abandon())
-        return result
-    if lazy.is_iterator(result):
-        held = ExitStack()
-        held.callback(lock._abandon)
-        return lazy.hand_over(held, lock, result)
     if lazy.is_async_generator(result):
         async def granted() -> ScopedLock:
             return lock
@@ -96,7 +89,9 @@ async def _hand_over(lock: ScopedLock, result: Any) -> object:
         generator = _generator_function(granted, lambda: result, pause=True)()
         await anext(generator)  # a generator that has not started would not clean up
         return generator
-    return None
+    held = ExitStack()
+    held.callback(lock._abandon)
+    return lazy.hand_over(held, lock, result)
 
 
 def _generator_function(acquire: Callable[[], Awaitable[ScopedLock]], function: Callable[..., Any],

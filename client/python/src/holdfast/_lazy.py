@@ -2,15 +2,24 @@
 
 import gc
 import inspect
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
-from contextlib import AbstractContextManager, AsyncContextDecorator, ContextDecorator
+import itertools
+import weakref
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
+from contextlib import AsyncContextDecorator, ContextDecorator, ExitStack, aclosing
 from functools import partial
-from itertools import starmap
-from typing import Any, Literal, Protocol, TypeGuard
+from typing import Any, Literal, Protocol
 
 from ._common import BaseLock
 
 Kind = Literal["plain", "coroutine", "generator", "async generator"]
+_CALLING_ITERATORS = (Generator, map, filter, itertools.starmap, itertools.filterfalse, itertools.takewhile,
+                      itertools.dropwhile)
+# The streaming responses of Django, Flask and FastAPI, with the attributes that read and replace their bodies.
+_RESPONSE_BODIES = {
+    ("django.http.response", "StreamingHttpResponse"): ("_iterator", "streaming_content"),
+    ("werkzeug.wrappers.response", "Response"): ("response", "response"),
+    ("starlette.responses", "StreamingResponse"): ("body_iterator", "body_iterator"),
+}
 
 
 class Future(Protocol):
@@ -44,7 +53,7 @@ def kind(function: object, *, wrapped: bool = False) -> Kind:
 def is_iterator(result: object) -> bool:
     """Report whether consuming result runs the caller's code: a generator or map, also inside a zip, chain or such."""
     def reaches(item: object, depth: int) -> bool:
-        if isinstance(item, (Generator, map, filter, starmap)):
+        if isinstance(item, _CALLING_ITERATORS) or type(item).__name__ in ("IMapIterator", "IMapUnorderedIterator"):
             return True
         adapter = isinstance(item, (Iterator, tuple)) and type(item).__module__ in ("builtins", "itertools")
         return adapter and depth > 0 and any(reaches(each, depth - 1) for each in gc.get_referents(item))
@@ -52,8 +61,26 @@ def is_iterator(result: object) -> bool:
     return isinstance(result, Iterator) and reaches(result, 8)
 
 
-def is_pending(result: Any) -> TypeGuard[Future]:
-    return hasattr(type(result), "add_done_callback") and not result.done()
+def _batch(result: Any, matches: Callable[[Any], bool]) -> list[Any]:
+    """Return result if it matches, or its items if it is a plain collection of nothing but matches."""
+    groups: list[Iterable[Any]] = [[result]]
+    if type(result) in (list, tuple, set):
+        groups = [result]
+    elif type(result) is dict:
+        groups = [result.keys(), result.values()]
+    return next((list(group) for group in groups if all(map(matches, group))), [])
+
+
+def pending(result: object) -> list[Future]:
+    """Return the unfinished futures or tasks that result consists of."""
+    futures = _batch(result, lambda item: hasattr(type(item), "add_done_callback"))
+    return [future for future in futures if not future.done()]
+
+
+def _is_observable(result: object) -> bool:
+    """Report whether result is a ReactiveX observable. A subject is not lazy: it only passes events on."""
+    shape = type(result)
+    return all(hasattr(shape, name) for name in ("subscribe", "pipe", "run")) and not hasattr(shape, "on_next")
 
 
 def is_async_generator(result: object) -> bool:
@@ -69,9 +96,15 @@ def refuse(result: object, name: str, remedy: str, *, awaitable: type = Awaitabl
     """Raise TypeError if result stands for work that is not done yet, and keep that work from running."""
     if is_context_manager(result):
         remedy = "put @contextmanager or @asynccontextmanager above the lock's decorator, or take the lock in the body"
-    elif is_pending(result):
-        result.cancel()
-    elif isinstance(result, Generator) or inspect.iscoroutine(result):
+    elif _is_observable(result):
+        remedy = "run or await the observable in the function"
+    elif futures := pending(result):
+        for future in futures:
+            future.cancel()
+    elif unstarted := _batch(result, inspect.iscoroutine):
+        for coroutine in unstarted:
+            coroutine.close()
+    elif isinstance(result, Generator):
         result.close()
     elif not (isinstance(result, awaitable) or is_iterator(result) or is_async_generator(result)):
         return
@@ -101,7 +134,63 @@ def delegate(lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
         inner.close()
 
 
-def hand_over(held: AbstractContextManager[Any], lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
+def hand_over(held: ExitStack, lock: BaseLock, result: Any) -> object:
+    """If result has work left to do, take over held until that is done, and return what replaces result."""
+    if futures := pending(result):
+        _hold_for_futures(held.pop_all(), futures)
+        return result
+    if type(result) is tuple and result:  # such as a view's body and headers
+        first = _hand_over_stream(held, lock, result[0])
+        return None if first is None else (first, *result[1:])
+    return _hand_over_stream(held, lock, result)
+
+
+def _hand_over_stream(held: ExitStack, lock: BaseLock, result: Any) -> object:
+    if is_iterator(result):
+        return _hold_for_iterator(held.pop_all(), lock, result)
+    for base in type(result).__mro__:
+        if attributes := _RESPONSE_BODIES.get((base.__module__, base.__name__)):
+            read, replace = attributes
+            body: Any = getattr(result, read, None)
+            if is_iterator(body) or is_async_generator(body):
+                hold = _hold_for_async_body if is_async_generator(body) else _hold_for_iterator
+                setattr(result, replace, hold(held.pop_all(), lock, body))
+                return result
+    return None
+
+
+def _hold_for_futures(held: ExitStack, futures: list[Future]) -> None:
+    finished = itertools.count(1)  # atomic, because the callbacks may run on several threads
+
+    def count(_: Future) -> None:
+        if next(finished) == len(futures):
+            held.close()
+
+    for future in futures:
+        future.add_done_callback(count)
+
+
+def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[Any, Any]) -> AsyncGenerator[Any, Any]:
+    async def stream() -> AsyncGenerator[Any, Any]:
+        if_unsent.detach()
+        try:
+            async with aclosing(body):
+                lock.check()
+                async for chunk in body:
+                    yield chunk
+                    lock.check()
+        finally:
+            release(held)
+
+    def release(_: ExitStack) -> None:
+        lock._abandon()  # closing held could block the event loop, so it is only kept alive until now
+
+    generator = stream()
+    if_unsent = weakref.finalize(generator, release, held)
+    return generator
+
+
+def _hold_for_iterator(held: ExitStack, lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
     """Return a generator of source's items that leaves held when it is exhausted, closed or discarded."""
     def run() -> Generator[Any, Any, Any]:
         with held:

@@ -58,13 +58,9 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
             with ExitStack() as stack:
                 lock = stack.enter_context(self._hold())
                 result = function(*args, **kwargs)
-                if lazy.is_iterator(result):
-                    return lazy.hand_over(stack.pop_all(), lock, result)
-                if lazy.is_pending(result):
-                    held = stack.pop_all()
-                    result.add_done_callback(lambda _: held.close())
-                else:
-                    lazy.refuse(result, "the locked function", USE_AIO)
+                if (successor := lazy.hand_over(stack, lock, result)) is not None:
+                    return successor
+                lazy.refuse(result, "the locked function", USE_AIO)
                 return result
 
         return cast(F, wraps(function)(generate if kind == "generator" else call))

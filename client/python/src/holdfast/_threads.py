@@ -102,7 +102,7 @@ class MultiLock(_Lock, common.SeveralKeys):
 def _report_loss(network: ThreadNetwork, callback: Callable[[LockLost], object], error: LockLost) -> None:
     def run() -> None:
         try:
-            if not lazy.is_pending(result := callback(error)):
+            if not lazy.pending(result := callback(error)):
                 lazy.refuse(result, "on_lost", "pass a plain function")
         except Exception:
             log.exception("on_lost failed")

@@ -158,7 +158,7 @@ def _report_loss(callback: Callable[[LockLost], object], error: LockLost) -> Non
         try:
             if inspect.isawaitable(result := callback(error)):
                 await result
-            elif not lazy.is_pending(result):
+            elif not lazy.pending(result):
                 lazy.refuse(result, "on_lost", "pass a plain or an async function")
         except Exception:
             log.exception("on_lost failed")
