@@ -3,7 +3,7 @@
 import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
 import type { Terms } from "./input";
 import { Orphans } from "./orphans";
-import { discard, keep, TRANSPORT_MS } from "./requests";
+import { keep, TRANSPORT_MS } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
 import { RECENT_CALL_MS } from "./search";
@@ -177,7 +177,7 @@ export class Acquire {
     await until(exchange.settled, this.#deadline);
     if (!exchange.outcome) exchange.session.close(new Error("a cancelled acquire was not answered by its deadline"));
     const outcome = await exchange.settled;
-    if (outcome.op === "A" || outcome.op === "G") await discard(this.runtime.cluster, this.#grantOf(exchange, outcome), this.terms.leaseMs);
+    if (outcome.op === "A" || outcome.op === "G") await this.runtime.backlog.discard(this.#grantOf(exchange, outcome));
     if (outcome.op !== "unknown") return;
     const orphans = new Orphans(this.runtime, this.key, this.terms);
     orphans.add(exchange, waitEnd(exchange));
@@ -193,7 +193,7 @@ export class Acquire {
 
   /** The final validity check. A grant that fails it is released. */
   async #deliver(exchange: Exchange, grant: Grant): Promise<Grant> {
-    const { runtime: { cluster }, signals, terms } = this;
+    const { runtime: { backlog, cluster }, signals, terms } = this;
     if (grant.receivedAt - exchange.sentAt > MAX_SHORT_MS) {
       // The clocks may have drifted apart by more than the margin.
       grant.leaseStart = await keep(cluster, grant, terms.leaseMs, this.#deadline, signals).catch(() => -Infinity);
@@ -202,7 +202,7 @@ export class Acquire {
     const deadline = Math.min(this.#deadline, leaseDeadline(grant.leaseStart, terms.leaseMs));
     if (!gaveUp && now() < deadline && grant.generation === cluster.generation) return grant;
 
-    const released = await confirmed(discard(cluster, grant, terms.leaseMs), Math.min(now() + CANCEL_MS, this.#deadline));
+    const released = await confirmed(backlog.discard(grant), Math.min(now() + CANCEL_MS, this.#deadline));
     if (!released) this.#addOrphan(exchange, grant.receivedAt);
     throw gaveUp && released ? gaveUp.reason : this.#indeterminate("the grant came too late to be used", gaveUp?.reason);
   }

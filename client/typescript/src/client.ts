@@ -234,6 +234,7 @@ export class Client {
       await runtime.briefly(lock.discard());
       throw lock.lost ?? signal?.reason;
     }
+    lock.enterScope();
     const unlink = signal && onAbort(signal, () => lock.interrupt(signal.reason));
     const [result] = await Promise.allSettled([(async () => finishWork(await fn(lock)))()]);
     unlink?.();

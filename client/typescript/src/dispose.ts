@@ -3,15 +3,26 @@
 /** AsyncDisposable if the caller's compiler knows Symbol.asyncDispose, and otherwise an empty type. */
 export type Disposes = { [Key in SymbolConstructor["asyncDispose" & keyof SymbolConstructor]]: () => Promise<void> };
 
-/** Makes `await using` call `dispose` with an instance of the class. */
-export function onDispose<T extends object>(kind: { prototype: T }, dispose: (instance: T) => Promise<void>): void {
+/** Makes `await using` call `enter` with an instance of the class when it is declared, and `dispose` at the end of its block. */
+export function onDispose<T extends object>(
+  kind: { prototype: T }, dispose: (instance: T) => Promise<void>, enter?: (instance: T) => void,
+): void {
   // Compilers use the second key if the runtime has no symbol.
   const key = (Symbol as { asyncDispose?: symbol }).asyncDispose ?? Symbol.for("Symbol.asyncDispose");
+  function method(this: T): Promise<void> {
+    return dispose(this);
+  }
+  const define = (target: object, value: unknown) => Object.defineProperty(target, key, { value, configurable: true, writable: true });
+  define(kind.prototype, method);
+  if (!enter) return;
+  // The declaration reads the method, and gives no other sign of itself.
   Object.defineProperty(kind.prototype, key, {
-    value(this: T) {
-      return dispose(this);
+    get(this: T) {
+      enter(this);
+      return method;
     },
-    configurable: true,
-    writable: true,
+    set(this: T, replacement: unknown) {
+      define(this, replacement);
+    },
   });
 }

@@ -29,6 +29,10 @@ class Handle {
     return this.#target.release(options);
   }
 
+  enterScope(): void {
+    if (#target in this) this.#target.enterScope(); // a mocking library may inspect the prototype
+  }
+
   dispose(): Promise<void> {
     return this.#target.dispose();
   }
@@ -38,7 +42,7 @@ class Handle {
   }
 }
 
-onDispose(Handle, (handle) => handle.dispose());
+onDispose(Handle, (handle) => handle.dispose(), (handle) => handle.enterScope());
 
 export class LockHandle extends Handle implements Lock {
   readonly key: string;

@@ -7,10 +7,10 @@ import { onDispose } from "./dispose";
 import { LockLostError, messageOf, NotHeldError, quote, RefusedError, UnavailableError } from "./errors";
 import { checkDuration, checkOptions } from "./input";
 import type { Terms } from "./input";
-import { discard, keep, release, renewalPatience, TRANSPORT_MS } from "./requests";
+import { keep, renewalPatience, TRANSPORT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { CheckedSignal } from "./signal";
-import { at, confirmed, now } from "./time";
+import { at, now, until } from "./time";
 import type { Cancel } from "./time";
 
 const MAX_RENEWAL_INTERVAL_MS = 85_000;
@@ -39,6 +39,8 @@ export class HeldLock implements Lock {
   #extended?: (refusal?: RefusedError) => void;
   /** How long before the deadline the signal aborts. */
   #noticeMs = 0;
+  /** Whether the end of a function or block will release it. */
+  #scoped = false;
   #ended = false;
   #lost?: LockLostError;
   #renewalError?: unknown;
@@ -46,6 +48,7 @@ export class HeldLock implements Lock {
   #leakReported = false;
   #renewals?: AbortController;
   #releasing?: Promise<void>;
+  #releaseFailed = false;
   #cancelTimer?: Cancel;
   #onLoss?: (error: LockLostError) => void;
 
@@ -122,7 +125,11 @@ export class HeldLock implements Lock {
   /** Releases a lock under which no work was done, and resolves to whether it has certainly ended within 5 s. */
   discard(): Promise<boolean> {
     this.#end();
-    return confirmed(discard(this.#runtime.cluster, this.#grant, this.#terms.leaseMs), now() + TRANSPORT_MS);
+    return this.#runtime.backlog.discard(this.#grant);
+  }
+
+  enterScope(): void {
+    this.#scoped = true;
   }
 
   /** Makes the signal abort early enough for a function under the lock to stop. */
@@ -140,7 +147,9 @@ export class HeldLock implements Lock {
     this.#onLoss = callback;
   }
 
+  /** Lets the key expire if its holder never releases it. The end of a scope always does. */
   stopRenewing(): void {
+    if (this.#scoped) return;
     this.#autoRenew = false;
     this.#extended = undefined;
   }
@@ -151,12 +160,14 @@ export class HeldLock implements Lock {
     const left = this.#deadline - now();
     if (left > this.#noticeMs) return;
     const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
-    if (left <= 0) this.lose(why);
-    else this.#notify(why);
+    if (left > 0) this.#notify(why);
+    else if (this.#scoped && this.#autoRenew) void this.#renewAfterLoss(why);
+    else this.lose(why);
   }
 
+  /** Ends a grant that cannot be renewed any more. */
   lose(why: string): void {
-    if (this.#ended) return;
+    if (!this.#runtime.locks.has(this)) return;
     this.#ended = true; // before any listener runs
     this.#notify(why);
     this.#end();
@@ -275,12 +286,34 @@ export class HeldLock implements Lock {
     this.#arm();
   }
 
+  /** Signals the loss, but keeps others out while the scope still runs, because the grant outlives an outage. */
+  async #renewAfterLoss(why: string): Promise<void> {
+    const { leaseMs } = this.#terms;
+    this.#renewals ??= new AbortController();
+    const { signal } = this.#renewals;
+    this.#ended = true;
+    this.#notify(why);
+    const dropped = () => this.handle && !this.handle.deref();
+    while (!signal.aborted && !dropped()) {
+      let next = now() + renewalPatience(leaseMs);
+      try {
+        const start = await keep(this.#runtime.cluster, this.#grant, leaseMs, now() + TRANSPORT_MS, [signal]);
+        this.#deadline = leaseDeadline(start, leaseMs); // for Runtime.close
+        next = start + this.#interval;
+      } catch (error) {
+        if (error instanceof NotHeldError) break;
+      }
+      await until(undefined, next, [signal]);
+    }
+    this.#end();
+  }
+
   async #release(delayMs: number): Promise<void> {
     this.check();
     const lost = this.#ended ? this.#lost : undefined;
     const holdUntil = Math.max(delayMs && now() + delayMs, this.#holdUntil);
     this.#end();
-    const releasing = release(this.#runtime.cluster, this.#grant, holdUntil);
+    const releasing = this.#runtime.backlog.release(this.#grant, holdUntil);
     if (lost) {
       // The server's lease may still be running. The caller need not wait long for a cluster that may be gone.
       await this.#runtime.briefly(releasing);
@@ -290,9 +323,11 @@ export class HeldLock implements Lock {
       await releasing;
     } catch (error) {
       if (error instanceof NotHeldError) {
+        if (this.#releaseFailed) return; // the earlier release has gone on in the background
         this.#notify(ENDED_BY_CLUSTER);
         throw this.#endedError();
       }
+      this.#releaseFailed ||= !(error instanceof RefusedError);
       this.#releasing = undefined; // the caller may try again
       throw error;
     }
@@ -307,6 +342,6 @@ export async function releaseAfterWork(lock: Pick<Lock, "release">, runtime: Run
     await lock.release();
   } catch (error) {
     if (error instanceof LockLostError || error instanceof RefusedError) throw error;
-    runtime.observer.warn(`the lock will expire with its lease: ${messageOf(error)}`);
+    runtime.observer.warn(`the release is retried in the background until the client is closed: ${messageOf(error)}`);
   }
 }

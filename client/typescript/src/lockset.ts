@@ -23,7 +23,6 @@ export class HeldLockSet implements LockSet {
     for (const lock of locks) {
       lock.onLoss((error) => {
         this.interrupt(error);
-        // The other keys expire by themselves if the holder never releases them.
         locks.forEach((other) => other.stopRenewing());
       });
     }
@@ -69,6 +68,10 @@ export class HeldLockSet implements LockSet {
 
   set handle(handle: HeldLock["handle"]) {
     for (const lock of this.#locks) lock.handle = handle;
+  }
+
+  enterScope(): void {
+    this.#locks.forEach((lock) => lock.enterScope());
   }
 
   giveNotice(): void {

@@ -1,7 +1,7 @@
 // Clean-up after the attempts of an acquire whose outcome is unknown. It is best effort: the guarantee is the lease.
 
 import type { Terms } from "./input";
-import { discard, find, TRANSPORT_MS } from "./requests";
+import { find, TRANSPORT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { supersedes } from "./session";
 import type { Exchange, Term } from "./session";
@@ -54,7 +54,7 @@ export class Orphans {
 
   /** Releases the grants of all attempts, and resolves to true if there were none. It never rejects. */
   async #sweep(deadline: number, signals: Signals = []): Promise<boolean> {
-    const { cluster } = this.runtime;
+    const { backlog, cluster } = this.runtime;
     let clean = true;
     try {
       for (const owner of this.#owners) {
@@ -63,7 +63,7 @@ export class Orphans {
         if (!grant && leader && asked.every((term) => supersedes(term, leader))) this.#queued.delete(owner);
         if (!grant) continue;
         clean = false;
-        await discard(cluster, grant, this.terms.leaseMs);
+        await backlog.discard(grant);
       }
     } catch {
       return false;

@@ -107,13 +107,11 @@ function notHeld(name: string, token: bigint): NotHeldError {
 }
 
 /** Releases a grant, and keeps its key taken until `holdUntil`. */
-export async function release(
-  cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals, timeoutMs = TRANSPORT_MS,
-): Promise<void> {
+export async function release(cluster: Cluster, grant: GrantRef, holdUntil = 0, signals?: Signals): Promise<void> {
   const { key, token } = grant;
   const name = () => `release ${quote(key)}`;
   const { reply, repeated } = await call(cluster, {
-    name, signals, deadline: now() + timeoutMs, mutates: true,
+    name, signals, deadline: now() + TRANSPORT_MS, mutates: true,
     check(session) {
       checkGeneration(grant, session);
       if (!session.peer && holdUntil > now()) throw needsVersion2("a delayed release");
@@ -121,14 +119,6 @@ export async function release(
     build: (time) => (holdUntil > time ? { op: "D", delayMs: Math.ceil(holdUntil - time), token, key } : { op: "R", token, key }),
   });
   if (reply.op === "N" && !repeated) throw notHeld(name(), token);
-}
-
-/**
- * Releases a grant that no caller has used, and resolves to whether it has certainly ended. It keeps trying for a
- * whole lease, and never rejects.
- */
-export function discard(cluster: Cluster, grant: GrantRef, leaseMs: number): Promise<boolean> {
-  return release(cluster, grant, 0, [], Math.max(leaseMs, TRANSPORT_MS)).then(() => true, (error) => error instanceof NotHeldError);
 }
 
 /** Returns how long one attempt of a renewal may go unanswered. */

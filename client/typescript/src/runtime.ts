@@ -1,6 +1,7 @@
 // What the calls and locks of one client share. Sockets and timers never keep the process alive; keepAlive does.
 
 import type { Timer } from "node:timers";
+import { Backlog } from "./backlog";
 import { Cluster } from "./cluster";
 import type { Config } from "./config";
 import { BusyError, ClosedError } from "./errors";
@@ -28,7 +29,9 @@ interface Tracked {
 
 export class Runtime {
   readonly cluster: Cluster;
+  readonly backlog: Backlog;
   readonly observer: Observer;
+  /** Those that are held, or lost but still renewed. */
   readonly locks = new Set<Tracked>();
 
   readonly #closing = new AbortController();
@@ -44,6 +47,7 @@ export class Runtime {
     this.observer = config.observer;
     const leaseEnd = () => [...this.locks].reduce((time, lock) => Math.min(time, lock.deadline), Infinity);
     this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)), leaseEnd);
+    this.backlog = new Backlog(this.cluster);
   }
 
   /** Returns the signals that end a call: the caller's, and the one for closing the client. */
@@ -110,6 +114,7 @@ export class Runtime {
     const locks = [...this.locks];
     locks.forEach((lock) => lock.lose("the client was closed"));
     if (this.cluster.config.releaseOnClose) locks.filter((lock) => lock.handle).forEach((lock) => this.cleanUp(lock.release()));
+    if (this.backlog.draining && this.cluster.session) this.cleanUp(this.backlog.draining);
     const deadline = now() + CLOSE_MS;
     const others = () => [...this.#calls].filter((call) => call !== this.#closed);
     do {

@@ -263,7 +263,7 @@ class BaseLock:
     def _failed_to_leave(self, error: Error, raised: BaseException | None) -> None:
         """Report a failed release at the end of a block, without hiding an exception of the block."""
         if isinstance(error, (Unavailable, Indeterminate)):  # the work was done under the lock
-            log.warning("failed to release %r, it will expire with its lease: %s", self, error)
+            log.warning("failed to release %r, retrying in the background: %s", self, error)
         elif raised:
             raised.add_note(f"holdfast: {error}")
         else:

@@ -152,9 +152,11 @@ def _hand_over_stream(held: ExitStack, lock: BaseLock, result: Any) -> object:
         if attributes := _RESPONSE_BODIES.get((base.__module__, base.__name__)):
             read, replace = attributes
             body: Any = getattr(result, read, None)
-            if is_iterator(body) or is_async_generator(body):
-                hold = _hold_for_async_body if is_async_generator(body) else _hold_for_iterator
-                setattr(result, replace, hold(held.pop_all(), lock, body))
+            if is_iterator(body):
+                setattr(result, replace, _hold_for_iterator(held.pop_all(), lock, body))
+                return result
+            if is_async_generator(body):
+                setattr(result, replace, _hold_for_async_body(held.pop_all(), lock, body))
                 return result
     return None
 

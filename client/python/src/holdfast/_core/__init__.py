@@ -11,6 +11,7 @@ therefore checks its condition in a loop. The scheduler runs each generator as a
     search     when to probe and when to dial
     handshake  protocol version, identity and secret
     discovery  finding the leader, and accepting its cluster
+    backlog    releases that are repeated in the background
     engine     retries and closing
     lease      validity, renewal and release of a grant
     acquire    the acquire, its new attempts and its orphans

@@ -7,7 +7,7 @@ from logging import DEBUG
 from ..errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable, Unsupported
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
-from .lease import Lease, release, renew
+from .lease import Lease, release_eventually, renew
 from .link import Link, Request, Term, new_owner, refusal
 from .options import Spec
 from .scheduler import Steps, Task
@@ -296,7 +296,7 @@ class Orphans:
             if token and owner in self.owners:
                 found = True
                 engine.log(DEBUG, "releasing the orphaned grant of %r with token %d", self.key.decode(), token)
-                yield from release(engine, self.key, token, engine.generation, patience=self.spec.lease)
+                yield from release_eventually(engine, self.key, token, engine.generation)
             elif holder in self._queued and all(term.supersedes(self._queued[holder]) for term in asked):
                 del self._queued[holder]  # its queue has ended with its leader
         if not found:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
 from . import wire
+from .backlog import Backlog
 from .discovery import Discovery
 from .link import Link, Network, Request, new_owner, refusal
 from .options import Config
@@ -35,7 +36,8 @@ class Engine(Scheduler):
         self.config = config
         self.sessions = Sessions(self, network, lambda: min((x.valid_until for x in self.leases), default=math.inf))
         self.discovery = Discovery(config, self.sessions, self._renamed)
-        self.leases: set["Lease"] = set()
+        self.leases: set["Lease"] = set()  # held, or lost but still renewed
+        self.backlog = Backlog(self)
         self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation
         self.closing = False
@@ -158,7 +160,7 @@ class Engine(Scheduler):
     def close_when_idle(self) -> Steps[None]:
         """Close once every lock has ended and every clean-up has finished."""
         self.task.daemon = True
-        while not self.closing and not all(task.daemon for task in self.tasks):
+        while not self.closing and (self.backlog or self._busy()):
             yield self.now() + 0.25
         yield from self.close(False)
 
@@ -181,6 +183,13 @@ class Engine(Scheduler):
         else:
             yield from self._disconnect()
 
+    def _busy(self) -> bool:
+        """Report whether a call, lock or clean-up is in progress. In an outage, the backlog does not count."""
+        leader = self.sessions.leader()
+        if self.backlog and leader and not leader.suspect():
+            return True
+        return not all(task.daemon for task in self.tasks)
+
     def _runners(self) -> set[object]:
         """Return the threads or tasks that have yet to release a key that may still be taken."""
         self.awaited = [lease for lease in self.awaited if not lease.release_sent and self.now() < lease.valid_until]
@@ -188,7 +197,7 @@ class Engine(Scheduler):
 
     def _await_cleanup(self, caller: object) -> Steps[None]:
         until = self.now() + CLOSE_TIMEOUT
-        while self.now() < until and (self._runners() - {caller} or not all(task.daemon for task in self.tasks)):
+        while self.now() < until and (self._runners() - {caller} or self._busy()):
             yield self.now() + 0.005
 
     def _linger(self) -> Steps[None]:

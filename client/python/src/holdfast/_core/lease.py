@@ -2,9 +2,10 @@
 
 import math
 from collections.abc import Callable
+from functools import partial
 from logging import DEBUG, INFO, WARNING
 
-from ..errors import Error, LockLost, NotHeld, Refused, Unavailable
+from ..errors import Error, Indeterminate, LockLost, NotHeld, Refused, Unavailable
 from . import wire
 from .engine import TRANSPORT_TIMEOUT, Engine, require_version2
 from .link import Link
@@ -33,9 +34,8 @@ def renew(engine: Engine, key: bytes, token: int, lease: int, until: float, gene
     return sent_at
 
 
-def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf,
-            patience: float = 0) -> Steps[None]:
-    """Release a grant, but keep the key taken until the given time. Keep trying for `patience`, or at least 5 s."""
+def release(engine: Engine, key: bytes, token: int, generation: int, taken_until: float = -math.inf) -> Steps[None]:
+    """Release a grant, but keep the key taken until the given time."""
     def build(link: Link, owner: int) -> bytes:
         delay = taken_until - engine.now()
         if delay <= 0:
@@ -44,10 +44,21 @@ def release(engine: Engine, key: bytes, token: int, generation: int, taken_until
         return wire.encode(b"D", math.ceil(delay * 1000), owner, token, text=key)
 
     engine.task.finishes = True
-    until = engine.now() + max(patience, TRANSPORT_TIMEOUT)
+    until = engine.now() + TRANSPORT_TIMEOUT
     reply, _, repeated = yield from engine.call(build, until, generation=generation)
     if reply.op == "N" and not repeated:
         raise NotHeld(f"token {token} does not hold {key.decode()!r}")
+
+
+def release_eventually(engine: Engine, key: bytes, token: int, generation: int,
+                       taken_until: float = -math.inf) -> Steps[None]:
+    """Like release, but go on in the background after raising for lack of a reply."""
+    attempt = partial(release, engine, key, token, generation, taken_until)
+    try:
+        yield from attempt()
+    except (Unavailable, Indeterminate):
+        engine.backlog.add(attempt)
+        raise
 
 
 class Lease:
@@ -77,6 +88,7 @@ class Lease:
         self.released = False
         self.warned = False
         self._reason: str | None = None
+        self._held = False  # its end has yet to be reported
         self.release_sent = False
         self._keeper = Task(self._keep())
 
@@ -104,6 +116,7 @@ class Lease:
         self.released = True
 
     def hold(self) -> None:
+        self._held = True
         self.engine.leases.add(self)
         self.engine.start(self._keeper)
 
@@ -113,15 +126,25 @@ class Lease:
         self.engine.wake(self._keeper)
 
     def lose(self, reason: str) -> None:
+        """End a grant that cannot be renewed any more."""
+        self._stop_renewing()
+        self._signal_loss(reason)
+
+    def _signal_loss(self, reason: str) -> None:
         for lease in self.group:
             if not lease.released and lease._reason is None:
                 lease._reason = reason if lease is self else f"{self.key.decode()!r} was lost: {reason}"
-            lease._end()
+            if not (lease.runner and lease.automatic):
+                lease._stop_renewing()
+            lease._report_end()
 
-    def _end(self) -> None:
-        if self in self.engine.leases:
-            self.engine.leases.remove(self)
-            self.engine.cancel(self._keeper)
+    def _stop_renewing(self) -> None:
+        self.engine.leases.discard(self)
+        self.engine.cancel(self._keeper)
+
+    def _report_end(self) -> None:
+        if self._held:
+            self._held = False
             if self._reason:
                 unexpected = self.automatic and not self.engine.closing
                 self.engine.log(WARNING if unexpected else DEBUG, "%s (token %d)", self.failure(), self.token)
@@ -172,10 +195,13 @@ class Lease:
                             "renewed until the client is closed. Use `with client.lock(...)`, which releases it",
                             ", ".join(repr(lease.key.decode()) for lease in self.group))
 
+    def _renewal_due(self) -> float:
+        return self.renewed_at + min(self.length / 3, 85)
+
     def _keep(self) -> Steps[None]:
         engine = self.engine
         while not self.released and not self._keeper.cancelled and not self.failure():
-            renew_at = self.renewed_at + min(self.length / 3, 85) if self.automatic else math.inf
+            renew_at = self._renewal_due() if self.automatic else math.inf
             if engine.now() < renew_at and not self.extending:
                 self._report_leak()
                 yield min(renew_at, self.valid_until, engine.now() + 1)
@@ -193,7 +219,24 @@ class Lease:
                 yield from engine.sleep(min(engine.now() + timeout, self.valid_until))
             engine.cancel(watcher)
         if self._reason:
-            self.lose(self._reason)
+            self._signal_loss(self._reason)
+            yield from self._renew_after_loss()
+
+    def _renew_after_loss(self) -> Steps[None]:
+        """Keep others out while the block still runs, because the grant outlives an outage. The lock stays lost."""
+        engine = self.engine
+        while not self.released and not self._keeper.cancelled:
+            if engine.now() < self._renewal_due():
+                yield self._renewal_due()
+                continue
+            until = engine.now() + TRANSPORT_TIMEOUT
+            try:
+                self.renewed_at = yield from renew(engine, self.key, self.token, self.length, until, self.generation)
+                self.valid_until = max(self.valid_until, self.renewed_at + usable(self.length))  # for Engine.close
+            except NotHeld:
+                self._stop_renewing()
+            except Error:
+                yield from engine.sleep(min(engine.now() + self.length / 6, until))
 
     def _extend(self, caller: Task[None]) -> Steps[None]:
         rest = min(self.taken_until - self.engine.now(), self.spec.at_least)
@@ -204,21 +247,22 @@ class Lease:
         self.extending = None
         self.engine.wake(caller)
 
-    def release(self, taken_until: float, patience: float = 0) -> Steps[None]:
+    def release(self, taken_until: float) -> Steps[None]:
         self.give_up()
-        self._end()
+        self._stop_renewing()
+        self._report_end()
         if not self.release_sent:
             self.release_sent = True
             try:
-                yield from release(self.engine, self.key, self.token, self.generation, taken_until, patience)
+                yield from release_eventually(self.engine, self.key, self.token, self.generation, taken_until)
             except NotHeld:
                 self.warned = True  # a campaign goes on, as if a renewal had found the loss
                 raise
 
     def discard(self, used: bool = False) -> None:
-        """Release in the background. For a grant that no caller used, do so without delay and try for a lease."""
+        """Release in the background. For a grant that no caller used, do so without delay."""
         self.give_up()
-        steps = self.release(self.taken_until) if used else self.release(-math.inf, patience=self.length)
+        steps = self.release(self.taken_until if used else -math.inf)
         self.engine.start(Task(steps)).finishes = True
 
 

@@ -1,0 +1,66 @@
+// The release of a lock, which goes on in the background if it gets no reply (wire/PROTOCOL.md, "background-release").
+
+import type { Cluster } from "./cluster";
+import { IndeterminateError, NotHeldError, quote, UnavailableError } from "./errors";
+import { release } from "./requests";
+import type { GrantRef } from "./requests";
+import { sleep } from "./time";
+
+const MAX_RELEASES = 65_536;
+/** So that a long outage costs memory, but no more work. */
+const BATCH_SIZE = 64;
+const RETRY_PAUSE_MS = 100;
+
+const isUnanswered = (error: unknown) => error instanceof UnavailableError || error instanceof IndeterminateError;
+
+export class Backlog {
+  /** The grants whose release is unanswered, each with the end of its delay. */
+  readonly #grants = new Map<GrantRef, number>();
+  /** Resolves when the backlog is empty. */
+  draining?: Promise<void>;
+
+  constructor(private readonly cluster: Cluster) {}
+
+  /** Releases a grant. Without a reply in 5 s, it rejects, and goes on until there is one or the client is closed. */
+  async release(grant: GrantRef, holdUntil = 0): Promise<void> {
+    try {
+      await release(this.cluster, grant, holdUntil);
+    } catch (error) {
+      if (isUnanswered(error)) this.#add(grant, holdUntil);
+      throw error;
+    }
+  }
+
+  /** Releases a grant that no caller has used, and resolves to whether it has certainly ended. It never rejects. */
+  discard(grant: GrantRef): Promise<boolean> {
+    return this.release(grant).then(() => true, (error) => error instanceof NotHeldError);
+  }
+
+  #add(grant: GrantRef, holdUntil: number): void {
+    if (this.#grants.size >= MAX_RELEASES) {
+      this.cluster.config.observer.warn(`too many releases are unanswered; ${quote(grant.key)} will expire with its lease`);
+      return;
+    }
+    this.#grants.set(grant, holdUntil);
+    this.draining ??= this.#drain();
+  }
+
+  async #drain(): Promise<void> {
+    const { closed } = this.cluster;
+    do {
+      const batch: Promise<void>[] = [];
+      for (const [grant, holdUntil] of this.#grants) {
+        batch.push(this.#retry(grant, holdUntil));
+        if (batch.length === BATCH_SIZE) break;
+      }
+      await Promise.all(batch);
+    } while (this.#grants.size > 0 && !closed.aborted);
+    this.draining = undefined;
+  }
+
+  async #retry(grant: GrantRef, holdUntil: number): Promise<void> {
+    const unanswered = await release(this.cluster, grant, holdUntil).then(() => false, isUnanswered);
+    if (unanswered) await sleep(RETRY_PAUSE_MS, [this.cluster.closed]);
+    else this.#grants.delete(grant);
+  }
+}

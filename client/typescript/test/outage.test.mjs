@@ -1,0 +1,59 @@
+// Outages that are longer than the lease, against a scripted leader.
+
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import { LockLostError } from "../dist/index.js";
+import { eventually } from "./harness.mjs";
+import { Leader } from "./leader.mjs";
+
+/** With such a lease, every acquire is an `X` and every keep an `L`. */
+const OPTIONS = { leaseMs: 4500 };
+
+async function start(t) {
+  const { leader, client } = await Leader.start(t);
+  leader.on.X = (request) => leader.grant(request);
+  leader.on.L = ({ reply }) => reply("K");
+  return { leader, client };
+}
+
+/** Loses the lock in an outage, and then waits until each of its grants has been renewed twice. */
+async function outlast(leader, lock) {
+  leader.hangUp(Infinity);
+  await eventually(() => !lock.held);
+  const renewed = [];
+  leader.on.L = ({ subject, reply }) => {
+    renewed.push(subject);
+    reply("K");
+  };
+  leader.hangUp();
+  await eventually(() => [...leader.grants.keys()].every((token) => renewed.filter((each) => each === token).length >= 2));
+  assert.ok(!lock.held && lock.signal.aborted && leader.grants.size > 0);
+}
+
+describe("after an outage", { concurrency: true }, () => {
+  it("all keys of a running function are renewed", async (t) => {
+    const { leader, client } = await start(t);
+    const work = client.withLocks(["a", "b"], OPTIONS, (locks) => outlast(leader, locks));
+    await assert.rejects(work, (error) => error instanceof LockLostError && !error.cause);
+    await eventually(() => leader.grants.size === 0);
+  });
+
+  it("the key of an `await using` block is renewed", async (t) => {
+    const { leader, client } = await start(t);
+    const lock = await client.acquire("k", OPTIONS);
+    const dispose = lock[Symbol.asyncDispose]; // as the declaration does
+    await outlast(leader, lock);
+    await assert.rejects(dispose.call(lock), LockLostError);
+    await eventually(() => leader.grants.size === 0);
+  });
+
+  it("many releases arrive, and repeating one reports no loss", async (t) => {
+    const { leader, client } = await start(t);
+    const locks = await Promise.all(Array.from({ length: 200 }, (_, i) => client.acquire(`k${i}`, { leaseMs: 600_000 })));
+    leader.hangUp(Infinity);
+    await Promise.all(locks.map((lock) => assert.rejects(lock.release())));
+    leader.hangUp();
+    await eventually(() => leader.grants.size === 0);
+    await locks[0].release();
+  });
+});
