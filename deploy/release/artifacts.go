@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 )
 
 func (r *release) sourceDateEpoch() string {
@@ -96,7 +98,7 @@ func (r *release) javaPackages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pom = bytes.Replace(pom, []byte("0.0.0-SNAPSHOT"), []byte(r.version.semver), 1)
+	pom = bytes.Replace(pom, []byte("<version>"+buildinfo.Version), []byte("<version>"+r.version.semver), 1)
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "pom.xml"), pom, 0o644),
 		os.WriteFile(filepath.Join(r.out, name+".pom"), pom, 0o644),

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 )
 
 const debDocs = "usr/share/doc/holdfast/"
@@ -38,7 +40,7 @@ func (t *tree) deb(ctx context.Context, arch, file string) error {
 	if err != nil {
 		return err
 	}
-	version := describedAsDebian(t.version, t.time)
+	version := describedAsDebian(buildinfo.Version, t.version, t.time)
 	if err := t.writeDeb(file, version, arch, files); err != nil {
 		return err
 	}

@@ -9,14 +9,13 @@
 // every archive member gets a fixed time and owner. The version is stamped into the export, never into
 // the checkout.
 //
-// The versions in Chart.yaml, pyproject.toml and package.json are therefore placeholders. An untagged commit gets
-// a pseudo-version that sorts between the previous release and the next. The binary reports SemVer with a leading v.
+// A release tag must agree with the source's version, which is 1.2.3 in this table. An untagged commit gets a
+// pseudo-version that sorts between the previous release and the next. The binary reports SemVer with a leading v.
 //
-//	commit          chart, npm, Maven   Debian              Python
-//	v1.2.3          1.2.3               1.2.3               1.2.3
-//	v1.2.3-rc.1     1.2.3-rc.1          1.2.3~rc.1          1.2.3rc1
-//	after v1.2.3    1.2.4-0.TIME-HASH   1.2.4~0.TIME.HASH   1.2.4.devTIME+gHASH
-//	before any tag  0.0.0-TIME-HASH     0.0.0~TIME.HASH     0.0.0.devTIME+gHASH
+//	commit        chart, npm, Maven   Debian              Python
+//	untagged      1.2.3-0.TIME-HASH   1.2.3~0.TIME.HASH   1.2.3.devTIME+gHASH
+//	v1.2.3-rc.1   1.2.3-rc.1          1.2.3~rc.1          1.2.3rc1
+//	v1.2.3        1.2.3               1.2.3               1.2.3
 //
 // The third-party notices come from the packages that each binary links; a module without a license file is an
 // error. In the packaged manual, links to files outside manualPaths lead to the repository at the same commit.
@@ -37,6 +36,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 )
 
 var allPlatforms = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64"}
@@ -93,7 +94,7 @@ func (r *release) prepare(ctx context.Context, root, platforms, pythons string) 
 	if r.python, err = findTools(ctx, strings.Fields(pythons)); err != nil {
 		return err
 	}
-	r.version, err = versionOf(ctx, root)
+	r.version, err = versionOf(ctx, root, buildinfo.Version)
 	return err
 }
 

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 )
 
 func commitAll(t *testing.T, dir string) {
@@ -51,7 +53,7 @@ func TestReleaseIsReproducible(t *testing.T) {
 	if sums[0] != sums[1] || len(strings.Split(sums[0], "\n")) != 10 {
 		t.Errorf("want the same ten artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
 	}
-	v, err := versionOf(t.Context(), second)
+	v, err := versionOf(t.Context(), second, buildinfo.Version)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // releaseTag matches the tags that SemVer, Debian and Python can all express, and order in the same way.
-var releaseTag = regexp.MustCompile(`^v((?:0|[1-9]\d*)\.(?:0|[1-9]\d*))\.(0|[1-9]\d*)(?:-(alpha|beta|rc)\.(0|[1-9]\d*))?$`)
+var releaseTag = regexp.MustCompile(`^v(\d+\.\d+\.\d+)(?:-(alpha|beta|rc)\.(0|[1-9]\d*))?$`)
 
 const timeLayout = "20060102150405"
 
@@ -31,34 +31,30 @@ func (v version) debian() string {
 }
 
 // describedAsDebian returns the package version for a working tree that "git describe" calls described. Without a
-// tag that is only a hash, so the commit's time goes first, as in the pseudo-version of a release.
-func describedAsDebian(described string, at time.Time) string {
+// tag that is only a hash, so the source's version and the commit's time go first, as in a pseudo-version.
+func describedAsDebian(source, described string, at time.Time) string {
 	if !regexp.MustCompile(`^v\d`).MatchString(described) {
-		return "0.0.0~" + at.UTC().Format(timeLayout) + "." + regexp.MustCompile(`[^0-9A-Za-z.]`).ReplaceAllString(described, ".")
+		return source + "~0." + at.UTC().Format(timeLayout) + "." + regexp.MustCompile(`[^0-9A-Za-z.]`).ReplaceAllString(described, ".")
 	}
 	return strings.NewReplacer("-alpha", "~alpha", "-beta", "~beta", "-rc", "~rc").Replace(described[1:])
 }
 
-// newVersion returns the version of a commit whose latest release tag is base, which may be empty. Unless
-// the tag is on the commit itself, that is a Go pseudo-version, which sorts between base and the next tag.
-func newVersion(base string, exact bool, commit string, at time.Time) version {
+// newVersion returns the version of a commit. base is the latest tag of the source's version, or empty. Unless
+// the tag is on the commit itself, the result is a Go pseudo-version, which sorts between base and the next tag.
+func newVersion(source, base string, exact bool, commit string, at time.Time) version {
 	v := version{commit: commit, time: at.UTC()}
 	stamp := v.time.Format(timeLayout)
 	pseudo, dev := stamp+"-"+commit[:12], ".dev"+stamp+"+g"+commit[:12]
 	m := releaseTag.FindStringSubmatch(base)
 	if m == nil {
-		v.semver, v.python = "0.0.0-"+pseudo, "0.0.0"+dev
+		v.semver, v.python = source+"-0."+pseudo, source+dev
 		return v
 	}
-	series, patch, number := m[1]+".", m[2], m[4]
-	phase := map[string]string{"alpha": "a", "beta": "b", "rc": "rc"}[m[3]]
-	switch {
-	case exact:
-		v.semver, v.python = base[1:], series+patch+phase+number
-	case phase != "":
-		v.semver, v.python = base[1:]+".0."+pseudo, series+patch+phase+increment(number)+dev
-	default:
-		v.semver, v.python = series+increment(patch)+"-0."+pseudo, series+increment(patch)+dev
+	phase, number := map[string]string{"alpha": "a", "beta": "b", "rc": "rc"}[m[2]], m[3]
+	if exact {
+		v.semver, v.python = base[1:], source+phase+number
+	} else {
+		v.semver, v.python = base[1:]+".0."+pseudo, source+phase+increment(number)+dev
 	}
 	return v
 }
@@ -70,7 +66,7 @@ func increment(digits string) string {
 
 // versionOf returns the version of a checkout's HEAD. It refuses uncommitted changes, because the
 // artifacts would silently lack them.
-func versionOf(ctx context.Context, root string) (version, error) {
+func versionOf(ctx context.Context, root, source string) (version, error) {
 	var err error
 	git := func(args ...string) (out string) {
 		if err == nil {
@@ -99,12 +95,16 @@ func versionOf(ctx context.Context, root string) (version, error) {
 		reachable = own
 	}
 	for _, tag := range reachable {
-		if releaseTag.MatchString(tag) {
-			return newVersion(tag, exact, commit, time.Unix(unix, 0)), nil
+		if tag == "v"+source && !exact {
+			return version{}, fmt.Errorf("%s is already released: raise the version in internal/buildinfo", tag)
+		}
+		if m := releaseTag.FindStringSubmatch(tag); m != nil && m[1] == source {
+			return newVersion(source, tag, exact, commit, time.Unix(unix, 0)), nil
 		}
 	}
 	if exact {
-		return version{}, fmt.Errorf("tag %s is not a release version: use the form v1.2.3, or v1.2.3-rc.1 with alpha, beta or rc", own[0])
+		return version{}, fmt.Errorf("tag %s does not match the version in internal/buildinfo: "+
+			"use v%[2]s, or v%[2]s-rc.1 with alpha, beta or rc", own[0], source)
 	}
-	return newVersion("", false, commit, time.Unix(unix, 0)), nil
+	return newVersion(source, "", false, commit, time.Unix(unix, 0)), nil
 }

@@ -21,9 +21,8 @@ func TestVersionForms(t *testing.T) {
 		exact                  bool
 		semver, debian, python string
 	}{
-		{"", false, "0.0.0-20260102030405-012345678901", "0.0.0~20260102030405.012345678901", "0.0.0.dev20260102030405+g012345678901"},
 		{"v1.2.9", true, "1.2.9", "1.2.9", "1.2.9"},
-		{"v1.2.9", false, "1.2.10-0.20260102030405-012345678901", "1.2.10~0.20260102030405.012345678901", "1.2.10.dev20260102030405+g012345678901"},
+		{"", false, "1.2.10-0.20260102030405-012345678901", "1.2.10~0.20260102030405.012345678901", "1.2.10.dev20260102030405+g012345678901"},
 		{"v1.2.10-alpha.1", true, "1.2.10-alpha.1", "1.2.10~alpha.1", "1.2.10a1"},
 		{"v1.2.10-beta.0", true, "1.2.10-beta.0", "1.2.10~beta.0", "1.2.10b0"},
 		{"v1.2.10-rc.9", true, "1.2.10-rc.9", "1.2.10~rc.9", "1.2.10rc9"},
@@ -31,7 +30,8 @@ func TestVersionForms(t *testing.T) {
 		{"v1.2.10-rc.10", true, "1.2.10-rc.10", "1.2.10~rc.10", "1.2.10rc10"},
 		{"v1.2.10", true, "1.2.10", "1.2.10", "1.2.10"},
 	} {
-		v := newVersion(c.base, c.exact, strings.Repeat("0123456789", 4), time.Date(2026, 1, 2, 4, 4, 5, 0, time.FixedZone("", 3600)))
+		source, _, _ := strings.Cut(c.semver, "-")
+		v := newVersion(source, c.base, c.exact, strings.Repeat("0123456789", 4), time.Date(2026, 1, 2, 4, 4, 5, 0, time.FixedZone("", 3600)))
 		if v.semver != c.semver || v.debian() != c.debian || v.python != c.python {
 			t.Errorf("got %s, %s and %s, want %+v", v.semver, v.debian(), v.python, c)
 		}
@@ -54,10 +54,12 @@ assert [str(x) for x in sorted(map(p.Version, reversed(v)))] == v`}, python...).
 func TestVersionOfWorkingTree(t *testing.T) {
 	need(t, "dpkg")
 	at := func(day int) time.Time { return time.Date(2027, 1, day, 0, 0, 0, 0, time.UTC) }
+	described := func(as string, day int) string { return describedAsDebian("1.2.3", as, at(day)) }
 	versions := []string{
-		"0~1798280732.374427d", describedAsDebian("fffffff", at(1)), newVersion("", false, "aaaaaaaaaaaa", at(2)).debian(),
-		describedAsDebian("0000000-dirty", at(3)), describedAsDebian("vendor/x_y", at(4)),
-		describedAsDebian("v1.2.3-rc.1", at(5)), describedAsDebian("v1.2.3", at(6)), describedAsDebian("v1.2.3-4-gabcdef0", at(7)),
+		"0~1798280732.374427d", "0.0.0~20261229000000.e2bd03d7", "1.2.2",
+		described("fffffff", 1), newVersion("1.2.3", "", false, "aaaaaaaaaaaa", at(2)).debian(),
+		described("0000000-dirty", 3), described("vendor/x_y", 4),
+		described("v1.2.3-rc.1", 5), described("v1.2.3", 6), described("v1.2.3-4-gabcdef0", 7),
 	}
 	for i, v := range versions[1:] {
 		must(t, ".", "dpkg", "--validate-version", v)
@@ -66,10 +68,10 @@ func TestVersionOfWorkingTree(t *testing.T) {
 }
 
 func TestVersionOfCheckout(t *testing.T) {
-	dir := t.TempDir()
+	dir, source := t.TempDir(), "1.2.3"
 	expect := func(pattern string) {
 		t.Helper()
-		v, err := versionOf(t.Context(), dir)
+		v, err := versionOf(t.Context(), dir, source)
 		got := v.tag()
 		if err != nil {
 			got = err.Error()
@@ -86,10 +88,11 @@ func TestVersionOfCheckout(t *testing.T) {
 	expect("built from a git clone")
 	write("1")
 	commitAll(t, dir)
-	expect(`^v0\.0\.0-\d{14}-[0-9a-f]{12}$`)
+	expect(`^v1\.2\.3-0\.\d{14}-[0-9a-f]{12}$`)
 	for _, step := range [][2]string{
-		{"nightly", `^v0\.0\.0-`},
-		{"v1.9", `tag v1\.9 is not a release version`},
+		{"nightly", `^v1\.2\.3-0\.`},
+		{"v1.9", `tag v1\.9 does not match`},
+		{"v2.0.0", `tag v2\.0\.0 does not match .*: use v1\.2\.3,`},
 		{"v1.2.3-rc.1", `^v1\.2\.3-rc\.1$`},
 		{"v1.2.3", `^v1\.2\.3$`},
 	} {
@@ -99,5 +102,7 @@ func TestVersionOfCheckout(t *testing.T) {
 	write("2")
 	expect("commit or revert the changes to:\nfile")
 	commitAll(t, dir)
+	expect(`v1\.2\.3 is already released`)
+	source = "1.2.4"
 	expect(`^v1\.2\.4-0\.\d{14}-[0-9a-f]{12}$`)
 }

@@ -1,17 +1,20 @@
 package command
 
 import (
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // version is set by the linker from git describe; see the Makefile. Other builds, such as those of
-// "go install", report the module's version.
+// "go install", start from the module's version.
 var version string
 
 // revision is set by the linker in a release, which is built outside the git checkout.
@@ -22,14 +25,24 @@ func init() {
 	version = resolveVersion(version, info)
 }
 
+// untaggedCommit matches the abbreviated hash with which git describe and Go end the name of an untagged commit.
+var untaggedCommit = regexp.MustCompile(`(?:^|-g?)([0-9a-f]{7,12}(?:[-+]dirty)?)$`)
+
+// resolveVersion returns the build's tag, or else the source's version with the commit, if that is known.
 func resolveVersion(linked string, info *debug.BuildInfo) string {
-	switch {
-	case linked != "":
-		return linked
-	case info != nil && info.Main.Version != "" && info.Main.Version != "(devel)":
-		return info.Main.Version
+	const source = "v" + buildinfo.Version
+	build := linked
+	if build == "" && info != nil {
+		build = info.Main.Version
 	}
-	return "dev"
+	if build == "" || build == "dev" || build == "(devel)" {
+		return source
+	}
+	commit := untaggedCommit.FindStringSubmatch(build)
+	if commit == nil || strings.HasPrefix(build, source+"-") {
+		return build
+	}
+	return source + "+" + strings.ReplaceAll(commit[1], "+", "-")
 }
 
 type versionInfo struct {
