@@ -18,8 +18,8 @@ import (
 
 func init() {
 	quorum.ObserverOf = func(node any) quorum.Observer {
-		if n, ok := node.(interface{ observer() quorum.Observer }); ok { // also a type that embeds *Node
-			return n.observer()
+		if n, ok := node.(interface{ Quorum() quorum.Observer }); ok { // also a type that embeds *Node
+			return n.Quorum()
 		}
 		return nil
 	}

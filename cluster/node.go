@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +35,9 @@ type FrontEnd interface {
 	// Follow ends the term. It is called once per Lead.
 	Follow()
 }
+
+// trackingFrontEnd is a FrontEnd that records its clients. With any other, a leader cannot notice that it has lost them.
+type trackingFrontEnd interface{ Audience() *audience.Tracker }
 
 // Node is one member of the cluster. Open, Start, then Shutdown; a Node is not
 // reused.
@@ -230,7 +232,10 @@ func (n *Node) Start(f FrontEnd) error {
 		return err
 	}
 	n.lead = newLeadership(n, f)
-	n.clients = cmp.Or(audience.Of(f), &audience.Tracker{})
+	n.clients = &audience.Tracker{}
+	if tracking, ok := f.(trackingFrontEnd); ok {
+		n.clients = tracking.Audience()
+	}
 	n.started = time.Now()
 	n.raft.Store(r)
 	n.spawn(n.lead.run)

@@ -219,7 +219,8 @@ func (n *Node) Liveness() error {
 // History returns the node's lock history for package admin, or nil if Config.HistoryBytes is 0.
 func (n *Node) History() *history.Recorder { return n.history }
 
-func (n *Node) observer() quorum.Observer { return n.mesh }
+// Quorum returns what the node knows of the voters and their links, for package admin.
+func (n *Node) Quorum() quorum.Observer { return n.mesh }
 
 // FsyncLatency holds the durations of a node's durable writes since the process started.
 type FsyncLatency struct {

@@ -6,14 +6,9 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 )
 
-func init() {
-	audience.Of = func(frontEnd any) *audience.Tracker {
-		if s, ok := frontEnd.(*Server); ok {
-			return &s.audience
-		}
-		return nil
-	}
-}
+// Audience returns the server's record of its recent clients, from which package cluster learns that a leader has
+// lost them.
+func (s *Server) Audience() *audience.Tracker { return &s.audience }
 
 // presence is what the sequencer has told the audience.Tracker of a session.
 type presence struct {

@@ -69,10 +69,6 @@ type record struct {
 
 func (r record) mayHold(now time.Time) bool { return !r.closed && now.Sub(r.heard) <= openMemory }
 
-// Of returns the Tracker of a *frontend.Server, or nil for any other value. Package frontend sets it, because its
-// exported names are frozen.
-var Of = func(frontEnd any) *Tracker { return nil }
-
 func (t *Tracker) update(c Client, epoch uint64, change func(r record, now time.Time) record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
