@@ -101,7 +101,7 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 	if argErr != nil {
 		return newError(opName(k.op), k.key, ErrRefused, argErr)
 	}
-	if err := ctx.Err(); err != nil && k.op != wire.OpRelease { // a release proceeds even if ctx is done
+	if err := ctx.Err(); err != nil && !k.outlivesContext() {
 		return newError(opName(k.op), k.key, err, nil)
 	}
 	k.deadline = max(k.start, k.waitEnd) + transportTimeout
@@ -117,8 +117,12 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 	return c.await(ctx, k)
 }
 
-// await waits for the outcome of a retryable call or for ctx. If ctx is done first, a release continues in
-// the background and any other call is dropped.
+// outlivesContext reports whether the call proceeds after its context is done. A release does, unless a gateway
+// relays it: that caller knows its lock by the value, and may go on using it through another gateway.
+func (k *call) outlivesContext() bool { return k.op == wire.OpRelease && k.relay == nil }
+
+// await waits for the outcome of a retryable call or for ctx. If ctx is done first, the call is dropped, unless it
+// outlives its context.
 func (c *Client) await(ctx context.Context, k *call) error {
 	select {
 	case <-k.done:
@@ -130,7 +134,7 @@ func (c *Client) await(ctx context.Context, k *call) error {
 			c.afterUnlock(func() { <-k.done }) // drain the signal, or it would wake the next user of the pooled call
 			break
 		}
-		if k.op == wire.OpRelease {
+		if k.outlivesContext() {
 			return newError("release", k.key, ErrIndeterminate, ctxErr)
 		}
 		c.dropCall(k, ctxErr)
