@@ -38,7 +38,7 @@ func (g *Gate) Admit(raw net.Conn, config *tls.Config) (net.Conn, *tls.Config) {
 
 // begin takes the first slot, or resets the connection. Clients would take a TLS alert for a mistake in their configuration.
 func (c *conn) begin() error {
-	if c.enter(false) && !hasLeft(c.Conn) {
+	if c.enter(false) && !HasLeft(c.Conn) {
 		c.gated.Store(true)
 		return nil
 	}

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hasLeft reports whether the peer is known to have closed the connection.
-func hasLeft(c net.Conn) (left bool) {
+// HasLeft reports whether the peer is known to have closed the connection.
+func HasLeft(c net.Conn) (left bool) {
 	if socket, ok := c.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {
 			_ = raw.Control(func(fd uintptr) {

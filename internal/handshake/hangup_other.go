@@ -4,5 +4,5 @@ package handshake
 
 import "net"
 
-// hasLeft reports false, because POLLRDHUP is specific to Linux. maxWait still bounds the age of a handshake.
-func hasLeft(net.Conn) bool { return false }
+// HasLeft reports false, because POLLRDHUP is specific to Linux. maxWait still bounds the age of a handshake.
+func HasLeft(net.Conn) bool { return false }
