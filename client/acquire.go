@@ -20,6 +20,7 @@ import (
 type acquisition struct {
 	call
 	renew     bool // the lock renews itself
+	scoped    bool // see WithRenewalUntilRelease
 	retry     bool // see WithRetry
 	partOfSet bool // AcquireAll starts its minimum hold time
 	limit     uint32
@@ -82,7 +83,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k := &t.call
 	k.c, k.op, k.key, k.start, k.acquire = c, wire.OpAcquire, key, now, k
 	a, err := newAcquireConfig(key, opts)
-	k.renew, k.lease = a.renew, wholeSeconds(a.lease)
+	k.renew, k.scoped, k.lease = a.renew, a.scoped, wholeSeconds(a.lease)
 	k.retry, k.partOfSet = a.retry, a.partOfSet
 	k.limit, k.value, k.atLeast = a.wireLimit(), a.value, a.atLeast
 	k.waitEnd, k.deadline = now+a.wait, now+a.wait+transportTimeout

@@ -17,6 +17,7 @@ type acquireConfig struct {
 	shared  bool
 	renew   bool
 	retry   bool
+	scoped  bool
 
 	partOfSet bool // see asPartOfSet
 }
@@ -57,9 +58,9 @@ func WithLimit(n int) AcquireOption {
 	}}
 }
 
-// WithShared acquires a read lock, which tolerates any number of other holders. A plain acquire of the same key
-// is the write lock. Waiters are served in order, so readers cannot starve a writer. A read lock cannot be
-// upgraded.
+// WithShared acquires a read lock, which other readers may hold too: 16,384 with the nodes' default
+// --max-holders-per-key. A plain acquire of the same key is the write lock. Waiters are served in order, so readers
+// cannot starve a writer. A read lock cannot be upgraded.
 func WithShared() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.limit, a.shared = 1, true; return a }}
 }
@@ -89,6 +90,14 @@ func WithAtLeast(d time.Duration) AcquireOption {
 // WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
 func WithoutRenewal() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew = false; return a }}
+}
+
+// WithRenewalUntilRelease treats the time until [Lock.Release] like a function under [Client.Do]. It is for adapters
+// whose framework always unlocks, but cannot interrupt its job. A loss is signaled as usual, yet the client still tries
+// to renew the grant, so that no other holder starts beside the job after an outage. [Client.Close] does not free the
+// key before the release. The caller must release the lock even after a loss, or the key stays taken while the client runs.
+func WithRenewalUntilRelease() AcquireOption {
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew, a.scoped = true, true; return a }}
 }
 
 // WithRetry keeps an acquire waiting through leader failures and broken connections. Whenever an attempt

@@ -39,7 +39,7 @@ type Lock struct {
 	minimumDue    bool          // no renewal has extended the lease to holdUntil yet
 	overdueAt     time.Duration // of renewCall
 	inJeopardy    bool          // see Hooks.Jeopardy
-	runsFunc      bool          // a Do or Campaign function runs under it and may outlast it
+	runsFunc      bool          // a function of Do, Campaign or a framework runs under it and may outlast it
 	timer                       // for renewal and expiry
 	lostReason    error         // nil if it was lost because the client was closed
 	validUntil    time.Duration // client-side lease deadline
@@ -78,7 +78,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (c *Client) newLock(k *acquisition) *Lock {
 	l := &Lock{
 		c: c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
-		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue,
+		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, runsFunc: k.scoped,
 		nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
 	if k.atLeast > 0 {

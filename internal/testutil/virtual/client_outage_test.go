@@ -15,6 +15,13 @@ var scopedForms = map[string]func(context.Context, *client.Client, func(context.
 	"Do": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
 		return cl.Do(ctx, "job", job, opts...)
 	},
+	"WithRenewalUntilRelease": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
+		lock, err := cl.Acquire(ctx, "job", append(opts, client.WithRenewalUntilRelease())...)
+		if err != nil {
+			return err
+		}
+		return errors.Join(job(lock.Context()), lock.Release(ctx))
+	},
 	"DoAll": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
 		return cl.DoAll(ctx, []string{"first", "job"}, func(ctx context.Context, _ *client.Locks) error { return job(ctx) }, opts...)
 	},
