@@ -17,7 +17,8 @@ import java.util.stream.Collectors;
 /**
  * Renews and releases the grants of one call. The loss of one is the loss of all, and an end is final.
  *
- * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss and giveUp.
+ * <p>Once the call has returned, its list of grants is fixed, and any thread may use held, expiring, loss, giveUp
+ * and settleCallbacks.
  */
 final class Hold extends Task {
     private static final long MAX_RENEWAL_INTERVAL = 85 * SECOND;
@@ -106,6 +107,15 @@ final class Hold extends Task {
         if (held()) {
             end.compareAndSet(null, RELEASED);
         }
+    }
+
+    /** Gives the lock up, so that no more callbacks start, waits for the others, and reports whether there were any. */
+    boolean settleCallbacks(long until) {
+        giveUp();
+        warning.decide(isLost());
+        lost.decide(isLost());
+        boolean warningRan = warning.awaitCallbacks(until);
+        return lost.awaitCallbacks(until) || warningRan;
     }
 
     void lose(String reason) {

@@ -217,7 +217,10 @@ public final class HoldfastClient implements AutoCloseable {
     /**
      * Waits until it is elected, however long that takes, runs the leader on this thread, releases the key and returns
      * the result. If the lock was expiring or lost by then, the leader's result or exception is discarded and the
-     * campaign goes on. It also outlasts outages and TLS failures, which it logs. An interrupt ends it.
+     * campaign goes on. It also outlasts outages and TLS failures, which it logs.
+     *
+     * <p>An interrupt ends the campaign. Once a callback of the lock has run, as with
+     * {@code lock.onExpiring(thread::interrupt)}, an interrupt of the leader ends only that term.
      *
      * @throws IllegalArgumentException if the leader returns a stream, an iterator, a publisher or an unfinished
      *     future, whose work would run after the release
@@ -225,7 +228,7 @@ public final class HoldfastClient implements AutoCloseable {
     public <T, E extends Exception> T campaign(String key, LockOptions options, Leader<T, E> leader)
             throws E, InterruptedException {
         Objects.requireNonNull(leader, "leader");
-        return Scopes.campaign(contender(key, options, Acquire.Releaser.SCOPE), leader);
+        return new Campaign<>(contender(key, options, Acquire.Releaser.SCOPE), leader).run();
     }
 
     /** Lists the holders of a key. */

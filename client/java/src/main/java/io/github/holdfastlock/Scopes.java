@@ -1,17 +1,10 @@
 package io.github.holdfastlock;
 
-import java.lang.System.Logger.Level;
-import java.util.Iterator;
 import java.util.Objects;
-import java.util.Spliterator;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Flow;
-import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
-import java.util.stream.BaseStream;
 
 /** Runs the program's functions under a lock, and releases it when they have ended. */
 final class Scopes {
@@ -22,7 +15,7 @@ final class Scopes {
             throws E, InterruptedException {
         T result;
         try {
-            result = finished(work.run(lock));
+            result = LazyResults.requireFinished(work.run(lock));
         } catch (Throwable failure) {
             try {
                 lock.close();
@@ -32,61 +25,6 @@ final class Scopes {
             throw failure;
         }
         lock.close();
-        return result;
-    }
-
-    /** Leads until a term ends with the lock still held (campaign). */
-    static <T, E extends Exception> T campaign(Contender<InterruptedException> candidate,
-            HoldfastClient.Leader<T, E> leader) throws E, InterruptedException {
-        var toldToStop = new AtomicBoolean();
-        HoldfastClient.Work<T, E> term = lock -> {
-            try {
-                return leader.lead(lock);
-            } finally {
-                toldToStop.set(lock.deposed());
-            }
-        };
-        boolean deposed = false;
-        Throwable failure = null;
-        while (true) {
-            HeldLock lock = null;
-            try {
-                Calls.checkInterrupt();
-                if (deposed && !candidate.engine().closing()) {
-                    Workers.logNow(Level.WARNING, "lost the lock on " + candidate.key() + "; campaigning again",
-                            failure);
-                    candidate.pause();
-                }
-                lock = candidate.persist();
-                T result = run(lock, term);
-                if (!toldToStop.get()) {
-                    return result;
-                }
-                failure = null;
-            } catch (OutOfMemoryError e) {
-                if (lock != null && !toldToStop.get() && !lock.deposed()) {
-                    throw e;
-                }
-                Shortage.awaitEnd();
-                failure = e;
-            } catch (Exception e) {
-                if (lock == null || e instanceof InterruptedException || !toldToStop.get() && !lock.deposed()) {
-                    throw e;
-                }
-                failure = e;
-            }
-            deposed = lock != null;
-        }
-    }
-
-    private static <T> T finished(T result) {
-        // A minimal stage is a Future whose isDone throws.
-        Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
-        if (work instanceof BaseStream || work instanceof Iterator || work instanceof Spliterator
-                || work instanceof Flow.Publisher || work instanceof Future<?> future && !future.isDone()) {
-            throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
-                    + ", whose work would run without the lock; finish it first, or use withLockAsync");
-        }
         return result;
     }
 
@@ -135,7 +73,7 @@ final class Scopes {
         private void ended(T value, Throwable error) {
             try {
                 failure = error;
-                result = finished(value);
+                result = LazyResults.requireFinished(value);
             } catch (RuntimeException | Error e) {
                 failure = e;
             }

@@ -12,6 +12,8 @@ final class Signal {
     private final CountDownLatch decided = new CountDownLatch(1);
     private final List<Runnable> callbacks = new ArrayList<>();
     private boolean raised;
+    private int started;
+    private int returned;
 
     Signal(Workers workers) {
         this.workers = workers;
@@ -25,19 +27,45 @@ final class Signal {
         }
         while (raised && !callbacks.isEmpty()) {
             workers.execute(callbacks.get(0));
+            started++;
             callbacks.remove(0);
         }
     }
 
     /** Runs the callback on a worker when the event has happened. */
     void then(Runnable callback) {
+        Runnable counted = () -> run(callback);
         synchronized (this) {
             if (!raised) {
-                callbacks.add(callback);
+                callbacks.add(counted);
                 return;
             }
+            started++;
         }
-        workers.execute(callback);
+        workers.execute(counted);
+    }
+
+    private void run(Runnable callback) {
+        try {
+            callback.run();
+        } finally {
+            synchronized (this) {
+                returned++;
+            }
+        }
+    }
+
+    /** Waits until the given time for the callbacks that were started, and reports whether there were any. */
+    boolean awaitCallbacks(long until) {
+        while (true) {
+            synchronized (this) {
+                if (returned >= started || Clock.now() >= until) {
+                    return started > 0;
+                }
+            }
+            Thread.interrupted(); // it is taken to be a callback's, and would end every pause at once
+            LockSupport.parkNanos(Clock.MILLI);
+        }
     }
 
     /** Waits for the decision, but may return sooner. */

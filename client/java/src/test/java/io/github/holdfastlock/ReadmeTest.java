@@ -44,6 +44,25 @@ class ReadmeTest extends NodeTestBase {
         promises.forEach(promise -> assertTrue(output.contains(promise), promise + " is not in:\n" + output));
     }
 
+    @Test
+    void theShutdownHookLetsTheLeaderExit(@TempDir Path dir) throws Exception {
+        String hook = matches("(?s)```java\n(.*?)```", Files.readString(Node.PROJECT.resolve("README.md"))).stream()
+                .filter(block -> block.contains("addShutdownHook")).findAny().orElseThrow()
+                .replace("System.out.println(\"scheduling\")", "System.exit(7)").replace("scheduler", "exits");
+        Path source = Files.writeString(dir.resolve("Exits.java"), """
+                import io.github.holdfastlock.*; import java.time.*; import java.util.concurrent.*;
+                class Exits { public static void main(String[] args) throws InterruptedException {
+                var client = HoldfastClient.fromEnvironment();
+                """ + hook + "}}");
+        Process java = node.java("-cp", Node.PROJECT.resolve("target/classes").toString(), source.toString())
+                .inheritIO().start();
+        try {
+            assertEquals(7, java.waitFor());
+        } finally {
+            java.destroyForcibly();
+        }
+    }
+
     private static List<String> matches(String pattern, String text) {
         return Pattern.compile(pattern).matcher(text).results().map(match -> match.group(1)).toList();
     }
