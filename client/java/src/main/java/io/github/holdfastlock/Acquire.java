@@ -46,6 +46,11 @@ final class Acquire extends Job<Hold> {
         return releaser == Releaser.SCOPE;
     }
 
+    /** Reports whether a release is sure to follow the work, so that renewals may go on after a loss. */
+    boolean renewsAfterLoss() {
+        return options.renews() && (releaser != Releaser.CALLER || options.renewsAfterLoss());
+    }
+
     @Override
     void advance() {
         if (!hold.held()) {
@@ -88,7 +93,7 @@ final class Acquire extends Job<Hold> {
         for (Grant grant : hold.grants) {
             boolean stale = !options.renews() && grant.renewedAt < claim.result.renewedAt - STALE_AFTER;
             if (minimum > options.leaseSeconds() * SECOND || grant != claim.result && (minimum > 0 || stale)) {
-                hold.requestRenewal(grant);
+                hold.requestRenewal(grant, options.leaseSeconds());
             }
         }
         hold.wake();

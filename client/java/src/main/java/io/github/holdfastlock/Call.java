@@ -21,6 +21,7 @@ final class Call extends Job<Link.Request> {
     private final int generation;
     private final List<Link.Request> sent = new ArrayList<>(1);
     private Link.Request latest;
+    private boolean answered;
 
     /** Encodes the request just before each attempt is written. */
     interface Encoder {
@@ -49,9 +50,9 @@ final class Call extends Job<Link.Request> {
         });
     }
 
-    /** Releases a grant, but keeps its key taken until the given time. It tries for at least five seconds. */
-    static Call release(Engine engine, Grant grant, long takenUntil, long patience) {
-        long until = Clock.now() + Math.max(patience, Engine.TRANSPORT_TIMEOUT);
+    /** Releases a grant, but keeps its key taken until the given time. It tries for five seconds. */
+    static Call release(Engine engine, Grant grant, long takenUntil) {
+        long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
         var call = new Call(engine, until, SECOND, grant.generation, (link, owner) -> {
             long delay = takenUntil - Clock.now();
             if (delay <= 0) {
@@ -117,7 +118,13 @@ final class Call extends Job<Link.Request> {
         return Math.min(Math.max(latest.sentAt + timeout, patientUntil), until);
     }
 
+    /** Reports whether it has ended in a way that another attempt would not change. */
+    boolean settled() {
+        return done && (answered || error instanceof NotHeldException || error instanceof UnsupportedException);
+    }
+
     private void answered(Link.Request request) {
+        answered = true;
         if (request.reply.op() == 'E') {
             throw request.reply.refusal();
         }

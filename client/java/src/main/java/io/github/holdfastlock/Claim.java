@@ -168,7 +168,7 @@ final class Claim extends Job<Grant> {
     private void accept(long leaseStart) {
         grant.leased(leaseStart, options.leaseSeconds());
         if (givenUp || Clock.now() >= Math.min(call.deadline, grant.validUntil) || generation != engine.generation) {
-            Call.release(engine, grant, PAST, options.leaseSeconds() * SECOND).start(null);
+            engine.releases.start(grant, PAST, () -> { });
             if (givenUp) {
                 throw engine.interruption();
             }

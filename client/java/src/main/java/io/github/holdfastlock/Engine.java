@@ -24,6 +24,7 @@ final class Engine {
     final Sessions sessions = new Sessions(this);
     final Discovery discovery;
     final Events events;
+    final Releases releases = new Releases(this);
     final Owners owners = new Owners();
     final Set<Job<?>> jobs = new LinkedHashSet<>();
     final Set<Hold> holds = new HashSet<>();

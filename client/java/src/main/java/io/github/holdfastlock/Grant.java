@@ -19,6 +19,7 @@ final class Grant {
     long retryAt = PAST;
     /** Whether a renewal was asked for, which is then repeated until it is answered. */
     boolean requested;
+    long requestedSeconds;
     Call release;
 
     Grant(Key key, long token, int slot, int generation) {

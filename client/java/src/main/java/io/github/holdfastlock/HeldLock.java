@@ -2,6 +2,7 @@ package io.github.holdfastlock;
 
 import static io.github.holdfastlock.Clock.MILLI;
 import static io.github.holdfastlock.Clock.NEVER;
+import static io.github.holdfastlock.Clock.SECOND;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -115,12 +116,25 @@ public final class HeldLock implements AutoCloseable {
 
     /** Restarts the lease. Only a lock whose automatic renewal is off needs this. */
     public void renew() throws InterruptedException {
-        Calls.await(new Renewal());
+        renew(Duration.ofSeconds(hold.options.leaseSeconds()));
     }
 
-    /** Starts {@link #renew}. */
+    /**
+     * Restarts the lease with another length: at least a second, and rounded up to whole seconds. A lease is never
+     * shortened, and later renewals use the length in the options again.
+     */
+    public void renew(Duration lease) throws InterruptedException {
+        Calls.await(new Renewal(lease));
+    }
+
+    /** Starts {@link #renew()}. */
     public CompletableFuture<Void> renewAsync() {
-        return Calls.future(new Renewal(), Function.identity());
+        return renewAsync(Duration.ofSeconds(hold.options.leaseSeconds()));
+    }
+
+    /** Starts {@link #renew(Duration)}. */
+    public CompletableFuture<Void> renewAsync(Duration lease) {
+        return Calls.future(new Renewal(lease), Function.identity());
     }
 
     /** Releases the lock like {@link #close}, but also throws if no leader confirms that within five seconds. */
@@ -136,6 +150,20 @@ public final class HeldLock implements AutoCloseable {
             hold.dropped = true;
             hold.engine.loop.rescan = true;
             throw e;
+        }
+    }
+
+    /**
+     * Releases the lock like {@link #release(Duration)}, but logs a loss or a failure instead of throwing it. This is
+     * for a finally block, where an exception would replace the outcome of the work.
+     */
+    public void releaseQuietly(Duration delay) {
+        try {
+            release(delay);
+        } catch (HoldfastException e) {
+            if (!excuse(e)) {
+                Workers.logNow(Level.WARNING, e.getMessage(), e);
+            }
         }
     }
 
@@ -157,7 +185,7 @@ public final class HeldLock implements AutoCloseable {
 
     /**
      * Releases the lock, even on an interrupted thread, unless its release has been requested before. A release that
-     * reaches no leader is only logged: the work was done under the lock, and the lease frees the key.
+     * reaches no leader is only logged: the work was done under the lock, and the client keeps trying.
      *
      * @throws LockLostException if the lock was lost, so that the work may have overlapped with another holder's
      */
@@ -181,7 +209,8 @@ public final class HeldLock implements AutoCloseable {
         boolean unanswered = error instanceof UnavailableException || error instanceof IndeterminateException
                 || error instanceof ClientClosedException;
         if (unanswered) {
-            Workers.logNow(Level.WARNING, error.getMessage() + "; the lock ends with its lease", null);
+            Workers.logNow(Level.WARNING, error.getMessage() + "; the release is retried until the client is closed,"
+                    + " and otherwise the lock ends with its lease", null);
         }
         return unanswered;
     }
@@ -193,9 +222,11 @@ public final class HeldLock implements AutoCloseable {
 
     private final class Renewal extends Job<Void> {
         private final long until = Clock.now() + Engine.TRANSPORT_TIMEOUT;
+        private final long seconds;
 
-        Renewal() {
+        Renewal(Duration lease) {
             super(hold.engine);
+            seconds = Clock.ceil(Text.nanos("lease", lease, SECOND), SECOND);
             reportedAs("renew", keys());
         }
 
@@ -203,7 +234,7 @@ public final class HeldLock implements AutoCloseable {
         void advance() {
             check();
             if (!hold.observers.contains(this)) {
-                hold.grants.forEach(hold::requestRenewal);
+                hold.grants.forEach(grant -> hold.requestRenewal(grant, seconds));
                 sleepUntil(until);
                 hold.observers.add(this);
             } else if (hold.refusal != null) {

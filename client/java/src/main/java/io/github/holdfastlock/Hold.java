@@ -53,6 +53,9 @@ final class Hold extends Task {
     private volatile boolean warned;
     private boolean inJeopardy;
     private boolean leakReported;
+    private boolean endReported;
+    /** Whether the cluster or the client has ended it, as opposed to the clock. */
+    private boolean revoked;
 
     Hold(Acquire call) {
         super(call.engine);
@@ -119,13 +122,16 @@ final class Hold extends Task {
     }
 
     void lose(String reason) {
+        revoked = true;
         end.compareAndSet(null, reason);
         step();
     }
 
-    /** Renews a grant now, and for long enough to reach takenUntil (minimum-hold). */
-    void requestRenewal(Grant grant) {
+    /** Renews a grant now, for the given lease and for long enough to reach takenUntil (minimum-hold). */
+    void requestRenewal(Grant grant, long seconds) {
         grant.stopRenewal();
+        // One renewal answers all callers that wait for one.
+        grant.requestedSeconds = grant.requested ? Math.max(grant.requestedSeconds, seconds) : seconds;
         grant.requested = true;
         grant.retryAt = PAST;
         refusal = null;
@@ -150,12 +156,15 @@ final class Hold extends Task {
         }
         long next = Clock.now() + SECOND; // for reportLeak
         for (Grant grant : grants) {
-            if (held()) {
+            if (held() || guardsWork()) {
                 next = Math.min(next, renew(grant));
             }
         }
         if (!held()) {
-            if (isLost()) {
+            if (guardsWork()) {
+                reportEnd();
+                sleepUntil(next);
+            } else if (isLost()) {
                 finish();
             } else {
                 release(); // the holder may yet fail to submit it
@@ -171,15 +180,31 @@ final class Hold extends Task {
         sleepUntil(Math.min(next, validUntil()));
     }
 
+    /**
+     * Reports whether the lock is lost, but its work still runs and the cluster may have kept the grant. Renewing it
+     * then keeps the next holder out until that work ends (renew-after-loss).
+     */
+    private boolean guardsWork() {
+        boolean working = handle != null && !releasing && !leaked();
+        return working && isLost() && !revoked && call.renewsAfterLoss();
+    }
+
+    private boolean leaked() {
+        return threadEnded() || handle.refersTo(null);
+    }
+
+    private boolean threadEnded() {
+        return call.thread != null && !call.thread.isAlive();
+    }
+
     /** Warns once if no code can release the lock. It stays held, because work may depend on it (renew). */
     private void reportLeak() {
         if (handle == null || leakReported || !options.renews()) {
             return;
         }
-        boolean threadEnded = call.thread != null && !call.thread.isAlive();
-        if ((threadEnded || handle.refersTo(null)) && held()) {
+        if (leaked() && held()) {
             engine.workers.log(Level.WARNING, "the lock on " + this + " was never released, and "
-                    + (threadEnded ? "its thread " + Text.quote(call.thread.getName()) + " has ended"
+                    + (threadEnded() ? "its thread " + Text.quote(call.thread.getName()) + " has ended"
                             : "the program no longer refers to it")
                     + "; it is renewed until the client is closed. Use withLock or withLockAsync, which release it");
             leakReported = true;
@@ -196,7 +221,7 @@ final class Hold extends Task {
 
     private void endanger(Grant grant, HoldfastException why) {
         grant.inJeopardy = true;
-        if (!inJeopardy) {
+        if (!inJeopardy && held()) {
             engine.workers.log(Level.WARNING, "the lock on " + grant.key + " is in jeopardy: " + why.getMessage());
             report((hooks, lock) -> hooks.jeopardy(lock, why));
             inJeopardy = true;
@@ -225,9 +250,9 @@ final class Hold extends Task {
         if (now < due) {
             return due;
         }
-        long minimum = grant.requested ? Clock.ceil(takenUntil - now, SECOND) : 0;
-        grant.keepSeconds = Math.max(options.leaseSeconds(), minimum);
-        Call keep = Call.keep(engine, grant, grant.keepSeconds, grant.validUntil);
+        grant.keepSeconds = grant.requested ? Math.max(grant.requestedSeconds, Clock.ceil(takenUntil - now, SECOND))
+                : options.leaseSeconds();
+        Call keep = Call.keep(engine, grant, grant.keepSeconds, held() ? grant.validUntil : now + MAX_RENEWAL_INTERVAL);
         keep.patientUntil = grant.requested ? PAST : now + engine.sessions.renewalPatience(grant.validUntil - now);
         grant.keep = keep.started(this::wake);
         grant.overdueAt = Math.max(now + patience(), keep.patientUntil);
@@ -244,7 +269,7 @@ final class Hold extends Task {
             grant.leased(keep.result.sentAt, grant.keepSeconds);
             grant.requested = false;
             grant.inJeopardy = false;
-            if (inJeopardy && grants.stream().noneMatch(other -> other.inJeopardy)) {
+            if (inJeopardy && held() && grants.stream().noneMatch(other -> other.inJeopardy)) {
                 report(Hooks::safe);
                 inJeopardy = false;
             }
@@ -252,6 +277,7 @@ final class Hold extends Task {
         }
         grant.retryAt = Clock.now() + patience();
         if (keep.error instanceof NotHeldException) {
+            revoked = true;
             end.compareAndSet(null, keep.error.getMessage());
             return;
         }
@@ -266,6 +292,13 @@ final class Hold extends Task {
         if (engine.holds.contains(this)) {
             sleepUntil(NEVER);
             grants.forEach(Grant::stopRenewal);
+            reportEnd();
+            engine.holds.remove(this);
+        }
+    }
+
+    private void reportEnd() {
+        if (!endReported) {
             observers.forEach(Task::wake);
             LockLostException loss = loss();
             warning.decide(loss != null);
@@ -274,28 +307,27 @@ final class Hold extends Task {
                 engine.workers.log(engine.closing() ? Level.DEBUG : Level.WARNING, loss.getMessage());
                 report((hooks, lock) -> hooks.lost(lock, loss));
             }
-            engine.holds.remove(this);
+            endReported = true;
         }
     }
 
     /** Releases grants that the caller has used. */
     void release() {
-        release(Math.max(delayedUntil, takenUntil), 0);
+        release(Math.max(delayedUntil, takenUntil));
     }
 
-    /** Releases grants that no caller has used: without a delay, and trying for a whole lease. */
+    /** Releases grants that no caller has used, without a delay. */
     void discard() {
-        release(PAST, options.leaseSeconds() * SECOND);
+        release(PAST);
     }
 
     /** Starts the releases, unless they have been started. The end of each wakes the observers. */
-    private void release(long notBefore, long patience) {
+    private void release(long notBefore) {
         giveUp();
         finish();
         for (Grant grant : grants) {
             if (grant.release == null) {
-                grant.release = Call.release(engine, grant, notBefore, patience)
-                        .started(() -> observers.forEach(Task::wake));
+                grant.release = engine.releases.start(grant, notBefore, () -> observers.forEach(Task::wake));
             }
         }
         releasing = true;

@@ -19,6 +19,7 @@ public final class LockOptions {
         private long atLeast;
         private long grace = -1;
         private boolean renew = true;
+        private boolean renewAfterLoss;
         private boolean retry = true;
     }
 
@@ -35,6 +36,7 @@ public final class LockOptions {
         copy.atLeast = values.atLeast;
         copy.grace = values.grace;
         copy.renew = values.renew;
+        copy.renewAfterLoss = values.renewAfterLoss;
         copy.retry = values.retry;
         change.accept(copy);
         return new LockOptions(copy);
@@ -96,9 +98,18 @@ public final class LockOptions {
         return with(copy -> copy.grace = Text.nanos("grace", grace, 0));
     }
 
-    /** Turns the automatic renewal off, so that the lock ends with its lease unless {@link HeldLock#renew} runs. */
+    /** Turns the automatic renewal off, so that the lock ends with its lease unless {@link HeldLock#renew()} runs. */
     public LockOptions withoutRenewal() {
         return with(copy -> copy.renew = false);
+    }
+
+    /**
+     * Keeps renewing a {@link HeldLock} that was lost in an outage until it is closed, as withLock does. The lock stays
+     * lost, but if the cluster has kept the grant, no other holder starts while the work finishes. Use it only where
+     * the lock is sure to be closed, as in try-with-resources. It has no effect {@link #withoutRenewal}.
+     */
+    public LockOptions withRenewalAfterLoss() {
+        return with(copy -> copy.renewAfterLoss = true);
     }
 
     /** Makes a failover during the wait throw {@link IndeterminateException} instead of starting a new attempt. */
@@ -141,6 +152,10 @@ public final class LockOptions {
 
     boolean renews() {
         return values.renew;
+    }
+
+    boolean renewsAfterLoss() {
+        return values.renewAfterLoss;
     }
 
     boolean retries() {

@@ -1,5 +1,6 @@
 package io.github.holdfastlock;
 
+import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
@@ -9,11 +10,14 @@ import java.util.concurrent.locks.Lock;
 
 /** A key as a java.util.concurrent Lock. Each thread queues at the server; only the reentrancy is local. */
 final class LockView implements Lock {
+    private static final long WARNING_INTERVAL = 60 * Clock.SECOND;
+
     private final Engine engine;
     private final Key key;
     private final LockOptions options;
     /** By thread and key. Finding an entry allocates nothing, so unlock works while the heap is full. */
     private final Map<Thread, Map<String, Entry>> entries;
+    private volatile long warnAt = Clock.PAST;
 
     /** A thread's lock on a key, which all views of the client share. */
     static final class Entry {
@@ -68,7 +72,19 @@ final class LockView implements Lock {
     }
 
     private <E extends Exception> boolean attempt(long wait, Calls.Waiter<E> waiter) throws E {
-        return reenter() || enter(contender(waiter).attempt(wait));
+        if (reenter()) {
+            return true;
+        }
+        try {
+            return enter(contender(waiter).attempt(wait));
+        } catch (HoldfastException e) {
+            // Frameworks that poll a Lock, such as Spring's leader initiator, retry without showing the exception.
+            if (Clock.now() >= warnAt && !engine.closing()) {
+                warnAt = Clock.now() + WARNING_INTERVAL;
+                Workers.logNow(Level.WARNING, e.getMessage(), null);
+            }
+            throw e;
+        }
     }
 
     private <E extends Exception> Contender<E> contender(Calls.Waiter<E> waiter) {

@@ -124,8 +124,7 @@ final class Orphans extends Job<Void> {
         long[] state = query.result.reply.fields();
         if (state[0] != 0 && state[1] == holder) {
             roundClear = false;
-            Call release = Call.release(engine, new Grant(key, state[0], 0, engine.generation), PAST, lease);
-            round.add(release.started(this::wake));
+            round.add(engine.releases.start(new Grant(key, state[0], 0, engine.generation), PAST, this::wake));
         } else if (query.result.sentTo.supersedes(queued.getOrDefault(holder, Term.NONE))) {
             queued.remove(holder); // its queue has ended with its leader
         }

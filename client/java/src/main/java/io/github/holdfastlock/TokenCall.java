@@ -38,7 +38,7 @@ final class TokenCall extends Job<Void> {
                     hold.lose("it was released by its token");
                 }
             }
-            return Call.release(engine, grant, takenUntil, 0);
+            return Call.release(engine, grant, takenUntil);
         });
         job.cleanup = true;
         return job;

@@ -1,0 +1,118 @@
+package io.github.holdfastlock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+/** An outage does no harm that outlasts it (renew-after-loss, background-release). */
+@Tag("server")
+@Timeout(120)
+class OutageTest {
+    private static final LockOptions SHORT = LockOptions.defaults().withLease(Duration.ofSeconds(4));
+    private static final LockOptions LONG = LockOptions.defaults().withLease(Duration.ofHours(1));
+
+    private DurableNode node;
+    private HoldfastClient client;
+
+    @BeforeEach
+    void start(@TempDir Path dir) throws Exception {
+        node = new DurableNode(dir);
+        client = node.client();
+    }
+
+    @AfterEach
+    void stop() {
+        client.close();
+        node.close();
+    }
+
+    @Test
+    void aLostLockIsRenewedOnlyWhileItsWorkRuns() throws Exception {
+        HeldLock plain = client.lock("plain", SHORT);
+        HeldLock optedIn = client.lock("opted in", SHORT.withRenewalAfterLoss());
+        Lock view = client.asLock("view", SHORT);
+        view.lock();
+        NodeTestBase.start(client.asLock("ended thread", SHORT)::lock).join();
+        var work = new CompletableFuture<Void>();
+        var blocking = new FutureTask<>(() -> client.withLock("blocking", SHORT, lock -> work.join()));
+        NodeTestBase.start(blocking);
+        List<Future<Void>> scopes = List.of(blocking, client.withLockAsync("async", SHORT, lock -> work),
+                client.withLockAsync("manual", SHORT.withoutRenewal(), lock -> work));
+        Node.eventually(() -> taken("blocking") && taken("async") && taken("manual"));
+        client.renew("plain", plain.token(), Duration.ofSeconds(5)); // so that it is the last to expire
+
+        try (var warnings = new Warnings()) {
+            node.kill();
+            Node.eventually(() -> warnings.count("lost the lock") >= 7);
+            node.start();
+            client.lockAll(List.of("plain", "ended thread", "manual"), LONG).close();
+            assertEquals(7, warnings.count("lost the lock"));
+        }
+        List<String> guarded = List.of("opted in", "view", "blocking", "async");
+        for (String key : guarded) {
+            assertTrue(taken(key), key);
+            // Now only a release frees it.
+            client.renew(key, client.holders(key).list().get(0).token(), Duration.ofHours(1));
+        }
+        assertFalse(optedIn.isHeld() || plain.isHeld());
+
+        work.complete(null);
+        for (Future<Void> scope : scopes) {
+            assertInstanceOf(LockLostException.class, assertThrows(ExecutionException.class, scope::get).getCause());
+        }
+        assertThrows(LockLostException.class, view::unlock);
+        assertThrows(LockLostException.class, optedIn::close);
+        client.lockAll(guarded, LONG).close();
+    }
+
+    @Test
+    void callsFailVisiblyAndReleasesGoOn() throws Exception {
+        List<String> keys = IntStream.range(0, 300).mapToObj(i -> "job/" + i).toList(); // more than one batch
+        var locks = keys.stream().map(key -> client.lockAsync(key, LONG)).toList();
+        locks.forEach(CompletableFuture::join);
+        HeldLock delayed = client.lock("delayed", LONG);
+
+        node.kill();
+        var calls = new ArrayList<Future<?>>();
+        locks.forEach(lock -> calls.add(lock.join().releaseAsync()));
+        try (var warnings = new Warnings()) {
+            var poll = new FutureTask<>(() -> client.asLock("polled").tryLock(500, TimeUnit.MILLISECONDS));
+            var tick = new FutureTask<>(() -> client.tryLock("tick"));
+            List.of(poll, tick).forEach(NodeTestBase::start);
+            calls.addAll(List.of(poll, tick));
+            delayed.releaseQuietly(Duration.ofMinutes(10));
+            calls.forEach(call -> assertThrows(ExecutionException.class, call::get));
+            assertEquals(1, warnings.count("release \"delayed\""));
+            assertEquals(1, warnings.count("acquire \"polled\""));
+        }
+
+        node.start();
+        keys.stream().map(key -> client.lockAsync(key, LONG)).toList().forEach(CompletableFuture::join);
+        Node.eventually(() -> client.holders("delayed").list().get(0).released());
+        assertTrue(client.holders("delayed").list().get(0).remaining().toSeconds() < 596);
+    }
+
+    private boolean taken(String key) throws InterruptedException {
+        return !client.holders(key).list().isEmpty();
+    }
+}
