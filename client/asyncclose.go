@@ -28,9 +28,9 @@ func (f *asyncCloseConn) Close() error {
 
 // withAsyncClose returns a connection whose Close never blocks. A plain TCP connection is returned as is:
 // closing it does not block, and must be complete before a call learns that its session was aborted.
-func (c *Client) withAsyncClose(conn net.Conn) net.Conn {
+func withAsyncClose(conn net.Conn, closers *sync.WaitGroup) net.Conn {
 	if _, ok := conn.(*net.TCPConn); ok {
 		return conn
 	}
-	return &asyncCloseConn{Conn: conn, closers: &c.closers}
+	return &asyncCloseConn{Conn: conn, closers: closers}
 }

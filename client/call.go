@@ -100,7 +100,7 @@ func (k *call) onTimer(now time.Duration) {
 		}
 		k.patient = false
 		c.promptCalls++
-		poke(c.wakeDiscovery)
+		poke(c.connector.wake)
 	}
 	switch {
 	case k.state == waiting || k.state == queued:
@@ -139,7 +139,7 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 	s.suspect(now)
 	k.prepareRetry()
 	k.attemptTimeout *= 2 // otherwise a slow server's replies would always come too late
-	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr.name)
+	c.logLocked(slog.LevelDebug, "no reply, retrying on another session", "op", opName(k.op), "key", k.key, "addr", s.addr.Name)
 	c.enqueue(k)
 	c.assignCalls(now)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -24,7 +25,6 @@ type Client struct {
 	wg            sync.WaitGroup // the client's goroutines, except closers and eventLoop
 	closers       sync.WaitGroup // goroutines that close an asyncCloseConn
 	wakeScheduler chan struct{}  // a timer is due before wakeAt
-	wakeDiscovery chan struct{}  // leader discovery has something to re-evaluate
 	idle          chan struct{}  // during Close: the last open call has settled
 	stop          chan struct{}  // closed to stop the goroutines
 	stopped       chan struct{}  // closed when they have stopped
@@ -41,30 +41,19 @@ type Client struct {
 	// and never across I/O. The reader and the writer take it once per batch. Use lock and unlock instead
 	// of locking it directly.
 	mu            sync.Mutex
-	sessions      []*session // open sessions, usable or not
-	urgent        callList   // releases, renewals, queries and pings without a session
-	waiting       callList   // acquires without a session
-	watching      callList   // holders requests without a session
-	openCalls     int        // calls not settled
+	connector     *connector
+	sessions      sessionList // open sessions, usable or not
+	urgent        callList    // releases, renewals, queries and pings without a session
+	waiting       callList    // acquires without a session
+	watching      callList    // holders requests without a session
+	openCalls     int         // calls not settled
 	timers        timers
-	newTimers     []*timer      // scheduled, but not yet in the heap
-	wakeAt        time.Duration // when the scheduler next wakes up
-	addrs         map[target]*addr
-	addrTried     chan struct{} // closed and replaced whenever discovery finishes a handshake
-	cluster       identity      // the latest admitted identity; zero while every leader has spoken version 1
-	leader        identity      // of the latest session
-	generation    generation    // of cluster
-	replacedErr   error         // explains the latest change of generation
-	redirects     redirectRun   // the latest redirects of this discovery
-	slowLookupAt  time.Duration // when the first lookup of a name last succeeded after a delay
-	refreshAt     time.Duration // of the next lookup of all names
-	search        search
-	pacing        pacing
+	newTimers     []*timer         // scheduled, but not yet in the heap
+	wakeAt        time.Duration    // when the scheduler next wakes up
+	generation    generation       // of the admitted cluster
+	replacedErr   error            // explains the latest change of generation
 	promptCalls   int              // open calls that a leader answers at once
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
-	subscribed    bool             // a node has accepted a subscription, so standby sessions are possible
-	growing       bool             // an additional session is being opened
-	growAt        time.Duration    // earliest time to open another one
 	locks         map[uint64]*Lock // by token: the locks that are held or lingering
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
 	awaited       map[*Lock]bool   // lost by Close, and to be released when their functions return
@@ -88,7 +77,7 @@ type Client struct {
 // list several, separated by commas or white space. Open fails immediately if one cannot be a valid address.
 //
 // Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first. It waits
-// longer while the first DNS lookup of a name is in flight, or an overloaded node sheds its handshakes. It fails
+// longer while the first DNS lookup of a name is in flight, or a node has too many handshakes to serve. It fails
 // sooner, with an error that also matches
 // [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach, or
 // [ErrTLS], if TLS fails with all of them, or [ErrWrongCluster].
@@ -100,7 +89,7 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	if err != nil {
 		return nil, err
 	}
-	if err := c.firstPing(ctx); err != nil {
+	if err := c.connector.awaitLeader(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -123,25 +112,34 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, log: cfg.log, now: cfg.now,
-		wakeScheduler: make(chan struct{}, 1), wakeDiscovery: make(chan struct{}, 1), idle: make(chan struct{}, 1),
+		wakeScheduler: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
-		addrs: make(map[target]*addr), locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
-		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), addrTried: make(chan struct{}), generation: 1,
-		refreshAt: never, pacing: pacing{returnAt: -returnTime},
+		locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
+		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), generation: 1,
 	}
-	for _, name := range names {
-		c.addrs[target{name: name}] = &addr{endpoint: true}
-	}
+	c.connector = newConnector(c, names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
 	c.wg.Go(c.runTimers)
-	c.wg.Go(c.discover)
+	c.wg.Go(c.connector.run)
 	if cfg.hooks.any() || c.logEnabled {
 		go c.eventLoop()
 	} else {
 		close(c.eventsDone)
 	}
 	return c, nil
+}
+
+// Cluster returns the identity of the cluster to which the client last connected. It is empty if that leader
+// speaks only protocol version 1.
+func (c *Client) Cluster() ClusterInfo {
+	c.lock()
+	defer c.unlock()
+	leader := c.connector.verifier.leader
+	if !leader.hasID() {
+		return ClusterInfo{}
+	}
+	return ClusterInfo{Name: leader.name, ID: hex.EncodeToString(leader.id[:])}
 }
 
 // submit starts a call. Requires c.mu.
@@ -201,7 +199,6 @@ func (c *Client) queueFor(k *call) *callList {
 	if k.pos == 0 { // its timer has just fired, which is why it is being queued
 		c.schedule(&k.timer, k.sendUntil())
 	}
-	c.pacing.returnBefore(k.sendUntil(), c.now())
 	return c.listFor(k.op)
 }
 
@@ -233,7 +230,9 @@ func (c *Client) assignCalls(now time.Duration) {
 		}
 	}
 	if c.needsLeader() {
-		c.startDiscovery()
+		c.connector.beginSearch(now)
+	} else {
+		c.connector.endSearch(now)
 	}
 }
 
@@ -254,7 +253,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 		}
 	}
 	if best != nil && best.load >= growLoad && usable < c.cfg.sessions {
-		c.grow(best.addr)
+		c.connector.grow(best.addr)
 	}
 	return best
 }
@@ -262,14 +261,15 @@ func (c *Client) pickSession(op wire.Op) *session {
 // needsLeader reports whether no session is usable while calls are waiting for a session or for an overdue
 // reply. Requires c.mu.
 func (c *Client) needsLeader() bool {
-	return (c.unassigned() > 0 || !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)) && !c.anyUsable()
+	overdue := !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)
+	return (c.unassigned() > 0 || overdue) && !c.anyUsable()
 }
 
 // anyUsable reports whether any session accepts new calls. Requires c.mu.
-func (c *Client) anyUsable() bool { return slices.ContainsFunc(c.sessions, (*session).usable) }
+func (c *Client) anyUsable() bool { return c.sessions.anyUsable() }
 
-// addSession starts a session on a connection to an admitted leader. Requires c.mu.
-func (c *Client) addSession(g *nodeConn, now time.Duration) { c.startSession(g, now).promote(now) }
+// whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
+func (c *Client) whyNoLeader() error { return c.connector.diagnosis.whyNoLeader() }
 
 // startSession starts a session that carries no calls until it is promoted. Requires c.mu.
 func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
@@ -283,9 +283,9 @@ func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
 	c.wg.Add(2)
 	go s.writeLoop()
 	go s.readLoop(g.replies)
-	c.subscribed = c.subscribed || g.subscribed
-	c.pacing.noteSpread(g.spreadMS, false, now)
-	c.postponeTurns(now)
+	if g.subscribed && g.moved == nil {
+		c.connector.finder.LeaderView(milliseconds(g.spreadMS))
+	}
 	return s
 }
 
@@ -297,14 +297,11 @@ func (c *Client) removeSession(s *session) {
 			break
 		}
 	}
-	c.noteSessionLost(s, c.now())
+	c.connector.sessionEnded(s, c.now())
 	for _, t := range c.sessions {
 		if s.standby && t.quiet {
 			c.schedule(&t.timer, c.now()) // it may have relied on s for news
 		}
-	}
-	if !s.draining { // otherwise the failure is already recorded, or the session ended cleanly
-		c.recordFailure(s.addr, s.err, c.now())
 	}
 }
 

@@ -76,38 +76,84 @@ func unreachable(err error) bool {
 	return isDialError(err) || isWrongPort(err) || isTimeout(err) || errors.As(err, new(*tls.CertificateVerificationError))
 }
 
-// failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
-func (c *Client) failIfHopeless() {
-	if why := c.unanimousRefusal(isBadSecret); why != nil {
-		c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
-		return
+// A diagnosis interprets the failures of a search. Guarded by Client.mu.
+type diagnosis struct {
+	cfg       *config
+	addrs     addrTable
+	redirects redirectRun // the latest of this search
+}
+
+// misconfiguration returns the kind and cause of an error if searching on is unlikely to help. Otherwise why is nil.
+func (d *diagnosis) misconfiguration() (kind, why error) {
+	if old := d.unanimousRefusal(isUnsupported); old != nil {
+		return ErrRefused, old
 	}
-	kind := ErrUnavailable
-	why := cmp.Or(c.endpointConflict(), c.unanimousRefusal(isWrongCluster), c.unreachableLeader(), c.tlsRejection())
-	if old := c.unanimousRefusal(isUnsupported); old != nil {
-		kind, why = ErrRefused, old
+	why = cmp.Or(d.endpointConflict(), d.unanimousRefusal(isWrongCluster), d.unreachableLeader(), d.tlsRejection())
+	if why == nil && len(d.rejections(isWrongPort)) > 0 && !d.lostContact() {
+		why = wrongAddress(d.whyNoLeader().Error())
 	}
-	if why == nil && len(c.rejections(isWrongPort)) > 0 && !c.lostContact() {
-		why = wrongAddress(c.whyNoLeader().Error())
+	return ErrUnavailable, why
+}
+
+// endpointConflict returns an error if two endpoints have presented different IDs at the same time. One after
+// the other is no conflict, because the cluster may have been rebuilt in between.
+func (d *diagnosis) endpointConflict() error {
+	for t, a := range d.addrs {
+		for u, b := range d.addrs {
+			if a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id && a.seen.first < b.seen.last && b.seen.first < a.seen.last {
+				return conflict(t, a.seen.identity, u, b.seen.identity)
+			}
+		}
 	}
-	if why != nil { // calls on behalf of a grant keep trying, because they have nothing to gain from failing
-		c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
+	return nil
+}
+
+// tlsRejection returns an error if TLS fails with every endpoint. A client that has reached a node before
+// keeps trying instead, because the certificates are probably being rotated.
+func (d *diagnosis) tlsRejection() error {
+	if d.lostContact() {
+		return nil
 	}
+	if why := d.unanimousRefusal(isTLSRejection); why != nil {
+		return tlsError{why}
+	}
+	return nil
+}
+
+// awaitsLookup reports whether the first lookup of a name is in flight.
+func (d *diagnosis) awaitsLookup() bool {
+	for t, a := range d.addrs {
+		if d.cfg.needsLookup(t.Name) && !a.lookedUp {
+			return true
+		}
+	}
+	return false
+}
+
+// suggestsOverload reports whether a node seems to have more handshakes than it can serve. A frozen node lets them time
+// out too, but the followers soon stop naming it.
+func (d *diagnosis) suggestsOverload() bool {
+	for _, a := range d.addrs {
+		if a.stalled && (!isTimeout(a.err) || d.redirects.leader != "") {
+			return true
+		}
+	}
+	return false
 }
 
 // rejections returns the addresses whose latest failure matches, provided that every name has such an address
-// and its other addresses accept no connection. Requires c.mu.
-func (c *Client) rejections(match func(error) bool) (matching []*addr) {
+// and its other addresses accept no connection.
+func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 	rejected := make(map[string]bool)
-	for t, a := range c.addrs {
+	for t, a := range d.addrs {
 		if match(a.err) {
-			matching, rejected[t.name] = append(matching, a), true
+			matching, rejected[t.Name] = append(matching, a), true
 		} else if !isDialError(a.err) {
 			return nil
 		}
 	}
-	for t := range c.addrs {
-		if !rejected[t.name] {
+	for t := range d.addrs {
+		if !rejected[t.Name] {
 			return nil
 		}
 	}
@@ -116,12 +162,12 @@ func (c *Client) rejections(match func(error) bool) (matching []*addr) {
 
 // unanimousRefusal returns the refusal if the latest failure of every endpoint matches. A sole endpoint must
 // refuse maxSecretRefusals times, because it may be a load balancer for several nodes, some of which have not
-// reloaded their ACL file or certificates yet. Requires c.mu.
-func (c *Client) unanimousRefusal(match func(error) bool) error {
-	all := c.rejections(match)
+// reloaded their ACL file or certificates yet.
+func (d *diagnosis) unanimousRefusal(match func(error) bool) error {
+	all := d.rejections(match)
 	names, refusals := make(map[string]bool), 0
-	for t, a := range c.addrs {
-		names[t.name], refusals = true, refusals+a.refused
+	for t, a := range d.addrs {
+		names[t.Name], refusals = true, refusals+a.refused
 	}
 	if len(all) == 0 || len(names) == 1 && refusals < maxSecretRefusals {
 		return nil
@@ -135,19 +181,18 @@ type redirectRun struct {
 	first, last  time.Duration
 }
 
-// add records a redirect and reports whether it starts a new series.
-func (r *redirectRun) add(leader, from string, now time.Duration) (started bool) {
-	if started = leader != r.leader; started {
+// add records a redirect.
+func (r *redirectRun) add(leader, from string, now time.Duration) {
+	if leader != r.leader {
 		r.leader, r.first = leader, now
 	}
 	r.from, r.last = from, now
-	return started
 }
 
 // lostContact reports whether an address that has answered before no longer does. That suggests an outage
-// rather than a mistake in the configuration. Requires c.mu.
-func (c *Client) lostContact() bool {
-	for _, a := range c.addrs {
+// rather than a mistake in the configuration.
+func (d *diagnosis) lostContact() bool {
+	for _, a := range d.addrs {
 		if a.answered && !errors.As(a.err, new(*movedError)) {
 			return true
 		}
@@ -156,27 +201,27 @@ func (c *Client) lostContact() bool {
 }
 
 // unreachableLeader returns an error if the followers have named one leader for redirectTimeout, and its
-// address does not lead there from this client. Requires c.mu.
-func (c *Client) unreachableLeader() error {
-	r := c.redirects
-	if r.leader == "" || r.last-r.first < redirectTimeout || c.lostContact() {
+// address does not lead there from this client.
+func (d *diagnosis) unreachableLeader() error {
+	r := d.redirects
+	if r.leader == "" || r.last-r.first < redirectTimeout || d.lostContact() {
 		return nil
 	}
 	var why error
-	for t, a := range c.addrs {
+	for t, a := range d.addrs {
 		moved, _ := errors.AsType[*movedError](a.err)
 		switch {
 		case a.err == nil:
 			return nil // not tried to the end yet, so it may be the leader
-		case t.name != r.leader:
-			if a.endpoint && moved == nil && !unreachable(a.err) {
+		case t.Name != r.leader:
+			if a.Endpoint && moved == nil && !unreachable(a.err) {
 				return nil // it may lead to the leader, which is at its session limit
 			}
 		case isWrongCluster(a.err):
-			return fmt.Errorf("%s: %w", t.name, a.err)
-		case moved != nil && moved.leader == t.name:
+			return fmt.Errorf("%s: %w", t.Name, a.err)
+		case moved != nil && moved.leader == t.Name:
 			why = errors.New("from here that address leads to a follower")
-		case c.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
+		case d.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
 			return nil
 		case unreachable(a.err):
 			why = cmp.Or(why, a.err)
@@ -192,27 +237,27 @@ func (c *Client) unreachableLeader() error {
 		r.from, r.leader, why))
 }
 
-// isEndpoint reports whether t was passed to Open, under its own name or another. Requires c.mu.
-func (c *Client) isEndpoint(t target, a *addr) bool {
-	for u, b := range c.addrs {
-		if b.endpoint && cmp.Or(b.ip, u.name) == cmp.Or(a.ip, t.name) {
+// isEndpoint reports whether t was passed to Open, under its own name or another.
+func (d *diagnosis) isEndpoint(t target, a *addr) bool {
+	for u, b := range d.addrs {
+		if b.Endpoint && cmp.Or(b.IP, u.Name) == cmp.Or(a.IP, t.Name) {
 			return true
 		}
 	}
 	return false
 }
 
-// whyNoLeader returns an error that lists the latest failure of each address. Requires c.mu.
-func (c *Client) whyNoLeader() error {
+// whyNoLeader returns an error that lists the latest failure of each address.
+func (d *diagnosis) whyNoLeader() error {
 	var all joined
 	wrong := false
-	for t, a := range c.addrs {
-		name, err := t.name, cmp.Or(a.err, errNoReplyYet)
-		if c.cfg.needsLookup(name) && !a.lookedUp {
+	for t, a := range d.addrs {
+		name, err := t.Name, cmp.Or(a.err, errNoReplyYet)
+		if d.cfg.needsLookup(name) && !a.lookedUp {
 			err = errNoAnswerYet
 		}
-		if c.addrs[target{name, 1}] != nil {
-			name += " at " + a.ip
+		if d.addrs[target{Name: name, Index: 1}] != nil {
+			name += " at " + a.IP
 		}
 		all, wrong = append(all, fmt.Errorf("%s: %w", name, terse{err})), wrong || isWrongCluster(err)
 	}
@@ -247,16 +292,12 @@ func (j joined) Error() string {
 // headConn records the first bytes that are read, to identify a server that speaks another protocol.
 type headConn struct {
 	net.Conn
-	head        []byte
-	onFirstByte func() // may be nil
+	head []byte
 }
 
 func (h *headConn) Read(b []byte) (int, error) {
 	const maxHead = 128
 	n, err := h.Conn.Read(b)
-	if n > 0 && len(h.head) == 0 && h.onFirstByte != nil {
-		h.onFirstByte()
-	}
 	h.head = append(h.head, b[:min(n, maxHead-len(h.head))]...)
 	return n, err
 }

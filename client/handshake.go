@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -41,55 +42,48 @@ func (e *movedError) Error() string {
 
 // A greeting holds the parameters of one handshake.
 type greeting struct {
-	c       *Client
+	cfg     *config
+	closers *sync.WaitGroup // see asyncCloseConn
 	target  target
 	address string // target, resolved
 	expect  expectation
 	probe   uint64 // see probeOwner
-	spread  time.Duration
 }
 
 // attempt opens one connection and greets the server in the given protocol version. The dial timeout applies to each
 // step that takes a round trip: connecting, TLS, the hello, and the rest. So a distant node gets the time that it needs,
-// while a silent one is given up as soon as a near one would be. In a fleet each step gets longer, and much longer once
-// the node has answered: giving up would waste its work, and an overloaded node sheds what it cannot serve.
+// while a silent one is given up as soon as a near one would be.
 func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error) {
-	c, t := h.c, h.target
-	timeout := c.cfg.dialTimeout + h.spread
+	t := h.target
+	timeout := h.cfg.dialTimeout
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	limit := stepTimer{expire: func() { cancel(context.DeadlineExceeded) }}
 	limit.start(timeout)
 	defer limit.stop()
 	dialCtx := ctx
-	if c.cfg.dial != nil { // a custom dialer enforces the limit itself
+	if h.cfg.dial != nil { // a custom dialer enforces the limit itself
 		limit.stop()
 		var cancelDial context.CancelFunc
 		dialCtx, cancelDial = context.WithTimeout(ctx, timeout)
 		defer cancelDial()
 	}
-	raw, err := c.connect(dialCtx, h.address)
+	raw, err := h.connect(dialCtx, h.address)
 	if err != nil {
 		return nil, dialError{err}
 	}
 	limit.start(timeout)
 	_ = raw.SetDeadline(time.Time{}) // a custom dialer may have left one
-	raw = c.withAsyncClose(raw)
+	raw = withAsyncClose(raw, h.closers)
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
 	conn, in := raw, &headConn{Conn: raw}
-	if h.spread > 0 {
-		in.onFirstByte = func() {
-			timeout += 3 * h.spread
-			limit.start(timeout)
-		}
-	}
-	if c.cfg.tls != nil {
-		if conn, err = c.startTLS(ctx, in, t.name); err != nil {
+	if h.cfg.tls != nil {
+		if conn, err = h.startTLS(ctx, in, t.Name); err != nil {
 			_ = raw.Close()
-			return nil, explainHandshake(t.name, in.head, cmp.Or(context.Cause(ctx), err))
+			return nil, explainHandshake(t.Name, in.head, cmp.Or(context.Cause(ctx), err))
 		}
 		in = &headConn{Conn: conn}
 	}
@@ -108,13 +102,13 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	if ctx.Err() != nil {
 		err = fmt.Errorf("no reply: %w", context.Cause(ctx))
 	}
-	return nil, explainHandshake(t.name, in.head, err)
+	return nil, explainHandshake(t.Name, in.head, err)
 }
 
 // startTLS runs the TLS handshake. By default the certificate must be valid for the host in name, whichever
 // of its addresses was dialed.
-func (c *Client) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
-	conf, err := c.cfg.tls()
+func (h greeting) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
+	conf, err := h.cfg.tls()
 	if err != nil {
 		return nil, err
 	}
@@ -138,11 +132,11 @@ func reset(raw net.Conn) {
 	_ = raw.Close()
 }
 
-func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) {
-	if c.cfg.dial != nil {
-		return c.cfg.dial(ctx, "tcp", address)
+func (h greeting) connect(ctx context.Context, address string) (net.Conn, error) {
+	if h.cfg.dial != nil {
+		return h.cfg.dial(ctx, "tcp", address)
 	}
-	conn, err := c.cfg.dialer.Connect(ctx, "tcp", address)
+	conn, err := h.cfg.dialer.Connect(ctx, "tcp", address)
 	if err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 		err = fmt.Errorf("dial tcp %s: %w", address, os.ErrDeadlineExceeded)
 	}
@@ -153,7 +147,7 @@ func (c *Client) connect(ctx context.Context, address string) (net.Conn, error) 
 // They go in one write, unless the node's identity could be wrong: then the secret waits for the welcome.
 // nextStep restarts the time limit.
 func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error {
-	cfg := &h.c.cfg
+	cfg := h.cfg
 	var buf []byte
 	hello, secret, ping := newOwner(), newOwner(), newOwner()
 	if version == wire.Version2 {

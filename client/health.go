@@ -12,6 +12,8 @@ import (
 )
 
 const (
+	// recentCall is how long after its start an acquire or a watch is still expected to be answered promptly.
+	recentCall = time.Second
 	// pingAfter is how long a session with outstanding calls may be silent before it is pinged. Together with
 	// minPatience it is about as long as an election takes. The server's reconnectTime depends on both.
 	pingAfter = 250 * time.Millisecond
@@ -56,7 +58,7 @@ func (s *session) patience() time.Duration {
 func (s *session) closeAfter() (time.Duration, error) {
 	timeout, why := deadTimeout, errUnresponsive
 	if s.standby && s.load == 0 {
-		return timeout + 4*s.c.pacing.spread, why
+		return timeout, why
 	}
 	for _, t := range s.c.sessions {
 		switch known := s.term.known() && t.term.known(); {
@@ -71,13 +73,17 @@ func (s *session) closeAfter() (time.Duration, error) {
 
 // allowedSilence returns how long the session may be silent before it is pinged. Requires c.mu.
 func (s *session) allowedSilence() time.Duration {
+	spread := s.c.connector.finder.Spread()
+	onlyWaiting := s.load == s.acquires+s.watches
+	patient := spread > 0 && s.c.promptCalls == 0
+	expectsReply := s.unheard || (!onlyWaiting && !patient)
 	switch {
-	case s.unheard || s.load > s.acquires+s.watches && (s.c.promptCalls > 0 || s.c.pacing.spread == 0) || !s.usable():
+	case expectsReply || !s.usable():
 		return pingAfter
-	case s.c.hasStandby():
+	case s.c.sessions.hasStandby():
 		return idlePingAfter
 	}
-	return pingAfter + 2*s.c.pacing.spread
+	return pingAfter + 2*spread
 }
 
 // onTimer runs the health check of a session with outstanding calls.
@@ -120,7 +126,7 @@ func (s *session) suspect(now time.Duration) {
 	s.requeueUnsent()
 	s.pingAll(now)
 	if s.c.needsLeader() {
-		s.c.startDiscovery()
+		s.c.connector.beginSearch(now)
 	}
 }
 
@@ -146,15 +152,4 @@ func (s *session) ping(now time.Duration) {
 	}
 	poke(s.wake)
 	s.c.schedule(&s.timer, now+s.patience())
-}
-
-// probeOwner returns the owner for the ping of a handshake. It names the epoch of a silent leader, so that a follower
-// answers once it knows another, and need not be polled. Requires c.mu.
-func (c *Client) probeOwner() uint64 {
-	for _, s := range c.sessions {
-		if s.suspected && !s.standby && !c.anyUsable() {
-			return wire.ProbeOwner | s.term.epoch&0xffff
-		}
-	}
-	return wire.ProbeOwner
 }

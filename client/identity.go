@@ -5,18 +5,16 @@ package client
 //
 //   - expectation.check, in the handshake: the node has the configured name and, at an address learned from
 //     a redirect, the identity of the node that redirected.
-//   - Client.admit, before a session starts: a cluster ID that is new to the client is accepted only if the
+//   - verifier.admit, before a session starts: a cluster ID that is new to the client is accepted only if the
 //     endpoints agree on it.
 //   - session.encode: a token is sent only to the cluster that issued it (see generation).
 
 import (
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/discovery"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -40,17 +38,6 @@ func isWrongCluster(err error) bool { return errors.Is(err, ErrWrongCluster) }
 type ClusterInfo struct {
 	Name string // chosen by the operator
 	ID   string // generated when the cluster was bootstrapped or recovered, in hexadecimal
-}
-
-// Cluster returns the identity of the cluster to which the client last connected. It is empty if that leader
-// speaks only protocol version 1.
-func (c *Client) Cluster() ClusterInfo {
-	c.lock()
-	defer c.unlock()
-	if !c.leader.hasID() {
-		return ClusterInfo{}
-	}
-	return ClusterInfo{Name: c.leader.name, ID: hex.EncodeToString(c.leader.id[:])}
 }
 
 // identity is what a node presents in its welcome. It is zero for a node that speaks only version 1.
@@ -81,14 +68,22 @@ type referral struct {
 	allowV1 bool     // the cluster may have version 1 members
 }
 
+// A verifier decides which nodes belong to the client's cluster. Guarded by Client.mu.
+type verifier struct {
+	cfg     *config
+	addrs   addrTable
+	cluster identity // the latest admitted identity; zero while every leader has spoken version 1
+	leader  identity // of the latest session with a leader
+}
+
 // referralBy returns the referral for a redirect by the node at from, which presented peer. A version 1 node
-// passes on the identity that was expected of it. Requires c.mu.
-func (c *Client) referralBy(from target, peer identity) referral {
+// passes on the identity that was expected of it.
+func (v *verifier) referralBy(from target, peer identity) referral {
 	if peer.version2() {
-		return referral{from.name, peer, peer.oldest == wire.Version}
+		return referral{from.Name, peer, peer.oldest == wire.Version}
 	}
-	r := referral{from: from.name, allowV1: !c.cfg.requiresName()}
-	if a := c.addrs[target{name: from.name}]; a != nil && !a.endpoint {
+	r := referral{from: from.Name, allowV1: !v.cfg.requiresName()}
+	if a := v.addrs[target{Name: from.Name}]; a != nil && !a.Endpoint {
 		r.cluster = a.referral.cluster
 	}
 	return r
@@ -104,17 +99,17 @@ type expectation struct {
 
 func (c *config) requiresName() bool { return c.clusterName != "" && !c.allowUnnamed }
 
-// expectationFor returns the expectation for the node at t. Requires c.mu.
-func (c *Client) expectationFor(t target) expectation {
-	e := expectation{name: c.cfg.clusterName, requiresName: c.cfg.requiresName()}
-	if a := c.addrs[target{name: t.name}]; a != nil {
-		e.referral, e.endpoint = a.referral, a.endpoint
+// expectationFor returns the expectation for the node at t.
+func (v *verifier) expectationFor(t target) expectation {
+	e := expectation{name: v.cfg.clusterName, requiresName: v.cfg.requiresName()}
+	if a := v.addrs[target{Name: t.Name}]; a != nil {
+		e.referral, e.endpoint = a.referral, a.Endpoint
 	}
 	switch {
 	case e.endpoint:
 		e.cluster = identity{}
-	case !e.cluster.hasID() && c.cluster.hasID():
-		e.cluster = c.cluster
+	case !e.cluster.hasID() && v.cluster.hasID():
+		e.cluster = v.cluster
 	}
 	return e
 }
@@ -150,7 +145,7 @@ func (e expectation) check(peer identity) error {
 	return nil
 }
 
-// A sighting is the identity that an endpoint has presented in consecutive handshakes of this discovery.
+// A sighting is the identity that an endpoint has presented in consecutive handshakes of this search.
 type sighting struct {
 	identity
 	first, last time.Duration
@@ -164,39 +159,25 @@ func (s *sighting) record(peer identity, now time.Duration) {
 	s.identity, s.last = peer, now
 }
 
-// endpointConflict returns an error if two endpoints have presented different IDs at the same time. One after
-// the other is no conflict, because the cluster may have been rebuilt in between. Requires c.mu.
-func (c *Client) endpointConflict() error {
-	for t, a := range c.addrs {
-		for u, b := range c.addrs {
-			if a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id && a.seen.first < b.seen.last && b.seen.first < a.seen.last {
-				return conflict(t, a.seen.identity, u, b.seen.identity)
-			}
-		}
-	}
-	return nil
-}
-
 func conflict(t target, a identity, u target, b identity) error {
-	if u.name < t.name {
+	if u.Name < t.Name {
 		t, a, u, b = u, b, t, a
 	}
 	return wrongCluster("%s belongs to %s, but %s belongs to %s; list the nodes of one cluster only", t, a, u, b)
 }
 
-// isNew reports whether peer has another ID than the latest admitted one. Requires c.mu.
-func (c *Client) isNew(peer identity) bool { return peer.hasID() && peer.id != c.cluster.id }
+// isNew reports whether peer has another ID than the latest admitted one.
+func (v *verifier) isNew(peer identity) bool { return peer.hasID() && peer.id != v.cluster.id }
 
 // isDowngrade reports whether peer speaks version 1 although the last leader knew of no such member.
-// Requires c.mu.
-func (c *Client) isDowngrade(peer identity) bool {
-	return !peer.version2() && c.leader.oldest > wire.Version
+func (v *verifier) isDowngrade(peer identity) bool {
+	return !peer.version2() && v.leader.oldest > wire.Version
 }
 
 // checkDowngrade returns an error if the endpoints contradict a downgrade. If none can tell, a version 1 leader
-// counts as the same cluster, so that locks survive a rolling downgrade. Requires c.mu.
-func (c *Client) checkDowngrade() (err error) {
-	for t, a := range c.addrs {
+// counts as the same cluster, so that locks survive a rolling downgrade.
+func (v *verifier) checkDowngrade() (err error) {
+	for t, a := range v.addrs {
 		if a.seen.oldest == wire.Version {
 			return nil
 		}
@@ -207,119 +188,70 @@ func (c *Client) checkDowngrade() (err error) {
 	return err
 }
 
-// isUnnamed reports whether peer is accepted without the name that the client expects. Requires c.mu.
-func (c *Client) isUnnamed(peer identity) bool {
-	return !peer.version2() && c.cfg.clusterName != "" && c.cfg.allowUnnamed
+// isUnnamed reports whether peer is accepted without the name that the client expects.
+func (v *verifier) isUnnamed(peer identity) bool {
+	return !peer.version2() && v.cfg.clusterName != "" && v.cfg.allowUnnamed
 }
 
 // checkUnnamed returns an error if an endpoint other than the unnamed leader at t belongs to the wrong cluster.
-// Requires c.mu.
-func (c *Client) checkUnnamed(t target) error {
-	for u, a := range c.addrs {
-		if u != t && a.endpoint && isWrongCluster(a.err) {
-			return wrongCluster("the node speaks only protocol version 1, and %s belongs to another cluster than %q", u, c.cfg.clusterName)
+func (v *verifier) checkUnnamed(t target) error {
+	for u, a := range v.addrs {
+		if u != t && a.Endpoint && isWrongCluster(a.err) {
+			return wrongCluster("the node speaks only protocol version 1, and %s belongs to another cluster than %q", u, v.cfg.clusterName)
 		}
 	}
 	return nil
 }
 
-// awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted.
-// Replacing a known cluster may end all its locks, so for that every endpoint gets a full attempt. Requires c.mu,
-// and unlocks it while waiting.
-func (c *Client) awaitEndpoints(peer identity) {
-	if !c.isNew(peer) && !c.isDowngrade(peer) && !c.isUnnamed(peer) {
-		return
+// replaces reports whether peer would take the place of an admitted cluster.
+func (v *verifier) replaces(peer identity) bool { return v.cluster.hasID() && v.isNew(peer) }
+
+// agreementTime returns how long the other endpoints get to present their identity before peer is admitted.
+func (v *verifier) agreementTime(peer identity) time.Duration {
+	switch {
+	case v.replaces(peer): // that may end all locks, so every endpoint gets a full attempt
+		return discovery.Interval + v.cfg.dialTimeout
+	case v.isNew(peer), v.isDowngrade(peer), v.isUnnamed(peer):
+		return agreementTimeout
 	}
-	timeout := agreementTimeout
-	if c.isNew(peer) && c.cluster.hasID() {
-		timeout = maxBackoff + c.cfg.dialTimeout
-	}
-	c.hurryEndpoints()
-	expired := time.NewTimer(timeout)
-	defer expired.Stop()
-	for waiting := true; waiting && c.needsLeader() && c.hasUntriedEndpoint(); c.lock() {
-		tried := c.addrTried
-		c.unlock()
-		select {
-		case <-tried:
-		case <-expired.C:
-			waiting = false
-		case <-c.stop:
-			waiting = false
-		}
-	}
+	return 0
 }
 
-// hasUntriedEndpoint reports whether an endpoint has not finished a handshake in this discovery. Requires c.mu.
-func (c *Client) hasUntriedEndpoint() bool {
-	for _, a := range c.addrs {
-		if a.endpoint && !a.tried {
-			return true
-		}
-	}
-	return false
-}
-
-// admit decides whether the leader at t may get a session, and adopts its identity if so. Requires c.mu.
-func (c *Client) admit(t target, peer identity) error {
-	if c.isDowngrade(peer) {
-		if err := c.checkDowngrade(); err != nil {
+// admit decides whether the leader at t may get a session, and adopts its identity if so.
+func (v *verifier) admit(t target, peer identity) error {
+	if v.isDowngrade(peer) {
+		if err := v.checkDowngrade(); err != nil {
 			return err
 		}
 	}
-	if c.isUnnamed(peer) {
-		if err := c.checkUnnamed(t); err != nil {
+	if v.isUnnamed(peer) {
+		if err := v.checkUnnamed(t); err != nil {
 			return err
 		}
 	}
-	if c.isNew(peer) {
-		vouched := !c.cluster.hasID()
-		for u, a := range c.addrs {
+	if v.isNew(peer) {
+		vouched := !v.cluster.hasID()
+		for u, a := range v.addrs {
 			if a.seen.hasID() && a.seen.id != peer.id {
 				return conflict(t, peer, u, a.seen.identity)
 			}
 			vouched = vouched || a.seen.hasID()
 		}
 		if !vouched {
-			return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, c.cluster)
+			return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, v.cluster)
 		}
-		if c.cluster.hasID() {
-			c.replaceCluster(peer)
-		}
-		c.cluster = peer
+		v.cluster = peer
 	}
-	c.adoptLeader(peer)
+	v.adoptLeader(peer)
 	return nil
 }
 
-// adoptLeader records the identity of a leader of the admitted cluster. Requires c.mu.
-func (c *Client) adoptLeader(peer identity) {
-	c.leader = peer
+// adoptLeader records the identity of a leader of the admitted cluster.
+func (v *verifier) adoptLeader(peer identity) {
+	v.leader = peer
 	if peer.oldest > wire.Version { // any upgrade is over, so referrals from that time are out of date
-		for _, a := range c.addrs {
+		for _, a := range v.addrs {
 			a.referral.allowV1 = false
 		}
 	}
-}
-
-// replaceCluster ends the sessions of the previous cluster. A cluster of the same name may have been recovered
-// or restored with its grants, so the next renewal of each lock decides whether it is still held. Under another
-// name the locks are lost at once. Requires c.mu.
-func (c *Client) replaceCluster(peer identity) {
-	c.logLocked(slog.LevelWarn, "the endpoints now belong to another cluster", "previous", c.cluster.String(), "current", peer.String())
-	replaced := wrongCluster("the endpoints now belong to %s, which has replaced %s", peer, c.cluster)
-	if peer.name != c.cluster.name {
-		c.generation++
-		c.replacedErr = replaced
-		for _, l := range c.locks {
-			l.markEnded(replaced)
-		}
-	}
-	for len(c.sessions) > 0 {
-		c.sessions[0].abort(opaque{replaced})
-	}
-	maps.DeleteFunc(c.addrs, func(t target, _ *addr) bool {
-		first := c.addrs[target{name: t.name}]
-		return first == nil || !first.endpoint && first.referral.cluster.id != peer.id
-	})
 }

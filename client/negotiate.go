@@ -24,41 +24,13 @@ type negotiation struct {
 // errVersion1 is the result of a version 2 hello that the server has rejected.
 var errVersion1 = errors.New("the server speaks only protocol version 1")
 
-// handshake connects to t, checks the node's identity and whether it is the leader. Host names are resolved on
-// every call. An unresponsive server cannot make an acquire indeterminate, because none is sent before the
-// pong.
-func (c *Client) handshake(ctx context.Context, t target) (*nodeConn, error) {
-	address, err := c.resolve(ctx, t)
-	if err != nil {
-		return nil, dialError{err}
-	}
-	var known negotiation
-	c.lock()
-	h := greeting{c: c, target: t, address: address, expect: c.expectationFor(t), probe: c.probeOwner(), spread: c.pacing.spread}
-	a := c.addrs[t]
-	if a != nil {
-		known = a.negotiation
-	}
-	c.unlock()
-
-	g, err := h.negotiate(ctx, &known)
-	if a != nil {
-		c.lock()
-		if a.negotiation = known; err == nil {
-			a.answered, a.node = true, g.term.node
-		}
-		c.unlock()
-	}
-	return g, err
-}
-
 // negotiate performs the handshake in the highest version that the server speaks, and updates known.
 //
 // A remembered fallback saves the second connection only while polling yields nothing new. The node may have
 // been upgraded since, so a pong or a new redirect counts only once it has rejected version 2 again.
 func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *nodeConn, err error) {
 	rejectV1 := h.expect.check(identity{})
-	remembered := rejectV1 == nil && h.c.now() < known.v1Until
+	remembered := rejectV1 == nil && h.cfg.now() < known.v1Until
 	if remembered {
 		if g, err = h.attempt(ctx, wire.Version); err != nil {
 			known.v1Until = 0 // it may be restarting for an upgrade
@@ -82,7 +54,7 @@ func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *nodeCon
 	if !remembered {
 		g, err = h.attempt(ctx, wire.Version)
 	}
-	known.v1Until, known.leader = h.c.now()+fallbackMemory, ""
+	known.v1Until, known.leader = h.cfg.now()+fallbackMemory, ""
 	if err == nil && g.moved != nil {
 		known.leader = g.moved.leader
 	}

@@ -97,7 +97,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	s.drop(k)
 	if !s.answered && reply.Op != wire.OpMoved {
 		s.answered = true
-		c.resetBackoff(s.addr)
+		c.connector.served(s.addr)
 	}
 	switch reply.Op {
 	case wire.OpMoved:
@@ -154,14 +154,14 @@ func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
 	moved := &movedError{leader, s.peer}
 	if !s.draining && !s.standby {
-		c.recordFailure(s.addr, moved, now)
+		c.connector.recordFailure(s.addr, moved, now)
 	}
 	for _, t := range c.sessions {
 		if t.addr == s.addr && t.term.node == s.term.node {
 			t.demote(moved, now)
 		}
 	}
-	c.addHint(moved, s.addr, now)
+	c.connector.recordRedirect(moved, s.addr, now)
 	if c.unassigned() > 0 {
 		c.assignCalls(now)
 	}

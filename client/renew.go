@@ -63,8 +63,10 @@ func (l *Lock) startRenewal(now time.Duration) {
 	}
 	c, k := l.c, l.newRenewCall(now, deadline, l.onRenewalDone)
 	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
-	if k.patient = c.pacing.spread > 0 && c.hasStandby(); k.patient {
-		l.overdueAt = max(l.overdueAt, now+min(2*c.pacing.spread, (l.validUntil-now)/3))
+	spread := c.connector.finder.Spread()
+	k.patient = spread > 0 && c.sessions.hasStandby()
+	if k.patient {
+		l.overdueAt = max(l.overdueAt, now+min(2*spread, (l.validUntil-now)/3))
 	}
 	c.submit(k)
 }

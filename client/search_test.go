@@ -1,12 +1,18 @@
 package client
 
 import (
-	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
+)
+
+// The backoff that wire/PROTOCOL.md recommends.
+const (
+	firstBackoff    = 20 * time.Millisecond
+	electionBackoff = 100 * time.Millisecond
+	electionTime    = 2 * time.Second
+	maxBackoff      = 400 * time.Millisecond
 )
 
 // shed closes each connection to addr after half a second, as an overloaded node does, for the given time.
@@ -33,65 +39,6 @@ func TestOpenOutlastsAnOverload(t *testing.T) {
 	})
 }
 
-// Without the spread, the client would make a hundred attempts.
-func TestFleetDialsOneAddressAtATime(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newNetwork(t, "a:1", "b:1")
-		w.set("b:1", func(n *node) { n.blackHole = true })
-		opening := w.opening()
-		p := w.next("a:1")
-		p.reply(wire.Reply{Op: wire.OpView, Owner: p.expect(wire.OpPing).Owner, Epoch: 1, Node: 1, SpreadMS: 2000, Version: 2, Role: wire.RoleLeader})
-		p.pong(p.expect(wire.OpPing))
-		cl := <-opening
-		defer cl.Close()
-		w.set("b:1", func(n *node) { n.blackHole = false })
-		_ = p.conn.Close()
-		synctest.Wait()
-
-		cl.Submit("k", WithWait(time.Hour))
-		go w.shed("b:1", time.Minute)
-		w.shed("a:1", time.Minute)
-		if a, b := w.dialled("a:1"), w.dialled("b:1"); a+b > 3+int(time.Minute/maxSpread) || min(a, b) < 2 {
-			t.Errorf("%d and %d attempts in a minute", a, b)
-		}
-	})
-}
-
-func TestFleetReturnsGraduallyAfterLosingAllNodes(t *testing.T) {
-	for _, nodes := range [][]string{{"a:1"}, {"a:1", "b:1"}} {
-		const clients = 60
-		early := 0
-		for range clients {
-			bubble(t, func(t *testing.T) {
-				w := newNetwork(t, nodes...)
-				opening := w.opening()
-				var peers []*peer
-				for i, name := range nodes {
-					p := w.next(name)
-					p.reply(wire.Reply{Op: wire.OpView, Owner: p.expect(wire.OpPing).Owner, Epoch: 1, Node: uint64(i + 1), SpreadMS: 2000, Version: 2, Role: wire.RoleLeader * uint8(1-i)})
-					peers = append(peers, p)
-				}
-				peers[0].pong(peers[0].expect(wire.OpPing))
-				cl := <-opening
-				defer cl.Close()
-				synctest.Wait()
-				for _, p := range peers {
-					_ = p.conn.Close()
-				}
-				synctest.Wait()
-				cl.Submit("k", WithWait(time.Hour))
-				time.Sleep(4 * maxSpread)
-				if slices.ContainsFunc(nodes, func(name string) bool { return w.dialled(name) > 1 }) {
-					early++
-				}
-			})
-		}
-		if early == 0 || (early == clients) != (len(nodes) == 1) { // one lost session says nothing about the fleet
-			t.Errorf("after losing %v, %d of %d clients dialed in the first half of the period", nodes, early, clients)
-		}
-	}
-}
-
 // The leader's advertised address turns into a proxy that closes every connection, while an endpoint still leads to it.
 func TestFleetLeavesABrokenRoute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -115,22 +62,4 @@ func TestFleetLeavesABrokenRoute(t *testing.T) {
 			t.Error("the other endpoint is never dialed")
 		}
 	})
-}
-
-// All clients lose their sessions in the same order, which must not send them all to one node.
-func TestReturningFleetIsDividedAmongTheNodes(t *testing.T) {
-	const size, now = 3000, time.Minute
-	first := map[string]int{}
-	for range size {
-		c := &Client{addrs: map[target]*addr{}, search: search{running: true}, pacing: pacing{spread: time.Second, returnAt: now}}
-		for i, name := range []string{"a:1", "b:1", "c:1"} {
-			c.addrs[target{name: name}] = &addr{endpoint: true, next: time.Duration(i) * time.Second}
-		}
-		c.postponeTurns(now)
-		best, _ := c.nextTarget(now)
-		first[best.name]++
-	}
-	if min(first["a:1"], first["b:1"], first["c:1"]) < size/4 {
-		t.Errorf("first handshakes: %v", first)
-	}
 }

@@ -14,6 +14,18 @@ import (
 )
 
 const (
+	// growLoad is the number of calls on the least loaded session at which another session is opened. Below
+	// it, callers batch best on a single connection.
+	growLoad = 512
+	// maxAcquires limits the unanswered acquires per session. It is well below the limit at which the
+	// server applies backpressure and stops reading; otherwise a release could be stuck behind the acquires
+	// that are waiting for it.
+	maxAcquires = 8192
+	// maxWatches limits the unanswered holders requests per session, for the same reason.
+	maxWatches = 6144
+	// maxRedirects limits the redirects that one call follows in quick succession.
+	maxRedirects = 16
+
 	// batchBytes is the approximate size of one Write: large enough for hundreds of requests, and small
 	// enough that the waits encoded in it are not stale when they are sent.
 	batchBytes = 64 << 10
@@ -51,11 +63,10 @@ type session struct {
 	watches     int              // and how many are holders requests
 	cancels     []uint64         // owners to cancel
 	peer        identity
-	term        term          // the epoch is the latest in which the node has led
-	standby     bool          // the node does not lead; see standby.go
-	probeAt     time.Duration // standby: earliest time of the next probe
-	unheard     bool          // a recent acquire or watch was added since the last read
-	quiet       bool          // the timer is set for idlePingAfter
+	term        term // the epoch is the latest in which the node has led
+	standby     bool // the node does not lead; see standby.go
+	unheard     bool // a recent acquire or watch was added since the last read
+	quiet       bool // the timer is set for idlePingAfter
 	pingDue     bool
 	limit       error         // the cause of Busy replies, from the latest notice
 	pingOwner   uint64        // of the latest ping
@@ -329,7 +340,7 @@ func (s *session) finish(sent int) {
 			c.enqueue(k)
 		}
 	}
-	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr.name, "reason", s.err)
+	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr.Name, "reason", s.err)
 	s.reportDisconnected(s.err)
 	c.assignCalls(now)
 	c.unlock()
@@ -338,7 +349,7 @@ func (s *session) finish(sent int) {
 // reportDisconnected calls the hook if this was a session with the leader until now. Requires c.mu.
 func (s *session) reportDisconnected(why error) {
 	if f := s.c.cfg.hooks.Disconnected; f != nil && !s.standby {
-		s.c.queueEvent(func() { f(s.addr.name, why) })
+		s.c.queueEvent(func() { f(s.addr.Name, why) })
 	}
 }
 

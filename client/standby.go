@@ -12,32 +12,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// sessionWith returns an open session with the node at t that satisfies match, or nil. Requires c.mu.
-func (c *Client) sessionWith(t target, match func(*session) bool) *session {
-	a := c.addrs[t]
-	for _, s := range c.sessions {
-		if a != nil && s.subscribed && s.term.node == a.node && !s.draining && match(s) {
-			return s
-		}
-	}
-	return nil
-}
-
-func anySession(*session) bool { return true }
-
 // standsBy reports whether the session is a standby session on which an announcement can be expected.
 func (s *session) standsBy() bool { return s.standby && !s.suspected && !s.draining }
-
-func (c *Client) hasStandby() bool { return slices.ContainsFunc(c.sessions, (*session).standsBy) }
-
-// closeStandbys closes the standby sessions of all clusters but that of peer. Requires c.mu.
-func (c *Client) closeStandbys(peer identity) {
-	for _, s := range c.sessions {
-		if s.standby && peer.hasID() && s.peer.id != peer.id {
-			s.drain(c.now())
-		}
-	}
-}
 
 // receiveView handles an announcement or the answer to a probe. Requires c.mu.
 func (s *session) receiveView(v *wire.Reply, now time.Duration) {
@@ -45,12 +21,10 @@ func (s *session) receiveView(v *wire.Reply, now time.Duration) {
 	if s.err != nil || s.draining {
 		return
 	}
-	c.pacing.noteSpread(v.SpreadMS, leads && v.Owner == wire.StandbyOwner, now)
 	s.peer.oldest = v.Version
-	if a := c.addrs[s.addr]; a != nil {
-		c.recordAttempt(a, s.peer)
-	}
+	c.connector.recordAttempt(s.addr, s.peer)
 	if leads {
+		c.connector.finder.LeaderView(milliseconds(v.SpreadMS))
 		s.receiveLeadership(v.Epoch, now)
 		return
 	}
@@ -61,15 +35,8 @@ func (s *session) receiveView(v *wire.Reply, now time.Duration) {
 			t.suspect(now) // its answer shows whether it was elected again
 		}
 	}
-	if c.assignCalls(now); c.search.running && moved.leader != "" && v.Owner == wire.StandbyOwner {
-		c.search.listenUntil = now // the leader has not announced itself, so the client has no session with it
-	}
-	if a := c.addrs[s.addr]; a != nil {
-		a.err = moved
-	}
-	if c.addHint(moved, s.addr, now); c.search.running {
-		c.failIfHopeless()
-	}
+	c.assignCalls(now)
+	c.connector.followerView(s, moved, v.Owner == wire.StandbyOwner, now)
 }
 
 // receiveLeadership handles the news that the session's node leads. Requires c.mu.
@@ -78,11 +45,11 @@ func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 	s.term.epoch = epoch
 	switch {
 	case !s.standby:
-	case c.isNew(s.peer): // only discovery compares a new identity with the endpoints
+	case c.connector.verifier.isNew(s.peer): // only discovery compares a new identity with the endpoints
 		s.drain(now)
 	case slices.ContainsFunc(c.sessions, func(t *session) bool { return t.usable() && t.term.supersedes(s.term) }):
 	default:
-		c.adoptLeader(s.peer)
+		c.connector.verifier.adoptLeader(s.peer)
 		s.promote(now)
 	}
 }
@@ -101,7 +68,7 @@ func (s *session) promote(now time.Duration) {
 		switch {
 		case t == s || t.standby || t.draining:
 		case t.subscribed && s.term.supersedes(t.term):
-			if t.demote(&movedError{s.addr.name, t.peer}, now); t.load > 0 {
+			if t.demote(&movedError{s.addr.Name, t.peer}, now); t.load > 0 {
 				t.suspect(now) // it redirects its calls, or is closed once the ping is overdue
 			}
 		case alive >= c.cfg.sessions && t.suspected:
@@ -112,12 +79,11 @@ func (s *session) promote(now time.Duration) {
 			c.schedule(&t.timer, now) // s may be the evidence that t's leader was deposed
 		}
 	}
-	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr.name)
+	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr.Name)
 	if f := c.cfg.hooks.Connected; f != nil {
-		c.queueEvent(func() { f(s.addr.name) })
+		c.queueEvent(func() { f(s.addr.Name) })
 	}
 	c.assignCalls(now)
-	c.postponeTurns(now)
 }
 
 // demote stops sending calls to a node that does not lead, and keeps reading their replies. The session stays open
@@ -134,20 +100,4 @@ func (s *session) demote(why error, now time.Duration) {
 	s.standby = true
 	s.requeueUnsent()
 	s.c.schedule(&s.timer, now) // the remaining calls are due to be redirected
-	if a := s.c.addrs[s.addr]; a != nil {
-		s.probeAt = a.next // a leader that merely rejected one request is asked again after the backoff
-	}
-}
-
-// keepSpare keeps a connection that no discovery waits for, if it is the only one with its node. Requires c.mu.
-func (c *Client) keepSpare(g *nodeConn, now time.Duration) {
-	if c.closed || !g.subscribed || !g.peer.hasID() || c.cluster.hasID() && c.isNew(g.peer) ||
-		c.sessionWith(g.addr, func(s *session) bool { return !s.suspected }) != nil {
-		c.afterUnlock(func() { reset(g.raw) })
-		return
-	}
-	s := c.startSession(g, now)
-	if s.probeAt = now + c.pacing.probePause(); g.moved == nil {
-		s.receiveLeadership(g.term.epoch, now)
-	}
 }

@@ -53,7 +53,7 @@ func TestStepTimerLimitsConnecting(t *testing.T) {
 				c.cfg.dial = hang
 			}
 			began := time.Now()
-			if _, err = c.handshake(t.Context(), target{name: "127.0.0.1:1"}); !isTimeout(err) || time.Since(began) != defaultDialTimeout {
+			if _, err = c.connector.handshake(t.Context(), target{Name: "127.0.0.1:1"}); !isTimeout(err) || time.Since(began) != defaultDialTimeout {
 				t.Errorf("got %v after %v", err, time.Since(began))
 			}
 		})

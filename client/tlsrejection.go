@@ -29,15 +29,3 @@ func isTLSRejection(err error) bool {
 	}
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError))
 }
-
-// tlsRejection returns an error if TLS fails with every endpoint. A client that has reached a node before
-// keeps trying instead, because the certificates are probably being rotated. Requires c.mu.
-func (c *Client) tlsRejection() error {
-	if c.lostContact() {
-		return nil
-	}
-	if why := c.unanimousRefusal(isTLSRejection); why != nil {
-		return tlsError{why}
-	}
-	return nil
-}

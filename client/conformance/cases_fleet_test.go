@@ -32,47 +32,7 @@ var fleetCases = []testCase{
 		c.acquire(command{Key: "other", WaitMS: long})
 		c.soon("a probe at the follower", func() bool { return len(f.next.Requests("P")) > before })
 	}},
-	{"overload:pauses-grow", func(c *trial) {
-		n := c.connected()
-		c.sent(n, c.acquire(command{Key: "k", WaitMS: long, Retry: true}))
-		n.Restart(func(c *script.Config) { c.Full, c.Delay = true, 250*time.Millisecond })
-		// Without the rule, attempts are at most 650 ms apart. With it, three in four are over 800 ms apart.
-		for i, pauses := 2, 0; pauses < 2; i++ {
-			c.require(i < 22, "the client does not back off from an overloaded node")
-			c.await("another attempt", func() bool { return len(n.Sessions()) > i })
-			if s := n.Sessions(); s[i].Accepted.Sub(s[i-1].Accepted) > 800*time.Millisecond {
-				pauses++
-			}
-		}
-	}},
-	{"overload:slow-handshake-in-a-fleet", func(c *trial) {
-		ca, certificate := c.certificateFor("127.0.0.1")
-		n := c.node(certificate, subscribable, term(1, 0xa), spread(2000))
-		c.open(command{CA: ca, ConnectMS: 1000}, n)
-		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
-		c.sent(n, a)
-		n.Restart(delayed(1200 * time.Millisecond))
-		c.sent(n, a)
-	}},
-	{"pacing:one-handshake-at-a-time", func(c *trial) {
-		f := c.waitingAtPair(spread(1000))
-		f.next.Restart(silent)
-		f.old.Restart(silent)
-		c.await("a connection", func() bool { return f.count() > f.connections })
-		time.Sleep(1500 * time.Millisecond)
-		c.require(f.count() == f.connections+1, "%d handshakes at once", f.count()-f.connections)
-	}},
-	{"pacing:pauses-fit-the-lease", func(c *trial) {
-		f := c.waitingAtPair(spread(2000))
-		_, grant := c.hold(f.old, "held", 6000, 7)
-		f.next.Restart(full)
-		f.old.Restart(full)
-		before := len(f.old.Sessions())
-		sleepUntil(grant.At.Add(6 * time.Second))
-		attempts := len(f.old.Sessions()) - before
-		c.require(attempts >= 2 && attempts <= 10, "%d attempts at one node within the lease", attempts)
-	}},
-	{"pacing:renewal-waits-for-a-silent-leader", func(c *trial) {
+	{"patient-renewal:waits-for-a-silent-leader", func(c *trial) {
 		f := c.waitingAtPair(spread(2000))
 		c.hold(f.old, "held", 9000, 7)
 		c.next(f.old, "K")
@@ -84,7 +44,7 @@ var fleetCases = []testCase{
 		f.next.Announce(term(2, 0xb), leader)
 		c.next(f.next, "K")
 	}},
-	{"pacing:renewal-ends-the-listening", func(c *trial) {
+	{"patient-renewal:ends-the-listening", func(c *trial) {
 		f := c.waitingAtPair(spread(2000))
 		c.hold(f.old, "held", 4000, 7)
 		c.next(f.old, "K")
@@ -94,7 +54,7 @@ var fleetCases = []testCase{
 		f.old.Restart(full)
 		c.next(f.next, "K")
 	}},
-	{"overload:slow-renewal-needs-no-handshake", func(c *trial) {
+	{"spare:slow-renewal-needs-no-handshake", func(c *trial) {
 		f := c.waitingAtPair(spread(2000))
 		f.old.Set(func(c *script.Config) { c.Manual += "K" })
 		c.hold(f.old, "held", 6000, 7)
@@ -102,7 +62,7 @@ var fleetCases = []testCase{
 		c.next(f.old, "K")
 		c.require(f.count() == f.connections, "a slow renewal caused %d new connections", f.count()-f.connections)
 	}},
-	{"overload:dead-session-is-replaced-within-the-lease", func(c *trial) {
+	{"spare:dead-session-is-replaced-within-the-lease", func(c *trial) {
 		f := c.waitingAtPair(spread(2000))
 		c.hold(f.old, "held", 6000, 7)
 		f.old.Set(silent)
@@ -111,23 +71,39 @@ var fleetCases = []testCase{
 			return slices.ContainsFunc(f.old.Requests("K"), func(r *script.Request) bool { return r.Session != f.first.Session })
 		})
 	}},
-	{"overload:slow-leader-causes-no-handshake", func(c *trial) {
-		f := c.waitingAtPair(spread(2000))
-		f.next.Restart(full)
-		f.old.Set(silent)
-		c.acquire(command{Key: "other", WaitMS: long})
-		time.Sleep(2500 * time.Millisecond)
-		c.require(f.count() == f.connections, "%d new connections", f.count()-f.connections)
-	}},
-	{"pacing:pause-fits-a-short-call", func(c *trial) {
-		f := c.waitingAtPair(spread(2000))
+	{"search:try-lock-after-a-reset", func(c *trial) {
+		f := c.idleInAFleet()
 		f.standby.Reset()
 		f.first.Session.Reset()
 		settle()
-		c.acquire(command{Key: "other"})
-		c.await("the immediate attempt", func() bool {
-			return slices.ContainsFunc(f.old.Requests("A"), func(r *script.Request) bool { return r.Key == "other" })
-		})
+		c.triesSoonAt(f.old)
+	}},
+	{"search:try-lock-after-dropped-connections", func(c *trial) {
+		f := c.idleInAFleet()
+		for _, n := range []*script.Node{f.old, f.next} {
+			n.Set(silent)
+			n.Reroute(func(c *script.Config) { c.Silent = false })
+		}
+		time.Sleep(1200 * time.Millisecond) // an idle session is pinged before it gets an acquire
+		c.triesSoonAt(f.old)
+	}},
+	{"balancer:without-a-backend-in-a-fleet", func(c *trial) {
+		balancer := c.node(subscribable, term(1, 0xa), spread(2000))
+		c.open(command{}, balancer)
+		c.hold(balancer, "held", long, 7)
+		before := len(balancer.Sessions())
+		balancer.Restart(full)
+		settle()
+		c.acquire(command{Key: "other", WaitMS: long, Retry: true})
+		c.soon("four attempts", func() bool { return len(balancer.Sessions()) >= before+4 })
+	}},
+	{"listen:fits-the-wait", func(c *trial) {
+		f := c.idleInAFleet()
+		a := c.acquire(command{Key: "other", WaitMS: 5000, Retry: true})
+		first := c.sent(f.old, a)
+		time.Sleep(1200 * time.Millisecond)
+		first.Session.Reset()
+		c.sent(f.old, a)
 	}},
 	{"refill:restarted-follower", func(c *trial) {
 		f := c.waitingAtPair()
@@ -147,16 +123,6 @@ var fleetCases = []testCase{
 		time.Sleep(3 * time.Second)
 		c.require(f.count() == f.connections, "the client returned to a restarted node too soon for its fleet")
 	}},
-	{"refill:yields-to-a-returning-fleet", func(c *trial) {
-		f := c.waitingAtPair(spread(200))
-		f.first.Grant(7)
-		f.call.granted(7)
-		f.old.Restart(silent)
-		f.next.Restart(silent)
-		time.Sleep(7 * time.Second)
-		c.require(f.count() == f.connections, "%d connections that no call needs", f.count()-f.connections)
-		c.await("a connection", func() bool { return f.count() > f.connections })
-	}},
 	{"search:follower-is-cut-off", func(c *trial) {
 		f := c.waitingAtPair(spread(1000))
 		c.hold(f.old, "held", 6000, 7)
@@ -164,7 +130,7 @@ var fleetCases = []testCase{
 		f.old.Restart(term(2, 0xc))
 		c.next(f.old, "K")
 	}},
-	{"search:named-address-hangs", func(c *trial) {
+	{"balancer:named-address-hangs", func(c *trial) {
 		balancer := c.node(subscribable, term(1, 0xa), spread(2000))
 		hanging := c.node(full, delayed(250*time.Millisecond))
 		c.open(command{}, balancer)
@@ -241,7 +207,7 @@ var fleetCases = []testCase{
 		c.hold(f.old, "other", long, 7)
 		c.none(f.next, lockRequests, "a request went to another cluster")
 	}},
-	{"search:missed-announcement", func(c *trial) {
+	{"spare:missed-announcement", func(c *trial) {
 		f := c.waitingAtPair()
 		f.old.Restart(full)
 		settle()
@@ -249,16 +215,16 @@ var fleetCases = []testCase{
 		f.next.Set(leader)
 		c.require(f.standby == c.sent(f.next, f.call).Session, "the standby session was not used")
 	}},
-	{"search:leader-without-a-session", func(c *trial) {
+	{"listen:leader-without-a-session", func(c *trial) {
 		f, third := c.waitingAtPair(spread(2000)), c.node(subscribable, term(2, 0xc))
 		time.Sleep(time.Second)
 		f.old.Set(silent)
 		f.next.Announce(term(2, 0xb), follows(third))
 		c.soon("the acquire at the new leader", func() bool { return len(third.Requests("A")) > 0 })
 	}},
-	{"search:one-load-balancer", func(c *trial) { reachesLeaderBehind(c) }},
-	{"search:two-load-balancers", func(c *trial) { reachesLeaderBehind(c, c.node(full)) }},
-	{"pacing:idle-waiter-listens", func(c *trial) {
+	{"balancer:one-endpoint", func(c *trial) { reachesLeaderBehind(c) }},
+	{"balancer:two-endpoints", func(c *trial) { reachesLeaderBehind(c, c.node(full)) }},
+	{"listen:idle-waiter", func(c *trial) {
 		f := c.waitingAtPair(spread(1500))
 		time.Sleep(time.Second)
 		before := len(f.next.Requests("P"))
@@ -268,16 +234,17 @@ var fleetCases = []testCase{
 		f.next.Announce(term(2, 0xb), leader)
 		f.movesTo(f.next)
 	}},
-	{"pacing:new-call-asks-at-once", func(c *trial) {
+	{"listen:new-call-asks-at-once", func(c *trial) {
 		f := c.waitingAtPair(spread(2000))
 		time.Sleep(time.Second)
 		before := len(f.next.Requests("P"))
+		began := time.Now()
 		f.old.Restart(full)
 		c.acquire(command{Key: "other", WaitMS: long, Retry: true})
 		c.soon("a probe", func() bool { return len(f.next.Requests("P")) > before })
 		time.Sleep(1500 * time.Millisecond)
-		probes, dials := len(f.next.Requests("P"))-before, f.count()-f.connections
-		c.require(probes <= 2 && dials <= 4, "%d probes and %d connections within one spread", probes, dials)
+		probes := len(f.next.Requests("P")) - before
+		c.require(probes <= 2+int(time.Since(began)/(200*time.Millisecond)), "%d probes in %v", probes, time.Since(began))
 	}},
 	{"earlier-attempts:end-with-their-leader", func(c *trial) {
 		f := c.waitingAtPair()
@@ -340,6 +307,22 @@ func (c *trial) waitingAtPair(changes ...func(*script.Config)) *pair {
 	c.require(len(sessions) == 1, "the client has kept %d sessions with the follower", len(sessions))
 	f.standby, f.connections = sessions[0], f.count()
 	return f
+}
+
+// idleInAFleet returns a pair that reports the largest spread, and whose client has no open call.
+func (c *trial) idleInAFleet() *pair {
+	f := c.waitingAtPair(spread(2000))
+	f.first.Grant(7)
+	f.call.granted(7)
+	return f
+}
+
+// triesSoonAt requires that an acquire without a wait soon reaches n.
+func (c *trial) triesSoonAt(n *script.Node) {
+	c.acquire(command{Key: "other"})
+	c.soon("the try-lock", func() bool {
+		return slices.ContainsFunc(n.Requests("A"), func(r *script.Request) bool { return r.Key == "other" })
+	})
 }
 
 func (f *pair) count() int { return len(f.old.Sessions()) + len(f.next.Sessions()) }

@@ -13,7 +13,7 @@ import (
 var ruleStart = regexp.MustCompile(`^- \*\*([a-z0-9-]+)\.\*\* `)
 
 // readRules returns the text of each rule for official clients, by name. Between the introduction and
-// the recommendations, the section may contain only headings and named rules.
+// the recommendations, the section may contain only headings, each with an optional introduction, and named rules.
 func readRules(t *testing.T) map[string]string {
 	doc, err := os.ReadFile("../../wire/PROTOCOL.md")
 	if err != nil {
@@ -31,7 +31,7 @@ func readRules(t *testing.T) map[string]string {
 		for line := range strings.Lines(body) {
 			if m := ruleStart.FindStringSubmatch(line); m != nil && rules[m[1]] == "" {
 				name = m[1]
-			} else if line == "\n" {
+			} else if introduction := name == "" && !strings.HasPrefix(line, "- "); introduction || line == "\n" {
 				continue
 			} else if name == "" || !strings.HasPrefix(line, "  ") {
 				t.Errorf("PROTOCOL.md: start each rule with \"- **name.** \" and a name of its own: %s", line)

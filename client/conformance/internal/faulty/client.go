@@ -144,6 +144,8 @@ func (c *Client) request(cluster string, until time.Time, build func() wire.Requ
 			if c.has("release-once") {
 				return rep, sent, adapter.Indeterminate
 			}
+		case <-c.renewalOverdue(req):
+			s.reset()
 		case <-time.After(time.Until(until)):
 			return wire.Reply{}, sent, adapter.Indeterminate
 		}

@@ -23,6 +23,9 @@ func (c *Client) connect(until time.Time) (*session, string) {
 }
 
 func (c *Client) backOff() {
+	if c.has("backoff-grows-with-the-spread") {
+		time.Sleep(c.spread())
+	}
 	if !c.has("no-backoff") {
 		time.Sleep(50 * time.Millisecond)
 		return
@@ -50,6 +53,9 @@ func (c *Client) discover() (leader *session, refused bool) {
 	defer c.dialing.Unlock()
 	if s := c.current.Load(); s != nil && !s.retired.Load() {
 		return s, false
+	}
+	if c.has("search-after-the-spread") {
+		time.Sleep(2 * c.spread())
 	}
 	endpoints := c.config.Endpoints
 	if c.has("first-endpoint-only") {
@@ -96,9 +102,6 @@ func (c *Client) probe(addr string, from *session) (p probe) {
 		s = c.hello(addr)
 	}
 	if s == nil {
-		if took := time.Since(begin); took > 200*time.Millisecond && took < time.Second && !c.has("ignore-overload") {
-			time.Sleep(700 * time.Millisecond)
-		}
 		return p
 	}
 	defer func() {

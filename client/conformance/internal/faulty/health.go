@@ -21,7 +21,9 @@ func (s *session) checkHealth() {
 	}
 	for silence, idle := int32(0), 0; silence < resetAt; {
 		time.Sleep(tick)
-		if idle = (idle + 1) % 50; s.silence.Load() == 0 && idle > 0 && s.c.quiet() {
+		idle = (idle + 1) % 50
+		pingDue := idle == 0 && s.c.spread() == 0 // in a fleet, only renewalOverdue finds a silent leader
+		if s.silence.Load() == 0 && !pingDue && s.c.quiet() {
 			continue
 		}
 		switch silence = s.silence.Add(1); {

@@ -60,3 +60,14 @@ func (c *Client) quiet() bool {
 	}
 	return false
 }
+
+// renewalOverdue returns a channel that tells when to give up on a keep in a fleet, or nil for any other request.
+func (c *Client) renewalOverdue(req wire.Request) <-chan time.Time {
+	switch {
+	case req.Op != wire.OpKeep || c.spread() == 0:
+		return nil
+	case c.has("impatient-renewal"):
+		return time.After(300 * time.Millisecond)
+	}
+	return time.After(c.spread())
+}

@@ -1,0 +1,474 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/internal/discovery"
+	"github.com/holdfast-lock/holdfast/wire"
+	"github.com/holdfast-lock/holdfast/wire/tcp"
+)
+
+const (
+	// maxAddrsPerName limits how many addresses of one host name are tried.
+	maxAddrsPerName = 32
+	// dnsFallbackDelay is how long to wait for DNS before trying cached addresses. It is generous because
+	// without TLS the client cannot tell whether a cached address now belongs to another host.
+	dnsFallbackDelay = 300 * time.Millisecond
+	// A handshake that fails after slowFailure or more, on an open connection, suggests that the node is overloaded.
+	// Open then keeps trying for maxOverloadTime.
+	slowFailure     = 200 * time.Millisecond
+	maxOverloadTime = 20 * time.Second
+	// growPause follows a failure to open an additional session.
+	growPause = time.Second
+)
+
+var errAddrGone = errors.New("the host name has fewer addresses than before")
+
+// A connector supplies a client with sessions. It does the I/O, and leaves the decisions to three parts that do none:
+// the finder says when to dial, the verifier which nodes to accept, and the diagnosis when to give up.
+// Guarded by Client.mu.
+type connector struct {
+	c         *Client
+	finder    *discovery.Finder
+	verifier  verifier
+	diagnosis diagnosis
+	addrs     addrTable
+
+	wake         chan struct{} // the finder may have a new plan
+	addrTried    chan struct{} // closed and replaced whenever a handshake or a probe finishes
+	searchBegan  time.Duration
+	slowLookupAt time.Duration // when the first lookup of a name last succeeded after a delay
+	growAt       time.Duration // earliest time to open an additional session; Never while one is being opened
+}
+
+func newConnector(c *Client, endpoints []string) *connector {
+	finder, addrs := discovery.New(endpoints, rand.Float64), make(addrTable)
+	addrs.sync(finder.Addresses())
+	return &connector{
+		c:         c,
+		finder:    finder,
+		verifier:  verifier{cfg: &c.cfg, addrs: addrs},
+		diagnosis: diagnosis{cfg: &c.cfg, addrs: addrs},
+		addrs:     addrs,
+		wake:      make(chan struct{}, 1),
+		addrTried: make(chan struct{}),
+	}
+}
+
+// run is the goroutine that carries out the finder's plans.
+func (n *connector) run() {
+	t := time.NewTimer(discovery.Never)
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C:
+		case <-n.wake:
+		case <-n.c.stop:
+			return
+		}
+		n.c.lock()
+		now := n.c.now()
+		wakeAt := n.step(now)
+		n.c.unlock()
+		t.Reset(wakeAt - now)
+	}
+}
+
+// step starts what is due, and returns when to look again. Requires c.mu.
+func (n *connector) step(now time.Duration) time.Duration {
+	c := n.c
+	if !c.needsLeader() {
+		n.finder.EndSearch(now)
+		if c.closed {
+			return discovery.Never
+		}
+	}
+	sessions := slices.DeleteFunc(slices.Clone(c.sessions), func(s *session) bool { return s.draining })
+	plan := n.finder.Plan(n.status(sessions), now)
+	for _, i := range plan.Probe {
+		sessions[i].ping(now)
+	}
+	for _, t := range plan.Dial {
+		c.wg.Go(func() { n.dial(t) })
+	}
+	for _, name := range plan.Resolve {
+		c.wg.Go(func() { _, _ = n.resolve(c.ctx, target{Name: name}) })
+	}
+	return plan.WakeAt
+}
+
+// status describes the sessions and the calls to the finder. Requires c.mu.
+func (n *connector) status(sessions sessionList) discovery.Status {
+	c := n.c
+	status := discovery.Status{
+		Urgent:   c.promptCalls > 0 || n.searchBegan-c.lastWaitAt < recentCall,
+		Deadline: discovery.Never,
+	}
+	for _, s := range sessions {
+		status.Sessions = append(status.Sessions, discovery.Session{
+			Target: s.addr, Node: s.term.node, Standby: s.standby,
+			Pinged: s.pingAt != 0, Silent: s.suspected, SilentSince: s.suspectedAt,
+		})
+	}
+	if status.Urgent {
+		return status
+	}
+	for _, l := range []*callList{&c.waiting, &c.watching} {
+		for k := l.first; k != nil; k = k.next {
+			status.Deadline = min(status.Deadline, k.sendUntil())
+		}
+	}
+	return status
+}
+
+// beginSearch starts a search, or updates the plan of the one that is running. Requires c.mu.
+func (n *connector) beginSearch(now time.Duration) {
+	poke(n.wake)
+	if n.finder.Searching() {
+		return
+	}
+	n.finder.BeginSearch(now)
+	n.addrs.beginSearch()
+	n.searchBegan, n.diagnosis.redirects = now, redirectRun{}
+}
+
+// endSearch ends the search, if one is running. Requires c.mu.
+func (n *connector) endSearch(now time.Duration) {
+	if n.finder.Searching() {
+		n.finder.EndSearch(now)
+		poke(n.wake)
+	}
+}
+
+// awaitLeader waits for the leader like Ping, but for longer if DNS is slow or a node is overloaded.
+func (n *connector) awaitLeader(ctx context.Context) error {
+	const maxTotal = 2 * tcp.LookupTimeout // an endpoint, then the leader that it names
+	c := n.c
+	for begin := c.now(); ; {
+		attempt := c.now()
+		err := c.Ping(ctx)
+		misconfigured := errors.Is(err, ErrWrongAddress) || errors.Is(err, ErrTLS) || isWrongCluster(err)
+		if !errors.Is(err, ErrUnavailable) || misconfigured || c.now()-begin > maxTotal {
+			return err
+		}
+		c.lock()
+		slowDNS := n.diagnosis.awaitsLookup() || n.slowLookupAt > attempt+transportTimeout/5
+		overloaded := n.diagnosis.suggestsOverload() && c.now()-begin < maxOverloadTime
+		c.unlock()
+		if !slowDNS && !overloaded {
+			return err
+		}
+	}
+}
+
+// resolve returns the address to dial for t, and tells the finder all addresses of the name. It is not subject to the
+// dial timeout, so that a slow lookup can finish.
+func (n *connector) resolve(ctx context.Context, t target) (string, error) {
+	c := n.c
+	if !c.cfg.needsLookup(t.Name) {
+		return t.Name, nil
+	}
+	begin := c.now()
+	ips, err := c.cfg.dialer.Addrs(ctx, t.Name)
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	ips = slices.Sorted(slices.Values(ips))
+	ips = ips[:min(len(ips), maxAddrsPerName)]
+
+	c.lock()
+	defer c.unlock()
+	a, now := n.addrs[t], c.now()
+	if a == nil {
+		return "", errAddrGone
+	}
+	if !a.lookedUp && err == nil && now-begin > dnsFallbackDelay {
+		n.slowLookupAt = now
+	}
+	a.lookedUp = true
+	if err != nil {
+		return "", err
+	}
+	n.finder.Resolved(t.Name, ips, now)
+	n.addrs.sync(n.finder.Addresses())
+	poke(n.wake)
+	if t.Index >= len(ips) {
+		return "", errAddrGone
+	}
+	return ips[t.Index], nil
+}
+
+// handshake connects to t, checks the node's identity and whether it is the leader. Host names are resolved on every
+// call. An unresponsive server cannot make an acquire indeterminate, because none is sent before the pong.
+func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) {
+	c := n.c
+	address, err := n.resolve(ctx, t)
+	if err != nil {
+		return nil, dialError{err}
+	}
+	h := greeting{cfg: &c.cfg, closers: &c.closers, target: t, address: address}
+	var known negotiation
+	c.lock()
+	h.expect, h.probe = n.verifier.expectationFor(t), c.sessions.probeOwner()
+	a := n.addrs[t]
+	if a != nil {
+		known = a.negotiation
+	}
+	c.unlock()
+
+	begin := c.now()
+	g, err := h.negotiate(ctx, &known)
+	if a != nil {
+		c.lock()
+		a.negotiation = known
+		a.answered = a.answered || err == nil
+		a.stalled = err != nil && c.now()-begin >= slowFailure && !isDialError(err) && !isRejection(err)
+		c.unlock()
+	}
+	return g, err
+}
+
+// dial performs one handshake of a plan and records the result. A search may begin or end meanwhile.
+func (n *connector) dial(t target) {
+	c := n.c
+	g, err := n.handshake(c.ctx, t)
+	c.lock()
+	defer c.unlock()
+	defer poke(n.wake)
+	var node uint64
+	if err == nil {
+		n.recordAttempt(t, g.peer)
+		node, err = g.term.node, n.use(g)
+	} else {
+		n.recordAttempt(t, identity{})
+	}
+	n.finder.DialEnded(t, node)
+	if a := n.addrs[t]; a != nil {
+		a.err = err
+	}
+	if err == nil || !c.needsLeader() {
+		return
+	}
+	now := c.now()
+	n.recordFailure(t, err, now)
+	if g != nil && g.moved != nil {
+		n.recordRedirect(g.moved, t, now)
+	}
+	n.failIfHopeless()
+}
+
+// use makes a session of a connection, or closes it. It returns an error unless the node is an acceptable leader.
+// Requires c.mu, and may unlock it for a while.
+func (n *connector) use(g *nodeConn) error {
+	c := n.c
+	if g.moved != nil {
+		n.keepSpare(g)
+		return g.moved
+	}
+	began := n.searchBegan // the next search forgets what the endpoints have presented
+	n.awaitEndpoints(g.peer)
+	if !c.needsLeader() || n.searchBegan != began {
+		n.keepSpare(g)
+		return nil
+	}
+	now := c.now()
+	for _, s := range c.sessions {
+		if s.standby && g.peer.hasID() && s.peer.id != g.peer.id {
+			s.drain(now) // its address may lead to the new cluster by now
+		}
+	}
+	previous, replaces := n.verifier.cluster, n.verifier.replaces(g.peer)
+	if err := n.verifier.admit(g.addr, g.peer); err != nil {
+		c.afterUnlock(func() { reset(g.raw) })
+		return err
+	}
+	if replaces {
+		n.replaceCluster(previous, g.peer)
+	}
+	c.startSession(g, now).promote(now)
+	return nil
+}
+
+// keepSpare keeps a connection that no search waits for, if it is the only one with its node. Requires c.mu.
+func (n *connector) keepSpare(g *nodeConn) {
+	c := n.c
+	ownCluster := g.peer.hasID() && !n.verifier.replaces(g.peer)
+	if c.closed || !g.subscribed || !ownCluster || c.sessions.subscribesTo(g.term.node) {
+		c.afterUnlock(func() { reset(g.raw) })
+		return
+	}
+	s := c.startSession(g, c.now())
+	if g.moved == nil {
+		s.receiveLeadership(g.term.epoch, c.now())
+	} else {
+		n.finder.FollowerView(g.term.node, false, c.now())
+	}
+}
+
+// awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted. Requires c.mu,
+// and unlocks it while waiting.
+func (n *connector) awaitEndpoints(peer identity) {
+	c, timeout := n.c, n.verifier.agreementTime(peer)
+	if timeout == 0 {
+		return
+	}
+	expired := time.NewTimer(timeout)
+	defer expired.Stop()
+	for waiting := true; waiting && c.needsLeader() && n.addrs.hasUntriedEndpoint(); {
+		tried := n.addrTried
+		c.unlock()
+		select {
+		case <-tried:
+		case <-expired.C:
+			waiting = false
+		case <-c.stop:
+			waiting = false
+		}
+		c.lock()
+	}
+}
+
+// replaceCluster ends the sessions of the previous cluster. A cluster of the same name may have been recovered
+// or restored with its grants, so the next renewal of each lock decides whether it is still held. Under another
+// name the locks are lost at once. Requires c.mu.
+func (n *connector) replaceCluster(previous, current identity) {
+	c := n.c
+	c.logLocked(slog.LevelWarn, "the endpoints now belong to another cluster", "previous", previous.String(), "current", current.String())
+	replaced := wrongCluster("the endpoints now belong to %s, which has replaced %s", current, previous)
+	if current.name != previous.name {
+		c.generation++
+		c.replacedErr = replaced
+		for _, l := range c.locks {
+			l.markEnded(replaced)
+		}
+	}
+	for len(c.sessions) > 0 {
+		c.sessions[0].abort(opaque{replaced})
+	}
+	for t, a := range n.addrs {
+		if t.Index == 0 && !a.Endpoint && a.referral.cluster.id != current.id {
+			n.finder.Forget(t.Name)
+		}
+	}
+	n.addrs.sync(n.finder.Addresses())
+}
+
+// grow opens an additional session to the leader. Requires c.mu.
+func (n *connector) grow(t target) {
+	c := n.c
+	if c.closed || c.now() < n.growAt {
+		return
+	}
+	n.growAt = discovery.Never
+	c.wg.Go(func() {
+		g, err := n.handshake(c.ctx, t)
+		c.lock()
+		defer c.unlock()
+		now := c.now()
+		n.growAt = now + growPause
+		switch {
+		case g == nil:
+			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", t.Name, "reason", err)
+		case c.closed || g.moved != nil || !c.sessions.usableAt(t) || g.peer.id != n.verifier.leader.id:
+			c.afterUnlock(func() { _ = g.conn.Close() })
+		default:
+			n.growAt = now
+			c.startSession(g, now).promote(now)
+		}
+	})
+}
+
+// recordAttempt notes that a handshake or a probe has finished, and the identity that an endpoint presented in it.
+// Requires c.mu.
+func (n *connector) recordAttempt(t target, peer identity) {
+	if a := n.addrs[t]; a != nil && a.Endpoint {
+		a.tried = true
+		a.seen.record(peer, n.c.now())
+	}
+	close(n.addrTried)
+	n.addrTried = make(chan struct{})
+}
+
+// recordFailure notes why t has not led to a leader. Requires c.mu.
+func (n *connector) recordFailure(t target, err error, now time.Duration) {
+	a := n.addrs[t]
+	if a == nil {
+		return
+	}
+	a.err = err
+	if isRejection(err) {
+		a.refused++
+	} else {
+		a.refused = 0
+	}
+	n.finder.Failed(t, now)
+}
+
+// recordRedirect notes the leader that the node at from has named, if any. Requires c.mu.
+func (n *connector) recordRedirect(moved *movedError, from target, now time.Duration) {
+	poke(n.wake)
+	n.diagnosis.redirects.add(moved.leader, from.Name, now)
+	if moved.leader == "" {
+		return
+	}
+	if _, _, err := net.SplitHostPort(moved.leader); err != nil {
+		n.c.logLocked(slog.LevelWarn, "server sent an invalid leader address", "addr", moved.leader, "from", from.Name)
+		return
+	}
+	referral := n.verifier.referralBy(from, moved.peer) // first, because the new name may evict from
+	n.finder.LeaderNamed(moved.leader, now)
+	n.addrs.sync(n.finder.Addresses())
+	if a := n.addrs[target{Name: moved.leader}]; a != nil && moved.leader != from.Name {
+		a.referral = referral
+	}
+}
+
+// followerView handles a view from a node that does not lead. Requires c.mu.
+func (n *connector) followerView(s *session, moved *movedError, announced bool, now time.Duration) {
+	if a := n.addrs[s.addr]; a != nil {
+		a.err = moved
+	}
+	n.finder.FollowerView(s.term.node, announced, now)
+	n.recordRedirect(moved, s.addr, now)
+	if n.finder.Searching() {
+		n.failIfHopeless()
+	}
+}
+
+// served notes that the leader at t has answered a call. Requires c.mu.
+func (n *connector) served(t target) {
+	n.finder.Served()
+	for _, a := range n.addrs {
+		a.refused = 0
+		if a.Target == t {
+			a.err = nil
+		}
+	}
+}
+
+// sessionEnded notes the end of a session. Requires c.mu.
+func (n *connector) sessionEnded(s *session, now time.Duration) {
+	n.finder.SessionEnded(now)
+	if !s.draining { // otherwise the failure is already recorded, or the session ended cleanly
+		n.recordFailure(s.addr, s.err, now)
+	}
+	poke(n.wake)
+}
+
+// failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
+func (n *connector) failIfHopeless() {
+	if why := n.diagnosis.unanimousRefusal(isBadSecret); why != nil {
+		n.c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
+		return
+	}
+	// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.
+	if kind, why := n.diagnosis.misconfiguration(); why != nil {
+		n.c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
+	}
+}

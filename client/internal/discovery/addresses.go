@@ -1,0 +1,142 @@
+package discovery
+
+import (
+	"slices"
+	"time"
+)
+
+// maxHints limits the names that are kept from redirects, besides the endpoints.
+const maxHints = 8
+
+// A Target is one address of an endpoint or of a leader named in a redirect. It holds the address's position rather
+// than the address, because the name is resolved again for every connection.
+type Target struct {
+	Name  string // host:port as configured; TLS verifies its host
+	Index int    // among the sorted addresses of Name
+}
+
+func (t Target) String() string { return t.Name }
+
+// An Address is what is known about a target. Only the Finder changes it.
+type Address struct {
+	Target
+	Endpoint bool   // configured by the user, and never evicted
+	IP       string // ip:port as of the latest lookup; empty if there was none
+
+	node     uint64 // the process that last answered here; 0 if none has identified itself
+	dialing  bool
+	failures int           // since a leader last served a call
+	retryAt  time.Duration // the end of the backoff
+	mostIPs  int           // at index 0: the most addresses that the name has had
+}
+
+// leadsTo reports whether s is a session with the node that last answered at a.
+func (a *Address) leadsTo(s Session) bool {
+	if s.Node == 0 {
+		return s.Target == a.Target
+	}
+	return s.Node == a.node
+}
+
+// sparedUntil returns until when a handshake with a would bring nothing that the open sessions will not. If a silent
+// node is merely slow, a new connection from each of its clients would make it slower.
+func (a *Address) sparedUntil(sessions []Session) (until time.Duration) {
+	for _, s := range sessions {
+		if !a.leadsTo(s) {
+			continue
+		}
+		if !s.Silent {
+			return Never
+		}
+		until = max(until, s.SilentSince+Interval)
+	}
+	return until
+}
+
+// addressBook lists the endpoints and the leaders that nodes have named.
+type addressBook []*Address
+
+func (b addressBook) find(t Target) *Address {
+	for _, a := range b {
+		if a.Target == t {
+			return a
+		}
+	}
+	return nil
+}
+
+// addHint adds a name from a redirect. If the book is full, it replaces the hint that has failed most often.
+func (b *addressBook) addHint(name string) {
+	if b.find(Target{Name: name}) != nil {
+		return
+	}
+	var worst *Address
+	hints := 0
+	for _, a := range *b {
+		if a.Endpoint || a.Index > 0 {
+			continue
+		}
+		hints++
+		if !a.dialing && (worst == nil || a.failures > worst.failures) {
+			worst = a
+		}
+	}
+	if hints >= maxHints {
+		if worst == nil {
+			return
+		}
+		b.truncate(worst.Name, 0)
+	}
+	*b = append(*b, &Address{Target: Target{Name: name}})
+}
+
+// truncate keeps the first n addresses of a name.
+func (b *addressBook) truncate(name string, n int) {
+	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Name == name && a.Index >= n })
+}
+
+// setIPs gives a known name one address for each IP, and reports whether it has more than before.
+func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
+	first := b.find(Target{Name: name})
+	if first == nil || len(ips) == 0 {
+		return false
+	}
+	first.mostIPs = max(first.mostIPs, len(ips))
+
+	// An IP keeps its node when it moves to another position, or turns up under another name.
+	nodes := make(map[string]uint64)
+	for _, a := range *b {
+		if a.node != 0 {
+			nodes[a.IP] = a.node
+		}
+	}
+	b.truncate(name, len(ips))
+	for i, ip := range ips {
+		a := b.find(Target{name, i})
+		if a == nil {
+			a = &Address{Target: Target{name, i}, Endpoint: first.Endpoint}
+			*b = append(*b, a)
+			grown = true
+		}
+		if a.IP != ip {
+			a.IP, a.node = ip, nodes[ip]
+		}
+	}
+	return grown
+}
+
+// hasShrunk reports whether the name whose first address is given has fewer addresses than it once had.
+func (b addressBook) hasShrunk(first *Address) bool {
+	return first.mostIPs > 1 && b.find(Target{first.Name, first.mostIPs - 1}) == nil
+}
+
+// isOnlyWayIn reports whether a is an endpoint, and any other endpoint has led to the same node.
+func (b addressBook) isOnlyWayIn(a *Address) bool {
+	for _, other := range b {
+		sameNode := a.node != 0 && other.node == a.node
+		if other.Endpoint && other != a && !sameNode {
+			return false
+		}
+	}
+	return a.Endpoint
+}
