@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/internal/relay"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -93,7 +92,6 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 		c.Close()
 		return nil, err
 	}
-	relay.Offer(ctx, c.relay)
 	return c, nil
 }
 

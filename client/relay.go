@@ -14,11 +14,6 @@ type relayed struct {
 	sentTo relay.Leader
 }
 
-// relay implements relay.Func.
-func (c *Client) relay(ctx context.Context, r relay.Request) (relay.Result, error) {
-	return c.Relay(ctx, r)
-}
-
 // Relay makes one request on behalf of a gateway's caller, and keeps no lock for it. It returns the same errors as the
 // other methods, and returns as soon as ctx ends. The request is never sent after that. Relay serves holdfast's own
 // gateways; applications have no use for it.

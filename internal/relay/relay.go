@@ -3,7 +3,6 @@
 package relay
 
 import (
-	"context"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -34,21 +33,4 @@ type Result struct {
 	Owner  uint64
 	Token  uint64 // of a successful acquire
 	Page   []byte // the first page of holders
-}
-
-// Func makes a request, and returns the errors of the client's public methods. It returns as soon as ctx ends.
-type Func func(ctx context.Context, r Request) (Result, error)
-
-type contextKey struct{}
-
-// Into returns a context with which client.Open stores the new client's Func in f.
-func Into(ctx context.Context, f *Func) context.Context {
-	return context.WithValue(ctx, contextKey{}, f)
-}
-
-// Offer stores f if ctx comes from Into.
-func Offer(ctx context.Context, f Func) {
-	if to, ok := ctx.Value(contextKey{}).(*Func); ok {
-		*to = f
-	}
 }

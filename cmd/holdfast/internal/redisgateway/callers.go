@@ -30,7 +30,7 @@ type caller struct {
 	ready  chan struct{}      // closed once client or err is set
 	cancel context.CancelFunc // ends the attempt to connect
 	client *client.Client
-	relay  relay.Func
+	relay  func(context.Context, relay.Request) (relay.Result, error)
 	err    error
 
 	users int // guarded by callers.mu, like idle
@@ -87,11 +87,14 @@ func (cs *callers) join(name callerName) (*caller, error) {
 
 func (cs *callers) connect(ctx context.Context, c *caller) {
 	defer close(c.ready)
-	if c.client, c.err = cs.open(relay.Into(ctx, &c.relay), c.name); c.err != nil {
+	c.client, c.err = cs.open(ctx, c.name)
+	if c.err != nil {
 		cs.mu.Lock()
 		defer cs.mu.Unlock()
 		cs.remove(c)
+		return
 	}
+	c.relay = c.client.Relay
 }
 
 func (cs *callers) open(ctx context.Context, name callerName) (*client.Client, error) {
