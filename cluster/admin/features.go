@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/drift"
@@ -21,7 +22,8 @@ type features struct {
 	history     interface{ History() *history.Recorder }
 	fsyncs      interface{ FsyncLatency() cluster.FsyncLatency }
 	extendedOps interface{ CheckExtendedOps() error }
-	drift       interface{ Drift() drift.Report } // package node adds it
+	drift       interface{ Drift() drift.Report }       // package node adds it
+	expiries    interface{ Expiries() []secure.Expiry } // likewise
 	relay       interface {
 		RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error)
 	}
@@ -53,6 +55,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.fsyncs, cfg.Node)
 	resolve(&f.extendedOps, cfg.Node)
 	resolve(&f.drift, cfg.Node)
+	resolve(&f.expiries, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 	resolve(&f.activity, cfg.Clients)
 	resolve(&f.tenants, cfg.Clients)

@@ -13,7 +13,7 @@ import (
 func TestARealNodeHasEveryFeature(t *testing.T) {
 	f := featuresOf(Config{Node: new(cluster.Node), Clients: new(frontend.Server), Locks: new(fsm.Table)})
 	for field, value := range reflect.ValueOf(f).Fields() {
-		if value.IsNil() && field.Name != "drift" { // package node adds that; see TestLastingDifferencesAreReported
+		if value.IsNil() && field.Name != "drift" && field.Name != "expiries" { // package node adds those, and operatorcmd tests them
 			t.Errorf("%s is missing", field.Name)
 		}
 	}

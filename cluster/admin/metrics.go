@@ -187,6 +187,8 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	out <- busyDesc
 	out <- expiryDesc
+	out <- clientExpiryDesc
+	out <- renewalDueDesc
 	out <- staleDesc
 	out <- driftDesc
 	for _, h := range histograms {
@@ -224,6 +226,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(expiryDesc, gauge, float64(port.Expires().Unix()), port.Name())
 		}
 	}
+	c.collectExpiries(r.node.NodeID, out)
 	if clients := c.has.busy; clients != nil {
 		for limit, n := range clients.BusyReplies() {
 			out <- prometheus.MustNewConstMetric(busyDesc, counter, float64(n), limit)

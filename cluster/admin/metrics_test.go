@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -36,6 +37,10 @@ func documented(t *testing.T) (rows []string) {
 
 func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 	s := newSite(t)
+	s.srv.h.cfg.Files.NoteClient(secure.Expiry{Kind: secure.KindClient, Name: "billing", ExpiresAt: time.Now().Add(time.Hour)})
+	// The reference does not list the label values of these.
+	openEnded := []string{"holdfast_build_info", "holdfast_busy_total", "holdfast_certificate_renewal_due",
+		"holdfast_client_certificate_expiry_timestamp_seconds"}
 	families, err := s.reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +63,7 @@ func TestMetricsAreTheDocumentedOnes(t *testing.T) {
 		line := f.GetName() + " " + strings.ToLower(f.GetType().String())
 		for _, n := range names {
 			line += " " + n
-			if f.GetName() != "holdfast_build_info" && f.GetName() != "holdfast_busy_total" {
+			if !slices.Contains(openEnded, f.GetName()) {
 				slices.Sort(values[n])
 				line += "=" + strings.Join(values[n], "/")
 			}

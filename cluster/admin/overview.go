@@ -135,6 +135,7 @@ func (h *handler) newOverview(r *http.Request) Overview {
 		voters = h.has.voters.View()
 	}
 	o.Health = withDrift(assessHealth(o, voters), h.drift().Differences)
+	o.Health = withExpiries(o.Health, o.Status.CertificatesDue)
 	return o
 }
 

@@ -3,6 +3,8 @@ package admin
 import (
 	"net/http"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
 // Status is the body of /v1/status. It is not an atomic snapshot: its parts are read one after another.
@@ -42,6 +44,9 @@ type Status struct {
 	LongestLeaseMS   int64  `json:"longest_lease_ms,omitempty"`  // of any grant or delayed release so far; 255 s at least
 	Protocol2        string `json:"protocol2,omitempty"`         // one of the Protocol2 constants
 	Protocol2Problem string `json:"protocol2_problem,omitempty"` // why it is unavailable, and the remedy
+
+	// CertificatesDue are the certificates of all members, CAs and clients that should have been renewed by now.
+	CertificatesDue []secure.Expiry `json:"certificates_due,omitempty"`
 }
 
 // The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
@@ -97,6 +102,7 @@ func (h *handler) newStatus() Status {
 		Grants:         h.cfg.Locks.Len(), Waiters: clients.Waiters, Sessions: clients.Sessions, Watchers: clients.Watchers,
 	}
 	h.addProtocol2(&s)
+	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	if ready != nil {
 		s.NotReady = ready.Error()
 	}

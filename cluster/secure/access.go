@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -44,6 +45,7 @@ type Access struct {
 type rules struct {
 	clients map[string]*client
 	secrets []secretEntry
+	revoked map[string]time.Time // see Access.RevokedBefore
 }
 
 type client struct {
@@ -65,6 +67,7 @@ type secretEntry struct {
 type accessDoc struct {
 	Clients      map[string]clientDoc `yaml:"clients"`
 	DefaultQuota quotaDoc             `yaml:"default-quota"`
+	Revoked      map[string]yaml.Node `yaml:"revoked-certificates"`
 }
 
 type clientDoc struct {
@@ -96,10 +99,21 @@ func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// Access loads the rules file at path and reloads it when it changes.
+// Access loads the rules file at path and reloads it when it changes. The Keeper's ports, except for the peer port,
+// refuse the certificates that it revokes.
 func (k *Keeper) Access(path string) (*Access, error) {
 	a := &Access{}
-	return a, k.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
+	err := k.add(&fileSet{what: "client access rules", paths: []string{path}, load: a.load})
+	if err == nil {
+		k.access.Store(a)
+	}
+	return a, err
+}
+
+// ParseAccess returns the rules in the text of a rules file.
+func ParseAccess(text []byte) (*Access, error) {
+	a := &Access{}
+	return a, a.load([][]byte{text})
 }
 
 // OnChange sets a function to call, on the Keeper's goroutine, after each reload of the rules.
@@ -137,7 +151,11 @@ func parseRules(text []byte) (*rules, error) {
 	if err != nil {
 		return nil, fmt.Errorf("default-quota: %w", err)
 	}
-	r := &rules{clients: make(map[string]*client)}
+	revoked, err := parseRevocations(doc.Revoked)
+	if err != nil {
+		return nil, fmt.Errorf("revoked-certificates: %w", err)
+	}
+	r := &rules{clients: make(map[string]*client), revoked: revoked}
 	owners := make(map[Proof]string)
 	for name, in := range doc.Clients {
 		if err := checkIdentity(name); err != nil {

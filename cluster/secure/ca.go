@@ -22,7 +22,12 @@ type CA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	raw  []byte
+
+	notBefore time.Time // see WithNotBefore
 }
+
+// Backdate is how long before it is issued a certificate becomes valid, to tolerate clock skew.
+const Backdate = time.Hour
 
 // Pair is a certificate and its private key, in PEM.
 type Pair struct{ Cert, Key []byte }
@@ -41,7 +46,7 @@ func NewCA(name string, life time.Duration) (*CA, error) {
 		return nil, err
 	}
 	cert, err := x509.ParseCertificate(raw)
-	return &CA{cert, key, raw}, err
+	return &CA{cert: cert, key: key, raw: raw}, err
 }
 
 // LoadCA parses a CA that CA.Pair encoded.
@@ -62,7 +67,7 @@ func LoadCA(p Pair) (*CA, error) {
 	if !ok || !c.IsCA || !ec.PublicKey.Equal(c.PublicKey) {
 		return nil, errors.New("the certificate and key are not a CA created by holdfast")
 	}
-	return &CA{c, ec, cert}, nil
+	return &CA{cert: c, key: ec, raw: cert}, nil
 }
 
 func firstBlock(text []byte, kind string) []byte {
@@ -82,6 +87,13 @@ func (ca *CA) Pair() (Pair, error) { return encodePair(ca.raw, ca.key) }
 
 // Expires returns the CA's expiry time.
 func (ca *CA) Expires() time.Time { return ca.cert.NotAfter }
+
+// WithNotBefore returns a CA that backdates no certificate beyond t, such as the result of Access.RevokedBefore.
+func (ca *CA) WithNotBefore(t time.Time) *CA {
+	limited := *ca
+	limited.notBefore = t
+	return &limited
+}
 
 // Node issues a certificate for a node that is reachable at the given DNS names or IP addresses. Nodes
 // also dial each other, so it is valid for both server and client authentication.
@@ -110,6 +122,9 @@ func (ca *CA) Client(name string, life time.Duration) (Pair, error) {
 
 // issue signs a certificate. Its expiry is capped at the CA's, after which it could not be verified.
 func (ca *CA) issue(t *x509.Certificate) (Pair, error) {
+	if t.NotBefore.Before(ca.notBefore) {
+		t.NotBefore = ca.notBefore
+	}
 	if t.NotAfter.After(ca.cert.NotAfter) {
 		t.NotAfter = ca.cert.NotAfter
 	}
@@ -124,14 +139,13 @@ func (ca *CA) issue(t *x509.Certificate) (Pair, error) {
 	return encodePair(raw, key)
 }
 
-// template returns a certificate template that is backdated by an hour to tolerate clock skew. A
-// negative lifetime yields an expired certificate, for tests.
+// template returns a backdated certificate template. A negative lifetime yields an expired certificate, for tests.
 func template(name string, life time.Duration) *x509.Certificate {
 	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)) // never fails
 	now := time.Now()
 	return &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: name},
-		NotBefore: now.Add(min(0, life) - time.Hour), NotAfter: now.Add(life),
+		NotBefore: now.Add(min(0, life) - Backdate), NotAfter: now.Add(life),
 		KeyUsage: x509.KeyUsageDigitalSignature,
 	}
 }

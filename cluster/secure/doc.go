@@ -16,8 +16,8 @@
 // # Invariants
 //
 //  1. Every check uses the latest files. A peer's certificate is verified in the handshake, and again
-//     after the connection is registered for re-verification on CA changes, so no connection escapes a
-//     concurrent reload.
+//     after the connection is registered for re-verification on CA changes and revocations, so no
+//     connection escapes a concurrent reload.
 //  2. TLS sessions are never resumed. A session ticket would carry an old verification past a CA change.
 //  3. The empty identity has no rights. An empty name is rejected wherever one is parsed (certificate,
 //     rules file, log entry) and matches nothing when it is looked up.
@@ -33,6 +33,7 @@
 // An established connection is not closed when its certificate expires. A cluster whose certificates
 // were not renewed keeps working until something has to reconnect. Nodes log warnings during the last
 // fifth of a certificate's lifetime. If the CA expires before the certificate, the CA's expiry counts.
+// [Keeper.Expiries] lists what the status and the metrics report, which includes the clients' certificates.
 //
 // # Peer authentication
 //

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,6 +36,9 @@ const (
 	IfGiven                // accept connections without a certificate as unauthenticated; reject invalid ones
 )
 
+// peerPort is the name of the port on which the other side is a node, not a client.
+const peerPort = "peer"
+
 // Port holds the reloadable TLS configuration of one of a node's ports. Create it with Keeper.Port.
 type Port struct {
 	name       string
@@ -55,6 +57,7 @@ type Port struct {
 type credentials struct {
 	cert     tls.Certificate
 	earliest *x509.Certificate // the first to expire in the chain from cert to its CA, inclusive
+	expiries []Expiry          // of cert, and then of the CAs
 	cas      *x509.CertPool    // nil if client certificates are not requested
 	caDigest string
 	config   *tls.Config
@@ -67,7 +70,7 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key must be set together", name, name)
 	}
 	p := &Port{name: name, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
-	if name != "peer" {
+	if name != peerPort {
 		p.gate = handshake.NewGate(cmp.Or(k.Log, slog.Default()).With("port", name))
 	}
 	if err := k.add(&fileSet{what: "TLS files of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA}, load: p.load, onPoll: p.warnExpiry}); err != nil {
@@ -98,7 +101,7 @@ func (p *Port) load(files [][]byte) error {
 			return errors.New("no certificate found in the CA file")
 		}
 	}
-	if m.earliest, err = earliestExpiring(m.cert, files[2]); err != nil {
+	if err := m.setExpiries(files[2], p.current.Load()); err != nil {
 		return err
 	}
 	m.config = &tls.Config{
@@ -106,6 +109,8 @@ func (p *Port) load(files [][]byte) error {
 		// A resumed session would skip verification of the client certificate, even if its CA is no
 		// longer trusted.
 		SessionTicketsDisabled: true,
+
+		VerifyConnection: func(state tls.ConnectionState) error { return p.checkRevoked(state.PeerCertificates) },
 	}
 	if m.cas != nil {
 		m.config.ClientAuth = tls.RequireAndVerifyClientCert
@@ -118,19 +123,22 @@ func (p *Port) load(files [][]byte) error {
 	return nil
 }
 
+// connections returns the open connections whose peer has presented a certificate.
+func (p *Port) connections() []*conn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.conns))
+}
+
 // closeUntrusted closes the connections whose peer certificate the current CAs do not verify.
 func (p *Port) closeUntrusted() {
-	p.mu.Lock()
-	conns := slices.Collect(maps.Keys(p.conns))
-	p.mu.Unlock()
-	for _, c := range conns {
+	for _, c := range p.connections() {
 		err := p.verify(c.certs, c.usage, time.Now())
 		if err != nil && p.verify(c.certs, c.usage, c.since) == nil {
 			continue // still trusted; it has merely expired since the handshake
 		}
 		if err != nil {
-			p.keeper.Log.Warn("closing connection: its certificate is no longer trusted", "port", p.name, "from", c.RemoteAddr().String(), "reason", err)
-			_ = c.Close()
+			c.distrust(err)
 		}
 	}
 }
@@ -147,33 +155,6 @@ func (p *Port) verify(certs []*x509.Certificate, usage x509.ExtKeyUsage, at time
 	}
 	_, err := certs[0].Verify(x509.VerifyOptions{Roots: m.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
 	return err
-}
-
-// earliestExpiring returns the certificate that expires first among the port's own, its intermediates,
-// and the CA that signed the last of them, if the CA file contains it.
-func earliestExpiring(own tls.Certificate, cas []byte) (*x509.Certificate, error) {
-	first, last := own.Leaf, own.Leaf
-	for _, raw := range own.Certificate[1:] {
-		c, err := x509.ParseCertificate(raw)
-		if err != nil {
-			return nil, err
-		}
-		if last = c; c.NotAfter.Before(first.NotAfter) {
-			first = c
-		}
-	}
-	// A CA that was renewed with the same key may appear twice. Use the one that expires later.
-	var ca *x509.Certificate
-	for b, rest := pem.Decode(cas); b != nil; b, rest = pem.Decode(rest) {
-		c, err := x509.ParseCertificate(b.Bytes)
-		if err == nil && last.CheckSignatureFrom(c) == nil && (ca == nil || c.NotAfter.After(ca.NotAfter)) {
-			ca = c
-		}
-	}
-	if ca != nil && ca.NotAfter.Before(first.NotAfter) {
-		first = ca
-	}
-	return first, nil
 }
 
 // Expires returns when the port's certificate, or an issuer in its chain, expires.
@@ -242,6 +223,11 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+func (c *conn) distrust(reason error) {
+	c.port.keeper.Log.Warn("closing connection: its certificate is no longer trusted", "port", c.port.name, "from", c.RemoteAddr().String(), "reason", reason)
+	_ = c.Close()
+}
+
 func (c *conn) Close() error {
 	c.port.mu.Lock()
 	delete(c.port.conns, c)
@@ -275,7 +261,7 @@ func (p *Port) Client(raw net.Conn, host string) *tls.Conn {
 }
 
 // Handshake runs the TLS handshake on a connection from Port.Server or Port.Client. From then on, the
-// connection is closed if a CA reload makes its peer untrusted.
+// connection is closed if a reload of the CAs or the rules makes its peer untrusted.
 func Handshake(ctx context.Context, t *tls.Conn) error {
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
@@ -289,17 +275,19 @@ func Handshake(ctx context.Context, t *tls.Conn) error {
 	c.port.mu.Lock()
 	c.port.conns[c] = struct{}{}
 	c.port.mu.Unlock()
-	// Verify again if the CAs have been reloaded during the handshake. load stores the new
-	// CAs before it scans the connections, and this connection is registered before it is verified, so
+	// Check again, because the rules or the CAs may have been reloaded during the handshake. A reload stores
+	// them before it scans the connections, and this connection is registered before it is checked, so
 	// at least one of the two checks sees both.
-	if c.used == c.port.current.Load() {
-		return nil
+	err := c.port.checkRevoked(c.certs)
+	if err == nil && c.used != c.port.current.Load() {
+		err = c.port.verify(c.certs, c.usage, c.since)
 	}
-	err := c.port.verify(c.certs, c.usage, c.since)
 	if err != nil {
 		_ = c.Close() // also unregisters it
+		return err
 	}
-	return err
+	c.port.noteClient(c.certs[0])
+	return nil
 }
 
 // Listener wraps ln in TLS, for servers that run the handshake themselves, as net/http does.
@@ -319,7 +307,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return tls.Server(&httpsConn{Conn: c}, config), nil
 }
 
-// Identity verifies the peer's certificate against the current CAs and returns the name in it. It
+// Identity verifies the peer's certificate against the current CAs and revocations, and returns the name in it. It
 // returns "" if the peer presented no certificate.
 func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	if state == nil || len(state.PeerCertificates) == 0 || !p.Asks() {
@@ -328,5 +316,9 @@ func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	if err := p.verify(state.PeerCertificates, x509.ExtKeyUsageClientAuth, time.Now()); err != nil {
 		return "", err
 	}
+	if err := p.checkRevoked(state.PeerCertificates); err != nil {
+		return "", err
+	}
+	p.noteClient(state.PeerCertificates[0])
 	return NameOf(state.PeerCertificates[0])
 }

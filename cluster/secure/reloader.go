@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/textfile"
@@ -23,6 +24,9 @@ const pollInterval = time.Second
 // initialization is needed.
 type Keeper struct {
 	Log *slog.Logger
+
+	access  atomic.Pointer[Access] // its revocations apply to the ports
+	clients clientExpiries
 
 	mu    sync.Mutex
 	sets  []*fileSet
@@ -101,6 +105,9 @@ func (k *Keeper) reload(s *fileSet) {
 	s.stale = err != nil
 	switch {
 	case !s.stale:
+		for _, p := range k.ports {
+			p.closeRevoked()
+		}
 		k.Log.Info("reloaded security files", "what", s.what, "files", strings.Join(s.paths, " "))
 	case !changed && !s.logged:
 		s.logged = true

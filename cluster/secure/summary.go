@@ -23,6 +23,16 @@ func (a *Access) Prefixes(identity string, rights ...Right) []string {
 	return shortestPrefixes(prefixes)
 }
 
+// Proofs returns the hashes of an identity's secrets, in the order of the file.
+func (a *Access) Proofs(identity string) (proofs []Proof) {
+	for _, s := range a.rules.Load().secrets {
+		if s.identity == identity {
+			proofs = append(proofs, s.sum)
+		}
+	}
+	return proofs
+}
+
 // Digest returns a short hash of what the rules allow, regardless of the file's comments, order, units and encoding.
 func (a *Access) Digest() string { return digest(a.rules.Load()) }
 
@@ -43,6 +53,9 @@ func digest(r *rules) string {
 	}
 	for _, s := range r.secrets {
 		lines = append(lines, fmt.Sprintf("%q %s", s.identity, s.sum))
+	}
+	for name, before := range r.revoked {
+		lines = append(lines, fmt.Sprintf("%q revoked %d", name, before.Unix()))
 	}
 	return digestSet(lines)
 }

@@ -21,6 +21,7 @@ func TestDigestDependsOnlyOnMeaning(t *testing.T) {
 	for _, b := range []string{
 		"", "c: {}", "b: {admin: true}", "b: {query: x/}", "b: {query: '*'}", "b: {break: x/}", "b: {acquire: x/}",
 		"b: {quota: {grants: 1}}", "b: {quota: {waiters: 1}}", "b: {}\ndefault-quota: {grants: 1}",
+		"b: {}\nrevoked-certificates: {b: 2030-01-01}", "b: {}\nrevoked-certificates: {b: 2030-01-02}",
 		"b: {secrets: '" + ProofOf([]byte("1")).String() + "'}", "b: {secrets: '" + ProofOf([]byte("2")).String() + "'}",
 	} {
 		got := sum(strings.Replace(base, "b: {}", b, 1))

@@ -539,6 +539,39 @@ tests:
               description: It still uses the previous version. See its log for the cause.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
+  - name: n1 renews its short-lived certificate on schedule, but n2 and a client do not
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_certificate_expiry_timestamp_seconds{job="holdfast", instance="n1", port="peer"}', values: '90000x100'}
+      - {series: 'holdfast_certificate_expiry_timestamp_seconds{job="holdfast", instance="n2", port="peer"}', values: '90000x100'}
+      - {series: 'holdfast_certificate_renewal_due{job="holdfast", instance="n1", kind="node", name="n1"}', values: '0x100'}
+      - {series: 'holdfast_certificate_renewal_due{job="holdfast", instance="n2", kind="node", name="n2"}', values: '1x100'}
+      - {series: 'holdfast_certificate_renewal_due{job="holdfast", instance="n2", kind="ca", name="root"}', values: '0x100'}
+      - {series: 'holdfast_certificate_renewal_due{job="holdfast", instance="n1", kind="client", name="billing"}', values: '1x100'}
+      - {series: 'holdfast_certificate_renewal_due{job="holdfast", instance="n2", kind="client", name="billing"}', values: '1x100'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: HoldfastCertificateNotRenewed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, kind: node, name: n2}
+            exp_annotations:
+              summary: The node certificate n2 of holdfast is due for renewal
+              description: New connections fail once it has expired. "holdfast status" says when that is.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificatenotrenewed
+          - exp_labels: {severity: warning, job: holdfast, kind: client, name: billing}
+            exp_annotations:
+              summary: The client certificate billing of holdfast is due for renewal
+              description: New connections fail once it has expired. "holdfast status" says when that is.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificatenotrenewed
+      - eval_time: 1h
+        alertname: HoldfastCertificateEnds
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: n2, port: peer}
+            exp_annotations:
+              summary: A certificate of node n2 of holdfast expires soon
+              description: The peer port's certificate expires in 1d 0h 0m 0s.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificateends
+
   - name: disks fill up
     interval: 5s
     input_series:

@@ -12,17 +12,25 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/drift"
 )
 
-// settingsRequest asks a member for its drift.Report. To older versions it is a relayed read of an unknown route.
+// settingsRequest asks a member for its memberReport. To older versions it is a relayed read of an unknown route.
 const settingsRequest = `{"read":"/peer/settings"}`
 
-// monitoredMember is a cluster member that compares its settings with those of the others.
+// memberReport is the answer to settingsRequest.
+type memberReport struct {
+	drift.Report
+	Expiries []secure.Expiry `json:"expiries,omitempty"`
+}
+
+// monitoredMember is a cluster member that polls the others for their settings and certificates.
 type monitoredMember struct {
 	*cluster.Node
-	monitor *drift.Monitor
+	monitor  *drift.Monitor
+	expiries *clusterExpiries
 }
 
 func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
 	m := &monitoredMember{Node: member}
+	m.expiries = &clusterExpiries{node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string][]secure.Expiry{}}
 	m.monitor = &drift.Monitor{
 		Node: cfg.Cluster.NodeID, Own: func() drift.Settings { return sharedSettings(cfg) }, Members: m.names, Fetch: m.fetch,
 		Log: cmp.Or(cfg.Admin.Logger, slog.New(slog.DiscardHandler)),
@@ -32,6 +40,9 @@ func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
 
 // Drift is an optional method of admin.Node.
 func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
+
+// Expiries is an optional method of admin.Node.
+func (m *monitoredMember) Expiries() []secure.Expiry { return m.expiries.list(m.names()) }
 
 func (m *monitoredMember) names() (names []string) {
 	for _, member := range m.Status().Members {
@@ -45,8 +56,9 @@ func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings
 	if err != nil {
 		return nil
 	}
-	report := drift.Report{Settings: drift.Settings{}}
+	report := memberReport{Report: drift.Report{Settings: drift.Settings{}}}
 	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
+	m.expiries.learn(node, report.Expiries)
 	return report.Settings
 }
 
@@ -56,7 +68,7 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 		if string(request) != settingsRequest {
 			return next(ctx, from, request)
 		}
-		answer, _ := json.Marshal(m.Drift()) // it has only strings
+		answer, _ := json.Marshal(memberReport{m.Drift(), m.expiries.local()}) // it has only strings and times
 		return answer
 	})
 }

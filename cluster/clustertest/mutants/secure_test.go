@@ -6,4 +6,8 @@ var secureMutants = []mutant{
 	{"sessions are resumed", "cluster/secure/port.go",
 		"SessionTicketsDisabled: true", "SessionTicketKey: [32]byte{1}", // each connection has its own copy of the config
 		"./cluster/secure", "TestCAChangeDisconnectsOldClients"},
+	// A leaked certificate keeps working on a connection that was opened before it was revoked.
+	{"revocation spares open connections", "cluster/secure/reloader.go",
+		"p.closeRevoked()", "_ = p",
+		"./cluster/secure", "TestRevokedCertificateIsRefused"},
 }

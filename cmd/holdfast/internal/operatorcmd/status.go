@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
@@ -90,7 +92,21 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 	if problem := adminclient.QuorumProblem(statuses); problem != "" {
 		notes = append(notes, "warning: "+problem)
 	}
-	return t.Lines(0), append(notes, driftNotes(statuses)...)
+	return t.Lines(0), slices.Concat(notes, driftNotes(statuses), expiryNotes(statuses))
+}
+
+// expiryNotes warns once of each certificate that should have been renewed.
+func expiryNotes(statuses []adminclient.NodeStatus) (notes []string) {
+	var due []secure.Expiry
+	for _, st := range statuses {
+		if st.Status != nil {
+			due = append(due, st.CertificatesDue...)
+		}
+	}
+	for _, text := range secure.ExpiryWarnings(due, time.Now()) {
+		notes = append(notes, "warning: "+text)
+	}
+	return notes
 }
 
 // driftNotes warns once of each setting that differs between members.

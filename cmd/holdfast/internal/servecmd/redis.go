@@ -31,6 +31,7 @@ type gatewayConfig struct {
 	listen, adminListen                       string
 	listenFlag                                string // that determines listen, if not --listen
 	files                                     secure.Files
+	accessFile                                string
 	minVersion                                string
 	plainSecrets                              bool
 	shareIdentity                             bool
@@ -62,6 +63,7 @@ secret of its own, callers without a password are refused, unless
 	t.String(&cfg.files.Cert, "listen-tls-cert", "file", "Certificate for --listen (PEM); enables TLS, and is reloaded when it changes")
 	t.String(&cfg.files.Key, "listen-tls-key", "file", "Private key for --listen-tls-cert (PEM)")
 	t.String(&cfg.files.CA, "listen-tls-ca", "file", "CA for verifying the certificates of Redis clients (PEM); if unset, they need none")
+	t.String(&cfg.accessFile, "listen-tls-revoked", "file", "Copy of the nodes' access file; the certificates that it revokes do not pass --listen-tls-ca. Reloaded when it changes")
 	t.Choice(&cfg.minVersion, "listen-tls-min-version", "Minimum TLS version of Redis clients", "1.3", "1.2")
 	t.Bool(&cfg.plainSecrets, "plain-secrets", "Accept passwords that remote clients send without TLS")
 	t.Bool(&cfg.shareIdentity, "share-identity", "Let callers without a password act under the gateway's own --tls-cert or --secret-file")
@@ -76,6 +78,8 @@ secret of its own, callers without a password are refused, unless
 			return exit.Configf("--default-ttl is %s: use 1s to 24h, or 0 to refuse locks without a TTL", cfg.defaultTTL)
 		case cfg.commandTimeout <= 0:
 			return exit.Configf("--command-timeout is %s: use a positive duration, such as 2.5s", cfg.commandTimeout)
+		case cfg.accessFile != "" && cfg.files.CA == "":
+			return exit.Configf("--listen-tls-revoked needs --listen-tls-ca: without it, callers present no certificates")
 		case cfg.maxConnections < 1:
 			return exit.Configf("--max-connections is %d: use 1 or more", cfg.maxConnections)
 		}
@@ -92,6 +96,9 @@ func runGateway(ctx context.Context, env *cli.Env, cfg gatewayConfig, dialer *co
 	g, err := startGateway(env, cfg, dialer, log)
 	if err != nil {
 		return err
+	}
+	if cfg.shareIdentity && cfg.files.CA != "" && cfg.accessFile == "" {
+		log.Warn("every certificate of --listen-tls-ca gets the gateway's identity, even one that the cluster has revoked; set --listen-tls-revoked")
 	}
 	log.Info("serving", "version", env.Version, "url", g.URL, "pid", os.Getpid())
 	notifySystemd(log, daemon.SdNotifyReady)
@@ -146,6 +153,11 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 		scheme = "rediss://"
 		if server.TLS, err = reloader.Port("listen", cfg.files, secure.Required, tlsVersions[cfg.minVersion]); err != nil {
 			return nil, exit.Configf("%v", err)
+		}
+	}
+	if cfg.accessFile != "" {
+		if _, err := reloader.Access(cfg.accessFile); err != nil {
+			return nil, exit.Configf("--listen-tls-revoked: %v", err)
 		}
 	}
 	ln, err := listenAt(cmp.Or(cfg.listenFlag, "--listen"), cfg.listen)

@@ -108,7 +108,7 @@ func raftSettings(t *settings.Table, n *cluster.Config) {
 func limitSettings(t *settings.Table, c *serveConfig) {
 	f := &c.frontend
 	t.Group("Capacity")
-	t.Int(&f.MaxSessions, "max-sessions", "Maximum concurrent client connections; further ones are closed")
+	t.Int(&f.MaxSessions, "max-sessions", "Maximum concurrent client connections. At the limit, a new one replaces a standby or unauthenticated connection, or one of the identity that has the most; otherwise it is refused")
 	t.Int(&f.MaxSessionsPerAddress, "max-sessions-per-address", "Maximum client connections from one address; 0 = unlimited")
 	t.Int(&f.MaxInflightPerSession, "max-inflight-per-session", "Maximum in-flight requests per connection; at the limit the server stops reading from it. The Go client sends up to 8192 acquires per connection")
 	t.Int(&f.MaxWaitersPerKey, "max-waiters-per-key", "Maximum waiters per key; further acquires are rejected as Busy")

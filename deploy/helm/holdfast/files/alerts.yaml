@@ -205,8 +205,20 @@ groups:
           description: "{{ $value | humanize }} leases expired in 15 minutes, more than 5% of all grants."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
+      - alert: HoldfastCertificateNotRenewed
+        expr: max by (job, kind, name) (holdfast_certificate_renewal_due) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The {{ $labels.kind }} certificate {{ $labels.name }} of {{ $labels.job }} is due for renewal
+          description: New connections fail once it has expired. "holdfast status" says when that is.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastcertificatenotrenewed
+
       - alert: HoldfastCertificateEnds
-        expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        # A short-lived certificate is always this close to its end, so it counts only once it is due.
+        expr: |
+          holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            unless on (job, instance) max by (job, instance) (holdfast_certificate_renewal_due{kind!="client"}) == 0
         for: 1h
         labels: {severity: warning}
         annotations:

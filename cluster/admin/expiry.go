@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+// maxExpiryWarnings is the number of certificates that the health summary names.
+const maxExpiryWarnings = 3
+
+var (
+	clientExpiryDesc = prometheus.NewDesc("holdfast_client_certificate_expiry_timestamp_seconds",
+		"Unix time at which the certificate that a client has presented last expires.", []string{"identity"}, nil)
+	renewalDueDesc = prometheus.NewDesc("holdfast_certificate_renewal_due",
+		"1 if the certificate of this node, of a CA or of a client should have been renewed by now.", []string{"kind", "name"}, nil)
+)
+
+// expiries lists the certificates of the whole cluster or, if the node does not know the other members', its own.
+func (h *handler) expiries(node string) []secure.Expiry {
+	if h.has.expiries != nil {
+		return h.has.expiries.Expiries()
+	}
+	return h.cfg.Files.Expiries(node)
+}
+
+func (h *handler) certificatesDue(node string) (due []secure.Expiry) {
+	now := time.Now()
+	for _, e := range h.expiries(node) {
+		if e.Due(now) {
+			due = append(due, e)
+		}
+	}
+	return due
+}
+
+// withExpiries adds a warning about the certificates to a summary.
+func withExpiries(health Health, due []secure.Expiry) Health {
+	warnings := secure.ExpiryWarnings(due, time.Now())
+	if len(warnings) > 0 && health.Level == "ok" {
+		health.Level = "warn"
+	}
+	if more := len(warnings) - maxExpiryWarnings; more > 0 {
+		warnings = append(warnings[:maxExpiryWarnings], fmt.Sprintf(`run "holdfast status" to see %d more`, more))
+	}
+	for _, text := range warnings {
+		health.Text += " " + strings.ToUpper(text[:1]) + text[1:] + "."
+	}
+	return health
+}
+
+// collectExpiries leaves out the certificates of the other members, which export their own.
+func (h *handler) collectExpiries(node string, out chan<- prometheus.Metric) {
+	type labels struct{ kind, name string }
+	due := make(map[labels]bool) // the ports of a node may have different certificates
+	now := time.Now()
+	for _, e := range h.expiries(node) {
+		series := labels{e.Kind, e.Name}
+		switch {
+		case e.Kind == secure.KindClient:
+			out <- prometheus.MustNewConstMetric(clientExpiryDesc, gauge, float64(e.ExpiresAt.Unix()), e.Name)
+		case e.Node != node:
+			continue
+		case e.Kind == secure.KindNode:
+			series.name = node
+		}
+		due[series] = due[series] || e.Due(now)
+	}
+	for series, isDue := range due {
+		out <- prometheus.MustNewConstMetric(renewalDueDesc, gauge, boolValue(isDue), series.kind, series.name)
+	}
+}

@@ -1,0 +1,66 @@
+package secure
+
+import (
+	"crypto/x509"
+	"fmt"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Certificates are revoked by name and time rather than by serial number. One entry thus covers every certificate that
+// a client has ever had, including those of which the operator has no record, and renewals need no new entry.
+
+// parseRevocations reads the revoked-certificates section of a rules file.
+func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
+	revoked := make(map[string]time.Time)
+	for name, value := range doc {
+		if err := checkIdentity(name); err != nil {
+			return nil, err
+		}
+		var before time.Time
+		err := value.Decode(&before)
+		if err != nil {
+			before, err = time.Parse(opensslTime, value.Value)
+		}
+		if err != nil || before.IsZero() {
+			return nil, fmt.Errorf("line %d: expected the time from which the certificates of %s are accepted, such as 2030-01-31T12:00:00Z", value.Line, name)
+		}
+		revoked[name] = before.UTC()
+	}
+	return revoked, nil
+}
+
+// opensslTime is the layout of "openssl x509 -startdate".
+const opensslTime = "Jan _2 15:04:05 2006 GMT"
+
+// RevokedBefore returns the earliest NotBefore that a client certificate with this identity may have. It is the zero
+// time if none is revoked.
+func (a *Access) RevokedBefore(identity string) time.Time {
+	if a == nil {
+		return time.Time{}
+	}
+	return a.rules.Load().revoked[identity]
+}
+
+// checkRevoked returns an error if the Keeper's access rules revoke the first certificate of a chain. The rules are
+// about clients, so a mistake in them cannot disconnect the nodes from each other.
+func (p *Port) checkRevoked(chain []*x509.Certificate) error {
+	if len(chain) == 0 || p.name == peerPort {
+		return nil
+	}
+	name, _ := NameOf(chain[0]) // a certificate without a name has no rights to revoke
+	if chain[0].NotBefore.Before(p.keeper.access.Load().RevokedBefore(name)) {
+		return fmt.Errorf("this certificate of %s is revoked in the access file", name)
+	}
+	return nil
+}
+
+// closeRevoked closes the connections whose certificate the current rules revoke.
+func (p *Port) closeRevoked() {
+	for _, c := range p.connections() {
+		if err := p.checkRevoked(c.certs); err != nil {
+			c.distrust(err)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package secure
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
+)
+
+// setRules has the Keeper load or reload an access file.
+func (fx *fixture) setRules(text string) {
+	fx.t.Helper()
+	path := filepath.Join(fx.dir, "access.yaml")
+	err := os.WriteFile(path, []byte(text+"\n"), 0o600)
+	if err == nil && fx.keeper.access.Load() == nil {
+		_, err = fx.keeper.Access(path)
+	}
+	if err != nil {
+		fx.t.Fatal(err)
+	}
+	fx.keeper.Look()
+}
+
+// presented returns the state of a connection on which a client has presented a certificate.
+func (fx *fixture) presented(p Pair) *tls.ConnectionState {
+	fx.t.Helper()
+	certs, err := x509.ParseCertificates(firstBlock(p.Cert, "CERTIFICATE"))
+	if err != nil {
+		fx.t.Fatal(err)
+	}
+	return &tls.ConnectionState{PeerCertificates: certs}
+}
+
+func TestRevokedCertificateIsRefused(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		fx := newFixture(t)
+		p := fx.port(IfGiven)
+		fx.setRules("clients: {leaked, other}")
+		addr, handshakes := fx.serve(p)
+		old := fx.caller("leaked")
+		leaked, other := connect(t, addr, old), connect(t, addr, fx.caller("other"))
+		if err := errors.Join(echo(leaked), <-handshakes, echo(other), <-handshakes); err != nil {
+			t.Fatal(err)
+		}
+
+		before := time.Now().Add(time.Second - Backdate)
+		fx.setRules("clients: {leaked, other}\nrevoked-certificates: {leaked: " + before.Format(time.RFC3339) + "}")
+		if echo(leaked) == nil {
+			t.Error("the open connection has survived")
+		}
+		if echo(connect(t, addr, old)) == nil || <-handshakes == nil {
+			t.Error("a new connection was accepted")
+		}
+		if _, err := p.Identity(fx.presented(fx.must(fx.ca.Client("leaked", time.Hour)))); err == nil {
+			t.Error("a request on an open HTTPS connection was accepted")
+		}
+		if err := echo(other); err != nil {
+			t.Errorf("another client was disconnected: %v", err)
+		}
+		fx.ca = fx.ca.WithNotBefore(before)
+		if err := echo(connect(t, addr, fx.caller("leaked"))); err != nil {
+			t.Errorf("the new certificate was refused: %v", err)
+		}
+	})
+}
+
+func TestRevocationTimes(t *testing.T) {
+	want := time.Date(2030, 1, 2, 0, 0, 0, 0, time.UTC)
+	for text, valid := range map[string]bool{
+		"2030-01-02T00:00:00Z": true, `"2030-01-02T01:00:00+01:00"`: true, "2030-01-02": true, "Jan  2 00:00:00 2030 GMT": true,
+		"": false, "true": false, "2030": false, "now": false, "[2030-01-02]": false, "{}": false,
+	} {
+		rules, err := ParseAccess([]byte("clients: {}\nrevoked-certificates:\n  a: " + text))
+		if (err == nil) != valid {
+			t.Errorf("%q: error %v", text, err)
+		} else if valid && !rules.RevokedBefore("a").Equal(want) {
+			t.Errorf("%q was read as %v", text, rules.RevokedBefore("a"))
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package operatorcmd
+
+import (
+	"crypto/tls"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/certcmd"
+	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// n1 reports certificates that only other nodes have seen, until they are renewed.
+func TestExpiryIsAnnouncedByEveryNode(t *testing.T) {
+	t.Parallel()
+	const year = 365 * 24 * time.Hour
+	dir := t.TempDir()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	issue := func(name string, life time.Duration) secure.Files {
+		_, err := certcmd.Issue(dir, certcmd.Request{Peers: []string{name + "=localhost"}, Life: life})
+		check(err)
+		return certcmd.Files(dir, name)
+	}
+	tune := func(cfg *node.Config) {
+		cfg.Admin.Files = &secure.Keeper{Log: cfg.Admin.Logger}
+		port, err := cfg.Admin.Files.Port("client", issue(cfg.Cluster.NodeID, year), secure.Required, tls.VersionTLS13)
+		check(err)
+		cfg.FrontEnd.TLS = port
+	}
+	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		connect := func(n *virtual.Node, files secure.Files) {
+			config, err := secure.Caller(files)
+			check(err)
+			config.ServerName = "localhost"
+			raw, err := c.Net.Host(virtual.ClientHost).Dial(t.Context(), "tcp", n.Client)
+			check(err)
+			defer raw.Close()
+			check(tls.Client(raw, config).Handshake())
+			time.Sleep(drift.Interval + 2*time.Second)
+		}
+		shows := func(n *virtual.Node, path, text string, want bool) {
+			t.Helper()
+			if _, body := n.Get(path); strings.Contains(body, text) != want {
+				t.Errorf("%s of %s has %q: %t\n%s", path, n.ID, text, !want, body)
+			}
+		}
+		shows(n1, "/v1/status", "certificates_due", false)
+
+		connect(n3, issue("n3", 5*time.Minute)) // as a command on that node does
+		connect(n2, issue("billing", 5*time.Minute))
+		operator{t: t, c: c}.at(n1).exits(0, "status", `warning: the certificate of node n3 expires at .*\n.*client billing expires`)
+		shows(n1, "/", "The certificate of node n3 expires", true)
+		shows(n1, "/v1/overview", `"warn"`, true)
+		shows(n1, "/metrics", `holdfast_certificate_renewal_due{kind="client",name="billing"} 1`, true)
+		shows(n1, "/metrics", `holdfast_certificate_renewal_due{kind="node",name="n1"} 0`, true)
+		shows(n3, "/metrics", `holdfast_certificate_renewal_due{kind="node",name="n3"} 1`, true)
+
+		issue("n3", year)
+		connect(n3, issue("billing", year))
+		for _, n := range c.Nodes {
+			shows(n, "/v1/status", "certificates_due", false)
+		}
+	})
+}
