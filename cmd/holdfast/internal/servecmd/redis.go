@@ -69,7 +69,7 @@ secret of its own, callers without a password are refused, unless
 	t.Bool(&cfg.shareIdentity, "share-identity", "Let callers without a password act under the gateway's own --tls-cert or --secret-file")
 	t.Int(&cfg.maxConnections, "max-connections", "Maximum number of Redis connections")
 	t.Duration(&cfg.defaultTTL, "default-ttl", "TTL for locks that have none, which must exceed the longest job; 0 refuses such locks")
-	t.Duration(&cfg.commandTimeout, "command-timeout", "Time to answer a command; keep it below the read timeout of drivers that resend")
+	t.Duration(&cfg.commandTimeout, "command-timeout", "Time to answer a plain DEL; keep it below the read timeout of drivers that resend. An acquire waits four times as long")
 	t.Duration(&cfg.shutdownDelay, "shutdown-delay", "Time to go on serving after SIGTERM, while /readyz fails")
 	logs.Declare(t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
