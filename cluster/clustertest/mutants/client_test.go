@@ -210,7 +210,7 @@ var clientMutants = []mutant{
 		"c.releaseInBackground(grantRef{k.key, k.reply.Token, k.generation}, k.grantedAt+k.atLeast,",
 		"./client", "TestUnusedGrantIsReleasedAtOnce"},
 	{"Close ignores the minimum hold time", "client/close.go",
-		"l.grantRef(), l.holdUntil,", "l.grantRef(), 0,",
+		"l.grantRef(), l.holdUntil)", "l.grantRef(), 0)",
 		"./client", "TestDelayedRelease"},
 	{"short margin for a long lease", "client/lock.go",
 		"+max(lease-MaxLease, 0)/1000", "",
