@@ -49,8 +49,14 @@ func (c *conn) begin() error {
 	return errShed
 }
 
+// abandoned reports whether either side has given the connection up.
+func (c *conn) abandoned() bool {
+	_, err := c.Conn.Write(nil) // sends nothing, but fails after a close, a reset or the deadline
+	return err != nil || HasLeft(c.Conn)
+}
+
 func (c *conn) enter(begun bool) bool {
-	entered := c.gate.enter(begun)
+	entered := c.gate.enter(begun, c.abandoned)
 	if entered {
 		c.enteredAt.Store(new(time.Now()))
 	}

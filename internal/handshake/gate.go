@@ -4,7 +4,8 @@
 // A handshake computes twice: to answer the ClientHello, and to verify the client's certificate. Each time it needs one
 // of a gate's few slots. It takes the slot only once its input has arrived, and frees it before any further I/O, so a
 // slow peer holds none. Handshakes that have begun go first. The others go in order of arrival, or under overload
-// newest first, because those clients are still listening.
+// newest first, because those clients are still listening. A handshake waits for as long as its caller does, within
+// the server's deadline for the connection, because callers such as curl do not retry.
 package handshake
 
 import (
@@ -17,8 +18,11 @@ import (
 )
 
 const (
-	// maxWait is half of the time that a client allows for the handshake.
-	maxWait = 500 * time.Millisecond
+	// maxWaiting bounds the memory of the queue. A further handshake displaces the oldest.
+	maxWaiting = 4096
+	// longWait is a quarter of the time that an official client allows for the handshake. A wait of this length means
+	// overload, and after each one the gate checks that the caller is still there.
+	longWait = 250 * time.Millisecond
 	// A slot rests for this fraction of the time that it was used, in pieces of minRest or more. The Go scheduler polls
 	// the network promptly only when a core has nothing to run.
 	restDivisor = 4
@@ -43,78 +47,98 @@ type Gate struct {
 }
 
 type waiter struct {
-	turn  chan struct{} // closed to pass it a slot
+	turn  chan bool // receives whether it gets a slot
 	since time.Time
 }
 
 // NewGate returns a gate with a slot for every second core.
 func NewGate(log *slog.Logger) *Gate { return &Gate{log: log, free: max(runtime.GOMAXPROCS(0)/2, 1)} }
 
-// enter waits for a slot. For a handshake that has not begun, it returns false after maxWait.
-func (g *Gate) enter(begun bool) bool {
+// enter waits for a slot. A handshake that has not begun gives up if it is displaced, or once abandoned reports true.
+func (g *Gate) enter(begun bool, abandoned func() bool) bool {
 	g.mu.Lock()
 	if g.free > 0 {
 		g.free--
 		g.mu.Unlock()
 		return true
 	}
-	turn := make(chan struct{})
+	w := waiter{turn: make(chan bool, 1), since: time.Now()}
 	if begun {
-		g.begun.PushBack(waiter{turn: turn})
+		g.begun.PushBack(w)
 		g.mu.Unlock()
-		<-turn
-		return true
+		return <-w.turn
 	}
-	entry := g.fresh.PushBack(waiter{turn, time.Now()})
+	if g.fresh.Len() >= maxWaiting {
+		endWait(&g.fresh, g.fresh.Front(), false)
+	}
+	entry := g.fresh.PushBack(w)
 	g.mu.Unlock()
-	select {
-	case <-turn:
-		return true
-	case <-time.After(maxWait):
-		return !g.shed(entry)
+
+	check := time.NewTicker(longWait)
+	defer check.Stop()
+	for {
+		select {
+		case admitted := <-w.turn:
+			if !admitted {
+				g.noteShed()
+			}
+			return admitted
+		case <-check.C:
+			if abandoned() {
+				g.withdraw(entry)
+			}
+		}
 	}
 }
 
-// shed removes a waiting handshake, and reports false if it has just been given a slot.
-func (g *Gate) shed(entry *list.Element) bool {
+// endWait removes a waiter from its queue, and tells it whether it has a slot. Requires Gate.mu.
+func endWait(queue *list.List, entry *list.Element, admitted bool) {
+	queue.Remove(entry).(waiter).turn <- admitted
+}
+
+// withdraw ends the calling handshake's wait without a slot, unless that wait has just ended.
+func (g *Gate) withdraw(entry *list.Element) {
 	g.mu.Lock()
-	select {
-	case <-entry.Value.(waiter).turn:
-		g.mu.Unlock()
-		return false
-	default:
+	defer g.mu.Unlock()
+	if len(entry.Value.(waiter).turn) == 0 {
+		endWait(&g.fresh, entry, false)
 	}
-	g.fresh.Remove(entry)
+}
+
+// noteShed counts a handshake that has waited in vain.
+func (g *Gate) noteShed() {
+	total := shedTotal.Add(1)
+	g.mu.Lock()
 	waiting, warn := g.fresh.Len(), time.Since(g.loggedAt) >= logInterval
 	if warn {
 		g.loggedAt = time.Now()
 	}
 	g.mu.Unlock()
-	if total := shedTotal.Add(1); warn {
+	if warn {
 		g.log.Warn("too many TLS handshakes; closing some new connections. If this lasts, add cores or use an ECDSA certificate",
 			"waiting", waiting, "closed_total", total)
 	}
-	return true
 }
 
 // leave frees a slot that was used for the given time.
 func (g *Gate) leave(used time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.rest += min(used, maxWait) / restDivisor; g.rest >= minRest {
+	g.rest += min(used, longWait) / restDivisor // a longer use means that the process was paused
+	if g.rest >= minRest {
 		time.AfterFunc(g.rest, g.endRest)
 		g.rest = 0
 		return
 	}
 	switch oldest := g.fresh.Front(); {
 	case g.begun.Len() > 0:
-		close(g.begun.Remove(g.begun.Front()).(waiter).turn)
+		endWait(&g.begun, g.begun.Front(), true)
 	case oldest == nil:
 		g.free++
-	case time.Since(oldest.Value.(waiter).since) < maxWait/2:
-		close(g.fresh.Remove(oldest).(waiter).turn)
+	case time.Since(oldest.Value.(waiter).since) < longWait:
+		endWait(&g.fresh, oldest, true)
 	default:
-		close(g.fresh.Remove(g.fresh.Back()).(waiter).turn)
+		endWait(&g.fresh, g.fresh.Back(), true)
 	}
 }
 

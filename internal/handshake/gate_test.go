@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +72,7 @@ func (d deaf) Read([]byte) (int, error) {
 	return 0, errors.Join(net.ErrClosed, d.Close())
 }
 
+// Every caller that keeps waiting is served.
 func TestStorm(t *testing.T) {
 	const cost, clients, stalled = 10 * time.Millisecond, 100, 3
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
@@ -95,7 +95,7 @@ func TestStorm(t *testing.T) {
 				if err == nil {
 					served.Add(1)
 				}
-				if took := time.Since(began); took > within || err != nil && !errors.Is(err, syscall.ECONNRESET) {
+				if took := time.Since(began); took > within || err != nil {
 					t.Errorf("after %v: %v", took, err)
 				}
 			}
@@ -107,16 +107,16 @@ func TestStorm(t *testing.T) {
 			time.Sleep(time.Second)
 			for range clients {
 				conn := dial()
-				all.Go(func() { connect(conn, maxWait+8*cost) })
+				all.Go(func() { connect(conn, 3*clients*cost) })
 			}
-			time.Sleep(maxWait / 2)
+			time.Sleep(longWait)
 			connect(dial(), 8*cost) // the newest goes first
 			all.Wait()
 			done, shed := served.Load(), int64(Shed()-shedBefore)
-			if done < int64(maxWait/(3*cost)) || shed == 0 || done+shed != clients+1 || s.computed.Load() != 2*done+stalled {
+			if shed > 0 || done != clients+1 || s.computed.Load() != 2*done+stalled {
 				t.Errorf("%d served and %d shed, with %d computations", done, shed, s.computed.Load())
 			}
-			if strings.Count(s.log.String(), "\n") != 1 || s.gate.free != 1 {
+			if s.log.Len() > 0 || s.gate.free != 1 {
 				t.Errorf("%d slots are free, and the log is %q", s.gate.free, &s.log)
 			}
 		})
@@ -131,7 +131,7 @@ func TestSteadyCallersAreNotShed(t *testing.T) {
 		for range 16 {
 			callers.Go(func() {
 				for range 100 {
-					if !g.enter(false) {
+					if !g.enter(false, func() bool { return true }) { // gives up after longWait
 						t.Error("a handshake was shed")
 						return
 					}
@@ -142,6 +142,70 @@ func TestSteadyCallersAreNotShed(t *testing.T) {
 		}
 		callers.Wait()
 	})
+}
+
+func TestFullQueueDisplacesTheOldest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const excess = 3
+		var log strings.Builder
+		g, shedBefore := &Gate{log: slog.New(slog.NewTextHandler(&log, nil))}, Shed()
+		var callers sync.WaitGroup
+		for i := range maxWaiting + excess {
+			callers.Go(func() {
+				admitted := g.enter(false, func() bool { return false })
+				if admitted {
+					g.leave(0)
+				}
+				if admitted != (i >= excess) {
+					t.Errorf("caller %d: admitted is %v", i, admitted)
+				}
+			})
+			synctest.Wait()
+		}
+		g.leave(0)
+		callers.Wait()
+		if shed := Shed() - shedBefore; shed != excess || strings.Count(log.String(), "\n") != 1 || g.free != 1 {
+			t.Errorf("%d shed, %d slots are free, and the log is %q", shed, g.free, &log)
+		}
+	})
+}
+
+// Under lasting overload the oldest never gets a turn, and must not keep its socket meanwhile.
+func TestAbandonedHandshakeLeavesTheQueue(t *testing.T) {
+	cases := map[string]func(caller, accepted net.Conn){
+		"the server closes":   func(_, accepted net.Conn) { _ = accepted.Close() },
+		"the deadline passes": func(_, accepted net.Conn) { _ = accepted.SetDeadline(time.Now()) },
+	}
+	if runtime.GOOS == "linux" {
+		cases["the caller leaves"] = func(caller, _ net.Conn) { _ = caller.Close() }
+	}
+	for name, abandon := range cases {
+		t.Run(name, func(t *testing.T) {
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer ln.Close()
+			caller, _ := net.Dial("tcp", ln.Addr().String())
+			defer caller.Close()
+			accepted, _ := ln.Accept()
+			c := &conn{Conn: accepted, gate: &Gate{log: slog.New(slog.DiscardHandler)}}
+			if c.abandoned() {
+				t.Fatal("an open connection counts as abandoned")
+			}
+			abandon(caller, accepted)
+			ended := make(chan error, 1)
+			go func() { ended <- c.begin() }()
+			select {
+			case err := <-ended:
+				if !errors.Is(err, errShed) || c.gate.fresh.Len() > 0 {
+					t.Errorf("%v, with %d waiting", err, c.gate.fresh.Len())
+				}
+			case <-time.After(time.Minute):
+				t.Error("the handshake still waits")
+			}
+		})
+	}
 }
 
 func TestClientThatHasLeftCostsNothing(t *testing.T) {

@@ -4,5 +4,5 @@ package handshake
 
 import "net"
 
-// HasLeft reports false, because POLLRDHUP is specific to Linux. maxWait still bounds the age of a handshake.
+// HasLeft reports false, because POLLRDHUP is specific to Linux.
 func HasLeft(net.Conn) bool { return false }
