@@ -1,4 +1,4 @@
-package deploy
+package tests
 
 import (
 	"debug/buildinfo"
@@ -33,7 +33,7 @@ func tool(variable, pkg string) func() (string, error) {
 	})
 }
 
-var buildHelm, buildKubectl = tool("HELM", "helm.sh/helm/v3/cmd/helm"), tool("KUBECTL", "./internal/kubectl")
+var buildHelm, buildKubectl = tool("HELM", "helm.sh/helm/v3/cmd/helm"), tool("KUBECTL", "./tests/internal/kubectl")
 
 func (s *apiServer) path(build func() (string, error)) string {
 	s.t.Helper()

@@ -1,8 +1,9 @@
-// Package deploy contains the files for installing, running and monitoring a cluster. Its tests run or
-// validate every one of them. Measurements, and tests that this machine cannot run, are listed at the
-// end of the output. Run "go test" in this directory without arguments: given a package list, go test
-// hides the output of passing tests.
-package deploy
+// Package tests runs or validates the files in deploy, which install, run and monitor a cluster. All paths in
+// these tests are relative to deploy.
+//
+// Measurements, and tests that this machine cannot run, are listed at the end of the output. Run "go test" in
+// this directory without arguments: given a package list, go test hides the output of passing tests.
+package tests
 
 import (
 	"fmt"
@@ -42,6 +43,10 @@ func program(t testing.TB) string {
 }
 
 func TestMain(m *testing.M) {
+	if err := os.Chdir(".."); err != nil {
+		fmt.Println(err)
+		os.Exit(1)
+	}
 	code := clustertest.Main(m)
 	if err := goleak.Find(); err != nil && code == 0 {
 		fmt.Println(err)

@@ -1,4 +1,4 @@
-package deploy
+package tests
 
 import (
 	"context"
