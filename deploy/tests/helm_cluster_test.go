@@ -62,7 +62,7 @@ func (c *helmCluster) options(pod corev1.PodSpec) []string {
 	c.t.Helper()
 	container := pod.Containers[0]
 	args := []string{
-		"--network", c.prefix + "net", "--read-only", "--cap-drop", "ALL", "--no-healthcheck",
+		"--network", c.prefix + "net", "--dns", "127.0.0.1", "--read-only", "--cap-drop", "ALL", "--no-healthcheck",
 		"--user", fmt.Sprintf("%d:%d", *pod.SecurityContext.RunAsUser, *pod.SecurityContext.RunAsGroup),
 		"--memory", fmt.Sprint(container.Resources.Limits.Memory().Value()),
 	}

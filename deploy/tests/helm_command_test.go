@@ -142,6 +142,23 @@ func TestChartLints(t *testing.T) {
 	}
 }
 
+// GitOps tools render the chart without a cluster to look at.
+func TestHelmTemplateChecksDataDir(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	for _, values := range []string{
+		"settings: {data-dir: /data}",
+		"settings: {data-dir: data}",
+		"settings: {data-dir: /var/lib/holdfast2}",
+		"settings: {data-dir: /var/lib/holdfast/../data}",
+		"extraEnv: [{name: HOLDFAST_DATA_DIR, value: /data}]",
+	} {
+		s.helmFails("not on the nodes' volume", "template", chartDir, "--values", s.file(values))
+	}
+	s.mustHelm("template", chartDir, "--set", "settings.data-dir=/var/lib/holdfast/recovered")
+	s.mustHelm("template", chartDir, "--set", "settings.data-dir=/data,check.enabled=false")
+}
+
 // What "helm template" prints can be applied again after any change.
 func TestChartWorksWithKubectlApply(t *testing.T) {
 	t.Parallel()

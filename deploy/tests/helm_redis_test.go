@@ -1,10 +1,14 @@
 package tests
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	certsv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -46,6 +50,36 @@ func TestChartDisruptionBudgets(t *testing.T) {
 		})
 		if len(budgets) != 1 || budgets[0].Spec.MaxUnavailable.IntValue() != 1 {
 			t.Errorf("the %s has the budgets %v", kind, budgets)
+		}
+	}
+}
+
+// The README's commands give the gateways a certificate from the nodes' CA, like the one that cert-manager would issue.
+func TestChartGatewayCertificate(t *testing.T) {
+	t.Parallel()
+	const readme = chartDir + "/README.md"
+	script := `holdfast() { "$0" "$@"; }; kubectl() { :; }; ` + example(t, readme, "## TLS", "sh") +
+		"cp certs/ca.pem nodes-ca.pem\n" + example(t, readme, "## Redis gateway", "sh")
+	cmd := exec.Command("sh", "-ec", script, program(t))
+	cmd.Dir = t.TempDir()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	pair, err := tls.LoadX509KeyPair(cmd.Dir+"/certs/gateway.pem", cmd.Dir+"/certs/gateway-key.pem")
+	if err != nil {
+		t.Fatal(err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(read(t, cmd.Dir+"/nodes-ca.pem")))
+
+	release := helmRelease{name: "locks", namespace: "locks", values: chartVariants["redis with TLS"]}
+	issued := allOf[*certsv1.Certificate](release.render(t).objects)
+	gateway := slices.IndexFunc(issued, func(c *certsv1.Certificate) bool { return c.Name == "locks-holdfast-redis" })
+	for _, name := range issued[gateway].Spec.DNSNames {
+		for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+			if _, err := pair.Leaf.Verify(x509.VerifyOptions{DNSName: name, Roots: roots, KeyUsages: []x509.ExtKeyUsage{usage}}); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

@@ -54,6 +54,7 @@ settings: {memory-budget: 512MiB}
 	"redis":                 "redisGateway: {enabled: true}",
 	"redis with TLS":        secureValues + "redisGateway: {enabled: true}",
 	"redis with own secret": "{tls: {secretName: nodes}, redisGateway: {enabled: true, tlsSecretName: mine}, networkPolicy: {clients: [], monitoring: []}}",
+	"certificate or secret": secureValues + "settings: {client-cert-or-secret: true}",
 	"no checks":             "{check: {enabled: false}, serviceAccount: {name: mine}}",
 	"placed": `
 commonLabels: {team: locks, app.kubernetes.io/name: other}

@@ -51,6 +51,9 @@ func TestChartRejectsMistakes(t *testing.T) {
 		"{access: {secretName: s}, tls: {secretName: s}}":        "set operator.tlsSecretName",
 		"operator: {tlsSecretName: s}":                           "TLS is off",
 
+		"settings: {client-cert-or-secret: true}":                         "needs TLS and an access file",
+		"{settings: {client-cert-or-secret: true}, tls: {secretName: s}}": "needs TLS and an access file",
+
 		"extraEnv: [{name: HOLDFAST_LOG_FORMAT, value: text}]":           "extraEnv repeats the variable HOLDFAST_LOG_FORMAT",
 		"extraEnv: [{name: GOMEMLIMIT, value: 1GiB}]":                    "extraEnv repeats the variable GOMEMLIMIT",
 		"extraEnv: [{name: A, value: a}, {name: A, value: b}]":           "extraEnv repeats the variable A",
@@ -203,4 +206,29 @@ func TestChartReadmeExamples(t *testing.T) {
 	for _, m := range examples {
 		helmRelease{values: m[1]}.render(t)
 	}
+}
+
+// A quota rejects every pod that does not state the resources which it limits.
+func TestChartFitsResourceQuota(t *testing.T) {
+	t.Parallel()
+	values := strings.NewReplacer("backup: {", "backup: {enabled: true, ", "redisGateway: {", "redisGateway: {enabled: true, ").
+		Replace(example(t, chartDir+"/README.md", "## Resource quotas", "yaml"))
+	for kind, pod := range (helmRelease{values: values}).render(t).pods() {
+		r := pod.Spec.Containers[0].Resources
+		if r.Requests.Cpu().IsZero() || r.Requests.Memory().IsZero() || r.Limits.Cpu().IsZero() || r.Limits.Memory().IsZero() {
+			t.Errorf("%s requests %v and is limited to %v", kind, r.Requests, r.Limits)
+		}
+	}
+}
+
+// example returns the first code block in a language that follows a heading of a page.
+func example(t testing.TB, page, heading, language string) string {
+	t.Helper()
+	_, section, _ := strings.Cut(read(t, page), "\n"+heading+"\n")
+	_, block, _ := strings.Cut(section, "```"+language+"\n")
+	block, _, found := strings.Cut(block, "```")
+	if !found {
+		t.Fatalf("%s has no %s example under %q", page, language, heading)
+	}
+	return block
 }

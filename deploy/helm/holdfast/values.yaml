@@ -47,6 +47,12 @@ serviceAccount:
 check:
   enabled: true
   quorum: false # true refuses a rollout while the cluster cannot spare a node, even one that would repair it
+  resources: # also for the pods of "helm test"
+    requests:
+      cpu: 50m
+      memory: 64Mi
+    limits:
+      memory: 128Mi
 
 # Ranks the nodes above ordinary pods for eviction and preemption.
 priorityClass:
@@ -69,7 +75,8 @@ tls:
     extraDnsNames: []
     extraIpAddresses: []
 
-# The access file. Set either clients or secretName. Nodes reload it without a restart.
+# The access file. Set either clients or secretName. Nodes reload it without a restart. With TLS, a client needs
+# a certificate even if it has a secret, unless settings.client-cert-or-secret is true.
 access:
   clients: {} # as under "clients" in the file: {ops: {acquire: ["*"], admin: true}}
   defaultQuota: {} # with clients: as under "default-quota" in the file: {grants: 10000, lease: 10m}

@@ -17,14 +17,14 @@ release is applied. Takes (list $ RESTARTS).
 {{- if and $.Values.tls.secretName (or (not $install) (lookup "v1" "Secret" $ns $tls)) -}}
 {{- $volumes = concat $volumes (include "holdfast.tlsVolume" $tls | fromYamlArray) -}}
 {{- else -}}
-{{- $unchecked = append $unchecked "HOLDFAST_(CLIENT|PEER|ADMIN)_TLS_.*" -}}
+{{- $unchecked = concat $unchecked (list "HOLDFAST_(CLIENT|PEER|ADMIN)_TLS_.*" "HOLDFAST_CLIENT_CERT_OR_SECRET") -}}
 {{- end -}}
 {{- end -}}
 {{- if $access -}}
 {{- if or $.Values.access.clients (not $install) (lookup "v1" "Secret" $ns $access) -}}
 {{- $volumes = concat $volumes (include "holdfast.accessVolume" $access | fromYamlArray) -}}
 {{- else -}}
-{{- $unchecked = append $unchecked "HOLDFAST_ACCESS_FILE" -}}
+{{- $unchecked = concat $unchecked (list "HOLDFAST_ACCESS_FILE" "HOLDFAST_CLIENT_CERT_OR_SECRET") -}}
 {{- end -}}
 {{- end -}}
 
@@ -105,8 +105,7 @@ template:
         env:
           {{- toYaml $inputs.env | nindent 10 }}
         resources:
-          requests: {cpu: 50m, memory: 64Mi}
-          limits: {memory: 128Mi}
+          {{- include "holdfast.checkResources" $ | nindent 10 }}
         {{- with $inputs.mounts }}
         volumeMounts:
           {{- toYaml . | nindent 10 }}
@@ -122,4 +121,10 @@ template:
 helm.sh/hook: pre-install,pre-upgrade
 helm.sh/hook-weight: "-1"
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
+{{- end }}
+
+{{/* The resources of the check and the tests. The default is repeated for "helm upgrade --reuse-values". */}}
+{{- define "holdfast.checkResources" -}}
+{{- $default := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "128Mi") -}}
+{{ (.Values.check | default dict).resources | default $default | toYaml }}
 {{- end }}

@@ -15,6 +15,8 @@
 {{- fail "operator.tlsSecretName is set but TLS is off: set tls.secretName too" -}}
 {{- else if and $v.access.clients $v.access.secretName -}}
 {{- fail "access.clients and access.secretName are both set: choose one source of the access file" -}}
+{{- else if and (include "holdfast.certOrSecret" .) (not (and $tls (include "holdfast.accessSecret" .))) -}}
+{{- fail "settings.client-cert-or-secret needs TLS and an access file: set tls.secretName or tls.certManager, and list the secrets in access.clients" -}}
 {{- end -}}
 
 {{- if include "holdfast.accessSecret" . -}}
@@ -92,7 +94,8 @@
 {{- end }}
 
 {{/*
-Changes that would break the running cluster. "helm template" cannot look it up, and skips these.
+Changes that would break the running cluster. "helm template" cannot look it up, so only the
+check of the next data directory applies there.
 The StatefulSet may hold the mistake that this upgrade undoes, so no guard relies on its template alone.
 */}}
 {{- define "holdfast.checkUpgrade" -}}
@@ -132,8 +135,8 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- $next := (include "holdfast.env" . | fromYamlArray | include "holdfast.envMap" | fromJson).HOLDFAST_DATA_DIR -}}
 {{- if and (not $next) (ne $dir $default) (not $defaultInUse) (include "holdfast.writable" (list $dir $node)) -}}
 {{- fail (printf "the nodes would leave their data directory and return to an old or empty state: set settings.data-dir=%s, and pass all your values with -f to every upgrade. If that directory was a mistake, set settings.data-dir=%s" $dir $default) -}}
-{{- else if and $next (include "holdfast.connected" .) (dig "enabled" true (.Values.check | default dict)) (not (include "holdfast.writable" (list $next $node))) -}}
-{{- fail (printf "the data directory %s is not on the nodes' volume, so they could not start: remove settings.data-dir, or choose a directory in %s" $next $default) -}}
+{{- else if and $next (dig "enabled" true (.Values.check | default dict)) (not (include "holdfast.writable" (list $next $node))) -}}
+{{- fail (printf "the data directory %s is not on the nodes' volume, so they could not start: remove settings.data-dir, or choose a directory in %s. If a patch of your own mounts a volume there, set check.enabled=false" $next $default) -}}
 {{- end -}}
 
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}

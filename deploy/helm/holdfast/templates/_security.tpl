@@ -34,6 +34,11 @@ TLS, identities are certificates. Otherwise the network policy alone protects th
 {{ if and (include "holdfast.tlsSecret" .) (include "holdfast.accessSecret" .) }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if clients may present a secret in place of a certificate. */}}
+{{- define "holdfast.certOrSecret" -}}
+{{ if get (.Values.settings | default dict) "client-cert-or-secret" }}true{{ end }}
+{{- end }}
+
 {{/* The operator's credentials, for pods that have TLS or an access file: environment, mount and volume. */}}
 {{- define "holdfast.operatorEnv" -}}
 {{- if include "holdfast.tlsSecret" . -}}

@@ -34,8 +34,7 @@ spec:
         {{- include "holdfast.operatorEnv" . | nindent 8 }}
         {{- end }}
       resources:
-        requests: {cpu: 50m, memory: 64Mi}
-        limits: {memory: 128Mi}
+        {{- include "holdfast.checkResources" $ | nindent 8 }}
       {{- if $credentials }}
       volumeMounts:
         {{- include "holdfast.operatorMount" . | nindent 8 }}
