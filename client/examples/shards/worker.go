@@ -1,0 +1,103 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/holdfast-lock/holdfast/client"
+)
+
+// Worker takes its share of a group's shards. All fields are required.
+//
+// Each worker holds the shared lock GROUP/members, and computes its share from that lock's holders. Workers can
+// disagree for a moment, so it is the exclusive lock GROUP/shards/N that gives a shard at most one owner.
+type Worker struct {
+	Client *client.Client // give it a logger, which reports outages
+	Group  string
+	Name   string // unique in the group; a worker that returns under its name gets the same shards
+	Shards int    // the same for all workers
+
+	// Serve works on a shard until ctx is done. The shard moves only after it has returned.
+	Serve func(ctx context.Context, shard int, token uint64) error
+}
+
+// Run serves shards until ctx is done, the cluster refuses a request, or Serve returns early. It then leaves the
+// group, waits for every call of Serve, and returns the cause.
+func (w *Worker) Run(ctx context.Context) error {
+	if w.Name == "" || w.Shards < 1 {
+		return errors.New("a worker needs a Name and at least one shard")
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { fail(w.stayMember(ctx)) })
+
+	claims := map[int]context.CancelFunc{}
+	for members, err := range w.Client.Watch(ctx, w.membersKey()) {
+		if err != nil {
+			fail(err)
+			break
+		}
+		for shard := range w.Shards {
+			assigned := assignee(shard, members.List) == w.Name
+			resign, claimed := claims[shard]
+			switch {
+			case assigned && !claimed:
+				claim, resign := context.WithCancel(ctx)
+				claims[shard] = resign
+				tasks.Go(func() {
+					if err := w.own(claim, shard); err != nil {
+						fail(err)
+					}
+				})
+			case claimed && !assigned:
+				resign()
+				delete(claims, shard)
+			}
+		}
+	}
+	tasks.Wait()
+	return context.Cause(ctx)
+}
+
+func (w *Worker) membersKey() string { return w.Group + "/members" }
+
+// stayMember holds the shared lock. Campaign acquires it again after a loss.
+func (w *Worker) stayMember(ctx context.Context) error {
+	return w.Client.Campaign(ctx, w.membersKey(), func(ctx context.Context, _ uint64) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}, client.WithShared(), client.WithValue(w.Name))
+}
+
+// own waits for a shard's previous owner and serves the shard. It returns nil only when ctx is done.
+func (w *Worker) own(ctx context.Context, shard int) error {
+	key := fmt.Sprintf("%s/shards/%d", w.Group, shard)
+	err := w.Client.Campaign(ctx, key, func(ctx context.Context, token uint64) error {
+		return w.Serve(ctx, shard, token)
+	}, client.WithValue(w.Name))
+	if ctx.Err() != nil {
+		return nil
+	}
+	if err == nil {
+		err = errors.New("Serve returned before its context was done")
+	}
+	return fmt.Errorf("shard %d: %w", shard, err)
+}
+
+// assignee picks a shard's worker by rendezvous hashing: the member with the highest hash wins. When a member
+// joins or leaves, only its own shards move.
+func assignee(shard int, members []client.Holder) (name string) {
+	var highest []byte
+	for _, member := range members {
+		hash := sha256.Sum256(fmt.Appendf(nil, "%d/%s", shard, member.Value))
+		if bytes.Compare(hash[:], highest) > 0 {
+			name, highest = member.Value, hash[:]
+		}
+	}
+	return name
+}

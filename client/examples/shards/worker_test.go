@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/client/examples/internal/trial"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+const shards = 64
+
+type owner struct {
+	name  string
+	token uint64
+}
+
+// group fails the test if a shard ever has two owners.
+type group struct {
+	*testing.T
+	cluster  *virtual.Cluster
+	stopTime time.Duration // how long the work on a shard takes to stop
+
+	mu     sync.Mutex
+	owners map[int]owner
+}
+
+func withGroup(t *testing.T, stopTime time.Duration, test func(g *group)) {
+	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+		test(&group{T: t, cluster: c, stopTime: stopTime, owners: map[int]owner{}})
+	})
+}
+
+func (g *group) join(name string) *trial.Worker {
+	serve := func(ctx context.Context, shard int, token uint64) error {
+		g.mu.Lock()
+		if other, taken := g.owners[shard]; taken {
+			g.Errorf("%s and %s both own shard %d", other.name, name, shard)
+		}
+		g.owners[shard] = owner{name, token}
+		g.mu.Unlock()
+
+		<-ctx.Done()
+		time.Sleep(g.stopTime)
+
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.owners, shard)
+		return ctx.Err()
+	}
+	return trial.Start(g.T, g.cluster, name, func(ctx context.Context, w *trial.Worker) error {
+		return (&Worker{Client: w.Client, Group: "g", Name: name, Shards: shards, Serve: serve}).Run(ctx)
+	})
+}
+
+// wantSpread waits for one handover. It requires that these workers own all shards, each at least half a fair share.
+func (g *group) wantSpread(workers ...*trial.Worker) map[int]owner {
+	g.Helper()
+	time.Sleep(g.stopTime + time.Second)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	counts := map[string]int{}
+	for _, o := range g.owners {
+		counts[o.name]++
+	}
+	g.Log(counts)
+	if len(g.owners) != shards || len(counts) != len(workers) {
+		g.Errorf("%d workers own %d shards", len(counts), len(g.owners))
+	}
+	for _, w := range workers {
+		if counts[w.Name] < shards/len(workers)/2 {
+			g.Errorf("%s has too few shards", w.Name)
+		}
+	}
+	return maps.Clone(g.owners)
+}
+
+// wantOnlyMovesOf requires that no shard was interrupted unless it moved to or from the worker.
+func (g *group) wantOnlyMovesOf(w *trial.Worker, before, after map[int]owner) {
+	g.Helper()
+	for shard, was := range before {
+		if is := after[shard]; is != was && is.name != w.Name && was.name != w.Name {
+			g.Errorf("shard %d has moved from %v to %v", shard, was, is)
+		}
+	}
+}
+
+func TestWorkersComeAndGo(t *testing.T) {
+	withGroup(t, time.Second, func(g *group) {
+		a, b, c := g.join("a"), g.join("b"), g.join("c")
+		started := g.wantSpread(a, b, c)
+
+		d := g.join("d")
+		joined := g.wantSpread(a, b, c, d)
+		g.wantOnlyMovesOf(d, started, joined)
+
+		a.Stop()
+		left := g.wantSpread(b, c, d)
+		g.wantOnlyMovesOf(a, joined, left)
+
+		g.cluster.Net.Host(b.Name).Crash()
+		b.Stop()
+		time.Sleep(client.DefaultLease)
+		crashed := g.wantSpread(c, d)
+		g.wantOnlyMovesOf(b, left, crashed)
+
+		g.cluster.Net.Isolate(c.Name)
+		time.Sleep(client.DefaultLease)
+		g.wantSpread(d)
+		g.cluster.Net.Heal()
+		time.Sleep(client.DefaultLease)
+		g.wantSpread(c, d)
+	})
+}
+
+func TestClusterFails(t *testing.T) {
+	for _, stopTime := range []time.Duration{0, time.Minute} {
+		t.Run(fmt.Sprint("work stops in ", stopTime), func(t *testing.T) {
+			withGroup(t, stopTime, func(g *group) {
+				workers := []*trial.Worker{g.join("a"), g.join("b"), g.join("c")}
+				before := g.wantSpread(workers...)
+				trial.CrashLeader(g.cluster)
+				if !maps.Equal(before, g.wantSpread(workers...)) {
+					g.Error("a failover has interrupted shards")
+				}
+
+				trial.Outage(g.cluster)
+				for _, w := range workers {
+					if text := w.Warnings.String(); !strings.Contains(text, "lost") {
+						g.Errorf("%s did not report the outage:\n%s", w.Name, text)
+					}
+				}
+				time.Sleep(5 * time.Second) // for the clients to reconnect, and well below a lease
+				g.wantSpread(append(workers, g.join("d"))...)
+			})
+		})
+	}
+}
+
+// A worker that stayed in the group without serving a shard would keep the others from serving it.
+func TestFailedWorkerLeaves(t *testing.T) {
+	withGroup(t, 0, func(g *group) {
+		a := g.join("a")
+		for want, result := range map[string]error{"disk full": errors.New("disk full"), "returned before": nil} {
+			serve := func(context.Context, int, uint64) error { return result }
+			failing := &Worker{Client: g.cluster.Client(), Group: "g", Name: "b", Shards: shards, Serve: serve}
+			if err := failing.Run(g.Context()); err == nil || !strings.Contains(err.Error(), want) {
+				g.Errorf("got %v, want %q", err, want)
+			}
+			g.wantSpread(a)
+		}
+	})
+}
