@@ -104,3 +104,12 @@ func TestGoExamplesAreCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestIntegrationsQuoteTheirExamples(t *testing.T) {
+	source := read(t, "client/examples/gocron/main.go") + read(t, "client/examples/shards/main.go")
+	for _, b := range codeBlocks(read(t, "docs/integrations.md"), "go") {
+		if !strings.Contains(strings.ReplaceAll(source, "\n\t", "\n"), b.code) {
+			t.Errorf("this code is not in client/examples:\n%s", b.code)
+		}
+	}
+}

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
-// A recipe is one section of the guide, under test. TestExamples checks that every shell example runs;
+// A recipe is one section of the manual, under test. TestExamples checks that every shell example runs;
 // these tests check that it does what its section says when other holders compete with it.
 type recipe struct {
 	*testing.T
@@ -128,6 +128,22 @@ var recipes = map[string]func(r recipe){
 		}
 		deploy.finish()
 	},
+	"Freeze deploys": func(r recipe) {
+		running := r.hold("production")
+		queued := r.start("holdfast lock production -- ./deploy.sh")
+		r.await("production", 1, 1)
+		freeze := r.start(r.blocks[0] + r.blocks[1])
+		r.await("production", 1, 2)
+		r.check(running.Release(r.Context()))
+		queued.prints("./deploy.sh")
+		queued.finish()
+		freeze.prints("./announce-freeze.sh")
+		if holder := r.await("production", 1, 0)[0]; !strings.HasPrefix(holder.Label, "freeze: ") || holder.Remaining < 23*time.Hour {
+			r.Errorf("the freeze is %+v", holder)
+		}
+		freeze.finish()
+		r.await("production", 0, 0)
+	},
 	"Hold a lock between CI stages": func(r recipe) {
 		pipeline := r.start(r.blocks[0])
 		pipeline.prints("./deploy.sh")
@@ -196,14 +212,14 @@ func TestRecipes(t *testing.T) {
 	defer cl.Close()
 	for heading, test := range recipes {
 		t.Run(heading, func(t *testing.T) {
-			_, section, _ := strings.Cut(read(t, "docs/guide.md"), "\n### "+heading+"\n")
+			_, section, _ := strings.Cut(read(t, "docs/guide.md")+read(t, "docs/integrations.md"), "## "+heading+"\n")
 			section, _, _ = strings.Cut(section, "\n##")
 			r := recipe{T: t, node: c.Nodes[0], cl: cl}
 			for _, b := range codeBlocks(section, "sh") {
 				r.blocks = append(r.blocks, b.code)
 			}
 			if len(r.blocks) == 0 {
-				t.Fatal("the guide has no such section with a shell example")
+				t.Fatal("the manual has no such section with a shell example")
 			}
 			test(r)
 		})

@@ -1,0 +1,50 @@
+# Runs once an hour, even if Kubernetes starts a Job twice or several Kubernetes clusters have this CronJob.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: invoices
+spec:
+  schedule: "0 * * * *"
+  startingDeadlineSeconds: 300 # with the retries, below --at-least: a later start would repeat the run
+  jobTemplate:
+    spec:
+      # Retry only if holdfast was unreachable. After a failed run the key is still taken, so a retry would
+      # skip the work and report success.
+      backoffLimit: 3
+      podFailurePolicy:
+        rules:
+          - action: FailJob
+            onExitCodes: {operator: NotIn, values: [69]}
+          - action: FailJob
+            onPodConditions: [{type: DisruptionTarget, status: "True"}]
+      template:
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: invoices
+              image: billing
+              command: [holdfast, lock, billing/invoices, --wait, 0s, --lease, 5m, --at-least, 10m, --conflict-exit-code, "0", --]
+              args: [/app/invoices]
+              envFrom:
+                - configMapRef: {name: holdfast-client}
+              volumeMounts:
+                - {name: holdfast, mountPath: /etc/holdfast, readOnly: true}
+              terminationMessagePolicy: FallbackToLogsOnError
+              resources:
+                requests: {cpu: 100m, memory: 128Mi}
+                limits: {memory: 256Mi}
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities: {drop: [ALL]}
+          volumes:
+            - name: holdfast
+              secret:
+                secretName: holdfast-client
+                items:
+                  - {key: ca.crt, path: ca.crt}
+                  - {key: secret, path: secret}
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            seccompProfile: {type: RuntimeDefault}

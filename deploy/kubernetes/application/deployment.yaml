@@ -1,0 +1,44 @@
+# One replica runs the scheduler. The others wait in the lock's queue.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: scheduler
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app.kubernetes.io/name: scheduler}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: scheduler}
+    spec:
+      terminationGracePeriodSeconds: 30 # the program gets SIGTERM, and keeps the lock until it exits
+      containers:
+        # Do not probe the program: it does not run in a standby, so a rolling update would wait forever.
+        - name: scheduler
+          image: billing
+          # After 24 h, the longest wait, a standby exits with code 75 and the kubelet restarts it.
+          command: [holdfast, lock, billing/scheduler, --wait, 24h, --]
+          args: [/app/scheduler]
+          envFrom:
+            - configMapRef: {name: holdfast-client}
+          volumeMounts:
+            - {name: holdfast, mountPath: /etc/holdfast, readOnly: true}
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+      volumes:
+        - name: holdfast
+          secret:
+            secretName: holdfast-client
+            items:
+              - {key: ca.crt, path: ca.crt}
+              - {key: secret, path: secret}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
