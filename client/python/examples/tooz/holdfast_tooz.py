@@ -1,0 +1,143 @@
+"""A tooz driver for locks, with URLs such as holdfast://10.0.0.1,10.0.0.2,10.0.0.3?prefix=cinder/&lease=30.
+
+The HOLDFAST_ variables supply the credentials, and the endpoints if the URL has none.
+"""
+
+import logging
+import math
+import os
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import SplitResult, quote
+
+import tooz
+from tooz import coordination, locking, utils
+
+import holdfast
+
+LONGEST_WAIT = 24 * 3600  # of one request, in seconds
+
+log = logging.getLogger(__name__)
+
+
+@contextmanager
+def tooz_errors() -> Iterator[None]:
+    try:
+        yield
+    except (holdfast.Unavailable, holdfast.Indeterminate) as error:
+        raise coordination.ToozConnectionError(str(error)) from error
+    except (holdfast.Error, ValueError) as error:
+        raise tooz.ToozError(str(error)) from error
+
+
+@dataclass(eq=False)
+class Grant:
+    lock: holdfast.Lock
+    block: ExitStack
+    thread: int
+
+
+class HoldfastLock(locking.Lock):
+    """Threads may share one. It is not reentrant, but can be acquired several times with shared=True."""
+
+    def __init__(self, name: str | bytes, driver: "HoldfastDriver") -> None:
+        super().__init__(name)
+        self._driver = driver
+        self._key = driver.prefix + quote(name, safe="/:")  # a name may be any bytes, and a key is text
+        self._mutex = threading.Lock()
+        self._grants: list[Grant] = []
+
+    def acquire(self, blocking: bool | float = True, shared: bool = False) -> bool:
+        """Return False only if the lock is taken. An unreachable cluster raises ToozConnectionError."""
+        deadline = math.inf if blocking is True else time.monotonic() + float(blocking)
+        with tooz_errors():
+            if blocking:
+                self._driver.client.ping()  # a long wait would hide that the cluster is down
+            while (remaining := deadline - time.monotonic()) > LONGEST_WAIT:
+                if self._acquire_within(LONGEST_WAIT, shared):
+                    return True
+            return self._acquire_within(max(remaining, 0), shared)
+
+    def _acquire_within(self, wait: float, shared: bool) -> bool:
+        # tooz cannot interrupt its caller. Unlike client.acquire, an open block keeps the key taken through an
+        # outage that outlasts the lease.
+        block = ExitStack()
+        scope = self._driver.client.lock(self._key, wait=wait, lease=self._driver.lease, shared=shared)
+        try:
+            lock = block.enter_context(scope)
+        except holdfast.Timeout:
+            return False
+        with self._mutex:
+            self._grants.append(Grant(lock, block, threading.get_ident()))
+        return True
+
+    def release(self) -> bool:
+        """Return False if the lock was not acquired, or has been lost."""
+        with self._mutex:
+            grant = self._callers_grant()
+            if grant is None:
+                return False
+            self._grants.remove(grant)
+        with tooz_errors():
+            try:
+                grant.block.close()
+            except holdfast.LockLost as error:
+                log.error("%s was lost before its release: %s", self._key, error)  # `with` ignores the result
+                return False
+        return True
+
+    def is_still_owner(self) -> bool:
+        with self._mutex:
+            grant = self._callers_grant()
+        return grant is not None and grant.lock.held
+
+    def _callers_grant(self) -> Grant | None:
+        """Prefer the thread's own grant: after a loss, another thread may have acquired this lock too."""
+        own = [grant for grant in self._grants if grant.thread == threading.get_ident()]
+        return next(iter(own or self._grants), None)
+
+
+class HoldfastDriver(coordination.CoordinationDriver):
+    """Provides locks, and no groups. It needs no heartbeat, because the client renews leases."""
+
+    CHARACTERISTICS = (
+        coordination.Characteristics.DISTRIBUTED_ACROSS_THREADS,
+        coordination.Characteristics.DISTRIBUTED_ACROSS_PROCESSES,
+        coordination.Characteristics.DISTRIBUTED_ACROSS_HOSTS,
+        coordination.Characteristics.LINEARIZABLE,
+    )
+
+    def __init__(self, member_id: str | bytes, parsed_url: SplitResult, options: dict[str, Any]) -> None:
+        super().__init__(member_id, parsed_url, options)
+        settings = utils.collapse(options)
+        self.prefix: str = settings.get("prefix", "tooz/")
+        try:
+            self.lease = float(settings.get("lease", 15))
+        except ValueError:
+            raise tooz.ToozError(f"lease is {settings['lease']!r}: give a number of seconds, as in lease=30") from None
+        self._endpoints = parsed_url.netloc
+        self._client: holdfast.Client | None = None
+
+    @property
+    def client(self) -> holdfast.Client:
+        if self._client is None:
+            raise tooz.ToozError("the coordinator is not running: call start() first")
+        return self._client
+
+    def _start(self) -> None:
+        environ = dict(os.environ)
+        if self._endpoints:
+            environ["HOLDFAST_ENDPOINTS"] = self._endpoints
+        with tooz_errors():
+            self._client = holdfast.Client.from_env(environ).__enter__()  # waits for a leader
+
+    def _stop(self) -> None:
+        self.client.close()
+        self._client = None
+
+    def get_lock(self, name: str | bytes) -> HoldfastLock:
+        return HoldfastLock(name, self)

@@ -1,0 +1,139 @@
+"""The tooz driver in examples/tooz, installed as a user would."""
+
+import importlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import BINARY, PORTS, PROJECT, ROOT, Cluster, start_cluster, until
+
+import holdfast
+
+coordination = pytest.importorskip("tooz.coordination")
+
+Connect = Callable[[Cluster], Any]
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    directory = tmp_path_factory.mktemp("tooz")
+    source, packages = shutil.copytree(PROJECT / "examples/tooz", directory / "source"), directory / "packages"
+    subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-deps",
+                    "--no-build-isolation", "--target", packages, source], check=True, timeout=300)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(packages)
+        yield packages
+
+
+def url(cluster: Cluster) -> str:
+    return "holdfast://" + ",".join(cluster.endpoints)
+
+
+@pytest.fixture
+def connect(installed: Path) -> Iterator[Connect]:
+    def start(cluster: Cluster) -> Any:
+        coordinator = coordination.get_coordinator(url(cluster), uuid.uuid4().hex.encode())
+        coordinator.start()
+        stack.callback(coordinator.stop)
+        return coordinator
+
+    with ExitStack() as stack:
+        yield start
+
+
+def python(installed: Path, cluster: Cluster, *args: str) -> str:
+    environment = {**cluster.environment(), "TOOZ_TEST_URL": url(cluster)}
+    environment["PYTHONPATH"] += os.pathsep + str(installed)
+    result = subprocess.run([sys.executable, *args], env=environment, text=True, capture_output=True, timeout=300)
+    assert result.returncode == 0, result.stderr
+    return result.stdout + result.stderr
+
+
+def test_suite_of_tooz(installed: Path, cluster: Cluster) -> None:
+    output = python(installed, cluster, "-m", "unittest", "tooz.tests.test_coordination")
+    ran = re.search(r"Ran (\d+) tests.*\n\nOK \(skipped=(\d+)\)", output)  # it skips what a driver lacks
+    assert ran and int(ran[1]) - int(ran[2]) >= 31, output
+
+
+def test_example_of_the_manual(installed: Path, cluster: Cluster) -> None:
+    example, = re.findall(r"```python\n(.*?)```", (ROOT / "docs/integrations.md").read_text(), re.DOTALL)
+    example, replaced = re.subn(r"holdfast://[^?]*", url(cluster), example)
+    assert replaced == 1
+    assert python(installed, cluster, "-c", example) == "resizing\n"
+
+
+def test_names_stay_distinct(connect: Connect, cluster: Cluster) -> None:
+    coordinator = connect(cluster)
+    with ExitStack() as stack:
+        for name in b"\xff", b"%FF", b"a\nb", "é":
+            stack.enter_context(coordinator.get_lock(name)(False))
+        assert not coordinator.get_lock("é".encode()).acquire(False)
+
+
+def test_wait_has_no_limit(connect: Connect, cluster: Cluster, client: holdfast.Client, key: str,
+                           monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(importlib.import_module("holdfast_tooz"), "LONGEST_WAIT", 0.1)
+    lock = connect(cluster).get_lock(key)
+    client.acquire("tooz/" + key).release(delay=1.5)
+    assert lock.acquire()
+    assert lock.release()
+
+
+def test_former_holder_does_not_release_its_successor(connect: Connect, cluster: Cluster, key: str) -> None:
+    lock = connect(cluster).get_lock(key)
+    assert lock.acquire()
+    admin = f"127.0.0.1:{cluster.base + PORTS.index('admin')}"
+    subprocess.run([BINARY, "break", "tooz/" + key, "--admin-endpoints", admin], env=cluster.environment(), check=True)
+    with ThreadPoolExecutor(1) as successor:
+        assert successor.submit(lock.acquire).result()
+        assert not lock.release()
+        assert successor.submit(lock.release).result()
+
+
+def test_crash_and_outage(connect: Connect, tmp_path: Path) -> None:
+    with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as observer:
+        holder, waiter, latecomer = (connect(cluster).get_lock(b"volume") for _ in range(3))
+        assert holder.acquire()
+        thread = ThreadPoolExecutor(1)
+        waiting = thread.submit(waiter.acquire)
+        thread.shutdown(wait=False)
+        until(lambda: observer.holders("tooz/volume").waiters)
+
+        first = cluster.leader()
+        cluster.kill(first)
+        second = cluster.leader()
+        assert not latecomer.acquire(1)
+
+        cluster.kill(second)
+        recovery = time.monotonic() + 20
+        for blocking in False, True:
+            with pytest.raises(coordination.ToozConnectionError):
+                latecomer.acquire(blocking)
+        time.sleep(max(0, recovery - time.monotonic()))
+        assert not holder.is_still_owner()
+        subprocess.run([BINARY, "dev", "start", f"n{first + 1}", *cluster.flags], check=True, timeout=60)
+        cluster.leader()
+
+        # The holder's work goes on, so its lease must still be renewed.
+        remaining = [observer.holders("tooz/volume")[0].remaining]
+
+        def renewed() -> bool:
+            remaining.append(observer.holders("tooz/volume")[0].remaining)
+            return remaining[-1] > remaining[-2]
+
+        until(renewed)
+        assert not latecomer.acquire(False)
+        assert not waiting.done()
+        assert not holder.release()
+        assert waiting.result(60)
+        assert waiter.release()
