@@ -58,6 +58,8 @@ func TestHookChecksSettings(t *testing.T) {
 		"extraEnv: [{name: HOLDFAST_MAX_SESIONS, value: '5'}]":                    "did you mean HOLDFAST_MAX_SESSIONS",
 		"tls: {secretName: missing}":                                              "/etc/holdfast/tls/",
 		strings.Replace(secureValues, "acquire: billing/", "secrets: [plain]", 1): "--access-file",
+
+		strings.Replace(secureValues, "access: {", "access: {revokedCertificates: {billing: soon}, ", 1): "revoked-certificates",
 	} {
 		if text, err := checkSettings(t, helmRelease{values: values, live: live}.render(t)); err == nil || !strings.Contains(text, want) {
 			t.Errorf("%s\ngot %v, want an error with %q: %s", values, err, want, text)

@@ -47,6 +47,7 @@ var chartVariants = map[string]string{
 	"quotas": `
 tls: {certManager: {enabled: true, createCA: true}}
 access:
+  revokedCertificates: {billing: 2020-01-31T12:00:00Z, reports: "Jan 31 12:00:00 2020 GMT"}
   defaultQuota: {grants: 2000000, lease: 10m}
   clients: {ops: {admin: true, quota: {bytes: 16MiB, waiters: unlimited}}}
 settings: {memory-budget: 512MiB}

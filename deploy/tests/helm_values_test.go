@@ -51,6 +51,7 @@ func TestChartRejectsMistakes(t *testing.T) {
 		"{access: {secretName: s}, tls: {secretName: s}}":        "set operator.tlsSecretName",
 		"operator: {tlsSecretName: s}":                           "TLS is off",
 
+		"access: {secretName: s, revokedCertificates: {a: 2020-01-31}}":   "no effect without access.clients",
 		"settings: {client-cert-or-secret: true}":                         "needs TLS and an access file",
 		"{settings: {client-cert-or-secret: true}, tls: {secretName: s}}": "needs TLS and an access file",
 

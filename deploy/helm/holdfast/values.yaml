@@ -80,6 +80,7 @@ tls:
 access:
   clients: {} # as under "clients" in the file: {ops: {acquire: ["*"], admin: true}}
   defaultQuota: {} # with clients: as under "default-quota" in the file: {grants: 10000, lease: 10m}
+  revokedCertificates: {} # with clients: refuses those issued before a time: {billing: "2030-01-31T12:00:00Z"}
   secretName: "" # a Secret with the file under the key access.yaml
 
 # The client that "helm test", backups and commands in the nodes' pods act as. In an access file, it needs

@@ -15,6 +15,8 @@
 {{- fail "operator.tlsSecretName is set but TLS is off: set tls.secretName too" -}}
 {{- else if and $v.access.clients $v.access.secretName -}}
 {{- fail "access.clients and access.secretName are both set: choose one source of the access file" -}}
+{{- else if and $v.access.revokedCertificates (not $v.access.clients) -}}
+{{- fail "access.revokedCertificates has no effect without access.clients: set that, or add revoked-certificates to your own access file" -}}
 {{- else if and (include "holdfast.certOrSecret" .) (not (and $tls (include "holdfast.accessSecret" .))) -}}
 {{- fail "settings.client-cert-or-secret needs TLS and an access file: set tls.secretName or tls.certManager, and list the secrets in access.clients" -}}
 {{- end -}}

@@ -12,6 +12,7 @@
 {{- define "holdfast.accessFile" -}}
 {{- $file := dict "clients" .Values.access.clients -}}
 {{- with .Values.access.defaultQuota }}{{ $_ := set $file "default-quota" . }}{{ end -}}
+{{- with .Values.access.revokedCertificates }}{{ $_ := set $file "revoked-certificates" . }}{{ end -}}
 {{ toYaml $file }}
 {{- end }}
 
