@@ -141,3 +141,8 @@ class HoldfastDriver(coordination.CoordinationDriver):
 
     def get_lock(self, name: str | bytes) -> HoldfastLock:
         return HoldfastLock(name, self)
+
+    def watch_join_group(self, group_id: bytes, callback: object) -> None:
+        raise tooz.NotImplemented("this driver has only locks")  # the base class would accept it, and never call back
+
+    watch_leave_group = watch_elected_as_leader = watch_join_group
