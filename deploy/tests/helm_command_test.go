@@ -101,7 +101,7 @@ func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
 }
 
 // The commits of the releases that have a chart.
-const release02, release03 = "a36f0d0", "be9331a"
+const release02, release03, release04 = "a36f0d0", "be9331a", "e2bd03d"
 
 // releasedChart returns the directory of a release's chart.
 func releasedChart(t *testing.T, commit string) string {
@@ -204,7 +204,7 @@ func TestKubectlRecipeStopsAtFailedCheck(t *testing.T) {
 // An upgrade from a released chart changes no immutable field, also without the values that it lacked.
 func TestChartUpgradesFromRelease(t *testing.T) {
 	t.Parallel()
-	for _, released := range []string{releasedChart(t, release02), releasedChart(t, release03)} {
+	for _, released := range []string{releasedChart(t, release02), releasedChart(t, release03), releasedChart(t, release04)} {
 		for _, name := range []string{"minimal", "own files", "customized"} {
 			s := newAPIServer(t)
 			s.mustHelm(s.upgrade(released, chartVariants[name], "--skip-schema-validation")...)
