@@ -279,24 +279,25 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of
 	// one, and the refills cover a load balancer that shows neither.
-	if f.addresses.isOnlyWayIn(a) || f.lacksRouteToLeader(sessions) || refill {
+	if f.addresses.isOnlyWayIn(a) || f.lacksRouteToLeader(a, sessions) || refill {
 		return a.retryAt
 	}
 	return max(a.retryAt, a.sparedUntil(sessions))
 }
 
-// lacksRouteToLeader reports whether followers keep naming a leader at an address that leads to a follower, or at
-// one that is no endpoint and has never led to a node.
-func (f *Finder) lacksRouteToLeader(sessions []Session) bool {
-	if f.search.lastNamed-f.search.firstNamed < Interval {
-		return false // the leader may be dead, or about to announce itself
-	}
+// lacksRouteToLeader reports whether the named leader can only be reached through another address, such as a.
+func (f *Finder) lacksRouteToLeader(a *Address, sessions []Session) bool {
 	named := f.addresses.find(Target{Name: f.search.leader})
 	if named == nil {
-		return true
+		return false
 	}
 	unproven := !named.Endpoint && named.node == 0
-	return unproven || named.sparedUntil(sessions) == Never
+	if f.search.lastNamed-f.search.firstNamed < Interval {
+		// The leader may be dead, or about to announce itself. So far, only a client that had to dial anyway goes on.
+		return unproven && named.failures > 0 && a.failures > 0
+	}
+	leadsToFollower := named.sparedUntil(sessions) == Never
+	return unproven || leadsToFollower
 }
 
 // scheduleRefill sets the next refill. The spread limits a restarted node to a few hundred handshakes a second.
