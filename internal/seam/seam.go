@@ -14,6 +14,10 @@ import (
 // reads the kernel's, which testing/synctest does not control.
 var ClientClock func(now func() time.Duration) any
 
+// ClientNetwork returns a client.Option with which the client resolves names and connects through a *tcp.Dialer.
+// client.WithDialer would leave the names to the dialer.
+var ClientNetwork func(dialer any) any
+
 // HeldLock returns the *client.Lock that a *client.Client holds with a token. The pointer is nil if there is none.
 var HeldLock func(client any, token uint64) any
 

@@ -20,7 +20,8 @@ var (
 	handshakeCost = flag.Duration("handshake", 10*time.Millisecond, "a node's CPU time per handshake in TestFleetWithoutSessions")
 )
 
-// A costlyConn models a TLS handshake at its first write: it needs its node's core, and is shed after half a second.
+// A costlyConn models a TLS handshake at its first write: it needs its node's core. One that has waited for half a
+// second fails at no cost, like one whose client has left the gate's queue.
 type costlyConn struct {
 	net.Conn
 	core chan struct{}
