@@ -60,7 +60,7 @@ test-java: build
 	client/java/conformance/run
 	$(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter client/java/conformance/adapter
 test-deploy: build
-	for module in deploy deploy/bench cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
+	for module in deploy deploy/bench client/examples cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 # Longer runs: the fault tests at a larger scale, every fuzz target, and a failover drill.
 test-long soak fuzz drill: build
