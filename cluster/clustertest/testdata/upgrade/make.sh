@@ -9,6 +9,7 @@
 # log also contains a restore.
 #
 # NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only.
+# NAME-fence-*.sql are the SQL fences of that commit.
 set -eu
 bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
 trap '[ -z "$node" ] || kill "$node"; rm -rf "$tmp"' EXIT
@@ -102,3 +103,7 @@ if "$bin" setup --help >/dev/null 2>&1; then
     --clients billing,reports --admins ops --life 175200h >/dev/null
   tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-setup.tar.gz" prod
 fi
+
+for file in $(git -C "$out" ls-tree --full-tree --name-only "$name" docs/fencing/); do
+  git -C "$out" show "$name:$file" >"$out/$name-fence-${file##*/}"
+done
