@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the compatibility tests build each release from the history
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false
+      # .ci/run needs Debian 12, Node.js 20, loop devices, network namespaces and a Docker daemon of its own.
+      # A job container would share the runner's daemon, which sees neither its files nor its ports.
+      - name: Run .ci/run on Debian
+        run: |
+          docker run --rm --init --privileged --cgroupns host \
+            --volume /dev:/dev --volume /tmp --volume /var/lib/docker \
+            --volume "$(go env GOROOT):/usr/local/go:ro" --volume "$PWD:/src" --workdir /src \
+            node:20-bookworm sh -ec '
+              git config --system safe.directory /src
+              PATH=/usr/local/go/bin:$PATH .ci/run'
