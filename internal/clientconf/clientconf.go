@@ -40,8 +40,13 @@ func TLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 			return nil, textfile.Explain(fmt.Errorf("no certificate found in %s", caFile), []string{caFile}, [][]byte{text})
 		}
 	}
-	if (certFile == "") != (keyFile == "") {
-		return nil, errors.New("a client certificate and its private key must be specified together")
+	if certFile == "" && keyFile != "" {
+		return nil, errors.New("a private key is set without its client certificate: set HOLDFAST_TLS_CERT too")
+	}
+	if certFile != "" && keyFile == "" {
+		// A carriage return spoils the last name of an "export" line, which in holdfast.env is the key's.
+		return nil, errors.New("a client certificate is set without its private key: set HOLDFAST_TLS_KEY too; " +
+			"if an environment file sets it, convert that file's line endings from CRLF to LF")
 	}
 	if certFile == "" {
 		return conf, nil

@@ -59,11 +59,12 @@ func New(environ []string, in *os.File, out, err io.Writer) *Env {
 	}
 }
 
-// Getenv looks up an environment variable. The last definition wins, as in a shell.
+// Getenv looks up an environment variable. The last definition wins, as in a shell. It drops the carriage return
+// that an environment file with CRLF leaves on each value.
 func (e *Env) Getenv(name string) (text string) {
 	for _, pair := range e.Environ {
 		if n, value, _ := strings.Cut(pair, "="); n == name {
-			text = value
+			text = strings.TrimRight(value, "\r\n")
 		}
 	}
 	return text
