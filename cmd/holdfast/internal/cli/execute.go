@@ -22,6 +22,11 @@ func Assemble(env *Env, root *cobra.Command, commands ...*cobra.Command) *cobra.
 			t.Bind(cmd.Flags())
 		}
 	}
+	for _, cmd := range commands {
+		if strings.Contains(cmd.Use, "KEY") {
+			cmd.Args = checkingSlips(env, cmd.Args)
+		}
+	}
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetIn(env.In)
 	root.SetOut(env.Out)

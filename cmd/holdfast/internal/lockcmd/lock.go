@@ -159,7 +159,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		if len(cfg.keys) > 1 || cfg.given(cli.KeyFlag) {
 			_, words, err := cmd.Root().Find(env.Args) // the parser does not keep the order of keys and flags
 			if err == nil {
-				cfg.keys, err = listKeys(cmd.Flags(), words)
+				cfg.keys, err = cli.ListKeys(cmd.Flags(), words)
 			}
 			if err != nil {
 				return err

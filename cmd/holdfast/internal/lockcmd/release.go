@@ -108,7 +108,7 @@ func releaseCommands(flags []string, grants map[string]grantID, delay time.Durat
 // printableWord quotes text for a shell. Messages escape unprintable characters, so printf has to produce those.
 func printableWord(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return shellWord(text)
+		return cli.ShellWord(text)
 	}
 	var octal strings.Builder
 	for _, b := range []byte(text) {

@@ -61,6 +61,7 @@ func TestHistoryCommand(t *testing.T) {
 		for _, flags := range []string{"--prefix jobs/", "--prefix jobs/ --since 0s", "--since 0s"} {
 			all.exits(0, "history "+flags, `^jobs/a .* still held$`)
 		}
+		all.exits(0, "history jobs/*", `found no grants for the key "jobs/\*"`)
 		all.exits(0, "history --until 20261227", `from the oldest record until 2026-12-27 00:00:00 [-+]\d\d:\d\d`)
 		next := decodeOutput[history.List](all, "history --limit 4").Next
 		all.exits(0, "history --limit 4", "continue with --before "+next+"$")
@@ -126,7 +127,7 @@ func TestWaitersClientsAndContentionCommands(t *testing.T) {
 		follower.exits(0, "waiters queue", `\AKEY +POSITION +WAITER +MODE +SINCE +WAITED +TIMEOUT\n`+
 			`queue +1 +first .* exclusive .* 34\S*s +1m5s\nqueue +2 +second .* 24\S*s .*\nqueue +3 +second .* 14\S*s .*\n\z`)
 		follower.exits(0, "waiters --limit 1", `first .*\n\.\.\. 2 more$`)
-		follower.exits(0, "waiters polled", `TIMEOUT\n\z`)
+		follower.exits(0, "waiters polled", `TIMEOUT\n.*found no waiters for the key "polled"`)
 		follower.exits(0, "clients", `\ALABEL +IDENTITY +ADDRESS +GRANTED/S +TIMEOUT/S +BUSY/S +TOTAL +FAILED +GRANTS +WAITERS +SESSIONS\n`+
 			`flood +- +\S+ +0 +(4\d|50) +0 +200 +200 +0 +0 +1$`, `^holder .* 2 +0 +1$`, `^second .* 0 +2 +2$`)
 		if list := decodeOutput[activity.ClientList](follower, "clients --by address"); list.Total != 1 || list.Clients[0].Sessions != 5 {

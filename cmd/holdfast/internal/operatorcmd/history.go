@@ -49,6 +49,9 @@ records. Another node may have them: see --node.`,
 		if period := history.DescribePeriod(q.Since, q.Until, time.Local); period != "" {
 			notes = append(notes, "showing grants held "+period)
 		}
+		if len(list.Rows)+len(list.Held) == 0 {
+			notes = append(notes, noMatch("grants", q)...)
+		}
 		return historyLines(list), append(notes, historyNotes(list, q.Node)...)
 	})
 }

@@ -81,6 +81,14 @@ func listing[T any](env *cli.Env, cmd *cobra.Command, q *adminclient.Query, maxL
 	}, render)
 }
 
+// noMatch returns the note for an empty listing. It names the key, which may not be what the operator meant.
+func noMatch(what string, q adminclient.Query) []string {
+	if q.Key == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("found no %s for the key %q; a key must match exactly, so try --prefix or leave it out", what, q.Key)}
+}
+
 // change completes a command that changes the cluster through its leader.
 func change(env *cli.Env, cmd *cobra.Command, apply func(ctx context.Context, o *adminclient.Client, args []string) (admin.Changed, error)) *cobra.Command {
 	o, out := connect.LeaderFlags(env, cmd), cli.OutputFlag(env, cmd)

@@ -23,7 +23,13 @@ Only the leader has queues, so the command fails if there is no leader.`,
 	t := env.Flags(cmd)
 	t.String(&q.Prefix, "prefix", "text", "Show only keys with this prefix")
 	t.Int(&q.Limit, "limit", "Maximum number of waiters to show, 1 to 100000")
-	return listing(env, cmd, &q, maxListRows, (*adminclient.Client).Waiters, waiterReport)
+	return listing(env, cmd, &q, maxListRows, (*adminclient.Client).Waiters, func(list activity.WaiterList) (lines, notes []string) {
+		lines, notes = waiterReport(list)
+		if len(list.Waiters) == 0 {
+			notes = append(notes, noMatch("waiters", q)...)
+		}
+		return lines, notes
+	})
 }
 
 func waiterReport(list activity.WaiterList) (lines, notes []string) {

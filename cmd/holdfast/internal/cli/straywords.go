@@ -1,4 +1,4 @@
-package lockcmd
+package cli
 
 import (
 	"fmt"
@@ -6,19 +6,21 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/duration"
+	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
-// Every word of "holdfast lock" that is not a flag or a flag's value is a key. A slip such as "--at-least 10 min"
-// would therefore change the flag's meaning in silence, and make unrelated jobs with the same slip exclude each
-// other. This file finds such words. It never judges a command's only key, or a key that is given with --key.
+// A word that is not a flag or a flag's value is a key. A slip such as "--at-least 10 min" would therefore change the
+// flag's meaning in silence, and lock or look up the key "min". This file finds such words. It never judges a key that
+// follows "--" or is given with --key.
 
 // keyRun is a sequence of keys with no flag between them.
 type keyRun struct {
@@ -27,13 +29,12 @@ type keyRun struct {
 	words []string
 }
 
-// listKeys returns the keys among the arguments before "--", in command-line order. The flag parser must have
-// accepted the arguments.
-func listKeys(flags *pflag.FlagSet, args []string) (keys []string, err error) {
-	var runs []keyRun
+// splitRuns returns the keys among the arguments before "--", in command-line order, and their runs. The flag parser
+// must have accepted the arguments.
+func splitRuns(flags *pflag.FlagSet, args []string) (keys []string, runs []keyRun) {
 	var run keyRun
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
-		flag, value, takesNext := cli.LookUpFlag(flags, args[i])
+		flag, value, takesNext := LookUpFlag(flags, args[i])
 		if flag == nil {
 			keys, run.words = append(keys, args[i]), append(run.words, args[i])
 			continue
@@ -42,37 +43,71 @@ func listKeys(flags *pflag.FlagSet, args []string) (keys []string, err error) {
 			i++
 			value = args[i]
 		}
-		if flag.Name == cli.KeyFlag {
+		if flag.Name == KeyFlag {
 			keys = append(keys, value)
 		}
 		runs, run = append(runs, run), keyRun{flag: flag, value: value}
 	}
-	if len(keys) < 2 {
-		return keys, nil
-	}
-	for _, run := range append(runs, run) {
-		if err := run.check(flags, keys); err != nil {
-			return nil, err
-		}
+	return keys, append(runs, run)
+}
+
+// ListKeys returns the keys of "holdfast lock" in command-line order. It refuses a slip among several keys.
+func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
+	keys, runs := splitRuns(flags, args)
+	word, problem := findSlip(flags, keys, runs)
+	if problem != "" && len(keys) > 1 {
+		return nil, exit.Usagef("%q would be locked as a key, but %s; for a key, write --key %s", word, problem, ShellWord(word))
 	}
 	return keys, nil
 }
 
-func (r keyRun) check(flags *pflag.FlagSet, keys []string) error {
-	for i, word := range r.words {
-		if remedy := mistypedFlag(flags, word, r.words[i+1:]); remedy != "" {
-			return exit.Usagef("%q would be locked as a key, but reads as a mistyped flag; %s; for a key, write --key %s",
-				word, remedy, shellWord(word))
+// checkingSlips extends the validator of a command that takes a key. A slip is an error, unless the command needs the
+// word as its key: a script that locks "d" with "--wait 5 d" must keep working, so it gets a warning.
+func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		invalid := validate(cmd, args)
+		_, words, err := cmd.Root().Find(env.Args) // the parser does not keep the order of keys and flags
+		if err != nil {
+			return err
 		}
-	}
-	if r.flag == nil || len(r.words) == 0 {
+		keys, runs := splitRuns(cmd.Flags(), words)
+		word, problem := findSlip(cmd.Flags(), keys, runs)
+		takesSeveral := cmd.Flags().Lookup(KeyFlag) != nil
+		if problem == "" || (takesSeveral && len(keys) > 1) { // ListKeys judges those
+			return invalid
+		}
+		literally := "end the command with -- " + ShellWord(word)
+		if takesSeveral {
+			literally = "write --key " + ShellWord(word)
+		} else if len(args) > 1 {
+			literally = `put it after the flags and "--"`
+		}
+		if invalid != nil || strings.Contains(cmd.Use, "[KEY]") {
+			return exit.Usagef("%q %s; for a key, %s", word, problem, literally)
+		}
+		if word == args[0] {
+			env.Warnf("warning: %q is taken as the key, but %s; for a key, %s", word, problem, literally)
+		}
 		return nil
 	}
-	if meant := r.wholeFlag(keys); meant != "" {
-		return exit.Usagef("%q would be locked as a key, but reads as part of the value of --%s; for the value, write %s; "+
-			"for a key, write --key %s or put it before the flags", r.words[0], r.flag.Name, meant, shellWord(r.words[0]))
+}
+
+// findSlip returns the first word that is unlikely to be a key, and the reason with its remedy, or "".
+func findSlip(flags *pflag.FlagSet, keys []string, runs []keyRun) (word, problem string) {
+	for _, r := range runs {
+		for i, word := range r.words {
+			if remedy := mistypedFlag(flags, word, r.words[i+1:]); remedy != "" {
+				return word, "reads as a mistyped flag; " + remedy
+			}
+		}
+		if r.flag == nil || len(r.words) == 0 {
+			continue
+		}
+		if meant := r.wholeFlag(keys); meant != "" {
+			return r.words[0], fmt.Sprintf("reads as part of the value of --%s; for the value, write %s", r.flag.Name, meant)
+		}
 	}
-	return nil
+	return "", ""
 }
 
 var (
@@ -94,22 +129,26 @@ func (r keyRun) wholeFlag(keys []string) string {
 	switch kind := r.flag.Value.Type(); {
 	case kind == "duration":
 		return r.wholeDuration(strayNumber)
+	case kind == "time" && r.value != "" && word != "":
+		return r.wholeTime()
 	case kind == "int" && strayNumber:
 		return name + " with one number"
 	case kind == "bool" && r.value == "":
 		// "--shared 1 2 3" and "--shared f g h" are lists.
-		series := !apart && len(word) == 1 && len(r.words[1]) == 1 && numeral.MatchString(word) == numeral.MatchString(r.words[1])
+		series := !apart && len(r.words) > 1 && len(word) == 1 && len(r.words[1]) == 1 && numeral.MatchString(word) == numeral.MatchString(r.words[1])
 		if value, err := settings.ParseBool(strings.TrimPrefix(word, "=")); err == nil && !series {
 			return fmt.Sprintf("%s=%t", name, value)
 		}
 		if word == "=" || strayNumber {
 			return name + "=true or " + name + "=false"
 		}
+	case strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), strings.ToLower(word)):
+		return name + " with one choice"
 	case kind == "text":
 		if apart && !strings.Contains(r.value, " ") || endsMidText(r.value) {
-			return name + " " + shellWord(r.value+" "+strings.Join(r.words, " "))
+			return name + " " + ShellWord(r.value+" "+strings.Join(r.words, " "))
 		}
-	case r.flag.Name == "endpoints" && continuesAddresses(r.value, word):
+	case strings.HasSuffix(r.flag.Name, "endpoints") && continuesAddresses(r.value, word):
 		return name + " " + strings.TrimRight(r.value, ", ") + "," + strings.Trim(word, ",")
 	}
 	return ""
@@ -137,6 +176,28 @@ func (r keyRun) wholeDuration(strayNumber bool) string {
 			break
 		}
 		previous = word
+	}
+	return ""
+}
+
+// restOfTime matches what people write after a time or a day, beyond what history.ParseTime accepts.
+var restOfTime = regexp.MustCompile(`^(` + strings.Join([]string{
+	`(?i:ago|[ap]\.?m\.?|noon|midnight|morning|afternoon|evening|night|today|yesterday|utc|gmt)`,
+	`[CEMP][SD]?T|[CEW]ES?T|[BIJK]ST|AE[SD]T`, // time zones
+	`\+?\d\d?[:.h]\d\d(:\d\d)?`,
+}, "|") + `)$`)
+
+// wholeTime is wholeFlag for a point in time, which may be written as a duration before now.
+func (r keyRun) wholeTime() string {
+	name := "--" + r.flag.Name
+	for n := len(r.words); n > 0; n-- {
+		whole := r.value + " " + strings.Join(r.words[:n], " ")
+		if _, err := history.ParseTime(whole, time.Now()); err == nil {
+			return name + " " + ShellWord(whole)
+		}
+	}
+	if restOfTime.MatchString(r.words[0]) || r.wholeDuration(false) != "" {
+		return name + " with one time, such as 90m, 7d or 'yesterday 22:00'"
 	}
 	return ""
 }
@@ -195,25 +256,25 @@ func mistypedFlag(flags *pflag.FlagSet, word string, following []string) string 
 	kind := flag.Value.Type()
 	switch {
 	case exact && (separator == "=" || strings.Contains(flag.Name, "-") && separator == " "):
-	case kind == "duration" && hasUnit(value):
+	case (kind == "duration" || kind == "time") && hasUnit(value):
 	case (kind == "duration" && exact || kind == "int") && separator != ":" && numeral.MatchString(value):
 	default:
 		return ""
 	}
 	switch {
 	case kind == "bool":
-		return "for the flag, write --" + flag.Name + "=" + shellWord(value)
+		return "for the flag, write --" + flag.Name + "=" + ShellWord(value)
 	case value == "":
 		return "for the flag, write --" + flag.Name
 	}
-	return "for the flag, write --" + flag.Name + " " + shellWord(value)
+	return "for the flag, write --" + flag.Name + " " + ShellWord(value)
 }
 
 // similarFlag returns the flag that name stands for, or nil. exact ignores case and separators.
 func similarFlag(flags *pflag.FlagSet, name string) (flag *pflag.Flag, exact bool) {
 	var names []string
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Name != cli.KeyFlag && f.Name != "help" { // "key=7" is a likely key
+		if f.Name != KeyFlag && f.Name != "help" { // "key=7" is a likely key
 			names = append(names, f.Name)
 		}
 	})
@@ -226,10 +287,10 @@ func similarFlag(flags *pflag.FlagSet, name string) (flag *pflag.Flag, exact boo
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-// shellWord is cli.ShellQuote for a text that needs it.
-func shellWord(text string) string {
+// ShellWord is ShellQuote for a text that needs it.
+func ShellWord(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}
-	return cli.ShellQuote(text)
+	return ShellQuote(text)
 }
