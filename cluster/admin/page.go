@@ -75,6 +75,7 @@ type overviewData struct {
 	Rows                  []memberRow
 	Events                []eventRow
 	Stuck                 section[[]lockRow]
+	QueuesKnown           bool              // the leader has reported its queues
 	Tenants               []activity.Tenant // those near a quota
 	Contention            section[activity.ContentionList]
 }
@@ -87,10 +88,12 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := h.newOverview(r)
+	f := h.newFrame(r, "")
+	hot, queuesKnown := h.longestQueues(r, o)
 	data := overviewData{
-		frame: h.newFrame(r, ""), Health: o.Health, Members: o.Members, Rows: memberRows(o),
+		frame: f, QueuesKnown: queuesKnown, Health: o.Health, Members: o.Members, Rows: memberRows(o),
 		Grants: newSparkline(o.Rates.Grants), Waits: newSparkline(o.Rates.Waits), Failed: newSparkline(o.Rates.Failed),
-		Stuck:      newSection(h.stuckLocks(r, o.Hot)),
+		Stuck:      newSection(h.stuckLocks(r, hot, queuesKnown && f.Restriction == "")),
 		Tenants:    slices.DeleteFunc(h.listTenants(r), func(t activity.Tenant) bool { return t.Percent() < 90 }),
 		Contention: newSection(h.listContention(r, listQuery{limit: stuckRows})),
 	}

@@ -2,9 +2,12 @@ package admin
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
@@ -29,8 +32,27 @@ func (h *handler) newLockRow(l Lock) lockRow {
 	return row
 }
 
+// leaderWait limits how long a follower waits for the leader's overview, which takes a second if a member is silent.
+const leaderWait = 2 * time.Second
+
+// longestQueues returns the keys with the most waiters, among those that the sender may see. A follower asks the leader.
+func (h *handler) longestQueues(r *http.Request, own Overview) (hot []HotKey, known bool) {
+	leader := own.Status.Leader.Node
+	if leader == "" || leader == own.Status.Node {
+		return own.Hot, leader != ""
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), leaderWait)
+	defer cancel()
+	res := &relayedResponse{Headers: make(http.Header)}
+	h.relay(res, r.WithContext(ctx), leader, "/v1/overview")
+	var leaders Overview
+	err := json.Unmarshal(res.Content, &leaders)
+	return leaders.Hot, err == nil && leaders.Status.Leader.Node == leader
+}
+
 // stuckLocks returns the locks that are most likely stuck: the oldest of those that have waiters, and then of all.
-func (h *handler) stuckLocks(r *http.Request, hot []HotKey) (rows []lockRow, err error) {
+// unfiltered means that hot has the longest of all queues, so that any other lock that gets a row has no waiters.
+func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (rows []lockRow, err error) {
 	grants, _, err := h.oldestGrants(r, history.Query{Limit: stuckRows, Visible: h.keyFilter(r)})
 	for _, k := range hot {
 		holders, _ := h.holdersOf(k.Key, 1)
@@ -40,8 +62,14 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey) (rows []lockRow, err
 	waiters := h.waiters(grants, h.source().Stale)
 	for i, g := range grants {
 		row := h.newLockRow(newLock(g, 0))
-		if waiters != nil {
+		queue := slices.IndexFunc(hot, func(k HotKey) bool { return k.Key == g.Key })
+		switch {
+		case waiters != nil:
 			row.Waiters = &waiters[i]
+		case queue >= 0:
+			row.Waiters = &hot[queue].Waiters
+		case unfiltered:
+			row.Waiters = new(int)
 		}
 		if !slices.ContainsFunc(rows, func(r lockRow) bool { return r.Key == g.Key }) {
 			rows = append(rows, row)

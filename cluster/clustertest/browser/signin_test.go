@@ -83,7 +83,7 @@ func TestSignIn(t *testing.T) {
 
 	b.do(chromedp.Navigate("https://" + follower.Admin))
 	b.shows("header", "Sign out ops")
-	b.shows("#stuck-title", "only the leader knows")
+	b.shows("#stuck-title", "with waiters first")
 	b.checkWidths(t, "signed-in")
 	b.submit("header form button")
 	signIn("reports")

@@ -66,3 +66,35 @@ func TestReadThroughAnotherNode(t *testing.T) {
 		})
 	}
 }
+
+// A follower's overview leads with the lock that has waiters, although many locks are older.
+func TestFollowerShowsTheStuckLock(t *testing.T) {
+	Run(t, Config{TLS: true}, func(t *testing.T, c *Cluster) {
+		leader, cl := c.Leader(), c.Client()
+		follower, other := c.Others(leader)[0], c.Others(leader)[1]
+		for _, key := range strings.Fields("a b c d e f jammed") {
+			_, err := cl.Acquire(t.Context(), key, client.WithLease(time.Minute))
+			check(t, err)
+		}
+		waiter := c.Client().Submit("jammed", client.WithWait(time.Minute))
+		defer waiter.Cancel()
+		shows := func(pattern string) {
+			t.Helper()
+			_, page := follower.Get("/")
+			section := regexp.MustCompile(`(?s)<section id="stuck".*?</section>`).FindString(page)
+			if !regexp.MustCompile("(?s)" + pattern).MatchString(section) {
+				t.Fatalf("want %s in %s", pattern, section)
+			}
+		}
+		const stuckFirst = `with waiters first.*>jammed<.*>1</span>.*>a<.*>0</td>`
+		time.Sleep(time.Second)
+		shows(stuckFirst)
+
+		other.PowerOff()
+		time.Sleep(time.Second)
+		shows(stuckFirst)
+
+		leader.PowerOff()
+		shows(`locks with waiters may be missing.*>a<`)
+	})
+}
