@@ -2,8 +2,8 @@ package mutants
 
 // redisMutants each break one guarantee of the Redis gateway.
 var redisMutants = []mutant{
-	{"a read is not confirmed", "cmd/holdfast/internal/redisgateway/execute.go",
-		"c.read(ctx, confirm)", "c.read(ctx, false)",
+	{"a read is not confirmed", "cmd/holdfast/internal/redisgateway/read.go",
+		"if confirm {", "if false {",
 		"./cmd/holdfast/internal/redisgateway", "TestDeposedLeaderNeverSaysStillYours"},
 	{"a repeated release runs on the next holder", "cmd/holdfast/internal/redisgateway/execute.go",
 		"client.ErrRepeated):\n\t\treturn nil", "client.ErrRepeated):\n\t\treturn errConflict",
@@ -17,6 +17,15 @@ var redisMutants = []mutant{
 	{"an abandoned command runs late", "cmd/holdfast/internal/redisgateway/conn.go",
 		"if !c.gone.Swap(true) {", "if false {",
 		"./cmd/holdfast/internal/redisgateway", "TestAbandonedCommandIsDropped"},
+	{"a closed connection releases a newer grant", "cmd/holdfast/internal/redisgateway/execute.go",
+		"case left:", "case false:",
+		"./cmd/holdfast/internal/redisgateway", "TestStaleCommandSparesTheCallersNextLock"},
+	{"an overdue release ends a newer grant", "cmd/holdfast/internal/redisgateway/execute.go",
+		"case e.overdue() && !predatesCommand:", "case false && !predatesCommand:",
+		"./cmd/holdfast/internal/redisgateway", "TestStaleCommandSparesTheCallersNextLock"},
+	{"a command shares a read that began before it", "cmd/holdfast/internal/redisgateway/execute.go",
+		"r != nil && e.number <= r.upTo", "r != nil",
+		"./cmd/holdfast/internal/redisgateway", "TestSharedReadIsNeverStale"},
 	{"a late shortening cuts a renewal", "cluster/frontend/renew.go",
 		"r.leaseVersion != leaseVersion(&g)", "false",
 		"./cmd/holdfast/internal/redisgateway", "TestShorteningNeverCutsALaterRenewal"},

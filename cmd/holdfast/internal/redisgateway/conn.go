@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/handshake"
 )
 
 const (
@@ -31,6 +32,9 @@ type conn struct {
 	gone     atomic.Bool     // the caller has closed the connection, or at least its own side
 	ctx      context.Context // ends slowCommand after that
 	cancel   context.CancelFunc
+
+	commands         atomic.Uint64             // how many have been read
+	uncheckedRelease atomic.Pointer[time.Time] // when the latest release was sent that checks no value
 
 	// Owned by the reader.
 	in            *bufio.Reader
@@ -101,11 +105,21 @@ func (c *conn) readCommands() {
 	}
 }
 
-// hangUp records that the caller has left. A script may close its side right after a command, so commands get a moment.
+// hangUp records that the caller has left. A script may close its side right after a command, so commands get a
+// moment. Those that could end a lock do not rely on that, and call hasLeft.
 func (c *conn) hangUp() {
 	if !c.gone.Swap(true) {
 		time.AfterFunc(slowCommand, c.cancel)
 	}
+}
+
+// hasLeft reports whether the caller has closed the connection. It asks the kernel, because after a pause of this
+// process, or behind a full pipeline, the reader has not reached the end of the input yet.
+func (c *conn) hasLeft() bool { return c.gone.Load() || handshake.HasLeft(c.raw) }
+
+func (c *conn) releasedUncheckedSince(t time.Time) bool {
+	latest := c.uncheckedRelease.Load()
+	return latest != nil && latest.After(t)
 }
 
 func (c *conn) next() ([]string, error) {
@@ -140,8 +154,9 @@ func (c *conn) Read(p []byte) (int, error) {
 
 func (c *conn) newCommand(name string, args []string) *command {
 	cmd := &command{
-		conn: c, name: name, scope: scope{db: c.db, arrived: c.arrivals.earliest(), defaultTTL: c.srv.cfg.DefaultTTL.Milliseconds()},
-		size: c.tx.size, done: make(chan struct{}),
+		scope: scope{db: c.db, arrived: c.arrivals.earliest(), defaultTTL: c.srv.cfg.DefaultTTL.Milliseconds()},
+		conn:  c, name: name, size: c.tx.size, done: make(chan struct{}),
+		number: c.commands.Add(1), newestToken: c.srv.recent.newestToken.Load(),
 	}
 	for _, arg := range args {
 		cmd.size += len(arg)
@@ -163,7 +178,7 @@ func (c *conn) start(args []string) {
 		c.finish(cmd, r)
 		return
 	}
-	guessed, _ := cmd.try(p, c.srv.recent.guess)
+	guessed := cmd.try(p, c.srv.recent.guess)
 	if guessed.key == "" {
 		c.finish(cmd, guessed.reply)
 		return
@@ -172,15 +187,15 @@ func (c *conn) start(args []string) {
 		c.finish(cmd, err)
 		return
 	}
-	cmd.key = guessed.key
+	cmd.key, cmd.program = guessed.key, p
 	previous := c.enqueue(cmd, guessed.reply)
 	go func() {
 		defer close(cmd.done)
+		e := execution{command: cmd, guessed: guessed}
 		if previous != nil {
-			<-previous.done
-			guessed, _ = cmd.try(p, c.srv.recent.guess)
+			e.follow(previous)
 		}
-		cmd.reply = cmd.run(func(ctx context.Context) (reply, error) { return cmd.execute(ctx, p, guessed) })
+		cmd.reply = cmd.run(e.execute)
 	}()
 }
 

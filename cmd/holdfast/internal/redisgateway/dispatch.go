@@ -105,7 +105,7 @@ func (c *conn) authenticate(secret string) (err error) {
 		return err
 	}
 	err, _ = c.current.run(func(ctx context.Context) (reply, error) {
-		return nil, translate(c.caller.client.Ping(ctx)) // the session may be older than a revocation
+		return nil, translate(c.current.caller.client.Ping(ctx)) // the session may be older than a revocation
 	}).(error)
 	return err
 }

@@ -1,6 +1,7 @@
 package redisgateway
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -13,13 +14,18 @@ var (
 	// errUnknown has a code that no driver retries.
 	errUnknown = errors.New("INDETERMINATE the outcome is unknown: do not use the lock, and do not repeat a plain DEL")
 	errGone    = refusef("the caller has closed the connection; nothing was done")
-	errTimeout = unavailable("no leader has answered within --command-timeout; nothing was done")
+	errTimeout = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
 )
 
 // unavailable is the error of a command that was not executed, and may work later.
 type unavailable string
 
 func (e unavailable) Error() string { return "TRYAGAIN " + string(e) }
+
+func isUnavailable(err error) bool {
+	_, ok := errors.AsType[unavailable](err)
+	return ok
+}
 
 func isWrongPassword(err error) bool {
 	r, _ := errors.AsType[refusal](err)
@@ -48,6 +54,8 @@ func translate(err error) error {
 		return errUnknown
 	case errors.Is(err, client.ErrNotHeld):
 		return errConflict
+	case errors.Is(err, context.Canceled):
+		return errTimeout
 	}
 	if failed, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, client.ErrTimeout) && failed.Cause == nil {
 		return errConflict // with a cause, the request never reached the leader

@@ -14,255 +14,244 @@ import (
 const (
 	// maxAttempts bounds the runs of a program whose key keeps changing.
 	maxAttempts = 16
-	// slowCommand is the time after which a command's caller may have given up.
-	slowCommand = 100 * time.Millisecond
 	// replyTime is what a lock must have left for a read to report it. Otherwise the read is repeated after its end.
-	replyTime     = 5 * time.Millisecond
-	shortestLease = wire.MinLeaseMS * time.Millisecond
+	replyTime = 5 * time.Millisecond
 )
 
-// A command is one request of a connection, from its arrival to its reply.
-type command struct {
-	scope
-	conn       *conn
-	caller     *caller
-	name       string // as typed
-	clientName string
-	key        string // in the cluster; empty if it needs none
-	resp3      bool
-	size       int // of its arguments and its likely reply
-	hasSlot    bool
-	done       chan struct{} // closed once the fields below are final
-
-	reply       reply
-	changed     bool         // it has committed a change
-	uncertain   bool         // an attempt at a change had an unknown outcome
-	orphans     []uint64     // the owners of such attempts to acquire
-	shortenFrom uint64       // the lease that it first tried to shorten
-	grant       *recentGrant // that it has made
-	expires     time.Time    // when a reply that reports a lock may become untrue; zero for other replies
+// An execution takes a command's program to the cluster, in these phases:
+//
+//  1. Guess: commit the change that the program makes to the likely state of the key. Most commands end here.
+//  2. Read the key.
+//  3. Decide: run the program on what was read.
+//  4. Commit its change or, if it makes none, verify that its reply may be sent.
+//
+// A phase returns errConflict if the key is not as it assumed, or if another attempt can settle an unknown outcome.
+// The execution then goes on with a new read.
+type execution struct {
+	*command
+	guessed     *view    // the program's run on the gateway's latest grant of the key, or on a free key
+	onStranger  *view    // its run on a lock that is not the caller's; set after the guess has failed
+	polling     bool     // it was queued behind a command that changed nothing
+	orphans     []uint64 // the owners of its attempts to acquire that had an unknown outcome
+	shortenFrom uint64   // the version of the lease that it first tried to shorten
 }
 
-func (c *command) finished() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
+// follow waits for the command before this one on the same key, and takes over what that has learned.
+func (e *execution) follow(previous *command) {
+	<-previous.done
+	e.guessed, e.polling = e.try(e.program, e.conn.srv.recent.guess), !previous.changed
+	if r := previous.lastRead; r != nil && e.number <= r.upTo {
+		e.lastRead = r
 	}
 }
 
-// abandoned reports whether the caller has given up. It may have gone on through another connection.
-func (c *command) abandoned() bool { return c.conn.gone.Load() && time.Since(c.arrived) > slowCommand }
-
-// run calls f with the command's deadline, once its caller is connected, and returns the reply.
-func (c *command) run(f func(context.Context) (reply, error)) reply {
-	ctx, cancel := context.WithDeadline(c.conn.ctx, c.arrived.Add(c.conn.srv.cfg.CommandTimeout))
-	defer cancel()
-	if err := c.caller.await(ctx); err != nil {
-		return err
-	}
-	switch r, err := f(ctx); {
-	case err == nil:
-		return r
-	case c.uncertain:
-		return errUnknown
-	case errors.Is(err, errConflict):
-		return unavailable("the key keeps changing; nothing was done")
-	default:
-		return err
-	}
-}
-
-// execute commits the change of a program, given its run on a guess. It tries that guess before it reads the key.
-func (c *command) execute(ctx context.Context, p program, guessed *view) (reply, error) {
-	v, op := guessed, guessed.change()
-	switch {
-	case !v.before.held, op == wire.OpRelease && v.sawValue && !v.sawTTL:
-	case v.sawValue || v.sawTTL: // it would need a read anyway if the key is held
-		op = 0
-	default:
-		v, op = c.tryOn(p, lock{})
-	}
-	if op != 0 {
-		if err := c.commit(ctx, p, v, op); !errors.Is(err, errConflict) {
-			return v.reply, err
+func (e *execution) execute(ctx context.Context) (reply, error) {
+	guess := e.guess()
+	if guess != nil {
+		if err := e.commit(ctx, guess); !errors.Is(err, errConflict) {
+			return guess.reply, err
 		}
 	}
-	other, otherOp := c.tryOn(p, stranger)
-	denied := otherOp == 0 && isNo(other.reply)
-	if op == wire.OpAcquire && denied && !other.sawValue && !other.sawTTL && !c.uncertain {
-		return other.reply, nil
+	e.onStranger = e.tryOn(e.program, stranger)
+	taken := guess != nil && guess.op == wire.OpAcquire && !e.uncertain
+	if taken && e.onStranger.denies() && !e.onStranger.inspected() {
+		return e.onStranger.reply, nil // every holder would cause this reply
 	}
-	confirm := otherOp == 0 && !denied || c.uncertain
+
+	// A change is checked by its commit, and a denial may be stale. Any other reply needs a confirmed read.
+	onlyReads := e.onStranger.op == 0 && !e.onStranger.denies()
+	confirm := onlyReads || e.uncertain
 	for range maxAttempts {
-		current, err := c.read(ctx, confirm)
-		if err == nil {
-			if v, op = guessed, guessed.change(); op != 0 || !v.standsFor(current) {
-				v, op = c.tryOn(p, current)
-			}
-			switch {
-			case op == wire.OpRelease && c.outlasted(guessed.before, current):
-				if v, op = c.tryOn(p, lock{}); op != 0 {
-					err = errConflict
-				}
-			case op != 0:
-				err = c.commit(ctx, p, v, op)
-			case current.held && slices.Contains(c.orphans, current.owner):
-				err = c.clearOrphan(ctx, current)
-			case v.refused != "", current.held && denied && isNo(v.reply) && v.reply == other.reply:
-			case !confirm:
-				err = errConflict
-			case current.held && v.sawValue:
-				err = c.vouchFor(ctx, p, current)
-			}
-		}
+		r, err := e.attempt(ctx, confirm)
 		if !errors.Is(err, errConflict) {
-			return v.reply, err
+			return r, err
 		}
-		confirm = true // which also waits for the commit that caused the conflict
+		e.lastRead, confirm = nil, true // a confirmation also waits for the commit that caused the conflict
 	}
 	return nil, errConflict
 }
 
-// outlasted reports whether the lock that the key had on arrival has expired while the command waited, and current is the
-// next holder's.
-func (c *command) outlasted(guess, current lock) bool {
-	return guess.token != current.token && guess.expires.After(c.arrived) && time.Now().After(guess.expires) && time.Since(c.arrived) > slowCommand
+// guess returns a run whose change may be committed without a read, or nil. The cluster rejects a wrong guess: an
+// acquire because the key is held, and a release because its token has ended.
+func (e *execution) guess() *view {
+	v := e.guessed
+	switch {
+	case v.op == wire.OpRelease && v.sawValue && !v.sawTTL:
+		return v
+	case e.polling: // one read can answer the whole queue
+		return nil
+	case v.before.held && !v.inspected(): // the grant may have ended at another gateway
+		v = e.tryOn(e.program, lock{})
+	}
+	if v.op != wire.OpAcquire {
+		return nil
+	}
+	return v
 }
 
-// isNo reports whether a reply is one with which commands and scripts deny a lock.
-func isNo(r reply) bool {
-	n, isInteger := r.(int64)
-	return r == nil || isInteger && n <= 0
-}
-
-// read returns the state of the key. With confirm, it first commits a renewal that matches no grant. The leader that
-// answers that has applied everything committed before the command arrived, so the read goes to the same one.
-func (c *command) read(ctx context.Context, confirm bool) (lock, error) {
-	var confirmed relay.Result
-	if confirm {
-		var err error
-		if confirmed, err = c.relay(ctx, relay.Request{Op: wire.OpKeep, Lease: shortestLease}); !errors.Is(err, errConflict) {
-			return lock{}, unconfirmed(err)
+// attempt runs the phases after the guess once.
+func (e *execution) attempt(ctx context.Context, confirm bool) (_ reply, err error) {
+	if e.lastRead == nil {
+		e.lastRead, err = readKey(ctx, e.command, confirm)
+		if err != nil {
+			return nil, err
 		}
 	}
-	result, err := c.relay(ctx, relay.Request{Op: wire.OpHolders, Leader: confirmed.Leader})
-	if err != nil {
-		return lock{}, err
+	current := e.lastRead
+	v := e.decide(current.lock)
+	switch {
+	case v.op == wire.OpRelease && e.outlasted(current.lock):
+		err = e.answerAsFree(v)
+	case v.op != 0:
+		err = e.commit(ctx, v)
+	case current.held && slices.Contains(e.orphans, current.owner):
+		err = e.clearOrphan(ctx, current.lock)
+	default:
+		err = e.verify(ctx, v, current)
 	}
-	holders, err := wire.ParsePage(result.Page)
-	if err != nil {
-		return lock{}, unavailable(err.Error())
-	}
-	l := lockOf(holders)
-	l.leader, l.expires = result.Leader, result.SentAt.Add(time.Duration(l.ttl)*time.Millisecond)
-	return l, nil
+	return v.reply, err
 }
 
-// vouchFor prepares a reply from which the caller may conclude that l is its own.
-func (c *command) vouchFor(ctx context.Context, p program, l lock) error {
-	if v, op := c.tryOn(p, lock{}); op == wire.OpAcquire && v.after.value != l.value {
-		return nil // a contender
+// decide returns the program's run on the current state of the key.
+func (e *execution) decide(current lock) *view {
+	if e.guessed.op == 0 && e.guessed.standsFor(current) {
+		return e.guessed
 	}
-	if _, err := c.protect(ctx, l); err != nil {
-		return err
-	}
-	if left := time.Until(l.expires); left < replyTime {
-		time.Sleep(left)
+	return e.tryOn(e.program, current)
+}
+
+// outlasted reports whether the lock that the key had on arrival has expired while the command waited, and current is
+// the next holder's.
+func (e *execution) outlasted(current lock) bool {
+	first := e.guessed.before
+	expiredMeanwhile := first.expires.After(e.arrived) && time.Now().After(first.expires)
+	return first.token != current.token && expiredMeanwhile && time.Since(e.arrived) > slowCommand
+}
+
+// answerAsFree replaces the reply of a release whose grant has ended during the command. The key was free at that
+// moment, and the program must not run on the next holder's grant.
+func (e *execution) answerAsFree(v *view) error {
+	free := e.tryOn(e.program, lock{})
+	if free.op != 0 {
 		return errConflict
 	}
-	c.expires = l.expires
+	v.reply = free.reply
 	return nil
 }
 
-// protect renews l if it could still be released as an orphan, and reports whether it did.
-func (c *command) protect(ctx context.Context, l lock) (bool, error) {
-	if !l.neverRenewed || c.conn.srv.recent.delivered(c.key, l.token) {
-		return false, nil
-	}
-	_, err := c.relay(ctx, relay.Request{Op: wire.OpKeep, Token: l.token, Lease: shortestLease})
-	if isForbidden(err) {
-		return false, nil // the lock of another identity
-	}
-	return err == nil, unconfirmed(err)
-}
-
 // clearOrphan releases the grant of an earlier attempt, and returns errConflict so that a new attempt follows.
-func (c *command) clearOrphan(ctx context.Context, l lock) error {
+func (e *execution) clearOrphan(ctx context.Context, l lock) error {
+	e.lastRead = nil
 	if !l.neverRenewed { // a caller may rely on it, or the leader is too old to tell
 		return errUnknown
 	}
-	if _, err := c.relay(ctx, relay.Request{Op: wire.OpAbandon, Token: l.token}); err != nil {
-		return err
+	if _, err := e.send(ctx, relay.Request{Op: wire.OpAbandon, Token: l.token}); err != nil {
+		return translate(err)
 	}
 	return errConflict
 }
 
-// abandonGrant releases the command's grant, if it has one, in the background.
-func (c *command) abandonGrant() {
-	if c.grant != nil {
-		c.conn.srv.running.Go(func() { _, _ = c.relay(context.Background(), relay.Request{Op: wire.OpAbandon, Token: c.grant.token}) })
+// verify returns nil if the reply of a run that changes nothing may be sent.
+func (e *execution) verify(ctx context.Context, v *view, current *reading) error {
+	deniedLikeAnyone := current.held && v.denies() && e.onStranger.denies() && v.reply == e.onStranger.reply
+	switch {
+	case v.refused != "", deniedLikeAnyone:
+		return nil
+	case !current.confirmed:
+		return errConflict
+	case current.held && v.sawValue:
+		return e.vouchFor(ctx, current)
 	}
+	return nil
 }
 
-// commit makes the view's change in the cluster. It returns errConflict if the program has to run again: the key is not
-// as the view assumed, or a new attempt can settle an unknown outcome.
-func (c *command) commit(ctx context.Context, p program, v *view, op wire.Op) (err error) {
+// vouchFor prepares a reply from which the caller may conclude that the lock is its own.
+func (e *execution) vouchFor(ctx context.Context, current *reading) error {
+	if v := e.tryOn(e.program, lock{}); v.op == wire.OpAcquire && v.after.value != current.value {
+		return nil // a contender
+	}
+	if current.neverRenewed && !e.conn.srv.recent.delivered(e.key, current.token) {
+		e.lastRead = nil
+		err := protect(ctx, e.command, current.lock)
+		if isForbidden(err) { // the lock of another identity, which the queued commands cannot adopt either
+			e.lastRead, current.neverRenewed = current, false
+		} else if err != nil {
+			return err
+		}
+	}
+	if left := time.Until(current.expires); left < replyTime {
+		time.Sleep(left)
+		return errConflict
+	}
+	e.expires = current.expires
+	return nil
+}
+
+// commit makes the view's change in the cluster.
+func (e *execution) commit(ctx context.Context, v *view) (err error) {
+	e.lastRead = nil
 	switch {
-	case c.abandoned():
+	case e.abandoned():
 		return errGone
 	case ctx.Err() != nil:
 		return errTimeout
-	case op == wire.OpAcquire:
-		err = c.acquire(ctx, v)
-	case op == wire.OpKeep:
-		err = c.renew(ctx, v)
+	case v.op == wire.OpAcquire:
+		err = e.acquire(ctx, v)
+	case v.op == wire.OpKeep:
+		err = e.renew(ctx, v)
 	default:
-		err = c.release(ctx, p, v)
+		err = e.release(ctx, v)
 	}
-	if c.changed = err == nil; errors.Is(err, errUnknown) {
-		if c.uncertain = true; op != wire.OpRelease {
+	e.changed = err == nil
+	if errors.Is(err, errUnknown) {
+		e.uncertain = true
+		if v.op != wire.OpRelease { // another run of a release could end a second grant
 			return errConflict
 		}
 	}
 	return err
 }
 
-func (c *command) acquire(ctx context.Context, v *view) error {
+func (e *execution) acquire(ctx context.Context, v *view) error {
 	lease := (v.lease() + time.Millisecond).Truncate(2 * time.Millisecond) // an odd one would count as renewed
-	result, err := c.relay(ctx, relay.Request{Op: wire.OpAcquire, Value: relay.ValuePrefix + escapeBinary(v.after.value), Lease: lease})
-	if errors.Is(err, errUnknown) {
-		c.orphans = append(c.orphans, result.Owner)
+	value := relay.ValuePrefix + escapeBinary(v.after.value)
+	result, err := e.send(ctx, relay.Request{Op: wire.OpAcquire, Value: value, Lease: lease})
+	if errors.Is(err, client.ErrIndeterminate) {
+		e.orphans = append(e.orphans, result.Owner)
 	}
-	if err == nil {
-		c.grant, c.expires = &recentGrant{key: c.key, value: v.after.value, token: result.Token}, result.SentAt.Add(lease)
-		c.grant.expires.Store(new(c.expires))
-		c.conn.srv.recent.slot(c.key).Store(c.grant)
+	if err != nil {
+		return translate(err)
 	}
-	return err
+	e.grant = &recentGrant{key: e.key, value: v.after.value, token: result.Token, conn: e.conn.id}
+	e.expires = result.SentAt.Add(lease)
+	e.conn.srv.recent.add(e.grant, e.expires)
+	return nil
 }
 
-func (c *command) renew(ctx context.Context, v *view) error {
+func (e *execution) renew(ctx context.Context, v *view) error {
 	send := func(r relay.Request) error {
-		r.Key, r.Token, r.Lease = c.key, v.before.token, v.lease()
-		result, err := c.caller.relay(ctx, r)
+		r.Token, r.Lease = v.before.token, v.lease()
+		result, err := e.send(ctx, r)
 		if err == nil {
-			c.expires = result.SentAt.Add(r.Lease)
-			c.conn.srv.recent.renewed(c.key, r.Token, c.expires)
+			e.expires = result.SentAt.Add(r.Lease)
+			e.conn.srv.recent.renewed(e.key, r.Token, e.expires)
 		}
 		return err
 	}
-	switch shortens := v.lease().Milliseconds() < v.before.ttl; {
-	case shortens && c.conn.gone.Load(): // however recently, because it could cut a renewal through another connection
+	// A caller that has given up may have extended the lock through another connection. An overdue shortening
+	// therefore becomes a plain renewal, which never cuts a lease.
+	shortens := v.lease().Milliseconds() < v.before.ttl
+	switch {
+	case shortens && e.conn.hasLeft():
 		return errGone
+	case shortens && e.overdue():
 	case shortens && v.before.leaseVersion == 0:
 		return refusef("the leader is too old to shorten a TTL: upgrade the cluster")
 	case shortens, v.sawTTL && v.before.leaseVersion != 0:
-		if v.sawTTL || c.shortenFrom == 0 {
-			c.shortenFrom = v.before.leaseVersion
+		if v.sawTTL || e.shortenFrom == 0 {
+			e.shortenFrom = v.before.leaseVersion
 		}
-		err := send(relay.Request{Op: wire.OpShorten, LeaseVersion: c.shortenFrom, Leader: v.before.leader})
+		err := send(relay.Request{Op: wire.OpShorten, LeaseVersion: e.shortenFrom, Leader: v.before.leader})
 		if v.sawTTL || !errors.Is(err, client.ErrNotHeld) {
 			return translate(err) // a TTL that was computed from a replaced lease is a conflict
 		}
@@ -271,37 +260,57 @@ func (c *command) renew(ctx context.Context, v *view) error {
 	return translate(send(relay.Request{Op: wire.OpKeep}))
 }
 
-// release ends the grant that the view has seen. The client repeats that by its token until a leader answers. Once the
-// grant is known to have ended during the command, the program must not run on the next holder's.
-func (c *command) release(ctx context.Context, p program, v *view) error {
-	c.conn.srv.recent.slot(c.key).Store(nil)
-	result, err := c.caller.relay(ctx, relay.Request{Op: wire.OpRelease, Key: c.key, Token: v.before.token})
-	switch guessed := v.before.leader == (relay.Leader{}); {
+// release ends the grant that the view has seen, and repeats that by its token until a leader answers.
+func (e *execution) release(ctx context.Context, v *view) error {
+	op, err := e.admitRelease(v.before.token)
+	if err != nil {
+		return err
+	}
+	if !v.sawValue {
+		e.conn.uncheckedRelease.Store(new(time.Now()))
+	}
+	e.conn.srv.recent.forget(e.key)
+	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
+	guessed := v.before.leader == (relay.Leader{})
+	switch {
+	case op == wire.OpAbandon && errors.Is(err, client.ErrNotHeld):
+		return errGone
 	case errors.Is(err, client.ErrRepeated) && guessed:
-		return c.checkGuess(ctx, v.before)
+		return e.checkGuess(ctx, v.before)
 	case errors.Is(err, client.ErrRepeated):
 		return nil
 	case errors.Is(err, client.ErrNotHeld) && !guessed && result.Leader == v.before.leader:
-		if free, op := c.tryOn(p, lock{}); op == 0 {
-			v.reply = free.reply
-			return nil
-		}
+		return e.answerAsFree(v)
 	}
 	return translate(err)
 }
 
+// admitRelease returns the operation with which the command may end a grant. A matching value is not enough: a caller
+// that has given up on its release may have acquired the key again with the same value, as redsync does. So the grant
+// must have existed while the caller still waited, which is why this check comes after the token is known.
+func (e *execution) admitRelease(token uint64) (wire.Op, error) {
+	acquiredHere := e.conn.srv.recent.acquiredBy(e.conn.id, e.key, token)
+	predatesCommand := acquiredHere || token <= e.newestToken
+	left := e.conn.hasLeft()
+	switch {
+	case left && acquiredHere:
+		// A program may exit without waiting for the reply. The leader spares the grant if it was ever renewed,
+		// because that may have happened since.
+		return wire.OpAbandon, nil
+	case left:
+		return 0, errGone
+	case e.overdue() && !predatesCommand:
+		return 0, errTimeout
+	}
+	return wire.OpRelease, nil
+}
+
 // checkGuess settles a repeated release of a guessed grant. If another grant has the same value, that may be the
 // caller's or the next holder's.
-func (c *command) checkGuess(ctx context.Context, guess lock) error {
-	if current, err := c.read(ctx, false); err != nil || current.held && current.value == guess.value {
+func (e *execution) checkGuess(ctx context.Context, guess lock) error {
+	current, err := readKey(ctx, e.command, false)
+	if err != nil || (current.held && current.value == guess.value) {
 		return errUnknown
 	}
 	return nil
-}
-
-// relay makes a request for the command's key.
-func (c *command) relay(ctx context.Context, r relay.Request) (relay.Result, error) {
-	r.Key = c.key
-	result, err := c.caller.relay(ctx, r)
-	return result, translate(err)
 }

@@ -72,7 +72,10 @@ type peer struct {
 	in *bufio.Reader
 }
 
-const hungUp = "(closed)"
+const (
+	hungUp  = "(closed)"
+	noReply = "(no reply)"
+)
 
 func newPeer(t testing.TB, conn net.Conn) *peer {
 	t.Cleanup(func() { _ = conn.Close() })
@@ -93,7 +96,7 @@ func (p *peer) receive() string {
 	_ = p.SetReadDeadline(time.Now().Add(time.Minute))
 	line, err := p.in.ReadString('\n')
 	if timeout, ok := err.(net.Error); ok && timeout.Timeout() { //nolint:errorlint // not wrapped
-		return "(no reply)"
+		return noReply
 	} else if err != nil {
 		return hungUp
 	}

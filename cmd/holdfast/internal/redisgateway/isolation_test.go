@@ -60,3 +60,25 @@ func TestCommandBehindAnAbandonedOneIsDropped(t *testing.T) {
 		p.want("$b", "GET", "k")
 	})
 }
+
+// The first GET of a lock through another gateway renews it, which must not look like a change.
+func TestOnlyAChangeAbortsAWatch(t *testing.T) {
+	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
+		p, bystander := g.dial(), startGateway(t, c, "other", Config{}).dial()
+		bystander.want("$-1", "GET", "k")
+		c.Net.SetLatency("other", c.Leader().Host, 20*time.Millisecond)
+		for lead := time.Duration(0); lead < 80*time.Millisecond; lead += 4 * time.Millisecond {
+			p.want("+OK", "SET", "k", "a", "NX", "EX", "60")
+			bystander.send("GET", "k")
+			time.Sleep(lead)
+			p.play("WATCH k -> +OK\nGET k -> $a")
+			if got := bystander.receive(); got != "$a" {
+				t.Errorf("the bystander got %q", got)
+			}
+			p.play("TTL k -> :60\nMULTI -> +OK\nDEL k -> +QUEUED\nEXEC -> *1 :1")
+		}
+		p.play("SET k a NX EX 60 -> +OK\nWATCH k -> +OK")
+		bystander.want(":1", "EXPIRE", "k", "60")
+		p.play("MULTI -> +OK\nDEL k -> +QUEUED\nEXEC -> *-1")
+	})
+}

@@ -53,9 +53,9 @@ var hostileScripts = []string{
 func runAlone(s *Server, script string) (r reply, op wire.Op, allocated uint64) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	v, op := scope{}.tryOn(s.eval([]string{"eval", script, "1", "k", strings.Repeat("a", 8<<10)}), lock{})
+	v := scope{}.tryOn(s.eval([]string{"eval", script, "1", "k", strings.Repeat("a", 8<<10)}), lock{})
 	runtime.ReadMemStats(&after)
-	return v.reply, op, after.TotalAlloc - before.TotalAlloc
+	return v.reply, v.op, after.TotalAlloc - before.TotalAlloc
 }
 
 const maxRunGarbage = 64 << 20
@@ -92,7 +92,7 @@ func TestLongStringsCostSteps(t *testing.T) {
 		{`local s = "0" for i = 1, 14 do s = s .. s end`, "", true},
 		{`local s = (function() return "` + strings.Repeat("0", 15<<10) + `" end)()`, "", true},
 	} {
-		v, _ := scope{}.tryOn(s.eval([]string{"eval", tc.setup + ` for i = 1, 500 do local n = s + s end`, "0", tc.arg}), lock{})
+		v := scope{}.tryOn(s.eval([]string{"eval", tc.setup + ` for i = 1, 500 do local n = s + s end`, "0", tc.arg}), lock{})
 		if refused := strings.Contains(string(v.refused), "steps"); refused != tc.refused {
 			t.Errorf("%.60s with %d bytes: got %v", tc.setup, len(tc.arg), v.reply)
 		}
@@ -132,7 +132,7 @@ func FuzzCommand(f *testing.F) {
 		args[0] = strings.ToLower(args[0])
 		if p, _ := c.compile(args[0], args); p != nil {
 			for _, l := range []lock{{}, stranger} {
-				v, _ := scope{}.tryOn(p, l)
+				v := scope{}.tryOn(p, l)
 				appendReply(nil, v.reply, false)
 			}
 		}

@@ -8,19 +8,35 @@ import (
 
 // recentGrants remembers some of the grants that this gateway made, which saves most releases a read.
 type recentGrants struct {
-	seed  maphash.Seed
-	slots [8192]atomic.Pointer[recentGrant]
+	seed        maphash.Seed
+	slots       [8192]atomic.Pointer[recentGrant]
+	newestToken atomic.Uint64 // tokens increase, so every grant up to this one has already been made
 }
 
 type recentGrant struct {
 	key, value string
 	token      uint64
+	conn       int64                     // the ID of the connection that acquired it
 	expires    atomic.Pointer[time.Time] // unless another gateway has renewed it
 	delivered  atomic.Bool               // its reply was sent, so it is no orphan
 }
 
 func (r *recentGrants) slot(key string) *atomic.Pointer[recentGrant] {
 	return &r.slots[maphash.String(r.seed, key)%uint64(len(r.slots))]
+}
+
+func (r *recentGrants) add(g *recentGrant, expires time.Time) {
+	g.expires.Store(&expires)
+	r.slot(g.key).Store(g)
+	r.sawToken(g.token)
+}
+
+func (r *recentGrants) forget(key string) { r.slot(key).Store(nil) }
+
+func (r *recentGrants) sawToken(token uint64) {
+	for newest := r.newestToken.Load(); token > newest; newest = r.newestToken.Load() {
+		r.newestToken.CompareAndSwap(newest, token)
+	}
 }
 
 func (r *recentGrants) guess(key string) lock {
@@ -34,6 +50,11 @@ func (r *recentGrants) renewed(key string, token uint64, expires time.Time) {
 	if g := r.slot(key).Load(); g != nil && g.token == token {
 		g.expires.Store(&expires)
 	}
+}
+
+func (r *recentGrants) acquiredBy(conn int64, key string, token uint64) bool {
+	g := r.slot(key).Load()
+	return g != nil && g.token == token && g.conn == conn
 }
 
 func (r *recentGrants) delivered(key string, token uint64) bool {

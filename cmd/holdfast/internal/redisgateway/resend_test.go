@@ -121,9 +121,10 @@ func TestUnsettledOutcomeInvitesNoResend(t *testing.T) {
 	withGateway(t, 3, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 		p := g.dial()
 		p.want("+OK", "SET", "k", "a", "NX", "EX", "60")
-		g.deafen()
 		began := time.Now()
-		_, _ = p.Write(slices.Concat(frame("GET", "x"), frame(eval(checkDelete, "k", "a")...), frame("SET", "y", "a", "NX", "EX", "60"), frame("PING")))
+		_, _ = p.Write(slices.Concat(frame("GET", "x"), frame("DEL", "k"), frame("SET", "y", "a", "NX", "EX", "60"), frame("PING")))
+		time.Sleep(virtual.DiskLatency / 2) // the DEL has read the key, and nothing is committed yet
+		g.deafen()
 		for _, want := range []string{"-HOLDFAST…", "-INDETERMINATE…", "-INDETERMINATE…", "+PONG"} {
 			if got := p.receive(); !matches(got, want) || time.Since(began) >= 3*time.Second {
 				t.Errorf("got %q after %v, want %q", got, time.Since(began), want)

@@ -52,7 +52,7 @@ func TestDeposedLeaderNeverSaysStillYours(t *testing.T) {
 		} {
 			p := g.dial()
 			askers.Go(func() {
-				if got := p.do(command...); !strings.HasPrefix(got, "-INDETERMINATE") && !strings.HasPrefix(got, "-TRYAGAIN") {
+				if got := p.do(command...); got != noReply {
 					t.Errorf("%q: a leader without a quorum answered %q", command, got)
 				}
 			})

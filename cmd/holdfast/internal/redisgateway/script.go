@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/ast"
@@ -110,9 +111,11 @@ func (s *Server) eval(args []string) program {
 	case keys > int64(len(args)-3):
 		return constant(redisError("ERR Number of keys can't be greater than number of args"))
 	}
-	var code *lua.FunctionProto // found when the program first runs, so that a queued one holds only its arguments
+	// The code is found when the program first runs, so that a queued one holds only its arguments.
+	var found atomic.Pointer[lua.FunctionProto]
 	return func(v *view) reply {
 		var failure reply
+		code := found.Load()
 		switch {
 		case keys > 1:
 			failure = unsupported("a script with several keys")
@@ -129,6 +132,7 @@ func (s *Server) eval(args []string) program {
 		} else if failure != nil {
 			return failure
 		}
+		found.Store(code)
 		in := <-s.lua
 		defer func() { s.lua <- in }()
 		return in.run(v, code, args[3:3+keys], args[3+keys:])

@@ -40,7 +40,7 @@ type Config struct {
 	PlainSecrets   bool          // accept passwords from other machines without TLS
 	TLS            *secure.Port  // nil means plain TCP
 	MaxConnections int           // 0 means DefaultMaxConnections
-	CommandTimeout time.Duration // from a command's arrival; 0 means DefaultCommandTimeout
+	CommandTimeout time.Duration // see command.mayWait; 0 means DefaultCommandTimeout
 	DefaultTTL     time.Duration // for locks without one; 0 refuses them
 	Version        string
 	Logger         *slog.Logger

@@ -43,12 +43,16 @@ func (c *conn) readWatched(key string) (l lock, err error) {
 	c.pipeline.await(func(earlier *command) bool { return earlier.key == key })
 	cmd := c.current
 	cmd.key = key
-	err, _ = cmd.run(func(ctx context.Context) (_ reply, err error) {
-		if l, err = cmd.read(ctx, false); err != nil {
-			return nil, err
+	err, _ = cmd.run(func(ctx context.Context) (reply, error) {
+		current, err := readKey(ctx, cmd, false)
+		if err == nil && current.neverRenewed {
+			// Otherwise the first GET, by any caller, would change the watched lease. If another reader is
+			// ahead, a confirmed read waits for its renewal.
+			failed := protect(ctx, cmd, current.lock) != nil
+			current, err = readKey(ctx, cmd, failed)
 		}
-		if renewed, _ := cmd.protect(ctx, l); renewed { // or the caller's own GET would change the watched lease
-			l, err = cmd.read(ctx, false)
+		if err == nil {
+			l = current.lock
 		}
 		return nil, err
 	}).(error)

@@ -73,7 +73,8 @@ func lockOf(holders []wire.Holder) lock {
 	return l
 }
 
-// A program is a command, script or transaction. It must depend on nothing but the view, because it may run repeatedly.
+// A program is a command, script or transaction. It must depend on nothing but the view, because it may run
+// repeatedly and concurrently.
 type program func(*view) reply
 
 // A scope is all that a program may depend on besides its key.
@@ -83,20 +84,21 @@ type scope struct {
 	defaultTTL int64 // milliseconds, for a lock without a TTL; 0 refuses such a lock
 }
 
-// try runs p on the key that load gives it, and returns the change that it has made.
-func (s scope) try(p program, load func(key string) lock) (*view, wire.Op) {
+// try runs p on the key that load gives it.
+func (s scope) try(p program, load func(key string) lock) *view {
 	v := &view{scope: s, load: load}
-	if v.reply = p(v); v.after.held && v.after.ttl == 0 {
+	v.reply = p(v)
+	if v.after.held && v.after.ttl == 0 {
 		v.after.ttl = s.defaultTTL
 	}
-	op := v.change()
+	v.op = v.change()
 	if v.refused != "" {
 		v.reply = v.refused
 	}
-	return v, op
+	return v
 }
 
-func (s scope) tryOn(p program, l lock) (*view, wire.Op) {
+func (s scope) tryOn(p program, l lock) *view {
 	return s.try(p, func(string) lock { return l })
 }
 
@@ -113,6 +115,7 @@ type view struct {
 	setTTL        bool
 	refused       refusal
 	reply         reply
+	op            wire.Op // that commits the change; 0 if there is none
 }
 
 // refuse records the first refusal, and returns it.
@@ -149,6 +152,16 @@ func (v *view) get() reply {
 
 func (v *view) put(value string, ttl int64) {
 	v.after, v.setTTL = lock{held: true, value: value, ttl: ttl}, true
+}
+
+// inspected reports whether the run depends on more than whether the key is held.
+func (v *view) inspected() bool { return v.sawValue || v.sawTTL }
+
+// denies reports whether the run changes nothing, and has a reply with which commands and scripts deny a lock.
+func (v *view) denies() bool {
+	n, isInteger := v.reply.(int64)
+	isNo := v.reply == nil || (isInteger && n <= 0)
+	return v.op == 0 && isNo
 }
 
 // standsFor reports whether the program would do the same on l. A view that has used a TTL never does.
