@@ -63,7 +63,9 @@ func TestCitationsExist(t *testing.T) {
 			return slices.Contains(tests, s) || strings.Contains(text, "\nfunc "+s+"(") // an example
 		})
 		check("metric", matches(`\b(holdfast_[a-z_]+)`, code), func(s string) bool {
-			return strings.Contains(metrics, "| `"+s+"` |") || s == "holdfast_client" // the Python wheel's file name
+			isRoutine := strings.Contains(read(t, "docs/fencing/mariadb.sql"), "PROCEDURE "+s+"(")
+			isWheel := s == "holdfast_client"
+			return strings.Contains(metrics, "| `"+s+"` |") || isRoutine || isWheel
 		})
 		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), exists)
 		check("file", matches(`(?m)^(\w+\.go)$`, code), func(s string) bool {
