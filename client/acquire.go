@@ -59,7 +59,7 @@ func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOpti
 // Acquire returns within the wait (see [WithWait]) plus 5 s for the transport, and within 500 ms after ctx
 // is done.
 func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption) (lock *Lock, err error) {
-	t := c.getTicket()
+	t := c.tickets.get()
 	c.start(ctx, t, key, opts)
 	for lock == nil && err == nil { // repeats if a grant expired and a new attempt follows
 		select {
@@ -71,9 +71,25 @@ func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption)
 		lock, err = t.collect(ctx)
 	}
 	if lock != nil {
-		c.putTicket(t)
+		c.tickets.put(t)
 	}
 	return lock, err
+}
+
+// Submit starts an acquire and returns immediately, so that one goroutine can have thousands in flight.
+// Each costs less than 1 KB and no goroutine. Options, errors and timeouts are the same as for
+// [Client.Acquire].
+//
+// Collect the grant with [Ticket.Result]. The client releases a grant that is still uncollected when its
+// lease expires or when the wait plus 5 s has passed since Submit, whichever comes first. The result is then
+// [ErrIndeterminate], even with [WithRetry].
+//
+// Each connection carries up to 8192 unanswered acquires. Further ones queue in the client; see
+// [WithSessions].
+func (c *Client) Submit(key string, opts ...AcquireOption) *Ticket {
+	t := newTicket(make(chan struct{}))
+	c.start(context.Background(), t, key, opts)
+	return t
 }
 
 // start initializes an empty ticket and submits its acquire. If the arguments are invalid, ctx is already done or
@@ -109,10 +125,10 @@ func (k *acquisition) checkDeadline(now time.Duration) {
 		k.checkReplyDeadline(now)
 	case granted:
 		if now < k.deliverBy() {
-			c.schedule(&k.timer, k.deliverBy())
+			c.timers.schedule(&k.timer, k.deliverBy())
 			return
 		}
-		c.discardGrant(k, errLateGrant)
+		k.discardGrant(errLateGrant)
 	case backingOff:
 		c.enqueue(&k.call)
 		c.assignCalls(now)
@@ -126,7 +142,7 @@ func (k *acquisition) checkReplyDeadline(now time.Duration) {
 	c := k.c
 	if k.abandonErr != nil && k.kind == nil {
 		if now < min(k.cancelDeadline, k.deadline) {
-			c.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
+			c.timers.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 			return
 		}
 		// Let the caller return. The session stays open because other calls use it; a grant that still
@@ -139,10 +155,10 @@ func (k *acquisition) checkReplyDeadline(now time.Duration) {
 		if k.waitSent > MaxWait && k.abandonErr == nil && now >= k.waitEnd {
 			k.session.cancel(k.owner) // over hours, the server's clock may fall behind by more than transportTimeout
 		}
-		c.schedule(&k.timer, k.deadline)
+		c.timers.schedule(&k.timer, k.deadline)
 		return
 	}
-	if c.postponeAfterPause(&k.timer, now) {
+	if c.timers.postponeAfterPause(&k.timer, now) {
 		return
 	}
 	// The protocol requires the client to close exactly this session. Its calls, this one included, are
@@ -171,15 +187,15 @@ func (c *Client) abandon(k *acquisition, why error, grace time.Duration) {
 	case possiblySent:
 		k.cancelDeadline = c.now() + grace
 		k.session.cancel(k.owner)
-		c.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
+		c.timers.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 	case granted:
-		c.discardGrant(k, why)
+		k.discardGrant(why)
 	default:
 		var cause error
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()
 		}
-		c.settleUnsent(&k.call, why, cause)
+		k.settleUnsent(why, cause)
 	}
 }
 
@@ -199,14 +215,14 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 		case ctxErr != nil:
 			c.abandon(k, ctxErr, 0)
 		case now >= k.deliverBy():
-			c.discardGrant(k, errLateGrant)
+			k.discardGrant(errLateGrant)
 		case k.generation != c.generation:
-			c.discardGrant(k, c.replacedErr)
+			k.discardGrant(c.replacedErr)
 		case c.closed:
-			c.discardGrant(k, ErrClosed)
+			k.discardGrant(ErrClosed)
 		default:
-			c.settle(&k.call, nil, nil)
-			t.lock = c.newLock(k)
+			k.settle(nil, nil)
+			t.lock = k.newLock()
 		}
 	}
 	if k.state != settled && k.kind == nil {

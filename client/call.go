@@ -95,7 +95,7 @@ func (k *call) onTimer(now time.Duration) {
 	c := k.c
 	if k.patient {
 		if now < k.lock.overdueAt {
-			c.schedule(&k.timer, k.lock.overdueAt)
+			c.timers.schedule(&k.timer, k.lock.overdueAt)
 			return
 		}
 		k.patient = false
@@ -105,11 +105,11 @@ func (k *call) onTimer(now time.Duration) {
 	switch {
 	case k.state == waiting || k.state == queued:
 		if now < k.sendUntil() {
-			c.schedule(&k.timer, k.sendUntil())
+			c.timers.schedule(&k.timer, k.sendUntil())
 			return
 		}
-		kind, cause := c.unsentError(k)
-		c.settleUnsent(k, kind, cause)
+		kind, cause := k.unsentError()
+		k.settleUnsent(kind, cause)
 	case k.acquire != nil:
 		k.acquire.checkDeadline(now)
 	case k.state == possiblySent:
@@ -122,17 +122,17 @@ func (k *call) onTimer(now time.Duration) {
 func (k *call) checkAttemptTimeout(now time.Duration) {
 	c, s := k.c, k.session
 	if now >= k.deadline {
-		if c.postponeAfterPause(&k.timer, now) {
+		if c.timers.postponeAfterPause(&k.timer, now) {
 			return
 		}
 		s.drop(k)
 		s.suspect(now)
-		c.settleUnanswered(k, errNoReply)
+		k.settleUnanswered(errNoReply)
 		c.assignCalls(now)
 		return
 	}
 	if due := k.sentAt + k.waitSent + k.attemptTimeout; now < due {
-		c.schedule(&k.timer, min(due, k.deadline))
+		c.timers.schedule(&k.timer, min(due, k.deadline))
 		return
 	}
 	s.drop(k)
@@ -163,17 +163,18 @@ func (k *call) isPrompt() bool {
 }
 
 // settle ends a call, or the current attempt of an acquire. Requires c.mu.
-func (c *Client) settle(k *call, kind, cause error) {
+func (k *call) settle(kind, cause error) {
 	if k.op == wire.OpAcquire {
 		k.acquire.endAttempt(kind, cause)
 		return
 	}
-	c.conclude(k, kind, cause)
+	k.conclude(kind, cause)
 }
 
 // conclude records the call's final outcome. Requires c.mu.
-func (c *Client) conclude(k *call, kind, cause error) {
-	c.unschedule(&k.timer)
+func (k *call) conclude(kind, cause error) {
+	c := k.c
+	c.timers.unschedule(&k.timer)
 	k.state = settled
 	if k.kind == nil { // otherwise the caller already has its result
 		k.kind, k.cause = kind, cause
@@ -194,13 +195,6 @@ func (k *call) reject(kind, cause error) {
 	k.notify()
 }
 
-// callDone decrements openCalls and wakes Close after the last one. Requires c.mu.
-func (c *Client) callDone() {
-	if c.openCalls--; c.closed && c.openCalls == 0 {
-		poke(c.idle)
-	}
-}
-
 // notify wakes the waiting caller once c.mu is unlocked. Requires c.mu.
 func (k *call) notify() {
 	if k.done != nil && !k.signaled {
@@ -210,7 +204,7 @@ func (k *call) notify() {
 }
 
 // settleUnsent ends a call that was definitely not executed.
-func (c *Client) settleUnsent(k *call, kind, cause error) {
+func (k *call) settleUnsent(kind, cause error) {
 	k.list.remove(k)
 	if k.session != nil {
 		k.session.detach(k) // its entry in the session's queue is skipped
@@ -220,25 +214,25 @@ func (c *Client) settleUnsent(k *call, kind, cause error) {
 		if cause == nil {
 			cause = kind
 		}
-		c.settleUnanswered(k, cause)
+		k.settleUnanswered(cause)
 		return
 	}
 	if k.abandonErr != nil {
 		kind = k.abandonErr
 	}
-	c.settle(k, kind, cause)
+	k.settle(kind, cause)
 }
 
 // settleUnanswered ends a call that may or may not have been executed.
-func (c *Client) settleUnanswered(k *call, cause error) {
+func (k *call) settleUnanswered(cause error) {
 	if k.readOnly() {
-		c.settle(k, ErrUnavailable, cause)
+		k.settle(ErrUnavailable, cause)
 		return
 	}
 	if a := k.acquire; a != nil {
-		a.mayHoldUntil(a.latestExpiry(c.now()))
+		a.mayHoldUntil(a.latestExpiry(k.c.now()))
 	}
-	c.settle(k, ErrIndeterminate, cause)
+	k.settle(ErrIndeterminate, cause)
 }
 
 // failure returns the error of a settled call, or nil if it succeeded.
@@ -256,4 +250,25 @@ func (k *call) failure(now time.Duration) error {
 		e.TakenUntil = time.Now().Add(a.takenUntil - now)
 	}
 	return e
+}
+
+// settleUngranted ends an acquire that was definitely not granted.
+func (k *call) settleUngranted(kind, cause error) {
+	if k.abandonErr != nil {
+		kind, cause = k.abandonErr, nil
+	}
+	k.settle(kind, cause)
+}
+
+// unsentError explains why a call reached its send deadline without being sent. Requires c.mu.
+func (k *call) unsentError() (kind, cause error) {
+	switch here := k.state == queued || k.c.anyUsable(); {
+	case k.session != nil && k.session.probing:
+		return ErrUnavailable, errNoReply
+	case here && k.op == wire.OpAcquire:
+		return ErrTimeout, errStillQueued
+	case here: // not ErrTimeout: the call was not waiting for a lock
+		return ErrUnavailable, errStillQueued
+	}
+	return ErrUnavailable, k.c.whyNoLeader()
 }

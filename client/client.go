@@ -1,15 +1,18 @@
 package client
 
 import (
+	"container/heap"
 	"context"
 	"encoding/hex"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/clock"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -17,24 +20,23 @@ import (
 // leader and follows leader changes. Create one with [Open], share it across the program, and
 // [Client.Close] it when done. A Client is safe for concurrent use.
 type Client struct {
-	cfg           config
-	log           *slog.Logger
-	logEnabled    bool // whether the logger is enabled at any level
-	now           func() time.Duration
-	wg            sync.WaitGroup // the client's goroutines, except closers and eventLoop
-	closers       sync.WaitGroup // goroutines that close an asyncCloseConn
-	wakeScheduler chan struct{}  // a timer is due before wakeAt
-	idle          chan struct{}  // during Close: the last open call has settled
-	stop          chan struct{}  // closed to stop the goroutines
-	stopped       chan struct{}  // closed when they have stopped
+	cfg        config
+	log        *slog.Logger
+	logEnabled bool // whether the logger is enabled at any level
+	now        func() time.Duration
+	wg         sync.WaitGroup // the client's goroutines, except closers and eventLoop
+	closers    sync.WaitGroup // goroutines that close an asyncCloseConn
+	idle       chan struct{}  // during Close: the last open call has settled
+	stop       chan struct{}  // closed to stop the goroutines
+	stopped    chan struct{}  // closed when they have stopped
 
 	wakeEvents chan struct{} // pendingEvents is not empty
 	eventsDone chan struct{} // closed when the last event has been delivered
 	ctx        context.Context
 	cancel     context.CancelFunc
 
-	ticketPool sync.Pool    // of *Ticket; see getTicket
-	watchers   atomic.Int64 // running Watch iterations
+	tickets  ticketPool
+	watchers atomic.Int64 // running Watch iterations
 
 	// mu guards the fields below and the state of all sessions, calls, locks and timers. It is held briefly
 	// and never across I/O. The reader and the writer take it once per batch. Use lock and unlock instead
@@ -46,9 +48,7 @@ type Client struct {
 	waiting       callList    // acquires without a session
 	watching      callList    // holders requests without a session
 	openCalls     int         // calls not settled
-	timers        timers
-	newTimers     []*timer         // scheduled, but not yet in the heap
-	wakeAt        time.Duration    // when the scheduler next wakes up
+	timers        timerQueue
 	generation    generation       // of the admitted cluster
 	replacedErr   error            // explains the latest change of generation
 	promptCalls   int              // open calls that a leader answers at once
@@ -110,7 +110,7 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, log: cfg.log, now: cfg.now,
-		wakeScheduler: make(chan struct{}, 1), idle: make(chan struct{}, 1),
+		timers: timerQueue{wake: make(chan struct{}, 1)}, idle: make(chan struct{}, 1),
 		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
 		locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
 		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), generation: 1,
@@ -156,7 +156,7 @@ func (c *Client) submit(k *call) {
 	if k.op != wire.OpAcquire {
 		first = min(k.start+k.attemptTimeout, first)
 	}
-	c.schedule(&k.timer, first)
+	c.timers.schedule(&k.timer, first)
 	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && c.listFor(k.op).n == 0 {
 		s.add(k, k.start)
 		return
@@ -184,18 +184,18 @@ func (c *Client) queueFor(k *call) *callList {
 	k.state = waiting
 	switch {
 	case k.abandonErr != nil:
-		c.settleUnsent(k, k.abandonErr, nil)
+		k.settleUnsent(k.abandonErr, nil)
 		return nil
 	case !c.mayWait(k):
-		c.settleUnsent(k, ErrClosed, nil)
+		k.settleUnsent(ErrClosed, nil)
 		return nil
 	case c.now() >= k.sendUntil():
-		kind, cause := c.unsentError(k)
-		c.settleUnsent(k, kind, cause)
+		kind, cause := k.unsentError()
+		k.settleUnsent(kind, cause)
 		return nil
 	}
 	if k.pos == 0 { // its timer has just fired, which is why it is being queued
-		c.schedule(&k.timer, k.sendUntil())
+		c.timers.schedule(&k.timer, k.sendUntil())
 	}
 	return c.listFor(k.op)
 }
@@ -298,7 +298,7 @@ func (c *Client) removeSession(s *session) {
 	c.connector.sessionEnded(s, c.now())
 	for _, t := range c.sessions {
 		if s.standby && t.quiet {
-			c.schedule(&t.timer, c.now()) // it may have relied on s for news
+			c.timers.schedule(&t.timer, c.now()) // it may have relied on s for news
 		}
 	}
 }
@@ -320,4 +320,62 @@ func (c *Client) unlock() {
 	for _, f := range after {
 		f()
 	}
+}
+
+// callDone decrements openCalls and wakes Close after the last one. Requires c.mu.
+func (c *Client) callDone() {
+	if c.openCalls--; c.closed && c.openCalls == 0 {
+		poke(c.idle)
+	}
+}
+
+// lockOf returns the Lock that a caller holds for this grant, or nil. Requires c.mu.
+func (c *Client) lockOf(key string, token uint64) *Lock {
+	if l := c.locks[token]; l != nil && l.key == key {
+		return l
+	}
+	return nil
+}
+
+// runTimers is the client's scheduler goroutine.
+func (c *Client) runTimers() {
+	t := time.NewTimer(time.Hour)
+	defer t.Stop()
+	for warned := false; ; {
+		c.lock()
+		now := c.now()
+		if err := clock.Err(); err != nil && !warned {
+			warned = true
+			c.warnFallbackClock(err)
+		}
+		for len(c.timers.flush()) > 0 && c.timers.heap[0].at <= now {
+			heap.Pop(&c.timers.heap).(*timer).handler.onTimer(now)
+		}
+		// With no timers, wakeAt is infinite, so that the next schedule always wakes this goroutine, even
+		// after a suspend that was longer than this sleep.
+		sleep := time.Hour
+		c.timers.wakeAt = math.MaxInt64
+		if len(c.timers.heap) > 0 {
+			sleep = min(c.timers.heap[0].at-now, pollInterval)
+			c.timers.wakeAt = now + sleep
+		}
+		c.unlock()
+		t.Reset(sleep)
+		select {
+		case <-t.C:
+		case <-c.timers.wake:
+		case <-c.stop:
+			return
+		}
+	}
+}
+
+// warnFallbackClock logs that the fallback clock is in use. That weakens the lease guarantee, so this is
+// the only message that goes to the default logger when the client has none.
+func (c *Client) warnFallbackClock(err error) {
+	if c.cfg.hasLogger {
+		c.logLocked(slog.LevelWarn, clockWarning, "err", err)
+		return
+	}
+	c.wg.Go(func() { slog.Warn("holdfast client: "+clockWarning, "err", err) })
 }

@@ -96,7 +96,7 @@ func (c *Client) releaseAwaited(ctx context.Context, l *Lock, holdUntil time.Dur
 	}
 	l.endedOnServer = true
 	now := c.now()
-	k := c.getTicket().call.asRelease(l.grantRef(), holdUntil, now, now+closeTimeout)
+	k := c.tickets.get().call.asRelease(l.grantRef(), holdUntil, now, now+closeTimeout)
 	c.submit(k)
 	c.unlock()
 	_ = c.await(ctx, k) // after a failure, the lease frees the key
@@ -134,7 +134,7 @@ func (c *Client) abandonCalls() {
 	c.failWaiting()
 	// The timers are the one place that lists every unsettled acquire, whether it is on a live session, on
 	// a closing one, or granted and not yet collected.
-	for _, t := range slices.Clone(c.flushTimers()) {
+	for _, t := range slices.Clone(c.timers.flush()) {
 		if k, ok := t.handler.(*call); ok {
 			if k.acquire != nil {
 				c.abandon(k.acquire, ErrClosed, closeTimeout/2)
@@ -191,7 +191,7 @@ func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {
 	for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 		for _, k := range l.all() {
 			if k.list == l && which(k) {
-				c.settleUnsent(k, kind, cause)
+				k.settleUnsent(kind, cause)
 			}
 		}
 	}

@@ -95,7 +95,7 @@ func TestLeaseIsCheckedWhenCollected(t *testing.T) {
 		p.reply(wire.Reply{Op: wire.OpAcquired, Owner: p.expect(wire.OpAcquire).Owner, Token: 5})
 		<-ticket.Done()
 		cl.lock()
-		cl.unschedule(&ticket.call.timer)
+		cl.timers.unschedule(&ticket.call.timer)
 		cl.unlock()
 		time.Sleep(time.Second)
 		_, err := ticket.Result()

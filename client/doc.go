@@ -122,6 +122,8 @@ package client
 //   - call.append chooses between the version 1 and version 2 frames, and session.checkSupport refuses what
 //     the session cannot carry.
 //   - session.finish decides whether a request was sent, from the byte count that Write returned.
+//   - discovery.Finder decides when to dial and probe, verifier which nodes to accept, and diagnosis when to give
+//     up. The connector does their I/O.
 //   - session.promote and session.demote decide which session carries calls.
 //   - session.dispatch matches replies. A reply that does not fit its request ends the session.
 //   - Ticket.collect checks a grant against the deadline, the context, the lease and Close. An acquire whose

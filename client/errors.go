@@ -191,16 +191,3 @@ func refusal(reply *wire.Reply) error {
 	}
 	return r
 }
-
-// unsentError explains why a call reached its send deadline without being sent. Requires c.mu.
-func (c *Client) unsentError(k *call) (kind, cause error) {
-	switch here := k.state == queued || c.anyUsable(); {
-	case k.session != nil && k.session.probing:
-		return ErrUnavailable, errNoReply
-	case here && k.op == wire.OpAcquire:
-		return ErrTimeout, errStillQueued
-	case here: // not ErrTimeout: the call was not waiting for a lock
-		return ErrUnavailable, errStillQueued
-	}
-	return ErrUnavailable, c.whyNoLeader()
-}

@@ -100,18 +100,18 @@ func (s *session) onTimer(now time.Duration) {
 		}
 	case s.pingAt == 0 && now-s.lastRead < silence:
 		s.quiet = silence > pingAfter
-		s.c.schedule(&s.timer, s.lastRead+silence)
+		s.c.timers.schedule(&s.timer, s.lastRead+silence)
 	case s.pingAt == 0:
 		s.pingAll(now)
-	case s.c.postponeAfterPause(&s.timer, now):
+	case s.c.timers.postponeAfterPause(&s.timer, now):
 		s.pingAt += late
 	case now-s.pingAt < s.patience():
-		s.c.schedule(&s.timer, s.pingAt+s.patience())
+		s.c.timers.schedule(&s.timer, s.pingAt+s.patience())
 	case now-s.pingAt < timeout:
 		s.suspect(now)
 		s.pingAll(now) // an idle session with this server keeps discovery from running, so it must stay proven
 		s.c.assignCalls(now)
-		s.c.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
+		s.c.timers.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
 	default:
 		s.abort(fmt.Errorf("%w for %v", why, (now - s.lastRead).Round(time.Millisecond)))
 	}
@@ -151,5 +151,5 @@ func (s *session) ping(now time.Duration) {
 		s.pingOwner = wire.ProbeOwner // a pong would not give the epoch
 	}
 	poke(s.wake)
-	s.c.schedule(&s.timer, now+s.patience())
+	s.c.timers.schedule(&s.timer, now+s.patience())
 }

@@ -75,9 +75,9 @@ func renewalInterval(lease time.Duration) time.Duration { return min(lease, MaxL
 func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time.Second) }
 
 // newLock creates and registers the Lock for a granted acquire. Requires c.mu.
-func (c *Client) newLock(k *acquisition) *Lock {
+func (k *acquisition) newLock() *Lock {
 	l := &Lock{
-		c: c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
+		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
 		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, runsFunc: k.scoped,
 		nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
@@ -88,7 +88,7 @@ func (c *Client) newLock(k *acquisition) *Lock {
 		l.nextRenewal = k.leaseStart
 	}
 	l.handler = l
-	c.locks[l.token] = l
+	k.c.locks[l.token] = l
 	l.arm()
 	return l
 }
@@ -197,7 +197,7 @@ func (l *Lock) forget() {
 	if l.c.locks[l.token] == l { // another cluster may have issued the same token since
 		delete(l.c.locks, l.token)
 	}
-	l.c.unschedule(&l.timer)
+	l.c.timers.unschedule(&l.timer)
 }
 
 // finish moves a held lock to its final state. Later calls do nothing. Requires c.mu.
@@ -310,13 +310,13 @@ func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 
 func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error {
 	c := l.c
-	t := c.getTicket()
+	t := c.tickets.get()
 	k := t.call.asRelease(l.grantRef(), holdUntil, now, now+transportTimeout)
 	k.c, k.lock, k.onSettle = c, l, (*call).onReleaseDone
 	l.beginRelease(k)
 	err := c.await(ctx, k)
 	if err == nil {
-		c.putTicket(t)
+		c.tickets.put(t)
 	} else if errors.Is(err, ErrClosed) {
 		c.releaseAwaited(ctx, l, holdUntil)
 	}

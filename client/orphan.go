@@ -49,7 +49,8 @@ type orphan struct {
 
 // searchForOrphan starts the search for a grant to the current attempt of k. If waits is set, k goes on with a new
 // attempt. Requires c.mu.
-func (c *Client) searchForOrphan(k *acquisition, waits bool, now time.Duration) {
+func (k *acquisition) searchForOrphan(waits bool, now time.Duration) {
+	c := k.c
 	if c.closed || !waits && len(c.orphans) >= maxOrphans {
 		return
 	}
@@ -63,7 +64,7 @@ func (c *Client) searchForOrphan(k *acquisition, waits bool, now time.Duration) 
 		k.orphans = append(k.orphans, o)
 	}
 	if k.state == granted { // its release is on the way, and the search only has to confirm that
-		c.schedule(&o.timer, now+holderPollInterval)
+		c.timers.schedule(&o.timer, now+holderPollInterval)
 	} else {
 		o.onTimer(now)
 	}
@@ -96,14 +97,14 @@ func (o *orphan) handleReply(query *call) {
 	case c.closed, found && k == nil:
 		delete(c.orphans, o)
 	case k != nil && query.kind == nil && !found && o.sentTo.known() && query.sentTo.supersedes(o.sentTo):
-		c.schedule(&o.timer, o.until) // its queue has ended with its leader, so only the end of the acquire needs another query
+		c.timers.schedule(&o.timer, o.until) // its queue has ended with its leader, so only the end of the acquire needs another query
 	case o.delays < len(orphanQueryDelays) && (k == nil || orphanQueryDelays[o.delays] < holderPollInterval):
-		c.schedule(&o.timer, now+orphanQueryDelays[o.delays])
+		c.timers.schedule(&o.timer, now+orphanQueryDelays[o.delays])
 		o.delays++
 	case k != nil:
-		c.schedule(&o.timer, now+holderPollInterval)
+		c.timers.schedule(&o.timer, now+holderPollInterval)
 	case now < o.pollUntil:
-		c.schedule(&o.timer, now+orphanPollInterval)
+		c.timers.schedule(&o.timer, now+orphanPollInterval)
 	default:
 		delete(c.orphans, o)
 	}
@@ -120,7 +121,7 @@ func (o *orphan) handleReply(query *call) {
 // queryBy brings the next query forward. Requires c.mu.
 func (o *orphan) queryBy(at time.Duration) {
 	if o.pos != 0 && at < o.at {
-		o.c.schedule(&o.timer, at)
+		o.c.timers.schedule(&o.timer, at)
 	}
 }
 
@@ -128,6 +129,6 @@ func (o *orphan) queryBy(at time.Duration) {
 // orphan may be granted together with the last attempt, and the program may be about to exit. Requires c.mu.
 func (o *orphan) detach(now time.Duration) {
 	o.waiter, o.delays = nil, 0
-	o.c.unschedule(&o.timer)
+	o.c.timers.unschedule(&o.timer)
 	o.onTimer(now)
 }

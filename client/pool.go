@@ -1,26 +1,31 @@
 package client
 
+import "sync"
+
+// A ticketPool recycles calls.
+//
 // Calls would be most of a busy client's allocations, and garbage collection determines its tail latency.
 // So Acquire and Lock.Release, whose calls are never exposed to users, take them from a pool. Locks and the
 // Tickets of Submit, which users keep, are never reused.
+type ticketPool struct{ pool sync.Pool }
 
-// getTicket returns an empty pooled ticket. Exactly one goroutine may wait for its call, once.
-func (c *Client) getTicket() *Ticket {
-	if t, ok := c.ticketPool.Get().(*Ticket); ok {
+// get returns an empty pooled ticket. Exactly one goroutine may wait for its call, once.
+func (p *ticketPool) get() *Ticket {
+	if t, ok := p.pool.Get().(*Ticket); ok {
 		return t
 	}
 	return newTicket(make(chan struct{}, 1))
 }
 
-// pooled reports whether the call came from getTicket, so that exactly one goroutine waits for it.
+// pooled reports whether the call came from a ticketPool, so that exactly one goroutine waits for it.
 func (k *call) pooled() bool { return cap(k.done) > 0 }
 
-// putTicket returns a ticket to the pool. Its call must have succeeded and its signal must have been
+// put returns a ticket to the pool. Its call must have succeeded and its signal must have been
 // received; then no queue, timer or session refers to it. A failed call may still be in a session's queue,
 // or be waiting for a late grant to release.
-func (c *Client) putTicket(t *Ticket) {
+func (p *ticketPool) put(t *Ticket) {
 	*t = Ticket{call: acquisition{call: call{done: t.call.done}}}
-	c.ticketPool.Put(t)
+	p.pool.Put(t)
 }
 
 // signal wakes a call's waiters. It sends on the reusable channel of a pooled call and closes any other.

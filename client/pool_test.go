@@ -31,7 +31,7 @@ func TestSignalIsNotLeftToTheNextCall(t *testing.T) {
 			ctx := slowErrContext{ended, make(chan struct{})}
 			released := background(func() error {
 				err := lock.Release(ctx)
-				if next := cl.getTicket(); len(next.call.done) > 0 {
+				if next := cl.tickets.get(); len(next.call.done) > 0 {
 					t.Error("the next call is signaled before it has started")
 				}
 				return err

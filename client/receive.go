@@ -47,7 +47,7 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	}
 	recovered := s.suspected
 	if s.suspected = false; recovered && s.err == nil {
-		c.schedule(&s.timer, now+pingAfter)
+		c.timers.schedule(&s.timer, now+pingAfter)
 	}
 	for n := 1; ; n++ {
 		if err := s.dispatch(reply, now); err != nil {
@@ -107,31 +107,23 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		if reply.Code.Fatal() {
 			k.scope = ScopeSession
 		}
-		c.settle(k, ErrRefused, refusal(reply))
+		k.settle(ErrRefused, refusal(reply))
 	case wire.OpAcquired, wire.OpGranted:
 		k.reply, k.generation = *reply, s.generation
 		k.reply.Text = nil
-		c.receiveGrant(k.acquire, now)
+		k.acquire.receiveGrant(now)
 	case wire.OpTimeout:
-		c.settleUngranted(k, ErrTimeout, nil)
+		k.settleUngranted(ErrTimeout, nil)
 	case wire.OpBusy:
-		c.settleUngranted(k, ErrBusy, s.limit)
+		k.settleUngranted(ErrBusy, s.limit)
 	case wire.OpNotHeld:
-		c.settle(k, ErrNotHeld, nil)
+		k.settle(ErrNotHeld, nil)
 	default: // Released, Kept, State, Pong, Page
 		k.reply, k.generation = *reply, s.generation
 		k.reply.Text = bytes.Clone(reply.Text)
-		c.settle(k, nil, nil)
+		k.settle(nil, nil)
 	}
 	return nil
-}
-
-// settleUngranted ends an acquire that was definitely not granted.
-func (c *Client) settleUngranted(k *call, kind, cause error) {
-	if k.abandonErr != nil {
-		kind, cause = k.abandonErr, nil
-	}
-	c.settle(k, kind, cause)
 }
 
 // redirect requeues a call that received Moved and so was definitely not executed. The call keeps its owner
@@ -142,7 +134,7 @@ func (s *session) redirect(k *call) {
 	}
 	k.redirects++
 	if k.redirects > maxRedirects {
-		s.c.settleUnsent(k, ErrUnavailable, errors.New("too many redirects"))
+		k.settleUnsent(ErrUnavailable, errors.New("too many redirects"))
 		return
 	}
 	s.c.enqueue(k)

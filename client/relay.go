@@ -35,7 +35,7 @@ func (c *Client) Relay(ctx context.Context, r relay.Request) (relay.Result, erro
 }
 
 func (c *Client) relayAcquire(ctx context.Context, r relay.Request) (relay.Result, error) {
-	t := c.getTicket()
+	t := c.tickets.get()
 	t.call.relay = &relayed{Request: r}
 	c.start(ctx, t, r.Key, []AcquireOption{WithWait(0), WithLease(r.Lease), WithValue(r.Value), WithoutRenewal()})
 	select {
@@ -50,7 +50,7 @@ func (c *Client) relayAcquire(ctx context.Context, r relay.Request) (relay.Resul
 	result := c.relayResult(&t.call.call)
 	if err == nil {
 		l.finish(released) // forgets the lock, and sends nothing
-		c.putTicket(t)
+		c.tickets.put(t)
 	}
 	return result, err
 }

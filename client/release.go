@@ -66,7 +66,7 @@ func (r *backgroundRelease) onTimer(now time.Duration) {
 func (r *backgroundRelease) onCallDone(k *call) {
 	c := r.c
 	if k.unanswered() && !c.closed && c.releasing <= maxBackgroundReleases {
-		c.schedule(&r.timer, k.start+releaseRetryInterval)
+		c.timers.schedule(&r.timer, k.start+releaseRetryInterval)
 		return
 	}
 	c.releasing--

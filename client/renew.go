@@ -14,7 +14,7 @@ import (
 func (l *Lock) arm() {
 	if l.state != held {
 		if l.lingers() && l.wantsRenewal() {
-			l.c.schedule(&l.timer, l.nextRenewal)
+			l.c.timers.schedule(&l.timer, l.nextRenewal)
 		}
 		return
 	}
@@ -28,7 +28,7 @@ func (l *Lock) arm() {
 	if l.onNearExpiry != nil {
 		at = min(at, l.validUntil-warningLead(l.Lease()))
 	}
-	l.c.schedule(&l.timer, at)
+	l.c.timers.schedule(&l.timer, at)
 }
 
 // wantsRenewal reports whether a background renewal starts at nextRenewal. Requires c.mu.
@@ -165,23 +165,6 @@ func (l *Lock) markEnded(why error) {
 		l.lose(why)
 	} else {
 		l.forget()
-	}
-}
-
-// lockOf returns the Lock that a caller holds for this grant, or nil. Requires c.mu.
-func (c *Client) lockOf(key string, token uint64) *Lock {
-	if l := c.locks[token]; l != nil && l.key == key {
-		return l
-	}
-	return nil
-}
-
-// markEnded calls Lock.markEnded if this client has a Lock for the grant.
-func (c *Client) markEnded(key string, token uint64, why error) {
-	c.lock()
-	defer c.unlock()
-	if l := c.lockOf(key, token); l != nil {
-		l.markEnded(why)
 	}
 }
 

@@ -149,7 +149,7 @@ func (c *Client) dropCall(k *call, why error) {
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()
 		}
-		c.settleUnsent(k, why, cause)
+		k.settleUnsent(why, cause)
 		return
 	}
 	if k.waitSent > 0 {
@@ -157,8 +157,17 @@ func (c *Client) dropCall(k *call, why error) {
 	}
 	k.session.drop(k)
 	if k.readOnly() {
-		c.settle(k, why, nil) // not ErrUnavailable: the cluster may be healthy
+		k.settle(why, nil) // not ErrUnavailable: the cluster may be healthy
 	} else {
-		c.settleUnanswered(k, why)
+		k.settleUnanswered(why)
+	}
+}
+
+// markEnded calls Lock.markEnded if this client has a Lock for the grant.
+func (c *Client) markEnded(key string, token uint64, why error) {
+	c.lock()
+	defer c.unlock()
+	if l := c.lockOf(key, token); l != nil {
+		l.markEnded(why)
 	}
 }

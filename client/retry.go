@@ -26,7 +26,7 @@ func (k *acquisition) endAttempt(kind, cause error) {
 		now := c.now()
 		retry := k.mayRetry(now)
 		if retry || k.state != granted {
-			c.searchForOrphan(k, retry, now)
+			k.searchForOrphan(retry, now)
 		}
 		if retry {
 			k.nextAttempt(cause, now)
@@ -41,7 +41,7 @@ func (k *acquisition) endAttempt(kind, cause error) {
 		for _, o := range k.orphans {
 			k.confirmAt = max(k.confirmAt, o.waitEnd)
 		}
-		c.schedule(&k.timer, k.deadline)
+		c.timers.schedule(&k.timer, k.deadline)
 		k.confirmTimeout(k.confirmAt)
 	default:
 		k.endUnconfirmed(kind, cause)
@@ -60,7 +60,7 @@ func (k *acquisition) nextAttempt(cause error, now time.Duration) {
 	backoff := min(firstRetryBackoff<<min(len(k.orphans)-1, 10), maxRetryBackoff)
 	k.state, k.owner = backingOff, 0
 	k.redirects, k.scope, k.orphanCause = 0, ScopeCall, cause
-	k.c.schedule(&k.timer, min(now+backoff/2+rand.N(backoff/2), k.waitEnd))
+	k.c.timers.schedule(&k.timer, min(now+backoff/2+rand.N(backoff/2), k.waitEnd))
 }
 
 // confirmTimeout ends the call with ErrTimeout if every orphan has been found absent since confirmAt. It has the
@@ -93,5 +93,5 @@ func (k *acquisition) endAcquire(kind, cause error) {
 	for _, o := range k.orphans {
 		o.detach(k.c.now())
 	}
-	k.c.conclude(&k.call, kind, cause)
+	k.conclude(kind, cause)
 }

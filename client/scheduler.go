@@ -2,11 +2,7 @@ package client
 
 import (
 	"container/heap"
-	"log/slog"
-	"math"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/client/internal/clock"
 )
 
 // pollInterval bounds how late a deadline is noticed after a system suspend, during which Go's timers stop
@@ -18,7 +14,7 @@ const pollInterval = 250 * time.Millisecond
 // Client.mu.
 type timer struct {
 	at      time.Duration
-	pos     int // > 0: 1-based index in Client.timers; < 0: negated, in Client.newTimers; 0: not scheduled
+	pos     int // > 0: 1-based index in timerQueue.heap; < 0: negated, in timerQueue.recent; 0: not scheduled
 	handler timerHandler
 }
 
@@ -47,46 +43,54 @@ func (h *timers) Pop() any {
 	return t
 }
 
+// A timerQueue holds the timers that Client.runTimers fires. Guarded by Client.mu.
+type timerQueue struct {
+	heap   timers
+	recent []*timer      // scheduled, but not yet in the heap
+	wakeAt time.Duration // when the scheduler next wakes up
+	wake   chan struct{} // a timer is due before wakeAt
+}
+
 // maxNewTimers bounds how many timers are moved into the heap at once while c.mu is held.
 const maxNewTimers = 1024
 
 // schedule sets or resets a timer. Most timers are cancelled within one commit latency, so a new timer goes
-// into an unordered list and enters the heap only when the scheduler next runs. Requires c.mu.
-func (c *Client) schedule(t *timer, at time.Duration) {
-	c.unschedule(t)
-	if len(c.newTimers) == maxNewTimers {
-		c.flushTimers()
+// into an unordered list and enters the heap only when the scheduler next runs.
+func (q *timerQueue) schedule(t *timer, at time.Duration) {
+	q.unschedule(t)
+	if len(q.recent) == maxNewTimers {
+		q.flush()
 	}
-	c.newTimers = append(c.newTimers, t)
-	t.at, t.pos = at, -len(c.newTimers)
-	if at < c.wakeAt {
-		c.wakeAt = at
-		poke(c.wakeScheduler)
+	q.recent = append(q.recent, t)
+	t.at, t.pos = at, -len(q.recent)
+	if at < q.wakeAt {
+		q.wakeAt = at
+		poke(q.wake)
 	}
 }
 
-// unschedule cancels a timer. Requires c.mu.
-func (c *Client) unschedule(t *timer) {
+// unschedule cancels a timer.
+func (q *timerQueue) unschedule(t *timer) {
 	switch {
 	case t.pos > 0:
-		heap.Remove(&c.timers, t.pos-1)
+		heap.Remove(&q.heap, t.pos-1)
 	case t.pos < 0:
-		n := len(c.newTimers) - 1
-		last := c.newTimers[n]
-		c.newTimers[-t.pos-1], last.pos = last, t.pos
-		c.newTimers[n], t.pos = nil, 0
-		c.newTimers = c.newTimers[:n]
+		n := len(q.recent) - 1
+		last := q.recent[n]
+		q.recent[-t.pos-1], last.pos = last, t.pos
+		q.recent[n], t.pos = nil, 0
+		q.recent = q.recent[:n]
 	}
 }
 
-// flushTimers moves the new timers into the heap and returns it. Requires c.mu.
-func (c *Client) flushTimers() timers {
-	for _, t := range c.newTimers {
-		heap.Push(&c.timers, t)
+// flush moves the new timers into the heap and returns it.
+func (q *timerQueue) flush() timers {
+	for _, t := range q.recent {
+		heap.Push(&q.heap, t)
 	}
-	clear(c.newTimers)
-	c.newTimers = c.newTimers[:0]
-	return c.timers
+	clear(q.recent)
+	q.recent = q.recent[:0]
+	return q.heap
 }
 
 // pauseTolerance is how late a timer may fire before the process counts as having been paused.
@@ -94,61 +98,17 @@ const pauseTolerance = 250 * time.Millisecond
 
 // postponeAfterPause is called before timing out a server. If t fired late, this process was paused and the
 // server's reply may be waiting in the socket. In that case it reschedules t shortly and returns true.
-// Requires c.mu.
-func (c *Client) postponeAfterPause(t *timer, now time.Duration) bool {
+func (q *timerQueue) postponeAfterPause(t *timer, now time.Duration) bool {
 	if now-t.at <= pauseTolerance {
 		return false
 	}
-	c.schedule(t, now+pauseTolerance)
+	q.schedule(t, now+pauseTolerance)
 	return true
-}
-
-// warnFallbackClock logs that the fallback clock is in use. That weakens the lease guarantee, so this is
-// the only message that goes to the default logger when the client has none.
-func (c *Client) warnFallbackClock(err error) {
-	if c.cfg.hasLogger {
-		c.logLocked(slog.LevelWarn, clockWarning, "err", err)
-		return
-	}
-	c.wg.Go(func() { slog.Warn("holdfast client: "+clockWarning, "err", err) })
 }
 
 // clockWarning is logged once per Client.
 const clockWarning = "cannot read the kernel's clocks, falling back to Go's: suspension is inferred from the wall clock " +
 	"and clock slewing is not detected; allow clock_gettime in the seccomp profile"
-
-// runTimers is the client's scheduler goroutine.
-func (c *Client) runTimers() {
-	t := time.NewTimer(time.Hour)
-	defer t.Stop()
-	for warned := false; ; {
-		c.lock()
-		now := c.now()
-		if err := clock.Err(); err != nil && !warned {
-			warned = true
-			c.warnFallbackClock(err)
-		}
-		for len(c.flushTimers()) > 0 && c.timers[0].at <= now {
-			heap.Pop(&c.timers).(*timer).handler.onTimer(now)
-		}
-		// With no timers, wakeAt is infinite, so that the next schedule always wakes this goroutine, even
-		// after a suspend that was longer than this sleep.
-		sleep := time.Hour
-		c.wakeAt = math.MaxInt64
-		if len(c.timers) > 0 {
-			sleep = min(c.timers[0].at-now, pollInterval)
-			c.wakeAt = now + sleep
-		}
-		c.unlock()
-		t.Reset(sleep)
-		select {
-		case <-t.C:
-		case <-c.wakeScheduler:
-		case <-c.stop:
-			return
-		}
-	}
-}
 
 // poke wakes the goroutine that reads ch without blocking. ch must have a capacity of 1.
 func poke(ch chan struct{}) {

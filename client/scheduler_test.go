@@ -15,20 +15,20 @@ func TestTimersAgainstAModel(t *testing.T) {
 		for range 20_000 {
 			switch one := &all[random.IntN(n)]; {
 			case random.IntN(4*n) == 0:
-				c.flushTimers()
+				c.timers.flush()
 			case random.IntN(3) == 0:
-				c.unschedule(one)
+				c.timers.unschedule(one)
 				delete(want, one)
 			default:
 				want[one] = time.Duration(random.IntN(1000))
-				c.schedule(one, want[one])
+				c.timers.schedule(one, want[one])
 			}
-			if len(c.newTimers) > maxNewTimers || len(c.newTimers)+len(c.timers) != len(want) {
-				t.Fatalf("of %d timers %d are set: %d new, %d in the heap", n, len(want), len(c.newTimers), len(c.timers))
+			if len(c.timers.recent) > maxNewTimers || len(c.timers.recent)+len(c.timers.heap) != len(want) {
+				t.Fatalf("of %d timers %d are set: %d new, %d in the heap", n, len(want), len(c.timers.recent), len(c.timers.heap))
 			}
 		}
-		for last := time.Duration(0); len(c.flushTimers()) > 0; {
-			one := heap.Pop(&c.timers).(*timer)
+		for last := time.Duration(0); len(c.timers.flush()) > 0; {
+			one := heap.Pop(&c.timers.heap).(*timer)
 			if at, set := want[one]; !set || one.at != at || at < last {
 				t.Fatalf("of %d timers one came at %v, after %v; set: %t, for %v", n, one.at, last, set, at)
 			}

@@ -105,7 +105,7 @@ func (s *session) add(k *call, now time.Duration) {
 	s.unheard = s.unheard || now-s.c.lastWaitAt < recentCall
 	if s.timer.pos == 0 || s.quiet {
 		s.lastRead, s.quiet = now, false // no reply was outstanding until now
-		s.c.schedule(&s.timer, now+pingAfter)
+		s.c.timers.schedule(&s.timer, now+pingAfter)
 	}
 	// The ping could use up a short wait, and could not become overdue within it.
 	if k.op == wire.OpAcquire && !s.probing && now-s.lastHeard > probeAfter && k.sendUntil()-now > minPatience {
@@ -230,7 +230,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), s.peer.version2(), now)
 		k.state, k.sentAt, k.sentTo = possiblySent, now, s.term
 		if k.op != wire.OpAcquire && k.at > now+k.attemptTimeout {
-			c.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
+			c.timers.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
 		}
 	}
 	switch {
@@ -256,7 +256,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	var kind, cause error
 	switch {
 	case now >= k.sendUntil():
-		kind, cause = s.c.unsentError(k)
+		kind, cause = k.unsentError()
 	case k.op == wire.OpKeep && k.lock != nil && !k.lock.renewable():
 		kind, cause = ErrNotHeld, k.lock.endReason() // renewing would keep the key locked for another lease
 	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
@@ -268,7 +268,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 			return false
 		}
 	}
-	s.c.settleUnsent(k, kind, cause)
+	k.settleUnsent(kind, cause)
 	return true
 }
 
@@ -276,7 +276,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 func (s *session) drain(now time.Duration) {
 	s.draining = true
 	s.requeueUnsent()
-	s.c.schedule(&s.timer, now) // it may have no outstanding calls
+	s.c.timers.schedule(&s.timer, now) // it may have no outstanding calls
 }
 
 // writeFailed fails the session, but lets the reader drain the replies that were already sent.
@@ -296,7 +296,7 @@ func (s *session) fail(err error) {
 		return
 	}
 	s.err = err
-	s.c.unschedule(&s.timer)
+	s.c.timers.unschedule(&s.timer)
 	s.c.removeSession(s)
 	poke(s.wake)
 }
@@ -334,7 +334,7 @@ func (s *session) finish(sent int) {
 			if cause == nil {
 				cause = s.err
 			}
-			c.settleUnanswered(k, cause)
+			k.settleUnanswered(cause)
 		default:
 			k.prepareRetry()
 			c.enqueue(k)

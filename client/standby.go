@@ -76,7 +76,7 @@ func (s *session) promote(now time.Duration) {
 			alive--
 		}
 		if t.pingAt != 0 {
-			c.schedule(&t.timer, now) // s may be the evidence that t's leader was deposed
+			c.timers.schedule(&t.timer, now) // s may be the evidence that t's leader was deposed
 		}
 	}
 	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr.Name)
@@ -99,5 +99,5 @@ func (s *session) demote(why error, now time.Duration) {
 	s.reportDisconnected(why)
 	s.standby = true
 	s.requeueUnsent()
-	s.c.schedule(&s.timer, now) // the remaining calls are due to be redirected
+	s.c.timers.schedule(&s.timer, now) // the remaining calls are due to be redirected
 }

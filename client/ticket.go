@@ -18,22 +18,6 @@ type Ticket struct {
 
 func newTicket(done chan struct{}) *Ticket { return &Ticket{call: acquisition{call: call{done: done}}} }
 
-// Submit starts an acquire and returns immediately, so that one goroutine can have thousands in flight.
-// Each costs less than 1 KB and no goroutine. Options, errors and timeouts are the same as for
-// [Client.Acquire].
-//
-// Collect the grant with [Ticket.Result]. The client releases a grant that is still uncollected when its
-// lease expires or when the wait plus 5 s has passed since Submit, whichever comes first. The result is then
-// [ErrIndeterminate], even with [WithRetry].
-//
-// Each connection carries up to 8192 unanswered acquires. Further ones queue in the client; see
-// [WithSessions].
-func (c *Client) Submit(key string, opts ...AcquireOption) *Ticket {
-	t := newTicket(make(chan struct{}))
-	c.start(context.Background(), t, key, opts)
-	return t
-}
-
 // Done returns a channel that is closed when [Ticket.Result] will no longer block.
 func (t *Ticket) Done() <-chan struct{} { return t.call.done }
 
