@@ -33,18 +33,18 @@ type Elector struct {
 // Campaign takes part in the election until ctx is done and the running jobs have returned.
 func (e *Elector) Campaign(ctx context.Context) error {
 	return e.Client.Campaign(ctx, e.Key, func(term context.Context, _ uint64) error {
-		e.setTerm(term)
+		e.mu.Lock()
+		e.term = term
+		e.mu.Unlock()
+
 		<-term.Done()
-		e.setTerm(nil)
+
+		e.mu.Lock()
+		e.term = nil
+		e.mu.Unlock()
 		e.runs.Wait() // the key stays taken until this function returns
 		return term.Err()
 	})
-}
-
-func (e *Elector) setTerm(term context.Context) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.term = term
 }
 
 // IsLeader returns nil if this scheduler leads. gocron calls it at each tick.
