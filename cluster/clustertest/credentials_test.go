@@ -5,6 +5,7 @@ package clustertest
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -87,4 +88,55 @@ func TestCertificateOrSecret(t *testing.T) {
 	const check = "holdfast serve --config etc/holdfast.yaml --check-config --client-cert-or-secret "
 	n.expect(78, "needs --access-file", check+"--access-file=")
 	n.expect(78, "needs --client-tls-ca", check+"--client-tls-ca=")
+}
+
+// After --revoke, nothing from an administrator's directory works anywhere, even if it was renewed since.
+func TestLeakedDirectoryIsRevoked(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("redis-cli"); err != nil {
+		t.Skip("NOT TESTED:", err)
+	}
+	n := startSetupNode(t, "--client-cert-or-secret")
+	const asBilling = `. prod/clients/billing/holdfast.env; exec "$BINARY" `
+	n.start(asBilling + "redis-gateway --listen $GATEWAY")
+	n.start(asBilling + `redis-gateway --listen $SIDECAR --share-identity --listen-tls-revoked etc/access.yaml \
+		--listen-tls-cert etc/cert.pem --listen-tls-key etc/key.pem --listen-tls-ca etc/ca.pem`)
+	job := n.start(asBilling + `lock billing/job -- sh -c 'until [ -e finish ]; do sleep 0.1; done'`)
+	Eventually(t, func() error { return n.try(0, "billing/job", asBilling+"locks") })
+
+	keepCopy := func(dir string) {
+		n.expect(0, "status 303", "cp -r prod/clients/ops "+dir+"; d="+dir+
+			"; https -c $d/cookies --data-urlencode secret@$d/secret https://$ADMIN/session")
+	}
+	const (
+		certFlags, secretFlag = " --tls-cert $d/cert.pem --tls-key $d/key.pem", " --secret-file $d/secret"
+		query, backup         = "holdfast query billing/job --connect-timeout 2s", "https -fo /dev/null https://$ADMIN/v1/snapshot"
+		holders, set          = "https -f https://$HTTP/v1/holders?key=k", " SET billing/$$ v NX PX 1000 | grep OK"
+		cert, bearer          = " --cert $d/cert.pem --key $d/key.pem", " --oauth2-bearer $(cat $d/secret)"
+	)
+	uses := []string{
+		query + certFlags, query + secretFlag, holders + cert, holders + bearer, backup + cert, backup + bearer,
+		"https -f -b $d/cookies https://$ADMIN/locks",
+		"redis-cli -u redis://$GATEWAY -a $(cat $d/secret)" + set,
+		"redis-cli -u rediss://$SIDECAR --cacert $d/ca.pem" + cert + set,
+	}
+	allUses := func(dir, want string) {
+		t.Helper()
+		for _, use := range uses {
+			Eventually(t, func() error { return n.try(0, want, "d="+dir+"; "+use+" && echo WORKS || echo FAILS") })
+		}
+	}
+	keepCopy("leaked")
+	n.expect(0, "secrets of ops stay valid", "holdfast setup prod --reissue ops; install_node")
+	allUses("leaked", "WORKS")
+
+	n.expect(0, "revoked every earlier", "holdfast setup prod --revoke ops; install_node")
+	allUses("leaked", "FAILS")
+	keepCopy("new")
+	allUses("new", "WORKS")
+
+	n.expect(0, "", "touch finish")
+	if code := job.Wait(Patience); code != 0 {
+		t.Errorf("another client's job ended with code %d: %s", code, job.Err)
+	}
 }

@@ -4,8 +4,11 @@ package clustertest
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,16 +35,23 @@ func followSetupPage(t *testing.T, h *hosts) {
 	// What happens after each example.
 	events := []struct{ example, then string }{
 		{"--cluster-name", "cp -r prod/clients/ops outdated"},
-		{"--expect-voters", ""},
+		{"--expect-voters", `ssh 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
+	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},
 		{"echo locked", `ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
 		{"push_all()", ""},
-		{"--clients reports", `holdfast leader transfer n3
+		{"--clients reports", "cp -r prod/clients/reports leaked"},
+		{"--revoke", `for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
+	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
+done`},
+		{"node-settings", ""},
+		{"--reissue all", `holdfast leader transfer n3
 ssh 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
-		{"systemctl restart", `holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
+		{"restart $n3", `holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
 ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
-		{"member replace", ". prod/clients/ops/holdfast.env"},
+		{"member replace", `. prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
+grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
 		{"--reissue ca", `until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
 		{"member add", "touch 10.0.0.9/home/finish; wait $job; holdfast history billing/job"},
@@ -50,7 +60,7 @@ holdfast status --wait 1m --expect-voters 3`},
 done
 . prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3`},
 	}
-	blocks, script := shellBlocks(t, "setup.md", "Set up a secured cluster"), ""
+	blocks := shellBlocks(t, "setup.md", "Set up a secured cluster")
 	if len(blocks) != len(events) {
 		t.Fatalf("the page has %d examples, want %d", len(blocks), len(events))
 	}
@@ -58,9 +68,44 @@ done
 		if !strings.Contains(blocks[i], e.example) {
 			t.Fatalf("example %d lacks %q:\n%s", i+1, e.example, blocks[i])
 		}
-		script += blocks[i] + "[ $? = 0 ]\n" + e.then + "\n" // sh -e ignores a failure before &&
+		blocks[i] += "[ $? = 0 ]\n" + e.then + "\n" // sh -e ignores a failure before &&
 	}
-	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, script)
+	shard := len(blocks) - 1 // it needs none of the shell's definitions
+	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, strings.Join(blocks[:shard], ""))
+	h.expect(0, "", blocks[shard])
+}
+
+// TestSetupPageStopsAtAFailure lets each step of each example fail for good, in a shell without -e like the reader's.
+func TestSetupPageStopsAtAFailure(t *testing.T) {
+	t.Parallel()
+	const tools = `count=0 failing=0
+step() { count=$((count + 1)); echo "$*"; [ $failing = 0 ] || [ $count -lt $failing ]; }
+for tool in holdfast ssh scp rm cp mkdir; do eval "$tool() { step $tool \"\$@\"; }"; done
+sleep() { [ $count -lt 1000 ] || exit 0; }
+`
+	dir, definitions := t.TempDir(), ":\n"
+	runTool(t, "install", "-D", "/dev/null", dir+"/prod/clients/ops/holdfast.env")
+	for _, block := range shellBlocks(t, "setup.md", "Set up a secured cluster") {
+		run := func(failing int) (steps []string, err error) {
+			shell := exec.Command("/bin/sh", "-c", fmt.Sprintf("%s{\n%s} >/dev/null\ncount=0 failing=%d\n%s", tools, definitions, failing, block))
+			shell.Dir = dir
+			out, err := shell.Output()
+			return slices.Collect(strings.Lines(string(out))), err
+		}
+		all, err := run(0)
+		if err != nil {
+			t.Fatalf("%v:\n%s", err, block)
+		}
+		for i, step := range all {
+			steps, err := run(i + 1)
+			if rest := slices.Compact(steps[i:]); err == nil || len(rest) > 1 {
+				t.Errorf("after %q fails, the example runs %q and ends with error %v", step, rest[1:], err)
+			}
+		}
+		if strings.Contains(block, "() {") {
+			definitions += block
+		}
+	}
 }
 
 // addSecuredShard moves a key to prod2 in the manual's three steps, with the certificate that billing has for prod.
@@ -132,6 +177,9 @@ func TestSecuredSetup(t *testing.T) {
 	h.expect(0, `identity "billing"`, as("billing", "top"))
 	h.expect(0, `^KEY.*\nreports/1 .*\n$`, as("ops", "locks"))
 	h.expect(0, `reports/1`, "holdfast locks --admin-endpoints 10.0.0.1 --tls-ca prod/certs/ca.pem --secret-file prod/clients/ops/secret")
+
+	h.on(n1, 0, `^(640 root holdfast\n){2}$`, "cd /etc/holdfast; stat -c '%a %U %G' key.pem access.yaml")
+	h.on("10.0.0.9", 0, `^(600 app\n){4}$`, "cd /etc/holdfast/clients; stat -c '%a %U' */key.pem */secret")
 
 	// Bare commands on a node.
 	h.on(n1, 0, `^ADMIN.*\n(.* n\d +(leader|follower) .*\n){4}$`, "holdfast status")

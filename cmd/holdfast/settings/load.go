@@ -73,12 +73,23 @@ func (t *Table) loadFile(path string) error {
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return bad("contains more than one YAML document", "keep one")
 	}
-	root := doc.Content[0]
-	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" {
+	if root := doc.Content[0]; root.Kind != yaml.MappingNode && root.Tag != "!!null" {
+		return bad("expected \"name: value\" lines", "for example \"node-id: n1\"")
+	}
+	return t.LoadMapping(path, &doc)
+}
+
+// LoadMapping stores the values of a YAML document, or of a mapping in one. path names the file in errors.
+func (t *Table) LoadMapping(path string, root *yaml.Node) error {
+	if root.Kind == yaml.DocumentNode {
+		root = root.Content[0]
+	}
+	root = resolve(root)
+	if root.IsZero() || root.Tag == "!!null" {
 		return nil
 	}
 	if root.Kind != yaml.MappingNode {
-		return bad("expected \"name: value\" lines", "for example \"node-id: n1\"")
+		return &Error{Source: fmt.Sprintf("%s, line %d", path, root.Line), Reason: "expected \"name: value\" lines"}
 	}
 	seen := make(map[string]bool)
 	for i := 0; i+1 < len(root.Content); i += 2 {
@@ -114,6 +125,10 @@ func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool
 		return bad("duplicate key", "set "+s.Name+" once")
 	}
 	seen[s.Name] = true
+	if s.section != nil {
+		*s.section, s.given = *value, true
+		return nil
+	}
 	text, ok := scalar(value)
 	if !ok && !s.many {
 		return bad("expected a single value", "quote a value that begins with [ or {")

@@ -13,6 +13,9 @@ func words(name string) []string {
 // fold removes case and separators, so that node-id, node_id and nodeId are equal.
 func fold(name string) string { return strings.Join(words(name), "") }
 
+// SameName reports whether two keys are spellings of the same setting.
+func SameName(a, b string) bool { return fold(a) == fold(b) }
+
 // equivalentWords maps words to those that settings use in their place.
 var equivalentWords = map[string]string{
 	"address": "addr", "advertised": "advertise", "certificate": "cert", "directory": "dir", "file": "", "path": "",

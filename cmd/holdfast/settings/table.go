@@ -15,11 +15,13 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-lock/holdfast/internal/bytesize"
 	"github.com/holdfast-lock/holdfast/internal/clientconf"
@@ -44,6 +46,7 @@ type Setting struct {
 	hint     string             // describes a valid value, for error messages
 	many     bool               // a list: the file may give a sequence or a mapping
 	parse    func(string) error // validates the text and stores the value
+	section  *yaml.Node         // receives the value of a Section, unparsed
 	flagText *string            // value from the command line, if any
 	given    bool               // set explicitly by any source
 	tilde    bool               // the file has an unquoted ~, which is YAML's null
@@ -187,6 +190,12 @@ func (t *Table) Endpoints(p *[]string, name, usage string) {
 func (t *Table) list(p *[]string, name, kind, usage string, split func(string) []string) {
 	parse := func(text string) error { *p = split(text); return nil }
 	t.add(&Setting{Name: name, Kind: kind, Usage: usage, Default: strings.Join(*p, ","), many: true, parse: parse})
+}
+
+// Section declares a key whose value is nested YAML, such as the input of another table's LoadMapping. Only the
+// file can set it.
+func (t *Table) Section(p *yaml.Node, name string) {
+	t.add(&Setting{Name: name, section: p, parse: func(string) error { return errors.New("only a file can set it") }})
 }
 
 func (t *Table) add(s *Setting) *Setting {

@@ -35,6 +35,7 @@ func Commands(env *cli.Env) []*cobra.Command {
 type Request struct {
 	Peers, Hosts, Clients []string
 	Life                  time.Duration
+	NotBefore             time.Time // limits the backdating of the certificates
 	Warnings              io.Writer // receives warnings; may be nil
 }
 
@@ -61,7 +62,9 @@ development and small private networks; do not copy it to the nodes.`,
 	t.Duration(&cfg.Life, "life", "Validity period of the certificates; a new CA is valid ten times as long")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg.Warnings = env.Err
+		before, _ := os.ReadDir(args[0]) // it may not exist yet
 		made, err := Issue(args[0], cfg)
+		noteReplaced(env, before, made)
 		life := cmd.Flag("life").Value.String()
 		if _, notBare := strconv.Atoi(life); err == nil && notBare == nil && cfg.Life < 24*time.Hour { // openssl counts in days
 			env.Warnf("warning: --life %s means seconds, so the certificates expire in %s; for days, use --life %[1]sd and a new directory", life, settings.FormatDuration(cfg.Life))
@@ -74,10 +77,24 @@ development and small private networks; do not copy it to the nodes.`,
 	return cmd
 }
 
+// noteReplaced says that the certificates that were overwritten still work.
+func noteReplaced(env *cli.Env, before []fs.DirEntry, made []string) {
+	var replaced []string
+	for _, name := range made {
+		if slices.ContainsFunc(before, func(file fs.DirEntry) bool { return file.Name() == name+".pem" }) {
+			replaced = append(replaced, name)
+		}
+	}
+	if len(replaced) > 0 {
+		env.Warnf("the old certificates of %s stay valid until they expire; after a leak, replace the CA, "+
+			"or list a client under revoked-certificates in the access file", strings.Join(replaced, ", "))
+	}
+}
+
 // Issue issues the certificates and returns the names of those it wrote.
 func Issue(dir string, cfg Request) (made []string, err error) {
-	if cfg.Life < time.Minute || cfg.Life > maxCertLife {
-		return nil, exit.Usagef("--life %s: use 1m to %s, such as 90d", cfg.Life, settings.FormatDuration(maxCertLife))
+	if cfg.Life < time.Minute || cfg.Life > MaxLife {
+		return nil, exit.Usagef("--life %s: use 1m to %s, such as 90d", cfg.Life, settings.FormatDuration(MaxLife))
 	}
 	if len(cfg.Peers)+len(cfg.Clients) == 0 {
 		return nil, exit.Usagef("no certificates requested: set --peers or --clients")
@@ -89,6 +106,7 @@ func Issue(dir string, cfg Request) (made []string, err error) {
 	if err != nil {
 		return nil, exit.Errorf(exit.Failed, "open the CA in %s: %v", dir, err)
 	}
+	ca = ca.WithNotBefore(cfg.NotBefore)
 	if isNew {
 		made = append(made, caName)
 	}
@@ -167,8 +185,8 @@ func certPeer(item string) (id, host string, err error) {
 	return peer.ID, host, nil
 }
 
-// maxCertLife is 25 years, so that the CA's tenfold validity still fits in a time.Duration.
-const maxCertLife = 25 * 365 * 24 * time.Hour
+// MaxLife is 25 years, so that the CA's tenfold validity still fits in a time.Duration.
+const MaxLife = 25 * 365 * 24 * time.Hour
 
 const (
 	caName    = "ca"
@@ -177,7 +195,7 @@ const (
 
 // CreateCA writes a new CA to dir, over any that is there. It lasts ten times the life of its certificates.
 func CreateCA(dir string, life time.Duration) (*secure.CA, error) {
-	ca, err := secure.NewCA("holdfast "+filepath.Base(dir), 10*min(life, maxCertLife))
+	ca, err := secure.NewCA("holdfast "+filepath.Base(dir), 10*min(life, MaxLife))
 	if err != nil {
 		return nil, err
 	}

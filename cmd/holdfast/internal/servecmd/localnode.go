@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
@@ -41,6 +43,22 @@ func (c *serveConfig) loadFile(file string) error {
 
 // CheckSettings validates a node's configuration file, but not the files that it names.
 func CheckSettings(file string) error { return new(serveConfig).loadFile(file) }
+
+// CheckText is CheckSettings for a configuration that is derived from the named file.
+func CheckText(file, text string) error {
+	var doc yaml.Node
+	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
+		return err
+	}
+	var c serveConfig
+	if err := serveSettings(&c).LoadMapping(file, &doc); err != nil {
+		return err
+	}
+	return c.finish()
+}
+
+// NewSettings returns a table of the settings of "holdfast serve", for checking names and values.
+func NewSettings() *settings.Table { return serveSettings(new(serveConfig)) }
 
 // CheckFile validates a node's configuration file and the files that it names, which user must be able to read.
 func CheckFile(file, user string) error {

@@ -1,9 +1,9 @@
 package setupcmd
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,20 +13,23 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
-const (
-	sumsFile      = ".checksums" // of the version of each file that was last offered
-	pendingSuffix = ".setup-new"
-)
+const pendingSuffix = ".setup-new"
 
-// bundle is the directory of one node or client. As dpkg does with configuration files, it replaces a file only if
-// that is still the version last offered. Beside any other, a new version waits for the operator to merge it.
+// mergeable are the files that consist of independent settings.
+var mergeable = []string{configFile, envFile}
+
+// bundle is the directory of one node or client. It replaces a file only if that is still the version last offered.
+// Into an edited file it merges the changed settings. If it cannot, the new version waits beside it for the operator.
 type bundle struct {
 	dir                  string
-	uid, gid             int // -1 = the process's
+	installedIn          string // dir on a host; empty in the directory of setup
+	uid, gid             int    // -1 = the process's
 	dirMode, privateMode fs.FileMode
 	example              []byte // content that is no edit either
 }
@@ -39,36 +42,99 @@ func (b bundle) update(env *cli.Env, files map[string][]byte) (changed []string,
 	if err := makeDir(b.dir, b.dirMode); err != nil {
 		return nil, false, err
 	}
-	offered := map[string]string{}
-	text, _ := textfile.Read(filepath.Join(b.dir, sumsFile))
-	_ = json.Unmarshal(text, &offered) // without checksums, every file counts as edited
+	record := b.loadOffers(files)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		path, want := filepath.Join(b.dir, name), checksum(files[name])
-		current, err := textfile.Read(path)
-		switch have := checksum(current); {
-		case err != nil && !errors.Is(err, fs.ErrNotExist):
-		case err != nil, have == want, have == offered[name], b.example != nil && have == checksum(b.example):
-			same := err == nil && have == want
-			if !same {
-				changed = append(changed, name)
-			}
-			err = cmp.Or(b.write(name, "", files[name], same), os.RemoveAll(path+pendingSuffix))
-		case want != offered[name] || !missing(path+pendingSuffix):
-			pending, err = true, b.write(name, pendingSuffix, files[name], false)
-			env.Warnf("warning: kept your %s; merge %[1]s%s into it and delete that, or move it over yours", path, pendingSuffix)
-		default:
-			env.Warnf("kept your edits of %s", path)
-		}
+		wrote, err := b.offer(env, record, name, files[name])
 		if err != nil {
 			return nil, false, err
 		}
-		offered[name] = want
+		if wrote {
+			changed = append(changed, name)
+		}
+		record.sums[name] = checksum(files[name])
+		if b.isPending(name) {
+			pending = true
+		} else if slices.Contains(mergeable, name) {
+			record.bases[name] = string(files[name])
+		}
 	}
-	text, _ = json.Marshal(offered) // it has only strings
-	if err = b.write(sumsFile, "", text, false); err == nil && len(changed) > 0 {
+	err = b.saveOffers(record)
+	if err == nil && len(changed) > 0 {
 		err = cli.WriteLines(env.Out, []string{fmt.Sprintf("wrote %s: %s", b.dir, strings.Join(changed, ", "))})
 	}
 	return changed, pending, err
+}
+
+func (b bundle) isPending(name string) bool {
+	return !missing(filepath.Join(b.dir, name+pendingSuffix))
+}
+
+// offer updates one file or leaves the new version beside it, and reports whether the file has changed.
+func (b bundle) offer(env *cli.Env, record offers, name string, next []byte) (wrote bool, err error) {
+	path := filepath.Join(b.dir, name)
+	current, err := textfile.Read(path)
+	exists := !errors.Is(err, fs.ErrNotExist)
+	if exists && err != nil {
+		return false, err
+	}
+	isExample := b.example != nil && bytes.Equal(current, b.example)
+	isEdited := exists && !isExample && !bytes.Equal(current, next) && checksum(current) != record.sums[name]
+	if isEdited {
+		if checksum(next) == record.sums[name] && !b.isPending(name) {
+			noteEdits(env, path, current, next)
+			return false, nil
+		}
+		merged, err := mergeFile(name, record.bases[name], current, next)
+		if err != nil {
+			env.Warnf("warning: kept your %s, and saved the new version as %s: %v", path, name+pendingSuffix, err)
+			return false, b.write(name, pendingSuffix, next, false)
+		}
+		noteEdits(env, path, merged, next)
+		next = merged
+	}
+	same := exists && bytes.Equal(current, next)
+	if err := b.write(name, "", next, same); err != nil {
+		return false, err
+	}
+	return !same, os.RemoveAll(path + pendingSuffix)
+}
+
+var errManualMerge = errors.New("they cannot be merged automatically; move it over yours, or merge and delete it")
+
+func mergeFile(name, base string, edited, next []byte) ([]byte, error) {
+	if base == "" {
+		return nil, errManualMerge
+	}
+	merged, err := merge(base, string(edited), string(next))
+	if err != nil {
+		return nil, err
+	}
+	if name == configFile {
+		// merge understands only one setting per unindented line.
+		var parsed map[string]any
+		if yaml.Unmarshal([]byte(merged), &parsed) != nil {
+			return nil, errManualMerge
+		}
+		own := parseAssignments(merged)
+		for key := range parsed {
+			if own.index(key) < 0 {
+				return nil, errManualMerge
+			}
+		}
+	}
+	return []byte(merged), nil
+}
+
+// noteEdits tells the operator that a file differs from the offered version.
+func noteEdits(env *cli.Env, path string, edited, offered []byte) {
+	if filepath.Base(path) != configFile {
+		env.Warnf("kept your edits of %s", path)
+		return
+	}
+	names := differences(parseAssignments(string(edited)), parseAssignments(string(offered)))
+	if len(names) > 0 {
+		env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, strings.Join(names, ", "), planFile)
+	}
 }
 
 // write sets a file's owner and mode, and its content unless that is current.

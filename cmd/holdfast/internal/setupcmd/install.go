@@ -34,9 +34,9 @@ func newInstall(env *cli.Env) *cobra.Command {
 		Long: `Copy a directory that "holdfast setup" has written to its place on this host, so
 that only its user can read the key, and check a node's configuration.
 
-A file that was edited on this host is kept. If there is a new version too, it is
-saved as FILE.setup-new, and the exit code is 78 until you have merged and
-deleted that.`,
+Edits that were made on this host are kept, and merged with the new settings. If
+that is not possible, the new version is saved as FILE.setup-new, and the exit
+code is 78 until you have resolved the conflict.`,
 		Example: `  holdfast install n1
   holdfast install billing --user app`,
 		Args: cli.PathArgs("DIR"),
@@ -146,16 +146,14 @@ func install(env *cli.Env, from, to, owner string) error {
 		return err
 	}
 	if s.isNode {
-		for name := range s.files {
-			s.files[configFile] = bytes.ReplaceAll(s.files[configFile], []byte(" "+filepath.Join(configDir, name)), []byte(" "+filepath.Join(to, name)))
-		}
+		s.files[configFile] = []byte(relocateConfig(string(s.files[configFile]), to))
 	}
 	changed, pending, err := b.update(env, s.files)
 	if err != nil {
 		return err
 	}
 	if pending {
-		return exit.Configf("%s is only partly installed: merge the files above, and run the command again", s.identity)
+		return exit.Configf("%s is only partly installed: resolve the warnings above, and run the command again", s.identity)
 	}
 	next := "load its environment with: . " + quote(filepath.Join(to, envFile))
 	if s.isNode {
@@ -181,7 +179,7 @@ func nextStep(dir string, isUpdate, newConfig bool) string {
 
 // destination returns a bundle whose private files belong to the user.
 func destination(env *cli.Env, dir, name string, isNode bool) (bundle, error) {
-	b := bundle{dir: dir, uid: -1, gid: -1, dirMode: 0o755, privateMode: 0o600}
+	b := bundle{dir: dir, installedIn: dir, uid: -1, gid: -1, dirMode: 0o755, privateMode: 0o600}
 	b.example, _ = textfile.Read(packagedExample) // nil without the package
 	if info, err := os.Stat(filepath.Join(dir, keyFile)); err == nil && name == "" {
 		stat := info.Sys().(*syscall.Stat_t)

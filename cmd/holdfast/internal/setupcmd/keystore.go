@@ -5,19 +5,19 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/certcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
-	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -29,41 +29,76 @@ func missing(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// issue issues the certificates of new identities and those in --reissue, after checking all others.
-func (s keyStore) issue(env *cli.Env, old, p plan, r request) error {
+// issuance is what a run adds to the store.
+type issuance struct {
+	newCA    bool
+	requests []certcmd.Request
+	// The nodes and clients whose previous certificates stay valid.
+	renewedNodes, renewedClients []string
+}
+
+// prepare lists the certificates of new and revoked identities and of those in --reissue, after checking all others.
+func (s keyStore) prepare(env *cli.Env, old, p plan, r request, c *credentials) (todo issuance, err error) {
 	for _, name := range r.reissue {
 		if name != "all" && name != "ca" && !slices.Contains(p.names(), name) {
-			return exit.Usagef("--reissue: unknown name %q; use all, ca, or any of %v", name, p.names())
+			return todo, exit.Usagef("--reissue: unknown name %q; use all, ca, or any of %v", name, p.names())
 		}
 	}
 	if ca := s.path(caFile); old.name != "" && missing(ca) {
-		return exit.Configf("%s is missing: restore it, because the cluster would not trust a new CA", ca)
+		return todo, exit.Configf("%s is missing: restore it, because the cluster would not trust a new CA", ca)
 	}
-	var wanted []certcmd.Request
 	for i, name := range p.names() {
-		req := certcmd.Request{Clients: []string{name}, Life: r.life, Warnings: env.Err}
+		req := certcmd.Request{Clients: []string{name}, Life: r.life, NotBefore: c.rules.RevokedBefore(name), Warnings: env.Err}
+		if req.NotBefore.After(time.Now()) {
+			return todo, exit.Configf("the certificates of %s would be refused until %s: check this machine's clock, and %s in %s",
+				name, req.NotBefore.Format(time.RFC3339), revokedSection, c.rules.path)
+		}
+		renewed := &todo.renewedClients
 		if i < len(p.nodes) {
 			req.Clients, req.Peers, req.Hosts = nil, p.peers[i:i+1], union(p.hosts, []string{p.nodes[i].host})
+			renewed = &todo.renewedNodes
 		}
-		if !s.hasIssued(name) || slices.Contains(r.reissue, name) || slices.Contains(r.reissue, "all") {
-			if i < len(old.nodes) { // peers dial a moved node's old host until they restart
-				req.Hosts = append(req.Hosts, old.nodes[i].host)
+		switch {
+		case slices.Contains(c.revoked, name):
+		case !s.hasIssued(name):
+			if slices.Contains(c.earlierNames(), name) { // its files were deleted
+				*renewed = append(*renewed, name)
 			}
-			wanted = append(wanted, req)
-		} else if err := s.check(env, name, req.Hosts); err != nil {
-			return exit.Configf("the certificate of %s: %v; to replace it and its key, add --reissue %[1]s", name, err)
+		case selects(r.reissue, name):
+			*renewed = append(*renewed, name)
+		default:
+			if err := s.check(env, name, req.Hosts); err != nil {
+				return todo, exit.Configf("the certificate of %s: %v; to replace it and its key, add --reissue %[1]s", name, err)
+			}
+			continue
 		}
-	}
-	if slices.Contains(r.reissue, "ca") {
-		if len(wanted) > 0 {
-			return exit.Usagef("--reissue ca needs a run of its own: every host must trust the new CA before it issues a certificate")
+		if i < len(old.nodes) { // peers dial a moved node's old host until they restart
+			req.Hosts = append(req.Hosts, old.nodes[i].host)
 		}
-		return s.replaceCA(env, r.life)
+		todo.requests = append(todo.requests, req)
 	}
-	for _, req := range wanted {
+	todo.newCA = slices.Contains(r.reissue, "ca")
+	if todo.newCA && len(todo.requests) > 0 {
+		return todo, exit.Usagef("--reissue ca needs a run of its own: every host must trust the new CA before it issues a certificate")
+	}
+	return todo, nil
+}
+
+// issue writes the new CA or certificates, and says which credentials stay valid.
+func (s keyStore) issue(env *cli.Env, todo issuance, life time.Duration) error {
+	if todo.newCA {
+		return s.replaceCA(env, life)
+	}
+	for _, req := range todo.requests {
 		if _, err := certcmd.Issue(string(s), req); err != nil {
 			return err
 		}
+	}
+	if names := strings.Join(todo.renewedNodes, ", "); names != "" {
+		env.Warnf("the old certificates of %s stay valid until they expire or the CA is replaced", names)
+	}
+	if names := strings.Join(todo.renewedClients, ", "); names != "" {
+		env.Warnf("the old certificates and the secrets of %s stay valid; after a leak, use --revoke NAME", names)
 	}
 	return nil
 }
@@ -82,6 +117,7 @@ func (s keyStore) replaceCA(env *cli.Env, life time.Duration) error {
 		return err
 	}
 	env.Warnf("created a new CA; once every node and client has it, use --reissue all, and once they have those files, delete %s", s.path(oldCAFile))
+	env.Warnf("the clients' secrets stay valid under the new CA; after a leak, add --revoke all to --reissue all")
 	return nil
 }
 
@@ -105,8 +141,13 @@ func unknownIssuer(cert *x509.Certificate, cas []byte) bool {
 
 // hasIssued reports whether an identity has a key, even if only the copy in its own directory is left.
 func (s keyStore) hasIssued(name string) bool {
+	return !missing(certcmd.Files(string(s), name).Key) || s.hasCopy(name)
+}
+
+// hasCopy reports whether an identity has a directory of its own with a key.
+func (s keyStore) hasCopy(name string) bool {
 	copyIn := func(kind string) string { return filepath.Join(string(s), "..", kind, name, keyFile) }
-	return !missing(certcmd.Files(string(s), name).Key) || !missing(copyIn("nodes")) || !missing(copyIn("clients"))
+	return !missing(copyIn("nodes")) || !missing(copyIn("clients"))
 }
 
 // check verifies that a certificate matches its key and a trusted CA, and is valid for the hosts.
@@ -134,15 +175,18 @@ func (s keyStore) check(env *cli.Env, name string, hosts []string) error {
 func (s keyStore) path(file string) string       { return filepath.Join(string(s), file) }
 func (s keyStore) secretPath(name string) string { return s.path(name + ".secret") }
 
-// secretProof returns the hash of a client's secret, which it creates if there is none.
-func (s keyStore) secretProof(name string) (string, error) {
-	if missing(s.secretPath(name)) {
-		if err := writeFile(s.secretPath(name), []byte(secure.NewSecret()+"\n"), 0o600, -1, -1); err != nil {
-			return "", err
-		}
+// notBefore returns the start of an identity's stored certificate, or the zero time if there is no valid one.
+func (s keyStore) notBefore(name string) time.Time {
+	text, _ := textfile.Read(certcmd.Files(string(s), name).Cert)
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return time.Time{}
 	}
-	secret, err := clientconf.Secret(s.secretPath(name))
-	return secure.ProofOf([]byte(secret)).String(), err
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return time.Time{}
+	}
+	return cert.NotBefore
 }
 
 // read returns an identity's files by their names in its directory.

@@ -21,11 +21,23 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
+const planHeader = `# The input of "holdfast setup". Run it again after an edit.
+# It may have settings of "holdfast serve", for all nodes and for single ones:
+#
+# settings:
+#   http-addr: 0.0.0.0
+# node-settings:
+#   n1:
+#     log-level: debug
+
+`
+
 // plan is the content of cluster.yaml, or what the flags add to it.
 type plan struct {
 	name                  string
 	peers, hosts, clients []string
 	nodes                 []node // peers, parsed
+	settings              nodeSettings
 }
 
 type node struct {
@@ -52,6 +64,14 @@ func (p *plan) names() (names []string) {
 	return append(names, p.clients...)
 }
 
+func (p *plan) node(id string) (n node, found bool) {
+	i := slices.IndexFunc(p.nodes, func(n node) bool { return n.id == id })
+	if i < 0 {
+		return n, false
+	}
+	return p.nodes[i], true
+}
+
 // loadPlan returns an empty plan if the file does not exist.
 func loadPlan(path string) (p plan, err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
@@ -59,10 +79,15 @@ func loadPlan(path string) (p plan, err error) {
 	}
 	t := settings.NewLocal()
 	p.declare(t)
+	t.Section(&p.settings.shared, "settings")
+	t.Section(&p.settings.perNode, "node-settings")
 	if err := t.Load(settings.Sources{File: path}); err != nil {
+		if bad, ok := errors.AsType[*settings.Error](err); ok && !t.Has(bad.Setting) && isNodeSetting(bad.Setting) {
+			bad.Fix = `indent it under "settings:"`
+		}
 		return p, exit.Configf("%s", strings.Replace(err.Error(), "--config ", "", 1))
 	}
-	if p, err = new(plan).with(p); err != nil {
+	if p, err = (&plan{settings: p.settings}).with(p); err != nil {
 		return p, exit.Configf("%s: %v", path, err)
 	}
 	return p, nil
@@ -71,6 +96,7 @@ func loadPlan(path string) (p plan, err error) {
 // with returns a valid plan that has the nodes, hosts and clients of both.
 func (p *plan) with(more plan) (plan, error) {
 	sum := plan{name: cmp.Or(p.name, more.name), nodes: slices.Clone(p.nodes), hosts: union(p.hosts, more.hosts), clients: union(p.clients, more.clients)}
+	sum.settings = p.settings
 	if more.name != "" && more.name != sum.name {
 		return sum, exit.Usagef("the directory belongs to cluster %q: use another one for %q", p.name, more.name)
 	}
@@ -157,7 +183,7 @@ func (p *plan) check() error {
 func (p *plan) save(path string, old plan) error {
 	text, err := textfile.Read(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		text, err = []byte("# The input of \"holdfast setup\". Run it again after an edit.\ncluster-name: "+strconv.Quote(p.name)), nil
+		text, err = []byte(planHeader+"cluster-name: "+strconv.Quote(p.name)), nil
 	}
 	var doc yaml.Node
 	if err := cmp.Or(err, yaml.Unmarshal(text, &doc)); err != nil {

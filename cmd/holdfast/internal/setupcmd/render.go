@@ -16,16 +16,21 @@ const (
 	dataDir   = "/var/lib/holdfast"
 )
 
-// nodeConfig returns a node's holdfast.yaml. It listens on all interfaces, because its host may be the address of a
-// NAT, or a name that resolves to loopback on the machine itself.
-func nodeConfig(p plan, n node) []byte {
+const (
+	configHeader = "# Written by \"holdfast setup\". Change settings in its cluster.yaml, so that a new host gets them too.\n"
+	httpHint     = "# To serve locks over HTTPS too, set http-addr under \"settings:\" in cluster.yaml.\n"
+)
+
+// defaultConfig returns a node's holdfast.yaml without the settings of cluster.yaml. It listens on all interfaces,
+// because its host may be the address of a NAT, or a name that resolves to loopback on the machine itself.
+func defaultConfig(p plan, n node) string {
 	listener := node{host: "0.0.0.0", peerPort: n.peerPort}
 	if net.ParseIP(n.host).IsLoopback() || n.host == "localhost" {
 		listener = n
 	}
-	text := fmt.Appendf(nil, "# Written by \"holdfast setup\", which keeps your edits.\ncluster-name: %q\nnode-id: %q\ndata-dir: %s\npeers: %s\naccess-file: %s\n",
+	text := fmt.Appendf([]byte(configHeader), "cluster-name: %q\nnode-id: %q\ndata-dir: %s\npeers: %s\naccess-file: %s\n",
 		p.name, n.id, dataDir, strings.Join(p.peers, ","), filepath.Join(configDir, accessFile))
-	for offset, port := range []string{connect.ClientPort: "client", connect.PeerPort: "peer", connect.AdminPort: "admin"} {
+	for offset, port := range portNames[:connect.HTTPPort] {
 		text = fmt.Appendf(text, "\n%s-addr: %q\n", port, listener.addr(offset))
 		if offset != connect.PeerPort {
 			text = fmt.Appendf(text, "advertise-%s-addr: %q\n", port, n.addr(offset))
@@ -34,9 +39,20 @@ func nodeConfig(p plan, n node) []byte {
 			text = fmt.Appendf(text, "%s-tls-%s: %s/%[2]s.pem\n", port, part, configDir)
 		}
 	}
-	return fmt.Appendf(text, "\n# Uncomment on every node to serve locks over HTTPS too.\n# http-addr: %q\nadvertise-http-addr: %q\n",
-		listener.addr(connect.HTTPPort), n.addr(connect.HTTPPort))
+	return fmt.Sprintf("%s\n%s# http-addr: %q\nadvertise-http-addr: %q\n",
+		text, httpHint, listener.addr(connect.HTTPPort), n.addr(connect.HTTPPort))
 }
+
+// relocateConfig points the paths of a node's own files in its holdfast.yaml at dir.
+func relocateConfig(text, dir string) string {
+	for _, name := range []string{accessFile, caFile, certFile, keyFile} {
+		text = strings.ReplaceAll(text, " "+filepath.Join(configDir, name), " "+filepath.Join(dir, name))
+	}
+	return text
+}
+
+// endOfExports keeps the carriage return out of the last name, if an editor saves holdfast.env with CRLF.
+const endOfExports = " # end of list"
 
 // environment returns holdfast.env, with paths for relocate to complete.
 func environment(p plan) []byte {
@@ -56,7 +72,7 @@ func environment(p plan) []byte {
 		text += "HOLDFAST_" + v[0] + "=" + quote(v[1]) + "\n"
 		export += " HOLDFAST_" + v[0]
 	}
-	return []byte(text + export + "\n")
+	return []byte(text + export + endOfExports + "\n")
 }
 
 var (

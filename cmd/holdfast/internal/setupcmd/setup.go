@@ -10,11 +10,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/certcmd"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 )
@@ -36,8 +37,8 @@ func Commands(env *cli.Env) []*cobra.Command { return []*cobra.Command{newSetup(
 
 type request struct {
 	plan
-	admins, reissue []string
-	life            time.Duration
+	admins, reissue, revoke []string
+	life                    time.Duration
 }
 
 func newSetup(env *cli.Env) *cobra.Command {
@@ -49,11 +50,15 @@ DIR/nodes/ID and DIR/clients/NAME. Copy each to its host, and run "holdfast
 install" on it there. Keep DIR itself off the nodes: it has every private key.
 
 Run the command again to add nodes or clients, or after editing DIR/access.yaml
-or DIR/cluster.yaml. It never overwrites a file that you have edited, and
-replaces a key only with --reissue.`,
+or DIR/cluster.yaml, which also holds the nodes' settings. Edits of the other
+files are kept; if one conflicts with a change, the exit code is 78.
+
+--reissue renews certificates, and leaves the old ones and all secrets valid. If
+a client's directory has leaked, use --revoke.`,
 		Example: `  holdfast setup prod --cluster-name prod --clients billing --admins ops \
     --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3
-  holdfast setup prod --clients reports`,
+  holdfast setup prod --clients reports
+  holdfast setup prod --revoke billing`,
 		Args: cli.PathArgs("DIR"),
 	}
 	r := request{life: 365 * 24 * time.Hour}
@@ -61,6 +66,7 @@ replaces a key only with --reissue.`,
 	r.declare(t)
 	t.List(&r.admins, "admins", "name,...", "Clients to add that may use every key and administer the cluster")
 	t.List(&r.reissue, "reissue", "name,...", "Nodes and clients that get a new key and certificate, or \"all\"; \"ca\" creates a new CA")
+	t.List(&r.revoke, "revoke", "name,...", "Clients that get a new key, certificate and secret, and whose earlier ones stop working; or \"all\"")
 	t.Duration(&r.life, "life", "Validity period of new certificates, at least 1d; a new CA is valid ten times as long")
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return failed(setUp(env, args[0], r)) }
 	return cmd
@@ -76,8 +82,8 @@ func failed(err error) error {
 
 // setUp checks all input before it writes anything.
 func setUp(env *cli.Env, dir string, r request) error {
-	if r.life < 24*time.Hour {
-		return exit.Usagef("--life is %v: use 1d or more, with a unit, such as 90d", r.life)
+	if r.life < 24*time.Hour || r.life > certcmd.MaxLife {
+		return exit.Usagef("--life is %v: use 1d to 25 years, with a unit, such as 90d", r.life)
 	}
 	old, err := loadPlan(filepath.Join(dir, planFile))
 	if err != nil {
@@ -88,44 +94,43 @@ func setUp(env *cli.Env, dir string, r request) error {
 	if err != nil {
 		return err
 	}
+	configs, err := p.nodeConfigs(filepath.Join(dir, planFile))
+	if err != nil {
+		return err
+	}
 	rules, err := loadRules(filepath.Join(dir, accessFile), old.name == "")
 	if err != nil {
 		return err
 	}
 	store := keyStore(filepath.Join(dir, "certs"))
-	if err := store.issue(env, old, p, r); err != nil {
+	creds := &credentials{dir: dir, store: store, rules: rules, secrets: map[string]string{}}
+	if err := creds.update(old, p, r); err != nil {
 		return err
 	}
-	for _, name := range p.names() {
-		isClient, isAdmin, proof := slices.Contains(p.clients, name), slices.Contains(r.admins, name), ""
-		if isClient {
-			if proof, err = store.secretProof(name); err != nil {
-				return err
-			}
-		}
-		switch {
-		case !slices.Contains(old.names(), name) && !rules.lists(name):
-			if err := rules.add(name, proof, isAdmin || !isClient); err != nil {
-				return err
-			}
-		case !rules.lists(name):
-			env.Warnf("warning: %s is not in %s, so it may do nothing; add it there, or remove it from %s", name, rules.path, planFile)
-		case isAdmin && !rules.saved.Administers(name):
-			env.Warnf("warning: %s keeps its rules; to make it an administrator, edit %s", name, rules.path)
-		}
+	todo, err := store.prepare(env, old, p, r, creds)
+	if err != nil {
+		return err
 	}
-	if err := rules.save(); err != nil {
+
+	if err := creds.save(); err != nil {
+		return err
+	}
+	if err := store.issue(env, todo, r.life); err != nil {
 		return err
 	}
 	if err := p.save(filepath.Join(dir, planFile), old); err != nil {
 		return err
 	}
-	return writeBundles(env, dir, p, store, rules.text)
+	for _, note := range creds.notes {
+		env.Warnf("%s", note)
+	}
+	return writeBundles(env, dir, p, store, configs, rules.text)
 }
 
 // writeBundles brings the directory of each node and client up to date.
-func writeBundles(env *cli.Env, dir string, p plan, store keyStore, rules []byte) error {
+func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[string]string, rules []byte) error {
 	summary := "nothing has changed"
+	var incomplete []string
 	for i, name := range p.names() {
 		isNode := i < len(p.nodes)
 		files, err := store.read(name, !isNode)
@@ -135,18 +140,24 @@ func writeBundles(env *cli.Env, dir string, p plan, store keyStore, rules []byte
 		b := bundle{dir: filepath.Join(dir, "clients", name), uid: -1, gid: -1, dirMode: 0o700, privateMode: 0o600}
 		if isNode {
 			b.dir = filepath.Join(dir, "nodes", name)
-			files[configFile], files[accessFile] = nodeConfig(p, p.nodes[i]), rules
+			files[configFile], files[accessFile] = []byte(configs[name]), rules
 		}
 		if files[envFile], err = relocate(environment(p), b.dir); err != nil {
 			return err
 		}
-		changed, _, err := b.update(env, files)
+		changed, pending, err := b.update(env, files)
 		if err != nil {
 			return err
+		}
+		if pending {
+			incomplete = append(incomplete, b.dir)
 		}
 		if len(changed) > 0 {
 			summary = `copy each of these directories to its host, and run "holdfast install DIR" there as root`
 		}
+	}
+	if len(incomplete) > 0 {
+		return exit.Configf("not up to date: %s; resolve the warnings above, and run \"holdfast setup\" again without flags", strings.Join(incomplete, ", "))
 	}
 	return cli.WriteLines(env.Out, []string{fmt.Sprintf("%s (cluster %s)", summary, p.name)})
 }

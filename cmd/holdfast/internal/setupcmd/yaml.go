@@ -2,6 +2,7 @@ package setupcmd
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -19,6 +20,22 @@ func entry(mapping *yaml.Node, name string) (key, value *yaml.Node) {
 	mapping.Content = append(mapping.Content, key, value)
 	return key, value
 }
+
+// lookup returns the value of exactly this key, or nil. mapping may be nil.
+func lookup(mapping *yaml.Node, name string) *yaml.Node {
+	if mapping == nil {
+		return nil
+	}
+	for pair := range slices.Chunk(mapping.Content, 2) {
+		if pair[0].Value == name {
+			return pair[1]
+		}
+	}
+	return nil
+}
+
+// resolve follows an alias.
+func resolve(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
 // setList sets a key to a sequence. Items that were there keep their comments, by position.
 func setList(mapping *yaml.Node, name string, items []string) {

@@ -1,0 +1,207 @@
+package setupcmd
+
+import (
+	"bytes"
+	"crypto/tls"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+)
+
+// site is a working directory in which prod/ has the nodes n1 to n3 and the clients billing, reports and ops.
+type site struct{ *testing.T }
+
+// onEachSite runs a test on a new directory, and on one from each release.
+func onEachSite(t *testing.T, test func(s site)) {
+	pattern, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/*-setup.tar.gz")
+	archives, _ := filepath.Glob(pattern)
+	if len(archives) == 0 {
+		t.Fatal("no fixture matches", pattern)
+	}
+	for _, archive := range append(archives, "new") {
+		t.Run(filepath.Base(archive), func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			s := site{t}
+			if archive == "new" {
+				s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --clients billing,reports --admins ops", "")
+			} else {
+				s.check(exec.Command("tar", "-xzf", archive).Run())
+			}
+			test(s)
+		})
+	}
+}
+
+func (s site) check(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// run checks a command's exit code, and that its output matches a pattern.
+func (s site) run(code int, line, pattern string) {
+	s.Helper()
+	var out bytes.Buffer
+	env := cli.New(nil, nil, &out, &out)
+	got := cli.Execute(s.Context(), env, cli.Assemble(env, new(cobra.Command), Commands(env)...), strings.Fields(line)).Code
+	if got != code || !regexp.MustCompile(pattern).Match(out.Bytes()) {
+		s.Fatalf("%s: exit code %d, want %d and %q:\n%s", line, got, code, pattern, &out)
+	}
+}
+
+func (s site) setup(code int, flags, pattern string) {
+	s.Helper()
+	s.run(code, "setup prod "+flags, pattern)
+}
+
+func (s site) read(path string) string {
+	s.Helper()
+	text, err := os.ReadFile(path)
+	s.check(err)
+	return string(text)
+}
+
+func (s site) has(path, pattern string) {
+	s.Helper()
+	if text := s.read(path); !regexp.MustCompile(pattern).MatchString(text) {
+		s.Fatalf("%s lacks %q:\n%s", path, pattern, text)
+	}
+}
+
+func (s site) edit(path, pattern, replacement string) {
+	s.Helper()
+	s.has(path, pattern)
+	s.check(os.WriteFile(path, []byte(regexp.MustCompile(pattern).ReplaceAllString(s.read(path), replacement)), 0o600))
+}
+
+func (s site) copyDir(from, to string) { s.check(os.CopyFS(to, os.DirFS(from))) }
+
+// accepts checks which credentials of a client's directory the nodes' rules accept.
+func (s site) accepts(dir string, wantCert, wantSecret bool) {
+	s.Helper()
+	rules, err := secure.ParseAccess([]byte(s.read("prod/nodes/n1/access.yaml")))
+	s.check(err)
+	pair, err := tls.LoadX509KeyPair(dir+"/cert.pem", dir+"/key.pem")
+	s.check(err)
+	proof, err := readProof(dir + "/secret")
+	s.check(err)
+	name := pair.Leaf.Subject.CommonName
+	cert, secret := !pair.Leaf.NotBefore.Before(rules.RevokedBefore(name)), rules.Who(proof) == name
+	if cert != wantCert || secret != wantSecret {
+		s.Errorf("%s: certificate accepted: %t, secret accepted: %t", dir, cert, secret)
+	}
+}
+
+const ops = "prod/clients/ops"
+
+func TestRevokeCoversEveryEarlierDirectory(t *testing.T) {
+	onEachSite(t, func(s site) {
+		s.copyDir("prod/clients/billing", "other")
+		s.copyDir(ops, "first")
+		s.setup(64, "--revoke n1", "only a new CA")
+		s.setup(64, "--revoke ops,typo", "unknown client")
+		s.setup(0, "--reissue ca", "secrets stay valid")
+		s.setup(0, "--reissue all", "(?s)n1, n2, n3 stay valid.*billing, reports, ops stay valid")
+		s.accepts("first", true, true)
+		for _, earlier := range []string{"second", "third"} {
+			s.copyDir(ops, earlier)
+			s.setup(0, "--revoke ops", "until you install")
+			s.accepts(earlier, false, false)
+			s.accepts(ops, true, true)
+		}
+		s.accepts("first", false, false)
+		s.accepts("other", true, true)
+		s.setup(0, "", "^nothing has changed")
+
+		// The next run completes one that has failed halfway.
+		s.check(os.Rename("prod/certs/ca-key.pem", "safe"))
+		s.setup(70, "--revoke all", "ca-key.pem")
+		s.check(os.Rename("safe", "prod/certs/ca-key.pem"))
+		s.setup(0, "", "")
+		s.accepts("other", false, false)
+		s.accepts("prod/clients/billing", true, true)
+	})
+}
+
+func TestReplacedSecret(t *testing.T) {
+	onEachSite(t, func(s site) {
+		s.copyDir(ops, "old")
+		s.check(os.Remove("prod/certs/ops.secret"))
+		s.setup(0, "", "its certificate stays valid")
+		s.accepts("old", true, false)
+		s.accepts(ops, true, true)
+
+		s.copyDir(ops, "listed")
+		s.edit("prod/certs/ops.secret", "hf_", "other") // as an earlier release left it after a deletion
+		s.setup(0, "", "another one stays valid")
+		s.check(os.Remove("prod/certs/ops.secret"))
+		s.setup(0, "", "its older secrets")
+		s.setup(0, "--revoke ops", "")
+		s.accepts("listed", false, false)
+		s.accepts(ops, true, true)
+	})
+}
+
+func TestReusedNameGetsNewCredentials(t *testing.T) {
+	onEachSite(t, func(s site) {
+		for _, between := range []string{"nothing", "run", "deletion"} {
+			s.copyDir(ops, between)
+			s.edit("prod/cluster.yaml", ` *- ops\n`, "")
+			s.edit("prod/access.yaml", `  ops:\n(    .*\n)+`, "")
+			switch between {
+			case "run":
+				s.setup(0, "", "revoked the credentials of ops")
+				s.accepts(between, false, false)
+				s.setup(0, "", "^nothing has changed")
+			case "deletion":
+				s.check(exec.Command("sh", "-c", "rm -r prod/*/ops*").Run())
+			}
+			s.setup(0, "--admins ops", "")
+			s.accepts(between, false, false)
+			s.accepts(ops, true, true)
+		}
+		s.edit("prod/cluster.yaml", ` *- ops\n`, "")
+		s.setup(0, "", "stay valid until you delete it")
+	})
+}
+
+func TestEditsSurviveANewAddress(t *testing.T) {
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	onEachSite(t, func(s site) {
+		rules, key := s.read("prod/access.yaml"), s.read("prod/nodes/n1/key.pem")
+		s.copyDir("prod/nodes/n1", "etc")
+		s.edit("prod/nodes/n3/holdfast.yaml", "# http-addr", "http-addr")
+		s.edit("etc/holdfast.yaml", "# http-addr", "http-addr")
+		s.edit("etc/holdfast.yaml", " /etc/holdfast/", " "+os.Getenv("PWD")+"/etc/")
+		s.edit("prod/nodes/n3/holdfast.yaml", "/var/lib", "/mnt")
+		s.setup(0, "--peers n3=10.0.0.8 --reissue n3", "set data-dir, http-addr in cluster.yaml")
+		s.has("prod/nodes/n3/holdfast.yaml", `(?s)/mnt.*n3=10.0.0.8.*\nhttp-addr.*10.0.0.8:7423`)
+		s.run(0, "install prod/nodes/n1 --to etc --user "+me.Username, "installed n1")
+		s.has("etc/holdfast.yaml", `(?s)n3=10.0.0.8.*\nhttp-addr`)
+		if s.read("etc/access.yaml") != rules || s.read("etc/key.pem") != key {
+			s.Error("the rules or the key have changed")
+		}
+	})
+}
+
+func TestEditedPeersAreNotOverwritten(t *testing.T) {
+	onEachSite(t, func(s site) {
+		s.edit("prod/nodes/n1/holdfast.yaml", "n2=10.0.0.2", "n2=private")
+		s.setup(78, "--peers n4=10.0.0.4", "kept your")
+		s.setup(78, "", "kept your")
+		s.has("prod/nodes/n1/holdfast.yaml", "n2=private")
+	})
+}
