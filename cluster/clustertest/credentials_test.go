@@ -132,6 +132,7 @@ func TestLeakedDirectoryIsRevoked(t *testing.T) {
 
 	n.expect(0, "revoked every earlier", "holdfast setup prod --revoke ops; install_node")
 	allUses("leaked", "FAILS")
+	n.expect(77, "certificate", "d=leaked; holdfast ping"+certFlags)
 	keepCopy("new")
 	allUses("new", "WORKS")
 

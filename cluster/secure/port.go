@@ -109,8 +109,6 @@ func (p *Port) load(files [][]byte) error {
 		// A resumed session would skip verification of the client certificate, even if its CA is no
 		// longer trusted.
 		SessionTicketsDisabled: true,
-
-		VerifyConnection: func(state tls.ConnectionState) error { return p.checkRevoked(state.PeerCertificates) },
 	}
 	if m.cas != nil {
 		m.config.ClientAuth = tls.RequireAndVerifyClientCert
@@ -241,6 +239,9 @@ func (p *Port) Server(raw net.Conn) *tls.Conn { return p.server(raw, false) }
 func (p *Port) server(raw net.Conn, https bool) *tls.Conn {
 	m := p.current.Load()
 	raw, config := p.gate.Admit(raw, m.config)
+	if p.name != peerPort {
+		p.rejectRevoked(config) // the gate has made a copy
+	}
 	if https {
 		raw = &httpsConn{Conn: raw}
 	}

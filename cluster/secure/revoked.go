@@ -1,6 +1,8 @@
 package secure
 
 import (
+	"cmp"
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"time"
@@ -54,6 +56,15 @@ func (p *Port) checkRevoked(chain []*x509.Certificate) error {
 		return fmt.Errorf("this certificate of %s is revoked in the access file", name)
 	}
 	return nil
+}
+
+// rejectRevoked extends a configuration from the handshake gate, so that a revoked certificate gets a TLS alert. A
+// client would take a closed connection for an outage.
+func (p *Port) rejectRevoked(config *tls.Config) {
+	leaveGate := config.VerifyConnection
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		return cmp.Or(leaveGate(state), p.checkRevoked(state.PeerCertificates))
+	}
 }
 
 // closeRevoked closes the connections whose certificate the current rules revoke.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,8 +55,8 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		if echo(leaked) == nil {
 			t.Error("the open connection has survived")
 		}
-		if echo(connect(t, addr, old)) == nil || <-handshakes == nil {
-			t.Error("a new connection was accepted")
+		if err := echo(connect(t, addr, old)); err == nil || !strings.Contains(err.Error(), "bad certificate") {
+			t.Errorf("a new connection got %v, want a TLS alert", err)
 		}
 		if _, err := p.Identity(fx.presented(fx.must(fx.ca.Client("leaked", time.Hour)))); err == nil {
 			t.Error("a request on an open HTTPS connection was accepted")
