@@ -176,10 +176,14 @@ type systemOptions struct {
 	nodeFlags, binaryB, nodeFlagsB string
 }
 
-const allSystems = "holdfast,bolt,tls,gateway,redis,redis-fsync,etcd,zookeeper"
+const (
+	defaultSystems = "holdfast,bolt,tls,gateway,redis,redis-tls,redis-fsync,etcd,zookeeper"
+	allSystems     = defaultSystems + ",tls-b,gateway-b"
+)
 
 func (o *systemOptions) flags(flags *flag.FlagSet) {
-	flags.StringVar(&o.chosen, "systems", allSystems, "systems to measure; bolt, tls and gateway (the Redis gateway) are variants of holdfast")
+	flags.StringVar(&o.chosen, "systems", defaultSystems, "systems to measure; bolt, tls (mutual TLS) and gateway (the Redis gateway) are variants of holdfast,\n"+
+		"and tls-b and gateway-b are those of holdfast B")
 	flags.StringVar(&o.etcd, "etcd", "etcd", "path of the etcd binary; \"build\" builds the version in go.mod")
 	flags.StringVar(&o.zookeeper, "zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "path of ZooKeeper's zkServer.sh")
 	flags.StringVar(&o.redis, "redis", "redis-server", "path of the redis-server binary")
@@ -194,7 +198,8 @@ func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Write
 	if err != nil {
 		return nil, err
 	}
-	if o.binaryB != "" || o.nodeFlagsB != "" {
+	hasVariantOfB := slices.Contains(chosen, "tls-b") || slices.Contains(chosen, "gateway-b")
+	if (o.binaryB != "" || o.nodeFlagsB != "") && !hasVariantOfB {
 		chosen = append(chosen, "b")
 	}
 	if o.binaryB == "" {
@@ -205,15 +210,19 @@ func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Write
 			return nil, err
 		}
 	}
-	extra, rowsOnly, version := strings.Fields(o.nodeFlags), []string{partRows}, []string{"--version"}
+	extra, extraB := strings.Fields(o.nodeFlags), strings.Fields(o.nodeFlagsB)
+	rowsOnly, version := []string{partRows}, []string{"--version"}
 	for _, e := range []entry{
 		{id: "holdfast", name: "holdfast", path: s.binary, queues: true, parts: allParts, system: &holdfast{flags: extra}},
-		{id: "b", name: "holdfast B", path: o.binaryB, queues: true, parts: allParts, system: &holdfast{flags: strings.Fields(o.nodeFlagsB)}},
+		{id: "b", name: "holdfast B", path: o.binaryB, queues: true, parts: allParts, system: &holdfast{flags: extraB}},
 		{id: "bolt", name: "holdfast, bolt", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: slices.Concat(extra, []string{"--log-store", "bolt"})}},
 		{id: "tls", name: "holdfast, TLS", path: s.binary, queues: true, parts: rowsOnly, system: &holdfast{flags: extra, secure: true}},
+		{id: "tls-b", name: "holdfast B, TLS", path: o.binaryB, queues: true, parts: rowsOnly, system: &holdfast{flags: extraB, secure: true}},
 		{id: "gateway", name: "holdfast, Redis gateway", path: s.binary, parts: rowsOnly, system: gateway{&holdfast{flags: extra}}},
-		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: rowsOnly, system: redis{}},
-		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: rowsOnly, system: redis{fsync: true}},
+		{id: "gateway-b", name: "holdfast B, Redis gateway", path: o.binaryB, parts: rowsOnly, system: gateway{&holdfast{flags: extraB}}},
+		{id: "redis", name: "Redis, in memory", path: o.redis, version: version, parts: rowsOnly, system: &redis{}},
+		{id: "redis-tls", name: "Redis, TLS", path: o.redis, version: version, parts: rowsOnly, system: &redis{issuer: s.binary}},
+		{id: "redis-fsync", name: "Redis, fsync", path: o.redis, version: version, parts: rowsOnly, system: &redis{fsync: true}},
 		{id: "etcd", name: "etcd", path: o.etcd, version: version, queues: true, parts: []string{partRows, partFailover, partNetwork, partFaults, partFleet}, system: etcd{}},
 		{id: "zookeeper", name: "ZooKeeper", path: o.zookeeper, version: []string{"version"}, queues: true, jit: true, parts: []string{partRows, partFailover, partFaults}, system: zookeeper{}},
 	} {
@@ -223,7 +232,7 @@ func (o *systemOptions) systems(ctx context.Context, s *setup, progress io.Write
 		if e.path, err = exec.LookPath(e.path); err == nil {
 			e.path, err = filepath.Abs(e.path) // servers run in their data directory
 		}
-		if _, ours := e.system.(*holdfast); err != nil && ours {
+		if ours := e.version == nil; err != nil && ours {
 			return nil, fmt.Errorf("%s: %w", e.name, err)
 		} else if err != nil {
 			fmt.Fprintf(progress, "skipping %s: %v\n", e.name, err)

@@ -55,7 +55,10 @@ func TestCompareFailover(t *testing.T) {
 
 func TestCompareOthers(t *testing.T) {
 	t.Parallel()
-	for system, program := range map[string]string{"redis": "redis-server", "redis-fsync": "redis-server", "etcd": "etcd", "zookeeper": "/usr/share/zookeeper/bin/zkServer.sh"} {
+	for system, program := range map[string]string{
+		"redis": "redis-server", "redis-tls": "redis-server", "redis-fsync": "redis-server",
+		"etcd": "etcd", "zookeeper": "/usr/share/zookeeper/bin/zkServer.sh",
+	} {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath(program); err != nil {

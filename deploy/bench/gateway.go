@@ -30,5 +30,5 @@ func (g gateway) leads(ctx context.Context, d *deployment, i int) bool {
 }
 
 func (gateway) connect(ctx context.Context, d *deployment, _ int) (connection, error) {
-	return connectRedis(ctx, d, d.addr(0, gatewayPort))
+	return connectRedis(ctx, d, d.addr(0, gatewayPort), nil)
 }

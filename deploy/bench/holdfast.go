@@ -6,12 +6,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net"
-	"os/exec"
-	"path/filepath"
-	"strings"
 
 	"github.com/holdfast-lock/holdfast/client"
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/bench"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -19,29 +15,25 @@ import (
 // holdfast is a cluster of three "holdfast serve" processes.
 type holdfast struct {
 	flags  []string    // extra flags for every node
-	secure bool        // TLS on the client and peer ports
+	secure bool        // mutual TLS on the client and peer ports
 	tls    *tls.Config // of the clients
 }
 
-func (h *holdfast) start(ctx context.Context, d *deployment) error {
-	var list []string
-	for i := range members {
-		list = append(list, nodeName(i)+"="+d.addr(i, 1))
-	}
-	peers := strings.Join(list, ",")
+func (h *holdfast) start(ctx context.Context, d *deployment) (err error) {
 	if h.secure {
-		if err := h.issueCertificates(ctx, d, peers); err != nil {
+		h.tls, err = d.issueCertificates(ctx, d.path)
+		if err != nil {
 			return err
 		}
 	}
 	for i := range members {
 		name := nodeName(i)
-		argv := []string{d.path, "serve", "--node-id", name, "--data-dir", name, "--peers", peers,
+		argv := []string{d.path, "serve", "--node-id", name, "--data-dir", name, "--peers", d.peers(),
 			"--client-addr", d.addr(i, 0), "--peer-addr", d.addr(i, 1), "--admin-addr", d.addr(i, 2)}
 		if h.secure {
-			cert, key := "certs/"+name+".pem", "certs/"+name+"-key.pem"
-			argv = append(argv, "--client-tls-cert", cert, "--client-tls-key", key,
-				"--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", "certs/ca.pem")
+			cert, key := certFiles(name)
+			argv = append(argv, "--client-tls-cert", cert, "--client-tls-key", key, "--client-tls-ca", caFile,
+				"--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", caFile)
 		}
 		if err := d.startServer(i, append(argv, h.flags...)...); err != nil {
 			return err
@@ -50,28 +42,8 @@ func (h *holdfast) start(ctx context.Context, d *deployment) error {
 	return nil
 }
 
-func (h *holdfast) issueCertificates(ctx context.Context, d *deployment, peers string) (err error) {
-	dir := filepath.Join(d.dir, "certs")
-	if out, err := exec.CommandContext(ctx, d.path, "certs", dir, "--peers", peers).CombinedOutput(); err != nil {
-		return fmt.Errorf("holdfast certs: %w: %s", err, out)
-	}
-	h.tls, err = secure.Caller(secure.Files{CA: filepath.Join(dir, "ca.pem")})
-	return err
-}
-
 func (h *holdfast) dial(ctx context.Context, d *deployment, i int) (net.Conn, error) {
-	conn, err := d.client.dial(ctx, d.addr(i, 0))
-	if err != nil || h.tls == nil {
-		return conn, err
-	}
-	config := h.tls.Clone()
-	config.ServerName = d.servers[i].ip
-	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
-		_ = conn.Close()
-		return nil, err
-	}
-	return secured, nil
+	return d.dialServer(ctx, d.addr(i, 0), h.tls)
 }
 
 func (h *holdfast) leads(ctx context.Context, d *deployment, i int) bool {

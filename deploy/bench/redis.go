@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha1"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"strconv"
@@ -12,13 +13,24 @@ import (
 
 // redis is a single Redis process, without replication.
 type redis struct {
-	fsync bool // whether it fsyncs every write before it replies; otherwise it writes nothing to disk
+	fsync  bool        // whether it fsyncs every write before it replies; otherwise it writes nothing to disk
+	issuer string      // the holdfast binary that issues its certificates for mutual TLS; empty for plain TCP
+	tls    *tls.Config // of the clients
 }
 
-func (r redis) start(_ context.Context, d *deployment) error {
+func (r *redis) start(ctx context.Context, d *deployment) (err error) {
 	argv := []string{d.path, "--bind", d.servers[0].ip, "--port", strconv.Itoa(d.port), "--save", ""}
 	if r.fsync {
 		argv = append(argv, "--appendonly", "yes", "--appendfsync", "always")
+	}
+	if r.issuer != "" {
+		r.tls, err = d.issueCertificates(ctx, r.issuer)
+		if err != nil {
+			return err
+		}
+		cert, key := certFiles(nodeName(0))
+		argv = append(argv, "--port", "0", "--tls-port", strconv.Itoa(d.port), "--tls-auth-clients", "yes",
+			"--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", caFile)
 	}
 	return d.startServer(0, argv...)
 }
@@ -26,7 +38,7 @@ func (r redis) start(_ context.Context, d *deployment) error {
 // releaseScript deletes the key only if it still has the caller's token.
 const releaseScript = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
-func (r redis) leads(ctx context.Context, d *deployment, i int) bool {
+func (r *redis) leads(ctx context.Context, d *deployment, i int) bool {
 	conn, err := r.connect(ctx, d, i)
 	if err == nil {
 		conn.close()
@@ -34,12 +46,12 @@ func (r redis) leads(ctx context.Context, d *deployment, i int) bool {
 	return err == nil
 }
 
-func (redis) connect(ctx context.Context, d *deployment, i int) (connection, error) {
-	return connectRedis(ctx, d, d.addr(i, 0))
+func (r *redis) connect(ctx context.Context, d *deployment, i int) (connection, error) {
+	return connectRedis(ctx, d, d.addr(i, 0), r.tls)
 }
 
-func connectRedis(ctx context.Context, d *deployment, addr string) (connection, error) {
-	conn, err := d.client.dial(ctx, addr)
+func connectRedis(ctx context.Context, d *deployment, addr string, config *tls.Config) (connection, error) {
+	conn, err := d.dialServer(ctx, addr, config)
 	if err != nil {
 		return nil, err
 	}

@@ -39,10 +39,10 @@ func (c *comparison) print(ctx context.Context, out io.Writer) {
 	fmt.Fprintf(out, "Rounds: %d, with measurements of at least %v; figures are medians. %s\n", c.rounds, c.duration, machine())
 	var conditions []string
 	for _, e := range c.systems {
-		if h, ok := e.system.(*holdfast); !ok {
+		if e.version != nil {
 			name, _, _ := strings.Cut(e.name, ",")
 			conditions = append(conditions, name+" "+e.release(ctx))
-		} else if len(h.flags) > 0 {
+		} else if h, ok := e.system.(*holdfast); ok && len(h.flags) > 0 {
 			conditions = append(conditions, fmt.Sprintf("%s: `%s`", e.name, strings.Join(h.flags, " ")))
 		}
 	}
@@ -155,6 +155,15 @@ func (c *comparison) targetTable() [][]string {
 	for i, r := range []row{single, {256, 1, 0}} {
 		v = c.median(cell{"gateway", partRows, r}, pairsPerSecond).over(c.median(cell{"holdfast", partRows, r}, pairsPerSecond))
 		judge(r.String()+", Redis gateway", []string{"at least half", "at least a third"}[i]+" of the native rate", v, " x", v.n >= 1/float64(2+i))
+	}
+	for _, r := range []row{single, {256, 1, 0}, {2000, 1, 0}} {
+		rate := func(system string) value { return c.median(cell{system, partRows, r}, pairsPerSecond) }
+		v = rate("tls").over(rate("holdfast"))
+		judge(r.String()+", TLS", "at least 0.85 x the plain rate", v, " x", v.n >= 0.85)
+		if r != single {
+			v = rate("tls").over(rate("redis-tls"))
+			judge(r.String()+", TLS", "at least 1.0 x Redis with TLS", v, " x", v.n >= 1)
+		}
 	}
 	v = ratio(partRows, single, pairsPerSecond, "etcd")
 	judge(single.String(), "at least 3 x etcd", v, " x", v.n >= 3)

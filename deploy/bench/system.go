@@ -45,7 +45,7 @@ type entry struct {
 	id      string // for -systems
 	name    string
 	path    string   // of the server binary
-	version []string // arguments that make it print its version
+	version []string // arguments that make it print its version; nil for holdfast
 	queues  bool     // whether a client can wait for a held key
 	jit     bool     // whether it needs a long warm-up after it starts
 	parts   []string
