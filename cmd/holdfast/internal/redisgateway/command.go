@@ -30,12 +30,14 @@ type command struct {
 	caller      *caller
 	name        string // as typed
 	clientName  string
-	program     program // nil for a command that concerns the connection
-	key         string  // in the cluster; empty if it needs none
-	number      uint64  // its position among the connection's commands
-	newestToken uint64  // the highest that the gateway had seen when the command arrived
+	program     program    // nil for a command that concerns the connection
+	execution   *execution // of the program
+	key         string     // in the cluster; empty if it needs none
+	number      uint64     // its position among the connection's commands
+	newestToken uint64     // the highest that the gateway had seen when the command arrived
 	resp3       bool
-	size        int // of its arguments and its likely reply
+	size        int  // of its arguments and its likely reply
+	first       bool // it found the pipeline empty
 	hasSlot     bool
 	done        chan struct{} // closed once the fields below are final
 

@@ -21,8 +21,8 @@ const (
 	bufferSize   = 4 << 10
 )
 
-// conn is one Redis connection. Its reader runs the commands that concern the connection, and starts a goroutine for
-// each that names a key. A writer sends the replies.
+// conn is one Redis connection. Its reader runs the commands that concern the connection, and a writer sends the
+// replies. A command that names a key gets a goroutine of its own, unless the writer is idle and can run it.
 type conn struct {
 	srv      *Server
 	id       int64
@@ -188,15 +188,11 @@ func (c *conn) start(args []string) {
 		return
 	}
 	cmd.key, cmd.program = guessed.key, p
+	cmd.execution = &execution{command: cmd, guessed: guessed}
 	previous := c.enqueue(cmd, guessed.reply)
-	go func() {
-		defer close(cmd.done)
-		e := execution{command: cmd, guessed: guessed}
-		if previous != nil {
-			e.follow(previous)
-		}
-		cmd.reply = cmd.run(e.execute)
-	}()
+	if !cmd.first {
+		go cmd.execution.complete(previous)
+	}
 }
 
 // readAhead buffers the input that has arrived while the reader ran a slow command, so that it counts from before that.

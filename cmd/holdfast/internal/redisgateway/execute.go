@@ -36,7 +36,16 @@ type execution struct {
 	shortenFrom uint64   // the version of the lease that it first tried to shorten
 }
 
-// follow waits for the command before this one on the same key, and takes over what that has learned.
+// complete gives the command its reply. previous is the unanswered command before it on the same key, if any.
+func (e *execution) complete(previous *command) {
+	defer close(e.done)
+	if previous != nil {
+		e.follow(previous)
+	}
+	e.reply = e.run(e.execute)
+}
+
+// follow waits for the previous command, and takes over what that has learned.
 func (e *execution) follow(previous *command) {
 	<-previous.done
 	e.guessed, e.polling = e.try(e.program, e.conn.srv.recent.guess), !previous.changed

@@ -41,6 +41,7 @@ func (p *pipeline) add(cmd *command, more bool) (previous *command) {
 	for len(p.queue) > 0 && !p.reserve(cmd) {
 		p.changed.Wait()
 	}
+	cmd.first = len(p.queue) == 0
 	p.queue, p.bytes, p.reading = append(p.queue, cmd), p.bytes+cmd.size, more
 	if cmd.key != "" {
 		previous, p.latest[cmd.key] = p.latest[cmd.key], cmd

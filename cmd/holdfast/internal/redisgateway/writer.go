@@ -22,6 +22,9 @@ type writer struct {
 // run returns once the pipeline has ended and the write side is closed.
 func (w *writer) run() {
 	for cmd := w.pipeline.head(); cmd != nil; cmd = w.pipeline.head() {
+		if cmd.first && cmd.execution != nil {
+			cmd.execution.complete(nil) // a new goroutine would have to grow its stack, and then wake this one
+		}
 		<-cmd.done
 		w.answer(cmd)
 		next := w.pipeline.advance()
