@@ -16,15 +16,6 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-func init() {
-	quorum.ObserverOf = func(node any) quorum.Observer {
-		if n, ok := node.(interface{ Quorum() quorum.Observer }); ok { // also a type that embeds *Node
-			return n.Quorum()
-		}
-		return nil
-	}
-}
-
 // fullPacket makes a ping larger than an Ethernet frame, so that a link that drops large packets counts as broken.
 var fullPacket = strings.Repeat("x", 1500)
 

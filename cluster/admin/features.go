@@ -50,7 +50,9 @@ type features struct {
 }
 
 func featuresOf(cfg Config) (f features) {
-	f.voters = quorum.ObserverOf(cfg.Node)
+	if node, ok := cfg.Node.(interface{ Quorum() quorum.Observer }); ok {
+		f.voters = node.Quorum()
+	}
 	resolve(&f.history, cfg.Node)
 	resolve(&f.fsyncs, cfg.Node)
 	resolve(&f.extendedOps, cfg.Node)

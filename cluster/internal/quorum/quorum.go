@@ -137,7 +137,3 @@ type Observer interface {
 	View() View
 	StopDelayed() bool
 }
-
-// ObserverOf returns the Observer of a *cluster.Node, or nil for any other value. Package cluster sets it, because its
-// exported names are frozen.
-var ObserverOf func(node any) Observer
