@@ -86,7 +86,7 @@ func (g *failStop) run(op Op, limit time.Duration, fn func() error) error {
 		err = fmt.Errorf("storage: %s: %w", op, err)
 		g.trip(err)
 	}
-	if g.tripped.Load() {
+	if g.tripped.Load() || g.closed.Load() { // a stop does not wait for a call that hangs
 		g.endCaller()
 	}
 	return err
