@@ -47,6 +47,7 @@ func (l *asyncSyncLog) StoreLogs(logs []*raft.Log) error {
 	if l.deferral == nil || !l.needsFollowers() || hasConfiguration(logs) {
 		return l.failStopLog.StoreLogs(logs)
 	}
+	defer l.guard.fsyncs.latest.begin(1).discard()
 	last, start := logs[len(logs)-1].Index, time.Now()
 	l.deferral.requested, l.deferral.file = true, nil
 	err := l.guard.run(OpAppend, l.guard.timeout, func() error {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -28,8 +29,8 @@ func (s *Store) LatestFsync() (took, idle time.Duration) {
 	g := &s.guard.fsyncs.latest
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.oldest.gauge != nil {
-		return max(g.last, g.oldest.perFsync()), 0
+	if len(g.writes) > 0 {
+		return max(g.last, g.writes[0].perFsync()), 0
 	}
 	return g.last, time.Since(g.ended)
 }
@@ -37,7 +38,7 @@ func (s *Store) LatestFsync() (took, idle time.Duration) {
 // fsyncGauge times the latest durable write.
 type fsyncGauge struct {
 	mu     sync.Mutex
-	oldest timedWrite // in progress; zero if none is
+	writes []timedWrite // in progress, oldest first
 	last   time.Duration
 	ended  time.Time
 }
@@ -52,19 +53,26 @@ func (g *fsyncGauge) begin(fsyncs int) timedWrite {
 	w := timedWrite{g, time.Now(), max(fsyncs, 1)}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.oldest.gauge == nil {
-		g.oldest = w
-	}
+	g.writes = append(g.writes, w)
 	return w
 }
 
 func (w timedWrite) perFsync() time.Duration { return time.Since(w.began) / time.Duration(w.fsyncs) }
 
+// end records the write's duration.
 func (w timedWrite) end() {
 	g := w.gauge
 	g.mu.Lock()
+	g.last, g.ended = w.perFsync(), time.Now()
+	g.mu.Unlock()
+	w.discard()
+}
+
+// discard ends a write without an fsync. Such a write says something about the disk only while it hangs.
+func (w timedWrite) discard() {
+	g := w.gauge
+	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.last, g.ended = w.perFsync(), time.Now(); g.oldest == w {
-		g.oldest = timedWrite{}
-	}
+	i := slices.Index(g.writes, w)
+	g.writes = slices.Delete(g.writes, i, i+1)
 }
