@@ -29,6 +29,9 @@ func (s *Server) notePresence(sess *session) {
 	switch {
 	case q.leading:
 		s.audience.Heard(p.client, q.epoch)
+		if _, isCall := sess.conn.(*callConn); isCall { // it ends with its reply, without a call of noteAbsence
+			s.audience.Closed(p.client, q.epoch)
+		}
 	case !first || !sess.subscribed.Load(): // a client that has a leader opens standby sessions too
 		s.audience.Redirected(p.client, q.table.Epoch())
 	}
