@@ -56,7 +56,7 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 			if r := n.raft.Load(); n.readiness.checkCaughtUp(r) != nil {
 				pause = joinPollInterval
 			}
-			if _, id := n.raft.Load().LeaderWithID(); id != "" {
+			if _, id := n.leader(); id != "" {
 				leaderSeen = time.Now()
 				j.removed.Store(false)
 				why = j.correctOwnAddress(ctx, own)

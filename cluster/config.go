@@ -58,7 +58,8 @@ type Config struct {
 	CommitTimeout      time.Duration // how often an idle leader sends its commit index; 1 ms..HeartbeatTimeout
 
 	// LeaderHandover lets this node, as leader, transfer leadership to a follower that would commit several
-	// times faster, and give it up if it commits nothing or its clients cannot reach it.
+	// times faster, and give it up if it commits nothing or its clients cannot reach it. A leader whose disk
+	// hangs steps down in any case.
 	LeaderHandover bool
 
 	SnapshotInterval  time.Duration // how often to check whether a snapshot is due; >= 100 ms
@@ -110,7 +111,7 @@ func DefaultConfig() Config {
 		TrailingLogs:      80 << 10,
 		HistoryBytes:      256 << 20,
 		MaxAppendEntries:  64,
-		StoreTimeout:      3 * time.Second,
+		StoreTimeout:      time.Minute,
 		ProposeTimeout:    10 * time.Second,
 		JoinTimeout:       10 * time.Second,
 		MaxPeerConns:      128,

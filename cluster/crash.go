@@ -3,12 +3,14 @@ package cluster
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
@@ -23,18 +25,33 @@ import (
 // crashPollInterval is how often a follower that has seen a crash asks the other voters.
 const crashPollInterval = 5 * time.Millisecond
 
+// peerConnections is what a crashDetector needs of a transport.Stream.
+type peerConnections interface {
+	Disconnects() <-chan struct{}
+	ConnectedFrom(raft.ServerID) bool
+	Probe(ctx context.Context, node, hostport string) (transport.ProbeResponse, error)
+}
+
+// crashDetector starts an election as soon as a quorum has seen the leader crash.
 type crashDetector struct {
-	n       *Node
+	self             serverid.Name
+	heartbeatTimeout time.Duration
+	log              *slog.Logger
+	raft             raftView
+	conns            peerConnections
+	probes           voterProbes
+	campaign         func(leader raft.ServerID)
+
 	crashed atomic.Pointer[raft.ServerID] // see crashedLeader
 }
 
 // run checks for a crash whenever a peer's connection closes.
-func (d *crashDetector) run() {
+func (d *crashDetector) run(ctx context.Context) {
 	for {
 		select {
-		case <-d.n.stream.Disconnects():
-			d.replaceCrashedLeader()
-		case <-d.n.ctx.Done():
+		case <-d.conns.Disconnects():
+			d.replaceCrashedLeader(ctx)
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -42,22 +59,20 @@ func (d *crashDetector) run() {
 
 // replaceCrashedLeader returns when the leader proves alive, an election begins, or the heartbeat timeout has
 // passed and raft takes over.
-func (d *crashDetector) replaceCrashedLeader() {
-	n := d.n
-	r := n.raft.Load()
-	term := r.CurrentTerm()
-	addr, id := r.LeaderWithID()
-	if id == "" || id == n.id.Self.ID() || !(raftState{n}).VotesUnder(id) {
+func (d *crashDetector) replaceCrashedLeader(ctx context.Context) {
+	term := d.raft.term()
+	addr, id := d.raft.leader()
+	if id == "" || id == d.self.ID() || !d.raft.votesUnder(id) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.heartbeatTimeout)
 	defer cancel()
 	defer d.crashed.Store(nil)
 	// The leader is checked again after each poll, in case one proxy carries all links and has just come back.
 	for first := false; d.hasCrashed(ctx, raft.Server{ID: id, Address: addr}, term); {
 		if first {
-			n.log.Warn("a quorum has seen the leader crash, starting an election", "leader", nodeID(id))
-			n.transport.Campaign(id)
+			d.log.Warn("a quorum has seen the leader crash, starting an election", "leader", nodeID(id))
+			d.campaign(id)
 			return
 		}
 		d.crashed.Store(&id)
@@ -71,10 +86,10 @@ func (d *crashDetector) replaceCrashedLeader() {
 // one or has restarted. Silence is not evidence.
 func (d *crashDetector) hasCrashed(ctx context.Context, leader raft.Server, term uint64) bool {
 	_, peer, err := serverPeer(leader)
-	if err != nil || d.n.term() != term || d.n.stream.ConnectedFrom(leader.ID) {
+	if err != nil || d.raft.term() != term || d.conns.ConnectedFrom(leader.ID) {
 		return false
 	}
-	resp, err := d.n.stream.Probe(ctx, peer.ID, peer.Addr)
+	resp, err := d.conns.Probe(ctx, peer.ID, peer.Addr)
 	restarted := err == nil && resp.Term == term && resp.LeaderID == ""
 	return restarted || errors.Is(err, syscall.ECONNREFUSED) || err != nil && ctx.Err() == nil && secure.IsHangup(err)
 }
@@ -82,7 +97,7 @@ func (d *crashDetector) hasCrashed(ctx context.Context, leader raft.Server, term
 // crashedLeader returns the leader whose crash this node reports, or "". Raft closes a connection only after it
 // has handled the last RPC on it, so the log does not change while a crash is reported.
 func (d *crashDetector) crashedLeader() raft.ServerID {
-	if id := d.crashed.Load(); id != nil && !d.n.stream.ConnectedFrom(*id) {
+	if id := d.crashed.Load(); id != nil && !d.conns.ConnectedFrom(*id) {
 		return *id
 	}
 	return ""
@@ -91,12 +106,11 @@ func (d *crashDetector) crashedLeader() raft.ServerID {
 // campaignsFirst reports whether a quorum has seen the leader crash and no voter that answers is a better
 // candidate. All voters rank the candidates alike, which avoids a split vote.
 func (d *crashDetector) campaignsFirst(ctx context.Context, leader raft.ServerID, term uint64) bool {
-	n := d.n
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.HeartbeatTimeout/4) // another voter may be silent
+	ctx, cancel := context.WithTimeout(ctx, d.heartbeatTimeout/4) // another voter may be silent
 	defer cancel()
-	own, witnesses := n.probes.answer(), 1
-	own.Server = n.id.Self
-	for _, v := range n.probes.otherVoters(ctx, func(id raft.ServerID) bool { return id != leader }) {
+	own, witnesses := d.probes.answer(), 1
+	own.Server = d.self
+	for _, v := range d.probes.otherVoters(ctx, func(id raft.ServerID) bool { return id != leader }) {
 		if v.resp.Term > term || betterCandidate(v.resp, own) {
 			return false
 		}
@@ -104,10 +118,10 @@ func (d *crashDetector) campaignsFirst(ctx context.Context, leader raft.ServerID
 			witnesses++
 		}
 	}
-	return witnesses > n.voters()/2
+	return witnesses > d.raft.voters()/2
 }
 
-// betterCandidate prefers the longer log, which the other node must vote for, and then a node that was not slow.
+// betterCandidate prefers the longer log, which the other node must vote for, and then a node that is not slow.
 func betterCandidate(a, b transport.ProbeResponse) bool {
 	if a.LastIndex != b.LastIndex {
 		return a.LastIndex > b.LastIndex

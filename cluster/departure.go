@@ -112,7 +112,7 @@ func (d *departure) survey(ctx context.Context) survey {
 	}
 	running, staying := 1, false
 	probes := n.probes.each(ctx, peers)
-	_, leader := n.raft.Load().LeaderWithID()
+	_, leader := n.leader()
 	for i, p := range probes {
 		l, voter := links[i], quorum.Voter{Problem: quorum.Unreachable}
 		heard := leader == l.ID || leader == n.id.Self.ID() && !n.transport.Unreachable(l.ID)

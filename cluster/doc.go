@@ -62,7 +62,8 @@
 //     cluster, even if it is listed.
 //
 // A join has three steps: add as non-voter, remove the old incarnation, and promote once the applied index
-// is within [InFlight] entries of the commit index. A node ID thus never has two votes. A removal is
+// is within [InFlight] entries of what was committed up to a second earlier.
+// A node ID thus never has two votes. A removal is
 // refused unless the reachable, caught-up voters are a majority of those that remain. A leader transfers
 // leadership before it is removed.
 //
@@ -90,7 +91,10 @@
 // outcome is unknown, the node resigns: see [Node.Resign].
 //
 // A leader that is several times slower than a follower would be transfers its leadership: see internal/health.
-// So does one that commits nothing or has lost its clients: see progressWatch.
+// So does one that commits nothing or has lost its clients: see progressWatch. These rules and Resign only decide
+// when to go. All end in transfers.stepDown, which needs neither the leader's links nor its disk. While its disk
+// hangs, raft still takes the node for the leader, so read the role and the leader from replica, not from raft.
+// docs/architecture.md lists all rules.
 //
 // # Elections
 //
@@ -130,6 +134,7 @@
 // forever if a write hangs. Here the first storage error, panic or timeout is fatal: peer connections are
 // closed, Follow is called, [Node.Failed] delivers the error, and the process must exit. Raft futures may
 // then never resolve, and the few goroutines that wait for them remain until the process exits.
+// The timeout is long, because storage that all nodes share can pause. A leader does not wait for it to step down.
 //
 // # Snapshots, backups and recovery
 //

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -9,7 +11,9 @@ import (
 
 // electionTimer decides when a follower gives up on a silent leader. It owns raft's reloadable timeouts.
 type electionTimer struct {
-	n        *Node
+	*replica
+	cfg      *Config
+	log      *slog.Logger
 	reloadMu sync.Mutex // see reloadConfig
 }
 
@@ -20,9 +24,8 @@ type electionTimer struct {
 // The checks are staggered so that the followers do not all campaign at once. A follower that has granted
 // a pre-vote also gives that candidate time to persist its vote, which avoids a split vote. A single-node
 // cluster has no leader to wait for and checks at startup.
-func (e *electionTimer) run() {
-	n := e.n
-	if n.voters() == 1 {
+func (e *electionTimer) run(ctx context.Context) {
+	if e.voters() == 1 {
 		e.checkHeartbeatNow()
 	}
 	limit := e.staggeredTimeout()
@@ -31,12 +34,12 @@ func (e *electionTimer) run() {
 	for {
 		select {
 		case <-timer.C:
-		case <-n.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
-		r := n.raft.Load()
-		n.transport.EndCandidacy()
-		left := max(limit-time.Since(r.LastContact()), n.cfg.HeartbeatTimeout/2-time.Since(n.transport.LastPreVote()))
+		r := e.raft.Load()
+		e.transport.EndCandidacy()
+		left := max(limit-time.Since(r.LastContact()), e.cfg.HeartbeatTimeout/2-time.Since(e.transport.LastPreVote()))
 		if r.State() != raft.Follower {
 			left = limit
 		} else if left <= 0 {
@@ -51,12 +54,12 @@ func (e *electionTimer) run() {
 // the shared peer list.
 func (e *electionTimer) staggeredTimeout() time.Duration {
 	place := 0
-	for i, p := range e.n.cfg.Peers {
-		if p.ID == e.n.cfg.NodeID {
+	for i, p := range e.cfg.Peers {
+		if p.ID == e.cfg.NodeID {
 			place = i
 		}
 	}
-	return e.n.cfg.HeartbeatTimeout + time.Duration(place)*e.n.cfg.HeartbeatTimeout/8
+	return e.cfg.HeartbeatTimeout + time.Duration(place)*e.cfg.HeartbeatTimeout/8
 }
 
 // suspectedLeader returns the leader that this node follows if it has not been heard for the given
@@ -65,16 +68,29 @@ func (e *electionTimer) staggeredTimeout() time.Duration {
 // and no lock is granted for a second. The transport therefore lets a node that suspects its leader vote
 // as if it had none.
 func (e *electionTimer) suspectedLeader(silence time.Duration) raft.ServerAddress {
-	r := e.n.raft.Load()
+	r := e.raft.Load()
 	if r == nil {
 		return ""
 	}
 	// A candidate has no leader, but raft may still name one, and would then deny every vote indefinitely.
-	if state := r.State(); state != raft.Candidate && (state != raft.Follower || time.Since(e.n.lastContact(r)) < silence) {
+	if state := r.State(); state != raft.Candidate && (state != raft.Follower || time.Since(e.lastContact(r)) < silence) {
 		return ""
 	}
 	leader, _ := r.LeaderWithID()
 	return leader
+}
+
+// suspend sets an election timeout that outlasts the requests for votes, or restores the configured one. A candidate
+// restarts its timer when it is notified of a new value.
+func (e *electionTimer) suspend(suspend bool) {
+	timeout := e.cfg.ElectionTimeout
+	if suspend {
+		timeout = 3 * e.cfg.PeerTimeout
+	}
+	if e.raft.Load() != nil {
+		e.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout })
+		e.checkHeartbeatNow()
+	}
 }
 
 // checkHeartbeatNow makes raft check its heartbeat timeout at once. Raft does that whenever the timeout is
@@ -91,14 +107,15 @@ func (e *electionTimer) checkHeartbeatNow() {
 func (e *electionTimer) reloadConfig(changes ...func(*raft.ReloadableConfig)) {
 	e.reloadMu.Lock()
 	defer e.reloadMu.Unlock()
-	r := e.n.raft.Load()
+	r := e.raft.Load()
 	for _, change := range changes {
 		c := r.ReloadableConfig()
-		if change(&c); c == r.ReloadableConfig() {
+		change(&c)
+		if c == r.ReloadableConfig() {
 			continue
 		}
 		if err := r.ReloadConfig(c); err != nil {
-			e.n.log.Warn("failed to reload the raft configuration", "error", err)
+			e.log.Warn("failed to reload the raft configuration", "error", err)
 			return
 		}
 	}

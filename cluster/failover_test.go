@@ -1,11 +1,12 @@
 package cluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -80,32 +81,6 @@ func TestClockIsNeverFastAcrossFailover(t *testing.T) {
 			}
 			tn.start()
 			c.leader()
-		}
-	})
-}
-
-// A Takeover retry belongs to its term. If it were appended after a later term's Takeover, it would end
-// the epoch in which clients are being served.
-func TestTakeoverEndsWithItsTerm(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T) {
-		n := newCluster(t, 1).start().leader().n
-		l := newLeadership(n, &tracker{}) // beside the node's own
-		ctx, cancel := context.WithTimeout(context.Background(), 4*takeoverRetry)
-		defer cancel()
-		l.handleTakeoverResult(takeoverResult{term: l.term, err: fsm.ErrNotExecuted})
-		l.handleNotify(true) // lost and regained
-		for {
-			select {
-			case done := <-l.results:
-				if done.term != l.term {
-					t.Fatalf("a takeover of term %d came in term %d", done.term, l.term)
-				}
-			case <-l.retry:
-				t.Fatal("the takeover is retried in another term")
-			case <-ctx.Done():
-				return
-			}
 		}
 	})
 }
@@ -204,13 +179,16 @@ func TestResignDuringAnother(t *testing.T) {
 	})
 }
 
-// Muting the peer port is the fallback when no transfer succeeds.
-func TestMuteLosesLeadership(t *testing.T) {
+// Stepping down is the fallback when no transfer succeeds.
+func TestStepDownLosesLeadership(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		old := c.leader()
-		old.n.stream.Mute(3 * raftTimeout)
+		term := old.n.term()
+		old.n.transport.Abstain(3 * raftTimeout)
+		old.n.transport.StepDown(term)
+		within(t, prompt, "raft to follow", func() bool { return old.n.raft.Load().State() == raft.Follower })
 		eventually(t, "another leader", func() bool {
 			for _, tn := range c.nodes {
 				if _, ok := tn.f.current(); ok && tn != old {
@@ -219,7 +197,9 @@ func TestMuteLosesLeadership(t *testing.T) {
 			}
 			return false
 		})
-		c.leader()
+		c.grant("a")
+		c.handOver(old) // only that term is over
+		c.grant("b")
 	})
 }
 

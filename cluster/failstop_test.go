@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -145,7 +146,7 @@ func TestVoteWriteErrorFailsTheNodeWithoutAPanic(t *testing.T) {
 	})
 }
 
-// A leader whose disk hangs fails after StoreTimeout, and is then replaced like a dead one.
+// A leader whose disk hangs is replaced after maxStall, and fails after StoreTimeout.
 func TestHangingDiskOfTheLeader(t *testing.T) {
 	t.Parallel()
 	for i := range *diskHangs {
@@ -172,17 +173,24 @@ func hangDisk(t *testing.T, what storage.Op) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := old.n.raft.Load().CurrentTerm()
 	answered := make(chan proposal, 1)
 	start := time.Now()
 	old.n.Propose(entry, func(res fsm.Result, err error) { answered <- proposal{res, err} })
-	if err := failedWithin(t, old, 10*time.Second); !strings.Contains(err.Error(), "hangs") {
+	if p := <-answered; !errors.Is(p.err, fsm.ErrUnknown) {
+		t.Fatalf("the proposal: %+v", p)
+	}
+	eventually(t, "a successor", func() bool {
+		return slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn != old && tn.n.Leading() })
+	})
+	if _, leads := old.f.current(); leads || time.Since(start) > maxStall+raftTimeout {
+		t.Errorf("replaced after %v; its front end still leads: %v", time.Since(start), leads)
+	}
+	if err := failedWithin(t, old, old.cfg.StoreTimeout); !strings.Contains(err.Error(), "hangs") {
 		t.Fatal(err)
 	}
 	if failed, limit := time.Since(start), old.cfg.StoreTimeout; failed < limit || failed > limit+prompt {
 		t.Errorf("the node failed after %v, with a store timeout of %v", failed, limit)
 	}
-	c.awaitFailover(old, before)
 	// The node can be stopped although raft's main loop never returns.
 	n := old.n
 	old.n = nil
@@ -191,8 +199,5 @@ func hangDisk(t *testing.T, what storage.Op) {
 	release <- struct{}{} // one blocked call; it ends its goroutine and writes nothing
 	if err := <-stopped; err != nil {
 		t.Fatal(err)
-	}
-	if p := <-answered; !errors.Is(p.err, fsm.ErrUnknown) {
-		t.Fatalf("the proposal: %+v", p)
 	}
 }

@@ -23,7 +23,7 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 	if r == nil {
 		return nil, ErrNotLeader
 	}
-	addr, _ := r.LeaderWithID()
+	addr, _ := n.leader()
 	name, hostport, err := serverid.ParseAddress(addr)
 	if err != nil || name == n.id.Self {
 		return nil, fmt.Errorf("%w: no leader is known", ErrNotLeader)

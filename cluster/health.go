@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"errors"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,7 +41,8 @@ type pingResponse struct {
 // reportLifetime is how long the leader uses a follower's report, and a follower measures without being asked.
 const reportLifetime = 3 * health.Window
 
-// healthMeter makes this node's measurements. Its state is that of a follower.
+// healthMeter makes this node's measurements, and passes a leader's to the rules that judge it.
+// Its state is that of a follower.
 type healthMeter struct {
 	n         *Node
 	measuring atomic.Bool
@@ -140,4 +143,85 @@ func (h *healthMeter) round(m *measurement) health.Round {
 		}
 	}
 	return round
+}
+
+// watchOwnSpeed feeds a health.Policy for one term of this node's leadership.
+func (h *healthMeter) watchOwnSpeed(ctx context.Context, term uint64) {
+	n := h.n
+	policy, usage, longestWait := health.NewPolicy(n.cfg.NodeID), health.NewUsage(n.cpu()), h.watchWaits()
+	var m *measurement // nil unless the voters are measuring
+	for {
+		due := time.Now().Add(health.Jitter(health.Window))
+		if !sleep.For(ctx, time.Until(due)) {
+			return
+		}
+		now := time.Now()
+		suspect := policy.Suspect(now, longestWait(now.Sub(due)), usage.Cores()/float64(runtime.NumCPU()))
+		if m == nil {
+			if suspect && n.voters() > 2 { // of two voters, both are in every quorum
+				m = h.start(ctx, pingRequest{Measure: true})
+			}
+			continue
+		}
+		round := h.round(m)
+		decision := policy.Judge(now, round)
+		n.log.Debug("measured the voters", "reports", round.Reports, "cleared", decision.Cleared)
+		if decision == (health.Decision{}) {
+			continue
+		}
+		m.stop()
+		if plan := decision.Handover; plan != nil && !n.deposed(term) {
+			n.handovers.forSpeed(n.ctx, term, plan, m.voters[plan.To.Node])
+		}
+		m = nil
+	}
+}
+
+// watchWaits returns a function to call once per window, with the lateness of that call. It reports how long
+// commits may have had to wait: for this process, its disk, or the quorum's followers.
+func (h *healthMeter) watchWaits() func(late time.Duration) time.Duration {
+	n := h.n
+	before, own, peers := n.FsyncLatency().Log, health.Delays{}, map[raft.ServerID]health.Delays{}
+	return func(late time.Duration) time.Duration {
+		after := n.FsyncLatency().Log
+		fsync := time.Duration((after.Sum() - before.Sum()) * float64(time.Second) / float64(max(after.Count()-before.Count(), 1)))
+		before = after
+		rpcs := []time.Duration{0} // the leader's own copy
+		for _, s := range n.servers() {
+			if s.Suffrage == raft.Voter && s.ID != n.id.Self.ID() {
+				delays := peers[s.ID]
+				rpcs = append(rpcs, delays.Add(n.transport.TakeSlowestRPC(s.ID)))
+				peers[s.ID] = delays
+			}
+		}
+		slices.Sort(rpcs)
+		return max(own.Add(max(late, fsync)), rpcs[len(rpcs)/2])
+	}
+}
+
+// watchProgress feeds a progressWatch from the election until the end of Raft's term, because the Takeover can stall too.
+func (h *healthMeter) watchProgress(term uint64) {
+	n := h.n
+	w := progressWatch{
+		node: n.cfg.NodeID, heartbeatTimeout: n.cfg.HeartbeatTimeout, onlyHungDisk: !n.cfg.LeaderHandover, clients: n.clients,
+	}
+	for sleep.For(n.ctx, health.StallStep) && !n.deposed(term) && !n.hasFailed() {
+		if v := w.step(h.sample(term)); v != nil {
+			n.handovers.forProgress(n.ctx, term, v)
+		}
+	}
+}
+
+func (h *healthMeter) sample(term uint64) leaderSample {
+	n := h.n
+	fsync, idle := n.store.LatestFsync()
+	writing := idle == 0 && fsync > 0
+	s := leaderSample{
+		commit: n.commitIndex(), lastIndex: n.lastIndex(), appending: writing && !n.appends.idle(), fsync: fsync,
+		epoch: n.table.Epoch(), locks: n.table.Len(), paused: n.handovers.pause() > 0,
+	}
+	for _, l := range n.mesh.snapshot() {
+		s.followers = append(s.followers, followerSample{l, n.transport.MatchIndex(l.ID, term), n.reachable(l.ID)})
+	}
+	return s
 }

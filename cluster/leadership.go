@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,14 +19,31 @@ const takeoverRetry = 100 * time.Millisecond
 // takeoverTries is the number of attempts before the leader resigns.
 const takeoverTries = 5
 
+// termHost is the node as leadership drives it.
+type termHost interface {
+	// elected is called once for each of raft's terms that the node wins.
+	elected(term uint64)
+	// beginServing is called before Lead, and stopServing before Follow. ctx ends with the term.
+	beginServing(ctx context.Context)
+	stopServing()
+	propose(entry []byte, done func(fsm.Result, error))
+	abortProposals()
+	hasFailed() bool
+	Resign(reason string)
+}
+
 // leadership turns raft's leadership notifications into calls of Lead and Follow. Only run accesses its
 // fields.
 type leadership struct {
-	n *Node
-	f FrontEnd
+	ctx  context.Context // ends when the node stops
+	cfg  *Config
+	log  *slog.Logger
+	raft raftView
+	host termHost
+	f    FrontEnd
 
 	term    uint64             // counts gains and losses (not raft's term); tags in-flight Takeovers
-	watched uint64             // raft's term of the last progressWatch
+	watched uint64             // raft's term at the last call of elected
 	tries   int                // failed Takeovers of this term
 	retry   <-chan time.Time   // fires when the next attempt is due; nil if none is
 	restore *restoreRequest    // the backup that this term's Takeover restores; nil if none
@@ -46,10 +64,19 @@ type takeoverResult struct {
 	err  error
 }
 
-func newLeadership(n *Node, f FrontEnd) *leadership {
+func newLeadership(ctx context.Context, cfg *Config, log *slog.Logger, view raftView, host termHost) *leadership {
 	return &leadership{
-		n: n, f: f, results: make(chan takeoverResult, 4), pings: make(chan chan struct{}), deposed: make(chan chan struct{}),
+		ctx: ctx, cfg: cfg, log: log, raft: view, host: host,
+		results: make(chan takeoverResult, 4), pings: make(chan chan struct{}), deposed: make(chan chan struct{}),
 		newTerm: make(chan struct{}, 1), restores: make(chan *restoreRequest),
+	}
+}
+
+// requestNewTerm makes a leader commit another Takeover. It does not block.
+func (l *leadership) requestNewTerm() {
+	select {
+	case l.newTerm <- struct{}{}:
+	default: // a request is already queued
 	}
 }
 
@@ -60,37 +87,42 @@ func (l *leadership) noticeLoss() {
 	select {
 	case l.deposed <- done:
 		<-done
-	case <-l.n.ctx.Done():
+	case <-l.ctx.Done():
 	}
 }
 
 // run is the only reader of raft's notifications (raft blocks while they are unread) and the only caller
 // of the FrontEnd. It returns when the node stops.
-func (l *leadership) run() {
+func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-chan struct{}) {
+	l.f = f
 	defer l.endTerm("shutting down")
-	failing := l.n.failing
 	for {
 		select {
-		case <-l.n.ctx.Done():
+		case <-l.ctx.Done():
 			return
 		case <-failing:
 			failing, l.retry = nil, nil
 			l.term++
 			l.endTerm("this node has failed")
-		case gained := <-l.n.notify:
+		case gained := <-notify:
 			l.handleNotify(gained)
+		case <-stepDowns: // raft's own notification waits for the disk
+			if l.raft.state() != raft.Leader {
+				l.handleNotify(false)
+				l.host.abortProposals()
+			}
 		case done := <-l.results:
 			l.handleTakeoverResult(done)
 		case <-l.retry:
 			l.takeover()
 		case <-l.newTerm:
-			if l.leading && !l.n.hasFailed() {
+			if l.leading && !l.host.hasFailed() {
 				l.handleNotify(true)
 			}
 		case b := <-l.restores:
 			l.beginRestore(b)
 		case done := <-l.deposed:
-			if l.leading && l.n.raft.Load().State() != raft.Leader {
+			if l.leading && l.raft.state() != raft.Leader {
 				l.handleNotify(false)
 			}
 			close(done)
@@ -107,11 +139,11 @@ func (l *leadership) handleNotify(gained bool) {
 	l.tries, l.retry = 0, nil
 	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
 	l.endTerm("another node may lead")
-	if gained && !l.n.hasFailed() {
-		l.n.log.Info("elected, taking over", "raft_term", l.n.raft.Load().CurrentTerm())
-		if term := l.n.term(); l.n.cfg.LeaderHandover && term != l.watched {
+	if gained && !l.host.hasFailed() {
+		l.log.Info("elected, taking over", "raft_term", l.raft.term())
+		if term := l.raft.term(); term != l.watched {
 			l.watched = term
-			l.n.spawn((&progressWatch{n: l.n, term: term}).run)
+			l.host.elected(term)
 		}
 		l.takeover()
 	}
@@ -119,15 +151,14 @@ func (l *leadership) handleNotify(gained bool) {
 
 // endTerm ends the current term, if there is one.
 func (l *leadership) endTerm(why string) {
-	l.n.leading.Store(false)
-	l.n.membership.Store(nil)
+	l.host.stopServing()
 	if l.cancel != nil {
 		l.cancel()
 		l.cancel = nil
 	}
 	if l.leading {
 		l.leading = false
-		l.n.log.Info("no longer leading", "reason", why)
+		l.log.Info("no longer leading", "reason", why)
 		l.f.Follow()
 	}
 }
@@ -135,32 +166,31 @@ func (l *leadership) endTerm(why string) {
 // takeover proposes this node's Takeover; the result arrives on l.results. It is called from run, so a
 // Takeover of an earlier term cannot be appended after this one and end its epoch.
 func (l *leadership) takeover() {
-	term, n, own := l.term, l.n, l.n.lead.newTakeover(wallClock())
+	term, own := l.term, l.newTakeover(wallClock())
 	l.retry = nil
 	l.restore.applyTo(own)
 	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{term: term, res: res, err: err}) }
 	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: own}}})
 	if err != nil {
-		n.spawn(func() { done(fsm.Result{}, err) })
+		go done(fsm.Result{}, err)
 		return
 	}
-	n.propose(entry, done)
+	l.host.propose(entry, done)
 }
 
 func (l *leadership) deliver(d takeoverResult) {
 	select {
 	case l.results <- d:
-	case <-l.n.ctx.Done():
+	case <-l.ctx.Done():
 	}
 }
 
 // handleTakeoverResult starts leading if the Takeover was applied and leadership has not changed since.
 func (l *leadership) handleTakeoverResult(d takeoverResult) {
-	r := l.n.raft.Load()
-	if d.term != l.term || l.leading || l.n.hasFailed() {
+	if d.term != l.term || l.leading || l.host.hasFailed() {
 		return // superseded by a later gain or loss
 	}
-	if r.State() != raft.Leader {
+	if l.raft.state() != raft.Leader {
 		return // the notification of the loss is in flight
 	}
 	err := d.err
@@ -173,24 +203,18 @@ func (l *leadership) handleTakeoverResult(d takeoverResult) {
 			l.retry = time.After(takeoverRetry)
 			return
 		}
-		l.n.log.Warn("elected but the takeover failed", "error", err)
+		l.log.Warn("elected but the takeover failed", "error", err)
 		l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 		l.tries = 0
-		l.n.Resign("the takeover failed")
-		l.retry = time.After(l.n.cfg.ElectionTimeout + takeoverRetry) // in case no other node can be elected
+		l.host.Resign("the takeover failed")
+		l.retry = time.After(l.cfg.ElectionTimeout + takeoverRetry) // in case no other node can be elected
 		return
 	}
 	l.leading = true
-	ctx, cancel := context.WithCancel(l.n.ctx)
+	ctx, cancel := context.WithCancel(l.ctx)
 	l.cancel = cancel
-	m := newMembership(ctx, l.n)
-	l.n.spawn(m.run)
-	if l.n.cfg.LeaderHandover {
-		l.n.spawn(func() { l.n.handovers.watchOwnSpeed(ctx) })
-	}
-	l.n.membership.Store(m)
-	l.n.log.Info("leading", "epoch", d.res.Index, "clock", d.res.Clock)
-	l.n.leading.Store(true)
+	l.log.Info("leading", "epoch", d.res.Index, "clock", d.res.Clock)
+	l.host.beginServing(ctx)
 	l.f.Lead(d.res.Index, d.res.Clock)
 	l.announceTakeover(d.res)
 	l.finishRestore(d.res.Outcomes[0], nil)
@@ -201,7 +225,7 @@ func (l *leadership) handleTakeoverResult(d takeoverResult) {
 func (l *leadership) announceTakeover(took fsm.Result) {
 	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Epoch: took.Index, Stamp: took.Clock, Ops: []fsm.Op{{Kind: fsm.KindTick}}})
 	if err == nil {
-		l.n.propose(entry, func(fsm.Result, error) {})
+		l.host.propose(entry, func(fsm.Result, error) {})
 	}
 }
 
@@ -228,7 +252,7 @@ func tokenFloor(now time.Time) uint64 {
 
 func (l *leadership) newTakeover(now time.Time) *fsm.Takeover {
 	return &fsm.Takeover{
-		NodeID: l.n.cfg.NodeID, ClientAddr: l.n.cfg.AdvertiseClientAddr, AdminAddr: l.n.cfg.AdvertiseAdminAddr,
+		NodeID: l.cfg.NodeID, ClientAddr: l.cfg.AdvertiseClientAddr, AdminAddr: l.cfg.AdvertiseAdminAddr,
 		TokenFloor: tokenFloor(now), ClusterID: serverid.NewClusterID(),
 	}
 }

@@ -10,6 +10,8 @@ import (
 const (
 	// livenessWait is how long the leadership loop may take to answer.
 	livenessWait = 2 * time.Second
+	// maxLoopStall keeps a long StoreTimeout from hiding a deadlock.
+	maxLoopStall = 6 * time.Second
 	// stallChecks is how many consecutive checks must find raft's main loop stalled. Counting
 	// checks instead of time means that a process pause costs one check, however long it lasts.
 	stallChecks = 6
@@ -21,10 +23,10 @@ type watchdog struct {
 	stuck atomic.Bool
 }
 
-// stallLimit is how long raft's main loop may go without answering or making progress. It exceeds
-// StoreTimeout so that it covers a storage call that does not count as progress.
+// stallLimit is how long raft's main loop may go without answering or making progress. A write counts as
+// progress until StoreTimeout, so a disk that pauses does not get the node restarted.
 func (w *watchdog) stallLimit() time.Duration {
-	return max(2*w.n.cfg.StoreTimeout, livenessWait)
+	return min(max(2*w.n.cfg.StoreTimeout, livenessWait), maxLoopStall)
 }
 
 // run maintains w.stuck until the node stops. A main loop that does not answer is not

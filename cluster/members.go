@@ -44,7 +44,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 		return res
 	}
 	res.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
-	_, leader := r.LeaderWithID()
+	_, leader := n.leader()
 	var ask []Peer
 	var at []int // index in Members of each probed peer
 	for _, s := range n.servers() {

@@ -130,10 +130,13 @@ func (m *membership) configure(ctx context.Context, s raft.Server, index uint64)
 
 // commit makes one configuration change and waits for it, unless leadership is being transferred.
 func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Future) error {
-	if err := m.n.transfers.appends.enter(); err != nil {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pending := &pendingAppend{abort: cancel}
+	if err := m.n.appends.enter(pending); err != nil {
 		return err
 	}
-	defer m.n.transfers.appends.leave()
+	defer m.n.appends.leave(pending)
 	return m.n.wait(ctx, change(m.n.raft.Load()))
 }
 
@@ -254,13 +257,35 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 	case s.Suffrage == raft.Voter:
 	case len(old) > 0:
 		return transport.JoinResponse{State: transport.JoinNonvoter}, m.retire(ctx, old[0], from, conf, index)
-	case req.Applied+InFlight >= r.CommitIndex():
+	case req.Applied+InFlight >= r.CommitIndex() || m.checkCaughtUp(ctx, s) == nil:
 		return transport.JoinResponse{State: transport.JoinVoter}, m.promote(ctx, s, index)
 	}
 	if s.Suffrage == raft.Voter {
 		return transport.JoinResponse{State: transport.JoinVoter}, nil
 	}
 	return transport.JoinResponse{State: transport.JoinNonvoter}, nil
+}
+
+// catchUpTime is how long a non-voter may take to receive what is committed now, and still count as caught up.
+const catchUpTime = time.Second
+
+// checkCaughtUp verifies that a non-voter reaches the present commit index soon (Raft thesis, 4.2.1). Under load, a
+// distant node never reaches the index that is current when its answer arrives.
+func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
+	name, peer, err := serverPeer(s)
+	if err != nil {
+		return err
+	}
+	commit, term := m.n.commitIndex(), m.n.term()
+	poll(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
+	resp, err := m.n.stream.Probe(ctx, name.Node, peer.Addr)
+	if err != nil {
+		return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, name.Node, peer.Addr, shortErr(err))
+	}
+	if resp.Server != name || resp.Applied+InFlight < commit {
+		return fmt.Errorf("%w: %s is at entry %d of %d: it is promoted when it has caught up", ErrRefused, name.Node, resp.Applied, commit)
+	}
+	return nil
 }
 
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {

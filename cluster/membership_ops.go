@@ -159,16 +159,8 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 		case members[0].Suffrage == raft.Voter:
 			return nil
 		}
-		_, peer, err := serverPeer(members[0])
-		if err != nil {
+		if err := m.checkCaughtUp(ctx, members[0]); err != nil {
 			return err
-		}
-		resp, err := m.n.stream.Probe(ctx, node, peer.Addr)
-		if err != nil {
-			return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, node, peer.Addr, shortErr(err))
-		}
-		if commit := n.raft.Load().CommitIndex(); resp.Server.ID() != members[0].ID || resp.Applied+InFlight < commit {
-			return fmt.Errorf("%w: %s is at entry %d of %d: it is promoted when it has caught up", ErrRefused, node, resp.Applied, commit)
 		}
 		return m.promote(ctx, members[0], index)
 	})
@@ -226,7 +218,7 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	// The target can lose the election that deposed this node, even to this node.
 	var leader raft.ServerID
 	poll(ctx, 3*n.cfg.PeerTimeout, func() bool {
-		_, leader = n.raft.Load().LeaderWithID()
+		_, leader = n.leader()
 		return leader != ""
 	})
 	switch {

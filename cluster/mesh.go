@@ -193,6 +193,26 @@ func (m *mesh) ownState() *quorum.State {
 	return s
 }
 
+// announceAttempts allows for the packet loss that may be the reason for a handover.
+const announceAttempts = 3
+
+// announce tells the other voters of a handover, so that the event is shown whichever node an operator asks.
+func (m *mesh) announce(text string) {
+	for _, l := range m.snapshot() {
+		name, peer, _ := serverPeer(l.Server) // the mesh has only valid addresses
+		m.n.spawn(func() {
+			ctx, cancel := context.WithCancel(m.n.ctx)
+			defer cancel()
+			pinger := m.n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)
+			for range announceAttempts {
+				if pinger.Ping(pingRequest{Handover: text}, &pingResponse{}) == nil {
+					return
+				}
+			}
+		})
+	}
+}
+
 // View implements quorum.Observer.
 func (m *mesh) View() quorum.View {
 	m.connect()

@@ -42,6 +42,7 @@ type trackingFrontEnd interface{ Audience() *audience.Tracker }
 // Node is one member of the cluster. Open, Start, then Shutdown; a Node is not
 // reused.
 type Node struct {
+	replica
 	cfg   Config
 	opt   options
 	log   *slog.Logger
@@ -55,12 +56,10 @@ type Node struct {
 	hadState bool              // the data directory was already part of a cluster at startup
 	started  time.Time
 
-	raft      atomic.Pointer[raft.Raft] // nil before Start
-	dialer    *tcp.Dialer
-	stream    *transport.Stream
-	transport *transport.Transport
-	warnings  logging.Limiter
-	outbound  raft.Transport // transport, or a test's wrapper around it
+	dialer   *tcp.Dialer
+	stream   *transport.Stream
+	warnings logging.Limiter
+	outbound raft.Transport // transport, or a test's wrapper around it
 
 	// Each part has its own state, and a file with its methods.
 	identity   *identityWriter
@@ -73,6 +72,8 @@ type Node struct {
 	health     *healthMeter
 	elections  *electionTimer
 	crashes    *crashDetector
+	lead       *leadership
+	appends    appendGate
 	transfers  *transfers
 	handovers  *handovers
 	watchdog   *watchdog
@@ -80,7 +81,6 @@ type Node struct {
 	clients    *audience.Tracker // set by Start
 
 	notify      chan bool             // raft's leadership changes
-	lead        *leadership           // set by Start
 	failed      chan error            // the one fatal error, for Failed
 	failing     chan struct{}         // closed on that error
 	lastFailure atomic.Pointer[error] // set before failing is closed
@@ -137,8 +137,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	}
 	n.identity, n.probes = &identityWriter{n: n, changed: make(chan struct{}, 1)}, &prober{n: n, runID: rand.Uint64() | 1}
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
-	n.transfers = &transfers{n: n, running: make(chan struct{}, 1), resign: make(chan string, 1)}
-	n.elections, n.crashes, n.handovers = &electionTimer{n: n}, &crashDetector{n: n}, &handovers{n: n}
 	n.health, n.watchdog, n.divergence = &healthMeter{n: n}, &watchdog{n: n}, &divergenceCheck{n}
 	n.joiner, n.readiness, n.departure = &joiner{n: n}, &readiness{n: n}, &departure{n: n}
 	n.mesh = &mesh{n: n, links: map[raft.ServerID]*link{}}
@@ -151,7 +149,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.id = n.store.Identity
+	n.id, n.self = n.store.Identity, n.store.Identity.Self.ID()
 	defer func() {
 		if err != nil {
 			_ = n.store.Close()
@@ -169,6 +167,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}
 	n.openTransport(ln)
+	n.assembleLeadership()
 	n.applier = &applier{
 		BatchingFSM:  n.store.TrackFSM(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry})),
 		self:         n.id.Self.ID(),
@@ -209,6 +208,55 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 }
 
+// assembleLeadership creates the parts that decide about leadership, and gives each what it needs of the node.
+func (n *Node) assembleLeadership() {
+	cfg, view := &n.cfg, &n.replica
+	n.lead = newLeadership(n.ctx, cfg, n.log, view, n)
+	n.elections = &electionTimer{replica: view, cfg: cfg, log: n.log}
+	n.crashes = &crashDetector{
+		self: n.id.Self, heartbeatTimeout: cfg.HeartbeatTimeout, log: n.log,
+		raft: view, conns: n.stream, probes: n.probes, campaign: n.transport.Campaign,
+	}
+	next := &successors{
+		node: cfg.NodeID, raft: view, probes: n.probes, reachable: n.reachable, spawn: n.spawn,
+		lastTakeover: func() string { return n.table.Leader().NodeID },
+	}
+	n.transfers = &transfers{
+		successors: next, cfg: cfg, log: n.log, peers: n.transport, appends: &n.appends, links: n.mesh.snapshot,
+		latestFsync: n.store.LatestFsync, timeoutNow: n.sendTimeoutNow, noticeLoss: n.lead.noticeLoss,
+		running: make(chan struct{}, 1), resign: make(chan string, 1),
+	}
+	n.handovers = &handovers{cfg: cfg, log: n.log, transfers: n.transfers, announce: n.mesh.announce}
+}
+
+func (n *Node) sendTimeoutNow(to raft.Server) error {
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: []byte(n.id.Self.At(n.addr))}
+	return n.outbound.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
+}
+
+// elected implements termHost.
+func (n *Node) elected(term uint64) {
+	n.mesh.connect() // a new cluster has no links yet
+	n.spawn(func() { n.health.watchProgress(term) })
+}
+
+// beginServing implements termHost.
+func (n *Node) beginServing(ctx context.Context) {
+	m, term := newMembership(ctx, n), n.term()
+	n.spawn(m.run)
+	if n.cfg.LeaderHandover {
+		n.spawn(func() { n.health.watchOwnSpeed(ctx, term) })
+	}
+	n.membership.Store(m)
+	n.leading.Store(true)
+}
+
+// stopServing implements termHost.
+func (n *Node) stopServing() {
+	n.leading.Store(false)
+	n.membership.Store(nil)
+}
+
 // openHistory returns the state machine for raft, which records the history if that is enabled.
 func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 	dir := filepath.Join(n.cfg.DataDir, historyDir)
@@ -231,22 +279,21 @@ func (n *Node) Start(f FrontEnd) error {
 		_ = n.Kill() // releases the files and the port; err is the error to report
 		return err
 	}
-	n.lead = newLeadership(n, f)
 	n.clients = &audience.Tracker{}
 	if tracking, ok := f.(trackingFrontEnd); ok {
 		n.clients = tracking.Audience()
 	}
 	n.started = time.Now()
 	n.raft.Store(r)
-	n.spawn(n.lead.run)
-	n.spawn(n.transfers.resignLoop)
+	n.spawn(func() { n.lead.run(f, n.notify, n.transport.StepDowns(), n.failing) })
+	n.spawn(func() { n.transfers.resignLoop(n.ctx, n.lead.requestNewTerm) })
 	n.stream.Start()
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
 	n.spawn(n.watchdog.run)
 	n.spawn((&compactor{n: n}).run)
-	n.spawn(n.elections.run)
-	n.spawn(n.crashes.run)
+	n.spawn(func() { n.elections.run(n.ctx) })
+	n.spawn(func() { n.crashes.run(n.ctx) })
 	n.spawn(n.mesh.run)
 	return nil
 }

@@ -15,6 +15,12 @@ import (
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
 
+// voterProbes is what the parts that decide about leadership need of a prober.
+type voterProbes interface {
+	answer() transport.ProbeResponse
+	otherVoters(ctx context.Context, include func(raft.ServerID) bool) []voter
+}
+
 // prober asks the peers for their state, and answers their probes.
 type prober struct {
 	n     *Node
@@ -26,10 +32,10 @@ func (pr *prober) answer() transport.ProbeResponse {
 	resp := transport.ProbeResponse{
 		Run: pr.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
-		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true, Slow: n.handovers.recentlySlow(),
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true,
 	}
 	resp.State = n.mesh.ownState()
-	resp.Slow = resp.Slow || resp.State.Fsync > slowFsync
+	resp.Slow = resp.State.Fsync > slowFsync || n.handovers.pausing()
 	n.departure.describe(&resp)
 	r := n.raft.Load()
 	if r == nil {
@@ -43,8 +49,8 @@ func (pr *prober) answer() transport.ProbeResponse {
 	}
 	resp.Crashed = string(n.crashes.crashedLeader()) // before LastIndex, which is final once this is set
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
-	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role(r))
-	addr, id := r.LeaderWithID()
+	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
+	addr, id := n.leader()
 	resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
 	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.divergence.appliedConfiguration()
 	return resp

@@ -3,12 +3,13 @@ package cluster
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
 	"github.com/holdfast-lock/holdfast/cluster/internal/health"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
-	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 const (
@@ -25,11 +26,15 @@ const (
 	slowFsync = 100 * time.Millisecond
 )
 
-// progressWatch replaces a leader that Raft is content with, although it serves no client: one that commits nothing, or
-// that the clients cannot reach. The cause does not matter, but another voter must be able to do better.
+// progressWatch decides when to replace a leader that Raft is content with, although it serves no client: one that
+// commits nothing, or that the clients cannot reach. The cause does not matter, but another voter must be able to do
+// better. It lasts for one term and does no I/O.
 type progressWatch struct {
-	n      *Node
-	term   uint64
+	node             string
+	heartbeatTimeout time.Duration
+	onlyHungDisk     bool // Config.LeaderHandover is off
+	clients          *audience.Tracker
+
 	commit uint64 // at the last step
 	stalls health.Stalls
 	cutOff time.Duration // for which its links have not made a quorum
@@ -37,145 +42,147 @@ type progressWatch struct {
 	firstStranded, lastStranded time.Time // the latest period in which followers reported stranded clients
 }
 
+// leaderSample is a leader's state at one step.
+type leaderSample struct {
+	commit, lastIndex uint64
+	appending         bool          // an entry waits for the disk before it counts in lastIndex
+	fsync             time.Duration // the latest, or the one in progress
+	epoch             uint64
+	locks             int
+	paused            bool // see handovers.pause
+	followers         []followerSample
+}
+
+// followerSample is what a leader knows of another voter.
+type followerSample struct {
+	link
+	match     uint64
+	reachable bool // by heartbeats
+}
+
 // candidate is a voter that could lead.
 type candidate struct {
-	link
-	match uint64
+	followerSample
 	fsync time.Duration // the slowest in its quorum
 }
 
-// run lasts from the election until the end of Raft's term, because the Takeover can stall too.
-func (w *progressWatch) run() {
-	n := w.n
-	for sleep.For(n.ctx, health.StallStep) && !n.deposed(w.term) && !n.hasFailed() {
-		w.step()
-		if !w.replaceIfStalled() && !w.replaceIfCutOff() {
-			w.replaceIfDeserted()
-		}
-	}
+// verdict is the decision that the leader must step down.
+type verdict struct {
+	to      candidate
+	reason  string // completes a sentence about the leader
+	commits bool   // the leader can still commit the entries in flight
 }
 
-func (w *progressWatch) step() {
-	r := w.n.raft.Load()
-	commit := r.CommitIndex()
-	fsync, idle := w.n.store.LatestFsync()
-	pending := r.LastIndex() > commit || idle == 0 && fsync > 0 && w.n.transfers.appends.inFlight.Load() > 0 // bbolt syncs before the index rises
-	if commit != w.commit || !pending {
+// step is called once per health.StallStep. It returns nil if the leader stays.
+func (w *progressWatch) step(s leaderSample) *verdict {
+	if v := w.checkStalled(s); v != nil || w.onlyHungDisk {
+		return v
+	}
+	return cmp.Or(w.checkCutOff(s), w.checkDeserted(s))
+}
+
+// linkPatience is the least time that a fault of the links must last. It is longer between distant sites.
+func (w *progressWatch) linkPatience() time.Duration { return 2 * w.heartbeatTimeout }
+
+// checkStalled finds a leader that commits nothing.
+func (w *progressWatch) checkStalled(s leaderSample) *verdict {
+	pending := s.lastIndex > s.commit || s.appending
+	if s.commit != w.commit || !pending {
 		w.stalls.End(time.Now())
 	}
-	if w.commit = commit; pending {
-		w.stalls.Extend(health.StallStep)
+	w.commit = s.commit
+	if !pending {
+		return nil
 	}
-}
-
-// replaceIfStalled reports whether it has tried to.
-func (w *progressWatch) replaceIfStalled() bool {
-	n := w.n
-	if w.stalls.Total(minDiskStall) < maxStall/2 {
-		return false
-	}
-	own, _ := n.store.LatestFsync()
-	for _, c := range w.candidates(n.cfg.NodeID) {
-		shortest, ownDisk := minStall+2*c.fsync, own > minDiskStall+c.fsync*3/2
-		if ownDisk {
-			shortest = minDiskStall
+	w.stalls.Extend(health.StallStep)
+	for _, c := range s.candidates(w.node) {
+		limit := maxStall - 2*c.fsync // a slow election must begin earlier to end in time
+		ownDisk := s.fsync > minDiskStall+c.fsync*3/2
+		var stalled time.Duration
+		switch {
+		case ownDisk && w.onlyHungDisk:
+			stalled = w.stalls.Total(math.MaxInt64) // no earlier stall counts
+		case ownDisk:
+			stalled = w.stalls.Total(minDiskStall)
+		case !w.onlyHungDisk && c.state.Pause == 0:
+			stalled, limit = w.stalls.Total(minStall+2*c.fsync), max(limit, w.linkPatience())
 		}
-		// A slow election must begin earlier to end in time.
-		limit := max(maxStall-2*c.fsync, 3*n.cfg.HeartbeatTimeout)
-		if total := w.stalls.Total(shortest); total >= limit && (ownDisk || c.state.Pause == 0) {
-			w.handOver(c, fmt.Sprintf("committed nothing for %v", total), func() error { return w.force(c) })
-			return true
+		if stalled >= limit {
+			return &verdict{to: c, reason: fmt.Sprintf("committed nothing for %v", stalled)}
 		}
 	}
-	return false
+	return nil
 }
 
-// replaceIfCutOff handles a leader whose heartbeats reach a quorum and whose pings do not. Its first large entry would
-// stall, and it cannot learn that its clients are stranded. It reports whether it has tried to hand over.
-func (w *progressWatch) replaceIfCutOff() bool {
-	n, links := w.n, w.n.mesh.snapshot()
-	voters, working := len(links)+1, slices.DeleteFunc(links, func(l link) bool { return !l.works() })
-	if w.cutOff += health.StallStep; len(working) >= voters/2 {
+// checkCutOff finds a leader whose heartbeats reach a quorum and whose pings do not. Its first large entry would
+// stall, and it cannot learn that its clients are stranded.
+func (w *progressWatch) checkCutOff(s leaderSample) *verdict {
+	working := 0
+	for _, f := range s.followers {
+		if f.works() {
+			working++
+		}
+	}
+	if working >= s.voters()/2 {
 		w.cutOff = 0
+		return nil
 	}
-	if w.cutOff+quorum.LinkTimeout < max(maxStall, 12*n.cfg.HeartbeatTimeout) {
-		return false
-	}
+	w.cutOff += health.StallStep
 	// All links may have the fault. The others then cannot report their pauses, so this node keeps its own.
-	if n.handovers.pause() > 0 && n.handovers.failed.Load().term != w.term {
-		return false
+	if s.paused || w.cutOff+quorum.LinkTimeout < max(maxStall, w.linkPatience()) {
+		return nil
 	}
-	for _, c := range w.candidates(n.cfg.NodeID) {
+	for _, c := range s.candidates(w.node) {
 		if c.state.Pause == 0 {
-			w.handOver(c, "reached no quorum with full packets", func() error { return w.force(c) })
-			return true
+			return &verdict{to: c, reason: "reached no quorum with full packets"}
 		}
 	}
-	return false
+	return nil
 }
 
-// force starts the target's election without waiting for its log, which may never get this node's last entries. With
-// them, this node would win the next election if the target lost.
-func (w *progressWatch) force(to candidate) error {
-	n := w.n
-	n.transfers.appends.paused.Store(true)
-	defer n.transfers.appends.paused.Store(false)
-	n.transport.Abstain(2 * n.cfg.PeerTimeout)
-	return n.transfers.startElection(n.ctx, to.Server, w.term)
-}
-
-func (w *progressWatch) replaceIfDeserted() {
-	n, epoch := w.n, w.n.table.Epoch()
-	if !slices.ContainsFunc(n.mesh.snapshot(), func(l link) bool { return len(l.stranded) > 0 }) {
-		return
+// checkDeserted finds a leader that its clients cannot reach.
+func (w *progressWatch) checkDeserted(s leaderSample) *verdict {
+	if !slices.ContainsFunc(s.followers, func(f followerSample) bool { return len(f.stranded) > 0 }) {
+		return nil
 	}
 	if time.Since(w.lastStranded) > idlePatience/2 {
 		w.firstStranded = time.Now()
 	}
-	if w.lastStranded = time.Now(); n.table.Len() == 0 && time.Since(w.firstStranded) < idlePatience {
-		return
+	w.lastStranded = time.Now()
+	if s.locks == 0 && time.Since(w.firstStranded) < idlePatience {
+		return nil
 	}
-	for _, c := range w.candidates("") {
-		if c.works() && c.epoch == epoch && c.state.Pause == 0 && !c.state.Unready && n.clients.Lost(epoch, c.stranded, c.answered) {
-			w.handOver(c, "was unreachable for its clients", func() error { return n.transfers.attempt(n.ctx, c.Server, w.term) })
-			return
+	for _, c := range s.candidates("") {
+		current := c.works() && c.epoch == s.epoch
+		willing := c.state.Pause == 0 && !c.state.Unready
+		if current && willing && w.clients.Lost(s.epoch, c.stranded, c.answered) {
+			return &verdict{to: c, reason: "was unreachable for its clients", commits: true}
 		}
 	}
+	return nil
 }
 
+func (s leaderSample) voters() int { return len(s.followers) + 1 }
+
 // candidates returns the voters that answer heartbeats and could lead without the given node, best first.
-func (w *progressWatch) candidates(without string) (found []candidate) {
-	n, voters := w.n, w.n.voters()
-	links := slices.DeleteFunc(n.mesh.snapshot(), func(l link) bool { return n.transport.Unreachable(l.ID) })
-	for _, l := range links {
-		c, ok := candidate{link: l, match: n.transport.MatchIndex(l.ID, w.term)}, false
-		c.fsync, ok = l.state.QuorumFsync(voters, without)
-		if !l.works() { // the fault keeps its reports away too, so the last one may be outdated
-			c.state.Pause = max(c.state.Pause-time.Since(l.answered), 0)
-			c.fsync, ok = min(c.fsync, quorum.MaxFsync), ok || len(links) > voters/2
+func (s leaderSample) candidates(without string) (found []candidate) {
+	reachable := slices.DeleteFunc(slices.Clone(s.followers), func(f followerSample) bool { return !f.reachable })
+	areQuorum := len(reachable) > s.voters()/2
+	for _, f := range reachable {
+		fsync, ok := f.state.QuorumFsync(s.voters(), without)
+		if !f.works() { // the fault keeps its reports away too, so the last one may be outdated
+			f.state.Pause = max(f.state.Pause-time.Since(f.answered), 0)
+			fsync, ok = min(fsync, quorum.MaxFsync), ok || areQuorum
 		}
-		if !l.reports { // an older release: if this disk is slow, its disk must at least be faster
-			own, _ := n.store.LatestFsync()
-			ok = len(links) > voters/2 && (own < slowFsync || c.match >= n.raft.Load().LastIndex())
+		if !f.reports { // an older release: if this disk is slow, its disk must at least be faster
+			ok = areQuorum && (s.fsync < slowFsync || f.match >= s.lastIndex)
 		}
 		if ok {
-			found = append(found, c)
+			found = append(found, candidate{f, fsync})
 		}
 	}
 	slices.SortFunc(found, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.match, a.match), cmp.Compare(a.state.Fsync, b.state.Fsync))
 	})
 	return found
-}
-
-// handOver runs a transfer, unless another is in progress. reason completes a sentence about this node.
-func (w *progressWatch) handOver(to candidate, reason string, transfer func() error) {
-	n := w.n
-	text := fmt.Sprintf("%s %s in term %d and handed over to %s", n.cfg.NodeID, reason, w.term, to.node)
-	n.handovers.handOver(to.Server, w.term, text, func() error {
-		n.handovers.noteFailure(w.term)
-		n.log.Warn("this leader makes no progress, handing over", "to", to.node, "reason", "it "+reason)
-		return transfer()
-	})
-	sleep.For(n.ctx, quorum.Interval) // another attempt needs new reports
 }

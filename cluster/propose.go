@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -39,18 +38,18 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
-	if err := n.transfers.appends.enter(); err != nil {
+	pending := new(pendingAppend)
+	finish := func(res fsm.Result, err error) {
+		if n.appends.leave(pending) {
+			done(res, err)
+		}
+	}
+	pending.abort = func() { go finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, raft.ErrLeadershipLost)) }
+	if err := n.appends.enter(pending); err != nil {
 		go done(fsm.Result{}, classify(err, 0))
 		return
 	}
 	f := r.Apply(entry, enqueueTimeout)
-	var answered atomic.Bool
-	finish := func(res fsm.Result, err error) {
-		if answered.CompareAndSwap(false, true) {
-			n.transfers.appends.leave()
-			done(res, err)
-		}
-	}
 	// Raft never resolves some futures after a failure.
 	late := time.AfterFunc(n.cfg.ProposeTimeout, func() {
 		finish(fsm.Result{}, fmt.Errorf("%w: no answer within %v", fsm.ErrUnknown, n.cfg.ProposeTimeout))
@@ -74,6 +73,9 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		finish(res, nil)
 	}()
 }
+
+// abortProposals implements termHost.
+func (n *Node) abortProposals() { n.appends.abortAll() }
 
 // classify maps a failed proposal to ErrNotExecuted or ErrUnknown. In raft v1.7.3:
 //   - ErrNotLeader is returned for entries that a follower, a candidate or a leader that is stepping down

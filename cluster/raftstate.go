@@ -10,66 +10,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 )
 
-// term returns raft's current term, or 0 before raft has started.
-func (n *Node) term() uint64 {
-	if r := n.raft.Load(); r != nil {
-		return r.CurrentTerm()
-	}
-	return 0
-}
-
-func (n *Node) isCandidate() bool {
-	r := n.raft.Load()
-	return r != nil && r.State() == raft.Candidate
-}
-
-// servers returns raft's latest configuration, which need not be committed. Callers must not modify it.
-func (n *Node) servers() []raft.Server {
-	if r := n.raft.Load(); r != nil {
-		return r.GetConfiguration().Configuration().Servers
-	}
-	return nil
-}
-
-// ownServer returns this server's entry in raft's newest configuration.
-func (n *Node) ownServer() (raft.Server, bool) {
-	for _, s := range n.servers() {
-		if s.ID == n.id.Self.ID() {
-			return s, true
-		}
-	}
-	return raft.Server{}, false
-}
-
-// lastContact returns when the leader was last heard, including heartbeats that raft has not seen yet.
-func (n *Node) lastContact(r *raft.Raft) time.Time {
-	last := r.LastContact()
-	if beat := n.transport.LastHeartbeat(); beat.After(last) {
-		return beat
-	}
-	return last
-}
-
-func (n *Node) voters() (count int) {
-	for _, s := range n.servers() {
-		if s.Suffrage == raft.Voter {
-			count++
-		}
-	}
-	return count
-}
-
-// deposed reports whether this node no longer leads in the given term.
-func (n *Node) deposed(term uint64) bool {
-	return n.raft.Load().State() != raft.Leader || n.term() != term
-}
-
-// needsFollowers reports whether this node is the leader and not the only voter.
-func (n *Node) needsFollowers() bool {
-	r := n.raft.Load()
-	return r != nil && r.State() == raft.Leader && n.voters() > 1
-}
-
 // raftState implements transport.RaftState. Raft may send RPCs before n.raft is set, but receives none.
 type raftState struct{ n *Node }
 
@@ -86,18 +26,7 @@ func (s raftState) VoteTime(peer raft.ServerID) time.Duration {
 	return 0
 }
 
-// SuspendElectionTimeout sets a timeout that outlasts the requests for votes. A candidate restarts its timer when it is
-// notified of a new value.
-func (s raftState) SuspendElectionTimeout(suspend bool) {
-	n, timeout := s.n, s.n.cfg.ElectionTimeout
-	if suspend {
-		timeout = 3 * n.cfg.PeerTimeout
-	}
-	if n.raft.Load() != nil {
-		n.elections.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout })
-		n.elections.checkHeartbeatNow()
-	}
-}
+func (s raftState) SuspendElectionTimeout(suspend bool) { s.n.elections.suspend(suspend) }
 
 func (s raftState) CommitIndex() uint64 {
 	if r := s.n.raft.Load(); r != nil {
@@ -107,15 +36,10 @@ func (s raftState) CommitIndex() uint64 {
 }
 
 func (s raftState) Leads(peer raft.ServerID) bool {
-	r := s.n.raft.Load()
-	return r != nil && r.State() == raft.Leader && slices.ContainsFunc(s.n.servers(), func(s raft.Server) bool { return s.ID == peer })
+	return s.n.state() == raft.Leader && slices.ContainsFunc(s.n.servers(), func(s raft.Server) bool { return s.ID == peer })
 }
 
-func (s raftState) VotesUnder(leader raft.ServerID) bool {
-	_, current := s.n.raft.Load().LeaderWithID()
-	own, member := s.n.ownServer()
-	return current == leader && member && own.Suffrage == raft.Voter
-}
+func (s raftState) VotesUnder(leader raft.ServerID) bool { return s.n.votesUnder(leader) }
 
 // SuspectedLeader uses a little less than the heartbeat timeout, because the leader's last heartbeat did not
 // reach all followers at the same instant.

@@ -44,7 +44,7 @@ func (rd *readiness) check() error {
 	if r == nil {
 		return errors.New("not started")
 	}
-	switch role := n.role(r); role {
+	switch role := n.role(); role {
 	case RoleLeader:
 		return nil
 	case RoleFollower:
@@ -62,7 +62,7 @@ func (rd *readiness) check() error {
 	default:
 		return errors.New("stopped")
 	}
-	_, id := r.LeaderWithID()
+	_, id := n.leader()
 	last := n.lastContact(r)
 	if id == "" || last.IsZero() {
 		return errors.New("no leader is known")

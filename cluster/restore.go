@@ -51,7 +51,7 @@ func (b *restoreRequest) applyTo(t *fsm.Takeover) {
 
 // beginRestore starts a new term whose Takeover installs the grants staged for b.
 func (l *leadership) beginRestore(b *restoreRequest) {
-	if !l.leading || l.n.hasFailed() {
+	if !l.leading || l.host.hasFailed() {
 		b.done <- restoreResult{err: ErrNotLeader}
 		return
 	}
@@ -103,10 +103,7 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	res.Present = res.Locks - len(grants)
 	b := &restoreRequest{staged: uint64(len(grants)), unused: unused, floor: table.LastToken(), done: make(chan restoreResult, 1)}
 	if err := n.stage(ctx, epoch, grants); err != nil {
-		select {
-		case n.lead.newTerm <- struct{}{}: // a new term discards the staged grants
-		default:
-		}
+		n.lead.requestNewTerm() // which discards the staged grants
 		if !errors.Is(err, ErrNotLeader) {
 			err = errors.New(err.Error()) // drop ErrUnknown: one entry's outcome may be unknown, but the restore certainly failed
 		}

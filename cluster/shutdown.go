@@ -11,7 +11,7 @@ import (
 
 const (
 	stopLimit       = 15 * time.Second // for Shutdown, if the caller's context allows that long
-	transferLimit   = 3 * time.Second  // for the leadership transfer when stopping or resigning
+	transferLimit   = 3 * time.Second  // for the leadership transfer when stopping
 	killLimit       = 10 * time.Second
 	failedStopLimit = time.Second // for raft to stop after a storage failure
 	// historyStopLimit is for the history's last writes. The next start derives them from the log if they are lost.
@@ -32,10 +32,15 @@ func (n *Node) AwaitSafeStop(ctx context.Context) { n.departure.await(ctx) }
 // TransferLeadership transfers leadership to a caught-up, reachable voter and waits until the new
 // leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
 // node that is not raft's leader, and fails if no other voter can take over.
-func (n *Node) TransferLeadership(ctx context.Context) error { return n.transfers.toNode(ctx, "") }
+func (n *Node) TransferLeadership(ctx context.Context) error {
+	if n.hasFailed() {
+		return nil
+	}
+	return n.transfers.toNode(ctx, "")
+}
 
-// Resign gives up leadership in the background. It attempts a transfer and, if that fails, mutes the peer
-// port until the leader lease has expired. If no other node can be elected, as in a single-node cluster,
+// Resign gives up leadership in the background. It attempts a transfer and, if that fails, steps down
+// and leaves the choice to an election. If no other node can be elected, as in a single-node cluster,
 // the node begins a new term instead. A call made while another is in progress is handled afterwards,
 // because leadership may have been lost and regained in between.
 func (n *Node) Resign(reason string) {

@@ -80,9 +80,9 @@ func (n *Node) Status() Status {
 	if r == nil {
 		return s
 	}
-	s.Role = n.role(r)
+	s.Role = n.role()
 	s.Term, s.AppliedIndex, s.CommitIndex, s.LastIndex = r.CurrentTerm(), r.AppliedIndex(), r.CommitIndex(), r.LastIndex()
-	if _, id := r.LeaderWithID(); id != "" {
+	if _, id := n.leader(); id != "" {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
 			t := n.currentTakeover(r, name.Node)
@@ -97,7 +97,7 @@ func (n *Node) Status() Status {
 		s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
 	}
 	switch last := n.lastContact(r); {
-	case r.State() == raft.Leader:
+	case n.state() == raft.Leader:
 		s.LastContact = 0
 	case !last.IsZero():
 		s.LastContact = time.Since(last)
@@ -114,15 +114,14 @@ func (n *Node) Status() Status {
 
 // Leading reports whether the node's role is RoleLeader. It is much cheaper than Status.
 func (n *Node) Leading() bool {
-	r := n.raft.Load()
-	return r != nil && n.leading.Load() && n.role(r) == RoleLeader
+	return n.leading.Load() && n.role() == RoleLeader
 }
 
-func (n *Node) role(r *raft.Raft) Role {
+func (n *Node) role() Role {
 	if n.hasFailed() {
 		return RoleStopped
 	}
-	switch r.State() {
+	switch n.state() {
 	case raft.Leader:
 		if n.leading.Load() {
 			return RoleLeader
@@ -158,7 +157,7 @@ func (n *Node) LeaderClientAddr() string {
 	if next := n.transfers.successor.Load(); next != nil {
 		return next.ClientAddr
 	}
-	_, id := r.LeaderWithID()
+	_, id := n.leader()
 	name, err := serverid.ParseID(id)
 	if err != nil { // also: no leader is known
 		return ""

@@ -183,12 +183,19 @@ func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
 		for _, tn := range c.nodes {
 			tn.cfg.TrailingLogs = 64
 		}
+		rpcs := scriptRPCs(c)
 		c.start()
 		c.grant("before")
 		old := c.leader()
 		r := old.n.raft.Load()
 		committed := r.LastIndex()
-		old.n.stream.Mute(time.Hour)
+		term := r.CurrentTerm()
+		rpcs.onAppend(func(call appendCall) error {
+			if call.Term == term {
+				return errLost
+			}
+			return call.send()
+		})
 		for range 100 {
 			r.Apply([]byte("never committed"), 0)
 		}
@@ -196,6 +203,8 @@ func TestUncommittedTailAfterOwnSnapshot(t *testing.T) {
 		if err := r.Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
+		old.n.transport.Abstain(time.Hour)
+		old.n.transport.StepDown(term)
 		eventually(t, "a successor", func() bool {
 			return slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn != old && tn.n.leading.Load() })
 		})

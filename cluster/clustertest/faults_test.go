@@ -23,6 +23,9 @@ func TestFaults(t *testing.T) {
 		{name: "all killed", rounds: amount{1, 20, 200}, inject: (*nemesis).killAll},
 		{name: "wall clocks", rounds: amount{1, 10, 100}, inject: (*nemesis).wallClocks, covers: failedOver},
 		{name: "disk hangs", rounds: amount{1, 10, 100}, bothStores: true, inject: (*nemesis).hangLeader, disks: true, covers: failedOver},
+		{name: "store timeout", rounds: amount{1, 10, 100}, inject: (*nemesis).hangUntilExit, disks: true, covers: failedOver, flags: []string{
+			"--store-timeout", "4s",
+		}},
 		{name: "disk fails", rounds: amount{2, 20, 200}, bothStores: true, inject: (*nemesis).breakDisk, disks: true},
 		{name: "disk full", rounds: amount{1, 10, 100}, bothStores: true, inject: (*nemesis).fillDisk, disks: true, flags: []string{
 			"--snapshot-interval", "200ms", "--snapshot-threshold", "50",

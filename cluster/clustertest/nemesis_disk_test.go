@@ -15,9 +15,27 @@ import (
 // storageFailed is the exit code of a node whose disk failed.
 const storageFailed = 70
 
-// hangLeader makes every write on the leader hang. The node must fail-stop and another must take over,
-// although the kernel cannot reap the process until the disk thaws.
+// hangLeader makes every write on the leader hang. Another node must take over, and this one rejoin when its disk thaws.
 func (n *nemesis) hangLeader() {
+	node := n.leader()
+	over := n.fault("disk hangs", node, true)
+	node.Disk.Freeze()
+	Eventually(n.t, func() error {
+		if leader := n.c.Leader(); leader == nil || leader == node {
+			return errors.New("no other node leads")
+		}
+		return nil
+	})
+	n.serves(node)
+	n.sleepBetween(0, time.Second)
+	node.Disk.Thaw()
+	n.healed()
+	over()
+}
+
+// hangUntilExit lets the leader's disk hang for longer than --store-timeout. The node must fail-stop, although the kernel
+// cannot reap the process until the disk thaws.
+func (n *nemesis) hangUntilExit() {
 	node := n.leader()
 	over := n.fault("disk hangs", node, true)
 	logged := len(node.Log())

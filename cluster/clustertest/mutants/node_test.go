@@ -14,7 +14,7 @@ var nodeMutants = []mutant{
 
 	// One rejected link deposes a leader that a quorum hears.
 	{"one follower's suspicion starts an election", "cluster/crash.go",
-		"return witnesses > n.voters()/2", "return witnesses > 0",
+		"return witnesses > d.raft.voters()/2", "return witnesses > 0",
 		"./internal/testutil/virtual", "TestWrongSuspicionDeposesNoLeader"},
 
 	// A planned stop or a handover leaves the cluster waiting for a voter that is far behind.

@@ -10,6 +10,10 @@ var transportMutants = []mutant{
 	{"a heartbeat of any term is acknowledged", "cluster/internal/transport/inbound.go",
 		"!ok || req.Term != t.state.Term()", "!ok || req == nil",
 		"./cluster/internal/transport", "TestOnlyHeartbeatsOfTheCurrentTermBypassTheMainLoop"},
+	// Throttled disks never elect a leader.
+	{"a slow voter is asked only once", "cluster/internal/transport/transport.go",
+		"err != nil && t.ballot.awaits(id, req.Term)", "false",
+		"./internal/testutil/virtual", "TestThrottledDisksElectALeader"},
 	// Any client with a certificate can append to the log.
 	{"any certificate of the CA is a node's", "cluster/internal/transport/peerauth.go",
 		"append(listed, reported...)); err != nil", "append(listed, reported...)); err != nil && !secure.IsNode(cert)",

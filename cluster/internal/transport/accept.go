@@ -54,7 +54,7 @@ func (s *Stream) acceptLoop() {
 func (s *Stream) serve(raw net.Conn) {
 	established := func() { s.handshaking.Leave(raw) }
 	defer established()
-	tracked, err := s.track(raw, false)
+	tracked, err := s.track(raw)
 	if err != nil {
 		s.warn("track", "closing a peer connection", "from", raw.RemoteAddr().String(), "reason", err)
 		_ = raw.Close()

@@ -41,7 +41,7 @@ func (b *ballot) askPreVote(req *raft.RequestPreVoteRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.round != req && req.Term > b.state.Term() {
-		b.round, b.term, b.yielded = req, req.Term, time.Now().Before(b.abstainUntil) || time.Now().Before(b.supportUntil)
+		b.round, b.term, b.yielded = req, req.Term, false
 		b.willing, b.answers = map[raft.ServerID]bool{}, map[raft.ServerID]bool{}
 		b.setOpen(false)
 	}
@@ -54,7 +54,8 @@ func (b *ballot) countPreVote(from raft.ServerID, req *raft.RequestPreVoteReques
 	if b.round != req || b.yielded {
 		return false
 	}
-	if b.willing[from] = true; len(b.willing) == b.state.Voters()/2 && b.state.IsCandidate() {
+	b.willing[from] = true
+	if len(b.willing) == b.state.Voters()/2 && b.state.IsCandidate() {
 		b.setOpen(true)
 	}
 	return true
@@ -65,11 +66,21 @@ func (b *ballot) countPreVote(from raft.ServerID, req *raft.RequestPreVoteReques
 func (b *ballot) admitRival(id string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.open && b.state.IsCandidate() || time.Now().Before(b.supportUntil) {
+	awaitsVotes := b.open && b.state.IsCandidate()
+	if awaitsVotes || time.Now().Before(b.supportUntil) {
 		return false
 	}
-	b.yielded = b.yielded || !b.open && b.round != nil && id < string(b.round.ID)
+	if !b.open && b.round != nil && id < string(b.round.ID) {
+		b.yielded = true
+	}
 	return true
+}
+
+// abstains reports whether this node must not ask for pre-votes now.
+func (b *ballot) abstains() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Now().Before(b.abstainUntil) || time.Now().Before(b.supportUntil)
 }
 
 // support keeps this node out of other elections while the candidate that has its vote saves its own. Raft asks some
@@ -128,7 +139,7 @@ func (t *Transport) EndCandidacy() {
 	b.setOpen(b.open && b.state.IsCandidate())
 }
 
-// Abstain keeps this node from winning a pre-vote for d. It still votes.
+// Abstain keeps this node from asking for pre-votes for d. It still votes.
 func (t *Transport) Abstain(d time.Duration) {
 	t.ballot.mu.Lock()
 	defer t.ballot.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,11 +15,10 @@ import (
 // peerConn is a connection that the Stream counts and can close.
 type peerConn struct {
 	net.Conn
-	s       *Stream
-	outRaft bool                          // dialed by this node for Raft RPCs
-	from    atomic.Pointer[serverid.Name] // the dialer of an inbound Raft connection; otherwise nil
-	once    sync.Once
-	err     error
+	s    *Stream
+	from atomic.Pointer[serverid.Name] // the dialer of an inbound Raft connection; otherwise nil
+	once sync.Once
+	err  error
 }
 
 func (c *peerConn) Close() error {
@@ -51,7 +49,7 @@ func (c *peerConn) CloseWrite() error {
 func (s *Stream) Reserve(conns int) { s.reserved.Store(int32(conns)) }
 
 // track registers a connection, or returns why it is not allowed.
-func (s *Stream) track(c net.Conn, outRaft bool) (*peerConn, error) {
+func (s *Stream) track(c net.Conn) (*peerConn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -59,12 +57,10 @@ func (s *Stream) track(c net.Conn, outRaft bool) (*peerConn, error) {
 		return nil, errClosed
 	case s.fenced:
 		return nil, errFenced
-	case outRaft && time.Now().Before(s.mutedUntil):
-		return nil, errMuted
 	case len(s.conns) >= s.cfg.MaxConns+int(s.reserved.Load()):
 		return nil, fmt.Errorf("%d peer connections are open, which is the limit set by --max-peer-conns", s.cfg.MaxConns)
 	}
-	pc := &peerConn{Conn: c, s: s, outRaft: outRaft}
+	pc := &peerConn{Conn: c, s: s}
 	s.conns[pc] = struct{}{}
 	return pc, nil
 }
@@ -119,12 +115,4 @@ func (s *Stream) Fence() {
 	s.fenced = true
 	s.mu.Unlock()
 	s.closeConns(anyConn)
-}
-
-// Mute blocks outgoing Raft RPCs for d, so that the leader lease expires and the peers elect another leader.
-func (s *Stream) Mute(d time.Duration) {
-	s.mu.Lock()
-	s.mutedUntil = time.Now().Add(d)
-	s.mu.Unlock()
-	s.closeConns(func(c *peerConn) bool { return c.outRaft })
 }

@@ -66,7 +66,7 @@ func (s *Stream) open(ctx context.Context, p purpose, to serverid.Name, hostport
 	if err != nil {
 		return nil, nil, err
 	}
-	tracked, err := s.track(raw, p == purposeRaft)
+	tracked, err := s.track(raw)
 	if err != nil {
 		_ = raw.Close()
 		return nil, nil, err

@@ -7,7 +7,6 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -19,7 +18,6 @@ import (
 
 var (
 	errFenced = errors.New("this node has failed")
-	errMuted  = errors.New("this node is stepping down")
 	errClosed = errors.New("the peer transport is closed")
 )
 
@@ -60,11 +58,10 @@ type Stream struct {
 	done        chan struct{} // closed by Close
 	wg          sync.WaitGroup
 
-	mu         sync.Mutex
-	conns      map[*peerConn]struct{} // guarded by mu
-	closed     bool                   // guarded by mu
-	fenced     bool                   // guarded by mu
-	mutedUntil time.Time              // guarded by mu
+	mu     sync.Mutex
+	conns  map[*peerConn]struct{} // guarded by mu
+	closed bool                   // guarded by mu
+	fenced bool                   // guarded by mu
 }
 
 // NewStream returns a Stream that can dial at once and accepts after Start.

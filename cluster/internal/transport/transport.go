@@ -69,10 +69,11 @@ type Transport struct {
 	// Sending, if a test sets it, sees each AppendEntries after its batch has been sized.
 	Sending func(*raft.AppendEntriesRequest)
 
-	state  RaftState
-	log    LocalLog
-	beats  *heartbeater
-	ballot ballot
+	state   RaftState
+	log     LocalLog
+	appends untilStepDown
+	beats   *heartbeater
+	ballot  ballot
 
 	interval     time.Duration // between heartbeats
 	rpcTimeout   time.Duration
@@ -84,6 +85,8 @@ type Transport struct {
 	responses  chan raft.RPCResponse // from raft's main loop
 	heartbeats chan raft.RPC         // received, and not yet seen by raft
 	local      chan raft.RPC         // from this node itself
+
+	stepDowns chan struct{}
 
 	leaderCommit  atomic.Uint64
 	lastAppend    instant
@@ -111,12 +114,15 @@ func New(s *Stream, timeouts Timeouts, state RaftState, log LocalLog) *Transport
 }
 
 func wrap(network *raft.NetworkTransport, timeouts Timeouts, done <-chan struct{}, state RaftState, log LocalLog) *Transport {
-	return &Transport{
-		NetworkTransport: network, state: state, log: log, beats: newHeartbeater(network, timeouts.Heartbeat, done),
+	t := &Transport{
+		NetworkTransport: network, state: state, log: log, stepDowns: make(chan struct{}, 1),
 		interval: heartbeatInterval(timeouts.Heartbeat), stallTimeout: 5 * timeouts.RPC, done: done,
 		incoming: make(chan raft.RPC), responses: make(chan raft.RPCResponse, 1), heartbeats: make(chan raft.RPC, 1),
 		ballot: ballot{state: state}, rpcTimeout: timeouts.RPC, local: make(chan raft.RPC), peers: make(map[raft.ServerID]*follower),
 	}
+	t.appends.network = network
+	t.beats = newHeartbeater(&t.appends, timeouts.Heartbeat, done)
+	return t
 }
 
 // errDeposed rejects a request built in an earlier term. Raft reads the log and the snapshots for a request
@@ -128,7 +134,13 @@ var errDeposed = errors.New("this node is no longer the leader")
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if IsHeartbeat(req) {
 		err := t.beats.send(id, target, req, resp)
+		if errors.Is(err, errDeposed) { // which says nothing about the peer
+			return err
+		}
 		t.setReachable(id, err == nil)
+		if err == nil && resp.Term > req.Term { // raft would count this response as contact, and keep its lease
+			t.StepDown(req.Term)
+		}
 		return err
 	}
 	limit := t.batchLimit(id)
@@ -142,13 +154,13 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if t.Sending != nil {
 		t.Sending(req)
 	}
-	err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+	err := t.appends.AppendEntries(id, target, req, resp)
 	t.adaptBatchLimit(id, len(req.Entries), truncated, time.Since(sent), err)
 	if err != nil && len(req.Entries) > 0 && time.Since(sent) >= t.rpcTimeout && !t.Unreachable(id) {
 		// Heartbeats pass and entries do not. A request without entries keeps raft's backoff from growing, and tells the
 		// follower that it is behind.
 		req.Entries = nil
-		err = t.NetworkTransport.AppendEntries(id, target, req, resp)
+		err = t.appends.AppendEntries(id, target, req, resp)
 	}
 	if err != nil || !resp.Success {
 		return t.holdUntilReachable(id, err)
@@ -175,7 +187,7 @@ const staleSnapshotError = "failed to create snapshot: this node has all that is
 
 // InstallSnapshot implements raft.Transport.
 func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if req.Term < t.state.Term() {
+	if req.Term < t.state.Term() || t.SteppedDown(req.Term) {
 		return errDeposed
 	}
 	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
@@ -187,6 +199,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.ballot.abstains() {
+		return nil // not granted
+	}
 	t.ballot.askPreVote(req)
 	err := t.retryStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
 	resp.Granted = err == nil && resp.Granted && t.ballot.countPreVote(id, req)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 )
 
@@ -71,7 +72,7 @@ func TestDiskLatencySetsTheRate(t *testing.T) {
 }
 
 func TestNodeExitsWhenItsDiskHangs(t *testing.T) {
-	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+	Run(t, Config{Tune: func(c *node.Config) { c.Cluster.StoreTimeout = 5 * time.Second }}, func(t *testing.T, c *Cluster) {
 		old := c.Leader()
 		token := old.Dial().Lock("job", 60)
 		old.SetDiskLatency(old.Config.Cluster.StoreTimeout + time.Second)

@@ -1,0 +1,52 @@
+package transport
+
+import (
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// untilStepDown sends AppendEntries unless the leader has stepped down. It lies below all waits and retries, because one
+// late request would restart a follower's heartbeat timeout.
+type untilStepDown struct {
+	network   appendSender
+	endedTerm atomic.Uint64
+}
+
+func (u *untilStepDown) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if req.Term <= u.endedTerm.Load() {
+		return errDeposed
+	}
+	return u.network.AppendEntries(id, target, req, resp)
+}
+
+// StepDown ends this node's leadership of a term for good. It needs neither a link nor the disk, and does not block.
+//
+// The transport sends nothing more of that term, so the followers time out and elect another leader. Raft has no call
+// to step down, but becomes a follower on any heartbeat of its own term, so it is handed one that names no leader. That
+// has the effect of an expired leader lease. If the term is over by then, raft ignores the heartbeat.
+func (t *Transport) StepDown(term uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.SteppedDown(term) {
+		return
+	}
+	t.appends.endedTerm.Store(term)
+	select {
+	case t.stepDowns <- struct{}{}:
+	default: // a signal is already queued
+	}
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
+	go func() {
+		select {
+		case t.heartbeats <- raft.RPC{Command: heartbeat}:
+		case <-t.done:
+		}
+	}()
+}
+
+// SteppedDown reports whether StepDown was called for the term or a later one.
+func (t *Transport) SteppedDown(term uint64) bool { return term <= t.appends.endedTerm.Load() }
+
+// StepDowns signals that the node has stepped down since the last signal.
+func (t *Transport) StepDowns() <-chan struct{} { return t.stepDowns }
