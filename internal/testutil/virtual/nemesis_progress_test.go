@@ -1,10 +1,13 @@
 package virtual
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,28 +16,49 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
 
-// The progress property of docs/guarantees.md.
+// promise is one row of the Progress guarantee in docs/guarantees.md.
+type promise struct {
+	lease time.Duration // no job with this lease is stopped
+	gap   time.Duration // between grants
+	fsync time.Duration // of the quorum's disks
+	// harsh allows distant regions, and pauses of all disks that coincide with other faults.
+	harsh bool
+}
+
 const (
-	maxGap       = 8 * time.Second
+	defaultLease = 15 * time.Second
+	longLease    = 45 * time.Second
+	// maxGap is the time without service after which "holdfast lock" may signal a job with the default lease.
+	maxGap       = 7 * time.Second
 	workingFsync = 400 * time.Millisecond
-	// leaseOutlasted is how long after a fault a lock with the default lease would have been lost.
-	leaseOutlasted = 15 * time.Second
+	maxDiskPause = 6 * time.Second
 )
 
-// users are the clients for which the property must hold: jobs that only renew, out of step, and a caller whose
+var promises = map[string]promise{
+	"default lease": {lease: defaultLease, gap: maxGap, fsync: 50 * time.Millisecond},
+	"long lease":    {lease: longLease, gap: 3 * maxGap, fsync: workingFsync, harsh: true},
+}
+
+// users are the clients for which the guarantee must hold: jobs that only renew, out of step, and a caller whose
 // entries do not fit into one packet.
 type users struct {
 	t       *testing.T
-	jobs    []*client.Lock
+	lease   time.Duration
+	stopped atomic.Int32 // jobs
 	callers *loadtest.Callers
 	began   time.Time
 }
 
-func startUsers(t *testing.T, c *Cluster) *users {
-	u := &users{t: t}
-	for i := range 3 {
-		u.jobs = append(u.jobs, startJob(t, c, fmt.Sprint("job", i)))
-		time.Sleep(1500 * time.Millisecond)
+const jobCount = 5
+
+func startUsers(t *testing.T, c *Cluster) *users { return startUsersWithLease(t, c, defaultLease) }
+
+func startUsersWithLease(t *testing.T, c *Cluster, lease time.Duration) *users {
+	u := &users{t: t, lease: lease}
+	for i := range jobCount {
+		name := fmt.Sprint("job", i)
+		u.runJob(c.Client(client.WithLabel(name)), name)
+		time.Sleep(lease / 3 / jobCount) // spreads the renewals evenly
 	}
 	u.began, u.callers = time.Now(), loadtest.Loop{
 		Period: 250 * time.Millisecond, Options: []client.AcquireOption{client.WithValue(strings.Repeat("v", 1024))},
@@ -43,44 +67,76 @@ func startUsers(t *testing.T, c *Cluster) *users {
 	return u
 }
 
+// runJob starts a job that runs until Do stops it, which is earlier than the end of its lease.
+func (u *users) runJob(cl *client.Client, key string) {
+	var done sync.WaitGroup
+	done.Go(func() {
+		ran := false
+		err := cl.Do(u.t.Context(), key, func(ctx context.Context) error {
+			ran = true
+			<-ctx.Done()
+			u.stopped.Add(1)
+			return nil
+		}, client.WithLease(u.lease))
+		if !ran {
+			u.t.Errorf("%s did not start: %v", key, err)
+		}
+	})
+	u.t.Cleanup(done.Wait)
+}
+
 func startJob(t *testing.T, c *Cluster, name string) *client.Lock {
 	lock, err := c.Client(client.WithLabel(name)).Acquire(t.Context(), name)
 	check(t, err)
 	return lock
 }
 
-// expectProgress lets the faults last, and checks the whole run.
+// expectProgress lets the faults last for a lease, and checks the whole run.
 func (u *users) expectProgress(limit time.Duration) {
 	u.t.Helper()
-	time.Sleep(leaseOutlasted)
-	gap := u.callers.LongestGap(u.began)
-	if u.t.Logf("longest gap: %.2f s", gap.Seconds()); gap > limit {
+	time.Sleep(u.lease)
+	gap, stopped := u.callers.LongestGap(u.began), u.stopped.Load()
+	u.t.Logf("longest gap: %.2f s, jobs stopped: %d", gap.Seconds(), stopped)
+	if gap > limit {
 		u.t.Errorf("no grant for %v, want at most %v", gap, limit)
 	}
-	for _, job := range u.jobs {
-		if err := job.Err(); err != nil {
-			u.t.Errorf("a job lost its lock: %v", err)
+	if stopped > 0 {
+		u.t.Errorf("%d of %d jobs were stopped", stopped, jobCount)
+	}
+}
+
+// TestNemesisProgress spares a random quorum, apart from slow and pausing disks, and piles lasting faults on
+// everything else.
+func TestNemesisProgress(t *testing.T) {
+	for name, p := range promises {
+		for i := range max(*seedsFlag, 2) {
+			seed := *seedFlag + i
+			t.Run(fmt.Sprint(name, "/seed ", seed), func(t *testing.T) { p.check(t, seed) })
 		}
 	}
 }
 
-// TestNemesisProgress spares a random quorum, apart from slow disks, and piles lasting faults on everything else.
-func TestNemesisProgress(t *testing.T) {
-	for i := range max(*seedsFlag, 3) {
-		seed := *seedFlag + i
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 1<<33))
-			Run(t, Config{Seed: seed, Nodes: pick(rng, 3, 3, 3, 5), TLS: rng.IntN(5) == 0}, func(t *testing.T, c *Cluster) {
-				u, s := startUsers(t, c), newSiege(t, c, rng)
-				for range 2 + rng.IntN(4) {
-					s.inject()
-					time.Sleep(upTo(rng, pick(rng, 100*time.Millisecond, 3*time.Second, 6*time.Second)))
-				}
-				u.expectProgress(maxGap)
-				forgiveHungDisks(t, s.exposed...)
-			})
-		})
+func (p promise) check(t *testing.T, seed uint64) {
+	rng := rand.New(rand.NewPCG(seed, 1<<33))
+	cfg := Config{Seed: seed, Nodes: pick(rng, 3, 3, 5), TLS: rng.IntN(4) == 0}
+	distant := p.harsh && rng.IntN(2) == 0
+	if distant {
+		cfg.Tune = distantSites
 	}
+	Run(t, cfg, func(t *testing.T, c *Cluster) {
+		t.Logf("%d nodes, TLS: %v, distant: %v", cfg.Nodes, cfg.TLS, distant)
+		if distant {
+			spreadOverRegions(c)
+		}
+		u := startUsersWithLease(t, c, p.lease)
+		s := newSiege(t, c, rng, p)
+		for range 2 + rng.IntN(4) {
+			s.inject()
+			time.Sleep(upTo(rng, pick(rng, 100*time.Millisecond, 3*time.Second, 6*time.Second)))
+		}
+		u.expectProgress(p.gap)
+		forgiveHungDisks(t, s.exposed...)
+	})
 }
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
@@ -90,25 +146,47 @@ type siege struct {
 	t               *testing.T
 	c               *Cluster
 	rng             *rand.Rand
+	promise         promise
 	spared, exposed []*Node
+	paused          bool // all disks, which happens once
 }
 
-func newSiege(t *testing.T, c *Cluster, rng *rand.Rand) *siege {
-	nodes := c.Others(c.Leader())
+func newSiege(t *testing.T, c *Cluster, rng *rand.Rand, p promise) *siege {
+	leader := c.WaitLeader()
+	nodes := c.Others(leader)
 	rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	nodes = slices.Insert(nodes, pick(rng, 0, 0, 0, len(nodes)), c.Leader()) // usually exposed
-	return &siege{t, c, rng, nodes[len(nodes)/2:], nodes[:len(nodes)/2]}
+	nodes = slices.Insert(nodes, pick(rng, 0, 0, 0, len(nodes)), leader) // usually exposed
+	return &siege{t: t, c: c, rng: rng, promise: p, spared: nodes[len(nodes)/2:], exposed: nodes[:len(nodes)/2]}
 }
 
 func (s *siege) note(what ...any) { s.t.Log(time.Now().Format("04:05.000"), what) }
 
 func (s *siege) inject() {
-	pick(s.rng, s.slowQuorum, s.slowQuorum, s.breakDisk, s.breakPeerLinks, s.breakPeerLinks, s.breakClientLinks, s.endOrRestart)(pick(s.rng, s.exposed...))
+	fault := pick(s.rng, s.slowQuorum, s.slowQuorum, s.pauseAllDisks, s.breakDisk,
+		s.breakPeerLinks, s.breakPeerLinks, s.breakClientLinks, s.endOrRestart)
+	fault(pick(s.rng, s.exposed...))
+}
+
+// pauseAllDisks is a failover of storage that the nodes share.
+func (s *siege) pauseAllDisks(*Node) {
+	if s.paused {
+		return
+	}
+	s.paused = true
+	pause := maxDiskPause - upTo(s.rng, 3*time.Second)
+	if !s.promise.harsh {
+		time.Sleep(maxGap)
+		defer time.Sleep(pause + maxGap)
+	}
+	s.note("all disks pause for", pause)
+	for _, n := range s.c.Nodes {
+		n.PauseDisk(pause)
+	}
 }
 
 // slowQuorum slows a spared disk, and sometimes lets a burst of entries leave it behind.
 func (s *siege) slowQuorum(*Node) {
-	n, fsync := pick(s.rng, s.spared...), pick(s.rng, 30*time.Millisecond, 150*time.Millisecond, workingFsync)
+	n, fsync := pick(s.rng, s.spared...), pick(s.rng, s.promise.fsync/12, s.promise.fsync/3, s.promise.fsync)
 	s.note("fsync of spared", n.ID, fsync)
 	if n.SetDiskLatency(fsync); s.rng.IntN(8) > 0 {
 		return

@@ -27,11 +27,12 @@ type Node struct {
 	Client, Peer, Admin, HTTP string      // addresses
 	Config                    node.Config // for the next start
 
-	c    *Cluster
-	log  clustertest.Log
-	disk atomic.Int64 // the duration of an fsync
-	cpu  cpu
-	proc *process // the latest; nil before the first start
+	c           *Cluster
+	log         clustertest.Log
+	disk        atomic.Int64 // the duration of an fsync
+	diskResumes atomic.Int64 // when PauseDisk ends, in Unix nanoseconds
+	cpu         cpu
+	proc        *process // the latest; nil before the first start
 }
 
 // process is one run of a node.
@@ -83,8 +84,9 @@ func (n *Node) Start() {
 	cfg.Cluster.PeerListener = listen(n.Peer)
 	seam.VirtualNode(&cfg.Cluster, seam.Machine{Dial: p.host.Dial, CPU: &n.cpu, Disk: func(fsync bool) {
 		if fsync {
+			paused := max(time.Until(time.Unix(0, n.diskResumes.Load())), 0)
 			select {
-			case <-time.After(time.Duration(n.disk.Load())):
+			case <-time.After(paused + time.Duration(n.disk.Load())):
 			case <-p.ending:
 			}
 		}
@@ -219,6 +221,9 @@ func (n *Node) Thaw() {
 
 // SetDiskLatency sets the duration of each further fsync, also after a restart.
 func (n *Node) SetDiskLatency(d time.Duration) { n.disk.Store(int64(d)) }
+
+// PauseDisk makes each further fsync wait until d has passed from now. It takes no time.
+func (n *Node) PauseDisk(d time.Duration) { n.diskResumes.Store(time.Now().Add(d).UnixNano()) }
 
 // WipeDisk removes the data of a node that is not running.
 func (n *Node) WipeDisk() {

@@ -2,6 +2,7 @@ package virtual
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -59,18 +60,58 @@ func TestProgress(t *testing.T) {
 	}
 }
 
-func TestIdleLeaderThatNoCommandReaches(t *testing.T) {
-	runTrio(t, "a new process for each attempt", func(t *testing.T, c trio) {
+// The old leader must not use its faster disk to overtake its successor's election.
+func TestDesertedLeaderGivesWayToSlowDisks(t *testing.T) {
+	runTrio(t, "clients cut off", func(t *testing.T, c trio) {
+		u, term := startUsersWithLease(t, c.Cluster, longLease), c.Term()
+		c.a.SetDiskLatency(workingFsync)
+		c.b.SetDiskLatency(workingFsync)
+		time.Sleep(2 * time.Second)
 		c.part(c.leader.Host, ClientHost)
-		for i, began := 0, time.Now(); ; i++ {
-			cl, err := client.Open(t.Context(), c.Endpoints(), c.Options(client.WithLabel(fmt.Sprint("pid", i)))...)
-			if err == nil {
-				cl.Close()
-			}
-			if elapsed(t, "an attempt ended", began, 0, maxGap); err == nil {
-				return
-			}
+		u.expectProgress(2 * maxGap)
+		if elections := c.Term() - term; elections != 1 {
+			t.Errorf("%d elections", elections)
 		}
+	})
+}
+
+func TestIdleLeaderThatNoCommandReaches(t *testing.T) {
+	for name, before := range map[string]func(*testing.T, trio){
+		"never used":      func(*testing.T, trio) {},
+		"after a command": func(_ *testing.T, c trio) { c.Client().Close() },
+		"after an HTTP request": func(t *testing.T, c trio) {
+			code, body, err := readResponse(c.HTTPClient().Get(c.URL(c.leader.HTTP, "/v1/holders?key=job")))
+			if code != http.StatusOK {
+				t.Fatal(code, body, err)
+			}
+		},
+	} {
+		runTrio(t, name, func(t *testing.T, c trio) {
+			before(t, c)
+			time.Sleep(Prompt)
+			c.part(c.leader.Host, ClientHost)
+			for i, began := 0, time.Now(); !t.Failed(); i++ { // a new process for each attempt
+				cl, err := client.Open(t.Context(), c.Endpoints(), c.Options(client.WithLabel(fmt.Sprint("pid", i)))...)
+				elapsed(t, "an attempt ended", began, 0, 8*time.Second)
+				if err == nil {
+					cl.Close()
+					return
+				}
+			}
+		})
+	}
+}
+
+// A voter's four fsyncs take longer than the timeout of an RPC.
+func TestThrottledDisksElectALeader(t *testing.T) {
+	runTrio(t, "leader killed", func(t *testing.T, c trio) {
+		const fsync = 700 * time.Millisecond
+		c.a.SetDiskLatency(fsync)
+		c.b.SetDiskLatency(fsync)
+		began := time.Now()
+		c.leader.Kill()
+		c.WaitLeader()
+		elapsed(t, "a new leader", began, 0, 12*fsync)
 	})
 }
 
