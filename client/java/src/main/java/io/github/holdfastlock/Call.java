@@ -79,11 +79,12 @@ final class Call extends Job<Link.Request> {
                 return;
             }
         }
+        boolean inFleet = engine.connector.finder.spread() > 0;
         if (latest != null && latest.waiting()) {
             if (!timedOut(retryAt())) {
                 return;
             }
-            if (engine.sessions.spread > 0) { // a handshake from each client would make a slow leader slower
+            if (inFleet) { // a handshake from each client would make a slow leader slower
                 latest.link().ping();
             } else {
                 latest.link().retire();
@@ -98,7 +99,7 @@ final class Call extends Job<Link.Request> {
             }
             long owner = engine.requestOwner();
             latest = link.send(this, owner, encoder.encode(link, owner),
-                    patient || background && engine.sessions.spread > 0);
+                    patient || (background && inFleet));
             sent.add(latest);
             sleepUntil(retryAt());
         } else if (patient) {

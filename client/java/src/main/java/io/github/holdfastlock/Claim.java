@@ -80,7 +80,7 @@ final class Claim extends Job<Grant> {
             throw sentBefore ? timeout() : new LockTimeoutException("the wait of " + Text.duration(options.waitNanos())
                     + " ended before the request was sent; lengthen it, or use tryLock");
         }
-        boolean prompt = now - began < Search.RECENT_CALL;
+        boolean prompt = now - began < Connector.RECENT_CALL;
         Link link = engine.session(this, call.sendBy, call.sendBy - now > SHORT_WAIT, prompt);
         if (link != null) {
             owner = owner != 0 ? owner : engine.owners.next();

@@ -58,11 +58,6 @@ final class Clock {
         return ThreadLocalRandom.current().nextLong(pause / 2, pause);
     }
 
-    /** Returns a random pause with the given mean. */
-    static long around(long mean) {
-        return mean / 2 + ThreadLocalRandom.current().nextLong(mean + 1);
-    }
-
     long read() {
         for (int attempt = 1;; attempt++) {
             Offsets known = offsets.get();

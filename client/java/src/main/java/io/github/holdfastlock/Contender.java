@@ -51,7 +51,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                 } catch (LockTimeoutException | BusyException | IndeterminateException | UnavailableException e) {
                     // Only a campaign outlasts settings that have never worked.
                     if (e instanceof UnavailableException && Clock.now() < call.sendBy && !call.scoped()
-                            && !engine.discovery.reached()) {
+                            && !engine.sessions.reached()) {
                         throw e;
                     }
                     Workers.logNow(Level.DEBUG, e.getMessage() + "; trying again", null);
@@ -105,7 +105,7 @@ record Contender<E extends Exception>(Engine engine, Key key, LockOptions option
                 warnAt = now + FIRST_AFTER;
             } else if (now >= warnAt) {
                 engine.workers.log(Level.WARNING,
-                        "still waiting for " + key + ": " + engine.discovery.failure().getMessage());
+                        "still waiting for " + key + ": " + engine.connector.diagnosis.failure().getMessage());
                 warnAt = now + REPEAT_AFTER;
             }
             sleepUntil(now + SECOND);

@@ -22,7 +22,7 @@ final class Engine {
     final Workers workers = new Workers();
     final Loop loop = new Loop(this);
     final Sessions sessions = new Sessions(this);
-    final Discovery discovery;
+    final Connector connector;
     final Events events;
     final Releases releases = new Releases(this);
     final Owners owners = new Owners();
@@ -40,7 +40,7 @@ final class Engine {
     Engine(Config config) {
         this.config = config;
         events = new Events(config.hooks(), workers);
-        discovery = new Discovery(this);
+        connector = new Connector(this);
     }
 
     long requestOwner() {
@@ -72,7 +72,7 @@ final class Engine {
     Link session(Job<?> job, long until, boolean fresh, boolean prompt) {
         long now = Clock.now();
         if (now >= until) {
-            throw discovery.failure();
+            throw connector.diagnosis.failure();
         }
         Link current = sessions.leader();
         if (current != null && current.pending.size() >= MAX_PENDING) {
@@ -86,8 +86,7 @@ final class Engine {
         }
         waiters.add(job);
         if (needsLeader()) {
-            sessions.returnWithin(now, until - now);
-            discovery.search.start(prompt);
+            connector.beginSearch(prompt, until);
         }
         job.sleepUntil(until);
         return null;
@@ -102,7 +101,7 @@ final class Engine {
     }
 
     void failWaiters() {
-        List.copyOf(waiters).forEach(job -> job.fail(discovery.failure()));
+        List.copyOf(waiters).forEach(job -> job.fail(connector.diagnosis.failure()));
     }
 
     /** Closes every link after an error that may have interrupted its I/O. The tasks go on as after a failover. */
@@ -110,6 +109,7 @@ final class Engine {
         for (Link link : List.copyOf(links)) {
             link.close(new UnavailableException("the client was interrupted by " + cause));
         }
+        connector.recovered();
         jobs.forEach(Job::recovered);
         workers.execute(() -> Workers.logNow(Level.WARNING, "the client reconnects after " + cause, cause));
     }
@@ -117,6 +117,7 @@ final class Engine {
     /** Under the same name the cluster may have been recovered with its grants, and the next renewal tells. */
     void replaceCluster(Link newLeader, String reason, boolean renamed) {
         workers.log(Level.WARNING, reason);
+        connector.clusterReplaced(newLeader.peer);
         if (renamed) {
             generation++;
             List.copyOf(holds).forEach(hold -> hold.lose(reason));

@@ -85,7 +85,8 @@ public final class HoldfastClient implements AutoCloseable {
 
             @Override
             void advance() {
-                extended |= Clock.now() >= until && engine.discovery.shed(); // as when a whole fleet starts
+                // A whole fleet may be starting.
+                extended |= Clock.now() >= until && engine.connector.diagnosis.suggestsOverload();
                 Link link = engine.session(this, until + (extended ? 3 * Engine.TRANSPORT_TIMEOUT : 0), false, true);
                 if (link != null) {
                     succeed(link);

@@ -11,11 +11,9 @@ import java.net.UnknownHostException;
 import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLHandshakeException;
 
@@ -27,10 +25,9 @@ final class Link {
     /** Room for an incomplete reply and a TLS record. */
     private static final int READ_BUFFER = 40 << 10;
 
+    final Target target;
     final Endpoint address;
     final Map<Long, Request> pending = new HashMap<>();
-    /** Each address that has led to this node. */
-    final Set<InetSocketAddress> routes = new HashSet<>();
     /** Is woken when the state of the link changes. */
     Task watcher;
     Identity peer = Identity.NONE;
@@ -40,8 +37,9 @@ final class Link {
     boolean subscribed;
     /** Whether it is a session with the leader, as opposed to a standby session. */
     boolean promoted;
+    /** Whether it has answered a call since its promotion. */
+    boolean served;
     long spread;
-    long probedAt = Clock.now();
     long heardAt;
     long busySince;
     /** When the ping was sent since which nothing has arrived. */
@@ -59,8 +57,7 @@ final class Link {
 
     private final Engine engine;
     private final Transport transport = new Transport();
-    private final Set<InetSocketAddress> skip;
-    private final long extraTime;
+    private final InetSocketAddress knownIp;
     /** Whether nothing has arrived since the latest request. */
     private boolean unheard;
     private SelectionKey key;
@@ -103,12 +100,12 @@ final class Link {
         }
     }
 
-    /** Starts to connect. */
-    Link(Engine engine, Endpoint address, Set<InetSocketAddress> skip, Task watcher) {
+    /** Starts to connect to the given IP, or if that is null, to the result of a lookup. */
+    Link(Engine engine, Target target, InetSocketAddress knownIp, Task watcher) {
         this.engine = engine;
-        this.address = address;
-        this.skip = skip;
-        extraTime = engine.sessions.spread;
+        this.target = target;
+        this.knownIp = knownIp;
+        address = target.name();
         this.watcher = watcher;
         engine.links.add(this);
         engine.workers.execute(this::dial);
@@ -126,18 +123,28 @@ final class Link {
         try {
             Config config = engine.config;
             byte[] currentSecret = config.secret().get();
-            transport.open(address, skip, config.tls().get(), (int) Clock.ceil(stepTimeout(), MILLI));
+            transport.open(address, ip(), config.tls().get(), (int) Clock.ceil(config.connectTimeout(), MILLI));
             engine.loop.submit(() -> opened(currentSecret));
         } catch (IOException | RuntimeException | LinkageError e) {
             engine.loop.submit(() -> failed(e));
         }
     }
 
+    private InetSocketAddress ip() throws IOException {
+        if (knownIp != null) {
+            return knownIp;
+        }
+        List<InetSocketAddress> ips = engine.connector.resolve(address);
+        if (target.index() >= ips.size()) {
+            throw new IOException("the host name has fewer addresses than before");
+        }
+        return ips.get(target.index());
+    }
+
     private void opened(byte[] currentSecret) {
         if (error == null) {
             try {
                 secret = currentSecret;
-                routes.add(transport.remote);
                 in = ByteBuffer.allocate(READ_BUFFER);
                 key = transport.register(engine.loop.selector, this);
                 watcher.wake();
@@ -151,18 +158,9 @@ final class Link {
         return key != null;
     }
 
-    /** Returns the time for a round trip of the handshake. Once the node has answered, giving up wastes its work. */
-    long stepTimeout() {
-        return engine.config.connectTimeout() + extraTime * (transport.secured() || peer.version2() ? 4 : 1);
-    }
-
     /** Reports whether the TCP connection was established. */
     boolean accepted() {
-        return transport.remote != null;
-    }
-
-    List<InetSocketAddress> resolved() {
-        return transport.resolved;
+        return transport.accepted;
     }
 
     /** Reports whether a request other than a health check is unanswered. */
@@ -224,7 +222,6 @@ final class Link {
                 send(watcher, owner, new Wire.Frame('P').u64(owner));
             }
             pingedAt = Clock.now();
-            probedAt = probe ? pingedAt : probedAt;
             watcher.wake();
         }
     }
@@ -290,7 +287,7 @@ final class Link {
                 if (in.remaining() >= 4 && in.getInt(0) == 0x48545450) { // "HTTP"
                     // Once a leader has been reached, this may be a proxy's report of an outage.
                     close(new UnavailableException("this port speaks HTTP; use the client port, by default "
-                            + Endpoint.DEFAULT_PORT, !engine.discovery.reached()));
+                            + Endpoint.DEFAULT_PORT, !engine.sessions.reached()));
                 }
                 for (Wire.Reply reply = Wire.decode(in); reply != null && error == null; reply = Wire.decode(in)) {
                     dispatch(reply);
@@ -325,6 +322,10 @@ final class Link {
         request.reply = reply.op() == 'B' ? new Wire.Reply('B', reply.owner(), reply.fields(), limit, null) : reply;
         pending.remove(reply.owner());
         request.task.wake();
+        if (promoted && !served && request.op != 'P' && reply.op() != 'M') {
+            engine.connector.finder.served();
+            served = true;
+        }
         if (reply.op() == 'L') {
             term = new Term(reply.fields()[0], reply.fields()[1]);
         } else if (reply.op() == 'V') {
@@ -353,7 +354,7 @@ final class Link {
         if (cause instanceof SSLException) {
             close(new UnavailableException("TLS failed: " + cause.getMessage()
                     + "; check that the port uses TLS, the CA, the host name and the client certificate",
-                    cause instanceof SSLHandshakeException || !engine.discovery.reached()));
+                    cause instanceof SSLHandshakeException || !engine.sessions.reached()));
         } else if (cause instanceof UnknownHostException) {
             close(new UnavailableException("cannot resolve " + cause.getMessage()));
         } else {
@@ -364,6 +365,7 @@ final class Link {
     void close(HoldfastException reason) {
         if (engine.links.contains(this)) {
             error = error == null ? reason : error;
+            boolean broken = !retired;
             retire();
             if (key != null) {
                 key.cancel();
@@ -371,7 +373,7 @@ final class Link {
             transport.close(!pending.isEmpty());
             pending.values().forEach(request -> request.task.wake());
             pending.clear();
-            engine.sessions.closed(this);
+            engine.sessions.closed(this, broken);
             engine.links.remove(this);
         }
     }

@@ -108,7 +108,7 @@ public final class LockOptions {
      * lost, but if the cluster has kept the grant, no other holder starts while the work finishes. Use it only where
      * the lock is sure to be closed, as in try-with-resources. It has no effect {@link #withoutRenewal}.
      */
-    public LockOptions withRenewalAfterLoss() {
+    public LockOptions withRenewalUntilRelease() {
         return with(copy -> copy.renewAfterLoss = true);
     }
 

@@ -47,7 +47,7 @@ final class Monitor extends Task {
             if (timedOut(closeAt())) {
                 link.close(new UnavailableException(link.address + " does not respond"));
             } else if (engine.needsLeader()) {
-                engine.discovery.search.start(link.hasCallsSince(now - Search.RECENT_CALL));
+                engine.connector.beginSearch(link.hasCallsSince(now - Connector.RECENT_CALL), NEVER);
             } else if (link.hasCalls() && sessions.leader() != null && now >= sessions.latest.heardAt + PING_AFTER) {
                 sessions.latest.ping(); // that session keeps the search from running, and may be idle
             }
@@ -59,13 +59,13 @@ final class Monitor extends Task {
         if (link != sessions.leader() || !link.onlyWaits()) {
             return PING_AFTER;
         }
-        return sessions.standbys().isEmpty() ? PING_AFTER + 2 * sessions.spread : IDLE_PING_AFTER;
+        return sessions.standbys().isEmpty() ? PING_AFTER + 2 * engine.connector.finder.spread() : IDLE_PING_AFTER;
     }
 
     /** Returns when to give up the silent session. That is early only if another node leads (evidence). */
     private long closeAt() {
         if (!link.promoted && !link.hasCalls()) {
-            return link.pingedAt + Engine.TRANSPORT_TIMEOUT + 4 * sessions.spread;
+            return link.pingedAt + Engine.TRANSPORT_TIMEOUT;
         }
         Link leader = sessions.leader();
         if (leader != null && leader.term.known() && link.term.known()) {

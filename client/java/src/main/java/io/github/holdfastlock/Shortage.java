@@ -31,7 +31,7 @@ final class Shortage {
         try {
             SocketChannel.open().close();
             for (Class<?> type : List.of(Wire.class, Level.class, CompletableFuture.class, Collectors.class,
-                    Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class)) {
+                    Acquire.Releaser.class, LockOptions.class, Scopes.class, LazyResults.class, Transport.class)) {
                 Class.forName(type.getName());
             }
         } catch (IOException e) {

@@ -2,19 +2,15 @@ package io.github.holdfastlock;
 
 import java.io.EOFException;
 import java.io.IOException;
-import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.SocketOption;
 import java.net.StandardSocketOptions;
 import java.nio.ByteBuffer;
 import java.nio.channels.ClosedChannelException;
 import java.nio.channels.SelectionKey;
 import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
-import java.util.ArrayList;
-import java.util.Collections;
-import java.util.Iterator;
-import java.util.List;
-import java.util.Set;
+import java.util.Map;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLEngineResult;
@@ -24,9 +20,15 @@ import javax.net.ssl.SSLParameters;
 
 /** A TCP connection, with or without TLS. A worker opens it, which blocks; after that nothing does. */
 final class Transport {
-    /** The addresses of the host, and the one that has accepted the connection. */
-    volatile List<InetSocketAddress> resolved = List.of();
-    volatile InetSocketAddress remote;
+    /**
+     * Keeps an idle session in the table of a NAT, and ends a dead one. Times are in seconds. The options are found by
+     * name, because a runtime may lack the module jdk.net or their support.
+     */
+    private static final Map<String, Integer> KEEPALIVE =
+            Map.of("TCP_KEEPIDLE", 5, "TCP_KEEPINTERVAL", 2, "TCP_KEEPCOUNT", 3);
+
+    /** Whether the TCP connection was established. */
+    volatile boolean accepted;
 
     private volatile SocketChannel channel;
     private volatile boolean closed;
@@ -35,42 +37,30 @@ final class Transport {
     private ByteBuffer encryptedOut;
 
     /** Connects, with a time limit for each round trip. The context is null for a plain connection. */
-    void open(Endpoint endpoint, Set<InetSocketAddress> skip, SSLContext context, int timeoutMillis)
-            throws IOException {
-        // The name is resolved for each connection. In random order, a paused node does not hide the others.
-        var addresses = new ArrayList<InetSocketAddress>();
-        for (InetAddress ip : InetAddress.getAllByName(endpoint.host())) {
-            addresses.add(new InetSocketAddress(ip, endpoint.port()));
+    void open(Endpoint endpoint, InetSocketAddress ip, SSLContext context, int timeoutMillis) throws IOException {
+        channel = SocketChannel.open();
+        if (closed) {
+            channel.close();
+            throw new ClosedChannelException();
         }
-        resolved = List.copyOf(addresses);
-        addresses.removeAll(skip);
-        if (addresses.isEmpty()) {
-            throw new IOException("the host has no address without a session");
-        }
-        Collections.shuffle(addresses);
-        for (Iterator<InetSocketAddress> rest = addresses.iterator();;) {
-            channel = SocketChannel.open();
-            try {
-                InetSocketAddress address = rest.next();
-                if (closed) {
-                    throw new ClosedChannelException();
-                }
-                channel.socket().connect(address, timeoutMillis);
-                remote = address;
-                break;
-            } catch (IOException e) {
-                channel.close();
-                if (!rest.hasNext()) {
-                    throw e;
-                }
+        channel.socket().connect(ip, timeoutMillis);
+        accepted = true;
+        channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
+        channel.setOption(StandardSocketOptions.SO_KEEPALIVE, true);
+        for (SocketOption<?> option : channel.supportedOptions()) {
+            if (KEEPALIVE.containsKey(option.name())) {
+                tune(option, KEEPALIVE.get(option.name()));
             }
         }
-        channel.setOption(StandardSocketOptions.TCP_NODELAY, true);
         if (context != null) {
             channel.socket().setSoTimeout(timeoutMillis);
             handshake(context.createSSLEngine(endpoint.host().replaceFirst("\\.$", ""), endpoint.port()));
         }
         channel.configureBlocking(false);
+    }
+
+    private <T> void tune(SocketOption<T> option, Object value) throws IOException {
+        channel.setOption(option, option.type().cast(value));
     }
 
     private void handshake(SSLEngine engine) throws IOException {
@@ -112,10 +102,6 @@ final class Transport {
             throw new EOFException("the node closed the connection during the TLS handshake");
         }
         encryptedIn.position(kept + count).flip();
-    }
-
-    boolean secured() {
-        return tls != null;
     }
 
     SelectionKey register(Selector selector, Link link) throws IOException {

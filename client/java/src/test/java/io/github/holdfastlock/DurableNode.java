@@ -10,7 +10,7 @@ final class DurableNode implements AutoCloseable {
     /** Outgoing connections use 127.0.0.1, so none of them takes a port while the node is down. */
     private static final String HOST = System.getProperty("os.name").startsWith("Linux") ? "127.74.0.1" : "127.0.0.1";
 
-    private final String endpoint;
+    final String endpoint;
     private final ProcessBuilder command;
     private Process process;
 

@@ -49,7 +49,7 @@ class OutageTest {
     @Test
     void aLostLockIsRenewedOnlyWhileItsWorkRuns() throws Exception {
         HeldLock plain = client.lock("plain", SHORT);
-        HeldLock optedIn = client.lock("opted in", SHORT.withRenewalAfterLoss());
+        HeldLock optedIn = client.lock("opted in", SHORT.withRenewalUntilRelease());
         Lock view = client.asLock("view", SHORT);
         view.lock();
         NodeTestBase.start(client.asLock("ended thread", SHORT)::lock).join();

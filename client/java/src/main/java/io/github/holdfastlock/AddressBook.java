@@ -1,0 +1,145 @@
+package io.github.holdfastlock;
+
+import static io.github.holdfastlock.Clock.NEVER;
+import static io.github.holdfastlock.Clock.PAST;
+
+import java.net.InetSocketAddress;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.List;
+
+/** The endpoints and the leaders that nodes have named. Only the {@link Finder} changes it. */
+final class AddressBook {
+    /** Limits the names that are kept from redirects, besides the endpoints. */
+    private static final int MAX_HINTS = 8;
+
+    final List<Address> all = new ArrayList<>();
+
+    /** What is known about a target. */
+    static final class Address {
+        final Target target;
+        /** Whether the user has configured it, so that it is never evicted. */
+        final boolean endpoint;
+        /** As of the latest lookup, or null. */
+        InetSocketAddress ip;
+        /** The process that last answered here, or 0 if none has identified itself. */
+        long node;
+        boolean dialing;
+        /** Since a leader last served a call. */
+        int failures;
+        /** The end of the backoff. */
+        long retryAt = PAST;
+        /** At index 0, the most addresses that the name has had. */
+        private int mostIps;
+
+        private Address(Target target, boolean endpoint) {
+            this.target = target;
+            this.endpoint = endpoint;
+        }
+
+        boolean leadsTo(Finder.Session session) {
+            return session.node() == 0 ? session.target().equals(target) : session.node() == node;
+        }
+
+        /**
+         * Returns until when a handshake would bring nothing that the open sessions will not. If a silent node is
+         * merely slow, a new connection from each of its clients would make it slower.
+         */
+        long sparedUntil(List<Finder.Session> sessions) {
+            long until = PAST;
+            for (Finder.Session session : sessions) {
+                if (leadsTo(session)) {
+                    until = Math.max(until, session.silent() ? session.silentSince() + Finder.INTERVAL : NEVER);
+                }
+            }
+            return until;
+        }
+    }
+
+    AddressBook(List<Endpoint> endpoints) {
+        endpoints.forEach(name -> all.add(new Address(new Target(name, 0), true)));
+    }
+
+    /** Returns the address, or null. */
+    Address find(Target target) {
+        for (Address address : all) {
+            if (address.target.equals(target)) {
+                return address;
+            }
+        }
+        return null;
+    }
+
+    /** Adds a name from a redirect. If the book is full, it replaces the hint that has failed most often. */
+    void addHint(Endpoint name) {
+        var target = new Target(name, 0);
+        if (find(target) != null) {
+            return;
+        }
+        List<Address> hints = all.stream().filter(each -> !each.endpoint && each.target.index() == 0).toList();
+        if (hints.size() >= MAX_HINTS) {
+            var worst = hints.stream().filter(hint -> !hint.dialing)
+                    .max(Comparator.comparingInt(hint -> hint.failures));
+            if (worst.isEmpty()) {
+                return;
+            }
+            truncate(worst.get().target.name(), 0);
+        }
+        all.add(new Address(target, false));
+    }
+
+    /** Keeps the given number of a name's addresses. */
+    void truncate(Endpoint name, int count) {
+        all.removeIf(address -> address.target.name().equals(name) && address.target.index() >= count);
+    }
+
+    /** Gives a known name one address for each IP, and reports whether any of them has changed. */
+    boolean setIps(Endpoint name, List<InetSocketAddress> ips) {
+        Address first = find(new Target(name, 0));
+        if (first == null) {
+            return false;
+        }
+        first.mostIps = Math.max(first.mostIps, ips.size());
+
+        // An IP keeps its node when it moves to another position, or turns up under another name.
+        var nodes = new HashMap<InetSocketAddress, Long>();
+        for (Address address : all) {
+            if (address.node != 0) {
+                nodes.put(address.ip, address.node);
+            }
+        }
+        truncate(name, ips.size());
+        boolean changed = false;
+        for (int i = 0; i < ips.size(); i++) {
+            var target = new Target(name, i);
+            Address address = find(target);
+            if (address == null) {
+                address = new Address(target, first.endpoint);
+                all.add(address);
+            }
+            if (!ips.get(i).equals(address.ip)) {
+                address.ip = ips.get(i);
+                address.node = nodes.getOrDefault(address.ip, 0L);
+                changed = true;
+            }
+        }
+        return changed;
+    }
+
+    /** Reports whether this is the first address of a name that has fewer addresses than it once had. */
+    boolean hasShrunk(Address address) {
+        return address.mostIps > 1 && find(new Target(address.target.name(), address.mostIps - 1)) == null;
+    }
+
+    /** Reports whether the address is an endpoint, and any other endpoint has led to the same node. */
+    boolean isOnlyWayIn(Address address) {
+        for (Address other : all) {
+            boolean sameNode = address.node != 0 && other.node == address.node;
+            if (other.endpoint && other != address && !sameNode) {
+                return false;
+            }
+        }
+        return address.endpoint;
+    }
+}

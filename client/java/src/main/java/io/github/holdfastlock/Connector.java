@@ -1,0 +1,216 @@
+package io.github.holdfastlock;
+
+import static io.github.holdfastlock.Clock.MILLI;
+import static io.github.holdfastlock.Clock.NEVER;
+import static io.github.holdfastlock.Clock.SECOND;
+
+import io.github.holdfastlock.AddressBook.Address;
+import java.lang.System.Logger.Level;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ThreadLocalRandom;
+
+/**
+ * Supplies the client with sessions. It starts the I/O, and leaves the decisions to three parts: the finder says when
+ * to dial, the verifier which nodes to accept, and the diagnosis when to give up.
+ */
+final class Connector extends Task {
+    /** For which an acquire or a watch is still expected to be answered promptly. */
+    static final long RECENT_CALL = SECOND;
+    /** The end of a call does not wake this task, which keeps calls cheap, so a search checks that it is needed. */
+    private static final long POLL = 50 * MILLI;
+    private static final int MAX_IPS_PER_NAME = 32;
+
+    final Finder finder;
+    final Verifier verifier;
+    final Diagnosis diagnosis;
+
+    private final Map<Target, Dialer> dialers = new LinkedHashMap<>();
+    /** The epoch in the latest announcement by a follower. */
+    private long announcedEpoch;
+    // The search in progress, and what its calls have asked for.
+    private long searchBegan;
+    private boolean urgent;
+    private long deadline;
+
+    Connector(Engine engine) {
+        super(engine);
+        finder = new Finder(engine.config.endpoints(), () -> ThreadLocalRandom.current().nextDouble());
+        verifier = new Verifier(engine, dialers.values());
+        diagnosis = new Diagnosis(dialers.values());
+        syncDialers();
+    }
+
+    /** Starts a search, or adds a call to the one that is running. */
+    void beginSearch(boolean prompt, long sendBy) {
+        if (!finder.searching()) {
+            dialers.values().forEach(Dialer::reset);
+            diagnosis.leaderNamed = false;
+            searchBegan = Clock.now();
+            // The announcement that the search would listen for may have caused it.
+            urgent = engine.sessions.reached() && engine.sessions.latest.term.before(announcedEpoch);
+            deadline = NEVER;
+            finder.beginSearch(searchBegan);
+        }
+        urgent |= prompt;
+        deadline = Math.min(deadline, sendBy);
+        wake();
+    }
+
+    /** Reports whether a search is running, and was already at the given time. */
+    boolean searchingSince(long time) {
+        return finder.searching() && searchBegan <= time;
+    }
+
+    @Override
+    void step() {
+        long now = Clock.now();
+        if (!engine.needsLeader()) {
+            finder.endSearch(now);
+            if (engine.closing()) {
+                return;
+            }
+        }
+        var links = new ArrayList<Link>();
+        var sessions = new ArrayList<Finder.Session>();
+        for (Link link : engine.sessions.open) {
+            if (!link.retired) {
+                links.add(link);
+                sessions.add(new Finder.Session(link.target, link.term.node(), !link.promoted, link.pingedAt != NEVER,
+                        link.suspect() ? link.overdueAt() : NEVER));
+            }
+        }
+        Finder.Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
+        for (int index : plan.probe) {
+            links.get(index).ping();
+        }
+        for (Target target : plan.dial) {
+            dialers.get(target).start(!finder.searching());
+        }
+        for (Endpoint name : plan.resolve) {
+            engine.workers.execute(() -> refresh(name));
+        }
+        sleepUntil(finder.searching() ? Math.min(plan.wakeAt, now + POLL) : plan.wakeAt);
+    }
+
+    /** Looks a name up, and tells the finder. This blocks, so it runs on a worker. */
+    List<InetSocketAddress> resolve(Endpoint name) throws UnknownHostException {
+        List<InetSocketAddress> ips = Arrays.stream(InetAddress.getAllByName(name.host()))
+                .sorted((a, b) -> Arrays.compareUnsigned(a.getAddress(), b.getAddress())).limit(MAX_IPS_PER_NAME)
+                .map(ip -> new InetSocketAddress(ip, name.port())).toList();
+        engine.loop.submit(() -> {
+            finder.resolved(name, ips, Clock.now());
+            syncDialers();
+            wake();
+        });
+        return ips;
+    }
+
+    private void refresh(Endpoint name) {
+        try {
+            resolve(name);
+        } catch (UnknownHostException e) {
+            Workers.logNow(Level.DEBUG, "cannot resolve " + e.getMessage(), null);
+        }
+    }
+
+    /** Keeps one dialer for each of the finder's addresses. */
+    private void syncDialers() {
+        dialers.values().removeIf(dialer -> !finder.addresses().contains(dialer.address));
+        for (Address address : finder.addresses()) {
+            if (!dialers.containsKey(address.target)) {
+                Dialer first = dialers.get(new Target(address.target.name(), 0));
+                var referral = first != null ? first.referral : new Verifier.Referral();
+                dialers.put(address.target, new Dialer(engine, address, referral));
+            }
+        }
+    }
+
+    /** Takes back the dials that a shortage has kept from starting. */
+    void recovered() {
+        syncDialers();
+        for (Dialer dialer : dialers.values()) {
+            if (!dialer.dialing()) {
+                finder.dialEnded(dialer.address.target, 0);
+            }
+        }
+        wake();
+    }
+
+    void wakeDialers() {
+        dialers.values().forEach(Task::wake);
+    }
+
+    /** Handles an M, or a V from a node that does not lead, on an open session. */
+    void redirected(Link link, Wire.Reply reply) {
+        Dialer source = dialers.get(link.target);
+        if (source != null) {
+            source.report(link.peer);
+            source.error = Diagnosis.notLeader(link);
+        }
+        if (reply.op() == 'M') {
+            finder.failed(link.target, Clock.now());
+        } else {
+            boolean announced = reply.owner() == Wire.STANDBY_OWNER;
+            announcedEpoch = announced ? reply.fields()[0] : announcedEpoch;
+            finder.followerView(link.term.node(), announced, Clock.now());
+        }
+        follow(link);
+    }
+
+    /** Notes the leader that a node has named, if any. */
+    void follow(Link link) {
+        wake();
+        diagnosis.leaderNamed = !link.moved.isEmpty();
+        if (link.moved.isEmpty()) {
+            return;
+        }
+        Endpoint name;
+        try {
+            name = Endpoint.parse(link.moved);
+        } catch (IllegalArgumentException e) {
+            engine.workers.log(Level.WARNING, link.address + " sent an invalid redirect: " + e.getMessage());
+            return;
+        }
+        Dialer source = dialers.get(link.target); // first, because the new name may evict it
+        finder.leaderNamed(name, Clock.now());
+        syncDialers();
+        Dialer named = dialers.get(new Target(name, 0));
+        if (named != null && !name.equals(link.address)) {
+            verifier.refer(named.referral, source, link.peer);
+        }
+    }
+
+    /** Ends the search, because the session takes calls now. */
+    void promoted(Link leader) {
+        for (Dialer dialer : dialers.values()) {
+            dialer.referral.allowVersion1 &= leader.peer.oldest() < 2; // any upgrade is over
+        }
+        finder.endSearch(Clock.now());
+        wake();
+    }
+
+    /** Forgets the names that nodes of an earlier cluster have given. */
+    void clusterReplaced(Identity current) {
+        for (Dialer dialer : dialers.values()) {
+            if (!dialer.address.endpoint && !dialer.referral.cluster.id().equals(current.id())) {
+                finder.forget(dialer.name);
+            }
+        }
+        syncDialers();
+    }
+
+    void sessionEnded(Link link, boolean broken) {
+        finder.sessionEnded(Clock.now());
+        if (broken) {
+            finder.failed(link.target, Clock.now());
+        }
+        wake();
+    }
+}

@@ -1,0 +1,56 @@
+package io.github.holdfastlock;
+
+import java.util.Collection;
+import java.util.List;
+import java.util.stream.Collectors;
+
+/** Explains why a search has found no leader, and says whether waiting can help. */
+final class Diagnosis {
+    /** Whether the follower that has last answered in this search knows a leader. */
+    boolean leaderNamed;
+
+    private final Collection<Dialer> dialers;
+
+    Diagnosis(Collection<Dialer> dialers) {
+        this.dialers = dialers;
+    }
+
+    static UnavailableException notLeader(Link link) {
+        return new UnavailableException(
+                link.moved.isEmpty() ? "knows no leader" : "not the leader, which is " + Text.quote(link.moved));
+    }
+
+    HoldfastException failure() {
+        List<Dialer> failed = dialers.stream().filter(dialer -> dialer.error != null).toList();
+        String detail = failed.isEmpty() ? "no answer from " + dialers.stream().map(d -> d.name).distinct().toList()
+                : failed.stream().map(d -> d.name + ": " + d.error.getMessage()).distinct()
+                        .collect(Collectors.joining("; "));
+        if (failed.stream().anyMatch(dialer -> dialer.error instanceof WrongClusterException)) {
+            return new WrongClusterException(detail);
+        }
+        for (Dialer dialer : failed) {
+            if (dialer.error instanceof UnsupportedException) {
+                return new UnsupportedException(detail);
+            }
+            if (dialer.error instanceof RefusedException refusal && hopeless()) {
+                return new RefusedException(detail, refusal.code());
+            }
+        }
+        return new UnavailableException("no leader reachable: " + detail);
+    }
+
+    /**
+     * Reports whether every name has failed in a way that waiting does not cure. Some of a name's addresses may accept
+     * no connection, as the IPv6 address of localhost often does not.
+     */
+    boolean hopeless() {
+        List<Endpoint> rejected = dialers.stream().filter(Dialer::rejected).map(dialer -> dialer.name).toList();
+        return dialers.stream()
+                .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));
+    }
+
+    /** Reports whether a node sheds this client's handshakes, or lets them wait although there is a leader. */
+    boolean suggestsOverload() {
+        return dialers.stream().anyMatch(dialer -> dialer.shed || (dialer.stalled && leaderNamed));
+    }
+}
