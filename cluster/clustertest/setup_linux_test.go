@@ -194,7 +194,7 @@ func TestSecuredSetup(t *testing.T) {
 
 	const check = "holdfast serve --config /etc/holdfast/holdfast.yaml --check-config"
 	h.on(n1, 78, "user holdfast cannot read /etc/holdfast/key.pem", "chgrp root /etc/holdfast/key.pem; "+check)
-	h.on(n1, 0, "is valid\n$", "holdfast install n1; "+check)
+	h.on(n1, 0, "is valid\n$", "holdfast install n1 2>&1; "+check)
 	h.on(n1, 78, `chmod g\+x /etc/holdfast"`, "chmod 700 /etc/holdfast; "+check)
 	h.on(n1, 0, "", "chmod 755 /etc/holdfast")
 
