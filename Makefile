@@ -34,7 +34,7 @@ test:
 	$(TEST) $(FAST)
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 test-race:
-	$(RACE) $(TEST) -race -cpu 1 $(filter-out %/fsm %/wire %/docs,$(FAST))
+	$(RACE) $(TEST) -race -cpu 1 $(filter-out %/fsm %/wire %/docs/tests,$(FAST))
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
 test-mutants:
 	$(TEST),integration -timeout 20m ./cluster/clustertest/mutants

@@ -1,6 +1,6 @@
 //go:build integration
 
-package docs
+package tests
 
 import (
 	"os"
@@ -15,7 +15,7 @@ import (
 
 // TestTestingExamples runs each example of the page on users' tests, as a file in a project outside the repository.
 func TestTestingExamples(t *testing.T) {
-	root, err := filepath.Abs("..")
+	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package docs
+package tests
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 )
 
 // repo is the repository. All paths in these tests are relative to it.
-var repo = os.DirFS("..")
+var repo = os.DirFS("../..")
 
 func read(t *testing.T, name string) string {
 	t.Helper()

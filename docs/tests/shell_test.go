@@ -1,4 +1,4 @@
-package docs
+package tests
 
 import (
 	"fmt"

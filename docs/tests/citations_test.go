@@ -1,4 +1,4 @@
-package docs
+package tests
 
 import (
 	"path"
@@ -93,7 +93,7 @@ func TestReferencesToPages(t *testing.T) {
 
 // TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs.
 func TestGoExamplesAreCopies(t *testing.T) {
-	source := read(t, "docs/examples_test.go")
+	source := read(t, "docs/tests/examples_test.go")
 	for _, page := range []string{"docs/guide.md", "docs/guarantees.md"} {
 		blocks := codeBlocks(read(t, page), "go")
 		if len(blocks) == 0 {

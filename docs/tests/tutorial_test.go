@@ -1,6 +1,6 @@
 //go:build integration
 
-package docs
+package tests
 
 import (
 	"fmt"

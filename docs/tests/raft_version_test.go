@@ -1,4 +1,4 @@
-package docs
+package tests
 
 import (
 	"fmt"
@@ -29,7 +29,7 @@ func checkRaftVersion(goMod, version string) error {
 
 // The workarounds depend on raft's internals, which any new version may change.
 func TestRaftVersionIsReviewed(t *testing.T) {
-	page, err := os.ReadFile("raft-workarounds.md")
+	page, err := os.ReadFile("../raft-workarounds.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestRaftVersionIsReviewed(t *testing.T) {
 	if reviewed == nil {
 		t.Fatalf("raft-workarounds.md no longer matches %q", reviewedRaft)
 	}
-	goMod, err := os.ReadFile("../go.mod")
+	goMod, err := os.ReadFile("../../go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
