@@ -20,6 +20,7 @@ func read(t *testing.T, file string) string {
 
 func TestManifestsHaveTheVersion(t *testing.T) {
 	for file, format := range map[string]string{
+		"client/java/examples/pom.xml":    `  <version>%s</version>`,
 		"client/java/pom.xml":             `  <version>%s</version>`,
 		"client/python/pyproject.toml":    `version = "%s"`,
 		"client/typescript/package.json":  `  "version": "%s",`,
