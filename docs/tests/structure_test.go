@@ -25,11 +25,29 @@ func TestReleasesAreNamedOnOnePage(t *testing.T) {
 		if !strings.Contains(compatibility, "\n### From "+number+"\n") {
 			t.Errorf("%s has no upgrade notes for %s", compatibilityPage, number)
 		}
-		mention := regexp.MustCompile(commit + `|(?i:release|version|holdfast)\s+v?` + regexp.QuoteMeta(number) + `\b`)
 		for _, page := range files(t, ".md") {
-			if found := mention.FindString(read(t, page)); found != "" && page != compatibilityPage {
+			if found := releaseMention(read(t, page), number, commit); found != "" && page != compatibilityPage {
 				t.Errorf("%s mentions %q: move that to the upgrade notes in %s", page, found, compatibilityPage)
 			}
+		}
+	}
+}
+
+// releaseMention returns the first place where prose names a release. A number is none if it is part of a longer
+// one, or has a unit.
+func releaseMention(page, number, commit string) string {
+	prose := fencedCode.ReplaceAllString(page, "")
+	prose = regexp.MustCompile(`[\d.]+\s*(%|(s|ms|µs|times)\b)|\d+(\.\d+){2,}`).ReplaceAllString(prose, "")
+	return regexp.MustCompile(`.{0,20}(` + commit + `|\bv?` + regexp.QuoteMeta(number) + `\b).{0,20}`).FindString(prose)
+}
+
+func TestReleaseMention(t *testing.T) {
+	for text, want := range map[string]bool{
+		"needs 0.3 on all voters": true, "since v0.3.": true, "0.3's chart": true, "commit be9331a": true,
+		"0.3 s": false, "0.3 %": false, "10.0.0.3": false, "0.37": false, "10.3": false,
+	} {
+		if got := releaseMention(text, "0.3", "be9331a"); (got != "") != want {
+			t.Errorf("in %q it finds %q", text, got)
 		}
 	}
 }

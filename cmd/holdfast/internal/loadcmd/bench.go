@@ -107,7 +107,7 @@ measurement.`,
 	t.Bool(&cfg.perClient, "session-per-client", "Give each caller its own connection, instead of sharing --sessions")
 	t.String(&cfg.keys, "keys", "own|shared|int", "Keys to use: one per caller (own), one for all (shared), or this many shared by all")
 	t.Int(&cfg.limit, "limit", "Most holders of each key at a time, 1 to 65535")
-	t.Bool(&cfg.shared, "shared", "Take read locks, which any number of callers can hold at a time")
+	t.Bool(&cfg.shared, "shared", "Take read locks, which many callers can hold at a time")
 	t.Int(&cfg.rate, "rate", "Acquires to start per second, whether or not earlier ones have finished; 0 = as fast as possible")
 	t.Duration(&cfg.Duration, "duration", "Duration of the measurement")
 	t.Duration(&cfg.Warmup, "warmup", "Duration of the warm-up before the measurement")

@@ -35,7 +35,7 @@ func requestFlags(env *cli.Env, cmd *cobra.Command, leaseUsage string) *lockRequ
 	t.Duration(&r.wait, "wait", "Maximum time to wait for the lock, up to 24h; 0s tries once")
 	t.WholeSeconds(&r.lease, "lease", leaseUsage+"; 1s to 24h, rounded up to whole seconds")
 	t.Int(&r.limit, "limit", "Use the key as a semaphore with at most this many holders, 1 to 65535")
-	t.Bool(&r.shared, "shared", "Take a read lock, which any number of --shared callers can hold together")
+	t.Bool(&r.shared, "shared", "Take a read lock, which --shared callers hold together, up to the nodes' --max-holders-per-key")
 	t.String(&r.value, "value", "text", "Publish this text with the lock for query and watch, such as an address; at most 1024 bytes")
 	t.String(&r.label, "label", "text", "Name of this holder as others see it, at most 255 bytes; the default is HOST/holdfast/PID")
 	t.Int(&r.conflictCode, conflictFlagName, "Exit with this code, 0 to 255, and print nothing if another client still holds the key after --wait")
@@ -46,9 +46,9 @@ func requestFlags(env *cli.Env, cmd *cobra.Command, leaseUsage string) *lockRequ
 func (r *lockRequest) check() error {
 	switch {
 	case r.shared && r.given("limit"):
-		return exit.Usagef("--shared and --limit cannot be combined: --shared allows any number of holders; remove one of them")
+		return exit.Usagef("--shared and --limit cannot be combined: --shared sets no limit of its own; remove one of them")
 	case r.limit < 1 || r.limit > wire.MaxLimit:
-		return exit.Usagef("--limit %d: use 1 to %d, or --shared for any number of holders", r.limit, wire.MaxLimit)
+		return exit.Usagef("--limit %d: use 1 to %d, or --shared for a read lock", r.limit, wire.MaxLimit)
 	case r.conflictCode > 255:
 		return exit.Usagef("--%s %d: use 0 to 255", conflictFlagName, r.conflictCode)
 	}

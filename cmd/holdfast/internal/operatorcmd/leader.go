@@ -15,8 +15,11 @@ func newLeader(env *cli.Env) *cobra.Command {
 	transfer := &cobra.Command{
 		Use:   "transfer [NODE]",
 		Short: "Transfer leadership to another node",
-		Long: `Transfer leadership to NODE, or to a reachable voter that is up to date. No lock
-is lost, and waiting clients continue to wait at the new leader.`,
+		Long: `Transfer leadership to NODE, or to a reachable voter that is up to date. Grants
+carry over, and waiting clients continue to wait at the new leader.
+
+With thousands of TLS clients, choose a node that has run for at least a minute.
+Clients that have not yet reconnected to it may fail to renew their locks in time.`,
 		Args: cli.RangeArgs(0, "NODE"),
 	}
 	change(env, transfer, func(ctx context.Context, o *adminclient.Client, args []string) (done admin.Changed, err error) {

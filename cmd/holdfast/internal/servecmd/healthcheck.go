@@ -19,9 +19,10 @@ func newHealthcheck(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "healthcheck",
 		Short: "Check the health of the local node",
-		Long: `Check that the local node is live or, with --ready, that it is the leader or
-follows one. The exit code is 0 if it is, 1 if it is not, 69 if the node does
-not respond, and 77 if the TLS settings do not match the node's.
+		Long: `Check that the local node is live or, with --ready, that it is the leader or a
+voter that has caught up with one. The exit code is 0 if it is, 1 if it is not,
+69 if the node does not respond, and 77 if the TLS settings do not match the
+node's.
 
 The address comes from --admin-addr or HOLDFAST_ADMIN_ADDR, as for "holdfast
 serve". A wildcard address is replaced with loopback. An http:// or https:// URL
