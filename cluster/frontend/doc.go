@@ -36,7 +36,7 @@
 //
 // # Admission
 //
-// Only the replicated table knows who holds a key. Every acquire joins its key's queue (acquire.go), and every
+// Only the replicated table knows who holds a key. Every acquire joins its key's queue (queue.go), and every
 // grant is decided in one place, when an entry is closed: from the table and the entry's own releases
 // (admission.go). A key is in one of three states:
 //

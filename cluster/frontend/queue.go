@@ -7,6 +7,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -188,4 +189,146 @@ func (q *sequencer) timeOutWaiters() {
 			q.reconcileKey(w.key)
 		}
 	}
+}
+
+// acquire puts an acquire in its key's queue, or rejects it, as specified in wire/PROTOCOL.md. Admission
+// decides whether it is granted.
+func (q *sequencer) acquire(s *session, r *request, key string) {
+	if s.closed { // the session's close was handled before this request
+		s.releaseSlots(1)
+		return
+	}
+	if !q.mayAcquire(s, key) {
+		q.replyRevoked(s, r.owner, key)
+		return
+	}
+	if !q.permits(s, r.owner, &fsm.Op{Kind: fsm.KindGrant, Lease: r.lease, Limit: r.limit, Value: r.value}) {
+		return
+	}
+	q.stats.acquires.Add(1)
+	k := q.stateFor(key)
+	mayFit := k.undecided() && r.limit > 1 || !k.undecided() && k.n == 0 && q.mayHaveRoom(k, r.limit)
+	// Admission may yet refuse all that are ahead, for example for their quota.
+	mayFit = mayFit || r.wait == 0 && k.listed && k.waiters() == 0
+	bytes := acquireBytes(s, r, key)
+	switch exceeded := q.limitFor(s, r, k, bytes, mayFit); {
+	case !mayFit && r.wait == 0:
+		q.timeOut(s, r.owner, key)
+	case exceeded != noLimit:
+		q.busyAcquire(s, r.owner, key, exceeded)
+	case mayFit:
+		w := q.newWaiter(s, r, k, bytes)
+		q.enqueue(w, false)
+		q.setTentative(w, true)
+		q.examine(k)
+		q.linger.opArrived(q.mono)
+	default:
+		w := q.newWaiter(s, r, k, bytes)
+		q.enqueue(w, false)
+		q.stats.queued.Add(1)
+		if k.head == w { // it may have passed the others; see requeueWindow
+			q.reconcileKey(k)
+		}
+	}
+	q.evictKey(k)
+}
+
+// limitFor returns the limit that a new acquire would exceed, or noLimit. Admission checks those of the table.
+func (q *sequencer) limitFor(s *session, r *request, k *keyState, bytes int, mayFit bool) limit {
+	if exceeded := q.bytesLimit(s, bytes); exceeded != noLimit {
+		return exceeded
+	}
+	switch {
+	case r.value != "" && q.table.ValueBytes()+q.valueBytes+len(r.value) > q.cfg.MaxValueBytes:
+		return limitValueBytes
+	case !mayFit:
+		return q.waiterLimit(s, k, r.wait, 1)
+	case len(q.ops)+q.tentative >= q.cfg.MaxQueue:
+		return limitQueue
+	}
+	return noLimit
+}
+
+// waiterLimit returns the limit that one more waiter for k would exceed, or noLimit. more is as for
+// blocksSession.
+func (q *sequencer) waiterLimit(s *session, k *keyState, wait time.Duration, more int) limit {
+	switch {
+	case q.atWaiterQuota(s):
+		return limitQuotaWaiters
+	case k.waiters() >= q.cfg.MaxWaitersPerKey:
+		return limitWaitersPerKey
+	case q.queuedAcquires() >= q.cfg.MaxWaiters:
+		return limitWaiters
+	case q.blocksSession(s, wait, more):
+		return limitSession
+	}
+	return noLimit
+}
+
+// maxIdleWaiters is the largest capacity that an empty sessionWaiters retains.
+const maxIdleWaiters = 64
+
+// sessionWaiters holds a session's queued acquires and watches. Only a cancel looks them up by owner, so the first
+// one builds that index, and it is dropped when the last waiter leaves.
+type sessionWaiters struct {
+	all     []*waiter
+	byOwner map[uint64]*waiter // chained; nil if there is no index
+}
+
+func (s *sessionWaiters) add(w *waiter) {
+	w.sessionPos, s.all = len(s.all), append(s.all, w)
+	if s.byOwner != nil {
+		s.index(w)
+	}
+}
+
+func (s *sessionWaiters) index(w *waiter) {
+	if w.nextOwner = s.byOwner[w.owner]; w.nextOwner != nil {
+		w.nextOwner.prevOwner = w
+	}
+	s.byOwner[w.owner] = w
+}
+
+func (s *sessionWaiters) remove(w *waiter) {
+	last := len(s.all) - 1
+	moved := s.all[last]
+	s.all[w.sessionPos], moved.sessionPos = moved, w.sessionPos
+	s.all[last], s.all = nil, s.all[:last]
+	if s.byOwner != nil {
+		s.unindex(w)
+	}
+	if last == 0 {
+		if s.byOwner = nil; cap(s.all) > maxIdleWaiters {
+			s.all = nil
+		}
+	}
+}
+
+func (s *sessionWaiters) unindex(w *waiter) {
+	switch {
+	case w.prevOwner != nil:
+		w.prevOwner.nextOwner = w.nextOwner
+	case w.nextOwner != nil:
+		s.byOwner[w.owner] = w.nextOwner
+	default:
+		delete(s.byOwner, w.owner)
+	}
+	if w.nextOwner != nil {
+		w.nextOwner.prevOwner = w.prevOwner
+	}
+	w.nextOwner, w.prevOwner = nil, nil
+}
+
+// of returns the waiters with this owner.
+func (s *sessionWaiters) of(owner uint64) (found []*waiter) {
+	if s.byOwner == nil && len(s.all) > 0 {
+		s.byOwner = make(map[uint64]*waiter, len(s.all))
+		for _, w := range s.all {
+			s.index(w)
+		}
+	}
+	for w := s.byOwner[owner]; w != nil; w = w.nextOwner {
+		found = append(found, w)
+	}
+	return found
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
 // Serve accepts sessions on ln until Close or Shutdown is called, and then returns nil. It may be called
@@ -189,4 +191,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	<-s.stopped
 	s.stopPollers()
 	return err
+}
+
+// Listen returns a TCP listener for Serve with a dead-peer timeout (keepalive and TCP_USER_TIMEOUT). A
+// connection to an unresponsive host fails after about ten seconds, or twenty if the server wrote to it
+// in the meantime. Without this, a client that lost power would still be granted every lock it had
+// queued for.
+func Listen(addr string) (net.Listener, error) {
+	lc := net.ListenConfig{KeepAliveConfig: tcp.KeepAlive, Control: tcp.SetUserTimeout}
+	lc.SetMultipathTCP(false) // MPTCP does not support TCP_USER_TIMEOUT
+	return lc.Listen(context.Background(), "tcp", addr)
 }

@@ -24,7 +24,7 @@ var frontendMutants = []mutant{
 		"c.cluster += step - late", "c.cluster += step",
 		"./cluster/frontend", "TestSimulation"},
 	// While the clock is slewed, a client that waited considers its lease valid for too long.
-	{"a wait is measured by one clock", "cluster/frontend/timestamp.go",
+	{"a wait is measured by one clock", "cluster/frontend/clock.go",
 		"min(t.mono-earlier.mono, t.raw-earlier.raw)", "t.mono-earlier.mono",
 		"./cluster/frontend", "TestSimulation"},
 	// The last waiter is served first.

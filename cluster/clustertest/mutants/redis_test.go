@@ -8,7 +8,7 @@ var redisMutants = []mutant{
 	{"a repeated release runs on the next holder", "cmd/holdfast/internal/redisgateway/execute.go",
 		"client.ErrRepeated):\n\t\treturn nil", "client.ErrRepeated):\n\t\treturn errConflict",
 		"./cmd/holdfast/internal/redisgateway", "TestLeaderChangeIsInvisible"},
-	{"an adopted orphan is released", "cluster/frontend/adoption.go",
+	{"an adopted orphan is released", "cluster/frontend/renew.go",
 		"(renewing || !neverRenewed(&g))", "renewing",
 		"./cmd/holdfast/internal/redisgateway", "TestOrphanIsReleasedUnlessConfirmed"},
 	{"a read confirms an orphan without renewing it", "cmd/holdfast/internal/redisgateway/execute.go",
