@@ -1,6 +1,9 @@
 package client
 
 import (
+	"context"
+	"errors"
+	"net"
 	"testing"
 	"time"
 
@@ -37,6 +40,27 @@ func TestOpenOutlastsAnOverload(t *testing.T) {
 			cl.Close()
 		}
 	})
+}
+
+// An overloaded leader lets handshakes time out. So does a frozen one, but no follower keeps naming that.
+func TestOpenOutlastsTimeoutsOnlyWhileALeaderIsNamed(t *testing.T) {
+	for named, want := range map[string]time.Duration{"a:1": maxOverloadTime, "": transportTimeout} {
+		bubble(t, func(t *testing.T) {
+			w := newNetwork(t)
+			w.run("b:1", redirectTo(named))
+			dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if addr == "b:1" {
+					return w.dial(ctx, network, addr)
+				}
+				silent, _ := net.Pipe()
+				return silent, nil
+			}
+			_, took, err := w.timeOpen("a:1,b:1", WithDialer(dial))
+			if !errors.Is(err, ErrUnavailable) || took != want {
+				t.Errorf("the follower names %q: %v after %v, want %v", named, err, took, want)
+			}
+		})
+	}
 }
 
 // The leader's advertised address turns into a proxy that closes every connection, while an endpoint still leads to it.
