@@ -30,7 +30,7 @@ var redisMutants = []mutant{
 		"r.leaseVersion != leaseVersion(&g)", "false",
 		"./cmd/holdfast/internal/redisgateway", "TestShorteningNeverCutsALaterRenewal"},
 	{"a shortening cuts a renewal in flight", "cluster/frontend/renew.go",
-		"(renewing ||", "(renewing && false ||",
+		"r.shortens && (renewing ||", "r.shortens && (renewing && false ||",
 		"./cmd/holdfast/internal/redisgateway", "TestShorteningNeverCutsALaterRenewal"},
 	{"a native lock can be deleted", "cmd/holdfast/internal/redisgateway/view.go",
 		"case before.foreign:", "case false:",
