@@ -317,7 +317,7 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	err := c.await(ctx, k)
 	if err == nil {
 		c.tickets.put(t)
-	} else if errors.Is(err, ErrClosed) {
+	} else {
 		c.releaseAwaited(ctx, l, holdUntil)
 	}
 	return err
@@ -334,16 +334,29 @@ func (k *call) onReleaseDone() {
 	}
 }
 
+// onLostReleaseDone reports the loss of the lock, whatever became of its release. Requires c.mu.
+func (k *call) onLostReleaseDone() {
+	k.onReleaseDone()
+	k.kind, k.cause, k.retried = ErrNotHeld, k.lock.endReason(), false
+}
+
 // beginRelease ends the lock locally and submits its release.
 func (l *Lock) beginRelease(k *call) {
 	c := l.c
 	c.lock()
 	defer c.unlock()
-	if l.checkExpiry(k.start); l.state != held {
+	l.checkExpiry(k.start)
+	if l.lingers() && k.start < l.validUntil {
+		// The grant has been renewed since its loss. Wait briefly for the reply, because a program may exit on the error.
+		l.markEnded(nil)
+		k.deadline, k.onSettle = k.start+closeTimeout, (*call).onLostReleaseDone
+		c.submit(k)
+		return
+	}
+	if l.state != held {
 		if l.state == lost && !l.endedOnServer && !c.closed {
 			// The cluster may still have the grant.
-			l.endedOnServer = true
-			l.forget()
+			l.markEnded(nil)
 			c.releaseInBackground(l.grantRef(), k.holdUntil)
 		}
 		k.reject(ErrNotHeld, l.endReason())

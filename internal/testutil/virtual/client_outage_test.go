@@ -74,8 +74,11 @@ func TestJobThatOutlastsAnOutageKeepsOthersOut(t *testing.T) {
 					if !errors.Is(err, client.ErrNotHeld) {
 						t.Errorf("the lock did not stay lost: %v", err)
 					}
-					_, err = rival.Acquire(t.Context(), "job", client.WithWait(time.Second))
+					state, err := rival.Query(t.Context(), "job")
 					check(t, err)
+					if state.Token != 0 {
+						t.Error("the call returned before its release, which a program that exits on the error would lose")
+					}
 				})
 			})
 		}
@@ -100,5 +103,25 @@ func TestJobThatEndsInAnOutageFreesItsKey(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestCloseAfterAnOutageFreesTheKeyWhenTheJobEnds(t *testing.T) {
+	for form, run := range scopedForms {
+		t.Run(form, func(t *testing.T) {
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				cl := c.Client()
+				_ = run(t.Context(), cl, func(context.Context) error {
+					restore := takeQuorumAway(c, (*Node).Kill)
+					time.Sleep(client.DefaultLease)
+					restore()
+					time.Sleep(2 * time.Second)
+					cl.Close()
+					return nil
+				})
+				_, err := c.Client().Acquire(t.Context(), "job", client.WithWait(0))
+				check(t, err)
+			})
+		})
 	}
 }
