@@ -19,13 +19,17 @@ from conftest import BINARY, PORTS, PROJECT, ROOT, Cluster, start_cluster, until
 
 import holdfast
 
-coordination = pytest.importorskip("tooz.coordination")
-
 Connect = Callable[[Cluster], Any]
 
 
 @pytest.fixture(scope="module")
-def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def coordination() -> Any:
+    """Import tooz late: it imports eventlet, which would change how the client starts threads in all other tests."""
+    return pytest.importorskip("tooz.coordination")
+
+
+@pytest.fixture(scope="module")
+def installed(coordination: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     directory = tmp_path_factory.mktemp("tooz")
     source, packages = shutil.copytree(PROJECT / "examples/tooz", directory / "source"), directory / "packages"
     subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-deps",
@@ -40,7 +44,7 @@ def url(cluster: Cluster) -> str:
 
 
 @pytest.fixture
-def connect(installed: Path) -> Iterator[Connect]:
+def connect(coordination: Any, installed: Path) -> Iterator[Connect]:
     def start(cluster: Cluster) -> Any:
         coordinator = coordination.get_coordinator(url(cluster), uuid.uuid4().hex.encode())
         coordinator.start()
@@ -100,7 +104,7 @@ def test_former_holder_does_not_release_its_successor(connect: Connect, cluster:
         assert successor.submit(lock.release).result()
 
 
-def test_crash_and_outage(connect: Connect, tmp_path: Path) -> None:
+def test_crash_and_outage(coordination: Any, connect: Connect, tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as observer:
         holder, waiter, latecomer = (connect(cluster).get_lock(b"volume") for _ in range(3))
         assert holder.acquire()
