@@ -25,6 +25,13 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+// foreignNames are identifiers of other projects that the manual cites.
+var foreignNames = []string{
+	"QuerySet",                                           // Django
+	"KeepAliveLockProvider",                              // ShedLock
+	"executeLocked", "heartBeatMillis", "OnRevokedEvent", // Spring Integration
+}
+
 // TestCitationsExist checks the make targets, tests, files, metrics and Go identifiers that the
 // Markdown pages name, so that a rename cannot leave the manual behind.
 func TestCitationsExist(t *testing.T) {
@@ -72,7 +79,10 @@ func TestCitationsExist(t *testing.T) {
 			return slices.ContainsFunc(goFiles, func(f string) bool { return path.Base(f) == s })
 		})
 		check("identifier", spans, func(s string) bool {
-			return !identifier.MatchString(s) || !slices.ContainsFunc(strings.Split(s, "."), func(w string) bool { return !words[w] })
+			if !identifier.MatchString(s) || slices.Contains(foreignNames, s) {
+				return true
+			}
+			return !slices.ContainsFunc(strings.Split(s, "."), func(w string) bool { return !words[w] })
 		})
 	}
 }
