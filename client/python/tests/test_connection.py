@@ -31,3 +31,10 @@ def test_one_poll_reads_all_that_arrived_during_a_pause(secured: dict[str, str],
         sender.sendall(replies)
         chunks = list(connection.receive())
         assert all(chunks) and b"".join(chunks) == replies
+
+
+def test_keepalive_is_on() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as sock:
+        Connection(sock).connect(server.getsockname())
+        assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 5

@@ -10,7 +10,7 @@ import holdfast
 from holdfast._core import wire
 from holdfast._core.acquire import Acquire
 from holdfast._core.engine import Engine
-from holdfast._core.link import Link
+from holdfast._core.link import Link, Lookup, Rejected, Unreachable
 from holdfast._core.options import Config, Spec
 from holdfast._core.scheduler import Task
 
@@ -26,6 +26,9 @@ class World:
         self.resets = 0
         self.full = False
         self.events: list[Callable[[], None]] = []
+
+    def look_up(self, lookup: Lookup) -> None:
+        lookup.ips = [(0, lookup.name)]
 
     def dial(self, link: Link) -> None:
         self.link = link
@@ -44,6 +47,7 @@ class World:
                 reply += struct.pack(">QQB", 0, self.cluster_id, 2) + self.cluster_name if op == b"H" else b""
                 self.events.append(lambda reply=reply: link.received(reply + b"\n"))
             else:
+                self.link = link
                 self.requests.append((op.decode(), tuple(header)))
         return True
 
@@ -201,7 +205,8 @@ def test_timeout_after_a_new_attempt_needs_confirmation(world: World, confirmed:
     call = world.acquire(wait=2)
     world.advance(0.5)
     world.hang_up()
-    world.advance()
+    while "F" not in world.ops:
+        world.advance(0.001)
     world.reply("S", 0, 0, 0, 0)
     world.advance(0.1)
     wait_ms, _, _, queued_ms, owner, _ = world.requests[-1][1]
@@ -235,6 +240,13 @@ def test_http_reply_from_a_known_cluster_is_an_outage(world: World, monkeypatch:
         world.advance(2)
     world.advance(1)
     assert not call.task.done and world.ops == "AX"
+
+
+def test_a_rejection_is_reported_although_another_address_of_the_name_has_no_node(world: World) -> None:
+    errors = {(0, "127.0.0.1"): Rejected("bad certificate"), (1, "::1"): Unreachable("refused")}
+    world.look_up = lambda lookup: lookup.ips.extend(errors)
+    world.dial = lambda link: link.close(errors[link.ip])
+    assert "bad certificate" in str(world.acquire().task.error)
 
 
 def test_abandoned_grant_is_released_without_its_delay(world: World) -> None:

@@ -16,6 +16,7 @@ from conftest import PORTS, Cluster, start_cluster, until
 import holdfast
 from holdfast import Client
 from holdfast._connection import Connection
+from holdfast._core.discovery import Target
 from holdfast._core.link import Link
 from holdfast._core.scheduler import Task
 
@@ -202,7 +203,7 @@ def test_backpressure_loses_and_reorders_nothing() -> None:
     client, received = Client("unused"), bytearray()
     network = client._network()
     network.engine.task = Task(network.engine.sleep(0))
-    link, (ours, theirs) = Link(network.engine, network, "peer"), socket.socketpair()
+    link, (ours, theirs) = Link(network.engine, network, Target("peer"), (0, "")), socket.socketpair()
     frames, written = [bytes([n]) * 50_000 for n in range(40)], queue.Queue[list[bool]]()
     theirs.settimeout(30)
     network.post(lambda: network.attach(link, Connection(ours)))

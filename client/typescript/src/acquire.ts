@@ -1,13 +1,14 @@
 // The acquire of one key (wire/PROTOCOL.md, section 15). It is never sent again once it may have been sent.
 
+import { RECENT_CALL_MS } from "./cluster";
 import { BusyError, IndeterminateError, messageOf, needsVersion2, quote, refusal, TimeoutError, UnavailableError } from "./errors";
+import type { Exchange } from "./exchange";
 import type { Terms } from "./input";
 import { Orphans } from "./orphans";
 import { keep, TRANSPORT_MS } from "./requests";
 import type { GrantRef } from "./requests";
 import type { Runtime } from "./runtime";
-import { RECENT_CALL_MS } from "./search";
-import type { Exchange, Session } from "./session";
+import type { Session } from "./session";
 import { aborted, backoff, confirmed, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort, MAX_SHORT_MS } from "./wire";
@@ -169,7 +170,7 @@ export class Acquire {
       this.runtime.cleanUp(this.#abandon(exchange));
       throw this.#indeterminate("the cancel was not answered", aborted(this.signals)?.reason);
     }
-    session.close(new Error(`${session.address.name} did not answer an acquire by its deadline`));
+    session.close(new Error(`${session.route.address.name} did not answer an acquire by its deadline`));
   }
 
   /** Cleans up after a caller that has left. Other calls share the session, so it stays open until the deadline. */

@@ -7,9 +7,10 @@ import type { GrantRef } from "./requests";
 import { sleep } from "./time";
 
 const MAX_RELEASES = 65_536;
-/** So that a long outage costs memory, but no more work. */
+/** So that the releases after an outage do not crowd out renewals. */
 const BATCH_SIZE = 64;
-const RETRY_PAUSE_MS = 100;
+/** After all nodes have refused the client. */
+const REFUSED_PAUSE_MS = 1000;
 
 const isUnanswered = (error: unknown) => error instanceof UnavailableError || error instanceof IndeterminateError;
 
@@ -48,19 +49,24 @@ export class Backlog {
   async #drain(): Promise<void> {
     const { closed } = this.cluster;
     do {
-      const batch: Promise<void>[] = [];
-      for (const [grant, holdUntil] of this.#grants) {
-        batch.push(this.#retry(grant, holdUntil));
-        if (batch.length === BATCH_SIZE) break;
-      }
-      await Promise.all(batch);
+      const leader = await this.cluster.leader(Infinity, []).catch(() => undefined);
+      if (leader) await this.#retryBatch();
+      else await sleep(REFUSED_PAUSE_MS, [closed]);
     } while (this.#grants.size > 0 && !closed.aborted);
     this.draining = undefined;
   }
 
+  async #retryBatch(): Promise<void> {
+    const batch: Promise<void>[] = [];
+    for (const [grant, holdUntil] of this.#grants) {
+      batch.push(this.#retry(grant, holdUntil));
+      if (batch.length === BATCH_SIZE) break;
+    }
+    await Promise.all(batch);
+  }
+
   async #retry(grant: GrantRef, holdUntil: number): Promise<void> {
     const unanswered = await release(this.cluster, grant, holdUntil).then(() => false, isUnanswered);
-    if (unanswered) await sleep(RETRY_PAUSE_MS, [this.cluster.closed]);
-    else this.#grants.delete(grant);
+    if (!unanswered) this.#grants.delete(grant);
   }
 }

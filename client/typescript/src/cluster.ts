@@ -1,16 +1,19 @@
-// Leader discovery. While a request needs a leader and no session is usable, a search probes the standby sessions and
-// dials the other addresses. The first node that leads and passes the identity checks gets the requests.
+// Supplies calls with a session. It carries out the plans of discovery, and accepts the first node that leads and
+// passes the identity checks.
 
 import { parseAddress } from "./config";
 import type { Address, Config } from "./config";
-import { ClosedError, messageOf, RefusedError, UnavailableError, UnsupportedError, WrongClusterError } from "./errors";
+import { INTERVAL_MS } from "./discovery/addresses";
+import type { Target } from "./discovery/addresses";
+import { Finder } from "./discovery/finder";
+import type { Status } from "./discovery/finder";
+import { ClosedError, messageOf, RefusedError, WrongClusterError } from "./errors";
 import { Handshake } from "./handshake";
-import { Host, MAX_ADDRESSES, MAX_BACKOFF_MS } from "./hosts";
-import type { Target } from "./hosts";
+import { explain, Host } from "./hosts";
+import type { Poll } from "./hosts";
 import { checkAgreement, describe } from "./identity";
 import type { Expectation, Identity } from "./identity";
-import { covers, RECENT_CALL_MS, Schedule } from "./search";
-import type { Search } from "./search";
+import { afterMicrotasks } from "./realtime";
 import type { Session } from "./session";
 import { Sessions } from "./sessions";
 import { aborted, at, now, onAbort, until } from "./time";
@@ -19,23 +22,39 @@ import { STANDBY_OWNER, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
 
 const AGREEMENT_MS = 200;
-/** A handshake that fails this late, on an open connection, suggests that the node is overloaded. */
-const SLOW_FAILURE_MS = 200;
+/** How long an acquire or a watch is still expected to be answered promptly. */
+export const RECENT_CALL_MS = 1000;
+/** The pause between the rounds of a search for which no caller waits. */
+const EXIT_PAUSE_MS = 100;
+
+/** A call that waits for a session. */
+interface Waiter {
+  readonly deadline: number;
+  readonly promptAt: number;
+  wake?: () => void;
+}
+
+interface Search {
+  readonly began: number;
+  readonly stop: AbortController;
+}
 
 export class Cluster {
+  readonly #finder: Finder;
+  /** One for each of the finder's names. */
   readonly #hosts = new Map<string, Host>();
   readonly #sessions: Sessions;
-  readonly #waiters = new Set<() => void>();
+  readonly #waiters = new Set<Waiter>();
   readonly #stop = new AbortController();
-  readonly #schedule: Schedule;
-  /** The epoch in the latest announcement by a follower. */
-  #announced = 0n;
+  #search?: Search;
+  #planDue = false;
+  #nextRoundAt = Infinity;
   #cancelTimer?: Cancel;
 
-  constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void, leaseEnd: () => number) {
-    this.#sessions = new Sessions(config.observer, (session, view) => this.#changed(session, view), leaseEnd);
-    this.#schedule = new Schedule(this.#sessions, () => this.#targets);
-    for (const address of config.endpoints) this.#addHost(address, true);
+  constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void) {
+    this.#finder = new Finder(config.endpoints.map(({ name }) => name), Math.random);
+    this.#sessions = new Sessions(config.observer, this.#finder, (session, view) => this.#changed(session, view));
+    for (const address of config.endpoints) this.#hosts.set(address.name, new Host(address, true));
   }
 
   get identity(): Identity | undefined {
@@ -47,13 +66,13 @@ export class Cluster {
   }
 
   get inFleet(): boolean {
-    return this.#sessions.spreadMs > 0;
+    return this.#finder.spreadMs > 0;
   }
 
   /** Returns until when a background renewal waits for a slow leader, or for the announcement of the next one. */
   patientUntil(deadline: number): number {
     if (!this.inFleet || this.#sessions.standbys.length === 0) return 0;
-    return now() + Math.min(2 * this.#sessions.spreadMs, (deadline - now()) / 3);
+    return now() + Math.min(2 * this.#finder.spreadMs, (deadline - now()) / 3);
   }
 
   /** Aborts when the cluster is closed, which ends all background work. */
@@ -68,24 +87,22 @@ export class Cluster {
 
   /**
    * Waits for a usable session. It throws at the deadline, when a signal aborts, or once every node has refused. Before
-   * `promptAt`, a client in a fleet first waits for the leader to announce itself.
+   * `promptAt`, a client in a fleet first waits for the leader to announce itself. A wait without a deadline lets the
+   * process exit.
    */
   async leader(deadline: number, signals: Signals, promptAt = Infinity): Promise<Session> {
     const all = [...signals, this.closed];
-    let wake = (): void => undefined;
-    const waiter = () => wake();
-    const prompt = now() >= promptAt;
-    const cancel = !prompt && promptAt < deadline ? at(promptAt, () => this.#poll(true)) : undefined;
+    const waiter: Waiter = { deadline, promptAt };
+    const cancel = now() < promptAt && promptAt < deadline ? at(promptAt, () => this.#poll()) : undefined;
     this.#waiters.add(waiter);
     try {
       for (let first = true; ; first = false) {
         aborted(all)?.throwIfAborted();
         if (this.session) return this.session;
-        if (now() >= deadline || (!first && this.#hopeless())) throw this.#explain();
-        this.#sessions.returnBefore(deadline);
-        if (first) this.#poll(prompt);
+        if (now() >= deadline || (!first && this.#hopeless())) throw explain(this.#polls, this.#hopeless());
+        if (first) this.#poll();
         await until(new Promise<void>((resolve) => {
-          wake = resolve;
+          waiter.wake = resolve;
         }), deadline, all);
       }
     } finally {
@@ -101,118 +118,138 @@ export class Cluster {
     this.#sessions.closeAll(error);
   }
 
-  #addHost(address: Address, endpoint: boolean): Host {
-    const learned = [...this.#hosts.values()].filter((host) => !host.endpoint);
-    if (learned[0] && learned.length >= MAX_ADDRESSES) this.#hosts.delete(learned[0].address.name);
-    const host = new Host(address, endpoint);
-    this.#hosts.set(address.name, host);
-    return host;
+  get #polls(): Poll[] {
+    if (!this.#search) return [];
+    return this.#finder.addresses.map(({ name, index }) => {
+      const host = this.#hosts.get(name) as Host;
+      return { host, outcome: host.outcomes[index] };
+    });
   }
 
-  get #targets(): Target[] {
-    return [...this.#hosts.values()].flatMap((host) => host.targets);
-  }
-
-  get #search(): Search | undefined {
-    return this.#schedule.search;
-  }
-
-  /** Starts or ends the search, and sets the timer for whatever is due next. */
-  #poll(prompt = false): void {
-    const { overdue, latest } = this.#sessions;
-    if (this.session || this.closed.aborted || (this.#waiters.size === 0 && overdue.length === 0)) {
-      this.#schedule.endSearch();
-    } else {
-      const search = this.#search ?? this.#schedule.startSearch();
-      // Followers announce a leader after it has announced itself, so then the client has no session with it.
-      const missed = this.#announced > (latest?.term.epoch ?? 0n);
-      const recent = overdue.some(({ calls }) => calls.some(({ request, sentAt }) => !request || sentAt > search.start - RECENT_CALL_MS));
-      if (prompt || missed || recent) search.listenUntil = 0;
+  /** Follows an event: it begins or ends the search, and asks for a plan once for all events of this turn. */
+  #poll(): void {
+    const needed = this.#waiters.size > 0 || this.#sessions.overdue.length > 0;
+    const search = this.#search;
+    if (this.session || this.closed.aborted || !needed) {
+      this.#search = undefined;
+      this.#finder.endSearch(now());
+      search?.stop.abort();
+    } else if (!search) {
+      this.#search = { began: now(), stop: new AbortController() };
+      this.#finder.beginSearch(now());
+      for (const host of this.#hosts.values()) host.outcomes = [];
     }
-    const next = this.closed.aborted ? Infinity : this.#schedule.advance((target) => void this.#try(target));
-    this.#cancelTimer?.();
-    this.#cancelTimer = next < Infinity ? at(next, () => this.#poll()) : undefined;
+    if (this.#planDue) return;
+    this.#planDue = true;
+    afterMicrotasks(() => {
+      this.#planDue = false;
+      this.#cancelTimer?.();
+      if (this.closed.aborted) return;
+      // A search looks again soon in any case, to notice that its last waiter has left.
+      const wakeAt = Math.min(this.#step(), this.#search ? now() + INTERVAL_MS : Infinity);
+      if (wakeAt < Infinity) this.#cancelTimer = at(wakeAt, () => this.#poll());
+    });
+  }
+
+  /** Carries out a plan, and returns when to ask for the next. */
+  #step(): number {
+    const { live } = this.#sessions;
+    const status = this.#status(live);
+    // A lookup or a TCP connect keeps the process alive. With no caller waiting, leave gaps in which it can exit.
+    if (this.#search && status.deadline === Infinity && this.#sessions.overdue.length === 0) {
+      const busy = this.#finder.addresses.some(({ name, dialing }) => dialing || this.#hosts.get(name)?.lookup);
+      this.#nextRoundAt = busy ? Infinity : Math.min(this.#nextRoundAt, now() + EXIT_PAUSE_MS);
+      if (now() < this.#nextRoundAt) return this.#nextRoundAt;
+    }
+    this.#nextRoundAt = Infinity;
+    const plan = this.#finder.plan(status, now());
+    for (const target of plan.dial) void this.#dial(target);
+    for (const name of plan.resolve) this.#resolve(this.#hosts.get(name) as Host).catch(() => undefined);
+    for (const index of plan.probe) live[index]?.ping();
+    return plan.wakeAt;
+  }
+
+  #status(live: Session[]): Status {
+    const time = now();
+    const recently = (this.#search?.began ?? time) - RECENT_CALL_MS;
+    const stuck = this.#sessions.overdue.flatMap(({ calls }) => calls);
+    const waiters = [...this.#waiters];
+    return {
+      sessions: live.map(({ route, term, promoted, pinged, silentSince }) => ({
+        target: route.target, node: term.node, standby: !promoted, pinged, silentSince,
+      })),
+      urgent: waiters.some(({ promptAt }) => time >= promptAt) || stuck.some(({ request, sentAt }) => !request || sentAt > recently),
+      deadline: waiters.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Infinity),
+    };
   }
 
   #wake(): void {
-    this.#waiters.forEach((wake) => wake());
+    this.#waiters.forEach(({ wake }) => wake?.());
   }
 
   #changed(session: Session, view?: Reply): void {
-    const target = this.#hosts.get(session.address.name)?.targets.find(({ ip }) => ip === session.ip);
-    if (session.error ? !this.#search : view?.op === "M") target?.backOff();
+    const { target } = session.route;
+    if (session.error) this.#finder.sessionEnded(now());
+    if (session.broken || view?.op === "M") this.#finder.failed(target, now());
     if (view && session.moved !== undefined) {
-      if (view.op === "V" && view.owner === STANDBY_OWNER) this.#announced = view.epoch;
-      if (target) target.outcome = { peer: session.peer, error: notLeader(session) };
+      if (view.op === "V") this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
+      const host = this.#hosts.get(target.name);
+      if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
       this.#follow(session);
     }
     if (session.usable) {
-      for (const each of this.#targets) {
-        each.overloaded = false;
-        each.shortenBackoff();
-        if ((session.peer?.oldest ?? 1) > 1) delete each.host.referral.allowVersion1; // any upgrade is over
-      }
+      const upgraded = (session.peer?.oldest ?? 1) > 1;
+      if (upgraded) this.#hosts.forEach(({ referral }) => delete referral.allowVersion1);
+      this.#wake();
     }
-    if (session.usable || this.#sessions.returnAt > now()) this.#wake();
     this.#poll();
   }
 
-  /** Performs one handshake and acts on its result. It never rejects. */
-  async #try(target: Target): Promise<void> {
-    const { host } = target;
-    const search = this.#search;
+  async #resolve(host: Host): Promise<void> {
+    await host.resolve();
+    const { name, port } = host.address;
+    this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
+    this.#poll();
+  }
+
+  /** Performs one handshake of a plan. A search may begin or end meanwhile. It never rejects. */
+  async #dial(target: Target): Promise<void> {
+    const host = this.#hosts.get(target.name) as Host;
+    const searchEnded = this.#search?.stop.signal;
     let handshake: Handshake | undefined;
     let session: Session | undefined;
-    const cancel = search && onAbort(search.stop.signal, () => handshake?.stopConnecting());
-    Object.assign(target, { dialing: true, declined: false, dialedAt: now() });
+    const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
     try {
-      await host.resolve();
-      this.#poll(); // there may be new targets
-      if (target.ip === undefined || (search ? search.stop.signal.aborted : covers(this.#sessions.live, target))) return;
-      handshake = new Handshake(this.config, host.address, target.ip, this.#expectation(host), this.closed, this.#sessions.spreadMs);
-      session = await handshake.run(this.#sessions.overdue.find(({ silentSince }) => silentSince !== undefined)?.term.epoch);
-      Object.assign(target, { answered: true, overloaded: false, outcome: { peer: session.peer } });
-      await this.#use(session, target);
+      await this.#resolve(host);
+      const ip = host.ips[target.index];
+      if (ip === undefined || searchEnded?.aborted) return;
+      handshake = new Handshake(this.config, { target, address: host.address, ip }, this.#expectation(host), this.closed);
+      session = await handshake.run(this.#sessions.overdue[0]?.term.epoch);
+      host.outcomes[target.index] = { peer: session.peer };
+      await this.#use(session, host);
     } catch (error) {
       if (!session?.supervisor) session?.retire();
-      target.outcome = { peer: handshake?.session?.peer, error };
-      target.declined ||= error instanceof RefusedError || error instanceof WrongClusterError;
-      target.overloaded = !session && !target.declined && Boolean(handshake?.session?.routes.size) && now() - target.dialedAt >= SLOW_FAILURE_MS;
-      this.#failed(target, error, session);
+      host.outcomes[target.index] = { peer: handshake?.session?.peer, error };
+      this.config.observer.log("debug", () => `${target.name}: ${messageOf(error)}`);
+      if (this.#hopeless()) this.#wake();
     } finally {
       cancel?.();
-      target.dialing = false;
-      target.retryAt = Math.max(target.retryAt, now());
-      // Turns that have passed meanwhile are drawn again too, so that the process can exit between attempts.
-      this.#targets.filter((each) => each === target || (!search && each.turn <= now())).forEach((each) => this.#schedule.drawTurn(each));
+      this.#finder.dialEnded(target, session?.term.node ?? 0n);
+      if (this.#finder.searching) this.#finder.failed(target, now());
       this.#poll();
     }
   }
 
-  /** Backs off. There is a session if the handshake has ended. */
-  #failed(target: Target, error: unknown, session?: Session): void {
-    if (!this.#search) return;
-    const { start } = this.#search;
-    const { spreadMs } = this.#sessions;
-    target.backOff(now() - start > 2000 ? MAX_BACKOFF_MS : undefined);
-    let pause = spreadMs * (session?.moved ? 0.5 : 2); // a load balancer may also lead to the named leader
-    if (target.overloaded) pause += Math.random() * Math.min(Math.max(target.dialedAt - start, 0), 1000 + 3 * spreadMs);
-    target.retryAt += this.#sessions.withinSlack(pause);
-    this.config.observer.log("debug", () => `${target.host.address.name}: ${messageOf(error)}`);
-    if (this.#hopeless()) this.#wake();
-  }
-
   /** Makes a session of a connection that has completed the handshake. It throws unless the node leads. */
-  async #use(session: Session, target: Target): Promise<void> {
+  async #use(session: Session, host: Host): Promise<void> {
     const search = this.#search;
     if (search && session.moved === undefined) await this.#compare(session.peer, search);
     this.closed.throwIfAborted();
-    if (search && search === this.#search && session.moved === undefined) {
-      this.#admit(session, target.host);
-    } else if (!this.#sessions.keep(session) && session.peer?.id !== "") {
-      target.declined = true;
-    }
+    if (search && search === this.#search && session.moved === undefined) this.#admit(session, host);
+    else this.#sessions.keep(session);
     if (session.moved === undefined) return;
+    // A discarded handshake does not replace a probe, which tells a follower of stranded clients.
+    if (session.supervisor) this.#finder.followerView(session.term.node, false, now());
     this.#follow(session);
     throw notLeader(session);
   }
@@ -222,38 +259,36 @@ export class Cluster {
     return { name: this.config.clusterName, cluster: endpoint ? undefined : cluster, allowVersion1: referral.allowVersion1 };
   }
 
-  #follow(session: Session): void {
-    const host = this.#learn(session);
-    const news = this.#schedule.noteLeader(host);
-    for (const target of host?.targets ?? []) {
-      if (news || (!target.overloaded && !this.inFleet)) target.shortenBackoff();
-    }
-  }
-
-  /** Returns the host that a redirect names. A version 1 node passes on the identity that was expected of it. */
-  #learn({ address: { name }, peer, moved = "" }: Session): Host | undefined {
+  /** Learns the host that a redirect names. A version 1 node passes on the identity that was expected of it. */
+  #follow({ route, peer, moved = "" }: Session): void {
     let address: Address;
     try {
       address = parseAddress(moved);
     } catch {
-      return undefined; // the other addresses are polled anyway
+      return; // the other addresses are polled anyway
     }
-    const from = this.#hosts.get(name);
-    const host = this.#hosts.get(address.name) ?? this.#addHost(address, false);
+    const from = this.#hosts.get(route.target.name);
+    const host = this.#hosts.get(address.name) ?? new Host(address, false);
     host.referral = peer
       ? { cluster: peer, allowVersion1: peer.oldest === 1 }
       : { cluster: from?.endpoint ? undefined : from?.referral.cluster, allowVersion1: !this.config.clusterName };
-    return host;
+    this.#hosts.set(address.name, host);
+    this.#finder.leaderNamed(address.name, now());
+    this.#pruneHosts();
+  }
+
+  #pruneHosts(): void {
+    for (const name of this.#hosts.keys()) {
+      if (!this.#finder.addresses.some((address) => address.name === name)) this.#hosts.delete(name);
+    }
   }
 
   /** Throws if the endpoints contradict the identity of a leader. */
   async #compare(peer: Identity | undefined, search: Search): Promise<void> {
     if (peer ? peer.id === this.identity?.id : (this.#sessions.latest?.peer?.oldest ?? 1) < 2) return;
-    const endpoints = () => this.#targets.filter(({ host }) => host.endpoint);
+    const endpoints = () => this.#polls.filter(({ host }) => host.endpoint);
     // Replacing a cluster ends all locks, so for that every endpoint gets a full attempt.
-    const deadline = now() + (peer && this.identity ? MAX_BACKOFF_MS + this.config.connectTimeoutMs : AGREEMENT_MS);
-    endpoints().filter(({ outcome }) => !outcome).forEach((target) => Object.assign(target, { retryAt: 0, turn: -Infinity }));
-    this.#poll();
+    const deadline = now() + (peer && this.identity ? INTERVAL_MS + this.config.connectTimeoutMs : AGREEMENT_MS);
     while (search === this.#search && now() < deadline && endpoints().some(({ outcome }) => !outcome)) {
       await until(undefined, now() + 2);
     }
@@ -280,29 +315,18 @@ export class Cluster {
     if (renamed) this.#sessions.generation++;
     this.#sessions.closeAll(new Error(reason));
     for (const [name, host] of this.#hosts) {
-      if (!host.endpoint && host !== leader) this.#hosts.delete(name);
+      if (!host.endpoint && host !== leader) this.#finder.forget(name);
     }
+    this.#pruneHosts();
     this.config.observer.warn(reason);
     if (renamed) this.onReplaced(reason);
   }
 
   /** Reports whether every node has given an answer that more polling will not change. */
   #hopeless(): boolean {
-    return this.#search !== undefined && this.#targets.map(({ outcome }) => outcome?.error).every((error) => error instanceof RefusedError ||
+    return this.#search !== undefined && this.#polls.map(({ outcome }) => outcome?.error).every((error) => error instanceof RefusedError ||
       (error instanceof WrongClusterError && !this.identity) ||
       (error instanceof WrongPortError && !this.#sessions.latest)); // after a session, it may be a proxy's report of an outage
-  }
-
-  /** Returns the error of a search that has failed, with each node's answer. */
-  #explain(): Error {
-    const polls = this.#search ? this.#targets.map(({ host, outcome }) => ({ host, error: outcome?.error })) : [];
-    const answers = new Set(polls.map(({ host, error }) => `${host.address.name}: ${messageOf(error ?? "no answer yet")}`));
-    const find = (kind: typeof RefusedError | typeof WrongClusterError) => polls.find(({ error }) => error instanceof kind);
-    let Kind: new (message: string, options: ErrorOptions) => Error = UnavailableError;
-    if (find(WrongClusterError)) Kind = WrongClusterError;
-    else if (find(UnsupportedError)) Kind = UnsupportedError;
-    else if (find(RefusedError) && this.#hopeless()) Kind = RefusedError;
-    return new Kind(`no leader is available (${[...answers].join("; ") || "no node was tried in time"})`, { cause: polls[0]?.error });
   }
 }
 

@@ -1,11 +1,12 @@
 // Connecting to one node: version negotiation, identity, secret and the ping that finds out whether it leads.
 
-import type { Address, Config } from "./config";
+import type { Config } from "./config";
 import { refusal } from "./errors";
+import type { Exchange } from "./exchange";
 import { checkIdentity } from "./identity";
 import type { Expectation } from "./identity";
 import { Session } from "./session";
-import type { Exchange } from "./session";
+import type { Route } from "./session";
 import { at, now, onAbort } from "./time";
 import { PROBE_OWNER, STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
@@ -17,16 +18,12 @@ const SESSION_LIMIT = 16;
 export class Handshake {
   /** The latest connection. */
   session?: Session;
-  /** Whether the node has sent anything. Giving up then wastes its work, so a client in a fleet waits much longer. */
-  #answered = false;
 
   constructor(
     private readonly config: Config,
-    private readonly address: Address,
-    private readonly ip: string,
+    private readonly route: Route,
     private readonly expected: Expectation,
     private readonly signal: AbortSignal,
-    private readonly spreadMs: number,
   ) {}
 
   /** Resolves when the ping is answered. Given the epoch of a silent leader, an older follower answers once it knows another. */
@@ -43,19 +40,18 @@ export class Handshake {
 
   /** Gives up unless the node has accepted the connection. Until then, even an unreferenced socket keeps the process alive. */
   stopConnecting(): void {
-    if (this.session?.routes.size === 0) this.session.close(new Error("the search has ended"));
+    if (this.session?.connecting) this.session.close(new Error("the search has ended"));
   }
 
   async #attempt(version: number, probe?: bigint): Promise<Session> {
     this.signal.throwIfAborted();
     const security = this.config.tls();
-    const session = new Session(this.address, this.ip, security);
+    const session = new Session(this.route, security);
     this.session = session;
     const cancel = onAbort(this.signal, () => session.close(new Error("the client is closed")));
     try {
       await this.#step(session.connected);
       await this.#step(session.opened);
-      this.#answered = security !== undefined;
       await this.#greet(session, version, probe);
       return session;
     } catch (error) {
@@ -68,7 +64,7 @@ export class Handshake {
 
   /** Waits for one round trip. Each has its own time limit, so that a distant node gets the time that it needs. */
   async #step<T>(done: Promise<T>): Promise<T> {
-    const limitMs = this.config.connectTimeoutMs + this.spreadMs * (this.#answered ? 4 : 1);
+    const limitMs = this.config.connectTimeoutMs;
     const cancel = at(now() + limitMs, () => this.session?.close(new Error(`no answer within ${limitMs} ms`)));
     try {
       return await done;
@@ -89,7 +85,6 @@ export class Handshake {
     const early = holdSecret ? undefined : sendRest();
 
     const welcome = await this.#step(replyTo(hello));
-    this.#answered = true;
     if (welcome.op === "I") {
       if (version === 1) throw new Error("invalid reply: I does not answer a hello of version 1");
       session.peer = { name: welcome.name, id: welcome.id, oldest: welcome.oldest };

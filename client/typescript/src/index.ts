@@ -1,8 +1,8 @@
 // The official TypeScript client for holdfast. README.md is its manual, and wire/PROTOCOL.md its specification.
 //
-// From the bottom up: wire encodes frames, session is one connection, sessions keeps one with each node, handshake,
-// search and cluster find the leader, requests and acquire carry out calls, lock keeps a lease, lockset delivers a
-// call's locks, and client is the public API.
+// From the bottom up: wire encodes frames, session is one connection, sessions keeps one with each node, discovery
+// decides when to dial, handshake and cluster do so, requests and acquire carry out calls, backlog repeats releases,
+// lock keeps a lease, lockset delivers a call's locks, and client is the public API.
 //
 // Invariants:
 //   - A request is built immediately before it is written, and is possibly sent from then on (session).

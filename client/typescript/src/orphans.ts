@@ -1,10 +1,11 @@
 // Clean-up after the attempts of an acquire whose outcome is unknown. It is best effort: the guarantee is the lease.
 
+import type { Exchange } from "./exchange";
 import type { Terms } from "./input";
 import { find, TRANSPORT_MS } from "./requests";
 import type { Runtime } from "./runtime";
 import { supersedes } from "./session";
-import type { Exchange, Term } from "./session";
+import type { Term } from "./session";
 import { aborted, confirmed, now, sleep, until } from "./time";
 import type { Signals } from "./time";
 import { MAX_SHORT_MS } from "./wire";

@@ -4,7 +4,8 @@ import type { Cluster } from "./cluster";
 import {
   BusyError, IndeterminateError, messageOf, needsVersion2, NotHeldError, quote, refusal, UnavailableError,
 } from "./errors";
-import type { Exchange, Session, Term } from "./session";
+import type { Exchange } from "./exchange";
+import type { Session, Term } from "./session";
 import { aborted, now, until } from "./time";
 import type { Signals } from "./time";
 import { isShort } from "./wire";
@@ -79,8 +80,7 @@ export async function call(cluster: Cluster, c: Call): Promise<Answer> {
       session.withdraw(attempt);
       answer = findAnswer(attempts);
       if (attempt.request?.op === "W") session.cancel(attempt);
-      // In a fleet, a handshake from each client would make a slow leader slower.
-      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt(cluster.inFleet ? now() : undefined);
+      if (!answer && !attempt.outcome && !aborted(signals)) session.doubt();
     }
   } catch (cause) {
     if (!findAnswer(attempts)) {

@@ -45,8 +45,7 @@ export class Runtime {
 
   constructor(config: Config) {
     this.observer = config.observer;
-    const leaseEnd = () => [...this.locks].reduce((time, lock) => Math.min(time, lock.deadline), Infinity);
-    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)), leaseEnd);
+    this.cluster = new Cluster(config, (reason) => this.locks.forEach((lock) => lock.lose(reason)));
     this.backlog = new Backlog(this.cluster);
   }
 

@@ -1,7 +1,10 @@
 // One connection: pipelining, the line between unsent and possibly sent, and detection of an unresponsive node.
 
 import type { Address, Security } from "./config";
+import type { Target } from "./discovery/addresses";
 import { messageOf, refusal } from "./errors";
+import { Exchange } from "./exchange";
+import type { Build } from "./exchange";
 import type { Identity } from "./identity";
 import { Buffer, isIP, loadTls, Socket } from "./node";
 import { freshOwners, nextOwner } from "./owner";
@@ -9,7 +12,7 @@ import { afterMicrotasks } from "./realtime";
 import { at, now } from "./time";
 import type { Cancel } from "./time";
 import { ANSWERS, Decoder, encode, PROBE_OWNER, STANDBY_OWNER, WrongPortError } from "./wire";
-import type { Reply, Request } from "./wire";
+import type { Reply } from "./wire";
 
 export const PING_AFTER_MS = 250;
 /** A ping is overdue after this time plus two round trips, but no later than the maximum. */
@@ -21,12 +24,11 @@ const POLLING_PATIENCE_MS = 750;
 const REPLACED_MS = 1250;
 const DEAD_MS = 5000;
 const IDLE_MS = 1000;
+/** TCP keepalive holds an idle session open through a NAT, and finds a dead one. */
+const KEEPALIVE_MS = 5000;
 
-/** Builds a request immediately before it is written, or returns nothing if it must no longer be sent. */
-export type Build = (time: number) => Request | undefined;
-
-/** A reply, or its absence: "unsent" was definitely not executed, and "unknown" may have been. */
-export type Outcome = Reply | { op: "unsent" } | { op: "unknown"; cause: Error };
+/** What a session has dialed. */
+export type Route = Readonly<{ target: Target; address: Address; ip: string }>;
 
 /** A node's process, and the latest epoch in which it has led. Both are 0 if it is too old to tell. */
 export interface Term {
@@ -43,37 +45,12 @@ export function supersedes(next: Term, old: Term): boolean {
 export interface Supervisor {
   /** The latest session with a leader, even if it has ended. */
   readonly latest?: Session;
-  readonly spreadMs: number;
   /** How long the leader may be silent while all calls wait for keys. */
   readonly idleSilenceMs: number;
   /** Is called when the session ends or its health changes, and with each `V` and the leader's first `M`. */
   changed(session: Session, view?: Reply): void;
-}
-
-/** One request on one session. */
-export class Exchange {
-  /** Set when the request is written. From then on it may have been sent. */
-  request?: Request;
-  /** Whether no caller expects a prompt reply, so that it causes no ping. */
-  patient = false;
-  sentAt = 0;
-  outcome?: Outcome;
-  settledAt = 0;
-  readonly settled: Promise<Outcome>;
-  #resolve?: (outcome: Outcome) => void;
-
-  /** An owner of 0 is replaced by a fresh one when the request is written. */
-  constructor(readonly session: Session, readonly build: Build, public owner: bigint) {
-    this.settled = new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
-  }
-
-  settle(outcome: Outcome): void {
-    this.outcome = outcome;
-    this.settledAt = now();
-    this.#resolve?.(outcome);
-  }
+  /** Is called when a session with a new leader first answers a call without a redirect. */
+  served(): void;
 }
 
 export class Session {
@@ -85,9 +62,7 @@ export class Session {
   error?: Error;
   /** The code of the refusal that ended the session. */
   refusalCode?: number;
-  /** Whether the node has left a ping or a request unanswered for too long. */
-  suspect = false;
-  /** Since when the node has been suspect, if its address is to be left alone for a while. */
+  /** Set while the node has left a ping or a request unanswered for too long. */
   silentSince?: number;
   term: Term = { epoch: 0n, node: 0n };
   /** The leader's address or "", unless this node leads. */
@@ -100,9 +75,6 @@ export class Session {
   promoted = false;
   spreadMs = 0;
   heardAt = now();
-  probedAt = now();
-  /** Each IP address, with its port, that has led to this node. It is empty until the TCP connection is established. */
-  readonly routes = new Set<string>();
   /** Set after the handshake. From then on the session checks the node's health. */
   supervisor?: Supervisor;
   /** Resolves when the TCP connection is established or has failed. */
@@ -118,6 +90,7 @@ export class Session {
   readonly #pending = new Map<bigint, Exchange>();
   #flushDue = false;
   #retired = false;
+  #served = false;
   /** Of the hello or a recent ping, whichever was slower. */
   #roundTrip = 0;
   /** Whether nothing has arrived since the latest request. */
@@ -130,13 +103,13 @@ export class Session {
   #probing = false;
   #cancelCheck?: Cancel;
 
-  constructor(readonly address: Address, readonly ip: string, security: Security | undefined) {
+  constructor(readonly route: Route, security: Security | undefined) {
+    const { address, ip } = route;
     this.connected = new Promise((resolve) => {
       this.#tcp.on("close", resolve).on("connect", resolve);
     });
     this.opened = new Promise((resolve) => {
       this.#tcp.on("error", (error) => this.close(error)).on("close", resolve).on("connect", () => {
-        this.routes.add(`${ip}:${address.port}`);
         if (security) {
           const host = security.servername ?? address.host;
           this.#stream = loadTls().connect({
@@ -150,12 +123,28 @@ export class Session {
         this.#stream.on("data", (data) => this.#read(data)).on("drain", () => this.#flush()).on("end", hangUp).on("close", hangUp);
       });
     });
-    this.#tcp.connect({ host: ip, port: address.port }).setNoDelay(true).unref();
+    this.#tcp.connect({ host: ip, port: address.port }).setNoDelay(true).setKeepAlive(true, KEEPALIVE_MS).unref();
   }
 
   /** Whether new requests may be sent. */
   get usable(): boolean {
     return this.live && this.promoted && !this.suspect;
+  }
+
+  get connecting(): boolean {
+    return this.#tcp.connecting;
+  }
+
+  get suspect(): boolean {
+    return this.silentSince !== undefined;
+  }
+
+  get pinged(): boolean {
+    return this.#pingedAt !== undefined;
+  }
+
+  get broken(): boolean {
+    return this.error !== undefined && !this.#retired;
   }
 
   get live(): boolean {
@@ -203,19 +192,17 @@ export class Session {
   }
 
   /** Makes the client look for another leader until this one is heard from again. */
-  doubt(silentSince?: number): void {
-    const trusted = this.live && !this.suspect;
-    if (!trusted && silentSince !== undefined) return;
-    this.silentSince = silentSince;
-    if (!trusted) return;
+  doubt(): void {
+    if (!this.live || this.suspect) return;
     this.ping();
-    this.suspect = true;
+    this.silentSince = now();
     this.supervisor?.changed(this);
   }
 
   /** Makes it a standby session, which still reads the outstanding replies. */
   demote(): void {
     this.promoted = false;
+    this.#served = false;
     this.#probing = false;
     this.calls.forEach((exchange) => this.withdraw(exchange));
   }
@@ -223,7 +210,6 @@ export class Session {
   ping(): void {
     this.#pingedAt ??= now();
     const probe = this.subscribed && !this.promoted; // a pong would not give the epoch
-    if (probe) this.probedAt = now();
     if (!this.#ping || this.#ping.outcome) this.#ping = this.send(() => ({ op: "P" }), probe ? PROBE_OWNER : undefined);
   }
 
@@ -312,6 +298,10 @@ export class Session {
       this.#probing = false;
       this.#flushSoon();
     }
+    if (this.promoted && !this.#served && exchange !== this.#ping && reply.op !== "M") {
+      this.#served = true;
+      this.supervisor?.served();
+    }
     this.#hear(reply, exchange.settledAt);
   }
 
@@ -320,7 +310,7 @@ export class Session {
     const recovered = this.suspect;
     const isView = reply.op === "V" || (reply.op === "M" && this.moved === undefined);
     this.heardAt = time;
-    this.#unheard = this.suspect = false;
+    this.#unheard = false;
     this.#pingedAt = this.silentSince = undefined;
     if (reply.op === "L") {
       this.term = reply;
@@ -352,10 +342,10 @@ export class Session {
   /** How long a ping may stay unanswered. That is short only on evidence that another node leads. */
   get #closeAfter(): number {
     const next = this.supervisor?.latest;
-    if (!this.promoted && this.calls.length === 0) return DEAD_MS + 4 * (this.supervisor?.spreadMs ?? 0);
+    if (!this.promoted && this.calls.length === 0) return DEAD_MS;
     if (!next || next === this) return DEAD_MS;
     if (next.term.epoch && this.term.epoch) return supersedes(next.term, this.term) ? this.#patience : DEAD_MS;
-    return next.ip !== this.ip || next.address.port !== this.address.port ? REPLACED_MS : DEAD_MS;
+    return next.route.ip !== this.route.ip || next.route.address.port !== this.route.address.port ? REPLACED_MS : DEAD_MS;
   }
 
   #scheduleCheck(time: number): void {
@@ -370,11 +360,11 @@ export class Session {
     if (time >= pingAt) this.ping();
     const unanswered = time - (this.#pingedAt ?? time);
     if (unanswered >= this.#closeAfter) {
-      this.close(new Error(`${this.address.name} stopped responding`));
+      this.close(new Error(`${this.route.address.name} stopped responding`));
       return;
     }
     if (unanswered >= this.#patience) {
-      this.doubt(time);
+      this.doubt();
       const successor = this.supervisor?.latest; // it keeps the search from running, and may be idle
       if (successor?.usable && this.calls.length > 0 && time >= successor.heardAt + PING_AFTER_MS) successor.ping();
     }

@@ -1,18 +1,14 @@
 // The open sessions: the one with the leader, and a standby session with each other node, on which that node announces
 // itself when it is elected. A leader change therefore needs no handshake.
 
+import type { Finder } from "./discovery/finder";
 import type { Identity } from "./identity";
 import type { Observer } from "./observer";
 import { PING_AFTER_MS, supersedes } from "./session";
 import type { Session, Supervisor } from "./session";
-import { now } from "./time";
-import { STANDBY_OWNER } from "./wire";
 import type { Reply } from "./wire";
 
 const IDLE_PING_AFTER_MS = 6000;
-const MAX_SPREAD_MS = 2000;
-/** For which the spread is not lowered after a session has ended: a restarted node has not seen the whole fleet yet. */
-const SPREAD_MEMORY_MS = 60_000;
 
 export class Sessions implements Supervisor {
   /** The last identity with an ID that was accepted. */
@@ -20,21 +16,9 @@ export class Sessions implements Supervisor {
   /** Increases when another cluster replaces the one at the endpoints. A token is valid in one generation only. */
   generation = 0;
   latest?: Session;
-  /** How long the nodes take to announce a leader. It is 0 unless they have hundreds of clients. */
-  spreadMs = 0;
-  /** Whether a node has accepted a subscription, so that standby sessions are possible. */
-  subscribed = false;
-  /** Counts the changes of the sessions and of the leader. */
-  changes = 0;
-  /** Nothing is dialed before it. */
-  returnAt = -Infinity;
   #open: Session[] = [];
-  #lostAt = -Infinity;
-  #lostNode = 0n;
 
-  constructor(
-    private readonly observer: Observer, private readonly onChange: Supervisor["changed"], private readonly leaseEnd: () => number,
-  ) {}
+  constructor(private readonly observer: Observer, private readonly finder: Finder, private readonly onChange: Supervisor["changed"]) {}
 
   /** The session with the leader, if there is a usable one. */
   get leader(): Session | undefined {
@@ -56,18 +40,11 @@ export class Sessions implements Supervisor {
   }
 
   get idleSilenceMs(): number {
-    return this.standbys.length > 0 ? IDLE_PING_AFTER_MS : PING_AFTER_MS + 2 * this.spreadMs;
+    return this.standbys.length > 0 ? IDLE_PING_AFTER_MS : PING_AFTER_MS + 2 * this.finder.spreadMs;
   }
 
-  /** Limits a pause to a third of the shortest time that a lease has left. */
-  withinSlack(pauseMs: number): number {
-    return pauseMs && Math.min(pauseMs, Math.max(this.leaseEnd() - now(), 0) / 3);
-  }
-
-  /** Brings `returnAt` forward for a call, because perhaps only this client's connections were reset. */
-  returnBefore(deadline: number): void {
-    const limit = (deadline - now()) * 2 / 3;
-    if (this.returnAt - now() > limit) this.returnAt = now() + Math.random() * limit;
+  served(): void {
+    this.finder.served();
   }
 
   /** Uses a connection to a leader whose identity was accepted. */
@@ -77,8 +54,8 @@ export class Sessions implements Supervisor {
     this.onChange(session);
   }
 
-  /** Makes a connection its node's standby session, or closes it. Returns whether the node now has a session. */
-  keep(session: Session): boolean {
+  /** Makes a connection its node's standby session, or closes it. */
+  keep(session: Session): void {
     const id = session.peer?.id;
     const eligible = session.live && session.subscribed && Boolean(id) && id === (this.identity?.id ?? id);
     const twin = this.live.find((other) => other.term.node === session.term.node && !other.suspect);
@@ -86,10 +63,8 @@ export class Sessions implements Supervisor {
       this.#add(session);
       this.changed(session);
     } else {
-      if (eligible) session.routes.forEach((route) => twin?.routes.add(route));
       session.retire();
     }
-    return eligible;
   }
 
   closeAll(cause: Error): void {
@@ -98,19 +73,8 @@ export class Sessions implements Supervisor {
 
   changed(session: Session, view?: Reply): void {
     const { error, moved } = session;
-    if (error) {
-      this.#open = this.#open.filter((other) => other !== session);
-      if (this.#open.length === 0 && now() - this.#lostAt < this.spreadMs && session.term.node !== this.#lostNode) {
-        this.returnAt = now() + Math.random() * 2 * this.withinSlack(4 * this.spreadMs); // the whole fleet is about to dial
-      }
-      this.changes++;
-      this.#lostAt = now();
-      this.#lostNode = session.term.node;
-    }
-    if (view?.op === "V") {
-      if (view.leads && view.owner === STANDBY_OWNER && now() - this.#lostAt > SPREAD_MEMORY_MS) this.spreadMs = 0;
-      this.#noteSpread(session);
-    }
+    if (error) this.#open = this.#open.filter((other) => other !== session);
+    if (view) this.#noteSpread(session);
     if (error || moved !== undefined) {
       this.#demote(session, error ?? new Error("the node no longer leads"));
     } else if (this.standbys.includes(session)) {
@@ -118,29 +82,27 @@ export class Sessions implements Supervisor {
       if (session.peer?.id !== this.identity?.id) session.retire();
       else if (!this.leader || !supersedes(this.leader.term, session.term)) this.#promote(session);
     }
-    if (view?.op === "V" && this.leader && this.leader.term.epoch < view.epoch) this.leader.ping();
+    const epoch = this.leader?.term.epoch;
+    if (view?.op === "V" && epoch && epoch < view.epoch) this.leader?.doubt(); // its answer shows whether it was elected again
     this.onChange(session, view);
   }
 
   #noteSpread(session: Session): void {
-    this.spreadMs = Math.max(this.spreadMs, Math.min(session.spreadMs, MAX_SPREAD_MS));
+    if (session.subscribed && session.moved === undefined) this.finder.leaderView(session.spreadMs);
   }
 
   #add(session: Session): void {
     const twins = this.live.filter((other) => other.term.node === session.term.node);
     this.#open = [...this.#open, session];
     this.#noteSpread(session);
-    this.subscribed ||= session.subscribed;
-    this.changes++;
     session.supervisor = this;
     twins.forEach((twin) => twin.retire());
   }
 
   #promote(session: Session): void {
     const old = this.latest;
-    const { name } = session.address;
+    const { name } = session.route.address;
     this.latest = session;
-    this.changes++;
     session.promoted = true;
     session.generation = this.generation;
     if (old?.promoted && old !== session) {
@@ -159,7 +121,7 @@ export class Sessions implements Supervisor {
   #demote(session: Session, why: Error): void {
     if (!session.promoted) return;
     session.demote();
-    this.observer.log("info", () => `disconnected from ${session.address.name}: ${why.message}`);
-    this.observer.emit("disconnected", session.address.name, why);
+    this.observer.log("info", () => `disconnected from ${session.route.address.name}: ${why.message}`);
+    this.observer.emit("disconnected", session.route.address.name, why);
   }
 }

@@ -110,10 +110,6 @@ export function sleep(ms: number, signals: Signals): Promise<void> {
   return until(undefined, now() + ms, signals);
 }
 
-export function jitter(ms: number): number {
-  return ms * (0.5 + Math.random());
-}
-
 /** Returns a random pause that doubles with each failure, from 20 ms to the maximum. */
 export function backoff(failures: number, max: number): number {
   return Math.min(20 * 2 ** failures, max) * (0.5 + Math.random() / 2);

@@ -1,7 +1,7 @@
 // Owners, the minimum hold and several keys, against a scripted leader.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it } from "node:test";
@@ -22,18 +22,9 @@ async function start(t) {
 }
 
 /** Returns the package as one script that defines `holdfast`, because a snapshot cannot load files. */
-function bundle() {
-  const dist = join(packageDir, "dist");
-  const modules = readdirSync(dist).filter((name) => name.endsWith(".js"))
-    .map((name) => `"./${name.slice(0, -3)}"(exports, require) {\n${readFileSync(join(dist, name), "utf8")}\n}`);
-  return `
-    const modules = { ${modules} }, loaded = {};
-    function load(name) {
-      if (!modules[name]) return require(name);
-      if (!loaded[name]) modules[name](loaded[name] = {}, load);
-      return loaded[name];
-    }
-    const holdfast = load("./index");`;
+async function bundle() {
+  const flags = ["--bundle", "--platform=node", "--format=iife", "--global-name=holdfast"];
+  return (await run("esbuild", [join(packageDir, "dist/index.js"), ...flags])).stdout;
 }
 
 const distinctOwners = (leader) => new Set(leader.acquires.map(({ owner }) => owner)).size;
@@ -43,7 +34,7 @@ describe("owners differ between processes", () => {
     const { leader } = await start(t);
     const cwd = mkdtempSync(join(tmpdir(), "holdfast-ts-"));
     t.after(() => rmSync(cwd, { recursive: true }));
-    writeFileSync(join(cwd, "main.js"), `${bundle()}
+    writeFileSync(join(cwd, "main.js"), `${await bundle()}
       const client = new holdfast.Client("${leader.endpoints}");
       require("node:v8").startupSnapshot.setDeserializeMainFunction(() => client.acquireAll(["a", "b"], { limit: 3 }));`);
     await run(process.execPath, ["--snapshot-blob", "blob", "--build-snapshot", "main.js"], { cwd });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { LockLostError } from "../dist/index.js";
-import { eventually } from "./harness.mjs";
+import { eventually, run, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
 /** With such a lease, every acquire is an `X` and every keep an `L`. */
@@ -56,4 +56,26 @@ describe("after an outage", { concurrency: true }, () => {
     await eventually(() => leader.grants.size === 0);
     await locks[0].release();
   });
+});
+
+it("an unanswered release lets the process exit, although its connection attempts hang", async (t) => {
+  const { leader } = await start(t);
+  leader.on.R = () => leader.hangUp(Infinity);
+  const silent = Array.from({ length: 30 }, (_, i) => `127.0.1.${i}:1`);
+  await runScript({ endpoints: [...leader.endpoints, ...silent] }, `
+    const { Socket } = await import("node:net");
+    const { connect } = Socket.prototype;
+    Socket.prototype.connect = function (options) {
+      if (options.host === "127.0.0.1") return connect.call(this, options);
+      const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
+      return this.on("close", () => clearInterval(pending));
+    };
+    const lock = await client.acquire("k", { leaseMs: 600_000 });
+    await assert.rejects(lock.release());`);
+});
+
+it("a session has TCP keepalive", async (t) => {
+  const { leader, client } = await start(t);
+  await client.ping();
+  await eventually(async () => (await run("ss", ["-tno", "dst", leader.endpoints[0]])).stdout.includes("keepalive"));
 });

@@ -12,6 +12,7 @@ declare module "node:net" {
     write(data: Uint8Array): boolean;
     setTimeout(ms: number): this;
     setNoDelay(noDelay: boolean): this;
+    setKeepAlive(enable: boolean, idleMs: number): this;
     resetAndDestroy(): this;
     destroy(): this;
     unref(): this;

@@ -15,15 +15,17 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
+from ._core.discovery import IP
 from ._core.options import is_ip
 from ._runtime import patched_by
 
-Address = tuple[int, Any]  # the family, and what connect takes
+# Keepalive holds an idle session open through a NAT, and finds a dead one. TCP_KEEPALIVE is TCP_KEEPIDLE on macOS.
+_KEEPALIVE = {"TCP_KEEPIDLE": 5, "TCP_KEEPALIVE": 5, "TCP_KEEPINTVL": 2, "TCP_KEEPCNT": 3}
 _CHUNK = 65536
 _LINGER_0 = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
 
 
-def resolve(host: str, port: int) -> list[Address]:
+def resolve(host: str, port: int) -> list[IP]:
     """Look up a host, which blocks unless it is an IP address."""
     if is_ip(host) and "%" not in host:
         return [(socket.AF_INET6 if ":" in host else socket.AF_INET, (host, port))]
@@ -41,6 +43,10 @@ class Connection:
 
     def connect(self, address: Any) -> None:
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in _KEEPALIVE.items():
+            with suppress(AttributeError, OSError):  # the system lacks the option
+                self.sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
         with suppress(BlockingIOError):
             self.sock.connect(address)
 

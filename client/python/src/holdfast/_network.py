@@ -3,7 +3,6 @@
 import _socket
 import math
 import os
-import random
 import ssl
 import weakref
 from collections import deque
@@ -12,10 +11,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ._clock import now
-from ._connection import Address, Connection, resolve
+from ._connection import Connection, resolve
 from ._core import options
 from ._core.engine import Engine
-from ._core.link import Link, Rejected
+from ._core.link import Link, Lookup, Rejected, Unreachable
 from ._core.scheduler import Steps, Task
 from ._hooks import call_hook
 from ._loop import Timer, ThreadLoop
@@ -44,10 +43,6 @@ if hasattr(os, "register_at_fork"):
 def _failure(error: Exception) -> Unavailable:
     rejected = isinstance(error, ssl.SSLCertVerificationError) or "CERTIFICATE" in str(getattr(error, "reason", ""))
     return (Rejected if rejected else Unavailable)(str(error))
-
-
-def _route(address: tuple[str, int]) -> str:
-    return f"{address[0]}:{address[1]}"
 
 
 class Network:
@@ -141,52 +136,55 @@ class Network:
             if self._watched.pop((fd, writing), None):
                 (self.loop.remove_writer if writing else self.loop.remove_reader)(fd)
 
-    def dial(self, link: Link) -> None:
-        """Connect on the loop, so that a failover needs no new thread. Only lookups and file reads prefer one."""
-        host, port = options.split_address(link.address)
+    def _run_aside(self, action: Action, may_block: bool) -> None:
+        """Only lookups and file reads prefer a thread, so that a failover works without one."""
+        if not may_block:
+            action()
+            return
+        try:
+            start_thread("holdfast-dial", action)
+        except RuntimeError:
+            self.defer(action, droppable=False)
 
+    def look_up(self, lookup: Lookup) -> None:
+        host, port = options.split_address(lookup.name)
+
+        def run() -> None:
+            try:
+                lookup.ips = resolve(host, port)
+            except Exception as error:
+                lookup.error = _failure(error)
+            self.post(partial(self.engine.wake, lookup.task))
+
+        self._run_aside(run, may_block=not options.is_ip(host))
+
+    def dial(self, link: Link) -> None:
         def prepare() -> None:
             try:
                 self.engine.config.secret, tls = self.settings.credentials()
-                steps = self._connect(link, host, resolve(host, port), tls)
-                self.post(partial(self.engine.start, Task(steps, daemon=True)))
+                self.post(partial(self.engine.start, Task(self._connect(link, tls), daemon=True)))
             except Exception as error:
                 self.post(partial(link.close, _failure(error)))
 
-        if options.is_ip(host) and not self.settings.files:
-            prepare()
-            return
-        try:
-            start_thread("holdfast-dial", prepare)
-        except RuntimeError:
-            self.defer(prepare, droppable=False)
+        self._run_aside(prepare, may_block=bool(self.settings.files))
 
-    def _connect(self, link: Link, host: str, found: list[Address], tls: ssl.SSLContext | None) -> Steps[None]:
-        link.resolved = {_route(address) for _, address in found}
-        found = [each for each in found if _route(each[1]) not in link.skip]
-        random.shuffle(found)  # so that an unresponsive address does not hide the others
-        timeout = self.engine.config.connect_timeout + link.extra_time
-        until, error = now() + timeout, OSError("the host has no address without a session")
-        for family, address in found:
-            if link.error:
-                return
-            try:
-                connection = self._connections[link] = Connection(_socket.socket(family, _socket.SOCK_STREAM))
-                connection.connect(address)
-                yield from self._await(link, connection.connected, True, max(until, now() + 0.001))
-                link.routes = {_route(address)}
-                if tls:
-                    connection.start_tls(tls, host)
-                    yield from self._await(link, connection.shake_hands, False, now() + timeout)
-                    link.secured = True
-            except (OSError, ValueError) as failure:
-                if not isinstance(error, ssl.SSLError):
-                    error = failure if isinstance(failure, OSError) else OSError(str(failure))
-                self.close(link, False)
-            else:
-                self.attach(link, connection)
-                return
-        link.close(_failure(error))
+    def _connect(self, link: Link, tls: ssl.SSLContext | None) -> Steps[None]:
+        if link.error:
+            return
+        family, address = link.ip
+        timeout, reached = self.engine.config.connect_timeout, False
+        try:
+            connection = self._connections[link] = Connection(_socket.socket(family, _socket.SOCK_STREAM))
+            connection.connect(address)
+            yield from self._await(link, connection.connected, True, now() + timeout)
+            reached = True
+            if tls:
+                connection.start_tls(tls, options.split_address(link.address)[0])
+                yield from self._await(link, connection.shake_hands, False, now() + timeout)
+        except (OSError, ValueError) as error:
+            link.close(_failure(error) if reached else Unreachable(str(error)))
+        else:
+            self.attach(link, connection)
 
     def _await(self, link: Link, done: Callable[[], bool], writing: bool, until: float) -> Steps[None]:
         """Wait for a step of connecting, and raise OSError if it fails or the link is closed."""

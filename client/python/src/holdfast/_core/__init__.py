@@ -8,9 +8,10 @@ therefore checks its condition in a loop. The scheduler runs each generator as a
     scheduler  tasks and their timers
     link       one connection and its unanswered requests
     sessions   the session in use, standby sessions and health checks
-    search     when to probe and when to dial
+    discovery  when to dial, probe and resolve
+    records    what each address has presented
     handshake  protocol version, identity and secret
-    discovery  finding the leader, and accepting its cluster
+    connector  carrying out the plans of discovery, and accepting the leader's cluster
     backlog    releases that are repeated in the background
     engine     retries and closing
     lease      validity, renewal and release of a grant

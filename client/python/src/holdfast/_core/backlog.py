@@ -9,7 +9,7 @@ from .scheduler import Scheduler, Steps, Task
 
 MAX_RELEASES = 65_536
 MAX_WORKERS = 64  # so that a long outage costs memory, but no more work
-RETRY_PAUSE = 0.1
+RETRY_PAUSE = 1.0  # between the starts of two attempts; one fails sooner only if the nodes reject the client
 
 Release = Callable[[], Steps[None]]
 
@@ -43,10 +43,11 @@ class Backlog:
     def _repeat(self, release: Release) -> Steps[None]:
         scheduler = self._scheduler
         while not scheduler.task.cancelled:
+            retry_at = scheduler.now() + RETRY_PAUSE
             try:
                 return (yield from release())
             except (Unavailable, Indeterminate):
-                yield from scheduler.sleep(scheduler.now() + RETRY_PAUSE)
+                yield from scheduler.sleep(retry_at)
             except Error as error:
                 scheduler.log(DEBUG, "a background release has ended: %s", error)
                 return

@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING
 from ..errors import Cancelled, Closed, Error, Indeterminate, NotHeld, Unavailable, Unsupported
 from . import wire
 from .backlog import Backlog
-from .discovery import Discovery
+from .connector import Connector
 from .link import Link, Network, Request, new_owner, refusal
 from .options import Config
 from .scheduler import Scheduler, Steps, Task
-from .sessions import Sessions
 
 if TYPE_CHECKING:
     from .lease import Lease
@@ -34,8 +33,8 @@ class Engine(Scheduler):
     def __init__(self, config: Config, network: Network, now: Callable[[], float]) -> None:
         super().__init__(now)
         self.config = config
-        self.sessions = Sessions(self, network, lambda: min((x.valid_until for x in self.leases), default=math.inf))
-        self.discovery = Discovery(config, self.sessions, self._renamed)
+        self.connector = Connector(config, self, network, self._renamed)
+        self.sessions = self.connector.sessions
         self.leases: set["Lease"] = set()  # held, or lost but still renewed
         self.backlog = Backlog(self)
         self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
@@ -76,7 +75,7 @@ class Engine(Scheduler):
                 if task.cancelled or sessions.closed:
                     raise self.interruption()
                 if now >= until:
-                    raise sessions.waiters.get(task) or self.discovery.failure()
+                    raise sessions.waiters.get(task) or self.connector.failure()
                 if link and len(link.pending) >= MAX_PENDING:
                     link.retire()
                 elif link and not link.congested and not link.suspect():
@@ -86,11 +85,12 @@ class Engine(Scheduler):
                 if error := sessions.waiters.setdefault(task, None):
                     raise error
                 if sessions.needs_leader():
-                    sessions.return_before(until)
-                    self.discovery.search(now >= prompt_at)
+                    self.connector.search(now >= prompt_at, until)
                 yield prompt_at if now < prompt_at < until else until
         finally:
             sessions.waiters.pop(task, None)
+            if not sessions.waiters and self.connector.finder.searching:
+                self.connector.replan()
 
     def call(self, build: Callable[[Link, int], bytes], until: float, *, timeout: float = 1.0,
              generation: int | None = None, patience: float = 0) -> Steps[tuple[wire.Reply, float, bool]]:
@@ -128,10 +128,7 @@ class Engine(Scheduler):
                         return answer
                 if request.waiting and not self.task.cancelled:
                     self.log(DEBUG, "no reply from %s, retrying", link.address)
-                    if self.sessions.spread:  # a handshake from each client would make a slow leader slower
-                        link.ping()
-                    else:
-                        link.retire()
+                    link.doubt()
         except Unavailable as error:
             if any(r.reply is None and r.op in b"RDKL" for r in sent):
                 raise Indeterminate(f"the request was sent but not answered: {error}") from None
@@ -153,7 +150,7 @@ class Engine(Scheduler):
             if self.sessions.leader():
                 warn_at = self.now() + OUTAGE_WARNING_AFTER
             elif self.now() >= warn_at:
-                self.log(WARNING, "still campaigning for %r: %s", key, self.discovery.failure())
+                self.log(WARNING, "still campaigning for %r: %s", key, self.connector.failure())
                 warn_at = self.now() + OUTAGE_WARNING_EVERY
             yield self.now() + 1
 

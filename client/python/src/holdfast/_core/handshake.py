@@ -4,10 +4,11 @@ import math
 
 from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
 from . import wire
+from .discovery import IP
 from .link import Identity, Link, Request, new_owner, refusal
 from .options import Config
+from .records import Record
 from .scheduler import Steps
-from .search import Address
 from .sessions import Sessions
 
 FALLBACK_MEMORY = 30.0
@@ -18,28 +19,27 @@ class _OnlyVersion1(Unavailable):
 
 
 class Handshake:
-    def __init__(self, config: Config, sessions: Sessions, address: Address, skip: set[str]) -> None:
+    def __init__(self, config: Config, sessions: Sessions, record: Record, ip: IP) -> None:
         self.config = config
         self.sessions = sessions
         self.scheduler = sessions.scheduler
-        self.address = address
-        self.skip = skip
-        self.link: Link | None = None  # the latest connection
+        self.record = record
+        self.ip = ip
 
     def _expected(self) -> Identity:
-        address, cluster = self.address, self.sessions.cluster
-        if address.endpoint:
+        referrer, cluster = self.record.referral.cluster, self.sessions.cluster
+        if self.record.endpoint:
             return Identity()
-        return cluster if cluster.id and not address.referrer.id else address.referrer
+        return cluster if cluster.id and not referrer.id else referrer
 
     def _check(self, peer: Identity) -> None:
         """Raise unless the node may present this identity."""
-        address, name, expected = self.address, self.config.cluster_name, self._expected()
+        referral, name, expected = self.record.referral, self.config.cluster_name, self._expected()
         if not peer.oldest:
-            if name and not address.allow_v1:
+            if name and not referral.allow_v1:
                 raise Unsupported(f"the node has only protocol version 1, so it cannot confirm that it belongs to "
                                   f"cluster {name!r}; upgrade it, or connect without a cluster name", wire.UNSUPPORTED)
-            if expected.oldest and not address.allow_v1:
+            if expected.oldest and not referral.allow_v1:
                 raise WrongCluster(f"the node has only protocol version 1, so it is not a member of {expected}")
         elif expected.id and not peer.id and peer.name == expected.name:
             raise Unavailable("the node has not joined a cluster yet")
@@ -51,26 +51,26 @@ class Handshake:
 
     def run(self) -> Steps[Link]:
         """Return a link whose ping was answered, in the highest version that the node has."""
-        address = self.address
-        if self.scheduler.now() < address.v1_until:
+        record = self.record
+        if self.scheduler.now() < record.v1_until:
             # A remembered fallback is only for polling: any news is confirmed by asking for version 2 again.
-            until, address.v1_until = address.v1_until, -math.inf
+            until, record.v1_until = record.v1_until, -math.inf
             link = yield from self._greet(1)
-            if link.moved in ("", address.named):
-                address.v1_until = until
+            if link.moved in ("", record.named):
+                record.v1_until = until
                 return link
             link.close(Unavailable("asking for version 2 again"))
         try:
             return (yield from self._greet(2))
         except _OnlyVersion1:
             link = yield from self._greet(1)
-            address.v1_until = self.scheduler.now() + FALLBACK_MEMORY
+            record.v1_until = self.scheduler.now() + FALLBACK_MEMORY
             return link
 
     def _greet(self, version: int) -> Steps[Link]:
         if version == 1:
             self._check(Identity())
-        link = self.link = self.sessions.dial(self.address.name, self.skip)
+        link = self.sessions.dial(self.record.target, self.ip)
         try:
             while not link.connected:
                 if link.error:
@@ -91,7 +91,7 @@ class Handshake:
         steps = [(b"H", (version,), config.label), (b"U", (), config.secret), (b"P", (), b"")]
         if not config.secret:
             batches = [steps[::2]]
-        elif version == 2 and (config.cluster_name or not self.address.endpoint):
+        elif version == 2 and (config.cluster_name or not self.record.endpoint):
             batches = [steps[:1], steps[1:]]  # the secret is held back until the identity has been checked
         else:
             batches = [steps]
@@ -114,8 +114,7 @@ class Handshake:
             raise Unavailable("the node has just joined a cluster")
 
     def _reply(self, request: Request) -> Steps[wire.Reply]:
-        answered = request.link.secured or request.op != ord("H")  # giving up would waste the node's work
-        timeout = self.config.connect_timeout + request.link.extra_time * (4 if answered else 1)
+        timeout = self.config.connect_timeout
         until = self.scheduler.now() + timeout
         while request.reply is None:
             if request.link.error or self.scheduler.polled_at >= until:

@@ -3,25 +3,34 @@
 import math
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
 from ..errors import Error, Refused, Unavailable, Unsupported
 from . import wire
+from .discovery import IP, Target
 from .scheduler import Scheduler, Task
 
 MIN_PATIENCE, MAX_PATIENCE = 0.1, 1.0  # for a pong, before the client looks for another leader
 POLLING_PATIENCE = 0.75  # if the leader is too old to identify itself, because its followers would have to be polled
 
 
+@dataclass
+class Lookup:
+    name: str
+    task: Task[Any]
+    ips: list[IP] = field(default_factory=list)
+    error: Error | None = None
+
+
 class Network(Protocol):
     """What the core needs from a driver, which reports back through Link.opened, received and close."""
 
-    def dial(self, link: "Link") -> None:
-        """Connect. The connection and TLS each get the connect timeout; the name lookup has none.
+    def look_up(self, lookup: Lookup) -> None:
+        """Set the lookup's IPs or its error, however long that takes, and wake its task."""
 
-        Set link.resolved, leave out the routes in link.skip, and add the one that accepts to link.routes.
-        """
+    def dial(self, link: "Link") -> None:
+        """Connect to link.ip. The connection and TLS each get the connect timeout."""
 
     def write(self, link: "Link", data: bytes, droppable: bool) -> bool:
         """Send or buffer data. Return False only if none of it will ever be sent.
@@ -31,6 +40,10 @@ class Network(Protocol):
 
     def close(self, link: "Link", reset: bool) -> None:
         """Close the connection, with a TCP reset if asked."""
+
+
+class Unreachable(Unavailable):
+    """No TCP connection was established."""
 
 
 class Rejected(Unavailable):
@@ -91,32 +104,32 @@ def refusal(reply: wire.Reply) -> Refused:
 
 
 class Link:
-    def __init__(self, scheduler: Scheduler, network: Network, address: str) -> None:
+    def __init__(self, scheduler: Scheduler, network: Network, target: Target, ip: IP) -> None:
         self.scheduler = scheduler
         self.network = network
-        self.address = address
+        self.target = target
+        self.address = target.name
+        self.ip = ip
         self.task = scheduler.task  # woken when the link's state changes
         self.peer = Identity()
         self.pending: dict[int, Request] = {}
         self.connected = False
-        self.routes: set[str] = set()  # each IP address, with its port, that has led to this node
-        self.resolved: set[str] = set()  # all routes of the address
-        self.skip: set[str] = set()
-        self.extra_time = 0.0  # for each step of connecting
-        self.secured = False  # a TLS handshake has succeeded
         self.term = Term()
         self.subscribed = False  # the node keeps the session open as a follower, and announces leaders
         self.promoted = False  # it is a session with the leader, as opposed to a standby session
         self.spread = 0.0
         self.unheard = False  # nothing has arrived since the latest request
         self.round_trip = 0.0  # of the hello or a recent ping, whichever was slower
-        self.heard_at = self.busy_at = self.probed_at = scheduler.now()
+        self.heard_at = self.busy_at = scheduler.now()
         self.pinged_at: float | None = None  # of a ping since which nothing has arrived
+        self._doubted_at = math.inf  # when a request timed out, if nothing has arrived since
         self.congested = False  # the network's buffer is full
         self.retired = False  # takes no new requests, and closes after the last reply
         self._limit = ""  # the reason for B replies, from the latest notice
         self.moved: str | None = None  # the leader's address or "", unless this node leads
         self.error: Error | None = None  # set once it is closed
+        self.broken = False  # it was closed without having been retired
+        self.on_served: Callable[[], object] | None = None  # called once, when a call is answered without a redirect
         self.on_close: Callable[[Error], object] = lambda _: None
         self.on_view: Callable[[wire.Reply], object] = lambda _: None  # a V, or an M from the leader
         self._decoder = wire.Decoder()
@@ -143,7 +156,7 @@ class Link:
         if self.pinged_at is None:
             self.pinged_at, owner = self.scheduler.now(), new_owner()
             if self.subscribed and not self.promoted:  # a pong would not give the epoch
-                self.probed_at, owner = self.pinged_at, wire.PROBE_OWNER
+                owner = wire.PROBE_OWNER
             if owner not in self.pending and (request := self.send(owner, wire.encode(b"P", owner))):
                 request.task = self.task
             self.scheduler.wake(self.task)
@@ -163,8 +176,16 @@ class Link:
             return self.pinged_at + POLLING_PATIENCE
         return self.pinged_at + min(MIN_PATIENCE + 2 * self.round_trip, MAX_PATIENCE)
 
+    def doubt(self) -> None:
+        """Make the node suspect until it is heard from again."""
+        self._doubted_at = min(self._doubted_at, self.scheduler.now())
+        self.ping()
+
+    def suspect_at(self) -> float:
+        return min(self._doubted_at, self.overdue_at())
+
     def suspect(self) -> bool:
-        return self.pinged_at is not None and self.scheduler.now() >= self.overdue_at()
+        return self.pinged_at is not None and self.scheduler.now() >= self.suspect_at()
 
     def opened(self) -> None:
         self.connected = True
@@ -188,7 +209,7 @@ class Link:
     def _dispatch(self, reply: wire.Reply) -> None:
         self.heard_at, self.unheard = self.scheduler.now(), False
         if self.pinged_at is not None or self.retired:
-            self.pinged_at = None
+            self.pinged_at, self._doubted_at = None, math.inf
             self.scheduler.wake(self.task)
         request = self.pending.get(reply.owner)
         if request is None:
@@ -211,6 +232,9 @@ class Link:
             reply.text = self._limit
         elif reply.op in "HIP":
             self.round_trip = max(self.heard_at - request.sent_at, self.round_trip / 2)
+        if self.on_served and reply.op != "M" and request.task is not self.task:
+            self.on_served()
+            self.on_served = None
         if reply.op == "M" and self.moved is None:
             self.moved = reply.text
             if not self.subscribed:
@@ -227,6 +251,7 @@ class Link:
     def close(self, error: Error) -> None:
         """End the session. A reset keeps the system from delivering unanswered requests later."""
         if self.error is None:
+            self.broken = not self.retired
             self.error, self.retired = error, True
             self.network.close(self, reset=bool(self.pending))
             self.scheduler.wake(self.task)

@@ -1,0 +1,117 @@
+"""The addresses that may lead to the leader, and how the open sessions relate to them."""
+
+import math
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+# About as long as the followers take to replace a silent leader. It is the longest backoff, the time between probes,
+# and the time that an open session gets to bring news.
+INTERVAL = 0.4
+MAX_HINTS = 8  # names from redirects, besides the endpoints
+
+IP = tuple[int, Any]  # the address family, and the socket address with its port
+
+
+class Target(NamedTuple):
+    """One address of a name. It is given by position, because the name is resolved again for every connection."""
+
+    name: str
+    position: int = 0
+
+
+@dataclass(frozen=True)
+class Session:
+    """An open session that the client intends to keep."""
+
+    target: Target
+    node: int  # 0 if the node is too old to identify itself
+    standby: bool = False  # the node does not lead, and will announce the next leader
+    pinged: bool = False  # a ping or probe is unanswered
+    silent_since: float | None = None  # set while a reply is overdue
+
+    def stands_by(self) -> bool:
+        return self.standby and self.silent_since is None
+
+
+@dataclass(eq=False)
+class Address:
+    """What is known about a target. Only the Finder changes it."""
+
+    target: Target
+    endpoint: bool  # configured, and never evicted
+    ip: IP | None = None  # as of the latest lookup
+    node: int = 0  # the process that last answered here
+    dialing: bool = False
+    failures: int = 0  # since a leader last served a call
+    retry_at: float = -math.inf  # the end of the backoff
+    most_ips: int = 1  # at position 0: the most addresses that the name has had
+
+    def leads_to(self, session: Session) -> bool:
+        return session.node == self.node if session.node else session.target == self.target
+
+    def spared_until(self, sessions: list[Session]) -> float:
+        """Return until when a handshake would bring nothing that the open sessions will not.
+
+        If a silent node is merely slow, a new connection from each of its clients would make it slower.
+        """
+        until = -math.inf
+        for session in filter(self.leads_to, sessions):
+            if session.silent_since is None:
+                return math.inf
+            until = max(until, session.silent_since + INTERVAL)
+        return until
+
+
+class AddressBook:
+    """The endpoints, and the leaders that nodes have named."""
+
+    def __init__(self, endpoints: Iterable[str]) -> None:
+        self._all = {Target(name): Address(Target(name), endpoint=True) for name in endpoints}
+
+    def __iter__(self) -> Iterator[Address]:
+        return iter(self._all.values())
+
+    def find(self, target: Target) -> Address | None:
+        return self._all.get(target)
+
+    def add_hint(self, name: str) -> None:
+        """Add a name from a redirect. If the book is full, it replaces the hint that has failed most often."""
+        if Target(name) in self._all:
+            return
+        hints = [a for a in self if not a.endpoint and a.target.position == 0]
+        if len(hints) >= MAX_HINTS:
+            idle = [a for a in hints if not a.dialing]
+            if not idle:
+                return
+            self.truncate(max(idle, key=lambda a: a.failures).target.name, 0)
+        self._all[Target(name)] = Address(Target(name), endpoint=False)
+
+    def truncate(self, name: str, count: int) -> None:
+        self._all = {t: a for t, a in self._all.items() if t.name != name or t.position < count}
+
+    def set_ips(self, name: str, ips: list[IP]) -> bool:
+        """Give a known name one address for each IP, and report whether it has more than before."""
+        first = self.find(Target(name))
+        if not first or not ips:
+            return False
+        first.most_ips = max(first.most_ips, len(ips))
+        grown = Target(name, len(ips) - 1) not in self._all
+        # An IP keeps its node when it moves to another position, or turns up under another name.
+        nodes = {a.ip: a.node for a in self if a.node}
+        self.truncate(name, len(ips))
+        for position, ip in enumerate(ips):
+            target = Target(name, position)
+            address = self._all.setdefault(target, Address(target, first.endpoint))
+            if address.ip != ip:
+                address.ip, address.node = ip, nodes.get(ip, 0)
+        return grown
+
+    def has_shrunk(self, first: Address) -> bool:
+        """Report whether the name whose first address is given has fewer addresses than it once had."""
+        return Target(first.target.name, first.most_ips - 1) not in self._all
+
+    def is_only_way_in(self, address: Address) -> bool:
+        """Report whether address is an endpoint, and any other endpoint has led to the same node."""
+        others = (other for other in self if other.endpoint and other is not address)
+        return address.endpoint and all(address.node != 0 and other.node == address.node for other in others)

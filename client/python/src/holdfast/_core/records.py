@@ -1,0 +1,78 @@
+"""What each address has presented, for the identity checks and for explaining why there is no leader."""
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ..errors import Error, Refused, Unavailable, Unsupported, WrongCluster
+from .discovery import Finder, Target
+from .link import Identity, Rejected, Unreachable, WrongPort
+
+
+@dataclass
+class Referral:
+    """What the latest redirect to a name implies."""
+
+    cluster: Identity = Identity()  # of the node that redirected
+    allow_v1: bool = False  # that cluster may have members with only version 1
+
+
+@dataclass
+class Record:
+    target: Target
+    endpoint: bool
+    referral: Referral  # shared by all addresses of the name
+    v1_until: float = -math.inf
+    # The rest is about the latest handshake or probe in this search.
+    tried: bool = False
+    seen: Identity = Identity()  # endpoints only
+    error: Error | None = None
+    named: str = ""  # as the leader
+
+    def note(self, peer: Identity, error: Error | None) -> None:
+        self.tried, self.error = True, error
+        if self.endpoint:
+            self.seen = peer
+
+
+class Records:
+    """One record for each address of a Finder."""
+
+    def __init__(self, finder: Finder) -> None:
+        self._finder = finder
+        self.by_target: dict[Target, Record] = {}
+        self.sync()
+
+    def __iter__(self) -> Iterator[Record]:
+        return iter(self.by_target.values())
+
+    def sync(self) -> None:
+        """Follow an event that may have added or removed addresses."""
+        old, self.by_target = self.by_target, {}
+        for address in self._finder.addresses:
+            target = address.target
+            referral = self.by_target[Target(target.name)].referral if target.position else Referral()
+            self.by_target[target] = old.get(target) or Record(target, address.endpoint, referral)
+
+    def begin_search(self) -> None:
+        for record in self:
+            record.tried, record.seen, record.error, record.named = False, Identity(), None, ""
+
+    def hopeless(self, reached_leader: bool) -> bool:
+        """Report whether every name has given an answer that another attempt will not change."""
+        final: tuple[type[Error], ...] = (Refused, Rejected, WrongCluster)
+        if not reached_leader:  # afterwards, an HTTP reply may be a proxy's report of an outage
+            final += (WrongPort,)
+        # Some addresses of a name may have no node, as with the IPv6 address of localhost.
+        refusing = {record.target.name for record in self if isinstance(record.error, final)}
+        return all(r.target.name in refusing and isinstance(r.error, (*final, Unreachable)) for r in self)
+
+    def failure(self, reached_leader: bool) -> Error:
+        answers = dict.fromkeys(f"{record.target.name}: {record.error}" for record in self if record.error)
+        detail = "; ".join(answers) or "no node has answered"
+        if any(isinstance(record.error, WrongCluster) for record in self):
+            return WrongCluster(detail)
+        for error in (record.error for record in self if isinstance(record.error, Refused)):
+            if isinstance(error, Unsupported) or self.hopeless(reached_leader):
+                return type(error)(detail, error.code)
+        return Unavailable(f"no leader reachable: {detail}")

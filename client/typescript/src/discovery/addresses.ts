@@ -1,0 +1,127 @@
+// The addresses that may lead to the leader, and how the open sessions relate to them.
+
+/**
+ * About as long as the followers take to replace a silent leader. It is the longest backoff, the time between probes,
+ * and the time that an open session gets to bring news.
+ */
+export const INTERVAL_MS = 400;
+/** Names from redirects, besides the endpoints. */
+const MAX_HINTS = 8;
+
+/** One address of a name. It is given by position, because the name is resolved again for every connection. */
+export interface Target {
+  readonly name: string;
+  readonly index: number;
+}
+
+/** An open session that the client intends to keep. */
+export interface Session {
+  target: Target;
+  /** 0 if the node is too old to identify itself. */
+  node: bigint;
+  /** Whether the node does not lead, and will announce the next leader. */
+  standby: boolean;
+  /** Whether a ping or probe is unanswered. */
+  pinged: boolean;
+  /** Set while a reply is overdue. */
+  silentSince?: number;
+}
+
+export const standsBy = (session: Session): boolean => session.standby && session.silentSince === undefined;
+
+/** What is known about a target. Only the Finder changes it. */
+export class Address implements Target {
+  /** With its port, as of the latest lookup. */
+  ip = "";
+  /** The process that last answered here. */
+  node = 0n;
+  dialing = false;
+  /** Since a leader last served a call. */
+  failures = 0;
+  /** The end of the backoff. */
+  retryAt = -Infinity;
+  /** At index 0: the most addresses that the name has had. */
+  mostIps = 1;
+
+  constructor(readonly name: string, readonly index: number, readonly endpoint: boolean) {}
+
+  is({ name, index }: Target): boolean {
+    return name === this.name && index === this.index;
+  }
+
+  leadsTo({ node, target }: Session): boolean {
+    return node === 0n ? this.is(target) : node === this.node;
+  }
+
+  /**
+   * Returns until when a handshake would bring nothing that the open sessions will not. If a silent node is merely
+   * slow, a new connection from each of its clients would make it slower.
+   */
+  sparedUntil(sessions: Session[]): number {
+    const own = sessions.filter((session) => this.leadsTo(session));
+    return Math.max(...own.map(({ silentSince = Infinity }) => silentSince + INTERVAL_MS));
+  }
+}
+
+/** The endpoints, and the leaders that nodes have named. */
+export class AddressBook {
+  all: Address[];
+
+  constructor(endpoints: string[]) {
+    this.all = [...new Set(endpoints)].map((name) => new Address(name, 0, true));
+  }
+
+  find(target: Target): Address | undefined {
+    return this.all.find((address) => address.is(target));
+  }
+
+  /** Adds a name from a redirect. If the book is full, it replaces the hint that has failed most often. */
+  addHint(name: string): void {
+    if (this.find({ name, index: 0 })) return;
+    const hints = this.all.filter(({ endpoint, index }) => !endpoint && index === 0);
+    if (hints.length >= MAX_HINTS) {
+      const [worst] = hints.filter(({ dialing }) => !dialing).sort((a, b) => b.failures - a.failures);
+      if (!worst) return;
+      this.truncate(worst.name, 0);
+    }
+    this.all.push(new Address(name, 0, false));
+  }
+
+  truncate(name: string, count: number): void {
+    this.all = this.all.filter((address) => address.name !== name || address.index < count);
+  }
+
+  /** Gives a known name one address for each IP, and returns whether it has more than before. */
+  setIps(name: string, ips: string[]): boolean {
+    const first = this.find({ name, index: 0 });
+    if (!first || ips.length === 0) return false;
+    first.mostIps = Math.max(first.mostIps, ips.length);
+    const grown = !this.find({ name, index: ips.length - 1 });
+    // An IP keeps its node when it moves to another position, or turns up under another name.
+    const nodes = new Map(this.all.filter(({ node }) => node !== 0n).map(({ ip, node }) => [ip, node]));
+    this.truncate(name, ips.length);
+    for (const [index, ip] of ips.entries()) {
+      let address = this.find({ name, index });
+      if (!address) {
+        address = new Address(name, index, first.endpoint);
+        this.all.push(address);
+      }
+      if (address.ip !== ip) {
+        address.ip = ip;
+        address.node = nodes.get(ip) ?? 0n;
+      }
+    }
+    return grown;
+  }
+
+  /** Reports whether the name whose first address is given has fewer addresses than it once had. */
+  hasShrunk({ name, mostIps }: Address): boolean {
+    return !this.find({ name, index: mostIps - 1 });
+  }
+
+  /** Reports whether the address is an endpoint, and any other endpoint has led to the same node. */
+  isOnlyWayIn(address: Address): boolean {
+    const others = this.all.filter((other) => other.endpoint && other !== address);
+    return address.endpoint && others.every(({ node }) => node !== 0n && node === address.node);
+  }
+}

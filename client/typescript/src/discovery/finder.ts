@@ -1,0 +1,251 @@
+// Decides how the client finds the leader: a state machine without I/O, timers or a clock. The cluster reports events to
+// a Finder, and after each one carries out its plan. A Finder affects only how soon the leader is found and at what
+// cost, never which node is trusted. wire/PROTOCOL.md explains the rules: search, backoff, spare, balancer, listen and
+// refill. All official clients have this state machine, with the same names.
+//
+// Invariant: the size of the fleet delays only work for which no caller is in a hurry.
+
+import { AddressBook, INTERVAL_MS, standsBy } from "./addresses";
+import type { Address, Session, Target } from "./addresses";
+
+// The backoff of an address doubles from the first value to the second. An election takes well under a second, but
+// several may follow one another, so it rises to INTERVAL_MS only after ELECTION_TIME_MS.
+const FIRST_BACKOFF_MS = 20;
+const ELECTION_BACKOFF_MS = 100;
+const ELECTION_TIME_MS = 2000;
+// Outside a search, the pause between refills doubles from one to the other.
+const FIRST_REFILL_MS = 2000;
+const LAST_REFILL_MS = 60_000;
+/** Limits how much a node can slow the client down. */
+const MAX_SPREAD_MS = 2000;
+
+/** The client's state at the time of a plan. */
+export interface Status {
+  sessions: Session[];
+  /** False if every call has been waiting for a key for a while, or is a patient renewal. */
+  urgent: boolean;
+  /** The earliest time by which a call must be sent. */
+  deadline: number;
+}
+
+/** What the client must do now. */
+export class Plan {
+  /** Start a handshake with each, and call dialEnded after it. */
+  dial: Target[] = [];
+  /** Indexes into Status.sessions. */
+  probe: number[] = [];
+  /** Look up each name, and call resolved if that succeeds. */
+  resolve: string[] = [];
+  /** Ask for the next plan then, or after the next event. */
+  wakeAt = Infinity;
+
+  /** Reports whether the time has come, and otherwise asks to be woken then. */
+  isDue(at: number, now: number): boolean {
+    if (at > now) this.wakeAt = Math.min(this.wakeAt, at);
+    return at <= now;
+  }
+}
+
+/** The state that lasts for as long as calls need a leader. */
+interface Search {
+  readonly began: number;
+  /** A new leader has announced itself by then. */
+  listenUntil: number;
+  /** By node, once it has answered. */
+  readonly probeAt: Map<bigint, number>;
+  /** The address that was last named. */
+  leader?: { name: string; firstNamed: number; lastNamed: number };
+}
+
+/** Times are milliseconds on any monotonic clock, and `random` returns a number from 0 to 1. */
+export class Finder {
+  /** How long the leader takes to tell all of its clients something. It is 0 unless there are hundreds. */
+  spreadMs = 0;
+  readonly #book: AddressBook;
+  #search?: Search;
+  /** Whether a leader has sent a view, so that the cluster offers standby sessions. */
+  #subscribed = false;
+  #refillAt = Infinity;
+  #refillPause = FIRST_REFILL_MS;
+
+  constructor(endpoints: string[], private readonly random: () => number) {
+    this.#book = new AddressBook(endpoints);
+  }
+
+  get addresses(): readonly Address[] {
+    return this.#book.all;
+  }
+
+  get searching(): boolean {
+    return this.#search !== undefined;
+  }
+
+  /** Calls need a leader, and no session can take them. */
+  beginSearch(now: number): void {
+    if (this.#search) return;
+    this.#search = { began: now, listenUntil: now + this.#between(2 * this.spreadMs, 3 * this.spreadMs), probeAt: new Map() };
+    this.#scheduleRefill(FIRST_REFILL_MS, now);
+  }
+
+  /** A session takes calls again, or none is left waiting. */
+  endSearch(now: number): void {
+    if (!this.#search) return;
+    this.#search = undefined;
+    this.#scheduleRefill(FIRST_REFILL_MS, now);
+  }
+
+  /** A lookup has found these sorted addresses. */
+  resolved(name: string, ips: string[], now: number): void {
+    const grown = this.#book.setIps(name, ips);
+    if (grown) this.#scheduleRefill(FIRST_REFILL_MS, now);
+  }
+
+  /** The name was given by a node of another cluster. */
+  forget(name: string): void {
+    this.#book.truncate(name, 0);
+  }
+
+  /** A handshake has ended. `node` is 0 unless a node identified itself. */
+  dialEnded(target: Target, node: bigint): void {
+    const address = this.#book.find(target);
+    if (!address) return;
+    address.dialing = false;
+    if (node !== 0n) address.node = node;
+  }
+
+  /** A handshake of a search has found no leader, a session has broken, or the leader has redirected a request. */
+  failed(target: Target, now: number): void {
+    const address = this.#book.find(target);
+    if (!address) return;
+    // A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
+    const since = this.#search?.leader?.firstNamed ?? this.#search?.began ?? now;
+    const pause = now - since >= ELECTION_TIME_MS ? INTERVAL_MS : Math.min(FIRST_BACKOFF_MS * 2 ** address.failures, ELECTION_BACKOFF_MS);
+    address.failures++;
+    address.retryAt = now + this.#between(pause / 2, pause);
+  }
+
+  /** A leader has answered its first call. A pong would not do, because it may still redirect every request. */
+  served(): void {
+    for (const address of this.addresses) {
+      address.failures = 0;
+      address.retryAt = -Infinity;
+    }
+  }
+
+  sessionEnded(now: number): void {
+    this.#scheduleRefill(FIRST_REFILL_MS, now);
+  }
+
+  leaderView(spreadMs: number): void {
+    this.#subscribed = true;
+    this.spreadMs = Math.min(spreadMs, MAX_SPREAD_MS);
+  }
+
+  /** A standby session has had a view, perhaps its first. `announced` is false if that answers a probe. */
+  followerView(node: bigint, announced: boolean, now: number): void {
+    if (!this.#search) return;
+    this.#search.probeAt.set(node, now + INTERVAL_MS);
+    // The leader's own announcement comes first, so the client has no session with it.
+    if (announced) this.#search.listenUntil = now;
+  }
+
+  /** A redirect or a follower's view has given this valid address. */
+  leaderNamed(name: string, now: number): void {
+    this.#book.addHint(name);
+    const search = this.#search;
+    if (!search) return;
+    if (search.leader?.name === name) {
+      search.leader.lastNamed = now;
+      return;
+    }
+    search.leader = { name, firstNamed: now, lastNamed: now };
+    for (const address of this.addresses) {
+      // Some pause remains, or two nodes that name each other would cause a storm.
+      if (address.name === name) address.retryAt = Math.min(address.retryAt, now + FIRST_BACKOFF_MS);
+    }
+  }
+
+  /** Returns what is due, and considers its dials and lookups started. */
+  plan(status: Status, now: number): Plan {
+    const plan = new Plan();
+    if (!plan.isDue(this.#listensUntil(status), now)) return plan;
+    const refill = now >= this.#refillAt;
+    if (refill) {
+      plan.resolve = this.#staleNames();
+      this.#scheduleRefill(this.#search ? FIRST_REFILL_MS : Math.min(2 * this.#refillPause, LAST_REFILL_MS), now);
+    }
+    plan.wakeAt = this.#refillAt;
+
+    for (const address of this.addresses) {
+      if (!address.dialing && plan.isDue(this.#dialAt(address, status.sessions, refill), now)) {
+        address.dialing = true;
+        plan.dial.push(address);
+      }
+    }
+    for (const [index, session] of status.sessions.entries()) {
+      if (plan.isDue(this.#probeAt(session), now)) plan.probe.push(index);
+    }
+    return plan;
+  }
+
+  /**
+   * Returns until when to wait for an announcement, because probes from a whole fleet would delay the election. None
+   * comes if only this client has lost its session, so each call keeps two thirds of its time.
+   */
+  #listensUntil({ sessions, urgent, deadline }: Status): number {
+    const search = this.#search;
+    if (!search || urgent || !sessions.some(standsBy)) return -Infinity;
+    return Math.min(search.listenUntil, search.began + (deadline - search.began) / 3);
+  }
+
+  #probeAt(session: Session): number {
+    if (!this.#search || !standsBy(session) || session.pinged) return Infinity;
+    // The first probe waits for the backoff, because the node may be a leader that has just redirected a request.
+    return this.#search.probeAt.get(session.node) ?? this.#book.find(session.target)?.retryAt ?? -Infinity;
+  }
+
+  #dialAt(address: Address, sessions: Session[], refill: boolean): number {
+    if (!this.#search) {
+      const missing = this.#subscribed && address.endpoint && !sessions.some((session) => address.leadsTo(session));
+      return refill && missing ? -Infinity : Infinity;
+    }
+    // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,
+    // and the refills cover a load balancer that shows neither.
+    if (this.#book.isOnlyWayIn(address) || this.#lacksRouteToLeader(address, sessions) || refill) return address.retryAt;
+    return Math.max(address.retryAt, address.sparedUntil(sessions));
+  }
+
+  /** Reports whether the named leader can only be reached through another address, such as this one. */
+  #lacksRouteToLeader(address: Address, sessions: Session[]): boolean {
+    const leader = this.#search?.leader;
+    const named = leader && this.#book.find({ name: leader.name, index: 0 });
+    if (!leader || !named) return false;
+    const unproven = !named.endpoint && named.node === 0n;
+    if (leader.lastNamed - leader.firstNamed < INTERVAL_MS) {
+      // The leader may be dead, or about to announce itself. Only a client that had to dial anyway goes on.
+      return unproven && named.failures > 0 && address.failures > 0;
+    }
+    const leadsToFollower = named.sparedUntil(sessions) === Infinity;
+    return unproven || leadsToFollower;
+  }
+
+  #scheduleRefill(pause: number, now: number): void {
+    const mean = pause + 10 * this.spreadMs; // which limits a restarted node to a few hundred handshakes a second
+    this.#refillPause = pause;
+    this.#refillAt = now + this.#between(mean / 2, mean * 3 / 2);
+  }
+
+  /**
+   * A name that has lost an address regains it when the node returns. The others are kept fresh at the slowest pace, in
+   * case a DNS server fails together with the leader.
+   */
+  #staleNames(): string[] {
+    const slowest = this.#refillPause === LAST_REFILL_MS;
+    const firsts = this.addresses.filter(({ index }) => index === 0);
+    return firsts.filter((first) => slowest || this.#book.hasShrunk(first)).map(({ name }) => name);
+  }
+
+  #between(low: number, high: number): number {
+    return low + this.random() * (high - low);
+  }
+}

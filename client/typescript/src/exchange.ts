@@ -1,0 +1,35 @@
+import type { Session } from "./session";
+import { now } from "./time";
+import type { Reply, Request } from "./wire";
+
+/** Builds a request immediately before it is written, or returns nothing if it must no longer be sent. */
+export type Build = (time: number) => Request | undefined;
+
+/** A reply, or its absence: "unsent" was definitely not executed, and "unknown" may have been. */
+export type Outcome = Reply | { op: "unsent" } | { op: "unknown"; cause: Error };
+
+/** One request on one session. */
+export class Exchange {
+  /** Set when the request is written. From then on it may have been sent. */
+  request?: Request;
+  /** Whether no caller expects a prompt reply, so that it causes no ping. */
+  patient = false;
+  sentAt = 0;
+  outcome?: Outcome;
+  settledAt = 0;
+  readonly settled: Promise<Outcome>;
+  #resolve?: (outcome: Outcome) => void;
+
+  /** An owner of 0 is replaced by a fresh one when the request is written. */
+  constructor(readonly session: Session, readonly build: Build, public owner: bigint) {
+    this.settled = new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+  }
+
+  settle(outcome: Outcome): void {
+    this.outcome = outcome;
+    this.settledAt = now();
+    this.#resolve?.(outcome);
+  }
+}
