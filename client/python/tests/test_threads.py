@@ -5,6 +5,7 @@ import hashlib
 import queue
 import socket
 import ssl
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -121,20 +122,20 @@ def test_close_ends_held_locks(cluster: Cluster, client: Client, key: str, relea
 
 
 def test_discarded_client_stops_its_thread(cluster: Cluster) -> None:
-    before = set(threading.enumerate())
+    before = set(sys._current_frames())
     Client(cluster.endpoints).ping()
     gc.collect()
-    until(lambda: set(threading.enumerate()) <= before)
+    until(lambda: set(sys._current_frames()) <= before)
 
 
 def test_discarded_client_renews_its_lock_until_that_ends(cluster: Cluster, client: Client, key: str) -> None:
-    before = set(threading.enumerate())
+    before = set(sys._current_frames())
     token = Client(cluster.endpoints).acquire(key, lease=6).token
     gc.collect()
     until(lambda: client.holders(key)[0].remaining < 5)
     until(lambda: client.holders(key)[0].remaining > 5)
     client.release(key, token)
-    until(lambda: set(threading.enumerate()) <= before)
+    until(lambda: set(sys._current_frames()) <= before)
 
 
 def test_campaign_goes_on_after_a_loss(client: Client, key: str) -> None:
