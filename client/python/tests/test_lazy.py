@@ -45,7 +45,7 @@ def test_a_pool_iterator_keeps_the_lock(client: Client, key: str) -> None:
         assert client.holders(key) and list(results) == ["1"] and not client.holders(key)
 
 
-@pytest.mark.parametrize("respond", [flask.Response, lambda body: (body, 200), lambda body: (flask.Response(body), {})])
+@pytest.mark.parametrize("respond", [flask.Response, lambda body: (flask.Response(body), {})])
 def test_flask_streams_under_the_lock(client: Client, key: str, respond: Callable) -> None:
     app = flask.Flask(__name__)
     app.get("/")(client.lock(key)(lambda: respond(rows(client, key))))
@@ -100,5 +100,9 @@ async def test_unstarted_work_is_refused(client: aio.Client, key: str) -> None:
 
 
 def test_other_results_end_the_lock(client: Client, key: str) -> None:
-    for result in [], (), {}, (Future(), "server"), flask.Response("text"), django.http.FileResponse(io.BytesIO()):
+    events = "text/event-stream"
+    for result in ([], (), {}, (Future(), "server"), (map(str, [1]), 1), flask.Response("text"),
+                   django.http.FileResponse(io.BytesIO()), flask.Response(rows(client, key), mimetype=events),
+                   django.http.StreamingHttpResponse(rows(client, key), content_type=events),
+                   starlette.responses.StreamingResponse(rows(client, key), media_type=events)):
         assert client.lock(key)(lambda: result)() is result and not client.holders(key)

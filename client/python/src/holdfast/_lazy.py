@@ -139,26 +139,29 @@ def hand_over(held: ExitStack, lock: BaseLock, result: Any) -> object:
     if futures := pending(result):
         _hold_for_futures(held.pop_all(), futures)
         return result
-    if type(result) is tuple and result:  # such as a view's body and headers
-        first = _hand_over_stream(held, lock, result[0])
-        return None if first is None else (first, *result[1:])
-    return _hand_over_stream(held, lock, result)
-
-
-def _hand_over_stream(held: ExitStack, lock: BaseLock, result: Any) -> object:
     if is_iterator(result):
         return _hold_for_iterator(held.pop_all(), lock, result)
-    for base in type(result).__mro__:
-        if attributes := _RESPONSE_BODIES.get((base.__module__, base.__name__)):
-            read, replace = attributes
-            body: Any = getattr(result, read, None)
-            if is_iterator(body):
-                setattr(result, replace, _hold_for_iterator(held.pop_all(), lock, body))
-                return result
-            if is_async_generator(body):
-                setattr(result, replace, _hold_for_async_body(held.pop_all(), lock, body))
-                return result
-    return None
+    response = result[0] if type(result) is tuple and result else result  # a Flask view may add a status and headers
+    return result if _hold_for_response(held, lock, response) else None
+
+
+def _hold_for_response(held: ExitStack, lock: BaseLock, response: Any) -> bool:
+    """Take over held if response streams a lazy body, and report whether it does."""
+    bases = ((base.__module__, base.__name__) for base in type(response).__mro__)
+    attributes = next(filter(None, map(_RESPONSE_BODIES.get, bases)), None)
+    if not attributes:
+        return False
+    if getattr(response, "headers", {}).get("content-type", "").startswith("text/event-stream"):
+        return False  # it lasts for as long as the browser is connected
+    read, replace = attributes
+    body: Any = getattr(response, read, None)
+    if is_iterator(body):
+        setattr(response, replace, _hold_for_iterator(held.pop_all(), lock, body))
+    elif is_async_generator(body):
+        setattr(response, replace, _hold_for_async_body(held.pop_all(), lock, body))
+    else:
+        return False
+    return True
 
 
 def _hold_for_futures(held: ExitStack, futures: list[Future]) -> None:
