@@ -76,8 +76,8 @@ type Client struct {
 // list several, separated by commas or white space. Open fails immediately if one cannot be a valid address.
 //
 // Open returns [ErrUnavailable] if it finds no leader within 5 s, and ctx.Err() if ctx is done first. It waits
-// longer while the first DNS lookup of a name is in flight, or a node has too many handshakes to serve. It fails
-// sooner, with an error that also matches
+// longer while the first DNS lookup of a name is in flight, and for up to 20 s while a node accepts connections but
+// has no time for their TLS handshakes. It fails sooner, with an error that also matches
 // [ErrWrongAddress], if the endpoints are not client ports or redirect to a leader that it cannot reach, or
 // [ErrTLS], if TLS fails with all of them, or [ErrWrongCluster].
 //

@@ -130,11 +130,11 @@ func (d *diagnosis) awaitsLookup() bool {
 	return false
 }
 
-// suggestsOverload reports whether a node seems to have more handshakes than it can serve. A frozen node lets them time
-// out too, but the followers soon stop naming it.
+// suggestsOverload reports whether a node seems to have more handshakes than it can serve. Only TLS handshakes
+// queue, so without TLS a timeout means that the node is frozen.
 func (d *diagnosis) suggestsOverload() bool {
 	for _, a := range d.addrs {
-		if a.stalled && (!isTimeout(a.err) || d.redirects.leader != "") {
+		if a.stalled && (!isTimeout(a.err) || d.cfg.tls != nil) {
 			return true
 		}
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"testing"
@@ -42,22 +43,20 @@ func TestOpenOutlastsAnOverload(t *testing.T) {
 	})
 }
 
-// An overloaded leader lets handshakes time out. So does a frozen one, but no follower keeps naming that.
-func TestOpenOutlastsTimeoutsOnlyWhileALeaderIsNamed(t *testing.T) {
-	for named, want := range map[string]time.Duration{"a:1": maxOverloadTime, "": transportTimeout} {
+// When a fleet starts, a client's TLS handshakes may time out at every node for a while.
+func TestOpenOutlastsTimeoutsOnlyWithTLS(t *testing.T) {
+	silent := WithDialer(func(context.Context, string, string) (net.Conn, error) {
+		conn, _ := net.Pipe()
+		return conn, nil
+	})
+	for want, options := range map[time.Duration][]Option{
+		transportTimeout: {silent},
+		maxOverloadTime:  {silent, WithTLS(&tls.Config{})},
+	} {
 		bubble(t, func(t *testing.T) {
-			w := newNetwork(t)
-			w.run("b:1", redirectTo(named))
-			dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if addr == "b:1" {
-					return w.dial(ctx, network, addr)
-				}
-				silent, _ := net.Pipe()
-				return silent, nil
-			}
-			_, took, err := w.timeOpen("a:1,b:1", WithDialer(dial))
+			_, took, err := newNetwork(t).timeOpen("a:1,b:1", options...)
 			if !errors.Is(err, ErrUnavailable) || took != want {
-				t.Errorf("the follower names %q: %v after %v, want %v", named, err, took, want)
+				t.Errorf("%v after %v, want %v", err, took, want)
 			}
 		})
 	}
