@@ -132,6 +132,7 @@ final class Engine {
     /** Ends all calls and locks, and stops the loop once the clean-up is over (close). */
     void close() {
         if (!closing) {
+            releases.wake(); // first, so that Closing finds its calls
             new Closing(List.copyOf(holds)).wake();
             closing = true;
         }

@@ -20,6 +20,8 @@ final class Grant {
     /** Whether a renewal was asked for, which is then repeated until it is answered. */
     boolean requested;
     long requestedSeconds;
+    /** Whether the cluster has answered a renewal with N. */
+    boolean gone;
     Call release;
 
     Grant(Key key, long token, int slot, int generation) {

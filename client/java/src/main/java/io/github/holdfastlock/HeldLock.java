@@ -279,8 +279,10 @@ public final class HeldLock implements AutoCloseable {
                 hold.release();
                 hold.observers.add(this);
             }
-            if (hold.loss() != null && !engine.closing()) {
-                throw hold.loss(); // the releases go on in the background, unless the process may be about to exit
+            // A caller is not kept waiting in an outage. But its process may be about to exit, so it does wait if the
+            // client is closing, or if a renewal since the loss has shown that the cluster is back.
+            if (hold.isLost() && !engine.closing() && !stillLeased()) {
+                throw hold.loss();
             }
             HoldfastException worst = null;
             for (Grant grant : hold.grants) {
@@ -301,6 +303,10 @@ public final class HeldLock implements AutoCloseable {
                 throw worst.during("release " + hold);
             }
             succeed(null);
+        }
+
+        private boolean stillLeased() {
+            return hold.mayBeGranted() && Clock.now() < hold.validUntil();
         }
 
         @Override

@@ -54,7 +54,7 @@ final class Hold extends Task {
     private boolean inJeopardy;
     private boolean leakReported;
     private boolean endReported;
-    /** Whether the cluster or the client has ended it, as opposed to the clock. */
+    /** Whether the client itself has ended it, so that none of its grants may be renewed. */
     private boolean revoked;
 
     Hold(Acquire call) {
@@ -186,7 +186,12 @@ final class Hold extends Task {
      */
     private boolean guardsWork() {
         boolean working = handle != null && !releasing && !leaked();
-        return working && isLost() && !revoked && call.renewsAfterLoss();
+        return working && isLost() && call.renewsAfterLoss() && mayBeGranted();
+    }
+
+    /** Reports whether the cluster may still have one of the grants. */
+    boolean mayBeGranted() {
+        return !revoked && grants.stream().anyMatch(grant -> !grant.gone);
     }
 
     private boolean leaked() {
@@ -241,7 +246,7 @@ final class Hold extends Task {
             }
             endanger(grant, new UnavailableException("a renewal is overdue"));
         }
-        if (grant.keep != null || !automatic && !grant.requested) {
+        if (grant.gone || grant.keep != null || (!automatic && !grant.requested)) {
             return NEVER;
         }
         long interval = Math.min(options.leaseSeconds() * SECOND / 3, MAX_RENEWAL_INTERVAL);
@@ -277,7 +282,7 @@ final class Hold extends Task {
         }
         grant.retryAt = Clock.now() + patience();
         if (keep.error instanceof NotHeldException) {
-            revoked = true;
+            grant.gone = true;
             end.compareAndSet(null, keep.error.getMessage());
             return;
         }

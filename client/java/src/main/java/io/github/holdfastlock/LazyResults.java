@@ -7,10 +7,9 @@ import java.util.concurrent.Future;
 
 /** Recognizes results whose work would run after the release. It knows libraries by name, and depends on none. */
 final class LazyResults {
-    /** Types that do their work when they are consumed. Reactor's and RxJava's Flowable are publishers. */
+    /** Types that do their work when they are consumed. Flux, Mono and Flowable are publishers. */
     private static final Set<String> LAZY = Set.of(
             "java.nio.file.DirectoryStream",
-            "java.util.Enumeration",
             "java.util.Iterator",
             "java.util.Spliterator",
             "java.util.concurrent.Flow$Publisher",
@@ -34,6 +33,14 @@ final class LazyResults {
             "kotlinx.coroutines.flow.Flow",
             "scala.collection.Iterator");
 
+    /** Subjects and their kin, which only relay the values that are pushed into them. */
+    private static final Set<String> HOT = Set.of(
+            "org.reactivestreams.Processor",
+            "io.reactivex.subjects.Subject",
+            "io.reactivex.rxjava3.subjects.Subject",
+            "rx.subjects.Subject",
+            "kotlinx.coroutines.flow.SharedFlow");
+
     /** Futures that implement no interface of the JDK, and the method that says whether one has finished. */
     private static final Map<String, String> FUTURES = Map.of(
             "io.vertx.core.Future", "isComplete",
@@ -46,7 +53,7 @@ final class LazyResults {
     static <T> T requireFinished(T result) {
         // A minimal stage is a Future whose isDone throws.
         Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
-        if (work != null && unfinished(work, work.getClass())) {
+        if (work != null && unfinished(work)) {
             throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
                     + ", whose work would run without the lock; finish it first, or give withLockAsync a stage that"
                     + " completes when it has finished");
@@ -54,23 +61,29 @@ final class LazyResults {
         return result;
     }
 
-    /** Examines the work as an instance of the type and of each of its supertypes. */
-    private static boolean unfinished(Object work, Class<?> type) {
-        if (LAZY.contains(type.getName())) {
+    private static boolean unfinished(Object work) {
+        if (work instanceof Future<?> future && !future.isDone()) {
             return true;
         }
-        if (type == Future.class) {
-            return !((Future<?>) work).isDone();
+        if (find(work.getClass(), LAZY) != null) {
+            return find(work.getClass(), HOT) == null;
         }
-        if (FUTURES.containsKey(type.getName())) {
-            return !completed(work, type);
+        Class<?> futureType = find(work.getClass(), FUTURES.keySet());
+        return futureType != null && !completed(work, futureType);
+    }
+
+    /** Returns the type or a supertype that has one of the names, or null. */
+    private static Class<?> find(Class<?> type, Set<String> names) {
+        if (type == null || names.contains(type.getName())) {
+            return type;
         }
         for (Class<?> implemented : type.getInterfaces()) {
-            if (unfinished(work, implemented)) {
-                return true;
+            Class<?> found = find(implemented, names);
+            if (found != null) {
+                return found;
             }
         }
-        return type.getSuperclass() != null && unfinished(work, type.getSuperclass());
+        return find(type.getSuperclass(), names);
     }
 
     private static boolean completed(Object future, Class<?> type) {

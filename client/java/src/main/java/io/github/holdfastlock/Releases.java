@@ -57,18 +57,26 @@ final class Releases extends Task {
             }
         });
         inFlight.values().removeIf(call -> call.done);
-        if (Clock.now() < retryAt) {
+        if (engine.closing()) {
+            if (!engine.closed() && engine.sessions.leader() != null) { // an outage must not delay the exit
+                retryOldest();
+            }
+        } else if (Clock.now() < retryAt) {
             sleepUntil(retryAt);
-        } else if (!engine.closing()) {
-            unanswered.keySet().stream().limit(MAX_IN_FLIGHT)
-                    .forEach(grant -> inFlight.computeIfAbsent(grant, this::retry));
+        } else {
+            retryOldest();
         }
+    }
+
+    private void retryOldest() {
+        unanswered.keySet().stream().limit(MAX_IN_FLIGHT)
+                .forEach(grant -> inFlight.computeIfAbsent(grant, this::retry));
     }
 
     private Call retry(Grant grant) {
         Call call = Call.release(engine, grant, unanswered.get(grant));
         call.background = true;
-        call.cleanup = false; // a closing client does not wait for it
+        call.cleanup = engine.closing(); // close cancels the earlier attempts
         return call.started(this::wake);
     }
 }

@@ -54,6 +54,17 @@ class LazyResultsTest extends NodeTestBase {
     }
 
     @Test
+    void aSubjectIsReturned() throws Exception {
+        instance("rx.Observable", false);
+        instance("rx.subjects.Subject", false);
+        try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
+            Class<?>[] types = {loader.loadClass("rx.Observable"), loader.loadClass("rx.subjects.Subject")};
+            Object subject = Proxy.newProxyInstance(loader, types, (proxy, method, arguments) -> null);
+            assertSame(subject, client.withLock("hot", lock -> subject));
+        }
+    }
+
+    @Test
     void finishedWorkIsReturned() throws Exception {
         for (Object result : List.of(instance("io.vertx.core.Future", true), instance("books.Publisher", false), dir)) {
             assertSame(result, client.withLock("finished", lock -> result));

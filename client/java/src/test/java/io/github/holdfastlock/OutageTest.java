@@ -50,6 +50,10 @@ class OutageTest {
     void aLostLockIsRenewedOnlyWhileItsWorkRuns() throws Exception {
         HeldLock plain = client.lock("plain", SHORT);
         HeldLock optedIn = client.lock("opted in", SHORT.withRenewalUntilRelease());
+        HeldLock pair = client.lockAll(List.of("broken", "intact"), SHORT.withRenewalUntilRelease());
+        try (var other = node.client()) {
+            other.release("broken", pair.token("broken"), Duration.ZERO);
+        }
         Lock view = client.asLock("view", SHORT);
         view.lock();
         NodeTestBase.start(client.asLock("ended thread", SHORT)::lock).join();
@@ -63,12 +67,12 @@ class OutageTest {
 
         try (var warnings = new Warnings()) {
             node.kill();
-            Node.eventually(() -> warnings.count("lost the lock") >= 7);
+            Node.eventually(() -> losses(warnings) >= 7);
             node.start();
             client.lockAll(List.of("plain", "ended thread", "manual"), LONG).close();
-            assertEquals(7, warnings.count("lost the lock"));
+            assertEquals(7, losses(warnings));
         }
-        List<String> guarded = List.of("opted in", "view", "blocking", "async");
+        List<String> guarded = List.of("opted in", "intact", "view", "blocking", "async");
         for (String key : guarded) {
             assertTrue(taken(key), key);
             // Now only a release frees it.
@@ -82,6 +86,8 @@ class OutageTest {
         }
         assertThrows(LockLostException.class, view::unlock);
         assertThrows(LockLostException.class, optedIn::close);
+        assertTrue(optedIn.hold.grants.get(0).release.done, "the process could exit before the release");
+        assertThrows(LockLostException.class, pair::close);
         client.lockAll(guarded, LONG).close();
     }
 
@@ -91,9 +97,12 @@ class OutageTest {
         var locks = keys.stream().map(key -> client.lockAsync(key, LONG)).toList();
         locks.forEach(CompletableFuture::join);
         HeldLock delayed = client.lock("delayed", LONG);
+        HoldfastClient leaving = node.client();
+        HeldLock last = leaving.lockAll(keys.stream().map(key -> "last " + key).toList(), LONG);
 
         node.kill();
         var calls = new ArrayList<Future<?>>();
+        calls.add(last.releaseAsync());
         locks.forEach(lock -> calls.add(lock.join().releaseAsync()));
         try (var warnings = new Warnings()) {
             var poll = new FutureTask<>(() -> client.asLock("polled").tryLock(500, TimeUnit.MILLISECONDS));
@@ -107,9 +116,17 @@ class OutageTest {
         }
 
         node.start();
+        try (leaving) {
+            leaving.lock("reconnected");
+        }
+        client.lock(last.keys().get(keys.size() - 1));
         keys.stream().map(key -> client.lockAsync(key, LONG)).toList().forEach(CompletableFuture::join);
         Node.eventually(() -> client.holders("delayed").list().get(0).released());
         assertTrue(client.holders("delayed").list().get(0).remaining().toSeconds() < 596);
+    }
+
+    private static long losses(Warnings warnings) {
+        return warnings.count("lost the lock") - warnings.count("lost the lock on \"broken");
     }
 
     private boolean taken(String key) throws InterruptedException {
