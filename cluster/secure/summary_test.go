@@ -43,7 +43,7 @@ func TestCADigestDependsOnlyOnTheCertificates(t *testing.T) {
 	}
 }
 
-// The digests are those of released nodes. With any other, a rolling upgrade would report differing rules.
+// If a digest changed, a rolling upgrade would report differing rules.
 func TestDigestIsStable(t *testing.T) {
 	everyKey := `default-quota: {grants: 1, lease: 90s}
 clients:
@@ -53,6 +53,8 @@ clients:
 		"clients: {}":  "e3b0c44298fc",
 		"clients: {a}": "4cd3efdd2d3f",
 		everyKey:       "fbc35da1d931",
+
+		"clients: {}\nrevoked-certificates: {a: 2030-01-01}": "240c352029cf",
 	} {
 		r, err := parseRules([]byte(text))
 		if err != nil {

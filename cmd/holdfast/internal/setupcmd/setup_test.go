@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,23 +22,28 @@ import (
 // site is a working directory in which prod/ has the nodes n1 to n3 and the clients billing, reports and ops.
 type site struct{ *testing.T }
 
-// onEachSite runs a test on a new directory, and on one from each release.
+// onEachSite runs a test on a new directory, and on a stored one of each format.
 func onEachSite(t *testing.T, test func(s site)) {
 	pattern, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/*-setup.tar.gz")
 	archives, _ := filepath.Glob(pattern)
 	if len(archives) == 0 {
 		t.Fatal("no fixture matches", pattern)
 	}
-	for _, archive := range append(archives, "new") {
+	current, _ := filepath.Abs("testdata/settings-and-revocation.tar.gz")
+	for _, archive := range append(archives, current, "new") {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			s := site{t}
-			if archive == "new" {
-				s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --clients billing,reports --admins ops", "")
-			} else {
-				s.check(exec.Command("tar", "-xzf", archive).Run())
-			}
-			test(s)
+			synctest.Test(t, func(t *testing.T) {
+				// The fixtures are valid then. The clock stands still, so all certificates are issued in the same second.
+				time.Sleep(time.Until(time.Date(2035, 1, 1, 0, 0, 0, 0, time.UTC)))
+				s := site{t}
+				if archive == "new" {
+					s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --clients billing,reports --admins ops", "")
+				} else {
+					s.check(exec.Command("tar", "-xzf", archive).Run())
+				}
+				test(s)
+			})
 		})
 	}
 }
