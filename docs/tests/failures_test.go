@@ -39,6 +39,7 @@ var withoutWaiting = []struct{ pattern, replacement string }{
 func (tr trial) run(t *testing.T, during string) (steps []string, output string, err error) {
 	code := strings.Replace(tr.code, "-c 'echo ", "-c './echo ", 1)
 	code = regexp.MustCompile(`https?://[\w.]+:7423`).ReplaceAllString(code, "http://"+tr.node.HTTP)
+	code = regexp.MustCompile(`mariadb .* < \S+\.sql`).ReplaceAllString(code, "./mariadb") // TestFencingADatabase runs the real one
 	code = regexp.MustCompile(`--cacert \S+`).ReplaceAllString(code, "")
 	for _, edit := range withoutWaiting {
 		code = regexp.MustCompile(edit.pattern).ReplaceAllString(code, edit.replacement)
