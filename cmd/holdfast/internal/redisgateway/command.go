@@ -3,6 +3,7 @@ package redisgateway
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
@@ -29,6 +30,7 @@ type command struct {
 	conn        *conn
 	caller      *caller
 	name        string // as typed
+	args        []string
 	clientName  string
 	program     program    // nil for a command that concerns the connection
 	execution   *execution // of the program
@@ -66,14 +68,15 @@ func (c *command) overdue() bool { return time.Since(c.arrived) >= c.conn.srv.cf
 
 // run calls f once the caller is connected, and returns the reply. f's context ends when the command must stop waiting.
 func (c *command) run(f func(context.Context) (reply, error)) reply {
-	if c.overdue() && !c.mayWait() {
+	if c.overdue() && !c.mayWait(c.classify()) {
 		return errTimeout
 	}
 	srv := c.conn.srv
 	ctx, cancel := context.WithCancel(c.conn.ctx)
 	defer cancel()
 	review := time.AfterFunc(srv.cfg.CommandTimeout-time.Since(c.arrived), func() {
-		for ctx.Err() == nil && c.mayWait() {
+		kind := c.classify()
+		for ctx.Err() == nil && c.mayWait(kind) {
 			srv.warn("commands are waiting for the cluster", "from", c.conn.raw.RemoteAddr())
 			sleep.For(ctx, reviewInterval)
 		}
@@ -94,30 +97,55 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 	}
 }
 
-// mayWait decides whether an overdue command goes on waiting for the cluster. Most do, because a stalled Redis answers
-// late too, and a library takes an error as final: after a failed extension, its job runs on while the lock expires.
-func (c *command) mayWait() bool {
-	srv := c.conn.srv
-	if srv.stopped.Load() || c.conn.hasLeft() {
-		return false
-	}
-	withinLimit := time.Since(c.arrived) < acquireTimeouts*srv.cfg.CommandTimeout
+// A commandKind determines how long a command waits for the cluster.
+type commandKind int
+
+const (
+	ordinary commandKind = iota // such as a read, or a release that checks the value
+	extension
+	// A driver that times out sends a command again, and an uncheckedRelease would then delete the next holder's lock.
+	uncheckedRelease
+	// No lock depends on an acquisition yet, and a caller without a timeout should learn that the cluster is down.
+	acquisition
+	// AUTH and WATCH keep the connection's reader from later commands.
+	blocksReader
+)
+
+// classify finds a command's kind by running it on possible states of its key.
+func (c *command) classify() commandKind {
 	if c.program == nil {
-		return withinLimit // AUTH and WATCH block the connection's reader
+		return blocksReader
 	}
-	onFree, onStranger := c.tryOn(c.program, lock{}), c.tryOn(c.program, stranger)
+	onStranger := c.tryOn(c.program, stranger)
+	acquires := c.tryOn(c.program, lock{}).op == wire.OpAcquire
+	extends := func(l lock) bool { return c.tryOn(c.program, l).op == wire.OpKeep }
+	extendsValue := func(value string) bool { return extends(lock{held: true, value: value, ttl: 1}) }
 	switch {
 	case onStranger.op == wire.OpRelease:
-		// A driver that times out sends the command again, and this one would delete the next holder's lock.
+		return uncheckedRelease
+	case extends(c.conn.srv.recent.guess(c.key)):
+		return extension
+	case !acquires && slices.ContainsFunc(c.args, extendsValue): // the lock may come from another gateway
+		return extension
+	case acquires && !onStranger.sawValue:
+		return acquisition
+	}
+	return ordinary
+}
+
+// mayWait decides whether an overdue command goes on waiting for the cluster. Most do, because a stalled Redis answers
+// late too, and a library takes an error as final: after a failed extension, its job runs on while the lock expires.
+func (c *command) mayWait(kind commandKind) bool {
+	srv := c.conn.srv
+	switch {
+	case kind == uncheckedRelease, srv.stopped.Load(), c.conn.hasLeft():
 		return false
-	case onStranger.op == wire.OpKeep, c.try(c.program, srv.recent.guess).op == wire.OpKeep:
+	case kind == extension:
 		return true
 	case c.conn.releasedUncheckedSince(c.arrived.Add(-slowCommand)):
-		// go-redis sends a whole batch again if one of its replies is late.
-		return false
-	case onFree.op == wire.OpAcquire && !onStranger.sawValue:
-		// No lock depends on it, and a caller without a timeout should learn that the cluster is down.
-		return withinLimit
+		return false // go-redis sends a whole batch again if one of its replies is late
+	case kind == acquisition, kind == blocksReader:
+		return time.Since(c.arrived) < acquireTimeouts*srv.cfg.CommandTimeout
 	}
 	return true
 }

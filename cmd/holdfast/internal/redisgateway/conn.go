@@ -155,7 +155,7 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) newCommand(name string, args []string) *command {
 	cmd := &command{
 		scope: scope{db: c.db, arrived: c.arrivals.earliest(), defaultTTL: c.srv.cfg.DefaultTTL.Milliseconds()},
-		conn:  c, name: name, size: c.tx.size, done: make(chan struct{}),
+		conn:  c, name: name, args: args, size: c.tx.size, done: make(chan struct{}),
 		number: c.commands.Add(1), newestToken: c.srv.recent.newestToken.Load(),
 	}
 	for _, arg := range args {

@@ -12,9 +12,10 @@ import (
 var (
 	errConflict = errors.New("the key has changed")
 	// errUnknown has a code that no driver retries.
-	errUnknown = errors.New("INDETERMINATE the outcome is unknown: do not use the lock, and do not repeat a plain DEL")
-	errGone    = refusef("the caller has closed the connection; nothing was done")
-	errTimeout = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
+	errUnknown     = errors.New("INDETERMINATE the outcome is unknown: do not use the lock, and do not repeat a plain DEL")
+	errGone        = refusef("the caller has closed the connection; nothing was done")
+	errLateRelease = unavailable("the release waited so long that the lock may be a newer one; nothing was done, so send it again")
+	errTimeout     = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
 )
 
 // unavailable is the error of a command that was not executed, and may work later.

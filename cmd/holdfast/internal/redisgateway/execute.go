@@ -309,7 +309,7 @@ func (e *execution) admitRelease(token uint64) (wire.Op, error) {
 	case left:
 		return 0, errGone
 	case e.overdue() && !predatesCommand:
-		return 0, errTimeout
+		return 0, errLateRelease
 	}
 	return wire.OpRelease, nil
 }

@@ -80,12 +80,16 @@ func TestExtensionOutwaitsADelOnItsConnection(t *testing.T) {
 	withGateway(t, 3, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 		p := g.dial()
 		p.play("SET other a NX EX 30 -> +OK\nSET k a NX EX 30 -> +OK")
+		startGateway(t, c, "other", Config{}).dial().want("+OK", "SET", "elsewhere", "a", "NX", "EX", "30")
 		stall(c, 4*time.Second, func() {
 			p.send("DEL", "other")
-			p.send(eval(checkExpire, "k", "a", "30000")...)
+			p.send(eval(takeOrRenew, "k", "a", "30000")...)
+			p.send(eval(checkExpire, "elsewhere", "a", "30000")...)
 		})
-		if del, extension := p.receive(), p.receive(); !matches(del, "-…") || extension != ":1" {
-			t.Errorf("got %q and %q", del, extension)
+		for i, want := range []string{"-…", ":1", ":1"} {
+			if got := p.receive(); !matches(got, want) {
+				t.Errorf("reply %d is %q, want %q", i, got, want)
+			}
 		}
 	})
 }

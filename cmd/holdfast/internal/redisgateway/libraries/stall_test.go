@@ -1,13 +1,15 @@
-//go:build integration
+//go:build integration && linux
 
 package libraries
 
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os/exec"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -157,4 +159,27 @@ func TestExtensionsOutlastAStall(t *testing.T) {
 		resume()
 		extending.Wait()
 	})
+}
+
+// The WATCH keeps the gateway from reading to the end of the input before it runs the release.
+func TestUnreadCloseStopsARelease(t *testing.T) {
+	t.Parallel()
+	g := startGateway(t, clustertest.Start(t, 1))
+	check(t, g.rdb.SetNX(t.Context(), "k", "a", longTTL).Err())
+	conn, err := net.Dial("tcp", g.addr)
+	check(t, err)
+	defer conn.Close()
+	socket, err := conn.(*net.TCPConn).SyscallConn()
+	check(t, err)
+	check(t, socket.Control(func(fd uintptr) { // so that one segment carries the commands and the close
+		check(t, syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_CORK, 1))
+	}))
+	_, err = io.WriteString(conn, "DELEX k IFEQ a\r\nWATCH k\r\n")
+	check(t, err)
+	check(t, conn.(*net.TCPConn).CloseWrite())
+	replies, err := io.ReadAll(conn)
+	check(t, err)
+	if !strings.HasPrefix(string(replies), "-HOLDFAST the caller has closed") || g.rdb.Get(t.Context(), "k").Val() != "a" {
+		t.Errorf("the release was not refused: %q", replies)
+	}
 }
