@@ -150,13 +150,13 @@ func TestSharedReadIsNeverStale(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, _ *virtual.Cluster, g *gateway) {
 		p, other := g.dial(), g.dial()
 		other.play("SET k a NX EX 60 -> +OK\nSET slow a NX EX 60 -> +OK")
-		// The extensions keep the first GET in the pipeline until the second has arrived.
+		// The extensions keep the first GET in the pipeline until the EXISTS has arrived.
 		_, _ = p.Write(append(slices.Repeat(frame("EXPIRE", "slow", "60"), 50), frame("GET", "k")...))
 		time.Sleep(100 * time.Millisecond)
 		other.want(":1", "DEL", "k")
 		get := frame("GET", "k")
-		_, _ = p.Write(slices.Concat(get, get, frame("SET", "k", "b", "NX", "EX", "60"), get, frame("DEL", "k"), get))
-		for i, want := range append(slices.Repeat([]string{":1"}, 50), "$a", "$-1", "$-1", "+OK", "$b", ":1", "$-1") {
+		_, _ = p.Write(slices.Concat(frame("EXISTS", "k"), get, frame("SET", "k", "b", "NX", "EX", "60"), get, frame("DEL", "k"), get))
+		for i, want := range append(slices.Repeat([]string{":1"}, 50), "$a", ":0", "$-1", "+OK", "$b", ":1", "$-1") {
 			if got := p.receive(); got != want {
 				t.Errorf("reply %d is %q, want %q", i, got, want)
 			}
