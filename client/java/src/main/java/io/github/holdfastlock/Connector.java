@@ -51,7 +51,6 @@ final class Connector extends Task {
     void beginSearch(boolean prompt, long sendBy) {
         if (!finder.searching()) {
             dialers.values().forEach(Dialer::reset);
-            diagnosis.leaderNamed = false;
             searchBegan = Clock.now();
             // The announcement that the search would listen for may have caused it.
             urgent = engine.sessions.reached() && engine.sessions.latest.term.before(announcedEpoch);
@@ -167,7 +166,6 @@ final class Connector extends Task {
     /** Notes the leader that a node has named, if any. */
     void follow(Link link) {
         wake();
-        diagnosis.leaderNamed = !link.moved.isEmpty();
         if (link.moved.isEmpty()) {
             return;
         }

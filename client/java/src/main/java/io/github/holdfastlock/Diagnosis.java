@@ -6,9 +6,6 @@ import java.util.stream.Collectors;
 
 /** Explains why a search has found no leader, and says whether waiting can help. */
 final class Diagnosis {
-    /** Whether the follower that has last answered in this search knows a leader. */
-    boolean leaderNamed;
-
     private final Collection<Dialer> dialers;
 
     Diagnosis(Collection<Dialer> dialers) {
@@ -49,8 +46,8 @@ final class Diagnosis {
                 .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));
     }
 
-    /** Reports whether a node sheds this client's handshakes, or lets them wait although there is a leader. */
+    /** Reports whether a node seems to have more handshakes than it can serve. */
     boolean suggestsOverload() {
-        return dialers.stream().anyMatch(dialer -> dialer.shed || (dialer.stalled && leaderNamed));
+        return dialers.stream().anyMatch(dialer -> dialer.overloaded);
     }
 }

@@ -20,9 +20,7 @@ final class Dialer extends Task {
     HoldfastException error;
     Identity seen = Identity.NONE;
     boolean unreachable;
-    /** Whether it was a slow failure, and whether that was no timeout. */
-    boolean stalled;
-    boolean shed;
+    boolean overloaded;
 
     // The attempt in progress.
     private final Queue<Link.Request> unanswered = new ArrayDeque<>();
@@ -190,8 +188,9 @@ final class Dialer extends Task {
     private void finish() {
         long now = Clock.now();
         unreachable = !link.accepted();
-        stalled = !answered && !unreachable && now - dialedAt >= SLOW_FAILURE && !rejected();
-        shed = stalled && now - dialedAt < engine.config.connectTimeout();
+        boolean stalled = !answered && !unreachable && now - dialedAt >= SLOW_FAILURE && !rejected();
+        // Only TLS handshakes queue, so without TLS a timeout means that the node is frozen.
+        overloaded = stalled && (link.secured() || now - dialedAt < engine.config.connectTimeout());
         Finder finder = engine.connector.finder;
         if (error != null && finder.searching()) {
             finder.failed(address.target, now);

@@ -158,6 +158,10 @@ final class Link {
         return key != null;
     }
 
+    boolean secured() {
+        return transport.secured();
+    }
+
     /** Reports whether the TCP connection was established. */
     boolean accepted() {
         return transport.accepted;

@@ -104,6 +104,10 @@ final class Transport {
         encryptedIn.position(kept + count).flip();
     }
 
+    boolean secured() {
+        return tls != null;
+    }
+
     SelectionKey register(Selector selector, Link link) throws IOException {
         return channel.register(selector, SelectionKey.OP_READ, link);
     }
