@@ -86,7 +86,7 @@ func TestLeasesExpireUnderOverload(t *testing.T) {
 		}
 		busy.send(ask(64)...)
 		for start := time.Now(); time.Since(start) < 5*time.Second; {
-			<-budget.got
+			<-busy.got
 			busy.send(ask(1)...)
 		}
 		b.log.SetDelay(0)
