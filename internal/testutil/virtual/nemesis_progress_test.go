@@ -29,14 +29,14 @@ const (
 	defaultLease = 15 * time.Second
 	longLease    = 45 * time.Second
 	// maxGap is the time without service after which "holdfast lock" may signal a job with the default lease.
-	maxGap       = 7 * time.Second
+	maxGap       = 6500 * time.Millisecond
 	workingFsync = 400 * time.Millisecond
 	maxDiskPause = 6 * time.Second
 )
 
 var promises = map[string]promise{
 	"default lease": {lease: defaultLease, gap: maxGap, fsync: 50 * time.Millisecond},
-	"long lease":    {lease: longLease, gap: 3 * maxGap, fsync: workingFsync, harsh: true},
+	"long lease":    {lease: longLease, gap: 20 * time.Second, fsync: workingFsync, harsh: true},
 }
 
 // users are the clients for which the guarantee must hold: jobs that only renew, out of step, and a caller whose

@@ -133,7 +133,7 @@ func TestStuckLeaderStepsDown(t *testing.T) {
 				u := startUsers(t, c)
 				time.Sleep(time.Second + time.Duration(seed%12)*410*time.Millisecond)
 				dropLargePackets(c)
-				u.expectProgress(maxGap)
+				u.expectProgress(maxGap + time.Second) // the followers wait that much longer for a heartbeat
 			})
 		})
 	}
