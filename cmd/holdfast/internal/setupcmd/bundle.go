@@ -77,6 +77,12 @@ func (b bundle) offer(env *cli.Env, record offers, name string, next []byte) (wr
 	if exists && err != nil {
 		return false, err
 	}
+	// The certificate is offered first. If the old one stays, it needs its own key.
+	keepsOldKey := name == keyFile && exists && b.isPending(certFile)
+	if keepsOldKey && !bytes.Equal(current, next) {
+		env.Warnf("warning: kept %s for your certificate; if you take the new one, move %s over it too", path, name+pendingSuffix)
+		return false, b.write(name, pendingSuffix, next, false)
+	}
 	isExample := b.example != nil && bytes.Equal(current, b.example)
 	isEdited := exists && !isExample && !bytes.Equal(current, next) && checksum(current) != record.sums[name]
 	if isEdited {
@@ -127,13 +133,17 @@ func mergeFile(name, base string, edited, next []byte) ([]byte, error) {
 
 // noteEdits tells the operator that a file differs from the offered version.
 func noteEdits(env *cli.Env, path string, edited, offered []byte) {
-	if filepath.Base(path) != configFile {
+	switch filepath.Base(path) {
+	case configFile:
+		names := differences(parseAssignments(string(edited)), parseAssignments(string(offered)))
+		if len(names) > 0 {
+			env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, strings.Join(names, ", "), planFile)
+		}
+	case accessFile, caFile:
+		env.Warnf("warning: kept your edits of %s; credentials that it accepts stay valid, even if you have revoked "+
+			"or replaced them. To discard the edits, delete the file and run the command again", path)
+	default:
 		env.Warnf("kept your edits of %s", path)
-		return
-	}
-	names := differences(parseAssignments(string(edited)), parseAssignments(string(offered)))
-	if len(names) > 0 {
-		env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, strings.Join(names, ", "), planFile)
 	}
 }
 
