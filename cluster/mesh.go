@@ -55,6 +55,9 @@ func (m *mesh) run() {
 			committed = max(committed, l.state.Commit)
 		}
 		n.readiness.noteCommit(committed)
+		if n.readiness.diskHangs() {
+			n.warnings.Warn(n.log, "disk", diskHangsText, "store_timeout", n.cfg.StoreTimeout)
+		}
 		if took, idle := n.store.LatestFsync(); took > slowFsync && idle > 2*quorum.Interval {
 			n.spawn(func() { _ = n.store.ProbeFsync() }) // or one slow write would mark an idle node forever
 		}

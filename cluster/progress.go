@@ -96,7 +96,7 @@ func (w *progressWatch) checkStalled(s leaderSample) *verdict {
 	}
 	w.stalls.Extend(health.StallStep)
 	for _, c := range s.candidates(w.node) {
-		limit := maxStall - 2*c.fsync // a slow election must begin earlier to end in time
+		limit := maxStall - 2*min(c.fsync, quorum.MaxFsync) // a slow election must begin earlier to end in time
 		ownDisk := s.fsync > minDiskStall+c.fsync*3/2
 		var stalled time.Duration
 		switch {
@@ -170,6 +170,9 @@ func (s leaderSample) candidates(without string) (found []candidate) {
 	areQuorum := len(reachable) > s.voters()/2
 	for _, f := range reachable {
 		fsync, ok := f.state.QuorumFsync(s.voters(), without)
+		if fsync > quorum.MaxFsync { // slow disks are still better than one that hangs
+			ok = s.fsync > 3*fsync
+		}
 		if !f.works() { // the fault keeps its reports away too, so the last one may be outdated
 			f.state.Pause = max(f.state.Pause-time.Since(f.answered), 0)
 			fsync, ok = min(fsync, quorum.MaxFsync), ok || areQuorum

@@ -36,10 +36,25 @@ func (rd *readiness) noteCommit(index uint64) {
 }
 
 func (rd *readiness) check() error {
-	n := rd.n
-	if err := n.failure(); err != nil {
+	if err := rd.n.failure(); err != nil {
 		return err
 	}
+	err := rd.checkRole()
+	if err != nil && rd.diskHangs() { // its symptoms look like those of a broken link
+		return errors.New(diskHangsText)
+	}
+	return err
+}
+
+const diskHangsText = "a write to the data directory has not returned for seconds: check its disk"
+
+func (rd *readiness) diskHangs() bool {
+	took, idle := rd.n.store.LatestFsync()
+	return idle == 0 && took > maxStall
+}
+
+func (rd *readiness) checkRole() error {
+	n := rd.n
 	r := n.raft.Load()
 	if r == nil {
 		return errors.New("not started")

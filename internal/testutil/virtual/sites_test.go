@@ -4,6 +4,7 @@ package virtual
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,8 +71,9 @@ func TestLeaderWithHungDiskStepsDown(t *testing.T) {
 				if s := old.Status(); s.Role != cluster.RoleFollower || s.LeaderID == old.ID {
 					t.Errorf("the hung node is a %s and names the leader %q", s.Role, s.LeaderID)
 				}
-				if old.Parts().Cluster.Ready() == nil {
-					t.Error("the hung node is ready")
+				expectServed(t, old, "/readyz?verbose", "check its disk")
+				if !strings.Contains(old.Log(), "check its disk") {
+					t.Error("the hung node has not logged the cause")
 				}
 				check(t, old.Parts().Cluster.Liveness())
 				c.WaitReady()
@@ -79,6 +81,19 @@ func TestLeaderWithHungDiskStepsDown(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSlowDisksReplaceAHungOne(t *testing.T) {
+	runTrio(t, "one slow follower", func(t *testing.T, c trio) {
+		const fsync = 600 * time.Millisecond
+		lightLoad(t, c.Cluster)
+		c.a.SetDiskLatency(fsync)
+		time.Sleep(2 * time.Second)
+		began := time.Now()
+		c.leader.PauseDisk(Patience)
+		c.WaitLeader(c.leader)
+		elapsed(t, "a new leader", began, 0, 3*time.Second+10*fsync)
+	})
 }
 
 // More than cluster.InFlight entries are committed while the node's join request is on its way.
