@@ -33,8 +33,11 @@ which this command prints.
 DATA-DIR is not modified. Make sure that the lost nodes stay down or start with
 empty directories: with their old data they would form a second cluster. Start
 this node with NEW-DIR. Once it is the leader, start the others with empty
-directories and --founders 0; they join automatically.`,
+directories and --founders 0; they join automatically.
+
+If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		Example: `  holdfast recover /var/lib/holdfast /var/lib/holdfast.new &&
+  chown -R holdfast: /var/lib/holdfast.new &&
   mv /var/lib/holdfast /var/lib/holdfast.old && mv /var/lib/holdfast.new /var/lib/holdfast`,
 		Args: cli.PathArgs("DATA-DIR", "NEW-DIR"),
 	}
