@@ -177,16 +177,21 @@ func (d *diagnosis) unanimousRefusal(match func(error) bool) error {
 
 // redirectRun is an unbroken series of redirects to one leader address.
 type redirectRun struct {
-	leader, from string
-	first, last  time.Duration
+	leader, from       string
+	first, last        time.Duration
+	selfSince, selfFor time.Duration // of the redirects that came from that address itself
 }
 
 // add records a redirect.
 func (r *redirectRun) add(leader, from string, now time.Duration) {
 	if leader != r.leader {
-		r.leader, r.first = leader, now
+		*r = redirectRun{leader: leader, first: now}
 	}
 	r.from, r.last = from, now
+	if from == leader {
+		r.selfSince = cmp.Or(r.selfSince, now)
+		r.selfFor = now - r.selfSince
+	}
 }
 
 // lostContact reports whether an address that has answered before no longer does. That suggests an outage
@@ -220,6 +225,9 @@ func (d *diagnosis) unreachableLeader() error {
 		case isWrongCluster(a.err):
 			return fmt.Errorf("%s: %w", t.Name, a.err)
 		case moved != nil && moved.leader == t.Name:
+			if r.selfFor < redirectTimeout/2 {
+				return nil // a leader names itself too, on a session that it has redirected before
+			}
 			why = errors.New("from here that address leads to a follower")
 		case d.isEndpoint(t, a): // the caller expects it to be reachable, so it is merely down
 			return nil

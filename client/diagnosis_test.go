@@ -211,3 +211,24 @@ func TestLoadBalancerGetsManyAttempts(t *testing.T) {
 		})
 	}
 }
+
+func TestOneRedirectToItselfIsNoWrongAddress(t *testing.T) {
+	c, err := newClient([]string{"127.0.0.1:1", "127.0.0.1:2"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+	d := &c.connector.diagnosis
+	for _, a := range d.addrs {
+		a.err = &movedError{leader: "127.0.0.1:1"}
+	}
+	d.redirects.add("127.0.0.1:1", "127.0.0.1:2", time.Second)
+	d.redirects.add("127.0.0.1:1", "127.0.0.1:1", time.Minute)
+	if err := d.unreachableLeader(); err != nil {
+		t.Errorf("after one redirect from a leader that was slow to reach: %v", err)
+	}
+	d.redirects.add("127.0.0.1:1", "127.0.0.1:1", time.Minute+redirectTimeout)
+	if err := d.unreachableLeader(); !errors.Is(err, ErrWrongAddress) {
+		t.Errorf("after repeated redirects: %v", err)
+	}
+}
