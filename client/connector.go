@@ -113,7 +113,7 @@ func (n *connector) status(sessions sessionList) discovery.Status {
 	for _, s := range sessions {
 		status.Sessions = append(status.Sessions, discovery.Session{
 			Target: s.addr, Node: s.term.node, Standby: s.standby,
-			Pinged: s.pingAt != 0, Silent: s.suspected, SilentSince: s.suspectedAt,
+			Pinged: s.pingAt != 0, Silent: s.suspected, SilentSince: s.suspectedAt, RoundTrip: s.roundTrip,
 		})
 	}
 	if status.Urgent {

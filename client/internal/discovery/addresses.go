@@ -48,7 +48,7 @@ func (a *Address) sparedUntil(sessions []Session) (until time.Duration) {
 		if !s.Silent {
 			return Never
 		}
-		until = max(until, s.SilentSince+Interval)
+		until = max(until, s.SilentSince+max(Interval, spareRoundTrips*s.RoundTrip))
 	}
 	return until
 }

@@ -17,6 +17,10 @@ const (
 	// time between probes, and the time that an open session gets to bring news.
 	Interval = 400 * time.Millisecond
 
+	// spareRoundTrips is how many round trips a silent session gets, if that is longer than Interval. Under overload
+	// every reply is late, and handshakes at a fixed pace would sustain that.
+	spareRoundTrips = 8
+
 	// The pause between refills doubles from firstRefill to lastRefill.
 	firstRefill = 2 * time.Second
 	lastRefill  = time.Minute
@@ -36,6 +40,7 @@ type Session struct {
 	Pinged      bool   // a ping or probe is unanswered
 	Silent      bool   // a reply is overdue
 	SilentSince time.Duration
+	RoundTrip   time.Duration // as recently measured
 }
 
 func (s Session) standsBy() bool { return s.Standby && !s.Silent }

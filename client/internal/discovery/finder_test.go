@@ -159,6 +159,12 @@ func TestSpare(t *testing.T) {
 			d.expect(400*ms, "dial a")
 		})
 	}
+	searching(t, "a slow session", "a b", func(d *driver) {
+		s := d.connect(at("a"), 1)
+		s.Silent, s.SilentSince, s.RoundTrip = true, d.now, 100*ms
+		d.expect(0, "dial b")
+		d.expect(800*ms, "dial a")
+	})
 	searching(t, "an IP changes its position", "all", func(d *driver) {
 		d.Resolved("all", []string{"1", "2", "3"}, d.now)
 		d.connect(Target{"all", 1}, 2)

@@ -80,6 +80,11 @@ def test_spare_leaves_a_silent_node_alone_for_a_moment() -> None:
     assert [dials(finder, now, sessions) for now in (0, 0.39, 0.4)] == ["c", "", "b"]
 
 
+def test_spare_lasts_longer_on_a_slow_session() -> None:
+    finder, sessions = searching(), [standby("a"), standby("b", silent_since=0, round_trip=0.1)]
+    assert [dials(finder, now, sessions) for now in (0, 0.79, 0.8)] == ["c", "", "b"]
+
+
 def test_spare_follows_a_node_to_another_position() -> None:
     finder = searching("a")
     finder.resolved("a", [(0, "2")], 0)

@@ -175,8 +175,8 @@ export class Cluster {
     const stuck = this.#sessions.overdue.flatMap(({ calls }) => calls);
     const waiters = [...this.#waiters];
     return {
-      sessions: live.map(({ route, term, promoted, pinged, silentSince }) => ({
-        target: route.target, node: term.node, standby: !promoted, pinged, silentSince,
+      sessions: live.map(({ route, term, promoted, pinged, silentSince, roundTrip }) => ({
+        target: route.target, node: term.node, standby: !promoted, pinged, silentSince, roundTrip,
       })),
       urgent: waiters.some(({ promptAt }) => time >= promptAt) || stuck.some(({ request, sentAt }) => !request || sentAt > recently),
       deadline: waiters.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Infinity),

@@ -64,6 +64,8 @@ export class Session {
   refusalCode?: number;
   /** Set while the node has left a ping or a request unanswered for too long. */
   silentSince?: number;
+  /** Of the hello or a recent ping, whichever was slower. */
+  roundTrip = 0;
   term: Term = { epoch: 0n, node: 0n };
   /** The leader's address or "", unless this node leads. */
   moved?: string;
@@ -91,8 +93,6 @@ export class Session {
   #flushDue = false;
   #retired = false;
   #served = false;
-  /** Of the hello or a recent ping, whichever was slower. */
-  #roundTrip = 0;
   /** Whether nothing has arrived since the latest request. */
   #unheard = false;
   #busySince = 0;
@@ -293,7 +293,7 @@ export class Session {
     this.#pending.delete(reply.owner);
     if (reply.op === "B") reply.reason = this.#limit;
     exchange.settle(reply);
-    if ("HIP".includes(reply.op)) this.#roundTrip = Math.max(exchange.settledAt - exchange.sentAt, this.#roundTrip / 2);
+    if ("HIP".includes(reply.op)) this.roundTrip = Math.max(exchange.settledAt - exchange.sentAt, this.roundTrip / 2);
     if (exchange.request.op === "P" && this.#probing) {
       this.#probing = false;
       this.#flushSoon();
@@ -336,7 +336,7 @@ export class Session {
   }
 
   get #patience(): number {
-    return this.term.epoch ? Math.min(MIN_PATIENCE_MS + 2 * this.#roundTrip, MAX_PATIENCE_MS) : POLLING_PATIENCE_MS;
+    return this.term.epoch ? Math.min(MIN_PATIENCE_MS + 2 * this.roundTrip, MAX_PATIENCE_MS) : POLLING_PATIENCE_MS;
   }
 
   /** How long a ping may stay unanswered. That is short only on evidence that another node leads. */

@@ -72,6 +72,9 @@ describe("spare", () => {
   it("leaves a silent node alone for a moment", () => {
     const finder = searching("abc", 2000);
     assert.deepEqual([0, 399, 400].map((now) => dials(finder, now, [standby("a"), standby("b", { silentSince: 0 })])), ["c", "", "b"]);
+    const patient = searching("abc", 1000);
+    const slow = [standby("a"), standby("b", { silentSince: 0, roundTrip: 100 })];
+    assert.deepEqual([0, 799, 800].map((now) => dials(patient, now, slow)), ["c", "", "b"]);
   });
 
   it("follows a node to another position", () => {

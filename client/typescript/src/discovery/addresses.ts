@@ -5,6 +5,8 @@
  * and the time that an open session gets to bring news.
  */
 export const INTERVAL_MS = 400;
+/** A silent session gets this many round trips if that is longer, or handshakes would sustain an overload. */
+const SPARE_ROUND_TRIPS = 8;
 /** Names from redirects, besides the endpoints. */
 const MAX_HINTS = 8;
 
@@ -25,7 +27,11 @@ export interface Session {
   pinged: boolean;
   /** Set while a reply is overdue. */
   silentSince?: number;
+  roundTrip?: number;
 }
+
+const endOfSpare = ({ silentSince = Infinity, roundTrip = 0 }: Session): number =>
+  silentSince + Math.max(INTERVAL_MS, SPARE_ROUND_TRIPS * roundTrip);
 
 export const standsBy = (session: Session): boolean => session.standby && session.silentSince === undefined;
 
@@ -59,7 +65,7 @@ export class Address implements Target {
    */
   sparedUntil(sessions: Session[]): number {
     const own = sessions.filter((session) => this.leadsTo(session));
-    return Math.max(...own.map(({ silentSince = Infinity }) => silentSince + INTERVAL_MS));
+    return Math.max(...own.map(endOfSpare));
   }
 }
 

@@ -220,7 +220,7 @@ class Connector:
 
 def _describe(link: Link) -> Session:
     return Session(link.target, link.term.node, standby=not link.promoted, pinged=link.pinged_at is not None,
-                   silent_since=link.suspect_at() if link.suspect() else None)
+                   silent_since=link.suspect_at() if link.suspect() else None, round_trip=link.round_trip)
 
 
 def _not_leader(link: Link) -> Unavailable:

@@ -8,6 +8,8 @@ from typing import Any, NamedTuple
 # About as long as the followers take to replace a silent leader. It is the longest backoff, the time between probes,
 # and the time that an open session gets to bring news.
 INTERVAL = 0.4
+# A silent session gets this many round trips if that is longer, or handshakes would sustain an overload.
+SPARE_ROUND_TRIPS = 8
 MAX_HINTS = 8  # names from redirects, besides the endpoints
 
 IP = tuple[int, Any]  # the address family, and the socket address with its port
@@ -29,6 +31,7 @@ class Session:
     standby: bool = False  # the node does not lead, and will announce the next leader
     pinged: bool = False  # a ping or probe is unanswered
     silent_since: float | None = None  # set while a reply is overdue
+    round_trip: float = 0.0
 
     def stands_by(self) -> bool:
         return self.standby and self.silent_since is None
@@ -59,7 +62,7 @@ class Address:
         for session in filter(self.leads_to, sessions):
             if session.silent_since is None:
                 return math.inf
-            until = max(until, session.silent_since + INTERVAL)
+            until = max(until, session.silent_since + max(INTERVAL, SPARE_ROUND_TRIPS * session.round_trip))
         return until
 
 

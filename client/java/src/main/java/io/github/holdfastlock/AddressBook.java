@@ -1,6 +1,5 @@
 package io.github.holdfastlock;
 
-import static io.github.holdfastlock.Clock.NEVER;
 import static io.github.holdfastlock.Clock.PAST;
 
 import java.net.InetSocketAddress;
@@ -50,7 +49,7 @@ final class AddressBook {
             long until = PAST;
             for (Finder.Session session : sessions) {
                 if (leadsTo(session)) {
-                    until = Math.max(until, session.silent() ? session.silentSince() + Finder.INTERVAL : NEVER);
+                    until = Math.max(until, session.sparedUntil());
                 }
             }
             return until;

@@ -82,7 +82,7 @@ final class Connector extends Task {
             if (!link.retired) {
                 links.add(link);
                 sessions.add(new Finder.Session(link.target, link.term.node(), !link.promoted, link.pingedAt != NEVER,
-                        link.suspect() ? link.overdueAt() : NEVER));
+                        link.suspect() ? link.overdueAt() : NEVER, link.roundTrip));
             }
         }
         Finder.Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);

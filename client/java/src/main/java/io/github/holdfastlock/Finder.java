@@ -29,6 +29,7 @@ final class Finder {
      * probes, and the time that an open session gets to bring news.
      */
     static final long INTERVAL = 400 * MILLI;
+    private static final int SPARE_ROUND_TRIPS = 8;
 
     // The backoff doubles from FIRST_BACKOFF to ELECTION_BACKOFF. An election takes well under a second, but several
     // may follow one another, so it rises to INTERVAL only after ELECTION_TIME.
@@ -61,7 +62,12 @@ final class Finder {
      * @param pinged whether a ping or a probe is unanswered
      * @param silentSince when a reply became overdue, or NEVER
      */
-    record Session(Target target, long node, boolean standby, boolean pinged, long silentSince) {
+    record Session(Target target, long node, boolean standby, boolean pinged, long silentSince, long roundTrip) {
+        /** Under overload every reply is late, and handshakes at a fixed pace would sustain that. */
+        long sparedUntil() {
+            return silent() ? silentSince + Math.max(INTERVAL, SPARE_ROUND_TRIPS * roundTrip) : NEVER;
+        }
+
         boolean silent() {
             return silentSince != NEVER;
         }

@@ -64,7 +64,7 @@ final class Link {
     private ByteBuffer in;
     private ByteBuffer out = ByteBuffer.allocate(2048);
     private long flushBy = NEVER;
-    private long roundTrip;
+    long roundTrip;
 
     final class Request {
         final char op;

@@ -48,7 +48,7 @@ class FinderTest {
         }
         sessions.clear();
         for (char host : standbys.toCharArray()) {
-            sessions.add(new Finder.Session(target(host), host, true, false, NEVER));
+            sessions.add(new Finder.Session(target(host), host, true, false, NEVER, 0));
         }
     }
 
@@ -103,7 +103,7 @@ class FinderTest {
     @Test
     void searchProbesAgainOnlyAfterAnAnswer() {
         searching("abc", "b", 2 * SECOND);
-        sessions.add(new Finder.Session(target('c'), 'c', true, true, NEVER));
+        sessions.add(new Finder.Session(target('c'), 'c', true, true, NEVER, 0));
         expect("0: dial a, probe b", "400: probe b");
         finder.endSearch(now);
         assertFalse(next().contains("probe"));
@@ -143,9 +143,16 @@ class FinderTest {
     @Test
     void spareEndsSoonAfterASessionFallsSilent() {
         searching("ab", "", 2 * SECOND);
-        sessions.add(new Finder.Session(target('a'), 'a', false, true, 0));
-        sessions.add(new Finder.Session(target('b'), 0, false, true, 100 * MILLI));
+        sessions.add(new Finder.Session(target('a'), 'a', false, true, 0, 0));
+        sessions.add(new Finder.Session(target('b'), 0, false, true, 100 * MILLI, 0));
         expect("400: dial a", "500: dial b");
+    }
+
+    @Test
+    void spareLastsLongerOnASlowSession() {
+        searching("ab", "", 2 * SECOND);
+        sessions.add(new Finder.Session(target('a'), 'a', false, true, 0, 100 * MILLI));
+        expect("0: dial b", "800: dial a");
     }
 
     @Test
