@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/buildinfo"
 )
 
 // makeDeb builds the working tree's package for all tests, and extracts it to the directory "root" beside it.
@@ -42,6 +44,9 @@ func TestDebianPackage(t *testing.T) {
 	version := must(t, ".", "dpkg-deb", "--field", deb, "Version")
 	must(t, ".", "dpkg", "--validate-version", version)
 	described := must(t, ".", "git", "describe", "--tags", "--always", "--dirty")
+	if source := "v" + buildinfo.Version; !strings.HasPrefix(described, source) { // the commit is not tagged
+		described = source + "+" + must(t, ".", "git", "describe", "--always", "--dirty", "--exclude=*")
+	}
 	match(t, must(t, ".", program, "version"), regexp.QuoteMeta("holdfast "+described+","))
 	match(t, version, regexp.QuoteMeta(must(t, ".", "git", "rev-parse", "--short", "HEAD"))+`|^\d+\.\d+\.\d+(~\w+\.\d+)?(-dirty)?$`)
 	for line := range strings.Lines(must(t, ".", "dpkg-deb", "--contents", deb)) {
