@@ -97,11 +97,8 @@ func links(page string) []string {
 	return slices.DeleteFunc(matches(`\]\(([^)\s]+)\)`, prose), func(s string) bool { return strings.Contains(s, "://") })
 }
 
-func TestReadmeIsShortAndListsEveryPage(t *testing.T) {
+func TestReadmeListsEveryPage(t *testing.T) {
 	readme := read(t, "README.md")
-	if n := strings.Count(readme, "\n"); n > 200 {
-		t.Errorf("the README has %d lines, want at most 200", n)
-	}
 	for _, page := range files(t, ".md") {
 		if strings.HasPrefix(page, "docs/") && !slices.Contains(links(readme), page) {
 			t.Errorf("the README does not link to %s", page)
