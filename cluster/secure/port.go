@@ -238,7 +238,7 @@ func (p *Port) Server(raw net.Conn) *tls.Conn { return p.server(raw, false) }
 
 func (p *Port) server(raw net.Conn, https bool) *tls.Conn {
 	m := p.current.Load()
-	raw, config := p.gate.Admit(raw, m.config)
+	raw, config := p.gate.Admit(raw, m.config, p.caller(https))
 	if p.name != peerPort {
 		p.rejectRevoked(config) // the gate has made a copy
 	}
@@ -246,6 +246,14 @@ func (p *Port) server(raw net.Conn, https bool) *tls.Conn {
 		raw = &httpsConn{Conn: raw}
 	}
 	return tls.Server(&conn{Conn: raw, port: p, used: m, left: maxHandshake, usage: x509.ExtKeyUsageClientAuth}, config)
+}
+
+// caller tells holdfast's own clients from those of the HTTP API, which shares their TLS files, and of other ports.
+func (p *Port) caller(https bool) handshake.Caller {
+	if p.name == "client" && !https {
+		return handshake.Retries
+	}
+	return handshake.Waits
 }
 
 // HTTPSServer is Server for an HTTPS port. It tells a caller that speaks another protocol what the port is.
@@ -304,7 +312,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, config := l.port.gate.Admit(c, l.port.current.Load().config)
+	c, config := l.port.gate.Admit(c, l.port.current.Load().config, handshake.Waits)
 	return tls.Server(&httpsConn{Conn: c}, config), nil
 }
 

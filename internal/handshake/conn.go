@@ -12,21 +12,35 @@ import (
 // errShed counts as a hangup, because the gate does its own logging.
 var errShed = fmt.Errorf("too many TLS handshakes: %w", syscall.ECONNABORTED)
 
+// Caller says what the callers of a port do after a failed handshake.
+type Caller int
+
+const (
+	// Waits is for callers such as curl, which do not retry.
+	Waits Caller = iota
+	// Retries is for holdfast's own clients. They are reset just before their default time limit, because older ones
+	// keep trying after a reset, but take repeated timeouts for a frozen cluster.
+	Retries
+)
+
+const resetAfter = 3 * longWait
+
 // conn is the connection under a TLS server whose handshake passes a gate.
 type conn struct {
 	net.Conn
 	gate      *Gate
+	caller    Caller
 	gated     atomic.Bool // from the ClientHello until the client is verified
 	closed    atomic.Bool
 	enteredAt atomic.Pointer[time.Time] // nil unless it has a slot
 }
 
 // Admit returns what to pass to tls.Server, so that the handshake on raw passes the gate. A nil gate changes nothing.
-func (g *Gate) Admit(raw net.Conn, config *tls.Config) (net.Conn, *tls.Config) {
+func (g *Gate) Admit(raw net.Conn, config *tls.Config, caller Caller) (net.Conn, *tls.Config) {
 	if g == nil {
 		return raw, config
 	}
-	c, config := &conn{Conn: raw, gate: g}, config.Clone()
+	c, config := &conn{Conn: raw, gate: g, caller: caller}, config.Clone()
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return nil, c.begin() }
 	config.VerifyConnection = func(tls.ConnectionState) error {
 		c.gated.Store(false)
@@ -56,7 +70,11 @@ func (c *conn) abandoned() bool {
 }
 
 func (c *conn) enter(begun bool) bool {
-	entered := c.gate.enter(begun, c.abandoned)
+	since := time.Now()
+	entered := c.gate.enter(begun, func() bool {
+		overdue := c.caller == Retries && time.Since(since) >= resetAfter
+		return overdue || c.abandoned()
+	})
 	if entered {
 		c.enteredAt.Store(new(time.Now()))
 	}

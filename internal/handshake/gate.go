@@ -5,7 +5,7 @@
 // of a gate's few slots. It takes the slot only once its input has arrived, and frees it before any further I/O, so a
 // slow peer holds none. Handshakes that have begun go first. The others go in order of arrival, or under overload
 // newest first, because those clients are still listening. A handshake waits for as long as its caller does, within
-// the server's deadline for the connection, because callers such as curl do not retry.
+// the server's deadline for the connection, unless that caller [Retries].
 package handshake
 
 import (

@@ -23,6 +23,7 @@ import (
 // A server has one slot, and each of its two computations takes cost.
 type server struct {
 	gate           *Gate
+	caller         Caller
 	config, client *tls.Config
 	log            strings.Builder
 	computed       atomic.Int64
@@ -55,7 +56,7 @@ func newServer(t *testing.T, cost time.Duration, version uint16) *server {
 }
 
 func (s *server) serve(raw net.Conn) error {
-	conn := tls.Server(s.gate.Admit(raw, s.config))
+	conn := tls.Server(s.gate.Admit(raw, s.config, s.caller))
 	defer conn.Close()
 	_, err := conn.Write([]byte("x"))
 	return err
@@ -118,6 +119,28 @@ func TestStorm(t *testing.T) {
 			}
 			if s.log.Len() > 0 || s.gate.free != 1 {
 				t.Errorf("%d slots are free, and the log is %q", s.gate.free, &s.log)
+			}
+		})
+	}
+}
+
+func TestOnlyCallersThatRetryAreResetBeforeTheirTimeout(t *testing.T) {
+	for caller, wantReset := range map[Caller]bool{Waits: false, Retries: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, network := newServer(t, 0, tls.VersionTLS13), memnet.New(1)
+			s.caller, s.gate.free = caller, 0
+			ln, _ := network.Host("server").Listen("server:1")
+			defer ln.Close()
+			conn, _ := network.Host("client").Dial(t.Context(), "tcp", "server:1")
+			defer conn.Close()
+			accepted, _ := ln.Accept()
+			var server sync.WaitGroup
+			defer server.Wait()
+			server.Go(func() { _ = s.serve(accepted) })
+			defer time.AfterFunc(900*time.Millisecond, func() { s.gate.leave(0) }).Stop()
+			_, err := io.ReadFull(tls.Client(conn, s.client), make([]byte, 1))
+			if (err != nil) != wantReset {
+				t.Errorf("caller %d: %v", caller, err)
 			}
 		})
 	}
