@@ -100,8 +100,8 @@ func (s *apiServer) upgrade(chart, values string, flags ...string) []string {
 	return append([]string{"upgrade", "--install", "locks", chart, "--values", s.file(values)}, flags...)
 }
 
-// The commits of the releases that have a chart.
-const release02, release03, release04 = "a36f0d0", "be9331a", "e2bd03d"
+// The commits of the first two releases that have a chart.
+const release02, release03 = "a36f0d0", "be9331a"
 
 // releasedChart returns the directory of a release's chart.
 func releasedChart(t *testing.T, commit string) string {
@@ -204,7 +204,9 @@ func TestKubectlRecipeStopsAtFailedCheck(t *testing.T) {
 // An upgrade from a released chart changes no immutable field, also without the values that it lacked.
 func TestChartUpgradesFromRelease(t *testing.T) {
 	t.Parallel()
-	for _, released := range []string{releasedChart(t, release02), releasedChart(t, release03), releasedChart(t, release04)} {
+	commits := regexp.MustCompile(`(?m)^\w{40}`).FindAllString(read(t, "../.ci/releases"), -1)
+	for _, commit := range commits[1:] { // the first release has no chart
+		released := releasedChart(t, commit)
 		for _, name := range []string{"minimal", "own files", "customized"} {
 			s := newAPIServer(t)
 			s.mustHelm(s.upgrade(released, chartVariants[name], "--skip-schema-validation")...)

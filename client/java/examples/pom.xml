@@ -5,7 +5,7 @@
 
   <groupId>example</groupId>
   <artifactId>holdfast-examples</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
 
   <properties>
     <maven.compiler.source>17</maven.compiler.source>

@@ -8,7 +8,8 @@
 # If the release has protocol version 2, the keys "snap/..." and "log/..." use all its features, and the
 # log also contains a restore.
 #
-# NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only.
+# NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only. If the release
+# can revoke credentials, prod/ has settings too, and leaked/ is a revoked directory of the client "billing".
 # NAME-fence-*.sql are the SQL fences of that commit.
 set -eu
 bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
@@ -76,6 +77,7 @@ stop() {
 
 has_version2() { "$bin" acquire --help | grep -q -e --shared; }
 has_history() { "$bin" serve --help | grep -q -e --history-bytes; }
+has_revoke() { "$bin" setup --help | grep -q -e --revoke; }
 
 for store in wal bolt; do
   mkdir "$tmp/$store" && cd "$tmp/$store"
@@ -97,11 +99,16 @@ for store in wal bolt; do
 done
 
 if "$bin" setup --help >/dev/null 2>&1; then
-  cd "$tmp"
+  mkdir "$tmp/setup" && cd "$tmp/setup"
   # The certificates last 20 years, so that tests can use them.
   "$bin" setup prod --cluster-name prod --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --hosts localhost,127.0.0.1 \
     --clients billing,reports --admins ops --life 175200h >/dev/null
-  tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-setup.tar.gz" prod
+  if has_revoke; then
+    cp -pR prod/clients/billing leaked
+    printf 'settings:\n  max-lease: 1h\nnode-settings:\n  n2:\n    log-level: debug\n' >>prod/cluster.yaml
+    "$bin" setup prod --revoke billing --life 175200h >/dev/null
+  fi
+  tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-setup.tar.gz" -- *
 fi
 
 for file in $(git -C "$out" ls-tree --full-tree --name-only "$name" docs/fencing/); do

@@ -22,15 +22,14 @@ import (
 // site is a working directory in which prod/ has the nodes n1 to n3 and the clients billing, reports and ops.
 type site struct{ *testing.T }
 
-// onEachSite runs a test on a new directory, and on a stored one of each format.
+// onEachSite runs a test on a new directory, and on the stored one of each release.
 func onEachSite(t *testing.T, test func(s site)) {
 	pattern, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/*-setup.tar.gz")
 	archives, _ := filepath.Glob(pattern)
 	if len(archives) == 0 {
 		t.Fatal("no fixture matches", pattern)
 	}
-	current, _ := filepath.Abs("testdata/settings-and-revocation.tar.gz")
-	for _, archive := range append(archives, current, "new") {
+	for _, archive := range append(archives, "new") {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
 			t.Chdir(t.TempDir())
 			synctest.Test(t, func(t *testing.T) {
@@ -110,6 +109,53 @@ func (s site) accepts(dir string, wantCert, wantSecret bool) {
 }
 
 const ops = "prod/clients/ops"
+
+// contents returns the files that match the patterns, by path.
+func (s site) contents(patterns ...string) map[string]string {
+	s.Helper()
+	files := map[string]string{}
+	for _, pattern := range patterns {
+		paths, _ := filepath.Glob(pattern)
+		if len(paths) == 0 {
+			s.Fatal("no file matches", pattern)
+		}
+		for _, path := range paths {
+			files[path] = s.read(path)
+		}
+	}
+	return files
+}
+
+func TestReleasedDirectoryOpensWhole(t *testing.T) {
+	sawRevocation := false
+	onEachSite(t, func(s site) {
+		before := s.contents("prod/certs/*", "prod/*/*/*.pem", "prod/clients/*/secret",
+			"prod/access.yaml", "prod/nodes/*/access.yaml")
+		s.setup(0, "", "")
+		for path, text := range before {
+			if s.read(path) != text {
+				s.Errorf("%s has changed", path)
+			}
+		}
+		_, err := os.Stat("leaked")
+		if err != nil {
+			return // a new directory, or one from before settings and revocations
+		}
+		sawRevocation = true
+		// A new node makes setup rewrite the rules and every node's settings.
+		for _, flags := range []string{"", "--peers n4=10.0.0.4"} {
+			s.setup(0, flags, "")
+			s.accepts("leaked", false, false)
+			s.accepts("prod/clients/billing", true, true)
+			s.has("prod/nodes/n1/holdfast.yaml", `\nmax-lease: "1h"`)
+			s.has("prod/nodes/n2/holdfast.yaml", `\nlog-level: "debug"`)
+		}
+		s.has("prod/nodes/n4/holdfast.yaml", `\nmax-lease: "1h"`)
+	})
+	if !sawRevocation {
+		t.Error("no fixture has a revocation")
+	}
+}
 
 func TestRevokeCoversEveryEarlierDirectory(t *testing.T) {
 	onEachSite(t, func(s site) {
