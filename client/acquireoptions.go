@@ -94,8 +94,8 @@ func WithoutRenewal() AcquireOption {
 
 // WithRenewalUntilRelease treats the time until [Lock.Release] like a function under [Client.Do]. It is for adapters
 // whose framework always unlocks, but cannot interrupt its job. A loss is signaled as usual, yet the client still tries
-// to renew the grant, so that no other holder starts beside the job after an outage. [Client.Close] does not free the
-// key before the release. The caller must release the lock even after a loss, or the key stays taken while the client runs.
+// to renew the grant, so that no other holder starts beside the job after an outage or [Client.Close]. The caller must
+// release the lock even after a loss or Close, or the key stays taken until the process exits.
 func WithRenewalUntilRelease() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew, a.scoped = true, true; return a }}
 }

@@ -24,9 +24,9 @@ type Client struct {
 	log        *slog.Logger
 	logEnabled bool // whether the logger is enabled at any level
 	now        func() time.Duration
-	wg         sync.WaitGroup // the client's goroutines, except closers and eventLoop
-	closers    sync.WaitGroup // goroutines that close an asyncCloseConn
-	idle       chan struct{}  // during Close: the last open call has settled
+	wg         sync.WaitGroup // the client's goroutines, except mayBlock and eventLoop
+	mayBlock   sync.WaitGroup // goroutines that close an asyncCloseConn or write to the default logger
+	idle       chan struct{}  // see isIdle
 	stop       chan struct{}  // closed to stop the goroutines
 	stopped    chan struct{}  // closed when they have stopped
 
@@ -55,11 +55,10 @@ type Client struct {
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
 	locks         map[uint64]*Lock // by token: the locks that are held or lingering
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
-	awaited       map[*Lock]bool   // lost by Close, and to be released when their functions return
 	orphans       map[*orphan]bool // those being searched for
 	releasing     int              // unfinished background releases
-	closed        bool             // Close has begun: only releases continue
-	terminated    bool             // Close has stopped waiting for releases too
+	closed        bool             // Close has begun: only releases and the renewals of lingering locks continue
+	terminated    bool             // Close has stopped waiting for those too
 	deferred      []func()         // calls into external code, run by unlock
 	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
 	pendingEvents []func()         // hook calls and log records not yet delivered
@@ -259,7 +258,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 // needsLeader reports whether no session is usable while calls are waiting for a session or for an overdue
 // reply. Requires c.mu.
 func (c *Client) needsLeader() bool {
-	overdue := !c.closed && slices.ContainsFunc(c.sessions, (*session).overdue)
+	overdue := !c.doneRenewing() && slices.ContainsFunc(c.sessions, (*session).overdue)
 	return (c.unassigned() > 0 || overdue) && !c.anyUsable()
 }
 
@@ -324,9 +323,8 @@ func (c *Client) unlock() {
 
 // callDone decrements openCalls and wakes Close after the last one. Requires c.mu.
 func (c *Client) callDone() {
-	if c.openCalls--; c.closed && c.openCalls == 0 {
-		poke(c.idle)
-	}
+	c.openCalls--
+	c.signalIfIdle()
 }
 
 // lockOf returns the Lock that a caller holds for this grant, or nil. Requires c.mu.
@@ -346,7 +344,7 @@ func (c *Client) runTimers() {
 		now := c.now()
 		if err := clock.Err(); err != nil && !warned {
 			warned = true
-			c.warnFallbackClock(err)
+			c.warnVisibly(clockWarning, "err", err)
 		}
 		for len(c.timers.flush()) > 0 && c.timers.heap[0].at <= now {
 			heap.Pop(&c.timers.heap).(*timer).handler.onTimer(now)
@@ -368,14 +366,4 @@ func (c *Client) runTimers() {
 			return
 		}
 	}
-}
-
-// warnFallbackClock logs that the fallback clock is in use. That weakens the lease guarantee, so this is
-// the only message that goes to the default logger when the client has none.
-func (c *Client) warnFallbackClock(err error) {
-	if c.cfg.hasLogger {
-		c.logLocked(slog.LevelWarn, clockWarning, "err", err)
-		return
-	}
-	c.wg.Go(func() { slog.Warn("holdfast client: "+clockWarning, "err", err) })
 }

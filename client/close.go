@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -28,8 +27,9 @@ func (c *Client) afterContextsDone(release func()) {
 // Close shuts the client down. It returns within about a second. Calling it again has no effect.
 //
 // Held locks are lost immediately, which cancels their contexts. The key of a running [Client.Do], [Client.DoAll]
-// or [Client.Campaign] function is released when the function returns. Close waits for that, and leaves no
-// goroutines behind unless the function takes longer: they then end with it, or with its lease.
+// or [Client.Campaign] function is renewed until the function returns, as after any loss, and then released. Close
+// waits for that, and leaves no goroutines behind unless the function takes longer: they then end with it, or when
+// the cluster reports that its grant has ended. See also [WithRenewalUntilRelease].
 //
 // Other keys stay locked until their leases expire. With [WithReleaseOnClose] they are released, with the delay
 // that [WithAtLeast] asks for. Releases that are in flight continue while Close waits, at a new leader if necessary.
@@ -47,76 +47,50 @@ func (c *Client) Close() {
 	c.closed, c.closeDone = true, make(chan struct{})
 	c.endLocks()
 	c.abandonCalls()
-	open := c.openCalls
+	idle := c.isIdle()
+	funcsRunning := len(c.locks) > 0
 	c.unlock()
 
-	if open > 0 {
-		awaitAll(closeTimeout, c.idle)
+	if !idle {
+		idle = awaitAll(closeTimeout, c.idle)
 	}
-	terminated := c.terminateAfterAwaited()
-	close(c.closeDone)
-	if !terminated {
+	if funcsRunning && !idle {
+		go func() {
+			<-c.idle
+			c.terminate()
+		}()
+		close(c.closeDone)
 		return
 	}
+	c.terminate()
+	close(c.closeDone)
 	connsClosed := make(chan struct{})
 	go func() {
-		c.closers.Wait()
+		c.mayBlock.Wait()
 		close(connsClosed)
 	}()
 	awaitAll(closeTimeout, connsClosed, c.eventsDone) // a connection's Close or a hook may block, or a hook may have called Close
 }
 
-// terminateAfterAwaited terminates the client once the awaited functions have returned or their leases have ended.
-// It reports whether that was at once, rather than in the background.
-func (c *Client) terminateAfterAwaited() bool {
-	c.lock()
-	var leaseLeft time.Duration
-	for l := range c.awaited {
-		leaseLeft = max(leaseLeft, l.validUntil-c.now())
-	}
-	c.unlock()
-	if leaseLeft == 0 {
-		c.terminate()
-		return true
-	}
-	go func() {
-		awaitAll(leaseLeft, c.idle)
-		c.terminate()
-	}()
-	return false
-}
+// doneRenewing reports whether the client is closed and no lock lingers. Until then it maintains its sessions, so that
+// renewals survive a leader change. Requires c.mu.
+func (c *Client) doneRenewing() bool { return c.closed && len(c.locks) == 0 }
 
-// releaseAwaited frees the key of a function that has returned after Close. It waits for the reply, because the
-// process may be about to exit.
-func (c *Client) releaseAwaited(ctx context.Context, l *Lock, holdUntil time.Duration) {
-	c.lock()
-	if !c.awaited[l] || l.endedOnServer || c.terminated {
-		c.unlock()
-		return
-	}
-	l.endedOnServer = true
-	now := c.now()
-	k := c.tickets.get().call.asRelease(l.grantRef(), holdUntil, now, now+closeTimeout)
-	c.submit(k)
-	c.unlock()
-	_ = c.await(ctx, k) // after a failure, the lease frees the key
+// isIdle reports whether the client is closed and has nothing left to wait for. Requires c.mu.
+func (c *Client) isIdle() bool { return c.doneRenewing() && c.openCalls == 0 }
 
-	c.lock()
-	defer c.unlock()
-	delete(c.awaited, l)
-	c.callDone()
+// signalIfIdle lets Close terminate a client that is idle. Requires c.mu.
+func (c *Client) signalIfIdle() {
+	if c.isIdle() {
+		poke(c.idle)
+	}
 }
 
 // endLocks marks the held locks as lost, and releases them if WithReleaseOnClose asks for that. Requires c.mu.
 func (c *Client) endLocks() {
 	locks := slices.Collect(maps.Values(c.locks))
-	c.awaited = make(map[*Lock]bool)
 	for _, l := range locks {
 		l.finish(lost)
-		if l.runsFunc {
-			c.awaited[l] = true
-			c.openCalls++ // until releaseAwaited
-		}
 	}
 	if c.cfg.releaseOnClose {
 		c.afterContextsDone(func() {
@@ -163,17 +137,18 @@ func (c *Client) terminate() {
 	close(c.stopped)
 }
 
-// awaitAll receives from each channel in turn, for at most timeout in total.
-func awaitAll(timeout time.Duration, channels ...<-chan struct{}) {
+// awaitAll receives from each channel in turn, for at most timeout in total. It reports whether all were ready.
+func awaitAll(timeout time.Duration, channels ...<-chan struct{}) bool {
 	t := time.NewTimer(timeout)
 	defer t.Stop()
 	for _, ch := range channels {
 		select {
 		case <-ch:
 		case <-t.C:
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // failWaiting fails the calls that wait for a session with ErrClosed, except those that mayWait.
@@ -182,9 +157,15 @@ func (c *Client) failWaiting() {
 	c.settleWaiting(ErrClosed, nil, func(k *call) bool { return !c.mayWait(k) })
 }
 
-// mayWait reports whether a call may still wait for a session. After Close only releases may: a new leader
-// may appear shortly, and another client may be waiting for the key.
-func (c *Client) mayWait(k *call) bool { return !c.closed || k.op == wire.OpRelease && !c.terminated }
+// mayWait reports whether a call may still wait for a session. After Close, the renewals of lingering locks may. So
+// may releases: a new leader may appear shortly, and another client may be waiting for the key.
+func (c *Client) mayWait(k *call) bool {
+	if !c.closed {
+		return true
+	}
+	lingering := k.lock != nil && k.lock.renewCall == k && k.lock.renewable()
+	return (lingering || k.op == wire.OpRelease) && !c.terminated
+}
 
 // settleWaiting settles the calls that wait for a session and match which. Requires c.mu.
 func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {

@@ -85,7 +85,7 @@ func (n *connector) step(now time.Duration) time.Duration {
 	c := n.c
 	if !c.needsLeader() {
 		n.finder.EndSearch(now)
-		if c.closed {
+		if c.doneRenewing() {
 			return discovery.Never
 		}
 	}
@@ -212,7 +212,7 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 	if err != nil {
 		return nil, dialError{err}
 	}
-	h := greeting{cfg: &c.cfg, closers: &c.closers, target: t, address: address}
+	h := greeting{cfg: &c.cfg, closers: &c.mayBlock, target: t, address: address}
 	var known negotiation
 	c.lock()
 	h.expect, h.probe = n.verifier.expectationFor(t), c.sessions.probeOwner()
@@ -299,7 +299,7 @@ func (n *connector) use(g *nodeConn) error {
 func (n *connector) keepSpare(g *nodeConn) {
 	c := n.c
 	ownCluster := g.peer.hasID() && !n.verifier.replaces(g.peer)
-	if c.closed || !g.subscribed || !ownCluster || c.sessions.subscribesTo(g.term.node) {
+	if c.doneRenewing() || !g.subscribed || !ownCluster || c.sessions.subscribesTo(g.term.node) {
 		c.afterUnlock(func() { reset(g.raw) })
 		return
 	}

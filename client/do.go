@@ -14,7 +14,8 @@ import (
 // That context is cancelled when ctx is done, or when the lock is about to expire because it could not be
 // renewed. The cancellation comes a fifth of the lease (at most 2 s) before the lock is lost, to give f
 // time to stop. If f runs on, the client still tries to renew the grant, so that no other holder starts beside f
-// after an outage of the cluster. The lock stays lost for the caller.
+// after an outage of the cluster or [Client.Close]. The lock stays lost for the caller. An f that never returns thus
+// keeps the key, so the client logs a warning one lease after the loss, and then at doubling intervals of up to 5 min.
 //
 // If the acquire fails, Do returns the error of [Client.Acquire] without calling f. Otherwise it returns
 // f's error, joined with one that matches [ErrNotHeld] if the lock was lost before f returned. If the lock

@@ -196,32 +196,47 @@ func TestCloseDoesNotReleaseUnderRunningDo(t *testing.T) {
 	})
 }
 
-// A function that outlasts Close still frees its key. The client stops after that, or at the end of the lease.
+// A function that outlasts Close still frees its key, and the client stops after that, even in an outage.
 func TestFunctionOutlastsClose(t *testing.T) {
-	for _, returnsInTime := range []bool{true, false} {
-		bubble(t, func(t *testing.T) {
-			cl, p := newNetwork(t, "a:1").open()
-			finish := make(chan error)
-			done := background(func() error {
-				return cl.DoAll(t.Context(), []string{"k"}, func(context.Context, *Locks) error { return <-finish })
+	for name, tc := range map[string]struct {
+		option AcquireOption
+		outage bool
+	}{
+		"renewed":           {},
+		"not renewed":       {option: WithoutRenewal()},
+		"renewal in flight": {option: WithLease(time.Minute), outage: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				w := newNetwork(t, "a:1")
+				cl, p := w.open()
+				finish := make(chan error)
+				job := func(context.Context, *Locks) error { return <-finish }
+				done := background(func() error { return cl.DoAll(t.Context(), []string{"k"}, job, tc.option) })
+				p.grant(p.expect(wire.OpAcquire), 4)
+				synctest.Wait()
+				begin := time.Now()
+				cl.Close()
+				cl.Close()
+				if took := time.Since(begin); took > closeTimeout {
+					t.Errorf("Close took %v", took)
+				}
+				if tc.outage {
+					w.remove("a:1")
+					_ = p.conn.Close()
+					time.Sleep(30 * time.Second)
+				}
+				close(finish)
+				finished := time.Now()
+				if !tc.outage {
+					p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
+				}
+				<-cl.stopped
+				if took := time.Since(finished); took > closeTimeout {
+					t.Errorf("the client stopped %v after the function", took)
+				}
+				wantErr(t, <-done, ErrNotHeld, ErrClosed)
 			})
-			p.grant(p.expect(wire.OpAcquire), 4)
-			synctest.Wait()
-			begin := time.Now()
-			cl.Close()
-			cl.Close()
-			limit := 15 * time.Second
-			if returnsInTime {
-				limit = closeTimeout
-				finish <- nil
-				p.reply(wire.Reply{Op: wire.OpReleased, Owner: p.expect(wire.OpRelease).Owner})
-			}
-			<-cl.stopped
-			if took := time.Since(begin); took > limit {
-				t.Errorf("stopped after %v, want at most %v", took, limit)
-			}
-			close(finish)
-			wantErr(t, <-done, ErrNotHeld, ErrClosed)
 		})
 	}
 }

@@ -79,6 +79,16 @@ func (c *Client) logUnlocked(level slog.Level, msg string, args ...any) {
 	c.logLocked(level, msg, args...)
 }
 
+// warnVisibly logs a warning that must not go unseen, so it uses the default logger if the client has none.
+// Requires c.mu.
+func (c *Client) warnVisibly(msg string, args ...any) {
+	if c.cfg.hasLogger {
+		c.logLocked(slog.LevelWarn, msg, args...)
+		return
+	}
+	c.mayBlock.Go(func() { slog.Warn("holdfast client: "+msg, args...) })
+}
+
 // eventLoop is the goroutine that runs hooks and writes log records.
 func (c *Client) eventLoop() {
 	defer close(c.eventsDone)

@@ -40,6 +40,7 @@ type Lock struct {
 	overdueAt     time.Duration // of renewCall
 	inJeopardy    bool          // see Hooks.Jeopardy
 	runsFunc      bool          // a function of Do, Campaign or a framework runs under it and may outlast it
+	toldToStop    bool          // see warnWhileRenewed
 	timer                       // for renewal and expiry
 	lostReason    error         // nil if it was lost because the client was closed
 	validUntil    time.Duration // client-side lease deadline
@@ -182,17 +183,15 @@ func (l *Lock) lose(why error) {
 	l.c.logLocked(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
 }
 
-// lingers reports whether the lock is lost for its caller but still renewed. Its grant outlives an outage of the
-// cluster, and its function may not have stopped, so renewals keep other holders out until that function returns.
+// lingers reports whether the lock is lost for its caller, while its grant may live on under a running function. A
+// grant outlives an outage of the cluster and Close, so renewals keep other holders out until that function returns.
 // Other locks never linger, because a program may drop a lost handle without releasing it. Requires c.mu.
-func (l *Lock) lingers() bool {
-	return l.state == lost && l.runsFunc && l.renews && !l.endedOnServer && !l.c.closed
-}
+func (l *Lock) lingers() bool { return l.state == lost && l.runsFunc && !l.endedOnServer }
 
 // renewable reports whether a renewal may be sent. Requires c.mu.
-func (l *Lock) renewable() bool { return l.state == held || l.lingers() }
+func (l *Lock) renewable() bool { return l.state == held || (l.lingers() && l.renews) }
 
-// forget removes a lock that is no longer renewable from the client. Requires c.mu.
+// forget removes a lock that is neither held nor lingering from the client. Requires c.mu.
 func (l *Lock) forget() {
 	if l.c.locks[l.token] == l { // another cluster may have issued the same token since
 		delete(l.c.locks, l.token)
@@ -215,7 +214,9 @@ func (l *Lock) finish(how lockState) {
 		why := l.endReason()
 		c.queueEvent(func() { f(l, why) })
 	}
-	if !l.lingers() {
+	if l.lingers() {
+		l.warnWhileRenewed()
+	} else {
 		l.forget()
 	}
 	if cancel := l.cancel; cancel != nil {
@@ -317,8 +318,6 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	err := c.await(ctx, k)
 	if err == nil {
 		c.tickets.put(t)
-	} else {
-		c.releaseAwaited(ctx, l, holdUntil)
 	}
 	return err
 }
@@ -346,11 +345,13 @@ func (l *Lock) beginRelease(k *call) {
 	c.lock()
 	defer c.unlock()
 	l.checkExpiry(k.start)
-	if l.lingers() && k.start < l.validUntil {
-		// The grant has been renewed since its loss. Wait briefly for the reply, because a program may exit on the error.
-		l.markEnded(nil)
-		k.deadline, k.onSettle = k.start+closeTimeout, (*call).onLostReleaseDone
+	if l.lingers() && (k.start < l.validUntil || c.closed) {
+		// The grant has been renewed since its loss, or the program is shutting down. Wait briefly for the reply,
+		// because the program may exit on the error.
+		k.deadline = k.start + closeTimeout
+		k.onSettle = (*call).onLostReleaseDone
 		c.submit(k)
+		l.markEnded(nil) // after submit, or a closed client would be idle and terminate
 		return
 	}
 	if l.state != held {

@@ -100,6 +100,7 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 		failure = lost
 	}
 	if failure == nil {
+		context.AfterFunc(locks.ctx, locks.warnWhileRenewed)
 		return locks, nil
 	}
 	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {

@@ -117,8 +117,8 @@ func WithClusterNameIfKnown(name string) Option {
 }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
-// client logs nothing, except for one warning to [slog.Default] if it cannot read the kernel's clocks. A
-// slow logger delays only its own records and the [Hooks].
+// client logs only two warnings, to [slog.Default]: that it cannot read the kernel's clocks, and that a lost lock is
+// still renewed (see [Client.Do]). A slow logger delays only its own records and the [Hooks].
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log, c.hasLogger = l, true } }
 
 // WithHooks installs callbacks for metrics and alerting.

@@ -13,7 +13,7 @@ import (
 // arm sets the lock's timer to its next event. Requires c.mu.
 func (l *Lock) arm() {
 	if l.state != held {
-		if l.lingers() && l.wantsRenewal() {
+		if l.renewable() && l.wantsRenewal() {
 			l.c.timers.schedule(&l.timer, l.nextRenewal)
 		}
 		return
@@ -43,6 +43,7 @@ func (l *Lock) onTimer(now time.Duration) {
 	if l.onNearExpiry != nil && now >= l.validUntil-warningLead(l.Lease()) {
 		l.c.afterUnlock(l.onNearExpiry)
 		l.onNearExpiry = nil
+		l.warnWhileRenewed() // a late renewal may save the lock, but the function stays cancelled
 	}
 	if l.wantsRenewal() && now >= l.nextRenewal {
 		l.startRenewal(now)
@@ -163,9 +164,13 @@ func (l *Lock) markEnded(why error) {
 	l.endedOnServer = true
 	if l.state == held {
 		l.lose(why)
-	} else {
-		l.forget()
+		return
 	}
+	l.forget()
+	if l.c.closed && l.renewCall != nil {
+		l.c.dropCall(l.renewCall, ErrClosed) // in an outage it would keep the client running for a whole lease
+	}
+	l.c.signalIfIdle()
 }
 
 // Keep renews the lease now, restarting it at its full length. It retries until the lock expires.

@@ -65,9 +65,7 @@ var lifecycleCases = []testCase{
 		c.none(n, "R", "the key was released under a running function")
 		a.finish(true).fails(adapter.Closed)
 		c.released(n, "k", 7)
-		c.await("the sessions to end", func() bool {
-			return !slices.ContainsFunc(n.Sessions(), func(s *script.Session) bool { return !s.Ended() })
-		})
+		c.disconnected(n)
 	}},
 	{"close:keeps-other-keys", func(c *trial) {
 		n := c.connected()

@@ -56,13 +56,16 @@ type reply struct {
 	at time.Time
 }
 
+// A logWriter receives the stderr of an adapter.
 type logWriter struct{ c *trial }
 
 func (w logWriter) Write(p []byte) (int, error) {
 	for line := range strings.Lines(string(p)) {
 		w.c.logf("stderr: %s", strings.TrimRight(line, "\n"))
 	}
-	return len(p), nil
+	w.c.mu.Lock()
+	defer w.c.mu.Unlock()
+	return w.c.stderr.Write(p)
 }
 
 func (c *trial) startAdapter() *process {

@@ -37,6 +37,7 @@ type trial struct {
 
 	mu         sync.Mutex
 	transcript []string
+	stderr     strings.Builder
 }
 
 // A failure ends a trial, by a panic that try recovers.

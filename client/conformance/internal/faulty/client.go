@@ -31,6 +31,8 @@ type Client struct {
 	dialing  sync.Mutex
 	current  atomic.Pointer[session]
 	version1 atomic.Bool
+	closed   atomic.Bool
+	leading  atomic.Pointer[lock] // of the latest term of a campaign
 	owners   atomic.Uint64
 	locks    sync.Map // command ID to []*lock, or to the channel that ends a campaign's function
 	events   adapter.Events
@@ -197,18 +199,31 @@ func (c *Client) campaign(ctx context.Context, cmd adapter.Command, emit func(ad
 		if l == nil {
 			return kind
 		}
-		emit(adapter.Reply{ID: cmd.ID, Token: l.token})
-		go l.monitor(func() { emit(adapter.Reply{Lost: cmd.ID}) })
 		l.scoped.Store(!c.has("loss-ends-renewals"))
+		c.leading.Store(l)
+		emit(adapter.Reply{ID: cmd.ID, Token: l.token})
+		go l.monitor(func() {
+			emit(adapter.Reply{Lost: cmd.ID})
+			l.warnWhileRenewed()
+		})
 		<-finish
 		l.scoped.Store(false)
-		if kind := l.release(0); kind != adapter.NotHeld || c.has("deposed-leader-ends") {
+		kind = l.release(0)
+		if c.closed.Load() {
+			return adapter.Closed
+		}
+		if kind != adapter.NotHeld || c.has("deposed-leader-ends") {
 			return kind
 		}
 	}
 }
 
 func (c *Client) close() {
+	c.closed.Store(true)
+	if l := c.leading.Load(); l != nil {
+		l.end()
+		l.manual.Store(c.has("close-ends-renewals"))
+	}
 	for _, stored := range c.locks.Range {
 		locks, _ := stored.([]*lock)
 		for _, l := range locks {

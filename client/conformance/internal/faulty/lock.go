@@ -1,6 +1,7 @@
 package faulty
 
 import (
+	"log"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -64,6 +65,16 @@ func (l *lock) monitor(lost func()) {
 		time.Sleep(l.lease / 5)
 	}
 	lost()
+}
+
+func (l *lock) warnWhileRenewed() {
+	for interval := l.lease; !l.c.has("no-warning"); interval *= 2 {
+		time.Sleep(interval)
+		if !l.scoped.Load() && !l.c.has("endless-warnings") {
+			return
+		}
+		log.Printf("%q is still renewed; see holdfast break", l.key)
+	}
 }
 
 func (l *lock) renew() {
