@@ -1,19 +1,27 @@
 package io.github.holdfastlock;
 
+import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 
 /** Recognizes results whose work would run after the release. It knows libraries by name, and depends on none. */
 final class LazyResults {
-    /** Types that do their work when they are consumed. Flux, Mono and Flowable are publishers. */
-    private static final Set<String> LAZY = Set.of(
-            "java.nio.file.DirectoryStream",
+    /** Lazy types that are refused. Adding one would break the programs that return it. */
+    private static final Set<String> REFUSED = Set.of(
             "java.util.Iterator",
             "java.util.Spliterator",
             "java.util.concurrent.Flow$Publisher",
-            "java.util.stream.BaseStream",
+            "java.util.stream.BaseStream");
+
+    /**
+     * Types that may do their work when they are consumed, or only wrap a finished result, as Single.just does. Flux,
+     * Mono and Flowable are publishers.
+     */
+    private static final Set<String> LAZY = Set.of(
+            "java.nio.file.DirectoryStream",
             "org.reactivestreams.Publisher",
             "io.reactivex.CompletableSource",
             "io.reactivex.MaybeSource",
@@ -47,27 +55,46 @@ final class LazyResults {
             "kotlinx.coroutines.Job", "isCompleted",
             "scala.concurrent.Future", "isCompleted");
 
+    /** The names of the classes that have been warned about. */
+    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
+
+    private static final String REMEDY =
+            "finish it first, or give withLockAsync a stage that completes when it has finished";
+
     private LazyResults() { }
 
-    /** Returns the result, or throws if its work is still to come. */
-    static <T> T requireFinished(T result) {
+    /** Returns the result unless it is refused. If its work may be still to come, this warns once for its class. */
+    static <T> T check(HeldLock lock, T result) {
         // A minimal stage is a Future whose isDone throws.
         Object work = result instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : result;
-        if (work != null && unfinished(work)) {
-            throw new IllegalArgumentException("the function returned a " + result.getClass().getName()
-                    + ", whose work would run without the lock; finish it first, or give withLockAsync a stage that"
-                    + " completes when it has finished");
+        if (work == null) {
+            return result;
+        }
+        String type = result.getClass().getName();
+        boolean pending = work instanceof Future<?> future && !future.isDone();
+        if (pending || isCold(work, REFUSED)) {
+            throw new IllegalArgumentException(
+                    "the function returned a " + type + ", whose work would run without the lock; " + REMEDY);
+        }
+        if (isCold(work, LAZY) || isPendingLibraryFuture(work)) {
+            warnOnce(lock, type);
         }
         return result;
     }
 
-    private static boolean unfinished(Object work) {
-        if (work instanceof Future<?> future && !future.isDone()) {
-            return true;
+    private static void warnOnce(HeldLock lock, String type) {
+        boolean first = WARNED.add(type);
+        if (first) {
+            Workers.logNow(Level.WARNING, "the function under the lock on " + lock.hold + " returned a " + type
+                    + ", and any work that it defers runs without the lock; " + REMEDY, null);
         }
-        if (find(work.getClass(), LAZY) != null) {
-            return find(work.getClass(), HOT) == null;
-        }
+    }
+
+    private static boolean isCold(Object work, Set<String> names) {
+        return find(work.getClass(), names) != null && find(work.getClass(), HOT) == null;
+    }
+
+    private static boolean isPendingLibraryFuture(Object work) {
         Class<?> futureType = find(work.getClass(), FUTURES.keySet());
         return futureType != null && !completed(work, futureType);
     }

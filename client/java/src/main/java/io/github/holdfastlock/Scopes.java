@@ -15,7 +15,7 @@ final class Scopes {
             throws E, InterruptedException {
         T result;
         try {
-            result = LazyResults.requireFinished(work.run(lock));
+            result = LazyResults.check(lock, work.run(lock));
         } catch (Throwable failure) {
             try {
                 lock.close();
@@ -73,7 +73,7 @@ final class Scopes {
         private void ended(T value, Throwable error) {
             try {
                 failure = error;
-                result = LazyResults.requireFinished(value);
+                result = LazyResults.check(lock, value);
             } catch (RuntimeException | Error e) {
                 failure = e;
             }

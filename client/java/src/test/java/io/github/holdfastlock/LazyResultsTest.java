@@ -13,7 +13,9 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.SubmissionPublisher;
 import java.util.spi.ToolProvider;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -39,10 +41,33 @@ class LazyResultsTest extends NodeTestBase {
     }
 
     @Test
-    void everyScopedFormRefusesThem() throws Exception {
+    void everyScopedFormReturnsThemWithOneWarning() throws Exception {
         for (String name : List.of("org.reactivestreams.Publisher", "io.reactivex.rxjava3.core.SingleSource",
                 "kotlin.sequences.Sequence", "io.vertx.core.Future")) {
             Object lazy = instance(name, false);
+            try (var warnings = new Warnings()) {
+                assertSame(lazy, client.withLock(name, lock -> lazy));
+                assertSame(lazy, client.campaign(name, LockOptions.noWait(), lock -> lazy));
+                assertSame(lazy, client.withLockAsync(name, lock -> CompletableFuture.completedStage(lazy)).get());
+                assertEquals(1, warnings.count("runs without the lock"), name);
+            }
+            assertEquals(List.of(), client.holders(name).list());
+        }
+    }
+
+    @Test
+    void aDirectoryStreamIsReturned() throws Exception {
+        try (var warnings = new Warnings()) {
+            client.withLock("listing", lock -> Files.newDirectoryStream(dir)).close();
+            assertEquals(1, warnings.count("\"listing\" returned a"));
+        }
+    }
+
+    @Test
+    void everyScopedFormRefusesTheOtherTypesOfTheJdk() throws Exception {
+        for (Object lazy : List.of(Stream.of(1), List.of(1).iterator(), List.of(1).spliterator(),
+                new SubmissionPublisher<>(), new CompletableFuture<>())) {
+            String name = lazy.getClass().getName();
             Node.fails(IllegalArgumentException.class, "without the lock", () -> client.withLock(name, lock -> lazy));
             assertThrows(IllegalArgumentException.class,
                     () -> client.campaign(name, LockOptions.noWait(), lock -> lazy));
@@ -60,14 +85,21 @@ class LazyResultsTest extends NodeTestBase {
         try (var loader = new URLClassLoader(new URL[] {dir.toUri().toURL()})) {
             Class<?>[] types = {loader.loadClass("rx.Observable"), loader.loadClass("rx.subjects.Subject")};
             Object subject = Proxy.newProxyInstance(loader, types, (proxy, method, arguments) -> null);
-            assertSame(subject, client.withLock("hot", lock -> subject));
+            assertReturnedSilently(subject);
         }
     }
 
     @Test
     void finishedWorkIsReturned() throws Exception {
         for (Object result : List.of(instance("io.vertx.core.Future", true), instance("books.Publisher", false), dir)) {
+            assertReturnedSilently(result);
+        }
+    }
+
+    private void assertReturnedSilently(Object result) throws InterruptedException {
+        try (var warnings = new Warnings()) {
             assertSame(result, client.withLock("finished", lock -> result));
+            assertEquals(0, warnings.count("without the lock"));
         }
     }
 }
