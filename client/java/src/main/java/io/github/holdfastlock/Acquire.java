@@ -51,6 +51,11 @@ final class Acquire extends Job<Hold> {
         return options.renews() && (releaser != Releaser.CALLER || options.renewsAfterLoss());
     }
 
+    /** Reports whether closing the client leaves the release to the end of the work (renew-after-close). */
+    boolean outlastsClose() {
+        return scoped() || (renewsAfterLoss() && !engine.config.releaseOnClose());
+    }
+
     @Override
     void advance() {
         if (!hold.held()) {

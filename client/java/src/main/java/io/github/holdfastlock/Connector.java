@@ -72,7 +72,7 @@ final class Connector extends Task {
         long now = Clock.now();
         if (!engine.needsLeader()) {
             finder.endSearch(now);
-            if (engine.closing()) {
+            if (engine.closing() && engine.holds.isEmpty()) { // renewals still need their standby sessions
                 return;
             }
         }

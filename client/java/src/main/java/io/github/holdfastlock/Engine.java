@@ -139,10 +139,11 @@ final class Engine {
         endCalls();
     }
 
-    /** Waits for the functions that run under a lock, at most for its lease, and then briefly for the jobs. */
+    /** Waits for the work that runs under a lock, for as long as its grant may last, and then briefly for the jobs. */
     private final class Closing extends Task {
         private final List<Hold> held;
-        private long until = Clock.now() + CLOSE_TIMEOUT;
+        private final long callerWaitsUntil = Clock.now() + CLOSE_TIMEOUT;
+        private long until = callerWaitsUntil;
 
         Closing(List<Hold> held) {
             super(Engine.this);
@@ -154,17 +155,23 @@ final class Engine {
             long now = Clock.now();
             for (Hold hold : held) {
                 if (config.releaseOnClose() && !hold.call.scoped()) {
-                    hold.lose("the client was closed");
+                    hold.loseByClose();
                     hold.release();
                 }
             }
-            held.removeIf(hold -> !hold.call.scoped() || hold.releasing || now >= hold.validUntil());
+            held.removeIf(hold -> !awaits(hold, now));
             if (held.isEmpty()) {
                 closed |= jobs.isEmpty() || timedOut(until);
             } else {
                 until = now + CLOSE_TIMEOUT;
             }
-            sleepUntil(now + 5 * MILLI);
+            sleepUntil(now + (now < callerWaitsUntil ? 5 : 250) * MILLI); // the work may run for hours
+        }
+
+        private boolean awaits(Hold hold, long now) {
+            // A function whose lock is not renewed still releases it, if it ends within the lease.
+            boolean leased = !hold.releasing && hold.mayBeGranted() && now < hold.validUntil();
+            return hold.renewedForWork() || (hold.call.scoped() && leased);
         }
     }
 
@@ -175,7 +182,7 @@ final class Engine {
             }
             job.wake();
         }
-        List.copyOf(holds).forEach(hold -> hold.lose("the client was closed"));
+        List.copyOf(holds).forEach(Hold::loseByClose);
     }
 
     /** Ends everything at once, when the loop has stopped. */

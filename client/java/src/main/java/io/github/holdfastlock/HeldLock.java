@@ -16,6 +16,10 @@ import java.util.function.Function;
 /**
  * A granted lock on one or several keys. It is renewed in the background until it is closed or lost, belongs to no
  * thread, and is not reentrant.
+ *
+ * <p>The client cannot tell that a lock is in try-with-resources, so it does not renew that lock after a loss, and the
+ * next holder may start while the block still runs. {@link HoldfastClient#withLock(String, HoldfastClient.Work)} and
+ * {@link LockOptions#withRenewalUntilRelease} renew until the work has ended.
  */
 public final class HeldLock implements AutoCloseable {
     private static final long POLL = 100 * MILLI;

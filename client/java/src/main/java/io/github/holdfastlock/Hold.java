@@ -54,6 +54,7 @@ final class Hold extends Task {
     private boolean inJeopardy;
     private boolean leakReported;
     private boolean endReported;
+    private StillRenewedWarning stillRenewed;
     /** Whether the client itself has ended it, so that none of its grants may be renewed. */
     private boolean revoked;
 
@@ -127,6 +128,13 @@ final class Hold extends Task {
         step();
     }
 
+    /** Loses it because the client is closing. Work that outlasts the close keeps its grants, as after any loss. */
+    void loseByClose() {
+        revoked |= !call.outlastsClose();
+        end.compareAndSet(null, "the client was closed");
+        step();
+    }
+
     /** Renews a grant now, for the given lease and for long enough to reach takenUntil (minimum-hold). */
     void requestRenewal(Grant grant, long seconds) {
         grant.stopRenewal();
@@ -156,12 +164,13 @@ final class Hold extends Task {
         }
         long next = Clock.now() + SECOND; // for reportLeak
         for (Grant grant : grants) {
-            if (held() || guardsWork()) {
+            if (held() || renewedForWork()) {
                 next = Math.min(next, renew(grant));
             }
         }
+        warnWhileRenewed();
         if (!held()) {
-            if (guardsWork()) {
+            if (renewedForWork()) {
                 reportEnd();
                 sleepUntil(next);
             } else if (isLost()) {
@@ -181,12 +190,20 @@ final class Hold extends Task {
     }
 
     /**
-     * Reports whether the lock is lost, but its work still runs and the cluster may have kept the grant. Renewing it
-     * then keeps the next holder out until that work ends (renew-after-loss).
+     * Reports whether work still runs that is sure to release the lock, and the cluster may have kept the grant.
+     * Renewing it even after a loss then keeps the next holder out until that work ends (renew-after-loss).
      */
-    private boolean guardsWork() {
-        boolean working = handle != null && !releasing && !leaked();
-        return working && isLost() && call.renewsAfterLoss() && mayBeGranted();
+    boolean renewedForWork() {
+        boolean working = call.result != null && !RELEASED.equals(end.get()) && !releasing && !leaked();
+        return working && call.renewsAfterLoss() && mayBeGranted();
+    }
+
+    /** Starts the warnings once the work is told to stop. That is final, even if a late renewal saves the lock. */
+    private void warnWhileRenewed() {
+        if (stillRenewed == null && call.done && expiring() && renewedForWork()) {
+            stillRenewed = new StillRenewedWarning(this);
+            stillRenewed.wake();
+        }
     }
 
     /** Reports whether the cluster may still have one of the grants. */
@@ -195,7 +212,7 @@ final class Hold extends Task {
     }
 
     private boolean leaked() {
-        return threadEnded() || handle.refersTo(null);
+        return threadEnded() || (handle != null && handle.refersTo(null));
     }
 
     private boolean threadEnded() {
@@ -259,6 +276,7 @@ final class Hold extends Task {
                 : options.leaseSeconds();
         Call keep = Call.keep(engine, grant, grant.keepSeconds, held() ? grant.validUntil : now + MAX_RENEWAL_INTERVAL);
         keep.patientUntil = grant.requested ? PAST : now + engine.sessions.renewalPatience(grant.validUntil - now);
+        keep.cleanup = call.outlastsClose();
         grant.keep = keep.started(this::wake);
         grant.overdueAt = Math.max(now + patience(), keep.patientUntil);
         return grant.overdueAt;

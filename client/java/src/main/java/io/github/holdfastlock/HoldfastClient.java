@@ -105,8 +105,8 @@ public final class HoldfastClient implements AutoCloseable {
      *
      * @throws LockTimeoutException if the key stayed taken for the whole wait
      * @throws LockLostException if the lock was lost; an exception of the work has it as a suppressed one instead
-     * @throws IllegalArgumentException if the result is a stream, an iterator, a publisher or an unfinished future,
-     *     whose work would run after the release
+     * @throws IllegalArgumentException if the result is a stream, an iterator, a Flow.Publisher or an unfinished
+     *     future, whose work would run after the release. Other libraries' lazy results are returned with a warning
      */
     public <T, E extends Exception> T withLock(String key, LockOptions options, Work<T, E> work)
             throws E, InterruptedException {
@@ -160,7 +160,8 @@ public final class HoldfastClient implements AutoCloseable {
     }
 
     /**
-     * Waits for the key, also through a failover, and returns the lock.
+     * Waits for the key, also through a failover, and returns the lock. Prefer {@link #withLock(String, Work)}: a
+     * {@link HeldLock} is not renewed after a loss, even in try-with-resources.
      *
      * @throws LockTimeoutException if the key stayed taken for the whole wait
      */
@@ -223,7 +224,7 @@ public final class HoldfastClient implements AutoCloseable {
      * <p>An interrupt ends the campaign. Once a callback of the lock has run, as with
      * {@code lock.onExpiring(thread::interrupt)}, an interrupt of the leader ends only that term.
      *
-     * @throws IllegalArgumentException if the leader returns a stream, an iterator, a publisher or an unfinished
+     * @throws IllegalArgumentException if the leader returns a stream, an iterator, a Flow.Publisher or an unfinished
      *     future, whose work would run after the release
      */
     public <T, E extends Exception> T campaign(String key, LockOptions options, Leader<T, E> leader)
@@ -274,10 +275,11 @@ public final class HoldfastClient implements AutoCloseable {
     /**
      * Ends all calls and marks all locks as lost, which tells their work to stop. It waits about two seconds at most
      * for releases, cancellations and the functions of withLock, withLockAsync and campaign, and ends the client's
-     * threads. The key of such a function is released when it ends; if that is later, the threads stay until then.
+     * threads. The key of a function that takes longer is renewed until it ends and then released, by daemon threads.
      *
-     * <p>Other locks expire with their leases, because a thread may still be working under them, unless the client was
-     * built with {@link ClientBuilder#releaseOnClose}.
+     * <p>The same applies to a Lock view and to {@link LockOptions#withRenewalUntilRelease}. Other locks expire with
+     * their leases, because a thread may still be working under them. {@link ClientBuilder#releaseOnClose} releases all
+     * three kinds instead.
      */
     @Override
     public void close() {

@@ -9,7 +9,7 @@ abstract class Job<T> extends Task {
     T result;
     HoldfastException error;
     boolean done;
-    /** Whether it cleans up, so that a closing client waits for it instead of ending it. */
+    /** Whether it cleans up or protects running work, so that a closing client waits for it instead of ending it. */
     boolean cleanup;
     /** Set by a caller that will not take the result. See {@link Loop#rescan}. */
     volatile boolean abandoned;

@@ -104,9 +104,10 @@ public final class LockOptions {
     }
 
     /**
-     * Keeps renewing a {@link HeldLock} that was lost in an outage until it is closed, as withLock does. The lock stays
-     * lost, but if the cluster has kept the grant, no other holder starts while the work finishes. Use it only where
-     * the lock is sure to be closed, as in try-with-resources. It has no effect {@link #withoutRenewal}.
+     * Keeps renewing a {@link HeldLock} until it is closed, as withLock does, even if it was lost in an outage or by
+     * {@link HoldfastClient#close}. The lock stays lost, but if the cluster has kept the grant, no other holder starts
+     * while the work finishes. Use it only where the lock is sure to be closed, as in try-with-resources. It has no
+     * effect {@link #withoutRenewal}.
      */
     public LockOptions withRenewalUntilRelease() {
         return with(copy -> copy.renewAfterLoss = true);
