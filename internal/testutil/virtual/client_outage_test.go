@@ -11,28 +11,34 @@ import (
 )
 
 // scopedForms run a job under the lock on "job".
-var scopedForms = map[string]func(context.Context, *client.Client, func(context.Context) error, ...client.AcquireOption) error{
-	"Do": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
-		return cl.Do(ctx, "job", job, opts...)
-	},
-	"WithRenewalUntilRelease": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
-		lock, err := cl.Acquire(ctx, "job", append(opts, client.WithRenewalUntilRelease())...)
-		if err != nil {
-			return err
-		}
-		return errors.Join(job(lock.Context()), lock.Release(ctx))
-	},
-	"DoAll": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
-		return cl.DoAll(ctx, []string{"first", "job"}, func(ctx context.Context, _ *client.Locks) error { return job(ctx) }, opts...)
-	},
-	"Campaign": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
-		ctx, resign := context.WithCancel(ctx)
-		defer resign()
-		return cl.Campaign(ctx, "job", func(ctx context.Context, _ uint64) error {
+var scopedForms = scopedFormsOn("job")
+
+type scopedForm func(context.Context, *client.Client, func(context.Context) error, ...client.AcquireOption) error
+
+func scopedFormsOn(key string) map[string]scopedForm {
+	return map[string]scopedForm{
+		"Do": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
+			return cl.Do(ctx, key, job, opts...)
+		},
+		"WithRenewalUntilRelease": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
+			lock, err := cl.Acquire(ctx, key, append(opts, client.WithRenewalUntilRelease())...)
+			if err != nil {
+				return err
+			}
+			return errors.Join(job(lock.Context()), lock.Release(ctx))
+		},
+		"DoAll": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
+			return cl.DoAll(ctx, []string{"before " + key, key}, func(ctx context.Context, _ *client.Locks) error { return job(ctx) }, opts...)
+		},
+		"Campaign": func(ctx context.Context, cl *client.Client, job func(context.Context) error, opts ...client.AcquireOption) error {
+			ctx, resign := context.WithCancel(ctx)
 			defer resign()
-			return job(ctx)
-		}, opts...)
-	},
+			return cl.Campaign(ctx, key, func(ctx context.Context, _ uint64) error {
+				defer resign()
+				return job(ctx)
+			}, opts...)
+		},
+	}
 }
 
 // takeQuorumAway stops the leader and a follower. The function that it returns starts them and waits for a leader.

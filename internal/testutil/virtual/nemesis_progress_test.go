@@ -159,7 +159,7 @@ func newSiege(t *testing.T, c *Cluster, rng *rand.Rand, p promise) *siege {
 	return &siege{t: t, c: c, rng: rng, promise: p, spared: nodes[len(nodes)/2:], exposed: nodes[:len(nodes)/2]}
 }
 
-func (s *siege) note(what ...any) { s.t.Log(time.Now().Format("04:05.000"), what) }
+func note(t *testing.T, what ...any) { t.Log(time.Now().Format("04:05.000"), what) }
 
 func (s *siege) inject() {
 	fault := pick(s.rng, s.slowQuorum, s.slowQuorum, s.pauseAllDisks, s.breakDisk,
@@ -178,7 +178,7 @@ func (s *siege) pauseAllDisks(*Node) {
 		time.Sleep(maxGap)
 		defer time.Sleep(pause + maxGap)
 	}
-	s.note("all disks pause for", pause)
+	note(s.t, "all disks pause for", pause)
 	for _, n := range s.c.Nodes {
 		n.PauseDisk(pause)
 	}
@@ -187,7 +187,7 @@ func (s *siege) pauseAllDisks(*Node) {
 // slowQuorum slows a spared disk, and sometimes lets a burst of entries leave it behind.
 func (s *siege) slowQuorum(*Node) {
 	n, fsync := pick(s.rng, s.spared...), pick(s.rng, s.promise.fsync/12, s.promise.fsync/3, s.promise.fsync)
-	s.note("fsync of spared", n.ID, fsync)
+	note(s.t, "fsync of spared", n.ID, fsync)
 	if n.SetDiskLatency(fsync); s.rng.IntN(8) > 0 {
 		return
 	}
@@ -201,7 +201,7 @@ func (s *siege) slowQuorum(*Node) {
 
 func (s *siege) breakDisk(n *Node) {
 	fsync, intermittent := pick[time.Duration](s.rng, 150, 400, 700, 1400, 2500, 60_000)*time.Millisecond, s.rng.IntN(3) == 0
-	s.note("fsync of", n.ID, fsync, "intermittent:", intermittent)
+	note(s.t, "fsync of", n.ID, fsync, "intermittent:", intermittent)
 	if n.SetDiskLatency(fsync); intermittent {
 		go func() {
 			for i := 0; s.t.Context().Err() == nil; i++ {
@@ -213,24 +213,25 @@ func (s *siege) breakDisk(n *Node) {
 }
 
 func (s *siege) breakPeerLinks(n *Node) {
-	s.breakLinks(n.Host, pick(s.rng, memnet.Any, pick(s.rng, s.c.Others(n)...).Host))
+	breakLinks(s.c, s.rng, n.Host, pick(s.rng, memnet.Any, pick(s.rng, s.c.Others(n)...).Host))
 }
 
-func (s *siege) breakClientLinks(n *Node) { s.breakLinks(n.Host, ClientHost) }
+func (s *siege) breakClientLinks(n *Node) { breakLinks(s.c, s.rng, n.Host, ClientHost) }
 
-func (s *siege) breakLinks(a, b string) {
-	kind := pick(s.rng, "cut", "cut", "reject", "drop large packets", "drop large packets", "lose 20 %")
-	for _, way := range pick(s.rng, [][2]string{{a, b}}, [][2]string{{b, a}}, [][2]string{{a, b}, {b, a}}) {
-		s.note(kind, way)
+// breakLinks injects a random fault between two hosts, in one direction or in both.
+func breakLinks(c *Cluster, rng *rand.Rand, a, b string) {
+	kind := pick(rng, "cut", "cut", "reject", "drop large packets", "drop large packets", "lose 20 %")
+	for _, way := range pick(rng, [][2]string{{a, b}}, [][2]string{{b, a}}, [][2]string{{a, b}, {b, a}}) {
+		note(c.t, kind, way)
 		switch from, to := way[0], way[1]; kind {
 		case "cut":
-			s.c.Net.Cut(from, to)
+			c.Net.Cut(from, to)
 		case "reject":
-			s.c.Net.Reject(from, to)
+			c.Net.Reject(from, to)
 		case "drop large packets":
-			s.c.Net.DropLarger(from, to, 1400)
+			c.Net.DropLarger(from, to, 1400)
 		default:
-			s.c.Net.SetLoss(from, to, 0.2)
+			c.Net.SetLoss(from, to, 0.2)
 		}
 	}
 }
@@ -239,15 +240,15 @@ func (s *siege) endOrRestart(n *Node) {
 	kind, p := pick(s.rng, "kill", "power off", "freeze", "planned stop", "planned stop"), n.proc
 	switch {
 	case p.over():
-		s.note("restart", n.ID)
+		note(s.t, "restart", n.ID)
 		forgiveHungDisks(s.t, n)
 		n.SetDiskLatency(DiskLatency)
 		n.Start()
 	case p.frozen:
-		s.note("thaw", n.ID)
+		note(s.t, "thaw", n.ID)
 		n.Thaw()
 	default:
-		s.note(kind, n.ID)
+		note(s.t, kind, n.ID)
 		map[string]func(){"kill": n.Kill, "power off": n.PowerOff, "freeze": n.Freeze, "planned stop": func() { planStop(s.t, n) }}[kind]()
 	}
 }

@@ -65,8 +65,8 @@ type scenario struct {
 	covers func(verify.Coverage) bool // reports whether a history exercised enough; may be nil
 }
 
-// run verifies the history of each seed. Also, a lock that the Go client renews throughout must survive, all nodes
-// must end in the same state, and the history must match the committed log.
+// run verifies the history of each seed. Also, a lock that the Go client renews throughout must survive, no jobs
+// may overlap, all nodes must end in the same state, and the history must match the committed log.
 func (s scenario) run(t *testing.T) {
 	forSeeds(t, Config{Tune: s.tune}, func(t *testing.T, c *Cluster, seed uint64) {
 		lease := time.Minute
@@ -75,6 +75,7 @@ func (s scenario) run(t *testing.T) {
 		}
 		kept, err := c.Client().Acquire(t.Context(), "kept", client.WithLease(lease))
 		check(t, err)
+		jobs := startContest(t, c, rand.New(rand.NewPCG(seed, 1<<35)), "contested", promisedLease)
 		workload := c.Workload(seed)
 		loadtest.Mixed(&workload)
 		n := newNemesis(t, c, workload)
@@ -87,6 +88,7 @@ func (s scenario) run(t *testing.T) {
 		elapsed(t, "a grant", n.Time(calm), 0, recoveryLimit)
 		time.Sleep(tickInterval)
 		h := n.Stop()
+		jobs.stop()
 		cover := loadtest.Check(t, h, verify.Options{Lateness: verify.Lateness{Calm: tickInterval}, Limit: time.Minute})
 		if s.covers != nil && !s.covers(cover) {
 			t.Errorf("insufficient coverage: %+v", cover)
