@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"cmp"
 	"log/slog"
 	"sync"
 	"time"
@@ -14,17 +15,21 @@ const (
 	// pauseHold is how long the clock stays stopped after a process pause, so that renewals waiting in
 	// socket buffers are read before their leases expire.
 	pauseHold = 250 * time.Millisecond
+	// stallThreshold is how much of the wait for one commit counts against leases. If none of it did, a dead
+	// holder's lease would never end on a slow disk, where an entry is always in flight.
+	stallThreshold = time.Second
 )
 
 // leaderClock is the leader's view of the cluster clock: the time of its Takeover entry plus the local
-// time elapsed since. Process pauses are excluded, because the leader cannot know which renewals were
-// waiting in its sockets during one. The clock never runs faster than real time: expiring a lease late
-// is safe, expiring it early is not.
+// time elapsed since. It excludes the time in which a punctual renewal could not be committed: process
+// pauses, and stalls of the log. The clock never runs faster than real time: expiring a lease late is
+// safe, expiring it early is not.
 type leaderClock struct {
 	cluster   time.Duration // cluster time at last
 	last      timestamp     // the latest reading
 	holdUntil time.Duration // the clock is stopped until this monotonic time
 	ahead     time.Duration // monotonic time's gain on the raw clock, still to be deducted; may be negative
+	stopAt    time.Duration // the clock stops at this monotonic time, unless an entry commits; 0 if none is due
 }
 
 // start sets the clock to the cluster time that the Takeover's own Apply
@@ -34,7 +39,7 @@ func (c *leaderClock) start(base time.Duration, at timestamp) {
 }
 
 // advance moves the clock forward to at and returns the cluster time. It permanently deducts process
-// pauses, the pauseHold after each, and whatever the monotonic clock gained on the raw clock.
+// pauses, the pauseHold after each, stalls, and whatever the monotonic clock gained on the raw clock.
 func (c *leaderClock) advance(at timestamp) time.Duration {
 	passed := at.mono - c.last.mono
 	switch {
@@ -46,7 +51,9 @@ func (c *leaderClock) advance(at timestamp) time.Duration {
 		// The two clocks are not read atomically. An error in one step cancels out in the next, so only
 		// the accumulated difference counts.
 		c.ahead = max(c.ahead+passed-(at.raw-c.last.raw), -maxSkew)
-		step := min(passed, at.mono-c.holdUntil)
+		from := max(c.last.mono, c.holdUntil)
+		to := min(at.mono, cmp.Or(c.stopAt, never))
+		step := max(to-from, 0)
 		late := min(max(c.ahead, 0), step)
 		c.ahead -= late
 		c.cluster += step - late
@@ -55,6 +62,20 @@ func (c *leaderClock) advance(at timestamp) time.Duration {
 	return c.cluster
 }
 
+// awaitCommit makes the clock stop after stallThreshold, unless committed is called by then. A wait that has
+// already begun goes on, because an entry that the log rejects renews no lease either.
+func (c *leaderClock) awaitCommit() {
+	if c.stopAt == 0 {
+		c.stopAt = c.last.mono + stallThreshold
+	}
+}
+
+// committed lets the clock run again from its latest reading.
+func (c *leaderClock) committed() { c.stopAt = 0 }
+
+// awaitsCommit reports whether an entry was proposed after the last commit.
+func (c *leaderClock) awaitsCommit() bool { return c.stopAt != 0 }
+
 // skip discards the time up to at. It is used while no lease exists that the time could affect.
 func (c *leaderClock) skip(at timestamp) {
 	if at.mono > c.last.mono {
@@ -62,9 +83,14 @@ func (c *leaderClock) skip(at timestamp) {
 	}
 }
 
-// at returns the earliest monotonic time at which the clock can reach cluster time t.
+// at returns the earliest monotonic time at which the clock can reach cluster time t, or never if that
+// needs a commit.
 func (c *leaderClock) at(t time.Duration) time.Duration {
-	return max(c.last.mono, c.holdUntil) + t - c.cluster
+	at := max(c.last.mono, c.holdUntil) + t - c.cluster
+	if c.awaitsCommit() && t > c.cluster && at > c.stopAt {
+		return never
+	}
+	return at
 }
 
 // timestamp is one instant read from two clocks: Go's monotonic clock, which timers use, and

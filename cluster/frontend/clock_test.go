@@ -25,6 +25,45 @@ func TestPausedLeaderReadsRenewalsBeforeExpiring(t *testing.T) {
 	})
 }
 
+// Whether the log holds an entry or rejects it, only the first stallThreshold counts against a lease, and the clock
+// runs again afterwards.
+func TestStalledLogStopsTheClock(t *testing.T) {
+	const lease = 5 * time.Second
+	for fault, err := range map[string]error{"stuck": nil, "rejecting": fsm.ErrNotExecuted} {
+		for _, stall := range []time.Duration{stallThreshold / 2, 4 * time.Second, time.Minute} {
+			t.Run(fmt.Sprint(fault, " for ", stall), func(t *testing.T) {
+				inBubble(t, func(c *Config) { c.TickInterval = time.Hour }, func(b *harness) {
+					p := b.dial()
+					p.send(acquire(1, "k", 0, uint8(lease.Seconds())))
+					p.next(wire.OpAcquired, 1)
+					p.send(acquire(2, "k", 255, 5))
+					b.log.Set(err == nil, err)
+					b.dial().send(acquire(3, "other", 0, 5))
+					time.Sleep(stall)
+					b.log.Set(false, nil)
+
+					want := lease + max(stall-stallThreshold, 0)
+					got := time.Duration(p.next(wire.OpAcquired, 2).WaitedMS) * time.Millisecond
+					if got < want || got > want+clockInterval+retryPause {
+						b.t.Errorf("the lease ended after %v, want %v", got, want)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestStoppedClockSetsNoTimer(t *testing.T) {
+	var c leaderClock
+	c.awaitCommit()
+	for mono := time.Duration(0); mono < 3*stallThreshold; mono += clockInterval {
+		c.advance(sameTime(mono))
+	}
+	if at := c.at(c.cluster + 1); at != never {
+		t.Errorf("the sequencer would wake after %v, and again and again", at-c.last.mono)
+	}
+}
+
 // pause blocks the sequencer for d.
 func (b *harness) pause(d time.Duration) {
 	done := make(chan struct{})
@@ -81,7 +120,7 @@ func TestNothingSpins(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		sleeps("the log stalls", 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
-		sleeps("the log stalls and leases are over", clockInterval)
+		sleeps("the log stalls and the clock has stopped", clockInterval)
 		b.log.Set(false, fsm.ErrNotExecuted)
 		sleeps("the log rejects every entry", retryPause)
 		b.log.Set(false, nil)

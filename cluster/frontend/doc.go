@@ -93,6 +93,10 @@
 // then stays stopped for another 250 ms, so that renewals waiting in socket buffers are timestamped
 // before their leases expire.
 //
+// The clock also stops 1 s after a proposal, until an entry commits. A renewal gets its timestamp only when the
+// entry ahead of it is resolved, so a stalled disk would otherwise make a punctual one late. While every commit
+// takes longer than that, the clock advances by 1 s for each.
+//
 // Each reading takes both Go's monotonic clock and CLOCK_MONOTONIC_RAW, which a time service cannot
 // speed up. The slower one counts, for leases and for the wait time reported with a grant. The two
 // cannot be read atomically, so these guarantees hold to within 2 ms. Outside Linux, or if clock_gettime

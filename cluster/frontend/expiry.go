@@ -77,8 +77,17 @@ func (q *sequencer) summarizeExpiries() {
 // tick proposes a timestamp-only entry if nothing else has been proposed for TickInterval, so that the
 // next leader's clock starts close behind this one's.
 func (q *sequencer) tick() {
-	if q.pending() || q.inflight > 0 || q.mono < max(q.stamped+q.cfg.TickInterval, q.retryAt) || q.table.Len() == 0 {
+	if q.pending() || q.inflight > 0 || q.mono < q.nextTick() || q.table.Len() == 0 {
 		return
 	}
 	q.add(fsm.Op{Kind: fsm.KindTick}, record{})
+}
+
+// nextTick returns the monotonic time at which an idle leader's next tick is due.
+func (q *sequencer) nextTick() time.Duration {
+	interval := q.cfg.TickInterval
+	if q.clock.awaitsCommit() { // the last entry was rejected, and a long interval would keep the clock stopped
+		interval = min(interval, clockInterval)
+	}
+	return max(q.stamped+interval, q.retryAt)
 }

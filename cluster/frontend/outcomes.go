@@ -28,6 +28,12 @@ func (q *sequencer) resolve(result commitResult) {
 	switch {
 	case result.err == nil && !result.res.Stale:
 		q.stats.observeCommit(q.mono - result.entry.stampedAt.mono)
+		if current {
+			q.clock.committed()
+			if q.inflight > 0 {
+				q.clock.awaitCommit()
+			}
+		}
 		q.executed(result.entry, result.res.Outcomes, current)
 		if current && q.firstRejected != 0 && result.entry.number > q.firstRejected {
 			// This entry's grants and renewals assumed that the rejected entry took effect.

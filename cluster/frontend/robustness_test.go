@@ -264,21 +264,6 @@ func TestPausedLeaderKeepsNearlyExpiredLease(t *testing.T) {
 	})
 }
 
-func TestSlowLogIsNotAProcessPause(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
-		p := b.dial()
-		p.send(acquire(1, "k", 0, 5))
-		p.next(wire.OpAcquired, 1)
-		p.send(acquire(2, "k", 60, 5))
-		b.log.Set(true, nil)
-		time.Sleep(4 * time.Second)
-		b.log.Set(false, nil)
-		if r := p.next(wire.OpAcquired, 2); r.WaitedMS < 5000 || r.WaitedMS > 5050 {
-			t.Errorf("the lease of 5 s ended after %d ms", r.WaitedMS)
-		}
-	})
-}
-
 // Sessions can stay idle indefinitely, so they must free the memory they used while busy.
 func TestIdleSessionFreesMemory(t *testing.T) {
 	inBubble(t, nil, func(b *harness) {

@@ -248,7 +248,7 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 	}
 	if deadline, some := q.table.NextDeadline(); some {
 		if q.inflight == 0 && !q.pending() {
-			wakeBy(max(q.stamped+q.cfg.TickInterval, q.retryAt))
+			wakeBy(q.nextTick())
 		}
 		wakeBy(q.mono + clockInterval)
 		// A deadline in the past needs no timer: either an entry is in flight and its result wakes the
@@ -315,6 +315,7 @@ func (q *sequencer) propose() {
 	q.admission.reset()
 	q.inflight++
 	q.stamped = q.mono
+	q.clock.awaitCommit()
 	if err != nil {
 		// Every operation was validated when it was read, so this is a bug. The entry was not appended,
 		// so resolve it as not executed.

@@ -23,6 +23,10 @@ var frontendMutants = []mutant{
 	{"the leader's clock can be sped up", "cluster/frontend/clock.go",
 		"c.cluster += step - late", "c.cluster += step",
 		"./cluster/frontend", "TestSimulation"},
+	// A punctual renewal is stamped late, and a second job starts beside the holder.
+	{"the clock runs while the log stalls", "cluster/frontend/clock.go",
+		"c.stopAt = c.last.mono + stallThreshold", "c.stopAt = 0",
+		"./cluster/frontend", "TestStalledLogStopsTheClock"},
 	// While the clock is slewed, a client that waited considers its lease valid for too long.
 	{"a wait is measured by one clock", "cluster/frontend/clock.go",
 		"min(t.mono-earlier.mono, t.raw-earlier.raw)", "t.mono-earlier.mono",
