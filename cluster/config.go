@@ -81,7 +81,7 @@ type Config struct {
 
 	HistoryBytes uint64 // disk space for the lock history; 0 = none is kept, otherwise 1 MiB..16 GiB
 
-	StoreTimeout   time.Duration // a storage call that takes longer fails the node; 100 ms..1 min
+	StoreTimeout   time.Duration // a storage call that takes longer fails the node; 100 ms..24 h
 	ProposeTimeout time.Duration // after this, a proposal's outcome is reported as unknown; >= 100 ms
 	PeerTimeout    time.Duration // I/O deadline of one peer RPC; >= ElectionTimeout; 0 = max(ElectionTimeout, 2 s)
 	JoinTimeout    time.Duration // limit for one step of a membership change; >= 1 s
@@ -232,7 +232,7 @@ func (c Config) validateTimings() (errs []error) {
 	within("--leader-lease-timeout", c.LeaderLeaseTimeout, c.HeartbeatTimeout/2, c.HeartbeatTimeout)
 	within("--commit-timeout", c.CommitTimeout, time.Millisecond, c.HeartbeatTimeout)
 	within("--snapshot-interval", c.SnapshotInterval, 100*time.Millisecond, 24*time.Hour)
-	within("--store-timeout", c.StoreTimeout, 100*time.Millisecond, time.Minute)
+	within("--store-timeout", c.StoreTimeout, 100*time.Millisecond, 24*time.Hour)
 	within("--propose-timeout", c.ProposeTimeout, 100*time.Millisecond, 10*time.Minute)
 	within("--peer-timeout", c.PeerTimeout, c.ElectionTimeout, 5*time.Minute)
 	within("--join-timeout", c.JoinTimeout, time.Second, 10*time.Minute)
