@@ -41,10 +41,10 @@ type Link struct {
 // Problem says why a reachable voter is not useful, or returns "".
 func (s State) Problem() string {
 	switch {
+	case s.Fsync > MaxFsync: // first, because it also makes a voter unready
+		return "has a slow disk"
 	case s.Unready:
 		return "is not ready"
-	case s.Fsync > MaxFsync:
-		return "has a slow disk"
 	}
 	return ""
 }

@@ -85,6 +85,9 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 		if st.Error != "" && !(st.Refused && adminclient.OnlyRefusals(statuses)) { // the command's error lists those
 			notes = append(notes, fmt.Sprintf("%s: %s", st.Address, st.Error))
 		}
+		if st.Status != nil && st.NotReady != "" {
+			notes = append(notes, fmt.Sprintf("%s is not ready: %s", escape.Text(st.Node), escape.Text(st.NotReady)))
+		}
 		if st.IsLeader() && st.Protocol2Problem != "" {
 			notes = append(notes, fmt.Sprintf("protocol 2 is unavailable: %s", escape.Text(st.Protocol2Problem)))
 		}

@@ -33,3 +33,16 @@ func TestStatusCountsOnlyVotersThatCouldTakeOver(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusNamesAHungDisk(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		hung := c.Leader()
+		hung.Dial().Lock("job", 60)
+		hung.PauseDisk(20 * time.Second)
+		time.Sleep(10 * time.Second)
+		reason := hung.ID + " is not ready: .*check its disk"
+		all.exits(0, "status", reason, "warning: "+hung.ID+" has a slow disk")
+		all.at(hung).exits(exit.Unavailable, "status", reason)
+		all.exits(0, "status --expect-voters 3 --wait 20s")
+	})
+}
