@@ -88,5 +88,5 @@ func (h *handovers) handOver(ctx context.Context, term uint64, to raft.Server, d
 	h.count.Add(1)
 	h.latest.Store(&text)
 	h.announce(text)
-	h.transfers.awaitSuccessor(ctx, to.ID)
+	h.transfers.awaitSuccessor(ctx)
 }

@@ -36,6 +36,15 @@ type pingResponse struct {
 	Report   *health.Report    `json:"report,omitempty"`
 	State    *quorum.State     `json:"state,omitempty"`
 	Stranded audience.Stranded `json:"stranded,omitempty"`
+	Leading  *leaderClaim      `json:"leading,omitempty"`
+}
+
+// A leaderClaim is a voter's statement that it serves clients, and where.
+type leaderClaim struct {
+	Term       uint64 `json:"term"`
+	ClientAddr string `json:"client_addr"`
+	AdminAddr  string `json:"admin_addr,omitempty"`
+	HTTPAddr   string `json:"http_addr,omitempty"`
 }
 
 // reportLifetime is how long the leader uses a follower's report, and a follower measures without being asked.

@@ -99,9 +99,10 @@ func TestStepDownEndsTheTermWhateverFails(t *testing.T) {
 			leader, to := &fakeLeader{match: 1, ended: make(chan struct{})}, healthyLink("n2")
 			tr := &transfers{
 				successors: &successors{
-					raft: leader, reachable: func(raft.ServerID) bool { return true }, spawn: func(f func()) bool { go f(); return true },
+					raft: leader, reachable: func(raft.ServerID) bool { return true },
 				},
-				cfg: &cfg, log: slog.New(slog.DiscardHandler), peers: leader, appends: &appendGate{}, running: make(chan struct{}, 1),
+				spawn: func(f func()) bool { go f(); return true },
+				cfg:   &cfg, log: slog.New(slog.DiscardHandler), peers: leader, appends: &appendGate{}, running: make(chan struct{}, 1),
 				links: func() []link { return []link{to, healthyLink("n3")} }, noticeLoss: func() {},
 				timeoutNow: func(raft.Server) error {
 					if tc.timeoutNow != nil {

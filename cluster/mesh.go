@@ -40,7 +40,8 @@ type link struct {
 	state    quorum.State
 	reports  bool // its release sends a state
 	stranded audience.Stranded
-	epoch    uint64 // to which stranded refers
+	epoch    uint64       // to which stranded refers
+	leading  *leaderClaim // nil unless its last answer made one
 }
 
 func (l *link) works() bool { return time.Since(l.answered) <= quorum.LinkTimeout }
@@ -125,6 +126,23 @@ func (m *mesh) ping(l *link, pinger *transport.Pinger) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l.answered, l.stranded, l.epoch = time.Now(), resp.Stranded, req.Epoch
+	l.leading = resp.Leading
+}
+
+// unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil
+// if there is none. Raft learns of a leader through the disk, so with a slow or hung one it could not redirect clients.
+func (m *mesh) unappliedLeader() (node string, claim *leaderClaim) {
+	minTerm := max(m.n.term(), m.n.applier.term.Load()+1)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range m.links {
+		if l.leading != nil && l.leading.Term >= minTerm && l.works() {
+			node = l.node
+			claim = l.leading
+			minTerm = claim.Term
+		}
+	}
+	return node, claim
 }
 
 // record keeps the state from a voter's answer to a ping or a probe. It is nil for an older release.
@@ -160,6 +178,10 @@ func (m *mesh) answer(req pingRequest) pingResponse {
 	resp := pingResponse{State: m.ownState()}
 	if req.Epoch != 0 {
 		resp.Stranded = m.n.clients.Stranded(req.Epoch)
+	}
+	term := m.n.term() // read first, so that a deposed leader cannot claim its successor's term
+	if cfg := &m.n.cfg; m.n.Leading() {
+		resp.Leading = &leaderClaim{term, cfg.AdvertiseClientAddr, cfg.AdvertiseAdminAddr, cfg.AdvertiseHTTPAddr}
 	}
 	return resp
 }

@@ -218,12 +218,13 @@ func (n *Node) assembleLeadership() {
 		raft: view, conns: n.stream, probes: n.probes, campaign: n.transport.Campaign,
 	}
 	next := &successors{
-		node: cfg.NodeID, raft: view, probes: n.probes, reachable: n.reachable, spawn: n.spawn,
+		node: cfg.NodeID, raft: view, probes: n.probes, reachable: n.reachable,
+		pingVoters:   func() { n.mesh.pingNow(false) },
 		lastTakeover: func() string { return n.table.Leader().NodeID },
 	}
 	n.transfers = &transfers{
 		successors: next, cfg: cfg, log: n.log, peers: n.transport, appends: &n.appends, links: n.mesh.snapshot,
-		latestFsync: n.store.LatestFsync, timeoutNow: n.sendTimeoutNow, noticeLoss: n.lead.noticeLoss,
+		latestFsync: n.store.LatestFsync, timeoutNow: n.sendTimeoutNow, noticeLoss: n.lead.noticeLoss, spawn: n.spawn,
 		running: make(chan struct{}, 1), resign: make(chan string, 1),
 	}
 	n.handovers = &handovers{cfg: cfg, log: n.log, transfers: n.transfers, announce: n.mesh.announce}

@@ -45,7 +45,7 @@ type Status struct {
 	Term                   uint64
 
 	LeaderID                             string // node id of raft's leader, empty if unknown
-	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover; empty until that is applied here
+	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover, or before that from its answer to a ping
 	LeaderHTTPAddr                       string // from a probe; empty if the leader does not serve the HTTP API
 	LeaderTakesWaited                    bool   // its HTTP API accepts waited_ms in a redirect, which older releases refuse
 	AppliedIndex, CommitIndex, LastIndex uint64
@@ -91,10 +91,12 @@ func (n *Node) Status() Status {
 			s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
 		}
 	}
-	if next := n.transfers.successor.Load(); next != nil {
-		api := n.protocols.of(next.Server.ID())
-		s.LeaderID, s.LeaderClientAddr, s.LeaderAdminAddr = next.Server.Node, next.ClientAddr, next.AdminAddr
-		s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
+	if node, claim := n.mesh.unappliedLeader(); claim != nil {
+		s.LeaderID = node
+		s.LeaderClientAddr = claim.ClientAddr
+		s.LeaderAdminAddr = claim.AdminAddr
+		s.LeaderHTTPAddr = claim.HTTPAddr
+		s.LeaderTakesWaited = claim.HTTPAddr != "" // every release that makes claims does
 	}
 	switch last := n.lastContact(r); {
 	case n.state() == raft.Leader:
@@ -147,15 +149,15 @@ func (n *Node) role() Role {
 }
 
 // LeaderClientAddr returns the client address of the current leader, "" if it is
-// not known: no leader, a silent one, or one whose Takeover has not been applied here yet. It is
+// not known: no leader, a silent one, or one that does not serve yet. It is
 // cheap enough to be called for every redirect.
 func (n *Node) LeaderClientAddr() string {
 	r := n.raft.Load()
 	if r == nil {
 		return ""
 	}
-	if next := n.transfers.successor.Load(); next != nil {
-		return next.ClientAddr
+	if _, claim := n.mesh.unappliedLeader(); claim != nil {
+		return claim.ClientAddr
 	}
 	_, id := n.leader()
 	name, err := serverid.ParseID(id)
@@ -165,7 +167,7 @@ func (n *Node) LeaderClientAddr() string {
 	if name == n.id.Self && !n.leading.Load() {
 		return ""
 	}
-	if name != n.id.Self && time.Since(r.LastContact()) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
+	if name != n.id.Self && time.Since(n.lastContact(r)) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
 		return ""
 	}
 	return n.currentTakeover(r, name.Node).ClientAddr

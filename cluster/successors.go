@@ -6,13 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
-	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // successors chooses the next leader for a leader that goes, and finds out when it serves.
@@ -22,9 +18,7 @@ type successors struct {
 	probes       voterProbes
 	reachable    func(raft.ServerID) bool // by heartbeats
 	lastTakeover func() string            // the node whose Takeover was applied last
-	spawn        func(func()) bool
-
-	successor atomic.Pointer[transport.ProbeResponse] // see probeSuccessor
+	pingVoters   func()
 }
 
 // fewSessions is a number of clients whose handshakes hardly delay a new leader.
@@ -102,29 +96,20 @@ func (su *successors) anyElectable(ctx context.Context) bool {
 	return slices.ContainsFunc(su.probes.otherVoters(ctx, su.reachable), func(v voter) bool { return v.resp.LastIndex >= committed })
 }
 
-// awaitSuccessor waits up to a second for the new leader's Takeover to be applied here.
-func (su *successors) awaitSuccessor(ctx context.Context, target raft.ServerID) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	su.spawn(func() { su.probeSuccessor(ctx, target) })
+// successorPollInterval is the time between pings while a successor is awaited.
+const successorPollInterval = 20 * time.Millisecond
+
+// awaitSuccessor waits up to a second for the new leader's Takeover to be applied here. A slow disk needs several fsyncs
+// for that, and by then this node's waiters would have lost their places. So it pings the voters meanwhile, which lets
+// redirects name the successor as soon as it serves. See mesh.unappliedLeader.
+func (su *successors) awaitSuccessor(ctx context.Context) {
+	pinged := time.Now()
 	poll(ctx, time.Second, func() bool {
+		if time.Since(pinged) >= successorPollInterval {
+			pinged = time.Now()
+			su.pingVoters()
+		}
 		_, id := su.raft.leader()
 		return id != "" && nodeID(id) != su.node && su.lastTakeover() != su.node
 	})
-}
-
-// successorPollInterval is the pause before each probe of a transfer's target.
-const successorPollInterval = 20 * time.Millisecond
-
-// probeSuccessor lets redirects name the target from when it serves until ctx ends. A node with a slow disk
-// needs several fsyncs to apply the Takeover, and by then its waiters would have lost their places.
-func (su *successors) probeSuccessor(ctx context.Context, target raft.ServerID) {
-	for sleep.For(ctx, successorPollInterval) {
-		found := su.probes.otherVoters(ctx, func(id raft.ServerID) bool { return id == target })
-		if len(found) == 1 && found[0].resp.Role == string(RoleLeader) {
-			su.successor.Store(&found[0].resp)
-			<-ctx.Done()
-			su.successor.CompareAndSwap(&found[0].resp, nil)
-		}
-	}
 }

@@ -37,6 +37,7 @@ type transfers struct {
 	links       func() []link
 	latestFsync func() (took, idle time.Duration)
 	timeoutNow  func(raft.Server) error
+	spawn       func(func()) bool
 	noticeLoss  func() // returns when the front end knows of a lost leadership
 
 	running chan struct{} // held during a transfer
@@ -134,7 +135,7 @@ func (t *transfers) toNode(ctx context.Context, to string) error {
 		t.log.Info("transferring leadership", "to", string(target.ID))
 		last = t.attempt(ctx, target, term, t.drainTime())
 		if t.raft.deposed(term) {
-			t.awaitSuccessor(ctx, target.ID)
+			t.awaitSuccessor(ctx)
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -218,7 +219,7 @@ func (t *transfers) resignLoop(ctx context.Context, newTerm func()) {
 		targets, _ := t.targets(ctx)
 		best := cmp.Or(targets...)
 		if t.stepDown(ctx, term, best, t.drainTime()) {
-			t.awaitSuccessor(ctx, best.ID)
+			t.awaitSuccessor(ctx)
 		}
 	}
 }
