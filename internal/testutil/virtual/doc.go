@@ -38,7 +38,8 @@
 //
 // TestFaults injects one kind of fault at a time under load, and TestNemesis a random mix. Package verify checks
 // each history. A seed fixes the sequence of faults and the clients' choices, but not the order of goroutines, so
-// repeat a failing seed with -count. The same holds for TestNemesisProgress, which checks that no job is killed:
+// repeat a failing seed with -count. The same holds for TestNemesisProgress, which checks that no job is killed,
+// and for TestNemesisJobs, which checks that no two jobs overlap:
 //
 //	go test -tags hashicorpmetrics ./internal/testutil/virtual -seeds 200
 //	go test -tags hashicorpmetrics ./internal/testutil/virtual -run TestNemesis -seed 4711 -count 20 -artifacts

@@ -31,8 +31,9 @@ func checkJobs(t *testing.T, seed uint64) {
 	Run(t, cfg, func(t *testing.T, c *Cluster) {
 		t.Logf("%d nodes, %s, TLS: %v", nodes, store, cfg.TLS)
 		leases := []time.Duration{promisedLease, defaultLease}
-		for range 6 {
-			leases = append(leases, logUniform(rng, time.Second, 90*time.Second).Round(time.Second))
+		for range 10 {
+			longest := pick(rng, defaultLease, 90*time.Second)
+			leases = append(leases, logUniform(rng, time.Second, longest).Round(time.Second))
 		}
 		var contests []*contest
 		for i, lease := range leases {
@@ -40,8 +41,8 @@ func checkJobs(t *testing.T, seed uint64) {
 		}
 
 		faults := &timedFaults{t: t, c: c, rng: rng, until: map[faultSite]time.Time{}}
-		for range 4 + rng.IntN(8) {
-			faults.run(logUniform(rng, 100*time.Millisecond, 15*time.Second))
+		for range 3 + rng.IntN(6) {
+			faults.run(logUniform(rng, 200*time.Millisecond, 20*time.Second))
 			faults.inject()
 		}
 		for len(faults.until) > 0 {
@@ -97,12 +98,18 @@ const repairInterval = 50 * time.Millisecond
 
 func (f *timedFaults) inject() {
 	// The longest exceeds --store-timeout. Most timeouts are in the second range.
-	length := pick(f.rng,
-		logUniform(f.rng, 50*time.Millisecond, 90*time.Second),
-		logUniform(f.rng, 500*time.Millisecond, 15*time.Second))
+	length := pick(f.rng, logUniform(f.rng, 50*time.Millisecond, 90*time.Second), upTo(f.rng, 12*time.Second))
 	fault := pick(f.rng, f.pauseDisks, f.pauseDisks, f.pauseDisks, f.slowDisks, f.takeDown, f.takeDown,
 		f.breakPeerLinks, f.stepDown)
 	fault(f.victims(), length)
+	if length > defaultLease || f.rng.IntN(3) > 0 {
+		return
+	}
+	// The fault returns after short spells of service, each of which uses up a part of every lease.
+	for range 1 + f.rng.IntN(5) {
+		f.run(length + upTo(f.rng, 2*time.Second))
+		fault(f.victims(), length)
+	}
 }
 
 // victims returns the leader, its followers, all nodes, or a random set.
@@ -112,7 +119,7 @@ func (f *timedFaults) victims() []*Node {
 		some = append(some, f.c.Nodes[i])
 	}
 	leader := cmp.Or(f.c.Leader(), some[0])
-	return pick(f.rng, []*Node{leader}, f.c.Others(leader), f.c.Nodes, some)
+	return pick(f.rng, []*Node{leader}, f.c.Others(leader), f.c.Nodes, f.c.Nodes, some)
 }
 
 // extend makes a fault last for at least length from now.

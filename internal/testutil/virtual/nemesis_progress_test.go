@@ -21,6 +21,7 @@ type promise struct {
 	lease time.Duration // no job with this lease is stopped
 	gap   time.Duration // between grants
 	fsync time.Duration // of the quorum's disks
+	pause time.Duration // of all disks
 	// harsh allows distant regions, and pauses of all disks that coincide with other faults.
 	harsh bool
 }
@@ -35,8 +36,8 @@ const (
 )
 
 var promises = map[string]promise{
-	"default lease": {lease: defaultLease, gap: maxGap, fsync: 50 * time.Millisecond},
-	"long lease":    {lease: longLease, gap: 20 * time.Second, fsync: workingFsync, harsh: true},
+	"default lease": {lease: defaultLease, gap: maxGap, fsync: 50 * time.Millisecond, pause: 5 * time.Second},
+	"long lease":    {lease: longLease, gap: 20 * time.Second, fsync: workingFsync, pause: maxDiskPause, harsh: true},
 }
 
 // users are the clients for which the guarantee must hold: jobs that only renew, out of step, and a caller whose
@@ -173,7 +174,7 @@ func (s *siege) pauseAllDisks(*Node) {
 		return
 	}
 	s.paused = true
-	pause := maxDiskPause - upTo(s.rng, 3*time.Second)
+	pause := s.promise.pause - upTo(s.rng, 3*time.Second)
 	if !s.promise.harsh {
 		time.Sleep(maxGap)
 		defer time.Sleep(pause + maxGap)
