@@ -33,6 +33,46 @@ def test_a_block_frees_its_key_after_close(cluster: Cluster, client: Client, key
     until(lambda: network.loop.stopped)
 
 
+ENDLESS_THREAD = """
+entered = threading.Event()
+
+@client.lock(sys.argv[1], lease=3)
+def job():
+    entered.set()
+    threading.Event().wait()
+
+threading.Thread(target=job, daemon=True).start()
+entered.wait()
+client.close()
+sys.stdin.read()
+"""
+ENDLESS_TASK = """
+import asyncio, holdfast.aio
+client = holdfast.aio.Client.from_env()
+entered = asyncio.Event()
+
+@client.lock(sys.argv[1], lease=3)
+async def job():
+    entered.set()
+    await asyncio.Event().wait()
+
+async def main():
+    task = asyncio.create_task(job())
+    await entered.wait()
+    await client.close()
+    await asyncio.to_thread(sys.stdin.read)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("program", [ENDLESS_THREAD, ENDLESS_TASK], ids=["thread", "task"])
+def test_an_endless_job_warns_after_close_and_lets_the_process_exit(cluster: Cluster, key: str, program: str) -> None:
+    process = cluster.python(program, key, before="import signal, sys; signal.alarm(60); sys.stderr = sys.stdout")
+    assert any("still renewed" in line for line in process.stdout)
+    finish(process)
+
+
 def test_the_loss_of_another_lock_ends_a_campaign(client: Client, key: str) -> None:
     other = client.acquire(key + "/other")
     other.release()

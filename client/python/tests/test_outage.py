@@ -1,5 +1,8 @@
 """Outages that are longer than the lease, on the fake clock and network."""
 
+import re
+from collections.abc import Callable
+
 import pytest
 from test_orphans import Leader
 
@@ -10,8 +13,8 @@ from holdfast._core.options import Spec
 from holdfast._core.scheduler import Task
 
 
-def lose_in_outage(keys: int, renew: bool = True) -> tuple[Leader, list[Lease]]:
-    """Return a block's leases, with tokens from 1, after ten minutes of an outage."""
+def enter_block(keys: int, renew: bool = True) -> tuple[Leader, list[Lease]]:
+    """Return a block's leases, with tokens from 1."""
     leader = Leader()
     call = Acquire(leader.engine, [b"%d" % n for n in range(keys)], Spec(limit=2, lease=3, renew=renew))
     call.runner = "a block"
@@ -19,10 +22,17 @@ def lose_in_outage(keys: int, renew: bool = True) -> tuple[Leader, list[Lease]]:
     for token in range(1, keys + 1):
         leader.advance()
         leader.grant(token)
+    leader.advance()
+    return leader, call.leases
+
+
+def lose_in_outage(keys: int, renew: bool = True) -> tuple[Leader, list[Lease]]:
+    """Return a block's leases after ten minutes of an outage."""
+    leader, leases = enter_block(keys, renew)
     leader.fail()
     leader.advance(600)
-    assert all(lease.failure() for lease in call.leases)
-    return leader, call.leases
+    assert all(lease.failure() for lease in leases)
+    return leader, leases
 
 
 def renewed(leader: Leader, broken: int = 0) -> set[int]:
@@ -48,14 +58,51 @@ def test_a_block_without_renewal_gets_none() -> None:
     assert not renewed(leader)
 
 
-def test_close_ends_the_renewals_and_leaves_the_release_to_the_block() -> None:
-    leader, leases = lose_in_outage(1)
-    assert renewed(leader)
+@pytest.mark.parametrize("start", [enter_block, lose_in_outage])
+def test_a_closed_client_renews_until_the_block_ends(start: Callable) -> None:
+    leader, leases = start(2)
+    closing = leader.close_client()
+    assert all(lease.failure() for lease in leases)
+    for _ in range(2):
+        assert renewed(leader) == {1, 2}
+    assert closing.done
+    leader.fail()
+    leader.advance(60)
+    assert renewed(leader) == {1, 2}
+    for lease in leases:
+        lease.discard(used=True)
+    leader.serve(0.2)
+    assert not leader.grants and leader.engine.closed and not leader.engine.tasks
+
+
+def test_a_closed_client_ends_once_the_grant_is_gone() -> None:
+    leader, _ = enter_block(1)
     leader.close_client()
-    assert not renewed(leader) and leader.grants
-    leases[0].discard(used=True)
-    leader.serve(0.1)
-    assert not leader.grants
+    renewed(leader, broken=1)
+    leader.advance(3)
+    assert leader.engine.closed and not leader.engine.tasks
+
+
+@pytest.mark.parametrize("broken", [False, True])
+def test_warnings_last_as_long_as_the_renewals(caplog: pytest.LogCaptureFixture, broken: bool) -> None:
+    leader, leases = lose_in_outage(1)
+    leader.advance(100)
+    if broken:
+        renewed(leader, broken=1)
+    else:
+        leases[0].discard(used=True)
+    leader.advance(300)
+    ages = re.findall(r"'0' was lost (\d+) s ago, but is still renewed", caplog.text)
+    assert ages == ["3", "9", "21", "45", "93", "189", "381", "681"]
+
+
+def test_a_block_that_stopped_in_the_grace_period_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    leader, leases = enter_block(1)
+    leader.advance(2.15)
+    assert leases[0].expiring()
+    for _ in range(3):
+        renewed(leader)
+    assert not leases[0].failure() and "still renewed" in caplog.text
 
 
 def test_the_backlog_is_bounded_and_outlasts_a_discarded_client(monkeypatch: pytest.MonkeyPatch) -> None:

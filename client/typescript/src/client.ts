@@ -191,8 +191,8 @@ export class Client {
 
   /**
    * Cancels waiting calls, marks all locks as lost, and waits up to 2 s for releases and for the functions of `withLock`,
-   * `withLocks` and `campaign`. The key of such a function is released when it ends, even if that is later. Other keys
-   * stay taken until their leases end, because their work may still be running, unless `releaseOnClose` is set.
+   * `withLocks` and `campaign`. The key of such a function is renewed until it ends, and then released. So is that of
+   * an `await using` block, and other keys expire with their leases; `releaseOnClose` releases both kinds at once.
    */
   close(): Promise<void> {
     return this.#runtime.close();

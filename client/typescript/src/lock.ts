@@ -14,6 +14,7 @@ import { at, now, until } from "./time";
 import type { Cancel } from "./time";
 
 const MAX_RENEWAL_INTERVAL_MS = 85_000;
+const MAX_WARNING_INTERVAL_MS = 300_000;
 /** A key that waited this long for the others starts a new lease, unless renewal is automatic. */
 const STALE_MS = 100;
 const ENDED_BY_CLUSTER = "it has expired, or was broken or released by its token";
@@ -46,6 +47,8 @@ export class HeldLock implements Lock {
   #renewalError?: unknown;
   #inJeopardy = false;
   #leakReported = false;
+  /** When the holder was told to stop, and the schedule of the warnings in case it does not. */
+  #overrun?: { since: number; warnAt: number; intervalMs: number };
   #renewals?: AbortController;
   #releasing?: Promise<void>;
   #releaseFailed = false;
@@ -147,8 +150,9 @@ export class HeldLock implements Lock {
     this.#onLoss = callback;
   }
 
-  /** Lets the key expire if its holder never releases it. The end of a scope always does. */
-  stopRenewing(): void {
+  /** Follows the loss of any key of its set. It lets this key expire, unless the end of a scope will release it. */
+  loseWithSet(): void {
+    this.#watchOverrun();
     if (this.#scoped) return;
     this.#autoRenew = false;
     this.#extended = undefined;
@@ -161,7 +165,13 @@ export class HeldLock implements Lock {
     if (left > this.#noticeMs) return;
     const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
     if (left > 0) this.#notify(why);
-    else if (this.#scoped && this.#autoRenew) void this.#renewAfterLoss(why);
+    else this.giveUp(why);
+  }
+
+  /** Ends the lock for its holder. The grant of a scope that still runs goes on being renewed. */
+  giveUp(why: string): void {
+    if (this.#ended) return;
+    if (this.#scoped && this.#autoRenew) void this.#renewAfterLoss(why);
     else this.lose(why);
   }
 
@@ -179,6 +189,23 @@ export class HeldLock implements Lock {
     this.#leakReported = true;
     this.#runtime.observer.warn(`the lock on ${quote(this.key)} was never released, and the program no longer refers to it; `
       + "it is renewed until the client is closed. Use withLock, which releases it");
+  }
+
+  /** Warns at doubling intervals about a scope that runs on after a loss, because it keeps the key until it ends. */
+  reportOverrun(): void {
+    const overrun = this.#overrun;
+    if (!overrun || !this.#autoRenew || now() < overrun.warnAt) return;
+    overrun.intervalMs = Math.min(2 * overrun.intervalMs, MAX_WARNING_INTERVAL_MS);
+    overrun.warnAt = now() + overrun.intervalMs;
+    const seconds = Math.round((now() - overrun.since) / 1000);
+    this.#runtime.observer.warn(`the lock on ${quote(this.key)} was lost ${seconds} s ago, but is still renewed `
+      + "because the code under it has not returned. Make that code return when lock.signal aborts, "
+      + "stop this process, or run `holdfast break` on the key");
+  }
+
+  #watchOverrun(): void {
+    const { leaseMs } = this.#terms;
+    this.#overrun ??= { since: now(), warnAt: now() + leaseMs, intervalMs: leaseMs };
   }
 
   /** The lock as its caller knows it. */
@@ -199,6 +226,7 @@ export class HeldLock implements Lock {
     if (this.#lost) return;
     this.#lost = new LockLostError(`lost the lock on ${quote(this.key)}: ${why}`);
     const lost = this.#lost;
+    this.#watchOverrun();
     this.#runtime.observer.log("warn", () => lost.message);
     this.#runtime.observer.emit("lost", this.#subject, lost);
     this.interrupt(lost);
@@ -286,19 +314,22 @@ export class HeldLock implements Lock {
     this.#arm();
   }
 
-  /** Signals the loss, but keeps others out while the scope still runs, because the grant outlives an outage. */
+  /** Signals the loss, but keeps others out while the scope still runs: the grant outlives an outage or a close. */
   async #renewAfterLoss(why: string): Promise<void> {
     const { leaseMs } = this.#terms;
-    this.#renewals ??= new AbortController();
-    const { signal } = this.#renewals;
     this.#ended = true;
+    this.#renewals?.abort(); // this loop takes over from a renewal in flight
+    this.#renewals = new AbortController();
+    const { signal } = this.#renewals;
     this.#notify(why);
+    if (this.#renewAt !== Infinity) await until(undefined, this.#renewAt, [signal]);
     const dropped = () => this.handle && !this.handle.deref();
     while (!signal.aborted && !dropped()) {
       let next = now() + renewalPatience(leaseMs);
       try {
+        // Unlike a function, a block does not keep the process alive. Only a search without a deadline lets it exit.
+        if (this.handle && this.#runtime.closing) await this.#runtime.cluster.leader(Infinity, [signal], 0);
         const start = await keep(this.#runtime.cluster, this.#grant, leaseMs, now() + TRANSPORT_MS, [signal]);
-        this.#deadline = leaseDeadline(start, leaseMs); // for Runtime.close
         next = start + this.#interval;
       } catch (error) {
         if (error instanceof NotHeldError) break;

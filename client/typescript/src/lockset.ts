@@ -23,7 +23,7 @@ export class HeldLockSet implements LockSet {
     for (const lock of locks) {
       lock.onLoss((error) => {
         this.interrupt(error);
-        locks.forEach((other) => other.stopRenewing());
+        locks.forEach((other) => other.loseWithSet());
       });
     }
   }

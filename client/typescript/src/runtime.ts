@@ -7,12 +7,13 @@ import type { Config } from "./config";
 import { BusyError, ClosedError } from "./errors";
 import type { Observer } from "./observer";
 import { startTimer } from "./realtime";
-import { now, until } from "./time";
+import { now, sleep, until } from "./time";
 import type { Signals } from "./time";
 
 /** The server stops reading a session that has 16,384 unanswered requests, which would block renewals. */
 const MAX_WAITING = 12_288;
 const CLOSE_MS = 2000;
+const TICK_MS = 250;
 
 /** What the client as a whole needs of a held lock. */
 interface Tracked {
@@ -23,6 +24,8 @@ interface Tracked {
   readonly handle?: object;
   check(): void;
   reportLeak(): void;
+  reportOverrun(): void;
+  giveUp(why: string): void;
   lose(why: string): void;
   release(): Promise<void>;
 }
@@ -49,6 +52,11 @@ export class Runtime {
     this.backlog = new Backlog(this.cluster);
   }
 
+  /** Whether `close` has been called. */
+  get closing(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
   /** Returns the signals that end a call: the caller's, and the one for closing the client. */
   signals(caller: AbortSignal | undefined): Signals {
     return caller ? [caller, this.#closing.signal] : [this.#closing.signal];
@@ -57,7 +65,7 @@ export class Runtime {
   track(lock: Tracked): void {
     this.locks.add(lock);
     this.#startTicker();
-    if (this.#closing.signal.aborted) lock.lose("the client was closed");
+    if (this.closing) lock.lose("the client was closed");
   }
 
   /** Keeps the process alive until the promise settles, and returns it. */
@@ -95,7 +103,7 @@ export class Runtime {
 
   /** Waits a moment for work whose result does not matter. */
   briefly(work: Promise<unknown>): Promise<void> {
-    return until(work, now() + (this.#closing.signal.aborted ? CLOSE_MS : 500)); // the process may be about to exit
+    return until(work, now() + (this.closing ? CLOSE_MS : 500)); // the process may be about to exit
   }
 
   /** Makes `close` and the exit of the process wait a moment for work that no caller awaits. The work goes on after that. */
@@ -111,7 +119,7 @@ export class Runtime {
   async #close(): Promise<void> {
     this.#closing.abort(new ClosedError("the client is closed"));
     const locks = [...this.locks];
-    locks.forEach((lock) => lock.lose("the client was closed"));
+    locks.forEach((lock) => lock.giveUp("the client was closed"));
     if (this.cluster.config.releaseOnClose) locks.filter((lock) => lock.handle).forEach((lock) => this.cleanUp(lock.release()));
     if (this.backlog.draining && this.cluster.session) this.cleanUp(this.backlog.draining);
     const deadline = now() + CLOSE_MS;
@@ -119,12 +127,19 @@ export class Runtime {
     do {
       await until(Promise.allSettled(others()), deadline);
     } while (others().length > 0 && now() < deadline); // a call can leave a clean-up behind
-    if (this.#scopes.size === 0) {
-      this.cluster.close();
-      return;
-    }
-    const leasesEnd = locks.reduce((time, lock) => Math.max(time, lock.deadline), deadline);
-    void until(Promise.allSettled(this.#scopes), leasesEnd).then(() => this.cluster.close());
+    if (this.#scopes.size === 0 && this.locks.size === 0) this.cluster.close();
+    else void this.#disconnectAfterScopes(locks);
+  }
+
+  /** Keeps the sessions for as long as a function or block needs them to renew or release its key. */
+  async #disconnectAfterScopes(locks: Tracked[]): Promise<void> {
+    do {
+      await sleep(TICK_MS, []);
+    } while (this.locks.size > 0);
+    // What remains are releases in flight, and functions whose keys are not renewed.
+    const leasesEnd = locks.reduce((time, lock) => Math.max(time, lock.deadline), now() + CLOSE_MS);
+    await until(Promise.allSettled(this.#calls), leasesEnd);
+    this.cluster.close();
   }
 
   #startTicker(): Timer {
@@ -132,10 +147,11 @@ export class Runtime {
       for (const lock of this.locks) {
         lock.check();
         lock.reportLeak();
+        lock.reportOverrun();
       }
       if (this.locks.size > 0 || this.#calls.size > 0) this.#ticker?.refresh();
       else this.#ticker = undefined;
-    }, 250);
+    }, TICK_MS);
     return this.#ticker;
   }
 }

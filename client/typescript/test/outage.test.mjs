@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { LockLostError } from "../dist/index.js";
+import { Client, LockLostError } from "../dist/index.js";
 import { eventually, run, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
@@ -47,6 +47,41 @@ describe("after an outage", { concurrency: true }, () => {
     await eventually(() => leader.grants.size === 0);
   });
 
+  it("a closed client renews the key of a function, and warns", async (t) => {
+    const warnings = [];
+    const { leader } = await start(t);
+    const client = new Client(leader.endpoints, { onWarning: (text) => warnings.push(text) });
+    const work = client.withLock("k", OPTIONS, async (lock) => {
+      await client.close();
+      await eventually(() => warnings.length > 0);
+      await outlast(leader, lock);
+    });
+    await assert.rejects(work, (error) => error instanceof LockLostError && !error.cause);
+    assert.match(warnings[0], /"k" was lost \d+ s ago, but is still renewed.*holdfast break/);
+    await eventually(() => leader.grants.size === 0);
+  });
+
+  it("a closed client renews the key of an `await using` block", async (t) => {
+    const { leader, client } = await start(t);
+    const lock = await client.acquire("k", OPTIONS);
+    const dispose = lock[Symbol.asyncDispose];
+    await client.close();
+    await outlast(leader, lock);
+    await assert.rejects(dispose.call(lock), LockLostError);
+    await eventually(() => leader.grants.size === 0);
+  });
+
+  it("the warnings name only the keys of a set that are still renewed", async (t) => {
+    const warnings = [];
+    const { leader } = await start(t);
+    const client = new Client(leader.endpoints, { onWarning: (text) => warnings.push(text) });
+    t.after(() => client.close());
+    leader.on.L = ({ subject, reply }) => reply(subject === 1n ? "N" : "K");
+    const work = client.withLocks(["broken", "kept"], OPTIONS, () => eventually(() => warnings.length > 0));
+    await assert.rejects(work, LockLostError);
+    assert.deepEqual(warnings.map((text) => /"(.*)".*still renewed/.exec(text)[1]), ["kept"]);
+  });
+
   it("many releases arrive, and repeating one reports no loss", async (t) => {
     const { leader, client } = await start(t);
     const locks = await Promise.all(Array.from({ length: 200 }, (_, i) => client.acquire(`k${i}`, { leaseMs: 600_000 })));
@@ -58,20 +93,32 @@ describe("after an outage", { concurrency: true }, () => {
   });
 });
 
-it("an unanswered release lets the process exit, although its connection attempts hang", async (t) => {
-  const { leader } = await start(t);
-  leader.on.R = () => leader.hangUp(Infinity);
-  const silent = Array.from({ length: 30 }, (_, i) => `127.0.1.${i}:1`);
-  await runScript({ endpoints: [...leader.endpoints, ...silent] }, `
-    const { Socket } = await import("node:net");
-    const { connect } = Socket.prototype;
-    Socket.prototype.connect = function (options) {
-      if (options.host === "127.0.0.1") return connect.call(this, options);
-      const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
-      return this.on("close", () => clearInterval(pending));
-    };
+describe("a process whose connection attempts hang", { concurrency: true }, () => {
+  /** Runs code that must exit by itself, although the leader goes down at the first request with this op. */
+  async function exits(t, op, code) {
+    const { leader } = await start(t);
+    leader.on[op] = () => leader.hangUp(Infinity);
+    const silent = Array.from({ length: 30 }, (_, i) => `127.0.1.${i}:1`);
+    await runScript({ endpoints: [...leader.endpoints, ...silent] }, `
+      const { Socket } = await import("node:net");
+      const { connect } = Socket.prototype;
+      Socket.prototype.connect = function (options) {
+        if (options.host === "127.0.0.1") return connect.call(this, options);
+        const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
+        return this.on("close", () => clearInterval(pending));
+      };
+      ${code}`);
+  }
+
+  it("exits with an unanswered release", (t) => exits(t, "R", `
     const lock = await client.acquire("k", { leaseMs: 600_000 });
-    await assert.rejects(lock.release());`);
+    await assert.rejects(lock.release());`));
+
+  it("exits after close, with a block that never ends", (t) => exits(t, "L", `
+    globalThis.lock = await client.acquire("k", { leaseMs: 4500 });
+    assert.ok(lock[Symbol.asyncDispose]);
+    await client.close();
+    setTimeout(() => undefined, 2000); // until the renewal has begun`));
 });
 
 it("a session has TCP keepalive", async (t) => {

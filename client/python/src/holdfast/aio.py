@@ -199,8 +199,9 @@ class Client(common.BaseClient):
     async def close(self, *, release: bool = False) -> None:
         """End all calls and locks, and wait up to 2 s for cancellations, releases and the blocks of other tasks.
 
-        The key of a `with` block or a campaign is released when that ends. Other keys expire with their leases, since
-        their work may still be running. With release, all keys but those of campaigns are released at once.
+        The key of a `with` block or a campaign is renewed until that ends, and then released. Other keys expire with
+        their leases, since their work may still be running. With release, all keys but those of campaigns are released
+        at once.
         """
         if not self._closed:
             self._closed, closing = True, []

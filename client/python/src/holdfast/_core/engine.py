@@ -167,7 +167,7 @@ class Engine(Scheduler):
         released = {lease for lease in self.leases if release and not lease.leading}
         self.awaited += [lease for lease in self.leases - released if lease.runner]
         for lease in list(self.leases):
-            lease.lose("the client was closed")
+            lease.client_closed()
         for lease in released:
             lease.discard(used=True)
         for task in self.tasks:
@@ -189,7 +189,8 @@ class Engine(Scheduler):
 
     def _runners(self) -> set[object]:
         """Return the threads or tasks that have yet to release a key that may still be taken."""
-        self.awaited = [lease for lease in self.awaited if not lease.release_sent and self.now() < lease.valid_until]
+        unreleased = (lease for lease in self.awaited if not lease.release_sent)
+        self.awaited = [lease for lease in unreleased if lease in self.leases or self.now() < lease.valid_until]
         return {lease.runner for lease in self.awaited}
 
     def _await_cleanup(self, caller: object) -> Steps[None]:

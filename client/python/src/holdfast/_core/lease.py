@@ -12,6 +12,8 @@ from .link import Link
 from .options import Spec
 from .scheduler import Steps, Task
 
+MAX_WARNING_INTERVAL = 300
+
 
 def usable(lease: int) -> float:
     """Return how much of a lease the client relies on. The rest allows for clock drift and late timers."""
@@ -91,6 +93,7 @@ class Lease:
         self._held = False  # its end has yet to be reported
         self.release_sent = False
         self._keeper = Task(self._keep())
+        self._overrun_warner: Task[None] | None = None
 
     def failure(self) -> LockLost | None:
         """Return why the lease was lost, if it was. This compares the clock, so it needs no timer."""
@@ -130,6 +133,11 @@ class Lease:
         self._stop_renewing()
         self._signal_loss(reason)
 
+    def client_closed(self) -> None:
+        """Lose the lock as in an outage: the grant of a block that still runs goes on being renewed."""
+        self._keeper.daemon = True  # closing neither cancels it nor waits for it
+        self._signal_loss("the client was closed")
+
     def _signal_loss(self, reason: str) -> None:
         for lease in self.group:
             if not lease.released and lease._reason is None:
@@ -137,10 +145,13 @@ class Lease:
             if not (lease.runner and lease.automatic):
                 lease._stop_renewing()
             lease._report_end()
+            lease._watch_overrun()
 
     def _stop_renewing(self) -> None:
         self.engine.leases.discard(self)
         self.engine.cancel(self._keeper)
+        if self._overrun_warner:
+            self.engine.cancel(self._overrun_warner)
 
     def _report_end(self) -> None:
         if self._held:
@@ -195,6 +206,27 @@ class Lease:
                             "renewed until the client is closed. Use `with client.lock(...)`, which releases it",
                             ", ".join(repr(lease.key.decode()) for lease in self.group))
 
+    def _watch_overrun(self) -> None:
+        """Start the warnings about a block that was told to stop, because it keeps the key for as long as it runs."""
+        renewed_for_block = self.runner and self.automatic and self in self.engine.leases
+        if renewed_for_block and not self._overrun_warner:
+            self._overrun_warner = self.engine.start(Task(self._warn_of_overrun(), daemon=True))
+
+    def _warn_of_overrun(self) -> Steps[None]:
+        engine = self.engine
+        key = self.key.decode()
+        event = "was lost" if self._reason else "signaled `expiring`"
+        since = engine.now()
+        interval = self.length
+        while True:
+            yield from engine.sleep(engine.now() + interval)
+            if engine.task.cancelled or self.released:
+                return
+            engine.log(WARNING, "the lock on %r %s %.0f s ago, but is still renewed because the code under it has not "
+                       "returned. Make that code return when the lock is lost, stop this process, or run "
+                       "`holdfast break` on the key", key, event, engine.now() - since)
+            interval = min(2 * interval, MAX_WARNING_INTERVAL)
+
     def _renewal_due(self) -> float:
         return self.renewed_at + min(self.length / 3, 85)
 
@@ -204,6 +236,8 @@ class Lease:
             renew_at = self._renewal_due() if self.automatic else math.inf
             if engine.now() < renew_at and not self.extending:
                 self._report_leak()
+                if self.warned:  # a renewal within the grace period has saved the lock, but `expiring` stays set
+                    self._watch_overrun()
                 yield min(renew_at, self.valid_until, engine.now() + 1)
                 continue
             timeout = min(self.length / 6, 1)
@@ -223,7 +257,7 @@ class Lease:
             yield from self._renew_after_loss()
 
     def _renew_after_loss(self) -> Steps[None]:
-        """Keep others out while the block still runs, because the grant outlives an outage. The lock stays lost."""
+        """Keep others out while the block still runs, after an outage or a close. The lock stays lost."""
         engine = self.engine
         while not self.released and not self._keeper.cancelled:
             if engine.now() < self._renewal_due():
