@@ -3,8 +3,10 @@
 import asyncio
 import gc
 import io
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from contextlib import suppress
 from multiprocessing.pool import ThreadPool
 
 import django.conf
@@ -13,9 +15,8 @@ import flask
 import pytest
 import rx.subject
 import starlette.responses
-from conftest import until
+from conftest import Cluster, until
 from test_aio import with_client
-from test_scope import coroutine
 
 from holdfast import Client, aio
 
@@ -86,17 +87,118 @@ async def test_an_async_view_streams_under_the_lock(client: aio.Client, key: str
     await client.acquire(key)
 
 
-@with_client
-async def test_unstarted_work_is_refused(client: aio.Client, key: str) -> None:
-    @client.lock(key, wait=0)
-    async def give(result):
-        return result
+@pytest.mark.parametrize("data", [io.BytesIO(b"a"), io.StringIO("a"), "a", [b"a"], (b"a",), iter([b"a"])], ids=type)
+def test_data_in_memory_ends_the_lock(client: Client, key: str, data: object) -> None:
+    for kind in starlette.responses.StreamingResponse, flask.Response, django.http.StreamingHttpResponse:
+        response = kind(data)
+        assert client.lock(key)(lambda: response)() is response and not client.holders(key)
 
-    for result in rx.from_callable(pytest.fail), [coroutine(), coroutine()]:
-        with pytest.raises(TypeError, match="await"):
-            await give(result)
-    subject = rx.subject.Subject()
-    assert await give(subject) is subject
+
+def test_starlette_sends_a_file_under_the_lock(client: Client, key: str) -> None:
+    with open(__file__, "rb") as file:
+        response = client.lock(key)(starlette.responses.StreamingResponse)(file)
+        assert response and client.holders(key)
+
+
+async def break_off(response: Callable, how: str, message_type: str) -> None:
+    """Send response as an ASGI server does, up to the first message of this type."""
+    gone = asyncio.Event()
+
+    async def receive() -> dict:
+        await gone.wait()
+        return {"type": "http.disconnect"}
+
+    async def send(message: dict) -> None:
+        if message["type"] != message_type:
+            return
+        if how == "error":
+            raise OSError
+        if how == "disconnect":
+            gone.set()
+        else:
+            sending.cancel()
+        await asyncio.Event().wait()
+
+    sending = asyncio.create_task(response({"type": "http"}, receive, send))
+    with suppress(OSError, asyncio.CancelledError):
+        await sending
+
+
+@pytest.mark.parametrize("how", ["disconnect", "error", "cancel"])
+@pytest.mark.parametrize("stage", ["start", "body"])
+@pytest.mark.parametrize("threaded", [False, True])
+def test_an_interrupted_response_cleans_up_and_frees_its_keys(cluster: Cluster, client: Client, key: str, how: str,
+                                                              stage: str, threaded: bool) -> None:
+    holders_at_cleanup = []
+
+    def body():
+        try:
+            yield b"row"
+        finally:
+            holders_at_cleanup.append(len(client.holders(key)))
+
+    async def async_body():
+        try:
+            yield b"row"
+        finally:
+            holders_at_cleanup.append(len(await asyncio.to_thread(client.holders, key)))
+
+    async def main() -> None:
+        async with aio.Client(cluster.endpoints) as async_client:
+            view = async_client.lock(key + "/outer")(client.lock(key)(starlette.responses.StreamingResponse))
+            content = body() if threaded else async_body()
+            response = await view(content)  # both stay referenced, as they are by a traceback
+            await break_off(response, how, f"http.response.{stage}")
+            await async_client.acquire_all([key, key + "/outer"], wait=10)
+            assert holders_at_cleanup == ([1] if stage == "body" else [])
+
+    asyncio.run(main())
+
+
+@with_client
+async def test_a_cancelled_response_keeps_the_lock_while_its_thread_runs(client: aio.Client, key: str) -> None:
+    loop = asyncio.get_running_loop()
+    holders = Future()
+
+    def body():
+        loop.call_soon_threadsafe(reading.cancel)
+        time.sleep(0.1)  # for a release, if there were one
+        holders.set_result(asyncio.run_coroutine_threadsafe(client.holders(key), loop).result())
+        yield b"row"
+
+    response = await client.lock(key)(starlette.responses.StreamingResponse)(body())
+    reading = asyncio.ensure_future(anext(response.body_iterator))
+    assert await asyncio.wrap_future(holders)
+    await client.acquire(key)
+
+
+@pytest.mark.parametrize("campaign", [False, True])
+@pytest.mark.parametrize("observable", [False, True])
+def test_deferred_work_is_returned_with_one_warning(cluster: Cluster, key: str, caplog: pytest.LogCaptureFixture,
+                                                    campaign: bool, observable: bool) -> None:
+    async def work(*_: object):
+        return rx.just(1) if observable else [asyncio.sleep(0, 1)]
+
+    async def main() -> None:
+        async with aio.Client(cluster.endpoints) as client:
+            await client.lock(key)(asyncio.sleep)(0, rx.subject.Subject())
+            assert "without the lock" not in caplog.text
+            for _ in range(2):
+                result = await (client.campaign(key, work) if campaign else client.lock(key)(work)())
+                assert await (result if observable else result[0]) == 1
+
+    asyncio.run(main())
+    assert caplog.text.count("without the lock") == 1
+
+
+@pytest.mark.parametrize("campaign", [False, True])
+def test_a_plain_function_may_return_coroutines(client: Client, key: str, caplog: pytest.LogCaptureFixture,
+                                                campaign: bool) -> None:
+    def work(*_: object):
+        return {"first": asyncio.sleep(0, 1)}
+
+    result = client.campaign(key, work) if campaign else client.lock(key)(work)()
+    assert asyncio.run(result["first"]) == 1 and "without the lock" in caplog.text
 
 
 def test_other_results_end_the_lock(client: Client, key: str) -> None:

@@ -1,4 +1,4 @@
-"""The README's examples for pytest, Django and Celery, in the real servers."""
+"""The README's examples for pytest, Django, Starlette and Celery, in the real servers."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from conftest import BINARY, PROJECT, Cluster, until
+from conftest import BINARY, PROJECT, Cluster, finish, until
 
 from holdfast import Client
 
@@ -85,6 +85,15 @@ def serving(project: Path, command: str, env: dict[str, str]) -> Iterator[Callab
         url, fd = f"http://127.0.0.1:{listener.getsockname()[1]}/", listener.fileno()
         with started(project, [word.format(fd=fd, python=sys.executable) for word in command.split()], env, fd):
             yield get
+
+
+def test_a_download_is_sent_after_the_release(project: Path, cluster: Cluster) -> None:
+    program = (project / "downloads.py").read_text() + """
+import asyncio
+response = download()
+print(len(locks.holders("export")), asyncio.run(anext(response.body_iterator)).decode())
+"""
+    assert finish(cluster.python(program)).startswith("0 exported with token")
 
 
 @pytest.mark.parametrize("worker, preload, patch", [

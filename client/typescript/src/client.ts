@@ -8,7 +8,7 @@ import { LockHandle, LockSetHandle } from "./handle";
 import { listHolders } from "./holders";
 import { checkCallback, checkDuration, checkKey, checkKeys, checkLockOptions, checkOptions, checkToken } from "./input";
 import type { Callback, Terms } from "./input";
-import { finishWork } from "./lazy";
+import { finishWork, isObservable } from "./lazy";
 import { releaseAfterWork } from "./lock";
 import type { HeldLock } from "./lock";
 import { acquireAll, acquireOne } from "./lockset";
@@ -28,6 +28,7 @@ export interface Client extends Disposes {}
 /** A client of one cluster. All its calls share one connection to the leader, which it opens on first use. */
 export class Client {
   readonly #runtime: Runtime;
+  #warnedOfObservable = false;
 
   /** `endpoints` are the nodes' client addresses, as an array or separated by commas or spaces. The default port is 7420. */
   constructor(endpoints: string | readonly string[], options: ClientOptions = {}) {
@@ -65,7 +66,7 @@ export class Client {
   /**
    * Holds a lock while `fn` runs, and resolves to its result. `lock.signal` aborts a fifth of the lease (at most 2 s)
    * before the lock is lost, and when `options.signal` aborts. After a loss, the call rejects with LockLostError.
-   * It rejects with TypeError if `fn` is a generator, or returns one or an observable, whose work would run after the release.
+   * It rejects with TypeError if `fn` is a generator or returns one, whose work would run after the release.
    */
   withLock<T>(key: string, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   withLock<T>(key: string, options: LockOptions, fn: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
@@ -250,7 +251,17 @@ export class Client {
       throw new LockLostError(failure.message, { cause: result.reason });
     }
     if (failure) throw failure;
-    return result.value();
+    const value = result.value();
+    if (isObservable(value)) this.#warnOfObservable("keys" in lock ? lock.keys : [lock.key]);
+    return value;
+  }
+
+  /** Warns once. An observable is no error, because the work that needs the lock may be done. */
+  #warnOfObservable(keys: readonly string[]): void {
+    if (this.#warnedOfObservable) return;
+    this.#warnedOfObservable = true;
+    this.#runtime.observer.warn(`the function under the lock on ${keys.map(quote).join(", ")} returned an observable, `
+      + "whose deferred work runs without the lock; if that work needs the lock, return lastValueFrom(observable)");
   }
 }
 

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { BusyError, ClosedError, LockLostError, NotHeldError, RefusedError, TimeoutError, WrongClusterError } from "../dist/index.js";
 import { debianModules, eventually, runScript, startCluster, tokens, waiters } from "./harness.mjs";
 
+const Rx = createRequire(import.meta.url)(`${debianModules}/rx`);
 const cluster = await startCluster({ flags: ["--max-lease", "1h"] });
 after(() => cluster.stop());
 
@@ -122,7 +123,6 @@ test("atLeastMs survives SIGKILL", async (t) => {
 
 test("a function whose work would run after the release is refused", async (t) => {
   const client = cluster.client(t);
-  const Rx = createRequire(import.meta.url)(`${debianModules}/rx`);
   function* generator() {
     yield assert.fail("ran");
   }
@@ -131,7 +131,6 @@ test("a function whose work would run after the release is refused", async (t) =
   }
   const lazy = [generator, asyncGenerator].flatMap((fn) => [fn, fn.bind(null), () => fn(), async () => fn()]);
   lazy.push(() => ({ [Symbol.asyncIterator]: asyncGenerator }), () => ({ next: assert.fail, [Symbol.iterator]: generator }));
-  lazy.push(() => Rx.Observable.defer(assert.fail), async () => Rx.Observable.of(1).map(assert.fail));
   for (const fn of lazy) {
     const refusal = { name: "TypeError", message: /without the lock/ };
     await assert.rejects(client.withLock("lazy", {}, fn), refusal);
@@ -142,6 +141,20 @@ test("a function whose work would run after the release is refused", async (t) =
   const services = [new PassThrough(), new Rx.Subject(), { subscribe: assert.fail }, ["server", new Promise(() => undefined)]];
   for (const result of [...data, ...services]) {
     assert.equal(await client.withLock("lazy", { waitMs: 0 }, () => result), result);
+  }
+});
+
+test("an observable is returned, with one warning", async (t) => {
+  const observable = Rx.Observable.defer(assert.fail);
+  for (const [method, key] of [["withLock", "rx"], ["withLocks", ["rx"]], ["campaign", "rx"]]) {
+    const warnings = [];
+    const client = cluster.client(t, { onWarning: (text) => warnings.push(text) });
+    await client[method](key, () => new Rx.Subject());
+    assert.deepEqual(warnings, []);
+    assert.equal(await client[method](key, () => observable), observable);
+    assert.equal(await client[method](key, async () => observable), observable);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /"rx" returned an observable.*without the lock/);
   }
 });
 

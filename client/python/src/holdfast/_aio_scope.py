@@ -71,6 +71,7 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
                 if (successor := await _hand_over(lock, result)) is not None:
                     return successor
                 lazy.refuse(result, "the locked function", "await it in the function", awaitable=Coroutine)
+                lazy.warn_if_deferred(lock, result)
             except BaseException as raised:
                 await lock._leave(raised)
                 raise

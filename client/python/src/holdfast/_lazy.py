@@ -5,11 +5,13 @@ import inspect
 import itertools
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
-from contextlib import AsyncContextDecorator, ContextDecorator, ExitStack, aclosing
+from contextlib import AsyncContextDecorator, AsyncExitStack, ContextDecorator, ExitStack
 from functools import partial
 from typing import Any, Literal, Protocol
 
+from . import _starlette as starlette
 from ._common import BaseLock
+from ._core.scheduler import log
 
 Kind = Literal["plain", "coroutine", "generator", "async generator"]
 _CALLING_ITERATORS = (Generator, map, filter, itertools.starmap, itertools.filterfalse, itertools.takewhile,
@@ -96,19 +98,32 @@ def refuse(result: object, name: str, remedy: str, *, awaitable: type = Awaitabl
     """Raise TypeError if result stands for work that is not done yet, and keep that work from running."""
     if is_context_manager(result):
         remedy = "put @contextmanager or @asynccontextmanager above the lock's decorator, or take the lock in the body"
-    elif _is_observable(result):
+    elif _is_observable(result) and isinstance(result, awaitable):
         remedy = "run or await the observable in the function"
     elif futures := pending(result):
         for future in futures:
             future.cancel()
-    elif unstarted := _batch(result, inspect.iscoroutine):
-        for coroutine in unstarted:
-            coroutine.close()
-    elif isinstance(result, Generator):
+    elif isinstance(result, Generator) or inspect.iscoroutine(result):
         result.close()
     elif not (isinstance(result, awaitable) or is_iterator(result) or is_async_generator(result)):
         return
     raise TypeError(f"{name} returned a {type(result).__name__} object, whose work would be done too late; {remedy}")
+
+
+def warn_if_deferred(lock: BaseLock, result: object) -> None:
+    """Warn once if result may defer work. That is no error, because the work that needs the lock may be done."""
+    if _is_observable(result):
+        what = "an observable"
+    elif _batch(result, inspect.iscoroutine):
+        what = "a collection of coroutines"
+    else:
+        return
+    network = lock._call.network
+    if not network.warned_of_deferred_work:
+        network.warned_of_deferred_work = True
+        log.warning("the function under the lock on %s returned %s, whose deferred work runs without the lock; "
+                    "if that work needs the lock, await it in the function",
+                    ", ".join(repr(key.decode()) for key in lock._call.keys), what)
 
 
 def delegate(lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
@@ -157,8 +172,9 @@ def _hold_for_response(held: ExitStack, lock: BaseLock, response: Any) -> bool:
     body: Any = getattr(response, read, None)
     if is_iterator(body):
         setattr(response, replace, _hold_for_iterator(held.pop_all(), lock, body))
-    elif is_async_generator(body):
+    elif is_async_generator(body) and not starlette.is_in_memory(body):
         setattr(response, replace, _hold_for_async_body(held.pop_all(), lock, body))
+        starlette.drop_body_when_sent(response)
     else:
         return False
     return True
@@ -179,7 +195,9 @@ def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[A
     async def stream() -> AsyncGenerator[Any, Any]:
         if_unsent.detach()
         try:
-            async with aclosing(body):
+            async with AsyncExitStack() as cleanup:
+                cleanup.push_async_callback(_close_threaded, starlette.content(body))
+                cleanup.push_async_callback(body.aclose)
                 lock.check()
                 async for chunk in body:
                     yield chunk
@@ -193,6 +211,16 @@ def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[A
     generator = stream()
     if_unsent = weakref.finalize(generator, release, held)
     return generator
+
+
+async def _close_threaded(source: object) -> None:
+    """Close a generator that a thread pool iterates, so that its last step and its clean-up run under the lock."""
+    import asyncio  # not at the top, because programs with threads should not have to load it
+
+    if inspect.isgenerator(source):
+        while source.gi_running:  # cancelling a task does not stop the thread that it waits for
+            await asyncio.sleep(0.01)
+        source.close()
 
 
 def _hold_for_iterator(held: ExitStack, lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:

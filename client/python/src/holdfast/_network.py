@@ -52,6 +52,7 @@ class Network:
         self.loop = loop
         self.settings = settings
         self.hooks = hooks = settings.hooks
+        self.warned_of_deferred_work = False
         self.steps = 0  # shows other threads that the core is running
         self.engine = engine = Engine(settings.config(), self, now)
         pid = os.getpid()

@@ -246,6 +246,7 @@ class Client(common.BaseClient):
                     lock._call.resign = cancel or lock._call.resign
                     result = lead(lock)
                     lazy.refuse(result, "lead", f"finish the work in lead, or {USE_AIO}")
+                    lazy.warn_if_deferred(lock, result)
                     deposed = lock._deposed()
                 if not deposed:
                     return result
