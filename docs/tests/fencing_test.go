@@ -164,6 +164,12 @@ func TestFencingADatabase(t *testing.T) {
 				s.must(t, strings.ReplaceAll(examples[2].code, "(10)", "(1)"))
 			}
 			var subtests sync.WaitGroup
+			subtests.Go(func() { t.Run("declared time", s.declaredTime) })
+			if db.name == "mariadb" {
+				subtests.Go(func() { t.Run("stale waiter", s.staleWaiter) })
+				subtests.Go(func() { t.Run("undeclared time", s.undeclaredTime) })
+				subtests.Go(func() { t.Run("owner", s.owner) })
+			}
 			subtests.Go(func() { t.Run("drivers", s.drivers) })
 			for i, level := range []string{"READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"} {
 				subtests.Go(func() { t.Run(level, func(t *testing.T) { s.isolation(t, c.For(t), i, level) }) })
@@ -262,6 +268,8 @@ func (s sqlServer) misuseMariaDB(t *testing.T) {
 	s.mustFail(t, "HF001", "BEGIN; INSERT INTO jobs VALUES (1);")
 
 	// A paused holder gives its successor an error, until it is removed. The holder of another key is spared.
+	s.must(t, "CREATE EVENT holdfast_end_paused ON SCHEDULE EVERY 1 SECOND DISABLE DO CALL holdfast_end_paused(1);")
+	s.mustFail(t, "needs its own transaction", "BEGIN; CALL holdfast_end_paused(1);")
 	bystander := s.runUntilStopped(t, "BEGIN; CALL holdfast_fence('other', 1, 1);", stop, "COMMIT;")
 	paused := s.runUntilStopped(t, "BEGIN; CALL holdfast_fence('jobs', 2, 1);", stop, "COMMIT;")
 	s.mustFail(t, "held by another session", "SET innodb_lock_wait_timeout = 3600; BEGIN; CALL holdfast_fence('jobs', 3, 1);")
