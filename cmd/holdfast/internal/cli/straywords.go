@@ -61,8 +61,8 @@ func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
 	return keys, nil
 }
 
-// checkingSlips extends the validator of a command that takes a key. A slip is an error, unless the command needs the
-// word as its key: a script that locks "d" with "--wait 5 d" must keep working, so it gets a warning.
+// checkingSlips extends the validator of a command that takes a key. If the arguments are invalid, the error names the
+// slip. Otherwise it only warns, because a script may really mean the key "d" in "--wait 5 d".
 func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		invalid := validate(cmd, args)
@@ -82,7 +82,7 @@ func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs
 		} else if len(args) > 1 {
 			literally = `put it after the flags and "--"`
 		}
-		if invalid != nil || strings.Contains(cmd.Use, "[KEY]") {
+		if invalid != nil {
 			return exit.Usagef("%q %s; for a key, %s", word, problem, literally)
 		}
 		if word == args[0] {
