@@ -82,8 +82,12 @@ func failed(err error) error {
 
 // setUp checks all input before it writes anything.
 func setUp(env *cli.Env, dir string, r request) error {
-	if r.life < 24*time.Hour || r.life > certcmd.MaxLife {
+	if r.life < 24*time.Hour {
 		return exit.Usagef("--life is %v: use 1d to 25 years, with a unit, such as 90d", r.life)
+	}
+	if r.life > certcmd.MaxLife {
+		env.Warnf("warning: --life is too long, so the maximum of 25 years is used")
+		r.life = certcmd.MaxLife
 	}
 	old, err := loadPlan(filepath.Join(dir, planFile))
 	if err != nil {
