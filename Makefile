@@ -5,7 +5,7 @@ GO      ?= go
 PYTHON  ?= /usr/bin/python3
 TAGS    := hashicorpmetrics
 BIN     := bin/holdfast
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION := $(shell git describe --tags --exclude 'client/*' --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -X github.com/holdfast-lock/holdfast/cmd/holdfast/command.version=$(VERSION)
 
 # The program and the tests are compiled alike, so they share the build cache.
@@ -60,7 +60,7 @@ test-java: build
 	client/java/conformance/run
 	$(INTEGRATION) -run 'TestConformance$$' ./client/conformance -adapter client/java/conformance/adapter
 test-deploy: build
-	for module in deploy deploy/bench client/examples cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
+	for module in deploy deploy/bench client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
 # Longer runs: the fault tests at a larger scale, every fuzz target, and a failover drill.
 test-long soak fuzz drill: build

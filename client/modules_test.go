@@ -9,7 +9,8 @@ import (
 // "go mod tidy" in a program also records the modules that the tests of its imports need.
 func TestTestsAddNoModules(t *testing.T) {
 	const format = "{{with .Module}}{{if not .Main}}{{.Path}}{{end}}{{end}}"
-	out, err := exec.Command("go", "list", "-test", "-deps", "-tags", "integration", "-f", format, ".", "./fence").CombinedOutput()
+	list := exec.Command("go", "list", "-test", "-deps", "-tags", "integration", "-f", format, ".", "./fence", "./shards")
+	out, err := list.CombinedOutput()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, out)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"go/types"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -35,8 +36,29 @@ func compare(oldDir, newDir string) (incompatible []string, err error) {
 	return incompatible, nil
 }
 
-// load returns the packages of the module in dir that other modules can import.
+// nestedModule is the only module besides the root that users import.
+const nestedModule = "client/gocronlock"
+
+// load returns the importable packages of the repository in dir, as one module.
 func load(dir string) (*apidiff.Module, error) {
+	root, err := loadModule(dir)
+	if err != nil {
+		return nil, err
+	}
+	dir = filepath.Join(dir, nestedModule)
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) { // an older release
+		return root, nil
+	}
+	nested, err := loadModule(dir)
+	if err != nil {
+		return nil, err
+	}
+	root.Packages = append(root.Packages, nested.Packages...)
+	return root, nil
+}
+
+// loadModule returns the packages of the module in dir that other modules can import.
+func loadModule(dir string) (*apidiff.Module, error) {
 	// NeedImports makes all packages share one object per type, on which undoMoves relies.
 	mode := packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedModule
 	pkgs, err := packages.Load(&packages.Config{

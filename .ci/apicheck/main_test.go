@@ -84,6 +84,21 @@ func TestListing(t *testing.T) {
 	}
 }
 
+func TestNestedModuleCounts(t *testing.T) {
+	withNested := func(source string) string {
+		dir := module(t, `type T int`, ``)
+		requireError(t, os.CopyFS(filepath.Join(dir, nestedModule), fstest.MapFS{
+			"go.mod": {Data: []byte("module m/" + nestedModule + "\ngo 1.26\nrequire m v0.0.0\nreplace m => ../..")},
+			"n.go":   {Data: []byte(`package n; import "m/a"; func Use(a.T) {};` + source)},
+		}), "")
+		return dir
+	}
+	changes, err := compare(withNested(`const C = 1`), withNested(``))
+	if err != nil || len(changes) != 1 || !strings.Contains(changes[0], "C: removed") {
+		t.Errorf("got %q and the error %v, want only the removal of C", changes, err)
+	}
+}
+
 // A name that only the second release has must stay too.
 func TestEveryReleaseCounts(t *testing.T) {
 	dir, releases := module(t, `type T int`, ``), ""

@@ -59,7 +59,15 @@ func (r *release) chart(context.Context) error {
 }
 
 func (r *release) pythonPackages(ctx context.Context) error {
-	dir := filepath.Join(r.source, "client/python")
+	if err := r.pythonPackage(ctx, "client/python", "client"); err != nil {
+		return err
+	}
+	return r.pythonPackage(ctx, "client/python/adapters/tooz", "tooz")
+}
+
+// pythonPackage builds the wheel and the sdist of holdfast-NAME.
+func (r *release) pythonPackage(ctx context.Context, project, name string) error {
+	dir := filepath.Join(r.source, project)
 	if err := stamp(filepath.Join(dir, "pyproject.toml"), "version = ", r.version.python); err != nil {
 		return err
 	}
@@ -67,10 +75,10 @@ func (r *release) pythonPackages(ctx context.Context) error {
 		return err
 	}
 	// setuptools applies SOURCE_DATE_EPOCH to the wheel, but not to the sdist.
-	// Its name has holdfast_client or, with an older setuptools, holdfast-client.
-	sdists, err := fs.Glob(os.DirFS(r.out), "holdfast?client-*.tar.gz")
+	// Its name has an underscore or, with an older setuptools, a hyphen.
+	sdists, err := fs.Glob(os.DirFS(r.out), "holdfast?"+name+"-*.tar.gz")
 	if err != nil || len(sdists) != 1 {
-		return fmt.Errorf("want one sdist of holdfast-client in %s, found %q", r.out, sdists)
+		return fmt.Errorf("want one sdist of holdfast-%s in %s, found %q", name, r.out, sdists)
 	}
 	sdist := filepath.Join(r.out, sdists[0])
 	a, err := readArchive(sdist)
@@ -98,7 +106,7 @@ func (r *release) javaPackages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pom = bytes.Replace(pom, []byte("<version>"+buildinfo.Version), []byte("<version>"+r.version.semver), 1)
+	pom = r.stampPOM(pom)
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "pom.xml"), pom, 0o644),
 		os.WriteFile(filepath.Join(r.out, name+".pom"), pom, 0o644),
@@ -111,6 +119,27 @@ func (r *release) javaPackages(ctx context.Context) error {
 	}
 	_, err = run(ctx, filepath.Join(dir, "target"), nil, "cp", name+".jar", name+"-sources.jar", name+"-javadoc.jar", r.out)
 	return err
+}
+
+// javaAdapters packs the adapters as a Maven project. Their jars cannot be built offline, because Debian has
+// neither framework.
+func (r *release) javaAdapters(context.Context) error {
+	name := "holdfast-java-adapters-" + r.version.semver
+	a := archive{}
+	if err := a.add(name, filepath.Join(r.source, "client/java/adapters")); err != nil {
+		return err
+	}
+	for file, m := range a {
+		if filepath.Base(file) == "pom.xml" {
+			a[file] = member{data: r.stampPOM(m.data)}
+		}
+	}
+	return a.write(filepath.Join(r.out, name+".tar.gz"), r.version.time)
+}
+
+// stampPOM replaces the version of the project or of its parent, which comes before those of the dependencies.
+func (r *release) stampPOM(pom []byte) []byte {
+	return bytes.Replace(pom, []byte("<version>"+buildinfo.Version), []byte("<version>"+r.version.semver), 1)
 }
 
 // stamp replaces the value on the one line of file that starts with key. A quoted string is valid in

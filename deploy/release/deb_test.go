@@ -43,7 +43,7 @@ func TestDebianPackage(t *testing.T) {
 	deb, program := debianPackage(t), packaged(t, "usr/bin/holdfast")
 	version := must(t, ".", "dpkg-deb", "--field", deb, "Version")
 	must(t, ".", "dpkg", "--validate-version", version)
-	described := must(t, ".", "git", "describe", "--tags", "--always", "--dirty")
+	described := must(t, ".", "git", "describe", "--tags", "--exclude=client/*", "--always", "--dirty")
 	if source := "v" + buildinfo.Version; !strings.HasPrefix(described, source) { // the commit is not tagged
 		described = source + "+" + must(t, ".", "git", "describe", "--always", "--dirty", "--exclude=*")
 	}

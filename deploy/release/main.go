@@ -95,7 +95,10 @@ func (r *release) prepare(ctx context.Context, root, platforms, pythons string) 
 		return err
 	}
 	r.version, err = versionOf(ctx, root, buildinfo.Version)
-	return err
+	if err != nil {
+		return err
+	}
+	return checkModuleTag(ctx, root, r.version)
 }
 
 func parsePlatforms(list string) ([]string, error) {
@@ -153,7 +156,7 @@ func (r *release) build(ctx context.Context, root string) (err error) {
 	fmt.Println("building", r.version.tag())
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) error { return r.export(ctx, root) },
-		r.chart, r.pythonPackages, r.npmPackage, r.javaPackages, r.programs,
+		r.chart, r.pythonPackages, r.npmPackage, r.javaPackages, r.javaAdapters, r.programs,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -21,6 +21,15 @@ func commitAll(t *testing.T, dir string) {
 	must(t, dir, "sh", "-c", "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm test")
 }
 
+// copyCheckout commits the working tree to a new repository, so that uncommitted changes are tested too.
+func copyCheckout(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	must(t, checkout, "sh", "-c", `git ls-files -z -co --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$0"`, dir)
+	commitAll(t, dir)
+	return dir
+}
+
 // needTools returns the Python interpreter. It skips the test if a tool is missing.
 func needTools(t *testing.T) string {
 	t.Helper()
@@ -37,10 +46,8 @@ func needTools(t *testing.T) string {
 func TestReleaseIsReproducible(t *testing.T) {
 	t.Parallel()
 	python := needTools(t)
-	first, second := t.TempDir(), filepath.Join(t.TempDir(), "another clone")
-	// Copy the working tree, so that uncommitted changes are tested too.
-	must(t, checkout, "sh", "-c", `git ls-files -z -co --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$0"`, first)
-	commitAll(t, first)
+	first := copyCheckout(t)
+	second := filepath.Join(t.TempDir(), "another clone")
 	must(t, first, "sh", "-c", `umask 077 && git clone -q . "$0"`, second)
 
 	var sums []string
@@ -50,8 +57,8 @@ func TestReleaseIsReproducible(t *testing.T) {
 		must(t, dir+"/bin/release", "sha256sum", "--check", "--strict", "SHA256SUMS")
 		sums = append(sums, must(t, dir+"/bin/release", "cat", "SHA256SUMS"))
 	}
-	if sums[0] != sums[1] || len(strings.Split(sums[0], "\n")) != 10 {
-		t.Errorf("want the same ten artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
+	if sums[0] != sums[1] || len(strings.Split(sums[0], "\n")) != 13 {
+		t.Errorf("want the same 13 artifacts, got:\n%s\n\nand:\n%s", sums[0], sums[1])
 	}
 	v, err := versionOf(t.Context(), second, buildinfo.Version)
 	if err != nil {
@@ -77,8 +84,13 @@ func checkArtifacts(t *testing.T, dir string, v version, python string) {
 	expect("tar -xf holdfast-chart-"+v.semver+".tgz; cat holdfast/Chart.yaml", "\nversion: \""+v.semver+`"`)
 	expect("cat holdfast/Chart.yaml", "\nappVersion: \""+v.tag()+`"`)
 	expect("tar -xOf holdfast?client-"+v.python+".tar.gz --wildcards '*/PKG-INFO'", "\nName: holdfast-client\nVersion: "+v.python+"\n")
-	expect(`PYTHONPATH=$(echo *.whl) "$0" -c 'import importlib.metadata as m; from holdfast import Client; print(m.version("holdfast-client"))'`, v.python)
+	expect(`PYTHONPATH=$(echo holdfast_client*.whl) "$0" -c 'import importlib.metadata as m; from holdfast import Client; print(m.version("holdfast-client"))'`, v.python)
 	expect("tar -xf holdfast-"+v.semver+`.tgz; node -p 'require("./package").Client.name + " " + require("./package/package.json").version'`, "Client "+v.semver)
+	expect(`"$0" -m zipfile -e holdfast_tooz-`+v.python+`-*.whl tooz; cat tooz/*/entry_points.txt`, "holdfast_tooz:")
+	expect("cat tooz/holdfast_tooz.py", "class HoldfastDriver")
+	adapters := "holdfast-java-adapters-" + v.semver
+	expect("tar -xf "+adapters+".tar.gz; cd "+adapters+"; grep -lF '>"+v.semver+"<' pom.xml */pom.xml",
+		"pom.xml\nshedlock/pom.xml\nspring-integration/pom.xml")
 	checkJar(t, dir, v, filepath.Join(unpacked, "holdfast"))
 }
 

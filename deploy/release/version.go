@@ -108,3 +108,17 @@ func versionOf(ctx context.Context, root, source string) (version, error) {
 	}
 	return newVersion(source, "", false, commit, time.Unix(unix, 0)), nil
 }
+
+// checkModuleTag requires the tag by which "go get" finds a release of the gocron adapter. A pre-release has none,
+// because the adapter's go.mod requires the final version of the client.
+func checkModuleTag(ctx context.Context, root string, v version) error {
+	if strings.Contains(v.semver, "-") {
+		return nil
+	}
+	tag := "client/gocronlock/" + v.tag()
+	found, err := run(ctx, root, nil, "git", "tag", "--list", "--points-at", "HEAD", tag)
+	if err == nil && found == "" {
+		return fmt.Errorf("the gocron adapter's module is not tagged at this commit: run git tag %s", tag)
+	}
+	return err
+}

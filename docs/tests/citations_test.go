@@ -71,7 +71,7 @@ func TestCitationsExist(t *testing.T) {
 		})
 		check("metric", matches(`\b(holdfast_[a-z_]+)`, code), func(s string) bool {
 			isRoutine := strings.Contains(read(t, "docs/fencing/mariadb.sql"), "PROCEDURE "+s+"(")
-			isWheel := s == "holdfast_client"
+			isWheel := s == "holdfast_client" || s == "holdfast_tooz"
 			return strings.Contains(metrics, "| `"+s+"` |") || isRoutine || isWheel
 		})
 		check("path", matches(`(?m)(?:^|\s)(?:\./)?((?:client|cluster|cmd|deploy|docs|fsm|wire|\.ci)/[\w./-]*\w)`, code), exists)
@@ -119,7 +119,7 @@ func TestGoExamplesAreCopies(t *testing.T) {
 
 func TestIntegrationsQuoteTheirExamples(t *testing.T) {
 	source := read(t, "client/examples/gocron/main.go") + read(t, "client/examples/shards/main.go")
-	for _, b := range codeBlocks(read(t, "docs/integrations.md"), "go") {
+	for _, b := range codeBlocks(read(t, "client/gocronlock/README.md")+read(t, "client/shards/README.md"), "go") {
 		if !strings.Contains(strings.ReplaceAll(source, "\n\t", "\n"), b.code) {
 			t.Errorf("this code is not in client/examples:\n%s", b.code)
 		}

@@ -20,11 +20,16 @@ func read(t *testing.T, file string) string {
 
 func TestManifestsHaveTheVersion(t *testing.T) {
 	for file, format := range map[string]string{
-		"client/java/examples/pom.xml":    `  <version>%s</version>`,
-		"client/java/pom.xml":             `  <version>%s</version>`,
-		"client/python/pyproject.toml":    `version = "%s"`,
-		"client/typescript/package.json":  `  "version": "%s",`,
-		"deploy/helm/holdfast/Chart.yaml": `version: %s`,
+		"client/gocronlock/go.mod":                        "\tgithub.com/holdfast-lock/holdfast v%s",
+		"client/examples/go.mod":                          "\tgithub.com/holdfast-lock/holdfast v%s",
+		"client/java/adapters/pom.xml":                    `  <version>%s</version>`,
+		"client/java/adapters/shedlock/pom.xml":           `    <version>%s</version>`,
+		"client/java/adapters/spring-integration/pom.xml": `    <version>%s</version>`,
+		"client/python/adapters/tooz/pyproject.toml":      `version = "%s"`,
+		"client/java/pom.xml":                             `  <version>%s</version>`,
+		"client/python/pyproject.toml":                    `version = "%s"`,
+		"client/typescript/package.json":                  `  "version": "%s",`,
+		"deploy/helm/holdfast/Chart.yaml":                 `version: %s`,
 	} {
 		line := fmt.Sprintf(format, Version)
 		if !strings.Contains(read(t, file), "\n"+line+"\n") {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/client/examples/internal/trial"
+	"github.com/holdfast-lock/holdfast/client/gocronlock"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -127,6 +129,32 @@ func TestOncePerTick(t *testing.T) {
 		s.beginRun(0)
 		trial.CrashLeader(s.cluster)
 		s.wantRuns(3)
+	})
+}
+
+// The longest MinHold ends within client.MaxLease, so it cannot lengthen a disaster recovery.
+func TestLongestMinHold(t *testing.T) {
+	virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+		const minHold = 4 * time.Minute
+		cl := c.Client()
+		locker, err := gocronlock.NewLocker(cl, gocronlock.LockerConfig{MinHold: minHold})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			lock, err := locker.Lock(t.Context(), "weekly")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := lock.Unlock(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(minHold - time.Second)
+			if _, err := locker.Lock(t.Context(), "weekly"); !errors.Is(err, client.ErrTimeout) {
+				t.Fatalf("got %v within MinHold, want ErrTimeout", err)
+			}
+			time.Sleep(client.MaxLease - minHold)
+		}
 	})
 }
 

@@ -1,5 +1,5 @@
-// Command gocron runs a job every ten seconds, once among all its copies. It shows the two ways to connect gocron
-// to holdfast: copy locker.go or elector.go into your program.
+// Command gocron runs a job every ten seconds, once among all its copies. It shows the locker and the elector
+// of package gocronlock.
 package main
 
 import (
@@ -16,6 +16,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/client/gocronlock"
 )
 
 // A cron expression gives all copies the same ticks. A DurationJob would count from the start of each.
@@ -48,7 +49,11 @@ func main() {
 type job = func(context.Context) error
 
 func runWithLocker(ctx context.Context, cl *client.Client, log *slog.Logger, report job, opts ...gocron.SchedulerOption) error {
-	locker := &Locker{Client: cl, Log: log, Prefix: "cron/", MinHold: 5 * time.Second}
+	config := gocronlock.LockerConfig{Prefix: "cron/", MinHold: 5 * time.Second, Log: log}
+	locker, err := gocronlock.NewLocker(cl, config)
+	if err != nil {
+		return err
+	}
 	scheduler, err := gocron.NewScheduler(append(opts, gocron.WithDistributedLocker(locker))...)
 	if err != nil {
 		return err
@@ -62,7 +67,11 @@ func runWithLocker(ctx context.Context, cl *client.Client, log *slog.Logger, rep
 }
 
 func runWithElector(ctx context.Context, cl *client.Client, log *slog.Logger, report job, opts ...gocron.SchedulerOption) error {
-	elector := &Elector{Client: cl, Log: log, Key: "cron/leader", ClockSkew: 2 * time.Second}
+	config := gocronlock.ElectorConfig{Key: "cron/leader", ClockSkew: 2 * time.Second, Log: log}
+	elector, err := gocronlock.NewElector(cl, config)
+	if err != nil {
+		return err
+	}
 	scheduler, err := gocron.NewScheduler(append(opts, gocron.WithDistributedElector(elector))...)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-// Command shards spreads 64 shards over its running copies. Copy worker.go into your program.
+// Command shards spreads 64 shards over its running copies.
 package main
 
 import (
@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/client/shards"
 )
 
 func main() {
@@ -22,7 +23,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	worker := &Worker{Client: cl, Group: "indexer", Name: os.Args[1], Shards: 64, Serve: serve}
+	worker := &shards.Worker{Client: cl, Group: "indexer", Name: os.Args[1], Shards: 64, Serve: serve}
 	err = worker.Run(ctx)
 	cl.Close()
 	if ctx.Err() == nil {

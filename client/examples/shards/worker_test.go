@@ -12,10 +12,11 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/client/examples/internal/trial"
+	"github.com/holdfast-lock/holdfast/client/shards"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
-const shards = 64
+const shardCount = 64
 
 type owner struct {
 	name  string
@@ -56,7 +57,7 @@ func (g *group) join(name string) *trial.Worker {
 		return ctx.Err()
 	}
 	return trial.Start(g.T, g.cluster, name, func(ctx context.Context, w *trial.Worker) error {
-		return (&Worker{Client: w.Client, Group: "g", Name: name, Shards: shards, Serve: serve}).Run(ctx)
+		return (&shards.Worker{Client: w.Client, Group: "g", Name: name, Shards: shardCount, Serve: serve}).Run(ctx)
 	})
 }
 
@@ -71,11 +72,11 @@ func (g *group) wantSpread(workers ...*trial.Worker) map[int]owner {
 		counts[o.name]++
 	}
 	g.Log(counts)
-	if len(g.owners) != shards || len(counts) != len(workers) {
+	if len(g.owners) != shardCount || len(counts) != len(workers) {
 		g.Errorf("%d workers own %d shards", len(counts), len(g.owners))
 	}
 	for _, w := range workers {
-		if counts[w.Name] < shards/len(workers)/2 {
+		if counts[w.Name] < shardCount/len(workers)/2 {
 			g.Errorf("%s has too few shards", w.Name)
 		}
 	}
@@ -148,9 +149,10 @@ func TestClusterFails(t *testing.T) {
 func TestFailedWorkerLeaves(t *testing.T) {
 	withGroup(t, 0, func(g *group) {
 		a := g.join("a")
+		cl := g.cluster.Client()
 		for want, result := range map[string]error{"disk full": errors.New("disk full"), "returned before": nil} {
 			serve := func(context.Context, int, uint64) error { return result }
-			failing := &Worker{Client: g.cluster.Client(), Group: "g", Name: "b", Shards: shards, Serve: serve}
+			failing := &shards.Worker{Client: cl, Group: "g", Name: "b", Shards: shardCount, Serve: serve}
 			if err := failing.Run(g.Context()); err == nil || !strings.Contains(err.Error(), want) {
 				g.Errorf("got %v, want %q", err, want)
 			}

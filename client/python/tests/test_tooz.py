@@ -1,6 +1,7 @@
-"""The tooz driver in examples/tooz, installed as a user would."""
+"""The tooz driver in adapters/tooz, installed as a user would."""
 
 import importlib
+import inspect
 import os
 import re
 import shutil
@@ -15,7 +16,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import BINARY, PORTS, PROJECT, ROOT, Cluster, start_cluster, until
+from conftest import BINARY, PORTS, PROJECT, Cluster, start_cluster, until
+from test_api import function_facts
 
 import holdfast
 
@@ -31,7 +33,8 @@ def coordination() -> Any:
 @pytest.fixture(scope="module")
 def installed(coordination: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     directory = tmp_path_factory.mktemp("tooz")
-    source, packages = shutil.copytree(PROJECT / "examples/tooz", directory / "source"), directory / "packages"
+    source = shutil.copytree(PROJECT / "examples/tooz", directory / "source")  # the link that 0.5's command needs
+    packages = directory / "packages"
     subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-deps",
                     "--no-build-isolation", "--target", packages, source], check=True, timeout=300)
     with pytest.MonkeyPatch.context() as patch:
@@ -70,10 +73,29 @@ def test_suite_of_tooz(installed: Path, cluster: Cluster) -> None:
 
 
 def test_example_of_the_manual(installed: Path, cluster: Cluster) -> None:
-    example, = re.findall(r"```python\n(.*?)```", (ROOT / "docs/integrations.md").read_text(), re.DOTALL)
+    example, = re.findall(r"```python\n(.*?)```", (PROJECT / "adapters/tooz/README.md").read_text(), re.DOTALL)
     example, replaced = re.subn(r"holdfast://[^?]*", url(cluster), example)
     assert replaced == 1
     assert python(installed, cluster, "-c", example) == "resizing\n"
+
+
+def test_released_api_still_holds(installed: Path) -> None:
+    module = importlib.import_module("holdfast_tooz")
+    current = {f"{cls}.{name} {fact}" for cls in module.__all__
+               for name, method in inspect.getmembers(getattr(module, cls), inspect.isfunction)
+               for fact in function_facts(method)}
+    released = set((PROJECT / "tests/api/tooz/0.5.txt").read_text().splitlines())
+    assert released and not released - current
+
+
+@pytest.mark.parametrize("blocking, timeout", [(False, None), (False, 3600), (True, 0), (True, 0.1), (0.1, 3600)])
+def test_timeout(connect: Connect, cluster: Cluster, client: holdfast.Client, key: str, blocking: bool | float,
+                 timeout: float | None) -> None:
+    lock = connect(cluster).get_lock(key)
+    with client.lock("tooz/" + key):
+        assert not lock.acquire(blocking, timeout=timeout)
+    assert lock.acquire(blocking, False, timeout)  # as the with statement of tooz 9 calls it
+    assert lock.release()
 
 
 def test_names_stay_distinct(connect: Connect, cluster: Cluster) -> None:

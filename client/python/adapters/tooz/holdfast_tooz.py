@@ -19,6 +19,8 @@ from tooz import coordination, locking, utils
 
 import holdfast
 
+__all__ = ["HoldfastDriver", "HoldfastLock"]
+
 LONGEST_WAIT = 24 * 3600  # of one request, in seconds
 
 log = logging.getLogger(__name__)
@@ -51,8 +53,13 @@ class HoldfastLock(locking.Lock):
         self._mutex = threading.Lock()
         self._grants: list[Grant] = []
 
-    def acquire(self, blocking: bool | float = True, shared: bool = False) -> bool:
-        """Return False only if the lock is taken. An unreachable cluster raises ToozConnectionError."""
+    def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
+        """Return False only if the lock is taken. An unreachable cluster raises ToozConnectionError.
+
+        timeout limits the wait of blocking=True, in seconds. A number in blocking takes precedence, as in tooz.
+        """
+        if blocking is True and timeout is not None:
+            blocking = float(timeout)
         deadline = math.inf if blocking is True else time.monotonic() + float(blocking)
         with tooz_errors():
             if blocking:

@@ -1,8 +1,10 @@
-package main
+package gocronlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -10,29 +12,55 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 var errNotLeader = errors.New("this scheduler is not the leader")
 
-// Elector is a gocron.Elector: of the schedulers with the same Key, one runs all jobs. Call Campaign once, and
-// create every task with NewTask. All exported fields are required.
-type Elector struct {
-	Client *client.Client
-	Log    *slog.Logger // gocron discards the errors of an elector
-	Key    string
+// ElectorConfig configures an [Elector].
+type ElectorConfig struct {
+	// Key is the lock that the leader holds. It is required.
+	Key string
 
 	// ClockSkew bounds the difference between the schedulers' clocks. A leader resigns no sooner than this
-	// after the start of a run, so that its successor does not repeat the tick.
+	// after the start of a run, so that its successor does not repeat the tick. It is required.
 	ClockSkew time.Duration
+
+	// Log reports skipped ticks, which gocron does not. The default is [slog.Default].
+	Log *slog.Logger
+}
+
+// Elector is a [gocron.Elector]: of the schedulers with the same key, one runs all jobs. Call [Elector.Campaign]
+// once, and create every task with [Elector.NewTask].
+type Elector struct {
+	client *client.Client
+	config ElectorConfig
 
 	mu   sync.Mutex
 	term context.Context // nil unless this scheduler leads
 	runs sync.WaitGroup  // of the current term
 }
 
+// NewElector returns an elector for [gocron.WithDistributedElector], or an error if the configuration is invalid.
+// It does not contact the cluster.
+func NewElector(cl *client.Client, config ElectorConfig) (*Elector, error) {
+	if cl == nil {
+		return nil, errors.New("create gocron elector: the client is nil")
+	}
+	if config.ClockSkew < time.Millisecond {
+		return nil, fmt.Errorf("create gocron elector: ClockSkew %s is below 1ms; use 2s for synchronized clocks",
+			config.ClockSkew)
+	}
+	if err := wire.ValidKey(config.Key); err != nil {
+		return nil, fmt.Errorf("create gocron elector: Key %q: %w", config.Key, err)
+	}
+	config.Log = cmp.Or(config.Log, slog.Default())
+	return &Elector{client: cl, config: config}, nil
+}
+
 // Campaign takes part in the election until ctx is done and the running jobs have returned.
 func (e *Elector) Campaign(ctx context.Context) error {
-	return e.Client.Campaign(ctx, e.Key, func(term context.Context, _ uint64) error {
+	return e.client.Campaign(ctx, e.config.Key, func(term context.Context, _ uint64) error {
 		e.mu.Lock()
 		e.term = term
 		e.mu.Unlock()
@@ -55,14 +83,14 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	if leads {
 		return nil
 	}
-	holders, err := e.Client.Holders(ctx, e.Key)
+	holders, err := e.client.Holders(ctx, e.config.Key)
 	switch {
 	case err != nil:
-		e.Log.Error("skipped a tick: cannot find the leader", "err", err)
+		e.config.Log.Error("skipped a tick: cannot find the leader", "err", err)
 	case len(holders.List) == 0:
-		e.Log.Error("skipped a tick: no scheduler leads")
+		e.config.Log.Error("skipped a tick: no scheduler leads")
 	default:
-		e.Log.Info("skipped a tick: not the leader", "holder", holders.List[0].Label)
+		e.config.Log.Info("skipped a tick: not the leader", "holder", holders.List[0].Label)
 	}
 	return errNotLeader
 }
@@ -73,7 +101,7 @@ func (e *Elector) NewTask(job func(context.Context) error) gocron.Task {
 	return gocron.NewTask(func(scheduled context.Context) error {
 		term := e.beginRun()
 		if term == nil {
-			e.Log.Error("skipped a tick: the term has just ended")
+			e.config.Log.Error("skipped a tick: the term has just ended")
 			return errNotLeader
 		}
 		defer e.runs.Done()
@@ -91,7 +119,7 @@ func (e *Elector) beginRun() context.Context {
 	defer e.mu.Unlock()
 	if e.term != nil {
 		e.runs.Add(1)
-		e.runs.Go(func() { time.Sleep(e.ClockSkew) })
+		e.runs.Go(func() { time.Sleep(e.config.ClockSkew) })
 	}
 	return e.term
 }

@@ -12,8 +12,8 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import org.junit.jupiter.api.Test;
 
-/** The calls that the examples make for their frameworks, which Debian lacks. OutageTest makes them in an outage. */
-class ExampleCallsTest extends NodeTestBase {
+/** The calls that the adapters make for their frameworks, which Debian lacks. OutageTest makes them in an outage. */
+class AdapterCallsTest extends NodeTestBase {
     private static final LockOptions JOB = LockOptions.noWait().withoutRenewal().withLease(Duration.ofMinutes(5));
 
     private Holder holder(String key) throws InterruptedException {

@@ -1,4 +1,7 @@
-package main
+// Package shards spreads a fixed number of shards over a changing set of workers, with at most one owner for each.
+//
+// Its tests against a cluster are in client/examples, so that they add no modules to its users' go.sum.
+package shards
 
 import (
 	"bytes"
@@ -17,9 +20,9 @@ import (
 // disagree for a moment, so it is the exclusive lock GROUP/shards/N that gives a shard at most one owner.
 type Worker struct {
 	Client *client.Client // give it a logger, which reports outages
-	Group  string
-	Name   string // unique in the group; a worker that returns under its name gets the same shards
-	Shards int    // the same for all workers
+	Group  string         // starts the group's keys
+	Name   string         // unique in the group; a worker that returns under its name gets the same shards
+	Shards int            // the same for all workers
 
 	// Serve works on a shard until ctx is done. The shard moves only after it has returned.
 	Serve func(ctx context.Context, shard int, token uint64) error
@@ -28,8 +31,8 @@ type Worker struct {
 // Run serves shards until ctx is done, the cluster refuses a request, or Serve returns early. It then leaves the
 // group, waits for every call of Serve, and returns the cause.
 func (w *Worker) Run(ctx context.Context) error {
-	if w.Name == "" || w.Shards < 1 {
-		return errors.New("a worker needs a Name and at least one shard")
+	if err := w.validate(); err != nil {
+		return fmt.Errorf("run shard worker: %w", err)
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -64,6 +67,22 @@ func (w *Worker) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+func (w *Worker) validate() error {
+	switch {
+	case w.Client == nil:
+		return errors.New("Client is nil")
+	case w.Group == "":
+		return errors.New("Group is empty; give all workers the same one")
+	case w.Name == "":
+		return errors.New("Name is empty; give each worker its own, such as its host name")
+	case w.Shards < 1:
+		return fmt.Errorf("Shards is %d; use at least 1", w.Shards)
+	case w.Serve == nil:
+		return errors.New("Serve is nil")
+	}
+	return nil
+}
+
 func (w *Worker) membersKey() string { return w.Group + "/members" }
 
 // stayMember holds the shared lock. Campaign acquires it again after a loss.
@@ -90,13 +109,15 @@ func (w *Worker) own(ctx context.Context, shard int) error {
 }
 
 // assignee picks a shard's worker by rendezvous hashing: the member with the highest hash wins. When a member
-// joins or leaves, only its own shards move.
+// joins or leaves, only its own shards move. The hash must never change: workers of two versions could each leave
+// a shard to the other.
 func assignee(shard int, members []client.Holder) (name string) {
 	var highest []byte
 	for _, member := range members {
 		hash := sha256.Sum256(fmt.Appendf(nil, "%d/%s", shard, member.Value))
 		if bytes.Compare(hash[:], highest) > 0 {
-			name, highest = member.Value, hash[:]
+			name = member.Value
+			highest = hash[:]
 		}
 	}
 	return name

@@ -1,4 +1,4 @@
-package example;
+package io.github.holdfastlock.shedlock;
 
 import io.github.holdfastlock.HeldLock;
 import io.github.holdfastlock.HoldfastClient;
@@ -6,6 +6,9 @@ import io.github.holdfastlock.HoldfastException;
 import io.github.holdfastlock.LockLostException;
 import io.github.holdfastlock.LockOptions;
 import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -13,33 +16,43 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 
-/** A ShedLock provider. The key is a prefix and the lock's name, and the lease is lockAtMostFor. */
+/** A ShedLock provider. A job's key is a prefix and the lock's name. It does not close the client. */
 public final class HoldfastLockProvider implements ExtensibleLockProvider {
     private static final Duration SHORTEST_LEASE = Duration.ofSeconds(1);
+    /** Recovery from a lost quorum waits for the longest lease ever granted, and always for longer than this. */
+    private static final Duration LONGEST_RENEWED_LEASE = Duration.ofMinutes(4);
 
     private final HoldfastClient client;
     private final String prefix;
-    private final LockOptions options;
+    private final boolean renews;
 
-    private HoldfastLockProvider(HoldfastClient client, String prefix, LockOptions options) {
-        this.client = client;
-        this.prefix = prefix;
-        this.options = options;
+    private HoldfastLockProvider(HoldfastClient client, String prefix, boolean renews) {
+        this.client = Objects.requireNonNull(client, "client");
+        this.prefix = Objects.requireNonNull(prefix, "prefix");
+        this.renews = renews;
     }
 
-    /** Returns a provider whose locks last while the job runs, and for up to lockAtMostFor after its process dies. */
+    /**
+     * Returns a provider whose locks last while the job runs. If its worker dies or is cut off, the key is free within
+     * lockAtMostFor or four minutes, whichever is less, unless lockAtLeastFor is longer.
+     */
     public static HoldfastLockProvider renewing(HoldfastClient client, String prefix) {
-        return new HoldfastLockProvider(client, prefix, LockOptions.noWait().withRenewalUntilRelease());
+        return new HoldfastLockProvider(client, prefix, true);
     }
 
-    /** Returns a provider whose locks end after lockAtMostFor even if the job still runs, as ShedLock's own do. */
+    /**
+     * Returns a provider whose locks end after lockAtMostFor even if the job still runs, as ShedLock's own do. That is
+     * their lease, so it can be at most 24 hours, and recovery from a lost quorum has to wait as long.
+     */
     public static HoldfastLockProvider expiring(HoldfastClient client, String prefix) {
-        return new HoldfastLockProvider(client, prefix, LockOptions.noWait().withoutRenewal());
+        return new HoldfastLockProvider(client, prefix, false);
     }
 
     /** Returns empty only if the key is taken, because ShedLock then skips the job silently. */
     @Override
     public Optional<SimpleLock> lock(LockConfiguration job) {
+        LockOptions attempt = LockOptions.noWait();
+        LockOptions options = renews ? attempt.withRenewalUntilRelease() : attempt.withoutRenewal();
         try {
             return client.tryLock(prefix + job.getName(), options.withLease(lease(job)))
                     .map(held -> new JobLock(held, job));
@@ -48,8 +61,13 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
         }
     }
 
-    private static Duration lease(LockConfiguration job) {
-        return job.getLockAtMostFor().compareTo(SHORTEST_LEASE) < 0 ? SHORTEST_LEASE : job.getLockAtMostFor();
+    private Duration lease(LockConfiguration job) {
+        Duration lease = job.getLockAtMostFor();
+        if (renews && lease.compareTo(LONGEST_RENEWED_LEASE) > 0) {
+            lease = LONGEST_RENEWED_LEASE;
+        }
+        // The lease covers the minimum, which must hold even if the worker dies before it unlocks.
+        return Collections.max(List.of(lease, job.getLockAtLeastFor(), SHORTEST_LEASE));
     }
 
     private static LockException failure(LockConfiguration job, Exception cause) {
@@ -60,7 +78,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
     }
 
     /** Unlike an AbstractSimpleLock, it can be unlocked after a failed extension, which ends the renewals. */
-    private static final class JobLock implements SimpleLock {
+    private final class JobLock implements SimpleLock {
         private final HeldLock held;
         private final LockConfiguration job;
         /** The minimum counts from here. A failover can delay every worker's attempt by more than the minimum. */
