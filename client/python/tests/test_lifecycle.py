@@ -33,6 +33,24 @@ def test_a_block_frees_its_key_after_close(cluster: Cluster, client: Client, key
     until(lambda: network.loop.stopped)
 
 
+@pytest.mark.parametrize("broken", ["/a", "/b"])
+def test_a_block_awaits_its_remaining_release_after_close(cluster: Cluster, client: Client, key: str,
+                                                          broken: str) -> None:
+    keys = [key + "/a", key + "/b"]
+
+    async def main() -> None:
+        closed = aio.Client(cluster.endpoints)
+        with pytest.raises(holdfast.LockLost):
+            async with closed.lock_all(keys, lease=60) as lock:
+                client.release(key + broken, lock.tokens[key + broken])
+                with pytest.raises(holdfast.LockLost):
+                    await lock.renew()
+                await closed.close()
+        assert not any(map(client.holders, keys))  # the loop has not run since, as if the process had exited
+
+    asyncio.run(main())
+
+
 ENDLESS_THREAD = """
 entered = threading.Event()
 

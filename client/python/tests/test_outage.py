@@ -78,8 +78,10 @@ def test_a_closed_client_renews_until_the_block_ends(start: Callable) -> None:
 def test_a_closed_client_ends_once_the_grant_is_gone() -> None:
     leader, _ = enter_block(1)
     leader.close_client()
+    for _ in range(2):
+        assert renewed(leader)
     renewed(leader, broken=1)
-    leader.advance(3)
+    leader.advance(0.1)
     assert leader.engine.closed and not leader.engine.tasks
 
 

@@ -242,7 +242,7 @@ class BaseLock:
             lease.give_up(not_before)
         call.given_up = True
         if error := call.failure():
-            if call.leases[0] in call.engine.awaited and not call.engine.closed:
+            if any(lease in call.engine.awaited for lease in call.leases) and not call.engine.closed:
                 return self._release_before_exit(error)
             call.network.post(call.abandon)
             raise error

@@ -266,7 +266,6 @@ class Lease:
             until = engine.now() + TRANSPORT_TIMEOUT
             try:
                 self.renewed_at = yield from renew(engine, self.key, self.token, self.length, until, self.generation)
-                self.valid_until = max(self.valid_until, self.renewed_at + usable(self.length))  # for Engine.close
             except NotHeld:
                 self._stop_renewing()
             except Error:
