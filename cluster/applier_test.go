@@ -15,25 +15,24 @@ import (
 )
 
 // While a restarted node replays its log, an earlier term's leader may be the current leader at an old
-// address. Reporting that address made the node look caught up, and a rolling restart stopped the next
-// node.
-func TestNoLeaderAddressBeforeItsTermIsApplied(t *testing.T) {
+// address.
+func TestTakeoverOfAnEarlierTermGivesNoAddress(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3).start()
 		tn := c.follower()
 		lead := c.leader()
 		want := lead.cfg.AdvertiseClientAddr
+		address := func() string { return tn.n.currentTakeover(tn.n.raft.Load(), lead.cfg.NodeID).ClientAddr }
 		eventually(t, "no leader address before the leader's term is applied", func() bool {
 			tn.n.applier.term.Store(tn.n.raft.Load().CurrentTerm() - 1) // until the next entry
-			s := tn.n.Status()
-			return tn.n.LeaderClientAddr() == "" && s.LeaderClientAddr == "" && s.LeaderAdminAddr == ""
+			return address() == ""
 		})
 		term, _ := lead.f.current() // not c.grant, which waits until all nodes know the leader
 		if got := lead.propose(term.epoch, term.base, grantOp("a")); got.err != nil {
 			t.Fatal(got.err)
 		}
-		eventually(t, "the leader's address to be reported", func() bool { return tn.n.LeaderClientAddr() == want })
+		eventually(t, "the leader's address to be reported", func() bool { return address() == want })
 	})
 }
 

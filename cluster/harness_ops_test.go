@@ -29,7 +29,7 @@ func (c *testCluster) leader() *testNode {
 			return false
 		}
 		for _, tn := range c.running() {
-			if tn.n.LeaderClientAddr() != found.cfg.AdvertiseClientAddr {
+			if tn.n.LeaderClientAddr() != found.cfg.AdvertiseClientAddr || tn.n.table.Epoch() != found.n.table.Epoch() {
 				return false
 			}
 		}

@@ -44,7 +44,7 @@ type Status struct {
 	Role                   Role
 	Term                   uint64
 
-	LeaderID                             string // node id of raft's leader, empty if unknown
+	LeaderID                             string // node id of the leader, empty if unknown
 	LeaderClientAddr, LeaderAdminAddr    string // from the leader's Takeover, or before that from its answer to a ping
 	LeaderHTTPAddr                       string // from a probe; empty if the leader does not serve the HTTP API
 	LeaderTakesWaited                    bool   // its HTTP API accepts waited_ms in a redirect, which older releases refuse
@@ -92,6 +92,7 @@ func (n *Node) Status() Status {
 		}
 	}
 	if node, claim := n.mesh.unappliedLeader(); claim != nil {
+		s.Term = claim.Term
 		s.LeaderID = node
 		s.LeaderClientAddr = claim.ClientAddr
 		s.LeaderAdminAddr = claim.AdminAddr

@@ -116,11 +116,12 @@ func TestNothingSpins(t *testing.T) {
 		}
 		time.Sleep(600 * time.Millisecond)
 		sleeps("many locks", 100*time.Millisecond)
+		time.Sleep(1600 * time.Millisecond) // the leases end before the stall stops the clock
 		b.log.Set(true, nil)
-		time.Sleep(2 * time.Second)
+		time.Sleep(400 * time.Millisecond)
 		sleeps("the log stalls", 100*time.Millisecond)
 		time.Sleep(2 * time.Second)
-		sleeps("the log stalls and the clock has stopped", clockInterval)
+		sleeps("the log stalls and leases are over", clockInterval)
 		b.log.Set(false, fsm.ErrNotExecuted)
 		sleeps("the log rejects every entry", retryPause)
 		b.log.Set(false, nil)

@@ -134,6 +134,9 @@ func (c *Cluster) WaitReady() (leader *Node) {
 			if err := n.Parts().Cluster.Ready(); err != nil {
 				return fmt.Errorf("%s is not ready: %w", n.ID, err)
 			}
+			if n.Status().Epoch != leader.Status().Epoch {
+				return fmt.Errorf("%s has not applied the Takeover of %s", n.ID, leader.ID)
+			}
 			want := leader.Config.Cluster
 			if s := n.Status(); s.LeaderClientAddr != want.AdvertiseClientAddr || s.LeaderHTTPAddr != want.AdvertiseHTTPAddr {
 				return fmt.Errorf("%s has its leader at %q and %q, but %s leads", n.ID, s.LeaderClientAddr, s.LeaderHTTPAddr, leader.ID)

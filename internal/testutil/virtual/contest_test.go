@@ -57,7 +57,8 @@ func startContest(t *testing.T, c *Cluster, rng *rand.Rand, key string, lease ti
 
 	var rivals sync.WaitGroup
 	for i := range 2 {
-		cl := c.Client(client.WithDialer(c.Net.Host(jobHost).Dial), client.WithLabel(fmt.Sprint(key, "/", i)))
+		cl := c.Client(client.WithDialer(c.Net.Host(jobHost).Dial), client.WithLabel(fmt.Sprint(key, "/", i)),
+			client.WithLogger(nil))
 		job := func(signal context.Context) error {
 			k.work(ctx, signal)
 			return nil

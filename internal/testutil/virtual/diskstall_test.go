@@ -18,31 +18,39 @@ func onBothStores(t *testing.T, name string, test func(*testing.T, *Cluster)) {
 	}
 }
 
-// The pauses lie on both sides of --propose-timeout, which ends the leader's term.
+// Each pause is too short to end the leader's term, which would stop the clock anyway.
 func TestDiskPauseGivesNoJobASecondHolder(t *testing.T) {
-	const jobs, lease = 20, 10 * time.Second
-	for _, pause := range []time.Duration{9 * time.Second, 12 * time.Second} {
-		onBothStores(t, pause.String(), func(t *testing.T, c *Cluster) {
-			holder, rival := c.Client(), c.Client()
-			var running sync.WaitGroup
-			for i := range jobs {
-				key := fmt.Sprint("job", i)
-				running.Go(func() {
-					rivalErr := errors.New("the job did not run")
-					_ = holder.Do(t.Context(), key, func(context.Context) error { // it may report a loss
-						_, rivalErr = rival.Acquire(t.Context(), key, client.WithWait(pause+2*lease), client.WithRetry())
-						return nil
-					}, client.WithLease(lease))
-					if !errors.Is(rivalErr, client.ErrTimeout) {
-						t.Errorf("a rival's acquire of %s returned %v", key, rivalErr)
-					}
-				})
-				time.Sleep(lease / 3 / jobs) // spreads the renewals evenly
-			}
-			for _, n := range c.Nodes {
-				n.PauseDisk(pause)
-			}
-			running.Wait()
+	const jobs = 20
+	for name, tc := range map[string]struct {
+		cfg          Config
+		pause, lease time.Duration
+	}{
+		"wal":  {Config{}, 9 * time.Second, 10 * time.Second},
+		"bolt": {Config{Tune: onBolt}, 2500 * time.Millisecond, 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, tc.cfg, func(t *testing.T, c *Cluster) {
+				holder, rival := c.Client(client.WithLogger(nil)), c.Client()
+				var running sync.WaitGroup
+				for i := range jobs {
+					key := fmt.Sprint("job", i)
+					running.Go(func() {
+						rivalErr := errors.New("the job did not run")
+						_ = holder.Do(t.Context(), key, func(context.Context) error { // it may report a loss
+							_, rivalErr = rival.Acquire(t.Context(), key, client.WithWait(tc.pause+2*tc.lease), client.WithRetry())
+							return nil
+						}, client.WithLease(tc.lease))
+						if !errors.Is(rivalErr, client.ErrTimeout) {
+							t.Errorf("a rival's acquire of %s returned %v", key, rivalErr)
+						}
+					})
+					time.Sleep(tc.lease / 3 / jobs) // spreads the renewals evenly
+				}
+				for _, n := range c.Nodes {
+					n.PauseDisk(tc.pause)
+				}
+				running.Wait()
+			})
 		})
 	}
 }
