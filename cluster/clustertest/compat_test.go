@@ -99,7 +99,24 @@ func recordSurface(t *testing.T, program string, protocol uint8, routes []string
 		n.Kill()
 	}
 	s.recordLines(strings.NewReplacer("DIR", leader.Dir), "inspect DIR --entries 0 -o json", "status -o json")
+	s.recordClientCertificateMetrics(dir)
 	return s
+}
+
+// recordClientCertificateMetrics adds the metrics that exist only once a client has presented a certificate.
+func (s *surface) recordClientCertificateMetrics(dir string) {
+	s.output("certs", dir, "--clients", "app")
+	n := New(s.t, 1, "--client-tls-ca", dir+"/ca.pem",
+		"--client-tls-cert", dir+"/node.pem", "--client-tls-key", dir+"/node-key.pem").Nodes[0]
+	n.Program = s.program
+	n.Start()
+	Eventually(s.t, func() error {
+		_, err := runIn(dir, s.program, "ping", "--endpoints", n.Client,
+			"--tls-ca", "ca.pem", "--tls-cert", "app.pem", "--tls-key", "app-key.pem")
+		return err
+	})
+	s.recordMetrics(n)
+	n.Kill()
 }
 
 func (s *surface) run(args ...string) *Process {
@@ -247,7 +264,7 @@ func (s *surface) recordMetrics(n *Node) {
 			for _, m := range metricLabel.FindAllStringSubmatch(labels, -1) {
 				s.add("metric %s has label %s", name, m[1])
 				// The values of the remaining labels are enumerations, which alerts match on.
-				if !strings.HasSuffix(name, "_info") && m[1] != "node" && m[1] != "peer" {
+				if !strings.HasSuffix(name, "_info") && m[1] != "node" && m[1] != "peer" && m[1] != "name" {
 					s.add("metric %s{%s}", name, m[0])
 				}
 			}
