@@ -126,7 +126,8 @@ func WithHooks(h Hooks) Option { return func(c *config) { c.hooks = h } }
 
 // WithReleaseOnClose makes [Client.Close] release the locks that are still held. A lock under which a
 // [Client.Do] or [Client.Campaign] function is running is released only when the function returns, with or
-// without this option. The releases honor [WithAtLeast].
+// without this option. One with [WithRenewalUntilRelease] likewise waits for [Lock.Release]. The releases
+// honor [WithAtLeast].
 func WithReleaseOnClose() Option { return func(c *config) { c.releaseOnClose = true } }
 
 // withClock replaces the clock in tests.

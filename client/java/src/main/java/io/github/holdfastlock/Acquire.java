@@ -53,7 +53,9 @@ final class Acquire extends Job<Hold> {
 
     /** Reports whether closing the client leaves the release to the end of the work (renew-after-close). */
     boolean outlastsClose() {
-        return scoped() || (renewsAfterLoss() && !engine.config.releaseOnClose());
+        // A Lock view needs the option too: a thread may hold one for the client's whole life, and never unlock it.
+        boolean untilRelease = options.renews() && options.renewsAfterLoss();
+        return scoped() || (untilRelease && !engine.config.releaseOnClose());
     }
 
     @Override

@@ -277,9 +277,9 @@ public final class HoldfastClient implements AutoCloseable {
      * for releases, cancellations and the functions of withLock, withLockAsync and campaign, and ends the client's
      * threads. The key of a function that takes longer is renewed until it ends and then released, by daemon threads.
      *
-     * <p>The same applies to a Lock view and to {@link LockOptions#withRenewalUntilRelease}. Other locks expire with
-     * their leases, because a thread may still be working under them. {@link ClientBuilder#releaseOnClose} releases all
-     * three kinds instead.
+     * <p>The same applies to a HeldLock or Lock view with {@link LockOptions#withRenewalUntilRelease}. Other locks
+     * expire with their leases, because a thread may still be working under them. {@link ClientBuilder#releaseOnClose}
+     * releases both kinds instead.
      */
     @Override
     public void close() {

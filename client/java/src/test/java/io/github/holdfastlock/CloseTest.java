@@ -19,16 +19,18 @@ import org.junit.jupiter.api.Test;
 /** Closing a client under running work, in the forms that the conformance suite lacks (renew-after-close). */
 class CloseTest extends NodeTestBase {
     private static final LockOptions SHORT = LockOptions.defaults().withLease(Duration.ofSeconds(4));
+    private static final LockOptions UNTIL_RELEASE = SHORT.withRenewalUntilRelease();
     private static final LockOptions LONG = LockOptions.defaults().withLease(Duration.ofHours(1));
 
     @Test
     void runningWorkKeepsItsKeyUntilItEnds() throws Exception {
         HoldfastClient closed = node.client();
         HeldLock plain = closed.lock("plain", SHORT);
-        HeldLock optedIn = closed.lock("opted in", SHORT.withRenewalUntilRelease());
-        Lock view = closed.asLock("view", SHORT);
+        HeldLock optedIn = closed.lock("opted in", UNTIL_RELEASE);
+        Lock view = closed.asLock("view", UNTIL_RELEASE);
         view.lock();
-        start(closed.asLock("ended thread", SHORT)::lock).join();
+        closed.asLock("plain view", SHORT).lock(); // never unlocked, by a thread that lives on
+        start(closed.asLock("ended thread", UNTIL_RELEASE)::lock).join();
         var started = new CountDownLatch(3);
         var work = new CompletableFuture<Void>();
         var blocking = new FutureTask<>(() -> closed.withLock("blocking", SHORT, lock -> begin(started, work).join()));
@@ -42,7 +44,7 @@ class CloseTest extends NodeTestBase {
         try (var warnings = new Warnings()) {
             client.renew("plain", plain.token(), Duration.ofSeconds(5)); // so that it is the last to expire
             closed.close();
-            client.lockAll(List.of("plain", "ended thread"), LONG).close();
+            client.lockAll(List.of("plain", "plain view", "ended thread"), LONG).close();
             for (String key : guarded) {
                 assertFalse(client.holders(key).list().isEmpty(), key);
             }
