@@ -142,9 +142,10 @@ func TestChartLints(t *testing.T) {
 	}
 }
 
-// GitOps tools render the chart without a cluster to look at.
-func TestHelmTemplateChecksDataDir(t *testing.T) {
+// GitOps tools render the chart without a cluster to look at, and may then patch in a volume.
+func TestHelmTemplateWarnsOfDataDir(t *testing.T) {
 	t.Parallel()
+	const warning = "\n# WARNING: the data directory"
 	s := newAPIServer(t)
 	for _, values := range []string{
 		"settings: {data-dir: /data}",
@@ -153,10 +154,16 @@ func TestHelmTemplateChecksDataDir(t *testing.T) {
 		"settings: {data-dir: /var/lib/holdfast/../data}",
 		"extraEnv: [{name: HOLDFAST_DATA_DIR, value: /data}]",
 	} {
-		s.helmFails("not on the nodes' volume", "template", chartDir, "--values", s.file(values))
+		out := s.mustHelm("template", chartDir, "--values", s.file(values))
+		if !strings.Contains(out, warning) || !strings.Contains(out, "\napiVersion: apps/v1\nkind: StatefulSet") {
+			t.Errorf("%s: want a StatefulSet with a warning, got:\n%s", values, out)
+		}
 	}
-	s.mustHelm("template", chartDir, "--set", "settings.data-dir=/var/lib/holdfast/recovered")
-	s.mustHelm("template", chartDir, "--set", "settings.data-dir=/data,check.enabled=false")
+	for _, dir := range []string{"/var/lib/holdfast/recovered", "/data,check.enabled=false"} {
+		if strings.Contains(s.mustHelm("template", chartDir, "--set", "settings.data-dir="+dir), warning) {
+			t.Errorf("settings.data-dir=%s got a warning", dir)
+		}
+	}
 }
 
 // What "helm template" prints can be applied again after any change.

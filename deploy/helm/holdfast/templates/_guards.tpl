@@ -96,8 +96,8 @@
 {{- end }}
 
 {{/*
-Changes that would break the running cluster. "helm template" cannot look it up, so only the
-check of the next data directory applies there.
+Changes that would break the running cluster. "helm template" cannot look it up, and skips these.
+Its output may also be patched later, so a data directory outside the volume only yields a YAML comment there.
 The StatefulSet may hold the mistake that this upgrade undoes, so no guard relies on its template alone.
 */}}
 {{- define "holdfast.checkUpgrade" -}}
@@ -138,7 +138,11 @@ The StatefulSet may hold the mistake that this upgrade undoes, so no guard relie
 {{- if and (not $next) (ne $dir $default) (not $defaultInUse) (include "holdfast.writable" (list $dir $node)) -}}
 {{- fail (printf "the nodes would leave their data directory and return to an old or empty state: set settings.data-dir=%s, and pass all your values with -f to every upgrade. If that directory was a mistake, set settings.data-dir=%s" $dir $default) -}}
 {{- else if and $next (dig "enabled" true (.Values.check | default dict)) (not (include "holdfast.writable" (list $next $node))) -}}
-{{- fail (printf "the data directory %s is not on the nodes' volume, so they could not start: remove settings.data-dir, or choose a directory in %s. If a patch of your own mounts a volume there, set check.enabled=false" $next $default) -}}
+{{- $problem := printf "the data directory %q is not on the nodes' volume, so they could not start: remove settings.data-dir, or choose a directory in %s" $next $default -}}
+{{- if include "holdfast.connected" . -}}
+{{- fail (printf "%s. If a patch of your own mounts a volume there, set check.enabled=false" $problem) -}}
+{{- end -}}
+{{- printf "# WARNING: %s. Ignore this if a patch of your own mounts a volume there.\n" $problem -}}
 {{- end -}}
 
 {{- /* A ready pod is a member. One that is not ready may be too, which only the Job in check.yaml can tell. */ -}}
