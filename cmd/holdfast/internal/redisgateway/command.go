@@ -41,8 +41,12 @@ type command struct {
 	size        int  // of its arguments and its likely reply
 	first       bool // it found the pipeline empty
 	hasSlot     bool
-	done        chan struct{} // closed once the fields below are final
 
+	ctx    context.Context // ends when the command is answered, at the latest
+	cancel context.CancelCauseFunc
+	expiry expiryTimer
+
+	done      chan struct{} // closed once the fields below are final
 	reply     reply
 	changed   bool         // it has committed a change
 	uncertain bool         // an attempt at a change had an unknown outcome
@@ -72,7 +76,7 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 		return errTimeout
 	}
 	srv := c.conn.srv
-	ctx, cancel := context.WithCancel(c.conn.ctx)
+	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	review := time.AfterFunc(srv.cfg.CommandTimeout-time.Since(c.arrived), func() {
 		kind := c.classify()
@@ -90,6 +94,8 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 		return r
 	case c.uncertain:
 		return errUnknown
+	case isUnavailable(err) && errors.Is(context.Cause(ctx), errMayHaveExpired):
+		return errMayHaveExpired
 	case errors.Is(err, errConflict):
 		return unavailable("the key keeps changing; nothing was done")
 	default:
@@ -101,8 +107,9 @@ func (c *command) run(f func(context.Context) (reply, error)) reply {
 type commandKind int
 
 const (
-	ordinary commandKind = iota // such as a read, or a release that checks the value
+	ordinary commandKind = iota // such as a read
 	extension
+	checkedRelease
 	// A driver that times out sends a command again, and an uncheckedRelease would then delete the next holder's lock.
 	uncheckedRelease
 	// No lock depends on an acquisition yet, and a caller without a timeout should learn that the cluster is down.
@@ -118,14 +125,15 @@ func (c *command) classify() commandKind {
 	}
 	onStranger := c.tryOn(c.program, stranger)
 	acquires := c.tryOn(c.program, lock{}).op == wire.OpAcquire
-	extends := func(l lock) bool { return c.tryOn(c.program, l).op == wire.OpKeep }
-	extendsValue := func(value string) bool { return extends(lock{held: true, value: value, ttl: 1}) }
+	own := c.tryOnOwnLock()
 	switch {
 	case onStranger.op == wire.OpRelease:
 		return uncheckedRelease
-	case extends(c.conn.srv.recent.guess(c.key)):
+	case own != nil && own.op == wire.OpRelease:
+		return checkedRelease
+	case c.tryOn(c.program, c.conn.srv.recent.guess(c.key)).op == wire.OpKeep:
 		return extension
-	case !acquires && slices.ContainsFunc(c.args, extendsValue): // the lock may come from another gateway
+	case own != nil && !acquires: // the lock may come from another gateway
 		return extension
 	case acquires && !onStranger.sawValue:
 		return acquisition
@@ -133,8 +141,25 @@ func (c *command) classify() commandKind {
 	return ordinary
 }
 
+// tryOnOwnLock returns the command's run on a lock that it extends or releases, or nil if it finds none. The value of
+// that lock is the one that was last reported, or one of the arguments.
+func (c *command) tryOnOwnLock() *view {
+	if c.program == nil {
+		return nil
+	}
+	reported, _ := c.conn.srv.reported.find(c.key, c.arrived)
+	for _, value := range slices.Concat([]string{reported.value}, c.args) {
+		v := c.tryOn(c.program, lock{held: true, value: value, ttl: 1})
+		if v.op != 0 {
+			return v
+		}
+	}
+	return nil
+}
+
 // mayWait decides whether an overdue command goes on waiting for the cluster. Most do, because a stalled Redis answers
 // late too, and a library takes an error as final: after a failed extension, its job runs on while the lock expires.
+// The command's expiryTimer ends the wait once the lock may have expired anyway.
 func (c *command) mayWait(kind commandKind) bool {
 	srv := c.conn.srv
 	switch {

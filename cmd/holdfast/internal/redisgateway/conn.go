@@ -158,6 +158,7 @@ func (c *conn) newCommand(name string, args []string) *command {
 		conn:  c, name: name, args: args, size: c.tx.size, done: make(chan struct{}),
 		number: c.commands.Add(1), newestToken: c.srv.recent.newestToken.Load(),
 	}
+	cmd.ctx, cmd.cancel = context.WithCancelCause(c.ctx)
 	for _, arg := range args {
 		cmd.size += len(arg)
 	}
@@ -189,6 +190,7 @@ func (c *conn) start(args []string) {
 	}
 	cmd.key, cmd.program = guessed.key, p
 	cmd.execution = &execution{command: cmd, guessed: guessed}
+	cmd.expiry.start(cmd)
 	previous := c.enqueue(cmd, guessed.reply)
 	if !cmd.first {
 		go cmd.execution.complete(previous)

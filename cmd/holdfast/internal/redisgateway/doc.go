@@ -7,14 +7,14 @@
 // a renewal or a release. If the cluster rejects that, the key has changed, and the command runs again. A grant's
 // value never changes, so its token serves as the version. That also makes it safe to try a guess before reading
 // the key: that it is free, or that it still has the grant that this gateway made last. Type execution has
-// these phases, and command.mayWait decides how long they may take.
+// these phases, and command.mayWait and expiryTimer decide how long they may take.
 //
 // # Invariants
 //
 //  1. A reply that reports a change is sent only after the cluster has committed the change.
 //  2. Drivers resend a command whose connection closes or times out. So the gateway settles an unknown outcome, and
-//     ends a release that checks no value within Config.CommandTimeout. An extension waits for as long as its caller
-//     does. An error invites a retry only if nothing was changed.
+//     ends a release that checks no value within Config.CommandTimeout. An extension or a read waits until its lock
+//     may have expired. An error invites a retry only if nothing was changed.
 //  3. Every other reply comes from a read that a quorum has confirmed, unless it is a "no" that a stranger's lock
 //     would also get. So a deposed leader never says "still yours", and polling a held key commits nothing.
 //  4. A lease is never less than the TTL that was asked for, but for 1 ms in a renewal of 24 hours. A shortening names the

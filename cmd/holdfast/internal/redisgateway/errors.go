@@ -16,6 +16,9 @@ var (
 	errGone        = refusef("the caller has closed the connection; nothing was done")
 	errLateRelease = unavailable("the release waited so long that the lock may be a newer one; nothing was done, so send it again")
 	errTimeout     = unavailable("no leader has answered in time (see --command-timeout); nothing was done")
+	// errMayHaveExpired is sent with the code HOLDFAST: see writer.mayResend.
+	errMayHaveExpired = unavailable("no leader has answered, and a lock of this connection may have expired; " +
+		"nothing was done: stop using the lock, and check that the gateway reaches a quorum")
 )
 
 // unavailable is the error of a command that was not executed, and may work later.

@@ -192,8 +192,14 @@ func (e *execution) vouchFor(ctx context.Context, current *reading) error {
 		time.Sleep(left)
 		return errConflict
 	}
-	e.expires = current.expires
+	e.report(current.value, current.expires)
 	return nil
+}
+
+// report records that the reply tells the caller of a lock, which lasts at least until expires.
+func (e *execution) report(value string, expires time.Time) {
+	e.expires = expires
+	e.conn.srv.reported.add(e.key, value, expires)
 }
 
 // commit makes the view's change in the cluster.
@@ -232,7 +238,7 @@ func (e *execution) acquire(ctx context.Context, v *view) error {
 		return translate(err)
 	}
 	e.grant = &recentGrant{key: e.key, value: v.after.value, token: result.Token, conn: e.conn.id}
-	e.expires = result.SentAt.Add(lease)
+	e.report(v.after.value, result.SentAt.Add(lease))
 	e.conn.srv.recent.add(e.grant, e.expires)
 	return nil
 }
@@ -242,7 +248,7 @@ func (e *execution) renew(ctx context.Context, v *view) error {
 		r.Token, r.Lease = v.before.token, v.lease()
 		result, err := e.send(ctx, r)
 		if err == nil {
-			e.expires = result.SentAt.Add(r.Lease)
+			e.report(v.before.value, result.SentAt.Add(r.Lease))
 			e.conn.srv.recent.renewed(e.key, r.Token, e.expires)
 		}
 		return err
@@ -279,6 +285,7 @@ func (e *execution) release(ctx context.Context, v *view) error {
 		e.conn.uncheckedRelease.Store(new(time.Now()))
 	}
 	e.conn.srv.recent.forget(e.key)
+	e.conn.srv.reported.forget(e.key, v.before.value)
 	result, err := e.send(ctx, relay.Request{Op: op, Token: v.before.token})
 	guessed := v.before.leader == (relay.Leader{})
 	switch {

@@ -22,6 +22,7 @@ const (
 	checkDelete = `if redis.call("GET", KEYS[1]) ~= ARGV[1] then return 0 end return redis.call("DEL", KEYS[1])`
 	checkExpire = `if redis.call("get", KEYS[1]) ~= ARGV[1] then return 0 end return redis.call("pexpire", KEYS[1], ARGV[2])`
 	checkOwner  = `return redis.call("get", KEYS[1]) == ARGV[1]`
+	addToTTL    = `return redis.call("pexpire", KEYS[1], redis.call("pttl", KEYS[1]) + ARGV[1])`
 	takeIfFree  = `if redis.call("exists", KEYS[1]) > 0 then return 0 end redis.call("set", KEYS[1], ARGV[1], "PX", ARGV[2]) return #KEYS`
 	takeOrRenew = `local holder = redis.call("GET", KEYS[1])
 		if not holder then redis.call("SET", KEYS[1], ARGV[1], "PX", ARGV[2]) return true end

@@ -92,15 +92,18 @@ func (p *pipeline) advance() *command {
 	return p.queue[0]
 }
 
-// await waits for the results of the commands that match, and returns those.
-func (p *pipeline) await(match func(*command) bool) []*command {
+// matching returns the commands that match, oldest first.
+func (p *pipeline) matching(match func(*command) bool) []*command {
 	p.mu.Lock()
-	commands := slices.DeleteFunc(slices.Clone(p.queue), func(cmd *command) bool { return !match(cmd) })
-	p.mu.Unlock()
-	for _, cmd := range commands {
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(p.queue), func(cmd *command) bool { return !match(cmd) })
+}
+
+// await waits for the results of the commands that match.
+func (p *pipeline) await(match func(*command) bool) {
+	for _, cmd := range p.matching(match) {
 		<-cmd.done
 	}
-	return commands
 }
 
 // setReading records whether the reader has input, and reports whether it may go on.

@@ -52,7 +52,7 @@ func TestDeposedLeaderNeverSaysStillYours(t *testing.T) {
 		} {
 			p := g.dial()
 			askers.Go(func() {
-				if got := p.do(command...); got != noReply {
+				if got := p.do(command...); got != noReply && !matches(got, "-HOLDFAST no leader…") {
 					t.Errorf("%q: a leader without a quorum answered %q", command, got)
 				}
 			})

@@ -48,13 +48,14 @@ type Config struct {
 
 // Server is a gateway.
 type Server struct {
-	cfg     Config
-	callers callers
-	recent  recentGrants
-	scripts scriptCache
-	lua     interpreters
-	slots   chan struct{} // see sharedSlots
-	lastID  atomic.Int64
+	cfg      Config
+	callers  callers
+	recent   recentGrants
+	reported reportedLocks
+	scripts  scriptCache
+	lua      interpreters
+	slots    chan struct{} // see sharedSlots
+	lastID   atomic.Int64
 
 	registry *prometheus.Registry
 	results  map[string]prometheus.Counter

@@ -25,7 +25,6 @@ func stall(c *virtual.Cluster, d time.Duration, meanwhile func()) {
 
 // Libraries take an error as final, so a connected caller gets a late answer, as from Redis.
 func TestStallOnlyDelaysReplies(t *testing.T) {
-	const add = `return redis.call("pexpire", KEYS[1], redis.call("pttl", KEYS[1]) + ARGV[1])`
 	for _, length := range []time.Duration{4 * time.Second, 25 * time.Second} {
 		withGateway(t, 3, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 			unconnected := startGateway(t, c, "other", Config{})
@@ -41,7 +40,7 @@ func TestStallOnlyDelaysReplies(t *testing.T) {
 				{g, eval(checkExpire, "k", "a", "30000"), ":1"},
 				{g, eval(checkExpire, "k", "a", "10000"), ":1"},
 				{g, eval(takeOrRenew, "k", "a", "30000"), ":1"},
-				{g, eval(add, "k", "5000"), ":1"},
+				{g, eval(addToTTL, "k", "5000"), ":1"},
 				{g, strings.Fields("SET k a XX EX 30"), "+OK"},
 				{g, strings.Fields("SET k a IFEQ a EX 30"), "+OK"},
 				{g, strings.Fields("GET k"), "$a"},
@@ -176,7 +175,7 @@ func TestStoppingGatewayEndsTheWait(t *testing.T) {
 	withGateway(t, 1, func(t *testing.T, c *virtual.Cluster, g *gateway) {
 		p := g.dial()
 		c.Leader().Kill()
-		p.send("GET", "k")
+		p.send(eval(checkDelete, "k", "a")...)
 		time.Sleep(time.Minute)
 		g.stopReading()
 		if got := p.receive(); !matches(got, "-TRYAGAIN…") {

@@ -40,9 +40,10 @@ func (c *conn) readWatched(key string) (l lock, err error) {
 	if err := c.connect(); err != nil {
 		return l, err
 	}
-	c.pipeline.await(func(earlier *command) bool { return earlier.key == key })
 	cmd := c.current
 	cmd.key = key
+	cmd.expiry.start(cmd)
+	c.pipeline.await(func(earlier *command) bool { return earlier.key == key })
 	err, _ = cmd.run(func(ctx context.Context) (reply, error) {
 		current, err := readKey(ctx, cmd, false)
 		if err == nil && current.neverRenewed {

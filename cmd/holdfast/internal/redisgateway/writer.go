@@ -49,6 +49,8 @@ func (w *writer) run() {
 }
 
 func (w *writer) answer(cmd *command) {
+	cmd.expiry.stop()
+	cmd.cancel(nil)
 	switch {
 	case cmd.grant != nil && (w.failed || cmd.abandoned()):
 		cmd.abandonGrant()
@@ -73,12 +75,16 @@ func (w *writer) answer(cmd *command) {
 }
 
 // mayResend reports whether TRYAGAIN is a safe answer to cmd. If the first command of a batch gets it, go-redis sends
-// the whole batch again, so none of the others may have changed anything.
+// the whole batch again, so none of the others may have changed anything. Nor may a resend keep a holder from
+// learning that its lock may have expired.
 func (w *writer) mayResend(cmd *command) bool {
 	w.flush()
 	incomplete := w.pipeline.isReading()
-	batch := w.pipeline.await(func(later *command) bool { return later.arrived.Sub(cmd.arrived) < slowCommand })
-	return !incomplete && !slices.ContainsFunc(batch, func(later *command) bool { return later.changed || later.uncertain })
+	batch := w.pipeline.matching(func(later *command) bool { return later.arrived.Sub(cmd.arrived) < slowCommand })
+	return !incomplete && !slices.ContainsFunc(batch, func(later *command) bool {
+		<-later.done
+		return later.changed || later.uncertain || later.reply == errMayHaveExpired
+	})
 }
 
 func (w *writer) flush() {
