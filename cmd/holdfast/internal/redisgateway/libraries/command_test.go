@@ -27,11 +27,28 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
-func TestManualsExample(t *testing.T) {
-	t.Parallel()
+// pythonExample returns the manual's Python example with this index.
+func pythonExample(t *testing.T, index int) string {
 	manual, err := os.ReadFile("../../../../../docs/redis.md")
 	check(t, err)
-	example, base := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(manual)[1], testport.Reserve(t, 24)
+	return string(regexp.MustCompile("(?s)```python\n(.*?)```").FindAllSubmatch(manual, -1)[index][1])
+}
+
+func TestShieldedReleaseSurvivesCancellation(t *testing.T) {
+	t.Parallel()
+	g := startGateway(t, clustertest.Start(t, 1))
+	script, err := filepath.Abs("testdata/cancel.py")
+	check(t, err)
+	p := clustertest.StartProcess(t, nil, "/usr/bin/python3", script,
+		pythonExample(t, 1), "redis://"+g.addr, strconv.Itoa(g.PID()))
+	if p.Wait(time.Minute) != 0 {
+		t.Error(p.Err)
+	}
+}
+
+func TestManualsExample(t *testing.T) {
+	t.Parallel()
+	base := testport.Reserve(t, 24)
 	dev := clustertest.StartProcess(t, nil, clustertest.Binary(t), "dev", "--redis", "--base-port", strconv.Itoa(base), "--data-dir", t.TempDir())
 	clustertest.Eventually(t, func() error {
 		if !dev.Out.Has("leads") {
@@ -39,7 +56,7 @@ func TestManualsExample(t *testing.T) {
 		}
 		return nil
 	})
-	program := strings.ReplaceAll(string(example), "127.0.0.1:7424", testport.Addr(base+4))
+	program := strings.ReplaceAll(pythonExample(t, 0), "127.0.0.1:7424", testport.Addr(base+4))
 	if out, err := exec.Command("/usr/bin/python3", "-c", program).CombinedOutput(); err != nil || string(out) != "holding\n" {
 		t.Errorf("%v: %s", err, out)
 	}
