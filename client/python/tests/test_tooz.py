@@ -126,6 +126,21 @@ def test_former_holder_does_not_release_its_successor(connect: Connect, cluster:
         assert successor.submit(lock.release).result()
 
 
+def test_only_a_with_block_outlasts_stop(coordination: Any, installed: Path, cluster: Cluster,
+                                         client: holdfast.Client, key: str) -> None:
+    coordinator = coordination.get_coordinator(f"{url(cluster)}?prefix={key}/&lease=3", b"host")
+    coordinator.start()
+    with coordinator.get_lock("block"), coordinator.get_lock("proxy")(False):
+        kept = coordinator.get_lock("kept")
+        assert kept.acquire()
+        assert coordinator.get_lock("dropped").acquire()
+        coordinator.stop()
+        until(lambda: not client.holders(key + "/kept") and not client.holders(key + "/dropped"))
+        assert not kept.release()
+        assert client.holders(key + "/block") and client.holders(key + "/proxy")
+    until(lambda: not client.holders(key + "/block"))
+
+
 def test_crash_and_outage(coordination: Any, connect: Connect, tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster, holdfast.Client(cluster.endpoints) as observer:
         holder, waiter, latecomer = (connect(cluster).get_lock(b"volume") for _ in range(3))

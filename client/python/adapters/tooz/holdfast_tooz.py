@@ -9,9 +9,9 @@ import os
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Self
 from urllib.parse import SplitResult, quote
 
 import tooz
@@ -53,6 +53,13 @@ class HoldfastLock(locking.Lock):
         self._mutex = threading.Lock()
         self._grants: list[Grant] = []
 
+    def __enter__(self, *args: Any, **kwargs: Any) -> Self:
+        super().__enter__(*args, **kwargs)
+        with self._mutex:
+            for newest in self._threads_grants()[-1:]:
+                self._driver._unscoped.pop(newest, None)
+        return self
+
     def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
         """Return False only if the lock is taken. An unreachable cluster raises ToozConnectionError.
 
@@ -78,17 +85,23 @@ class HoldfastLock(locking.Lock):
             lock = block.enter_context(scope)
         except holdfast.Timeout:
             return False
+        grant = Grant(lock, block, threading.get_ident())
         with self._mutex:
-            self._grants.append(Grant(lock, block, threading.get_ident()))
+            self._grants.append(grant)
+            self._driver._unscoped[grant] = self
         return True
 
     def release(self) -> bool:
         """Return False if the lock was not acquired, or has been lost."""
+        return self._release()
+
+    def _release(self, grant: Grant | None = None) -> bool:
         with self._mutex:
-            grant = self._callers_grant()
-            if grant is None:
+            grant = grant or self._callers_grant()
+            if grant is None or grant not in self._grants:
                 return False
             self._grants.remove(grant)
+            self._driver._unscoped.pop(grant, None)
         with tooz_errors():
             try:
                 grant.block.close()
@@ -104,8 +117,10 @@ class HoldfastLock(locking.Lock):
 
     def _callers_grant(self) -> Grant | None:
         """Prefer the thread's own grant: after a loss, another thread may have acquired this lock too."""
-        own = [grant for grant in self._grants if grant.thread == threading.get_ident()]
-        return next(iter(own or self._grants), None)
+        return next(iter(self._threads_grants() or self._grants), None)
+
+    def _threads_grants(self) -> list[Grant]:
+        return [grant for grant in self._grants if grant.thread == threading.get_ident()]
 
 
 class HoldfastDriver(coordination.CoordinationDriver):
@@ -128,6 +143,7 @@ class HoldfastDriver(coordination.CoordinationDriver):
             raise tooz.ToozError(f"lease is {settings['lease']!r}: give a number of seconds, as in lease=30") from None
         self._endpoints = parsed_url.netloc
         self._client: holdfast.Client | None = None
+        self._unscoped: dict[Grant, HoldfastLock] = {}  # the grants that no with statement will release
 
     @property
     def client(self) -> holdfast.Client:
@@ -145,6 +161,13 @@ class HoldfastDriver(coordination.CoordinationDriver):
     def _stop(self) -> None:
         self.client.close()
         self._client = None
+        # A closed client renews open blocks without limit, but tooz's users count on stop() to end their locks.
+        # The delay is for work that is still finishing.
+        for grant, lock in self._unscoped.copy().items():
+            expiry = threading.Timer(self.lease, lock._release, [grant])
+            expiry.daemon = True
+            with suppress(RuntimeError):  # the interpreter is exiting, which ends the renewals too
+                expiry.start()
 
     def get_lock(self, name: str | bytes) -> HoldfastLock:
         return HoldfastLock(name, self)
