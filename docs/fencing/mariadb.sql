@@ -6,23 +6,18 @@ CREATE TABLE IF NOT EXISTS holdfast_fences (
     token    bigint NOT NULL
 ) ENGINE = InnoDB;
 
--- holdfast_end_paused reads the next two tables before their rows are committed. This one has each key's latest holder.
--- It is separate because altering holdfast_fences in an upgrade would make all callers wait for one paused holder.
-CREATE TABLE IF NOT EXISTS holdfast_fence_holders (
-    lock_key      varbinary(600) PRIMARY KEY,
-    session_id    bigint unsigned NOT NULL,
-    declared_idle integer
-) ENGINE = InnoDB;
-
--- A caller has a row here only while it waits for the fence.
-CREATE TABLE IF NOT EXISTS holdfast_fence_waiters (
-    call_id    binary(36) PRIMARY KEY,
-    lock_key   varbinary(600) NOT NULL,
-    session_id bigint unsigned NOT NULL,
-    token      bigint NOT NULL
-) ENGINE = InnoDB;
-
 DELIMITER //
+
+-- The fence calls holdfast_limit_idle, which you may replace to set a timeout; upgrades keep your version. By default
+-- it does nothing, because a timeout stays on a pooled connection. A database with the fence of 0.4 keeps its timeout.
+IF (
+    SELECT group_concat(routine_name) FROM information_schema.routines
+    WHERE routine_schema = database() AND routine_name IN ('holdfast_fence', 'holdfast_abort', 'holdfast_limit_idle')
+) = 'holdfast_fence' THEN
+    EXECUTE IMMEDIATE
+        'CREATE PROCEDURE holdfast_limit_idle(seconds integer) SET idle_write_transaction_timeout = seconds';
+END IF //
+CREATE PROCEDURE IF NOT EXISTS holdfast_limit_idle(seconds integer) BEGIN END //
 
 -- An error does not abort a transaction in MariaDB. This does, so that a caller that ignores the error cannot change
 -- rows before its next COMMIT or ROLLBACK. It is a separate procedure because a trigger cannot call one with ROLLBACK.
@@ -38,7 +33,8 @@ CREATE OR REPLACE PROCEDURE holdfast_fence(fenced_key varbinary(600), new_token 
 BEGIN
     DECLARE session_lock char(41) DEFAULT concat('holdfast:', md5(concat(database(), '/', fenced_key)));
     DECLARE wait_seconds integer DEFAULT greatest(idle_seconds, 1) + 5; -- longer than an earlier holder may be idle
-    DECLARE this_call binary(36) DEFAULT uuid();
+    DECLARE declared_lock varchar(64) DEFAULT concat('holdfast:idle:', connection_id());
+    DECLARE seconds_lock varchar(64) DEFAULT concat(declared_lock, ':', greatest(idle_seconds, 1));
     DECLARE highest, blocker bigint;
     DECLARE message text;
 
@@ -57,15 +53,13 @@ BEGIN
             RESIGNAL;
         END;
 
-        -- The timeout needs no privilege, but MariaDB keeps it for the later users of a pooled connection. So it is set
-        -- only if no event removes paused holders. An operator who disables the event has chosen to do that by hand.
-        IF NOT EXISTS (
-            SELECT 1 FROM information_schema.events
-            WHERE event_schema = database() AND event_name = 'holdfast_end_paused'
-                AND (status = 'DISABLED' OR (status = 'ENABLED' AND @@event_scheduler = 'ON'))
-        ) THEN
-            SET SESSION idle_write_transaction_timeout = greatest(idle_seconds, 1);
+        -- Two named locks tell holdfast_end_paused that this session has declared a time, and which. They block no one.
+        -- Unlike a row, they are visible before the commit, at any isolation level and without a privilege.
+        IF is_free_lock(seconds_lock) THEN
+            DO release_lock(@holdfast_seconds_lock), get_lock(declared_lock, 0), get_lock(seconds_lock, 0);
+            SET @holdfast_seconds_lock = seconds_lock;
         END IF;
+        CALL holdfast_limit_idle(greatest(idle_seconds, 1));
 
         -- Wait for a fenced session before taking the row lock, which that session may need again.
         WHILE wait_seconds > 0 AND is_used_lock(session_lock) <> connection_id() DO
@@ -73,21 +67,13 @@ BEGIN
             SET wait_seconds = wait_seconds - 1;
         END WHILE;
 
-        INSERT INTO holdfast_fence_waiters VALUES (this_call, fenced_key, connection_id(), new_token);
         BEGIN
-            DECLARE EXIT HANDLER FOR 1205
-            BEGIN
-                DELETE FROM holdfast_fence_waiters WHERE call_id = this_call; -- an XA transaction could still commit
-                RESIGNAL SET MESSAGE_TEXT = 'the fence is held by another session: roll back and retry';
-            END;
+            DECLARE EXIT HANDLER FOR 1205 RESIGNAL SET MESSAGE_TEXT =
+                'the fence is held by another session: roll back and retry; holdfast_end_paused removes a paused holder';
             SET STATEMENT innodb_lock_wait_timeout = wait_seconds FOR
                 INSERT INTO holdfast_fences VALUES (fenced_key, new_token)
                 ON DUPLICATE KEY UPDATE token = greatest(token, new_token);
         END;
-        DELETE FROM holdfast_fence_waiters WHERE call_id = this_call;
-        INSERT INTO holdfast_fence_holders VALUES (fenced_key, connection_id(), greatest(idle_seconds, 1))
-            ON DUPLICATE KEY UPDATE session_id = VALUES(session_id), declared_idle = VALUES(declared_idle);
-
         SELECT token INTO highest FROM holdfast_fences WHERE lock_key = fenced_key FOR UPDATE;
         IF highest > new_token THEN
             SIGNAL SQLSTATE 'HF001'
@@ -122,54 +108,36 @@ BEGIN
     SET SESSION TRANSACTION READ WRITE;
 END //
 
--- Ends each session that has been idle for as long as it declared, while it blocks a caller whose token is not stale.
--- idle_seconds applies only to a session that has declared nothing, such as one that locked the row by hand.
--- Call it outside a transaction, with the privileges PROCESS and CONNECTION ADMIN, and SELECT on the tables above.
+-- Ends each session that has been idle for as long as it declared, while another session waits for its fence.
+-- idle_seconds applies only to a session that has never declared a time, such as one that locked the row by hand.
+-- The caller needs the privileges PROCESS and CONNECTION ADMIN.
 CREATE OR REPLACE PROCEDURE holdfast_end_paused(idle_seconds integer) SQL SECURITY INVOKER
 BEGIN
-    IF @@in_transaction THEN
-        SIGNAL SQLSTATE '25001'
-            SET MESSAGE_TEXT = 'holdfast_end_paused needs its own transaction: call it after COMMIT';
-    END IF;
-
-    BEGIN
-        DECLARE EXIT HANDLER FOR SQLEXCEPTION
-        BEGIN
-            ROLLBACK; -- the caller must not inherit the isolation level
-            RESIGNAL;
-        END;
-
-        SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;
-        START TRANSACTION READ ONLY;
-        -- Ending a holder rolls its token back, which would admit the stale callers in its queue. So they end first.
-        FOR victim IN (
-            SELECT if(stale, waiter_id, holder_id) AS id
-            FROM (
-                SELECT p.id AS holder_id, waiter.session_id AS waiter_id, (waiter.token < f.token) IS TRUE AS stale,
-                    max((waiter.token < f.token) IS NOT TRUE) OVER (PARTITION BY p.id) AS has_successor
-                FROM information_schema.innodb_lock_waits w
-                JOIN information_schema.innodb_trx waiting ON waiting.trx_id = w.requesting_trx_id
-                JOIN information_schema.innodb_trx blocking ON blocking.trx_id = w.blocking_trx_id
-                JOIN information_schema.processlist p ON p.id = blocking.trx_mysql_thread_id
-                JOIN holdfast_fence_waiters waiter ON waiter.session_id = waiting.trx_mysql_thread_id
-                LEFT JOIN holdfast_fences f ON f.lock_key = waiter.lock_key
-                LEFT JOIN holdfast_fence_holders h ON h.lock_key = waiter.lock_key AND h.session_id = p.id
-                WHERE p.command = 'Sleep' AND p.time_ms >= 1000 * coalesce(
-                    h.declared_idle,
-                    -- The holder of another key can block a new key with a gap lock.
-                    (SELECT max(declared_idle) FROM holdfast_fence_holders WHERE session_id = p.id),
-                    idle_seconds)
-            ) blocked
-            WHERE has_successor
-            ORDER BY stale DESC
-        ) DO
-            BEGIN
-                DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; -- the session has ended meanwhile
-                KILL CONNECTION victim.id;
-            END;
-        END FOR;
-        COMMIT;
-    END;
+    DECLARE declared_lock varchar(64);
+    DECLARE allowed integer;
+    DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; -- the session has ended meanwhile
+    FOR paused IN (
+        SELECT DISTINCT p.id, p.time_ms DIV 1000 AS idle
+        FROM information_schema.innodb_lock_waits w
+        JOIN information_schema.innodb_locks l ON l.lock_id = w.requested_lock_id
+        JOIN information_schema.innodb_trx t ON t.trx_id = w.blocking_trx_id
+        JOIN information_schema.processlist p ON p.id = t.trx_mysql_thread_id
+        WHERE l.lock_table = concat('`', database(), '`.`holdfast_fences`') AND p.command = 'Sleep'
+    ) DO
+        SET declared_lock = concat('holdfast:idle:', paused.id);
+        IF is_free_lock(declared_lock) THEN
+            SET allowed = idle_seconds;
+        ELSE
+            -- Named locks cannot be listed, so try each time that has passed.
+            SET allowed = 1;
+            WHILE allowed <= paused.idle AND is_free_lock(concat(declared_lock, ':', allowed)) DO
+                SET allowed = allowed + 1;
+            END WHILE;
+        END IF;
+        IF paused.idle >= allowed THEN
+            KILL CONNECTION paused.id;
+        END IF;
+    END FOR;
 END //
 
 DELIMITER ;

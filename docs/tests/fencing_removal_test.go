@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
 // These parts of TestFencingADatabase test the removal of paused holders. MariaDB's event runs with the argument 1.
@@ -20,7 +18,8 @@ func (s sqlServer) fenced(key string, token, idleSeconds int) string {
 
 // declaredTime checks that neither an earlier nor a later holder shortens the time that a holder has declared.
 func (s sqlServer) declaredTime(t *testing.T) {
-	holder := s.runUntilStopped(t, s.fenced("declared", 2, 600), stop, "COMMIT;")
+	earlierUse := s.fenced("declared", 1, 2) + "COMMIT;" // of the same pooled connection
+	holder := s.runUntilStopped(t, earlierUse, s.fenced("declared", 2, 600), stop, "COMMIT;")
 	stale := s.run(t, s.fenced("declared", 1, 600), "COMMIT;")
 	s.mustFail(t, "held by another session", s.fenced("declared", 3, 1))
 	if resume(holder) != 0 {
@@ -31,30 +30,6 @@ func (s sqlServer) declaredTime(t *testing.T) {
 	}
 }
 
-// staleWaiter checks that a stale holder neither causes a removal nor gains by one, although it is first in the queue.
-func (s sqlServer) staleWaiter(t *testing.T) {
-	s.must(t, s.fenced("queue", 1, 60), "COMMIT;")
-	paused := s.runUntilStopped(t, s.fenced("queue", 2, 1), stop, "COMMIT;")
-	s.mustFail(t, "held by another session", s.fenced("queue", 1, 1))
-
-	stale := s.run(t, s.fenced("queue", 1, 600), "COMMIT;")
-	clustertest.Eventually(t, func() error {
-		waiters := s.must(t, "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;",
-			"SELECT count(*) FROM holdfast_fence_waiters WHERE lock_key = 'queue';")
-		if waiters != "1" {
-			return fmt.Errorf("%s callers are waiting", waiters)
-		}
-		return nil
-	})
-	s.must(t, s.fenced("queue", 3, 60), "COMMIT;")
-	if stale.Wait(time.Minute) == 0 {
-		t.Error("the stale holder has committed")
-	}
-	if resume(paused) == 0 {
-		t.Error("the paused holder has committed")
-	}
-}
-
 // undeclaredTime checks that the event's argument applies to a holder from before an upgrade, which has only the row.
 func (s sqlServer) undeclaredTime(t *testing.T) {
 	s.must(t, s.fenced("undeclared", 1, 600), "COMMIT;")
@@ -62,22 +37,34 @@ func (s sqlServer) undeclaredTime(t *testing.T) {
 	s.must(t, s.fenced("undeclared", 3, 60), "COMMIT;")
 }
 
-// owner checks that paused holders are removed without any server privilege, after an upgrade from each release.
+// as returns the MariaDB server as another user sees it.
+func (s sqlServer) as(user, database string) sqlServer {
+	s.client = strings.NewReplacer("-u root", "-u "+user, "-N test", "-N "+database).Replace(s.client)
+	return s
+}
+
+// owner checks that an upgrade neither adds nor removes a timeout, and that the timeout needs no server privilege.
 func (s sqlServer) owner(t *testing.T) {
 	s.must(t, "CREATE USER owner@localhost, app@localhost; GRANT ALL ON owned.* TO owner@localhost;")
-	as := func(user string) sqlServer {
-		other := s
-		other.client = strings.NewReplacer("-u root", "-u "+user, "-N test", "-N owned").Replace(s.client)
-		return other
+	owner := s.as("owner", "owned")
+	app := s.as("app", "owned")
+	schema := read(t, "docs/fencing/mariadb.sql")
+	timeout := func() string {
+		return app.must(t, s.fenced("k", 1, 60), "COMMIT; SELECT @@idle_write_transaction_timeout;")
 	}
 	for _, fixture := range files(t, "-fence-mariadb.sql") {
 		s.must(t, "CREATE OR REPLACE DATABASE owned;")
-		as("owner").must(t, read(t, fixture))
+		owner.must(t, read(t, fixture))
 		s.must(t, "GRANT EXECUTE ON PROCEDURE owned.holdfast_fence TO app@localhost;")
-		as("owner").must(t, read(t, "docs/fencing/mariadb.sql"))
+		before := timeout()
+		owner.must(t, schema, schema)
+		if after := timeout(); after != before {
+			t.Errorf("the upgrade from %s has changed the timeout from %s to %s", fixture, before, after)
+		}
 
-		paused := as("app").runUntilStopped(t, s.fenced("k", 1, 1), stop, "COMMIT;")
-		as("app").must(t, s.fenced("k", 2, 60), "COMMIT;")
+		owner.must(t, codeBlocks(read(t, fencingPage), "sql")[3].code, schema)
+		paused := app.runUntilStopped(t, s.fenced("k", 1, 1), stop, "COMMIT;")
+		app.must(t, s.fenced("k", 2, 60), "COMMIT;")
 		if resume(paused) == 0 {
 			t.Errorf("after %s, the paused holder has committed", fixture)
 		}

@@ -150,7 +150,7 @@ const fencingPage = "docs/fencing.md"
 func TestFencingADatabase(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Start(t, 3)
-	examples := codeBlocks(read(t, fencingPage), "sql") // one for each database, and MariaDB's event
+	examples := codeBlocks(read(t, fencingPage), "sql") // one for each database, then MariaDB's event and timeout
 	for i, db := range databases {
 		t.Run(db.name, func(t *testing.T) {
 			t.Parallel()
@@ -166,7 +166,6 @@ func TestFencingADatabase(t *testing.T) {
 			var subtests sync.WaitGroup
 			subtests.Go(func() { t.Run("declared time", s.declaredTime) })
 			if db.name == "mariadb" {
-				subtests.Go(func() { t.Run("stale waiter", s.staleWaiter) })
 				subtests.Go(func() { t.Run("undeclared time", s.undeclaredTime) })
 				subtests.Go(func() { t.Run("owner", s.owner) })
 			}
@@ -268,14 +267,16 @@ func (s sqlServer) misuseMariaDB(t *testing.T) {
 	s.mustFail(t, "HF001", "BEGIN; INSERT INTO jobs VALUES (1);")
 
 	// A paused holder gives its successor an error, until it is removed. The holder of another key is spared.
-	s.must(t, "CREATE EVENT holdfast_end_paused ON SCHEDULE EVERY 1 SECOND DISABLE DO CALL holdfast_end_paused(1);")
-	s.mustFail(t, "needs its own transaction", "BEGIN; CALL holdfast_end_paused(1);")
+	s.must(t, "CREATE USER operator@localhost; GRANT PROCESS, CONNECTION ADMIN ON *.* TO operator@localhost;",
+		"DELETE FROM mysql.db; FLUSH PRIVILEGES;", // by default, every user may read the test database
+		"GRANT EXECUTE ON PROCEDURE holdfast_end_paused TO operator@localhost;")
 	bystander := s.runUntilStopped(t, "BEGIN; CALL holdfast_fence('other', 1, 1);", stop, "COMMIT;")
 	paused := s.runUntilStopped(t, "BEGIN; CALL holdfast_fence('jobs', 2, 1);", stop, "COMMIT;")
 	s.mustFail(t, "held by another session", "SET innodb_lock_wait_timeout = 3600; BEGIN; CALL holdfast_fence('jobs', 3, 1);")
 	successor := s.run(t, "BEGIN; CALL holdfast_fence('jobs', 3, 60); COMMIT;")
 	for !successor.Ended() {
-		s.must(t, "DO sleep(0.2); CALL holdfast_end_paused(1);") // InnoDB refreshes its lock tables after 0.1 s unread
+		// InnoDB refreshes its lock tables after 0.1 s unread.
+		s.as("operator", "test").must(t, "DO sleep(0.2); BEGIN; CALL holdfast_end_paused(600);")
 	}
 	if got := [3]int{successor.Wait(time.Minute), resume(bystander), resume(paused)}; got != [3]int{0, 0, 1} {
 		t.Errorf("the successor, the bystander and the paused holder exited with %v", got)
