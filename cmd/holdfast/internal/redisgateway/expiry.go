@@ -36,6 +36,9 @@ func (t *expiryTimer) run() {
 		return // no running job depends on this reply
 	}
 	deadline, known := t.deadline()
+	if kind == blocksReader && !known {
+		return // mayWait ends it as early, with an error that allows a retry
+	}
 	if !sleep.For(cmd.ctx, time.Until(deadline)) {
 		return
 	}

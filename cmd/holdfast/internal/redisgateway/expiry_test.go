@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -95,6 +96,18 @@ func TestUnknownExpiryIsEstimated(t *testing.T) {
 	})
 }
 
+// The estimate would end at the same instant as the limit of WATCH, and chance would choose the error.
+func TestWatchWithoutAKnownLockMayBeResent(t *testing.T) {
+	withGateway(t, 1, func(t *testing.T, _ *virtual.Cluster, g *gateway) {
+		p := g.dial()
+		p.play("EXISTS k -> :0")
+		g.cutOff()
+		for range 20 {
+			p.want("-TRYAGAIN…", "WATCH", "k")
+		}
+	})
+}
+
 // ioredis sends all of an application's commands on one connection.
 func TestNoCommandHoldsUpTheErrorAtExpiry(t *testing.T) {
 	for _, earlier := range [][]string{
@@ -148,5 +161,18 @@ func TestFullTableDropsExpiredLocks(t *testing.T) {
 	_, known := r.find("held", now)
 	if !known || len(r.byKey) != maxReported {
 		t.Errorf("%d entries; the held lock is among them: %t", len(r.byKey), known)
+	}
+}
+
+func TestTableKeepsNoLongerStringAlive(t *testing.T) {
+	var r reportedLocks
+	long := strings.Repeat("x", maxFrame)
+	r.add(long[:1], long[:2], time.Now())
+	for key, l := range r.byKey {
+		for _, kept := range []string{key, l.value} {
+			if unsafe.StringData(kept) == unsafe.StringData(long) {
+				t.Errorf("%q keeps %d bytes alive", kept, len(long))
+			}
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package redisgateway
 
 import (
+	"strings"
 	"sync"
 	"time"
 )
@@ -27,6 +28,9 @@ type reportedLock struct {
 }
 
 func (r *reportedLocks) add(key, value string, expires time.Time) {
+	// A script can cut these from far longer strings, which the entry would keep alive.
+	key = strings.Clone(key)
+	value = strings.Clone(value)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byKey == nil {
