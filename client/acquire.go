@@ -22,10 +22,11 @@ type acquisition struct {
 	renew     bool // the lock renews itself
 	scoped    bool // see WithRenewalUntilRelease
 	retry     bool // see WithRetry
-	partOfSet bool // AcquireAll starts its minimum hold time
+	partOfSet bool // AcquireAll starts its minimum and maximum hold times
 	limit     uint32
 	value     string
 	atLeast   time.Duration // see WithAtLeast
+	atMost    time.Duration // see WithAtMost
 
 	cancelDeadline time.Duration // when to stop waiting for the reply to a cancel
 	takenUntil     time.Duration // the latest time at which a grant to any attempt can expire
@@ -102,6 +103,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.renew, k.scoped, k.lease = a.renew, a.scoped, wholeSeconds(a.lease)
 	k.retry, k.partOfSet = a.retry, a.partOfSet
 	k.limit, k.value, k.atLeast = a.wireLimit(), a.value, a.atLeast
+	k.atMost = a.atMost
 	k.waitEnd, k.deadline = now+a.wait, now+a.wait+transportTimeout
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	c.lock()

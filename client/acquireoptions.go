@@ -12,6 +12,7 @@ type acquireConfig struct {
 	wait    time.Duration
 	lease   time.Duration
 	atLeast time.Duration
+	atMost  time.Duration
 	limit   int64
 	value   string
 	shared  bool
@@ -30,8 +31,8 @@ type AcquireOption struct {
 }
 
 // WithWait sets how long to wait for the key, from 0 to 24 h. The default is 30 s, and 0 makes one
-// immediate attempt. The wait may be rounded up to whole seconds, so a timeout may be reported up to a second
-// late.
+// immediate attempt. The wait is rounded up to milliseconds, or to whole seconds if the leader speaks only protocol
+// version 1.
 func WithWait(d time.Duration) AcquireOption {
 	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
 		a.wait = time.Duration(o.number)
@@ -87,6 +88,20 @@ func WithAtLeast(d time.Duration) AcquireOption {
 	}}
 }
 
+// WithAtMost limits how long the lock is held after the grant, so that a job that hangs cannot keep its key. The
+// default, 0, sets no limit. Any other d must be at least the time given to [WithAtLeast].
+//
+// At the limit the lock is lost, with an error that matches [ErrLost] and names the limit. Renewal ends, even for a
+// function under [Client.Do] and after [Client.Close]. The key passes on when the lock is released, or else when the
+// rest of its lease has run out. A job that has not stopped by then runs beside the next holder, so it needs fencing;
+// see [Lock.Token]. [Client.Campaign] applies the limit to each term.
+func WithAtMost(d time.Duration) AcquireOption {
+	return AcquireOption{number: int64(d), set: func(a acquireConfig, o AcquireOption) acquireConfig {
+		a.atMost = time.Duration(o.number)
+		return a
+	}}
+}
+
 // WithoutRenewal disables automatic renewal. Call [Lock.Keep] to renew the lease.
 func WithoutRenewal() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew = false; return a }}
@@ -134,6 +149,10 @@ func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 		err = fmt.Errorf("limit %d is out of range, use 1 to %d", a.limit, wire.MaxLimit)
 	case a.atLeast < 0 || a.atLeast > MaxExtendedLease:
 		err = fmt.Errorf("minimum hold time %s is out of range, use 0 to 24h", a.atLeast)
+	case a.atMost < 0:
+		err = fmt.Errorf("maximum hold time %s is negative, use 0 for no limit", a.atMost)
+	case a.atMost > 0 && a.atMost < a.atLeast:
+		err = fmt.Errorf("maximum hold time %s is below the minimum hold time, use %s or more", a.atMost, a.atLeast)
 	case a.value != "":
 		err = wire.ValidValue(a.value)
 	}

@@ -16,6 +16,7 @@ import (
 // time to stop. If f runs on, the client still tries to renew the grant, so that no other holder starts beside f
 // after an outage of the cluster or [Client.Close]. The lock stays lost for the caller. An f that never returns thus
 // keeps the key, so the client logs a warning one lease after the loss, and then at doubling intervals of up to 5 min.
+// [WithAtMost] ends those renewals.
 //
 // If the acquire fails, Do returns the error of [Client.Acquire] without calling f. Otherwise it returns
 // f's error, joined with one that matches [ErrNotHeld] if the lock was lost before f returned. If the lock
@@ -112,7 +113,7 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 		<-inner.Done()
 		return how(l, context.WithoutCancel(ctx))
 	}
-	l.notifyNearExpiry(func() { go cancel(ErrLost) })
+	l.notifyNearExpiry(func() { go cancel(l.stopCause()) })
 	if l.Err() != nil {
 		return true, release(releaseUnused)
 	}

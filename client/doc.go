@@ -22,7 +22,7 @@
 //
 // Options turn the same acquire into a semaphore ([WithLimit]), a read lock ([WithShared]) or a job that runs
 // once ([WithAtLeast]). [Client.Holders] and [Client.Watch] show who holds a key, with the value that each
-// holder has attached ([WithValue]).
+// holder has attached ([WithValue]). [WithAtMost] takes the key from a job that hangs.
 //
 // Clients and Locks are safe for concurrent use. Locks are not reentrant: two acquires of one key exclude
 // each other even on the same Client. Leases are rounded up to whole seconds on the wire.

@@ -74,6 +74,12 @@ func (k *call) hasWaited(now time.Duration) bool {
 	return k.op == wire.OpAcquire && k.waitEnd > k.start && (k.redirects > 0 || len(k.acquire.orphans) > 0 || now-k.start >= noticeableDelay)
 }
 
+// hasFractionalWait reports whether the version 1 frame, which rounds up to seconds, would make an acquire time out
+// late. It is no extendedFeature, because a version 1 leader must still serve the call.
+func (k *call) hasFractionalWait() bool {
+	return k.op == wire.OpAcquire && (k.waitEnd-k.start)%time.Second != 0
+}
+
 // append encodes the call's request as of now, and records the op and the wait that were sent. The arguments
 // were validated before submission, so encoding cannot fail. Requires c.mu.
 func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
@@ -83,7 +89,7 @@ func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
 	switch {
 	case version2 && k.selector.holder != 0:
 		req.Op, req.Holder = wire.OpFind, k.selector.holder
-	case version2 && (k.hasWaited(now) || k.extendedFeature(now) != ""):
+	case version2 && (k.hasWaited(now) || k.hasFractionalWait() || k.extendedFeature(now) != ""):
 		k.extend(&req, wait, now)
 	default:
 		req.Wait, req.Lease = uint8(wholeSeconds(wait)), uint8(k.lease)

@@ -26,7 +26,7 @@ type Hooks struct {
 	// Safe is called when a lock that was in jeopardy has been renewed.
 	Safe func(l *Lock)
 	// Lost is called when a lock can no longer be relied on. why matches [ErrLost] and includes the reason,
-	// or is [ErrClosed].
+	// or is [ErrClosed]. It is also called if only [Lock.Release] reveals the loss.
 	Lost func(l *Lock, why error)
 
 	// Connected and Disconnected are called when a session with the leader starts and ends.
@@ -112,6 +112,13 @@ func (c *Client) eventLoop() {
 		case <-c.stopped:
 			last = true
 		}
+	}
+}
+
+// reportLost queues a call of Hooks.Lost. Requires c.mu.
+func (c *Client) reportLost(l *Lock, why error) {
+	if f := c.cfg.hooks.Lost; f != nil {
+		c.queueEvent(func() { f(l, why) })
 	}
 }
 

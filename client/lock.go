@@ -46,6 +46,7 @@ type Lock struct {
 	validUntil    time.Duration // client-side lease deadline
 	nextRenewal   time.Duration // when the next renewal is due
 	renewCall     *call         // the background renewal in flight
+	maximum       *maximumHold  // nil without WithAtMost
 	onNearExpiry  func()        // called once, warningLead before validUntil
 	lostCh        chan struct{}
 	ctx           context.Context
@@ -88,6 +89,9 @@ func (k *acquisition) newLock() *Lock {
 	if l.minimumDue {
 		l.nextRenewal = k.leaseStart
 	}
+	if !k.partOfSet {
+		l.startMaximum(k.grantedAt, k.atMost)
+	}
 	l.handler = l
 	k.c.locks[l.token] = l
 	l.arm()
@@ -121,7 +125,7 @@ func (l *Lock) Expires() time.Time {
 	now := time.Now() // read first, so that a pause between the two reads makes the result early, not late
 	l.c.lock()
 	defer l.c.unlock()
-	left := l.validUntil - l.c.now()
+	left := l.heldUntil() - l.c.now()
 	if l.state != held {
 		left = min(left, 0)
 	}
@@ -129,8 +133,8 @@ func (l *Lock) Expires() time.Time {
 }
 
 // Lost returns a channel that is closed when the lock is no longer known to be held: its lease expired
-// without a renewal, the cluster reported that the grant has ended, or the client was closed.
-// [Lock.Release] does not close it.
+// without a renewal, the cluster reported that the grant has ended, it reached the limit of [WithAtMost], or the
+// client was closed. [Lock.Release] does not close it.
 func (l *Lock) Lost() <-chan struct{} {
 	l.c.lock()
 	defer l.c.unlock()
@@ -169,8 +173,11 @@ func (l *Lock) Context() context.Context {
 	return l.ctx
 }
 
-// checkExpiry marks the lock as lost if its lease deadline has passed. Requires c.mu.
+// checkExpiry marks the lock as lost if its lease deadline or its maximum hold time has passed. Requires c.mu.
 func (l *Lock) checkExpiry(now time.Duration) {
+	if l.maximum != nil {
+		l.maximum.check(now)
+	}
 	if l.state == held && now >= l.validUntil {
 		l.lose(errLeaseExpired)
 	}
@@ -197,6 +204,10 @@ func (l *Lock) forget() {
 		delete(l.c.locks, l.token)
 	}
 	l.c.timers.unschedule(&l.timer)
+	// If Err has noticed the limit first, the timer still has to drop a renewal.
+	if m := l.maximum; m != nil && l.c.now() < m.end {
+		l.c.timers.unschedule(&m.timer)
+	}
 }
 
 // finish moves a held lock to its final state. Later calls do nothing. Requires c.mu.
@@ -210,9 +221,8 @@ func (l *Lock) finish(how lockState) {
 	if l.lostCh != nil && isLost {
 		close(l.lostCh)
 	}
-	if f := c.cfg.hooks.Lost; f != nil && isLost {
-		why := l.endReason()
-		c.queueEvent(func() { f(l, why) })
+	if isLost {
+		c.reportLost(l, l.endReason())
 	}
 	if l.lingers() {
 		l.warnWhileRenewed()
@@ -250,6 +260,8 @@ func (l *Lock) stateErr() error {
 		return ErrReleased
 	case l.lostReason == nil:
 		return ErrClosed
+	case errors.Is(l.lostReason, errMaximumHold):
+		return l.endReason() // other losses stay a bare ErrLost, which programs may compare with ==
 	}
 	return ErrLost
 }
@@ -257,7 +269,7 @@ func (l *Lock) stateErr() error {
 // endReason returns stateErr together with the reason for a loss. Requires c.mu.
 func (l *Lock) endReason() error {
 	if l.lostReason != nil {
-		return joined{l.stateErr(), l.lostReason}
+		return joined{ErrLost, l.lostReason}
 	}
 	return l.stateErr()
 }
@@ -328,6 +340,8 @@ func (k *call) onReleaseDone() {
 	case k.kind == nil:
 	case errors.Is(k.kind, ErrNotHeld) && k.retried && c.now() < l.validUntil:
 		k.kind, k.cause = nil, nil // an earlier attempt has ended the grant
+	case errors.Is(k.kind, ErrNotHeld) && !k.retried && l.state == released:
+		c.reportLost(l, joined{ErrLost, errNotHolder}) // no renewal had noticed it
 	case k.unanswered() && !c.closed:
 		c.releaseInBackground(l.grantRef(), k.holdUntil) // another client may be waiting for the key
 	}

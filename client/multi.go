@@ -16,9 +16,9 @@ import (
 // renewed meanwhile even with [WithoutRenewal].
 //
 // The options apply to each key, except that [WithWait] is the wait for all of them together, and that
-// [WithAtLeast] counts from the grant of the last key. AcquireAll returns within that wait plus 5 s, and after a
-// failure takes up to 5 s more to release its keys. That release is never delayed, because the caller did no
-// work under them.
+// [WithAtLeast] and [WithAtMost] count from the grant of the last key. AcquireAll returns within that wait plus 5 s,
+// and after a failure takes up to 5 s more to release its keys. That release is never delayed, because the caller did
+// no work under them.
 //
 // The errors are those of [Client.Acquire] and name the key that failed. A definite error means that none of
 // the keys is held for the caller. The error is [ErrIndeterminate] if one may be: its acquire was
@@ -46,6 +46,8 @@ type multiAcquire struct {
 	opts    []AcquireOption
 	config  acquireConfig
 	waitEnd time.Duration // on the clients' clock
+
+	grantedAt time.Duration // of the last key
 }
 
 // acquireAll checks every key and finds its client before it acquires the first one.
@@ -100,6 +102,7 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 		failure = lost
 	}
 	if failure == nil {
+		locks.startMaximum(m.grantedAt, m.config.atMost) // only now, so that reaching it never causes a new attempt
 		context.AfterFunc(locks.ctx, locks.warnWhileRenewed)
 		return locks, nil
 	}
@@ -130,6 +133,7 @@ func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error 
 		}
 		locks.add(l)
 	}
+	m.grantedAt = m.clients[0].now()
 	if failure := m.complete(ctx, locks); failure != nil {
 		return failure
 	}

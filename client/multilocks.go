@@ -136,7 +136,7 @@ func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) 
 		}
 	}()
 	for _, l := range s.locks {
-		l.notifyNearExpiry(func() { go cancel(ErrLost) })
+		l.notifyNearExpiry(func() { go cancel(l.stopCause()) })
 	}
 	if s.Err() != nil {
 		return nil // the release reports which lock was lost

@@ -192,7 +192,7 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 		defer c.unlock()
 		return l.notHeld()
 	}
-	k := l.newRenewCall(now, l.validUntil, nil)
+	k := l.newRenewCall(now, l.heldUntil(), nil)
 	k.done = make(chan struct{})
 	k.onSettle = func(k *call) {
 		if l.state == held {

@@ -198,7 +198,7 @@ func TestRetryConfirmsTimeout(t *testing.T) {
 			cl, l, _ := openRetryLeader(t)
 			start := time.Now()
 			got := acquire(t.Context(), cl, "k", WithWait(9100*time.Millisecond), WithRetry())
-			first := l.next(t) // waits for 10 s
+			first := l.next(t)
 			time.Sleep(100 * time.Millisecond)
 			first.cut()
 			second := l.next(t)
@@ -206,7 +206,7 @@ func TestRetryConfirmsTimeout(t *testing.T) {
 			l.mute.Store(earlier == "unknown")
 			second.answer(wire.OpTimeout)
 			if earlier == "granted after the timeout" {
-				time.Sleep(time.Until(start.Add(10 * time.Second)))
+				time.Sleep(time.Until(start.Add(9100*time.Millisecond + confirmDelay/2))) // the commit takes time
 				l.holder.Store(first.Owner)
 			}
 			err := (<-got).err

@@ -66,6 +66,11 @@ var deadlineCases = []testCase{
 			a.fails(adapter.Busy)
 		}
 	}},
+	{"wire-wait:milliseconds", func(c *trial) { fractionalWait(c, 1100*time.Millisecond) }},
+	{"wire-wait:milliseconds-during-an-upgrade", func(c *trial) {
+		fractionalWait(c, 1100*time.Millisecond, func(config *script.Config) { config.Oldest = 1 })
+	}},
+	{"wire-wait:seconds-in-version-1", func(c *trial) { fractionalWait(c, 2*time.Second, version1) }},
 	{"wire-wait:late-connection", func(c *trial) { lateConnection(c) }},
 	{"wire-wait:late-connection-version-1", func(c *trial) { lateConnection(c, version1) }},
 	{"no-late-send:leader-after-the-wait", func(c *trial) {
@@ -126,6 +131,20 @@ var deadlineCases = []testCase{
 		a.fails(adapter.Indeterminate)
 		c.once(r)
 	}},
+}
+
+// fractionalWait requires that a wait of 1.1 s is sent as no more than most, and ends as a timeout.
+func fractionalWait(c *trial, most time.Duration, changes ...func(*script.Config)) {
+	n := c.connected(changes...)
+	c.hold(n, "warm-up", long, 1)
+	for range 3 { // an acquire that is sent late may use X for that reason alone
+		a := c.acquire(command{Key: "k", WaitMS: 1100})
+		r := c.sent(n, a)
+		c.requireWireWait(a, r, 0)
+		c.require(r.WaitTime() <= most, "a wait of 1.1 s was rounded up to %v", r.WaitTime())
+		r.Answer(wire.OpTimeout)
+		a.fails(adapter.Timeout)
+	}
 }
 
 // lateConnection leaves an acquire without a leader for a part of its wait.

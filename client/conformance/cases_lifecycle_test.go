@@ -99,17 +99,55 @@ var lifecycleCases = []testCase{
 			c.require(slices.Contains(events, want), "the hooks did not report %q: %q", want, events)
 		}
 	}},
+	{"hooks:loss-found-at-the-release", func(c *trial) {
+		n := c.node(manual("R"))
+		c.open(command{Hooks: true}, n)
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(0)
+		c.next(n, "R").Answer(wire.OpNotHeld)
+		release.fails(adapter.NotHeld)
+		c.awaitEvent("lost k")
+		settle()
+		losses := slices.DeleteFunc(c.events(), func(event string) bool { return event != "lost k" })
+		c.require(len(losses) == 1, "the hooks reported the loss %d times", len(losses))
+	}},
+	{"hooks:repeated-release-is-no-loss", func(c *trial) {
+		n := c.node(manual("R"))
+		c.open(command{Hooks: true}, n)
+		a, _ := c.hold(n, "k", long, 7)
+		release := a.release(0)
+		c.next(n, "R").Session.Reset()
+		c.next(n, "R").Answer(wire.OpNotHeld)
+		release.reply()
+		settle()
+		c.require(!slices.Contains(c.events(), "lost k"), "the hooks reported a loss that the first release explains")
+	}},
+	{"hooks:only-the-key-that-failed", func(c *trial) {
+		n := c.node()
+		c.open(command{Hooks: true}, n)
+		a := c.acquireAll(n, command{LeaseMS: long}, "free", "taken", "untried")
+		c.sent(n, a).Grant(1)
+		c.sent(n, a).Answer(wire.OpTimeout)
+		a.fails(adapter.Timeout)
+		c.awaitEvent("acquire taken failed")
+		settle()
+		events := c.events()
+		for _, wrong := range []string{"acquire free failed", "acquire untried failed", "acquire untried ok"} {
+			c.require(!slices.Contains(events, wrong), "the hooks reported %q", wrong)
+		}
+	}},
 	{"hooks:locks-and-sessions", func(c *trial) {
 		n := c.node(manual("K"))
 		c.open(command{Hooks: true}, n)
-		reported := func(event string) bool { time.Sleep(50 * time.Millisecond); return slices.Contains(c.events(), event) }
 		c.hold(n, "k", 12_000, 7)
-		c.await("the jeopardy hook", func() bool { return reported("jeopardy k") })
+		c.awaitEvent("jeopardy k")
 		n.Restart(manual(""))
-		c.await("the hooks of a recovery", func() bool { return reported("safe k") && reported("connected") && reported("disconnected") })
+		c.awaitEvent("safe k")
+		c.awaitEvent("connected")
+		c.awaitEvent("disconnected")
 		n.Restart(otherCluster)
 		c.acquire(command{Key: "other"})
-		c.await("the lost hook", func() bool { return reported("lost k") })
+		c.awaitEvent("lost k")
 	}},
 }
 
@@ -132,6 +170,14 @@ func (c *trial) elect(n *script.Node, a *call, token uint64) {
 }
 
 func (c *trial) events() []string { return c.send("events", command{}).optional().succeeds().Events }
+
+// awaitEvent waits until the hooks have reported the event.
+func (c *trial) awaitEvent(event string) {
+	c.await("the hooks to report "+event, func() bool {
+		time.Sleep(50 * time.Millisecond)
+		return slices.Contains(c.events(), event)
+	})
+}
 
 // finish ends the function of a campaign, and returns the campaign.
 func (a *call) finish(fail bool) *call {

@@ -117,6 +117,13 @@ var faults = []fault{
 	{"deposed-leader-ends", "campaign:unnoticed-loss", "the campaign has ended"},
 	{"close-releases", "close:keeps-other-keys", "its work may be running"},
 	{"only-successes-reported", "hooks:calls", "did not report"},
+	{"release-hides-loss", "hooks:loss-found-at-the-release", "to report lost k"},
+	{"blame-all-keys", "hooks:only-the-key-that-failed", "acquire free failed"},
+	{"whole-second-waits", "wire-wait:milliseconds", "was rounded up"},
+	{"fractions-need-version-2", "wire-wait:seconds-in-version-1", "without sending"},
+	{"no-maximum", "maximum-hold:ends-a-term", "no loss was signaled"},
+	{"renew-beyond-maximum", "maximum-hold:after-a-close", "renewed beyond"},
+	{"release-at-maximum", "maximum-hold:ends-a-term", "its work may be running"},
 	{"mix-pages", "watch:pages", "inconsistent list"},
 	{"unsorted-keys", "several-keys:order-and-rollback", "key 1 is"},
 }

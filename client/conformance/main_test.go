@@ -69,7 +69,8 @@ func (tc testCase) rule() string {
 // allCases returns the cases, with those that take longest first.
 func allCases() []testCase {
 	return slices.Concat(clusterCases, fleetCases, failoverCases, leaseCases, minimumCases, lifecycleCases, outageCases,
-		jobCases, deadlineCases, outcomeCases, attemptCases, connectCases, identityCases, featureCases, frameCases)
+		jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, connectCases, identityCases, featureCases,
+		frameCases)
 }
 
 // slots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.

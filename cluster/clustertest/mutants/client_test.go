@@ -128,7 +128,7 @@ var clientMutants = []mutant{
 		"l.lose(errLeaseExpired)", "l.lose(errNotHolder)",
 		"./client", "TestJeopardySafeLost"},
 	{"Do warns when it is too late", "client/do.go",
-		"l.notifyNearExpiry(func() { go cancel(ErrLost) })", "go func() { <-l.Lost(); cancel(ErrLost) }()",
+		"l.notifyNearExpiry(func() { go cancel(l.stopCause()) })", "go func() { <-l.Lost(); cancel(ErrLost) }()",
 		"./client", "TestDoWarnsInTime"},
 	{"Do releases before the function has returned", "client/do.go",
 		"\terr = f(inner)", "\t_ = l.Release(ctx)\n\terr = f(inner)",

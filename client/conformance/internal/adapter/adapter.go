@@ -29,6 +29,7 @@ type Command struct {
 	Shared    bool     `json:"shared,omitempty"`
 	Value     string   `json:"value,omitempty"`
 	AtLeastMS int      `json:"at_least_ms,omitempty"`
+	AtMostMS  int      `json:"at_most_ms,omitempty"`
 	NoRenew   bool     `json:"no_renew,omitempty"`
 	Forget    bool     `json:"forget,omitempty"`
 	Target    int      `json:"target,omitempty"`

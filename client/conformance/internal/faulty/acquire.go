@@ -107,6 +107,9 @@ func (a *acquisition) encode(s *session) wire.Request {
 	if a.Shared {
 		req.Limit = wire.Unlimited
 	}
+	if a.WaitMS%1000 != 0 && (s.version2 || a.has("fractions-need-version-2")) && !a.has("whole-second-waits") {
+		req.Op = wire.OpAcquireExt
+	}
 	if a.resent && wait > 0 && s.version2 && !a.has("no-queued-ms") {
 		req.Op, req.WaitedMS = wire.OpAcquireExt, uint32(time.Since(a.start).Milliseconds())
 	}

@@ -94,6 +94,9 @@ func (c *Client) Handle(ctx context.Context, cmd adapter.Command, emit func(adap
 		for _, l := range target {
 			kind = l.release(max(millis(cmd.DelayMS), time.Until(l.holdUntil)))
 			c.events.Done("release", l.key, kind == "")
+			if kind == adapter.NotHeld && !c.has("release-hides-loss") {
+				c.events.Add("lost " + l.key)
+			}
 		}
 		return adapter.Reply{Error: kind}
 	case "campaign":
@@ -169,7 +172,9 @@ func (c *Client) acquireAll(ctx context.Context, cmd adapter.Command) string {
 	for _, cmd.Key = range keys {
 		l, kind := c.acquire(ctx, cmd, start)
 		if l == nil {
+			c.events.Done("acquire", cmd.Key, false)
 			for _, l := range locks {
+				c.events.Done("acquire", l.key, !c.has("blame-all-keys"))
 				if !c.has("no-rollback") {
 					l.release(0)
 				}
@@ -201,6 +206,9 @@ func (c *Client) campaign(ctx context.Context, cmd adapter.Command, emit func(ad
 		}
 		l.scoped.Store(!c.has("loss-ends-renewals"))
 		c.leading.Store(l)
+		if cmd.AtMostMS > 0 && !c.has("no-maximum") {
+			time.AfterFunc(millis(cmd.AtMostMS), l.reachMaximum)
+		}
 		emit(adapter.Reply{ID: cmd.ID, Token: l.token})
 		go l.monitor(func() {
 			emit(adapter.Reply{Lost: cmd.ID})
@@ -208,11 +216,12 @@ func (c *Client) campaign(ctx context.Context, cmd adapter.Command, emit func(ad
 		})
 		<-finish
 		l.scoped.Store(false)
+		heldThroughout := l.held()
 		kind = l.release(0)
 		if c.closed.Load() {
 			return adapter.Closed
 		}
-		if kind != adapter.NotHeld || c.has("deposed-leader-ends") {
+		if (heldThroughout && kind != adapter.NotHeld) || c.has("deposed-leader-ends") {
 			return kind
 		}
 	}

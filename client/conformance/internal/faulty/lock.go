@@ -41,6 +41,14 @@ func (l *lock) end() {
 	l.ended = true
 }
 
+func (l *lock) reachMaximum() {
+	l.end()
+	l.manual.Store(!l.c.has("renew-beyond-maximum"))
+	if l.c.has("release-at-maximum") {
+		l.release(0)
+	}
+}
+
 func (l *lock) held() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

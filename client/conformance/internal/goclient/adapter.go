@@ -150,7 +150,7 @@ func (a *Adapter) hold(id int, lock held, emit func(adapter.Reply)) {
 func options(cmd adapter.Command) []client.AcquireOption {
 	opts := []client.AcquireOption{
 		client.WithWait(millis(cmd.WaitMS)), client.WithLease(millis(cmd.LeaseMS)),
-		client.WithValue(cmd.Value), client.WithAtLeast(millis(cmd.AtLeastMS)),
+		client.WithValue(cmd.Value), client.WithAtLeast(millis(cmd.AtLeastMS)), client.WithAtMost(millis(cmd.AtMostMS)),
 	}
 	if cmd.NoRenew {
 		opts = append(opts, client.WithoutRenewal())
