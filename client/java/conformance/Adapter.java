@@ -92,7 +92,8 @@ final class Adapter {
             case "release" -> LOCKS.get(number("target")).release(millis("delay_ms"));
             case "campaign" -> {
                 ENDINGS.put(id, new LinkedBlockingQueue<>());
-                client.campaign(text("key"), LockOptions.defaults().withLease(millis("lease_ms")), this::lead);
+                LockOptions term = LockOptions.defaults().withLease(millis("lease_ms")).atMost(millis("at_most_ms"));
+                client.campaign(text("key"), term, this::lead);
             }
             case "finish" -> ENDINGS.get(number("target")).add(flag("fail"));
             case "close" -> client.close();
@@ -146,7 +147,7 @@ final class Adapter {
 
     private LockOptions options() {
         LockOptions options = LockOptions.waiting(millis("wait_ms")).withLease(millis("lease_ms"))
-                .withValue(text("value")).atLeast(millis("at_least_ms"));
+                .withValue(text("value")).atLeast(millis("at_least_ms")).atMost(millis("at_most_ms"));
         options = number("limit") == 0 ? options : options.withLimit((int) number("limit"));
         options = flag("shared") ? options.shared() : options;
         options = flag("no_renew") ? options.withoutRenewal() : options;

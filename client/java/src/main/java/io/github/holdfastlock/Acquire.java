@@ -23,6 +23,8 @@ final class Acquire extends Job<Hold> {
     private final long began = Clock.now();
     private final List<Key> keys;
     private final Hold hold;
+    /** The key at which the call failed, if its claim did. */
+    private volatile Key failedKey;
     private Claim claim;
     private long extendUntil = PAST;
 
@@ -64,6 +66,7 @@ final class Acquire extends Job<Hold> {
             throw new IndeterminateException(hold.loss().getMessage() + ", before the call could return it");
         }
         if (claim != null && claim.error != null) {
+            failedKey = keys.get(hold.grants.size());
             throw claim.error;
         }
         if (claim != null && claim.result != null) {
@@ -80,6 +83,7 @@ final class Acquire extends Job<Hold> {
             return;
         }
         if (extendUntil == PAST) {
+            hold.startMaximum(Clock.now());
             startMinimum();
         }
         if (hold.refusal != null) {
@@ -110,11 +114,18 @@ final class Acquire extends Job<Hold> {
     /** Makes the final validity check, on the thread that returns the lock (late-grant). */
     HeldLock deliver(Hold granted) {
         if (Clock.now() >= deadline || !granted.held()) {
-            throw new IndeterminateException("the grant was delivered too late and is being released").during(name());
+            String why = granted.isLost() ? ": " + granted.loss().getMessage() : "";
+            throw new IndeterminateException("the grant was delivered too late and is being released" + why)
+                    .during(name());
         }
         var lock = new HeldLock(granted);
         granted.handle = new WeakReference<>(lock);
         return lock;
+    }
+
+    @Override
+    List<String> keysOfOutcome() {
+        return failedKey == null ? reportedKeys : List.of(failedKey.text());
     }
 
     /** Leaves nothing behind, even if the job has succeeded. */

@@ -171,7 +171,7 @@ final class Engine {
         private boolean awaits(Hold hold, long now) {
             // A function whose lock is not renewed still releases it, if it ends within the lease.
             boolean leased = !hold.releasing && hold.mayBeGranted() && now < hold.validUntil();
-            return hold.renewedForWork() || (hold.call.scoped() && leased);
+            return hold.awaitsWork() || (hold.call.scoped() && leased);
         }
     }
 

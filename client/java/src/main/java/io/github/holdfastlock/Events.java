@@ -43,7 +43,7 @@ final class Events {
     void done(Job<?> job, long began, Throwable error) {
         if (hooks != null) {
             Duration took = Duration.ofNanos(Clock.now() - began);
-            job.reportedKeys.forEach(key -> Workers.run(() -> hooks.done(job.operation, key, took, error)));
+            job.keysOfOutcome().forEach(key -> Workers.run(() -> hooks.done(job.operation, key, took, error)));
         }
     }
 }

@@ -295,8 +295,9 @@ public final class HeldLock implements AutoCloseable {
                     return;
                 }
                 if (call.error instanceof NotHeldException) {
-                    hold.broken = true;
-                    throw new LockLostException("lost the lock on " + hold + ": " + call.error.getMessage());
+                    var loss = new LockLostException("lost the lock on " + hold + ": " + call.error.getMessage());
+                    hold.foundBroken(loss);
+                    throw loss;
                 }
                 worst = worst == null || call.error instanceof RefusedException ? call.error : worst;
             }

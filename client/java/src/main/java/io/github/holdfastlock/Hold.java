@@ -50,6 +50,9 @@ final class Hold extends Task {
     final List<Job<?>> observers = new ArrayList<>(1);
 
     private final AtomicReference<String> end = new AtomicReference<>();
+    /** The end of the maximum hold time, and the reason for that loss, which is allocated in advance like EXPIRED. */
+    private volatile long maximumAt = NEVER;
+    private volatile String maximumReason;
     private volatile boolean warned;
     private boolean inJeopardy;
     private boolean leakReported;
@@ -74,6 +77,14 @@ final class Hold extends Task {
         wake();
     }
 
+    /** Starts the maximum hold time, if there is one (maximum-hold). */
+    void startMaximum(long now) {
+        if (options.atMostNanos() > 0) {
+            maximumReason = "it reached its maximum hold time of " + Text.duration(options.atMostNanos());
+            maximumAt = now + options.atMostNanos();
+        }
+    }
+
     long validUntil() {
         long earliest = NEVER;
         for (int i = 0; i < grants.size(); i++) { // an iterator needs memory
@@ -84,8 +95,8 @@ final class Hold extends Task {
 
     /** Compares the clock with the deadline, so it is right even if no timer has fired yet (check-clock). */
     boolean held() {
-        if (end.get() == null && validUntil() <= Clock.now()) {
-            end.compareAndSet(null, EXPIRED);
+        if (end.get() == null && Math.min(validUntil(), maximumAt) <= Clock.now()) {
+            end.compareAndSet(null, maximumAt <= validUntil() ? maximumReason : EXPIRED);
         }
         return end.get() == null;
     }
@@ -162,7 +173,7 @@ final class Hold extends Task {
         } else if (dropped) {
             release();
         }
-        long next = Clock.now() + SECOND; // for reportLeak
+        long next = Math.min(Clock.now() + SECOND, maximumAt); // every second for reportLeak
         for (Grant grant : grants) {
             if (held() || renewedForWork()) {
                 next = Math.min(next, renew(grant));
@@ -173,6 +184,10 @@ final class Hold extends Task {
             if (renewedForWork()) {
                 reportEnd();
                 sleepUntil(next);
+            } else if (awaitsWork()) { // beyond the maximum: it stays in engine.holds, so that a close finds it
+                grants.forEach(Grant::stopRenewal);
+                reportEnd();
+                sleepUntil(validUntil());
             } else if (isLost()) {
                 finish();
             } else {
@@ -189,13 +204,16 @@ final class Hold extends Task {
         sleepUntil(Math.min(next, validUntil()));
     }
 
-    /**
-     * Reports whether work still runs that is sure to release the lock, and the cluster may have kept the grant.
-     * Renewing it even after a loss then keeps the next holder out until that work ends (renew-after-loss).
-     */
+    /** Reports whether renewals keep the next holder out until the work ends, even after a loss (renew-after-loss). */
     boolean renewedForWork() {
+        return awaitsWork() && Clock.now() < maximumAt;
+    }
+
+    /** Reports whether work still runs that is sure to release the lock, and the cluster may have kept the grant. */
+    boolean awaitsWork() {
+        boolean ranOut = Clock.now() >= Math.max(maximumAt, validUntil());
         boolean working = call.result != null && !RELEASED.equals(end.get()) && !releasing && !leaked();
-        return working && call.renewsAfterLoss() && mayBeGranted();
+        return working && call.renewsAfterLoss() && mayBeGranted() && !ranOut;
     }
 
     /** Starts the warnings once the work is told to stop. That is final, even if a late renewal saves the lock. */
@@ -332,6 +350,14 @@ final class Hold extends Task {
             }
             endReported = true;
         }
+    }
+
+    /** Records that a release was answered with N, and tells the hooks unless the loss was known before. */
+    void foundBroken(LockLostException loss) {
+        if (!broken && !isLost()) {
+            report((hooks, lock) -> hooks.lost(lock, loss));
+        }
+        broken = true;
     }
 
     /** Releases grants that the caller has used. */

@@ -11,7 +11,8 @@ import java.time.Duration;
 public interface Hooks {
     /**
      * Reports the end of a call, once for each of its keys. It runs on the thread of a blocking call, where it sees the
-     * current trace span, and on a worker for a future.
+     * current trace span, and on a worker for a future. An acquire that fails at one of several keys is reported for
+     * that key alone.
      *
      * @param operation "acquire", "release", "renew" or "holders"
      * @param error null after a success
@@ -24,7 +25,7 @@ public interface Hooks {
     /** Reports that a lock in jeopardy has been renewed. */
     default void safe(HeldLock lock) { }
 
-    /** Reports that a lock has ended before its release. */
+    /** Reports that a lock has ended before its release, also if only the release reveals that. */
     default void lost(HeldLock lock, LockLostException why) { }
 
     /** Reports the start of a session with the leader. */

@@ -43,6 +43,11 @@ abstract class Job<T> extends Task {
         return this;
     }
 
+    /** Returns those of reportedKeys that the outcome is about. Any thread may call it. */
+    List<String> keysOfOutcome() {
+        return reportedKeys;
+    }
+
     /** Starts the job, unless this throws. The listener, which must be idempotent, runs in the loop when it is done. */
     final void start(Runnable whenDone) {
         listener = whenDone;

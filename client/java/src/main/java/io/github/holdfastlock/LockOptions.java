@@ -3,9 +3,14 @@ package io.github.holdfastlock;
 import static io.github.holdfastlock.Clock.SECOND;
 
 import java.time.Duration;
+import java.util.Objects;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
-/** The options of an acquire. An instance is immutable: each method returns a copy. Durations are at most 24 hours. */
+/**
+ * The options of an acquire. An instance is immutable: each method returns a copy. Durations are at most 24 hours,
+ * except that of {@link #atMost}.
+ */
 public final class LockOptions {
     private static final LockOptions DEFAULTS = new LockOptions(new Values());
 
@@ -17,6 +22,7 @@ public final class LockOptions {
         private int limit = 1;
         private byte[] value = {};
         private long atLeast;
+        private long atMost;
         private long grace = -1;
         private boolean renew = true;
         private boolean renewAfterLoss;
@@ -34,6 +40,7 @@ public final class LockOptions {
         copy.limit = values.limit;
         copy.value = values.value;
         copy.atLeast = values.atLeast;
+        copy.atMost = values.atMost;
         copy.grace = values.grace;
         copy.renew = values.renew;
         copy.renewAfterLoss = values.renewAfterLoss;
@@ -91,6 +98,22 @@ public final class LockOptions {
     }
 
     /**
+     * Limits how long the lock is held after the grant, so that work that hangs cannot keep its key. The default, zero,
+     * sets no limit. Any other value must be no less than {@link #atLeast}.
+     *
+     * <p>At the limit the lock is lost and renewal ends, even under withLock and after the client is closed. The key
+     * passes on at the release, or else when the rest of the lease has run out. Work that has not stopped by then runs
+     * beside the next holder, so it needs fencing; see {@link HeldLock#token()}. A campaign limits each term.
+     */
+    public LockOptions atMost(Duration maximum) {
+        long nanos = TimeUnit.NANOSECONDS.convert(Objects.requireNonNull(maximum, "atMost"));
+        if (nanos < 0) {
+            throw new IllegalArgumentException("atMost " + Text.duration(nanos) + " is negative; use 0 for no limit");
+        }
+        return with(copy -> copy.atMost = Math.min(nanos, Clock.NEVER));
+    }
+
+    /**
      * Sets how long before its loss a lock counts as expiring: at most half of the lease. The default is a fifth of the
      * lease, but at most 2 s.
      */
@@ -124,6 +147,10 @@ public final class LockOptions {
             throw new IllegalArgumentException("grace " + Text.duration(values.grace)
                     + " is more than half of the lease; shorten it, or lengthen the lease");
         }
+        if (values.atMost > 0 && values.atMost < values.atLeast) {
+            throw new IllegalArgumentException("atMost " + Text.duration(values.atMost) + " is less than atLeast; use "
+                    + Text.duration(values.atLeast) + " or more");
+        }
         return this;
     }
 
@@ -145,6 +172,10 @@ public final class LockOptions {
 
     long atLeastNanos() {
         return values.atLeast;
+    }
+
+    long atMostNanos() {
+        return values.atMost;
     }
 
     long graceNanos() {
