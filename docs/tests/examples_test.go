@@ -106,6 +106,9 @@ func runGuideFunctions(t *testing.T, node *clustertest.Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := runLimitedReport(ctx, cl); err != nil {
+		t.Fatal(err)
+	}
 	if want := []string{"a", "b", "test_1", "y", "x"}; !slices.Equal(done, want) {
 		t.Errorf("work done: %q, want %q", done, want)
 	}
@@ -205,6 +208,12 @@ func transfer(ctx context.Context, cl *client.Client, from, to string) error {
 	return cl.DoAll(ctx, []string{from, to}, func(ctx context.Context, locks *client.Locks) error {
 		return move(ctx, from, locks.Token(from), to, locks.Token(to))
 	})
+}
+
+func runLimitedReport(ctx context.Context, cl *client.Client) error {
+	return cl.Do(ctx, "report", func(ctx context.Context) error {
+		return report(ctx, client.Token(ctx))
+	}, client.WithAtMost(time.Hour))
 }
 
 func work(ctx context.Context, cl *client.Client, jobs []string) error {
