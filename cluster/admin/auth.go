@@ -120,12 +120,12 @@ func (h *handler) denyReason(cmd command) string {
 		return ""
 	case !who.Proven: // forwarded by a member that does not authenticate
 		return "the leader requires authentication, but the node that forwarded the change does not: give both the same settings"
-	case cmd.Path == breakPath:
+	case cmd.Path == breakPath, cmd.Path == gracefulPath:
 		if h.cfg.Access.May(who.Name, secure.Break, []byte(cmd.Change.Key)) {
 			return ""
 		}
 		need = "the break permission for this key"
-	case cmd.Path == breakAllPath:
+	case cmd.breaksMany():
 		if h.mayBreakAll(who.Name, cmd.Change.Prefix) {
 			return ""
 		}

@@ -45,6 +45,8 @@ func TestChangesRequirePermission(t *testing.T) {
 	s.rules()
 	bodies := map[string][]string{breakPath: {`{"key":"jobs/1","token":"7"}`, `{"key":"other","token":"7"}`},
 		breakAllPath: {`{"prefix":"jobs/"}`, `{"prefix":"other"}`}}
+	bodies[gracefulPath] = bodies[breakPath]
+	bodies[gracefulAllPath] = bodies[breakAllPath]
 	s.grant(0, "jobs/1", time.Minute)
 	may := map[string]func(path, body string) bool{
 		"boss": func(path, _ string) bool { return !strings.HasPrefix(path, breakPath) },

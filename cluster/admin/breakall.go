@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,12 +49,14 @@ func (s *selection) matches(g *fsm.Grant) bool {
 		g.Token <= s.through && g.Deadline > s.view.Clock()
 }
 
+func (cmd *command) breaksMany() bool { return cmd.Path == breakAllPath || cmd.Path == gracefulAllPath }
+
 // checkSelectors rejects fields that the route would ignore, such as a dry run of another change.
 func (cmd *command) checkSelectors() error {
 	switch c := cmd.Change; {
-	case cmd.Path != breakAllPath && (c.Prefix != "" || c.Identity != "" || c.ThroughToken != "" || c.DryRun):
-		return errors.New("only " + breakAllPath + " takes prefix, identity, through_token and dry_run")
-	case cmd.Path == breakAllPath && (c.Key != "" || c.Token != "" || c.Prefix == "" && c.Identity == ""):
+	case !cmd.breaksMany() && (c.Prefix != "" || c.Identity != "" || c.ThroughToken != "" || c.DryRun):
+		return errors.New("only " + breakAllPath + " and its graceful form take prefix, identity, through_token and dry_run")
+	case cmd.breaksMany() && (c.Key != "" || c.Token != "" || c.Prefix == "" && c.Identity == ""):
 		return errors.New("select the grants with prefix, identity or both")
 	}
 	return nil
@@ -94,23 +97,63 @@ func (h *handler) breakAll(ctx context.Context, cmd command) (Changed, error) {
 	m := &Matched{ThroughToken: strconv.FormatUint(s.through, 10)}
 	if s.DryRun {
 		h.preview(m, &s, cmd.Operator.Name)
-		return Changed{Done: "would break " + s.describe(m.Grants), Matched: m}, nil
+		verb := "would break "
+		if cmd.graceful() {
+			verb = "would gracefully break "
+		}
+		return Changed{Done: verb + s.describe(m.Grants), Matched: m}, nil
 	}
+	breakSlice := h.breakSlice
+	if cmd.graceful() {
+		breakSlice = h.breakSliceGracefully
+	}
+	done, err := breakSlice(ctx, m, &s)
+	if err != nil && m.Grants == 0 {
+		return Changed{}, err
+	}
+	m.More = m.More || err != nil // the next request meets the error, if it lasts
+	return done, nil
+}
+
+// slice yields the selected grants that pass the filter. After breakAllSlice it stops, and sets m.More.
+func (s *selection) slice(m *Matched, filter func(fsm.Grant) bool) iter.Seq[fsm.Grant] {
 	end := time.Now().Add(breakAllSlice)
-	broken, err := h.has.breaker.BreakAll(ctx, func(yield func(fsm.Grant) bool) {
+	return func(yield func(fsm.Grant) bool) {
 		s.view.Grants(func(g fsm.Grant) bool {
-			if !s.matches(&g) || !s.mayBreak(g.Key) {
+			if !s.matches(&g) || !s.mayBreak(g.Key) || !filter(g) {
 				return true
 			}
 			m.More = time.Now().After(end)
 			return yield(g) && !m.More
 		})
-	})
-	if err != nil && broken == 0 {
-		return Changed{}, err
 	}
-	m.Grants, m.More = broken, m.More || err != nil // the next request meets the error, if it lasts
-	return Changed{Done: "broke " + s.describe(broken), Matched: m}, nil
+}
+
+// breakSlice breaks one request's share of the selection. The result is valid even after an error.
+func (h *handler) breakSlice(ctx context.Context, m *Matched, s *selection) (Changed, error) {
+	broken, err := h.has.breaker.BreakAll(ctx, s.slice(m, func(fsm.Grant) bool { return true }))
+	m.Grants = broken
+	return Changed{Done: "broke " + s.describe(broken), Matched: m}, err
+}
+
+// breakSliceGracefully is the graceful form of breakSlice.
+func (h *handler) breakSliceGracefully(ctx context.Context, m *Matched, s *selection) (Changed, error) {
+	// Broken grants stay in the table. Skip them, or every request would spend its time on the same ones.
+	var skipped int
+	var deadline time.Duration
+	broken, last, err := h.breakGracefully(ctx, s.slice(m, func(g fsm.Grant) bool {
+		if g.Released {
+			skipped++
+			deadline = max(deadline, g.Deadline)
+		}
+		return !g.Released
+	}))
+	m.Grants = broken
+	done := Changed{Done: "gracefully broke " + s.describe(broken), Matched: m}
+	if skipped > 0 {
+		done.Done += fmt.Sprintf(", besides %d already ending", skipped)
+	}
+	return done.freeIn(ceilMS(max(deadline, last.Deadline) - h.cfg.Node.Status().Clock)), err
 }
 
 // preview fills in what a dry run reports.

@@ -24,6 +24,11 @@ func (c *fakeClients) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) 
 	return n, c.answer
 }
 
+func (c *fakeClients) BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error) {
+	n, err := c.BreakAll(ctx, grants)
+	return n, fsm.Grant{}, err
+}
+
 func (s *site) grantTo(identity, key string) {
 	s.apply(0, fsm.Op{Kind: fsm.KindGrant, Key: key, Identity: identity, Lease: time.Hour, Value: "private"})
 }

@@ -36,6 +36,8 @@ type Changed struct {
 	Done    string   `json:"done"` // what was done, for display
 	Lock    *Lock    `json:"lock,omitempty"`
 	Matched *Matched `json:"matched,omitempty"`
+	// FreeInMS is the time until the last grant of a graceful break ends. A leader change can prolong it.
+	FreeInMS *int64 `json:"free_in_ms,omitempty"`
 
 	// The name and ID of the cluster that made the change.
 	Cluster   string `json:"cluster"`
@@ -69,6 +71,8 @@ func (h *handler) changes() map[string]changeFunc {
 		transferPath:          h.transfer,
 		breakPath:             h.breakLock,
 		breakAllPath:          h.breakAll,
+		gracefulPath:          h.breakLock,
+		gracefulAllPath:       h.breakAll,
 	}
 }
 
@@ -95,13 +99,21 @@ func (h *handler) breakLock(ctx context.Context, cmd command) (Changed, error) {
 	if err != nil {
 		return Changed{}, fmt.Errorf("%w: token %s is not a number", cluster.ErrRefused, printable(c.Token))
 	}
-	g, err := h.cfg.Clients.Break(ctx, c.Key, token)
+	breakGrant := h.cfg.Clients.Break
+	if cmd.graceful() {
+		breakGrant = h.breakOneGracefully
+	}
+	g, err := breakGrant(ctx, c.Key, token)
 	if err != nil {
 		return Changed{}, err
 	}
 	lock := newLock(g, h.cfg.Node.Status().Clock)
 	if !h.mayQuery(cmd.Operator.Name, c.Key) {
 		lock.hideValue()
+	}
+	if cmd.graceful() {
+		text := fmt.Sprintf("gracefully broke lock %s held by %s, token %d", Visible(c.Key), holder(g), token)
+		return Changed{Done: text, Lock: &lock}.freeIn(lock.RemainingMS), nil
 	}
 	format := "broke lock %s held by %s, token %d"
 	if g.Released {
@@ -250,7 +262,7 @@ func (h *handler) audit(cmd command, done Changed, err error) {
 	h.eventLog.add(Event{At: time.Now(), Kind: EventOperator, Text: fmt.Sprintf("%s, by %s", done.Done, who), Key: cmp.Or(c.Key, c.Prefix), Token: c.Token})
 }
 
-// errorResult maps the error of a change to a response: 421 not the leader, 409 rejected, 404 no such
+// errorResult maps the error of a change to a response: 421 not the leader, 409 rejected, 404 or 410 no such
 // grant, 504 outcome unknown, 503 retry.
 func (h *handler) errorResult(err error) result {
 	code, body := http.StatusServiceUnavailable, errorBody{Error: err.Error()}
@@ -261,6 +273,8 @@ func (h *handler) errorResult(err error) result {
 		body.Leader, body.LeaderAdminAddr = s.LeaderID, s.LeaderAdminAddr
 	case errors.Is(err, cluster.ErrRefused):
 		code = http.StatusConflict
+	case errors.Is(err, errGrantGone):
+		code = http.StatusGone
 	case errors.Is(err, frontend.ErrNotHeld):
 		code = http.StatusNotFound
 	case errors.Is(err, fsm.ErrUnknown):

@@ -34,6 +34,9 @@ type features struct {
 	breaker  interface {
 		BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, error)
 	}
+	gracefulBreaker interface {
+		BreakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (int, fsm.Grant, error)
+	}
 
 	lookup interface {
 		Lookup(key string) (fsm.Grant, bool)
@@ -63,6 +66,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.tenants, cfg.Clients)
 	resolve(&f.busy, cfg.Clients)
 	resolve(&f.breaker, cfg.Clients)
+	resolve(&f.gracefulBreaker, cfg.Clients)
 	resolve(&f.lookup, cfg.Locks)
 	resolve(&f.holders, cfg.Locks)
 	resolve(&f.extendedTable, cfg.Locks)

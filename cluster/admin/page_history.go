@@ -3,6 +3,7 @@ package admin
 import (
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,27 @@ type historyData struct {
 
 	Newest, Older, OnLeader, JSON string // URLs; empty if there is no such page
 }
+
+// BreakCommand returns the shell command that breaks a grant of the key gracefully, or "" if none can be renewed.
+// The pages are read-only, so they offer no button.
+func (d historyData) BreakCommand() string {
+	if !slices.ContainsFunc(d.Holders.List, func(l lockRow) bool { return !l.Released }) {
+		return ""
+	}
+	token := "TOKEN"
+	if d.HolderN == 1 {
+		token = d.Holders.List[0].Token
+	}
+	key := "KEY"
+	if plainWord.MatchString(d.Key) {
+		key = d.Key
+	}
+	return "holdfast break " + key + " --graceful --token " + token
+}
+
+// plainWord matches text that no shell interprets, and that is not a flag. Clients choose the keys, and an operator
+// pastes the command.
+var plainWord = regexp.MustCompile(`^[\w/][\w/.:@+-]*$`)
 
 // historyPage serves the page of one key, or the history of all keys with a prefix.
 func (h *handler) historyPage(w http.ResponseWriter, r *http.Request) {

@@ -35,7 +35,7 @@ func TestChangesNameTheCluster(t *testing.T) {
 	s := newSite(t)
 	for path := range s.srv.h.changes() {
 		request := `{"node":"n2","key":"k","token":"7"}`
-		if path == breakAllPath {
+		if path == breakAllPath || path == gracefulAllPath {
 			request = `{"prefix":"k"}`
 		}
 		code, body := s.post(path, request, here, ClusterHeader+": prod", ClusterIDHeader+": 0011")

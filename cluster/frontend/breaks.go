@@ -22,10 +22,10 @@ var (
 // release, the next waiter is granted in the same log entry. An error other than ErrNotLeading and ErrNotHeld
 // means that it is unknown whether the grant was released.
 func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
-	if key == "" || len(key) > fsm.MaxKeyLen || token == 0 {
+	if !mayNameGrant(key, token) {
 		return fsm.Grant{}, ErrNotHeld
 	}
-	b := s.startBreaks(ctx, []grantRef{{key, token}})
+	b := s.startBreaks(ctx, []grantRef{{key, token}}, (*sequencer).addBreak)
 	n, err := s.awaitBreaks(ctx, b)
 	switch {
 	case err != nil:
@@ -36,18 +36,37 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 	return b.last, nil
 }
 
+// mayNameGrant reports whether a grant could have this key and token. An invalid key would spoil a whole entry.
+func mayNameGrant(key string, token uint64) bool {
+	return key != "" && len(key) <= fsm.MaxKeyLen && token != 0
+}
+
 // BreakAll is Break for many grants, and returns how many it ended. It skips those that have ended already. At
 // most one entry's worth of breaks is ahead of any client's request. After an error, some of the grants that are
 // not counted may have ended too.
 func (s *Server) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (broken int, err error) {
+	broken, _, err = s.breakInBatches(ctx, grants, (*sequencer).addBreak)
+	return broken, err
+}
+
+// breakFunc adds one kind of break to a batch.
+type breakFunc func(q *sequencer, b *breaks, ref grantRef, by string)
+
+// breakInBatches returns the number of grants that it broke, and the one with the latest deadline.
+func (s *Server) breakInBatches(
+	ctx context.Context, grants iter.Seq[fsm.Grant], add breakFunc,
+) (broken int, last fsm.Grant, err error) {
 	var running *breaks
 	next := func(refs []grantRef) { // the next batch is pending while one is in flight
 		before := running
 		if running = nil; len(refs) > 0 {
-			running = s.startBreaks(ctx, refs)
+			running = s.startBreaks(ctx, refs, add)
 		}
 		if before != nil {
 			n, failed := s.awaitBreaks(ctx, before)
+			if n > 0 && before.last.Deadline >= last.Deadline {
+				last = before.last
+			}
 			if broken += n; err == nil {
 				err = failed
 			}
@@ -56,6 +75,9 @@ func (s *Server) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (brok
 	var refs []grantRef
 	size := 0
 	for g := range grants {
+		if !mayNameGrant(g.Key, g.Token) {
+			continue
+		}
 		refs = append(refs, grantRef{strings.Clone(g.Key), g.Token}) // the key would retain its whole shard
 		// Leave a quarter of each entry to the clients.
 		if size += encodedSize(&fsm.Op{Key: g.Key}); len(refs) >= s.cfg.MaxBatchOps*3/4 || size >= maxEntryBytes*3/4 {
@@ -67,26 +89,44 @@ func (s *Server) BreakAll(ctx context.Context, grants iter.Seq[fsm.Grant]) (brok
 	}
 	next(refs)
 	next(nil)
-	return broken, err
+	return broken, last, err
 }
 
 // breaks is a batch of breaks. The sequencer owns it until done is closed.
 type breaks struct {
-	last       fsm.Grant // the latest grant that it ended
+	last       fsm.Grant // the broken grant with the latest deadline
 	unresolved int
 	broken     int
 	err        error
 	done       chan struct{}
 }
 
-func (s *Server) startBreaks(ctx context.Context, refs []grantRef) *breaks {
+// resolve records the result of the break of g.
+func (b *breaks) resolve(g fsm.Grant, err error) {
+	switch {
+	case err == nil:
+		b.broken++
+		if g.Deadline >= b.last.Deadline {
+			b.last = g
+		}
+	case !errors.Is(err, ErrNotHeld) && !errors.Is(b.err, fsm.ErrUnknown):
+		b.err = err
+	}
+	b.unresolved--
+	if b.unresolved == 0 {
+		close(b.done)
+	}
+}
+
+func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc) *breaks {
 	b := &breaks{err: ErrNotLeading, done: make(chan struct{})} // the result if the server has stopped and do runs nothing
 	by, started := author.Of(ctx), false
 	s.do(func() {
 		if started = s.q.leading; started {
 			b.err = nil
+			b.unresolved = len(refs)
 			for _, ref := range refs {
-				s.q.addBreak(b, ref, by)
+				add(s.q, b, ref, by)
 			}
 		}
 	})
@@ -96,26 +136,17 @@ func (s *Server) startBreaks(ctx context.Context, refs []grantRef) *breaks {
 	return b
 }
 
-// addBreak adds a break to a batch.
+// addBreak adds an immediate break to a batch.
 func (q *sequencer) addBreak(b *breaks, ref grantRef, by string) {
-	b.unresolved++
 	var g fsm.Grant
 	g = q.breakGrant(ref.key, ref.token, by, func(err error) {
-		switch {
-		case err == nil:
-			b.broken, b.last = b.broken+1, g
-		case !errors.Is(err, ErrNotHeld):
-			if !errors.Is(b.err, fsm.ErrUnknown) {
-				b.err = err
-			}
-		case q.leading && !g.Released:
-			if now, _ := q.table.LookupToken(ref.key, ref.token); now.Released { // the holder's delayed release came first
+		if errors.Is(err, ErrNotHeld) && q.leading && !g.Released {
+			if now, _ := q.table.LookupToken(ref.key, ref.token); now.Released { // a delayed release came first
 				q.addBreak(b, ref, by)
+				return
 			}
 		}
-		if b.unresolved--; b.unresolved == 0 {
-			close(b.done)
-		}
+		b.resolve(g, err)
 	})
 }
 

@@ -89,6 +89,7 @@ type record struct {
 	token uint64    // all but grants and ticks
 
 	orphan       bool   // release: the grant's reply was lost
+	graceful     bool   // release: its delay must cover the lease
 	shortens     bool   // keep: it may end the lease sooner,
 	leaseVersion uint64 // if the lease still has this version
 
@@ -292,6 +293,9 @@ func (q *sequencer) propose() {
 		case fsm.KindRelease, fsm.KindBreak:
 			if q.recs[i].orphan {
 				q.spareAdopted(op)
+			}
+			if q.recs[i].graceful {
+				q.setBreakDelay(op)
 			}
 			q.noteEnding(q.recs[i].key, op)
 		case fsm.KindKeep:

@@ -163,10 +163,11 @@ func (s *search) scanBlocks(blocks []block) bool {
 }
 
 func (s *search) matches(r *rawRow) bool {
+	cutsDelay := s.stream == brokenStream && r.lease == 0 // a graceful break has a lease, and starts its delay
 	switch {
 	case s.Key != "" && string(r.key) != s.Key,
 		len(r.key) < len(s.Prefix) || string(r.key[:len(s.Prefix)]) != s.Prefix,
-		r.at < s.since && (s.stream == brokenStream || r.at+int64(r.delay) < s.since), // a delay blocks the key too
+		r.at < s.since && (cutsDelay || r.at+int64(r.delay) < s.since), // a delay blocks the key too
 		r.flags&hasHeld != 0 && r.at-r.held > s.until:
 		return false
 	}

@@ -44,7 +44,8 @@ type Row struct {
 	EndedAt  time.Time `json:"ended_at"`
 	Ended    string    `json:"ended"`
 	BrokenBy string    `json:"broken_by,omitempty"`
-	// DelayMS is the delay of a release. A break that cuts a delay short has a row of its own, with that delay.
+	// DelayMS is the delay of a release or a graceful break. A break that cuts a delay short has a row of its own,
+	// with that delay and a LeaseMS of 0.
 	DelayMS int64 `json:"delay_ms,omitempty"`
 
 	at Cursor
@@ -60,6 +61,8 @@ func (r Row) Outcome() string {
 		text += " by " + r.BrokenBy
 	}
 	switch {
+	case r.DelayMS > 0 && r.Ended == Broken && r.LeaseMS > 0:
+		return fmt.Sprintf("%s, gracefully with a delay of %s", text, delay)
 	case r.DelayMS > 0 && r.Ended == Broken:
 		return fmt.Sprintf("%s, during a release delay of %s", text, delay)
 	case r.DelayMS > 0:

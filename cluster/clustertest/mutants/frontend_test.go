@@ -39,6 +39,10 @@ var frontendMutants = []mutant{
 	{"moved for a proposed request", "cluster/frontend/outcomes.go",
 		"q.indeterminate(result.entry)", "q.notExecuted(result.entry, false)",
 		"./cluster/frontend", "TestSimulation"},
+	// The holder is told that its renewal succeeded, and the key passes on at the deadline before it.
+	{"a graceful break ignores a renewal ahead of it", "cluster/frontend/breaks_graceful.go",
+		"max(g.Deadline, q.renewals[op.Token].deadline)", "g.Deadline",
+		"./cluster/frontend", "TestGracefulBreakCoversEveryDeadline"},
 	// A holder renews with a shorter lease, misses the reply and continues after losing the lock.
 	{"a renewal shortens the lease", "cluster/frontend/renew.go",
 		"remaining > op.Lease &&", "remaining > op.Lease+time.Hour &&",

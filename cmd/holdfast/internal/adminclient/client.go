@@ -146,6 +146,10 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		header.Set("Content-Type", contentType)
 		header.Set("Holdfast-Operator", admin.Visible(c.Operator))
 		code, body, err := c.roundTrip(ctx, http.MethodPost, addr, path, bytes.NewReader(content), header)
+		if err == nil && lacksGracefulBreak(path, code, body) {
+			return false, Errorf(ErrRefused, "%s or its leader runs a release without graceful breaks: "+
+				"upgrade all nodes, or stop the holder and then break the lock without --graceful", addr)
+		}
 		if err == nil {
 			err = refusalOf(code, body)
 		}
@@ -164,7 +168,7 @@ func (c *Client) send(ctx context.Context, path, contentType string, content []b
 		case http.StatusGatewayTimeout:
 			lost = true
 			return true, Errorf(ErrIndeterminate, "%s", errorText(body))
-		case http.StatusNotFound:
+		case http.StatusNotFound, http.StatusGone:
 			if lost {
 				done.Done = "the lock is no longer held with that token"
 				return false, nil

@@ -199,3 +199,30 @@ func TestLostResponseIsIndeterminate(t *testing.T) {
 		}
 	})
 }
+
+// An older node's 404 must not read as a free key, least of all as a success after an unknown outcome.
+func TestGracefulBreakOnAnOlderNode(t *testing.T) {
+	for _, tc := range []struct {
+		codes []int
+		want  error
+	}{
+		{[]int{http.StatusNotFound}, ErrRefused},
+		{[]int{http.StatusGatewayTimeout, http.StatusNotFound}, ErrIndeterminate},
+		{[]int{http.StatusGone}, ErrNotHeld},
+	} {
+		withHosts(t, func(t *testing.T, hosts *hosts) {
+			var posts atomic.Int32
+			addr := hosts.serve(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/v1/locks/break-graceful" {
+					w.WriteHeader(tc.codes[posts.Add(1)-1])
+				}
+				_, _ = w.Write([]byte(`{"node": "n1", "role": "leader", "ready": true, "term": 2}`))
+			})
+			c := &Client{Dial: hosts.dial, Endpoints: []string{addr}, Timeout: time.Second}
+			_, err := c.Break(t.Context(), "k", "7", true)
+			if !errors.Is(err, tc.want) {
+				t.Errorf("%v: got %v, want %v", tc.codes, err, tc.want)
+			}
+		})
+	}
+}

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -181,14 +183,31 @@ func (c *Client) TransferLeadership(ctx context.Context, node string) (admin.Cha
 	return c.change(ctx, "/v1/leader/transfer", admin.Change{Node: node})
 }
 
-// Break ends one grant.
-func (c *Client) Break(ctx context.Context, key, token string) (admin.Changed, error) {
-	return c.change(ctx, "/v1/locks/break", admin.Change{Key: key, Token: token})
+// gracefulSuffix turns the route of a break into that of its graceful form.
+const gracefulSuffix = "-graceful"
+
+func breakRoute(path string, graceful bool) string {
+	if graceful {
+		return path + gracefulSuffix
+	}
+	return path
+}
+
+// lacksGracefulBreak reports whether a response comes from a node that does not know a graceful route. With an access
+// file, such a leader first demands "admin: true", as for any forwarded change that it does not know.
+func lacksGracefulBreak(path string, code int, body []byte) bool {
+	demandsAdmin := code == http.StatusForbidden && strings.Contains(errorText(body), "admin: true")
+	return strings.HasSuffix(path, gracefulSuffix) && (code == http.StatusNotFound || demandsAdmin)
+}
+
+// Break ends one grant: at once or, if graceful is set, with its lease.
+func (c *Client) Break(ctx context.Context, key, token string, graceful bool) (admin.Changed, error) {
+	return c.change(ctx, breakRoute("/v1/locks/break", graceful), admin.Change{Key: key, Token: token})
 }
 
 // BreakAll ends or previews the selected grants. Unless it fails, the result has Matched.
-func (c *Client) BreakAll(ctx context.Context, selection admin.Change) (admin.Changed, error) {
-	done, err := c.change(ctx, "/v1/locks/break-all", selection)
+func (c *Client) BreakAll(ctx context.Context, selection admin.Change, graceful bool) (admin.Changed, error) {
+	done, err := c.change(ctx, breakRoute("/v1/locks/break-all", graceful), selection)
 	if errors.Is(err, ErrNotHeld) || err == nil && done.Matched == nil { // no grant is named, so a 404 is for the route
 		return done, Errorf(ErrRefused, "the cluster's version cannot break several locks at once: upgrade all nodes, or break one KEY at a time")
 	}

@@ -17,13 +17,24 @@ import (
 
 func newBreak(env *cli.Env) *cobra.Command {
 	token := ""
+	graceful := false
 	var all breakAllOptions
 	cmd := &cobra.Command{
 		Use:   "break KEY",
 		Short: "Force-release a lock, or all locks with a prefix or identity",
 		Long: `Force-release the current grant of KEY; the next waiter gets the lock. The
 command looks up the grant's token first and ends only that grant, never a later
-one. It also ends a delayed release (lock --at-least).
+one.
+
+Prefer --graceful if the holder may be alive. Its renewals are refused from now
+on, and the key passes on when its lease ends, including any --at-least. By then
+"holdfast lock" has stopped its command. The output says when that is; repeating
+the command does not shorten it.
+
+Without --graceful the key passes on at once, even during a graceful break or a
+delayed release (lock --at-least). The holder finds out at its next renewal and
+may keep working until then. Only resources that check fencing tokens are
+protected in the meantime.
 
 If KEY has several holders, select one with --token. Without it, the command
 lists them, changes nothing and exits with code 64.
@@ -32,17 +43,18 @@ With --prefix, --identity or both in place of KEY, the command shows the matchin
 grants and asks for confirmation, which --yes gives in advance. It breaks only
 those grants, not ones made since. Without confirmation it exits with code 64.
 
-The holder finds out at its next renewal and may keep working until then. Only
-resources that check fencing tokens are protected in the meantime. The leader's
-log and status page record who broke the lock and from which address. The exit
-code is 1 if the key is free or nothing matches, and 77 without the permission.`,
-		Example: `  holdfast break jobs/nightly
+The leader's log and status page record who broke the lock and from which
+address. The exit code is 1 if the key is free or nothing matches, and 77 without
+the permission or if a node is too old for --graceful.`,
+		Example: `  holdfast break jobs/nightly --graceful
+  holdfast break jobs/nightly
   holdfast break --identity billing --dry-run
   holdfast break --prefix tmp/ --yes`,
 		Args: breakArgs,
 	}
 	o := connect.LeaderFlags(env, cmd)
 	t := env.Flags(cmd)
+	t.Bool(&graceful, "graceful", "Refuse renewals now, and pass the key on only when the holder's lease ends")
 	t.String(&token, "token", "number", "Break only the grant with this token; required if the key has several holders")
 	t.String(&all.prefix, "prefix", "text", "Break the grants of all keys that start with this text")
 	t.String(&all.identity, "identity", "name", "Break the grants of this identity, even if it has been removed from the access file")
@@ -52,16 +64,23 @@ code is 1 if the key is free or nothing matches, and 77 without the permission.`
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return breakAll(cmd.Context(), o, all, out)
+			return breakAll(cmd.Context(), o, all, graceful, out)
 		}
-		done, err := breakLock(cmd.Context(), o, args[0], token)
+		done, err := breakLock(cmd.Context(), o, args[0], token, graceful)
 		if err != nil {
 			return err
 		}
-		return out.Print(done, changeLine(done))
+		err = out.Print(done, changeLine(done))
+		if !graceful && !out.JSON() && done.Lock != nil && !done.Lock.Released {
+			env.Warnf("%s", immediateBreakNote)
+		}
+		return err
 	}
 	return cmd
 }
+
+const immediateBreakNote = "a live holder keeps working until its next renewal; " +
+	"with --graceful, a key passes on only when the lease ends"
 
 // breakArgs accepts either a key or the flags that select several grants.
 func breakArgs(cmd *cobra.Command, args []string) error {
@@ -86,22 +105,22 @@ func breakArgs(cmd *cobra.Command, args []string) error {
 const noToken = "0"
 
 // breakLock ends the grant with the given token or, if token is empty, the key's only grant.
-func breakLock(ctx context.Context, o *adminclient.Client, key, token string) (done admin.Changed, err error) {
+func breakLock(ctx context.Context, o *adminclient.Client, key, token string, graceful bool) (admin.Changed, error) {
 	looksFree := false
 	if token == "" {
 		// Locks are sorted by key, so exact matches come first.
 		list, err := o.LeaderLocks(ctx, adminclient.Query{Prefix: key, Limit: maxHoldersNamed + 1})
 		if err != nil {
-			return done, err
+			return admin.Changed{}, err
 		}
 		if token, err = onlyToken(key, list.Locks); err != nil {
-			return done, err
+			return admin.Changed{}, err
 		}
 		looksFree = token == noToken
 	}
 	// The lock list omits keys that the operator may not see, so a key that looks free may be held. Send
 	// the request anyway: the node checks the permission before the token.
-	done, err = o.Break(ctx, key, token)
+	done, err := o.Break(ctx, key, token, graceful)
 	switch e := exit.Of(err); {
 	case looksFree && (e.Code == exit.OK || e.Code == exit.NotHeld):
 		return done, exit.Errorf(exit.NotHeld, "%s is not locked (cluster %s)", escape.Text(key), escape.Text(done.Cluster))

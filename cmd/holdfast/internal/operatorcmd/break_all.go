@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
 
@@ -23,9 +24,9 @@ type breakAllOptions struct {
 }
 
 // breakAll shows the selected grants, asks for confirmation, and breaks those grants and no later ones.
-func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, out *cli.Output) error {
+func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, graceful bool, out *cli.Output) error {
 	change := admin.Change{Prefix: opts.prefix, Identity: opts.identity, DryRun: true}
-	preview, err := o.BreakAll(ctx, change)
+	preview, err := o.BreakAll(ctx, change, graceful)
 	if err != nil {
 		return err
 	}
@@ -38,6 +39,9 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 	case m.Grants == 0:
 		return exit.Errorf(exit.NotHeld, "no lock matches (cluster %s)", escape.Text(preview.Cluster))
 	}
+	if !graceful {
+		lines = append(lines, immediateBreakNote)
+	}
 	if err := cli.WriteLines(out.Err, lines); err != nil {
 		return err
 	}
@@ -48,7 +52,7 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 	}
 	change.DryRun, change.ThroughToken = false, preview.Matched.ThroughToken
 	for total := 0; ; {
-		done, err := o.BreakAll(ctx, change)
+		done, err := o.BreakAll(ctx, change, graceful)
 		if err != nil {
 			fmt.Fprintf(out.Err, "stopped after breaking at least %d of %d; repeat the command for the rest\n", total, preview.Matched.Grants)
 			return err
@@ -59,6 +63,9 @@ func breakAll(ctx context.Context, o *adminclient.Client, opts breakAllOptions, 
 		}
 		if total != done.Matched.Grants {
 			done.Done, done.Matched.Grants = fmt.Sprintf("broke %d of %d locks", total, preview.Matched.Grants), total
+			if done.FreeInMS != nil { // it covers the earlier requests too
+				done.Done = fmt.Sprintf("gracefully %s; free in %s", done.Done, activity.FormatMillis(*done.FreeInMS))
+			}
 		}
 		return out.Print(done, changeLine(done))
 	}
@@ -90,7 +97,7 @@ func confirmBreak(ctx context.Context, env *cli.Env) error {
 	if env.In == nil || !cli.IsTerminal(env.In) {
 		return exit.Usagef("nothing was broken: standard input is not a terminal, so confirm with --yes")
 	}
-	fmt.Fprint(env.Err, "Their holders keep working until their next renewal. Break these locks? [y/N] ")
+	fmt.Fprint(env.Err, "Break these locks? [y/N] ")
 	answer := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(env.In).ReadString('\n')

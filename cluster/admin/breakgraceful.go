@@ -1,0 +1,55 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
+	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/activity"
+)
+
+// Graceful breaks have routes of their own, because every release refuses an unknown route. An older leader would
+// ignore a new field in a forwarded Change, and break the lock at once.
+const (
+	gracefulPath    = "/v1/locks/break-graceful"
+	gracefulAllPath = "/v1/locks/break-all-graceful"
+)
+
+// errGrantGone is answered 410, so that no caller takes an older node's 404 for a free key.
+var errGrantGone = fmt.Errorf("%w", frontend.ErrNotHeld)
+
+func (cmd *command) graceful() bool { return cmd.Path == gracefulPath || cmd.Path == gracefulAllPath }
+
+// freeIn adds when the grants of a graceful break end.
+func (c Changed) freeIn(ms int64) Changed {
+	ms = max(ms, 0)
+	c.FreeInMS = &ms
+	c.Done += "; free in " + activity.FormatMillis(ms)
+	return c
+}
+
+// breakOneGracefully is the graceful form of Clients.Break.
+func (h *handler) breakOneGracefully(ctx context.Context, key string, token uint64) (fsm.Grant, error) {
+	n, g, err := h.breakGracefully(ctx, slices.Values([]fsm.Grant{{Key: key, Token: token}}))
+	if err == nil && n == 0 {
+		err = errGrantGone
+	}
+	return g, err
+}
+
+// breakGracefully returns the number of grants that it broke, and the one that ends last.
+func (h *handler) breakGracefully(ctx context.Context, grants iter.Seq[fsm.Grant]) (n int, last fsm.Grant, err error) {
+	err = errors.ErrUnsupported
+	if h.has.gracefulBreaker != nil {
+		n, last, err = h.has.gracefulBreaker.BreakGracefully(ctx, grants)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = fmt.Errorf("%w: break gracefully: %w", cluster.ErrRefused, err)
+	}
+	return n, last, err
+}
