@@ -60,7 +60,8 @@ def lock_options(command: Message) -> holdfast.LockOptions:
     options: holdfast.LockOptions = {
         "wait": command["wait_ms"] / 1000, "lease": command["lease_ms"] / 1000, "retry": command.get("retry", False),
         "limit": command.get("limit", 1), "shared": command.get("shared", False), "value": command.get("value", ""),
-        "at_least": command.get("at_least_ms", 0) / 1000, "renew": not command.get("no_renew", False),
+        "at_least": command.get("at_least_ms", 0) / 1000, "at_most": command.get("at_most_ms", 0) / 1000,
+        "renew": not command.get("no_renew", False),
     }
     if not command.get("forget"):
         options["on_lost"] = lambda _: write(lost=command["id"])

@@ -118,6 +118,13 @@ def test_several_keys_without_renewal_all_start_with_a_whole_lease(world: World)
     assert keeps(world) == [(1, 4)] and all(lease.failure() for lease in call.leases)
 
 
+def test_a_later_key_waits_only_for_the_rest_of_the_wait(world: World) -> None:
+    world.engine.start(Acquire(world.engine, [b"a", b"b"], Spec(wait=1)).task)
+    world.advance(0.75)
+    world.reply("A", 1, 750)
+    assert [(op, header[0]) for op, header in world.requests] == [("A", 1), ("X", 250)]
+
+
 def test_immediate_attempt_that_was_never_sent_is_no_timeout(world: World) -> None:
     call = Acquire(world.engine, [b"k"], Spec(wait=0))
     world.time = 6

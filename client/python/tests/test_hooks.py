@@ -87,6 +87,29 @@ def test_several_keys_are_in_jeopardy_once(cluster: Cluster, key: str) -> None:
     assert [e[0] for e in events if e[1] is lock] == ["jeopardy", "safe"]
 
 
+def test_each_key_of_an_acquire_has_its_own_outcome(cluster: Cluster, client: Client, key: str) -> None:
+    events: list[tuple[object, ...]] = []
+    free, taken, untried = (f"{key}/{n}" for n in range(3))
+    with Client(cluster.endpoints, hooks=recording(events)) as observed, client.lock(taken):
+        with pytest.raises(holdfast.Timeout):
+            observed.acquire_all([untried, taken, free], wait=0)
+    assert [e[1:] for e in events if e[0] == "acquire"] == [(free, "NoneType"), (taken, "Timeout")]
+
+
+def test_losses_found_at_the_release_are_reported_once(cluster: Cluster, client: Client, key: str) -> None:
+    events: list[tuple[object, ...]] = []
+    stopped: list[holdfast.LockLost] = []
+    with Client(cluster.endpoints, hooks=recording(events)) as observed:
+        lock = observed.acquire_all([key, key + "/2"], lease=255, on_lost=stopped.append)
+        for name, token in lock.tokens.items():
+            client.release(name, token)
+        with pytest.raises(holdfast.LockLost):
+            lock.release()
+    until(lambda: ("disconnected", cluster.endpoints[0]) in events)
+    assert events.count(("lost", lock)) == 1
+    assert not stopped  # on_lost stops the work, which has ended by then
+
+
 def test_blocked_and_failing_observers_delay_nothing(cluster: Cluster, key: str,
                                                      caplog: pytest.LogCaptureFixture) -> None:
     def block(record: logging.LogRecord) -> bool:

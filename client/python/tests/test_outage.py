@@ -13,10 +13,11 @@ from holdfast._core.options import Spec
 from holdfast._core.scheduler import Task
 
 
-def enter_block(keys: int, renew: bool = True) -> tuple[Leader, list[Lease]]:
+def enter_block(keys: int, renew: bool = True, at_most: float = 0) -> tuple[Leader, list[Lease]]:
     """Return a block's leases, with tokens from 1."""
     leader = Leader()
-    call = Acquire(leader.engine, [b"%d" % n for n in range(keys)], Spec(limit=2, lease=3, renew=renew))
+    spec = Spec(limit=2, lease=3, renew=renew, at_most=at_most)
+    call = Acquire(leader.engine, [b"%d" % n for n in range(keys)], spec)
     call.runner = "a block"
     leader.engine.start(call.task)
     for token in range(1, keys + 1):

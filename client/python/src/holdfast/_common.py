@@ -14,7 +14,7 @@ from ._core.engine import TRANSPORT_TIMEOUT, Engine
 from ._core.lease import release, release_all, renew
 from ._core.options import Duration
 from ._core.scheduler import Steps, log
-from ._hooks import Hooks, Observed
+from ._hooks import Hooks, Observed, ObservedAcquire
 from ._network import Network
 from ._settings import ClientOptions, Settings, read_environment
 from .errors import Busy, Error, Indeterminate, LockLost, Timeout, Unavailable
@@ -34,6 +34,7 @@ class LockOptions(TypedDict, total=False):
     shared: bool  # a read lock; a plain lock on the same key is the write lock
     value: str  # listed with the holder
     at_least: Duration  # the key stays taken for this long after the grant
+    at_most: Duration  # the lock is lost this long after the grant, and its renewal ends. Default 0, no limit
     grace: Duration  # by which `expiring` precedes `lost`. Default a fifth of the lease, at most 2
     renew: bool  # automatically. Default True
     retry: bool  # keep waiting through a failover. Default True
@@ -130,6 +131,9 @@ class Call(Acquire):
     def observe(self, op: str) -> Observed:
         return Observed(self.network.hooks, op, self.keys)
 
+    def observe_acquire(self) -> Observed:
+        return ObservedAcquire(self.network.hooks, self.keys, self.next_key_at)
+
     def attach_hooks(self, lock: "BaseLock") -> None:
         network, hooks, reported = self.network, self.network.hooks, False
         original, kind, client = weakref.ref(lock), type(lock), lock._client
@@ -156,20 +160,26 @@ class Call(Acquire):
         if hooks.jeopardy or hooks.safe:
             network.post(listen)
         if hooks.lost:
-            self.notify_loss(lambda error: network.notify(hooks.lost, subject(), error))
+            self.notify_loss(lambda error: network.notify(hooks.lost, subject(), error), at_release=True)
 
     def expiring(self) -> bool:
         return any(lease.expiring() for lease in self.leases)
 
-    def notify_loss(self, notify: Callable[[LockLost], object]) -> None:
-        """Call notify in the core, once, when the lock is lost."""
-        def ended() -> None:
-            if (error := self.failure()) and (once := pending.pop("notify", None)):
+    def notify_loss(self, notify: Callable[[LockLost], object], at_release: bool = False) -> None:
+        """Call notify in the core, once, when the lock is lost. at_release includes a loss that the release finds."""
+        def report(error: LockLost) -> None:
+            if once := pending.pop("notify", None):
                 once(error)
+
+        def ended() -> None:
+            if error := self.failure():
+                report(error)
 
         pending = {"notify": notify}
         for lease in self.leases:  # at once, so that no loss is missed if the core fails before it gets to the post
             lease.listeners.append(ended)
+            if at_release:
+                lease.on_lost_at_release = report
         self.network.post(ended)
 
 

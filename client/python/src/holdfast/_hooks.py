@@ -2,7 +2,7 @@
 
 import inspect
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,6 +17,7 @@ class Hooks:
 
     done(op, key, seconds, error) runs in the caller's thread or task when a call ends, once for each of its keys.
     op is "acquire", "release", "keep" (a call of renew), "holders" or "ping", and error is None after a success.
+    An acquire of several keys reports each key that it has tried, with that key's own time and outcome.
 
     The others run in the order of their events, on a thread of their own or on the asyncio client's loop:
 
@@ -60,9 +61,30 @@ class Observed:
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if self._done or log.getEffectiveLevel() <= logging.DEBUG:
-            seconds = now() - self._began
-            for key in map(bytes.decode, self._keys):
-                log.debug("%s took %.1f ms: %s", f"{self._op} {key!r}" if key else self._op, seconds * 1000,
-                          "ok" if error is None else repr(error))
-                if self._done:
-                    call_hook(self._done, self._op, key, seconds, error)
+            self._report_all(now(), error)
+
+    def _report_all(self, ended: float, error: BaseException | None) -> None:
+        for key in self._keys:
+            self._report(key.decode(), ended - self._began, error)
+
+    def _report(self, key: str, seconds: float, error: BaseException | None) -> None:
+        log.debug("%s took %.1f ms: %s", f"{self._op} {key!r}" if key else self._op, seconds * 1000,
+                  "ok" if error is None else repr(error))
+        if self._done:
+            call_hook(self._done, self._op, key, seconds, error)
+
+
+class ObservedAcquire(Observed):
+    """An acquire takes its keys in turn, so its error belongs to the last key that it has tried."""
+
+    def __init__(self, hooks: Hooks, keys: Iterable[bytes], next_key_at: Sequence[float]) -> None:
+        super().__init__(hooks, "acquire", keys)
+        self._next_key_at = next_key_at  # grows during the call
+
+    def _report_all(self, ended: float, error: BaseException | None) -> None:
+        keys = map(bytes.decode, self._keys)
+        began = self._began
+        for granted_at in self._next_key_at[:]:
+            self._report(next(keys), granted_at - began, None)
+            began = granted_at
+        self._report(next(keys), max(ended - began, 0), error)

@@ -192,7 +192,7 @@ class Client(common.BaseClient):
             raise TypeError(f"on_lost must be a plain function, or its body would never run; {USE_AIO}")
         lock = kind(self, call)
         try:
-            with call.observe("acquire"):
+            with call.observe_acquire():
                 call.network.wait(call.task, cancel)
                 if cancel and cancel.cancelled:
                     raise Cancelled("cancelled")

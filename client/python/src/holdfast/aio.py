@@ -246,7 +246,7 @@ class Client(common.BaseClient):
         if call.on_lost and "generator" in lazy.kind(call.on_lost):
             raise TypeError("on_lost must not be a generator function, whose body would never run")
         try:
-            with call.observe("acquire"):
+            with call.observe_acquire():
                 await _wait(call.network, call.task)
                 call.deliver()
         except BaseException:

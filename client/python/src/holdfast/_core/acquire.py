@@ -14,6 +14,7 @@ from .scheduler import Steps, Task
 from .sessions import RECENT_CALL
 
 CONFIRM_DELAY = 0.1  # for a request to be committed before its effect is queried
+NEGLIGIBLE = 0.02  # a shorter delay before sending is no reason for a frame in milliseconds
 SHORT_WAIT = 0.1  # the ping of an idle session could use up such a wait, and could not become overdue within it
 STALE_AFTER = 0.1  # a key that waited this long for the others starts a new lease, unless renewal is automatic
 
@@ -33,6 +34,7 @@ class Acquire:
         self.deadline = self.began + spec.wait + TRANSPORT_TIMEOUT
         self.send_by = self.began + spec.wait if spec.wait else self.deadline
         self.leases: list[Lease] = []
+        self.next_key_at: list[float] = []  # when the call went on from a granted key to the next one
         self.task = Task(self._run())
         self.delivered = False
         self.runner: object = None  # these two are passed on to the leases
@@ -45,6 +47,7 @@ class Acquire:
             for key in self.keys:
                 if self.leases:
                     self.began = engine.now()  # time spent on other keys earns no place in this queue
+                    self.next_key_at.append(self.began)
                 lease = yield from self._acquire(key)
                 lease.group, lease.runner, lease.leading = self.leases, self.runner, self.leading
                 self.leases.append(lease)
@@ -62,11 +65,13 @@ class Acquire:
                 engine.cancel(outages)
 
     def _start_holding(self) -> Steps[None]:
-        """Start the minimum hold of all keys, and give the cluster a moment to record it in their leases."""
+        """Start the minimum and maximum hold of all keys, and give the cluster a moment to record the minimum."""
         engine, spec, last = self.engine, self.spec, self.leases[-1]
         now = engine.now()
         for lease in self.leases:
             lease.automatic, lease.taken_until = spec.renew, now + spec.at_least
+            if spec.at_most:
+                lease.limit_hold(now + spec.at_most)
             stale = not spec.renew and lease.renewed_at < last.renewed_at - STALE_AFTER
             if spec.at_least > spec.lease or lease is not last and (spec.at_least or stale):
                 lease.extend()
@@ -84,8 +89,10 @@ class Acquire:
 
     def deliver(self) -> None:
         """The final validity check, made by the caller's thread as it returns the lock."""
-        if self.engine.now() >= self.deadline or any(map(Lease.failure, self.leases)):
-            raise Indeterminate(f"{self._name(self.keys[-1])}: the grant was delivered too late and is being released")
+        lost = next(filter(None, map(Lease.failure, self.leases)), None)
+        if lost or self.engine.now() >= self.deadline:
+            raise Indeterminate(f"{self._name(self.keys[-1])}: the grant was delivered too late and is being released"
+                                + (f": {lost}" if lost else ""))
         self.delivered = True
 
     def abandon(self) -> None:
@@ -170,8 +177,12 @@ class Acquire:
             require_version2(link, "a limit, a shared lock, a value, or a wait or lease over 255 s")
         if spec.at_least and link.peer.oldest < 2:
             raise Unsupported("at_least needs protocol version 2 on every node; upgrade the cluster", wire.UNSUPPORTED)
-        late = spec.wait and (again or now - self.began >= 0.02)
-        if not extended and not (late and link.peer.oldest):
+        late = spec.wait and (again or now - self.began >= NEGLIGIBLE)
+        # A whole number of seconds leaves a fraction too, once earlier keys have used a part of it.
+        fractional = spec.wait % 1 or math.ceil(left) - left >= NEGLIGIBLE
+        # Milliseconds need version 2 only on the leader. Without it, the wait is rounded up instead of refused.
+        precise = link.peer.oldest and (late or fractional)
+        if not extended and not precise:
             return wire.encode(b"A", math.ceil(left), spec.lease, owner, text=key), math.ceil(left)
         queued = int((now - self.began) * 1000) if late else 0
         return wire.encode(b"X", math.ceil(left * 1000), spec.lease * 1000, spec.limit, queued, owner, len(key),

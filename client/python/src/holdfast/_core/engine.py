@@ -35,7 +35,7 @@ class Engine(Scheduler):
         self.config = config
         self.connector = Connector(config, self, network, self._renamed)
         self.sessions = self.connector.sessions
-        self.leases: set["Lease"] = set()  # held, or lost but still renewed
+        self.leases: set["Lease"] = set()  # held, or lost but still taken for a block
         self.backlog = Backlog(self)
         self.awaited: list["Lease"] = []  # lost by closing, and to be released when their blocks end
         self.generation = 0  # counts replaced clusters; a token is valid only within its generation

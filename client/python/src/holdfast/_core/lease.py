@@ -63,6 +63,10 @@ def release_eventually(engine: Engine, key: bytes, token: int, generation: int,
         raise
 
 
+def _lost_before_release(answer: NotHeld) -> LockLost:
+    return LockLost(f"lost the lock before its release: {answer}")
+
+
 class Lease:
     """The client's view of one grant. Once it has ended, it stays ended."""
 
@@ -77,6 +81,7 @@ class Lease:
         self.renewed_at = began
         self.valid_until = began + usable(spec.lease)
         self.taken_until = -math.inf  # the key stays taken until this time, however soon it is released
+        self.held_until = math.inf  # the end of the maximum hold
         self.automatic = True  # it is renewed in the background, as all are until the call has its last key
         self.extending: Task[None] | None = None  # the call that asked for an extension, until that is answered
         self.refusal: Refused | None = None  # of the extension
@@ -84,6 +89,7 @@ class Lease:
         self.listeners: list[Callable[[], object]] = []  # called in the core when it has ended
         self.jeopardy: Error | None = None  # why a renewal is overdue
         self.on_jeopardy: Callable[[], object] = lambda: None  # called in the core when that begins or ends
+        self.on_lost_at_release: Callable[[LockLost], object] = lambda _: None  # called in the core
         self.runner: object = None  # the thread or task whose block or function releases it
         self.leading = False  # that function is a campaign's
         self.handle: Callable[[], object] | None = None  # a weak reference to the lock that the caller has to release
@@ -94,6 +100,7 @@ class Lease:
         self.release_sent = False
         self._keeper = Task(self._keep())
         self._overrun_warner: Task[None] | None = None
+        self._hold_limiter: Task[None] | None = None
 
     def failure(self) -> LockLost | None:
         """Return why the lease was lost, if it was. This compares the clock, so it needs no timer."""
@@ -102,6 +109,8 @@ class Lease:
                 self._reason = "it belongs to the parent process"
             elif self.engine.fault:
                 self._reason = self.engine.fault
+            elif self.held_until <= min(self.engine.now(), self.valid_until):
+                self._reason = f"it has reached its maximum hold of {self.spec.at_most:.10g} s"
             elif self.engine.now() >= self.valid_until:
                 self._reason = "its lease was not renewed in time" + self.engine.expiry_hint
         return None if self._reason is None else LockLost(f"lost the lock on {self.key.decode()!r}: {self._reason}")
@@ -128,6 +137,23 @@ class Lease:
         self.extending = self.engine.task
         self.engine.wake(self._keeper)
 
+    def limit_hold(self, until: float) -> None:
+        """Lose the lock at this time, and renew it no more, even under a block that still runs."""
+        self.held_until = until
+        self._hold_limiter = self.engine.start(Task(self._end_at_maximum_hold(), daemon=True))
+
+    def _end_at_maximum_hold(self) -> Steps[None]:
+        engine = self.engine
+        yield from engine.sleep(self.held_until)
+        if engine.task.cancelled:
+            return
+        engine.cancel(self._keeper)
+        if self.failure() and self._reason:
+            self._signal_loss(self._reason)
+        # Stay in engine.leases while the grant may last, so that even a closed client releases it when the block ends.
+        yield from engine.sleep(self.held_until + self.length)
+        self._stop_renewing()
+
     def lose(self, reason: str) -> None:
         """End a grant that cannot be renewed any more."""
         self._stop_renewing()
@@ -149,9 +175,9 @@ class Lease:
 
     def _stop_renewing(self) -> None:
         self.engine.leases.discard(self)
-        self.engine.cancel(self._keeper)
-        if self._overrun_warner:
-            self.engine.cancel(self._overrun_warner)
+        for task in self._keeper, self._overrun_warner, self._hold_limiter:
+            if task:
+                self.engine.cancel(task)
 
     def _report_end(self) -> None:
         if self._held:
@@ -165,6 +191,7 @@ class Lease:
     def renew(self, length: int, until: float, once: int = 0, patience: float = 0) -> Steps[None]:
         """Renew with this length from now on. `once` is a greater length for this renewal only."""
         asked = max(length, once)
+        until = min(until, self.held_until)
         if not self.failure() and not self.released:
             try:
                 sent_at = yield from renew(self.engine, self.key, self.token, asked, until, self.generation, patience)
@@ -220,7 +247,7 @@ class Lease:
         interval = self.length
         while True:
             yield from engine.sleep(engine.now() + interval)
-            if engine.task.cancelled or self.released:
+            if self._keeper.cancelled or engine.task.cancelled or self.released:
                 return
             engine.log(WARNING, "the lock on %r %s %.0f s ago, but is still renewed because the code under it has not "
                        "returned. Make that code return when the lock is lost, stop this process, or run "
@@ -259,11 +286,11 @@ class Lease:
     def _renew_after_loss(self) -> Steps[None]:
         """Keep others out while the block still runs, after an outage or a close. The lock stays lost."""
         engine = self.engine
-        while not self.released and not self._keeper.cancelled:
+        while not self.released and not self._keeper.cancelled and engine.now() < self.held_until:
             if engine.now() < self._renewal_due():
                 yield self._renewal_due()
                 continue
-            until = engine.now() + TRANSPORT_TIMEOUT
+            until = min(engine.now() + TRANSPORT_TIMEOUT, self.held_until)
             try:
                 self.renewed_at = yield from renew(engine, self.key, self.token, self.length, until, self.generation)
             except NotHeld:
@@ -288,8 +315,9 @@ class Lease:
             self.release_sent = True
             try:
                 yield from release_eventually(self.engine, self.key, self.token, self.generation, taken_until)
-            except NotHeld:
+            except NotHeld as error:
                 self.warned = True  # a campaign goes on, as if a renewal had found the loss
+                self.on_lost_at_release(_lost_before_release(error))
                 raise
 
     def discard(self, used: bool = False) -> None:
@@ -316,4 +344,4 @@ def release_all(engine: Engine, leases: list[Lease]) -> Steps[None]:
         errors = [task.error for task in tasks if task.error]
     if errors:
         worst = max(errors, key=lambda e: (isinstance(e, NotHeld), isinstance(e, Refused)))
-        raise LockLost(f"lost the lock before its release: {worst}") if isinstance(worst, NotHeld) else worst
+        raise _lost_before_release(worst) if isinstance(worst, NotHeld) else worst

@@ -31,11 +31,11 @@ class Config:
 class Spec:
     """The validated options of an acquire."""
 
-    __slots__ = ("wait", "lease", "limit", "value", "at_least", "grace", "renew", "retry")
+    __slots__ = ("wait", "lease", "limit", "value", "at_least", "at_most", "grace", "renew", "retry")
 
     def __init__(self, *, wait: Duration = 30, lease: Duration = 15, limit: int = 1, shared: bool = False,
-                 value: str = "", at_least: Duration = 0, grace: Duration | None = None, renew: bool = True,
-                 retry: bool = True) -> None:
+                 value: str = "", at_least: Duration = 0, at_most: Duration = 0, grace: Duration | None = None,
+                 renew: bool = True, retry: bool = True) -> None:
         if not isinstance(limit, int) or not 1 <= limit <= 65535:
             raise ValueError(f"limit {limit!r} is out of range, use a whole number from 1 to 65535")
         for name, flag in ("shared", shared), ("renew", renew), ("retry", retry):
@@ -48,6 +48,10 @@ class Spec:
         self.limit = wire.UNLIMITED if shared else limit
         self.value = text("value", value, 0, 1024)
         self.at_least = seconds("at_least", at_least)
+        self.at_most = seconds("at_most", at_most, 0, math.inf)
+        if 0 < self.at_most < self.at_least:
+            raise ValueError(f"at_most {self.at_most:g} is less than at_least {self.at_least:g}, "
+                             "raise the maximum hold or lower the minimum")
         self.grace = min(self.lease / 5, 2) if grace is None else seconds("grace", grace, 0, self.lease / 2)
         self.renew = renew
         self.retry = retry
