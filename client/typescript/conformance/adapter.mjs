@@ -32,8 +32,8 @@ function signalFor(id) {
 }
 
 function lockOptions(command) {
-  const { id, wait_ms: waitMs, lease_ms: leaseMs, at_least_ms: atLeastMs, retry = false, limit, shared, value } = command;
-  return { waitMs, leaseMs, atLeastMs, autoRenew: !command.no_renew, retry, limit, shared, value, signal: signalFor(id) };
+  const { id, wait_ms: waitMs, lease_ms: leaseMs, at_least_ms: atLeastMs, at_most_ms: atMostMs, retry = false, limit, shared, value } = command;
+  return { waitMs, leaseMs, atLeastMs, atMostMs, autoRenew: !command.no_renew, retry, limit, shared, value, signal: signalFor(id) };
 }
 
 function remember(id, lock) {
@@ -64,7 +64,7 @@ const commands = {
   async acquire_all(command) {
     remember(command.id, await client.acquireAll(command.keys, lockOptions(command)));
   },
-  campaign: ({ id, key, lease_ms: leaseMs }) => client.campaign(key, { leaseMs }, async (lock) => {
+  campaign: ({ id, key, lease_ms: leaseMs, at_most_ms: atMostMs }) => client.campaign(key, { leaseMs, atMostMs }, async (lock) => {
     print({ id, token: remember(id, lock).token });
     if (await new Promise((resolve) => endings.set(id, resolve))) throw failure;
   }),

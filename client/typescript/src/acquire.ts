@@ -16,6 +16,8 @@ import type { Request } from "./wire";
 
 /** How long a caller that has given up waits for the answer to its cancel, and for the release of a grant. */
 const CANCEL_MS = 500;
+/** A shorter delay before sending is no reason for a frame in milliseconds. */
+const NEGLIGIBLE_MS = 20;
 
 export interface Grant extends GrantRef {
   slot: number;
@@ -147,11 +149,14 @@ export class Acquire {
     const { leaseMs, limit, value } = terms;
     const waitMs = terms.waitMs && Math.min(Math.ceil(this.#sendDeadline - time), terms.waitMs);
     const elapsed = time - this.#start;
-    const late = waitMs > 0 && (this.#resent || elapsed >= 20);
-    if (session.peer && (late || limit !== 1 || value || !isShort(leaseMs) || !isShort(terms.waitMs))) {
+    const late = waitMs > 0 && (this.#resent || elapsed >= NEGLIGIBLE_MS);
+    const waitSeconds = Math.ceil(waitMs / 1000);
+    // A whole number of seconds leaves a fraction once earlier keys have used a part of it.
+    const fractional = waitSeconds * 1000 - waitMs >= NEGLIGIBLE_MS;
+    if (session.peer && (late || fractional || limit !== 1 || value || !isShort(leaseMs) || !isShort(terms.waitMs))) {
       return { op: "X", waitMs, leaseMs, limit, queuedMs: late ? Math.floor(elapsed) : 0, key, value };
     }
-    return { op: "A", wait: Math.ceil(waitMs / 1000), lease: leaseMs / 1000, key };
+    return { op: "A", wait: waitSeconds, lease: leaseMs / 1000, key };
   }
 
   /** Waits for the reply once the wait has ended or the caller has given up. It returns only with an outcome. */

@@ -83,6 +83,11 @@ export interface LockOptions extends CallOptions {
   value?: string;
   /** Keeps the key taken for this long after the grant, however soon the lock is released. */
   atLeastMs?: number;
+  /**
+   * The maximum hold. This long after the grant the lock is lost and its renewal ends, so the key passes on within a
+   * lease even if the work ignores `lock.signal`. Such work needs fencing. The default is 0, which is no limit.
+   */
+  atMostMs?: number;
   /** Whether to keep waiting with a new attempt when the leader or the connection fails. The default is true. */
   retry?: boolean;
   /** Whether to renew the lease in the background. The default is true. */

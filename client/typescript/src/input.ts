@@ -80,10 +80,21 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
   }
 }
 
+/** The maximum hold is never sent, so it may exceed the protocol's 24 hours. */
+function checkMaximumHold({ atMostMs = 0, atLeastMs = 0 }: LockOptions): number {
+  if (typeof atMostMs !== "number" || !(atMostMs >= 0)) {
+    throw new RefusedError(`atMostMs must be a positive number of milliseconds, or 0 for no limit, not ${show(atMostMs)}`);
+  }
+  if (atMostMs > 0 && atMostMs < atLeastMs) {
+    throw new RefusedError(`atMostMs ${atMostMs} is less than atLeastMs ${atLeastMs}; raise the maximum hold or lower the minimum`);
+  }
+  return Math.ceil(atMostMs);
+}
+
 /** LockOptions with the defaults filled in. */
 export type Terms = Required<Omit<LockOptions, "shared" | "signal">>;
 
-const LOCK_OPTIONS = ["waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "retry", "autoRenew", "signal"];
+const LOCK_OPTIONS = ["waitMs", "leaseMs", "limit", "shared", "value", "atLeastMs", "atMostMs", "retry", "autoRenew", "signal"];
 
 export function checkLockOptions(options: LockOptions): Terms {
   checkOptions(options, LOCK_OPTIONS);
@@ -96,6 +107,7 @@ export function checkLockOptions(options: LockOptions): Terms {
     waitMs: checkDuration("waitMs", waitMs),
     leaseMs: checkDuration("leaseMs", leaseMs, 1000),
     atLeastMs: checkDuration("atLeastMs", atLeastMs),
+    atMostMs: checkMaximumHold(options),
     limit: shared ? UNLIMITED : limit,
     value: checkText("the value", value, 0, 1024),
     retry: checkFlag("retry", retry),

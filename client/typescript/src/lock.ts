@@ -36,6 +36,8 @@ export class HeldLock implements Lock {
   #autoRenew = true;
   /** The key stays taken until this time, however soon it is released. */
   #holdUntil = 0;
+  /** The end of the maximum hold: the lock is lost then, and is not renewed even for a scope that still runs. */
+  #limitAt = Infinity;
   /** Set while a renewal that reaches #holdUntil is due. It receives the outcome. */
   #extended?: (refusal?: RefusedError) => void;
   /** How long before the deadline the signal aborts. */
@@ -109,14 +111,18 @@ export class HeldLock implements Lock {
   }
 
   /**
-   * Applies autoRenew and starts the minimum hold, once the call has been granted its `last` key. If the lease does
+   * Applies autoRenew and starts the minimum and maximum hold, once the call has its `last` key. If the lease does
    * not cover the minimum, it is extended, so that the key stays taken if this process dies. The promise then resolves
    * with the answer, which is nothing or a refusal. It stays pending if the lock ends first.
    */
   start(last: HeldLock): Promise<RefusedError | undefined> | undefined {
-    const { atLeastMs, leaseMs, autoRenew } = this.#terms;
+    const { atLeastMs, atMostMs, leaseMs, autoRenew } = this.#terms;
     this.#autoRenew = autoRenew;
     this.#holdUntil = atLeastMs && last.#grant.receivedAt + atLeastMs;
+    if (atMostMs > 0) {
+      this.#limitAt = last.#grant.receivedAt + atMostMs;
+      this.#arm();
+    }
     const stale = !autoRenew && this.#deadline < last.#deadline - STALE_MS;
     if (atLeastMs <= leaseMs && (this === last || !(atLeastMs || stale))) return undefined;
     return new Promise((resolve) => {
@@ -158,10 +164,15 @@ export class HeldLock implements Lock {
     this.#extended = undefined;
   }
 
-  /** Compares the clock with the deadline. */
+  /** Compares the clock with the deadline and the maximum hold. */
   check(): void {
     if (this.#ended) return;
-    const left = this.#deadline - now();
+    const time = now();
+    if (this.#limitAt <= Math.min(time, this.#deadline)) {
+      this.giveUp(`it has reached its maximum hold of ${this.#terms.atMostMs} ms`);
+      return;
+    }
+    const left = this.#deadline - time;
     if (left > this.#noticeMs) return;
     const why = this.#renewalError ? `renewal failed: ${messageOf(this.#renewalError)}` : "its lease was not renewed in time";
     if (left > 0) this.#notify(why);
@@ -194,7 +205,7 @@ export class HeldLock implements Lock {
   /** Warns at doubling intervals about a scope that runs on after a loss, because it keeps the key until it ends. */
   reportOverrun(): void {
     const overrun = this.#overrun;
-    if (!overrun || !this.#autoRenew || now() < overrun.warnAt) return;
+    if (!overrun || !this.#autoRenew || now() < overrun.warnAt || now() >= this.#limitAt) return;
     overrun.intervalMs = Math.min(2 * overrun.intervalMs, MAX_WARNING_INTERVAL_MS);
     overrun.warnAt = now() + overrun.intervalMs;
     const seconds = Math.round((now() - overrun.since) / 1000);
@@ -264,7 +275,7 @@ export class HeldLock implements Lock {
     this.#cancelTimer?.();
     if (this.#ended) return;
     const next = Math.min(this.#renews ? this.#renewAt : Infinity, this.#deadline - (this.#lost ? 0 : this.#noticeMs));
-    this.#cancelTimer = at(next, () => {
+    this.#cancelTimer = at(Math.min(next, this.#limitAt), () => {
       if (this.held && this.#renews && now() >= this.#renewAt) this.#renewInBackground();
       this.#arm();
     });
@@ -325,11 +336,17 @@ export class HeldLock implements Lock {
     if (this.#renewAt !== Infinity) await until(undefined, this.#renewAt, [signal]);
     const dropped = () => this.handle && !this.handle.deref();
     while (!signal.aborted && !dropped()) {
+      if (now() >= this.#limitAt) {
+        // Stay tracked while the grant may last, so that even a closed client releases it when the scope ends.
+        await until(undefined, this.#limitAt + leaseMs, [signal]);
+        break;
+      }
       let next = now() + renewalPatience(leaseMs);
       try {
         // Unlike a function, a block does not keep the process alive. Only a search without a deadline lets it exit.
         if (this.handle && this.#runtime.closing) await this.#runtime.cluster.leader(Infinity, [signal], 0);
-        const start = await keep(this.#runtime.cluster, this.#grant, leaseMs, now() + TRANSPORT_MS, [signal]);
+        const deadline = Math.min(now() + TRANSPORT_MS, this.#limitAt);
+        const start = await keep(this.#runtime.cluster, this.#grant, leaseMs, deadline, [signal]);
         next = start + this.#interval;
       } catch (error) {
         if (error instanceof NotHeldError) break;

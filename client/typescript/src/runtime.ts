@@ -34,7 +34,7 @@ export class Runtime {
   readonly cluster: Cluster;
   readonly backlog: Backlog;
   readonly observer: Observer;
-  /** Those that are held, or lost but still renewed. */
+  /** Those that are held, or lost but still taken for a function or block. */
   readonly locks = new Set<Tracked>();
 
   readonly #closing = new AbortController();

@@ -1,11 +1,12 @@
-// Owners, the minimum hold and several keys, against a scripted leader.
+// Owners, the minimum and maximum hold, and several keys, against a scripted leader.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { IndeterminateError, RefusedError } from "../dist/index.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { IndeterminateError, LockLostError, RefusedError } from "../dist/index.js";
 import { eventually, packageDir, run, runScript } from "./harness.mjs";
 import { Leader } from "./leader.mjs";
 
@@ -88,6 +89,43 @@ describe("the minimum hold", { concurrency: true }, () => {
     leader.on.L = answer;
     await eventually(() => keeps.some(([, ms]) => ms > 3_000_000));
   });
+});
+
+describe("the maximum hold", { concurrency: true }, () => {
+  const limited = { limit: 3, leaseMs: 600_000, atMostMs: 200 };
+
+  it("is noticed while the event loop is blocked", async (t) => {
+    const { client } = await start(t);
+    const lock = await client.acquire("k", limited);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, limited.atMostMs + 10);
+    assert.match(lock.signal.reason.message, /maximum hold of 200 ms/);
+    await assert.rejects(lock.renew(), LockLostError);
+  });
+
+  it("leaves the release to the end of the block, even on a closed client", async (t) => {
+    const { leader, client } = await start(t);
+    const lock = await client.acquire("k", { ...limited, atMostMs: 1000 });
+    const dispose = lock[Symbol.asyncDispose]; // as `await using` does
+    await eventually(() => !lock.held);
+    await client.close();
+    assert.equal(leader.grants.size, 1);
+    await assert.rejects(dispose.call(lock), /maximum hold/);
+    await eventually(() => leader.grants.size === 0);
+  });
+});
+
+it("a later key waits only for the rest of the wait", async (t) => {
+  const { leader, client } = await start(t);
+  const waits = [];
+  for (const op of "AX") {
+    leader.on[op] = async (request) => {
+      waits.push(op === "X" ? request.ms : (request.ms >>> 24) * 1000);
+      await sleep(100);
+      request.reply(op === "X" ? "G" : "A", leader.commit(request), Buffer.alloc(op === "X" ? 8 : 4));
+    };
+  }
+  await client.acquireAll(["a", "b"], { waitMs: 60_000 });
+  assert.ok(waits[1] < 60_000, `the waits were ${waits}`);
 });
 
 describe("an earlier key starts a new lease when the last is granted", () => {

@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import { Client } from "../dist/index.js";
 
 /** For each request, the offset of its owner and the size of its header. */
-const LAYOUTS = { H: [2, 10], P: [1, 9], C: [1, 9], X: [17, 27], F: [1, 17], R: [1, 17], L: [5, 21] };
+const LAYOUTS = { H: [2, 10], P: [1, 9], C: [1, 9], A: [3, 11], X: [17, 27], F: [1, 17], R: [1, 17], L: [5, 21] };
 
 /** Answers handshakes, queries and releases. `on` has the test's handlers, by op. */
 export class Leader {
@@ -64,7 +64,7 @@ export class Leader {
         if (end < 0) return;
         const owner = input.readBigUInt64BE(offset);
         const subject = input.readBigUInt64BE(size - 8); // the holder in F, and the token in R and L
-        const ms = input.readUInt32BE(1); // the lease in L
+        const ms = input.readUInt32BE(1); // the lease in L, and the wait in X; in A, its first byte is the wait in seconds
         input = input.subarray(end + 1);
         const reply = (answer, ...fields) => {
           const header = answer === "E" ? [...fields, owner] : [owner, ...fields];
