@@ -38,7 +38,8 @@ func runLockCommands(t *testing.T, r release) {
 		{"lock a -- NEW lock a -- echo ran", 75, `^holdfast: .*a parent`},
 		{"lock a -- OLD query a", 0, `a +held`}, // the release rejects variables that it does not know
 	}
-	for _, flags := range []string{"--limit 2", "--shared", "--value v", "--lease 1h", "--wait 1h", "--cluster-name " + c.Name, "--at-least 1h"} {
+	for _, flags := range []string{"--limit 2", "--shared", "--value v", "--lease 1h", "--wait 1h", "--cluster-name " + c.Name,
+		"--once 1m --wait 5s", "--at-least 1h"} {
 		if line := "lock b " + flags + " -- echo ran"; r.protocol < wire.Version2 {
 			steps = append(steps, step{line, 77, unsupported})
 		} else {

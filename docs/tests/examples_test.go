@@ -228,6 +228,30 @@ func work(ctx context.Context, cl *client.Client, jobs []string) error {
 	return nil
 }
 
+func runOnce(ctx context.Context, cl *client.Client, key string, period time.Duration, job func(context.Context) error) error {
+	marker := key + ".holdfast-once"
+	return cl.Do(ctx, key, func(held context.Context) error {
+		holders, err := cl.Holders(held, marker)
+		if err != nil {
+			return err
+		}
+		if len(holders.List) > 0 && strings.HasPrefix(holders.List[0].Value, "once: done") {
+			return nil
+		}
+		// A query may be stale. Only a grant proves that the marker is free.
+		nothing := func(context.Context) error { return nil }
+		if err := cl.Do(held, marker, nothing, client.WithValue("once: checking")); err != nil {
+			return err
+		}
+		if err := errors.Join(job(held), held.Err()); err != nil {
+			return err
+		}
+		// Use ctx, because an outage cancels held.
+		return cl.Do(ctx, marker, nothing,
+			client.WithValue("once: done"), client.WithAtLeast(period), client.WithWait(time.Hour))
+	}, client.WithWait(time.Hour))
+}
+
 type Resource struct {
 	fence fence.Checker
 	store func([]byte) error

@@ -4,6 +4,8 @@ package tests
 
 import (
 	"bufio"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -153,7 +155,36 @@ var recipes = map[string]func(r recipe){
 		pipeline.finish()
 		r.await("staging", 0, 0)
 	},
-	"Run a cron job once": func(r recipe) {
+	"Take over a failed run": func(r recipe) {
+		const key = "hourly-report"
+		// The command takes over from the Go recipe, which then skips the job.
+		var standby script
+		err := runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
+			standby = r.start(r.blocks[0])
+			r.await(key, 1, 1)
+			return io.ErrUnexpectedEOF
+		})
+		if !errors.Is(err, io.ErrUnexpectedEOF) {
+			r.Fatalf("the failed job returned %v", err)
+		}
+		standby.prints("./report.sh")
+		standby.finish()
+		repeated := func(context.Context) error { return errors.New("the job ran again") }
+		r.check(runOnce(r.Context(), r.cl, key, time.Hour, repeated))
+
+		// After a forced rerun by the Go recipe, both skip it.
+		r.start("holdfast break hourly-report.holdfast-once").finish()
+		r.check(runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
+			standby = r.start(r.blocks[0])
+			r.await(key, 1, 1)
+			return nil
+		}))
+		if output := standby.finish(); output != "" {
+			r.Errorf("the standby printed %q", output)
+		}
+		r.check(runOnce(r.Context(), r.cl, key, time.Hour, repeated))
+	},
+	"Never repeat a run": func(r recipe) {
 		if first, second := r.start(r.blocks[0]).finish(), r.start(r.blocks[0]).finish(); first != "./digest.sh\n" || second != "" {
 			r.Errorf("the first machine printed %q, the second %q", first, second)
 		}

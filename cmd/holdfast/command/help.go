@@ -117,7 +117,7 @@ var exitCodes = []struct {
 	{exit.Unavailable, "unavailable: no leader could be reached; nothing was changed"},
 	{exit.Failed, "failure: the node stopped after a storage failure or another fatal error;\nother commands: a file or the output could not be read or written"},
 	{exit.Busy, "busy: rejected because a capacity limit was reached"},
-	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code"},
+	{exit.Lost, "the lock was lost while the command ran, regardless of its exit code,\nor the command was terminated by --at-most"},
 	{exit.Timeout, "timeout: the lock was not acquired within --wait"},
 	{exit.Indeterminate, "indeterminate: the request may or may not have taken effect"},
 	{exit.Refused, "refused: the request was invalid or not permitted, authentication failed,\nthe node belongs to another cluster, or the cluster is too old for it"},

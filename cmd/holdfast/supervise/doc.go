@@ -8,6 +8,7 @@
 // The command gets SIGTERM when the lock is lost or shortly before the client-side lease deadline,
 // and SIGKILL after Command.KillAfter or just before that deadline, whichever comes first; see
 // [Lead]. It is not started if a termination signal is pending or the lease is already that short.
+// Command.AtMost starts the same sequence while the lock is still held and renewed.
 //
 // # Process groups
 //

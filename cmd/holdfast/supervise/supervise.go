@@ -34,6 +34,7 @@ type Command struct {
 
 	Lease     time.Duration    // lease duration; see Lead
 	KillAfter time.Duration    // longest time between SIGTERM and SIGKILL
+	AtMost    time.Duration    // the command is terminated after this time; 0 for no limit
 	Signals   <-chan os.Signal // signals received by the supervisor; see Caught
 	Leash     []string         // command line of the watchdog process, which calls Leash; nil for none
 	Log       func(format string, args ...any)
@@ -46,6 +47,8 @@ type Result struct {
 	// Lost is true if the lock was lost, or was so close to expiry that the command had to be
 	// terminated.
 	Lost bool
+	// Overran is true if the command was terminated because of Command.AtMost. Lost is then true too.
+	Overran bool
 	// Started is true if the command ran. Code is then its exit code, or 128+n if signal n killed it.
 	Started bool
 	Code    int
@@ -77,6 +80,7 @@ func Lead(lease, killAfter time.Duration) (lead, margin time.Duration) {
 // it has exited. It returns an error only if the command could not be started.
 func Run(cmd Command, lock Lock) (Result, error) {
 	r := &run{cmd: cmd, lock: lock, lost: lock.Lost(), jobSignals: make(chan os.Signal, 16)}
+	r.began = sinceBoot()
 	r.lead, r.margin = Lead(cmd.Lease, cmd.KillAfter)
 
 	r.tty = openTerminal(cmd.Stdin, cmd.Out)
@@ -131,6 +135,7 @@ type run struct {
 	watchdog     *watchdog
 	lead         time.Duration
 	margin       time.Duration
+	began        time.Duration // on the clock of sinceBoot
 	sentDeadline time.Duration // the last deadline sent to the watchdog
 
 	jobSignals chan os.Signal
@@ -141,6 +146,7 @@ type run struct {
 	exited      bool      // the child itself has exited
 	exitedAt    time.Time
 	cleaningUp  bool           // the lock is still held; only the command's leftover processes are being terminated
+	overran     bool           // the lock is still held; the command is being terminated because of AtMost
 	stopSignal  syscall.Signal // the last termination signal sent to the command; 0 if none
 	status      unix.WaitStatus
 	// stoppedAt is when job control stopped the command and the supervisor.
@@ -200,6 +206,10 @@ func (r *run) checkLease() (bool, Result) {
 	if !r.terminating && remaining <= r.lead {
 		r.terminate("the lock could not be renewed and its lease is about to expire")
 	}
+	if !r.terminating && r.cmd.AtMost > 0 && sinceBoot()-r.began >= r.cmd.AtMost {
+		r.overran = true
+		r.terminate("the maximum hold is over")
+	}
 	now := time.Now()
 	if !r.stoppedAt.IsZero() && now.Sub(r.stoppedAt) > resumeDelay {
 		r.resume()
@@ -209,7 +219,8 @@ func (r *run) checkLease() (bool, Result) {
 		r.updateWatchdog()
 		return false, Result{}
 	}
-	if r.sentDeadline == 0 || r.cleaningUp && !r.isLost() { // during cleanup the lock is still renewed
+	stillRenewed := (r.cleaningUp || r.overran) && !r.isLost()
+	if r.sentDeadline == 0 || stillRenewed {
 		r.updateWatchdog()
 	}
 	if r.killedAt.IsZero() && (now.Sub(r.termAt) >= r.cmd.KillAfter || remaining <= r.margin) {
@@ -224,7 +235,7 @@ func (r *run) checkLease() (bool, Result) {
 			r.logf("a process of the command is still running %v after SIGKILL", afterKill)
 		}
 		lost := !r.cleaningUp || r.isLost() || remaining <= 0
-		return true, Result{Started: true, Lost: lost, Code: r.code(), Remains: !gone}
+		return true, Result{Started: true, Lost: lost, Overran: r.overran, Code: r.code(), Remains: !gone}
 	}
 	return false, Result{}
 }

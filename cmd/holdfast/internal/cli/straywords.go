@@ -54,7 +54,14 @@ func splitRuns(flags *pflag.FlagSet, args []string) (keys []string, runs []keyRu
 // ListKeys returns the keys of "holdfast lock" in command-line order. It refuses a slip among several keys.
 func ListKeys(flags *pflag.FlagSet, args []string) ([]string, error) {
 	keys, runs := splitRuns(flags, args)
-	word, problem := findSlip(flags, keys, runs)
+	// Scripts that are older than a flag may have keys that resemble it, such as "once=1". They only get a warning.
+	strict := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "once" && f.Name != "at-most" {
+			strict.AddFlag(f)
+		}
+	})
+	word, problem := findSlip(strict, keys, runs)
 	if problem != "" && len(keys) > 1 {
 		return nil, exit.Usagef("%q would be locked as a key, but %s; for a key, write --key %s", word, problem, ShellWord(word))
 	}
@@ -73,7 +80,13 @@ func checkingSlips(env *Env, validate cobra.PositionalArgs) cobra.PositionalArgs
 		keys, runs := splitRuns(cmd.Flags(), words)
 		word, problem := findSlip(cmd.Flags(), keys, runs)
 		takesSeveral := cmd.Flags().Lookup(KeyFlag) != nil
-		if problem == "" || (takesSeveral && len(keys) > 1) { // ListKeys judges those
+		if problem == "" {
+			return invalid
+		}
+		if takesSeveral && len(keys) > 1 {
+			if _, refused := ListKeys(cmd.Flags(), words); refused == nil { // the command reports a refusal itself
+				env.Warnf("warning: %q is taken as a key, but %s; for a key, write --key %s", word, problem, ShellWord(word))
+			}
 			return invalid
 		}
 		literally := "end the command with -- " + ShellWord(word)

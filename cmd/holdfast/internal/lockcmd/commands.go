@@ -16,6 +16,10 @@
 // connection, lock also extends the lease to that length once, before the command starts. If the command
 // is not started, the release is immediate.
 //
+// --once queues on the key, and then checks a second key, the marker. After a success it takes the marker before it
+// releases the key, so the next holder cannot miss it. The command runs only after a quorum has granted the marker.
+// A skip rests on a query of the leader right after the key's grant, and always on a success that really happened.
+//
 // The command's environment lists the grants of all enclosing lock processes, so that refuseNested can
 // detect an acquire that would wait for its own parent.
 package lockcmd

@@ -27,6 +27,8 @@ type lockConfig struct {
 	dialer    *connect.Dialer
 	dialFlags []string // see connectionFlags
 	atLeast   time.Duration
+	atMost    time.Duration
+	once      time.Duration
 	killAfter time.Duration
 
 	// Tests replace these.
@@ -40,7 +42,15 @@ lock when the command exits. holdfast exits with the command's exit code.
 Commands that use the same key run one after another. After a second of waiting
 on a terminal, holdfast shows the holder and the number of waiters.
 
-If several machines start the same job, --wait 0s makes the others skip it (exit
+If several machines start the same job, --once lets one run it while the others
+wait, for 1h unless --wait is given. After a failure or a crash, the next one
+runs it. After exit code 0 they skip it and exit with 0, as does any caller for
+the given period. Keep that below the schedule's interval minus the job's
+duration. The success is recorded in the key KEY.holdfast-once; break that to
+force a rerun. If it cannot be recorded, the exit code is 76. --once takes one
+exclusive key, and neither --at-least nor --conflict-exit-code 0.
+
+If a failed job must not be repeated, --wait 0s makes the others skip it (exit
 code 75) while it is running, and --at-least also for a while after a short run.
 Add --conflict-exit-code 0 to skip it silently, as suits cron; every other
 failure is still reported.
@@ -49,6 +59,10 @@ failure is still reported.
 command ends. holdfast does not wait for that time. If the command could not be
 started, the key is freed at once. If holdfast itself is killed, the key also
 stays taken, but for up to --at-least from then.
+
+--at-most ends a command that hangs. That long after the grant it gets SIGTERM,
+and SIGKILL after --kill-after. The lock is renewed until the command is gone,
+and the exit code is 74.
 
 With --limit N, up to N commands hold the key together. With --shared, as many
 do as the nodes allow (16,384 by default), but not together with a command that
@@ -129,6 +143,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long:  lockHelp,
 		Example: `  holdfast lock nightly-report -- ./report.sh
+  holdfast lock digest --once 10m --at-most 15m -- ./digest.sh
   holdfast lock backup --wait 0s --at-least 5m -E 0 -- ./backup.sh
   holdfast lock gpus --limit 4 --wait 1h -- sh -c './train --gpu $HOLDFAST_SLOT'
   holdfast lock db/primary --value 10.0.0.5:5432 -- ./primary.sh
@@ -149,11 +164,16 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	cfg.lockRequest = requestFlags(env, cmd, "Lease duration: how long the lock stays held if this process dies")
 	t := env.Flags(cmd)
 	t.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
+	t.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
+	t.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
 	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
 	t.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := errors.Join(cfg.check(), checkDelay("at-least", cfg.atLeast)); err != nil {
 			return err
+		}
+		if cfg.atMost > 0 && cfg.atMost < cfg.atLeast {
+			return exit.Usagef("--at-most is below --at-least: raise it, or lower --at-least")
 		}
 		cfg.keys, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
 		if len(cfg.keys) > 1 || cfg.given(cli.KeyFlag) {
@@ -164,6 +184,9 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 			if err != nil {
 				return err
 			}
+		}
+		if err := cfg.prepareOnce(); err != nil {
+			return err
 		}
 		cfg.dialFlags = connectionFlags(cmd)
 		return runLocked(cmd.Context(), env, cfg)
@@ -207,11 +230,18 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
-		Lease: cfg.lease, KillAfter: cfg.killAfter, Signals: signals, Leash: cfg.watchdog, Log: warn,
+		Lease: cfg.lease, KillAfter: cfg.killAfter, AtMost: cfg.atMost,
+		Signals: signals, Leash: cfg.watchdog, Log: warn,
 	}, lock)
 	if !result.Started {
 		r.bestEffort(lock, 0) // without --at-least, so that another machine can run the command
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
+	}
+	if once, ok := locks.(*onceLocker); ok && !result.Lost && result.Code == 0 {
+		_, err := unlessStopped(ctx, signals, func(ctx context.Context) (any, error) {
+			return nil, once.recordSuccess(ctx, granted)
+		}, func(any) {})
+		return connect.InCluster(cluster, r.finishOnce(lock, result, err))
 	}
 	return connect.InCluster(cluster, r.finish(lock, result, max(cfg.atLeast-time.Since(granted), 0)))
 }

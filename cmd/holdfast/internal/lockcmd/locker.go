@@ -63,6 +63,9 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 	if l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, quiet)...); err != nil {
 		return nil, err
 	}
+	if cfg.once > 0 {
+		return newOnceLocker(l, env, cfg), nil
+	}
 	return l, nil
 }
 

@@ -1,6 +1,7 @@
 package lockcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
 )
 
@@ -34,6 +36,10 @@ type releaser struct {
 // of --at-least.
 func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Duration) error {
 	lost := &exit.Error{Code: exit.Lost, Text: r.cfg.name() + ": the lock was lost while the command ran"}
+	if result.Overran {
+		lost.Text = fmt.Sprintf("%s: the command was terminated at its maximum hold (--at-most %s)",
+			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
+	}
 	if result.Lost {
 		if !result.Remains { // otherwise the lease must protect the surviving processes
 			r.bestEffort(lock, delay)
@@ -51,6 +57,20 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 		return lost
 	}
 	return ended
+}
+
+// finishOnce is finish for a command that has succeeded under --once. recordErr is the result of recording that.
+func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
+	if recordErr != nil {
+		r.bestEffort(lock, 0)
+		return exit.Errorf(exit.Indeterminate, "%s: the command succeeded, but may run again: record the success: %s",
+			r.cfg.name(), cmp.Or(exit.OneLine(recordErr), "interrupted"))
+	}
+	if lock.Remaining() <= 0 { // the lease covered the command, and ran out while the record waited for a leader
+		r.bestEffort(lock, 0)
+		return nil
+	}
+	return r.finish(lock, result, 0)
 }
 
 // bestEffort releases a lock that is no longer needed, with a short timeout.

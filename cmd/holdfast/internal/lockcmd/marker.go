@@ -1,0 +1,88 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+)
+
+// The marker's name and values are an interface: other releases and the guide's recipe use them too.
+const (
+	// markerSuffix is a suffix so that an access rule for a prefix of the key also covers the marker.
+	markerSuffix = ".holdfast-once"
+	// doneValue begins the value of a grant that records a success. A delayed release alone would prove nothing,
+	// because a graceful break is one too.
+	doneValue = "once: done"
+	// doneLayout is the time layout of the whole value. Readers must accept a value without the time.
+	doneLayout = doneValue + ", started " + time.RFC3339
+	// probeValue is the value of a grant that only proves that the marker is free.
+	probeValue = "once: checking"
+)
+
+// A marker is the key that stays taken for a period after a job has succeeded. Only the holder of the job's own key
+// may use it. Each method makes one attempt, and may be repeated after any error.
+type marker struct {
+	client *client.Client
+	key    string
+	period time.Duration
+}
+
+// check returns the grant that records a success, or nil if the job must run. In that case the cluster has also shown
+// that it would accept the record. lease bounds how long a crash in here delays the next caller.
+func (m marker) check(ctx context.Context, lease time.Duration) (*client.Holder, error) {
+	// A query may be stale, so only a grant, which goes through a quorum, proves that there is no record.
+	probe, err := m.take(ctx, probeValue, lease)
+	if errors.Is(err, client.ErrTimeout) {
+		return m.findRecord(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := probe.Release(ctx); err != nil {
+		return nil, err
+	}
+	// The leader compares a delay with --max-lease and the quota before it looks at the token, so this tests the
+	// period and changes nothing. A probe with the period as its lease would block the job that long after a crash.
+	err = m.client.ReleaseTokenAfter(ctx, m.key, probe.Token(), m.period)
+	if errors.Is(err, client.ErrNotHeld) {
+		return nil, nil
+	}
+	return nil, err
+}
+
+// record records the success of the run that began at started.
+func (m marker) record(ctx context.Context, started time.Time) error {
+	_, err := m.take(ctx, started.UTC().Format(doneLayout), m.period)
+	if err != nil && !errors.Is(err, client.ErrTimeout) { // an earlier attempt may hold the marker
+		return err
+	}
+	done, err := m.findRecord(ctx)
+	if err != nil || done.Released {
+		return err
+	}
+	// After a delayed release, nothing can take the grant for an orphan of a failed attempt and end it.
+	return m.client.ReleaseTokenAfter(ctx, m.key, done.Token, m.period)
+}
+
+func (m marker) take(ctx context.Context, value string, lease time.Duration) (*client.Lock, error) {
+	return m.client.TryAcquire(ctx, m.key, client.WithValue(value), client.WithLease(lease), client.WithoutRenewal())
+}
+
+// findRecord returns the holder of a marker that was just found taken, if that holder records a success.
+func (m marker) findRecord(ctx context.Context) (*client.Holder, error) {
+	holders, err := m.client.Holders(ctx, m.key)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(holders.List) == 0 || holders.List[0].Value == probeValue:
+		return nil, exit.Errorf(exit.Timeout, "another caller was checking the marker %q; raise --wait", m.key)
+	case strings.HasPrefix(holders.List[0].Value, doneValue):
+		return &holders.List[0], nil
+	}
+	return nil, exit.Errorf(exit.Refused, "the marker %q is in use as an ordinary key, %s; rename one of the keys",
+		m.key, describeHolders(holders.List, namedHolders))
+}

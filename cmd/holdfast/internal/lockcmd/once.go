@@ -1,0 +1,148 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/wire"
+)
+
+const (
+	// standbyWait is the default of --wait with --once. A standby must outlast the runs before its own, but the
+	// standbys of a hung job must not pile up in silence for a day.
+	standbyWait = time.Hour
+	// minRecordTime is how long a success waits to be recorded if --wait is shorter.
+	minRecordTime = time.Minute
+	// markerRetryInterval is the pause between two attempts on a marker.
+	markerRetryInterval = 250 * time.Millisecond
+)
+
+// prepareOnce checks --once against the other arguments, and applies its default wait.
+func (c *lockConfig) prepareOnce() error {
+	const maxKeyLen = wire.MaxKeyLen - len(markerSuffix)
+	switch {
+	case !c.given("once"):
+		return nil
+	case len(c.keys) > 1:
+		return exit.Usagef(`--once takes one key, which names the job: lock the others with an inner "holdfast lock"`)
+	case c.shared || c.limit > 1:
+		return exit.Usagef("--once runs one command at a time: remove --shared or --limit")
+	case c.atLeast > 0:
+		return exit.Usagef("--once repeats a failed run, and --at-least prevents that: remove one of them")
+	case c.conflictCode == exit.OK:
+		return exit.Usagef("--%s 0 would report a job that never ran as a success: remove it; "+
+			"--once already skips a completed job with exit code 0", conflictFlagName)
+	case len(c.keys[0]) > maxKeyLen:
+		return exit.Usagef("the key has %d bytes, and --once appends %q for its marker: use at most %d",
+			len(c.keys[0]), markerSuffix, maxKeyLen)
+	}
+	if !c.given("wait") {
+		c.wait = standbyWait
+	}
+	return checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease)
+}
+
+// onceLocker is the locker of --once. It grants the key only if the job has no recorded success.
+type onceLocker struct {
+	*clientLocker
+	env    *cli.Env
+	cfg    *lockConfig
+	marker marker
+}
+
+func newOnceLocker(l *clientLocker, env *cli.Env, cfg *lockConfig) *onceLocker {
+	m := marker{client: l.Client, key: cfg.keys[0] + markerSuffix, period: cfg.once}
+	return &onceLocker{clientLocker: l, env: env, cfg: cfg, marker: m}
+}
+
+// Acquire returns an error with exit code 0 if the job is to be skipped.
+func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
+	for {
+		// If the job succeeds during an outage, the key must keep the standbys out until that is recorded.
+		locks, err := l.waiter.acquire(ctx, l.Client, client.WithRenewalUntilRelease())
+		if errors.Is(err, client.ErrUnsupported) {
+			return nil, fmt.Errorf("--once: %w", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		var done *client.Holder
+		err = retryUntil(ctx, l.waiter.until, []int{exit.Refused, exit.Busy}, func() (err error) {
+			done, err = l.marker.check(ctx, l.cfg.lease)
+			return err
+		})
+		if errors.Is(err, client.ErrBusy) {
+			err = fmt.Errorf("the marker needs a grant of its own: %w", err)
+		}
+		if err == nil && done == nil && locks.Err() == nil {
+			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
+		}
+		_ = locks.Release(context.WithoutCancel(ctx)) // a failure only delays the next caller by a lease
+		if err != nil {
+			return nil, exit.Errorf(exit.Of(err).Code, "--once %s: the command was not started: %s",
+				settings.FormatDuration(l.cfg.once), exit.OneLine(err))
+		}
+		if done != nil {
+			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done)}
+		}
+		// The key was lost during the check, so another caller may be running the job. Queue again.
+		if time.Now().After(l.waiter.until) {
+			return nil, notStarted(l.cfg, supervise.Result{Lost: true}, nil)
+		}
+	}
+}
+
+// skipNotice returns the message for a skipped job. It is empty for an ordinary skip under cron.
+func (l *onceLocker) skipNotice(done *client.Holder) string {
+	notice := fmt.Sprintf("%q: skipped, because %q has completed it; to run it again within %s: holdfast break -- %s",
+		l.cfg.name(), done.Label, settings.FormatDuration(max(done.Remaining.Round(time.Second), time.Second)),
+		printableWord(l.marker.key))
+	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
+	// wall clocks decide only about this warning.
+	called := l.waiter.until.Add(-l.cfg.wait)
+	started, err := time.Parse(doneLayout, done.Value)
+	gap := called.Sub(started).Truncate(time.Second)
+	if err == nil && gap >= l.cfg.once*9/10 {
+		return fmt.Sprintf("warning: %s; that run began %s earlier, so if this is the next scheduled run, "+
+			"lower --once below the interval minus the job's duration", notice, settings.FormatDuration(gap))
+	}
+	if cli.IsTerminal(l.env.RawErr) {
+		return notice
+	}
+	return ""
+}
+
+// recordSuccess records the run that began at started. It waits through an outage as long as a standby does.
+func (l *onceLocker) recordSuccess(ctx context.Context, started time.Time) error {
+	limit := max(l.cfg.wait, minRecordTime)
+	notice := time.AfterFunc(releaseTimeout, func() {
+		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
+			l.cfg.name(), settings.FormatDuration(limit))
+	})
+	defer notice.Stop()
+	return retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() error {
+		return l.marker.record(ctx, started)
+	})
+}
+
+// retryUntil repeats attempt until it succeeds, its error has one of the final exit codes, the deadline has passed,
+// or ctx is done.
+func retryUntil(ctx context.Context, deadline time.Time, final []int, attempt func() error) error {
+	for {
+		err := attempt()
+		if err == nil || slices.Contains(final, exit.Of(err).Code) || !time.Now().Before(deadline) {
+			return err
+		}
+		if !cli.Sleep(ctx, markerRetryInterval) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package lockcmd
+
+import (
+	"io"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// TestOnceThroughOutages stops all nodes at each stage of three callers' checks and of the record.
+func TestOnceThroughOutages(t *testing.T) {
+	for at := time.Duration(0); at < 30*time.Millisecond; at += 2 * time.Millisecond {
+		t.Run(at.String(), func(t *testing.T) {
+			t.Parallel()
+			virtual.Run(t, virtual.Config{}, func(t *testing.T, c *virtual.Cluster) {
+				var runs atomic.Int32
+				var callers sync.WaitGroup
+				for _, l := range []*onceLocker{virtualOnce(c), virtualOnce(c), virtualOnce(c)} {
+					callers.Go(func() {
+						lock, err := l.Acquire(t.Context())
+						if err == nil {
+							runs.Add(1)
+							r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
+							err = r.finishOnce(lock, supervise.Result{}, l.recordSuccess(t.Context(), time.Now()))
+						}
+						if exit.Of(err).Code != exit.OK {
+							t.Error(err)
+						}
+					})
+				}
+				time.Sleep(at)
+				for _, n := range c.Nodes {
+					n.Kill()
+				}
+				time.Sleep(20 * time.Second)
+				for _, n := range c.Nodes {
+					n.Start()
+				}
+				callers.Wait()
+				if runs.Load() != 1 {
+					t.Errorf("the job ran %d times", runs.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		l := virtualOnce(c)
+		if err := l.recordSuccess(t.Context(), time.Now().Add(-time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(l.cfg.once - time.Second)
+		if _, err := l.Acquire(t.Context()); err == nil || exit.Of(err).Code != exit.OK {
+			t.Fatalf("within the period: got %v, want a skip", err)
+		}
+		time.Sleep(2 * time.Second)
+		lock, err := l.Acquire(t.Context())
+		if err != nil {
+			t.Fatalf("after the period: %#v", err)
+		}
+		if err := lock.ReleaseAfter(t.Context(), 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// virtualOnce returns the locker of "holdfast lock job --once 1m".
+func virtualOnce(c *virtual.Cluster) *onceLocker {
+	env := cli.New(nil, nil, io.Discard, io.Discard)
+	cfg := new(lockConfig)
+	lockCommand(env, cfg) // sets the defaults
+	cfg.keys = []string{"job"}
+	cfg.once = time.Minute
+	cfg.wait = standbyWait
+	return newOnceLocker(&clientLocker{Client: c.Client(), waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
+}
