@@ -55,7 +55,7 @@ func (cmd *command) breaksMany() bool { return cmd.Path == breakAllPath || cmd.P
 func (cmd *command) checkSelectors() error {
 	switch c := cmd.Change; {
 	case !cmd.breaksMany() && (c.Prefix != "" || c.Identity != "" || c.ThroughToken != "" || c.DryRun):
-		return errors.New("only " + breakAllPath + " and its graceful form take prefix, identity, through_token and dry_run")
+		return errors.New("only the break-all routes take prefix, identity, through_token and dry_run")
 	case cmd.breaksMany() && (c.Key != "" || c.Token != "" || c.Prefix == "" && c.Identity == ""):
 		return errors.New("select the grants with prefix, identity or both")
 	}
