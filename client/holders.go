@@ -30,6 +30,11 @@ type Holder struct {
 	Label     string        // see [WithLabel]
 	Value     string        // see [WithValue]
 	Remaining time.Duration // of the lease or the delay, rounded down to milliseconds
+
+	// Age is the time since the grant if AgeExact is set. Otherwise the leader has no record of the grant's start,
+	// and Age is a lower bound, which is 0 from a node older than 0.6.
+	Age      time.Duration
+	AgeExact bool
 }
 
 // Holders is the state of a key as applied on the leader. See [Client.Holders].
@@ -132,6 +137,7 @@ func holderOf(h wire.Holder) Holder {
 	holder := Holder{
 		Token: h.Token, Owner: h.Owner, Slot: int(h.Slot), Shared: h.Limit == wire.Unlimited, Released: h.Released,
 		Label: h.Label, Value: h.Value, Remaining: milliseconds(h.RemainingMS),
+		Age: time.Duration(h.AgeMS) * time.Millisecond, AgeExact: h.AgeExact,
 	}
 	if !holder.Shared {
 		holder.Limit = int(h.Limit)

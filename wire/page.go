@@ -19,6 +19,9 @@ type Holder struct {
 	LeaseVersion uint64 `json:"lease_version,string,omitempty"`
 	// NeverRenewed is set for a gateway's grant that OpAbandon would still release.
 	NeverRenewed bool `json:"never_renewed,omitempty"`
+	// AgeMS is the time since the grant if AgeExact is set, and otherwise a lower bound.
+	AgeMS    int64 `json:"age_ms,omitempty"`
+	AgeExact bool  `json:"age_exact,omitempty"`
 }
 
 // AppendPage appends the text of an OpPage reply to dst: as many of the holders as fit in MaxPageLen

@@ -60,7 +60,8 @@ func TestParsePage(t *testing.T) {
 
 func TestDocumentPage(t *testing.T) {
 	var page []map[string]any
-	if err := json.Unmarshal(pageOf(Holder{Token: 1, LeaseVersion: 1, NeverRenewed: true}), &page); err != nil {
+	full := Holder{Token: 1, LeaseVersion: 1, NeverRenewed: true, AgeMS: 1, AgeExact: true}
+	if err := json.Unmarshal(pageOf(full), &page); err != nil {
 		t.Fatal(err)
 	}
 	types := map[string]string{"string": "string", "number": "float64", "boolean": "bool"}

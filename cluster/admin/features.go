@@ -24,7 +24,10 @@ type features struct {
 	extendedOps interface{ CheckExtendedOps() error }
 	drift       interface{ Drift() drift.Report }       // package node adds it
 	expiries    interface{ Expiries() []secure.Expiry } // likewise
-	relay       interface {
+	ages        interface {                             // likewise
+		GrantAge(token uint64) (age time.Duration, exact bool)
+	}
+	relay interface {
 		RelayTo(ctx context.Context, node string, request json.RawMessage) (json.RawMessage, error)
 	}
 
@@ -61,6 +64,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.extendedOps, cfg.Node)
 	resolve(&f.drift, cfg.Node)
 	resolve(&f.expiries, cfg.Node)
+	resolve(&f.ages, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 	resolve(&f.activity, cfg.Clients)
 	resolve(&f.tenants, cfg.Clients)

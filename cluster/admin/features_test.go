@@ -2,6 +2,7 @@ package admin
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster"
@@ -12,8 +13,9 @@ import (
 // A changed signature must not turn a feature off in silence.
 func TestARealNodeHasEveryFeature(t *testing.T) {
 	f := featuresOf(Config{Node: new(cluster.Node), Clients: new(frontend.Server), Locks: new(fsm.Table)})
+	addedByNode := []string{"drift", "expiries", "ages"} // tests of whole nodes cover these
 	for field, value := range reflect.ValueOf(f).Fields() {
-		if value.IsNil() && field.Name != "drift" && field.Name != "expiries" { // package node adds those, and operatorcmd tests them
+		if value.IsNil() && !slices.Contains(addedByNode, field.Name) {
 			t.Errorf("%s is missing", field.Name)
 		}
 	}

@@ -64,6 +64,10 @@ type Lock struct {
 	Value    string `json:"value"`
 	Released bool   `json:"released"` // by a delayed release; LeaseMS is then the delay
 
+	// AgeMS is the time since the grant if AgeExact is set, and otherwise a lower bound.
+	AgeMS    int64 `json:"age_ms,omitempty"`
+	AgeExact bool  `json:"age_exact,omitempty"`
+
 	ValueHidden bool `json:"value_hidden,omitempty"` // it has a value, which the caller may not query
 }
 
@@ -104,6 +108,17 @@ func newLock(g fsm.Grant, clock time.Duration) Lock {
 	}
 	if !l.Shared {
 		l.Limit = int(g.Limit)
+	}
+	return l
+}
+
+// heldLock is newLock for a grant that is still in the table, and so has an age.
+func (h *handler) heldLock(g fsm.Grant, clock time.Duration) Lock {
+	l := newLock(g, clock)
+	if h.has.ages != nil {
+		age, exact := h.has.ages.GrantAge(g.Token)
+		l.AgeMS = age.Milliseconds()
+		l.AgeExact = exact
 	}
 	return l
 }
@@ -220,7 +235,7 @@ func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockLi
 	}
 	waiters, mayQuery := h.waiters(grants, list.Stale), h.queryFilter(r)
 	for i, g := range grants {
-		l := newLock(g, view.Clock())
+		l := h.heldLock(g, view.Clock())
 		if !mayQuery(g.Key) {
 			l.hideValue()
 		}

@@ -25,7 +25,7 @@ func documented(t *testing.T) (rows []string) {
 	}
 	row := regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (gauge|counter|histogram) \\|([^|]*)\\|")
 	for _, m := range row.FindAllStringSubmatch(string(raw), -1) {
-		if strings.HasPrefix(m[1], "holdfast_http_") || strings.HasPrefix(m[1], "holdfast_redis_") { // their packages test these
+		if regexp.MustCompile("^holdfast_(http|redis|prefix)_").MatchString(m[1]) { // other packages export these
 			continue
 		}
 		labels := strings.ReplaceAll(strings.TrimSpace(m[3]), "`", "")

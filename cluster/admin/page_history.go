@@ -105,7 +105,7 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 		holders, clock := h.holdersOf(data.Key, defaultLimit)
 		data.HolderN = holders.Count
 		for _, g := range holders.Grants {
-			l := newLock(g, clock)
+			l := h.heldLock(g, clock)
 			if !h.queryFilter(r)(g.Key) {
 				l.hideValue()
 			}

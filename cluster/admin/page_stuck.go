@@ -61,7 +61,7 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
 	waiters := h.waiters(grants, h.source().Stale)
 	for i, g := range grants {
-		row := h.newLockRow(newLock(g, 0))
+		row := h.newLockRow(h.heldLock(g, 0))
 		queue := slices.IndexFunc(hot, func(k HotKey) bool { return k.Key == g.Key })
 		switch {
 		case waiters != nil:

@@ -19,8 +19,8 @@ const (
 	pageHolders = wire.MaxPageLen / 100
 	// manyHolders is the number of holders from which a key uses the second lane.
 	manyHolders = 32
-	// pageMaxAge is how long that lane reuses a page while the key has the same holders. Only the time left on
-	// their leases can be out of date. The first lane's pages last for one iteration of the sequencer.
+	// pageMaxAge is how long that lane reuses a page while the key has the same holders. Only their ages and
+	// leases can be out of date. The first lane's pages last for one iteration of the sequencer.
 	pageMaxAge = 100 * time.Millisecond
 
 	// A lane is charged several times what a byte takes to send or to encode, which leaves most of a core idle.
@@ -108,15 +108,26 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 	q.reply(s, &reply, grantRef{})
 }
 
+// grantAges is an optional part of a Log, which package node adds.
+type grantAges interface {
+	GrantAge(token uint64) (age time.Duration, exact bool)
+}
+
 // buildPage returns the reply to a holders request, without its owner and the number of waiters.
 func (q *sequencer) buildPage(page pageID) wire.Reply {
 	h := q.table.Holders(page.key, page.after, pageHolders)
+	ages, _ := q.replicated.(grantAges)
 	list := make([]wire.Holder, len(h.Grants))
 	for i := range h.Grants {
 		g := &h.Grants[i]
 		list[i] = wire.Holder{Token: g.Token, Owner: g.Owner, Slot: g.Slot, Limit: g.Limit,
 			RemainingMS: q.remainingMS(g), Released: g.Released, Label: g.Label, Value: g.Value,
 			LeaseVersion: leaseVersion(g), NeverRenewed: neverRenewed(g)}
+		if ages != nil {
+			age, exact := ages.GrantAge(g.Token)
+			list[i].AgeMS = age.Milliseconds()
+			list[i].AgeExact = exact
+		}
 	}
 	text, n := wire.AppendPage(nil, list)
 	reply := wire.Reply{Op: wire.OpPage, HoldersVersion: h.Version, Holders: uint32(h.Count), Text: text}

@@ -699,3 +699,61 @@ tests:
               summary: The nodes of lasting have different access rules or settings
               description: Clients can lose access and locks at the next leader change. "holdfast status" names the nodes.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsettingsdiffer
+
+  - name: a lock is held too long
+    interval: 15s
+    input_series:
+      # Only n2 knows the start, and an election interrupts its series.
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="hung", instance="n1", prefix="cron/"}', values: '0+15x38 stale'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="hung", instance="n1", prefix="cron/"}', values: '0x38 stale'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="hung", instance="n1", prefix="cron/"}', values: '1200x38 stale'}
+      - {series: 'holdfast_start_time_seconds{job="hung", instance="n1"}', values: '0x100'}
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="hung", instance="n2", prefix="cron/"}', values: '900+15x38 stale'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="hung", instance="n2", prefix="cron/"}', values: '1x38 stale'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="hung", instance="n2", prefix="cron/"}', values: '1200x38 stale'}
+      - {series: 'holdfast_start_time_seconds{job="hung", instance="n2"}', values: '0x100'}
+      # All nodes have restarted without a history.
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="restarted", instance="n1", prefix="cron/"}', values: '0+15x100'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="restarted", instance="n1", prefix="cron/"}', values: '0x100'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="restarted", instance="n1", prefix="cron/"}', values: '1200x100'}
+      - {series: 'holdfast_start_time_seconds{job="restarted", instance="n1"}', values: '0x100'}
+      # These never alert.
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="short", instance="n1", prefix="cron/"}', values: '400x100'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="short", instance="n1", prefix="cron/"}', values: '1x100'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="short", instance="n1", prefix="cron/"}', values: '1200x100'}
+      - {series: 'holdfast_start_time_seconds{job="short", instance="n1"}', values: '0x100'}
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="unlimited", instance="n1", prefix="cron/"}', values: '9000+15x100'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="unlimited", instance="n1", prefix="cron/"}', values: '0x100'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="unlimited", instance="n1", prefix="cron/"}', values: '0x100'}
+      - {series: 'holdfast_start_time_seconds{job="unlimited", instance="n1"}', values: '0x100'}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: HoldfastHeldTooLong
+      - eval_time: 10m
+        alertname: HoldfastHeldTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: hung, prefix: cron/}
+            exp_annotations:
+              summary: A lock under "cron/" in hung is held too long
+              description: It has been held for at least 24m 30s. Its job may hang.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastheldtoolong
+      - eval_time: 21m
+        alertname: HoldfastHeldTooLong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: restarted, prefix: cron/}
+            exp_annotations:
+              summary: A lock under "cron/" in restarted is held too long
+              description: It has been held for at least 21m 0s. Its job may hang.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastheldtoolong
+      - eval_time: 4m
+        alertname: HoldfastHoldAgeUnknown
+      - eval_time: 8m
+        alertname: HoldfastHoldAgeUnknown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: restarted, prefix: cron/}
+            exp_annotations:
+              summary: No node of restarted knows the age of a lock under "cron/"
+              description: HoldfastHeldTooLong may fire late for it.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastholdageunknown
+      - eval_time: 21m
+        alertname: HoldfastHoldAgeUnknown

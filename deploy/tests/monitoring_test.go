@@ -179,9 +179,13 @@ func scrape(t *testing.T) (addr, page string) {
 	if out, err := exec.Command(program(t), "certs", certs, "--peers", "n1=127.0.0.1:7421").CombinedOutput(); err != nil {
 		t.Fatalf("certs: %v\n%s", err, out)
 	}
-	addr = clustertest.Start(t, 1, "--client-tls-cert", certs+"/n1.pem", "--client-tls-key", certs+"/n1-key.pem").Nodes[0].Admin
+	addr = clustertest.Start(t, 1, "--client-tls-cert", certs+"/n1.pem", "--client-tls-key", certs+"/n1-key.pem",
+		"--metrics-prefixes", "cron/=1h").Nodes[0].Admin
 	eventually(t, func() (err error) {
 		page, err = fetch("http://" + addr + "/metrics")
+		if err == nil && !strings.Contains(page, "holdfast_prefix_") {
+			return errors.New("the node exports no metrics by prefix")
+		}
 		return err
 	})
 	return addr, page

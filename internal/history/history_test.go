@@ -442,3 +442,18 @@ func FuzzRows(f *testing.F) {
 		(&block{entries: entries}).eachRow(func(r *rawRow) { r.row(Released, Cursor{}) })
 	})
 }
+
+func TestAgeIgnoresThisNodesWallClock(t *testing.T) {
+	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+		withNode(t, func(n *node) {
+			n.skew = skew
+			token := n.acquire("a")
+			time.Sleep(5 * time.Second)
+			age, known := Age(n.rec, token)
+			heldMS := *n.rec.Held(fsm.Grant{Token: token}).DurationMS
+			if !known || age != 5*time.Second || heldMS != 5000 {
+				n.t.Errorf("with the leader's clock off by %v, a grant of 5s has the ages %v and %d ms", skew, age, heldMS)
+			}
+		})
+	}
+}

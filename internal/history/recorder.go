@@ -79,6 +79,7 @@ type Recorder struct {
 	mu         sync.Mutex // never held during I/O
 	now        int64      // the time of the entry being applied
 	index      uint64     // and its index
+	appliedAt  time.Time  // when this node applied it; a monotonic reading
 	streams    [streamCount]stream
 	starts     starts
 	steps      stepDetector
@@ -131,6 +132,7 @@ func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.index, r.now = e.Index, e.Appended.UnixMilli()
+	r.appliedAt = time.Now()
 	r.endings, r.keys = r.endings[:0], r.keys[:0]
 	res := apply()
 	if res.Err != nil {
@@ -281,9 +283,29 @@ func (r *Recorder) Held(g fsm.Grant) Grant {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if run := r.starts.find(g.Token); run != nil {
-		held.StartedAt, held.DurationMS = new(timeOf(run.at)), new(max(time.Now().UnixMilli()-run.at, 0))
+		held.StartedAt, held.DurationMS = new(timeOf(run.at)), new(max(r.leaderTime()-run.at, 0))
 	}
 	return held
+}
+
+// Age returns how long ago a token in the table was granted, if the history knows. Like ApplyEntry, it is no method.
+func Age(r *Recorder, token uint64) (age time.Duration, known bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	run := r.starts.find(token)
+	if run == nil || r.appliedAt.IsZero() {
+		return 0, false
+	}
+	return time.Duration(max(r.leaderTime()-run.at, 0)) * time.Millisecond, true
+}
+
+// leaderTime returns the present on the clock that dates the starts. This node's wall clock may be far from it, and
+// so serves only until the first entry. The leader appends ticks for as long as any lock is held.
+func (r *Recorder) leaderTime() int64 {
+	if r.appliedAt.IsZero() {
+		return time.Now().UnixMilli()
+	}
+	return r.now + time.Since(r.appliedAt).Milliseconds()
 }
 
 // Stats describes a Recorder for the metrics.

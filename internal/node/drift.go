@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 // settingsRequest asks a member for its memberReport. To older versions it is a relayed read of an unknown route.
@@ -24,12 +25,13 @@ type memberReport struct {
 // monitoredMember is a cluster member that polls the others for their settings and certificates.
 type monitoredMember struct {
 	*cluster.Node
-	monitor  *drift.Monitor
-	expiries *clusterExpiries
+	*holds.Ages // GrantAge is an optional method of admin.Node and frontend.Log
+	monitor     *drift.Monitor
+	expiries    *clusterExpiries
 }
 
 func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
-	m := &monitoredMember{Node: member}
+	m := &monitoredMember{Node: member, Ages: holds.NewAges(member.Table(), member.History())}
 	m.expiries = &clusterExpiries{node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string][]secure.Expiry{}}
 	m.monitor = &drift.Monitor{
 		Node: cfg.Cluster.NodeID, Own: func() drift.Settings { return sharedSettings(cfg) }, Members: m.names, Fetch: m.fetch,

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/httpapi"
 	"github.com/holdfast-lock/holdfast/internal/drift"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 // Config configures the parts of a node.
@@ -27,6 +28,8 @@ type Config struct {
 	// Admin may be zero. Open sets its Node, Clients, Locks and Registry, and takes its Version, Addr, Access
 	// and PlainSecrets from the other parts. The node runs the reloader in Files, if there is one.
 	Admin admin.Config
+	// Prefixes are the key prefixes that have metrics of their own.
+	Prefixes []holds.Prefix
 }
 
 // Listeners are a node's ports, except the peer port, which is in cluster.Config. A nil listener turns its
@@ -53,6 +56,7 @@ type Node struct {
 
 	cfg      Config
 	drift    *drift.Monitor
+	ages     *holds.Ages
 	failed   chan error
 	stopping atomic.Bool     // from here on, a listener that ends is no failure
 	ctx      context.Context // ends when the node has stopped
@@ -65,14 +69,19 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{Cluster: member, FrontEnd: frontend.New(cfg.FrontEnd, member.Table(), member), cfg: cfg, failed: make(chan error, 1)}
+	n := &Node{Cluster: member, cfg: cfg, failed: make(chan error, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	monitored := newMonitoredMember(member, &n.cfg)
+	n.FrontEnd = frontend.New(cfg.FrontEnd, member.Table(), monitored)
+	n.ages = monitored.Ages
 	n.drift = monitored.monitor
 	web := cfg.Admin
 	web.Node, web.Clients, web.Locks, web.Registry = monitored, n.FrontEnd, member.Table(), prometheus.NewRegistry()
 	web.Version, web.Addr = cfg.Cluster.Version, cfg.Cluster.AdvertiseAdminAddr
 	web.Access, web.PlainSecrets = cfg.FrontEnd.Access, cfg.FrontEnd.PlainSecrets
+	web.Registry.MustRegister(&holds.Collector{
+		Prefixes: cfg.Prefixes, Ages: n.ages, FrontEnd: n.FrontEnd, Ready: member.Ready,
+	})
 	n.HTTP = httpapi.New(httpapi.Config{
 		Node: member, Clients: n.FrontEnd, Limits: cfg.FrontEnd, Addr: cfg.Cluster.AdvertiseHTTPAddr, Registry: web.Registry,
 	})
@@ -92,6 +101,7 @@ func (n *Node) Start(ln Listeners) error {
 		go files.Run(n.ctx)
 	}
 	go n.drift.Run(n.ctx)
+	go n.ages.Run(n.ctx)
 	n.serve(n.FrontEnd.Serve, ln.Client)
 	n.serve(n.Admin.Serve, ln.Admin)
 	n.serve(n.HTTP.Serve, ln.HTTP)

@@ -51,6 +51,8 @@ type holderInfo struct {
 	Label       string `json:"label"`
 	Value       string `json:"value"`
 	RemainingMS int64  `json:"remaining_ms"`
+	AgeMS       int64  `json:"age_ms"` // a lower bound unless AgeExact
+	AgeExact    bool   `json:"age_exact"`
 }
 
 func newKeyInfo(key string, holders client.Holders) keyInfo {
@@ -60,6 +62,7 @@ func newKeyInfo(key string, holders client.Holders) keyInfo {
 			Token: strconv.FormatUint(h.Token, 10), Owner: strconv.FormatUint(h.Owner, 10),
 			Slot: h.Slot, Limit: h.Limit, Shared: h.Shared, Released: h.Released,
 			Label: h.Label, Value: h.Value, RemainingMS: h.Remaining.Milliseconds(),
+			AgeMS: h.Age.Milliseconds(), AgeExact: h.AgeExact,
 		})
 	}
 	if info.Held {

@@ -40,7 +40,8 @@ const lockHelp = `Wait for the lock, run the command while renewing the lease, a
 lock when the command exits. holdfast exits with the command's exit code.
 
 Commands that use the same key run one after another. After a second of waiting
-on a terminal, holdfast shows the holder and the number of waiters.
+on a terminal or in CI (CI=true), holdfast shows the holder, since when it has
+held the key, and the number of waiters.
 
 If several machines start the same job, --once lets one run it while the others
 wait, for 1h unless --wait is given. After a failure or a crash, the next one

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 func newQuery(env *cli.Env) *cobra.Command {
@@ -22,6 +23,8 @@ func newQuery(env *cli.Env) *cobra.Command {
 		Short: "Show who holds a key, and for how long",
 		Long: `Show the key's holders, oldest first, with their labels and values, and the
 number of waiters. The exit code is 1 if the key is free.
+
+AGE is the time since the grant; ">=" marks a lower bound.
 
 The state "released" is a delayed release: the token no longer works, but the
 key stays taken for the remaining time. Columns that are empty for every holder
@@ -74,7 +77,7 @@ func stateLines(info keyInfo, columns int) []string {
 
 // stateTable has one row per holder. Scripts rely on the positions of the first five columns.
 func stateTable(info keyInfo) *table.Table {
-	t := table.New("KEY", "STATE", "TOKEN", "REMAINING", "WAITERS", "SLOT", "LIMIT", "LABEL", "VALUE").Elastic(0)
+	t := table.New("KEY", "STATE", "TOKEN", "REMAINING", "WAITERS", "SLOT", "LIMIT", "LABEL", "VALUE", "AGE").Elastic(0)
 	if !info.Held {
 		t.Add(info.Key, "free", "-", "-", info.Waiters)
 	}
@@ -86,12 +89,13 @@ func stateTable(info keyInfo) *table.Table {
 		if h.Shared {
 			limit = "shared"
 		}
+		age := holds.FormatAge(h.AgeMS, h.AgeExact)
 		remaining := fmt.Sprintf("%.1fs", float64(h.RemainingMS)/1000)
-		t.Add(info.Key, state, h.Token, remaining, info.Waiters, h.Slot, limit, h.Label, h.Value)
+		t.Add(info.Key, state, h.Token, remaining, info.Waiters, h.Slot, limit, h.Label, h.Value, age)
 	}
 	if !slices.ContainsFunc(info.Holders, func(h holderInfo) bool { return h.Limit != 1 }) {
 		t.Drop("SLOT", "LIMIT")
 	}
-	t.DropIfAll("", "LABEL", "VALUE")
+	t.DropIfAll("", "LABEL", "VALUE", "AGE")
 	return t
 }

@@ -2,7 +2,9 @@ package lockcmd
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +14,7 @@ import (
 )
 
 const (
-	// noticeDelay is how long a wait on a terminal stays silent.
+	// noticeDelay is how long a wait on a terminal or in CI stays silent.
 	noticeDelay = time.Second
 	// lookupTimeout bounds a query that only improves a message.
 	lookupTimeout = 3 * time.Second
@@ -56,7 +58,7 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 		return nil, err
 	}
 	waiting, done := context.WithCancel(ctx)
-	if cli.IsTerminal(w.env.RawErr) && !r.quiet() {
+	if (cli.IsTerminal(w.env.RawErr) || inCI(w.env)) && !r.quiet() {
 		go w.announce(waiting, cl)
 	}
 	locks, err := cl.AcquireAll(ctx, r.keys, append(r.acquireOptions(w.until), opts...)...)
@@ -83,9 +85,39 @@ func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 		case len(holders.List) == 0:
 			w.env.Warnf("waiting for %q%s", keys[next], cluster)
 		default:
-			w.env.Warnf("waiting for %q%s: %s; %s", keys[next], cluster, describeHolders(holders.List, namedHolders), cli.Count(holders.Waiters, "waiter"))
+			w.env.Warnf("waiting for %q%s: %s%s; %s", keys[next], cluster, describeHolders(holders.List, namedHolders),
+				describeAge(holders.List), cli.Count(holders.Waiters, "waiter"))
 		}
 	}
+}
+
+// inCI reports whether a CI system runs the command. Only the environment tells it from cron, which also has no
+// terminal, but mails any output. Most systems set CI. The other variables are those of Azure Pipelines, TeamCity,
+// CodeBuild and Jenkins.
+func inCI(env *cli.Env) bool {
+	for _, name := range []string{"CI", "TF_BUILD", "TEAMCITY_VERSION", "CODEBUILD_BUILD_ID", "JENKINS_SERVER_COOKIE"} {
+		if value := env.Getenv(name); value != "" {
+			return value != "0" && !strings.EqualFold(value, "false")
+		}
+	}
+	return false
+}
+
+// describeAge continues describeHolders with the age of the oldest holder, if anything is known about it.
+func describeAge(list []client.Holder) string {
+	oldest := list[0]
+	age := oldest.Age.Truncate(time.Second)
+	subject := ""
+	if len(list) > 1 {
+		subject = ", the first"
+	}
+	switch {
+	case oldest.AgeExact:
+		return fmt.Sprintf("%s for %v, since %s", subject, age, time.Now().Add(-oldest.Age).UTC().Format(time.RFC3339))
+	case age > 0:
+		return fmt.Sprintf("%s for at least %v", subject, age)
+	}
+	return ""
 }
 
 // lookUpHolders returns no holders if it fails, for example because the caller lacks the query permission.

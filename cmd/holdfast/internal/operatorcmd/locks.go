@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 func newLocks(env *cli.Env) *cobra.Command {
@@ -30,7 +32,8 @@ is no leader, another node reports its own state, without waiter counts.
 A key with several holders has a row for each, oldest first; WAITERS is the
 length of the key's queue. The columns MODE (limit or shared, slot, released) and
 VALUE appear if a listed lock has one. A released lock keeps its key taken for
-the REMAINING time.
+the REMAINING time. AGE is the time since the grant; ">=" marks a lower bound.
+IDENTITY appears if a holder has authenticated.
 
 With --watch, the table is refreshed on a terminal. If stdout is not a terminal,
 or with -o json, one line is printed for each lock that is acquired ("held"),
@@ -103,11 +106,12 @@ func lockLines(list admin.LockList, s size) []string {
 }
 
 // lockTable returns the most detailed table that fits in columns. Holders' addresses are the first thing to
-// go. Values are next, if not even a shortened one would fit.
+// go. Values are next, if not even a shortened one would fit. Identities and ages go if shortening is not enough.
 func lockTable(locks []admin.Lock, columns int) *table.Table {
 	const keyColumn, holderColumn = 0, 4
 	build := func(holder func(admin.Lock) string, valueWidth int) *table.Table {
-		t := table.New("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER", "MODE", "VALUE").Elastic(holderColumn, keyColumn)
+		t := table.New("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER", "MODE", "VALUE", "AGE", "IDENTITY")
+		t.Elastic(holderColumn, keyColumn)
 		for _, l := range locks {
 			waiters := ""
 			if l.Waiters != nil {
@@ -116,9 +120,11 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 			if l.ValueHidden {
 				l.Value = "(needs the query permission)"
 			}
-			t.Add(l.Key, l.Token, l.Left(), waiters, holder(l), l.Mode(), table.Shorten(escape.Text(l.Value), valueWidth))
+			t.Add(l.Key, l.Token, l.Left(), waiters, holder(l), l.Mode(), table.Shorten(escape.Text(l.Value), valueWidth),
+				holds.FormatAge(l.AgeMS, l.AgeExact), l.HolderIdentity)
 		}
-		if t.DropIfAll("", "MODE", "VALUE"); valueWidth < table.MinElastic {
+		t.DropIfAll("", "MODE", "VALUE", "AGE", "IDENTITY")
+		if valueWidth < table.MinElastic {
 			t.Drop("VALUE")
 		}
 		return t
@@ -127,7 +133,14 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 		return t
 	}
 	label := func(l admin.Lock) string { return cmp.Or(l.HolderLabel, l.HolderAddr) }
-	return build(label, columns-build(label, 0).Width()-table.Gap)
+	t := build(label, columns-build(label, 0).Width()-table.Gap)
+	overflows := func(line string) bool { return table.Shorten(line, columns) != line }
+	for _, name := range []string{"IDENTITY", "AGE"} {
+		if slices.ContainsFunc(t.Lines(columns), overflows) {
+			t.Drop(name)
+		}
+	}
+	return t
 }
 
 // lockEvent is one line of a watch.

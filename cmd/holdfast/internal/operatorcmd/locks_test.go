@@ -24,9 +24,12 @@ func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
 	exclusive := admin.Lock{Key: "a", Token: "395199588793726", RemainingMS: 3_599_000, Limit: 1, HolderAddr: "10.0.0.1:4000"}
 	slot, valued := exclusive, exclusive
 	slot.Limit, slot.Slot, valued.Value = 3, 2, controls+strings.Repeat("v", 1000)
+	aged := admin.Lock{Key: "a", AgeMS: 5000, HolderIdentity: "ci\x1b"}
 	for want, locks := range map[string][]admin.Lock{
 		"HOLDER": {exclusive}, "HOLDER MODE": {exclusive, slot}, "HOLDER VALUE": {valued},
-		"HOLDER MODE ": {slot, valued}, // no room for values
+		"HOLDER AGE IDENTITY": {aged},
+		"HOLDER AGE":          {aged, {HolderIdentity: strings.Repeat("i", 60)}},
+		"HOLDER MODE ":        {slot, valued}, // no room for values
 	} {
 		lines := lockLines(admin.LockList{Total: len(locks), Locks: locks}, size{columns: 80})
 		if got := strings.Join(strings.Fields(lines[0]), " "); got != "KEY TOKEN REMAINING WAITERS "+strings.TrimSpace(want) {

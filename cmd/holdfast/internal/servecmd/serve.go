@@ -177,7 +177,7 @@ func openNode(cfg *serveConfig, log *slog.Logger, signals chan os.Signal) (*node
 
 // nodeConfig returns the settings of the node's parts. The certificates and the access file must have been loaded.
 func (c *serveConfig) nodeConfig(log *slog.Logger) node.Config {
-	return node.Config{Cluster: c.node, FrontEnd: c.frontend, Admin: admin.Config{
+	return node.Config{Cluster: c.node, FrontEnd: c.frontend, Prefixes: c.prefixes, Admin: admin.Config{
 		Logger: log, TLS: c.security.adminPort, Files: &c.security.reloader, Profiles: c.security.profiles,
 		RemoteChanges: c.adminChanges == changesAny, ReadyDelay: c.readyDelay, BackupMaxAge: c.backupMaxAge,
 	}}

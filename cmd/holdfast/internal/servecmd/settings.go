@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 // serveConfig holds the settings of "holdfast serve".
@@ -32,6 +33,9 @@ type serveConfig struct {
 	keepQuorum   bool
 	readyDelay   time.Duration
 	backupMaxAge time.Duration
+
+	prefixEntries []string
+	prefixes      []holds.Prefix // parsed from prefixEntries
 }
 
 // Values of --admin-changes.
@@ -60,6 +64,9 @@ func serveSettings(c *serveConfig) *settings.Table {
 	t.Bool(&c.keepQuorum, "keep-quorum", "On SIGINT or SIGTERM, keep serving until the other voters are a quorum without this node, unless they are stopping too. A second signal ends the wait")
 	t.Duration(&c.readyDelay, "ready-delay", "Time for which /readyz keeps failing on a follower after it has started and caught up. Where a restart changes the node's IP address, set it above the DNS cache time, so that a rolling restart waits until every host can reach the node")
 	t.Duration(&c.backupMaxAge, "backup-max-age", "Time without a backup after which the alert HoldfastBackupOverdue fires; 0s = no backups are expected")
+	t.List(&c.prefixEntries, "metrics-prefixes", "prefixes", "Key prefixes whose holders, waiters and oldest grant "+
+		"are exported as metrics, such as cron/=1h,deploy/. With a duration, a grant that is older fires the alert "+
+		"HoldfastHeldTooLong")
 	return t
 }
 
@@ -158,6 +165,11 @@ func (c *serveConfig) finish() error {
 	if c.grace < time.Second {
 		return exit.Configf("--shutdown-grace is %v: use 1s or more", c.grace)
 	}
+	prefixes, err := holds.ParsePrefixes(c.prefixEntries)
+	if err != nil {
+		return exit.Configf("--metrics-prefixes: %v", err)
+	}
+	c.prefixes = prefixes
 	return c.security.validate()
 }
 

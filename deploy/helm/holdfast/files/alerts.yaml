@@ -205,6 +205,31 @@ groups:
           description: "{{ $value | humanize }} leases expired in 15 minutes, more than 5% of all grants."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastleasesrunout
 
+      - alert: HoldfastHeldTooLong
+        # Only for prefixes with a duration in --metrics-prefixes. A node may know only a lower bound of the age,
+        # so the highest counts. No node reports during an election, which max_over_time bridges.
+        expr: |
+          max by (job, prefix) (max_over_time(holdfast_prefix_oldest_age_seconds[1m]))
+            > min by (job, prefix) (max_over_time(holdfast_prefix_max_age_seconds[1m]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: A lock under "{{ $labels.prefix }}" in {{ $labels.job }} is held too long
+          description: "It has been held for at least {{ $value | humanizeDuration }}. Its job may hang."
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastheldtoolong
+
+      - alert: HoldfastHoldAgeUnknown
+        # No node knows when the grant began, and none has run long enough for its lower bound to reach the limit.
+        expr: |
+          min by (job, prefix) (holdfast_prefix_max_age_seconds > 0)
+            > on (job) group_left () (time() - min by (job) (holdfast_start_time_seconds))
+          and max by (job, prefix) (holdfast_prefix_oldest_age_exact) == 0
+          and max by (job, prefix) (holdfast_prefix_oldest_age_seconds) > 300
+        labels: {severity: warning}
+        annotations:
+          summary: No node of {{ $labels.job }} knows the age of a lock under "{{ $labels.prefix }}"
+          description: HoldfastHeldTooLong may fire late for it.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastholdageunknown
+
       - alert: HoldfastCertificateNotRenewed
         expr: max by (job, kind, name) (holdfast_certificate_renewal_due) == 1
         for: 5m
