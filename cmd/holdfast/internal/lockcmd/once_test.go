@@ -35,13 +35,7 @@ func TestOnceThroughOutages(t *testing.T) {
 					})
 				}
 				time.Sleep(at)
-				for _, n := range c.Nodes {
-					n.Kill()
-				}
-				time.Sleep(20 * time.Second)
-				for _, n := range c.Nodes {
-					n.Start()
-				}
+				outage(c)
 				callers.Wait()
 				if runs.Load() != 1 {
 					t.Errorf("the job ran %d times", runs.Load())
@@ -49,6 +43,34 @@ func TestOnceThroughOutages(t *testing.T) {
 			})
 		})
 	}
+}
+
+// outage stops all nodes for longer than the default lease.
+func outage(c *virtual.Cluster) {
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	time.Sleep(20 * time.Second)
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+}
+
+// The record may be slow after an outage, for example at a full cluster. No standby may start meanwhile.
+func TestOnceKeepsItsKeyAfterAnOutage(t *testing.T) {
+	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+		l := virtualOnce(c)
+		lock, err := l.Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer releaser{env: l.env, cfg: l.cfg, warn: t.Logf}.bestEffort(lock, 0)
+		outage(c)
+		time.Sleep(3 * l.cfg.lease)
+		if state, err := l.Query(t.Context(), "job"); err != nil || state.Token == 0 {
+			t.Errorf("the key is not held: %+v, %v", state, err)
+		}
+	})
 }
 
 func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
