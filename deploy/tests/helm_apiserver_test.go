@@ -216,7 +216,9 @@ func (s *apiServer) runHook(obj *unstructured.Unstructured, namespace string) {
 		return
 	}
 	log, err := "", error(nil)
-	if s.run != nil {
+	completions, limited, _ := unstructured.NestedInt64(obj.Object, "spec", "completions")
+	startsPod := !limited || completions > 0
+	if s.run != nil && startsPod {
 		log, err = s.run(pod.Spec)
 	}
 	phase, condition := "Succeeded", "Complete"

@@ -55,6 +55,30 @@ func TestNoCheckBlocksRollback(t *testing.T) {
 	s.wantRepaired()
 }
 
+// Helm 3 cannot roll back to an object that exists but is not in the refused revision, such as the last backup's Job.
+func TestRefusedUpgradeRollsBack(t *testing.T) {
+	t.Parallel()
+	const backups = "backup: {enabled: true}"
+	for _, installed := range []string{releasedChart(t, release03), chartDir} {
+		s := newAPIServer(t)
+		s.mustHelm(s.upgrade(installed, backups)...)
+		s.run = refuseAll
+		s.helmFails("unsafe change", s.upgrade(chartDir, backups, "--set", "image.tag=refused")...)
+		s.mustHelm("rollback", "locks", "1", "--no-hooks")
+	}
+}
+
+// The chart cannot prevent that failure if the refused values drop an object. The README says to repeat the rollback.
+func TestRepeatedRollbackFindsDroppedObject(t *testing.T) {
+	t.Parallel()
+	s := newAPIServer(t)
+	s.mustHelm(s.upgrade(chartDir, "serviceAccount: {create: true}")...)
+	s.run = refuseAll
+	s.helmFails("unsafe change", s.upgrade(chartDir, "replicas: 3")...)
+	_, _ = s.helm("rollback", "locks", "1") // fails in Helm 3 only
+	s.mustHelm("rollback", "locks", "1")
+}
+
 // A revision of 0.3's chart brings its own hook to a rollback. The README's commands free the release.
 func TestWedgedReleaseRecovers(t *testing.T) {
 	t.Parallel()

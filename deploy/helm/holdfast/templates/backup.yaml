@@ -64,7 +64,8 @@ spec:
 ---
 # A backup now. Most storage classes bind a claim only when a pod uses it, and "helm --wait" waits for that.
 # The name changes with the spec, because a Job cannot be changed, and with the revision, because a failed
-# Job that stayed in the release would fail every later "helm upgrade --wait" of Helm 4.
+# Job that stayed in the release would fail every later "helm upgrade --wait" of Helm 4. A hook in check.yaml
+# finds this Job by its name.
 apiVersion: batch/v1
 kind: Job
 metadata:

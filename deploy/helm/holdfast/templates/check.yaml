@@ -6,6 +6,26 @@
 {{- /* The change that follows an unfinished rollout is probably its repair. */ -}}
 {{- $finished := eq (dig "status" "currentRevision" "" $live) (dig "status" "updateRevision" "" $live) -}}
 {{ include "holdfast.checkJob" (list . (and (dig "quorum" false $check) $restarts $finished)) }}
+{{- $backup := printf "^%s-backup-[0-9a-f]{7}$" (include "holdfast.name" .) }}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
+{{- $owner := dig "annotations" "meta.helm.sh/release-name" "" .metadata }}
+{{- if and (eq $owner $.Release.Name) (regexMatch $backup .metadata.name) }}
+---
+# Deletes the previous revision's backup Job before the check can refuse this revision. Helm 3 cannot roll back
+# to an object that exists but is not in the latest revision, and the attempt marks the refused revision as one
+# that worked. Helm deletes whatever has a hook's name, and then the hook, which completes without a pod.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "holdfast.metadata" (list $ (trimPrefix (include "holdfast.name" $) .metadata.name)) | nindent 2 }}
+  annotations:
+    {{- include "holdfast.checkSupport" $ | nindent 4 }}
+spec:
+  completions: 0
+  ttlSecondsAfterFinished: 60 # Helm leaves the hook behind if it is interrupted, and 3.18 does after a refusal
+  {{- pick (include "holdfast.checkJobSpec" (list $ false) | fromYaml) "template" | toYaml | nindent 2 }}
+{{- end }}
+{{- end }}
 {{- with .Values.access.clients }}
 ---
 # The next access file. The nodes' Secret still has the previous one.
