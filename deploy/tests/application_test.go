@@ -180,6 +180,14 @@ func TestApplication(t *testing.T) {
 	a.addReplica(replica)
 	a.addReplica(replica)
 	a.awaitStandbys(2)
+	probeStandby := append([]string{a.replicas[2]}, replica.Containers[0].ReadinessProbe.Exec.Command...)
+	docker(t, append([]string{"exec"}, probeStandby...)...)
+	for _, mistake := range []string{"HOLDFAST_CLUSTER_NAME=other", "HOLDFAST_SECRET_FILE="} {
+		_, err := tryDocker(append([]string{"exec", "--env", mistake}, probeStandby...)...)
+		if err == nil {
+			t.Errorf("a replica with %s is ready, so a rollout would stop those that work", mistake)
+		}
+	}
 	docker(t, "stop", a.replicas[0])
 	events := a.awaitEvents(3, a.replicas...)
 	gap := events[2].at.Sub(events[1].at)

@@ -5,6 +5,7 @@ metadata:
   name: scheduler
 spec:
   replicas: 2
+  minReadySeconds: 5 # a replica that is denied the key exits within this time
   selector:
     matchLabels: {app.kubernetes.io/name: scheduler}
   template:
@@ -13,12 +14,17 @@ spec:
     spec:
       terminationGracePeriodSeconds: 30 # the program gets SIGTERM, and keeps the lock until it exits
       containers:
-        # Do not probe the program: it does not run in a standby, so a rolling update would wait forever.
         - name: scheduler
           image: billing
           # After 24 h, the longest wait, a standby exits with code 75 and the kubelet restarts it.
           command: [holdfast, lock, billing/scheduler, --wait, 24h, --]
           args: [/app/scheduler]
+          # Stops a rollout whose replicas cannot reach holdfast, so the old ones keep working. Do not probe the
+          # program: it does not run in a standby, so a rolling update would wait forever.
+          readinessProbe:
+            exec:
+              command: [holdfast, ping]
+            timeoutSeconds: 15 # lets ping report why it fails
           envFrom:
             - configMapRef: {name: holdfast-client}
           volumeMounts:
