@@ -62,6 +62,13 @@ test-java: build
 test-deploy: build
 	for module in deploy deploy/bench client/examples client/gocronlock cluster/clustertest/browser cmd/holdfast/internal/redisgateway/libraries; do (cd $$module && $(INTEGRATION) ./...) || exit; done
 
+# A step of a release, on a real Kubernetes. It ignores KUBECONFIG, which a shell may have set to production.
+test-kubernetes:
+	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/contributing.md))
+	$(MAKE) build
+	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive$$' \
+		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'
+
 # Longer runs: the fault tests at a larger scale, every fuzz target, and a failover drill.
 test-long soak fuzz drill: build
 	.ci/long $@
@@ -71,7 +78,7 @@ lint:
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint test-deploy test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:

@@ -1,0 +1,119 @@
+//go:build kubernetes
+
+package tests
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+var (
+	liveKubeconfig = flag.String("live.kubeconfig", "", "the absolute path of a test cluster's kubeconfig")
+	liveLoad       = flag.String("live.load", "", "a command that copies a Docker image to that cluster's machines")
+)
+
+// liveCluster is a real Kubernetes that has the images under test.
+type liveCluster struct {
+	env              []string // for commands; it names no other cluster
+	image            string
+	applicationImage string
+	releasedImage    string // of the last release, like releasedChart
+	releasedChart    string
+}
+
+func newLiveCluster(t *testing.T) *liveCluster {
+	if *liveKubeconfig == "" || *liveLoad == "" {
+		t.Fatal(`set TEST_KUBECONFIG and LOAD_IMAGE: see "Test on Kubernetes" in docs/contributing.md`)
+	}
+	c := &liveCluster{env: liveEnv(t)}
+	// The context comes first, because without one, the tools would fall back to a server on this machine.
+	out, err := c.shell(t, ".", "kubectl config current-context; kubectl version; helm version")
+	if err != nil {
+		t.Fatalf("use the cluster in %s: %v\n%s", *liveKubeconfig, err, out)
+	}
+	t.Log(out)
+
+	docker(t, "version") // needImage would skip the test, which looks like a success
+	commits := regexp.MustCompile(`(?m)^\w{40}`).FindAllString(read(t, "../.ci/releases"), -1)
+	last := commits[len(commits)-1]
+	c.image = needImage(t)
+	c.applicationImage = applicationImage(t)
+	c.releasedImage = c.buildRelease(t, last)
+	c.releasedChart = releasedChart(t, last)
+	for _, image := range []string{c.image, c.applicationImage, c.releasedImage} {
+		out, err := c.shell(t, "..", *liveLoad+" "+image)
+		if err != nil {
+			t.Fatalf("load %s: %v\n%s", image, err, out)
+		}
+	}
+	return c
+}
+
+// liveEnv returns an environment in which helm, kubectl and holdfast are the commands under test.
+func liveEnv(t *testing.T) []string {
+	bin := t.TempDir()
+	for name, command := range map[string]string{
+		"helm":     os.Getenv("HELM"),
+		"kubectl":  os.Getenv("KUBECTL"),
+		"holdfast": program(t),
+	} {
+		path, err := exec.LookPath(cmp.Or(command, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Symlink(path, filepath.Join(bin, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// Variables such as HELM_KUBEAPISERVER override a kubeconfig.
+	env := slices.DeleteFunc(os.Environ(), regexp.MustCompile(`^(HELM|KUBERNETES|HOLDFAST)_`).MatchString)
+	return append(env, "KUBECONFIG="+*liveKubeconfig, "PATH="+bin+":"+os.Getenv("PATH"))
+}
+
+// buildRelease builds the image of a release, and returns its name.
+func (c *liveCluster) buildRelease(t *testing.T, commit string) string {
+	dir := t.TempDir()
+	out, err := c.shell(t, "..", fmt.Sprintf(`git archive %s | tar -x -C '%s'
+		cd '%[2]s'
+		mkdir -p image/data
+		touch image/THIRD-PARTY-NOTICES.txt
+		CGO_ENABLED=0 GOOS=linux go build -tags hashicorpmetrics -o image/holdfast ./cmd/holdfast`, commit, dir))
+	if err != nil {
+		t.Fatalf("build %s: %v\n%s", commit, err, out)
+	}
+	name := c.image + "-released"
+	docker(t, "build", "-t", name, "-f", dir+"/deploy/docker/Dockerfile", dir+"/image")
+	t.Cleanup(func() { docker(t, "rmi", name) })
+	return name
+}
+
+// shell runs a script up to its first failure, and then stops what it has left in the background.
+func (c *liveCluster) shell(t *testing.T, dir, script string) (string, error) {
+	// With a pipe for the output, Wait would also wait for the background processes.
+	out, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		return "", err
+	}
+	defer out.Close()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = dir
+	cmd.Env = c.env
+	cmd.Stdout = out
+	cmd.Stderr = out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := cmd.Start(); err != nil {
+		return "", err
+	}
+	err = cmd.Wait()
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) // fails if nothing is left
+	return strings.TrimSpace(read(t, out.Name())), err
+}
