@@ -162,6 +162,8 @@ func (f *fixture) checkLocks() {
 		if g.RemainingMS < w.RemainingMS-60_000 {
 			f.t.Errorf("%s has %d ms left, want %d", g.Key, g.RemainingMS, w.RemainingMS)
 		}
+		g.AgeMS = w.AgeMS
+		g.AgeExact = w.AgeExact
 		if g.RemainingMS, g.Waiters = w.RemainingMS, w.Waiters; g != w {
 			f.t.Errorf("lock %+v, want %+v", g, w)
 		}

@@ -121,6 +121,8 @@ func (x *holdersCell) expectKey(waiters uint32, want ...wire.Holder) listing {
 func sameHolders(a, b []wire.Holder) bool {
 	return slices.EqualFunc(a, b, func(a, b wire.Holder) bool {
 		a.RemainingMS, a.LeaseVersion = b.RemainingMS, b.LeaseVersion
+		a.AgeMS = b.AgeMS
+		a.AgeExact = b.AgeExact
 		return a == b
 	})
 }
