@@ -11,9 +11,10 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // CA issues certificates for development and tests. Its private key is stored unencrypted, so it is
@@ -162,21 +163,11 @@ func encodePair(cert []byte, key *ecdsa.PrivateKey) (Pair, error) {
 }
 
 // Save writes the pair to NAME.pem and NAME-key.pem in dir. Only the owner can read the key. Each file
-// is replaced atomically, so a reader never sees a partial one.
+// is replaced atomically and durably, so a reader never sees a partial one.
 func (p Pair) Save(dir, name string) (Files, error) {
 	f := Files{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem")}
-	return f, errors.Join(writeFileAtomic(f.Key, p.Key, 0o600), writeFileAtomic(f.Cert, p.Cert, 0o644))
-}
-
-func writeFileAtomic(path string, text []byte, mode os.FileMode) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
+	if err := atomicfile.Write(f.Key, p.Key, 0o600, -1, -1); err != nil {
+		return f, err
 	}
-	defer os.Remove(tmp.Name()) // fails harmlessly after a successful rename
-	_, err = tmp.Write(text)
-	if err = errors.Join(err, tmp.Chmod(mode), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), path)
+	return f, atomicfile.Write(f.Cert, p.Cert, 0o644, -1, -1)
 }

@@ -10,6 +10,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // newBolt creates the raft.db of a new directory and records the log store in it. A file left by an
@@ -75,5 +77,5 @@ func createBolt(path string, values map[string][]byte) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return atomicfile.SyncDir(filepath.Dir(path))
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // copyBatchBytes is about how much one transaction of a shrink copies.
@@ -144,7 +146,7 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 		if err := os.Rename(path+TmpSuffix, path); err != nil {
 			return err
 		}
-		b.db, b.broken = next, syncDir(s.dir)
+		b.db, b.broken = next, atomicfile.SyncDir(s.dir)
 		return b.broken
 	})
 }

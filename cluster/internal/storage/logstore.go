@@ -16,6 +16,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // The log stores. Raft's term and vote are in raft.db in either case, along with the key that alone decides
@@ -121,7 +123,7 @@ func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), 
 	if err := makeDataDir(sub); err != nil {
 		return nil, err
 	}
-	if err := syncDir(dir); err != nil {
+	if err := atomicfile.SyncDir(dir); err != nil {
 		return nil, err
 	}
 	opened := &atomic.Bool{}

@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 const migrateBatch = 1024 // entries per append during a migration
@@ -102,7 +104,7 @@ func (s *Store) boltToWAL(ctx context.Context) (n uint64, err error) {
 	if err := os.Rename(filepath.Join(tmp, walName), filepath.Join(s.dir, walName)); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(os.Remove(tmp), syncDir(s.dir)); err != nil {
+	if err := errors.Join(os.Remove(tmp), atomicfile.SyncDir(s.dir)); err != nil {
 		return 0, err
 	}
 	return n, s.dropBoltLog()

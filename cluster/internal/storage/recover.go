@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // Recovered is the result of Recover.
@@ -68,7 +69,7 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	if err := os.Rename(tmp, newDir); err != nil {
 		return rec, err
 	}
-	return rec, syncDir(filepath.Dir(newDir))
+	return rec, atomicfile.SyncDir(filepath.Dir(newDir))
 }
 
 // unrecoverable returns the error for a directory that cannot be recovered from.

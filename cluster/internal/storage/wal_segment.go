@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"unsafe"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 const (
@@ -141,7 +143,7 @@ func (f *segmentFile) Sync() error {
 		return err
 	}
 	f.dirSynced = true
-	return syncDir(f.dir)
+	return atomicfile.SyncDir(f.dir)
 }
 
 // flush writes the last batch and then calls sync.

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // Both stores roll back a torn write when they are opened: bbolt to the older of its two meta pages,
@@ -101,7 +103,7 @@ func (m *watermark) sync(dir string) error {
 	if err := m.f.Sync(); err != nil {
 		return err
 	}
-	return syncDir(dir)
+	return atomicfile.SyncDir(dir)
 }
 
 // ProbeFsync makes one small write durable, so that the caller can time the disk without appending to the log.

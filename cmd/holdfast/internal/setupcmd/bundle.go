@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 	"github.com/holdfast-lock/holdfast/internal/textfile"
 )
 
@@ -172,14 +173,5 @@ func writeFile(path string, text []byte, mode fs.FileMode, uid, gid int) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name()) // fails harmlessly after the rename
-	_, err = tmp.Write(text)
-	if err := cmp.Or(err, tmp.Chown(uid, gid), tmp.Chmod(mode), tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), path)
+	return atomicfile.Write(path, text, mode, uid, gid)
 }
