@@ -5,6 +5,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -23,7 +26,7 @@ func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
 		var before time.Time
 		err := value.Decode(&before)
 		if err != nil {
-			before, err = time.Parse(opensslTime, value.Value)
+			before, err = time.Parse(opensslTime, strings.TrimPrefix(value.Value, "notBefore="))
 		}
 		if err != nil || before.IsZero() {
 			return nil, fmt.Errorf("line %d: expected the time from which the certificates of %s are accepted, such as 2030-01-31T12:00:00Z", value.Line, name)
@@ -44,6 +47,9 @@ func (a *Access) RevokedBefore(identity string) time.Time {
 	}
 	return a.rules.Load().revoked[identity]
 }
+
+// Revoked returns the sorted identities that have a RevokedBefore.
+func (a *Access) Revoked() []string { return slices.Sorted(maps.Keys(a.rules.Load().revoked)) }
 
 // checkRevoked returns an error if the Keeper's access rules revoke the first certificate of a chain. The rules are
 // about clients, so a mistake in them cannot disconnect the nodes from each other.

@@ -75,6 +75,7 @@ func TestRevocationTimes(t *testing.T) {
 	want := time.Date(2030, 1, 2, 0, 0, 0, 0, time.UTC)
 	for text, valid := range map[string]bool{
 		"2030-01-02T00:00:00Z": true, `"2030-01-02T01:00:00+01:00"`: true, "2030-01-02": true, "Jan  2 00:00:00 2030 GMT": true,
+		"notBefore=Jan  2 00:00:00 2030 GMT": true, "notAfter=Jan  2 00:00:00 2030 GMT": false,
 		"": false, "true": false, "2030": false, "now": false, "[2030-01-02]": false, "{}": false,
 	} {
 		rules, err := ParseAccess([]byte("clients: {}\nrevoked-certificates:\n  a: " + text))

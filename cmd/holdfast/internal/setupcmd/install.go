@@ -36,17 +36,22 @@ that only its user can read the key, and check a node's configuration.
 
 Edits that were made on this host are kept, and merged with the new settings. If
 that is not possible, the new version is saved as FILE.setup-new, and the exit
-code is 78 until you have resolved the conflict.`,
+code is 78 until you have resolved the conflict.
+
+A directory that would undo a revocation, as one from an older copy of the setup
+directory does, is refused with exit code 78.`,
 		Example: `  holdfast install n1
   holdfast install billing --user app`,
 		Args: cli.PathArgs("DIR"),
 	}
 	var to, owner string
+	var allowRevoked bool
 	t := env.Flags(cmd)
 	t.String(&to, "to", "dir", "Destination; defaults to /etc/holdfast for a node and /etc/holdfast/clients/NAME for a client")
 	t.String(&owner, "user", "name", "User that reads the files; defaults to holdfast for a node, and to the present owner or you for a client")
+	t.Bool(&allowRevoked, "allow-revoked", "Install the directory even if that undoes a revocation")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		err := install(env, args[0], to, owner)
+		err := install(env, args[0], to, owner, allowRevoked)
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w; run the command as root, or set --to and --user", err)
 		}
@@ -117,7 +122,7 @@ func (s source) checkReplaces(old source) error {
 	return nil
 }
 
-func install(env *cli.Env, from, to, owner string) error {
+func install(env *cli.Env, from, to, owner string, allowRevoked bool) error {
 	s, err := readSource(from)
 	if err != nil {
 		return err
@@ -148,6 +153,9 @@ func install(env *cli.Env, from, to, owner string) error {
 	if s.isNode {
 		s.files[configFile] = []byte(relocateConfig(string(s.files[configFile]), to))
 	}
+	if err := s.checkOutdated(env, b, allowRevoked); err != nil {
+		return err
+	}
 	changed, pending, err := b.update(env, s.files)
 	if err != nil {
 		return err
@@ -166,11 +174,13 @@ func install(env *cli.Env, from, to, owner string) error {
 }
 
 func nextStep(dir string, isUpdate, newConfig bool) string {
+	reloads := "a running node reloads its certificates and access rules; check that with: " +
+		"holdfast status --wait 30s --expect-access " + quote(filepath.Join(dir, accessFile))
 	switch {
 	case isUpdate && newConfig:
-		return "the configuration applies from the node's next start"
+		return "the configuration applies from the node's next start, but " + reloads
 	case isUpdate:
-		return "a running node reloads its certificates and access rules"
+		return reloads
 	case dir != configDir:
 		return "start it with: holdfast serve --config " + quote(filepath.Join(dir, configFile))
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -178,15 +177,11 @@ func (s keyStore) secretPath(name string) string { return s.path(name + ".secret
 // notBefore returns the start of an identity's stored certificate, or the zero time if there is no valid one.
 func (s keyStore) notBefore(name string) time.Time {
 	text, _ := textfile.Read(certcmd.Files(string(s), name).Cert)
-	block, _ := pem.Decode(text)
-	if block == nil {
+	certs := certificates(text)
+	if len(certs) == 0 {
 		return time.Time{}
 	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return time.Time{}
-	}
-	return cert.NotBefore
+	return certs[0].NotBefore
 }
 
 // read returns an identity's files by their names in its directory.

@@ -1,0 +1,120 @@
+package setupcmd
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/textfile"
+)
+
+// An outdated copy of the directory of setup is recognized by comparing its credentials with the installed ones. A
+// serial number would not do: each copy would count up its own, and earlier releases wrote none.
+
+// checkOutdated refuses a directory that would undo a revocation, and warns of other steps back, which may be meant.
+func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error {
+	installed := map[string][]byte{}
+	for name := range s.files {
+		installed[name], _ = textfile.Read(filepath.Join(to.dir, name)) // a missing file has nothing to undo
+	}
+	file, problem, remedy := s.undoneRevocation(installed)
+	if problem != "" {
+		// An edited file is not replaced. The operator needs the warning to resolve the conflict.
+		isEdited := checksum(installed[file]) != to.loadOffers(s.files).sums[file]
+		if !isEdited && !allowRevoked {
+			return exit.Configf("nothing was installed: %s. It probably comes from an older copy of the setup "+
+				"directory, so repeat your change in the current copy. If that is lost, %s. To undo the revocation "+
+				"on purpose, add --allow-revoked", problem, remedy)
+		}
+		env.Warnf("warning: %s", problem)
+	}
+	for _, step := range s.stepsBack(installed) {
+		env.Warnf("warning: this directory %s; check that it comes from the current copy of the setup directory", step)
+	}
+	return nil
+}
+
+// undoneRevocation returns the file that would bring revoked credentials back, or empty strings.
+func (s source) undoneRevocation(installed map[string][]byte) (file, problem, remedy string) {
+	if !s.isNode {
+		// A renewal keeps the secret. Only a revocation replaces it along with the certificate.
+		secret := bytes.TrimSpace(installed[secretFile])
+		otherSecret := len(secret) > 0 && !bytes.Equal(secret, bytes.TrimSpace(s.files[secretFile]))
+		if !otherSecret || !predates(s.cert, installed[certFile]) {
+			return "", "", ""
+		}
+		problem = fmt.Sprintf("this directory has a certificate and a secret of %s that have been replaced", s.identity)
+		return certFile, problem, `run "holdfast setup" with --revoke ` + s.identity
+	}
+	old, next, ok := s.bothRules(installed)
+	if !ok {
+		return "", "", ""
+	}
+	var entries []string
+	for _, name := range old.Revoked() {
+		before := old.RevokedBefore(name)
+		if next.RevokedBefore(name).Before(before) {
+			entries = append(entries, fmt.Sprintf("%q", name+": "+before.Format(time.RFC3339Nano)))
+		}
+	}
+	if len(entries) == 0 {
+		return "", "", ""
+	}
+	problem = fmt.Sprintf("this directory would make revoked credentials work again, because its %s lacks %s under %s",
+		accessFile, strings.Join(entries, ", "), revokedSection)
+	remedy = fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" again`, accessFile, planFile)
+	return accessFile, problem, remedy
+}
+
+// stepsBack describes the changes that no procedure of setup makes.
+func (s source) stepsBack(installed map[string][]byte) (steps []string) {
+	if predates(s.cert, installed[certFile]) {
+		steps = append(steps, "has an older certificate than this host")
+	}
+	isFormer := func(ca *x509.Certificate) bool { return predates(ca, installed[caFile]) }
+	if slices.ContainsFunc(certificates(s.files[caFile]), isFormer) {
+		steps = append(steps, "trusts an older CA than this host, and thus all certificates of that CA")
+	}
+	old, next, ok := s.bothRules(installed)
+	if !ok {
+		return steps
+	}
+	for _, name := range old.Identities() {
+		if !next.Knows(name) && next.RevokedBefore(name).IsZero() {
+			steps = append(steps, fmt.Sprintf("takes all access from %q", name))
+		}
+	}
+	return steps
+}
+
+// bothRules returns the installed and the new access rules, if both exist and are valid.
+func (s source) bothRules(installed map[string][]byte) (old, next *secure.Access, ok bool) {
+	old, errOld := secure.ParseAccess(installed[accessFile])
+	next, errNext := secure.ParseAccess(s.files[accessFile])
+	return old, next, errOld == nil && errNext == nil
+}
+
+// predates reports whether a PEM file has certificates, and all of them became valid after cert.
+func predates(cert *x509.Certificate, file []byte) bool {
+	others := certificates(file)
+	isAsOld := func(other *x509.Certificate) bool { return !other.NotBefore.After(cert.NotBefore) }
+	return len(others) > 0 && !slices.ContainsFunc(others, isAsOld)
+}
+
+// certificates returns the well-formed certificates in a PEM file.
+func certificates(file []byte) (list []*x509.Certificate) {
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			list = append(list, cert)
+		}
+	}
+	return list
+}

@@ -1,0 +1,71 @@
+package setupcmd
+
+import (
+	"maps"
+	"os"
+	"os/user"
+	"regexp"
+	"testing"
+	"time"
+)
+
+func (s site) install(code int, args, pattern string) {
+	s.Helper()
+	me, err := user.Current()
+	s.check(err)
+	s.run(code, "install "+args+" --user "+me.Username, pattern)
+}
+
+func TestOlderCopyCannotUndoARevocation(t *testing.T) {
+	onEachSite(t, func(s site) {
+		// The first copy lacks the entry, and the second has an earlier time in it.
+		for _, older := range []string{"first", "second"} {
+			s.copyDir("prod", older)
+			s.setup(0, "--revoke ops", "")
+			s.install(0, "prod/nodes/n1 --to node", "^wrote")
+			s.install(0, ops+" --to client", "^wrote")
+			before := s.contents("node/*", "client/*")
+			s.install(78, older+"/nodes/n1 --to node", `lacks "ops: 2034-`) // as its own release wrote it
+			s.run(0, "setup "+older+" --clients new --reissue n1", "")
+			s.install(78, older+"/nodes/n1 --to node", "repeat your change in the current copy")
+			s.install(78, older+"/clients/ops --to client", "--revoke ops")
+			if !maps.Equal(before, s.contents("node/*", "client/*")) {
+				s.Error("a refused directory has changed the host")
+			}
+		}
+
+		// The remedy for a lost copy.
+		const entry = `ops: 2034-.*`
+		s.check(os.RemoveAll("prod"))
+		s.copyDir("second", "prod")
+		s.edit("prod/access.yaml", entry, regexp.MustCompile(entry).FindString(s.read("node/access.yaml")))
+		s.setup(0, "", "")
+		s.install(0, "prod/nodes/n1 --to node", "^wrote")
+		s.install(0, ops+" --to client", "^wrote")
+		s.accepts("second/clients/ops", false, false)
+
+		s.install(0, "second/nodes/n1 --to node --allow-revoked", "(?s)warning: .*work again.*installed n1")
+
+		// A revocation that was made on the host is an edit, and stays.
+		s.edit("node/access.yaml", entry, "ops: 2035-01-01")
+		s.install(0, "second/nodes/n1 --to node", "kept your edits")
+		s.install(78, "prod/nodes/n1 --to node", "(?s)work again.*setup-new")
+	})
+}
+
+func TestOtherStepsBackGetAWarning(t *testing.T) {
+	onEachSite(t, func(s site) {
+		change := func(flags string) {
+			time.Sleep(time.Minute)
+			s.setup(0, flags, "")
+			s.install(0, "prod/nodes/n1 --to node", "^wrote")
+		}
+		change("")
+		change("--reissue ca")
+		change("--reissue all")
+		s.copyDir("prod/nodes/n1", "older")
+		s.check(os.Remove("prod/certs/old-ca.pem"))
+		change("--reissue n1 --clients new")
+		s.install(0, "older --to node", `older certificate.*\n.*older CA.*\n.*all access from "new"`)
+	})
+}
