@@ -18,18 +18,13 @@ func (h *handler) drift() drift.Report {
 	return h.has.drift.Drift()
 }
 
-// withDrift adds a warning about the differences to a summary.
-func withDrift(health Health, differences []drift.Difference) Health {
+func driftWarning(differences []drift.Difference) warning {
 	if len(differences) == 0 {
-		return health
-	}
-	if health.Level == "ok" {
-		health.Level = "warn"
+		return warning{}
 	}
 	var texts []string
 	for _, d := range differences {
 		texts = append(texts, d.String())
 	}
-	health.Text += " " + strings.Join(texts, ", and ") + ": " + drift.Advice + "."
-	return health
+	return warning{"Settings differ between nodes", []string{strings.Join(texts, ", and ") + ": " + drift.Advice}}
 }

@@ -2,7 +2,7 @@ package admin
 
 import (
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,7 +15,8 @@ const maxExpiryWarnings = 3
 
 var (
 	clientExpiryDesc = prometheus.NewDesc("holdfast_client_certificate_expiry_timestamp_seconds",
-		"Unix time at which the certificate that a client has presented last expires.", []string{"identity"}, nil)
+		"Unix time at which a client's certificate expires: one that is due and in use, or else the last presented.",
+		[]string{"identity"}, nil)
 	renewalDueDesc = prometheus.NewDesc("holdfast_certificate_renewal_due",
 		"1 if the certificate of this node, of a CA or of a client should have been renewed by now.", []string{"kind", "name"}, nil)
 )
@@ -38,19 +39,16 @@ func (h *handler) certificatesDue(node string) (due []secure.Expiry) {
 	return due
 }
 
-// withExpiries adds a warning about the certificates to a summary.
-func withExpiries(health Health, due []secure.Expiry) Health {
-	warnings := secure.ExpiryWarnings(due, time.Now())
-	if len(warnings) > 0 && health.Level == "ok" {
-		health.Level = "warn"
-	}
+func expiryWarning(due []secure.Expiry) warning {
+	now := time.Now()
+	warnings := secure.ExpiryWarnings(due, now)
 	if more := len(warnings) - maxExpiryWarnings; more > 0 {
 		warnings = append(warnings[:maxExpiryWarnings], fmt.Sprintf(`run "holdfast status" to see %d more`, more))
 	}
-	for _, text := range warnings {
-		health.Text += " " + strings.ToUpper(text[:1]) + text[1:] + "."
+	if slices.ContainsFunc(due, func(e secure.Expiry) bool { return now.After(e.ExpiresAt) }) {
+		return warning{"A certificate has expired", warnings}
 	}
-	return health
+	return warning{"A certificate expires soon", warnings}
 }
 
 // collectExpiries leaves out the certificates of the other members, which export their own.

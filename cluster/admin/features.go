@@ -22,9 +22,10 @@ type features struct {
 	history     interface{ History() *history.Recorder }
 	fsyncs      interface{ FsyncLatency() cluster.FsyncLatency }
 	extendedOps interface{ CheckExtendedOps() error }
-	drift       interface{ Drift() drift.Report }       // package node adds it
-	expiries    interface{ Expiries() []secure.Expiry } // likewise
-	ages        interface {                             // likewise
+	drift       interface{ Drift() drift.Report }            // package node adds it
+	expiries    interface{ Expiries() []secure.Expiry }      // likewise
+	rejections  interface{ Rejections() []secure.Rejection } // likewise
+	ages        interface {                                  // likewise
 		GrantAge(token uint64) (age time.Duration, exact bool)
 	}
 	relay interface {
@@ -65,6 +66,7 @@ func featuresOf(cfg Config) (f features) {
 	resolve(&f.drift, cfg.Node)
 	resolve(&f.expiries, cfg.Node)
 	resolve(&f.ages, cfg.Node)
+	resolve(&f.rejections, cfg.Node)
 	resolve(&f.relay, cfg.Node)
 	resolve(&f.activity, cfg.Clients)
 	resolve(&f.tenants, cfg.Clients)

@@ -134,8 +134,8 @@ func (h *handler) newOverview(r *http.Request) Overview {
 	if h.has.voters != nil {
 		voters = h.has.voters.View()
 	}
-	o.Health = withDrift(assessHealth(o, voters), h.drift().Differences)
-	o.Health = withExpiries(o.Health, o.Status.CertificatesDue)
+	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
+		driftWarning(h.drift().Differences), expiryWarning(o.Status.CertificatesDue))
 	return o
 }
 
@@ -168,7 +168,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 	if len(problems) == 0 {
 		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
-	title := o.Status.Leader.Node + " is the leader"
+	title := o.Status.Leader.Node + leadsSuffix
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
 		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}

@@ -47,6 +47,8 @@ type Status struct {
 
 	// CertificatesDue are the certificates of all members, CAs and clients that should have been renewed by now.
 	CertificatesDue []secure.Expiry `json:"certificates_due,omitempty"`
+	// RejectedFiles are the failed reloads of all members. An older node sends none, not even an empty list.
+	RejectedFiles []secure.Rejection `json:"rejected_files,omitzero"`
 }
 
 // The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
@@ -103,6 +105,7 @@ func (h *handler) newStatus() Status {
 	}
 	h.addProtocol2(&s)
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
+	s.RejectedFiles = h.rejectedFiles(node.NodeID)
 	if ready != nil {
 		s.NotReady = ready.Error()
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -43,6 +44,9 @@ type Expiry struct {
 	ExpiresAt time.Time `json:"expires_at"`
 	DueAt     time.Time `json:"due_at"`           // when it should have been renewed
 	SeenAt    time.Time `json:"seen_at,omitzero"` // when a client last presented it
+
+	// UsedFrom is a host that has an open connection with this client certificate. It is set only once that is due.
+	UsedFrom string `json:"used_from,omitempty"`
 }
 
 // newExpiry makes a certificate due for the last fifth of its lifetime. Tools renew it with a third or a half left.
@@ -74,9 +78,11 @@ func (e Expiry) replacing(old Expiry) Expiry {
 
 func (e Expiry) notice() time.Duration { return e.ExpiresAt.Sub(e.DueAt) }
 
+func (e Expiry) isShortLived() bool { return e.ExpiresAt.Sub(e.NotBefore) <= shortLife }
+
 // Due reports whether the certificate should have been renewed by now.
 func (e Expiry) Due(now time.Time) bool {
-	if e.Kind == KindClient && e.ExpiresAt.Sub(e.NotBefore) <= shortLife {
+	if e.Kind == KindClient && e.isShortLived() {
 		// A connection often outlasts several such certificates, and shows only the first. Only a handshake proves that
 		// a renewal was missed.
 		return e.SeenAt.After(e.DueAt)
@@ -86,13 +92,16 @@ func (e Expiry) Due(now time.Time) bool {
 
 // ExpiryWarnings returns a sentence for each distinct certificate, those that expire first at the top.
 func ExpiryWarnings(list []Expiry, now time.Time) (warnings []string) {
-	for _, e := range slices.SortedFunc(slices.Values(list), compareExpiries) {
+	for _, e := range MergeExpiries(list) {
 		subject, remedy := "the certificate of node "+e.Node, "renew it"
 		switch e.Kind {
 		case KindCA:
 			subject, remedy = fmt.Sprintf("the CA %q", e.Name), "replace it, and every certificate that it has issued"
 		case KindClient:
 			subject, remedy = "the certificate of client "+e.Name, "renew it, and connect once with the new one"
+		}
+		if e.UsedFrom != "" {
+			remedy = "renew it, and restart the program on " + e.UsedFrom + " that is still connected with it"
 		}
 		verb := "expires"
 		if now.After(e.ExpiresAt) {
@@ -110,48 +119,105 @@ func compareExpiries(a, b Expiry) int {
 	return cmp.Or(a.ExpiresAt.Compare(b.ExpiresAt), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Name, b.Name))
 }
 
-// Expiries lists the certificates of the ports and their CAs under the node's name, and the certificate that each
-// client has presented last. k may be nil.
+// MergeExpiries returns the distinct certificates in the order of their expiry, with only the most urgent of each
+// client.
+func MergeExpiries(list []Expiry) (merged []Expiry) {
+	clients := map[string]Expiry{}
+	for _, e := range list {
+		other, known := clients[e.Name]
+		switch {
+		case e.Kind != KindClient:
+			merged = append(merged, e)
+		case !known || e.moreUrgent(other):
+			clients[e.Name] = e
+		}
+	}
+	merged = slices.AppendSeq(merged, maps.Values(clients))
+	slices.SortStableFunc(merged, compareExpiries)
+	return slices.CompactFunc(merged, func(a, b Expiry) bool { return compareExpiries(a, b) == 0 }) // ports share files
+}
+
+// moreUrgent orders the certificates of one client. The host breaks a tie, so that all nodes name the same one.
+func (e Expiry) moreUrgent(other Expiry) bool {
+	inUse := e.UsedFrom != ""
+	if inUse != (other.UsedFrom != "") {
+		return inUse
+	}
+	return cmp.Or(e.ExpiresAt.Compare(other.ExpiresAt), cmp.Compare(e.UsedFrom, other.UsedFrom)) < 0
+}
+
+// Expiries lists the certificates of the ports and their CAs under the node's name, and one certificate of each client:
+// one that is due and has an open connection, or else the one that it has presented last. k may be nil.
 func (k *Keeper) Expiries(node string) []Expiry {
 	if k == nil {
 		return nil
 	}
 	list := k.clients.list(k.access.Load())
+	var inUse []Expiry
 	for _, p := range k.Ports() {
 		for _, e := range p.current.Load().expiries {
 			e.Node = node
 			list = append(list, e)
 		}
+		inUse = append(inUse, p.dueInUse()...)
 	}
-	slices.SortStableFunc(list, compareExpiries)
-	return slices.CompactFunc(list, func(a, b Expiry) bool { return compareExpiries(a, b) == 0 }) // ports share files
+	inUse = MergeExpiries(inUse)
+	return MergeExpiries(append(list, inUse[:min(len(inUse), maxClientExpiries)]...))
+}
+
+// dueInUse lists the certificates of open client connections that are due. A program that has read its certificate
+// only once cannot reconnect after the expiry, whatever other programs with its identity have presented since.
+func (p *Port) dueInUse() (list []Expiry) {
+	if p.name == peerPort {
+		return nil
+	}
+	now := time.Now()
+	for _, c := range p.connections() {
+		e := c.expiry
+		if !e.Due(now) {
+			continue
+		}
+		addr := c.RemoteAddr().String()
+		host, _, _ := net.SplitHostPort(addr)
+		e.UsedFrom = cmp.Or(host, addr)
+		if e.matters(p.keeper.access.Load()) {
+			list = append(list, e)
+		}
+	}
+	return list
 }
 
 // NoteClient records a client's certificate, unless the client has presented another one since. k may be nil.
 func (k *Keeper) NoteClient(e Expiry) {
+	e.UsedFrom = "" // the record outlasts the connection
 	if k != nil && e.matters(k.access.Load()) {
 		k.clients.put(e)
 	}
 }
 
-// noteClient records the verified certificate of a connection.
-func (p *Port) noteClient(c *x509.Certificate) {
-	if p.name == peerPort {
-		return
-	}
+// clientExpiry describes a certificate that a client is presenting.
+func (p *Port) clientExpiry(c *x509.Certificate) Expiry {
 	e := newExpiry(KindClient, c)
 	e.SeenAt = time.Now().UTC()
 	if old, ok := p.keeper.clients.get(e.Name); ok {
 		e = e.replacing(old)
 	}
-	p.keeper.NoteClient(e)
+	return e
+}
+
+// noteClient records the verified certificate of a connection.
+func (p *Port) noteClient(e Expiry) {
+	if p.name != peerPort {
+		p.keeper.NoteClient(e)
+	}
 }
 
 // matters reports whether a client may still depend on its certificate.
 func (e Expiry) matters(rules *Access) bool {
 	removed := rules != nil && !rules.Knows(e.Name)
 	revoked := e.NotBefore.Before(rules.RevokedBefore(e.Name))
-	retired := time.Since(e.ExpiresAt) > min(e.notice(), maxReportedAfterExpiry)
+	inUse := e.UsedFrom != "" && !e.isShortLived() // connections routinely outlast a short-lived one
+	retired := !inUse && time.Since(e.ExpiresAt) > min(e.notice(), maxReportedAfterExpiry)
 	return !removed && !revoked && !retired
 }
 

@@ -199,12 +199,13 @@ const maxHandshake = 32 << 10
 // certificates, so that it can be closed when they are no longer trusted.
 type conn struct {
 	net.Conn
-	port  *Port
-	used  *credentials // by the handshake of a server
-	left  int          // remaining handshake budget in bytes; -1 after the handshake
-	certs []*x509.Certificate
-	usage x509.ExtKeyUsage
-	since time.Time // when certs were presented
+	port   *Port
+	used   *credentials // by the handshake of a server
+	left   int          // remaining handshake budget in bytes; -1 after the handshake
+	certs  []*x509.Certificate
+	usage  x509.ExtKeyUsage
+	since  time.Time // when certs were presented
+	expiry Expiry    // of a client's certificate
 }
 
 var errLongHandshake = errors.New("TLS handshake exceeds the size limit")
@@ -281,6 +282,7 @@ func Handshake(ctx context.Context, t *tls.Conn) error {
 		return nil
 	}
 	c.since = time.Now()
+	c.expiry = c.port.clientExpiry(c.certs[0])
 	c.port.mu.Lock()
 	c.port.conns[c] = struct{}{}
 	c.port.mu.Unlock()
@@ -295,7 +297,7 @@ func Handshake(ctx context.Context, t *tls.Conn) error {
 		_ = c.Close() // also unregisters it
 		return err
 	}
-	c.port.noteClient(c.certs[0])
+	c.port.noteClient(c.expiry)
 	return nil
 }
 
@@ -328,6 +330,6 @@ func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	if err := p.checkRevoked(state.PeerCertificates); err != nil {
 		return "", err
 	}
-	p.noteClient(state.PeerCertificates[0])
+	p.noteClient(p.clientExpiry(state.PeerCertificates[0]))
 	return NameOf(state.PeerCertificates[0])
 }

@@ -25,8 +25,9 @@ const pollInterval = time.Second
 type Keeper struct {
 	Log *slog.Logger
 
-	access  atomic.Pointer[Access] // its revocations apply to the ports
-	clients clientExpiries
+	access   atomic.Pointer[Access] // its revocations apply to the ports
+	clients  clientExpiries
+	rejected atomic.Value // []string: the what of each set whose failure has been logged
 
 	mu    sync.Mutex
 	sets  []*fileSet
@@ -80,12 +81,17 @@ func (k *Keeper) Look() {
 	now := time.Now()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	var rejected []string
 	for _, s := range k.sets {
 		k.reload(s)
+		if s.stale && s.logged {
+			rejected = append(rejected, s.what)
+		}
 		if s.onPoll != nil {
 			s.onPoll(now)
 		}
 	}
+	k.rejected.Store(rejected)
 }
 
 // reload applies a set whose content has changed. The files of a set are replaced one at a time, so an

@@ -19,7 +19,7 @@ const settingsRequest = `{"read":"/peer/settings"}`
 // memberReport is the answer to settingsRequest.
 type memberReport struct {
 	drift.Report
-	Expiries []secure.Expiry `json:"expiries,omitempty"`
+	credentialReport
 }
 
 // monitoredMember is a cluster member that polls the others for their settings and certificates.
@@ -27,12 +27,14 @@ type monitoredMember struct {
 	*cluster.Node
 	*holds.Ages // GrantAge is an optional method of admin.Node and frontend.Log
 	monitor     *drift.Monitor
-	expiries    *clusterExpiries
+	credentials *clusterCredentials
 }
 
 func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
 	m := &monitoredMember{Node: member, Ages: holds.NewAges(member.Table(), member.History())}
-	m.expiries = &clusterExpiries{node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string][]secure.Expiry{}}
+	m.credentials = &clusterCredentials{
+		node: cfg.Cluster.NodeID, files: cfg.Admin.Files, byMember: map[string]credentialReport{},
+	}
 	m.monitor = &drift.Monitor{
 		Node: cfg.Cluster.NodeID, Own: func() drift.Settings { return sharedSettings(cfg) }, Members: m.names, Fetch: m.fetch,
 		Log: cmp.Or(cfg.Admin.Logger, slog.New(slog.DiscardHandler)),
@@ -44,7 +46,10 @@ func newMonitoredMember(member *cluster.Node, cfg *Config) *monitoredMember {
 func (m *monitoredMember) Drift() drift.Report { return m.monitor.Report() }
 
 // Expiries is an optional method of admin.Node.
-func (m *monitoredMember) Expiries() []secure.Expiry { return m.expiries.list(m.names()) }
+func (m *monitoredMember) Expiries() []secure.Expiry { return m.credentials.expiries(m.names()) }
+
+// Rejections is an optional method of admin.Node.
+func (m *monitoredMember) Rejections() []secure.Rejection { return m.credentials.rejections(m.names()) }
 
 func (m *monitoredMember) names() (names []string) {
 	for _, member := range m.Status().Members {
@@ -56,11 +61,12 @@ func (m *monitoredMember) names() (names []string) {
 func (m *monitoredMember) fetch(ctx context.Context, node string) drift.Settings {
 	answer, err := m.RelayTo(ctx, node, json.RawMessage(settingsRequest))
 	if err != nil {
+		m.credentials.forgetConnections(node)
 		return nil
 	}
 	report := memberReport{Report: drift.Report{Settings: drift.Settings{}}}
 	_ = json.Unmarshal(answer, &report) // an older version's answer has no settings
-	m.expiries.learn(node, report.Expiries)
+	m.credentials.learn(node, report.credentialReport)
 	return report.Settings
 }
 
@@ -70,7 +76,7 @@ func (m *monitoredMember) OnRelay(next cluster.RelayFunc) {
 		if string(request) != settingsRequest {
 			return next(ctx, from, request)
 		}
-		answer, _ := json.Marshal(memberReport{m.Drift(), m.expiries.local()}) // it has only strings and times
+		answer, _ := json.Marshal(memberReport{m.Drift(), m.credentials.local()}) // it has only strings and times
 		return answer
 	})
 }

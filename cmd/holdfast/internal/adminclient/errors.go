@@ -2,12 +2,14 @@ package adminclient
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // The kinds of [Error].
@@ -103,7 +105,9 @@ func ClarifyTransportError(err error) error {
 	case errors.As(err, &op) && op.Op == "dial":
 		return op.Err // the caller adds the address
 	case errors.As(err, &untrusted):
-		return Errorf(ErrRefused, "the node's certificate is not trusted (%v): check --tls-ca and the address", untrusted.Err)
+		return Errorf(ErrRefused, "the node's certificate is not trusted (%v): %s", untrusted.Err, trustRemedy(err))
+	case op != nil && op.Op == "remote error" && strings.Contains(op.Err.Error(), "expired certificate"):
+		return Errorf(ErrRefused, "the node rejected the TLS handshake (%v): renew --tls-cert, or check the clocks", op.Err)
 	case op != nil && op.Op == "remote error" && !strings.Contains(op.Err.Error(), "internal error"): // a TLS alert
 		return Errorf(ErrRefused, "the node rejected the TLS handshake (%v): check --tls-cert and --tls-key", op.Err)
 	case strings.Contains(err.Error(), "HTTP response to HTTPS client"):
@@ -112,4 +116,18 @@ func ClarifyTransportError(err error) error {
 		return errors.New("the response is not HTTP: use the node's admin address, not its client or peer address")
 	}
 	return err
+}
+
+// trustRemedy says what to do about a node's certificate that has failed verification.
+func trustRemedy(err error) string {
+	var invalid x509.CertificateInvalidError
+	switch {
+	case !errors.As(err, &invalid) || invalid.Reason != x509.Expired:
+		return "check --tls-ca and the address"
+	case time.Now().Before(invalid.Cert.NotBefore): // x509 calls that expired too
+		return "it is not valid yet, so check this machine's clock"
+	case invalid.Cert.IsCA:
+		return "its CA has expired, so replace the CA and all its certificates"
+	}
+	return "it has expired, so renew it on the node, which reloads it without a restart"
 }

@@ -9,12 +9,10 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/internal/activity"
-	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/history"
 )
 
@@ -74,24 +72,6 @@ func (c *Client) Scope(ctx context.Context) activity.Scope {
 		_ = c.read(ctx, "/v1/identity", &scope)
 	}
 	return scope
-}
-
-// AddDifferences fills in the Differences of the nodes that have responded.
-func (c *Client) AddDifferences(ctx context.Context, statuses []NodeStatus, timeout time.Duration) {
-	var wg sync.WaitGroup
-	for i, s := range statuses {
-		if !s.Responded() {
-			continue
-		}
-		wg.Go(func() {
-			ctx, cancel := withResponseTimeout(ctx, timeout)
-			defer cancel()
-			var report drift.Report
-			_ = c.getJSON(ctx, s.Address, "/v1/settings", nil, &report) // older versions lack the route
-			statuses[i].Differences = report.Differences
-		})
-	}
-	wg.Wait()
 }
 
 // Locks lists the grants, by key and then by token.

@@ -22,6 +22,9 @@ type NodeStatus struct {
 	// Member is what another node reports about a member whose own status is unknown.
 	Member *admin.MemberState `json:"member,omitempty"`
 
+	// Settings are the node's own values of the settings that must agree.
+	Settings drift.Settings `json:"-"`
+
 	// Differences are the settings on which the node has found the members to disagree.
 	Differences []drift.Difference `json:"differences,omitempty"`
 

@@ -13,15 +13,14 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
-func TestLastingDifferencesAreReported(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	allow := func(id, clients string) {
+// accessFiles gives each node an access file in dir, which allow replaces.
+func accessFiles(t *testing.T, dir string) (tune func(*node.Config), allow func(id, clients string)) {
+	allow = func(id, clients string) {
 		if err := os.WriteFile(filepath.Join(dir, id), []byte("clients: {"+clients+"}\n"), 0o600); err != nil {
 			t.Error(err)
 		}
 	}
-	tune := func(cfg *node.Config) {
+	tune = func(cfg *node.Config) {
 		allow(cfg.Cluster.NodeID, "a")
 		cfg.Admin.Files = &secure.Keeper{Log: cfg.Admin.Logger}
 		var err error
@@ -29,6 +28,46 @@ func TestLastingDifferencesAreReported(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	return tune, allow
+}
+
+func TestRejectedReloadIsReported(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	tune, allow := accessFiles(t, dir)
+	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
+		n1 := c.Nodes[0]
+		o := operator{t: t, c: c}.at(n1)
+		allowAll := func(clients, heading string) {
+			t.Helper()
+			for _, n := range c.Nodes {
+				allow(n.ID, clients)
+			}
+			time.Sleep(2 * drift.Interval)
+			_, page := n1.Get("/")
+			if !strings.Contains(page, heading+"</h2>") || strings.Contains(page, "misplaced") {
+				t.Fatalf("the page lacks %q, or quotes the file:\n%s", heading, page)
+			}
+		}
+		expect := "status --expect-access " + filepath.Join(dir, "wanted")
+		o.exits(78, expect, "no such file")
+		allow("wanted", "b")
+		o.exits(69, expect, "n1 enforces other rules")
+
+		allowAll("b: {misplaced}", "has not taken effect")
+		o.exits(0, "status", "warning: the new client access rules were rejected by n1, n2, n3,")
+		o.exits(69, expect, "n1 has rejected")
+
+		allowAll("b", "is the leader")
+		o.exits(0, expect)
+		c.Nodes[2].Kill()
+		o.exits(69, expect+" --wait 10s --admin-endpoints "+n1.Admin+","+c.Nodes[2].Admin, "cannot be asked")
+	})
+}
+
+func TestLastingDifferencesAreReported(t *testing.T) {
+	t.Parallel()
+	tune, allow := accessFiles(t, t.TempDir())
 	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 		n1, n3 := c.Nodes[0], c.Nodes[2]
 		o := operator{t: t, c: c}.at(n1)

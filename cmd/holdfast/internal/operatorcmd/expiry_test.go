@@ -2,6 +2,7 @@ package operatorcmd
 
 import (
 	"crypto/tls"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -34,18 +35,19 @@ func TestExpiryIsAnnouncedByEveryNode(t *testing.T) {
 		port, err := cfg.Admin.Files.Port("client", issue(cfg.Cluster.NodeID, year), secure.Required, tls.VersionTLS13)
 		check(err)
 		cfg.FrontEnd.TLS = port
+		cfg.FrontEnd.FirstFrameTimeout = time.Hour // the connections send nothing
 	}
 	virtual.Run(t, virtual.Config{Tune: tune}, func(t *testing.T, c *virtual.Cluster) {
 		n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-		connect := func(n *virtual.Node, files secure.Files) {
+		connect := func(n *virtual.Node, files secure.Files) net.Conn {
 			config, err := secure.Caller(files)
 			check(err)
 			config.ServerName = "localhost"
 			raw, err := c.Net.Host(virtual.ClientHost).Dial(t.Context(), "tcp", n.Client)
 			check(err)
-			defer raw.Close()
 			check(tls.Client(raw, config).Handshake())
 			time.Sleep(drift.Interval + 2*time.Second)
+			return raw
 		}
 		shows := func(n *virtual.Node, path, text string, want bool) {
 			t.Helper()
@@ -55,18 +57,30 @@ func TestExpiryIsAnnouncedByEveryNode(t *testing.T) {
 		}
 		shows(n1, "/v1/status", "certificates_due", false)
 
-		connect(n3, issue("n3", 5*time.Minute)) // as a command on that node does
-		connect(n2, issue("billing", 5*time.Minute))
+		check(connect(n3, issue("n3", 5*time.Minute)).Close()) // as a command on that node does
+		old := issue("billing", 5*time.Minute)
+		program := connect(n2, old)
+		defer connect(n3, old).Close()
 		operator{t: t, c: c}.at(n1).exits(0, "status", `warning: the certificate of node n3 expires at .*\n.*client billing expires`)
 		shows(n1, "/", "The certificate of node n3 expires", true)
+		shows(n1, "/", "<h2>A certificate expires soon", true)
 		shows(n1, "/v1/overview", `"warn"`, true)
 		shows(n1, "/metrics", `holdfast_certificate_renewal_due{kind="client",name="billing"} 1`, true)
 		shows(n1, "/metrics", `holdfast_certificate_renewal_due{kind="node",name="n1"} 0`, true)
 		shows(n3, "/metrics", `holdfast_certificate_renewal_due{kind="node",name="n3"} 1`, true)
 
 		issue("n3", year)
-		connect(n3, issue("billing", year))
+		check(connect(n1, issue("billing", year)).Close())
 		for _, n := range c.Nodes {
+			shows(n, "/", "that is still connected with it", true)
+			shows(n, "/metrics", `holdfast_certificate_renewal_due{kind="client",name="billing"} 1`, true)
+		}
+
+		// One connection is closed, and the other ends with its node.
+		check(program.Close())
+		n3.Kill()
+		time.Sleep(3 * drift.Interval)
+		for _, n := range c.Nodes[:2] {
 			shows(n, "/v1/status", "certificates_due", false)
 		}
 	})

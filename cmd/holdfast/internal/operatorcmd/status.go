@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/rollout"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/table"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
@@ -35,16 +37,26 @@ LONGEST-LEASE is the longest lease or release delay granted so far, 255 s at
 least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
 leases are "unavailable" (until every member supports them), "available", or
 "in-use" (so the cluster can no longer be downgraded). HTTP is the address of the
-node's HTTP API for locks, if it has one.`,
+node's HTTP API for locks, if it has one.
+
+Warnings name the files that a node has failed to reload, the settings that
+differ between nodes, and the certificates that are due for renewal.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)
 	voters, expect, local := 0, env.Declare(cmd, settings.New()), env.Flags(cmd)
 	expect.Int(&voters, "expect-voters", "Exit with 69 unless the cluster has exactly this many voters and all are healthy; 0 = no check")
+	var accessFile string
+	expect.String(&accessFile, "expect-access", "file",
+		"Exit with 69 unless every listed node enforces the rules in this access file and has rejected no reload")
 	local.Duration(&timeout, "timeout", "Maximum time to wait for each node's response")
-	local.Duration(&o.Timeout, "wait", "Maximum time to retry until a node has a leader and --expect-voters is met")
+	local.Duration(&o.Timeout, "wait", "Maximum time to retry until a node has a leader and the expectations are met")
 	out := cli.OutputFlag(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		rules, err := loadExpectedRules(accessFile)
+		if err != nil {
+			return err
+		}
 		var statuses []adminclient.NodeStatus
 		verdict := o.Retry(cmd.Context(), func() error {
 			if shared.Assumed("admin-endpoints") {
@@ -53,12 +65,13 @@ node's HTTP API for locks, if it has one.`,
 				statuses = o.Statuses(cmd.Context(), timeout)
 			}
 			o.AddQuorum(cmd.Context(), statuses, timeout)
-			if err := adminclient.CheckHasLeader(statuses); err != nil || voters == 0 {
+			o.AddSettings(cmd.Context(), statuses, timeout)
+			err := cmp.Or(adminclient.CheckHasLeader(statuses), checkAccess(statuses, rules))
+			if err != nil || voters == 0 {
 				return err
 			}
 			return checkVoters(cmd.Context(), o, statuses, voters)
 		})
-		o.AddDifferences(cmd.Context(), statuses, timeout)
 		return cmp.Or(printReport(out, statuses, statusReport), verdict)
 	}
 	return cmd
@@ -95,18 +108,20 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 	if problem := adminclient.QuorumProblem(statuses); problem != "" {
 		notes = append(notes, "warning: "+problem)
 	}
-	return t.Lines(0), slices.Concat(notes, driftNotes(statuses), expiryNotes(statuses))
+	return t.Lines(0), slices.Concat(notes, driftNotes(statuses), credentialNotes(statuses))
 }
 
-// expiryNotes warns once of each certificate that should have been renewed.
-func expiryNotes(statuses []adminclient.NodeStatus) (notes []string) {
+// credentialNotes warns once of each failed reload, and of each certificate that should have been renewed.
+func credentialNotes(statuses []adminclient.NodeStatus) (notes []string) {
+	var rejected []secure.Rejection
 	var due []secure.Expiry
 	for _, st := range statuses {
 		if st.Status != nil {
+			rejected = append(rejected, st.RejectedFiles...)
 			due = append(due, st.CertificatesDue...)
 		}
 	}
-	for _, text := range secure.ExpiryWarnings(due, time.Now()) {
+	for _, text := range slices.Concat(secure.RejectionWarnings(rejected), secure.ExpiryWarnings(due, time.Now())) {
 		notes = append(notes, "warning: "+text)
 	}
 	return notes
@@ -139,4 +154,42 @@ func checkVoters(ctx context.Context, o *adminclient.Client, statuses []admincli
 		return adminclient.Errorf(adminclient.ErrUnavailable, "%s", problem)
 	}
 	return nil
+}
+
+// loadExpectedRules reads the file of "status --expect-access". It returns nil without one.
+func loadExpectedRules(path string) (*secure.Access, error) {
+	if path == "" {
+		return nil, nil
+	}
+	rules, err := new(secure.Keeper).Access(path)
+	if err != nil {
+		return nil, exit.Configf("--expect-access: %v", err)
+	}
+	return rules, nil
+}
+
+// checkAccess is the check of "status --expect-access". Its failure counts as an outage, so that --wait retries.
+func checkAccess(statuses []adminclient.NodeStatus, want *secure.Access) error {
+	if want == nil {
+		return nil
+	}
+	var problems []string
+	for _, st := range statuses {
+		rules := st.Settings["access-file"]
+		switch {
+		case !st.Responded():
+			problems = append(problems, st.Address+" cannot be asked")
+		case slices.ContainsFunc(st.RejectedFiles, func(r secure.Rejection) bool { return r.Node == st.Node }):
+			problems = append(problems, st.Node+" has rejected its new files (see its log)")
+		case rules == "":
+			problems = append(problems, st.Node+" does not report its rules (retry, or upgrade it)")
+		case rules != "digest "+want.Digest():
+			problems = append(problems, st.Node+" enforces other rules (install the current file there)")
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	text := escape.Text(strings.Join(problems, ", "))
+	return adminclient.Errorf(adminclient.ErrUnavailable, "--expect-access is not met: %s", text)
 }

@@ -1,0 +1,51 @@
+package admin
+
+import (
+	"strings"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+// leadsSuffix ends the title of a summary that has nothing more urgent to say.
+const leadsSuffix = " is the leader"
+
+// warning is a problem that does not affect the quorum. Without sentences, there is none.
+type warning struct {
+	title     string
+	sentences []string
+}
+
+// withWarnings adds warnings to a summary. The first one heads it, unless the cluster is out of service.
+func withWarnings(health Health, warnings ...warning) Health {
+	var title string
+	var sentences []string
+	for _, w := range warnings {
+		if len(sentences) == 0 {
+			title = w.title
+		}
+		for _, s := range w.sentences {
+			sentences = append(sentences, strings.ToUpper(s[:1])+s[1:]+".")
+		}
+	}
+	text := strings.Join(sentences, " ")
+	switch {
+	case text == "":
+		return health
+	case strings.HasSuffix(health.Title, leadsSuffix):
+		return Health{"warn", title, text + " " + health.Title + ". " + health.Text}
+	}
+	health.Text += " " + text
+	return health
+}
+
+// rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.
+func (h *handler) rejectedFiles(node string) []secure.Rejection {
+	if h.has.rejections != nil {
+		return h.has.rejections.Rejections()
+	}
+	return h.cfg.Files.Rejections(node)
+}
+
+func rejectionWarning(rejected []secure.Rejection) warning {
+	return warning{"A security change has not taken effect", secure.RejectionWarnings(rejected)}
+}

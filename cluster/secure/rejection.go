@@ -1,0 +1,43 @@
+package secure
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Rejection is a change of files that a node has failed to load. It omits the cause, which can quote the access file:
+// anyone who may read the status sees it.
+type Rejection struct {
+	Node string `json:"node"`
+	What string `json:"what"` // such as "client access rules"
+}
+
+// Rejections lists the failed reloads under the node's name. Unlike Stale, it omits files that have only just changed,
+// and it never waits for the disk. k may be nil.
+func (k *Keeper) Rejections(node string) (list []Rejection) {
+	if k == nil {
+		return nil
+	}
+	rejected, _ := k.rejected.Load().([]string)
+	for _, what := range rejected {
+		list = append(list, Rejection{node, what})
+	}
+	return list
+}
+
+// RejectionWarnings returns a sentence for each kind of file, with the nodes that have rejected it.
+func RejectionWarnings(list []Rejection) (warnings []string) {
+	nodes := map[string][]string{}
+	for _, r := range list {
+		nodes[r.What] = append(nodes[r.What], r.Node)
+	}
+	for _, what := range slices.Sorted(maps.Keys(nodes)) {
+		slices.Sort(nodes[what])
+		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so the previous ones still apply: "+
+			"correct the error in the node's log, or restart a node that still runs an older version",
+			what, strings.Join(slices.Compact(nodes[what]), ", ")))
+	}
+	return warnings
+}

@@ -1,0 +1,48 @@
+package adminclient
+
+import (
+	"context"
+	"net/http"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/drift"
+)
+
+// AddSettings fills in the Settings and Differences of the nodes that have responded, and the RejectedFiles of those
+// whose version does not report them.
+func (c *Client) AddSettings(ctx context.Context, statuses []NodeStatus, timeout time.Duration) {
+	var wg sync.WaitGroup
+	for i, s := range statuses {
+		if !s.Responded() {
+			continue
+		}
+		wg.Go(func() {
+			ctx, cancel := withResponseTimeout(ctx, timeout)
+			defer cancel()
+			var report drift.Report
+			_ = c.getJSON(ctx, s.Address, "/v1/settings", nil, &report) // older versions lack the route
+			statuses[i].Settings = report.Settings
+			statuses[i].Differences = report.Differences
+		})
+		wg.Go(func() {
+			ctx, cancel := withResponseTimeout(ctx, timeout)
+			defer cancel()
+			if s.RejectedFiles == nil && c.hasStaleFiles(ctx, s.Address) {
+				s.RejectedFiles = []secure.Rejection{{Node: s.Node, What: "access rules or TLS files"}}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+var staleFiles = regexp.MustCompile(`(?m)^holdfast_security_files_stale [1-9]`)
+
+// hasStaleFiles reads the metric by which every release reports a rejected reload. An older node is the likeliest to
+// reject a file, because it runs on after its package is upgraded.
+func (c *Client) hasStaleFiles(ctx context.Context, addr string) bool {
+	_, body, err := c.roundTrip(ctx, http.MethodGet, addr, "/metrics", nil, nil)
+	return err == nil && staleFiles.Match(body)
+}
