@@ -41,8 +41,13 @@ func followSetupPage(t *testing.T, h *hosts) {
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
 		{"push_all()", ""},
-		{"--clients reports", "cp -r prod/clients/reports leaked"},
-		{"--revoke", `for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
+		{"--clients reports", `cp -r prod/clients/reports leaked; cp -r prod colleague; if refused leaked; then exit 1; fi
+ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
+	holdfast lock reports/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & revoked_job=$!
+until holdfast locks | grep reports/job; do sleep 0.1; done`},
+		{"--revoke", `holdfast setup colleague --clients late; scp -r colleague/nodes/n1 10.0.0.1:
+ssh 10.0.0.1 holdfast install n1 2>&1 | grep 'nothing was installed'
+for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
 		{"node-settings", ""},
@@ -54,11 +59,12 @@ ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
 grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
 		{"--reissue ca", `until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
-		{"member add", "touch 10.0.0.9/home/finish; wait $job; holdfast history billing/job"},
+		{"member add", "touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job"},
 		{"prod2", `for i in 1 2 3; do
 	scp -r prod2/nodes/m$i 10.0.0.1$i:; ssh 10.0.0.1$i "holdfast install m$i && systemctl enable --now holdfast"
 done
-. prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3`},
+. prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3
+. prod/clients/ops/holdfast.env; holdfast ping --cluster-name prod2 --endpoints 10.0.0.11,10.0.0.12,10.0.0.13`},
 	}
 	blocks := shellBlocks(t, "setup.md", "Set up a secured cluster")
 	if len(blocks) != len(events) {
@@ -80,7 +86,8 @@ func TestSetupPageStopsAtAFailure(t *testing.T) {
 	t.Parallel()
 	const tools = `count=0 failing=0
 step() { count=$((count + 1)); echo "$*"; [ $failing = 0 ] || [ $count -lt $failing ]; }
-for tool in holdfast ssh scp rm cp mkdir; do eval "$tool() { step $tool \"\$@\"; }"; done
+holdfast() { step holdfast "$@" && case "$*" in *old/cert.pem*) return 77 ;; esac; }
+for tool in ssh scp rm cp mkdir; do eval "$tool() { step $tool \"\$@\"; }"; done
 sleep() { [ $count -lt 1000 ] || exit 0; }
 `
 	dir, definitions := t.TempDir(), ":\n"
