@@ -36,7 +36,7 @@ func RejectionWarnings(list []Rejection) (warnings []string) {
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		slices.Sort(nodes[what])
 		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so the previous ones still apply: "+
-			"correct the error in the node's log, or restart a node that still runs an older version",
+			"see the cause in the node's log, and correct the files or, if they are valid, finish the node's upgrade",
 			what, strings.Join(slices.Compact(nodes[what]), ", ")))
 	}
 	return warnings
