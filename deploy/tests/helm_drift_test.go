@@ -141,7 +141,7 @@ func TestChartAlertsCoverOneRelease(t *testing.T) {
 	}
 	own := []string{`{job="` + job + `"`, `{namespace="prod", persistentvolumeclaim=~"data-a-holdfast-[0-9]"`, `{namespace="prod", cronjob="a-holdfast-backup"`}
 	series := regexp.MustCompile(`\b(up|[a-z]+_\w+)\b(\{[^}]*\})?`)
-	keywords := strings.NewReplacer("histogram_quantile", "", "group_right", "")
+	keywords := strings.NewReplacer("histogram_quantile", "", "group_right", "", "group_left", "", "max_over_time", "")
 	for _, rule := range rules {
 		for _, m := range series.FindAllStringSubmatch(keywords.Replace(rule.Expr.StrVal), -1) {
 			joined := m[1] == "kubelet_volume_stats_capacity_bytes" // divides a series that is restricted
