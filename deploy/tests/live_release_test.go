@@ -52,12 +52,12 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 	return r
 }
 
-// namespacePrefix matches what precedes the name of a namespace, and the name's first letter.
-var namespacePrefix = regexp.MustCompile(`( -n | ns=|namespace: |/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
+// namespaceStart matches what precedes the name of a namespace, and the name's first letter.
+var namespaceStart = regexp.MustCompile(`( -n | ns=|namespace: |/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
 
 // confine prefixes every namespace in a text, so that not even a changed example touches one that is not the test's.
 func (r *liveRelease) confine(text string) string {
-	return namespacePrefix.ReplaceAllString(text, "${1}"+r.prefix+"${2}")
+	return namespaceStart.ReplaceAllString(text, "${1}"+r.prefix+"${2}")
 }
 
 // forRelease makes the changes that docs/kubernetes.md lists under "Helm".
@@ -148,7 +148,6 @@ func (r *liveRelease) await(script, pattern string) (out string) {
 		}
 		return nil
 	})
-	r.t.Logf("$ %s\n%s", strings.TrimSpace(script), out)
 	return out
 }
 
@@ -185,6 +184,7 @@ func (r *liveRelease) whileHeld(name string, run func(*liveRelease)) {
 	if after != before {
 		r.t.Fatalf("%s has interrupted the job: %s became %s", name, before, after)
 	}
+	r.t.Log("still held:", after)
 }
 
 // scheduler waits until a scheduler runs, and returns its token and the starts and stops of all replicas' programs.

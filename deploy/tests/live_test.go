@@ -23,6 +23,7 @@ func TestLive(t *testing.T) {
 		r.whileHeld("upgrade", upgradeRelease)
 		r.whileHeld("evict a node", evictNode)
 		r.whileHeld("replace a lost volume", replaceVolume)
+		r.whileHeld("change the access rules", changeAccess)
 		r.whileHeld("deploy wrong endpoints", deployWrongEndpoints)
 		r.whileHeld("start a Job twice", startJobTwice)
 	})
@@ -124,6 +125,15 @@ func upgradeRelease(r *liveRelease) {
 	r.await("kubectl -n locks get pods -l app.kubernetes.io/name=holdfast -o jsonpath='{..spec.containers[0].image}'",
 		"^("+r.image+" ?){3}$")
 	r.run("kubectl -n locks wait --timeout=5m --for=condition=Complete job -l app.kubernetes.io/name=holdfast")
+}
+
+func changeAccess(r *liveRelease) {
+	const acquire = "kubectl -n billing exec deployment/scheduler -- holdfast acquire reports/daily"
+	r.fails(acquire, "exit code 77")
+	r.set("access: {clients: {billing: {acquire: [billing/, reports/]}}}")
+	r.run(upgradeCommand)
+	r.run(r.commands(chartPage, "## Access rules"))
+	r.run(acquire)
 }
 
 // evictNode uses the API of "kubectl drain", which itself would affect other namespaces.
