@@ -112,6 +112,22 @@ func (a *application) awaitStandbys(n int) {
 	})
 }
 
+// checkReadiness requires that a standby is ready, and that a misconfigured one would stall a rollout.
+func (a *application) checkReadiness(standby string, c corev1.Container) {
+	probe := c.ReadinessProbe.Exec.Command
+	docker(a.t, append([]string{"exec", standby}, probe...)...)
+	for mistake, command := range map[string][]string{
+		"HOLDFAST_ENDPOINTS=127.0.0.1:1": probe,
+		"HOLDFAST_CLUSTER_NAME=other":    probe,
+		"HOLDFAST_SECRET_FILE=":          slices.Concat(c.Command, c.Args), // anyone may ping, so the replica must exit
+	} {
+		_, err := tryDocker(append([]string{"exec", "--env", mistake, standby}, command...)...)
+		if err == nil {
+			a.t.Errorf("%v succeeds with %s", command, mistake)
+		}
+	}
+}
+
 // jobEvent is the start or the stop of a program under the lock.
 type jobEvent struct {
 	started bool
@@ -180,14 +196,7 @@ func TestApplication(t *testing.T) {
 	a.addReplica(replica)
 	a.addReplica(replica)
 	a.awaitStandbys(2)
-	probeStandby := append([]string{a.replicas[2]}, replica.Containers[0].ReadinessProbe.Exec.Command...)
-	docker(t, append([]string{"exec"}, probeStandby...)...)
-	for _, mistake := range []string{"HOLDFAST_CLUSTER_NAME=other", "HOLDFAST_SECRET_FILE="} {
-		_, err := tryDocker(append([]string{"exec", "--env", mistake}, probeStandby...)...)
-		if err == nil {
-			t.Errorf("a replica with %s is ready, so a rollout would stop those that work", mistake)
-		}
-	}
+	a.checkReadiness(a.replicas[2], replica.Containers[0])
 	docker(t, "stop", a.replicas[0])
 	events := a.awaitEvents(3, a.replicas...)
 	gap := events[2].at.Sub(events[1].at)
