@@ -186,7 +186,8 @@ func (v *view) change() wire.Op {
 	switch {
 	case v.refused != "", before.held == after.held && (!after.held || !v.setTTL && before.value == after.value):
 	case before.foreign:
-		v.refuse(refusef("the key is held by a native holdfast client, whose lock cannot be changed through the gateway"))
+		v.refuse(refusef("the key is held by a native holdfast client or was broken gracefully, " +
+			"so it cannot be changed through the gateway"))
 	case !after.held:
 		return wire.OpRelease
 	case after.ttl == 0:
