@@ -70,7 +70,9 @@ func (s source) undoneRevocation(installed map[string][]byte) (file, problem, re
 	}
 	problem = fmt.Sprintf("this directory would make revoked credentials work again, because its %s lacks %s under %s",
 		accessFile, strings.Join(entries, ", "), revokedSection)
-	remedy = fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" again`, accessFile, planFile)
+	// The entry alone would keep a leaked secret if this copy has renewed the client's certificate since.
+	remedy = fmt.Sprintf(`add that to the %s next to %s, and run "holdfast setup" with --revoke `+
+		"for each of those clients that it still has", accessFile, planFile)
 	return accessFile, problem, remedy
 }
 

@@ -38,8 +38,11 @@ func TestOlderCopyCannotUndoARevocation(t *testing.T) {
 		const entry = `ops: 2034-.*`
 		s.check(os.RemoveAll("prod"))
 		s.copyDir("second", "prod")
+		time.Sleep(time.Minute)
+		s.setup(0, "--reissue all", "") // a renewal keeps the leaked secret
+		s.install(78, "prod/nodes/n1 --to node", "with --revoke for each")
 		s.edit("prod/access.yaml", entry, regexp.MustCompile(entry).FindString(s.read("node/access.yaml")))
-		s.setup(0, "", "")
+		s.setup(0, "--revoke ops", "")
 		s.install(0, "prod/nodes/n1 --to node", "^wrote")
 		s.install(0, ops+" --to client", "^wrote")
 		s.accepts("second/clients/ops", false, false)
