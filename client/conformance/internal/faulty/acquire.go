@@ -34,7 +34,7 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 	if (wire.ValidKey(cmd.Key) != nil || wire.ValidValue(cmd.Value) != nil) && !c.has("unchecked-text") {
 		return nil, adapter.Refused
 	}
-	a := &acquisition{Client: c, Command: cmd, start: start, owner: c.newOwner()}
+	a := &acquisition{Client: c, Command: cmd, start: start, owner: c.newAcquireOwner()}
 	a.setDeadlines(start)
 	for ; ; a.resent = true {
 		s, kind := c.connect(a.sendBy)
@@ -51,7 +51,7 @@ func (c *Client) acquire(ctx context.Context, cmd adapter.Command, start time.Ti
 		case ctx.Err() != nil:
 			return nil, adapter.Cancelled
 		case rep.Op == wire.OpMoved && c.has("new-owner-after-move"):
-			a.owner = c.newOwner()
+			a.owner = c.newAcquireOwner()
 		case rep.Op == wire.OpMoved && c.has("restart-deadline"):
 			a.setDeadlines(time.Now())
 		case rep.Op == wire.OpMoved:
@@ -81,7 +81,7 @@ func (a *acquisition) startOver(s *session) bool {
 	}
 	a.earlier = append(a.earlier, a.owner)
 	if !a.has("attempt-keeps-owner") {
-		a.owner = a.newOwner()
+		a.owner = a.newAcquireOwner()
 	}
 	return a.Retry && (a.WaitMS > 0 || a.has("retry-wait-zero"))
 }

@@ -48,12 +48,18 @@ func (c *Client) newOwner() uint64 {
 	if c.has("owners-from-one") {
 		return c.owners.Add(1)
 	}
-	if c.has("seeded-owners") {
-		return ownerSeed + c.owners.Add(1)
-	}
 	var b [8]byte
 	_, _ = crand.Read(b[:])
 	return binary.BigEndian.Uint64(b[:]) | 1
+}
+
+// newAcquireOwner has the seeded sequence to itself. Pings depend on timing, so they would shift it in only one of two
+// copies of a process, and hide the fault.
+func (c *Client) newAcquireOwner() uint64 {
+	if c.has("seeded-owners") {
+		return ownerSeed + c.owners.Add(1)
+	}
+	return c.newOwner()
 }
 
 var ownerSeed = rand.Uint64()
