@@ -87,13 +87,13 @@ def test_several_keys_are_in_jeopardy_once(cluster: Cluster, key: str) -> None:
     assert [e[0] for e in events if e[1] is lock] == ["jeopardy", "safe"]
 
 
-def test_each_key_of_an_acquire_has_its_own_outcome(cluster: Cluster, client: Client, key: str) -> None:
+def test_a_failed_acquire_reports_only_the_key_that_failed(cluster: Cluster, client: Client, key: str) -> None:
     events: list[tuple[object, ...]] = []
     free, taken, untried = (f"{key}/{n}" for n in range(3))
     with Client(cluster.endpoints, hooks=recording(events)) as observed, client.lock(taken):
         with pytest.raises(holdfast.Timeout):
             observed.acquire_all([untried, taken, free], wait=0)
-    assert [e[1:] for e in events if e[0] == "acquire"] == [(free, "NoneType"), (taken, "Timeout")]
+    assert [e[1:] for e in events if e[0] == "acquire"] == [(taken, "Timeout")]
 
 
 def test_losses_found_at_the_release_are_reported_once(cluster: Cluster, client: Client, key: str) -> None:

@@ -17,7 +17,7 @@ class Hooks:
 
     done(op, key, seconds, error) runs in the caller's thread or task when a call ends, once for each of its keys.
     op is "acquire", "release", "keep" (a call of renew), "holders" or "ping", and error is None after a success.
-    An acquire of several keys reports each key that it has tried, with that key's own time and outcome.
+    An acquire that fails at one of several keys is reported for that key alone.
 
     The others run in the order of their events, on a thread of their own or on the asyncio client's loop:
 
@@ -82,9 +82,9 @@ class ObservedAcquire(Observed):
         self._next_key_at = next_key_at  # grows during the call
 
     def _report_all(self, ended: float, error: BaseException | None) -> None:
-        keys = map(bytes.decode, self._keys)
-        began = self._began
-        for granted_at in self._next_key_at[:]:
-            self._report(next(keys), granted_at - began, None)
-            began = granted_at
-        self._report(next(keys), max(ended - began, 0), error)
+        if error is None:
+            super()._report_all(ended, None)
+            return
+        # Earlier keys are released without an event, so reporting them as acquired would unbalance a gauge.
+        failed = list(self._keys)[len(self._next_key_at)]
+        self._report(failed.decode(), ended - self._began, error)
