@@ -67,6 +67,17 @@ func (m *maximumHold) onTimer(now time.Duration) {
 	if l.renewCall != nil {
 		l.c.dropCall(l.renewCall, ErrNotHeld) // it may be waiting for a leader, and would then start a whole new lease
 	}
+	if !l.lingers() {
+		return
+	}
+	if expiry := m.end + l.Lease(); now < expiry {
+		l.c.timers.schedule(&m.timer, expiry)
+		return
+	}
+	// No renewal will reveal that the lease has run out, and a closed client must not wait for a job that hangs.
+	l.runsFunc = false
+	l.forget()
+	l.c.signalIfIdle()
 }
 
 // stopCause returns the cause with which the context of a function under the lock is cancelled.

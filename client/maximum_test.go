@@ -90,3 +90,19 @@ func TestMaximumHoldBoundsExpires(t *testing.T) {
 		})
 	}
 }
+
+func TestCloseDoesNotWaitForAJobLongPastItsMaximum(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cl, p := newNetwork(t, "a:1").open()
+		go p.serve(grantAll)
+		if _, err := cl.Acquire(t.Context(), "k", WithAtMost(time.Minute), WithRenewalUntilRelease()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute + DefaultLease + time.Second)
+		start := time.Now()
+		cl.Close()
+		if took := time.Since(start); took >= closeTimeout {
+			t.Errorf("Close took %v", took)
+		}
+	})
+}
