@@ -230,6 +230,7 @@ func work(ctx context.Context, cl *client.Client, jobs []string) error {
 
 func runOnce(ctx context.Context, cl *client.Client, key string, period time.Duration, job func(context.Context) error) error {
 	marker := key + ".holdfast-once"
+	done := "once: done, started " + time.Now().UTC().Format(time.RFC3339)
 	return cl.Do(ctx, key, func(held context.Context) error {
 		holders, err := cl.Holders(held, marker)
 		if err != nil {
@@ -243,12 +244,15 @@ func runOnce(ctx context.Context, cl *client.Client, key string, period time.Dur
 		if err := cl.Do(held, marker, nothing, client.WithValue("once: checking")); err != nil {
 			return err
 		}
+		if err := held.Err(); err != nil {
+			return err
+		}
 		if err := errors.Join(job(held), held.Err()); err != nil {
 			return err
 		}
 		// Use ctx, because an outage cancels held.
 		return cl.Do(ctx, marker, nothing,
-			client.WithValue("once: done"), client.WithAtLeast(period), client.WithWait(time.Hour))
+			client.WithValue(done), client.WithAtLeast(period), client.WithWait(time.Hour))
 	}, client.WithWait(time.Hour))
 }
 

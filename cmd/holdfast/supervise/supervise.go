@@ -49,6 +49,8 @@ type Result struct {
 	Lost bool
 	// Overran is true if the command was terminated because of Command.AtMost. Lost is then true too.
 	Overran bool
+	// Stopped is true if the command exited with 0 under its lock, but only after a termination signal.
+	Stopped bool
 	// Started is true if the command ran. Code is then its exit code, or 128+n if signal n killed it.
 	Started bool
 	Code    int
@@ -113,6 +115,7 @@ func Run(cmd Command, lock Lock) (Result, error) {
 		r.logf("%v; falling back to Go's clocks, which may miss a suspension of the machine; allow clock_gettime in the seccomp profile", err)
 	}
 	result := r.loop()
+	result.Stopped = r.stopSignal != 0 && result.Code == 0 && !result.Lost
 	result.Interrupted = r.exited && r.status.Signaled() && r.status.Signal() == unix.SIGINT
 	if had := r.tty.takeBack(r.status.Signaled()); had && r.stopSignal == 0 {
 		r.watchdog.close()

@@ -239,8 +239,13 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
 	}
 	if once, ok := locks.(*onceLocker); ok && !result.Lost && result.Code == 0 {
+		if result.Stopped || result.Typed { // a clean shutdown is no proof that the job is complete
+			r.bestEffort(lock, 0)
+			return exit.Errorf(exit.Indeterminate,
+				"%q: the command was told to stop, so no success is recorded and the next caller runs it", cfg.name())
+		}
 		_, err := unlessStopped(ctx, signals, func(ctx context.Context) (any, error) {
-			return nil, once.recordSuccess(ctx, granted)
+			return nil, once.recordSuccess(ctx)
 		}, func(any) {})
 		return connect.InCluster(cluster, r.finishOnce(lock, result, err))
 	}

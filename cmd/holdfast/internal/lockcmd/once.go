@@ -107,11 +107,10 @@ func (l *onceLocker) skipNotice(done *client.Holder) string {
 		printableWord(l.marker.key))
 	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
 	// wall clocks decide only about this warning.
-	called := l.waiter.until.Add(-l.cfg.wait)
 	started, err := time.Parse(doneLayout, done.Value)
-	gap := called.Sub(started).Truncate(time.Second)
+	gap := l.calledAt().Sub(started).Truncate(time.Second)
 	if err == nil && gap >= l.cfg.once*9/10 {
-		return fmt.Sprintf("warning: %s; that run began %s earlier, so if this is the next scheduled run, "+
+		return fmt.Sprintf("warning: %s; that run was due %s earlier, so if this is the next scheduled run, "+
 			"lower --once below the interval minus the job's duration", notice, settings.FormatDuration(gap))
 	}
 	if cli.IsTerminal(l.env.RawErr) {
@@ -120,8 +119,11 @@ func (l *onceLocker) skipNotice(done *client.Holder) string {
 	return ""
 }
 
-// recordSuccess records the run that began at started. It waits through an outage as long as a standby does.
-func (l *onceLocker) recordSuccess(ctx context.Context, started time.Time) error {
+// calledAt returns when the wait began. Unlike the time of the grant, it is the schedule's tick on a standby too.
+func (l *onceLocker) calledAt() time.Time { return l.waiter.until.Add(-l.cfg.wait) }
+
+// recordSuccess records this caller's run. It waits through an outage as long as a standby does.
+func (l *onceLocker) recordSuccess(ctx context.Context) error {
 	limit := max(l.cfg.wait, minRecordTime)
 	notice := time.AfterFunc(releaseTimeout, func() {
 		l.env.Warnf("%q: the command succeeded; trying for up to %s to record that",
@@ -129,7 +131,7 @@ func (l *onceLocker) recordSuccess(ctx context.Context, started time.Time) error
 	})
 	defer notice.Stop()
 	return retryUntil(ctx, time.Now().Add(limit), []int{exit.Refused}, func() error {
-		return l.marker.record(ctx, started)
+		return l.marker.record(ctx, l.calledAt())
 	})
 }
 

@@ -27,7 +27,7 @@ func TestOnceThroughOutages(t *testing.T) {
 						if err == nil {
 							runs.Add(1)
 							r := releaser{env: l.env, cfg: l.cfg, warn: t.Logf}
-							err = r.finishOnce(lock, supervise.Result{}, l.recordSuccess(t.Context(), time.Now()))
+							err = r.finishOnce(lock, supervise.Result{}, l.recordSuccess(t.Context()))
 						}
 						if exit.Of(err).Code != exit.OK {
 							t.Error(err)
@@ -76,9 +76,11 @@ func TestOnceKeepsItsKeyAfterAnOutage(t *testing.T) {
 func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
 	virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		l := virtualOnce(c)
-		if err := l.recordSuccess(t.Context(), time.Now().Add(-time.Hour)); err != nil {
+		l.waiter.until = time.Now().Add(l.cfg.wait - time.Hour) // it was called an hour ago
+		if err := l.recordSuccess(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		l = virtualOnce(c)
 		time.Sleep(l.cfg.once - time.Second)
 		if _, err := l.Acquire(t.Context()); err == nil || exit.Of(err).Code != exit.OK {
 			t.Fatalf("within the period: got %v, want a skip", err)
