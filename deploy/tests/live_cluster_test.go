@@ -67,6 +67,9 @@ func liveEnv(t *testing.T) []string {
 		"holdfast": program(t),
 	} {
 		path, err := exec.LookPath(cmp.Or(command, name))
+		if err == nil {
+			path, err = filepath.Abs(path) // the shell would pass over a dangling link, and run another version
+		}
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -55,7 +55,7 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 // namespaceStart matches what precedes the name of a namespace, and the name's first letter.
 var namespaceStart = regexp.MustCompile(`( -n | ns=|namespace: |/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
 
-// confine prefixes every namespace in a text, so that not even a changed example touches one that is not the test's.
+// confine prefixes the namespaces in a text. Every command must name its own in a form that namespaceStart matches.
 func (r *liveRelease) confine(text string) string {
 	return namespaceStart.ReplaceAllString(text, "${1}"+r.prefix+"${2}")
 }
