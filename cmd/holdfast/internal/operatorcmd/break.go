@@ -71,7 +71,9 @@ the permission or if a node is too old for --graceful.`,
 			return err
 		}
 		err = out.Print(done, changeLine(done))
-		if !graceful && !out.JSON() && done.Lock != nil && !done.Lock.Released {
+		mayBeAlive := done.Lock != nil && !done.Lock.Released
+		interactive := !out.JSON() && cli.IsTerminal(env.RawErr) // a script may take output on stderr for a failure
+		if !graceful && mayBeAlive && interactive {
 			env.Warnf("%s", immediateBreakNote)
 		}
 		return err
