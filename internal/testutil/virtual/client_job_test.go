@@ -64,7 +64,7 @@ func TestJobThatNeverReturnsIsReported(t *testing.T) {
 	for name, lose := range map[string]func(context.Context, *testing.T, *Cluster, *client.Client){
 		"close": func(_ context.Context, _ *testing.T, _ *Cluster, cl *client.Client) { cl.Close() },
 		"another key broken": func(_ context.Context, t *testing.T, c *Cluster, _ *client.Client) {
-			breakKey(t, c, "first")
+			breakKey(t, c, "before job")
 		},
 		"outage until the job is cancelled": func(job context.Context, _ *testing.T, c *Cluster, _ *client.Client) {
 			restore := takeQuorumAway(c, (*Node).Kill)
