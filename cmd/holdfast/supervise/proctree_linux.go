@@ -86,3 +86,17 @@ func findByMark(mark string) (found []int) {
 	}
 	return found
 }
+
+// threads returns the thread IDs of a process.
+func threads(pid int) (found []int) {
+	entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	for _, entry := range entries {
+		if id, err := strconv.Atoi(entry.Name()); err == nil {
+			found = append(found, id)
+		}
+	}
+	return found
+}
+
+// signalThread signals one thread of this process.
+func signalThread(id int, sig unix.Signal) error { return unix.Tgkill(os.Getpid(), id, sig) }

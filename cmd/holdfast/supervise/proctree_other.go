@@ -2,7 +2,10 @@
 
 package supervise
 
-import "slices"
+import (
+	"slices"
+	"syscall"
+)
 
 // haveProcfs is false: anyAlive cannot exclude a process.
 const haveProcfs = false
@@ -18,3 +21,8 @@ func reapOrphans(...int) {}
 
 // findByMark returns nil: there is no /proc to read environments from.
 func findByMark(string) []int { return nil }
+
+// threads returns nil: threads cannot be listed without /proc.
+func threads(int) []int { return nil }
+
+func signalThread(int, syscall.Signal) error { return syscall.ENOSYS }

@@ -93,6 +93,9 @@ func Run(cmd Command, lock Lock) (Result, error) {
 		return Result{}, fmt.Errorf("start watchdog process: %w", err)
 	}
 	defer r.watchdog.close()
+	if r.watchdog != nil {
+		r.watchdog.onTerminal = r.tty != nil
+	}
 
 	catchJobSignals(r.jobSignals)
 	defer signal.Stop(r.jobSignals)

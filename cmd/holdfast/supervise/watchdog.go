@@ -32,6 +32,7 @@ type watchdog struct {
 	cmd         *exec.Cmd
 	mark        string        // added to the command's environment
 	skew        time.Duration // a lower bound on how far its sinceBoot is ahead of ours
+	onTerminal  bool          // close asks about SIGINT
 	interrupted bool          // set by close: its group received SIGINT
 }
 
@@ -46,7 +47,8 @@ const markName = "_HOLDFAST_LEASH"
 //	supervisor: held TIME PID GROUP...    the command must be gone by TIME
 //	supervisor: ending TIME PID GROUP...  the same, after the supervisor has sent SIGTERM
 //	supervisor: done                      exit without signalling the command
-//	watchdog:   interrupted               reply to "done" if its group has received SIGINT
+//	supervisor: report                    the same, on a terminal
+//	watchdog:   interrupted               reply to "report" if its group has received SIGINT
 //
 // TIME is on the watchdog's clock. PID is the command's first process, or 0 before its start and
 // after its exit. The GROUPs are the command's other known process groups.
@@ -55,6 +57,7 @@ const (
 	msgHeld        = "held"
 	msgEnding      = "ending"
 	msgDone        = "done"
+	msgReport      = "report"
 	msgInterrupted = "interrupted"
 )
 
@@ -141,10 +144,13 @@ func (wd *watchdog) close() {
 		return
 	}
 	_ = wd.cmd.Process.Signal(unix.SIGCONT) // it may have been stopped with its group
-	wd.write(time.Second, msgDone)
+	last := msgDone
+	if wd.onTerminal {
+		last = msgReport
+	}
+	wd.write(time.Second, last)
 	wd.pipe.Close()
 	wd.pipe = nil
-	_ = wd.from.SetReadDeadline(time.Now().Add(time.Second))
 	reply, _ := io.ReadAll(wd.from)
 	wd.from.Close()
 	wd.interrupted = strings.TrimSpace(string(reply)) == msgInterrupted
@@ -185,6 +191,8 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 				command.jobs = append(command.jobs, known...) // in case the first process has exited
 				command.first = 0                             // its PID may be reused from now on
 			case kind == msgDone:
+				return nil
+			case kind == msgReport:
 				if interrupted(signals) {
 					_, err = fmt.Fprintln(out, msgInterrupted)
 				}
@@ -216,10 +224,29 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	}
 }
 
-// interrupted reports whether a SIGINT has arrived. Go delivers signals asynchronously but in order, so
-// it sends itself a SIGCHLD as a barrier. The watchdog has no children and receives no other SIGCHLD.
+// interrupted reports whether a SIGINT has arrived. Go delivers signals asynchronously, so the watchdog
+// sends itself SIGCHLD as a barrier: it has no children and receives no other SIGCHLD.
+//
+// The first barrier proves only that some thread has taken a pending SIGINT from the kernel. That thread
+// may have been preempted before its handler ran, so each thread then gets a barrier of its own. A
+// handler blocks all signals, so this one cannot overtake the SIGINT.
 func interrupted(signals <-chan os.Signal) bool {
 	_ = unix.Kill(os.Getpid(), unix.SIGCHLD)
+	if nextIsInterrupt(signals) {
+		return true
+	}
+	for _, thread := range threads(os.Getpid()) {
+		err := signalThread(thread, unix.SIGCHLD)
+		if err == nil && nextIsInterrupt(signals) {
+			return true
+		}
+	}
+	return false
+}
+
+// nextIsInterrupt waits for one signal. The wait is limited because a thread that Go did not start, such
+// as an emulator's, may block signals forever.
+func nextIsInterrupt(signals <-chan os.Signal) bool {
 	select {
 	case sig := <-signals:
 		return sig == unix.SIGINT
