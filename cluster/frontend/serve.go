@@ -8,7 +8,6 @@ import (
 	"net"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -103,9 +102,9 @@ func (s *Server) reserveSlot(conn net.Conn) bool {
 	switch hasSpare := ofHost <= s.pools[host].spare() && all <= s.pools[allHosts].spare(); {
 	case ofHost > 0:
 		flag = "--max-sessions-per-address"
-		fits = s.evictStandby(net.JoinHostPort(host, "")) || hasSpare || s.evictUnauthenticated(s.unauthenticated.OldestLike(conn))
+		fits = s.evictStandby(host) || hasSpare || s.evictUnauthenticated(s.unauthenticated.OldestLike(conn))
 	case all > 0:
-		fits = s.evictStandby("") || hasSpare || s.evictUnauthenticated(s.unauthenticated.Oldest())
+		fits = s.evictStandby(allHosts) || hasSpare || s.evictUnauthenticated(s.unauthenticated.Oldest())
 	}
 	if !fits {
 		s.hosts.Leave(conn)
@@ -114,22 +113,6 @@ func (s *Server) reserveSlot(conn net.Conn) bool {
 		}
 	}
 	return fits
-}
-
-// evictStandby closes a standby session whose address has the prefix, if there is one. The caller holds s.mu.
-func (s *Server) evictStandby(prefix string) bool {
-	if s.stats.leading.Load() {
-		return false
-	}
-	for sess := range s.sessions {
-		if sess.subscribed.Load() && strings.HasPrefix(sess.addr, prefix) && sess.isIdle() {
-			s.stats.rejected.Add(1)
-			s.pools.remove(sess)
-			sess.abort()
-			return true
-		}
-	}
-	return false
 }
 
 func (s *Server) evictUnauthenticated(conn net.Conn) bool {

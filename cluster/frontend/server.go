@@ -75,6 +75,7 @@ type Server struct {
 	listeners map[net.Listener]struct{}
 	sessions  map[*session]struct{}
 	pools     sessionPools
+	standbys  standbyIndex
 	pressure  pressure
 	closing   bool
 	active    sync.WaitGroup // accept loops and sessions
@@ -99,6 +100,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		results: make(chan commitResult), control: make(chan func()),
 		stop: make(chan struct{}), stopped: make(chan struct{}),
 		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}), pools: make(sessionPools),
+		standbys: make(standbyIndex),
 	}
 	s.cluster, _ = log.(Cluster)
 	s.hosts.Max = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt) // shedsHost needs the counts
@@ -294,6 +296,7 @@ func (s *Server) unregister(sess *session) {
 	s.mu.Lock()
 	delete(s.sessions, sess)
 	s.pools.remove(sess)
+	s.standbys.remove(sess)
 	s.mu.Unlock()
 	s.hosts.Leave(sess.conn)
 	s.unauthenticated.Leave(sess.conn)

@@ -98,6 +98,8 @@ type session struct {
 	polled  bool   // the poller is decoding, so reads must not block
 	pollErr error  // what ended the session while it was lent
 
+	standbyAt standbyPlaces // guarded by Server.mu
+
 	// Owned by the sequencer.
 	waiters            sessionWaiters
 	presence           presence
@@ -261,7 +263,9 @@ func (s *session) handleHandshake(req *wire.Request) error {
 	reply := &wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}
 	if req.Version == wire.Version2 {
 		reply, s.version2 = welcome(s.srv.cluster, req.Owner), true
-		s.subscribed.Store(req.Owner == wire.StandbyOwner)
+		if req.Owner == wire.StandbyOwner {
+			s.srv.subscribe(s)
+		}
 	}
 	s.out.put(reply, grantRef{})
 	s.flushIfIdle()

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"container/heap"
 	"errors"
 	"fmt"
 	"net"
@@ -15,7 +16,7 @@ import (
 
 const (
 	maxSpareSessions = 64
-	// evictionSample is how many of an identity's sessions are compared to find one that is not in use.
+	// evictionSample is how many sessions are examined to find one that is not in use.
 	evictionSample = 64
 	// allHosts is the key of the pool that --max-sessions limits.
 	allHosts = "*"
@@ -26,7 +27,8 @@ var errFull = errors.New("the node is full, and this client has its share of the
 // sessionPool holds the authenticated sessions that count against one limit.
 type sessionPool struct {
 	size       int
-	byIdentity map[string]map[*session]struct{}
+	byIdentity map[string]*share
+	bySize     shareHeap
 }
 
 // spare returns how many connections beyond the limit may authenticate at a time.
@@ -34,14 +36,11 @@ func (p sessionPool) spare() int { return min(p.size/4, maxSpareSessions) }
 
 // victim returns the session that must make room for one of identity, or nil if that has its share already.
 func (p sessionPool) victim(identity string) (victim *session) {
-	var largest map[*session]struct{}
-	for _, sessions := range p.byIdentity {
-		if len(sessions) > max(len(largest), len(p.byIdentity[identity])+1) {
-			largest = sessions
-		}
+	if p.size == 0 || p.bySize[0].size() <= p.byIdentity[identity].size()+1 {
+		return nil
 	}
 	seen, oldest := 0, never
-	for s := range largest {
+	for s := range p.bySize[0].sessions {
 		usedAt := never
 		if s.isIdle() && s.call.Load() == nil {
 			usedAt = time.Duration(s.usedAt.Load())
@@ -61,35 +60,51 @@ type sessionPools map[string]sessionPool
 
 func (pools sessionPools) add(s *session, identity string) {
 	s.pooledAs = identity
-	for _, key := range [...]string{hostOf(s.addr), allHosts} {
+	for _, key := range s.limitKeys() {
 		p := pools[key]
-		if p.size++; p.size == 1 {
-			p.byIdentity = make(map[string]map[*session]struct{})
+		if p.size == 0 {
+			p.byIdentity = make(map[string]*share)
 		}
-		if p.byIdentity[identity] == nil {
-			p.byIdentity[identity] = make(map[*session]struct{})
+		own := p.byIdentity[identity]
+		if own == nil {
+			own = &share{sessions: make(map[*session]struct{})}
+			p.byIdentity[identity] = own
+			heap.Push(&p.bySize, own)
 		}
-		p.byIdentity[identity][s], pools[key] = struct{}{}, p
+		own.sessions[s] = struct{}{}
+		heap.Fix(&p.bySize, own.index)
+		p.size++
+		pools[key] = p
 	}
 }
 
 // remove is idempotent.
 func (pools sessionPools) remove(s *session) {
-	for _, key := range [...]string{hostOf(s.addr), allHosts} {
+	for _, key := range s.limitKeys() {
 		p := pools[key]
-		sessions := p.byIdentity[s.pooledAs]
-		if _, ok := sessions[s]; !ok {
+		own := p.byIdentity[s.pooledAs]
+		if own == nil {
 			return
 		}
-		if delete(sessions, s); len(sessions) == 0 {
+		if _, ok := own.sessions[s]; !ok {
+			return
+		}
+		delete(own.sessions, s)
+		heap.Fix(&p.bySize, own.index)
+		if own.size() == 0 {
+			heap.Remove(&p.bySize, own.index)
 			delete(p.byIdentity, s.pooledAs)
 		}
 		p.size--
-		if pools[key] = p; p.size == 0 {
+		pools[key] = p
+		if p.size == 0 {
 			delete(pools, key)
 		}
 	}
 }
+
+// limitKeys returns the keys under which s counts against --max-sessions-per-address and --max-sessions.
+func (s *session) limitKeys() [2]string { return [...]string{hostOf(s.addr), allHosts} }
 
 func hostOf(addr string) string {
 	host, _, _ := net.SplitHostPort(addr)
@@ -117,7 +132,7 @@ func (s *Server) admitIdentity(sess *session, identity string) error {
 func (s *Server) joinPools(sess *session, identity string) (evict func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if quota := s.cfg.Access.SessionQuota(identity); len(s.pools[allHosts].byIdentity[identity]) >= quota {
+	if quota := s.cfg.Access.SessionQuota(identity); s.pools[allHosts].byIdentity[identity].size() >= quota {
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
@@ -167,7 +182,7 @@ func (s *Server) Tenants() (list []activity.Tenant) {
 	for _, identity := range s.cfg.Access.Identities() {
 		quota, used := s.cfg.Access.Quota(identity), s.q.table.Usage(identity)
 		s.mu.Lock()
-		sessions := len(s.pools[allHosts].byIdentity[identity])
+		sessions := s.pools[allHosts].byIdentity[identity].size()
 		s.mu.Unlock()
 		list = append(list, activity.Tenant{
 			Identity: identity,
