@@ -1,9 +1,9 @@
 package secure
 
 import (
+	"container/list"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 )
 
@@ -55,58 +55,92 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 // Crowd is a FIFO list of pending connections, such as those that have not completed a handshake. When
 // there are too many, the caller evicts the oldest. A prompt client thus gets through however many
 // idle connections are opened.
+//
+// A whole fleet can be pending, so every method takes constant time. Connections must be comparable.
 type Crowd struct {
-	mu   sync.Mutex
-	list []net.Conn
+	mu     sync.Mutex
+	all    list.List                 // of net.Conn, oldest first
+	byHost map[netip.Addr]*list.List // the same for each address
+	places map[net.Conn][]crowdPlace // one for each time that the connection was added
+}
+
+// crowdPlace is a connection's entry in the lists of a Crowd.
+type crowdPlace struct {
+	host          netip.Addr
+	inAll, inHost *list.Element
 }
 
 // Enter adds c. It returns the total number of connections and the number from c's address.
 func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
-	host, _ := hostOf(c)
+	host, isTCP := hostOf(c)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.list = append(w.list, c)
-	for _, c := range w.list {
-		if other, ok := hostOf(c); ok && other == host {
-			sameHost++
-		}
+	if w.places == nil {
+		w.places = make(map[net.Conn][]crowdPlace)
+		w.byHost = make(map[netip.Addr]*list.List)
 	}
-	return len(w.list), sameHost
+	ofHost := w.byHost[host]
+	if ofHost == nil {
+		ofHost = list.New()
+		w.byHost[host] = ofHost
+	}
+	w.places[c] = append(w.places[c], crowdPlace{host, w.all.PushBack(c), ofHost.PushBack(c)})
+	if isTCP {
+		sameHost = ofHost.Len()
+	}
+	return w.all.Len(), sameHost
 }
 
-// Join adds c without computing the counts that Enter returns.
-func (w *Crowd) Join(c net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.list = append(w.list, c)
-}
+// Join is Enter without the counts.
+func (w *Crowd) Join(c net.Conn) { w.Enter(c) }
 
 // Leave removes c if it is present.
 func (w *Crowd) Leave(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if i := slices.Index(w.list, c); i >= 0 {
-		w.list = slices.Delete(w.list, i, i+1)
-	}
+	w.remove(c)
 }
 
 // Oldest removes and returns the oldest connection, or nil if there is none.
-func (w *Crowd) Oldest() net.Conn { return w.oldest(func(net.Conn) bool { return true }) }
+func (w *Crowd) Oldest() net.Conn {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.takeFirst(&w.all)
+}
 
 // OldestLike is like Oldest, but considers only connections from the same address as c.
 func (w *Crowd) OldestLike(c net.Conn) net.Conn {
 	host, _ := hostOf(c)
-	return w.oldest(func(c net.Conn) bool { other, _ := hostOf(c); return other == host })
-}
-
-func (w *Crowd) oldest(match func(net.Conn) bool) (c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if i := slices.IndexFunc(w.list, match); i >= 0 {
-		c = w.list[i]
-		w.list = slices.Delete(w.list, i, i+1)
+	return w.takeFirst(w.byHost[host])
+}
+
+func (w *Crowd) takeFirst(conns *list.List) net.Conn {
+	if conns == nil || conns.Len() == 0 {
+		return nil
 	}
+	c := conns.Front().Value.(net.Conn)
+	w.remove(c)
 	return c
+}
+
+func (w *Crowd) remove(c net.Conn) {
+	places := w.places[c]
+	if len(places) == 0 {
+		return
+	}
+	w.places[c] = places[1:]
+	if len(places) == 1 {
+		delete(w.places, c)
+	}
+	oldest := places[0]
+	w.all.Remove(oldest.inAll)
+	ofHost := w.byHost[oldest.host]
+	ofHost.Remove(oldest.inHost)
+	if ofHost.Len() == 0 {
+		delete(w.byHost, oldest.host)
+	}
 }
 
 // hostOf returns c's remote IP address. An IPv6 address is truncated to its /64 prefix, because a

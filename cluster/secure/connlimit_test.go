@@ -1,0 +1,61 @@
+package secure
+
+import (
+	"math/rand/v2"
+	"net"
+	"slices"
+	"testing"
+)
+
+type hostConn struct {
+	net.Conn
+	host byte
+}
+
+func (c *hostConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.host)} }
+
+// A Crowd behaves like a slice in order of arrival, and keeps no entry of a connection that has left.
+func TestCrowd(t *testing.T) {
+	var crowd Crowd
+	var conns, model []net.Conn
+	for i := range byte(12) {
+		conns = append(conns, &hostConn{host: i % 3})
+	}
+	take := func(match func(net.Conn) bool) (c net.Conn) {
+		if i := slices.IndexFunc(model, match); i >= 0 {
+			c = model[i]
+			model = slices.Delete(model, i, i+1)
+		}
+		return c
+	}
+	random := rand.New(rand.NewPCG(1, 1))
+	for step := range 2000 {
+		c := conns[random.IntN(len(conns))]
+		alike := func(other net.Conn) bool { return other.(*hostConn).host == c.(*hostConn).host }
+		switch random.IntN(5) {
+		case 0:
+			crowd.Leave(c)
+			take(func(other net.Conn) bool { return other == c })
+		case 1:
+			if crowd.Oldest() != take(func(net.Conn) bool { return true }) {
+				t.Fatalf("step %d: Oldest returned the wrong connection", step)
+			}
+		case 2:
+			if crowd.OldestLike(c) != take(alike) {
+				t.Fatalf("step %d: OldestLike returned the wrong connection", step)
+			}
+		default:
+			model = append(model, c)
+			others := len(slices.DeleteFunc(slices.Clone(model), alike))
+			if all, sameHost := crowd.Enter(c); all != len(model) || sameHost != all-others {
+				t.Fatalf("step %d: Enter = %d, %d; want %d, %d", step, all, sameHost, len(model), len(model)-others)
+			}
+		}
+	}
+	for _, c := range model {
+		crowd.Leave(c)
+	}
+	if left := crowd.all.Len() + len(crowd.byHost) + len(crowd.places); left != 0 {
+		t.Errorf("%d entries are left", left)
+	}
+}
