@@ -83,7 +83,8 @@ lint test-deploy test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=
 
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:
-	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) ./client ./cluster/frontend ./fsm ./wire
+	@$(GO) test -tags $(TAGS) -run '^$$' -bench . -benchmem -count $(or $(COUNT),1) \
+		./client ./cluster/frontend ./cluster/internal/audience ./fsm ./wire
 compare growth limits:
 	deploy/bench/$@
 

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -30,8 +29,10 @@ const (
 	// lease renews every 85 s.
 	memory     = 3 * maxReturn
 	openMemory = 90 * time.Second
-	// maxClients bounds a Tracker's memory, and sampleSize a report.
-	maxClients = 1 << 16
+	// spareClients is how many more clients than sessions a Tracker holds, which bounds its memory. It is the room for
+	// clients that have left.
+	spareClients = 1 << 16
+	// sampleSize bounds a report. A leader of any release takes a report of this size for a sample.
 	sampleSize = 256
 )
 
@@ -55,36 +56,17 @@ type Tracker struct {
 	// Sessions, if not nil, returns the number of open client sessions.
 	Sessions func() int64
 
-	mu      sync.Mutex
-	epoch   uint64 // of the leader that clients refers to
-	clients map[Client]record
-	pruned  time.Time
+	shards [shardCount]shard // in ascending order of their clients
 }
 
-type record struct {
-	heard             time.Time // by this node as the leader
-	closed            bool
-	redirected, prior time.Time // at least minReturn apart
-}
-
-func (r record) mayHold(now time.Time) bool { return !r.closed && now.Sub(r.heard) <= openMemory }
+func (t *Tracker) shardOf(c Client) *shard { return &t.shards[c>>(32-shardBits)] }
 
 func (t *Tracker) update(c Client, epoch uint64, change func(r record, now time.Time) record) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	now := time.Now()
-	if t.clients == nil || t.epoch != epoch {
-		t.clients, t.epoch = map[Client]record{}, epoch
+	capacity := spareClients
+	if t.Sessions != nil {
+		capacity += int(t.Sessions())
 	}
-	if now.Sub(t.pruned) > maxReturn {
-		t.pruned = now
-		maps.DeleteFunc(t.clients, func(_ Client, r record) bool {
-			return min(now.Sub(r.heard), now.Sub(r.redirected)) > memory && !r.mayHold(now)
-		})
-	}
-	if r, known := t.clients[c]; known || len(t.clients) < maxClients {
-		t.clients[c] = change(r, now)
-	}
+	t.shardOf(c).update(c, epoch, capacity/shardCount, change)
 }
 
 // Heard records a request to this node as the leader.
@@ -109,16 +91,13 @@ func (t *Tracker) Redirected(c Client, epoch uint64) {
 
 // Stranded returns the clients that keep looking for the leader of an epoch.
 func (t *Tracker) Stranded(epoch uint64) Stranded {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.epoch != epoch {
-		return nil
-	}
-	stranded, now := Stranded{}, time.Now()
-	for c, r := range t.clients {
-		if pace := r.redirected.Sub(r.prior); pace <= maxReturn && now.Sub(r.redirected) <= pace+minReturn {
-			stranded[c] = now.Sub(r.prior)
-		}
+	stranded := Stranded{}
+	for i := 0; i < shardCount && len(stranded) < sampleSize; i++ {
+		t.shards[i].each(epoch, func(c Client, r record, now time.Time) {
+			if pace := r.redirected.Sub(r.prior); pace <= maxReturn && now.Sub(r.redirected) <= pace+minReturn {
+				stranded[c] = now.Sub(r.prior)
+			}
+		})
 	}
 	for _, c := range slices.Sorted(maps.Keys(stranded))[min(len(stranded), sampleSize):] {
 		delete(stranded, c)
@@ -132,31 +111,42 @@ func (t *Tracker) Lost(epoch uint64, stranded Stranded, at time.Time) bool {
 	if len(stranded) == 0 || t.Backlogged != nil && t.Backlogged() {
 		return false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.epoch != epoch {
-		return true
-	}
-	missing := func(c Client) bool {
+	missing := func(c Client, r record) bool {
 		ago, reported := stranded[c]
-		return reported && t.clients[c].heard.Before(at.Add(-ago-margin))
+		return reported && r.heard.Before(at.Add(-ago-margin))
 	}
-	reported, sampled := slices.Collect(maps.Keys(stranded)), ^Client(0)
-	if len(reported) >= sampleSize {
-		sampled = slices.Max(reported)
-	}
-	balance, servesAny, now := 0, false, time.Now() // lost minus served clients in the sample
-	for c, r := range t.clients {
-		switch silence := now.Sub(r.heard); {
-		case silence <= memory && missing(c):
-			balance++
-		case silence <= closedFor || silence <= servedFor && !r.closed:
-			if servesAny = true; c <= sampled {
-				balance--
+	balance := 0 // lost minus served clients in the sample
+	missesAny := false
+	for c := range stranded {
+		if r := t.shardOf(c).get(c, epoch); missing(c, r) {
+			missesAny = true
+			if time.Since(r.heard) <= memory {
+				balance++
 			}
-		case r.mayHold(now) && !missing(c):
-			servesAny = true
 		}
 	}
-	return balance > 0 || !servesAny && slices.ContainsFunc(reported, missing)
+	if !missesAny {
+		return false
+	}
+	sampled := ^Client(0)
+	if len(stranded) >= sampleSize {
+		sampled = slices.Max(slices.Collect(maps.Keys(stranded)))
+	}
+	servesAny := false
+	for i := range t.shards {
+		t.shards[i].each(epoch, func(c Client, r record, now time.Time) {
+			if missing(c, r) {
+				return
+			}
+			served := r.isServed(now)
+			if served && c <= sampled {
+				balance--
+			}
+			servesAny = servesAny || served || r.mayHold(now)
+		})
+		if servesAny && balance <= 0 { // further shards can only confirm that
+			return false
+		}
+	}
+	return true
 }
