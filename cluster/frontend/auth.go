@@ -49,9 +49,9 @@ func (c *credential) valid(rules *secure.Access) bool {
 // certificate.
 func (s *session) authenticateTLS() error {
 	cfg := &s.srv.cfg
-	if t, ok := s.conn.(*tls.Conn); ok && cfg.TLS != nil {
+	if t := s.tls; t != nil {
 		_ = t.SetDeadline(time.Now().Add(cfg.FirstFrameTimeout))
-		err := secure.Handshake(context.Background(), t)
+		err := secure.Handshake(context.Background(), t.Conn)
 		if certs := t.ConnectionState().PeerCertificates; err == nil && len(certs) > 0 {
 			s.identity, err = secure.NameOf(certs[0]) // the handshake has just verified it
 		}
@@ -67,6 +67,7 @@ func (s *session) authenticateTLS() error {
 			return err
 		}
 		_ = t.SetDeadline(time.Time{})
+		t.Start(cfg.WriteTimeout)
 	}
 	if cfg.Access != nil && s.identity != "" {
 		s.credential.Store(&credential{identity: s.identity})
@@ -107,8 +108,7 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 	}
 	s.gotFrame, s.gotRequest = true, true
 	if s.srv.cfg.Access != nil {
-		_, encrypted := s.conn.(*tls.Conn)
-		identity, err := s.checkSecret(req.Text, encrypted)
+		identity, err := s.checkSecret(req.Text, s.tls != nil)
 		if err != nil {
 			return refuse(wire.CodeBadSecret, err.Error())
 		}

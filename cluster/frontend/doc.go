@@ -8,9 +8,9 @@
 //	socket <- outbox writer  <- outbox <- sequencer <- commit results <-'
 //
 // Each session has one reader goroutine. It decodes requests, answers handshakes and invalid input
-// itself, and passes the rest to the sequencer in batches through a bounded channel. On Linux, a plain
-// TCP session that sends little at a time is read by a shared readiness loop instead, for as long as nothing
-// would block (poller.go).
+// itself, and passes the rest to the sequencer in batches through a bounded channel. On Linux, a
+// session that sends little at a time is read by a shared readiness loop instead, for as long as nothing
+// would block (poller.go). Package nonblock lets sessions with TLS take the same path.
 //
 // The sequencer is a single goroutine that owns the wait queues, the timers and all unresolved
 // operations. It batches operations into entries of at most MaxBatchOps operations and about 128 KiB,
@@ -20,8 +20,8 @@
 // Entries of nothing but renewals are at least 10 ms apart, and the renewals that the readiness loop reads in
 // between wait in the channel without waking the sequencer.
 //
-// Each session's outbox buffers replies and sends each batch with one write. A short batch for a plain
-// TCP session is written at once, and only what the socket does not take needs a writer goroutine.
+// Each session's outbox buffers replies and sends each batch with one write. A short batch is written at
+// once, and only what the socket does not take needs a writer goroutine.
 //
 // # Backpressure
 //
@@ -73,7 +73,7 @@
 //     leadership, requests that were never proposed are answered Moved. A request with an unknown
 //     outcome closes its session, after the session's queued acquires have been answered Moved.
 //  5. A grant whose Acquired frame was never handed to the socket is released by its exact token
-//     (outbox.lost, releaseOrphan).
+//     (outbox.lost, releaseOrphan). A TLS record that is queued for a full socket counts as handed to it.
 //  6. The leader's clock can be late but never early; see Time.
 //  7. A keep (renewal) never makes a lease expire earlier than it would have without it, however keeps
 //     and releases interleave: a client that asked for a shorter lease and got no reply still relies on

@@ -42,7 +42,7 @@ func TestReleaseHandsOffToFirstWaiter(t *testing.T) {
 }
 
 func TestRequestsOfOneReadShareAnEntry(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		before := b.log.count()
 		p.send(acquire(1, "a", 0, 10), acquire(2, "b", 0, 10), acquire(3, "c", 9, 10))
@@ -153,7 +153,7 @@ func TestCancelAnswersTimeoutForQueuedOnly(t *testing.T) {
 }
 
 func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		holder, dead, next := b.dial(), b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		token := holder.next(wire.OpAcquired, 1).Token
@@ -175,7 +175,7 @@ func TestClosedSessionLeavesTheQueueAndKeepsItsGrants(t *testing.T) {
 }
 
 func TestGrantThatNeverReachedTheSocketIsReleased(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p, q := b.dialNoRead(), b.dial()
 		b.log.Set(true, nil)
 		p.send(acquire(1, "k", 0, 200))
@@ -192,7 +192,7 @@ func TestGrantThatNeverReachedTheSocketIsReleased(t *testing.T) {
 }
 
 func TestGrantStuckBehindBlockedWriteIsReleased(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p, q := b.dialNoRead(), b.dial()
 		p.send(wire.Request{Op: wire.OpPing, Owner: 1}) // its pong blocks the writer
 		p.send(acquire(2, "k", 0, 200))                 // and this one waits behind it

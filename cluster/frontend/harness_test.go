@@ -88,6 +88,8 @@ type harness struct {
 	srv   *Server
 	log   *memLog
 	table *fsm.Table
+
+	transport transport
 }
 
 // inBubble runs f with a server that is the leader. change, if not nil, adjusts its configuration.
@@ -153,9 +155,13 @@ func (b *harness) dial() *peer {
 // dialNoRead opens a session whose replies are not read.
 func (b *harness) dialNoRead() *peer {
 	client, server := net.Pipe()
+	if b.transport.tlsVersion != 0 && !b.transport.blocking {
+		server = &fillingConn{Conn: server} // all ciphertext takes the send queue
+	}
 	b.srv.admit(server)
 	b.t.Cleanup(func() { client.Close() })
-	return &peer{t: b.t, conn: client, srv: server, got: make(chan wire.Reply, 1<<16), end: make(chan error, 1)}
+	conn := b.transport.connect(b.t, client)
+	return &peer{t: b.t, conn: conn, srv: server, got: make(chan wire.Reply, 1<<16), end: make(chan error, 1)}
 }
 
 func (p *peer) read() {

@@ -2,13 +2,13 @@ package frontend
 
 import (
 	"cmp"
-	"crypto/tls"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -63,13 +63,6 @@ const (
 	// flushGroup is the number of sessions that one goroutine flushes.
 	flushGroup = 64
 )
-
-// directWriter is a connection that can write without blocking, as polledConn does.
-type directWriter interface {
-	tryWrite(p []byte) (int, error)
-}
-
-var _ directWriter = (*polledConn)(nil)
 
 // outbox is the bounded output buffer of one session. Any goroutine may put a reply into it. The writer
 // goroutine exists only while there is output, so an idle session costs none, and all replies of one
@@ -162,8 +155,8 @@ func (o *outbox) flush() {
 		o.signal()
 		return
 	}
-	if c, ok := o.conn.(directWriter); ok && len(o.pending.buf) <= maxDirectWrite {
-		o.pending.sent, _ = c.tryWrite(o.pending.buf) // after an error the writer's attempt fails too
+	if c, ok := o.conn.(nonblock.Socket); ok && len(o.pending.buf) <= maxDirectWrite {
+		o.pending.sent, _ = c.TryWrite(o.pending.buf) // after an error the writer's attempt fails too
 		if o.pending.sent == len(o.pending.buf) {
 			o.budget.add(-o.pending.sent)
 			o.onSent(o.pending.replies)
@@ -236,7 +229,7 @@ func (o *outbox) send(b []byte, n int) (int, error) {
 		m, err = o.conn.Write(b[n:min(n+writeChunk, len(b))])
 		n += m
 	}
-	if _, encrypted := o.conn.(*tls.Conn); encrypted { // TLS may need to write during a read
+	if _, encrypted := o.conn.(*nonblock.TLS); encrypted { // TLS may need to write during a read
 		_ = o.conn.SetWriteDeadline(time.Time{})
 	}
 	return n, err

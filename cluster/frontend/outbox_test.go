@@ -5,28 +5,14 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/tlstest"
 	"github.com/holdfast-lock/holdfast/wire"
 )
-
-// fillingConn is a socket whose buffer takes direct writes until it is full. Other writes block until the
-// client reads them.
-type fillingConn struct {
-	net.Conn
-	buf []byte // its capacity is the size of the buffer
-}
-
-func (c *fillingConn) tryWrite(p []byte) (int, error) {
-	n := min(len(p), cap(c.buf)-len(c.buf))
-	if n == 0 {
-		return 0, errWouldBlock
-	}
-	c.buf = append(c.buf, p[:n]...)
-	return n, nil
-}
 
 // A client stops reading and loses its session. Wherever direct writes fill its socket, and wherever the writer
 // is cut off after that, exactly the grants whose frames were not begun are released.
@@ -46,17 +32,14 @@ func TestDirectWritesTrackUndeliveredGrants(t *testing.T) {
 // writes, and then written bytes from the writer.
 func checkUndeliveredGrants(b *harness, frameSize, direct, written int) {
 	const grants = 6
-	client, server := net.Pipe()
-	defer client.Close()
-	socket := &fillingConn{Conn: server, buf: make([]byte, 0, direct)}
-	b.srv.admit(socket)
-	p := &peer{t: b.t, conn: client}
+	socket := &fillingConn{buf: make([]byte, 0, direct)}
+	p := b.dialOver(socket)
 	for i := uint64(0); i < grants; i += 2 {
 		p.send(acquire(i, fmt.Sprint(i), 0, 255), acquire(i+1, fmt.Sprint(i+1), 0, 255))
 		time.Sleep(10 * time.Millisecond) // longer than any linger
 	}
 	rest := make([]byte, written)
-	if _, err := io.ReadFull(client, rest); err != nil {
+	if _, err := io.ReadFull(p.conn, rest); err != nil {
 		b.t.Fatal(err)
 	}
 	time.Sleep(b.srv.cfg.WriteTimeout + time.Second)
@@ -77,4 +60,82 @@ func checkUndeliveredGrants(b *harness, frameSize, direct, written int) {
 			}
 		}
 	}
+}
+
+// The same with TLS, where the socket may also fill up within a batch of several records. Every grant that the
+// client can decrypt stays, and the grants that were never encrypted are released.
+func TestEncryptedWritesTrackUndeliveredGrants(t *testing.T) {
+	inBubbles(t, []transport{tls12, tls13}, nil, func(t *testing.T, b *harness) {
+		// A direct write of 130 grants takes several records, and the writer needs two chunks for the later batches.
+		for _, batch := range []int{1, 130} {
+			for _, direct := range []int{0, 1, 30 * batch, 60 * batch} {
+				for _, written := range []int{0, 1, 20 * batch, 60 * batch} {
+					checkEncryptedGrants(b, batch, direct, written)
+				}
+			}
+		}
+	})
+}
+
+// checkEncryptedGrants grants more batches than the socket takes. The socket takes direct bytes at once,
+// and written bytes later.
+func checkEncryptedGrants(b *harness, batch, direct, written int) {
+	const batches = 7
+	name := fmt.Sprintf("batches of %d, %d + %d bytes taken", batch, direct, written)
+	key := func(owner uint64) string { return fmt.Sprint(name, ": grant ", owner) }
+	socket := &fillingConn{buf: make([]byte, 0, direct)}
+	p := b.dialOver(socket)
+	client := p.conn.(*tlstest.Client)
+	var last uint64
+	for range batches {
+		var reqs []wire.Request
+		for range batch {
+			last++
+			reqs = append(reqs, acquire(last, key(last), 0, 10))
+		}
+		p.send(reqs...)
+		time.Sleep(10 * time.Millisecond) // longer than any linger
+	}
+	rest := make([]byte, written)
+	if _, err := io.ReadFull(client.Conn, rest); err != nil {
+		b.t.Fatal(err)
+	}
+	time.Sleep(b.srv.cfg.WriteTimeout + time.Second)
+	synctest.Wait()
+	if n := b.srv.Stats().Sessions; n != 0 {
+		b.t.Fatalf("%s: the session has not ended", name)
+	}
+	replies := wire.NewReplyReader(bytes.NewReader(client.Open(append(socket.buf, rest...))))
+	delivered := 0
+	for r := new(wire.Reply); replies.Read(r) == nil; delivered++ {
+		if g, _ := b.table.Lookup(key(r.Owner)); r.Op != wire.OpAcquired || g.Token != r.Token {
+			b.t.Fatalf("%s was released, but the client has %+v", key(r.Owner), r)
+		}
+	}
+	if direct+written >= 60*batch && delivered < batch {
+		b.t.Errorf("%s: the client has only %d grants", name, delivered)
+	}
+	// Each time that the queue empties, the writer encrypts one more chunk, which can hold all small batches.
+	if _, held := b.table.Lookup(key(last)); held && written == 0 {
+		b.t.Errorf("%s is still held", key(last))
+	}
+}
+
+// dialOver opens a session on socket, whose replies are not read.
+func (b *harness) dialOver(socket *fillingConn) *peer {
+	var client net.Conn
+	client, socket.Conn = net.Pipe()
+	b.srv.admit(socket)
+	b.t.Cleanup(func() { client.Close() })
+	return &peer{t: b.t, conn: b.transport.connect(b.t, client)}
+}
+
+// A grant that was encrypted for a connection that has been reset does not count as sent.
+func TestGrantThatTheSocketRefusedIsReleased(t *testing.T) {
+	inBubbles(t, []transport{tls12, tls13}, nil, func(t *testing.T, b *harness) {
+		b.dialOver(&fillingConn{err: syscall.EPIPE}).send(acquire(1, "k", 0, 200))
+		rival := b.dial()
+		rival.send(acquire(2, "k", 1, 10))
+		rival.next(wire.OpAcquired, 2)
+	})
 }

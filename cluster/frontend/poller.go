@@ -1,12 +1,12 @@
 package frontend
 
 import (
-	"errors"
-	"io"
 	"net"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
 )
 
 // A session that sends one request at a time costs its reader goroutine two reads per request, the second
@@ -15,8 +15,8 @@ import (
 // the sequencer together.
 //
 // The poller handles only what cannot block. For anything else it hands the session back to its reader:
-// backpressure, an incomplete frame, a deadline, an error or the end of the session. The rules for those
-// exist only in the reader.
+// backpressure, an incomplete frame or TLS record, a deadline, an error or the end of the session. The rules for
+// those exist only in the reader.
 
 const (
 	// pollReadSize is the most input that a poller takes from a session at once. A session that sends more
@@ -32,10 +32,7 @@ const (
 // One call of readSome must be able to take all of a poller's input.
 const _ = uint(readChunk - pollRequests)
 
-// errWouldBlock means that a non-blocking read or write found the socket not ready.
-var errWouldBlock = errors.New("the socket is not ready")
-
-// polledConn is a plain TCP connection that a poller can read.
+// polledConn is a TCP connection that a poller can wait for. It is a nonblock.Socket, and so is TLS on top of it.
 type polledConn struct {
 	*net.TCPConn
 	raw    syscall.RawConn
@@ -140,13 +137,19 @@ func (s *session) lend(c *polledConn) error {
 
 // pollable reports whether the session needs no read deadline, and has room for any input of pollReadSize.
 func (s *session) pollable() bool {
-	if !s.gotFrame || !s.authDeadline.IsZero() || s.movedAt.Load() != 0 || len(s.unread) > 0 || s.read.Partial() || s.read.Buffered() ||
-		s.srv.congested() {
+	needsDeadline := !s.gotFrame || !s.authDeadline.IsZero() || s.movedAt.Load() != 0
+	if needsDeadline || s.hasBufferedInput() || s.srv.congested() {
 		return false
 	}
 	s.flowMu.Lock()
 	defer s.flowMu.Unlock()
 	return !s.closing && s.inflight+pollRequests <= s.maxInflight && s.quotaUsed+pollRequests <= sessionQuota
+}
+
+// hasBufferedInput reports whether input has left the socket and is not yet decoded. No readiness event announces it.
+func (s *session) hasBufferedInput() bool {
+	inTLS := s.tls != nil && s.tls.Buffered()
+	return inTLS || len(s.unread) > 0 || s.read.Partial() || s.read.Buffered()
 }
 
 // remove requires p.mu.
@@ -168,14 +171,14 @@ func (p *poller) round(ids []int32) {
 		if s == nil {
 			continue
 		}
-		c := s.conn.(*polledConn)
-		keep := s.pollable() && p.read(s, c)
+		keep := s.pollable() && p.read(s)
 		if s.in != nil {
 			in := s.takeInbound()
 			*last, last = in, &in.next
 			urgent = urgent || !keep || !in.onlyRenewals()
 		}
 		if !keep {
+			c := s.socket.(*polledConn)
 			p.remove(s, c)
 			c.wake()
 		}
@@ -186,24 +189,22 @@ func (p *poller) round(ids []int32) {
 }
 
 // read decodes the input of a session that is ready. It returns false if the reader must take over.
-func (p *poller) read(s *session, c *polledConn) bool {
-	n, err := c.tryRead(p.buf[:])
-	switch {
-	case err == errWouldBlock:
-		return true
-	case err == nil && n == len(p.buf):
+func (p *poller) read(s *session) bool {
+	n, err := s.conn.(nonblock.Socket).TryRead(p.buf[:])
+	if n == len(p.buf) {
 		s.unread = append([]byte(nil), p.buf[:]...)
 		return false
-	case err == nil && n == 0:
-		err = io.EOF
-	case err == nil:
-		s.unread, s.polled = p.buf[:n], true
+	}
+	if n > 0 {
+		s.unread = p.buf[:n]
+		s.polled = true
 		err = s.readSome()
-		s.unread, s.polled = nil, false
+		s.unread = nil
+		s.polled = false
 		s.out.flush()
 	}
-	if err != errWouldBlock {
+	if err != nonblock.ErrWouldBlock {
 		s.pollErr = err
 	}
-	return s.pollErr == nil && !s.read.Partial()
+	return s.pollErr == nil && !s.hasBufferedInput()
 }

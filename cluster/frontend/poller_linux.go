@@ -1,11 +1,14 @@
 package frontend
 
 import (
+	"io"
 	"os"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
 )
 
 // readySet is a level-triggered epoll instance. It is itself a pollable file, so waiting for it blocks a
@@ -82,11 +85,17 @@ func (r *readySet) run(round func(ids []int32)) {
 	}
 }
 
-// tryRead reads without blocking. It returns 0 and nil at the end of the input.
-func (c *polledConn) tryRead(p []byte) (int, error) { return c.try(unix.SYS_READ, p) }
+// TryRead reads without blocking.
+func (c *polledConn) TryRead(p []byte) (int, error) {
+	n, err := c.try(unix.SYS_READ, p)
+	if n == 0 && err == nil {
+		return 0, io.EOF
+	}
+	return n, err
+}
 
-// tryWrite writes as much of p as the socket takes without blocking.
-func (c *polledConn) tryWrite(p []byte) (int, error) { return c.try(unix.SYS_WRITE, p) }
+// TryWrite writes as much of p as the socket takes without blocking.
+func (c *polledConn) TryWrite(p []byte) (int, error) { return c.try(unix.SYS_WRITE, p) }
 
 // try uses RawSyscall because the call cannot block, so the scheduler need not prepare to replace the thread.
 func (c *polledConn) try(call uintptr, p []byte) (int, error) {
@@ -99,7 +108,7 @@ func (c *polledConn) try(call uintptr, p []byte) (int, error) {
 	case err != nil:
 		return 0, err
 	case errno == unix.EAGAIN, errno == unix.EINTR:
-		return 0, errWouldBlock
+		return 0, nonblock.ErrWouldBlock
 	case errno != 0:
 		return 0, errno
 	}

@@ -14,5 +14,5 @@ func (*readySet) add(*polledConn) error { return errors.ErrUnsupported }
 func (*readySet) remove(*polledConn)    {}
 func (*readySet) run(func(ids []int32)) {}
 
-func (*polledConn) tryRead([]byte) (int, error)  { return 0, errors.ErrUnsupported }
-func (*polledConn) tryWrite([]byte) (int, error) { return 0, errors.ErrUnsupported }
+func (*polledConn) TryRead([]byte) (int, error)  { return 0, errors.ErrUnsupported }
+func (*polledConn) TryWrite([]byte) (int, error) { return 0, errors.ErrUnsupported }

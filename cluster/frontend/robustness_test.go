@@ -119,7 +119,8 @@ func TestSameOwnerManyTimes(t *testing.T) {
 }
 
 func TestSlowReaderKeepsItsSession(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 6400, 100 }, func(b *harness) {
+	limits := func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 6400, 100 }
+	inBubbles(t, allTransports, limits, func(t *testing.T, b *harness) {
 		const total = 20_000
 		p := b.dialNoRead()
 		go func() {
@@ -144,7 +145,8 @@ func TestSlowReaderKeepsItsSession(t *testing.T) {
 }
 
 func TestBackpressureAppliesToRefusals(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 50 }, func(b *harness) {
+	limits := func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 50 }
+	inBubbles(t, allTransports, limits, func(t *testing.T, b *harness) {
 		const total = 5_000
 		p := b.dialNoRead()
 		bad := strings.Repeat("Q\x00\x00\x00\x00\x00\x00\x00\x07\n", total)
@@ -163,7 +165,7 @@ func TestBackpressureAppliesToRefusals(t *testing.T) {
 }
 
 func TestLossOfLeadershipAnswersAFullSession(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		p.send(acquire(0, "a", 0, 255), acquire(0, "b", 0, 255))
 		p.next(wire.OpAcquired, 0)
@@ -218,7 +220,8 @@ func TestClosingASessionDoesNotBlockOthers(t *testing.T) {
 }
 
 func TestShortGraceStillAnswersTheQueue(t *testing.T) {
-	inBubble(t, func(c *Config) { c.CloseGrace = 50 * time.Millisecond }, func(b *harness) {
+	limits := func(c *Config) { c.CloseGrace = 50 * time.Millisecond }
+	inBubbles(t, allTransports, limits, func(t *testing.T, b *harness) {
 		p := b.dial()
 		p.send(acquire(1, "k", 0, 100), acquire(2, "k", 60, 10))
 		p.next(wire.OpAcquired, 1)
@@ -343,7 +346,7 @@ func TestWaitEndsBeforeAdmission(t *testing.T) {
 // When unread replies exceed the total budget, only the sessions with the largest backlog are closed.
 func TestReplyBudgetShedsSlowReaders(t *testing.T) {
 	const limit = 100 << 10
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		b.srv.replyBudget.limit = limit
 		good := b.dial()
 		greedy := make([]*peer, 8)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
 
@@ -22,7 +23,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		s.mu.Unlock()
 		return errors.Join(net.ErrClosed, ln.Close())
 	}
-	if _, tcp := ln.Addr().(*net.TCPAddr); tcp && s.cfg.TLS == nil && !s.cfg.noPollers && s.pollers == nil {
+	if _, tcp := ln.Addr().(*net.TCPAddr); tcp && !s.cfg.noPollers && s.pollers == nil {
 		s.startPollers((runtime.GOMAXPROCS(0) + coresPerPoller - 1) / coresPerPoller)
 	}
 	s.listeners[ln] = struct{}{}
@@ -65,11 +66,10 @@ func (s *Server) admit(conn net.Conn) {
 		_ = conn.Close()
 		return
 	}
+	conn = s.withPoller(conn)
 	socket, _ := conn.(syscall.Conn)
 	if s.cfg.TLS != nil {
-		conn = s.cfg.TLS.Server(conn)
-	} else {
-		conn = s.withPoller(conn)
+		conn = nonblock.NewTLS(conn, s.cfg.TLS.Server)
 	}
 	sess := s.register(conn)
 	sess.socket = socket

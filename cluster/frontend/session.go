@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/nonblock"
 	"github.com/holdfast-lock/holdfast/internal/activity"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -68,7 +69,8 @@ func (in *inbound) onlyRenewals() bool {
 type session struct {
 	srv    *Server
 	conn   net.Conn
-	socket syscall.Conn // beneath conn; nil if there is none
+	tls    *nonblock.TLS // conn, if it is encrypted
+	socket syscall.Conn  // beneath conn; nil if there is none
 	addr   string
 	out    *outbox
 	read   *wire.RequestReader
@@ -116,6 +118,7 @@ type session struct {
 
 func newSession(srv *Server, conn net.Conn) *session {
 	s := &session{srv: srv, conn: conn, addr: conn.RemoteAddr().String()}
+	s.tls, _ = conn.(*nonblock.TLS)
 	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.replyBudget, s.releaseSlots, s.abort)
 	newReader := wire.NewRequestReader
 	if srv.cluster != nil {
@@ -151,7 +154,7 @@ func (s *session) run() {
 // readLoop returns nil if the final reply is in the outbox and the session should close gracefully, or
 // an error if the connection is unusable.
 func (s *session) readLoop() error {
-	polled, _ := s.conn.(*polledConn)
+	polled, _ := s.socket.(*polledConn)
 	for light := false; ; {
 		var err error
 		if light && polled != nil {
@@ -346,8 +349,22 @@ func (r sessionReader) Read(p []byte) (int, error) {
 		return n, nil
 	}
 	if s.polled {
-		return 0, errWouldBlock
+		return 0, nonblock.ErrWouldBlock
 	}
+	for {
+		n, err := s.readWithDeadline(p)
+		// A read of TLS returns nothing after a part of a record, to which the frame timeout applies.
+		empty := n == 0 && err == nil
+		// The access rules may have come to include the session's certificate while it waited.
+		knownInTime := n == 0 && errors.Is(err, os.ErrDeadlineExceeded) &&
+			!s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity)
+		if !empty && !knownInTime {
+			return n, err
+		}
+	}
+}
+
+func (s *session) readWithDeadline(p []byte) (int, error) {
 	if err := s.conn.SetReadDeadline(s.readDeadline()); err != nil {
 		return 0, err
 	}
@@ -355,11 +372,7 @@ func (r sessionReader) Read(p []byte) (int, error) {
 	if s.movedAt.Load() != 0 {
 		_ = s.conn.SetReadDeadline(s.graceDeadline())
 	}
-	n, err := s.conn.Read(p)
-	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity) {
-		return r.Read(p) // the access rules now include its certificate
-	}
-	return n, err
+	return s.conn.Read(p)
 }
 
 func (s *session) readDeadline() time.Time {
@@ -369,12 +382,14 @@ func (s *session) readDeadline() time.Time {
 	if !s.authDeadline.IsZero() { // other frames do not extend the authentication deadline
 		return s.authDeadline
 	}
-	if s.read.Partial() {
+	partialRecord := s.tls != nil && s.tls.Partial()
+	if partialRecord || s.read.Partial() {
 		if s.frameStart.IsZero() {
 			s.frameStart = time.Now()
 		}
 		return s.frameStart.Add(s.srv.cfg.FrameTimeout)
 	}
+	s.frameStart = time.Time{} // a record may have held no frame, as with a key update
 	if !s.gotFrame {
 		return time.Now().Add(s.srv.cfg.FirstFrameTimeout)
 	}

@@ -19,7 +19,7 @@ func (p *peer) raw(b string) {
 }
 
 func TestBadContentIsRefusedAndTheSessionStaysOpen(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		owner := "\x00\x00\x00\x00\x00\x00\x00\x07"
 		p.raw("A\x00\x05" + owner + "\n")         // empty key
@@ -51,7 +51,7 @@ func TestBadFramesAreRefusedAndTheSessionCloses(t *testing.T) {
 		"tls attempt": {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, nil, func(b *harness) {
+			inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 				p, other := b.dial(), b.dial()
 				p.raw(input.first)
 				if input.first != "" {
@@ -68,7 +68,7 @@ func TestBadFramesAreRefusedAndTheSessionCloses(t *testing.T) {
 }
 
 func TestTruncatedFrameExecutesNothing(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		p.raw("A\x00\x05\x00\x00\x00\x00\x00\x00\x00\x09key")
 		p.conn.Close()
@@ -80,7 +80,7 @@ func TestTruncatedFrameExecutesNothing(t *testing.T) {
 }
 
 func TestSilentAndTricklingSessionsTimeOut(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		silent, dribbler, idle := b.dial(), b.dial(), b.dial()
 		idle.send(wire.Request{Op: wire.OpPing, Owner: 1})
 		idle.next(wire.OpPong, 1)
@@ -108,7 +108,7 @@ func TestSilentAndTricklingSessionsTimeOut(t *testing.T) {
 }
 
 func TestSteadyStreamDoesNotHitFrameTimeout(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		frame := "P\x00\x00\x00\x00\x00\x00\x00\x01\n"
 		p.raw(frame[:5])
@@ -121,7 +121,8 @@ func TestSteadyStreamDoesNotHitFrameTimeout(t *testing.T) {
 }
 
 func TestReadingStopsAtInflightLimit(t *testing.T) {
-	inBubble(t, func(c *Config) { c.MaxInflightPerSession = 2 }, func(b *harness) {
+	limits := func(c *Config) { c.MaxInflightPerSession = 2 }
+	inBubbles(t, allTransports, limits, func(t *testing.T, b *harness) {
 		holder, p := b.dial(), b.dial()
 		holder.send(acquire(1, "k", 0, 100))
 		holder.next(wire.OpAcquired, 1)
@@ -134,7 +135,8 @@ func TestReadingStopsAtInflightLimit(t *testing.T) {
 }
 
 func TestNeverReaderIsClosedAndBounded(t *testing.T) {
-	inBubble(t, func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 64 }, func(b *harness) {
+	limits := func(c *Config) { c.WriteBufferBytes, c.MaxInflightPerSession = 4096, 64 }
+	inBubbles(t, allTransports, limits, func(t *testing.T, b *harness) {
 		p, good := b.dialNoRead(), b.dial()
 		pings := make([]wire.Request, 200)
 		for i := range pings {
@@ -159,7 +161,7 @@ func TestNeverReaderIsClosedAndBounded(t *testing.T) {
 }
 
 func TestLabelOfTheHelloIsKeptWithTheGrant(t *testing.T) {
-	inBubble(t, nil, func(b *harness) {
+	inBubbles(t, allTransports, nil, func(t *testing.T, b *harness) {
 		p := b.dial()
 		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version, Owner: 1, Text: []byte("host/app/1")}, acquire(2, "k", 0, 10))
 		p.next(wire.OpHelloOK, 1)

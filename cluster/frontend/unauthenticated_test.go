@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -11,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -68,23 +66,7 @@ func TestAuthenticationDeadline(t *testing.T) {
 
 // On a TLS port, an idle connection times out and a plaintext client is told to use TLS.
 func TestNoTLS(t *testing.T) {
-	ca, err := secure.NewCA("test", time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pair, err := ca.Node("n1", nil, time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files, err := pair.Save(t.TempDir(), "n1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port, err := (&secure.Keeper{}).Port("client", files, secure.Required, tls.VersionTLS13)
-	if err != nil {
-		t.Fatal(err)
-	}
-	inBubble(t, func(c *Config) { c.TLS = port }, func(b *harness) {
+	inBubble(t, tls13.configure(t, nil), func(b *harness) {
 		begin := time.Now()
 		b.dial().wantClosed()
 		if took := time.Since(begin); took != b.srv.cfg.FirstFrameTimeout {

@@ -6,6 +6,10 @@ var frontendMutants = []mutant{
 	{"a failed HTTP response counts as delivered", "cluster/frontend/gateway.go",
 		"return 0, c.err", "return len(p), c.err",
 		"./cluster/httpapi", "TestUndeliveredGrantIsReleased"},
+	// A grant is released as an orphan although its TLS client has received it.
+	{"queued ciphertext counts as unsent", "cluster/internal/nonblock/tls.go",
+		"err != nil || n == len(p) {", "err != nil {\nreturn 0, err\n} else if n == len(p) {",
+		"./cluster/frontend", "TestEncryptedWritesTrackUndeliveredGrants"},
 	// An HTTP caller that is told "not executed" retries and queues behind its own grant.
 	{"503 for an unknown outcome", "cluster/httpapi/respond.go",
 		"x.respond(indeterminate.status,", "x.respond(noLeader.status,",
