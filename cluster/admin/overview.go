@@ -168,7 +168,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 	if len(problems) == 0 {
 		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
-	title := o.Status.Leader.Node + leadsSuffix
+	title := o.Status.Leader.Node + " is the leader"
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
 		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}

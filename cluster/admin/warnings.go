@@ -6,16 +6,14 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// leadsSuffix ends the title of a summary that has nothing more urgent to say.
-const leadsSuffix = " is the leader"
-
 // warning is a problem that does not affect the quorum. Without sentences, there is none.
 type warning struct {
 	title     string
 	sentences []string
 }
 
-// withWarnings adds warnings to a summary. The first one heads it, unless the cluster is out of service.
+// withWarnings adds warnings to a summary. The first one heads a healthy summary. Any other summary is about the
+// quorum, which is more urgent, so the warnings follow it.
 func withWarnings(health Health, warnings ...warning) Health {
 	var title string
 	var sentences []string
@@ -31,7 +29,7 @@ func withWarnings(health Health, warnings ...warning) Health {
 	switch {
 	case text == "":
 		return health
-	case strings.HasSuffix(health.Title, leadsSuffix):
+	case health.Level == "ok":
 		return Health{"warn", title, text + " " + health.Title + ". " + health.Text}
 	}
 	health.Text += " " + text

@@ -1,0 +1,28 @@
+package admin
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestQuorumProblemsComeBeforeOtherWarnings(t *testing.T) {
+	for _, c := range []struct{ voters, down int }{{1, 0}, {3, 0}, {3, 1}, {3, 2}, {5, 1}, {5, 2}} {
+		var o Overview
+		o.Status.Leader.Node = "n0"
+		for i := range c.voters {
+			m := MemberState{Member: Member{Node: fmt.Sprint("n", i), Voter: true}}
+			if i >= c.voters-c.down {
+				m.Problem = "unreachable"
+			}
+			o.Members.Members = append(o.Members.Members, m)
+		}
+		plain := assessHealth(o, nil)
+		want := Health{plain.Level, plain.Title, plain.Text + " Renew it."}
+		if c.down == 0 {
+			want = Health{"warn", "Expiry", "Renew it. n0 is the leader. " + plain.Text}
+		}
+		if got := withWarnings(plain, warning{title: "None"}, warning{"Expiry", []string{"renew it"}}); got != want {
+			t.Errorf("%d of %d voters down: got %q, want %q", c.down, c.voters, got, want)
+		}
+	}
+}
