@@ -46,9 +46,7 @@ func (s source) checkOutdated(env *cli.Env, to bundle, allowRevoked bool) error 
 func (s source) undoneRevocation(installed map[string][]byte) (file, problem, remedy string) {
 	if !s.isNode {
 		// A renewal keeps the secret. Only a revocation replaces it along with the certificate.
-		secret := bytes.TrimSpace(installed[secretFile])
-		otherSecret := len(secret) > 0 && !bytes.Equal(secret, bytes.TrimSpace(s.files[secretFile]))
-		if !otherSecret || !predates(s.cert, installed[certFile]) {
+		if !s.replaces(installed, secretFile) || !predates(s.cert, installed[certFile]) {
 			return "", "", ""
 		}
 		problem = fmt.Sprintf("this directory has a certificate and a secret of %s that have been replaced", s.identity)
@@ -76,8 +74,19 @@ func (s source) undoneRevocation(installed map[string][]byte) (file, problem, re
 	return accessFile, problem, remedy
 }
 
-// stepsBack describes the changes that no procedure of setup makes.
+// replaces reports whether the host has another version of a file.
+func (s source) replaces(installed map[string][]byte, name string) bool {
+	text := bytes.TrimSpace(installed[name])
+	return len(text) > 0 && !bytes.Equal(text, bytes.TrimSpace(s.files[name]))
+}
+
+// stepsBack describes the changes that suggest an older copy. A secret has no date, so one that comes without a
+// revocation counts even if it is new.
 func (s source) stepsBack(installed map[string][]byte) (steps []string) {
+	const otherSecrets = "changes the secrets of %q without a revocation, which may bring a replaced one back"
+	if s.replaces(installed, secretFile) && !s.replaces(installed, certFile) {
+		steps = append(steps, fmt.Sprintf(otherSecrets, s.identity))
+	}
 	if predates(s.cert, installed[certFile]) {
 		steps = append(steps, "has an older certificate than this host")
 	}
@@ -92,6 +101,10 @@ func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 	for _, name := range old.Identities() {
 		if !next.Knows(name) && next.RevokedBefore(name).IsZero() {
 			steps = append(steps, fmt.Sprintf("takes all access from %q", name))
+		}
+		sameRevocation := next.RevokedBefore(name).Equal(old.RevokedBefore(name))
+		if next.Knows(name) && sameRevocation && !slices.Equal(old.Proofs(name), next.Proofs(name)) {
+			steps = append(steps, fmt.Sprintf(otherSecrets, name))
 		}
 	}
 	return steps

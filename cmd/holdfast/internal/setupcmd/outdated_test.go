@@ -72,3 +72,35 @@ func TestOtherStepsBackGetAWarning(t *testing.T) {
 		s.install(0, "older --to node", `older certificate.*\n.*older CA.*\n.*all access from "new"`)
 	})
 }
+
+func TestSecretsChangedWithoutARevocationGetAWarning(t *testing.T) {
+	onEachSite(t, func(s site) {
+		const warning = `^[^\n]*warning: this directory changes the secrets of "ops".*\nwrote`
+		installBoth := func(dir, pattern string) {
+			s.install(0, dir+"/nodes/n1 --to node", pattern)
+			s.install(0, dir+"/clients/ops --to client", pattern)
+		}
+		s.setup(0, "", "")
+		installBoth("prod", "^wrote")
+		s.copyDir("prod", "older")
+		s.check(os.Remove(keyStore("prod/certs").secretPath("ops")))
+		s.setup(0, "", "ops has a new secret")
+		for _, dir := range []string{"prod", "older", "prod"} {
+			installBoth(dir, warning)
+		}
+		installBoth("prod", "^installed")
+
+		// A copy from the middle of a rotation brings the old secret back, and drops none.
+		old, err := readProof("older/clients/ops/secret")
+		s.check(err)
+		current, err := readProof(ops + "/secret")
+		s.check(err)
+		s.copyDir("prod/nodes/n1", "both")
+		s.edit("both/access.yaml", current.String(), current.String()+`", "`+old.String())
+		s.install(0, "both --to node", warning)
+		s.install(0, "older/nodes/n1 --to node", warning) // drops the new one, and adds none
+
+		s.setup(0, "--revoke ops --clients new", "")
+		installBoth("prod", "^wrote")
+	})
+}
