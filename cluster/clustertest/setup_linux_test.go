@@ -16,14 +16,34 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// shellBlocks returns the shell examples that follow a heading of the manual.
-func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
+// textAfter returns what follows a heading of the manual.
+func textAfter(t *testing.T, page, heading string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
 	_, rest, found := strings.Cut(string(text), "# "+heading+"\n")
 	if !found {
 		t.Fatalf("%s has no heading %q (error: %v)", page, heading, err)
 	}
+	return rest
+}
+
+// inlineCommand returns the first command in a section's prose that contains part.
+func inlineCommand(t *testing.T, page, heading, part string) string {
+	t.Helper()
+	section, _, _ := strings.Cut(textAfter(t, page, heading), "\n##")
+	for _, command := range regexp.MustCompile("`holdfast [^`]+`").FindAllString(section, -1) {
+		if strings.Contains(command, part) {
+			return strings.Trim(command, "`")
+		}
+	}
+	t.Fatalf("%q in %s has no command with %q", heading, page, part)
+	return ""
+}
+
+// shellBlocks returns the shell examples that follow a heading of the manual.
+func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
+	t.Helper()
+	rest := textAfter(t, page, heading)
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(rest, -1) {
 		blocks = append(blocks, m[1])
 	}
@@ -151,11 +171,50 @@ func addSecuredShard(t *testing.T, h *hosts) {
 		t.Fatalf("acquire of a moving key: %v", err)
 	}
 	h.expect(0, "LONGEST-LEASE", "for c in prod prod2; do . $c/clients/ops/holdfast.env; holdfast status; holdfast leader transfer; done")
-	if moved := token(after); moved <= before {
+	moved := token(after)
+	if moved <= before {
 		t.Errorf("token %d follows %d", moved, before)
+	}
+	const history = `. $1/clients/ops/holdfast.env; holdfast history $2 2>&1 | grep "^$2"`
+	for shard, only := range map[string]uint64{"prod": before, "prod2": moved} {
+		Eventually(t, func() error { return h.try(0, fmt.Sprintf(`^\S+ +%d .*\n$`, only), history, shard, key) })
 	}
 	h.expect(0, "", "for i in 1 2 3; do ssh 10.0.0.1$i 'kill -9 $(cat service.pid)'; done")
 }
+
+// checkCredentials runs the checks of the security page before and after a renewal and a revocation reach the nodes.
+func checkCredentials(t *testing.T, h *hosts) {
+	const ops = ". prod/clients/ops/holdfast.env; "
+	const revoke = "Revoke a client's credentials"
+	command := func(heading, part string) string { return ops + inlineCommand(t, "security.md", heading, part) }
+	h.expect(77, "authentication required", command("Turn on TLS", "status --tls-cert="))
+	h.expect(77, "certificate required", command("Turn on TLS", "ping --tls-cert="))
+	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Rotate certificates", "old/cert.pem"))
+
+	h.expect(0, "", `cp prod/clients/billing/* old; holdfast setup prod --revoke billing --reissue n1
+cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
+	checks := []struct {
+		script        string
+		before, after int
+	}{
+		{ops + strings.TrimSpace(shellBlocks(t, "security.md", "Check a change")[0]) + noWait, 69, 0},
+		{command("Rotate certificates", "n1.pem"), 77, 0},
+		{command(revoke, "old/cert.pem"), 0, 77},
+		{command(revoke, "new/cert.pem"), 0, 0},
+		{command(revoke, "old/secret"), 0, 77},
+	}
+	for _, c := range checks {
+		h.expect(c.before, "", c.script)
+	}
+	h.expect(0, "", `push() { scp -r prod/nodes/$1 $2:; ssh $2 holdfast install $1; }
+push n1 10.0.0.1; push n2 10.0.0.2; push n3 10.0.0.8; push n4 10.0.0.4`)
+	for _, c := range checks {
+		Eventually(t, func() error { return h.try(c.after, "", c.script) })
+	}
+}
+
+// noWait overrides the --wait of a check that is expected to fail.
+const noWait = " --wait 0s"
 
 // TestSecuredSetup runs the set-up page as it is written, and then the manual's procedures on its nodes.
 func TestSecuredSetup(t *testing.T) {
@@ -167,6 +226,8 @@ func TestSecuredSetup(t *testing.T) {
 	h := startHosts(t, 1, 2, 3, 4, 8, 9, 11, 12, 13)
 	followSetupPage(t, h)
 	addSecuredShard(t, h)
+	checkCredentials(t, h)
+	voters := func(page, heading string) string { return inlineCommand(t, page, heading, "--expect-voters") }
 	as := func(client, command string) string {
 		return ". prod/clients/" + client + "/holdfast.env; holdfast " + command
 	}
@@ -212,12 +273,20 @@ https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0
 	h.expect(0, "", "cat outdated/ca.pem >>10.0.0.1/etc/holdfast/ca.pem")
 	Eventually(t, func() error { return h.try(0, "^6\n$", digests) })
 
+	h.on(n1, 0, "", voters("operations.md", "Add nodes"))
+	h.on(n1, 69, "4 instead of 3", voters("operations.md", "Remove a node")+noWait)
 	h.on(n1, 0, "removed member n4", "holdfast member remove n4")
+	h.on(n1, 0, "", voters("operations.md", "Remove a node"))
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Inspect a cluster")[0])
 	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "recovery.md", "Backup and restore")[0])
 	h.expect(0, "reloads", "holdfast setup prod --reissue all; scp -r prod/nodes/n2 10.0.0.2:; ssh 10.0.0.2 holdfast install n2")
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Rolling restart")[0])
+	h.on(n2, 0, "", voters("operations.md", "Rolling restart"))
 	h.expect(0, "", "for i in 1 4 8; do ssh 10.0.0.$i 'kill -9 $(cat service.pid)'; done")
 	h.on(n2, 0, `n2 +leader`, shellBlocks(t, "recovery.md", "Recover from one survivor")[0])
+	h.on(n2, 69, "1 instead of 3", voters("recovery.md", "Recover from one survivor")+noWait)
+	const held = "holdfast locks --prefix reports/1"
+	h.on(n2, 0, "reports/1", held)
 	h.on(n2, 0, "reports/1", "holdfast break reports/1")
+	h.on(n2, 0, `^KEY.*\n$`, held)
 }
