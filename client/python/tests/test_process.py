@@ -108,3 +108,38 @@ def test_minimum_hold_survives_sigkill(cluster: Cluster, client: Client, key: st
     with cluster.python("with client.lock(sys.argv[1], at_least=3600): os.kill(os.getpid(), 9)", key) as process:
         assert process.wait(60) == -signal.SIGKILL
     assert client.holders(key)[0].remaining > 3000
+
+
+SUSPENDED = {
+    "block": "kept = client.lock(key)\nkept.__enter__()",
+    "generator": "def work():\n with client.lock(key): yield\nnext(kept := work())",
+    "decorated generator": "@client.lock(key)\ndef work(): yield\nnext(kept := work())",
+    "returned generator": "@client.lock(key)\ndef work(): return (c for c in key)\nnext(kept := work())",
+    "async generator": """
+import asyncio, holdfast.aio
+
+async def work():
+    async with holdfast.aio.Client(os.environ["HOLDFAST_ENDPOINTS"].split(",")).lock(key):
+        yield
+
+async def main():
+    sys.set_asyncgen_hooks(None, None)  # so that the interpreter closes it, and not the loop
+    await anext(kept)
+
+kept = work()
+asyncio.run(main())
+""",
+}
+
+
+@pytest.mark.parametrize("form", SUSPENDED)
+def test_exit_inside_a_block_prints_nothing(cluster: Cluster, key: str, form: str,
+                                            capfd: pytest.CaptureFixture[str]) -> None:
+    # The interpreter sets the globals of modules that are still referenced to None. This block outlives the client's.
+    finish(cluster.python(f"""
+key = sys.argv[1]
+{SUSPENDED[form]}
+import colorsys
+colorsys.kept, sys.kept = kept, list(sys.modules.values())
+""", key))
+    assert not capfd.readouterr().err

@@ -38,7 +38,12 @@ class AsyncScope(BaseScope, AbstractAsyncContextManager[L], Generic[L]):
 
     def __aexit__(self, kind: type[BaseException] | None, raised: BaseException | None,
                   traceback: TracebackType | None) -> Coroutine[Any, Any, None]:
+        if self._exiting():
+            return self._skip_exit()
         return self._exit(Caller(sys._getframe(1)), raised)
+
+    async def _skip_exit(self) -> None:
+        """Leave the key to expire with its lease, because no event loop will send a release."""
 
     async def _enter(self, caller: Caller) -> L:
         lock = await self._acquire()

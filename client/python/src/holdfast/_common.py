@@ -132,7 +132,7 @@ class Call(Acquire):
         return Observed(self.network.hooks, op, self.keys)
 
     def observe_acquire(self) -> Observed:
-        return ObservedAcquire(self.network.hooks, self.keys, self.next_key_at)
+        return ObservedAcquire(self.network.hooks, self.keys, lambda: self.current_key)
 
     def attach_hooks(self, lock: "BaseLock") -> None:
         network, hooks, reported = self.network, self.network.hooks, False
@@ -320,12 +320,14 @@ class BaseScope:
 
     _used = True  # until it is complete
 
+    _exiting = staticmethod(sys.is_finalizing)  # kept here, because the globals of any module may be None by then
+
     def __init__(self, keys: list[bytes]) -> None:
         self._keys = keys
         self._used = False
 
-    def __del__(self, exiting: Callable[[], bool] = sys.is_finalizing) -> None:
-        if not self._used and not exiting():
+    def __del__(self) -> None:
+        if not self._used and not self._exiting():
             log.warning("the lock on %s was never taken: lock() and lock_all() work only in a `with` statement "
                         "or as a decorator; use acquire() elsewhere", ", ".join(repr(k.decode()) for k in self._keys))
 

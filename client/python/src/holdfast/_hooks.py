@@ -2,7 +2,7 @@
 
 import inspect
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -77,14 +77,13 @@ class Observed:
 class ObservedAcquire(Observed):
     """An acquire takes its keys in turn, so its error belongs to the last key that it has tried."""
 
-    def __init__(self, hooks: Hooks, keys: Iterable[bytes], next_key_at: Sequence[float]) -> None:
+    def __init__(self, hooks: Hooks, keys: Iterable[bytes], current_key: Callable[[], bytes]) -> None:
         super().__init__(hooks, "acquire", keys)
-        self._next_key_at = next_key_at  # grows during the call
+        self._current_key = current_key
 
     def _report_all(self, ended: float, error: BaseException | None) -> None:
         if error is None:
             super()._report_all(ended, None)
             return
         # Earlier keys are released without an event, so reporting them as acquired would unbalance a gauge.
-        failed = list(self._keys)[len(self._next_key_at)]
-        self._report(failed.decode(), ended - self._began, error)
+        self._report(self._current_key().decode(), ended - self._began, error)

@@ -3,6 +3,7 @@
 import gc
 import inspect
 import itertools
+import sys
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable, Iterator
 from contextlib import AsyncContextDecorator, AsyncExitStack, ContextDecorator, ExitStack
@@ -226,15 +227,20 @@ async def _close_threaded(source: object) -> None:
 def _hold_for_iterator(held: ExitStack, lock: BaseLock, source: Iterable[Any]) -> Generator[Any, Any, Any]:
     """Return a generator of source's items that leaves held when it is exhausted, closed or discarded."""
     def run() -> Generator[Any, Any, Any]:
-        with held:
-            try:
-                yield None
-                result = yield from delegate(lock, source)
-                lock.check()
-                return result
-            finally:
-                if isinstance(source, Generator):
-                    source.close()
+        exiting = sys.is_finalizing
+        try:
+            with held:
+                try:
+                    yield None
+                    result = yield from delegate(lock, source)
+                    lock.check()
+                    return result
+                finally:
+                    if isinstance(source, Generator):
+                        source.close()
+        except Exception:
+            if not exiting():  # by then the globals of any module may be None, even those that ExitStack needs
+                raise
 
     generator = run()
     next(generator)  # a generator that has not started would not clean up

@@ -33,6 +33,8 @@ class Scope(BaseScope, AbstractContextManager[L], Generic[L]):
 
     def __exit__(self, kind: type[BaseException] | None, raised: BaseException | None,
                  traceback: TracebackType | None) -> None:
+        if self._exiting():
+            return
         ended, candidates = self._blocks.exit(Caller(sys._getframe(1)))
         if len(ended) == 1:  # an ExitStack would keep an interrupted release in a reference cycle
             ended[0][0].__exit__(kind, raised, traceback)

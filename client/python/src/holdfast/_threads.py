@@ -1,6 +1,7 @@
 """The client for threads. The core runs on a background thread, and callers only post to it and wait."""
 
 import math
+import sys
 import threading
 import time
 import weakref
@@ -211,12 +212,14 @@ class Client(common.BaseClient):
               leading: bool = False) -> Iterator[L]:
         # If an interrupt keeps __exit__ from running, the generator is closed when it is discarded.
         call = Call(self._network(), keys, options, threading.get_ident(), leading)
+        # Once the interpreter exits, the core's thread no longer runs, and the globals of any module may be None.
+        exiting = sys.is_finalizing
         try:
             lock = self._acquire(kind, call, cancel)
             try:
                 yield lock
             except GeneratorExit:
-                if not call.engine.closed:  # as it is when the interpreter exits
+                if not exiting() and not call.engine.closed:
                     lock._leave_generator()
                 raise
             except BaseException as raised:
@@ -224,7 +227,8 @@ class Client(common.BaseClient):
                 raise
             lock._leave(None)
         except BaseException:
-            call.network.post(call.abandon)
+            if not exiting():
+                call.network.post(call.abandon)
             raise
 
     def campaign(self, key: str, lead: Callable[[Lock], T], *, cancel: CancelToken | None = None,

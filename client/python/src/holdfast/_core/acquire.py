@@ -34,7 +34,7 @@ class Acquire:
         self.deadline = self.began + spec.wait + TRANSPORT_TIMEOUT
         self.send_by = self.began + spec.wait if spec.wait else self.deadline
         self.leases: list[Lease] = []
-        self.next_key_at: list[float] = []  # when the call went on from a granted key to the next one
+        self.current_key = keys[0]  # the latest that the call has asked for
         self.task = Task(self._run())
         self.delivered = False
         self.runner: object = None  # these two are passed on to the leases
@@ -47,7 +47,7 @@ class Acquire:
             for key in self.keys:
                 if self.leases:
                     self.began = engine.now()  # time spent on other keys earns no place in this queue
-                    self.next_key_at.append(self.began)
+                self.current_key = key
                 lease = yield from self._acquire(key)
                 lease.group, lease.runner, lease.leading = self.leases, self.runner, self.leading
                 self.leases.append(lease)
