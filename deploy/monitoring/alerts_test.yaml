@@ -718,6 +718,10 @@ tests:
       - {series: 'holdfast_prefix_max_age_seconds{job="restarted", instance="n1", prefix="cron/"}', values: '1200x100'}
       - {series: 'holdfast_start_time_seconds{job="restarted", instance="n1"}', values: '0x100'}
       # These never alert.
+      - {series: 'holdfast_prefix_oldest_age_seconds{job="granted later", prefix="cron/"}', values: '0+15x100'}
+      - {series: 'holdfast_prefix_oldest_age_exact{job="granted later", prefix="cron/"}', values: '0x100'}
+      - {series: 'holdfast_prefix_max_age_seconds{job="granted later", prefix="cron/"}', values: '3600x100'}
+      - {series: 'holdfast_start_time_seconds{job="granted later"}', values: '-600x100'}
       - {series: 'holdfast_prefix_oldest_age_seconds{job="short", instance="n1", prefix="cron/"}', values: '400x100'}
       - {series: 'holdfast_prefix_oldest_age_exact{job="short", instance="n1", prefix="cron/"}', values: '1x100'}
       - {series: 'holdfast_prefix_max_age_seconds{job="short", instance="n1", prefix="cron/"}', values: '1200x100'}

@@ -11,6 +11,9 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
+// MarkerSuffix ends the key in which "holdfast lock --once" records a success.
+const MarkerSuffix = ".holdfast-once"
+
 const (
 	// A scan sleeps for scanPause after every scanStep grants. While all cores are busy, the Go runtime polls the
 	// network only every 10 ms, which would delay each step of a commit.
@@ -114,7 +117,9 @@ func (c *Collector) scan() []summary {
 			sum := &sums[i]
 			sum.holders++
 			// A delayed release, such as a minimum hold, ends by itself: no job hangs behind it.
-			if !g.Released && (sum.oldest == 0 || g.Token < sum.oldest) {
+			// So does a marker, which stays unreleased if its writer crashes.
+			endsByItself := g.Released || strings.HasSuffix(g.Key, MarkerSuffix)
+			if !endsByItself && (sum.oldest == 0 || g.Token < sum.oldest) {
 				sum.oldest = g.Token
 			}
 		}

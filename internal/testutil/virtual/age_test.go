@@ -99,6 +99,7 @@ func TestPrefixMetrics(t *testing.T) {
 	Run(t, Config{Tune: withCronPrefix}, func(t *testing.T, c *Cluster) {
 		cl := c.Client()
 		check(t, cl.Do(t.Context(), "cron/done", func(context.Context) error { return nil }, client.WithAtLeast(time.Hour)))
+		c.Leader().Dial().Lock("cron/job"+holds.MarkerSuffix, 255) // its writer crashed before the delayed release
 		for _, key := range []string{"other", "cron/old", "cron/new"} {
 			c.Leader().Dial().Lock(key, 255)
 			go func() { _, _ = cl.Acquire(t.Context(), key, client.WithWait(time.Hour)) }()
@@ -107,13 +108,13 @@ func TestPrefixMetrics(t *testing.T) {
 		got := prefixMetrics(c.Leader())
 		got["oldest_age_seconds"] = math.Round(got["oldest_age_seconds"])
 		want := map[string]float64{
-			"holders": 3, "waiters": 2, "oldest_age_seconds": 10, "oldest_age_exact": 1, "max_age_seconds": 3600,
+			"holders": 4, "waiters": 2, "oldest_age_seconds": 10, "oldest_age_exact": 1, "max_age_seconds": 3600,
 		}
 		if !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 		follower := c.Others(c.Leader())[0]
-		if got := prefixMetrics(follower); got["holders"] != 3 {
+		if got := prefixMetrics(follower); got["holders"] != 4 {
 			t.Errorf("a follower exports %v", got)
 		}
 		c.Isolate(follower)

@@ -8,12 +8,13 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/holds"
 )
 
 // The marker's name and values are an interface: other releases and the guide's recipe use them too.
 const (
 	// markerSuffix is a suffix so that an access rule for a prefix of the key also covers the marker.
-	markerSuffix = ".holdfast-once"
+	markerSuffix = holds.MarkerSuffix
 	// doneValue begins the value of a grant that records a success. A delayed release alone would prove nothing,
 	// because a graceful break is one too.
 	doneValue = "once: done"

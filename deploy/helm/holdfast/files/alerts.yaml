@@ -219,11 +219,14 @@ groups:
 
       - alert: HoldfastHoldAgeUnknown
         # No node knows when the grant began, and none has run long enough for its lower bound to reach the limit.
+        # The last condition leaves out a grant that began while a node ran, because its lower bound is accurate.
         expr: |
           min by (job, prefix) (holdfast_prefix_max_age_seconds > 0)
             > on (job) group_left () (time() - min by (job) (holdfast_start_time_seconds))
           and max by (job, prefix) (holdfast_prefix_oldest_age_exact) == 0
           and max by (job, prefix) (holdfast_prefix_oldest_age_seconds) > 300
+          and max by (job, prefix) (holdfast_prefix_oldest_age_seconds)
+            > on (job) group_left () (time() - min by (job) (holdfast_start_time_seconds) - 300)
         labels: {severity: warning}
         annotations:
           summary: No node of {{ $labels.job }} knows the age of a lock under "{{ $labels.prefix }}"
