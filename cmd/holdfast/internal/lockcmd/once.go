@@ -113,7 +113,7 @@ func (l *onceLocker) skipNotice(done *client.Holder) string {
 		return fmt.Sprintf("warning: %s; that run was due %s earlier, so if this is the next scheduled run, "+
 			"lower --once below the interval minus the job's duration", notice, settings.FormatDuration(gap))
 	}
-	if cli.IsTerminal(l.env.RawErr) {
+	if cli.IsTerminal(l.env.RawErr) || inCI(l.env) {
 		return notice
 	}
 	return ""

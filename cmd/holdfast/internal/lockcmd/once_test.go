@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/supervise"
@@ -94,6 +95,19 @@ func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestOnceReportsASkipInCI(t *testing.T) {
+	for variable, want := range map[string]bool{"CI=true": true, "CI=false": false, "MAILTO=root": false} {
+		env := cli.New([]string{variable}, nil, io.Discard, io.Discard)
+		cfg := new(lockConfig)
+		lockCommand(env, cfg)
+		cfg.keys = []string{"job"}
+		l := newOnceLocker(&clientLocker{waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
+		if notice := l.skipNotice(&client.Holder{Value: doneValue}); (notice != "") != want {
+			t.Errorf("%s: notice %q", variable, notice)
+		}
+	}
 }
 
 // virtualOnce returns the locker of "holdfast lock job --once 1m".
