@@ -24,7 +24,7 @@ func newQuery(env *cli.Env) *cobra.Command {
 		Long: `Show the key's holders, oldest first, with their labels and values, and the
 number of waiters. The exit code is 1 if the key is free.
 
-AGE is the time since the grant; ">=" marks a lower bound.
+On a terminal, AGE is the time since the grant; ">=" marks a lower bound.
 
 The state "released" is a delayed release: the token no longer works, but the
 key stays taken for the remaining time. Columns that are empty for every holder
@@ -53,10 +53,13 @@ func printState(out *cli.Output, key string, holders client.Holders) error {
 	return out.Print(info, stateLines(info, out.Columns())...)
 }
 
-// stateLines renders the state for a terminal with that many columns, or 0 for no limit. If the table is too
+// stateLines renders the state for a terminal with that many columns, or 0 for a script. If the table is too
 // wide, each holder's label and value go below its row: shortened, an address would be useless.
 func stateLines(info keyInfo, columns int) []string {
 	t := stateTable(info)
+	if columns == 0 {
+		t.Drop("AGE") // scripts may rely on which column is the last
+	}
 	if columns == 0 || t.Width() <= columns || !info.Held {
 		return t.Lines(columns)
 	}

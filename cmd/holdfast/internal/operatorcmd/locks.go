@@ -32,8 +32,10 @@ is no leader, another node reports its own state, without waiter counts.
 A key with several holders has a row for each, oldest first; WAITERS is the
 length of the key's queue. The columns MODE (limit or shared, slot, released) and
 VALUE appear if a listed lock has one. A released lock keeps its key taken for
-the REMAINING time. AGE is the time since the grant; ">=" marks a lower bound.
-IDENTITY appears if a holder has authenticated.
+the REMAINING time.
+
+A terminal also shows AGE, the time since the grant (">=" marks a lower bound),
+and IDENTITY if a holder has authenticated. Elsewhere, use -o json for these.
 
 With --watch, the table is refreshed on a terminal. If stdout is not a terminal,
 or with -o json, one line is printed for each lock that is acquired ("held"),
@@ -80,7 +82,11 @@ once a second, so locks held for less time may be missed.`,
 			return err
 		}
 		warnIf(env, lockRestriction(cmd.Context(), o, q.Prefix))
-		return out.Print(list, lockLines(list, size{})...)
+		var s size
+		if cli.IsTerminal(env.Out) {
+			s.columns = math.MaxInt // every column, in full
+		}
+		return out.Print(list, lockLines(list, s)...)
 	}
 	return cmd
 }
@@ -106,9 +112,14 @@ func lockLines(list admin.LockList, s size) []string {
 }
 
 // lockTable returns the most detailed table that fits in columns. Holders' addresses are the first thing to
-// go. Values are next, if not even a shortened one would fit. Identities and ages go if shortening is not enough.
+// go. Identities make way for values, which go if not even a shortened one would fit. Identities and ages go if
+// shortening is not enough. If columns is 0, the table is for a script, which may rely on which column is the last.
 func lockTable(locks []admin.Lock, columns int) *table.Table {
 	const keyColumn, holderColumn = 0, 4
+	var omitted []string
+	if columns == 0 {
+		omitted = []string{"AGE", "IDENTITY"}
+	}
 	build := func(holder func(admin.Lock) string, valueWidth int) *table.Table {
 		t := table.New("KEY", "TOKEN", "REMAINING", "WAITERS", "HOLDER", "MODE", "VALUE", "AGE", "IDENTITY")
 		t.Elastic(holderColumn, keyColumn)
@@ -124,6 +135,7 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 				holds.FormatAge(l.AgeMS, l.AgeExact), l.HolderIdentity)
 		}
 		t.DropIfAll("", "MODE", "VALUE", "AGE", "IDENTITY")
+		t.Drop(omitted...)
 		if valueWidth < table.MinElastic {
 			t.Drop("VALUE")
 		}
@@ -133,6 +145,10 @@ func lockTable(locks []admin.Lock, columns int) *table.Table {
 		return t
 	}
 	label := func(l admin.Lock) string { return cmp.Or(l.HolderLabel, l.HolderAddr) }
+	hasValue := func(l admin.Lock) bool { return l.Value != "" || l.ValueHidden }
+	if slices.ContainsFunc(locks, hasValue) && build(label, math.MaxInt).Width() > columns {
+		omitted = []string{"IDENTITY"}
+	}
 	t := build(label, columns-build(label, 0).Width()-table.Gap)
 	overflows := func(line string) bool { return table.Shorten(line, columns) != line }
 	for _, name := range []string{"IDENTITY", "AGE"} {

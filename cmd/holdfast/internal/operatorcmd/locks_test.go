@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -29,6 +30,7 @@ func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
 		"HOLDER": {exclusive}, "HOLDER MODE": {exclusive, slot}, "HOLDER VALUE": {valued},
 		"HOLDER AGE IDENTITY": {aged},
 		"HOLDER AGE":          {aged, {HolderIdentity: strings.Repeat("i", 60)}},
+		"HOLDER VALUE AGE":    {aged, {Value: "10.0.0.5:5432", HolderIdentity: strings.Repeat("i", 60)}},
 		"HOLDER MODE ":        {slot, valued}, // no room for values
 	} {
 		lines := lockLines(admin.LockList{Total: len(locks), Locks: locks}, size{columns: 80})
@@ -39,6 +41,15 @@ func TestLockTableAddsColumnsOnlyWhenUsed(t *testing.T) {
 			if uniseg.StringWidth(line) > 80 || strings.ContainsAny(line, controls) {
 				t.Errorf("too wide, or with a control character: %q", line)
 			}
+		}
+	}
+}
+
+func TestLockTableKeepsItsLastColumnForScripts(t *testing.T) {
+	list := admin.LockList{Stale: true, Locks: []admin.Lock{{Key: "a", Value: "v", AgeMS: 5000, HolderIdentity: "ci"}}}
+	for columns, want := range map[int]string{0: "VALUE", math.MaxInt: "IDENTITY"} {
+		if header := lockLines(list, size{columns: columns})[0]; !strings.HasSuffix(header, want) {
+			t.Errorf("%d columns: header %q, want it to end in %s", columns, header, want)
 		}
 	}
 }
