@@ -149,6 +149,8 @@ func (l *Lock) Lost() <-chan struct{} {
 
 // Err returns nil while the lock is held, [ErrReleased] after [Lock.Release], and otherwise [ErrLost] or
 // [ErrClosed]. Unlike [Lock.Lost] it reads the clock, so it is accurate immediately after a process pause.
+//
+// At the limit of [WithAtMost], the error wraps [ErrLost] and names the limit: match it with [errors.Is], not ==.
 func (l *Lock) Err() error {
 	l.c.lock()
 	defer l.c.unlock()
@@ -160,6 +162,8 @@ func (l *Lock) Err() error {
 // returns [ErrReleased], [ErrLost] or [ErrClosed]. The context has no deadline, because renewals extend the
 // lease. It is independent of the context passed to [Client.Acquire]; use [Client.Do] for one that is
 // cancelled with either.
+//
+// At the limit of [WithAtMost], the cause wraps [ErrLost] and names the limit: match it with [errors.Is], not ==.
 func (l *Lock) Context() context.Context {
 	l.c.lock()
 	defer l.c.unlock()
