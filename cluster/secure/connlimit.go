@@ -4,6 +4,8 @@ import (
 	"container/list"
 	"net"
 	"net/netip"
+	"reflect"
+	"slices"
 	"sync"
 )
 
@@ -56,18 +58,27 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 // there are too many, the caller evicts the oldest. A prompt client thus gets through however many
 // idle connections are opened.
 //
-// A whole fleet can be pending, so every method takes constant time. Connections must be comparable.
+// A whole fleet can be pending, so every method takes constant time for comparable connections.
 type Crowd struct {
 	mu     sync.Mutex
-	all    list.List                 // of net.Conn, oldest first
-	byHost map[netip.Addr]*list.List // the same for each address
-	places map[net.Conn][]crowdPlace // one for each time that the connection was added
+	all    list.List                  // of *crowdPlace, oldest first
+	byHost map[netip.Addr]*list.List  // the same for each address
+	places map[net.Conn][]*crowdPlace // by keyOf; one for each time that the connection was added
 }
 
 // crowdPlace is a connection's entry in the lists of a Crowd.
 type crowdPlace struct {
+	conn          net.Conn
 	host          netip.Addr
 	inAll, inHost *list.Element
+}
+
+// keyOf returns c, or nil if c is not comparable and would cause a panic as a map key.
+func keyOf(c net.Conn) net.Conn {
+	if !reflect.ValueOf(c).Comparable() {
+		return nil
+	}
+	return c
 }
 
 // Enter adds c. It returns the total number of connections and the number from c's address.
@@ -76,7 +87,7 @@ func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.places == nil {
-		w.places = make(map[net.Conn][]crowdPlace)
+		w.places = make(map[net.Conn][]*crowdPlace)
 		w.byHost = make(map[netip.Addr]*list.List)
 	}
 	ofHost := w.byHost[host]
@@ -84,7 +95,11 @@ func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
 		ofHost = list.New()
 		w.byHost[host] = ofHost
 	}
-	w.places[c] = append(w.places[c], crowdPlace{host, w.all.PushBack(c), ofHost.PushBack(c)})
+	place := &crowdPlace{conn: c, host: host}
+	place.inAll = w.all.PushBack(place)
+	place.inHost = ofHost.PushBack(place)
+	key := keyOf(c)
+	w.places[key] = append(w.places[key], place)
 	if isTCP {
 		sameHost = ofHost.Len()
 	}
@@ -98,7 +113,12 @@ func (w *Crowd) Join(c net.Conn) { w.Enter(c) }
 func (w *Crowd) Leave(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.remove(c)
+	for _, place := range w.places[keyOf(c)] {
+		if place.conn == c {
+			w.remove(place)
+			return
+		}
+	}
 }
 
 // Oldest removes and returns the oldest connection, or nil if there is none.
@@ -120,26 +140,22 @@ func (w *Crowd) takeFirst(conns *list.List) net.Conn {
 	if conns == nil || conns.Len() == 0 {
 		return nil
 	}
-	c := conns.Front().Value.(net.Conn)
-	w.remove(c)
-	return c
+	place := conns.Front().Value.(*crowdPlace)
+	w.remove(place)
+	return place.conn
 }
 
-func (w *Crowd) remove(c net.Conn) {
-	places := w.places[c]
-	if len(places) == 0 {
-		return
+func (w *Crowd) remove(place *crowdPlace) {
+	key := keyOf(place.conn)
+	w.places[key] = slices.DeleteFunc(w.places[key], func(p *crowdPlace) bool { return p == place })
+	if len(w.places[key]) == 0 {
+		delete(w.places, key)
 	}
-	w.places[c] = places[1:]
-	if len(places) == 1 {
-		delete(w.places, c)
-	}
-	oldest := places[0]
-	w.all.Remove(oldest.inAll)
-	ofHost := w.byHost[oldest.host]
-	ofHost.Remove(oldest.inHost)
+	w.all.Remove(place.inAll)
+	ofHost := w.byHost[place.host]
+	ofHost.Remove(place.inHost)
 	if ofHost.Len() == 0 {
-		delete(w.byHost, oldest.host)
+		delete(w.byHost, place.host)
 	}
 }
 

@@ -59,3 +59,30 @@ func TestCrowd(t *testing.T) {
 		t.Errorf("%d entries are left", left)
 	}
 }
+
+// uncomparableConn panics if it is used as a map key, even to look in an empty map.
+type uncomparableConn struct {
+	*hostConn
+	_ []byte
+}
+
+// A program's own listener may return such connections, and a server calls Leave even for those that never entered.
+func TestCrowdTakesUncomparableConnections(t *testing.T) {
+	for _, connFrom := range []func(host byte) net.Conn{
+		func(host byte) net.Conn { return uncomparableConn{hostConn: &hostConn{host: host}} },
+		func(host byte) net.Conn { return struct{ net.Conn }{uncomparableConn{hostConn: &hostConn{host: host}}} },
+	} {
+		var crowd Crowd
+		crowd.Leave(connFrom(0))
+		for host := range byte(3) {
+			crowd.Join(connFrom(host))
+		}
+		var got []string
+		for c := crowd.OldestLike(connFrom(1)); c != nil; c = crowd.Oldest() {
+			got = append(got, c.RemoteAddr().String())
+		}
+		if want := []string{"10.0.0.1:0", "10.0.0.0:0", "10.0.0.2:0"}; !slices.Equal(got, want) {
+			t.Errorf("removed %v, want %v", got, want)
+		}
+	}
+}
