@@ -100,8 +100,6 @@ type session struct {
 	polled  bool   // the poller is decoding, so reads must not block
 	pollErr error  // what ended the session while it was lent
 
-	standbyAt standbyPlaces // guarded by Server.mu
-
 	// Owned by the sequencer.
 	waiters            sessionWaiters
 	presence           presence

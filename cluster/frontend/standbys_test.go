@@ -64,7 +64,7 @@ func TestStandbyEviction(t *testing.T) {
 		f.srv.unregister(sess)
 	}
 	if len(f.srv.standbys) != 0 {
-		t.Errorf("%d lists outlast their sessions", len(f.srv.standbys))
+		t.Errorf("%d sets outlast their sessions", len(f.srv.standbys))
 	}
 }
 
