@@ -231,3 +231,19 @@ func TestUnreadKeyUpdatesAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// The size of the caller's buffer does not bound the work of a read, because records may hold little or no data.
+func TestTryReadTakesBoundedInput(t *testing.T) {
+	eachVersion(t, func(t *testing.T, version uint16) {
+		c := connect(t, version)
+		_, _ = c.receive(t, c.client.Seal(make([]byte, 2*writeChunk)), 1024) // enlarges the buffer of crypto/tls
+		for c.socket.input.Len() < 4*maxTryRead {
+			c.socket.input.Write(slices.Concat(c.client.KeyUpdate(), c.client.Seal([]byte("x"))))
+		}
+		sent := c.socket.input.Len()
+		_, err := c.server.TryRead(make([]byte, 1024))
+		if taken := sent - c.socket.input.Len(); err != nil || taken > maxTryRead {
+			t.Errorf("took %d bytes (%v), want at most %d", taken, err, maxTryRead)
+		}
+	})
+}

@@ -18,6 +18,10 @@ const (
 	readNothing                 // return ErrWouldBlock
 )
 
+// maxTryRead is the most ciphertext that one TryRead takes. It bounds the time for which a peer can occupy a readiness
+// loop: crypto/tls may offer room for a thousand key updates, each of which costs new keys and a write.
+const maxTryRead = 2 << 10
+
 // transport is the connection beneath crypto/tls.
 type transport struct {
 	net.Conn
@@ -35,7 +39,7 @@ func (t *transport) Read(p []byte) (n int, err error) {
 	case mode == readAlways, mode == readOnce:
 		n, err = t.Conn.Read(p)
 	case mode == tryOnce && t.queue != nil:
-		n, err = t.queue.socket.TryRead(p)
+		n, err = t.queue.socket.TryRead(p[:min(len(p), maxTryRead)])
 	default:
 		return 0, ErrWouldBlock
 	}
