@@ -349,8 +349,12 @@ func (r sessionReader) Read(p []byte) (int, error) {
 	if s.polled {
 		return 0, nonblock.ErrWouldBlock
 	}
+	var idleDeadline time.Time // set only once, so that TLS records without data do not extend it
+	if !s.gotFrame {
+		idleDeadline = time.Now().Add(s.srv.cfg.FirstFrameTimeout)
+	}
 	for {
-		n, err := s.readWithDeadline(p)
+		n, err := s.readWithDeadline(p, s.readDeadline(idleDeadline))
 		// A read of TLS returns nothing after a part of a record, to which the frame timeout applies.
 		empty := n == 0 && err == nil
 		// The access rules may have come to include the session's certificate while it waited.
@@ -362,8 +366,8 @@ func (r sessionReader) Read(p []byte) (int, error) {
 	}
 }
 
-func (s *session) readWithDeadline(p []byte) (int, error) {
-	if err := s.conn.SetReadDeadline(s.readDeadline()); err != nil {
+func (s *session) readWithDeadline(p []byte, deadline time.Time) (int, error) {
+	if err := s.conn.SetReadDeadline(deadline); err != nil {
 		return 0, err
 	}
 	// startGrace may have set its deadline just before ours, so check for it afterwards.
@@ -373,7 +377,8 @@ func (s *session) readWithDeadline(p []byte) (int, error) {
 	return s.conn.Read(p)
 }
 
-func (s *session) readDeadline() time.Time {
+// readDeadline returns the deadline of the next read. idleDeadline applies if no other does.
+func (s *session) readDeadline(idleDeadline time.Time) time.Time {
 	if !s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity) {
 		s.markAuthenticated() // the access rules now include its certificate
 	}
@@ -388,10 +393,7 @@ func (s *session) readDeadline() time.Time {
 		return s.frameStart.Add(s.srv.cfg.FrameTimeout)
 	}
 	s.frameStart = time.Time{} // a record may have held no frame, as with a key update
-	if !s.gotFrame {
-		return time.Now().Add(s.srv.cfg.FirstFrameTimeout)
-	}
-	return time.Time{}
+	return idleDeadline
 }
 
 // These are the ways in which the server closes a session. The session's reader completes the close

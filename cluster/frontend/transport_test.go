@@ -128,3 +128,23 @@ func TestCompletedRecordEndsTheFrameTimeout(t *testing.T) {
 		p.next(wire.OpPong, 0)
 	})
 }
+
+// Records that hold no data extend neither the first-frame timeout nor the frame timeout.
+func TestKeyUpdatesExtendNoTimeout(t *testing.T) {
+	inBubbles(t, []transport{tls13, blockingTLS}, nil, func(t *testing.T, b *harness) {
+		for sent, want := range []time.Duration{b.srv.cfg.FirstFrameTimeout, b.srv.cfg.FrameTimeout} {
+			p := b.dial()
+			client := p.conn.(*tlstest.Client)
+			start := time.Now()
+			p.raw(string(pingFrame[:sent]))
+			for range 3 {
+				time.Sleep(time.Second)
+				_, _ = client.Conn.Write(client.KeyUpdate())
+			}
+			p.wantClosed()
+			if took := time.Since(start); took != want {
+				t.Errorf("closed %s after %d bytes of a frame, want %s", took, sent, want)
+			}
+		}
+	})
+}
