@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strconv"
 	"sync"
 	"testing"
@@ -20,8 +19,9 @@ import (
 // Both must respond the same way.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	one := Start(t, 1)
+	one := startOnTransport(t)
 	three := New(t, 3)
+	three.useTransport(*transportFlag)
 	three.Nodes[0].Start()
 	rows := spectest.Table(t, "8. Bad input")[1:]
 	version1 := len(rows)
@@ -36,13 +36,13 @@ func TestBadInput(t *testing.T) {
 			t.Run(node.Client+"/"+row[0], func(t *testing.T) {
 				var c *Conn
 				if i < version1 {
-					c = Dial(t, node.Client)
+					c = mustDial(t, node.Client, node.c.clientTLS)
 				} else {
 					c, _ = node.dial2(t)
 				}
 				c.SendRaw(spectest.Bytes(t, row[1]))
 				if row[2] == "none" { // truncated: the stream ends there
-					_ = c.Conn.(*net.TCPConn).CloseWrite()
+					_ = c.socket().CloseWrite()
 					c.Closed(replyWait)
 					return
 				}
@@ -76,7 +76,7 @@ func TestBadInput(t *testing.T) {
 
 func TestLateHelloEndsTheSession(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 1).Nodes[0].Dial()
+	c := startOnTransport(t).Nodes[0].Dial()
 	c.Send(wire.Request{Op: wire.OpHello, Version: 1, Owner: 1, Text: []byte("app/1")}, wire.Request{Op: wire.OpHello, Version: 1, Owner: 2})
 	c.Expect(wire.OpHelloOK, 1)
 	if r := c.Expect(wire.OpRefused, 2); r.Code != wire.CodeLateHello {
@@ -89,7 +89,7 @@ func TestLateHelloEndsTheSession(t *testing.T) {
 // closed and cost the node little memory. The latter must be served throughout.
 func TestHostileSessions(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 1, "--first-frame-timeout", "1s", "--frame-timeout", "1s", "--write-timeout", "1s",
+	c := startOnTransport(t, "--first-frame-timeout", "1s", "--frame-timeout", "1s", "--write-timeout", "1s",
 		"--write-buffer-bytes", "65536", "--max-inflight-per-session", "1000", "--close-grace", "300ms")
 	node := c.Nodes[0]
 
@@ -189,7 +189,7 @@ func runNonReaders(t *testing.T, node *Node, before int) (most int) {
 	var conns []*Conn
 	for range (amount{5, 1000, 1000}).now(t) {
 		c := node.Dial()
-		_ = c.Conn.(*net.TCPConn).SetReadBuffer(4096) // otherwise the kernel buffers megabytes
+		_ = c.socket().SetReadBuffer(4096) // otherwise the kernel buffers megabytes
 		conns = append(conns, c)
 		wg.Go(func() { neverReads(t, c) })
 	}

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -19,9 +20,13 @@ type Cluster struct {
 	Flags []string // given to every node
 	HTTP  bool     // the nodes serve the HTTP API; set it before Start
 
-	t       testing.TB
-	proxied bool          // see StartProxied
-	cut     map[path]bool // paths that are cut between nodes
+	t           testing.TB
+	proxied     bool          // see StartProxied
+	directPeers bool          // with proxied: only the client ports have proxies
+	cut         map[path]bool // paths that are cut between nodes
+
+	clientTLS   *tls.Config // nil if the client ports are plain
+	clientFlags []string    // the same credentials, for commands that use the client port
 }
 
 // New prepares a cluster of nodes n1, n2, ... without starting them. When the test ends, every process

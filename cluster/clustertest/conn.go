@@ -1,6 +1,8 @@
 package clustertest
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -38,19 +40,43 @@ const replyWait = 10 * time.Second
 // Dial opens a session.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
-	c, err := dial(t, addr)
+	return mustDial(t, addr, nil)
+}
+
+func mustDial(t testing.TB, addr string, cfg *tls.Config) *Conn {
+	t.Helper()
+	c, err := dial(t, addr, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-func dial(t testing.TB, addr string) (*Conn, error) {
+// dial opens a session, with TLS unless cfg is nil.
+func dial(t testing.TB, addr string, cfg *tls.Config) (*Conn, error) {
 	nc, err := net.DialTimeout("tcp", addr, replyWait)
 	if err != nil {
 		return nil, err
 	}
-	return newConn(t, nc, false), nil
+	if cfg == nil {
+		return newConn(t, nc, false), nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replyWait)
+	defer cancel()
+	secured := tls.Client(nc, cfg)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		_ = nc.Close()
+		return nil, fmt.Errorf("TLS handshake with %s: %w", addr, err)
+	}
+	return newConn(t, secured, false), nil
+}
+
+// socket returns the TCP connection that carries the session.
+func (c *Conn) socket() *net.TCPConn {
+	if secured, ok := c.Conn.(*tls.Conn); ok {
+		return secured.NetConn().(*net.TCPConn)
+	}
+	return c.Conn.(*net.TCPConn)
 }
 
 func newConn(t testing.TB, nc net.Conn, version2 bool) *Conn {
@@ -139,7 +165,7 @@ func (c *Conn) Quiet() {
 func (c *Conn) Vanish() {
 	c.t.Helper()
 	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K} // accept 0 bytes of each packet
-	raw, err := c.Conn.(*net.TCPConn).SyscallConn()
+	raw, err := c.socket().SyscallConn()
 	if err == nil {
 		if failed := raw.Control(func(fd uintptr) {
 			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &drop})
@@ -236,14 +262,14 @@ func (c *Cluster) Ask(req wire.Request) (reply Reply) {
 		if leader == nil {
 			return errors.New("no leader")
 		}
-		reply, err = askOnce(c.t, leader.Client, req)
+		reply, err = askOnce(c.t, leader, req)
 		return err
 	})
 	return reply
 }
 
-func askOnce(t testing.TB, addr string, req wire.Request) (Reply, error) {
-	conn, err := dial(t, addr)
+func askOnce(t testing.TB, n *Node, req wire.Request) (Reply, error) {
+	conn, err := dial(t, n.Client, n.c.clientTLS)
 	if err != nil {
 		return Reply{}, err
 	}

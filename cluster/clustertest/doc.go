@@ -36,6 +36,8 @@
 //	go test -tags hashicorpmetrics,integration -v ./cluster/clustertest -run TestFaults/power_cut -rounds 50
 //	go test -tags hashicorpmetrics,integration -v ./cluster/clustertest -run TestNemesis -seed 4711 -artifacts
 //
+// Scenarios run over plain TCP or mutual TLS, and -transport (plain or tls) forces one.
+//
 // A seed reproduces the sequence of faults, but not the timing. A history with violations is saved as a
 // test artifact, with a visualization of each key that is not linearizable.
 //

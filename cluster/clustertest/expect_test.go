@@ -30,7 +30,7 @@ func waiters(s Reply, want int) error {
 // dial2 opens a version 2 session and returns it with the reply to its hello.
 func (n *Node) dial2(t testing.TB) (*Conn, Reply) {
 	t.Helper()
-	c := Dial(t, n.Client)
+	c := mustDial(t, n.Client, n.c.clientTLS)
 	c.r = wire.NewReplyReader2(c.Conn)
 	return c, c.answer(wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(testLabel)}, wire.OpWelcome)
 }

@@ -13,14 +13,18 @@ import (
 )
 
 // TestFaults runs a loaded cluster through one kind of fault at a time. Package virtual has more scenarios, of
-// the faults that need no kernel.
+// the faults that need no kernel. At the default scale, each transport gets a leader that exits and one that
+// falls silent.
 func TestFaults(t *testing.T) {
 	for _, s := range []scenario{
-		{name: "leader killed", rounds: amount{1, 60, 600}, inject: (*nemesis).killLeader, covers: failedOver},
+		{name: "leader killed", rounds: amount{1, 60, 600}, inject: (*nemesis).killLeader, covers: failedOver, tls: true},
 		{name: "leader stopped", rounds: amount{1, 20, 200}, inject: (*nemesis).stopLeader, covers: failedOver},
-		{name: "leader frozen", rounds: amount{1, 50, 500}, inject: (*nemesis).pauseLeader, covers: failedOver},
-		{name: "leader cut off", rounds: amount{1, 20, 200}, inject: (*nemesis).isolateLeader, covers: failedOver},
-		{name: "all killed", rounds: amount{1, 20, 200}, inject: (*nemesis).killAll},
+		{name: "leader frozen", rounds: amount{1, 50, 500}, inject: (*nemesis).pauseLeader, covers: failedOver, tls: true},
+		{
+			name: "leader cut off", rounds: amount{1, 20, 200}, inject: (*nemesis).isolateLeader, covers: failedOver,
+			partitions: true,
+		},
+		{name: "all killed", rounds: amount{1, 20, 200}, inject: (*nemesis).killAll, tls: true},
 		{name: "wall clocks", rounds: amount{1, 10, 100}, inject: (*nemesis).wallClocks, covers: failedOver},
 		{name: "disk hangs", rounds: amount{1, 10, 100}, bothStores: true, inject: (*nemesis).hangLeader, disks: true, covers: failedOver},
 		{name: "store timeout", rounds: amount{1, 10, 100}, inject: (*nemesis).hangUntilExit, disks: true, covers: failedOver, flags: []string{
@@ -47,9 +51,13 @@ var harmFlag = flag.Duration("harm", 6*time.Second, "duration of one round of Te
 // failover proves too little, and fails.
 func TestNemesis(t *testing.T) {
 	disks := exec.Command("losetup", "-f").Run() == nil // the other faults run without loop devices too
-	scenario{rounds: amount{1, 20, 1000}, separate: true, disks: disks, bothStores: true, inject: (*nemesis).random, covers: func(c verify.Coverage) bool {
-		return c.Expiries > 0 && c.Unknown > 0 && c.FailOvers > 0 && c.Timeouts > 0
-	}}.run(t)
+	scenario{
+		rounds: amount{1, 20, 1000}, separate: true, disks: disks, bothStores: true, tls: true,
+		inject: (*nemesis).random,
+		covers: func(c verify.Coverage) bool {
+			return c.Expiries > 0 && c.Unknown > 0 && c.FailOvers > 0 && c.Timeouts > 0
+		},
+	}.run(t)
 }
 
 // random injects the faults that coverage requires, then random ones.
@@ -69,11 +77,14 @@ func (n *nemesis) random() {
 	})
 }
 
-// any injects one random fault, including disk faults if the nodes have their own disks.
+// any injects one random fault, including partitions and disk faults if the cluster is set up for them.
 func (n *nemesis) any() {
 	all := []func(*nemesis){
 		(*nemesis).killLeader, (*nemesis).killFollower, (*nemesis).pauseLeader, (*nemesis).pauseFollower, (*nemesis).stopLeader,
-		(*nemesis).stopFollower, (*nemesis).cutClients, (*nemesis).isolateLeader, (*nemesis).killAll,
+		(*nemesis).stopFollower, (*nemesis).cutClients, (*nemesis).killAll,
+	}
+	if n.c.canPartition() {
+		all = append(all, (*nemesis).isolateLeader)
 	}
 	if n.c.Nodes[0].Disk != nil {
 		all = append(all, (*nemesis).breakDisk, (*nemesis).cutPower, (*nemesis).hangLeader)

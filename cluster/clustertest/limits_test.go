@@ -13,7 +13,7 @@ import (
 // TestCapacity reaches the limits of total waiters, sessions, and in-flight requests.
 func TestCapacity(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 1, "--max-waiters", "2", "--max-sessions", "6", "--max-inflight-per-session", "8")
+	c := startOnTransport(t, "--max-waiters", "2", "--max-sessions", "6", "--max-inflight-per-session", "8")
 	node := c.Nodes[0]
 	holder, conn := node.Dial(), node.Dial()
 	for _, key := range []string{"a", "b", "c"} {
@@ -32,7 +32,11 @@ func TestCapacity(t *testing.T) {
 	for range 4 {
 		node.Dial().Quiet()
 	}
-	node.Dial().Closed(replyWait)
+	extra := node.Dial()
+	if c.clientTLS != nil { // it might displace another identity, which the node decides at its first request
+		extra.Send(wire.Request{Op: wire.OpPing, Owner: 1})
+	}
+	extra.Closed(replyWait)
 	conn.Quiet()
 
 	// A session at its in-flight limit gets backpressure: the server stops reading and resumes later. No
@@ -56,7 +60,7 @@ func TestCapacity(t *testing.T) {
 // server must parse it by length and not search it for a newline.
 func TestFramesInPieces(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 1).Nodes[0].Dial()
+	c := startOnTransport(t).Nodes[0].Dial()
 	const owner = 0x0a0a0a0a0a0a0a0a
 	bytewise := func(r wire.Request) {
 		t.Helper()
@@ -86,10 +90,10 @@ func TestFramesInPieces(t *testing.T) {
 // A waiter whose process was killed does not stall the queue (Redisson 4595).
 func TestKilledWaiterLeavesTheQueue(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 1)
+	c := startOnTransport(t)
 	holder, next := c.Nodes[0].Dial(), c.Nodes[0].Dial()
 	token := holder.Lock("job", 200)
-	proc := c.CLI("acquire", "job", "--wait", "200s", "--lease", "60s")
+	proc := c.CLI(append([]string{"acquire", "job", "--wait", "200s", "--lease", "60s"}, c.clientFlags...)...)
 	Eventually(t, func() error { return waiters(holder.Query("job"), 1) })
 	owner := next.Queue("job", 200, 60, 2)
 	proc.Kill()
@@ -102,7 +106,7 @@ func TestKilledWaiterLeavesTheQueue(t *testing.T) {
 // even the grant of its first acquire.
 func TestVanishedWaiterLeavesTheQueue(t *testing.T) {
 	t.Parallel()
-	node := Start(t, 1).Nodes[0]
+	node := startOnTransport(t).Nodes[0]
 	holder, dead := node.Dial(), node.Dial()
 	token := holder.Lock("job", 200)
 	for i := range uint32(3) {

@@ -35,12 +35,17 @@ func (n *Node) interpose() {
 		}
 		return ln
 	}
-	n.via = proxies{client: proxy.New(listen(), n.Client, nil), peer: proxy.New(listen(), n.Peer, dialerID)}
+	n.via.client = proxy.New(listen(), n.Client, nil)
+	if !n.c.directPeers {
+		n.via.peer = proxy.New(listen(), n.Peer, dialerID)
+	}
 }
 
 func (n *Node) closeProxies() {
 	if n.via.client != nil {
 		n.via.client.Close()
+	}
+	if n.via.peer != nil {
 		n.via.peer.Close()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 )
 
@@ -33,6 +34,10 @@ func startLoad(t *testing.T, c *Cluster, seed uint64, clients, keys, loners int,
 			cfg.HTTPEndpoints, cfg.HTTPClients = append(cfg.HTTPEndpoints, n.HTTP), 4
 			cfg.Names[n.HTTP] = n.ID
 		}
+	}
+	if c.clientTLS != nil {
+		cfg.Dial = tlsDialer(c.clientTLS, time.Second) // the workload's default; a frozen node completes no handshake
+		seam.WorkloadHTTPDial(&cfg, cfg.Dial)
 	}
 	for i := range keys {
 		cfg.Keys = append(cfg.Keys, fmt.Sprint("key", i))

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"regexp"
 	"strconv"
@@ -109,6 +108,7 @@ func BenchmarkBreakAMillion(b *testing.B) {
 // startWithMemory starts three nodes with the GOMEMLIMIT that the chart derives from a pod's limit.
 func startWithMemory(t testing.TB, podMiB int, flags ...string) *Cluster {
 	c := New(t, 3, flags...)
+	c.useTransport(*transportFlag)
 	for _, n := range c.Nodes {
 		n.Env = append(n.Env, fmt.Sprintf("GOMEMLIMIT=%dMiB", podMiB*900/1024))
 	}
@@ -120,10 +120,7 @@ func startWithMemory(t testing.TB, podMiB int, flags ...string) *Cluster {
 // flood pipelines n acquires, or fewer if one is not granted, and returns how many were granted.
 func flood(t testing.TB, leader *Node, label string, n int, acquire func(i int) wire.Request) (granted int) {
 	const window = 4000
-	conn, err := net.Dial("tcp", leader.Client)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := leader.Dial()
 	defer conn.Close()
 	replies := wire.NewReplyReader2(bufio.NewReader(conn))
 	frames, _ := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(label)})
@@ -133,7 +130,7 @@ func flood(t testing.TB, leader *Node, label string, n int, acquire func(i int) 
 			frames, _ = wire.AppendRequest(frames, &req)
 		}
 		_ = conn.SetDeadline(time.Now().Add(Patience))
-		_, err = conn.Write(frames)
+		_, err := conn.Write(frames)
 		for reply := (wire.Reply{}); answered < sent && err == nil; answered++ {
 			if err = replies.Read(&reply); reply.Op == wire.OpGranted {
 				granted++

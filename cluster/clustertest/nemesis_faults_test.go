@@ -65,6 +65,10 @@ func (n *nemesis) cutClients() {
 	link := leader.ClientLink()
 	for range 5 {
 		link.End([]proxy.How{proxy.Reset, proxy.Orderly}[n.rng.IntN(2)])
+		if n.c.clientTLS != nil { // let the clients reconnect, or every cut would fall within a handshake
+			link.Set(proxy.Faults{})
+			n.sleepBetween(100*time.Millisecond, 200*time.Millisecond)
+		}
 		link.Set(proxy.Faults{Up: proxy.Flow{CutAfter: n.rng.Int64N(300)}, Down: proxy.Flow{CutAfter: n.rng.Int64N(300)}})
 		n.sleepBetween(50*time.Millisecond, 200*time.Millisecond)
 	}

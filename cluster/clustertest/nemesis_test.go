@@ -35,21 +35,44 @@ type scenario struct {
 	// bothStores runs the scenario once per log store. It is for faults that test recovery from disk.
 	bothStores bool
 	separate   bool // each round has a history of its own
+	// tls selects mutual TLS at the default scale. With bothStores it applies to wal, and bolt gets the opposite.
+	tls bool
+	// partitions keeps the peer proxies in a TLS run, and with them plain peer ports.
+	partitions bool
 	// covers reports whether a history exercised enough. It may be nil.
 	covers func(verify.Coverage) bool
 }
 
-// run runs the scenario on each of its log stores. HOLDFAST_TEST_LOG_STORE restricts it to one.
+// run runs the scenario on each of its log stores and transports. HOLDFAST_TEST_LOG_STORE restricts it to one store.
 func (s scenario) run(t *testing.T) {
 	t.Parallel()
 	if !s.bothStores || os.Getenv("HOLDFAST_TEST_LOG_STORE") != "" {
-		s.runWith(t)
+		s.runOnTransports(t, s.tls)
 		return
 	}
-	for _, store := range []string{"bolt", "wal"} {
+	for store, useTLS := range map[string]bool{"wal": s.tls, "bolt": !s.tls} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			s.runWith(t, "--log-store", store)
+			s.runOnTransports(t, useTLS, "--log-store", store)
+		})
+	}
+}
+
+// runOnTransports runs the scenario once per transport. The default scale has time for only one, which useTLS selects.
+func (s scenario) runOnTransports(t *testing.T, useTLS bool, flags ...string) {
+	transports := []string{plainTCP}
+	switch {
+	case *transportFlag != "":
+		transports = []string{*transportFlag}
+	case *scaleFlag != "test":
+		transports = []string{plainTCP, mutualTLS}
+	case useTLS:
+		transports = []string{mutualTLS}
+	}
+	for _, transport := range transports {
+		t.Run(transport, func(t *testing.T) {
+			t.Parallel()
+			s.runWith(t, transport, flags...)
 		})
 	}
 }
@@ -57,17 +80,24 @@ func (s scenario) run(t *testing.T) {
 // runWith creates the cluster, injects the faults, and verifies the history after each batch. A
 // continuously renewed lock must survive, and tokens must increase across batches. At the end all nodes
 // must have the same state, and the histories must match the committed log.
-func (s scenario) runWith(t *testing.T, flags ...string) {
+func (s scenario) runWith(t *testing.T, transport string, flags ...string) {
 	start := seed(t)
-	c := newCluster(t, &Cluster{Flags: slices.Concat(briskTimeouts, s.flags, flags), HTTP: true, proxied: true}, 3)
+	c := newCluster(t, &Cluster{
+		Flags: slices.Concat(briskTimeouts, s.flags, flags), HTTP: true, proxied: true,
+		directPeers: transport == mutualTLS && !s.partitions,
+	}, 3)
 	if s.disks {
 		for _, n := range c.Nodes {
 			n.Disk = NewDisk(t, 120)
 			n.Dir = n.Disk.Path(n.ID)
 		}
 	}
+	c.useTransport(transport)
 	c.Start()
 	c.WaitReady()
+	if transport == mutualTLS {
+		requireMutualTLS(t, c)
+	}
 	kept := hold(t, c)
 	var highest uint64
 	var histories []*verify.History
@@ -109,7 +139,7 @@ func hold(t *testing.T, c *Cluster) *client.Lock {
 	for _, n := range c.Nodes {
 		endpoints = append(endpoints, n.Advertised())
 	}
-	cl, err := client.Open(t.Context(), endpoints)
+	cl, err := client.Open(t.Context(), endpoints, client.WithTLS(c.clientTLS))
 	if err != nil {
 		t.Fatal(err)
 	}

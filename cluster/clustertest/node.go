@@ -220,7 +220,7 @@ func (n *Node) read(path string, into any) {
 // Dial opens a session with the node.
 func (n *Node) Dial() *Conn {
 	n.t.Helper()
-	return Dial(n.t, n.Client)
+	return mustDial(n.t, n.Client, n.c.clientTLS)
 }
 
 // voters returns the sorted node IDs of the voters in s, separated by spaces.

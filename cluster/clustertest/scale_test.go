@@ -46,7 +46,11 @@ func seed(t *testing.T) uint64 {
 	if s == 0 {
 		s = rand.Uint64N(1_000_000_000) + 1
 	}
-	t.Logf("repeat with: go test -tags hashicorpmetrics,integration -race ./cluster/clustertest -run '^%s$' -args -scale %s -seed %d",
-		strings.ReplaceAll(t.Name(), "/", "$/^"), *scaleFlag, s)
+	args := "-scale " + *scaleFlag
+	if *transportFlag != "" {
+		args += " -transport " + *transportFlag
+	}
+	t.Logf("repeat with: go test -tags hashicorpmetrics,integration -race ./cluster/clustertest -run '^%s$' -args %s -seed %d",
+		strings.ReplaceAll(t.Name(), "/", "$/^"), args, s)
 	return s
 }

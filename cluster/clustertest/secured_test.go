@@ -213,7 +213,7 @@ func TestFilesAreForTheirOwnerAlone(t *testing.T) {
 			}
 			return nil
 		})
-		if r, err := askOnce(t, n.Client, wire.Request{Op: wire.OpAcquire, Lease: 60, Owner: 1, Text: []byte("k")}); err != nil || r.Op != wire.OpAcquired {
+		if r, err := askOnce(t, n, wire.Request{Op: wire.OpAcquire, Lease: 60, Owner: 1, Text: []byte("k")}); err != nil || r.Op != wire.OpAcquired {
 			t.Fatal(r, err)
 		}
 		snapshots := filepath.Join(n.Dir, "snapshots", "*", "state.bin")

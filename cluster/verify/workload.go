@@ -43,7 +43,7 @@ type Workload struct {
 	HTTPClients   int
 	HTTPEndpoints []string
 
-	dialHTTP func(ctx context.Context, addr string) (net.Conn, error) // replaced by tests in virtual time
+	dialHTTP func(ctx context.Context, addr string) (net.Conn, error) // replaced by tests
 }
 
 func init() {
