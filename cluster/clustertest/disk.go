@@ -123,6 +123,8 @@ func (d *Disk) ioctl(what string, req uint, arg int) {
 func (d *Disk) Freeze() {
 	d.t.Helper()
 	d.ioctl("freeze", fiFreeze, 0)
+	// If the test fails before Thaw, the cleanup that kills a blocked process would wait forever.
+	d.t.Cleanup(func() { _ = runEach([]string{"fsfreeze", "-u", d.mount}) })
 }
 
 // Thaw undoes Freeze.

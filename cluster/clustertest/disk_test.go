@@ -45,3 +45,15 @@ func TestRepairBesideAContainer(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A test that fails while a disk is frozen must thaw it before it waits for the processes that write to it.
+func TestFrozenDiskThawsBeforeEarlierCleanups(t *testing.T) {
+	t.Parallel()
+	d := NewDisk(t, 8)
+	t.Cleanup(func() {
+		if runEach([]string{"fsfreeze", "-u", d.mount}) == nil {
+			t.Error("the disk was still frozen")
+		}
+	})
+	d.Freeze()
+}
