@@ -53,11 +53,36 @@ func newLiveRelease(t *testing.T, c *liveCluster) *liveRelease {
 }
 
 // namespaceStart matches what precedes the name of a namespace, and the name's first letter.
-var namespaceStart = regexp.MustCompile(`( -n | ns=|namespace: |/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
+var namespaceStart = regexp.MustCompile(
+	`((?:\B-n[ =]|--namespace[ =]|\bns=|namespace: )["']?|/namespaces/|-peers\.|NAME=locks\.)([a-z])`)
 
 // confine prefixes the namespaces in a text. Every command must name its own in a form that namespaceStart matches.
 func (r *liveRelease) confine(text string) string {
 	return namespaceStart.ReplaceAllString(text, "${1}"+r.prefix+"${2}")
+}
+
+// checkConfine needs no cluster. A form that confine misses would reach a namespace that the test does not own.
+func checkConfine(t *testing.T) {
+	r := &liveRelease{prefix: "@"}
+	for _, want := range []string{
+		"kubectl -n @locks get pods",
+		"kubectl -n=@locks get pods",
+		"kubectl -n '@locks' get pods",
+		"kubectl get pods \\\n\t-n @locks",
+		"kubectl --namespace @locks get pods",
+		"kubectl --namespace=@locks get pods",
+		`checks="-n @locks -l app=locks"`,
+		"ns=@locks dns=locks; kubectl -n $ns get pods",
+		"helm install --create-namespace locks chart-n locks",
+		`namespace: "@billing"`,
+		"/api/v1/namespaces/@locks/pods",
+		"HOLDFAST_CLUSTER_NAME=locks.@locks HOLDFAST_ENDPOINTS=locks-holdfast-peers.@locks.svc:7420",
+	} {
+		got := r.confine(strings.ReplaceAll(want, r.prefix, ""))
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 // forRelease makes the changes that docs/kubernetes.md lists under "Helm".

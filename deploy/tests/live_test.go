@@ -13,6 +13,10 @@ import (
 
 // TestLive follows the manual on a real Kubernetes. "make test-kubernetes" runs it.
 func TestLive(t *testing.T) {
+	confined := t.Run("confine", checkConfine)
+	if !confined {
+		return
+	}
 	c := newLiveCluster(t)
 	t.Run("maintenance", func(t *testing.T) {
 		t.Parallel()
