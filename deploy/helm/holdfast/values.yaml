@@ -26,7 +26,8 @@ resources:
   limits:
     memory: 1Gi
 
-# Each node's volume. Kubernetes does not let an upgrade change these.
+# Each node's volume. Kubernetes does not let an upgrade change these. To enlarge the volumes, edit their claims
+# and keep this size: see "HoldfastDiskFull" in docs/alerts.md.
 storage:
   className: "" # the default class if empty; "-" for volumes without a class
   size: 10Gi
