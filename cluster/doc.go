@@ -7,8 +7,8 @@
 //	raft's leadership notifications -> leadership -> FrontEnd.Lead and Follow
 //
 // Durability is described in internal/storage and the peer port in internal/transport. Code that depends
-// on raft's internals is listed in docs/raft-workarounds.md, and the rules for mixed versions are in
-// docs/changing-formats.md.
+// on raft's internals is listed in docs/internals/raft-workarounds.md, and the rules for mixed versions are in
+// docs/internals/changing-formats.md.
 //
 // # Identity
 //
@@ -94,7 +94,7 @@
 // So does one that commits nothing or has lost its clients: see progressWatch. These rules and Resign only decide
 // when to go. All end in transfers.stepDown, which needs neither the leader's links nor its disk. While its disk
 // hangs, raft still takes the node for the leader, so read the role and the leader from replica, not from raft.
-// docs/architecture.md lists all rules.
+// docs/internals/architecture.md lists all rules.
 //
 // # Elections
 //

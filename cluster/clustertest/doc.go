@@ -57,7 +57,7 @@
 // TestRollingUpgrade, TestReleasedClient and the TestCompatible tests build each release in .ci/releases
 // from the git history. Without the history they are skipped, or fail if CI=true. TestReleasedData
 // opens data directories and backups that those releases have written. TestMixedVersions combines the
-// first release with protocol version 2. See docs/changing-formats.md.
+// first release with protocol version 2. See docs/internals/changing-formats.md.
 //
 // Directory mutants holds the mutation tests, and directory browser tests the status page.
 package clustertest

@@ -29,7 +29,7 @@ func checkRaftVersion(goMod, version string) error {
 
 // The workarounds depend on raft's internals, which any new version may change.
 func TestRaftVersionIsReviewed(t *testing.T) {
-	page, err := os.ReadFile("../raft-workarounds.md")
+	page, err := os.ReadFile("../internals/raft-workarounds.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestRaftVersionIsReviewed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := checkRaftVersion(string(goMod), string(reviewed[1])); err != nil {
-		t.Errorf("go.mod %v: review every row of docs/raft-workarounds.md, and then name the new version there", err)
+		t.Errorf("go.mod %v: review every row of docs/internals/raft-workarounds.md, and then name the new version there", err)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestReleaseMention(t *testing.T) {
 
 func TestCompatibilityPageIsForUsers(t *testing.T) {
 	for _, name := range matches(`\b(Test[A-Z]\w+|testdata)\b`, read(t, compatibilityPage)) {
-		t.Errorf("%s cites %s: rules and checks for contributors belong in docs/changing-formats.md", compatibilityPage, name)
+		t.Errorf("%s cites %s: rules and checks for contributors belong in docs/internals/changing-formats.md", compatibilityPage, name)
 	}
 }
 

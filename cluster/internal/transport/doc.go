@@ -3,7 +3,7 @@
 // A [Stream] owns the peer port. It makes and accepts connections, runs TLS and the handshake, and serves
 // the three control requests (probe, join, forward) through a [Handler], and the pings of a [Pinger]. A
 // [Transport] is the raft.Transport on top of a Stream. It wraps raft's NetworkTransport with the workarounds
-// in docs/raft-workarounds.md, and sees its node only through [RaftState] and [LocalLog].
+// in docs/internals/raft-workarounds.md, and sees its node only through [RaftState] and [LocalLog].
 //
 // # Handshake
 //

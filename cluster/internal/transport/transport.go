@@ -13,7 +13,7 @@ import (
 )
 
 // RaftState is what a Transport reads of its node's Raft state. The methods do not block. They run outside
-// raft's main loop: docs/raft-workarounds.md says why each use is free of races.
+// raft's main loop: docs/internals/raft-workarounds.md says why each use is free of races.
 type RaftState interface {
 	// Term returns the current term.
 	Term() uint64
