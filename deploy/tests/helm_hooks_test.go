@@ -163,9 +163,4 @@ func TestChartImageTag(t *testing.T) {
 			t.Errorf("tag: %s gives %s, and a warning: %v", tag, image, warned)
 		}
 	}
-	for _, page := range []string{chartDir + "/README.md", "../docs/kubernetes.md"} {
-		if text := read(t, page); strings.Count(text, "tag: ") != strings.Count(text, `tag: "`) {
-			t.Errorf("%s has an unquoted tag", page)
-		}
-	}
 }

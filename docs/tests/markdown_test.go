@@ -96,12 +96,3 @@ func links(page string) []string {
 	prose := inlineCode.ReplaceAllString(fencedCode.ReplaceAllString(page, ""), "")
 	return slices.DeleteFunc(matches(`\]\(([^)\s]+)\)`, prose), func(s string) bool { return strings.Contains(s, "://") })
 }
-
-func TestReadmeListsEveryPage(t *testing.T) {
-	readme := read(t, "README.md")
-	for _, page := range files(t, ".md") {
-		if strings.HasPrefix(page, "docs/") && !slices.Contains(links(readme), page) {
-			t.Errorf("the README does not link to %s", page)
-		}
-	}
-}

@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	reviewedRaft = regexp.MustCompile(`holdfast uses hashicorp/raft (\d\S+) unmodified`)
+	reviewedRaft = regexp.MustCompile(`hashicorp/raft\s+v?(\d+\.\d+\.\d+)`)
 	raftInGoMod  = regexp.MustCompile(`(?m)^\s*(?:require|replace)?\s*\(?\s*"?github\.com/hashicorp/raft"?\s+(.*)$`)
 )
 

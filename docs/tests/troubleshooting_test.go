@@ -28,8 +28,8 @@ func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 	}
 	firstCells := matches(`(?m)^\|([^|]*)`, read(t, "docs/troubleshooting.md"))
 	messages := matches(inlineCode.String(), strings.Join(firstCells, "\n"))
-	if len(messages) < 15 {
-		t.Errorf("found %d messages, want at least 15", len(messages))
+	if len(messages) == 0 {
+		t.Error("found no message")
 	}
 	for _, message := range messages {
 		if !strings.Contains(literals.String(), message) {

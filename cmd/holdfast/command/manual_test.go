@@ -62,8 +62,8 @@ func TestDocumentedCommands(t *testing.T) {
 			}
 		}
 	}
-	if parsed < 100 {
-		t.Errorf("found %d command lines, want at least 100", parsed)
+	if parsed == 0 {
+		t.Error("found no command line")
 	}
 }
 

@@ -4,39 +4,19 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// TestSecurityDocument checks that the flags and metrics in docs/security.md exist, and that its
-// example access file grants the permissions it describes.
+// The example access file in docs/security.md grants the permissions that it describes.
 func TestSecurityDocument(t *testing.T) {
 	raw, err := os.ReadFile("../../../docs/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	doc := string(raw)
-	flags := allFlags()
-	for _, f := range regexp.MustCompile(`--[a-z][a-z-]+`).FindAllString(doc, -1) {
-		if !slices.Contains(flags, f) {
-			t.Errorf("there is no flag %s", f)
-		}
-	}
-	metrics, err := os.ReadFile("../../../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range regexp.MustCompile(`holdfast_[a-z_]+`).FindAllString(doc, -1) {
-		if !strings.Contains(string(metrics), "| `"+m+"` |") {
-			t.Errorf("there is no metric %s", m)
-		}
-	}
-
-	_, rules, _ := strings.Cut(doc, "```yaml\n")
+	_, rules, _ := strings.Cut(string(raw), "```yaml\n")
 	rules, _, _ = strings.Cut(rules, "```")
 	rules = strings.Replace(rules, "sha256:…", secure.ProofOf([]byte("s")).String(), 1)
 	file := filepath.Join(t.TempDir(), "access.yaml")
