@@ -95,7 +95,7 @@ var protocolRules = []struct{ rule, tests string }{
 // Every test named in protocolRules exists.
 func TestEveryRuleHasItsTests(t *testing.T) {
 	var code strings.Builder
-	for _, dir := range []string{".", "../wire", "../cluster/clustertest", "../internal/testutil/virtual"} {
+	for _, dir := range []string{".", "../wire", "../cluster/clustertest", "../cluster/systemtest"} {
 		files, err := filepath.Glob(dir + "/*_test.go")
 		if err != nil {
 			t.Fatal(err)

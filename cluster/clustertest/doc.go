@@ -16,7 +16,7 @@
 //   - A node that logs a data race, a panic or a stack trace fails its test.
 //   - Tests never sleep to wait for a state. They poll with [Eventually].
 //   - Nodes have long Raft timeouts, and a wait may take up to [Patience], so that a busy machine fails no
-//     test. Exact bounds are checked in virtual time, in internal/testutil/virtual, as is all that needs no kernel.
+//     test. Exact bounds are checked in virtual time, in cluster/systemtest, as is all that needs no kernel.
 //   - A failed test prints the end of each node's log.
 //
 // # Fault tests

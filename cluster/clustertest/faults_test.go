@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
-// TestFaults runs a loaded cluster through one kind of fault at a time. Package virtual has more scenarios, of
+// TestFaults runs a loaded cluster through one kind of fault at a time. Package systemtest has more scenarios, of
 // the faults that need no kernel. At the default scale, each transport gets a leader that exits and one that
 // falls silent.
 func TestFaults(t *testing.T) {

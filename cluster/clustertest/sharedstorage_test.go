@@ -9,7 +9,7 @@ import (
 )
 
 // TestSharedStoragePauses freezes the file systems of all nodes, as a failover of their storage does. The lease is long,
-// so that the result does not depend on the machine's speed; package virtual checks the default lease.
+// so that the result does not depend on the machine's speed; package systemtest checks the default lease.
 func TestSharedStoragePauses(t *testing.T) {
 	t.Parallel()
 	c := New(t, 3)

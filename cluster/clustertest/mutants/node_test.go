@@ -15,12 +15,12 @@ var nodeMutants = []mutant{
 	// One rejected link deposes a leader that a quorum hears.
 	{"one follower's suspicion starts an election", "cluster/crash.go",
 		"return witnesses > d.raft.voters()/2", "return witnesses > 0",
-		"./internal/testutil/virtual", "TestWrongSuspicionDeposesNoLeader"},
+		"./cluster/systemtest", "TestWrongSuspicionDeposesNoLeader"},
 
 	// A planned stop or a handover leaves the cluster waiting for a voter that is far behind.
 	{"--keep-quorum ignores readiness", "cluster/departure.go",
 		"resp.Unready = resp.State.Unready || ", "resp.Unready = ",
-		"./internal/testutil/virtual", "TestStopWaitsForDegradedCluster"},
+		"./cluster/systemtest", "TestStopWaitsForDegradedCluster"},
 	{"a lagging node is the target of a handover", "cluster/health.go",
 		"n.Ready() == nil && n.raft.Load().AppliedIndex()+InFlight >= n.transport.LeaderCommit()", "n.Ready() == nil",
 		"./cluster", "TestLaggingVoterIsNoHandoverTarget"},

@@ -13,7 +13,7 @@ var transportMutants = []mutant{
 	// Throttled disks never elect a leader.
 	{"a slow voter is asked only once", "cluster/internal/transport/transport.go",
 		"err != nil && t.ballot.awaits(id, req.Term)", "false",
-		"./internal/testutil/virtual", "TestThrottledDisksElectALeader"},
+		"./cluster/systemtest", "TestThrottledDisksElectALeader"},
 	// Any client with a certificate can append to the log.
 	{"any certificate of the CA is a node's", "cluster/internal/transport/peerauth.go",
 		"append(listed, reported...)); err != nil", "append(listed, reported...)); err != nil && !secure.IsNode(cert)",

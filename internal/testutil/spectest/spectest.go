@@ -13,9 +13,6 @@ import (
 func Table(t *testing.T, heading string) (rows [][]string) {
 	t.Helper()
 	raw, err := os.ReadFile("../../wire/PROTOCOL.md")
-	if os.IsNotExist(err) { // the test's package is three levels below the root of the module, not two
-		raw, err = os.ReadFile("../../../wire/PROTOCOL.md")
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,8 +50,8 @@ func (c *Cluster) Client(options ...client.Option) *client.Client {
 	return cl
 }
 
-// dial connects to any port, with TLS if the cluster has it.
-func (c *Cluster) dial(ctx context.Context, addr string) (net.Conn, error) {
+// Dial connects to any port, with TLS if the cluster has it.
+func (c *Cluster) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	conn, err := c.Net.Host(ClientHost).Dial(ctx, "tcp", addr)
@@ -71,8 +71,8 @@ func (c *Cluster) dial(ctx context.Context, addr string) (net.Conn, error) {
 // Workload returns a workload for loadtest.Record that reaches this cluster and has four HTTP clients. The
 // caller adds the other clients and the keys, for example with loadtest.Mixed.
 func (c *Cluster) Workload(seed uint64) verify.Workload {
-	w := verify.Workload{Endpoints: c.Endpoints(), Names: map[string]string{}, Seed: seed, Dial: c.dial, HTTPClients: 4}
-	seam.WorkloadHTTPDial(&w, c.dial)
+	w := verify.Workload{Endpoints: c.Endpoints(), Names: map[string]string{}, Seed: seed, Dial: c.Dial, HTTPClients: 4}
+	seam.WorkloadHTTPDial(&w, c.Dial)
 	for _, n := range c.Nodes {
 		w.HTTPEndpoints = append(w.HTTPEndpoints, n.HTTP)
 		w.Names[n.Client], w.Names[n.HTTP] = n.ID, n.ID
@@ -96,7 +96,7 @@ func (n *Node) Dial2() (*clustertest.Conn, clustertest.Reply) {
 
 func (n *Node) session(version2 bool) *clustertest.Conn {
 	n.c.t.Helper()
-	conn, err := n.c.dial(context.Background(), n.Client)
+	conn, err := n.c.Dial(context.Background(), n.Client)
 	check(n.c.t, err)
 	return seam.RawSession(n.c.t, conn, version2).(*clustertest.Conn)
 }

@@ -93,7 +93,7 @@ func (c *Cluster) Others(not *Node) []*Node {
 // Leader returns the running node that leads in the highest term, or nil if there is none.
 func (c *Cluster) Leader() (leader *Node) {
 	var term uint64
-	for _, n := range c.running() {
+	for _, n := range c.Running() {
 		if s := n.Status(); s.Role == cluster.RoleLeader && s.Term > term {
 			leader, term = n, s.Term
 		}
@@ -101,7 +101,8 @@ func (c *Cluster) Leader() (leader *Node) {
 	return leader
 }
 
-func (c *Cluster) running() []*Node {
+// Running returns the nodes that run and are not frozen.
+func (c *Cluster) Running() []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return !n.Running() })
 }
 
@@ -130,7 +131,7 @@ func (c *Cluster) WaitReady() (leader *Node) {
 		if leader = c.Leader(); leader == nil {
 			return errors.New("no leader")
 		}
-		for _, n := range c.running() {
+		for _, n := range c.Running() {
 			if err := n.Parts().Cluster.Ready(); err != nil {
 				return fmt.Errorf("%s is not ready: %w", n.ID, err)
 			}
@@ -176,7 +177,7 @@ func (c *Cluster) Voters() string {
 // CheckReplicas waits until the running nodes have applied the same entries, and compares their state.
 func (c *Cluster) CheckReplicas() {
 	c.t.Helper()
-	nodes := c.running()
+	nodes := c.Running()
 	Eventually(c.t, func() error {
 		for _, n := range nodes[1:] { // a digest is too expensive to poll
 			if got, want := n.Status().AppliedIndex, nodes[0].Status().AppliedIndex; got != want {

@@ -1,7 +1,7 @@
 // Package virtual runs whole clusters inside [testing/synctest]: real nodes, with Raft, transport, stores, front
 // end, HTTP API and admin server, and the real Go client, on the network of package memnet. Time passes only while
 // every goroutine waits, so a minute of a cluster's life takes a fraction of a second, the default timeouts apply,
-// and no result depends on the machine's speed.
+// and no result depends on the machine's speed. This is the harness; the tests are in cluster/systemtest.
 //
 // # Writing a test
 //
@@ -33,14 +33,4 @@
 // Computation takes no time. Files are real, and only an fsync takes virtual time; no fault loses written data. A
 // frozen node's timers keep running. Tests of epoll, signals, real pauses, failing disks and older releases need
 // real processes: see package clustertest.
-//
-// # Fault tests
-//
-// TestFaults injects one kind of fault at a time under load, and TestNemesis a random mix. Package verify checks
-// each history. A seed fixes the sequence of faults and the clients' choices, but not the order of goroutines, so
-// repeat a failing seed with -count. The same holds for TestNemesisProgress, which checks that no job is killed,
-// and for TestNemesisJobs, which checks that no two jobs overlap:
-//
-//	go test -tags hashicorpmetrics ./internal/testutil/virtual -seeds 200
-//	go test -tags hashicorpmetrics ./internal/testutil/virtual -run TestNemesis -seed 4711 -count 20 -artifacts
 package virtual

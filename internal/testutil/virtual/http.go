@@ -30,7 +30,7 @@ func (c *Cluster) URL(addr, path string) string {
 // Get fetches a path from the node's admin port.
 func (n *Node) Get(path string) (code int, body string) {
 	n.c.t.Helper()
-	code, body, err := readResponse(n.c.HTTPClient().Get(n.c.URL(n.Admin, path)))
+	code, body, err := ReadResponse(n.c.HTTPClient().Get(n.c.URL(n.Admin, path)))
 	check(n.c.t, err)
 	return code, body
 }
@@ -63,7 +63,7 @@ func (n *Node) Digest() (d admin.Digest) {
 // from any goroutine.
 func (n *Node) Change(path string, change admin.Change) error {
 	request, _ := json.Marshal(change) // it has only strings
-	code, body, err := readResponse(n.c.HTTPClient().Post(n.c.URL(n.Admin, path), "application/json", bytes.NewReader(request)))
+	code, body, err := ReadResponse(n.c.HTTPClient().Post(n.c.URL(n.Admin, path), "application/json", bytes.NewReader(request)))
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("%s at %s: %d %s", path, n.ID, code, body)
 	}
@@ -79,7 +79,8 @@ func (c *Cluster) Transfer(to *Node) {
 	}
 }
 
-func readResponse(resp *http.Response, err error) (code int, body string, _ error) {
+// ReadResponse returns the status and the body of a response, or the error of its request.
+func ReadResponse(resp *http.Response, err error) (code int, body string, _ error) {
 	if err != nil {
 		return 0, "", err
 	}

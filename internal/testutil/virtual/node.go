@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/memnet"
 )
 
-// shutdownGrace is the default of --shutdown-grace.
-const shutdownGrace = 10 * time.Second
+// ShutdownGrace is the default of --shutdown-grace.
+const ShutdownGrace = 10 * time.Second
 
 // Node is one machine with its data directory, across restarts.
 type Node struct {
@@ -183,11 +183,41 @@ func (n *Node) PowerOff() {
 func (n *Node) Stop() {
 	n.c.t.Helper()
 	p := n.live()
-	if err := p.Stop(shutdownGrace); err != nil {
+	if err := p.Stop(ShutdownGrace); err != nil {
 		n.c.t.Errorf("stop %s: %v", n.ID, err)
 	}
 	p.end(p.host.Crash)
 	n.awaitFiles()
+}
+
+// PlanStop is SIGTERM with --keep-quorum. It takes no time: the node stops once the cluster can spare it.
+func (n *Node) PlanStop() {
+	p := n.live()
+	ctx := n.c.t.Context()
+	go func() {
+		p.Cluster.AwaitSafeStop(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		select {
+		case p.stopping <- struct{}{}:
+			_ = p.Stop(ShutdownGrace) // a broken disk or link can make it unclean
+			p.end(p.host.Crash)
+			<-p.stopping
+		default:
+		}
+	}()
+}
+
+// Reap kills the node if it still runs. If it has exited on its own, Reap returns the cause instead of failing
+// the test.
+func (n *Node) Reap() error {
+	n.proc.end(n.proc.host.Crash)
+	failure := n.proc.failure.Swap(nil)
+	if failure == nil {
+		return nil
+	}
+	return *failure
 }
 
 // WaitFailure waits until the node exits on its own, and returns the cause. Any other such exit fails the test.
@@ -222,6 +252,9 @@ func (n *Node) Thaw() {
 // SetDiskLatency sets the duration of each further fsync, also after a restart.
 func (n *Node) SetDiskLatency(d time.Duration) { n.disk.Store(int64(d)) }
 
+// DiskLatency returns the duration of an fsync.
+func (n *Node) DiskLatency() time.Duration { return time.Duration(n.disk.Load()) }
+
 // PauseDisk makes each further fsync wait until d has passed from now. It takes no time.
 func (n *Node) PauseDisk(d time.Duration) { n.diskResumes.Store(time.Now().Add(d).UnixNano()) }
 
@@ -234,6 +267,12 @@ func (n *Node) WipeDisk() {
 
 // Running reports whether the node runs and is not frozen.
 func (n *Node) Running() bool { return n.proc != nil && !n.proc.over() && !n.proc.frozen }
+
+// Exited reports whether the node's latest process has ended.
+func (n *Node) Exited() bool { return n.proc != nil && n.proc.over() }
+
+// Cluster returns the cluster that the node belongs to.
+func (n *Node) Cluster() *Cluster { return n.c }
 
 // Parts returns the inside of the running node.
 func (n *Node) Parts() *node.Node {
