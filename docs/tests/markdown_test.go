@@ -75,7 +75,7 @@ func matches(pattern, text string) (groups []string) {
 	return groups
 }
 
-// anchors returns the anchors that GitHub generates for a page's headings.
+// anchors returns the anchors that GitHub generates for a page's headings, and those that the page declares.
 func anchors(page string) (all []string) {
 	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
 	seen := map[string]int{}
@@ -88,7 +88,7 @@ func anchors(page string) (all []string) {
 		}
 		all = append(all, anchor)
 	}
-	return all
+	return append(all, matches(`<a name="([^"]+)">`, page)...)
 }
 
 // links returns the targets of a page's relative links.
