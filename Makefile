@@ -29,16 +29,15 @@ clean:
 	rm -rf bin client/typescript/dist client/java/target
 
 # Tests, in four tiers.
-FAST = $(shell $(GO) list ./... | grep -v /conformance)
 test:
-	$(TEST) $(FAST)
+	$(TEST) ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
-	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $(filter-out %/fsm %/wire %/docs/tests,$(FAST))
+	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
 test-mutants:
-	$(TEST),integration -timeout 20m ./cluster/clustertest/mutants
+	$(TEST),integration -timeout 20m -run TestMutants ./cluster/clustertest/mutants
 test-all: test test-race test-integration test-mutants
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.

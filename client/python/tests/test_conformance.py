@@ -12,5 +12,5 @@ from conftest import PROJECT, ROOT
 @pytest.mark.parametrize("adapter", ["adapter.py", "adapter_aio.py"])
 def test_conformance(adapter: str) -> None:
     command = shlex.join([sys.executable, str(PROJECT / "conformance" / adapter)])
-    subprocess.run([os.environ.get("GO", "go"), "test", "-tags", "hashicorpmetrics", "-count=1", "./client/conformance",
-                    "-run", "^TestConformance$", "-adapter", command], cwd=ROOT, check=True)
+    subprocess.run([os.environ.get("GO", "go"), "test", "-tags", "hashicorpmetrics,integration", "-count=1",
+                    "./client/conformance", "-run", "^TestConformance$", "-adapter", command], cwd=ROOT, check=True)
