@@ -1,5 +1,5 @@
 # "make run" starts three nodes on this machine, and "make test" runs the fast tests. Both need only Go.
-# docs/internals/contributing.md describes every target.
+# Start with docs/internals/contributing.md, which leads to the other targets.
 
 GO      ?= go
 PYTHON  ?= /usr/bin/python3
@@ -64,7 +64,7 @@ test-deploy: build
 
 # A step of a release, on a real Kubernetes. It ignores KUBECONFIG, which a shell may have set to production.
 test-kubernetes:
-	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/contributing.md))
+	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
 	$(MAKE) build
 	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive$$' \
 		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'

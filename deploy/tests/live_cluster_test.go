@@ -32,7 +32,7 @@ type liveCluster struct {
 
 func newLiveCluster(t *testing.T) *liveCluster {
 	if *liveKubeconfig == "" || *liveLoad == "" {
-		t.Fatal(`set TEST_KUBECONFIG and LOAD_IMAGE: see "Test on Kubernetes" in docs/internals/contributing.md`)
+		t.Fatal(`set TEST_KUBECONFIG and LOAD_IMAGE: see "Test on Kubernetes" in docs/internals/releasing.md`)
 	}
 	c := &liveCluster{env: liveEnv(t)}
 	// The context comes first, because without one, the tools would fall back to a server on this machine.
