@@ -21,8 +21,8 @@ import (
 
 const (
 	applicationDir     = "kubernetes/application"
-	integrationsPage   = "../docs/integrations.md"
-	applicationHeading = "## An application on Kubernetes"
+	applicationPage    = applicationDir + "/README.md"
+	credentialsHeading = "## Give it access"
 )
 
 // application runs the pods of kubernetes/application beside a secured release.
@@ -37,14 +37,14 @@ type application struct {
 // newApplication follows the manual up to "kubectl apply".
 func newApplication(t *testing.T) *application {
 	image := applicationImage(t)
-	release := helmRelease{name: "locks", namespace: "locks", values: example(t, integrationsPage, applicationHeading, "yaml")}
+	release := helmRelease{name: "locks", namespace: "locks", values: example(t, applicationPage, credentialsHeading, "yaml")}
 	a := &application{helmCluster: newHelmCluster(t, release), dir: t.TempDir(), tag: image}
 	a.env = oneOf[*corev1.ConfigMap](t, objects(t, applicationDir)).Data
 	a.issueCertificates()
 
 	// This kubectl prints the CA, whatever it is asked.
 	ca := base64.StdEncoding.EncodeToString(a.secrets["locks-holdfast-nodes"]["ca.crt"])
-	out, err := a.shell(`holdfast() { "$0" "$@"; }; kubectl() { echo ` + ca + "; }\n" + example(t, integrationsPage, applicationHeading, "sh"))
+	out, err := a.shell(`holdfast() { "$0" "$@"; }; kubectl() { echo ` + ca + "; }\n" + example(t, applicationPage, credentialsHeading, "sh"))
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -45,7 +45,7 @@ func TestLive(t *testing.T) {
 
 const (
 	upgradeCommand  = "helm upgrade locks deploy/helm/holdfast -n locks -f locks.yaml"
-	deployHeading   = "### Deploy the application"
+	deployHeading   = "## Deploy the application"
 	recoveryHeading = "## Recover from one survivor"
 )
 
@@ -61,8 +61,8 @@ func installRelease(r *liveRelease) {
 
 func installLastRelease(r *liveRelease) {
 	r.run(r.commands(chartPage, "## TLS"))
-	out := r.run(r.commands(integrationsPage, applicationHeading, "locks-holdfast-nodes", "nodes-tls"))
-	r.set(r.edit(example(r.t, integrationsPage, applicationHeading, "yaml"),
+	out := r.run(r.commands(applicationPage, credentialsHeading, "locks-holdfast-nodes", "nodes-tls"))
+	r.set(r.edit(example(r.t, applicationPage, credentialsHeading, "yaml"),
 		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
 		"certManager: {enabled: true, createCA: true}", "secretName: nodes-tls"))
 	r.set("operator: {tlsSecretName: ops-tls}")
@@ -80,7 +80,7 @@ func configureApplication(r *liveRelease, edits ...string) {
 
 func deployApplication(r *liveRelease) {
 	configureApplication(r)
-	r.run(r.commands(integrationsPage, deployHeading))
+	r.run(r.commands(applicationPage, deployHeading))
 }
 
 // startLongJob deploys the application without credentials, and with a lease that outlasts a recovery.
@@ -89,12 +89,12 @@ func startLongJob(r *liveRelease) {
 	r.write("deploy/"+file, r.edit(read(r.t, file), "--wait,", "--lease, 1h, --wait,", "replicas: 2", "replicas: 1"))
 	configureApplication(r, "- HOLDFAST_TLS_CA", "#", "- HOLDFAST_SECRET_FILE", "#")
 	r.run("kubectl -n billing create secret generic holdfast-client --from-literal=secret= --from-literal=ca.crt=")
-	r.run(r.commands(integrationsPage, deployHeading))
+	r.run(r.commands(applicationPage, deployHeading))
 }
 
 func deployWrongEndpoints(r *liveRelease) {
 	configureApplication(r, ":7420", ":7402")
-	r.fails(r.commands(integrationsPage, deployHeading, "5m", "30s"), "timed out")
+	r.fails(r.commands(applicationPage, deployHeading, "5m", "30s"), "timed out")
 	r.await("kubectl -n billing events --types=Warning", "(?s)Readiness probe failed.*:7402")
 	deployApplication(r)
 }

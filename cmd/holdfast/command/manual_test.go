@@ -23,7 +23,7 @@ var (
 func TestDocumentedCommands(t *testing.T) {
 	const root = "../../../"
 	pages := []string{root + "README.md", root + "wire/PROTOCOL.md"}
-	for _, pattern := range []string{"docs/*.md", "docs/*/*.md"} {
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md", "deploy/kubernetes/*/README.md"} {
 		found, _ := filepath.Glob(root + pattern)
 		pages = append(pages, found...)
 	}

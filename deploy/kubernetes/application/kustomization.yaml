@@ -1,4 +1,4 @@
-# An application that uses the secured Helm release "locks" from another namespace. docs/integrations.md has the steps.
+# An application that uses the secured Helm release "locks" from another namespace. README.md has the steps.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: billing
