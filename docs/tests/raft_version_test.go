@@ -42,7 +42,7 @@ func TestRaftVersionIsReviewed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := checkRaftVersion(string(goMod), string(reviewed[1])); err != nil {
-		t.Errorf("go.mod %v: review every row of docs/internals/raft-workarounds.md, and then name the new version there", err)
+		t.Errorf("go.mod %v: review every row of docs/internals/raft-workarounds.md, then update its version", err)
 	}
 }
 
