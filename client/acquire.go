@@ -20,7 +20,7 @@ import (
 type acquisition struct {
 	call
 	renew     bool // the lock renews itself
-	scoped    bool // see WithRenewalUntilRelease
+	scoped    bool // see Lock.scoped
 	retry     bool // see WithRetry
 	partOfSet bool // AcquireAll starts its minimum and maximum hold times
 	limit     uint32

@@ -95,7 +95,7 @@ func (c *Client) endLocks() {
 	if c.cfg.releaseOnClose {
 		c.afterContextsDone(func() {
 			for _, l := range locks {
-				if !l.runsFunc {
+				if !l.scoped {
 					c.releaseInBackground(l.grantRef(), l.holdUntil)
 				}
 			}

@@ -39,7 +39,7 @@ type Lock struct {
 	minimumDue    bool          // no renewal has extended the lease to holdUntil yet
 	overdueAt     time.Duration // of renewCall
 	inJeopardy    bool          // see Hooks.Jeopardy
-	runsFunc      bool          // a function of Do, Campaign or a framework runs under it and may outlast it
+	scoped        bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
 	toldToStop    bool          // see warnWhileRenewed
 	timer                       // for renewal and expiry
 	lostReason    error         // nil if it was lost because the client was closed
@@ -80,7 +80,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
-		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, runsFunc: k.scoped,
+		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, scoped: k.scoped,
 		nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
 	if k.atLeast > 0 {
@@ -197,7 +197,7 @@ func (l *Lock) lose(why error) {
 // lingers reports whether the lock is lost for its caller, while its grant may live on under a running function. A
 // grant outlives an outage of the cluster and Close, so renewals keep other holders out until that function returns.
 // Other locks never linger, because a program may drop a lost handle without releasing it. Requires c.mu.
-func (l *Lock) lingers() bool { return l.state == lost && l.runsFunc && !l.endedOnServer }
+func (l *Lock) lingers() bool { return l.state == lost && l.scoped && !l.endedOnServer }
 
 // renewable reports whether a renewal may be sent. Requires c.mu.
 func (l *Lock) renewable() bool { return l.state == held || (l.lingers() && l.renews) }
@@ -251,7 +251,8 @@ func (l *Lock) notifyNearExpiry(f func()) {
 		l.c.afterUnlock(f)
 		return
 	}
-	l.onNearExpiry, l.runsFunc = f, true
+	l.onNearExpiry = f
+	l.scoped = true
 	l.arm()
 }
 

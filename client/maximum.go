@@ -75,7 +75,7 @@ func (m *maximumHold) onTimer(now time.Duration) {
 		return
 	}
 	// No renewal will reveal that the lease has run out, and a closed client must not wait for a job that hangs.
-	l.runsFunc = false
+	l.scoped = false
 	l.forget()
 	l.c.signalIfIdle()
 }

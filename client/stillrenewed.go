@@ -48,7 +48,7 @@ func (s *Locks) warnWhileRenewed() {
 }
 
 // renewedForFunc reports whether the client renews the grant until a function returns. Requires c.mu.
-func (l *Lock) renewedForFunc() bool { return l.runsFunc && l.renews && l.renewable() }
+func (l *Lock) renewedForFunc() bool { return l.scoped && l.renews && l.renewable() }
 
 func (w *stillRenewedWarning) onTimer(now time.Duration) {
 	l := w.lock
