@@ -44,40 +44,65 @@ func TestRedirectLoop(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
 		cl, p := w.open()
-		w.add("b:1")
-		sends := 0
-		play := func(p *peer, other string) {
-			p.serve(func(p *peer, req wire.Request) {
-				if req.Op == wire.OpPing {
-					p.pong(req)
-					return
-				}
-				sends++
-				p.moved(req.Owner, other)
-			})
-		}
-		go func() {
-			for {
-				select {
-				case q := <-w.nodes["a:1"].accept:
-					go play(q, "b:1")
-				case q := <-w.nodes["b:1"].accept:
-					go play(q, "a:1")
-				case <-t.Context().Done():
-					return
-				}
-			}
-		}()
-		got := acquire(t.Context(), cl, "k", WithWait(MaxWait))
-		go play(p, "b:1")
-		r := <-got
-		wantErr(t, r.err, ErrUnavailable)
-		if errors.Is(r.err, ErrIndeterminate) || sends != maxRedirects+1 {
-			t.Errorf("%d sends, %v", sends, r.err)
+		sends := w.redirectInALoop(p)
+		_, err := cl.Acquire(t.Context(), "k", WithWait(MaxWait))
+		wantErr(t, err, ErrUnavailable)
+		if errors.Is(err, ErrIndeterminate) || sends.Load() != maxRedirects+1 {
+			t.Errorf("%d sends, %v", sends.Load(), err)
 		}
 		cl.Close()
 		synctest.Wait()
 	})
+}
+
+// A redirect loop fails each call of a background release early. The release goes on, at the pace of discovery.
+func TestBackgroundReleaseInRedirectLoop(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newNetwork(t, "a:1")
+		cl, p := w.open()
+		lock := p.mustAcquire(cl, "k", 7)
+		sends := w.redirectInALoop(p)
+		wantErr(t, lock.Release(t.Context()), ErrUnavailable)
+		sends.Store(0)
+		time.Sleep(3 * time.Second)
+		if n := sends.Load(); n <= maxRedirects+1 || n > 300 {
+			t.Errorf("%d sends in 3 s, want more than those of one call, and at most 100 a second", n)
+		}
+		cl.Close()
+		synctest.Wait()
+	})
+}
+
+// redirectInALoop makes "a:1", whose open session is first, and a new node redirect every call to each other. It
+// returns the count of those calls.
+func (w *network) redirectInALoop(first *peer) *atomic.Int64 {
+	w.add("b:1")
+	sends := new(atomic.Int64)
+	play := func(p *peer, other string) {
+		p.serve(func(p *peer, req wire.Request) {
+			if req.Op == wire.OpPing {
+				p.pong(req)
+				return
+			}
+			if sends.Add(1) < 1000 { // a client that never pauses would stop virtual time
+				p.send(wire.Reply{Op: wire.OpMoved, Owner: req.Owner, Text: []byte(other)})
+			}
+		})
+	}
+	go play(first, "b:1")
+	go func() {
+		for {
+			select {
+			case p := <-w.nodes["a:1"].accept:
+				go play(p, "b:1")
+			case p := <-w.nodes["b:1"].accept:
+				go play(p, "a:1")
+			case <-w.t.Context().Done():
+				return
+			}
+		}
+	}()
+	return sends
 }
 
 func TestDiscoveryBacksOffInRedirectLoop(t *testing.T) {

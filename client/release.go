@@ -8,12 +8,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-const (
-	// maxBackgroundReleases bounds the memory of unanswered releases. Beyond it, only lease expiry frees a key.
-	maxBackgroundReleases = 65536
-	// releaseRetryInterval spaces the calls of a release that fails at once, as after a TLS error.
-	releaseRetryInterval = time.Second
-)
+// maxBackgroundReleases bounds the memory of unanswered releases. Beyond it, only lease expiry frees a key.
+const maxBackgroundReleases = 65536
 
 // A grantRef identifies a grant.
 type grantRef struct {
@@ -66,7 +62,8 @@ func (r *backgroundRelease) onTimer(now time.Duration) {
 func (r *backgroundRelease) onCallDone(k *call) {
 	c := r.c
 	if k.unanswered() && !c.closed && c.releasing <= maxBackgroundReleases {
-		c.timers.schedule(&r.timer, k.start+releaseRetryInterval)
+		// The next call needs no pause. This one has waited until its deadline, or for discovery, which backs off.
+		c.timers.schedule(&r.timer, c.now())
 		return
 	}
 	c.releasing--
