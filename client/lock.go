@@ -289,7 +289,7 @@ func (l *Lock) notHeld() error { return newError("keep", l.key, ErrNotHeld, l.en
 //
 // Release returns:
 //   - nil if this call ended the grant;
-//   - [ErrNotHeld] if the lock was already lost or released;
+//   - [ErrNotHeld] if the lock was already lost or released, even if ctx is done;
 //   - [ErrUnavailable] if nothing could be sent;
 //   - [ErrIndeterminate] if the lock may have been released.
 //
@@ -331,8 +331,12 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	t := c.tickets.get()
 	k := t.call.asRelease(l.grantRef(), holdUntil, now, now+transportTimeout)
 	k.c, k.lock, k.onSettle = c, l, (*call).onReleaseDone
-	l.beginRelease(k)
+	loss := l.beginRelease(k)
 	err := c.await(ctx, k)
+	if loss != nil {
+		// The caller must learn that its work was unprotected, whatever became of the release or of ctx.
+		return newError("release", l.key, ErrNotHeld, loss)
+	}
 	if err == nil {
 		c.tickets.put(t)
 	}
@@ -352,14 +356,9 @@ func (k *call) onReleaseDone() {
 	}
 }
 
-// onLostReleaseDone reports the loss of the lock, whatever became of its release. Requires c.mu.
-func (k *call) onLostReleaseDone() {
-	k.onReleaseDone()
-	k.kind, k.cause, k.retried = ErrNotHeld, k.lock.endReason(), false
-}
-
-// beginRelease ends the lock locally and submits its release.
-func (l *Lock) beginRelease(k *call) {
+// beginRelease ends the lock locally and submits or rejects k, its release. If it submits k for a lost lock, it
+// returns the reason for the loss.
+func (l *Lock) beginRelease(k *call) (loss error) {
 	c := l.c
 	c.lock()
 	defer c.unlock()
@@ -368,10 +367,9 @@ func (l *Lock) beginRelease(k *call) {
 		// The grant has been renewed since its loss, or the program is shutting down. Wait briefly for the reply,
 		// because the program may exit on the error.
 		k.deadline = k.start + closeTimeout
-		k.onSettle = (*call).onLostReleaseDone
 		c.submit(k)
 		l.markEnded(nil) // after submit, or a closed client would be idle and terminate
-		return
+		return l.endReason()
 	}
 	if l.state != held {
 		if l.state == lost && !l.endedOnServer && !c.closed {
@@ -380,12 +378,13 @@ func (l *Lock) beginRelease(k *call) {
 			c.releaseInBackground(l.grantRef(), k.holdUntil)
 		}
 		k.reject(ErrNotHeld, l.endReason())
-		return
+		return nil
 	}
 	l.finish(released)
 	if l.cancel == nil {
 		c.submit(k)
-		return
+		return nil
 	}
 	c.afterContextsDone(func() { c.submit(k) })
+	return nil
 }

@@ -107,6 +107,71 @@ func TestReleaseOutlivesItsContext(t *testing.T) {
 	})
 }
 
+// The release of a lost lock is sent, and reports the loss however its wait ends.
+func TestReleaseOfALostLockReportsTheLoss(t *testing.T) {
+	losses := map[string]struct {
+		lose  func(*Client, *peer) *Lock
+		cause error
+	}{
+		"client closed": {cause: ErrClosed, lose: func(cl *Client, p *peer) *Lock {
+			lock := p.mustAcquire(cl, "k", 7, WithRenewalUntilRelease())
+			cl.Close()
+			return lock
+		}},
+		"maximum hold time": {cause: errMaximumHold, lose: func(cl *Client, p *peer) *Lock {
+			lock := p.mustAcquire(cl, "k", 7, WithRenewalUntilRelease(), WithAtMost(time.Second))
+			<-lock.Lost()
+			return lock
+		}},
+		"renewed after its expiry": {cause: errLeaseExpired, lose: func(cl *Client, p *peer) *Lock {
+			lock := p.mustAcquire(cl, "k", 7, WithRenewalUntilRelease(), WithLease(3*time.Second))
+			keep := p.expect(wire.OpKeep)
+			for lock.Err() == nil {
+				keep = p.expect(wire.OpKeep)
+			}
+			kept(p, keep)
+			synctest.Wait()
+			return lock
+		}},
+	}
+	waits := map[string]struct {
+		timeout time.Duration // of the context
+		answer  wire.Op
+		want    time.Duration
+	}{
+		"context done before": {timeout: 0, want: 0},
+		"context done during": {timeout: closeTimeout / 2, want: closeTimeout / 2},
+		"no answer":           {timeout: time.Hour, want: closeTimeout},
+		"released":            {timeout: time.Hour, answer: wire.OpReleased},
+		"not held":            {timeout: time.Hour, answer: wire.OpNotHeld},
+	}
+	for lossName, loss := range losses {
+		for waitName, wait := range waits {
+			t.Run(lossName+"/"+waitName, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					cl, p := newNetwork(t, "a:1").open()
+					lock := loss.lose(cl, p)
+					ctx, cancel := context.WithTimeout(t.Context(), wait.timeout)
+					defer cancel()
+					start := time.Now()
+					done := background(func() error { return lock.Release(ctx) })
+					release := p.expect(wire.OpRelease)
+					if wait.answer != 0 {
+						p.reply(wire.Reply{Op: wait.answer, Owner: release.Owner})
+					}
+					err := <-done
+					took := time.Since(start)
+					time.Sleep(2 * closeTimeout) // a closed client runs until the release has ended
+					wantErr(t, err, ErrNotHeld, loss.cause)
+					if errors.Is(err, ErrIndeterminate) || took != wait.want {
+						t.Errorf("%v after %v, want a definite error after %v", err, took, wait.want)
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestReleaseOfAnotherToken(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newNetwork(t, "a:1")
