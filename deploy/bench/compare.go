@@ -178,12 +178,12 @@ type systemOptions struct {
 
 const (
 	defaultSystems = "holdfast,bolt,tls,gateway,redis,redis-tls,redis-fsync,etcd,zookeeper"
-	allSystems     = defaultSystems + ",tls-b,gateway-b"
+	allSystems     = defaultSystems + ",b,tls-b,gateway-b"
 )
 
 func (o *systemOptions) flags(flags *flag.FlagSet) {
 	flags.StringVar(&o.chosen, "systems", defaultSystems, "systems to measure; bolt, tls (mutual TLS) and gateway (the Redis gateway) are variants of holdfast,\n"+
-		"and tls-b and gateway-b are those of holdfast B")
+		"b is holdfast B, and tls-b and gateway-b are its variants")
 	flags.StringVar(&o.etcd, "etcd", "etcd", "path of the etcd binary; \"build\" builds the version in go.mod")
 	flags.StringVar(&o.zookeeper, "zookeeper", "/usr/share/zookeeper/bin/zkServer.sh", "path of ZooKeeper's zkServer.sh")
 	flags.StringVar(&o.redis, "redis", "redis-server", "path of the redis-server binary")

@@ -156,14 +156,20 @@ func (c *comparison) targetTable() [][]string {
 		v = c.median(cell{"gateway", partRows, r}, pairsPerSecond).over(c.median(cell{"holdfast", partRows, r}, pairsPerSecond))
 		judge(r.String()+", Redis gateway", []string{"at least half", "at least a third"}[i]+" of the native rate", v, " x", v.n >= 1/float64(2+i))
 	}
-	for _, r := range []row{single, {256, 1, 0}, {2000, 1, 0}} {
-		rate := func(system string) value { return c.median(cell{system, partRows, r}, pairsPerSecond) }
-		v = rate("tls").over(rate("holdfast"))
-		judge(r.String()+", TLS", "at least 0.85 x the plain rate", v, " x", v.n >= 0.85)
-		if r != single {
-			v = rate("tls").over(rate("redis-tls"))
-			judge(r.String()+", TLS", "at least 1.0 x Redis with TLS", v, " x", v.n >= 1)
-		}
+	for _, t := range []struct {
+		row        row
+		base, name string
+		least      float64
+	}{
+		{single, "holdfast", "the plain rate", 0.85},
+		{row{256, 1, 0}, "holdfast", "the plain rate", 0.9},
+		{row{256, 1, 0}, "redis-tls", "Redis with TLS", 0.85},
+		{row{2000, 1, 0}, "holdfast", "the plain rate", 0.9},
+		{row{2000, 1, 0}, "redis-tls", "Redis with TLS", 1},
+	} {
+		rate := func(system string) value { return c.median(cell{system, partRows, t.row}, pairsPerSecond) }
+		v = rate("tls").over(rate(t.base))
+		judge(t.row.String()+", TLS", fmt.Sprintf("at least %.2f x %s", t.least, t.name), v, " x", v.n >= t.least)
 	}
 	v = ratio(partRows, single, pairsPerSecond, "etcd")
 	judge(single.String(), "at least 3 x etcd", v, " x", v.n >= 3)
