@@ -71,6 +71,34 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 	})
 }
 
+// A client may have the same name as a node. Revoking it must not partition the cluster.
+func TestRevocationSparesThePeerPort(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		fx := newFixture(t)
+		files := fx.save("node", fx.must(fx.ca.Node("n1", []string{"127.0.0.1"}, time.Hour)))
+		p, err := fx.keeper.Port(peerPort, files, Required, tls.VersionTLS13)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fx.setRules("clients: {n2}")
+		addr, handshakes := fx.serve(p)
+		peer := fx.caller("n2")
+		open := connect(t, addr, peer)
+		if err := errors.Join(echo(open), <-handshakes); err != nil {
+			t.Fatal(err)
+		}
+
+		fx.setRules("clients: {n2}\nrevoked-certificates: {n2: " + time.Now().Format(time.RFC3339) + "}")
+		if err := echo(open); err != nil {
+			t.Errorf("the open connection was closed: %v", err)
+		}
+		if err := echo(connect(t, addr, peer)); err != nil {
+			t.Errorf("a new connection was refused: %v", err)
+		}
+	})
+}
+
 func TestRevocationTimes(t *testing.T) {
 	want := time.Date(2030, 1, 2, 0, 0, 0, 0, time.UTC)
 	for text, valid := range map[string]bool{

@@ -10,4 +10,8 @@ var secureMutants = []mutant{
 	{"revocation spares open connections", "cluster/secure/reloader.go",
 		"p.closeRevoked()", "_ = p",
 		"./cluster/secure", "TestRevokedCertificateIsRefused"},
+	// Revoking a client that is named like a node disconnects that node from its peers.
+	{"revocation applies to the peer port", "cluster/secure/revoked.go",
+		" || p.name == peerPort", "",
+		"./cluster/secure", "TestRevocationSparesThePeerPort"},
 }
