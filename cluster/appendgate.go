@@ -43,13 +43,15 @@ func (g *appendGate) leave(a *pendingAppend) bool {
 	return inFlight
 }
 
-func (g *appendGate) idle() bool {
+// Idle implements failover.AppendGate.
+func (g *appendGate) Idle() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.pending) == 0
 }
 
-func (g *appendGate) setPaused(paused bool) {
+// SetPaused implements failover.AppendGate.
+func (g *appendGate) SetPaused(paused bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.paused = paused

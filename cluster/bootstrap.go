@@ -216,7 +216,7 @@ func (j *joiner) bootstrap(res []probeResult) string {
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
 	r := n.raft.Load()
 	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
-		n.elections.checkHeartbeatNow() // there is no leader yet, and only this node can be elected
+		n.elections.CheckHeartbeatNow() // there is no leader yet, and only this node can be elected
 	} else if !errors.Is(err, context.Canceled) {
 		return fmt.Sprintf("another attempt to bootstrap the cluster (%v)", err)
 	}
@@ -251,7 +251,7 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, res []probeResult, long b
 // diagnoseNoLeader explains why a member has no leader.
 func (j *joiner) diagnoseNoLeader(res []probeResult) string {
 	var unreachable []string
-	members := j.n.probes.answer().Servers
+	members := j.n.probes.Answer().Servers
 	for _, p := range res {
 		// Only members can vote, so other peers are not reported.
 		if _, id := findServer(members, serverid.Name{Node: p.peer.ID}); p.err != nil && id != "" {

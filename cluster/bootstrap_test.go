@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -239,28 +237,6 @@ func TestBootstrapDelayOutlastsAHangingCall(t *testing.T) {
 			t.Fatal("the node answered as its former incarnation")
 		}
 		c.waits(first, "it must not bootstrap another")
-	})
-}
-
-func TestSuspectedLeader(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T) {
-		c := newCluster(t, 3).start()
-		c.grant("a")
-		leader := c.leader()
-		for _, tn := range c.nodes {
-			// The leader follows no leader, so it suspects none.
-			want := raft.ServerAddress("")
-			if tn != leader {
-				want = leader.n.id.Self.At(leader.n.addr)
-			}
-			if got := tn.n.elections.suspectedLeader(0); got != want {
-				t.Errorf("%s suspects %q, want %q", tn.cfg.NodeID, got, want)
-			}
-			if got := tn.n.elections.suspectedLeader(time.Hour); got != "" {
-				t.Errorf("%s suspects %q before the timeout", tn.cfg.NodeID, got)
-			}
-		}
 	})
 }
 

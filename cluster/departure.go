@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -61,7 +61,7 @@ func (d *departure) await(ctx context.Context) {
 	}
 	began, logged := time.Now(), ""
 	inUse, viable := began, began
-	n.mesh.pingNow(true)
+	n.monitor.testLinks(true)
 	for pause := recheckTime; sleep.For(ctx, pause); pause = departureInterval + rand.N(departureInterval) {
 		d.leaving.Store(true)
 		s := d.survey(ctx)
@@ -105,10 +105,10 @@ type survey struct {
 
 func (d *departure) survey(ctx context.Context) survey {
 	n := d.n
-	s, links := survey{view: n.mesh.View()}, n.mesh.snapshot()
+	s, links := survey{view: n.monitor.View()}, n.monitor.Links()
 	peers := make([]Peer, len(links))
 	for i, l := range links {
-		_, peers[i], _ = serverPeer(l.Server) // the mesh has only valid addresses
+		_, peers[i], _ = serverPeer(l.Server) // the peer monitor has only valid addresses
 	}
 	running, staying := 1, false
 	probes := n.probes.each(ctx, peers)
@@ -121,17 +121,17 @@ func (d *departure) survey(ctx context.Context) survey {
 			voter = d.assess(p.resp)
 			running, staying = running+1, staying || !p.resp.Stopping
 			s.inUse = s.inUse || !p.resp.Stopping && p.resp.LeaderID != ""
-			if state := cmp.Or(p.resp.State, &quorum.State{}); voter.Problem == "" && state.Fsync <= slowFsync && state.Pause == 0 {
-				strands := func(other link) bool { return other.works() && state.Links[other.node].Silence > quorum.LinkTimeout }
-				s.successor = s.successor || !slices.ContainsFunc(links, strands)
+			state := cmp.Or(p.resp.State, &quorum.State{})
+			if voter.Problem == "" && failover.LeadsAsWell(*state, links) {
+				s.successor = true
 			}
-		case l.state.Stopping && (!heard || l.works()): // it has gone; Raft may take a moment to notice
+		case l.State.Stopping && (!heard || l.Works()): // it has gone; Raft may take a moment to notice
 		case heard: // over Raft's connections, although this node cannot dial it
 			running, staying, s.inUse = running+1, true, true
-		case p.err != nil && !errors.Is(p.err, syscall.ECONNREFUSED) && time.Since(l.answered) < recoveryTime:
+		case p.err != nil && !errors.Is(p.err, syscall.ECONNREFUSED) && time.Since(l.Answered) < recoveryTime:
 			running, staying = running+1, true
 		}
-		s.view[l.node] = voter
+		s.view[l.Node] = voter
 	}
 	live := n.Liveness() == nil
 	s.inUse, s.viable = live && s.inUse && leader != "", live && staying && running > len(s.view)/2

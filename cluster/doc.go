@@ -90,18 +90,11 @@
 // clock. A Takeover that certainly was not executed is attempted five times in all. After that, or if its
 // outcome is unknown, the node resigns: see [Node.Resign].
 //
-// A leader that is several times slower than a follower would be transfers its leadership: see internal/health.
-// So does one that commits nothing or has lost its clients: see progressWatch. These rules and Resign only decide
-// when to go. All end in transfers.stepDown, which needs neither the leader's links nor its disk. While its disk
-// hangs, raft still takes the node for the leader, so read the role and the leader from replica, not from raft.
-// docs/internals/architecture.md lists all rules.
+// Package internal/failover decides when a leader steps down and when a follower campaigns. Safety depends on none of
+// its rules. Stepping down needs neither the leader's links nor its disk. While its disk hangs, raft still takes the
+// node for the leader, so read the role and the leader from replica, not from raft.
 //
 // # Elections
-//
-// Followers check the heartbeat timeout as soon as it expires, not at raft's random intervals, and vote
-// for the first candidate. A vote counts only after two durable writes, so the election timeout is
-// suspended while votes are due (ballot in internal/transport). If a quorum sees the leader's connections
-// close and its port refuse, the election starts at once: see crash.go.
 //
 // A node votes for a candidate that is not in its configuration if the candidate's log is up to date,
 // because it may have missed a membership change and its vote may be needed. A removed node cannot win,

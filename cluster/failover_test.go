@@ -164,21 +164,6 @@ func TestResign(t *testing.T) {
 	})
 }
 
-// Resign does not block while another resignation is in progress, and is not dropped: the node may have
-// lost and regained leadership since the first began.
-func TestResignDuringAnother(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T) {
-		c := newCluster(t, 3).start()
-		old := c.leader()
-		for range 3 { // one is in progress, one is queued, and the third is redundant
-			old.n.Resign("test")
-		}
-		eventually(t, "another leader", func() bool { return c.leader() != old })
-		eventually(t, "the second resignation to be handled", func() bool { return len(old.n.transfers.resign) == 0 })
-	})
-}
-
 // Stepping down is the fallback when no transfer succeeds.
 func TestStepDownLosesLeadership(t *testing.T) {
 	t.Parallel()

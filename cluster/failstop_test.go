@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
@@ -146,7 +147,7 @@ func TestVoteWriteErrorFailsTheNodeWithoutAPanic(t *testing.T) {
 	})
 }
 
-// A leader whose disk hangs is replaced after maxStall, and fails after StoreTimeout.
+// A leader whose disk hangs is replaced after failover.MaxStall, and fails after StoreTimeout.
 func TestHangingDiskOfTheLeader(t *testing.T) {
 	t.Parallel()
 	for i := range *diskHangs {
@@ -182,7 +183,7 @@ func hangDisk(t *testing.T, what storage.Op) {
 	eventually(t, "a successor", func() bool {
 		return slices.ContainsFunc(c.nodes, func(tn *testNode) bool { return tn != old && tn.n.Leading() })
 	})
-	if _, leads := old.f.current(); leads || time.Since(start) > maxStall+raftTimeout {
+	if _, leads := old.f.current(); leads || time.Since(start) > failover.MaxStall+raftTimeout {
 		t.Errorf("replaced after %v; its front end still leads: %v", time.Since(start), leads)
 	}
 	if err := failedWithin(t, old, old.cfg.StoreTimeout); !strings.Contains(err.Error(), "hangs") {

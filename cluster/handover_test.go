@@ -30,7 +30,7 @@ func TestNoHandoverWithAnOlderVoter(t *testing.T) {
 		for i, start := 0, time.Now(); time.Since(start) < 6*time.Second; i++ {
 			c.grant(fmt.Sprint("key", i))
 		}
-		if c.leader() != leader || leader.n.handovers.own.Load() != nil {
+		if c.leader() != leader || leader.n.handovers.IsLastChoice(0) {
 			t.Fatal("the leader has handed over")
 		}
 	})
@@ -78,7 +78,7 @@ func TestLaggingVoterIsNoHandoverTarget(t *testing.T) {
 		c.start().grant("first")
 		behind := c.follower()
 		m := behind.n.health.start(t.Context(), pingRequest{})
-		defer m.stop()
+		defer m.Stop()
 		eventually(t, "an up-to-date follower", func() bool { return behind.n.health.ownReport(m).UpToDate })
 		slow.Store(behind)
 		for i := range 2 * InFlight {

@@ -19,6 +19,12 @@ const takeoverRetry = 100 * time.Millisecond
 // takeoverTries is the number of attempts before the leader resigns.
 const takeoverTries = 5
 
+// raftView is what leadership reads of a replica. No method blocks.
+type raftView interface {
+	state() raft.RaftState
+	term() uint64
+}
+
 // termHost is the node as leadership drives it.
 type termHost interface {
 	// elected is called once for each of raft's terms that the node wins.

@@ -57,7 +57,7 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			Leader: s.ID == leader,
 		}
 		if name == n.id.Self {
-			m.setFromProbe(n.probes.answer())
+			m.setFromProbe(n.probes.Answer())
 		} else {
 			ask, at = append(ask, peer), append(at, len(res.Members))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // membership changes the configuration. It exists only on a leader, from its Takeover until leadership
@@ -277,7 +278,7 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 		return err
 	}
 	commit, term := m.n.commitIndex(), m.n.term()
-	poll(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
+	sleep.Until(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
 	resp, err := m.n.stream.Probe(ctx, name.Node, peer.Addr)
 	if err != nil {
 		return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, name.Node, peer.Addr, shortErr(err))

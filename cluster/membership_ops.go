@@ -8,8 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Errors of the membership operations. Both mean that the call changed nothing, or made only partial
@@ -18,7 +20,7 @@ var (
 	// ErrNotLeader means that another node is the leader, or none is. Retry on the leader.
 	ErrNotLeader = errors.New("not the leader")
 	// ErrRefused means that the change is unsafe or invalid. The wrapping error gives the reason.
-	ErrRefused = errors.New("refused")
+	ErrRefused = failover.ErrRefused
 )
 
 // changeMembership runs one operator-requested change in the leader's membership loop.
@@ -197,7 +199,7 @@ func (n *Node) RemoveMember(ctx context.Context, node string) error {
 	if err != nil || !self {
 		return err
 	}
-	if err := n.transfers.toNode(ctx, ""); err != nil {
+	if err := n.transfers.ToNode(ctx, ""); err != nil {
 		return fmt.Errorf("transfer leadership before removing %s: %w", node, err)
 	}
 	return fmt.Errorf("%w: this node has transferred leadership so that it can be removed", ErrNotLeader)
@@ -212,20 +214,20 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	if node == n.cfg.NodeID {
 		return nil
 	}
-	if err := n.transfers.toNode(ctx, node); err != nil {
+	if err := n.transfers.ToNode(ctx, node); err != nil {
 		return err
 	}
 	// The target can lose the election that deposed this node, even to this node.
 	var leader raft.ServerID
-	poll(ctx, 3*n.cfg.PeerTimeout, func() bool {
+	sleep.Until(ctx, 3*n.cfg.PeerTimeout, func() bool {
 		_, leader = n.leader()
 		return leader != ""
 	})
 	switch {
 	case leader == "":
 		return fmt.Errorf("%w: this node has stepped down, but knows no new leader yet: see 'holdfast status'", fsm.ErrUnknown)
-	case leader == n.id.Self.ID() || node != "" && nodeID(leader) != node:
-		return fmt.Errorf("the target did not win the election, and %s is the leader: try again", nodeID(leader))
+	case leader == n.id.Self.ID() || node != "" && serverid.NodeOf(leader) != node:
+		return fmt.Errorf("the target did not win the election, and %s is the leader: try again", serverid.NodeOf(leader))
 	}
 	return nil
 }

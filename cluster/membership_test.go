@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
@@ -306,8 +304,6 @@ func TestRefusedTransferNamesTheReason(t *testing.T) {
 		expect(lead.n.HandOver(t.Context(), "n9"), "n9 is not a member; the members are n1, n2, n3")
 
 		id, server := follower.cfg.NodeID, follower.n.id.Self.ID()
-		expect(lead.n.transfers.targetError(id, map[raft.ServerID]uint64{server: 500}), id+" is lagging: it answers, but its log is 500 entries behind")
-
 		follower.kill() // a running non-voter would be promoted again
 		expect(lead.n.HandOver(t.Context(), id), id+" is unreachable")
 		if err := lead.n.raft.Load().DemoteVoter(server, 0, 0).Error(); err != nil {

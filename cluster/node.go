@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -68,17 +69,20 @@ type Node struct {
 	departure  *departure
 	probes     *prober
 	protocols  *peerProtocols
-	mesh       *mesh
+	monitor    *peerMonitor
 	health     *healthMeter
-	elections  *electionTimer
-	crashes    *crashDetector
 	lead       *leadership
 	appends    appendGate
-	transfers  *transfers
-	handovers  *handovers
 	watchdog   *watchdog
 	divergence *divergenceCheck
 	clients    *audience.Tracker // set by Start
+
+	// The rules for leader changes.
+	elections *failover.ElectionTimer
+	crashes   *failover.CrashDetector
+	transfers *failover.Transfers
+	handovers *failover.Handovers
+	watch     *leaderWatch
 
 	notify      chan bool             // raft's leadership changes
 	failed      chan error            // the one fatal error, for Failed
@@ -139,7 +143,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health, n.watchdog, n.divergence = &healthMeter{n: n}, &watchdog{n: n}, &divergenceCheck{n}
 	n.joiner, n.readiness, n.departure = &joiner{n: n}, &readiness{n: n}, &departure{n: n}
-	n.mesh = &mesh{n: n, links: map[raft.ServerID]*link{}}
+	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.store, err = storage.Open(storage.Options{
 		Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore, Retention: cfg.retention(),
@@ -210,24 +214,13 @@ func (n *Node) openTransport(ln net.Listener) {
 
 // assembleLeadership creates the parts that decide about leadership, and gives each what it needs of the node.
 func (n *Node) assembleLeadership() {
-	cfg, view := &n.cfg, &n.replica
-	n.lead = newLeadership(n.ctx, cfg, n.log, view, n)
-	n.elections = &electionTimer{replica: view, cfg: cfg, log: n.log}
-	n.crashes = &crashDetector{
-		self: n.id.Self, heartbeatTimeout: cfg.HeartbeatTimeout, log: n.log,
-		raft: view, conns: n.stream, probes: n.probes, campaign: n.transport.Campaign,
-	}
-	next := &successors{
-		node: cfg.NodeID, raft: view, probes: n.probes, reachable: n.reachable,
-		pingVoters:   func() { n.mesh.pingNow(false) },
-		lastTakeover: func() string { return n.table.Leader().NodeID },
-	}
-	n.transfers = &transfers{
-		successors: next, cfg: cfg, log: n.log, peers: n.transport, appends: &n.appends, links: n.mesh.snapshot,
-		latestFsync: n.store.LatestFsync, timeoutNow: n.sendTimeoutNow, noticeLoss: n.lead.noticeLoss, spawn: n.spawn,
-		running: make(chan struct{}, 1), resign: make(chan string, 1),
-	}
-	n.handovers = &handovers{cfg: cfg, log: n.log, transfers: n.transfers, announce: n.mesh.announce}
+	n.lead = newLeadership(n.ctx, &n.cfg, n.log, &n.replica, n)
+	env := newFailoverEnv(n)
+	n.elections = failover.NewElectionTimer(env)
+	n.crashes = failover.NewCrashDetector(env)
+	n.transfers = failover.NewTransfers(env)
+	n.handovers = failover.NewHandovers(env, n.transfers)
+	n.watch = &leaderWatch{n: n, env: env}
 }
 
 func (n *Node) sendTimeoutNow(to raft.Server) error {
@@ -237,8 +230,8 @@ func (n *Node) sendTimeoutNow(to raft.Server) error {
 
 // elected implements termHost.
 func (n *Node) elected(term uint64) {
-	n.mesh.connect() // a new cluster has no links yet
-	n.spawn(func() { n.health.watchProgress(term) })
+	n.monitor.connect() // a new cluster has no links yet
+	n.spawn(func() { n.watch.progress(term) })
 }
 
 // beginServing implements termHost.
@@ -246,7 +239,7 @@ func (n *Node) beginServing(ctx context.Context) {
 	m, term := newMembership(ctx, n), n.term()
 	n.spawn(m.run)
 	if n.cfg.LeaderHandover {
-		n.spawn(func() { n.health.watchOwnSpeed(ctx, term) })
+		n.spawn(func() { n.watch.speed(ctx, term) })
 	}
 	n.membership.Store(m)
 	n.leading.Store(true)
@@ -287,15 +280,15 @@ func (n *Node) Start(f FrontEnd) error {
 	n.started = time.Now()
 	n.raft.Store(r)
 	n.spawn(func() { n.lead.run(f, n.notify, n.transport.StepDowns(), n.failing) })
-	n.spawn(func() { n.transfers.resignLoop(n.ctx, n.lead.requestNewTerm) })
+	n.spawn(func() { n.transfers.Run(n.ctx) })
 	n.stream.Start()
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
 	n.spawn(n.watchdog.run)
 	n.spawn((&compactor{n: n}).run)
-	n.spawn(func() { n.elections.run(n.ctx) })
-	n.spawn(func() { n.crashes.run(n.ctx) })
-	n.spawn(n.mesh.run)
+	n.spawn(func() { n.elections.Run(n.ctx) })
+	n.spawn(func() { n.crashes.Run(n.ctx) })
+	n.spawn(n.monitor.run)
 	return nil
 }
 

@@ -16,17 +16,17 @@ import (
 // peerHandler implements transport.Handler.
 type peerHandler struct{ n *Node }
 
-func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.answer() }
+func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.Answer() }
 
 func (h peerHandler) Ping(raw json.RawMessage) any {
 	n := h.n
 	var req pingRequest
 	_ = json.Unmarshal(raw, &req) // what this release cannot read asks for nothing
 	if req.Handover != "" {
-		n.handovers.latest.Store(&req.Handover)
+		n.handovers.SetLatest(req.Handover)
 	}
 	if req.State {
-		return n.mesh.answer(req)
+		return n.monitor.answer(req)
 	}
 	if !req.Measure {
 		return pingResponse{}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -15,27 +16,22 @@ import (
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
 
-// voterProbes is what the parts that decide about leadership need of a prober.
-type voterProbes interface {
-	answer() transport.ProbeResponse
-	otherVoters(ctx context.Context, include func(raft.ServerID) bool) []voter
-}
-
 // prober asks the peers for their state, and answers their probes.
 type prober struct {
 	n     *Node
 	runID uint64 // random; distinguishes this process from one on a copy of its data directory
 }
 
-func (pr *prober) answer() transport.ProbeResponse {
+// Answer implements failover.Prober.
+func (pr *prober) Answer() transport.ProbeResponse {
 	n := pr.n
 	resp := transport.ProbeResponse{
 		Run: pr.runID, Founders: n.cfg.initialMembers(), Role: string(RoleStopped),
 		ClientAddr: n.cfg.AdvertiseClientAddr, AdminAddr: n.cfg.AdvertiseAdminAddr, Version: n.cfg.Version,
 		HTTPAddr: n.cfg.AdvertiseHTTPAddr, TakesWaited: true,
 	}
-	resp.State = n.mesh.ownState()
-	resp.Slow = resp.State.Fsync > slowFsync || n.handovers.pausing()
+	resp.State = n.monitor.ownState()
+	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
 	n.departure.describe(&resp)
 	r := n.raft.Load()
 	if r == nil {
@@ -47,7 +43,7 @@ func (pr *prober) answer() transport.ProbeResponse {
 	if resp.Fresh = n.joiner.isFresh(); resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
 	}
-	resp.Crashed = string(n.crashes.crashedLeader()) // before LastIndex, which is final once this is set
+	resp.Crashed = string(n.crashes.CrashedLeader()) // before LastIndex, which is final once this is set
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
 	addr, id := n.leader()
@@ -113,7 +109,7 @@ func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
 		wg.Go(func() {
 			resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
 			if err == nil {
-				pr.n.mesh.record(resp.Server.ID(), resp.State)
+				pr.n.monitor.record(resp.Server.ID(), resp.State)
 			}
 			res[i] = probeResult{peer: p, resp: resp, err: err}
 		})
@@ -128,14 +124,8 @@ func serverPeer(s raft.Server) (serverid.Name, Peer, error) {
 	return name, Peer{ID: name.Node, Addr: hostport}, err
 }
 
-// voter is another voting member and its probe response.
-type voter struct {
-	raft.Server
-	resp transport.ProbeResponse
-}
-
-// otherVoters probes the other voters that include selects and returns those that answer.
-func (pr *prober) otherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []voter) {
+// OtherVoters probes the other voters that include selects and returns those that answer.
+func (pr *prober) OtherVoters(ctx context.Context, include func(raft.ServerID) bool) (found []failover.Voter) {
 	var ask []Peer
 	servers := map[string]raft.Server{}
 	for _, s := range pr.n.servers() {
@@ -148,7 +138,7 @@ func (pr *prober) otherVoters(ctx context.Context, include func(raft.ServerID) b
 	}
 	for _, p := range pr.each(ctx, ask) {
 		if s := servers[p.peer.ID]; p.err == nil && p.resp.Server.ID() == s.ID {
-			found = append(found, voter{s, p.resp})
+			found = append(found, failover.Voter{Server: s, Answer: p.resp})
 		}
 	}
 	return found

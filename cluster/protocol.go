@@ -83,17 +83,10 @@ func (p *peerProtocols) memberWith(protocol uint8) string {
 	}
 	for _, s := range p.n.servers() {
 		if p.of(s.ID).version == protocol {
-			return nodeID(s.ID)
+			return serverid.NodeOf(s.ID)
 		}
 	}
 	return ""
-}
-
-func nodeID(server raft.ServerID) string {
-	if name, err := serverid.ParseID(server); err == nil {
-		return name.Node
-	}
-	return string(server)
 }
 
 // awaitsReport reports whether extended operations are held up by a member that has not reported.
@@ -102,7 +95,7 @@ func (p *peerProtocols) awaitsReport() bool { return p.memberWith(protocolUnknow
 // checkAdmissible refuses a server that could not apply the log. The server must have reported.
 func (p *peerProtocols) checkAdmissible(server raft.ServerID) error {
 	if p.n.table.Extended() && p.of(server).version < protocolExtended {
-		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, because features of protocol version 2 have been used: upgrade that node", ErrRefused, nodeID(server))
+		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, because features of protocol version 2 have been used: upgrade that node", ErrRefused, serverid.NodeOf(server))
 	}
 	return nil
 }

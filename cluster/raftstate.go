@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 )
 
 // raftState implements transport.RaftState. Raft may send RPCs before n.raft is set, but receives none.
@@ -18,15 +18,11 @@ func (s raftState) Members() int      { return len(s.n.servers()) }
 func (s raftState) Voters() int       { return s.n.voters() }
 func (s raftState) IsCandidate() bool { return s.n.isCandidate() }
 
-// VoteTime allows for two fsyncs, and for a report that was taken in the middle of one.
 func (s raftState) VoteTime(peer raft.ServerID) time.Duration {
-	if fsync := s.n.mesh.fsyncOf(peer); fsync <= quorum.MaxFsync {
-		return 3 * fsync
-	}
-	return 0
+	return failover.VoteTime(s.n.monitor.fsyncOf(peer))
 }
 
-func (s raftState) SuspendElectionTimeout(suspend bool) { s.n.elections.suspend(suspend) }
+func (s raftState) SuspendElectionTimeout(suspend bool) { s.n.elections.Suspend(suspend) }
 
 func (s raftState) CommitIndex() uint64 {
 	if r := s.n.raft.Load(); r != nil {
@@ -41,11 +37,7 @@ func (s raftState) Leads(peer raft.ServerID) bool {
 
 func (s raftState) VotesUnder(leader raft.ServerID) bool { return s.n.votesUnder(leader) }
 
-// SuspectedLeader uses a little less than the heartbeat timeout, because the leader's last heartbeat did not
-// reach all followers at the same instant.
-func (s raftState) SuspectedLeader() raft.ServerAddress {
-	return s.n.elections.suspectedLeader(s.n.cfg.HeartbeatTimeout * 15 / 16)
-}
+func (s raftState) SuspectedLeader() raft.ServerAddress { return s.n.elections.SuspectedLeader() }
 
 // VoterID makes raft grant its vote to a candidate that this node does not know as a voter. Raft uses the ID
 // for nothing else. A node that was down during a membership change does not know the new voters, who may need

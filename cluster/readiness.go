@@ -8,13 +8,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 )
 
 // readyWithin is how many election timeouts a ready follower may go without leader contact.
 const readyWithin = 3
 
-// lagSamples is for how many intervals of the mesh a follower may lack a committed entry.
+// lagSamples is for how many intervals of the peer monitor a follower may lack a committed entry.
 const lagSamples = 4
 
 // readiness decides whether a node is caught up. Lag is measured in time, so it does not depend on the load. A quorum
@@ -28,7 +29,7 @@ type readiness struct {
 	due           atomic.Uint64      // the index that the log must have reached
 }
 
-// noteCommit records the highest commit index that this node has heard of, once per interval of the mesh.
+// noteCommit records the highest commit index that this node has heard of, once per interval of the peer monitor.
 func (rd *readiness) noteCommit(index uint64) {
 	rd.due.Store(rd.commits[0])
 	copy(rd.commits[:], rd.commits[1:])
@@ -50,7 +51,7 @@ const diskHangsText = "a write to the data directory has not returned for second
 
 func (rd *readiness) diskHangs() bool {
 	took, idle := rd.n.store.LatestFsync()
-	return idle == 0 && took > maxStall
+	return idle == 0 && took > failover.MaxStall
 }
 
 func (rd *readiness) checkRole() error {

@@ -9,19 +9,6 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// raftView is what the parts that decide about leadership read of a replica. No method blocks.
-type raftView interface {
-	state() raft.RaftState
-	term() uint64
-	deposed(term uint64) bool
-	leader() (raft.ServerAddress, raft.ServerID)
-	votesUnder(leader raft.ServerID) bool
-	servers() []raft.Server
-	voters() int
-	lastIndex() uint64
-	commitIndex() uint64
-}
-
 // replica is a node's raft instance with its transport.
 type replica struct {
 	self      raft.ServerID

@@ -42,8 +42,8 @@ func TestReplayingNodeIsNotThePreferredTransferTarget(t *testing.T) {
 			err := restarted.n.Ready()
 			return err != nil && strings.Contains(err.Error(), "catching up")
 		})
-		if targets, _ := lead.n.transfers.targets(t.Context()); len(targets) == 0 || targets[0].ID != other.n.id.Self.ID() {
-			t.Errorf("the first transfer target of %v is not %s", targets, other.cfg.NodeID)
+		if first := lead.n.transfers.Preferred(t.Context()); first.ID != other.n.id.Self.ID() {
+			t.Errorf("the first transfer target is %q, want %s", first.ID, other.cfg.NodeID)
 		}
 		for i := range 3 * InFlight {
 			c.grant(fmt.Sprint("meanwhile", i))

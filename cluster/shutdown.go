@@ -36,19 +36,14 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 	if n.hasFailed() {
 		return nil
 	}
-	return n.transfers.toNode(ctx, "")
+	return n.transfers.ToNode(ctx, "")
 }
 
 // Resign gives up leadership in the background. It attempts a transfer and, if that fails, steps down
 // and leaves the choice to an election. If no other node can be elected, as in a single-node cluster,
 // the node begins a new term instead. A call made while another is in progress is handled afterwards,
 // because leadership may have been lost and regained in between.
-func (n *Node) Resign(reason string) {
-	select {
-	case n.transfers.resign <- reason:
-	default: // a request is already queued
-	}
-}
+func (n *Node) Resign(reason string) { n.transfers.Resign(reason) }
 
 // Shutdown transfers leadership if the node is the leader, then stops it and closes its files. It returns
 // by ctx's deadline and within 15 s, whatever raft, the disk or the peers do. The error names what did not

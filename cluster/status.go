@@ -65,10 +65,7 @@ func (n *Node) Status() Status {
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(), LastContact: -1,
-		HTTPAddr: n.cfg.AdvertiseHTTPAddr, Handovers: n.handovers.count.Load(),
-	}
-	if text := n.handovers.latest.Load(); text != nil {
-		s.LastHandover = *text
+		HTTPAddr: n.cfg.AdvertiseHTTPAddr, Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
 	}
 	if cid := n.id.ClusterID(); cid.Known() {
 		s.ClusterID = cid.String()
@@ -91,7 +88,7 @@ func (n *Node) Status() Status {
 			s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
 		}
 	}
-	if node, claim := n.mesh.unappliedLeader(); claim != nil {
+	if node, claim := n.monitor.unappliedLeader(); claim != nil {
 		s.Term = claim.Term
 		s.LeaderID = node
 		s.LeaderClientAddr = claim.ClientAddr
@@ -157,7 +154,7 @@ func (n *Node) LeaderClientAddr() string {
 	if r == nil {
 		return ""
 	}
-	if _, claim := n.mesh.unappliedLeader(); claim != nil {
+	if _, claim := n.monitor.unappliedLeader(); claim != nil {
 		return claim.ClientAddr
 	}
 	_, id := n.leader()
@@ -222,7 +219,7 @@ func (n *Node) Liveness() error {
 func (n *Node) History() *history.Recorder { return n.history }
 
 // Quorum returns what the node knows of the voters and their links, for package admin.
-func (n *Node) Quorum() quorum.Observer { return n.mesh }
+func (n *Node) Quorum() quorum.Observer { return n.monitor }
 
 // FsyncLatency holds the durations of a node's durable writes since the process started.
 type FsyncLatency struct {

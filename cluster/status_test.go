@@ -3,8 +3,6 @@ package cluster
 import (
 	"testing"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // With a long heartbeat timeout, raft names a dead leader for longer than redirects may.
@@ -15,7 +13,12 @@ func TestRedirectsStopNamingASilentLeader(t *testing.T) {
 		leader := c.leader()
 		follower := c.other(leader)
 		r := follower.n.raft.Load()
-		follower.n.elections.reloadConfig(func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour })
+		timeouts := r.ReloadableConfig()
+		timeouts.HeartbeatTimeout = time.Hour
+		timeouts.ElectionTimeout = time.Hour
+		if err := r.ReloadConfig(timeouts); err != nil {
+			t.Fatal(err)
+		}
 		leader.kill()
 		eventually(t, "redirects to name no leader", func() bool { return follower.n.LeaderClientAddr() == "" })
 		if _, id := r.LeaderWithID(); id == "" {

@@ -8,14 +8,19 @@ var nodeMutants = []mutant{
 		"./cluster", "TestDivergedSnapshotStopsTheNode"},
 
 	// A failover takes up to three heartbeat timeouts.
-	{"a follower waits for raft's own timer", "cluster/election.go",
-		"left = limit\n\t\t\te.checkHeartbeatNow()", "left = limit",
+	{"a follower waits for raft's own timer", "cluster/internal/failover/election.go",
+		"e.CheckHeartbeatNow()\n\treturn", "return",
 		"./cluster", "TestKilledLeaderIsReplaced"},
 
 	// One rejected link deposes a leader that a quorum hears.
-	{"one follower's suspicion starts an election", "cluster/crash.go",
-		"return witnesses > d.raft.voters()/2", "return witnesses > 0",
+	{"one follower's suspicion starts an election", "cluster/internal/failover/crash.go",
+		"return witnesses > d.env.Raft.Voters()/2", "return witnesses > 0",
 		"./cluster/systemtest", "TestWrongSuspicionDeposesNoLeader"},
+
+	// Brief faults of the links add up over a term, until one of them deposes a healthy leader.
+	{"the cut off rule never resets", "cluster/internal/failover/progress.go",
+		"w.cutOff = 0", "",
+		"./cluster/internal/failover", "TestRuleCutOff"},
 
 	// A planned stop or a handover leaves the cluster waiting for a voter that is far behind.
 	{"--keep-quorum ignores readiness", "cluster/departure.go",

@@ -30,6 +30,9 @@ func (s *Stalls) End(now time.Time) {
 	}
 }
 
+// Current returns the length of the current stall.
+func (s *Stalls) Current() time.Duration { return s.current }
+
 // Total returns the sum of the current stall and the recent ones that lasted at least shortest. It is 0 unless the
 // leader is stalled now.
 func (s *Stalls) Total(shortest time.Duration) (total time.Duration) {

@@ -53,6 +53,15 @@ func ParseID(id raft.ServerID) (Name, error) {
 	return Name{Node: string(id[:i]), Incarnation: binary.BigEndian.Uint64(raw)}, nil
 }
 
+// NodeOf returns the node ID in a server ID, or the whole of a malformed one.
+func NodeOf(id raft.ServerID) string {
+	name, err := ParseID(id)
+	if err != nil {
+		return string(id)
+	}
+	return name.Node
+}
+
 // ParseAddress is the inverse of [Name.At].
 func ParseAddress(addr raft.ServerAddress) (name Name, hostport string, err error) {
 	id, hostport, ok := strings.Cut(string(addr), "@")

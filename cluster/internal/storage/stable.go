@@ -15,7 +15,7 @@ import (
 // candidate's writes and then for the voter's, so it makes as few as it can:
 //
 //   - Raft writes a vote's term and then its candidate, and acts on the vote only after both. The term is kept back
-//     and written in the candidate's transaction.
+//     and written in the candidate's transaction. This is the atomic vote rule of package failover.
 //   - Raft writes the current term again when a candidate hears a leader. That write is skipped.
 //
 // Only raft's main loop calls it.

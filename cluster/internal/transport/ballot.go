@@ -14,7 +14,7 @@ import (
 // pre-vote until those voters have answered without electing this node. Meanwhile the election timeout is suspended,
 // and the node grants no pre-vote, which would start a rival's election.
 //
-// All of this only denies pre-votes or moves a timer, so it cannot affect safety.
+// All of this only denies pre-votes or moves a timer, so it cannot affect safety. Package failover lists the rules.
 type ballot struct {
 	state RaftState
 
@@ -29,7 +29,7 @@ type ballot struct {
 	supportUntil time.Time // see support
 }
 
-// setOpen requires b.mu.
+// setOpen triggers the suspend rule. It requires b.mu.
 func (b *ballot) setOpen(open bool) {
 	if b.open != open {
 		b.open = open
@@ -61,8 +61,9 @@ func (b *ballot) countPreVote(from raft.ServerID, req *raft.RequestPreVoteReques
 	return true
 }
 
-// admitRival reports whether a pre-vote that raft has granted may be sent. Of two nodes that ask each other at the same
-// time, the one with the higher ID gives up its round, because a split vote costs all its fsyncs again.
+// admitRival is the yield rule. It reports whether a pre-vote that raft has granted may be sent. Of two nodes that ask
+// each other at the same time, the one with the higher ID gives up its round, because a split vote costs all its fsyncs
+// again.
 func (b *ballot) admitRival(id string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,8 +84,8 @@ func (b *ballot) abstains() bool {
 	return time.Now().Before(b.abstainUntil) || time.Now().Before(b.supportUntil)
 }
 
-// support keeps this node out of other elections while the candidate that has its vote saves its own. Raft asks some
-// voters before that and the rest afterwards.
+// support is the support rule. It keeps this node out of other elections while the candidate that has its vote saves
+// its own. Raft asks some voters before that and the rest afterwards.
 func (b *ballot) support(candidate raft.ServerID) {
 	until := time.Now().Add(b.state.VoteTime(candidate))
 	b.mu.Lock()
@@ -139,7 +140,7 @@ func (t *Transport) EndCandidacy() {
 	b.setOpen(b.open && b.state.IsCandidate())
 }
 
-// Abstain keeps this node from asking for pre-votes for d. It still votes.
+// Abstain carries out the abstain rule: this node asks for no pre-votes for d. It still votes.
 func (t *Transport) Abstain(d time.Duration) {
 	t.ballot.mu.Lock()
 	defer t.ballot.mu.Unlock()

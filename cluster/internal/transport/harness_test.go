@@ -33,6 +33,7 @@ type fakeNode struct {
 	term, commit, snapshot uint64
 	candidate, suspended   bool
 	suspected              raft.ServerAddress
+	voteTime               time.Duration
 	leads                  atomic.Bool
 }
 
@@ -42,7 +43,7 @@ func (n *fakeNode) Members() int                                   { return 9 }
 func (n *fakeNode) Voters() int                                    { return 3 }
 func (n *fakeNode) SuspendElectionTimeout(suspend bool)            { n.suspended = suspend }
 func (n *fakeNode) ExtendBatch(b []*raft.Log, _ int) []*raft.Log   { return b }
-func (n *fakeNode) VoteTime(raft.ServerID) time.Duration           { return 0 }
+func (n *fakeNode) VoteTime(raft.ServerID) time.Duration           { return n.voteTime }
 func (n *fakeNode) IsCandidate() bool                              { return n.candidate }
 func (n *fakeNode) Leads(raft.ServerID) bool                       { return n.leads.Load() }
 func (n *fakeNode) VotesUnder(leader raft.ServerID) bool           { return leader == "leader" }

@@ -60,7 +60,7 @@ func (t *Transport) deliver(rpc raft.RPC) {
 		t.installSnapshot(rpc, req)
 	case *raft.RequestPreVoteRequest:
 		// Raft denies its vote to a candidate outside its own configuration, which may be out of date, and
-		// while it still names a leader, even one that has timed out.
+		// while it still names a leader, even one that has timed out (the suspect rule).
 		rival := string(req.ID)
 		req.ID = t.state.VoterID(req.ID)
 		if leader := t.state.SuspectedLeader(); leader != "" {

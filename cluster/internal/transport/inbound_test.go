@@ -173,7 +173,7 @@ func TestStaleRequestsDoNotReachRaft(t *testing.T) {
 }
 
 // Only a node that suspects its leader votes as if it had none, and it records a pre-vote that it granted.
-func TestSuspectedLeaderBlocksNoElection(t *testing.T) {
+func TestRuleSuspect(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		in := newInbound(t)

@@ -16,7 +16,7 @@ func (f senderFunc) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft
 	return f(resp)
 }
 
-func TestHigherTermInAHeartbeatResponseEndsTheTerm(t *testing.T) {
+func TestRuleHigherTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := (&fakeNode{term: 7}).transport(nil, t.Context().Done())
 		p.appends.network = senderFunc(func(resp *raft.AppendEntriesResponse) error { resp.Term = 8; return nil })

@@ -138,7 +138,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 			return err
 		}
 		t.setReachable(id, err == nil)
-		if err == nil && resp.Term > req.Term { // raft would count this response as contact, and keep its lease
+		if err == nil && resp.Term > req.Term {
+			// The higher term rule: raft would count this response as contact, and keep its lease.
 			t.StepDown(req.Term)
 		}
 		return err
@@ -219,7 +220,8 @@ func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req
 	ask := func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) }
 	err := t.retryStaleConns(ask)
 	if err != nil && t.ballot.awaits(id, req.Term) {
-		err = ask() // the voter's fsyncs may outlast one RPC, and it repeats a vote that it has saved
+		// The ask again rule: the voter's fsyncs may outlast one RPC, and it repeats a vote that it has saved.
+		err = ask()
 	}
 	t.ballot.countVote(id, req.Term, err == nil && resp.Granted)
 	return err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/audience"
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -19,59 +19,51 @@ import (
 // fullPacket makes a ping larger than an Ethernet frame, so that a link that drops large packets counts as broken.
 var fullPacket = strings.Repeat("x", 1500)
 
-// mesh pings every other voter on a connection that it keeps, and holds their answers. Raft uses only the leader's
-// links, so it cannot tell what would remain without the leader.
-type mesh struct {
+// peerMonitor pings every other voter on a connection that it keeps, and holds their answers. Raft uses only the
+// leader's links, so it cannot tell what would remain without the leader.
+type peerMonitor struct {
 	n *Node
 
 	mu    sync.Mutex
 	links map[raft.ServerID]*link // guarded by mu, including the values
 }
 
-// link is this node's knowledge of one other voter.
+// link is a failover.Link with the state of the goroutine that pings it.
 type link struct {
-	raft.Server
-	node string
-	stop context.CancelFunc
-	wake chan struct{}
-
-	answered time.Time // the last ping; at first, when the link was created
-	recheck  bool      // see pingRequest
-	state    quorum.State
-	reports  bool // its release sends a state
-	stranded audience.Stranded
-	epoch    uint64       // to which stranded refers
-	leading  *leaderClaim // nil unless its last answer made one
+	failover.Link
+	stop    context.CancelFunc
+	wake    chan struct{}
+	recheck bool         // see pingRequest
+	leading *leaderClaim // nil unless its last answer made one
 }
 
-func (l *link) works() bool { return time.Since(l.answered) <= quorum.LinkTimeout }
-
 // run keeps the links in step with the configuration, and this node's own state current.
-func (m *mesh) run() {
+func (m *peerMonitor) run() {
 	n := m.n
-	for m.connect(); sleep.For(n.ctx, m.untilNextPing()); {
+	m.connect()
+	for sleep.For(n.ctx, m.untilNextPing()) {
 		m.connect()
 		committed := n.transport.LeaderCommit()
-		for _, l := range m.snapshot() {
-			committed = max(committed, l.state.Commit)
+		for _, l := range m.Links() {
+			committed = max(committed, l.State.Commit)
 		}
 		n.readiness.noteCommit(committed)
 		if n.readiness.diskHangs() {
 			n.warnings.Warn(n.log, "disk", diskHangsText, "store_timeout", n.cfg.StoreTimeout)
 		}
-		if took, idle := n.store.LatestFsync(); took > slowFsync && idle > 2*quorum.Interval {
-			n.spawn(func() { _ = n.store.ProbeFsync() }) // or one slow write would mark an idle node forever
+		if failover.NeedsFsyncProbe(n.store.LatestFsync()) {
+			n.spawn(func() { _ = n.store.ProbeFsync() })
 		}
 	}
 }
 
 // untilNextPing aligns the pings of all links, so that an idle process wakes up once for them.
-func (m *mesh) untilNextPing() time.Duration {
+func (m *peerMonitor) untilNextPing() time.Duration {
 	return quorum.Interval - time.Since(m.n.started)%quorum.Interval
 }
 
 // connect starts the links that the configuration calls for, and stops the others.
-func (m *mesh) connect() {
+func (m *peerMonitor) connect() {
 	n := m.n
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +83,12 @@ func (m *mesh) connect() {
 		}
 		if name, peer, err := serverPeer(s); err == nil && name != n.id.Self {
 			ctx, stop := context.WithCancel(n.ctx)
-			l := &link{Server: s, node: name.Node, stop: stop, wake: make(chan struct{}, 1), answered: time.Now(), recheck: true}
+			l := &link{
+				Link:    failover.Link{Server: s, Node: name.Node, Answered: time.Now()},
+				stop:    stop,
+				wake:    make(chan struct{}, 1),
+				recheck: true,
+			}
 			m.links[s.ID] = l
 			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)) })
 		}
@@ -99,7 +96,7 @@ func (m *mesh) connect() {
 	n.stream.Reserve(2 * len(m.links))
 }
 
-func (m *mesh) maintain(ctx context.Context, l *link, pinger *transport.Pinger) {
+func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.Pinger) {
 	for {
 		m.ping(l, pinger)
 		select {
@@ -111,13 +108,14 @@ func (m *mesh) maintain(ctx context.Context, l *link, pinger *transport.Pinger) 
 	}
 }
 
-func (m *mesh) ping(l *link, pinger *transport.Pinger) {
+func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 	req, resp := pingRequest{State: true, Padding: fullPacket}, pingResponse{}
 	if m.n.leading.Load() {
 		req.Epoch = m.n.table.Epoch()
 	}
 	m.mu.Lock()
-	req.Recheck, l.recheck = l.recheck, false
+	req.Recheck = l.recheck
+	l.recheck = false
 	m.mu.Unlock()
 	if err := pinger.Ping(req, &resp); err != nil && !errors.Is(err, transport.ErrNoPings) {
 		return
@@ -125,19 +123,21 @@ func (m *mesh) ping(l *link, pinger *transport.Pinger) {
 	m.record(l.ID, resp.State)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l.answered, l.stranded, l.epoch = time.Now(), resp.Stranded, req.Epoch
+	l.Answered = time.Now()
+	l.Stranded = resp.Stranded
+	l.Epoch = req.Epoch
 	l.leading = resp.Leading
 }
 
 // unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil
 // if there is none. Raft learns of a leader through the disk, so with a slow or hung one it could not redirect clients.
-func (m *mesh) unappliedLeader() (node string, claim *leaderClaim) {
+func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
 	minTerm := max(m.n.term(), m.n.applier.term.Load()+1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		if l.leading != nil && l.leading.Term >= minTerm && l.works() {
-			node = l.node
+		if l.leading != nil && l.leading.Term >= minTerm && l.Works() {
+			node = l.Node
 			claim = l.leading
 			minTerm = claim.Term
 		}
@@ -146,18 +146,23 @@ func (m *mesh) unappliedLeader() (node string, claim *leaderClaim) {
 }
 
 // record keeps the state from a voter's answer to a ping or a probe. It is nil for an older release.
-func (m *mesh) record(from raft.ServerID, state *quorum.State) {
+func (m *peerMonitor) record(from raft.ServerID, state *quorum.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l := m.links[from]; l != nil {
-		if l.state, l.reports = (quorum.State{}), state != nil; l.reports {
-			l.state = *state
+		l.State = quorum.State{}
+		l.Reports = state != nil
+		if l.Reports {
+			l.State = *state
 		}
 	}
 }
 
-// pingNow tests this node's links at once and, with everywhere, those of its peers.
-func (m *mesh) pingNow(everywhere bool) {
+// PingNow implements failover.PeerMonitor.
+func (m *peerMonitor) PingNow() { m.testLinks(false) }
+
+// testLinks tests this node's links at once and, with everywhere, those of its peers.
+func (m *peerMonitor) testLinks(everywhere bool) {
 	m.connect()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,9 +176,9 @@ func (m *mesh) pingNow(everywhere bool) {
 }
 
 // answer responds to a peer's ping.
-func (m *mesh) answer(req pingRequest) pingResponse {
+func (m *peerMonitor) answer(req pingRequest) pingResponse {
 	if req.Recheck {
-		m.pingNow(false)
+		m.PingNow()
 	}
 	resp := pingResponse{State: m.ownState()}
 	if req.Epoch != 0 {
@@ -186,34 +191,35 @@ func (m *mesh) answer(req pingRequest) pingResponse {
 	return resp
 }
 
-func (m *mesh) snapshot() (links []link) {
+// Links implements failover.PeerMonitor.
+func (m *peerMonitor) Links() (links []failover.Link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		links = append(links, *l)
+		links = append(links, l.Link)
 	}
 	return links
 }
 
 // fsyncOf returns the latest fsync time that a voter has reported.
-func (m *mesh) fsyncOf(voter raft.ServerID) time.Duration {
+func (m *peerMonitor) fsyncOf(voter raft.ServerID) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l := m.links[voter]; l != nil {
-		return l.state.Fsync
+		return l.State.Fsync
 	}
 	return 0
 }
 
-func (m *mesh) ownState() *quorum.State {
+func (m *peerMonitor) ownState() *quorum.State {
 	n := m.n
 	s := &quorum.State{
 		Unready: n.Ready() != nil, Stopping: n.departure.requested.Load(), Commit: raftState{n}.CommitIndex(),
-		Pause: n.handovers.pause(), Links: map[string]quorum.Link{},
+		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{},
 	}
 	s.Fsync, _ = n.store.LatestFsync()
-	for _, l := range m.snapshot() {
-		s.Links[l.node] = quorum.Link{Silence: time.Since(l.answered), Fsync: l.state.Fsync}
+	for _, l := range m.Links() {
+		s.Links[l.Node] = quorum.Link{Silence: time.Since(l.Answered), Fsync: l.State.Fsync}
 	}
 	return s
 }
@@ -221,10 +227,10 @@ func (m *mesh) ownState() *quorum.State {
 // announceAttempts allows for the packet loss that may be the reason for a handover.
 const announceAttempts = 3
 
-// announce tells the other voters of a handover, so that the event is shown whichever node an operator asks.
-func (m *mesh) announce(text string) {
-	for _, l := range m.snapshot() {
-		name, peer, _ := serverPeer(l.Server) // the mesh has only valid addresses
+// Announce tells the other voters of a handover, so that the event is shown whichever node an operator asks.
+func (m *peerMonitor) Announce(text string) {
+	for _, l := range m.Links() {
+		name, peer, _ := serverPeer(l.Server) // the peer monitor has only valid addresses
 		m.n.spawn(func() {
 			ctx, cancel := context.WithCancel(m.n.ctx)
 			defer cancel()
@@ -239,20 +245,21 @@ func (m *mesh) announce(text string) {
 }
 
 // View implements quorum.Observer.
-func (m *mesh) View() quorum.View {
+func (m *peerMonitor) View() quorum.View {
 	m.connect()
 	view := quorum.View{}
 	if own, ok := m.n.ownServer(); ok && own.Suffrage == raft.Voter {
 		state := m.ownState()
 		view[m.n.cfg.NodeID] = quorum.Voter{Problem: state.Problem(), Links: state.Links}
 	}
-	for _, l := range m.snapshot() {
-		if view[l.node] = (quorum.Voter{Problem: quorum.Unreachable}); l.works() {
-			view[l.node] = quorum.Voter{Problem: l.state.Problem(), Links: l.state.Links}
+	for _, l := range m.Links() {
+		view[l.Node] = quorum.Voter{Problem: quorum.Unreachable}
+		if l.Works() {
+			view[l.Node] = quorum.Voter{Problem: l.State.Problem(), Links: l.State.Links}
 		}
 	}
 	return view
 }
 
 // StopDelayed implements quorum.Observer.
-func (m *mesh) StopDelayed() bool { return m.n.departure.delayed.Load() }
+func (m *peerMonitor) StopDelayed() bool { return m.n.departure.delayed.Load() }
