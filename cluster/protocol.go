@@ -95,7 +95,9 @@ func (p *peerProtocols) awaitsReport() bool { return p.memberWith(protocolUnknow
 // checkAdmissible refuses a server that could not apply the log. The server must have reported.
 func (p *peerProtocols) checkAdmissible(server raft.ServerID) error {
 	if p.n.table.Extended() && p.of(server).version < protocolExtended {
-		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, because features of protocol version 2 have been used: upgrade that node", ErrRefused, serverid.NodeOf(server))
+		return fmt.Errorf("%w: node %s runs an older release that cannot read this cluster's data, "+
+			"because features of protocol version 2 have been used: upgrade that node",
+			ErrRefused, serverid.NodeOf(server))
 	}
 	return nil
 }
