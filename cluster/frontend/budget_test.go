@@ -28,7 +28,7 @@ func (p *peer) untilBusy(request func(i uint64) wire.Request) (sent uint64, repl
 		if r.Op == wire.OpBusy {
 			return sent, replies
 		}
-		replies = append(replies, r)
+		replies = append(replies, *r)
 	}
 	p.t.Fatal("no request was answered Busy")
 	return 0, nil

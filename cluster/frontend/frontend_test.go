@@ -23,7 +23,7 @@ func TestReleaseHandsOffToFirstWaiter(t *testing.T) {
 		got := map[uint64]wire.Reply{}
 		for range 2 {
 			r := <-p.got
-			got[r.Owner] = r
+			got[r.Owner] = *r
 		}
 		if got[4].Op != wire.OpReleased || got[2].Op != wire.OpAcquired || got[2].Token <= first.Token {
 			t.Fatalf("replies %+v", got)

@@ -140,9 +140,9 @@ func (b *harness) takeOver() {
 type peer struct {
 	t    *testing.T
 	conn net.Conn
-	srv  net.Conn // the server's side
-	got  chan wire.Reply
-	end  chan error // why reading ended
+	srv  net.Conn         // the server's side
+	got  chan *wire.Reply // of pointers, or each session would allocate megabytes
+	end  chan error       // why reading ended
 }
 
 // dial opens a session whose replies are read as they come.
@@ -161,7 +161,7 @@ func (b *harness) dialNoRead() *peer {
 	b.srv.admit(server)
 	b.t.Cleanup(func() { client.Close() })
 	conn := b.transport.connect(b.t, client)
-	return &peer{t: b.t, conn: conn, srv: server, got: make(chan wire.Reply, 1<<16), end: make(chan error, 1)}
+	return &peer{t: b.t, conn: conn, srv: server, got: make(chan *wire.Reply, 1<<16), end: make(chan error, 1)}
 }
 
 func (p *peer) read() {
@@ -174,7 +174,7 @@ func (p *peer) read() {
 			return
 		}
 		reply.Text = append([]byte(nil), reply.Text...)
-		p.got <- reply
+		p.got <- &reply
 	}
 }
 
@@ -204,7 +204,7 @@ func (p *peer) next(op wire.Op, owner uint64) wire.Reply {
 	if reply.Op != op || reply.Owner != owner {
 		p.t.Fatalf("got %c for %d (%q), want %c for %d", reply.Op, reply.Owner, reply.Text, op, owner)
 	}
-	return reply
+	return *reply
 }
 
 // wantNoReply checks that no reply has arrived.

@@ -140,7 +140,7 @@ func (h *history) collect() {
 					p.closed, more = true, false
 					break
 				}
-				h.reply(p, r)
+				h.reply(p, *r)
 			default:
 				more = false
 			}
