@@ -258,8 +258,9 @@ func mistypedFlag(flags *pflag.FlagSet, word string, following []string) string 
 	if i := strings.IndexAny(visible, "=: "); i >= 0 {
 		name, value, separator = visible[:i], visible[i+1:], visible[i:i+1]
 	}
-	if following = slices.DeleteFunc(slices.Clone(following), func(w string) bool { return w == "=" }); value == "" && len(following) > 0 {
-		value = following[0]
+	next := slices.IndexFunc(following, func(w string) bool { return w != "=" })
+	if value == "" && next >= 0 {
+		value = following[next]
 	}
 	flag, exact := similarFlag(flags, name)
 	if flag == nil {
