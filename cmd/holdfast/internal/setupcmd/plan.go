@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -132,7 +133,8 @@ func union(a, b []string) (all []string) {
 }
 
 var (
-	validName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@-]{0,62}$`)
+	// The length is checked separately: a counted repeat of these classes compiles to megabytes at every start.
+	validName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@-]*$`)
 	validHost = regexp.MustCompile(`^(\*\.)?[\w.-]+$`)
 )
 
@@ -144,7 +146,7 @@ func (p *plan) check() error {
 	for _, name := range p.names() {
 		folded := strings.ToLower(name) // as some file systems do
 		switch {
-		case !validName.MatchString(name):
+		case !validName.MatchString(name) || utf8.RuneCountInString(name) > 63:
 			return exit.Usagef("invalid name %q: use up to 63 letters, digits and ._@-, and commas between names", name)
 		case folded == "ca" || folded == "all" || strings.HasSuffix(folded, "-key"):
 			return exit.Usagef("the name %q is reserved: use one other than ca and all that does not end in -key", name)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
 // site is a working directory in which prod/ has the nodes n1 to n3 and the clients billing, reports and ops.
@@ -31,7 +32,7 @@ func onEachSite(t *testing.T, test func(s site)) {
 	}
 	for _, archive := range append(archives, "new") {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
-			t.Chdir(t.TempDir())
+			t.Chdir(bubble.TempDir(t))
 			synctest.Test(t, func(t *testing.T) {
 				// The fixtures are valid then. The clock stands still, so all certificates are issued in the same second.
 				time.Sleep(time.Until(time.Date(2035, 1, 1, 0, 0, 0, 0, time.UTC)))
