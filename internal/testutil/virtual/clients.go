@@ -34,6 +34,7 @@ func (c *Cluster) Options(more ...client.Option) []client.Option {
 	options := []client.Option{
 		seam.ClientClock(func() time.Duration { return time.Since(bubble.Start) + time.Hour }).(client.Option),
 		client.WithDialer(c.Net.Host(ClientHost).Dial),
+		client.WithLogger(nil), // or each job that outlives its lock on purpose would print warnings
 	}
 	if c.pki != nil {
 		options = append(options, client.WithTLS(c.pki.caller))
