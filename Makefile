@@ -29,8 +29,9 @@ clean:
 	rm -rf bin client/typescript/dist client/java/target
 
 # Tests, in four tiers.
+# The slowest packages start first, so that none of them is left running alone at the end.
 test:
-	$(TEST) ./...
+	$(TEST) ./cluster ./cluster/systemtest ./...
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
