@@ -57,6 +57,7 @@ func startHosts(t *testing.T, numbers ...int) *hosts {
 		}
 	}
 	example, _ := filepath.Abs("../../deploy/systemd/holdfast.yaml")
+	h.expect(0, "", `ln -s "$(realpath "$(command -v awk)")" awk`) // the hosts have no /etc/alternatives
 	h.expect(0, "", "ip link add lan up type bridge; ip addr add 10.0.0.100/24 dev lan")
 	for _, n := range numbers {
 		StartProcess(t, h.env, "unshare", "--net", "--mount", "--pid", "--kill-child", "boot", fmt.Sprint("10.0.0.", n), example)

@@ -11,27 +11,28 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 )
 
-// textAfter returns what follows a heading of the manual.
-func textAfter(t *testing.T, page, heading string) string {
+// section returns the text between a heading of the manual and the next one.
+func section(t *testing.T, page, heading string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/" + page)
 	_, rest, found := strings.Cut(string(text), "# "+heading+"\n")
 	if !found {
 		t.Fatalf("%s has no heading %q (error: %v)", page, heading, err)
 	}
-	return rest
+	body, _, _ := strings.Cut(rest, "\n##")
+	return body
 }
 
 // inlineCommand returns the first command in a section's prose that contains part.
 func inlineCommand(t *testing.T, page, heading, part string) string {
 	t.Helper()
-	section, _, _ := strings.Cut(textAfter(t, page, heading), "\n##")
-	for _, command := range regexp.MustCompile("`holdfast [^`]+`").FindAllString(section, -1) {
+	for _, command := range regexp.MustCompile("`holdfast [^`]+`").FindAllString(section(t, page, heading), -1) {
 		if strings.Contains(command, part) {
 			return strings.Trim(command, "`")
 		}
@@ -40,61 +41,80 @@ func inlineCommand(t *testing.T, page, heading, part string) string {
 	return ""
 }
 
-// shellBlocks returns the shell examples that follow a heading of the manual.
+// shellBlocks returns the shell examples in a section of the manual.
 func shellBlocks(t *testing.T, page, heading string) (blocks []string) {
 	t.Helper()
-	rest := textAfter(t, page, heading)
-	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(rest, -1) {
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section(t, page, heading), -1) {
 		blocks = append(blocks, m[1])
 	}
 	return blocks
 }
 
-// followSetupPage runs the page's examples in one shell. A job holds a lock during all changes of the cluster.
-func followSetupPage(t *testing.T, h *hosts) {
-	// What happens after each example.
-	events := []struct{ example, then string }{
-		{"--cluster-name", "cp -r prod/clients/ops outdated"},
-		{"--expect-voters", `ssh 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
+// A procedure is a section of the manual with one example for users of "holdfast setup".
+type procedure struct {
+	page, heading string
+	then          string // the script that the test runs after the example
+}
+
+func (p procedure) example(t *testing.T) string {
+	t.Helper()
+	blocks := shellBlocks(t, p.page, p.heading)
+	if len(blocks) != 1 {
+		t.Fatalf("%q in %s has %d examples, want 1", p.heading, p.page, len(blocks))
+	}
+	return blocks[0]
+}
+
+// setupProcedures are in an order in which each builds on the ones before it.
+var setupProcedures = []procedure{
+	{"setup.md", "Write the files", "cp -r prod/clients/ops outdated"},
+	{"setup.md", "Start the nodes", `
+ssh 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
 	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},
-		{"echo locked", `ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
+	{"setup.md", "Connect a client", `
+ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
-		{"push_all()", ""},
-		{"--clients reports", `cp -r prod/clients/reports leaked; cp -r prod colleague; if refused leaked; then exit 1; fi
+	{"setup.md", "Change the cluster", ""},
+	{"setup.md", "Add, change or remove a client", `
+cp -r prod/clients/reports leaked; cp -r prod colleague; if refused leaked; then exit 1; fi
 ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
 	holdfast lock reports/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & revoked_job=$!
 until holdfast locks | grep reports/job; do sleep 0.1; done`},
-		{"--revoke", `holdfast setup colleague --clients late; scp -r colleague/nodes/n1 10.0.0.1:
+	{"security.md", "Revoke a client's credentials", `
+rm -r old; holdfast setup colleague --clients late; scp -r colleague/nodes/n1 10.0.0.1:
 ssh 10.0.0.1 holdfast install n1 2>&1 | grep 'nothing was installed'
 for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
-		{"node-settings", ""},
-		{"--reissue all", `holdfast leader transfer n3
+	{"setup.md", "Change the nodes' settings", ""},
+	{"security.md", "Rotate certificates", `
+holdfast leader transfer n3
 ssh 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
-		{"restart $n3", `holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
+	{"operations.md", "Move a node", `
+holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
 ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
-		{"member replace", `. prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
+	{"operations.md", "Replace a lost node", `
+. prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
 grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
-		{"--reissue ca", `until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
+	{"security.md", "Replace the CA", `
+until [ $(holdfast status --tls-cert outdated/cert.pem --tls-key outdated/key.pem | grep -c refused) = 3 ]; do sleep 0.2; done
 holdfast status --wait 1m --expect-voters 3`},
-		{"member add", "touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job"},
-		{"prod2", `for i in 1 2 3; do
+	{"operations.md", "Add nodes", `
+touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job`},
+	{"setup.md", "Add a shard", `
+for i in 1 2 3; do
 	scp -r prod2/nodes/m$i 10.0.0.1$i:; ssh 10.0.0.1$i "holdfast install m$i && systemctl enable --now holdfast"
 done
 . prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3
 . prod/clients/ops/holdfast.env; holdfast ping --cluster-name prod2 --endpoints 10.0.0.11,10.0.0.12,10.0.0.13`},
-	}
-	blocks := shellBlocks(t, "setup.md", "Set up a secured cluster")
-	if len(blocks) != len(events) {
-		t.Fatalf("the page has %d examples, want %d", len(blocks), len(events))
-	}
-	for i, e := range events {
-		if !strings.Contains(blocks[i], e.example) {
-			t.Fatalf("example %d lacks %q:\n%s", i+1, e.example, blocks[i])
-		}
-		blocks[i] += "[ $? = 0 ]\n" + e.then + "\n" // sh -e ignores a failure before &&
+}
+
+// followSetupProcedures runs the examples in one shell. A job holds a lock during all changes of the cluster.
+func followSetupProcedures(t *testing.T, h *hosts) {
+	var blocks []string
+	for _, p := range setupProcedures {
+		blocks = append(blocks, p.example(t)+"[ $? = 0 ]\n"+p.then+"\n") // sh -e ignores a failure before &&
 	}
 	shard := len(blocks) - 1 // it needs none of the shell's definitions
 	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, strings.Join(blocks[:shard], ""))
@@ -112,7 +132,8 @@ sleep() { [ $count -lt 1000 ] || exit 0; }
 `
 	dir, definitions := t.TempDir(), ":\n"
 	runTool(t, "install", "-D", "/dev/null", dir+"/prod/clients/ops/holdfast.env")
-	for _, block := range shellBlocks(t, "setup.md", "Set up a secured cluster") {
+	for _, p := range setupProcedures {
+		block := p.example(t)
 		run := func(failing int) (steps []string, err error) {
 			shell := exec.Command("/bin/sh", "-c", fmt.Sprintf("%s{\n%s} >/dev/null\ncount=0 failing=%d\n%s", tools, definitions, failing, block))
 			shell.Dir = dir
@@ -189,7 +210,7 @@ func checkCredentials(t *testing.T, h *hosts) {
 	command := func(heading, part string) string { return ops + inlineCommand(t, "security.md", heading, part) }
 	h.expect(77, "authentication required", command("Turn on TLS", "status --tls-cert="))
 	h.expect(77, "certificate required", command("Turn on TLS", "ping --tls-cert="))
-	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Rotate certificates", "old/cert.pem"))
+	h.expect(77, "rejected the TLS handshake", "cp -r outdated old; "+command("Replace the CA", "old/cert.pem"))
 
 	h.expect(0, "", `cp prod/clients/billing/* old; holdfast setup prod --revoke billing --reissue n1
 cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
@@ -213,6 +234,19 @@ push n1 10.0.0.1; push n2 10.0.0.2; push n3 10.0.0.8; push n4 10.0.0.4`)
 	}
 }
 
+// restartInTurn follows the rolling restart on the hosts of n1 to n3. Its check must fail while any of them is left.
+func restartInTurn(t *testing.T, h *hosts, nodes ...string) {
+	const page, heading = "operations.md", "Rolling restart"
+	blocks := shellBlocks(t, page, heading)
+	tlsFlags := regexp.MustCompile("--cacert [^`]+").FindString(section(t, page, heading))
+	check := fmt.Sprintf("since=%d\n%s", time.Now().Unix(), strings.Replace(blocks[1], "http:", tlsFlags+" https:", 1))
+	for i, node := range nodes {
+		h.on(nodes[0], 1, fmt.Sprintf("cannot confirm that n%d has restarted", i+1), check)
+		h.on(node, 0, "", blocks[0])
+	}
+	h.on(nodes[0], 0, "", check)
+}
+
 // noWait overrides the --wait of a check that is expected to fail.
 const noWait = " --wait 0s"
 
@@ -224,7 +258,7 @@ func TestSecuredSetup(t *testing.T) {
 	}
 	const n1, n2 = "10.0.0.1", "10.0.0.2"
 	h := startHosts(t, 1, 2, 3, 4, 8, 9, 11, 12, 13)
-	followSetupPage(t, h)
+	followSetupProcedures(t, h)
 	addSecuredShard(t, h)
 	checkCredentials(t, h)
 	voters := func(page, heading string) string { return inlineCommand(t, page, heading, "--expect-voters") }
@@ -280,8 +314,7 @@ https://10.0.0.$i:7422/v1/settings; done | grep -o '"[a-z]*-tls-ca": *"digest [0
 	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Inspect a cluster")[0])
 	h.on(n2, 0, "restored", "mkdir backups\n"+shellBlocks(t, "recovery.md", "Backup and restore")[0])
 	h.expect(0, "reloads", "holdfast setup prod --reissue all; scp -r prod/nodes/n2 10.0.0.2:; ssh 10.0.0.2 holdfast install n2")
-	h.on(n2, 0, "", shellBlocks(t, "operations.md", "Rolling restart")[0])
-	h.on(n2, 0, "", voters("operations.md", "Rolling restart"))
+	restartInTurn(t, h, n1, n2, "10.0.0.8")
 	h.expect(0, "", "for i in 1 4 8; do ssh 10.0.0.$i 'kill -9 $(cat service.pid)'; done")
 	h.on(n2, 0, `n2 +leader`, shellBlocks(t, "recovery.md", "Recover from one survivor")[0])
 	h.on(n2, 69, "1 instead of 3", voters("recovery.md", "Recover from one survivor")+noWait)

@@ -122,21 +122,59 @@ func queries(t *testing.T) (all []string) {
 	return all
 }
 
-// Every dashboard query returns data from a Prometheus that scrapes a real node.
-func TestDashboardQueriesReturnData(t *testing.T) {
-	t.Parallel()
+// startPrometheus scrapes the targets as the job holdfast. ruleFile is an absolute path, or empty.
+func startPrometheus(t *testing.T, ruleFile string, targets ...string) (process *clustertest.Process, addr string) {
+	t.Helper()
 	path, err := exec.LookPath("prometheus")
 	if err != nil {
 		untested(t, "prometheus is not installed")
 	}
-	node, _ := scrape(t)
-	dir, addr := t.TempDir(), testport.Addr(testport.Reserve(t, 1))
-	config := fmt.Sprintf("scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%q]}]}]\n", node)
+	config := fmt.Sprintf(`rule_files: [%s]
+scrape_configs: [{job_name: holdfast, scrape_interval: 500ms, static_configs: [{targets: [%s]}]}]
+`, ruleFile, strings.Join(targets, ", "))
+	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	prometheus := clustertest.StartProcess(t, nil, path, "--config.file", filepath.Join(dir, "prometheus.yaml"),
-		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr)
+	addr = testport.Addr(testport.Reserve(t, 1))
+	return clustertest.StartProcess(t, nil, path, "--config.file", filepath.Join(dir, "prometheus.yaml"),
+		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr), addr
+}
+
+// The manual's check passes only while Prometheus has the rules and scrapes every node.
+func TestMonitoringCheck(t *testing.T) {
+	t.Parallel()
+	check := documented(t, "operations.md", "## Monitoring", "```sh\nprometheus=.*\n([^`]*)")[0]
+	expect := func(addr string, wantPass bool, pattern string) {
+		t.Helper()
+		eventually(t, func() error {
+			out, err := exec.Command("sh", "-c", "prometheus=http://"+addr+"\n"+check).CombinedOutput()
+			passed := err == nil
+			if passed != wantPass || !regexp.MustCompile(pattern).Match(out) {
+				return fmt.Errorf("the check printed %q with error %v; want %s and success %t", out, err, pattern, wantPass)
+			}
+			return nil
+		})
+	}
+	rules, err := filepath.Abs("monitoring/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	nodes := clustertest.Start(t, 3).Nodes
+	targets := []string{nodes[0].Admin, nodes[1].Admin, nodes[2].Admin}
+	_, complete := startPrometheus(t, rules, targets...)
+	_, withoutRules := startPrometheus(t, "", targets...)
+	expect(complete, true, "HoldfastNoLeader")
+	expect(withoutRules, false, "=> 3")
+	nodes[2].Kill()
+	expect(complete, false, "^$")
+}
+
+// Every dashboard query returns data from a Prometheus that scrapes a real node.
+func TestDashboardQueriesReturnData(t *testing.T) {
+	t.Parallel()
+	node, _ := scrape(t)
+	prometheus, addr := startPrometheus(t, "", node)
 	for _, q := range queries(t) {
 		eventually(t, func() error {
 			if prometheus.Ended() {
