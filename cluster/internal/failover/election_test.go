@@ -96,3 +96,14 @@ func TestRuleSuspend(t *testing.T) {
 		t.Errorf("restored: %+v", n.instance)
 	}
 }
+
+// Otherwise the suspend rule would not reset after an election that this or another node has won.
+func TestTimerKeepsEndingCandidacies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		go NewElectionTimer(n.env).Run(t.Context())
+		time.Sleep(2 * heartbeatTimeout)
+		synctest.Wait()
+		n.expect(t, "end candidacy", "end candidacy")
+	})
+}

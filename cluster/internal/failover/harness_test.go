@@ -157,7 +157,7 @@ func (n *fakeNode) LastHeartbeat() time.Time                     { return n.last
 func (n *fakeNode) LastPreVote() time.Time                       { return n.lastPreVote }
 func (n *fakeNode) Abstain(d time.Duration)                      { n.abstainFor = d }
 func (n *fakeNode) Campaign(raft.ServerID)                       { n.record("campaign") }
-func (n *fakeNode) EndCandidacy()                                {}
+func (n *fakeNode) EndCandidacy()                                { n.record("end candidacy") }
 
 func (n *fakeNode) StepDown(uint64) {
 	n.record("step down")

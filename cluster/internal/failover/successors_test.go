@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 )
 
 func TestSuccessorWithTheLesserDrawbackIsPreferred(t *testing.T) {
@@ -48,4 +50,26 @@ func TestFormerLeaderPingsUntilItHasAppliedTheTakeover(t *testing.T) {
 			t.Errorf("waited for %v, with %d pings", waited, n.pings)
 		}
 	})
+}
+
+func TestLeadsAsWell(t *testing.T) {
+	withoutN3 := quorum.State{Links: map[string]quorum.Link{"n3": {Silence: time.Minute}}}
+	for name, tc := range map[string]struct {
+		voter  quorum.State
+		n3Gone bool
+		want   bool
+	}{
+		"a healthy voter":                     {voter: healthyState(), want: true},
+		"not with a slow disk":                {voter: quorum.State{Fsync: 2 * slowFsync}},
+		"not during its pause":                {voter: quorum.State{Pause: time.Second}},
+		"not if it would lose a follower":     {voter: withoutN3},
+		"if that follower is lost either way": {voter: withoutN3, n3Gone: true, want: true},
+	} {
+		simulate(t, name, func(t *testing.T, n *fakeNode) {
+			n.n3.noPings = tc.n3Gone
+			if got := LeadsAsWell(tc.voter, n.Links()); got != tc.want {
+				t.Errorf("got %v", got)
+			}
+		})
+	}
 }
