@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -103,11 +104,20 @@ func (s source) stepsBack(installed map[string][]byte) (steps []string) {
 			steps = append(steps, fmt.Sprintf("takes all access from %q", name))
 		}
 		sameRevocation := next.RevokedBefore(name).Equal(old.RevokedBefore(name))
-		if next.Knows(name) && sameRevocation && !slices.Equal(old.Proofs(name), next.Proofs(name)) {
+		if next.Knows(name) && sameRevocation && !maps.Equal(proofSet(old, name), proofSet(next, name)) {
 			steps = append(steps, fmt.Sprintf(otherSecrets, name))
 		}
 	}
 	return steps
+}
+
+// proofSet returns the hashes of a client's secrets without their order, which means nothing.
+func proofSet(access *secure.Access, name string) map[secure.Proof]bool {
+	set := map[secure.Proof]bool{}
+	for _, proof := range access.Proofs(name) {
+		set[proof] = true
+	}
+	return set
 }
 
 // bothRules returns the installed and the new access rules, if both exist and are valid.

@@ -98,6 +98,8 @@ func TestSecretsChangedWithoutARevocationGetAWarning(t *testing.T) {
 		s.copyDir("prod/nodes/n1", "both")
 		s.edit("both/access.yaml", current.String(), current.String()+`", "`+old.String())
 		s.install(0, "both --to node", warning)
+		s.edit("both/access.yaml", current.String()+`", "`+old.String(), old.String()+`", "`+current.String())
+		s.install(0, "both --to node", "^wrote")          // the order of the secrets means nothing
 		s.install(0, "older/nodes/n1 --to node", warning) // drops the new one, and adds none
 
 		s.setup(0, "--revoke ops --clients new", "")
