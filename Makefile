@@ -35,7 +35,7 @@ test:
 # With several threads, the timers of a synctest bubble can crash the race detector (Go issue 78156).
 # CI runs this tier at a low priority, where one package can wait for the CPU beyond the default limit of 10 minutes.
 test-race:
-	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests)$$')
+	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
 test-mutants:
 	$(TEST),integration -timeout 20m -run TestMutants ./cluster/clustertest/mutants

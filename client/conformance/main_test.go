@@ -1,4 +1,4 @@
-//go:build integration && linux
+//go:build linux
 
 package conformance
 
@@ -26,11 +26,25 @@ var (
 // roleVariable makes the test binary act as one of the programs that the tests start.
 const roleVariable = "CONFORMANCE_ROLE"
 
+// integration is set by the build tag of that name.
+var integration bool
+
+// requested reports whether to run the suite. A plain "go test ./..." must not, because it needs other languages'
+// tools. The suite still compiles without the tag, because the authors of other clients run it with only -adapter.
+func requested() bool {
+	flag.Parse()
+	benchmarks := flag.Lookup("test.bench").Value.String() != ""
+	return integration || *adapterFlag != "" || benchmarks
+}
+
 func TestMain(m *testing.M) {
 	var err error
 	switch role := os.Getenv(roleVariable); role {
 	case "":
-		os.Exit(clustertest.Main(m))
+		if requested() {
+			os.Exit(clustertest.Main(m))
+		}
+		fmt.Println("no test ran: the suite needs -adapter, or the build tag integration")
 	case "adapter":
 		err = adapter.Serve(os.Stdin, os.Stdout, new(goclient.Adapter).Handle)
 	case "faulty":

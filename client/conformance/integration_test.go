@@ -1,0 +1,5 @@
+//go:build integration && linux
+
+package conformance
+
+func init() { integration = true }
