@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -73,10 +74,22 @@ ssh $host "ip link set lo up; ip link set eth0 up; ip addr add $host/24 dev eth0
 	return h
 }
 
+// nextPart separates scripts that share a shell. Each has its own time limit.
+const nextPart = "echo 'next part' >&2\n"
+
 // try runs a script on the operator's machine, and checks its exit code and output.
 func (h *hosts) try(code int, pattern, script string, args ...string) error {
 	p := StartProcess(h.t, h.env, "sh", append([]string{"-ec", "cd \"$HOSTS\"\n" + script, "sh"}, args...)...)
-	got := p.Wait(3 * Patience)
+	const limit = 3 * Patience
+	for part := range strings.Count(script, nextPart) {
+		Within(h.t, limit, func() error {
+			if p.Ended() || strings.Count(p.Err.String(), "next part\n") > part {
+				return nil
+			}
+			return fmt.Errorf("part %d of the script has not ended:\n%s%s", part+1, p.Out, p.Err)
+		})
+	}
+	got := p.Wait(limit)
 	if out := p.Out.String() + p.Err.String(); got != code || !regexp.MustCompile(pattern).MatchString(out) {
 		return fmt.Errorf("%s %s: exit code %d, want %d and %s:\n%s", script, args, got, code, pattern, out)
 	}

@@ -117,7 +117,8 @@ func followSetupProcedures(t *testing.T, h *hosts) {
 		blocks = append(blocks, p.example(t)+"[ $? = 0 ]\n"+p.then+"\n") // sh -e ignores a failure before &&
 	}
 	shard := len(blocks) - 1 // it needs none of the shell's definitions
-	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, strings.Join(blocks[:shard], ""))
+	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`,
+		strings.Join(blocks[:shard], nextPart))
 	h.expect(0, "", blocks[shard])
 }
 
