@@ -69,7 +69,7 @@ func TestEncryptedWritesTrackUndeliveredGrants(t *testing.T) {
 		// A direct write of 130 grants takes several records, and the writer needs two chunks for the later batches.
 		for _, batch := range []int{1, 130} {
 			for _, direct := range []int{0, 1, 30 * batch, 60 * batch} {
-				for _, written := range []int{0, 1, 20 * batch, 60 * batch} {
+				for _, written := range []int{0, 20 * batch, 60 * batch, 140 * batch} {
 					checkEncryptedGrants(b, batch, direct, written)
 				}
 			}
@@ -80,7 +80,7 @@ func TestEncryptedWritesTrackUndeliveredGrants(t *testing.T) {
 // checkEncryptedGrants grants more batches than the socket takes. The socket takes direct bytes at once,
 // and written bytes later.
 func checkEncryptedGrants(b *harness, batch, direct, written int) {
-	const batches = 7
+	const batches = 10
 	name := fmt.Sprintf("batches of %d, %d + %d bytes taken", batch, direct, written)
 	key := func(owner uint64) string { return fmt.Sprint(name, ": grant ", owner) }
 	socket := &fillingConn{buf: make([]byte, 0, direct)}

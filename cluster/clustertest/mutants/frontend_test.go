@@ -9,7 +9,7 @@ var frontendMutants = []mutant{
 	// A grant is released as an orphan although its TLS client has received it.
 	{"queued ciphertext counts as unsent", "cluster/internal/nonblock/tls.go",
 		"err != nil || n == len(p) {", "err != nil {\nreturn 0, err\n} else if n == len(p) {",
-		"./cluster/frontend", "TestEncryptedWritesTrackUndeliveredGrants"},
+		"./cluster/internal/nonblock", "TestFailedWriteCountsQueuedOutput"},
 	// An HTTP caller that is told "not executed" retries and queues behind its own grant.
 	{"503 for an unknown outcome", "cluster/httpapi/respond.go",
 		"x.respond(indeterminate.status,", "x.respond(noLeader.status,",

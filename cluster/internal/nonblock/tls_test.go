@@ -183,6 +183,22 @@ func TestFullSocketBlocksOnlyItsWriter(t *testing.T) {
 	})
 }
 
+// Wherever the client stops reading, Write counts all that the client can decrypt, and at most one chunk more.
+func TestFailedWriteCountsQueuedOutput(t *testing.T) {
+	eachVersion(t, func(t *testing.T, version uint16) {
+		for taken := 0; taken < 3*writeChunk; taken += writeChunk / 3 {
+			c := connect(t, version)
+			ciphertext := make([]byte, taken)
+			go io.ReadFull(c.client.Conn, ciphertext)
+			n, err := c.server.Write(make([]byte, 4*writeChunk))
+			synctest.Wait()
+			if got := len(c.client.Open(ciphertext)); err == nil || n < got || n > got+writeChunk {
+				t.Errorf("%d bytes taken: the client can read %d, and Write returned %d, %v", taken, got, n, err)
+			}
+		}
+	})
+}
+
 func TestCloseWriteDeliversQueuedOutput(t *testing.T) {
 	eachVersion(t, func(t *testing.T, version uint16) {
 		c := connect(t, version)
