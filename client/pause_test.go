@@ -45,6 +45,10 @@ func TestFrozenHolder(t *testing.T) {
 			t.Fatalf("child printed %q", output.Text())
 		}
 		_ = holder.Process.Signal(syscall.SIGSTOP)
+		// The pause begins only when the child has taken the signal.
+		if _, err := syscall.Wait4(holder.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil {
+			t.Fatal(err)
+		}
 		time.Sleep(MinLease + 100*time.Millisecond)
 		_ = holder.Process.Signal(syscall.SIGCONT)
 		if !output.Scan() || output.Text() != "lost" {

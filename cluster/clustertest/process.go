@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/waitfor"
 )
 
 // Log collects a process's output. It is safe for concurrent use.
@@ -86,11 +88,31 @@ func (n *Node) memory() int {
 	return resident * os.Getpagesize()
 }
 
-// Signal sends a signal to the process, not to its group.
+// Signal sends a signal to the process, not to its group. After SIGSTOP, it waits for the process to stop.
 func (p *Process) Signal(sig syscall.Signal) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(sig); err != nil {
 		p.t.Errorf("signal %v to %s: %v", sig, p.cmd.Path, err)
+		return
+	}
+	if sig == syscall.SIGSTOP {
+		p.awaitStop()
+	}
+}
+
+// awaitStop waits for SIGSTOP to take effect. The kernel delivers it to one thread, and the others keep answering
+// requests until that thread has been scheduled. A hung disk can prevent that, so a timeout does not fail the test.
+func (p *Process) awaitStop() {
+	err := waitfor.Real(5*time.Second, func() error {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
+		exited := err != nil
+		if exited || bytes.Contains(stat, []byte(") T ")) {
+			return nil
+		}
+		return fmt.Errorf("%s has not stopped after SIGSTOP", p.cmd.Path)
+	})
+	if err != nil {
+		p.t.Log(err)
 	}
 }
 

@@ -7,6 +7,7 @@ import asyncio
 import os
 import signal
 import sys
+from pathlib import Path
 from typing import Any
 
 import redis.asyncio
@@ -23,6 +24,9 @@ async def main(source: str, url: str, gateway: int) -> None:
     async def job() -> None:
         await lock.reacquire()  # a closed connection can still release a lock that was never extended
         os.kill(gateway, signal.SIGSTOP)
+        # The gateway keeps answering until one of its threads has taken the signal.
+        while ") T " not in Path(f"/proc/{gateway}/stat").read_text():
+            await asyncio.sleep(0.001)
         asyncio.get_running_loop().call_later(0.2, task.cancel)
 
     task = asyncio.create_task(example["run_locked"](lock, job))
