@@ -95,7 +95,7 @@ vulncheck:
 
 # Only tests use these large libraries. They compile a third faster without inlining and debug information.
 TEST_LIBRARIES := k8s.io sigs.k8s.io helm.sh github.com/grafana github.com/redis github.com/chromedp
-lint test-deploy test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
+lint test-deploy test-seeds test-kubernetes: GOFLAGS += $(TEST_LIBRARIES:%='-gcflags=%/...=-l -dwarf=false')
 
 # Microbenchmarks in benchstat's format (make bench COUNT=10 > new.txt), and the cluster benchmarks.
 bench:

@@ -9,14 +9,17 @@ import (
 	"testing"
 )
 
-var modelSeeds = flag.Uint64("seeds", 6, "how many logs TestReplayAndSnapshotMatchModel replays")
+var (
+	modelSeed  = flag.Uint64("seed", 0, "the first seed of TestReplayAndSnapshotMatchModel")
+	modelSeeds = flag.Uint64("seeds", 6, "how many logs TestReplayAndSnapshotMatchModel replays")
+)
 
 // Replaying the log, restoring a snapshot and replaying the rest, and the reference model all produce
 // the same state. Every fourth seed uses no extended operation.
 func TestReplayAndSnapshotMatchModel(t *testing.T) {
 	const entries = 3000
 	seen := map[OutcomeCode]bool{}
-	for seed := range *modelSeeds {
+	for seed := *modelSeed; seed < *modelSeed+*modelSeeds; seed++ {
 		replayed, restored, m := NewTable(fnv1a), NewTable(fnv1a), newModel()
 		s := &script{rnd: rand.New(rand.NewPCG(seed, 1)), table: replayed, keys: []int{30, 2, 5}[seed%3], extended: seed%4 != 0}
 		for index := uint64(1); index <= entries; index++ {

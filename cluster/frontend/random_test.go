@@ -13,19 +13,15 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 0, "replay TestRandomHistories with this one seed")
+	seedFlag  = flag.Uint64("seed", 1, "the first seed that TestRandomHistories runs")
 	seedsFlag = flag.Uint64("seeds", 60, "how many seeds TestRandomHistories runs")
 )
 
 // TestRandomHistories drives the front end with random requests, closed
 // sessions, slow and failing logs and changes of leadership, and checks what must
-// hold for every history. `-seed N` replays one.
+// hold for every history. `-seed N -seeds 1` replays one.
 func TestRandomHistories(t *testing.T) {
-	if *seedFlag != 0 {
-		randomHistory(t, *seedFlag)
-		return
-	}
-	for seed := uint64(1); seed <= *seedsFlag && !t.Failed(); seed++ {
+	for seed := *seedFlag; seed < *seedFlag+*seedsFlag && !t.Failed(); seed++ {
 		randomHistory(t, seed)
 	}
 }

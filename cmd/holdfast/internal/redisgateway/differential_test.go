@@ -18,7 +18,10 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
-var seeds = flag.Int("seeds", 8, "number of random sequences in TestAgreesWithRedis")
+var (
+	firstSeed = flag.Int("seed", 0, "first seed of TestAgreesWithRedis")
+	seeds     = flag.Int("seeds", 8, "number of random sequences in TestAgreesWithRedis")
+)
 
 // shapes has a script for each way in which a known library acquires, extends, inspects or releases a lock.
 var shapes = []string{
@@ -121,7 +124,7 @@ func TestAgreesWithRedis(t *testing.T) {
 		}
 		return nil
 	})
-	for seed := range *seeds {
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			ours, theirs := dialReal(t, printed[1]), dialReal(t, testport.Addr(port))
