@@ -82,7 +82,7 @@ func parseSettings(env *cli.Env, path string, section *yaml.Node) (list assignme
 		text, err := flagText(name, value)
 		if err != nil {
 			// Release 0.6 accepted any list, and a refusal would also block a revocation or a renewal.
-			env.Warnf("warning: %s in %s, line %d, is ignored: %v", name, path, pair[0].Line, err)
+			env.Warnf("warning: %s in %s, line %d, is read as an empty list: %v", name, path, pair[0].Line, err)
 		}
 		list = append(list, yamlAssignment(name, text))
 	}

@@ -22,7 +22,7 @@ func TestListSettingsReachTheNodes(t *testing.T) {
 
 	// Release 0.6 accepted any list.
 	for _, value := range []string{"[a/*]", "[a/, a/]", "{a/: soon}"} {
-		set(value, `warning: metrics-prefixes in \S+, line \d+, is ignored: "a/`)
+		set(value, `warning: metrics-prefixes in \S+, line \d+, is read as an empty list: "a/`)
 		s.has("prod/nodes/n1/holdfast.yaml", `metrics-prefixes: ""`)
 	}
 
