@@ -9,8 +9,8 @@ spec:
   jobTemplate:
     spec:
       # Retry only if holdfast was unreachable. After a failed run the key is still taken, so a retry would
-      # skip the work and report success. With --once, remove podFailurePolicy, or a failed or deleted pod is not
-      # retried. See docs/scheduled-jobs.md#kubernetes.
+      # skip the work and report success. For --once, start from docs/scheduled-jobs.md#kubernetes instead:
+      # this podFailurePolicy and --wait 0s would keep a new pod from taking over a failed or deleted one.
       backoffLimit: 3
       podFailurePolicy:
         rules:

@@ -67,7 +67,10 @@ other cluster, provide shell commands that stop and start its nodes:
     --start-cmd 'docker compose start {node}'
   holdfast drill --nodes a=10.0.0.1:7420,b=10.0.0.2:7420,c=10.0.0.3:7420 \
     --stop-cmd 'ssh {node} systemctl kill -s {signal} holdfast' \
-    --start-cmd 'ssh {node} systemctl start holdfast'`,
+    --start-cmd 'ssh {node} systemctl start holdfast'
+
+Turn off automatic restarts for the drill (systemd: Restart=no), or the nodes
+return too early for long-outage. Turn them on again afterwards.`,
 		Args: cli.ExactArgs(),
 	}
 	t := env.Flags(cmd)

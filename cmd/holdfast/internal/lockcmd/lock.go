@@ -47,12 +47,15 @@ If several machines start the same job, --once lets one run it while the others
 wait. After a failure or a crash, the next one runs it. After exit code 0 they
 skip it and exit with 0, as does any caller for the given period. Keep that
 above the lease, and well below the schedule's interval minus the job's
-duration. The success is recorded in the key KEY.holdfast-once; break that to
-force a rerun. If it cannot be recorded, or holdfast was told to stop before the
-command exited with 0, the exit code is 76. With --once, --wait defaults to 1h,
-or enough for three earlier attempts of --at-most if that is longer, up to 24h.
---once takes one exclusive key, and neither --at-least nor --conflict-exit-code
-0.
+duration: for an hourly job, use 10m, not 1h. Every caller of the key must use
+--once, or the job runs twice.
+
+--once records the success in the key KEY.holdfast-once; break that to force a
+rerun. If it cannot be recorded, or holdfast was told to stop before the command
+exited with 0, the exit code is 76. With --once, --wait defaults to 1h, or
+enough for three earlier attempts of --at-most if that is longer, up to 24h.
+--once takes one exclusive key, and cannot be combined with --at-least or
+--conflict-exit-code 0.
 
 If a failed job must not be repeated, --wait 0s makes the others skip it (exit
 code 75) while it is running, and --at-least also for a while after a short run.
@@ -134,7 +137,8 @@ Child processes:
 
 Signals:
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
-    command, and some programs abort on a second SIGTERM.
+    command, and some programs abort on a second SIGTERM. Also set
+    SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
   - On a terminal, suspend the command with Ctrl-Z and resume it with "fg", not
     with signals from elsewhere. The lease is not renewed while it is suspended.
   - To ignore a signal, do so inside the command:
