@@ -8,7 +8,7 @@ import (
 const (
 	// maxReconnectPause bounds a reconnectPause, because anyone who reaches the port can overload the handshake gate.
 	maxReconnectPause = 2 * time.Minute
-	// redialTime is how long a client that the gate has turned away may take to renew, or to be turned away again.
+	// redialTime is how long a client that the gate has rejected may take to renew, or to be rejected again.
 	redialTime = 2 * time.Second
 )
 

@@ -328,7 +328,7 @@ func TestQueuedCountsOnlyAcquiresThatWait(t *testing.T) {
 	})
 }
 
-// A holder can renew the lease that it has, but nobody gets a longer one. A gateway's leases are rounded.
+// A holder can renew the lease that it has, but no client gets a longer one. A gateway's leases are rounded.
 func TestLoweredMaxLease(t *testing.T) {
 	for _, value := range []string{"", relay.ValuePrefix + "a"} {
 		for _, lease := range []time.Duration{2 * time.Hour, fsm.MaxExtendedLease} {

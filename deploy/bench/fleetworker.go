@@ -260,7 +260,7 @@ func (w *Worker) Lost(_ int, lost *int) error {
 	return nil
 }
 
-// Held counts the clients' own keys that holdfast still has a grant for. Nobody else acquires those keys.
+// Held counts the clients' own keys that holdfast still has a grant for. Each key has only one client.
 func (w *Worker) Held(_ int, held *int) error {
 	cl, err := client.Open(w.ctx, w.Endpoints, client.WithTLS(w.tls))
 	if err != nil {

@@ -38,7 +38,7 @@ var leaseMutants = []mutant{
 	{"the clock runs while handshakes are shed", "cluster/frontend/reconnect.go",
 		"clock.hold(p.to)", "",
 		"./cluster/frontend", "TestReconnectPause"},
-	// Whoever reaches the port can delay expiry at any time.
+	// Any host that reaches the port can delay expiry at any time.
 	{"a reconnect pause long after the Takeover", "cluster/frontend/reconnect.go",
 		"p.windowEnd = clock.last.mono + maxReconnectPause", "p.windowEnd = never",
 		"./cluster/frontend", "TestReconnectPause"},

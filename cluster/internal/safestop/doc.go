@@ -5,7 +5,7 @@
 // The node therefore keeps serving until one of these rules lets it go:
 //
 //	spare       it is not a voter, or the other voters are a quorum without it
-//	no quorum   for 5 s, too few voters have been running, all have been stopping too, or this node has failed
+//	no quorum   for 5 s, one of these has held: too few voters run, all are stopping, or this node has failed
 //	no service  for a minute, this node has known no leader, or no voter that stays has known one
 //
 // Two nodes must not each count on the other. A node reports that it is leaving before it probes the others, and

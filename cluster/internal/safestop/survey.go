@@ -13,7 +13,7 @@ import (
 type Survey struct {
 	View      quorum.View // the peer monitor's; Step updates it with the answers in Peers
 	Peers     []Peer
-	Live      bool          // this node has neither failed nor hangs
+	Live      bool          // this node has not failed and does not hang
 	HasLeader bool          // this node leads, or knows a leader
 	Fsync     time.Duration // this node's latest
 }
