@@ -23,6 +23,8 @@ type grant struct {
 	// latestEnd is when the slot was certainly free on the server, provided the leader did not change. It
 	// is forever after a request that may have been executed.
 	latestEnd time.Duration
+	// latestStart is when the lease or the release delay that lasts until latestEnd had certainly begun.
+	latestStart time.Duration
 	// successor is the first later grant that proves that this one had ended; nil if there is none.
 	successor *grant
 }
@@ -81,6 +83,7 @@ func fit[H interface{ limit() uint32 }](holders []H) bool {
 // executed at any time after its call, or never. A release replaces the rest of the lease with its delay.
 func (g *grant) bounds() {
 	g.earliestEnd, g.latestEnd = g.granted()+g.Lease, g.Return+g.Lease
+	g.latestStart = g.Return
 	shortest := forever // shortest lease among the unanswered renewals
 	for _, k := range g.keeps {
 		switch k.Result {
@@ -88,6 +91,7 @@ func (g *grant) bounds() {
 			g.earliestEnd = k.Call + min(k.Lease, shortest)
 			if shortest == forever {
 				g.latestEnd = k.Return + k.Lease
+				g.latestStart = k.Return
 			}
 		case Unknown:
 			shortest = min(shortest, k.Lease)
@@ -99,6 +103,7 @@ func (g *grant) bounds() {
 	}
 	if r := g.released; r != nil {
 		g.earliestEnd, g.latestEnd = r.Call+r.Delay, r.Return+r.Delay
+		g.latestStart = r.Return
 		if r.Delay == 0 {
 			g.earliestEnd = forever
 		}

@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -27,11 +28,13 @@ func (y *builder) at(at time.Duration, kind Kind, token uint64, res Result) *Op 
 	return y.op(kind, at, at+10*ms, token, res)
 }
 
-// steady adds replies on another key for 5 s, so that Late sees no outage.
-func (y *builder) steady() {
+// steady adds replies on another key for 30 s, so that Late sees no outages but the given ones.
+func (y *builder) steady(outages ...Gap) {
 	y.grant(-20*ms, 1, 1, 0).Key = "steady"
-	for at := time.Duration(0); at < 5*s; at += 50 * ms {
-		y.at(at, Keep, 1, Kept).Key = "steady"
+	for at := time.Duration(0); at < 30*s; at += 50 * ms {
+		if !slices.ContainsFunc(outages, func(g Gap) bool { return g.From < at && at < g.To }) {
+			y.op(Keep, at-10*ms, at, 1, Kept).Key = "steady"
+		}
 	}
 }
 

@@ -55,36 +55,28 @@ type Lateness struct {
 	Slack time.Duration
 }
 
-// serviceGap is the shortest gap between replies that Late counts as an outage.
-const serviceGap = 100 * time.Millisecond
-
 // Late checks that a queued waiter was granted its key within allowed.Calm of the expiry, release or
 // departure of a waiter that made room for it, not counting outages. It returns the worst lateness of an
 // expiry that outages do not explain, and the number of expiries checked. The end of a delayed release
 // counts as an expiry.
 func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found []Violation) {
-	gaps := Gaps(h, serviceGap)
+	all := outages{Gaps(h, serviceGap), allowed.Calm}
 	for key, ops := range h.byKey() {
 		failed := slices.DeleteFunc(slices.Clone(ops), func(op *Op) bool { return op.Kind != Acquire || op.Result == Acquired })
 		var live []*grant
 		var previous time.Duration // when the waiter ahead had certainly been granted
 		for _, next := range grants(ops) {
-			due, since := max(previous, next.Queued), next.Call
-			held := lastInTheWay(live, next)
-			if held != nil {
-				due, since = max(due, held.latestEnd), min(since, held.Call)
-			}
+			// Each outage counts once. One that ended before the call prolongs the leases that it interrupted,
+			// and a later one extends the bound.
+			earlier, later := all.split(next.Call)
+			held, room := lastInTheWay(live, next, earlier)
+			due := max(previous, next.Queued, room)
 			live, previous = stillLive(live, next), next.Return
 			if due == forever || next.Queued == 0 {
 				continue
 			}
-			due = max(due, h.blockedUntil(next, failed, allowed.Calm))
-			bound := allowed.Calm
-			for _, g := range gaps {
-				if g.From < next.granted() && since < g.To {
-					bound += g.To - g.From + allowed.Calm
-				}
-			}
+			due = max(due, h.blockedUntil(next, failed, earlier))
+			bound := allowed.Calm + later.delayUntil(next.granted())
 			late := next.granted() - due
 			if held != nil && held.earliestEnd != forever {
 				checked++
@@ -99,26 +91,28 @@ func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found
 	return worst, checked, found
 }
 
-// lastInTheWay returns the holder whose end certainly makes room for next, or nil if next fits beside
-// all of them. It reorders holders.
-func lastInTheWay(holders []*grant, next *grant) *grant {
-	slices.SortFunc(holders, func(a, b *grant) int { return cmp.Compare(b.latestEnd, a.latestEnd) })
+// lastInTheWay returns the holder whose end certainly makes room for next, and the latest time of that end
+// given the outages. It returns nil and 0 if next fits beside all of them. It reorders holders.
+func lastInTheWay(holders []*grant, next *grant, o outages) (*grant, time.Duration) {
+	end := func(g *grant) time.Duration { return o.prolong(g.latestStart, g.latestEnd) }
+	slices.SortFunc(holders, func(a, b *grant) int { return cmp.Compare(end(b), end(a)) })
 	together := []*grant{next}
 	for _, g := range holders {
 		if together = append(together, g); !fit(together) {
-			return g
+			return g, end(g)
 		}
 	}
-	return nil
+	return nil, 0
 }
 
 // blockedUntil returns the time until which the acquires without a known grant may have kept next waiting.
-func (h *History) blockedUntil(next *grant, failed []*Op, calm time.Duration) (until time.Duration) {
+func (h *History) blockedUntil(next *grant, failed []*Op, o outages) (until time.Duration) {
 	for _, op := range failed {
 		switch {
 		case op.Call >= next.Return:
 		case op.Result == Unknown: // it may have been granted in between
-			until = max(until, min(h.executableUntil(op, calm), next.granted())+op.Lease)
+			start := min(h.executableUntil(op, o.calm), next.granted())
+			until = max(until, o.prolong(start, start+op.Lease))
 		case op.limit() < next.limit() && op.arrived() < next.Queued: // it may have been ahead, without room
 			until = max(until, op.Return)
 		}
