@@ -41,6 +41,24 @@ func (n *nemesis) killAll() {
 	}
 }
 
+// longOutage leaves no quorum for longer than any lease of the workload. The workload then runs until the leases
+// that the outage prolonged have expired.
+func (n *nemesis) longOutage() {
+	const longestLease = 4 * time.Second
+	time.Sleep(longestLease) // so that some holders have abandoned their locks
+	over := n.fault("kill -9 of a majority", nil, false)
+	majority := []*Node{n.leader(), n.follower()}
+	for _, node := range majority {
+		node.Kill()
+	}
+	time.Sleep(2 * longestLease)
+	for _, node := range majority {
+		node.Start()
+	}
+	over()
+	time.Sleep(longestLease)
+}
+
 // rollingRestart restarts the nodes one by one, as an upgrade does. Only the leader's restart may cause a leader
 // change, and every queued waiter must be answered or redirected.
 func (n *nemesis) rollingRestart() {

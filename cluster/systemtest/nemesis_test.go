@@ -25,6 +25,7 @@ func TestFaults(t *testing.T) {
 		{name: "leader loses power", inject: (*nemesis).powerOffLeader, covers: failedOver},
 		{name: "all killed", inject: (*nemesis).killAll},
 		{name: "all killed on bolt", inject: (*nemesis).killAll, tune: bolt},
+		{name: "long outage", inject: (*nemesis).longOutage, covers: failedOver},
 		{name: "rolling restart", inject: (*nemesis).rollingRestart, covers: failedOver},
 		{name: "leader frozen for longer than a lease", inject: (*nemesis).freezeLeaderLong, covers: failedOver, lease: 6 * time.Second},
 		{name: "one-way partition", inject: (*nemesis).oneWay},
