@@ -20,8 +20,8 @@ type grant struct {
 	// earliestEnd is the earliest time at which the service may have freed the grant's slot other than by
 	// an acknowledged release without a delay. It is forever after such a release.
 	earliestEnd time.Duration
-	// latestEnd is when the slot was certainly free on the server, provided the leader did not change. It
-	// is forever after a request that may have been executed.
+	// latestEnd is when the slot was certainly free on the server, provided the cluster clock did not stop.
+	// It is forever after a request that may have been executed.
 	latestEnd time.Duration
 	// latestStart is when the lease or the release delay that lasts until latestEnd had certainly begun.
 	latestStart time.Duration

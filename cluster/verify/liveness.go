@@ -48,8 +48,8 @@ func Gaps(h *History, least time.Duration) (gaps []Gap) {
 
 // Lateness bounds how late a lease may expire in Late.
 type Lateness struct {
-	// Calm is the bound without faults, and is added again for each gap. It is the interval at which the
-	// cluster clock is written to the log: a new leader counts the unlogged time again.
+	// Calm is the bound without faults, and the most that a gap adds beyond its length. It is the interval at which
+	// the cluster clock is written to the log: a new leader counts the unlogged time again.
 	Calm time.Duration
 	// Slack allows for a slow test machine.
 	Slack time.Duration
@@ -59,6 +59,10 @@ type Lateness struct {
 // departure of a waiter that made room for it, not counting outages. It returns the worst lateness of an
 // expiry that outages do not explain, and the number of expiries checked. The end of a delayed release
 // counts as an expiry.
+//
+// An outage prolongs every lease that it interrupts, and an unanswered acquire is assumed to have taken the key for
+// its lease. Late sees an outage only as a gap between replies. A leader that is overloaded with TLS handshakes stops
+// the cluster clock while it still replies, so Late reports those expiries.
 func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found []Violation) {
 	all := outages{Gaps(h, serviceGap), allowed.Calm}
 	for key, ops := range h.byKey() {
@@ -66,17 +70,17 @@ func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found
 		var live []*grant
 		var previous time.Duration // when the waiter ahead had certainly been granted
 		for _, next := range grants(ops) {
-			// Each outage counts once. One that ended before the call prolongs the leases that it interrupted,
-			// and a later one extends the bound.
+			// Each outage counts once. One that ended before the waiter's call prolongs the leases that it
+			// interrupted, and a later one extends the bound.
 			earlier, later := all.split(next.Call)
-			held, room := lastInTheWay(live, next, earlier)
-			due := max(previous, next.Queued, room)
+			held, roomAt := lastInTheWay(live, next, earlier)
+			due := max(previous, next.Queued, roomAt)
 			live, previous = stillLive(live, next), next.Return
 			if due == forever || next.Queued == 0 {
 				continue
 			}
 			due = max(due, h.blockedUntil(next, failed, earlier))
-			bound := allowed.Calm + later.delayUntil(next.granted())
+			bound := allowed.Calm + later.allowanceBefore(next.granted())
 			late := next.granted() - due
 			if held != nil && held.earliestEnd != forever {
 				checked++

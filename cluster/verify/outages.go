@@ -8,7 +8,7 @@ import (
 // serviceGap is the shortest gap between replies that Late counts as an outage.
 const serviceGap = 100 * time.Millisecond
 
-// outages are the intervals in which the cluster clock may have been stopped.
+// outages are the gaps in a history. Each one may have been a leader change, which stops the cluster clock.
 type outages struct {
 	gaps []Gap         // in order of time
 	calm time.Duration // see Lateness.Calm
@@ -20,16 +20,16 @@ func (o outages) split(t time.Duration) (ended, rest outages) {
 	return outages{o.gaps[:n], o.calm}, outages{o.gaps[n:], o.calm}
 }
 
-// delay returns the most by which one outage postpones an expiry.
-func (o outages) delay(g Gap) time.Duration { return g.To - g.From + o.calm }
+// allowance returns the most by which one outage postpones an expiry.
+func (o outages) allowance(g Gap) time.Duration { return g.To - g.From + o.calm }
 
-// delayUntil returns the total delay of the outages that began before t.
-func (o outages) delayUntil(t time.Duration) (total time.Duration) {
+// allowanceBefore returns the total allowance for the outages that began before t.
+func (o outages) allowanceBefore(t time.Duration) (total time.Duration) {
 	for _, g := range o.gaps {
 		if g.From >= t {
 			break
 		}
-		total += o.delay(g)
+		total += o.allowance(g)
 	}
 	return total
 }
@@ -45,8 +45,9 @@ func (o outages) prolong(start, end time.Duration) time.Duration {
 		if g.From >= end {
 			break
 		}
-		// The start of a lease is in the log, so no more than the whole lease remains after an outage.
-		end = min(end+o.delay(g), g.To+length)
+		// The cluster clock never goes back behind the entry that started the lease, so at most the whole lease
+		// remains after an outage.
+		end = min(end+o.allowance(g), g.To+length)
 	}
 	return end
 }

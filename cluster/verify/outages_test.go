@@ -24,7 +24,8 @@ var obstacles = map[string]func(y *builder){
 }
 
 // TestOutagesProlongLeases checks each obstacle under each pattern of outages, alone and beside a reader that comes
-// and goes just before the writer arrives. The writer may be granted until the deadline, and no later.
+// and goes just before the writer arrives. The writer may be granted until the deadline, and no later. That is
+// 500 ms after the lease's end at 4 s, plus the length of each outage that counts and another 500 ms for it.
 func TestOutagesProlongLeases(t *testing.T) {
 	var slowCommits []Gap
 	for at := 2 * s; at < 10*s; at += 200 * ms {
@@ -34,15 +35,17 @@ func TestOutagesProlongLeases(t *testing.T) {
 		outages           []Gap
 		arrival, deadline time.Duration
 	}{
-		"no outage":                      {nil, 2 * s, 4500 * ms},
-		"before the lease":               {[]Gap{{100 * ms, 900 * ms}}, 2 * s, 4500 * ms},
-		"during the lease":               {[]Gap{{2 * s, 10 * s}}, 10500 * ms, 13 * s},
-		"after the lease":                {[]Gap{{4100 * ms, 10 * s}}, 10500 * ms, 11 * s},
-		"during the wait":                {[]Gap{{2 * s, 10 * s}}, 1500 * ms, 13 * s},
-		"again in the prolonged lease":   {[]Gap{{2 * s, 10 * s}, {11 * s, 15 * s}}, 15500 * ms, 17500 * ms},
-		"again during the wait":          {[]Gap{{2 * s, 10 * s}, {11 * s, 15 * s}}, 10500 * ms, 17500 * ms},
-		"again after the grant":          {[]Gap{{2 * s, 10 * s}, {14 * s, 20 * s}}, 10500 * ms, 13 * s},
-		"many, which restart it at most": {slowCommits, 10500 * ms, 13500 * ms},
+		"no outage":                     {nil, 2 * s, 4500 * ms},
+		"before the lease":              {[]Gap{{100 * ms, 900 * ms}}, 2 * s, 4500 * ms},
+		"during the lease":              {[]Gap{{2 * s, 10 * s}}, 10500 * ms, 13 * s},
+		"after the lease":               {[]Gap{{4100 * ms, 10 * s}}, 10500 * ms, 11 * s},
+		"many after the lease":          {slowCommits[11:], 10500 * ms, 11 * s},
+		"during the wait":               {[]Gap{{2 * s, 10 * s}}, 1500 * ms, 13 * s},
+		"again in the prolonged lease":  {[]Gap{{2 * s, 10 * s}, {11 * s, 15 * s}}, 15500 * ms, 17500 * ms},
+		"again during the wait":         {[]Gap{{2 * s, 10 * s}, {11 * s, 15 * s}}, 10500 * ms, 17500 * ms},
+		"twice during the wait":         {[]Gap{{2 * s, 5 * s}, {6 * s, 10 * s}}, 1500 * ms, 12500 * ms},
+		"again after the grant":         {[]Gap{{2 * s, 10 * s}, {14 * s, 20 * s}}, 10500 * ms, 13 * s},
+		"at most a whole lease remains": {slowCommits, 10500 * ms, 13500 * ms},
 	} {
 		for name, obstacle := range obstacles {
 			history := func(reader bool, granted time.Duration) func(*builder) {
@@ -80,4 +83,50 @@ func TestOutageExcusesOnlyTheHolderInTheWay(t *testing.T) {
 		}
 	}
 	runHolderCases(t, []holderCase{{"in time", "", history(12500 * ms)}, {"late", "late", history(12550 * ms)}})
+}
+
+// TestRequestsInAnOutage checks requests that begin or end within an outage from 1 s to 10 s.
+func TestRequestsInAnOutage(t *testing.T) {
+	var cases []holderCase
+	for name, build := range map[string]func(y *builder, late time.Duration){
+		"an acquire loses its session": func(y *builder, late time.Duration) {
+			y.op(Acquire, 900*ms, 3*s, 0, Unknown)
+			y.waiter(10100*ms, 12500*ms+late, 11, 1, 0)
+		},
+		"a stalled node may execute an acquire afterwards": func(y *builder, late time.Duration) {
+			y.h.Faults = []Fault{{From: s, To: 11 * s, Stalls: true}}
+			y.op(Acquire, 900*ms, 3*s, 0, Unknown)
+			y.waiter(10100*ms, 14*s+late, 11, 1, 0)
+		},
+		"the waiter calls": func(y *builder, late time.Duration) {
+			y.grant(900*ms, 10, 1, 0).Lease = 10 * s
+			waiter := y.waiter(9*s, 20900*ms+late, 11, 1, 0)
+			waiter.Queued = 10100 * ms
+		},
+	} {
+		cases = append(cases,
+			holderCase{name, "", func(y *builder) { y.steady(Gap{s, 10 * s}); build(y, 0) }},
+			holderCase{name + ", late", "late", func(y *builder) { y.steady(Gap{s, 10 * s}); build(y, 50*ms) }})
+	}
+	cases = append(cases, holderCase{"an unanswered renewal leaves no deadline", "", func(y *builder) {
+		y.steady(Gap{s, 10 * s})
+		y.grant(0, 10, 1, 0)
+		y.op(Keep, 900*ms, 3*s, 10, Unknown)
+		y.waiter(10100*ms, 20*s, 11, 1, 0)
+	}})
+	runHolderCases(t, cases)
+}
+
+// TestWorstLatenessExcludesOutages prolongs a lease to 11.51 s, and grants its key 200 ms later.
+func TestWorstLatenessExcludesOutages(t *testing.T) {
+	for _, arrival := range []time.Duration{500 * ms, 10500 * ms} {
+		var y builder
+		y.steady(Gap{s, 10 * s})
+		y.grant(0, 10, 1, 0)
+		y.waiter(arrival, 11720*ms, 11, 1, 0)
+		worst, checked, _ := Late(y.history(), options.Lateness)
+		if worst != 200*ms || checked != 1 {
+			t.Errorf("a waiter from %v: %d expiries, at worst %v late; want 1 and 200ms", arrival, checked, worst)
+		}
+	}
 }
