@@ -45,6 +45,7 @@ func (n *nemesis) killAll() {
 // that the outage prolonged have expired.
 func (n *nemesis) longOutage() {
 	const longestLease = 4 * time.Second
+	n.Probe(n.c.Client())
 	time.Sleep(longestLease) // so that some holders have abandoned their locks
 	over := n.fault("kill -9 of a majority", nil, false)
 	majority := []*Node{n.leader(), n.follower()}

@@ -22,6 +22,10 @@ var leaseMutants = []mutant{
 	{"the clock never resumes", "cluster/frontend/clock.go",
 		"committed() { c.stopAt = 0 }", "committed() {}",
 		"./cluster/systemtest", "TestNemesisJobs"},
+	// After an outage, a dead holder blocks its key for 2 s longer than promised.
+	{"a new leader's clock starts late", "cluster/frontend/clock.go",
+		"cluster: base, last: at}", "cluster: base, last: at, holdUntil: at.mono + 2*time.Second}",
+		"./cluster/systemtest", "TestFaults/long_outage"},
 	// A pause of the disks starts a second job beside one with a lease of 5 s.
 	{"the clock stops late in a stall", "cluster/frontend/clock.go",
 		"stallThreshold = time.Second", "stallThreshold = 4 * time.Second",

@@ -12,8 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
 // Recording is a running verify.Workload and its history.
@@ -22,6 +24,7 @@ type Recording struct {
 
 	t    testing.TB
 	http bool
+	ctx  context.Context // done once the workload is to stop
 	stop context.CancelFunc
 	done sync.WaitGroup
 }
@@ -37,11 +40,30 @@ func Mixed(w *verify.Workload) {
 // end of the test.
 func Record(t testing.TB, w verify.Workload) *Recording {
 	ctx, stop := context.WithCancel(context.Background())
-	r := &Recording{Recorder: verify.NewRecorder(), t: t, http: w.HTTPClients > 0, stop: stop}
+	r := &Recording{Recorder: verify.NewRecorder(), t: t, http: w.HTTPClients > 0, ctx: ctx, stop: stop}
 	w.Recorder, w.Resource = r.Recorder, &verify.Resource{}
 	r.done.Go(func() { verify.RunWorkload(ctx, w) })
 	t.Cleanup(func() { stop(); r.done.Wait() })
 	return r
+}
+
+// Probe adds a client that keeps acquiring unused keys, so that the history has a gap only during an outage. Without
+// it, the workload is idle whenever all its clients wait for an expiry, and verify.Late excuses that expiry.
+func (r *Recording) Probe(cl *client.Client) {
+	const interval = 50 * time.Millisecond // half of the shortest gap that verify.Late counts
+	r.done.Go(func() {
+		for i := 0; r.ctx.Err() == nil; i++ {
+			op := verify.Op{Kind: verify.Acquire, Key: fmt.Sprint("probe", i), Lease: time.Second, Call: r.Now()}
+			lock, err := cl.TryAcquire(r.ctx, op.Key, client.WithLease(op.Lease), client.WithoutRenewal())
+			if err == nil {
+				op.Return = r.Now()
+				op.Result = verify.Acquired
+				op.Token = lock.Token()
+				r.Add(op)
+			}
+			sleep.For(r.ctx, interval)
+		}
+	})
 }
 
 // WarmedUp returns nil once a Mixed workload has held a key together, delayed a release and used the HTTP API,
