@@ -2,11 +2,13 @@ package systemtest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/admin"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
+	"github.com/holdfast-lock/holdfast/internal/testutil/loadtest"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -44,7 +46,7 @@ func (n *nemesis) killAll() {
 // longOutage leaves no quorum for longer than any lease of the workload. The workload then runs until the leases
 // that the outage prolonged have expired.
 func (n *nemesis) longOutage() {
-	const longestLease = 4 * time.Second
+	const longestLease = 4 * time.Second // of the clients of verify.RunWorkload
 	n.Probe(n.c.Client())
 	time.Sleep(longestLease) // so that some holders have abandoned their locks
 	over := n.fault("kill -9 of a majority", nil, false)
@@ -57,7 +59,12 @@ func (n *nemesis) longOutage() {
 		node.Start()
 	}
 	over()
+	recovered := n.Now()
 	time.Sleep(longestLease)
+	probed := func(op verify.Op) bool { return op.Client == loadtest.ProbeClient && op.Call > recovered }
+	if !slices.ContainsFunc(n.History().Ops, probed) {
+		n.t.Error("the probe was granted nothing after the outage")
+	}
 }
 
 // rollingRestart restarts the nodes one by one, as an upgrade does. Only the leader's restart may cause a leader

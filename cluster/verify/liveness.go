@@ -62,7 +62,7 @@ type Lateness struct {
 //
 // An outage prolongs every lease that it interrupts, and an unanswered acquire is assumed to have taken the key for
 // its lease. Late sees an outage only as a gap between replies. A leader that is overloaded with TLS handshakes stops
-// the cluster clock while it still replies, so Late reports those expiries.
+// the cluster clock while it still replies, so Late reports the expiries that this delays.
 func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found []Violation) {
 	all := outages{Gaps(h, serviceGap), allowed.Calm}
 	for key, ops := range h.byKey() {
@@ -70,8 +70,8 @@ func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found
 		var live []*grant
 		var previous time.Duration // when the waiter ahead had certainly been granted
 		for _, next := range grants(ops) {
-			// Each outage counts once. One that ended before the waiter's call prolongs the leases that it
-			// interrupted, and a later one extends the bound.
+			// An outage that ended before the waiter's call prolongs the leases that it interrupted. A later one
+			// extends the bound by its whole length, which is lenient if the waiter called near its end.
 			earlier, later := all.split(next.Call)
 			held, roomAt := lastInTheWay(live, next, earlier)
 			due := max(previous, next.Queued, roomAt)

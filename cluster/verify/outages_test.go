@@ -25,7 +25,8 @@ var obstacles = map[string]func(y *builder){
 
 // TestOutagesProlongLeases checks each obstacle under each pattern of outages, alone and beside a reader that comes
 // and goes just before the writer arrives. The writer may be granted until the deadline, and no later. That is
-// 500 ms after the lease's end at 4 s, plus the length of each outage that counts and another 500 ms for it.
+// 500 ms after its arrival or the lease's end, whichever is later. The lease ends at 4 s, and an outage that interrupts
+// it adds its own length and up to 500 ms.
 func TestOutagesProlongLeases(t *testing.T) {
 	var slowCommits []Gap
 	for at := 2 * s; at < 10*s; at += 200 * ms {

@@ -22,9 +22,9 @@ var leaseMutants = []mutant{
 	{"the clock never resumes", "cluster/frontend/clock.go",
 		"committed() { c.stopAt = 0 }", "committed() {}",
 		"./cluster/systemtest", "TestNemesisJobs"},
-	// After an outage, a dead holder blocks its key for 2 s longer than promised.
+	// After a leader change, a dead holder blocks its key for another 2 s.
 	{"a new leader's clock starts late", "cluster/frontend/clock.go",
-		"cluster: base, last: at}", "cluster: base, last: at, holdUntil: at.mono + 2*time.Second}",
+		"cluster: base, last: at}", "cluster: base, last: at, holdUntil: at.mono + min(base, 2*time.Second)}",
 		"./cluster/systemtest", "TestFaults/long_outage"},
 	// A pause of the disks starts a second job beside one with a lease of 5 s.
 	{"the clock stops late in a stall", "cluster/frontend/clock.go",

@@ -47,13 +47,18 @@ func Record(t testing.TB, w verify.Workload) *Recording {
 	return r
 }
 
-// Probe adds a client that keeps acquiring unused keys, so that the history has a gap only during an outage. Without
-// it, the workload is idle whenever all its clients wait for an expiry, and verify.Late excuses that expiry.
+// ProbeClient identifies the operations of Probe in a history. It is above the workload's client IDs.
+const ProbeClient = 1000
+
+// Probe adds a client that keeps acquiring unused keys. Without it, the history has a gap whenever all clients wait
+// for an expiry, and verify.Late takes that for an outage. Failed acquires are not recorded, because no key is used
+// twice. Call Probe after WarmedUp, which would mistake its grants for those over HTTP.
 func (r *Recording) Probe(cl *client.Client) {
 	const interval = 50 * time.Millisecond // half of the shortest gap that verify.Late counts
 	r.done.Go(func() {
 		for i := 0; r.ctx.Err() == nil; i++ {
-			op := verify.Op{Kind: verify.Acquire, Key: fmt.Sprint("probe", i), Lease: time.Second, Call: r.Now()}
+			op := verify.Op{Client: ProbeClient, Kind: verify.Acquire, Key: fmt.Sprint("probe", i), Lease: time.Second}
+			op.Call = r.Now()
 			lock, err := cl.TryAcquire(r.ctx, op.Key, client.WithLease(op.Lease), client.WithoutRenewal())
 			if err == nil {
 				op.Return = r.Now()
