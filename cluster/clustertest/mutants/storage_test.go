@@ -30,6 +30,14 @@ var storageMutants = []mutant{
 	{"leftovers are deleted although the log is incomplete", "cluster/internal/storage/logstore.go",
 		"if err != nil || !exists {", "if !exists {",
 		"./cluster", "TestDamageDoesNotDeleteTheLog"},
+	// After one flipped bit, a node overwrites its list of log segments.
+	{"a page in use may be on the freelist", "cluster/internal/storage/boltverify.go",
+		"ids[:count*boltPageIDLen]", "ids[:0]",
+		"./cluster/internal/storage", "TestEveryBitOfBoltStructure"},
+	// The last survivor's locks cannot be recovered, although they are intact.
+	{"recovery needs an intact freelist", "cluster/internal/storage/readonly.go",
+		"verifyBolt(meta, forReading,", "verifyBolt(meta, forWriting,",
+		"./cluster/internal/storage", "TestRecoverToleratesDamagedPageAllocation"},
 	// An empty backup replaces the last good one.
 	{"a node that has not replayed its log serves a backup", "cluster/replay.go",
 		"if reached && current {", "if reached && current || target == 0 {",

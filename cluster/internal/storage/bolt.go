@@ -34,7 +34,7 @@ func (s *Store) openBolt() (err error) {
 	} else if err != nil {
 		return err
 	}
-	if err := verifyBolt(path, "logs", "conf"); err != nil {
+	if err := verifyBolt(path, forWriting, "logs", "conf"); err != nil {
 		if errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("%s: %w", path, err)
 		}

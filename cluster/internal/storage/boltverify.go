@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"math"
 	"os"
+	"slices"
 )
 
 // bbolt panics on a corrupt file, sometimes on a goroutine of its own where the panic cannot be recovered,
@@ -19,11 +21,25 @@ const (
 	boltVersion  = 2
 	boltBranch   = 0x01
 	boltLeaf     = 0x02
+	boltFreelist = 0x10
 	boltHeader   = 16 // id:8 flags:2 count:2 overflow:4
 	boltElem     = 16 // branch: pos:4 ksize:4 pgid:8; leaf: flags:4 pos:4 ksize:4 vsize:4
 	boltMetaLen  = 64
 	boltBucket   = 0x01
 	boltMaxDepth = 32
+
+	boltPageIDLen    = 8
+	boltNoFreelist   = math.MaxUint64 // as the freelist's page ID: bbolt derives the list from the tree
+	boltLongFreelist = math.MaxUint16 // as the freelist's count: the first element holds the real count
+)
+
+// boltAccess says how a file is going to be opened. A reader tolerates damage to the parts that bbolt uses only to
+// allocate and free pages, so that Recover can still save the data of a node that refuses to start.
+type boltAccess int
+
+const (
+	forReading boltAccess = iota
+	forWriting
 )
 
 var boltOrder = binary.NativeEndian // bbolt uses the machine's byte order
@@ -31,11 +47,13 @@ var boltOrder = binary.NativeEndian // bbolt uses the machine's byte order
 type boltMeta struct {
 	pageSize   uint32
 	root, high uint64 // root page; first page ID that was never allocated
+	freelist   uint64 // page that lists the free pages, or boltNoFreelist
 	tx         uint64
 }
 
 type boltFile struct {
 	f       *os.File
+	access  boltAccess
 	meta    boltMeta
 	seen    []bool
 	buckets map[string]bool // names at the root
@@ -43,7 +61,7 @@ type boltFile struct {
 
 // verifyBolt verifies every page that is in use. Its error states the defect; the caller adds the path and
 // the remedy.
-func verifyBolt(path string, wantBuckets ...string) error {
+func verifyBolt(path string, access boltAccess, wantBuckets ...string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -56,7 +74,7 @@ func verifyBolt(path string, wantBuckets ...string) error {
 	if st.Size() == 0 {
 		return errors.New("the file is empty")
 	}
-	c := &boltFile{f: f, buckets: map[string]bool{}}
+	c := &boltFile{f: f, access: access, buckets: map[string]bool{}}
 	if c.meta, err = readBoltMeta(f, st.Size()); err != nil {
 		return err
 	}
@@ -71,6 +89,11 @@ func verifyBolt(path string, wantBuckets ...string) error {
 	for _, b := range wantBuckets {
 		if !c.buckets[b] {
 			return fmt.Errorf("bucket %q is missing", b)
+		}
+	}
+	if access == forWriting && c.meta.freelist != boltNoFreelist {
+		if err := c.checkFreelist(); err != nil {
+			return fmt.Errorf("freelist: %w", err)
 		}
 	}
 	return nil
@@ -97,7 +120,7 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 		}
 		meta := boltMeta{
 			pageSize: boltOrder.Uint32(m[8:]), root: boltOrder.Uint64(m[16:]),
-			high: boltOrder.Uint64(m[40:]), tx: boltOrder.Uint64(m[48:]),
+			freelist: boltOrder.Uint64(m[32:]), high: boltOrder.Uint64(m[40:]), tx: boltOrder.Uint64(m[48:]),
 		}
 		if meta.pageSize >= 512 && meta.pageSize <= 16<<20 && (!found || meta.tx > best.tx) {
 			best, found = meta, true
@@ -131,11 +154,23 @@ func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
 	return c.checkPage(pg, page, lo, hi, depth, root)
 }
 
-// load reads a page with its overflow pages and marks them as seen. No page may be used twice.
+// mark records a reference to a page. A page has at most one, from the tree or from the freelist.
+func (c *boltFile) mark(pg uint64) error {
+	if pg < 2 || pg >= c.meta.high {
+		return fmt.Errorf("page %d is out of range", pg)
+	}
+	if c.seen[pg] {
+		return fmt.Errorf("page %d is used twice", pg)
+	}
+	c.seen[pg] = true
+	return nil
+}
+
+// load reads a page with its overflow pages and marks them as seen.
 func (c *boltFile) load(pg uint64) ([]byte, error) {
 	size := uint64(c.meta.pageSize)
-	if pg < 2 || pg >= c.meta.high {
-		return nil, fmt.Errorf("page %d is out of range", pg)
+	if err := c.mark(pg); err != nil {
+		return nil, err
 	}
 	var head [boltHeader]byte
 	if _, err := c.f.ReadAt(head[:], int64(pg*size)); err != nil {
@@ -148,11 +183,10 @@ func (c *boltFile) load(pg uint64) ([]byte, error) {
 	if over >= c.meta.high-pg {
 		return nil, fmt.Errorf("page %d extends past the end of the file", pg)
 	}
-	for i := pg; i <= pg+over; i++ {
-		if c.seen[i] {
-			return nil, fmt.Errorf("page %d is used twice", i)
+	for i := pg + 1; i <= pg+over; i++ {
+		if err := c.mark(i); err != nil {
+			return nil, err
 		}
-		c.seen[i] = true
 	}
 	page := make([]byte, (over+1)*size)
 	if err := c.readStructure(page, int64(pg*size)); err != nil {
@@ -245,10 +279,43 @@ func (c *boltFile) checkBucket(pg uint64, value []byte, depth int) error {
 	if root := boltOrder.Uint64(value); root != 0 {
 		return c.walk(root, nil, nil, depth+1, false)
 	}
-	if inline := value[16:]; len(inline) < boltHeader || boltOrder.Uint16(inline[8:]) != boltLeaf {
+	inline := value[16:]
+	if len(inline) < boltHeader || boltOrder.Uint16(inline[8:]) != boltLeaf {
 		return fmt.Errorf("page %d: inline bucket page is corrupt", pg)
 	}
-	return c.checkPage(pg, value[16:], nil, nil, depth+1, false)
+	// An inline page has ID 0. bbolt would free the page with any other ID when the bucket outgrows its parent.
+	if id := boltOrder.Uint64(inline); id != 0 && c.access == forWriting {
+		return fmt.Errorf("page %d: inline bucket has page ID %d in its header", pg, id)
+	}
+	return c.checkPage(pg, inline, nil, nil, depth+1, false)
+}
+
+// checkFreelist verifies that bbolt may overwrite each page on the freelist. It needs the marks that walk leaves
+// in seen. A free page that is missing from the list only wastes space, and is accepted.
+func (c *boltFile) checkFreelist() error {
+	pg := c.meta.freelist
+	page, err := c.load(pg)
+	if err != nil {
+		return err
+	}
+	if flags := boltOrder.Uint16(page[8:]); flags != boltFreelist {
+		return fmt.Errorf("page %d has the wrong type %#x", pg, flags)
+	}
+	count := uint64(boltOrder.Uint16(page[10:]))
+	ids := page[boltHeader:]
+	if count == boltLongFreelist {
+		count = boltOrder.Uint64(ids)
+		ids = ids[boltPageIDLen:]
+	}
+	if count > uint64(len(ids)/boltPageIDLen) {
+		return fmt.Errorf("page %d has too many elements (%d)", pg, count)
+	}
+	for id := range slices.Chunk(ids[:count*boltPageIDLen], boltPageIDLen) {
+		if err := c.mark(boltOrder.Uint64(id)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // boltElement returns the key and, on a leaf, the value of element i, within the page.

@@ -40,7 +40,7 @@ func TestStartSkipsBoltValues(t *testing.T) {
 		return n
 	}
 	before := bytesRead()
-	if err := errors.Join(verifyBolt(path, "logs", "conf"), rewriteBoltMeta(path)); err != nil {
+	if err := errors.Join(verifyBolt(path, forWriting, "logs", "conf"), rewriteBoltMeta(path)); err != nil {
 		t.Fatal(err)
 	}
 	if read := bytesRead() - before; read > entries*size/4 {

@@ -121,7 +121,7 @@ func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), 
 	_, err := os.Stat(meta)
 	switch {
 	case err == nil:
-		if err := verifyBolt(meta, metadb.MetaBucket, metadb.StableBucket); err != nil {
+		if err := verifyBolt(meta, forWriting, metadb.MetaBucket, metadb.StableBucket); err != nil {
 			return nil, openError(meta, err)
 		}
 		// The segment list in the page cache may be newer than the one on disk (see resync), and the

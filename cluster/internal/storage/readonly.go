@@ -98,7 +98,7 @@ func (d *Stopped) readIdentity() error {
 
 func (d *Stopped) openState() (err error) {
 	path := filepath.Join(d.Dir, boltName)
-	if err := verifyBolt(path, "logs", "conf"); err != nil {
+	if err := verifyBolt(path, forReading, "logs", "conf"); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	options := boltOptions()
@@ -206,7 +206,7 @@ func (d *Stopped) entry(index uint64) (l raft.Log, err error) {
 // given files that it cannot write, and the repair exists only in memory.
 func openWALReadOnly(dir string) (*wal.WAL, error) {
 	meta := filepath.Join(dir, metadb.FileName)
-	if err := verifyBolt(meta, metadb.MetaBucket); err != nil {
+	if err := verifyBolt(meta, forReading, metadb.MetaBucket); err != nil {
 		return nil, fmt.Errorf("%s: %w", metadb.FileName, err)
 	}
 	return wal.Open(dir, wal.WithSegmentSize(SegmentSize), wal.WithLogger(hclog.NewNullLogger()),
