@@ -34,10 +34,14 @@ var storageMutants = []mutant{
 	{"a page in use may be on the freelist", "cluster/internal/storage/boltverify.go",
 		"ids[:count*boltPageIDLen]", "ids[:0]",
 		"./cluster/internal/storage", "TestEveryBitOfBoltStructure"},
+	// After one flipped bit, compaction destroys a log in bbolt.
+	{"a branch key may be lower than its page's first key", "cluster/internal/storage/boltverify.go",
+		"!bytes.Equal(firstBoltKey(page), lo)", "firstBoltKey(page) == nil",
+		"./cluster/internal/storage", "TestEveryBitOfBoltStructure"},
 	// The last survivor's locks cannot be recovered, although they are intact.
 	{"recovery needs an intact freelist", "cluster/internal/storage/readonly.go",
 		"verifyBolt(meta, forReading,", "verifyBolt(meta, forWriting,",
-		"./cluster/internal/storage", "TestRecoverToleratesDamagedPageAllocation"},
+		"./cluster/internal/storage", "TestRecoverToleratesDamageThatAffectsOnlyWrites"},
 	// An empty backup replaces the last good one.
 	{"a node that has not replayed its log serves a backup", "cluster/replay.go",
 		"if reached && current {", "if reached && current || target == 0 {",

@@ -33,8 +33,8 @@ const (
 	boltLongFreelist = math.MaxUint16 // as the freelist's count: the first element holds the real count
 )
 
-// boltAccess says how a file is going to be opened. A reader tolerates damage to the parts that bbolt uses only to
-// allocate and free pages, so that Recover can still save the data of a node that refuses to start.
+// boltAccess says how a file is going to be opened. A reader tolerates damage that affects only writes,
+// so that Recover can still save the data of a node that refuses to start.
 type boltAccess int
 
 const (
@@ -59,8 +59,8 @@ type boltFile struct {
 	buckets map[string]bool // names at the root
 }
 
-// verifyBolt verifies every page that is in use. Its error states the defect; the caller adds the path and
-// the remedy.
+// verifyBolt verifies every page that is in use and, for a writer, the freelist. Its error states the defect; the
+// caller adds the path and the remedy.
 func verifyBolt(path string, access boltAccess, wantBuckets ...string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -151,7 +151,16 @@ func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
 	if err != nil {
 		return err
 	}
-	return c.checkPage(pg, page, lo, hi, depth, root)
+	if err := c.checkPage(pg, page, lo, hi, depth, root); err != nil {
+		return err
+	}
+	// When bbolt rewrites a page, it finds the parent's element by the page's first key. If the two keys differ,
+	// it adds a second element, and the old one points to a page that is then reused.
+	hasParent := lo != nil
+	if c.access == forWriting && hasParent && !bytes.Equal(firstBoltKey(page), lo) {
+		return fmt.Errorf("page %d: the first key differs from the key in the parent page", pg)
+	}
+	return nil
 }
 
 // mark records a reference to a page. A page has at most one, from the tree or from the freelist.
@@ -283,7 +292,7 @@ func (c *boltFile) checkBucket(pg uint64, value []byte, depth int) error {
 	if len(inline) < boltHeader || boltOrder.Uint16(inline[8:]) != boltLeaf {
 		return fmt.Errorf("page %d: inline bucket page is corrupt", pg)
 	}
-	// An inline page has ID 0. bbolt would free the page with any other ID when the bucket outgrows its parent.
+	// An inline page has ID 0. With another ID, bbolt would free that page when the bucket gets a page of its own.
 	if id := boltOrder.Uint64(inline); id != 0 && c.access == forWriting {
 		return fmt.Errorf("page %d: inline bucket has page ID %d in its header", pg, id)
 	}
@@ -316,6 +325,15 @@ func (c *boltFile) checkFreelist() error {
 		}
 	}
 	return nil
+}
+
+// firstBoltKey returns the first key of a verified page, or nil if the page is empty.
+func firstBoltKey(page []byte) []byte {
+	if count := boltOrder.Uint16(page[10:]); count == 0 {
+		return nil
+	}
+	key, _, _ := boltElement(page, 0, boltOrder.Uint16(page[8:]))
+	return key
 }
 
 // boltElement returns the key and, on a leaf, the value of element i, within the page.

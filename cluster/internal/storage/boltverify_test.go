@@ -2,11 +2,14 @@ package storage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft-wal/metadb"
@@ -21,18 +24,45 @@ const (
 
 	// Sizes of a value, by how bbolt stores its bucket.
 	inlineValue   = 8 // within the parent's page
-	onePageValue  = samplePageSize / 2
+	leafValue     = samplePageSize / 3
 	overflowValue = samplePageSize * 3 / 2
 )
 
-// boltSample is a bbolt file with one value, like raft-wal's segment list.
+// A boltChange is the work of one transaction.
+type boltChange func(*bbolt.Bucket) error
+
+func sampleKey(index int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(index)) }
+
+func putRange(first, last, size int) boltChange {
+	return func(bucket *bbolt.Bucket) (err error) {
+		for index := first; index <= last; index++ {
+			err = errors.Join(err, bucket.Put(sampleKey(index), bytes.Repeat([]byte("v"), size)))
+		}
+		return err
+	}
+}
+
+func deleteRange(first, last int) boltChange {
+	return func(bucket *bbolt.Bucket) (err error) {
+		for index := first; index <= last; index++ {
+			err = errors.Join(err, bucket.Delete(sampleKey(index)))
+		}
+		return err
+	}
+}
+
+// boltSample is a bbolt file with one bucket. raft-wal stores the freelist in its file, and raft.db has none.
 type boltSample struct {
 	path           string
 	noFreelistSync bool
 }
 
-// put opens the file and commits a value of each size. The file must pass verification after each commit.
-func (s boltSample) put(sizes ...int) (err error) {
+func newBoltSample(t *testing.T, noFreelistSync bool) boltSample {
+	return boltSample{filepath.Join(bubble.TempDir(t), "sample.db"), noFreelistSync}
+}
+
+// commit opens the file and commits each change. The file must pass verification after each of them.
+func (s boltSample) commit(changes ...boltChange) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -45,13 +75,13 @@ func (s boltSample) put(sizes ...int) (err error) {
 		return err
 	}
 	defer db.Close()
-	for _, size := range sizes {
+	for _, change := range changes {
 		err := db.Update(func(tx *bbolt.Tx) error {
 			bucket, err := tx.CreateBucketIfNotExists([]byte(sampleBucket))
 			if err != nil {
 				return err
 			}
-			return bucket.Put([]byte("k"), bytes.Repeat([]byte("v"), size))
+			return change(bucket)
 		})
 		if err := errors.Join(err, verifyBolt(s.path, forWriting, sampleBucket)); err != nil {
 			return err
@@ -60,9 +90,9 @@ func (s boltSample) put(sizes ...int) (err error) {
 	return nil
 }
 
-// flipEachBit damages the file in one bit at a time, and writes to it whenever it passes verification.
-func (s boltSample) flipEachBit(t *testing.T) {
-	const structure = 96 // bytes at the start of a page; the rest is the value, or unused
+// flipEachBit damages the file in one bit at a time, and commits the changes whenever it passes verification.
+func (s boltSample) flipEachBit(t *testing.T, changes []boltChange) {
+	const structure = 96 // bytes at the start of a page; the headers and the first key end within them
 	content, err := os.ReadFile(s.path)
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +110,7 @@ func (s boltSample) flipEachBit(t *testing.T) {
 			if verifyBolt(s.path, forWriting, sampleBucket) != nil {
 				continue
 			}
-			if err := s.put(onePageValue, overflowValue, inlineValue); err != nil {
+			if err := s.commit(changes...); err != nil {
 				t.Fatalf("page %d, byte %d, bit %d: %v", at/samplePageSize, at%samplePageSize, bit, err)
 			}
 		}
@@ -91,65 +121,116 @@ func (s boltSample) flipEachBit(t *testing.T) {
 // flipped, the file is either refused, or bbolt can go on writing to it.
 func TestEveryBitOfBoltStructure(t *testing.T) {
 	t.Parallel()
+	inline := putRange(1, 1, inlineValue)
+	overflow := putRange(1, 1, overflowValue)
+	replace := []boltChange{putRange(1, 1, leafValue), overflow, inline}
+	appendAndCompact := []boltChange{putRange(7, 8, leafValue), deleteRange(1, 1), deleteRange(2, 5)}
+	for _, c := range []struct {
+		name           string
+		noFreelistSync bool
+		before, after  []boltChange
+	}{
+		{"short segment list", false, []boltChange{inline, inline}, replace},
+		{"long segment list", false, []boltChange{overflow, overflow}, replace},
+		{"log", true, []boltChange{putRange(1, 6, leafValue)}, appendAndCompact},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			sample := newBoltSample(t, c.noFreelistSync)
+			if err := sample.commit(c.before...); err != nil {
+				t.Fatal(err)
+			}
+			sample.flipEachBit(t, c.after)
+		})
+	}
+}
+
+// Verification must accept every tree that bbolt writes, while pages split and merge on three levels.
+func TestIntactBoltFileIsAccepted(t *testing.T) {
+	t.Parallel()
+	const keys = 400
+	rng := rand.New(rand.NewPCG(1, 0))
+	var changes []boltChange
+	for range 100 {
+		first := rng.IntN(keys)
+		last := first + rng.IntN(keys)
+		changes = append(changes, putRange(first, last, rng.IntN(overflowValue)))
+		changes = append(changes, deleteRange(0, rng.IntN(keys)), deleteRange(last-rng.IntN(last-first+1), 2*keys))
+	}
 	for _, noFreelistSync := range []bool{false, true} {
-		for _, size := range []int{inlineValue, overflowValue} {
-			t.Run(fmt.Sprintf("NoFreelistSync=%t/size=%d", noFreelistSync, size), func(t *testing.T) {
-				sample := boltSample{filepath.Join(bubble.TempDir(t), "sample.db"), noFreelistSync}
-				if err := sample.put(size, size); err != nil {
-					t.Fatal(err)
-				}
-				sample.flipEachBit(t)
-			})
+		if err := newBoltSample(t, noFreelistSync).commit(changes...); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
 
-// A freelist may span pages, and its length may not fit in the page header.
-func TestLongFreelistIsAccepted(t *testing.T) {
+// A freelist may span pages, and its length may not fit in the page header. It is verified to its end.
+func TestLongFreelist(t *testing.T) {
 	t.Parallel()
-	sample := boltSample{path: filepath.Join(bubble.TempDir(t), "sample.db")}
-	if err := sample.put(boltLongFreelist*samplePageSize, inlineValue, inlineValue); err != nil {
+	sample := newBoltSample(t, false)
+	if err := sample.commit(putRange(1, 1, boltLongFreelist*samplePageSize), deleteRange(1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	damageBolt(t, sample.path, func(content []byte, meta boltMeta) {
+		elements := content[meta.freelist*samplePageSize+boltHeader:]
+		count := boltOrder.Uint64(elements)
+		boltOrder.PutUint64(elements[count*boltPageIDLen:], meta.root)
+	})
+	if err := verifyBolt(sample.path, forWriting); err == nil || !strings.Contains(err.Error(), "used twice") {
+		t.Fatalf("got %v, want a page that is used twice", err)
+	}
+}
+
+func damageBolt(t *testing.T, path string, damage func(content []byte, meta boltMeta)) {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	meta, err := readBoltMeta(bytes.NewReader(content), int64(len(content)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	damage(content, meta)
+	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // Damage that only a writer would meet stops a node from starting, but Recover still saves all its locks.
-func TestRecoverToleratesDamagedPageAllocation(t *testing.T) {
+func TestRecoverToleratesDamageThatAffectsOnlyWrites(t *testing.T) {
 	t.Parallel()
+	const bucketHeader = 16 // root:8 sequence:8
+	page := func(content []byte, meta boltMeta, id uint64) []byte {
+		return content[id*uint64(meta.pageSize):][:meta.pageSize]
+	}
+	logBucket := func(content []byte, meta boltMeta) []byte {
+		_, bucket, _ := bytes.Cut(page(content, meta, meta.root), []byte("logs"))
+		return bucket
+	}
+	segmentList := filepath.Join(walName, metadb.FileName)
 	for _, c := range []struct {
-		file, defect string
-		damage       func(content []byte, meta boltMeta)
+		defect, logStore, file string
+		damage                 func(content []byte, meta boltMeta)
 	}{
-		{filepath.Join(walName, metadb.FileName), "freelist", func(content []byte, meta boltMeta) {
-			freelist := content[meta.freelist*uint64(meta.pageSize):]
-			boltOrder.PutUint64(freelist[boltHeader:], meta.root)
+		{"used twice", LogStoreWAL, segmentList, func(content []byte, meta boltMeta) {
+			boltOrder.PutUint64(page(content, meta, meta.freelist)[boltHeader:], meta.root)
 		}},
-		{filepath.Join(walName, metadb.FileName), "freelist", func(content []byte, meta boltMeta) {
-			freelist := content[meta.freelist*uint64(meta.pageSize):]
-			clear(freelist[:meta.pageSize])
+		{"page ID 0", LogStoreWAL, segmentList, func(content []byte, meta boltMeta) {
+			clear(page(content, meta, meta.freelist))
 		}},
-		{boltName, "inline bucket", func(content []byte, meta boltMeta) {
-			const bucketHeader = 16
-			_, bucket, _ := bytes.Cut(content[meta.root*uint64(meta.pageSize):], []byte("logs"))
-			boltOrder.PutUint64(bucket[bucketHeader:], meta.root)
+		{"inline bucket", LogStoreWAL, boltName, func(content []byte, meta boltMeta) {
+			boltOrder.PutUint64(logBucket(content, meta)[bucketHeader:], meta.root)
+		}},
+		{"first key", LogStoreBolt, boltName, func(content []byte, meta boltMeta) {
+			branch := page(content, meta, boltOrder.Uint64(logBucket(content, meta)))
+			key, _, _ := boltElement(branch, 0, boltBranch)
+			clear(key)
 		}},
 	} {
 		t.Run(c.defect, func(t *testing.T) {
-			d := usedDirIn(t, LogStoreWAL)
+			d := usedDirIn(t, c.logStore)
 			path := filepath.Join(d.Dir, c.file)
-			content, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			meta, err := readBoltMeta(bytes.NewReader(content), int64(len(content)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			c.damage(content, meta)
-			if err := os.WriteFile(path, content, 0o600); err != nil {
-				t.Fatal(err)
-			}
-
+			damageBolt(t, path, c.damage)
 			d.refuses(path+" is corrupt", c.defect, Remedy)
 			recovered, err := Recover(d.Dir, d.Dir+".new", "")
 			if err != nil || recovered.Locks != usedLocks {

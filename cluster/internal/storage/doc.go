@@ -92,7 +92,8 @@
 // bbolt checksums only its meta pages, and raft-wal does not verify its checksums when it reads an entry.
 // checksumStore therefore covers each entry's index, term, type and data, and each stable store value.
 // bbolt can crash the process on a corrupt file, so verifyBolt walks the page tree before bbolt opens it.
-// Before a file is opened for writing, it also checks that the freelist names no page that is in use.
+// Some damage leaves a file readable, but makes a later write destroy it, such as a page in use that is on the
+// freelist. [Open] refuses such a file, and [Recover] accepts it.
 //
 // Corruption at the very end of a store looks like a torn write, which both stores silently roll back. The
 // watermark detects that. It is written after each fsync and is not synced itself, so a power cut can leave
