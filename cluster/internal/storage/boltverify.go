@@ -158,7 +158,7 @@ func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
 	// it adds a second element, and the old one points to a page that is then reused.
 	hasParent := lo != nil
 	if c.access == forWriting && hasParent && !bytes.Equal(firstBoltKey(page), lo) {
-		return fmt.Errorf("page %d: the first key differs from the key in the parent page", pg)
+		return fmt.Errorf("page %d does not begin with the key that its parent lists", pg)
 	}
 	return nil
 }

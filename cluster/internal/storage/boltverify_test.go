@@ -117,8 +117,8 @@ func (s boltSample) flipEachBit(t *testing.T, changes []boltChange) {
 	}
 }
 
-// Some damage shows only when bbolt writes, which may be days after the start. Whichever bit of a file's structure is
-// flipped, the file is either refused, or bbolt can go on writing to it.
+// Some damage shows only when bbolt writes, which may be days after the start. Whichever bit of a page's headers or
+// first key is flipped, the file is either refused, or bbolt can go on writing to it.
 func TestEveryBitOfBoltStructure(t *testing.T) {
 	t.Parallel()
 	inline := putRange(1, 1, inlineValue)
@@ -141,6 +141,22 @@ func TestEveryBitOfBoltStructure(t *testing.T) {
 			}
 			sample.flipEachBit(t, c.after)
 		})
+	}
+}
+
+// The first key of a branch page must match its parent too. The files above have no branch below another.
+func TestLoweredKeyAboveABranchIsRefused(t *testing.T) {
+	t.Parallel()
+	sample := newBoltSample(t, true)
+	if err := sample.commit(putRange(1, 200, leafValue)); err != nil { // three levels
+		t.Fatal(err)
+	}
+	damageBolt(t, sample.path, func(content []byte, meta boltMeta) {
+		_, bucket, _ := boltElement(content[meta.root*samplePageSize:], 0, boltLeaf)
+		clear(firstBoltKey(content[boltOrder.Uint64(bucket)*samplePageSize:]))
+	})
+	if err := verifyBolt(sample.path, forWriting); err == nil || !strings.Contains(err.Error(), "does not begin") {
+		t.Fatalf("got %v, want a page that does not begin with its key", err)
 	}
 }
 
@@ -221,10 +237,9 @@ func TestRecoverToleratesDamageThatAffectsOnlyWrites(t *testing.T) {
 		{"inline bucket", LogStoreWAL, boltName, func(content []byte, meta boltMeta) {
 			boltOrder.PutUint64(logBucket(content, meta)[bucketHeader:], meta.root)
 		}},
-		{"first key", LogStoreBolt, boltName, func(content []byte, meta boltMeta) {
+		{"does not begin with the key", LogStoreBolt, boltName, func(content []byte, meta boltMeta) {
 			branch := page(content, meta, boltOrder.Uint64(logBucket(content, meta)))
-			key, _, _ := boltElement(branch, 0, boltBranch)
-			clear(key)
+			clear(firstBoltKey(branch))
 		}},
 	} {
 		t.Run(c.defect, func(t *testing.T) {
