@@ -29,7 +29,7 @@ type (
 
 // OpenStopped opens the data directory of a node that is not running. It changes no file, so dir may be a
 // copy on a read-only disk. It fails if the node is running or dir is not a data directory. Corruption is
-// not an error: it is reported in the result's Problems and Snapshots.
+// not an error: it is reported in the result's Problems and Snapshots, unless it affects only writes.
 func OpenStopped(dir string) (*Stopped, error) { return storage.OpenStopped(dir) }
 
 // Recover forces a new single-node cluster from the data directory of the last surviving node. The new

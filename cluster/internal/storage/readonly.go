@@ -33,7 +33,7 @@ type Stopped struct {
 	Term                   uint64
 	First, Last            uint64           // log indexes; 0 = the log is empty
 	Snapshots              []StoredSnapshot // the oldest first
-	// Problems lists what is missing or corrupt, except for snapshots. The rest can still be read.
+	// Problems lists what is missing or unreadable, except for snapshots. The rest can still be read.
 	Problems []error
 
 	store *Store
@@ -52,7 +52,7 @@ type StoredSnapshot struct {
 func (s *StoredSnapshot) Table() *fsm.Table { return s.table }
 
 // OpenStopped opens a data directory read-only. It fails if the node is running or dir is not a data
-// directory. Corruption is reported in Problems and Snapshots instead.
+// directory. Corruption that affects reads is reported in Problems and Snapshots instead.
 func OpenStopped(dir string) (*Stopped, error) {
 	if _, err := os.Stat(filepath.Join(dir, boltName)); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {

@@ -49,8 +49,9 @@ func newInspect(env *cli.Env) *cobra.Command {
 		Short: "Show a stopped node's log and snapshots",
 		Long: `Print the log entries and snapshots in the data directory of a stopped node, or
 in a copy of it. The directory is not modified. If parts of it cannot be read,
-they are reported, the rest is still printed, and the exit code is 70. A node
-also refuses damage that affects only writes, which is not reported here.
+they are reported, the rest is still printed, and the exit code is 70. Damage
+that affects only writes is not reported, so a node may refuse to start from a
+directory that shows no problem here.
 
 The log is replayed to show the outcome of each operation: which client was
 granted a key, with which token, and which found it held. The outcome may be
