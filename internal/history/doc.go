@@ -23,8 +23,9 @@
 //
 // The lock table does not know when a grant began. Tokens increase in log order, so one record per entry dates all
 // of its grants (starts.go). These records are saved with each snapshot, and the log supplies the later ones.
-// They move with each step of the wall clock (steps.go). Only there can nodes differ: one that applies a leader change
-// late cannot tell how much of it was an outage, and how much the lead of the new leader's clock.
+// They move with each step of the wall clock (steps.go). Only there can nodes differ: in the log, a step forward looks
+// like a stop of the cluster clock, in an outage or a pause of lease expiry. A node that applies the entry late, or
+// replays it, assumes such a stop, and counts the time as held.
 //
 // # Invariants
 //

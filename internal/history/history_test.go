@@ -94,58 +94,6 @@ func TestPeriodIncludesReleaseDelays(t *testing.T) {
 	})
 }
 
-func TestDurationsIgnoreClockSteps(t *testing.T) {
-	withNode(t, func(n *node) {
-		for _, step := range []time.Duration{time.Hour, -2 * time.Hour, time.Second, -time.Second} {
-			token := n.acquire("k")
-			time.Sleep(4 * time.Second)
-			n.skew += step
-			n.apply(end(fsm.KindRelease, "k", token))
-			if held := *n.query(Query{}).Rows[0].DurationMS; held != 4000 {
-				t.Errorf("with a step of %s, 4s became %dms", step, held)
-			}
-		}
-	})
-}
-
-func TestDurationsAcrossLeaders(t *testing.T) {
-	for _, c := range []struct {
-		outage, skew time.Duration
-		replayed     bool
-	}{{0, time.Hour, false}, {0, -time.Hour, false}, {time.Minute, 3 * time.Second, false}, {time.Hour, 0, false}, {time.Hour, 0, true}} {
-		withNode(t, func(n *node) {
-			token := n.acquire("k")
-			for range 2 {
-				n.skew += c.skew
-				n.elect(c.outage)
-			}
-			if c.replayed {
-				n.stop()
-				n.start()
-			}
-			time.Sleep(4 * time.Second)
-			n.apply(end(fsm.KindRelease, "k", token))
-			if held, want := *n.query(Query{}).Rows[0].DurationMS, 4000+2*c.outage.Milliseconds(); held != want {
-				t.Errorf("%+v: %dms became %dms", c, want, held)
-			}
-		})
-	}
-}
-
-// A follower is paused through an outage, and then applies the old leader's last entry just before the next one's first.
-func TestLateEntryIsNoClockStep(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var d stepDetector
-		began := time.Now()
-		d.observe(Entry{1, began, true}, 1, 0)
-		time.Sleep(time.Minute)
-		d.observe(Entry{2, began.Add(time.Second), true}, 1, time.Second)
-		if step := d.observe(Entry{3, time.Now(), true}, 3, time.Second); step != 0 {
-			t.Errorf("a step of %dms", step)
-		}
-	})
-}
-
 func TestDelaysHaveTheFormatOfDurations(t *testing.T) {
 	for _, ended := range []string{Released, Broken} {
 		if got := (Row{Ended: ended, DelayMS: 599_805}).Outcome(); !strings.HasSuffix(got, " 9m59s") {

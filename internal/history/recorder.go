@@ -138,11 +138,9 @@ func ApplyEntry(r *Recorder, e Entry, apply func() fsm.Result) fsm.Result {
 	if res.Err != nil {
 		return res
 	}
-	if r.starts.dead == len(r.starts.runs) { // the cluster clock stops while no lock is held
-		r.steps = stepDetector{}
-	}
 	if !res.Stale {
-		r.starts.shift(r.steps.observe(e, r.table.Epoch(), res.Clock))
+		idle := r.starts.dead == len(r.starts.runs)
+		r.starts.shift(r.steps.observe(e, res.Clock, idle))
 	}
 	for i := range r.endings {
 		r.record(&r.endings[i])
@@ -185,7 +183,7 @@ func (r *Recorder) ended(e *fsm.Ending) {
 func (r *Recorder) record(e *ending) {
 	held := int64(-1)
 	if run := r.starts.find(e.Token); run != nil && run.live > 0 {
-		held = max(r.now-run.at, 0) // steps below minStep remain
+		held = max(r.now-run.at, 0) // small steps remain
 		if e.Code != fsm.Delayed {
 			r.starts.remove(run)
 		}

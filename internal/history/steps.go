@@ -2,45 +2,75 @@ package history
 
 import "time"
 
+// All in milliseconds.
 const (
-	// minStep is the smallest step that is corrected, in milliseconds. A smaller difference is more likely the delay
-	// between stamping an entry and appending it.
-	minStep = 250
-	// minLead is the same for a new leader whose clock is ahead, where the delay of replication counts too.
-	minLead = 2000
+	// jitter is by how much the delay between appending and applying an entry varies on a healthy follower, which
+	// may learn of a commit only from the next tick.
+	jitter = 500
+	// minStep is the smallest forward step that jitter cannot imitate.
+	minStep = 2 * jitter
+	// maxDelay bounds how far slow disks can skew a comparison of two entries. An entry may be appended long after it
+	// was stamped, but the cluster clock counts only a second of each wait for a commit.
+	maxDelay = 2000
 )
 
-// stepDetector finds steps of the leaders' wall clock by comparing it with the cluster clock, which is monotonic.
+// stepDetector finds steps of the leaders' wall clock.
 //
-// The cluster clock stops between leaders, so the log cannot tell an outage from a new leader whose clock is ahead.
-// A node that has followed the old leader can, because it has timed the outage itself.
+// The cluster clock never runs fast, so the log proves a step back. It cannot prove a step forward, because the cluster
+// clock also stops: between leaders, and whenever lease expiry is paused. Only a node that applies the entries as they
+// commit can tell the two apart, with its own monotonic clock. Any other node assumes a pause.
 type stepDetector struct {
-	epoch  uint64 // 0 before the first entry
-	offset int64  // wall clock minus cluster clock, in milliseconds
+	wall, clock int64 // of the previous entry, in milliseconds
 
-	seenAt   time.Time // when this node applied the current entry with the least delay; a monotonic reading
-	seenWall int64     // the time of that entry, moved along with later steps
+	// The anchor is an earlier entry, from which this node's monotonic clock predicts the time of later ones.
+	anchorApplied time.Time // a monotonic reading; zero before the first entry
+	anchorWall    int64     // moved along with later steps
+	following     bool      // entries have kept pace with the anchor, so it was not part of a replay or a backlog
 }
 
-// observe returns by how many milliseconds the wall clock has stepped before an entry.
-func (d *stepDetector) observe(e Entry, epoch uint64, clock time.Duration) (step int64) {
+// observe returns by how many milliseconds the wall clock has stepped before an entry. idle says that no start time
+// depends on the answer.
+func (d *stepDetector) observe(e Entry, clock time.Duration, idle bool) (step int64) {
 	wall := e.Appended.UnixMilli()
-	jump := wall - clock.Milliseconds() - d.offset
-	lead := wall - d.seenWall - time.Since(d.seenAt).Milliseconds()
-	switch {
-	case d.epoch == 0:
-	case epoch != d.epoch && jump > 0:
-		if !d.seenAt.IsZero() && lead >= minLead {
-			step = min(lead, jump)
-		}
-	case max(jump, -jump) < minStep:
-		jump = 0
-	default:
-		step = jump
+	if d.anchorApplied.IsZero() {
+		d.wall, d.clock = wall, clock.Milliseconds()
+		d.anchor(wall)
+		return 0
 	}
-	d.epoch, d.offset, d.seenWall = epoch, d.offset+jump, d.seenWall+step
-	if e.Current && (d.seenAt.IsZero() || lead >= step) {
-		d.seenAt, d.seenWall = time.Now(), wall
+
+	// jump is what the wall clock has gained on the cluster clock, and lead what it has gained on this node's clock.
+	jump := (wall - d.wall) - (clock.Milliseconds() - d.clock)
+	sinceAnchor := time.Since(d.anchorApplied).Milliseconds()
+	lead := wall - d.anchorWall - sinceAnchor
+	switch {
+	case wall < d.wall || jump <= -maxDelay:
+		step = jump
+	case !d.following || jump < minStep:
+	case lead > jump-jitter:
+		step = jump
+	case lead >= maxDelay: // the cluster clock has stopped too
+		step = lead
+	}
+	d.wall, d.clock = wall, clock.Milliseconds()
+	d.anchorWall += step
+	lead -= step
+
+	// A late entry does not replace a good anchor, or the end of each stall would look like a step. While idle it does,
+	// because it may instead follow a step back that the stopped cluster clock has hidden.
+	early := lead >= jitter
+	late := lead <= -jitter
+	switch {
+	case early || (late && (idle || !d.following)):
+		d.anchor(wall)
+	case e.Current && sinceAnchor >= minStep && jump < jitter:
+		d.following = true
 	}
 	return step
+}
+
+// anchor makes the entry that is being applied the anchor.
+func (d *stepDetector) anchor(wall int64) {
+	d.anchorApplied = time.Now()
+	d.anchorWall = wall
+	d.following = false
 }

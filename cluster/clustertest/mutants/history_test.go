@@ -10,6 +10,14 @@ var historyMutants = []mutant{
 	{"an installed snapshot leaves no gap", "internal/history/recorder.go",
 		"s.open = block{after: index, through: index, from:", "s.open = block{after: s.open.after, through: index, from:",
 		"./internal/history", "TestInstalledSnapshotIsAGap"},
+	// After a disk stall, durations and ages are too short, and "history --until" misses grants.
+	{"a pause of lease expiry is a clock step", "internal/history/steps.go",
+		"case lead > jump-jitter:", "case lead > -jitter:",
+		"./cluster/systemtest", "TestPausedExpiryCountsAsHeld"},
+	// The same, but only on a node that has restarted since.
+	{"a replayed pause is a clock step", "internal/history/steps.go",
+		"case !d.following || jump < minStep:", "case jump < minStep:",
+		"./cluster/systemtest", "TestPausedExpiryCountsAsHeld"},
 	// A client reads the history of another team's keys.
 	{"the history ignores the access rules", "internal/history/query.go",
 		"return s.Visible == nil || s.Visible(string(r.key))", "return true",
