@@ -186,8 +186,16 @@ func (w *writer) writeNext() (wrote bool) {
 func (w *writer) warn(err error) {
 	if err != nil && time.Since(w.warnedAt) >= warnInterval {
 		w.warnedAt = time.Now()
-		w.cfg.Logger.Warn("cannot write the lock history; it will have a gap", "error", err)
+		w.cfg.Logger.Warn("cannot write the lock history; it will have a gap", "error", w.withRemedy(err))
 	}
+}
+
+// withRemedy explains an error that is usually left by a run as root.
+func (r *Recorder) withRemedy(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w; give %s, with its contents, to the user that runs the node", err, r.cfg.Dir)
+	}
+	return err
 }
 
 // budget returns how many bytes the files may take now. The history yields to the log on a disk that is filling

@@ -98,7 +98,7 @@ func Open(cfg Config, table *fsm.Table) *Recorder {
 	}
 	r := &Recorder{cfg: cfg, table: table, wake: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{})}
 	if err := r.load(); err != nil {
-		cfg.Logger.Warn("cannot read all of the lock history; it will have a gap", "error", err)
+		cfg.Logger.Warn("cannot read all of the lock history; it will have a gap", "error", r.withRemedy(err))
 	}
 	table.OnEnd(r.ended)
 	go (&writer{Recorder: r}).run()

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
 )
 
@@ -19,7 +20,7 @@ const Remedy = `if "holdfast status" shows a leader among the other nodes, move 
 	`and let it rejoin empty; otherwise change nothing, and see "Lost quorum" in the manual; ` +
 	`never put an older copy in its place`
 
-// explainedError is an error that already names its file and remedy.
+// explainedError is an error that already names its file, and any remedy that this package knows.
 type explainedError struct{ error }
 
 func (e explainedError) Unwrap() error { return e.error }
@@ -31,6 +32,9 @@ func openError(path string, why error) error {
 		return why
 	case errors.Is(why, errNewer):
 		return explainedError{fmt.Errorf("read %s: %w", path, why)}
+	case errors.Is(why, fs.ErrPermission), errors.Is(why, syscall.EROFS):
+		// The remedy depends on the process's user and its sandbox, so the command adds it.
+		return explainedError{fmt.Errorf("access %s: %w", path, why)}
 	case isIOError(why):
 		return explainedError{fmt.Errorf("access %s: %w; free up space or repair the disk, then restart the node; "+
 			"delete nothing", path, why)}

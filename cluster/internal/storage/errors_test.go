@@ -74,6 +74,25 @@ func TestReadErrorIsNotCorruption(t *testing.T) {
 	}
 }
 
+// Neither free space nor a repair cures these, and advice to that effect would come before the command's own.
+func TestDeniedAccessIsNoDiskFault(t *testing.T) {
+	t.Parallel()
+	for _, why := range []error{unix.EACCES, unix.EPERM, unix.EROFS} {
+		for _, failing := range []Op{opOpenBolt, opOpenLog} {
+			d := usedDir(t)
+			d.Hook = func(op Op, _ uint64, _ bool) error {
+				if op == failing {
+					return why
+				}
+				return nil
+			}
+			if err := d.tryOpen(); !errors.Is(err, why) || !strings.HasSuffix(err.Error(), why.Error()) {
+				t.Errorf("%s: %v", failing, err)
+			}
+		}
+	}
+}
+
 // A full or briefly unavailable disk is no reason to delete the data.
 func TestFullDiskIsNotCorruption(t *testing.T) {
 	t.Parallel()

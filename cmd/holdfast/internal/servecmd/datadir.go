@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -16,27 +15,58 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 )
 
 // openError adds the remedy to an error from opening the node's data directory or its peer port.
 func (c *serveConfig) openError(err error) error {
-	dir := absolute(c.node.DataDir)
 	var listen *net.OpError
-	switch {
-	case errors.As(err, &listen) && listen.Op == "listen":
+	if errors.As(err, &listen) && listen.Op == "listen" {
 		return exit.Errorf(exit.Failed, "%v; %s", err, listenRemedy("peer", c.node.PeerAddr, err))
-	case errors.Is(err, syscall.EROFS):
+	}
+	return c.dataDirError(err)
+}
+
+// stoppedError reports the failure of a running node.
+func (c *serveConfig) stoppedError(err error) error {
+	return c.dataDirError(fmt.Errorf("node %s stopped: %w", c.node.NodeID, err))
+}
+
+// dataDirError adds the remedy to an error that says that the node may not use its files.
+func (c *serveConfig) dataDirError(err error) error {
+	dir := absolute(c.node.DataDir)
+	switch {
+	case errors.As(err, new(*net.OpError)): // a socket can be denied too
+	case hasErrno(err, syscall.EROFS):
 		mounts, _ := os.ReadFile("/proc/self/mountinfo")
 		return readOnlyError(err, dir, string(mounts))
-	case errors.Is(err, fs.ErrPermission):
-		remedy := fmt.Sprintf("create %s and give it, with its contents, to user %s", dir, userName())
-		if within(dir, "/home", "/root", "/run/user") {
-			remedy += "; the systemd unit also hides home directories (ProtectHome=), so choose another place and list it in ReadWritePaths="
-		}
-		return exit.Errorf(exit.Failed, "%v; %s", err, remedy)
+	case hasErrno(err, syscall.EACCES), hasErrno(err, syscall.EPERM):
+		return exit.Errorf(exit.Failed, "%v; %s", err, ownershipRemedy(dir))
 	}
 	return exit.Errorf(exit.Failed, "%v", err)
+}
+
+// hasErrno also looks at the end of the text, because Raft's snapshot store does not wrap its errors.
+func hasErrno(err error, errno syscall.Errno) bool {
+	return errors.Is(err, errno) || strings.HasSuffix(err.Error(), ": "+errno.Error())
+}
+
+// ownershipRemedy says how to give dir to this process's user. It offers a recursive chown only for a directory that a
+// node has used, because a mistaken --data-dir may be /var/lib.
+func ownershipRemedy(dir string) string {
+	if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {
+		return fmt.Sprintf("as root, run: chown -R %s %s", userName(), cli.ShellQuote(resolveLinks(dir)))
+	}
+	if _, err := os.Stat(dir); err == nil {
+		return fmt.Sprintf("give %s, with its contents, to user %s", dir, userName())
+	}
+
+	remedy := fmt.Sprintf("create %s and give it, with its contents, to user %s", dir, userName())
+	if within(dir, "/home", "/root", "/run/user") {
+		remedy += "; the systemd unit also hides home directories (ProtectHome=), so choose another place and list it in ReadWritePaths="
+	}
+	return remedy
 }
 
 // readOnlyError explains why dir is read-only. A sandbox is a mistake in the configuration, which no restart

@@ -1,10 +1,12 @@
 package servecmd
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -35,6 +37,37 @@ func TestOpenErrorsNameTheRemedy(t *testing.T) {
 		text := cfg.openError(c.err).Error()
 		if !strings.Contains(text, c.want) || strings.Contains(text, "process") != strings.Contains(c.want, "process") {
 			t.Errorf("%v: got %q, want %q", c.err, text, c.want)
+		}
+	}
+}
+
+func TestDeniedAccessNamesTheRemedy(t *testing.T) {
+	used, unused := t.TempDir(), t.TempDir()
+	if err := os.WriteFile(filepath.Join(used, "node.json"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	open := func(errno syscall.Errno) error { return &fs.PathError{Op: "open", Path: "file", Err: errno} }
+	flattened := func(errno syscall.Errno) error { return errors.New(open(errno).Error()) }
+	for _, c := range []struct {
+		err       error
+		dir, want string
+	}{
+		{open(syscall.EACCES), used, "; as root, run: chown -R "},
+		{open(syscall.EPERM), used, "; as root, run: chown -R "},
+		{flattened(syscall.EACCES), used, "; as root, run: chown -R "},
+		{open(syscall.EACCES), unused, "; give " + unused + ", with its contents"},
+		{open(syscall.EROFS), used, "; check the disk and mount it read-write"},
+		{flattened(syscall.EROFS), used, "; check the disk and mount it read-write"},
+		{open(syscall.EIO), used, ""},
+		{&net.OpError{Op: "accept", Err: syscall.EPERM}, used, ""},
+	} {
+		var cfg serveConfig
+		cfg.node.DataDir = c.dir
+		for _, err := range []error{cfg.openError(c.err), cfg.stoppedError(c.err)} {
+			_, remedy, _ := strings.Cut(err.Error(), c.err.Error())
+			if !strings.HasPrefix(remedy, c.want) || (c.want == "" && remedy != "") {
+				t.Errorf("got %q, want the remedy %q", err, c.want)
+			}
 		}
 	}
 }

@@ -129,7 +129,7 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 
 	select {
 	case err := <-n.Failed():
-		return exit.Errorf(exit.Failed, "node %s stopped: %v", cfg.node.NodeID, err)
+		return cfg.stoppedError(err)
 	case sig := <-signals:
 		log.Info("stopping", "signal", sig.String(), "grace", cfg.grace)
 	case <-ctx.Done():
@@ -141,7 +141,7 @@ func serve(ctx context.Context, cfg *serveConfig, log *slog.Logger) error {
 	notifySystemd(log, daemon.SdNotifyStopping)
 	if cfg.keepQuorum {
 		if err := awaitSafeStop(ctx, log, n, signals); err != nil {
-			return exit.Errorf(exit.Failed, "node %s stopped: %v", cfg.node.NodeID, err)
+			return cfg.stoppedError(err)
 		}
 	}
 	stopped := make(chan error, 1)
