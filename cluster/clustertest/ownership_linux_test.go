@@ -98,7 +98,7 @@ func TestEachFileOwnedByRoot(t *testing.T) {
 	mustRunEach(t, []string{"cp", "-a", n.Dir, original})
 
 	err := fs.WalkDir(os.DirFS(original), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || name == "." || filepath.Base(name) == "state.bin" { // the node falls back to its log
+		if err != nil || name == "." {
 			return err
 		}
 		path := filepath.Join(n.Dir, name)

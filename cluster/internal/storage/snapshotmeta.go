@@ -104,7 +104,13 @@ func verifySnapshotMeta(dir string, meta *raft.SnapshotMeta) error {
 	if meta.Version != raft.SnapshotVersionMax || meta.ID != id || meta.Term != name[0] || meta.Index != name[1] {
 		return fmt.Errorf("%s has a wrong version, ID, term or index", snapshotMetaName)
 	}
-	data, err := os.Stat(filepath.Join(dir, snapshotDataName))
+	// Open the file, because Raft would report one that this user may not read as corrupt.
+	file, err := os.Open(filepath.Join(dir, snapshotDataName))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	data, err := file.Stat()
 	if err != nil {
 		return err
 	}
