@@ -72,6 +72,9 @@
 // goroutine that made the call ends with runtime.Goexit, and so does every later caller, so nothing more is
 // written. Raft futures that those goroutines would have answered never complete.
 //
+// Deleting or moving the files is no fault, because writes to open files still succeed. [Store.CheckFiles] detects it.
+// No snapshot is created meanwhile, so the log is not compacted, and a directory that was moved stays complete.
+//
 // # Crash recovery
 //
 // Open repairs the following states:

@@ -84,6 +84,7 @@ func (s *Store) openLog(exists bool, lg hclog.Logger) (ahead bool, err error) {
 // walLog is an open raft-wal.
 type walLog struct {
 	*wal.WAL
+	segments fileSet
 	unlisted []string // segment files that were not in the segment list when it was opened
 }
 
@@ -146,12 +147,13 @@ func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), 
 		return nil, err
 	}
 	opened := &atomic.Bool{}
-	files := walFS{FS: walfs.New(), deferral: deferral, fail: fail, opened: opened, tail: new(*segmentFile)}
+	files := walFS{FS: walfs.New(), deferral: deferral, fail: fail, opened: opened, tail: new(*segmentFile), segments: new(fileSet)}
 	state := &walMeta{fail: fail}
 	w := &walLog{}
 	err = repairTail(state, sub, segment.NewFiler(sub, files))
 	if err == nil {
 		files.unlisted = &w.unlisted
+		files.segments = &w.segments // without the segment that the repair has replaced
 		w.WAL, err = wal.Open(sub, wal.WithSegmentSize(SegmentSize), wal.WithLogger(lg),
 			wal.WithMetaStore(state), wal.WithSegmentFiler(segment.NewFiler(sub, files)))
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -44,6 +45,9 @@ type failStopSnapshots struct {
 	log         *slog.Logger
 	isCandidate func() bool   // see Options.IsCandidate
 	lastIndex   func() uint64 // of the log
+	checkFiles  func() error  // see Store.CheckFiles
+
+	newest atomic.Pointer[string] // the directory of the snapshot that a restart would use; nil if there is none
 	// skipped holds the IDs of snapshots that were unreadable at startup, when an older one and the log
 	// were used instead.
 	skipped sync.Map
@@ -55,6 +59,11 @@ func (p *failStopSnapshots) Create(version raft.SnapshotVersion, index, term uin
 	confIndex uint64, trans raft.Transport) (sink raft.SnapshotSink, err error) {
 	if p.isCandidate != nil && p.isCandidate() {
 		return nil, errCandidate
+	}
+	// If the directory has been moved, the snapshot would go to the old path, and the compaction after it would
+	// delete entries from the only complete copy.
+	if err := p.checkFiles(); err != nil {
+		return nil, err
 	}
 	err = p.guard.run(OpCreateSnapshot, p.guard.timeout, func() (err error) {
 		sink, err = p.store.Create(version, index, term, conf, confIndex, trans)
@@ -68,8 +77,10 @@ func (p *failStopSnapshots) Create(version raft.SnapshotVersion, index, term uin
 	if err != nil {
 		return nil, err
 	}
-	return &failStopSink{guard: p.guard, sink: sink}, nil
+	return &failStopSink{guard: p.guard, sink: sink, finished: p.setNewest}, nil
 }
+
+func (p *failStopSnapshots) setNewest(id string) { p.newest.Store(new(filepath.Join(p.dir, id))) }
 
 // List omits skipped snapshots, because raft would send the newest one to a follower that needs it. It does not verify
 // the metadata again: raft acts only on what Open returns, and a leader that hid its snapshot would starve followers.
@@ -113,6 +124,9 @@ func (p *failStopSnapshots) openVerified(id string) (*raft.SnapshotMeta, io.Read
 		_ = rc.Close()
 		return nil, nil, err
 	}
+	if p.guard.starting.Load() {
+		p.setNewest(id)
+	}
 	return meta, openSnapshot{rc, meta}, nil
 }
 
@@ -143,8 +157,9 @@ func (p *failStopSnapshots) superseded(id string) bool {
 
 // failStopSink is a raft.SnapshotSink whose faults are final.
 type failStopSink struct {
-	guard *failStop
-	sink  raft.SnapshotSink
+	guard    *failStop
+	sink     raft.SnapshotSink
+	finished func(id string)
 }
 
 func (k *failStopSink) ID() string { return k.sink.ID() }
@@ -155,7 +170,11 @@ func (k *failStopSink) Write(b []byte) (n int, err error) {
 }
 
 func (k *failStopSink) Close() error {
-	return k.guard.run(OpFinishSnapshot, snapshotTimeoutFactor*k.guard.timeout, k.sink.Close)
+	err := k.guard.run(OpFinishSnapshot, snapshotTimeoutFactor*k.guard.timeout, k.sink.Close)
+	if err == nil {
+		k.finished(k.sink.ID())
+	}
+	return err
 }
 
 func (k *failStopSink) Cancel() error {

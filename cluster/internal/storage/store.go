@@ -83,6 +83,7 @@ type Store struct {
 	lock      *dirLock
 	guard     *failStop
 	watermark *watermark
+	snapshots *failStopSnapshots
 
 	// The layers of the log below raft's cache, from the outside in.
 	truncated   truncatedLog
@@ -166,10 +167,11 @@ func (s *Store) open(o *Options) (*Identity, error) {
 		return nil, fmt.Errorf("delete the log that a snapshot replaced in %s: %w", o.Dir, err)
 	}
 	g := s.guard
-	s.Snapshots = &failStopSnapshots{
+	s.snapshots = &failStopSnapshots{
 		guard: g, store: files, dir: filepath.Join(o.Dir, SnapshotsDir), log: log,
-		isCandidate: o.IsCandidate, lastIndex: s.LastIndex,
+		isCandidate: o.IsCandidate, lastIndex: s.LastIndex, checkFiles: s.CheckFiles,
 	}
+	s.Snapshots = s.snapshots
 	s.Stable = &stableStore{guard: g, store: s.checksummed, bolt: values.write}
 	s.async.failStopLog, s.async.needsFollowers = failStopLog{guard: g, store: s.checksummed}, o.NeedsFollowers
 	s.truncated.asyncSyncLog, s.truncated.owner = &s.async, s

@@ -24,6 +24,7 @@ type walFS struct {
 	opened   *atomic.Bool  // recovery is over: only entries are read from now on
 	tail     **segmentFile // the segment last opened for writing; guarded by raft-wal's write lock
 	unlisted *[]string     // if not nil, it collects the files that raft-wal would delete before opened is set
+	segments *fileSet      // those in use; see Store.CheckFiles
 }
 
 // Create creates the next segment. The previous one receives no more writes by then.
@@ -47,6 +48,7 @@ func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error)
 // hundreds of consecutive elections leave hundreds of files.
 func (f walFS) Delete(dir, name string) error {
 	path := filepath.Join(dir, name)
+	f.segments.remove(path)
 	if f.unlisted != nil && !f.opened.Load() {
 		*f.unlisted = append(*f.unlisted, path)
 		return nil
@@ -59,6 +61,7 @@ func (f walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.segments.add(file.Name())
 	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, deferral: f.deferral}
 	return *f.tail, nil
 }
@@ -68,6 +71,7 @@ func (f walFS) OpenReader(dir, name string) (types.ReadableFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.segments.add(file.Name())
 	return entryFile{file, f.opened}, nil
 }
 

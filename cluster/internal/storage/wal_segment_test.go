@@ -27,7 +27,7 @@ type testSegment struct {
 
 func newTestSegment(t *testing.T) *testSegment {
 	t.Helper()
-	s := &testSegment{t: t, fs: walFS{FS: walfs.New(), deferral: &syncDeferral{}, fail: func(error) {}, opened: &atomic.Bool{}, tail: new(*segmentFile)}}
+	s := &testSegment{t: t, fs: walFS{FS: walfs.New(), deferral: &syncDeferral{}, fail: func(error) {}, opened: &atomic.Bool{}, tail: new(*segmentFile), segments: new(fileSet)}}
 	if _, err := s.fs.Create(t.TempDir(), "1.wal", SegmentSize); err != nil {
 		t.Fatal(err)
 	}
