@@ -138,6 +138,7 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, received func()) {
 	defer closeGracefully(c)
 	resp := s.cfg.Handler.Probe()
 	resp.Protocol, resp.Pings = s.cfg.Protocol, s.cfg.Ping != nil
+	resp.Peers = s.cfg.Peers
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	if writeControl(c, resp) != nil {
 		return

@@ -116,3 +116,11 @@ func (s *Stream) Fence() {
 	s.mu.Unlock()
 	s.closeConns(anyConn)
 }
+
+// Isolate ends or resumes all Raft traffic with peers, so that the node neither votes nor leads. Probes continue.
+func (s *Stream) Isolate(isolated bool) {
+	s.isolated.Store(isolated)
+	if isolated {
+		s.closeConns(anyConn) // a handshake tracks its connection before it reads the flag, so none is missed
+	}
+}

@@ -59,6 +59,15 @@ func (s *Stream) connect(ctx context.Context, p purpose, to serverid.Name, hostp
 
 // open is connect, with the choice of asking for pings after a probe.
 func (s *Stream) open(ctx context.Context, p purpose, to serverid.Name, hostport string, pings bool) (net.Conn, *welcome, error) {
+	hostport, err := s.routes.resolve(ctx, to.Node, hostport)
+	if err != nil {
+		return nil, nil, err
+	}
+	return s.greet(ctx, hostport, &hello{purpose: p, cluster: s.cfg.ClusterID(), name: s.cfg.ClusterName, from: s.cfg.Self, to: to, pings: pings})
+}
+
+// greet dials hostport and exchanges the handshake.
+func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn, *welcome, error) {
 	if s.isClosed() {
 		return nil, nil, errClosed
 	}
@@ -71,6 +80,10 @@ func (s *Stream) open(ctx context.Context, p purpose, to serverid.Name, hostport
 		_ = raw.Close()
 		return nil, nil, err
 	}
+	if h.purpose == purposeRaft && s.isolated.Load() {
+		_ = tracked.Close()
+		return nil, nil, errIsolated
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = tracked.SetDeadline(deadline)
 	}
@@ -78,17 +91,17 @@ func (s *Stream) open(ctx context.Context, p purpose, to serverid.Name, hostport
 	if err != nil {
 		_ = tracked.Close()
 		s.cfg.Dialer.Invalidate(hostport)
-		if !pings { // a Pinger's first attempts time out on any slow link
-			s.warn("tls "+hostport, "TLS handshake with a peer failed", "peer", to.Node, "addr", hostport, "reason", err)
+		if !h.pings { // a Pinger's first attempts time out on any slow link
+			s.warn("tls "+hostport, "TLS handshake with a peer failed", "peer", h.to.Node, "addr", hostport, "reason", err)
 		}
 		return nil, nil, err
 	}
-	w, err := s.sendHello(c, &hello{purpose: p, cluster: s.cfg.ClusterID(), name: s.cfg.ClusterName, from: s.cfg.Self, to: to, pings: pings})
+	w, err := s.sendHello(c, h)
 	if err != nil {
 		_ = c.Close()
 		s.cfg.Dialer.Invalidate(hostport)
 		if r, ok := errors.AsType[*refusal](err); ok {
-			s.warn("refused by "+hostport, "a peer refused this node", "peer", to.Node, "addr", hostport, "reason", r.reason)
+			s.warn("refused by "+hostport, "a peer refused this node", "peer", h.to.Node, "addr", hostport, "reason", r.reason)
 		}
 		return nil, nil, err
 	}
@@ -117,12 +130,13 @@ func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 		return nil, err
 	}
 	own := s.cfg.ClusterID()
+	isInquiry := h.from == inquirer
 	switch {
 	case w.code != welcomeOK:
 		return nil, &refusal{code: w.code, reason: w.reason}
 	case w.server.Node != h.to.Node || h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation:
 		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered instead of %s", w.server, h.to)}
-	case own.Known() && w.cluster.Known() && own != w.cluster:
+	case own.Known() && w.cluster.Known() && own != w.cluster && !isInquiry:
 		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it belongs to cluster ID %s, not %s", w.cluster, own)}
 	}
 	return &w, nil
@@ -134,13 +148,35 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 	if err != nil {
 		return resp, err
 	}
+	if resp, err = readProbeResponse(c, w); err != nil {
+		return resp, err
+	}
+	s.cfg.Handler.Reported(w.server, resp.Protocol)
+	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr, resp.TakesWaited)
+	return resp, nil
+}
+
+// inquirer is the sender of an inquiry. No peer list has it, so every release answers it and records nothing about a member.
+var inquirer = serverid.Name{Node: "holdfast.inquiry"}
+
+// Inquire is a Probe that changes nothing on either side. It names neither this server nor its cluster ID, so a node of
+// any cluster of the same name answers. With TLS, both still need node certificates.
+func (s *Stream) Inquire(ctx context.Context, node, hostport string) (ProbeResponse, error) {
+	c, w, err := s.greet(ctx, hostport, &hello{purpose: purposeProbe, name: s.cfg.ClusterName, from: inquirer, to: serverid.Name{Node: node}})
+	if err != nil {
+		return ProbeResponse{}, err
+	}
+	return readProbeResponse(c, w)
+}
+
+// readProbeResponse reads the answer to a probe, and closes the connection.
+func readProbeResponse(c net.Conn, w *welcome) (resp ProbeResponse, err error) {
 	defer c.Close()
 	if err := readControl(c, &resp); err != nil {
 		return resp, err
 	}
 	resp.Server = w.server
-	s.cfg.Handler.Reported(w.server, resp.Protocol)
-	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr, resp.TakesWaited)
+	resp.Cluster = w.cluster
 	return resp, nil
 }
 

@@ -24,6 +24,10 @@
 // address. A server that a probe found at a new address is dialed there even if the configuration still has
 // the old one: if all nodes move at once, there is no leader to update it.
 //
+// An address that is not in the peer list is dialed only after an inquiry has shown that the cluster there shares an
+// address with that list. Otherwise the listed address is dialed instead, so a copy of a cluster stays apart from its
+// original. See routes.
+//
 // # Replication
 //
 // One AppendEntries is in flight per follower; raft's pipeline is not used. A response is withheld from raft

@@ -219,6 +219,8 @@ func (s *Stream) checkHello(h *hello) (welcomeCode, string) {
 		return refusedServer, fmt.Sprintf("this is %s, not %s: the data directory was replaced", s.cfg.Self, h.to)
 	case h.purpose == purposeRaft && (h.to.Incarnation == 0 || h.from.Incarnation == 0):
 		return refusedServer, "a Raft connection must name both servers exactly"
+	case h.purpose == purposeRaft && s.isolated.Load():
+		return refusedBusy, errIsolated.Error()
 	}
 	return welcomeOK, ""
 }
@@ -230,3 +232,9 @@ type refusal struct {
 }
 
 func (r *refusal) Error() string { return "peer refused: " + r.reason }
+
+// IsOtherCluster reports whether a peer has refused because it has another cluster ID.
+func IsOtherCluster(err error) bool {
+	r, ok := errors.AsType[*refusal](err)
+	return ok && r.code == refusedID
+}

@@ -41,7 +41,8 @@ type probeRequest struct {
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
 // that they do not know, so a new field is how a node announces a new capability.
 type ProbeResponse struct {
-	Server serverid.Name `json:"-"` // from the handshake
+	Server  serverid.Name      `json:"-"` // from the handshake
+	Cluster serverid.ClusterID `json:"-"` // likewise
 
 	Run         uint64       `json:"run,omitempty"`     // random ID of the process; 0 = a release without it
 	Fresh       bool         `json:"fresh"`             // it has no Raft state and no cluster ID
@@ -67,6 +68,10 @@ type ProbeResponse struct {
 	Stopping    bool         `json:"stopping,omitempty"`     // it has been told to stop, and may be waiting until that is safe
 	Leaving     bool         `json:"leaving,omitempty"`      // it may stop at any moment
 	Sessions    int64        `json:"sessions,omitempty"`     // of clients
+
+	Peers      map[string]string `json:"peers,omitempty"`      // its peer list, by node ID; set by the Stream
+	Recovered  bool              `json:"recovered,omitempty"`  // its directory is from a recovery, and has not served yet
+	Superseded bool              `json:"superseded,omitempty"` // it has given way to another cluster
 
 	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release

@@ -19,9 +19,11 @@ import (
 var (
 	errFenced = errors.New("this node has failed")
 	errClosed = errors.New("the peer transport is closed")
+
+	errIsolated = errors.New("this node takes no part in Raft, because another cluster has superseded its own")
 )
 
-// Config configures a Stream. All fields but TLS and Ping are required.
+// Config configures a Stream. All fields but Peers, TLS and Ping are required.
 type Config struct {
 	Self        serverid.Name
 	ClusterName string
@@ -30,6 +32,8 @@ type Config struct {
 	Protocol    uint8                     // the newest client protocol whose log entries this node can apply
 	// HTTPAddr is the address of the node's HTTP API, which its probes carry; it may be empty.
 	HTTPAddr string
+	// Peers is the operator's peer list: host:port by node ID, including this node.
+	Peers map[string]string
 
 	Listener net.Listener // closed by Stream.Close
 	Dialer   *tcp.Dialer
@@ -47,8 +51,11 @@ type Config struct {
 type Stream struct {
 	reserved atomic.Int32 // see Reserve
 
-	cfg   Config
-	limit logging.Limiter
+	cfg    Config
+	limit  logging.Limiter
+	routes routes
+
+	isolated atomic.Bool // see Isolate
 
 	claim       atomic.Pointer[Claim]
 	moved       sync.Map      // serverid.Name -> host:port, for servers not at their configured address
@@ -66,10 +73,12 @@ type Stream struct {
 
 // NewStream returns a Stream that can dial at once and accepts after Start.
 func NewStream(cfg Config) *Stream {
-	return &Stream{
+	s := &Stream{
 		cfg: cfg, ready: make(chan net.Conn), disconnects: make(chan struct{}, 1), done: make(chan struct{}),
 		conns: make(map[*peerConn]struct{}),
 	}
+	s.routes = routes{listed: cfg.Peers, inquire: s.Inquire, warn: s.warn}
+	return s
 }
 
 // Start begins to accept connections.
