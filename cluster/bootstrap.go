@@ -15,9 +15,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
+	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
@@ -50,6 +52,9 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 		switch own, ok := n.ownServer(); {
 		case n.hasFailed():
 			return
+		case n.others.isSuperseded():
+			pause = memberPollInterval
+			n.probes.all(ctx) // they may show that the node can resume
 		case !ok || own.Suffrage != raft.Voter:
 			why = j.bootstrapOrJoin(ctx, ok)
 		default:
@@ -62,7 +67,7 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 				j.removed.Store(false)
 				why = j.correctOwnAddress(ctx, own)
 				// A follower talks only to the leader, but must find the others if it fails.
-				if time.Since(lastProbed) > probeInterval || n.protocols.awaitsReport() {
+				if time.Since(lastProbed) > probeInterval || j.awaitsNews() {
 					n.probes.all(ctx)
 					lastProbed = time.Now()
 				}
@@ -93,6 +98,14 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 	}
 }
 
+// awaitsNews reports whether a member that has a leader should probe at every check. A voter that has stopped answering
+// may return as another cluster, and the status must follow what the operator does about that.
+func (j *joiner) awaitsNews() bool {
+	n := j.n
+	voterIsSilent := slices.ContainsFunc(n.monitor.Links(), func(l failover.Link) bool { return !l.Works() })
+	return n.protocols.awaitsReport() || voterIsSilent || len(n.others.seen()) > 0
+}
+
 func (j *joiner) setWaiting(why string) {
 	if why == "" {
 		j.waiting.Store(nil)
@@ -112,9 +125,13 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, known bool) string {
 	if !known && j.isFresh() {
 		allFresh, why := j.canBootstrap(res)
 		first := n.cfg.initialMembers()[0]
+		blocker := j.bootstrapBlocker()
+		if n.cfg.JoinOnly && !anyState(res) {
+			return blocker
+		}
 		if allFresh && first == n.cfg.NodeID {
-			if why := j.bootstrapBlocker(); why != "" {
-				return why
+			if blocker != "" {
+				return blocker
 			}
 			return j.bootstrap(res)
 		}
@@ -144,6 +161,11 @@ func (j *joiner) bootstrapBlocker() string {
 	if by := n.stream.Claim(); by != nil {
 		return fmt.Sprintf("an operator: %s, of the existing cluster %s, lists this node as a member, so it must not bootstrap another: list the members in --peers, or 'holdfast member replace %s %s'; if that cluster is gone for good, restart %s",
 			by.By, by.Cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
+	}
+	if n.cfg.JoinOnly {
+		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
+			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
+			`for the first start of a cluster, unset --join-only`, n.cfg.NodeID)
 	}
 	if delay := j.bootstrapDelay(); time.Since(n.started) < delay {
 		return fmt.Sprintf("calls from an existing cluster, until %v after startup", delay)
@@ -260,10 +282,14 @@ func (j *joiner) diagnoseNoLeader(res []probeResult) string {
 			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
 		}
 	}
-	if len(unreachable) == 0 {
-		return "a leader to be elected"
+	why := "a leader to be elected"
+	if len(unreachable) > 0 {
+		why = "a leader; these nodes are unreachable: " + strings.Join(unreachable, "; ")
 	}
-	return "a leader; these nodes are unreachable: " + strings.Join(unreachable, "; ")
+	for _, dir := range datadir.Nested(j.n.cfg.DataDir) {
+		why += fmt.Sprintf("; if %s is from a recovery that is still in use, set --data-dir to it", dir)
+	}
+	return why
 }
 
 // findServer returns the address of name in a configuration or, if it is absent, the ID of another

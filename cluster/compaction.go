@@ -75,6 +75,9 @@ func (c *compactor) run() {
 // not grow.
 func (c *compactor) check() (again bool) {
 	n := c.n
+	if n.store.CheckFiles() != nil {
+		return true // the store would refuse a snapshot, and fail if it were asked to list them
+	}
 	snaps, err := n.store.Snapshots.List()
 	if err != nil {
 		return false // the store has already failed the node

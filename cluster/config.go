@@ -52,6 +52,9 @@ type Config struct {
 	// cluster; 0 = all. The other peers need not exist yet and are added when they start.
 	Founders int
 
+	// JoinOnly keeps the node from taking part in a bootstrap. With an empty DataDir it waits to join an existing cluster.
+	JoinOnly bool
+
 	HeartbeatTimeout   time.Duration // time without leader contact before a follower campaigns; 20 ms..1 min
 	ElectionTimeout    time.Duration // >= HeartbeatTimeout; 0 = the same
 	LeaderLeaseTimeout time.Duration // a leader without a quorum for this long steps down; 0.5..1 HeartbeatTimeout; 0 = HeartbeatTimeout
@@ -289,6 +292,15 @@ func (c Config) peer(id string) (Peer, bool) {
 		return Peer{}, false
 	}
 	return c.Peers[i], true
+}
+
+// peerAddrs returns the peer list by node ID.
+func (c Config) peerAddrs() map[string]string {
+	addrs := make(map[string]string, len(c.Peers))
+	for _, p := range c.Peers {
+		addrs[p.ID] = p.Addr
+	}
+	return addrs
 }
 
 // initialMembers returns the sorted IDs of the nodes that form a new cluster. Only the first of them may

@@ -113,7 +113,7 @@ func (d *departure) survey(ctx context.Context) *safestop.Survey {
 	}
 	s.HasLeader = leader != ""
 	s.Fsync, _ = n.store.LatestFsync()
-	s.Live = n.Liveness() == nil // last, because it can block for seconds
+	s.Live = !n.hasFailed() && n.Liveness() == nil // last, because it can block for seconds
 	return s
 }
 

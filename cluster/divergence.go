@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/fsm"
+	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
 
 // A node that counts other voters than its peers can form a second quorum. Two checks detect that and
@@ -85,9 +86,6 @@ func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peer
 	return own.Index < peer.Index && peer.Index <= applied
 }
 
-// divergedFile marks a data directory whose configuration or log has diverged. It holds the diagnosis.
-const divergedFile = "DIVERGED"
-
 // comparePeerConfiguration stops the node if a peer contradicts its applied configuration. That configuration
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
 func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse) {
@@ -106,13 +104,13 @@ func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse)
 func (d *divergenceCheck) stopForGood(diagnosis string) {
 	n := d.n
 	n.stream.Fence()
-	err := n.store.WriteFile(divergedFile, []byte(diagnosis+"\n"))
+	err := n.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
 	n.fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
 }
 
 // checkNotDiverged refuses a data directory that stopForGood has marked.
 func checkNotDiverged(dir string) error {
-	diagnosis, err := os.ReadFile(filepath.Join(dir, divergedFile))
+	diagnosis, err := os.ReadFile(filepath.Join(dir, datadir.Diverged))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -33,6 +33,24 @@
 // whatever the log says: if all nodes move at once, there is no leader to commit their new addresses.
 // A node whose known peers are all gone needs a newer peer list.
 //
+// The peer list is the only thing that tells a copy of a whole cluster from its original, so a node ignores a stored
+// address whose cluster has no address in that list: see package transport. Only a member at its configured address
+// can prove this node's configuration wrong.
+//
+// # Other clusters
+//
+// A recovery makes a second cluster on the machines of the first, and old nodes can return. One rule keeps both from
+// serving: a node whose own cluster is not serving gives way to another one that has a leader and lists this node at
+// its address. A cluster that is serving, or was within the last five seconds, only reports the other. So that two
+// cannot begin together, a leader that ends an outage or a start probes all peers before its Takeover.
+//
+// A superseded node takes no part in Raft, and presents no cluster ID to clients, which then accept the other cluster.
+// It marks its data directory, because the other cluster's locks outlast that cluster's outages. It resumes only if the
+// peer that it gave way to answers as a member of its own cluster again, or if an operator deletes the marker.
+//
+// A cluster that does not list this node may just have been given a peer's former address. The node then stays in
+// Raft, and only withholds its cluster ID while its own cluster is not serving.
+//
 // # Bootstrap
 //
 // The initial members are the whole peer list, or its first Config.Founders entries. Only the one with the
@@ -47,6 +65,7 @@
 // would let it bootstrap a second cluster. Members call a missing member at least once per heartbeat
 // timeout, so a fresh node listens first (see bootstrapDelay) and takes part in no bootstrap once it has
 // been called. This does not help if all other members are down; only a list with at least two nodes does.
+// Nothing but Config.JoinOnly keeps a cluster from forming again once all its nodes are empty.
 //
 // In a newly bootstrapped or single-node cluster the first election starts without waiting for a timeout.
 //
@@ -127,6 +146,7 @@
 // forever if a write hangs. Here the first storage error, panic or timeout is fatal: peer connections are
 // closed, Follow is called, [Node.Failed] delivers the error, and the process must exit. Raft futures may
 // then never resolve, and the few goroutines that wait for them remain until the process exits.
+// If files of the data directory are missing, the error is withheld until they are back: see fileWatch.
 // The timeout is long, because storage that all nodes share can pause. A leader does not wait for it to step down.
 //
 // # Snapshots, backups and recovery

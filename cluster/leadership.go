@@ -29,6 +29,8 @@ type raftView interface {
 type termHost interface {
 	// elected is called once for each of raft's terms that the node wins.
 	elected(term uint64)
+	// clearance returns a channel that closes when the elected node may take over, or nil if it may now.
+	clearance() <-chan struct{}
 	// beginServing is called before Lead, and stopServing before Follow. ctx ends with the term.
 	beginServing(ctx context.Context)
 	stopServing()
@@ -52,6 +54,7 @@ type leadership struct {
 	watched uint64             // raft's term at the last call of elected
 	tries   int                // failed Takeovers of this term
 	retry   <-chan time.Time   // fires when the next attempt is due; nil if none is
+	cleared <-chan struct{}    // closes when the first attempt may be made; nil if none waits for that
 	restore *restoreRequest    // the backup that this term's Takeover restores; nil if none
 	leading bool               // between Lead and Follow
 	cancel  context.CancelFunc // ends the loops of the term; nil if none
@@ -108,6 +111,7 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 			return
 		case <-failing:
 			failing, l.retry = nil, nil
+			l.cleared = nil
 			l.term++
 			l.endTerm("this node has failed")
 		case gained := <-notify:
@@ -120,6 +124,9 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 		case done := <-l.results:
 			l.handleTakeoverResult(done)
 		case <-l.retry:
+			l.takeover()
+		case <-l.cleared:
+			l.cleared = nil
 			l.takeover()
 		case <-l.newTerm:
 			if l.leading && !l.host.hasFailed() {
@@ -141,8 +148,10 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 // handleNotify handles one notification. Leadership that was lost and regained may arrive as two gains, so
 // every gain starts a new term with its own Takeover.
 func (l *leadership) handleNotify(gained bool) {
+	wasServing := l.leading
 	l.term++
 	l.tries, l.retry = 0, nil
+	l.cleared = nil
 	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
 	l.endTerm("another node may lead")
 	if gained && !l.host.hasFailed() {
@@ -151,7 +160,12 @@ func (l *leadership) handleNotify(gained bool) {
 			l.watched = term
 			l.host.elected(term)
 		}
-		l.takeover()
+		if !wasServing {
+			l.cleared = l.host.clearance()
+		}
+		if l.cleared == nil {
+			l.takeover()
+		}
 	}
 }
 

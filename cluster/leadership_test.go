@@ -22,6 +22,7 @@ type fakeHost struct {
 }
 
 func (*fakeHost) elected(uint64)                            {}
+func (*fakeHost) clearance() <-chan struct{}                { return nil }
 func (*fakeHost) stopServing()                              {}
 func (*fakeHost) hasFailed() bool                           { return false }
 func (h *fakeHost) propose([]byte, func(fsm.Result, error)) { h.proposals++ }

@@ -76,6 +76,8 @@ type Node struct {
 	appends    appendGate
 	watchdog   *watchdog
 	divergence *divergenceCheck
+	others     *otherClusters
+	files      *fileWatch
 	clients    *audience.Tracker // set by Start
 
 	// The rules for leader changes.
@@ -145,6 +147,8 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.health, n.watchdog, n.divergence = &healthMeter{n: n}, &watchdog{n: n}, &divergenceCheck{n}
 	n.joiner, n.readiness, n.departure = &joiner{n: n}, &readiness{n: n}, &departure{n: n}
 	n.replay = &replay{n: n}
+	n.others = &otherClusters{n: n, sightings: map[Peer]sighting{}}
+	n.files = &fileWatch{n: n}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.store, err = storage.Open(storage.Options{
@@ -173,6 +177,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		}
 	}
 	n.openTransport(ln)
+	n.others.loadMarker()
 	n.assembleLeadership()
 	n.applier = &applier{
 		BatchingFSM:  n.store.TrackFSM(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry})),
@@ -209,7 +214,7 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
-		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
+		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Ping: ping, Logger: n.log,
 	})
@@ -241,6 +246,9 @@ func (n *Node) elected(term uint64) {
 	n.monitor.connect() // a new cluster has no links yet
 	n.spawn(func() { n.watch.progress(term) })
 }
+
+// clearance implements termHost.
+func (n *Node) clearance() <-chan struct{} { return n.others.clearance() }
 
 // beginServing implements termHost.
 func (n *Node) beginServing(ctx context.Context) {
@@ -293,6 +301,7 @@ func (n *Node) Start(f FrontEnd) error {
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
 	n.spawn(n.watchdog.run)
+	n.spawn(n.files.run)
 	n.spawn((&compactor{n: n}).run)
 	n.spawn(func() { n.elections.Run(n.ctx) })
 	n.spawn(func() { n.crashes.Run(n.ctx) })
@@ -365,7 +374,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 func (n *Node) Table() *fsm.Table { return n.table }
 
 // Failed delivers at most one error: the storage or the state machine has failed. The node has
-// disconnected from its peers, and the process must exit.
+// disconnected from its peers, and the process must exit. The error is withheld while files of the data
+// directory are missing, because the lock table in memory may then be the last copy.
 func (n *Node) Failed() <-chan error { return n.failed }
 
 // fail stops the node permanently. It does not block.
@@ -373,13 +383,21 @@ func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
 		n.lastFailure.Store(&err)
 		close(n.failing)
-		n.failed <- err
+		go n.reportFailure(err)
 		if n.stream != nil {
 			// Raft sends heartbeats from other goroutines than the one that failed. Without fencing, a
 			// leader with a dead disk would remain leader.
 			go n.stream.Fence()
 		}
 	})
+}
+
+// reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
+func (n *Node) reportFailure(err error) {
+	if n.raft.Load() != nil {
+		n.files.awaitFiles(err)
+	}
+	n.failed <- err
 }
 
 // failure returns the fatal error, nil if there was none.

@@ -215,7 +215,7 @@ func (m *peerMonitor) ownState() *quorum.State {
 	n := m.n
 	s := &quorum.State{
 		Unready: n.Ready() != nil, Stopping: n.departure.requested.Load(), Commit: raftState{n}.CommitIndex(),
-		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{},
+		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{}, FilesMissing: n.files.areMissing(),
 	}
 	s.Fsync, _ = n.store.LatestFsync()
 	for _, l := range m.Links() {
@@ -249,13 +249,12 @@ func (m *peerMonitor) View() quorum.View {
 	m.connect()
 	view := quorum.View{}
 	if own, ok := m.n.ownServer(); ok && own.Suffrage == raft.Voter {
-		state := m.ownState()
-		view[m.n.cfg.NodeID] = quorum.Voter{Problem: state.Problem(), Links: state.Links}
+		view[m.n.cfg.NodeID] = m.ownState().Voter()
 	}
 	for _, l := range m.Links() {
 		view[l.Node] = quorum.Voter{Problem: quorum.Unreachable}
 		if l.Works() {
-			view[l.Node] = quorum.Voter{Problem: l.State.Problem(), Links: l.State.Links}
+			view[l.Node] = l.State.Voter()
 		}
 	}
 	return view

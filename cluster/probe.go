@@ -46,8 +46,11 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.Crashed = string(n.crashes.CrashedLeader()) // before LastIndex, which is final once this is set
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
-	addr, id := n.leader()
-	resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
+	resp.Recovered = n.others.isRecovered()
+	resp.Superseded = n.others.isSuperseded()
+	if addr, id := n.leader(); !resp.Superseded { // a recovered node is raft's leader even then
+		resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
+	}
 	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.divergence.appliedConfiguration()
 	return resp
 }
@@ -68,8 +71,10 @@ type probeResult struct {
 
 // all concurrently probes every other node in the peer list, and the members that are not listed,
 // because a cluster can outgrow the list that a node was started with. It records the configuration that
-// each one reports.
-func (pr *prober) all(ctx context.Context) []probeResult {
+// each one reports. A node of another cluster counts as an error.
+func (pr *prober) all(ctx context.Context) []probeResult { return pr.allWithin(ctx, probeTimeout) }
+
+func (pr *prober) allWithin(ctx context.Context, timeout time.Duration) []probeResult {
 	n := pr.n
 	ask := slices.Clone(n.cfg.Peers)
 	home := map[serverid.Name]string{} // addresses in the configuration
@@ -81,12 +86,17 @@ func (pr *prober) all(ctx context.Context) []probeResult {
 			}
 		}
 	}
-	res := pr.each(ctx, slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID }))
+	ask = slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID })
+	res := concurrently(ctx, timeout, ask, func(ctx context.Context, p Peer) probeResult {
+		return n.others.screen(ctx, pr.one(ctx, p))
+	})
+	n.others.conclude(res)
 	for _, p := range res {
 		if p.err == nil {
-			n.divergence.comparePeerConfiguration(p.resp)
 			n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)
 			if home[p.resp.Server] == p.peer.Addr { // the process at the configured address wins over any clone
+				// Any other process may be a copy with a history of its own, which must not stop this node.
+				n.divergence.comparePeerConfiguration(p.resp)
 				n.stream.ClearMoved(p.resp.Server)
 				delete(home, p.resp.Server)
 			}
@@ -101,18 +111,25 @@ func (pr *prober) all(ctx context.Context) []probeResult {
 }
 
 func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	return concurrently(ctx, probeTimeout, peers, pr.one)
+}
+
+func (pr *prober) one(ctx context.Context, p Peer) probeResult {
+	resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
+	if err == nil {
+		pr.n.monitor.record(resp.Server.ID(), resp.State)
+	}
+	return probeResult{peer: p, resp: resp, err: err}
+}
+
+// concurrently asks all peers at once, and returns the results in their order.
+func concurrently[Result any](ctx context.Context, timeout time.Duration, peers []Peer, ask func(context.Context, Peer) Result) []Result {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	res := make([]probeResult, len(peers))
+	res := make([]Result, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
-		wg.Go(func() {
-			resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
-			if err == nil {
-				pr.n.monitor.record(resp.Server.ID(), resp.State)
-			}
-			res[i] = probeResult{peer: p, resp: resp, err: err}
-		})
+		wg.Go(func() { res[i] = ask(ctx, p) })
 	}
 	wg.Wait()
 	return res

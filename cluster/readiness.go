@@ -40,6 +40,9 @@ func (rd *readiness) check() error {
 	if err := rd.n.failure(); err != nil {
 		return err
 	}
+	if superseded := rd.n.others.ownProblem(); superseded != nil {
+		return errors.New(superseded.Text)
+	}
 	err := rd.checkRole()
 	if err != nil && rd.diskHangs() { // its symptoms look like those of a broken link
 		return errors.New(diskHangsText)
@@ -67,6 +70,9 @@ func (rd *readiness) checkRole() error {
 	case RoleElected:
 		return errors.New("elected leader, but its takeover is not committed yet")
 	case RoleCandidate:
+		if w := n.joiner.waiting.Load(); w != nil {
+			return fmt.Errorf("no leader: waiting for %s", *w)
+		}
 		return errors.New("no leader: election in progress")
 	case RoleNonvoter:
 		return errors.New("non-voter: catching up with the leader")

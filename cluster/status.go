@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // Role is a node's current role in the cluster.
@@ -26,6 +27,8 @@ const (
 	RoleForming   Role = "forming" // in no configuration yet
 	RoleRemoved   Role = "removed" // was a member, until an operator removed it
 	RoleStopped   Role = "stopped" // not started, failed or shut down
+	// RoleSuperseded is a node that serves no clients, because its peers belong to another cluster with a leader.
+	RoleSuperseded Role = "superseded"
 )
 
 // Member is one server of the newest configuration.
@@ -62,6 +65,8 @@ type Status struct {
 
 	Handovers    uint64 // how often this process has given up leadership because it was slow
 	LastHandover string // describes the last such handover by any node; empty if none is known
+
+	Problems []problem.Problem // what needs an operator although the node keeps running
 }
 
 // Status returns a description of the node. It never waits for raft.
@@ -82,13 +87,17 @@ func (n *Node) Status() Status {
 	if w := n.joiner.waiting.Load(); w != nil {
 		s.Waiting = *w
 	}
+	if missing := n.files.missing.Load(); missing != nil {
+		s.Problems = append(s.Problems, *missing)
+	}
+	s.Problems = append(s.Problems, n.others.problems()...)
 	r := n.raft.Load()
 	if r == nil {
 		return s
 	}
 	s.Role = n.role()
 	s.Term, s.AppliedIndex, s.CommitIndex, s.LastIndex = r.CurrentTerm(), r.AppliedIndex(), r.CommitIndex(), r.LastIndex()
-	if _, id := n.leader(); id != "" {
+	if _, id := n.leader(); id != "" && s.Role != RoleSuperseded {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
 			t := n.currentTakeover(r, name.Node)
@@ -129,6 +138,9 @@ func (n *Node) Leading() bool {
 func (n *Node) role() Role {
 	if n.hasFailed() {
 		return RoleStopped
+	}
+	if n.others.isSuperseded() {
+		return RoleSuperseded
 	}
 	switch n.state() {
 	case raft.Leader:
@@ -201,8 +213,12 @@ func (n *Node) currentTakeover(r *raft.Raft, leader string) fsm.Takeover {
 func (n *Node) Ready() error { return n.readiness.check() }
 
 // Liveness returns nil unless the node has failed, its leadership loop does not answer, or raft's
-// main loop is stuck. It never depends on a quorum, on peers or on a leader.
+// main loop is stuck. It never depends on a quorum, on peers or on a leader. It also returns nil while
+// files of the data directory are missing, because a restart would then lose the lock table.
 func (n *Node) Liveness() error {
+	if n.files.areMissing() {
+		return nil
+	}
 	if err := n.failure(); err != nil {
 		return err
 	}
@@ -245,12 +261,20 @@ func (n *Node) FsyncLatency() FsyncLatency {
 	return FsyncLatency{Log: log, Vote: vote}
 }
 
-// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined.
+// ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined, and while it
+// leaves the clients to another cluster.
 func (n *Node) ClusterIdentity() (name string, id [16]byte) {
-	if saved := n.id.ClusterID(); saved.Known() {
-		return n.cfg.ClusterName, saved
+	if n.others.yieldsClients() {
+		return n.cfg.ClusterName, id
 	}
-	return n.cfg.ClusterName, n.table.ClusterID() // a new leader serves clients before it has saved the ID
+	return n.cfg.ClusterName, n.clusterID()
+}
+
+func (n *Node) clusterID() serverid.ClusterID {
+	if saved := n.id.ClusterID(); saved.Known() {
+		return saved
+	}
+	return n.table.ClusterID() // a new leader serves clients before it has saved the ID
 }
 
 // OldestProtocol returns 1 if a member is known to run a release without protocol version 2, and otherwise 2.

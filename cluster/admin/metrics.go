@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/internal/handshake"
 	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // scrapeSample is the node's state at one scrape.
@@ -66,6 +67,7 @@ var nodeMetrics = []metric{
 	{"holdfast_backup_max_age_seconds", "The --backup-max-age setting; 0 if no backups are expected.", gauge, "", func(r *scrapeSample) float64 { return r.backupMaxAge.Seconds() }},
 	{"holdfast_ready", "1 if the node is the leader, or is caught up and has recently heard from one.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.ready) }},
 	{"holdfast_failures_tolerated", "Voters that may fail, whichever they are, leaving a quorum that is connected and caught up; -1 if the node sees none now.", gauge, "", func(r *scrapeSample) float64 { return float64(r.tolerated) }},
+	{"holdfast_files_missing", "1 while files of the data directory are no longer at their paths, so that a restart would lose the node's data.", gauge, "", func(r *scrapeSample) float64 { return boolValue(problem.Has(r.node.Problems, problem.FilesMissing)) }},
 	{"holdfast_stop_delayed", "1 while the node has been told to stop and keeps running because the quorum needs it.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.stopDelayed) }},
 	{"holdfast_leader", "1 if the node is the leader and serves clients.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.node.Role == cluster.RoleLeader) }},
 	{"holdfast_term", "Current Raft term.", gauge, "", func(r *scrapeSample) float64 { return float64(r.node.Term) }},

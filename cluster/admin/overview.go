@@ -136,6 +136,7 @@ func (h *handler) newOverview(r *http.Request) Overview {
 	}
 	o.Health = withWarnings(assessHealth(o, voters), rejectionWarning(o.Status.RejectedFiles),
 		driftWarning(h.drift().Differences), expiryWarning(o.Status.CertificatesDue))
+	o.Health = withProblems(o.Health, o.Status.Problems)
 	return o
 }
 
@@ -176,6 +177,8 @@ func assessHealth(o Overview, known quorum.View) Health {
 	switch {
 	case o.Status.Role == string(cluster.RoleRemoved):
 		return Health{"bad", "This node was removed", "It serves no clients. Stop it, or add it again: holdfast member add " + o.Status.Node}
+	case o.Status.Role == string(cluster.RoleSuperseded):
+		return Health{"bad", "This node is superseded", "It neither votes nor grants locks."}
 	case voters == 0:
 		return Health{"warn", "No cluster yet", "This node is waiting for " + o.Status.Waiting}
 	case reachable < needed:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // Status is the body of /v1/status. It is not an atomic snapshot: its parts are read one after another.
@@ -17,7 +18,7 @@ type Status struct {
 	ClusterID   string `json:"cluster_id"`          // empty while unknown
 	HTTPAddr    string `json:"http_addr,omitempty"` // of the HTTP API, if it is on
 
-	Role     string `json:"role"`      // leader, elected, follower, non-voter, candidate, forming, removed or stopped
+	Role     string `json:"role"`      // leader, elected, follower, non-voter, candidate, forming, removed, superseded or stopped
 	Ready    bool   `json:"ready"`     // the "cluster" check of /readyz
 	NotReady string `json:"not_ready"` // the reason; empty when ready
 	Waiting  string `json:"waiting"`   // what bootstrap or join is waiting for; empty if nothing
@@ -53,6 +54,8 @@ type Status struct {
 	CertificatesDue []secure.Expiry `json:"certificates_due,omitempty"`
 	// RejectedFiles are the failed reloads of all members. An older node sends none, not even an empty list.
 	RejectedFiles []secure.Rejection `json:"rejected_files,omitzero"`
+	// Problems are the conditions of this node that need an operator although it keeps running.
+	Problems []problem.Problem `json:"problems,omitempty"`
 }
 
 // The values of Status.Protocol2. They describe the features that need log entries of protocol version 2:
@@ -114,6 +117,7 @@ func (h *handler) newStatus() Status {
 	}
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	s.RejectedFiles = h.rejectedFiles(node.NodeID)
+	s.Problems = node.Problems
 	if ready != nil {
 		s.NotReady = ready.Error()
 	}

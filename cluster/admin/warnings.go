@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // warning is a problem that does not affect the quorum. Without sentences, there is none.
@@ -22,7 +23,7 @@ func withWarnings(health Health, warnings ...warning) Health {
 			title = w.title
 		}
 		for _, s := range w.sentences {
-			sentences = append(sentences, strings.ToUpper(s[:1])+s[1:]+".")
+			sentences = append(sentences, sentence(s))
 		}
 	}
 	text := strings.Join(sentences, " ")
@@ -34,6 +35,32 @@ func withWarnings(health Health, warnings ...warning) Health {
 	}
 	health.Text += " " + text
 	return health
+}
+
+func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
+
+// problemSummaries has the level and the title of each kind of problem.
+var problemSummaries = map[problem.Kind]Health{
+	problem.FilesMissing:  {Level: "bad", Title: "The data files are missing"},
+	problem.SecondCluster: {Level: "bad", Title: "There is a second cluster"},
+	problem.Outdated:      {Level: "warn", Title: "A node has outdated data"},
+	problem.OtherCluster:  {Level: "warn", Title: "A peer belongs to another cluster"},
+}
+
+// withProblems puts a node's problems ahead of its summary, whose symptoms they may explain. The first one heads it.
+func withProblems(health Health, problems []problem.Problem) Health {
+	if len(problems) == 0 {
+		return health
+	}
+	summary := problemSummaries[problems[0].Kind]
+	if health.Level == "bad" {
+		summary.Level = health.Level
+	}
+	for _, p := range problems {
+		summary.Text += sentence(p.Text) + " "
+	}
+	summary.Text += health.Title + ". " + health.Text
+	return summary
 }
 
 // rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.

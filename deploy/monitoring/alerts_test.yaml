@@ -539,6 +539,24 @@ tests:
               description: It still uses the previous version. See its log for the cause.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
+  - name: the files of n2 are moved away, and back
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_files_missing{job="holdfast", instance="n1"}', values: '0x10'}
+      - {series: 'holdfast_files_missing{job="holdfast", instance="n2"}', values: '0 1x4 0x4'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: HoldfastFilesMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, instance: n2}
+            exp_annotations:
+              summary: Node n2 of holdfast has lost its data files
+              description: Do not restart any node. Run "holdfast snapshot save FILE" first.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfilesmissing
+      - eval_time: 8m
+        alertname: HoldfastFilesMissing
+        exp_alerts: []
+
   - name: n1 renews its short-lived certificate on schedule, but n2 and a client do not
     interval: 1m
     input_series:

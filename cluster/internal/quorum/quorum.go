@@ -27,6 +27,8 @@ type State struct {
 	Stopping bool          `json:"stopping,omitempty"`
 	Fsync    time.Duration `json:"fsync,omitempty"` // the latest
 	Commit   uint64        `json:"commit,omitempty"`
+	// FilesMissing means that the voter works, but would lose its data if it stopped.
+	FilesMissing bool `json:"files_missing,omitempty"`
 	// Pause is how much longer the voter should not be handed the leadership, having given it up.
 	Pause time.Duration   `json:"pause,omitempty"`
 	Links map[string]Link `json:"links,omitempty"` // by node ID
@@ -73,6 +75,15 @@ const Unreachable = "is unreachable"
 type Voter struct {
 	Problem string // why it is not useful; empty if it is
 	Links   map[string]Link
+}
+
+// Voter returns a reachable voter with this state. One without its files may still take over, but the cluster cannot
+// count on it.
+func (s State) Voter() Voter {
+	if s.FilesMissing {
+		return Voter{Problem: "has lost its files", Links: s.Links}
+	}
+	return Voter{Problem: s.Problem(), Links: s.Links}
 }
 
 // View holds all voters by node ID.

@@ -167,6 +167,7 @@ metricsJob: ""
 
 # Flags of "holdfast serve", such as {max-sessions: 50000}. They override the chart's own.
 # For an alert on locks that are held too long, set {metrics-prefixes: "cron/=1h,deploy/=30m"}.
+# Once the cluster has formed, set {join-only: true}, so that pods without their volumes never form another.
 settings: {}
 extraEnv: [] # further variables; none that the chart sets
 commonLabels: {} # for every object and pod, but no selector; a change restarts the nodes

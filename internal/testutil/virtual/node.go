@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -264,6 +265,23 @@ func (n *Node) WipeDisk() {
 	n.c.t.Helper()
 	n.awaitFiles()
 	check(n.c.t, os.RemoveAll(n.Config.Cluster.DataDir))
+}
+
+// DataDir returns the data directory of a node that is not running, once its files are closed.
+func (n *Node) DataDir() string {
+	n.c.t.Helper()
+	n.awaitFiles()
+	return n.Config.Cluster.DataDir
+}
+
+// Recover runs "holdfast recover" on a node that is not running, and gives it the new directory. It returns the old one.
+func (n *Node) Recover() (oldDir string) {
+	n.c.t.Helper()
+	oldDir = n.DataDir()
+	n.Config.Cluster.DataDir = filepath.Join(oldDir, "recovered")
+	_, err := cluster.Recover(oldDir, n.Config.Cluster.DataDir, n.Peer)
+	check(n.c.t, err)
+	return oldDir
 }
 
 // Running reports whether the node runs and is not frozen.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/drift"
 	"github.com/holdfast-lock/holdfast/internal/escape"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 func newStatus(env *cli.Env) *cobra.Command {
@@ -31,7 +33,8 @@ func newStatus(env *cli.Env) *cobra.Command {
 		Long: `Fetch the status from each node's admin port and print one row per node,
 including unreachable ones. Without --admin-endpoints, list the members of the
 cluster that has a node on this machine. The exit code is 69 if there is no
-leader, and 77 if the nodes reject the credentials or belong to another cluster.
+leader or a recovery has made a second cluster, and 77 if the nodes reject the
+credentials or belong to another cluster.
 
 LONGEST-LEASE is the longest lease or delayed release granted so far, 255 s at
 least. PROTOCOL-2 says whether --limit, --shared, --value, --at-least and long
@@ -39,8 +42,9 @@ leases are "unavailable" (until every member supports them), "available", or
 "in-use" (so the cluster can no longer be downgraded). HTTP is the address of the
 node's HTTP API for locks, if it has one.
 
-Warnings name the files that a node has failed to reload, the settings that
-differ between nodes, and the certificates that are due for renewal.`,
+Warnings name the nodes whose data files are missing or outdated, the files that
+a node has failed to reload, the settings that differ between nodes, and the
+certificates that are due for renewal.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)
@@ -66,7 +70,7 @@ differ between nodes, and the certificates that are due for renewal.`,
 			}
 			o.AddQuorum(cmd.Context(), statuses, timeout)
 			o.AddSettings(cmd.Context(), statuses, timeout)
-			err := cmp.Or(adminclient.CheckHasLeader(statuses), checkAccess(statuses, rules))
+			err := cmp.Or(checkNoSecondCluster(statuses), adminclient.CheckHasLeader(statuses), checkAccess(statuses, rules))
 			if err != nil || voters == 0 {
 				return err
 			}
@@ -90,28 +94,56 @@ func statusReport(statuses []adminclient.NodeStatus) (lines, notes []string) {
 			t.Add(st.Address, node, role)
 			continue
 		}
+		var grants any = st.Grants
 		longest := settings.FormatDuration(cmp.Or(st.LongestLease(), client.MaxLease)) // an older node reports none
 		if st.Replaying {
+			grants = "unknown"
 			longest = "unknown"
 		}
-		t.Add(st.Address, st.Node, st.Role, st.Leader.Node, st.Term, st.AppliedIndex, st.Grants, st.Waiters, st.Sessions,
+		t.Add(st.Address, st.Node, st.Role, st.Leader.Node, st.Term, st.AppliedIndex, grants, st.Waiters, st.Sessions,
 			longest, st.Protocol2, st.HTTPAddr)
 	}
 	for _, st := range statuses {
 		if st.Error != "" && !(st.Refused && adminclient.OnlyRefusals(statuses)) { // the command's error lists those
 			notes = append(notes, fmt.Sprintf("%s: %s", st.Address, st.Error))
 		}
-		if st.Status != nil && st.NotReady != "" {
+		if st.Status != nil && st.NotReady != "" && st.Role != string(cluster.RoleSuperseded) { // whose reason is a problem too
 			notes = append(notes, fmt.Sprintf("%s is not ready: %s", escape.Text(st.Node), escape.Text(st.NotReady)))
 		}
 		if st.IsLeader() && st.Protocol2Problem != "" {
 			notes = append(notes, fmt.Sprintf("protocol 2 is unavailable: %s", escape.Text(st.Protocol2Problem)))
 		}
 	}
+	for _, p := range problemsOf(statuses) {
+		notes = append(notes, "warning: "+escape.Text(p.Text))
+	}
 	if problem := adminclient.QuorumProblem(statuses); problem != "" {
 		notes = append(notes, "warning: "+problem)
 	}
 	return t.Lines(0), slices.Concat(notes, driftNotes(statuses), credentialNotes(statuses))
+}
+
+// problemsOf returns the problems that the nodes report, each once.
+func problemsOf(statuses []adminclient.NodeStatus) (all []problem.Problem) {
+	for _, st := range statuses {
+		if st.Status == nil {
+			continue
+		}
+		for _, p := range st.Problems {
+			if !slices.Contains(all, p) {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+// checkNoSecondCluster fails while two clusters claim the same nodes. That counts as an outage, so that --wait retries.
+func checkNoSecondCluster(statuses []adminclient.NodeStatus) error {
+	if problem.Has(problemsOf(statuses), problem.SecondCluster) {
+		return adminclient.Errorf(adminclient.ErrUnavailable, `two clusters claim the same nodes: see "Two clusters" in the manual`)
+	}
+	return nil
 }
 
 // credentialNotes warns once of each failed reload, and of each certificate that should have been renewed.

@@ -48,7 +48,7 @@ func throwawayConfig(dir string, args []string) (*serveConfig, error) {
 		return nil, exit.Usagef("unexpected argument %q; only flags of \"holdfast serve\" go after \"--\"", flags.Arg(0))
 	}
 	for _, s := range table.Rows() {
-		chosen := strings.HasSuffix(s.Name, "-addr") || slices.Contains([]string{"config", "data-dir", "peers", "founders"}, s.Name)
+		chosen := strings.HasSuffix(s.Name, "-addr") || slices.Contains([]string{"config", "data-dir", "peers", "founders", "join-only"}, s.Name)
 		if chosen && flags.Changed(s.Name) {
 			return nil, exit.Usagef("--%s does not apply to --throwaway, which chooses the addresses and the directory: remove it, or use \"holdfast serve\"", s.Name)
 		}

@@ -62,6 +62,14 @@ groups:
           description: The cluster loses its quorum when the node's grace period ends.
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfaststopdelayed
 
+      - alert: HoldfastFilesMissing
+        expr: holdfast_files_missing == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} has lost its data files
+          description: Do not restart any node. Run "holdfast snapshot save FILE" first.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastfilesmissing
+
       - alert: HoldfastNodeDown
         expr: up{job=~"holdfast.*"} == 0
         for: 1m

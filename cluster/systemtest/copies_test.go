@@ -1,0 +1,190 @@
+//go:build !race
+
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/internal/node"
+	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// These tests change the addresses of members, where the race detector reports a harmless write in raft.
+
+// cloneCluster returns stopped copies of the first nodes of c, at new addresses and with a list of only each other.
+func cloneCluster(t *testing.T, c *Cluster, nodes int) *Cluster {
+	t.Helper()
+	clones := c.Neighbor(Config{Name: "staging", Nodes: nodes, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
+	for i, clone := range clones.Nodes {
+		original := c.Nodes[i]
+		original.Stop()
+		check(t, os.CopyFS(clone.DataDir(), os.DirFS(original.DataDir())))
+		original.Start()
+		c.WaitReady()
+	}
+	return clones
+}
+
+func TestClonesLeaveTheOriginalAlone(t *testing.T) {
+	for _, tc := range []struct{ members, listed, started int }{{3, 3, 3}, {3, 3, 2}, {3, 2, 2}, {3, 3, 1}, {5, 3, 3}} {
+		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
+			t.Parallel()
+			Run(t, Config{Nodes: tc.members}, func(t *testing.T, c *Cluster) {
+				token := c.Leader().Dial().Lock("job", 250)
+				members := c.Leader().Status().Members
+				clones := cloneCluster(t, c, tc.listed)
+				started := clones.Nodes[:tc.started]
+
+				// In the second round, the clones have committed their own addresses.
+				for range 2 {
+					for _, clone := range started {
+						clone.Start()
+					}
+					for _, n := range c.Nodes {
+						time.Sleep(4 * time.Second)
+						n.Stop()
+						time.Sleep(2 * time.Second) // while the original is down, a clone could take its place
+						n.Start()
+						c.WaitReady()
+					}
+					if tc.started > tc.members/2 {
+						clones.WaitReady().Dial().Lock(fmt.Sprint("staging", time.Now().Unix()), 250)
+					}
+					for _, clone := range started {
+						clone.Stop()
+					}
+				}
+
+				leader := c.WaitReady()
+				heldBy(t, leader.Dial(), "job", token)
+				if got := leader.Status().Members; !slices.Equal(got, members) {
+					t.Errorf("the members have changed from %v to %v", members, got)
+				}
+				if locks := leader.Locks("").Locks; len(locks) != 1 {
+					t.Errorf("the original has the locks %+v", locks)
+				}
+				for _, n := range c.Nodes {
+					if strings.Contains(n.Log(), ".staging") {
+						t.Errorf("%s has heard of a clone", n.ID)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A node probes every address in its list, and an outdated entry can lead to a clone with another history of members.
+func TestListedCloneStopsNoNode(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		clones := cloneCluster(t, c, 3)
+		for _, clone := range clones.Nodes {
+			clone.Start()
+		}
+		time.Sleep(5 * time.Second)
+		for i := range 30 { // past the indexes of the clones' changes
+			c.Leader().Dial().Lock(fmt.Sprint("job", i), 250)
+		}
+
+		n := c.Nodes[0]
+		n.Stop()
+		n.Config.Cluster.Peers = slices.Clone(n.Config.Cluster.Peers)
+		n.Config.Cluster.Peers[2].Addr = clones.Nodes[2].Peer
+		n.Start()
+		time.Sleep(25 * time.Second)
+		if n.Exited() {
+			t.Fatal(n.WaitFailure())
+		}
+		c.WaitReady()
+	})
+}
+
+// The peer list overrides a stored address only if the two have nothing in common.
+func TestMovesWithOutdatedPeerLists(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		token := c.Leader().Dial().Lock("job", 250)
+		for i, n := range c.Nodes[1:] {
+			n.Stop()
+			n.Peer = n.Host + ":7521"
+			n.Config.Cluster.Peers = slices.Clone(n.Config.Cluster.Peers) // the others keep their lists
+			n.Config.Cluster.Peers[i+1].Addr = n.Peer
+			n.Start()
+			awaitAddresses(t, c)
+		}
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+	})
+}
+
+func TestAllAddressesSwap(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		token := c.Leader().Dial().Lock("job", 250)
+		var peers []cluster.Peer
+		var dirs []string
+		for i, n := range c.Nodes {
+			n.Kill()
+			peers = append(peers, cluster.Peer{ID: n.ID, Addr: c.Nodes[(i+1)%3].Peer})
+			dirs = append(dirs, n.DataDir())
+		}
+		for i, peer := range peers {
+			machine := c.Nodes[(i+1)%3]
+			machine.ID = peer.ID
+			machine.Config.Cluster.NodeID = peer.ID
+			machine.Config.Cluster.DataDir = dirs[i]
+			machine.Config.Cluster.Peers = peers
+			machine.Start()
+		}
+		awaitAddresses(t, c)
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+	})
+}
+
+// awaitAddresses waits until the cluster has committed each node's current address.
+func awaitAddresses(t *testing.T, c *Cluster) {
+	t.Helper()
+	Eventually(t, func() error {
+		for _, n := range c.Nodes {
+			for _, m := range n.Status().Members {
+				if !slices.ContainsFunc(c.Nodes, func(o *Node) bool { return o.ID == m.NodeID && o.Peer == m.PeerAddr }) {
+					return fmt.Errorf("%s has %s at %s", n.ID, m.NodeID, m.PeerAddr)
+				}
+			}
+		}
+		return nil
+	})
+	c.WaitReady()
+}
+
+// A rehearsal serves at another address, even if its list still has the other nodes.
+func TestRecoveryRehearsal(t *testing.T) {
+	for _, listsOthers := range []bool{false, true} {
+		t.Run(fmt.Sprint("listsOthers=", listsOthers), func(t *testing.T) {
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				token := c.Leader().Dial().Lock("job", 250)
+				c.WaitApplied(c.Nodes[0])
+				rehearsal := cloneCluster(t, c, 1)
+				n := rehearsal.Nodes[0]
+				if listsOthers {
+					n.Config.Cluster.Peers = append(n.Config.Cluster.Peers, c.Nodes[0].Config.Cluster.Peers[1:]...)
+				}
+				n.Recover()
+				n.Start()
+				time.Sleep(15 * time.Second)
+				heldBy(t, rehearsal.WaitReady().Dial(), "job", token)
+				if s := c.WaitReady().Status(); len(s.Problems) > 0 || len(s.Members) != 3 {
+					t.Errorf("the original is %+v", s)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,58 @@
+package operatorcmd
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+func TestStatusFailsForASecondCluster(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		n := c.Nodes[0]
+		n.Stop()
+		c.WaitReady()
+		former := n.Recover()
+		n.Start()
+		time.Sleep(3 * time.Second)
+		all.exits(exit.Unavailable, "status", `n1 +superseded +- `, "warning: node n1 was recovered as a second cluster", "two clusters claim")
+		all.at(c.Nodes[1]).exits(exit.Unavailable, "status", "warning: node n1 at .* belongs to a newly recovered cluster")
+		all.exits(exit.Unavailable, "status -o json", `"kind": "second_cluster"`)
+		all.exits(0, "locks")
+
+		n.Stop()
+		n.Config.Cluster.DataDir = former
+		n.Start()
+		all.exits(0, "status --expect-voters 3 --wait 5s")
+	})
+}
+
+func TestStatusNamesAnOutdatedNode(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		c.Nodes[0].Recover()
+		c.Nodes[0].Start()
+		c.WaitReady()
+		c.Nodes[2].Start()
+		time.Sleep(time.Second)
+		const outdated = "warning: node n3 is outdated .* empty data directory"
+		all.exits(0, "status", `n3 +superseded +- +\d+ +\d+ +unknown `, outdated)
+		all.at(c.Nodes[2]).exits(exit.Unavailable, "status", outdated)
+	})
+}
+
+func TestStatusNamesMissingFiles(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		c.Transfer(c.Nodes[0])
+		if err := os.RemoveAll(c.Nodes[2].Config.Cluster.DataDir); err != nil {
+			all.t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second)
+		all.exits(0, "status", `warning: node n3 has lost its files .*"holdfast snapshot save FILE" first`)
+		all.at(c.Nodes[1]).exits(exit.Unavailable, "status --expect-voters 3", "n3 has lost its files")
+	})
+}
