@@ -38,10 +38,13 @@ func OpenStopped(dir string) (*Stopped, error) { return storage.OpenStopped(dir)
 // peerAddr keeps the node's address.
 //
 // The new directory is a different server and its cluster gets a new ID. If the lost nodes return with
-// their disks, they and the new cluster reject each other.
+// their disks, they and the new cluster reject each other, and the one that is not serving yet gives way.
 func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	return storage.Recover(oldDir, newDir, peerAddr)
 }
+
+// PreviewRecovery returns what [Recover] would find in a data directory, and writes nothing.
+func PreviewRecovery(dir string) (Recovered, error) { return storage.PreviewRecovery(dir) }
 
 // MigrateLog moves the log of a stopped node to another log store, LogStoreBolt or LogStoreWAL. It verifies
 // every copied entry and then switches atomically. An interrupted migration either changes nothing or leaves

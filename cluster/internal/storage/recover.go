@@ -24,6 +24,10 @@ type Recovered struct {
 	Index               uint64        // of the last log entry that was recovered
 	Locks               int           // each holder of a key counts
 	LongestLease        time.Duration // longest lease or delayed release in the recovered log; 255 s at least
+
+	ClusterID string    // of the old directory; empty if that is itself recovered and has never served
+	Term      uint64    // of the last log entry
+	LastWrite time.Time // when that entry was appended, by its leader's clock; without one, when the snapshot was taken
 }
 
 // Recover writes newDir as a single-node cluster with the state in oldDir. It is documented at
@@ -31,18 +35,14 @@ type Recovered struct {
 func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	newDir = filepath.Clean(newDir) // a trailing slash would put the temporary directory inside it
 	if _, err := os.Lstat(newDir); !errors.Is(err, fs.ErrNotExist) {
-		return rec, fmt.Errorf("%s already exists: name a new directory; "+
-			"if the node has run from this one, it has the current data, so recover from it", newDir)
+		return rec, fmt.Errorf("%s already exists: name a new directory", newDir)
 	}
 	old, err := OpenStopped(oldDir)
 	if err != nil {
 		return rec, err
 	}
 	defer old.Close()
-	if len(old.Problems) > 0 {
-		return rec, old.unrecoverable(old.Problems...)
-	}
-	table, index, term, err := old.replay()
+	table, found, err := old.read()
 	if err != nil {
 		return rec, err
 	}
@@ -51,7 +51,7 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 			return rec, err
 		}
 	}
-	rec = Recovered{NodeID: old.NodeID, ClusterName: old.ClusterName, Index: index, Locks: table.Len(), LongestLease: table.LongestLease()}
+	rec = found
 	if err := makeDataDir(filepath.Dir(newDir)); err != nil {
 		return rec, err
 	}
@@ -64,13 +64,49 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 			_ = os.RemoveAll(tmp)
 		}
 	}()
-	if err := writeRecovered(old, tmp, peerAddr, table, index, max(term, old.Term)); err != nil {
+	if err := writeRecovered(old, tmp, peerAddr, table, rec.Index, max(rec.Term, old.Term)); err != nil {
 		return rec, fmt.Errorf("write %s: %w", tmp, err)
 	}
 	if err := os.Rename(tmp, newDir); err != nil {
 		return rec, err
 	}
 	return rec, atomicfile.SyncDir(filepath.Dir(newDir))
+}
+
+// PreviewRecovery is documented at cluster.PreviewRecovery.
+func PreviewRecovery(dir string) (Recovered, error) {
+	d, err := OpenStopped(dir)
+	if err != nil {
+		return Recovered{}, err
+	}
+	defer d.Close()
+	_, rec, err := d.read()
+	return rec, err
+}
+
+// read returns the directory's lock table and a description of it.
+func (d *Stopped) read() (*fsm.Table, Recovered, error) {
+	if len(d.Problems) > 0 {
+		return nil, Recovered{}, d.unrecoverable(d.Problems...)
+	}
+	table, index, term, err := d.replay()
+	if err != nil {
+		return nil, Recovered{}, err
+	}
+	return table, Recovered{
+		NodeID: d.NodeID, ClusterName: d.ClusterName, ClusterID: d.ClusterID, Index: index, Term: term,
+		LastWrite: d.writeTime(index), Locks: table.Len(), LongestLease: table.LongestLease(),
+	}, nil
+}
+
+// writeTime returns when an entry was appended or, if only a snapshot has it, when the newest snapshot was taken.
+func (d *Stopped) writeTime(index uint64) time.Time {
+	l, err := d.entry(index)
+	if err == nil || len(d.Snapshots) == 0 {
+		return l.AppendedAt
+	}
+	name := parseSnapshotName(d.Snapshots[len(d.Snapshots)-1].ID)
+	return time.UnixMilli(int64(name[2]))
 }
 
 // unrecoverable returns the error for a directory that cannot be recovered from.
@@ -118,9 +154,8 @@ func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
 	return replay, index, term, nil
 }
 
-// ownAddr returns this node's peer address in the newest configuration.
-func (d *Stopped) ownAddr() (string, error) {
-	var members []string
+// members returns the newest configuration, in the form of StoredSnapshot.Members.
+func (d *Stopped) members() (members []string, err error) {
 	var covered uint64
 	for _, s := range d.Snapshots {
 		if s.Problem == nil {
@@ -131,12 +166,30 @@ func (d *Stopped) ownAddr() (string, error) {
 	for i := d.Last; i > covered; i-- {
 		l, err := d.entry(i)
 		if err != nil {
-			return "", d.unrecoverable(err)
+			return nil, d.unrecoverable(err)
 		}
 		if l.Type == raft.LogConfiguration {
-			members = memberAddrs(raft.DecodeConfiguration(l.Data))
-			break
+			return memberAddrs(raft.DecodeConfiguration(l.Data)), nil
 		}
+	}
+	return members, nil
+}
+
+// MemberAddrs returns the Raft addresses in the newest configuration. It is a function because package cluster exposes
+// the methods of Stopped.
+func MemberAddrs(d *Stopped) (addrs []raft.ServerAddress, err error) {
+	members, err := d.members()
+	for _, m := range members {
+		addrs = append(addrs, raft.ServerAddress(strings.TrimSuffix(m, nonVoterSuffix)))
+	}
+	return addrs, err
+}
+
+// ownAddr returns this node's peer address in the newest configuration.
+func (d *Stopped) ownAddr() (string, error) {
+	members, err := d.members()
+	if err != nil {
+		return "", err
 	}
 	for _, m := range members {
 		if strings.HasSuffix(m, nonVoterSuffix) {

@@ -48,7 +48,7 @@ type Env struct {
 type Node struct {
 	Cluster, ClientAddr, AdminAddr string
 	ClientTLS                      bool
-	AdminTLS                       secure.Files
+	AdminTLS, PeerTLS              secure.Files
 }
 
 // New returns an Env without commands.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
+	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -31,7 +32,8 @@ lost. If several nodes survive, choose the one whose last log entry has the
 highest term, then the highest index; "holdfast inspect --entries 1" shows both.
 Every lease and delayed release restarts, and tokens keep increasing. A client may
 still hold a lock that was lost, so keep clients out for the longest lease,
-which this command prints.
+which this command prints. If a backup has the same cluster ID and a higher log
+index, restore that instead.
 
 No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 --data-dir on all nodes, so that none of them has to give up its old data.
@@ -39,7 +41,12 @@ No file in DATA-DIR is modified, and NEW-DIR may be inside it. Set NEW-DIR as
 Make sure that the lost nodes stay down or start with
 empty directories: with their old data they would form a second cluster. Start
 this node with NEW-DIR. Once it is the leader, start the others with empty
-directories and --founders 0; they join automatically.
+directories and --join-only; they join automatically.
+
+The command also asks the other members whether they have a leader, with the
+peer certificate of this machine's node. If they do, it warns, and a node that is
+started with NEW-DIR at the same address serves no clients. To rehearse on a copy,
+pass another --peer-addr, and list only that address in the node's --peers.
 
 If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		Example: `  holdfast recover /var/lib/holdfast /var/lib/holdfast/recovered &&
@@ -48,13 +55,16 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 	}
 	env.Flags(cmd).String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
 	checkCluster := dataDirGuard(env, cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) (err error) {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if addr != "" {
 			if addr, err = tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort); err != nil {
 				return exit.Usagef("--peer-addr: %v", err)
 			}
 		}
 		if _, err := checkCluster(args[0]); err != nil {
+			return err
+		}
+		if err := refuseExisting(env, args[0], args[1]); err != nil {
 			return err
 		}
 		warnIfOutdated(env, args[0])
@@ -64,29 +74,31 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 			return exit.Errorf(exit.Failed, "%s", exit.OneLine(err))
 		}
 		fmt.Fprintf(env.Out, `created %s: node %s of cluster %s at log index %d, with %s
+from %s: %s
 Start the node with this directory. Once it is the leader, start the lost nodes with empty
-directories and --founders 0. Never start them with their old data.
+directories and --join-only. Never start them with their old data.
 Unless this node was the last leader, keep clients out until %v after the last old node
 stopped. That is the longest lease it knows of; wait longer if clients may have used a longer one.
-`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, cli.Count(r.Locks, "lock"), r.LongestLease)
+`, escape.Text(args[1]), r.NodeID, escape.Text(r.ClusterName), r.Index, cli.Count(r.Locks, "lock"),
+			escape.Text(args[0]), describeData(r), r.LongestLease)
+		reportMembers(cmd.Context(), env, args[0])
 		return nil
 	}
 	return cmd
 }
 
-// warnIfOutdated reports signs that a data directory lacks locks of any age. It may still be the best copy.
-func warnIfOutdated(env *cli.Env, dir string) {
-	if _, err := os.Stat(filepath.Join(dir, "DIVERGED")); err == nil {
-		env.Warnf("warning: this node has diverged from its cluster, so its locks and its longest lease " +
-			"may be incomplete: keep clients out for the nodes' --max-lease")
+// refuseExisting fails if newDir exists, and prints what it and the other data directories hold.
+func refuseExisting(env *cli.Env, oldDir, newDir string) error {
+	if _, err := os.Lstat(newDir); err != nil {
+		return nil // Recover reports any other error
 	}
-	entries, _ := os.ReadDir(dir) // Recover reports an unreadable directory
-	for _, e := range entries {
-		inner := filepath.Join(dir, e.Name())
-		_, err := os.Stat(filepath.Join(inner, "node.json"))
-		if err == nil && !strings.HasPrefix(e.Name(), "aside.") { // the manual's name for outdated data
-			env.Warnf("warning: %s is a data directory too, as after an earlier recovery: "+
-				"if it is the node's --data-dir, recover from it instead", escape.Text(inner))
-		}
+	dirs := append([]string{filepath.Clean(oldDir)}, datadir.Nested(oldDir)...)
+	if newDir = filepath.Clean(newDir); !slices.Contains(dirs, newDir) {
+		dirs = append(dirs, newDir)
 	}
+	printDirectories(env, dirs)
+	return exit.Errorf(exit.Failed, "%s already exists, so nothing was changed. If an earlier run created it, start the node with it. "+
+		"To recover again, stop all nodes, recover from the directory that clients were last served from, "+
+		"and choose another NEW-DIR. A later write does not prove that a directory has the locks: "+
+		"its node may have been started empty", escape.Text(newDir))
 }
