@@ -30,11 +30,11 @@ exec env -i PATH="$PATH" HOME="$HOSTS/$host/home" TMPDIR="$HOSTS/$host/home" \
 	"scp":  `cp -r "$2" "$HOSTS/${3%:}/home"`,
 	"sudo": `exec "$@"`,
 	"systemctl": `cd
-case $1 in stop | restart) kill "$(cat service.pid)" 2>/dev/null && flock service.log true ;; show) exit 1 ;; esac
-[ "$1" = stop ] && exit
+case $1 in stop | disable | restart) kill "$(cat service.pid)" 2>/dev/null && flock service.log true ;; show) exit 1 ;; esac
+case $1 in stop | disable) exit 0 ;; esac
 install -d -o holdfast -g holdfast -m 0700 /var/lib/holdfast
 exec >>service.log 2>&1 </dev/null
-flock 1
+flock -n 1 || exit 0 # it is running already
 setpriv --reuid holdfast --regid holdfast --clear-groups holdfast serve --config /etc/holdfast/holdfast.yaml \
 	--heartbeat-timeout 1s --leader-handover=false --store-timeout 1m &
 echo $! >service.pid`,

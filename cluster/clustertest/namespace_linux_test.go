@@ -5,6 +5,7 @@ package clustertest
 import (
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -23,7 +24,7 @@ func inNetworkNamespace(t *testing.T, flags ...string) bool {
 	if out, err := exec.Command("unshare", "--net", "sh", "-c", "ip link && nft add table inet probe").CombinedOutput(); err != nil {
 		t.Skipf("NOT TESTED: a network namespace needs root, nftables, iproute2 and util-linux: %v: %s", err, out)
 	}
-	cmd := exec.Command("unshare", append([]string{"--net", os.Args[0], "-test.v", "-test.run", "^" + t.Name() + "$"}, flags...)...)
+	cmd := exec.Command("unshare", append([]string{"--net", os.Args[0], "-test.v", "-test.run", "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$"}, flags...)...)
 	cmd.Env = append(os.Environ(), namespaceVariable+"=1")
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -20,6 +20,27 @@ func recoverySettings(t *testing.T, heading string) string {
 	return "sed 's/^ */  /' >>prod/cluster.yaml <<EOF\n" + block[1] + "\nEOF\n"
 }
 
+// Scripts for the hosts of startRecoveryHosts.
+const (
+	asOps   = ". prod/clients/ops/holdfast.env\n"
+	crash   = "kill -9 $(cat service.pid); flock service.log true\n"
+	newDisk = "mkdir -p /var/lib/holdfast; mount -t tmpfs disk /var/lib/holdfast\n"
+)
+
+// startRecoveryHosts sets up a cluster as the manual does, acquires the key "long" and saves the backup locks.tar. It
+// returns the definitions that the manual's examples need.
+func startRecoveryHosts(t *testing.T) (h *hosts, shell string) {
+	h = startHosts(t, 1, 2, 3, 9)
+	for _, host := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
+		h.on(host, 0, "", newDisk)
+	}
+	start := shellBlocks(t, "setup.md", "Start the nodes")[0]
+	h.expect(0, "", shellBlocks(t, "setup.md", "Write the files")[0]+start)
+	h.expect(0, "", asOps+"holdfast acquire long --lease 7h -o json >grant; holdfast snapshot save locks.tar")
+	functions, _, _ := strings.Cut(start, "start n1")
+	return h, asOps + functions + shellBlocks(t, "setup.md", "Change the cluster")[0]
+}
+
 // TestRecoveryPage follows the recovery page on a bad day: the data directories are mount points, the survivor has
 // restarted, and the operator has forgotten to stop the scheduled backups.
 func TestRecoveryPage(t *testing.T) {
@@ -29,22 +50,10 @@ func TestRecoveryPage(t *testing.T) {
 	}
 	const page = "recovery.md"
 	const n1, n2, n3 = "10.0.0.1", "10.0.0.2", "10.0.0.3"
-	const ops = ". prod/clients/ops/holdfast.env\n"
-	const crash = "kill -9 $(cat service.pid); flock service.log true\n"
-	const newDisk = "mkdir -p /var/lib/holdfast; mount -t tmpfs disk /var/lib/holdfast\n"
-	h := startHosts(t, 1, 2, 3, 9)
-	for _, host := range []string{n1, n2, n3} {
-		h.on(host, 0, "", newDisk)
-	}
-	start := shellBlocks(t, "setup.md", "Start the nodes")[0]
-	h.expect(0, "", shellBlocks(t, "setup.md", "Write the files")[0]+start)
-	functions, _, _ := strings.Cut(start, "start n1")
-	shell := ops + functions + shellBlocks(t, "setup.md", "Change the cluster")[0]
-
-	h.expect(0, "", ops+"holdfast acquire long --lease 7h -o json >grant; holdfast snapshot save locks.tar")
+	h, shell := startRecoveryHosts(t)
 	noSecondHolder := func() {
 		t.Helper()
-		h.expect(75, "", ops+"holdfast acquire long --wait 2s")
+		h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
 	}
 	moveAside := ". /etc/holdfast/holdfast.env\n" + shellBlocks(t, page, "Move a node's data aside")[0]
 	h.on(n3, 0, "", crash+"echo damaged >/var/lib/holdfast/raft.db\n"+moveAside)
@@ -52,7 +61,7 @@ func TestRecoveryPage(t *testing.T) {
 	noSecondHolder()
 
 	// Each run checks that no backup has lost the lock.
-	cron := StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+ops+`until [ -e cron.stop ]; do
+	cron := StartProcess(t, h.env, "sh", "-c", `cd "$HOSTS"; `+asOps+`until [ -e cron.stop ]; do
 	holdfast snapshot save locks.tar --timeout 0s; holdfast snapshot save backups/ --keep 1 --timeout 0s
 	for file in locks.tar* backups/*; do holdfast snapshot inspect $file | grep '^locks  *0'; done
 	sleep 1
@@ -81,7 +90,7 @@ done`)
 	h.expect(0, "", "echo settings: >>prod/cluster.yaml")
 	h.expect(0, "", recoverySettings(t, "Keep clients out")+recoverySettings(t, survivor))
 	h.expect(0, `(?s)with 1 lock.*until 7h0m0s.*n1 +leader`, shell+steps[0])
-	h.expect(69, "1 instead of 3", ops+inlineCommand(t, page, "Lost quorum", "--expect-voters")+noWait)
+	h.expect(69, "1 instead of 3", asOps+inlineCommand(t, page, "Lost quorum", "--expect-voters")+noWait)
 	h.expect(0, `\nlong `, shell+steps[1])
 	for _, host := range []string{n1, n2, n3} {
 		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
@@ -90,7 +99,7 @@ done`)
 
 	h.expect(0, "", shell+"sed -i '/-addr: 127/d' prod/cluster.yaml\n"+shellBlocks(t, page, "Let clients in")[0])
 	for _, host := range []string{n1, n2, n3} {
-		h.expect(0, "", ops+"holdfast ping --endpoints "+host)
+		h.expect(0, "", asOps+"holdfast ping --endpoints "+host)
 	}
 	noSecondHolder()
 	awaitCron(cron.Err, `kept locks\.tar\.\w+,`)
@@ -100,7 +109,7 @@ done`)
 	if strings.Contains(cron.Out.String(), "\nlocks ") {
 		t.Errorf("a backup was empty:\n%s", cron.Out)
 	}
-	h.expect(0, "served", ops+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
+	h.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
 
 	// A second recovery must not silently use the data from before the first.
 	h.on(n1, 0, "recovered is a data directory too", "holdfast recover /var/lib/holdfast again")
