@@ -102,10 +102,9 @@ func TestMovedDirectoryStaysComplete(t *testing.T) {
 				grantMany(n, "after", 150)
 				checkLastCopyIsSafe(t, n, 180)
 
-				check(t, os.RemoveAll(dir))
-				check(t, os.Rename(dir+".moved", dir))
-				reports(t, n)
 				n.Kill()
+				n.WipeDisk()
+				check(t, os.Rename(dir+".moved", dir))
 				n.Start()
 				if locks := c.WaitReady().Parts().Cluster.Table().Len(); locks != 180 {
 					t.Errorf("%d locks after the restart, want 180", locks)

@@ -282,6 +282,7 @@ func TestRestartedFollowerStaysWithItsLeader(t *testing.T) {
 
 		follower.Kill()
 		c.Net.RefuseDials(c.Nodes[4].Host, follower.Host)
+		c.Net.SetLatency(c.Nodes[4].Host, follower.Host, 50*time.Millisecond) // the first ping takes longer than a probe
 		follower.Start()
 		time.Sleep(3 * time.Second)
 		c.Net.Heal()
