@@ -35,6 +35,8 @@ type pingResponse struct {
 	State    *quorum.State     `json:"state,omitempty"`
 	Stranded audience.Stranded `json:"stranded,omitempty"`
 	Leading  *leaderClaim      `json:"leading,omitempty"`
+	// ClientAddr is the voter's advertised client address, which a leader passes on to clients.
+	ClientAddr string `json:"client_addr,omitempty"`
 }
 
 // A leaderClaim is a voter's statement that it serves clients, and where.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
+	"github.com/holdfast-lock/holdfast/wire"
 )
 
 // fullPacket makes a ping larger than an Ethernet frame, so that a link that drops large packets counts as broken.
@@ -26,6 +28,8 @@ type peerMonitor struct {
 
 	mu    sync.Mutex
 	links map[raft.ServerID]*link // guarded by mu, including the values
+
+	clientAddrs atomic.Pointer[string] // see Node.VoterClientAddrs
 }
 
 // link is a failover.Link with the state of the goroutine that pings it.
@@ -35,6 +39,8 @@ type link struct {
 	wake    chan struct{}
 	recheck bool         // see pingRequest
 	leading *leaderClaim // nil unless its last answer made one
+
+	clientAddr string // from its last answer; empty for a release that sends none
 }
 
 // run keeps the links in step with the configuration, and this node's own state current.
@@ -94,6 +100,27 @@ func (m *peerMonitor) connect() {
 		}
 	}
 	n.stream.Reserve(2 * len(m.links))
+	m.publishClientAddrs()
+}
+
+// publishClientAddrs updates m.clientAddrs from the links. Requires m.mu.
+func (m *peerMonitor) publishClientAddrs() {
+	var addrs []string
+	for _, l := range m.links {
+		if checkAddr(l.clientAddr, true) == nil {
+			addrs = append(addrs, l.clientAddr)
+		}
+	}
+	slices.Sort(addrs)
+	if own := m.n.cfg.AdvertiseClientAddr; own != "" && len(addrs) > 0 {
+		addrs = append(addrs, own)
+	}
+
+	list := strings.Join(addrs, " ")
+	for len(list) > wire.MaxAddrLen { // one address has at most 255 bytes
+		list = list[:strings.LastIndexByte(list, ' ')]
+	}
+	m.clientAddrs.Store(&list)
 }
 
 func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.Pinger) {
@@ -127,6 +154,10 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 	l.Stranded = resp.Stranded
 	l.Epoch = req.Epoch
 	l.leading = resp.Leading
+	if l.clientAddr != resp.ClientAddr {
+		l.clientAddr = resp.ClientAddr
+		m.publishClientAddrs()
+	}
 }
 
 // unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil
@@ -180,7 +211,7 @@ func (m *peerMonitor) answer(req pingRequest) pingResponse {
 	if req.Recheck {
 		m.PingNow()
 	}
-	resp := pingResponse{State: m.ownState()}
+	resp := pingResponse{State: m.ownState(), ClientAddr: m.n.cfg.AdvertiseClientAddr}
 	if req.Epoch != 0 {
 		resp.Stranded = m.n.clients.Stranded(req.Epoch)
 	}

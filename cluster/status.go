@@ -192,6 +192,15 @@ func (n *Node) LeaderClientAddr() string {
 	return n.currentTakeover(r, name.Node).ClientAddr
 }
 
+// VoterClientAddrs returns the client addresses that the other voters have reported and then this node's own, as
+// wire.MembersOwner describes them. It is empty if no other is known, and cheap enough to be called for every batch.
+func (n *Node) VoterClientAddrs() string {
+	if list := n.monitor.clientAddrs.Load(); list != nil {
+		return *list
+	}
+	return ""
+}
+
 // redirectWithin is how recently a follower must have heard from the leader to name it in a redirect. With a
 // long heartbeat timeout it would otherwise name a dead leader for so long that clients take it for a live one
 // that they cannot reach. An idle leader sends AppendEntries within two CommitTimeouts.

@@ -50,6 +50,10 @@ const (
 // each new leader with an OpView that has this owner. A node that lacks OpView treats it as any other hello.
 const StandbyOwner = 0x7374616e64627900
 
+// MembersOwner is the owner of an OpView in which the leader lists the client addresses of the voters, separated by
+// spaces. It follows the leader's other views whenever the list is new to the session. Its first seven bytes spell "members".
+const MembersOwner = 0x6d656d6265727300
+
 // RoleLeader is the Reply.Role of the leader. A node with any other role serves no locks.
 const RoleLeader = 1
 

@@ -29,7 +29,12 @@ type view struct {
 	leads  bool
 	leader string        // client address; empty if this node leads or knows no leader
 	spread time.Duration // how long this node takes to tell all of its sessions
+	// members lists the voters' client addresses; it is empty unless this node leads.
+	members string
 }
+
+// voterLister is an optional part of a Log.
+type voterLister interface{ VoterClientAddrs() string }
 
 func (v view) hasLeader() bool { return v.leads || v.leader != "" }
 
@@ -38,10 +43,10 @@ func (v view) sameLeader(w view) bool {
 }
 
 // outdates reports whether v needs a round after one for old. Clients pace their connections by the leader's
-// spread, so a large change of it counts too.
+// spread, so a large change of it counts too, as does a change of the members.
 func (v view) outdates(old view) bool {
 	resized := 4*max(v.spread, old.spread) > 5*min(v.spread, old.spread)+unpacedSessions*announceCost
-	return v.hasLeader() && (!v.sameLeader(old) || v.leads && resized)
+	return v.hasLeader() && (!v.sameLeader(old) || v.leads && resized || v.members != old.members)
 }
 
 // announcer decides when each subscribed session learns of a new view (PROTOCOL.md, section 13). Clients that are
@@ -93,7 +98,7 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		}
 		s := a.round[0]
 		a.round, a.urgent, a.next = shift(a.round, 1), max(a.urgent-1, 0), a.next+a.step
-		if old, ok := a.told[s]; ok && (!v.sameLeader(old) || v.leads && v.spread != old.spread) {
+		if old, ok := a.told[s]; ok && (!v.sameLeader(old) || v.leads && v.spread != old.spread || v.members != old.members) {
 			a.told[s] = v
 			send(s)
 		}
@@ -141,10 +146,14 @@ func (q *sequencer) spread() time.Duration { return spreadOf(int(q.stats.session
 func (q *sequencer) pacing() bool { return len(q.announcer.round)+len(q.redirects) > 0 }
 
 func (q *sequencer) currentView() view {
-	if q.leading {
-		return view{epoch: q.epoch, leads: true, spread: q.spread()}
+	if !q.leading {
+		return view{epoch: q.table.Epoch(), leader: q.replicated.LeaderClientAddr(), spread: q.spread()}
 	}
-	return view{epoch: q.table.Epoch(), leader: q.replicated.LeaderClientAddr(), spread: q.spread()}
+	v := view{epoch: q.epoch, leads: true, spread: q.spread()}
+	if voters, ok := q.replicated.(voterLister); ok {
+		v.members = voters.VoterClientAddrs()
+	}
+	return v
 }
 
 // announce sends the announcements that are due. A session without a free slot is busy, and learns from its replies.
@@ -161,6 +170,8 @@ func (q *sequencer) announce() {
 	})
 }
 
+// replyView sends a view, followed by the members if the session has yet to learn them. A session without a free slot
+// for those gets them with its next view.
 func (q *sequencer) replyView(s *session, owner uint64, v view) {
 	r := wire.Reply{
 		Op: wire.OpView, Owner: owner, Epoch: v.epoch, Node: q.node, SpreadMS: uint32(v.spread.Milliseconds()),
@@ -170,6 +181,13 @@ func (q *sequencer) replyView(s *session, owner uint64, v view) {
 		r.Role = wire.RoleLeader
 	}
 	q.reply(s, &r, grantRef{})
+
+	if v.leads && v.members != s.toldMembers && s.acquireSlot(false) {
+		s.toldMembers = v.members
+		r.Owner = wire.MembersOwner
+		r.Text = []byte(v.members)
+		q.reply(s, &r, grantRef{})
+	}
 }
 
 // A probe is the ping that ends a client's handshake. The leader answers it with its epoch and a number that

@@ -109,6 +109,7 @@ type session struct {
 	lastLimit          limit    // named in the latest notice
 	backlogged         bool     // in watchers.backlogged
 	probed             bool     // a probe has been held, which happens at most once
+	toldMembers        string   // the list that the session was last sent; see replyView
 	dirty              bool     // has unflushed output
 	indeterminate      bool     // one of its requests has an unknown outcome
 	closed             bool     // the session has ended and takes no more replies
