@@ -53,6 +53,19 @@ func (m addrTable) beginSearch() {
 	}
 }
 
+// isMember reports whether t is known only from a leader's list of voters.
+func (m addrTable) isMember(t target) bool { return m[t] != nil && m[t].Member }
+
+// withoutMembers iterates over the endpoints and the addresses from redirects. The others need not be reachable from
+// here, so their failures neither cause an error nor hide one.
+func (m addrTable) withoutMembers(yield func(target, *addr) bool) {
+	for t, a := range m {
+		if !a.Member && !yield(t, a) {
+			return
+		}
+	}
+}
+
 // hasUntriedEndpoint reports whether an endpoint has yet to answer or fail in this search.
 func (m addrTable) hasUntriedEndpoint() bool {
 	for _, a := range m {

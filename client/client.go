@@ -69,7 +69,8 @@ type Client struct {
 // Open connects to a cluster and returns once it has reached the leader. endpoints are the client addresses
 // (host:port) of the nodes. One endpoint is sufficient, but list every node so that Open succeeds while one
 // is down, and a leader change needs no new connection.
-// All endpoints are tried in parallel, and redirects to the leader are followed.
+// All endpoints are tried in parallel, and redirects to the leader are followed. An open client learns the other nodes
+// from the leader, and tries them if its endpoints lead to none.
 //
 // An endpoint may omit the port, which defaults to 7420, begin with tcp:// and end with a slash. One string may
 // list several, separated by commas or white space. Open fails immediately if one cannot be a valid address.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/internal/discovery"
@@ -299,7 +300,8 @@ func (n *connector) use(g *nodeConn) error {
 func (n *connector) keepSpare(g *nodeConn) {
 	c := n.c
 	ownCluster := g.peer.hasID() && !n.verifier.replaces(g.peer)
-	if c.doneRenewing() || !g.subscribed || !ownCluster || c.sessions.subscribesTo(g.term.node) {
+	memberFollows := g.moved != nil && n.addrs.isMember(g.addr)
+	if c.doneRenewing() || !g.subscribed || !ownCluster || memberFollows || c.sessions.subscribesTo(g.term.node) {
 		c.afterUnlock(func() { reset(g.raw) })
 		return
 	}
@@ -413,7 +415,9 @@ func (n *connector) recordFailure(t target, err error, now time.Duration) {
 // recordRedirect notes the leader that the node at from has named, if any. Requires c.mu.
 func (n *connector) recordRedirect(moved *movedError, from target, now time.Duration) {
 	poke(n.wake)
-	n.diagnosis.redirects.add(moved.leader, from.Name, now)
+	if !n.addrs.isMember(from) {
+		n.diagnosis.redirects.add(moved.leader, from.Name, now)
+	}
 	if moved.leader == "" {
 		return
 	}
@@ -427,6 +431,25 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 	if a := n.addrs[target{Name: moved.leader}]; a != nil && moved.leader != from.Name {
 		a.referral = referral
 	}
+}
+
+// recordMembers notes the voters that the node of a session has listed. Each is trusted as if that node had redirected
+// there. Requires c.mu.
+func (n *connector) recordMembers(s *session, list string) {
+	if !s.peer.hasID() || s.peer.id != n.verifier.cluster.id {
+		return
+	}
+	n.finder.Members(slices.DeleteFunc(strings.Fields(list), func(name string) bool {
+		_, _, err := net.SplitHostPort(name)
+		return err != nil
+	}))
+	n.addrs.sync(n.finder.Addresses())
+	for t, a := range n.addrs {
+		if a.Member && t.Index == 0 {
+			a.referral = n.verifier.referralBy(s.addr, s.peer)
+		}
+	}
+	poke(n.wake)
 }
 
 // followerView handles a view from a node that does not lead. Requires c.mu.

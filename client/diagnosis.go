@@ -98,8 +98,8 @@ func (d *diagnosis) misconfiguration() (kind, why error) {
 // endpointConflict returns an error if two endpoints have presented different IDs at the same time. One after
 // the other is no conflict, because the cluster may have been rebuilt in between.
 func (d *diagnosis) endpointConflict() error {
-	for t, a := range d.addrs {
-		for u, b := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
+		for u, b := range d.addrs.withoutMembers {
 			if a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id && a.seen.first < b.seen.last && b.seen.first < a.seen.last {
 				return conflict(t, a.seen.identity, u, b.seen.identity)
 			}
@@ -122,7 +122,7 @@ func (d *diagnosis) tlsRejection() error {
 
 // awaitsLookup reports whether the first lookup of a name is in flight.
 func (d *diagnosis) awaitsLookup() bool {
-	for t, a := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
 		if d.cfg.needsLookup(t.Name) && !a.lookedUp {
 			return true
 		}
@@ -133,7 +133,7 @@ func (d *diagnosis) awaitsLookup() bool {
 // suggestsOverload reports whether a node seems to have more handshakes than it can serve. Only TLS handshakes
 // queue, so without TLS a timeout means that the node is frozen.
 func (d *diagnosis) suggestsOverload() bool {
-	for _, a := range d.addrs {
+	for _, a := range d.addrs.withoutMembers {
 		if a.stalled && (!isTimeout(a.err) || d.cfg.tls != nil) {
 			return true
 		}
@@ -145,14 +145,14 @@ func (d *diagnosis) suggestsOverload() bool {
 // and its other addresses accept no connection.
 func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 	rejected := make(map[string]bool)
-	for t, a := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
 		if match(a.err) {
 			matching, rejected[t.Name] = append(matching, a), true
 		} else if !isDialError(a.err) {
 			return nil
 		}
 	}
-	for t := range d.addrs {
+	for t := range d.addrs.withoutMembers {
 		if !rejected[t.Name] {
 			return nil
 		}
@@ -166,7 +166,7 @@ func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 func (d *diagnosis) unanimousRefusal(match func(error) bool) error {
 	all := d.rejections(match)
 	names, refusals := make(map[string]bool), 0
-	for t, a := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
 		names[t.Name], refusals = true, refusals+a.refused
 	}
 	if len(all) == 0 || len(names) == 1 && refusals < maxSecretRefusals {
@@ -197,7 +197,7 @@ func (r *redirectRun) add(leader, from string, now time.Duration) {
 // lostContact reports whether an address that has answered before no longer does. That suggests an outage
 // rather than a mistake in the configuration.
 func (d *diagnosis) lostContact() bool {
-	for _, a := range d.addrs {
+	for _, a := range d.addrs.withoutMembers {
 		if a.answered && !errors.As(a.err, new(*movedError)) {
 			return true
 		}
@@ -213,7 +213,7 @@ func (d *diagnosis) unreachableLeader() error {
 		return nil
 	}
 	var why error
-	for t, a := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
 		moved, _ := errors.AsType[*movedError](a.err)
 		switch {
 		case a.err == nil:
@@ -247,7 +247,7 @@ func (d *diagnosis) unreachableLeader() error {
 
 // isEndpoint reports whether t was passed to Open, under its own name or another.
 func (d *diagnosis) isEndpoint(t target, a *addr) bool {
-	for u, b := range d.addrs {
+	for u, b := range d.addrs.withoutMembers {
 		if b.Endpoint && cmp.Or(b.IP, u.Name) == cmp.Or(a.IP, t.Name) {
 			return true
 		}
@@ -259,7 +259,7 @@ func (d *diagnosis) isEndpoint(t target, a *addr) bool {
 func (d *diagnosis) whyNoLeader() error {
 	var all joined
 	wrong := false
-	for t, a := range d.addrs {
+	for t, a := range d.addrs.withoutMembers {
 		name, err := t.Name, cmp.Or(a.err, errNoReplyYet)
 		if d.cfg.needsLookup(name) && !a.lookedUp {
 			err = errNoAnswerYet

@@ -82,6 +82,8 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 			s.limit = errors.New(string(reply.Text))
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
+		case reply.Op == wire.OpView && reply.Owner == wire.MembersOwner:
+			s.c.connector.recordMembers(s, string(reply.Text))
 		case reply.Op == wire.OpView && s.subscribed:
 			s.receiveView(reply, now)
 		}

@@ -83,7 +83,7 @@ func (tc testCase) rule() string {
 // allCases returns the cases, with those that take longest first.
 func allCases() []testCase {
 	return slices.Concat(clusterCases, fleetCases, failoverCases, leaseCases, minimumCases, lifecycleCases, outageCases,
-		jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, connectCases, identityCases, featureCases,
+		jobCases, maximumCases, deadlineCases, outcomeCases, attemptCases, memberCases, connectCases, identityCases, featureCases,
 		frameCases)
 }
 

@@ -59,7 +59,11 @@ func startContest(t *testing.T, c *Cluster, rng *rand.Rand, key string, lease ti
 
 	var rivals sync.WaitGroup
 	for i := range 2 {
-		cl := c.Client(client.WithDialer(c.Net.Host(jobHost).Dial), client.WithLabel(fmt.Sprint(key, "/", i)),
+		endpoints := c.Endpoints()
+		if i == 1 { // it has to learn the other nodes
+			endpoints = []string{pick(rng, endpoints...)}
+		}
+		cl := c.ClientOf(endpoints, client.WithDialer(c.Net.Host(jobHost).Dial), client.WithLabel(fmt.Sprint(key, "/", i)),
 			client.WithLogger(nil))
 		job := func(signal context.Context) error {
 			k.work(ctx, signal)

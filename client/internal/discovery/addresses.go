@@ -8,7 +8,10 @@ import (
 // maxHints limits the names that are kept from redirects, besides the endpoints.
 const maxHints = 8
 
-// A Target is one address of an endpoint or of a leader named in a redirect. It holds the address's position rather
+// maxMembers is the most voters that a cluster can have.
+const maxMembers = 9
+
+// A Target is one address of an endpoint, of a voter, or of a leader named in a redirect. It holds the address's position rather
 // than the address, because the name is resolved again for every connection.
 type Target struct {
 	Name  string // host:port as configured; TLS verifies its host
@@ -21,6 +24,7 @@ func (t Target) String() string { return t.Name }
 type Address struct {
 	Target
 	Endpoint bool   // configured by the user, and never evicted
+	Member   bool   // known only from a leader's list of voters: no redirect has named it
 	IP       string // ip:port as of the latest lookup; empty if there was none
 
 	node     uint64 // the process that last answered here; 0 if none has identified itself
@@ -53,7 +57,7 @@ func (a *Address) sparedUntil(sessions []Session) (until time.Duration) {
 	return until
 }
 
-// addressBook lists the endpoints and the leaders that nodes have named.
+// addressBook lists the endpoints, the leaders that nodes have named, and the other voters.
 type addressBook []*Address
 
 func (b addressBook) find(t Target) *Address {
@@ -67,13 +71,14 @@ func (b addressBook) find(t Target) *Address {
 
 // addHint adds a name from a redirect. If the book is full, it replaces the hint that has failed most often.
 func (b *addressBook) addHint(name string) {
-	if b.find(Target{Name: name}) != nil {
+	known := b.find(Target{Name: name})
+	if known != nil && !known.Member {
 		return
 	}
 	var worst *Address
 	hints := 0
 	for _, a := range *b {
-		if a.Endpoint || a.Index > 0 {
+		if a.Endpoint || a.Member || a.Index > 0 {
 			continue
 		}
 		hints++
@@ -87,7 +92,22 @@ func (b *addressBook) addHint(name string) {
 		}
 		b.truncate(worst.Name, 0)
 	}
-	*b = append(*b, &Address{Target: Target{Name: name}})
+	if known == nil {
+		*b = append(*b, &Address{Target: Target{Name: name}})
+	}
+	for _, a := range *b {
+		a.Member = a.Member && a.Name != name
+	}
+}
+
+// setMembers replaces the addresses that are known only as those of voters.
+func (b *addressBook) setMembers(names []string) {
+	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Member && !slices.Contains(names, a.Name) })
+	for _, name := range names[:min(len(names), maxMembers)] {
+		if b.find(Target{Name: name}) == nil {
+			*b = append(*b, &Address{Target: Target{Name: name}, Member: true})
+		}
+	}
 }
 
 // truncate keeps the first n addresses of a name.
@@ -114,7 +134,7 @@ func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
 	for i, ip := range ips {
 		a := b.find(Target{name, i})
 		if a == nil {
-			a = &Address{Target: Target{name, i}, Endpoint: first.Endpoint}
+			a = &Address{Target: Target{name, i}, Endpoint: first.Endpoint, Member: first.Member}
 			*b = append(*b, a)
 			grown = true
 		}

@@ -10,9 +10,10 @@
 //   - backoff: pause before dialing an address again.
 //   - spare: do not dial a node that has a session, so that a leader change needs no handshake.
 //   - balancer: dial its address anyway if that may also lead to other nodes.
+//   - members: dial the voters that the leader has listed once a search has outlasted an ordinary leader change.
 //   - listen: in a fleet, a client whose calls can wait lets the next leader announce itself.
 //   - refill: replace missing standby sessions in the background.
 //
-// The size of the fleet slows down only listen and refill. A client cannot tell the loss of its own connections from
+// The size of the fleet slows down only members, listen and refill. A client cannot tell the loss of its own connections from
 // that of the whole fleet's, so it is the nodes that protect themselves from a storm.
 package discovery

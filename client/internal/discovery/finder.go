@@ -25,6 +25,10 @@ const (
 	firstRefill = 2 * time.Second
 	lastRefill  = time.Minute
 
+	// memberDelay is how long a search relies on the endpoints alone, besides two spreads. By then an ordinary election
+	// has ended and its winner has announced itself, so such a leader change costs no connections to the other voters.
+	memberDelay = time.Second
+
 	// maxSpread limits how much a node can slow the client down.
 	maxSpread = 2 * time.Second
 
@@ -188,6 +192,9 @@ func (f *Finder) LeaderView(spread time.Duration) {
 	f.subscribed, f.spread = true, min(spread, maxSpread)
 }
 
+// Members reports the valid addresses in a leader's list of voters.
+func (f *Finder) Members(names []string) { f.addresses.setMembers(names) }
+
 // FollowerView reports a view on a standby session, the first one included. announced is false if it answers a probe.
 // A handshake that is discarded does not count: only probes tell a follower that its clients cannot reach the leader.
 func (f *Finder) FollowerView(node uint64, announced bool, now time.Duration) {
@@ -282,6 +289,9 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 		}
 		return Never
 	}
+	if a.Member {
+		return max(a.retryAt, a.sparedUntil(sessions), f.search.began+memberDelay+2*f.spread)
+	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of
 	// one, and the refills cover a load balancer that shows neither.
 	if f.addresses.isOnlyWayIn(a) || f.lacksRouteToLeader(a, sessions) || refill {
@@ -315,7 +325,7 @@ func (f *Finder) scheduleRefill(pause, now time.Duration) {
 // returns. The others are kept fresh at the slowest pace, in case a DNS server fails together with the leader.
 func (f *Finder) staleNames() (names []string) {
 	for _, a := range f.addresses {
-		if a.Index == 0 && (f.refillPause == lastRefill || f.addresses.hasShrunk(a)) {
+		if a.Index == 0 && !a.Member && (f.refillPause == lastRefill || f.addresses.hasShrunk(a)) {
 			names = append(names, a.Name)
 		}
 	}

@@ -224,6 +224,33 @@ func TestBalancer(t *testing.T) {
 	})
 }
 
+func TestMembers(t *testing.T) {
+	searching(t, "after an ordinary leader change would have ended", "a", func(d *driver) {
+		d.Members([]string{"a", "b", "c"})
+		d.expect(0, "dial a")
+		d.expect(time.Second+2*d.Spread(), "dial b, dial c")
+	})
+	searching(t, "the latest list counts", "a", func(d *driver) {
+		d.Members([]string{"a", "b", "c"})
+		d.Members([]string{"c", "d"})
+		d.expect(0, "dial a")
+		d.expect(time.Second+2*d.Spread(), "dial c, dial d")
+	})
+	searching(t, "a named leader is dialed at once, and stays", "a", func(d *driver) {
+		d.Members([]string{"b", "c"})
+		d.LeaderNamed("b", d.now)
+		d.Members(nil)
+		d.expect(0, "dial a, dial b")
+	})
+	t.Run("no refill and no lookup", func(t *testing.T) {
+		d := newDriver(t, 0, "a")
+		d.Members([]string{"b"})
+		d.connect(at("a"), 1)
+		d.scheduleRefill(lastRefill, d.now)
+		d.expect(lastRefill*3/2, "resolve a")
+	})
+}
+
 func TestListen(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*driver)

@@ -26,6 +26,7 @@ type Config struct {
 	Process   uint64        // the node number in that answer
 	Standby   bool          // accept subscriptions
 	SpreadMS  uint32        // in V
+	Members   []string      // the voters that a leader lists after its V
 	Delay     time.Duration // of every byte that the node sends on a connection accepted from now on
 	HangUp    bool          // close connections after the first frame, without a reply
 	Version1  bool          // refuse a version 2 hello
@@ -91,19 +92,26 @@ func (n *Node) Announce(changes ...func(*Config)) {
 	}
 	for _, s := range n.sessions {
 		if s.subscribed && !s.Ended() {
-			s.Send(n.config.view(wire.StandbyOwner))
+			s.Send(n.config.views(wire.StandbyOwner)...)
 		}
 	}
 }
 
-func (c *Config) view(owner uint64) wire.Reply {
+// views returns a view, followed by the members if a leader has any.
+func (c *Config) views(owner uint64) []wire.Reply {
 	v := wire.Reply{Op: wire.OpView, Owner: owner, Epoch: c.Epoch, Node: c.Process, SpreadMS: c.SpreadMS, Version: c.Oldest}
 	if c.Follower {
 		v.Text = []byte(c.Leader)
-	} else {
-		v.Role = wire.RoleLeader
+		return []wire.Reply{v}
 	}
-	return v
+	v.Role = wire.RoleLeader
+	if len(c.Members) == 0 {
+		return []wire.Reply{v}
+	}
+	members := v
+	members.Owner = wire.MembersOwner
+	members.Text = []byte(strings.Join(c.Members, " "))
+	return []wire.Reply{v, members}
 }
 
 // Reroute changes the behavior on later connections only, as if a load balancer sent them to another node.
@@ -237,7 +245,7 @@ func (n *Node) answer(r *Request) {
 		r.Answer(wire.OpKnown)
 	case probe && s.subscribing:
 		s.subscribed = true
-		s.Send(c.view(r.Owner))
+		s.Send(c.views(r.Owner)...)
 	case c.Follower && s.subscribed:
 		r.Redirected = true
 		r.Move(c.Leader)

@@ -45,7 +45,13 @@ func (c *Cluster) Options(more ...client.Option) []client.Option {
 // Client opens a Go client, which is closed at the end of the test.
 func (c *Cluster) Client(options ...client.Option) *client.Client {
 	c.t.Helper()
-	cl, err := client.Open(c.t.Context(), c.Endpoints(), c.Options(options...)...)
+	return c.ClientOf(c.Endpoints(), options...)
+}
+
+// ClientOf is Client with other endpoints.
+func (c *Cluster) ClientOf(endpoints []string, options ...client.Option) *client.Client {
+	c.t.Helper()
+	cl, err := client.Open(c.t.Context(), endpoints, c.Options(options...)...)
 	check(c.t, err)
 	c.t.Cleanup(cl.Close)
 	return cl

@@ -40,6 +40,7 @@ type Client struct {
 	standbys  sync.Map // address to *session
 	refilling sync.Once
 	spreadMS  atomic.Uint32
+	members   atomic.Pointer[memberList]
 }
 
 func (c *Client) has(fault string) bool { return c.Fault == fault }

@@ -12,7 +12,8 @@ import (
 
 // connect returns the session with the leader, or the kind of error.
 func (c *Client) connect(until time.Time) (*session, string) {
-	for ; time.Now().Before(until); c.backOff() {
+	for began := time.Now(); time.Now().Before(until); c.backOff() {
+		c.discoverMembers(began)
 		if s, refused := c.discover(); refused {
 			return nil, adapter.Refused
 		} else if s != nil && time.Now().Before(until) {

@@ -1,6 +1,7 @@
 package faulty
 
 import (
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
@@ -44,6 +45,10 @@ func (c *Client) refill() {
 // receiveView ends the session with the leader when another one announces itself.
 func (s *session) receiveView(v wire.Reply) {
 	c := s.c
+	if v.Owner == wire.MembersOwner {
+		c.members.Store(&memberList{from: s, addrs: strings.Fields(string(v.Text))})
+		return
+	}
 	s.subscribed.Store(true)
 	c.spreadMS.Store(v.SpreadMS)
 	if v.Owner == wire.StandbyOwner && v.Role == wire.RoleLeader && !c.has("ignore-announcements") {

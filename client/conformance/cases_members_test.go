@@ -1,0 +1,108 @@
+//go:build linux
+
+package conformance
+
+import (
+	"slices"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/internal/script"
+)
+
+// members makes a leader list these nodes as the voters.
+func members(nodes ...*script.Node) func(*script.Config) {
+	return func(c *script.Config) {
+		c.Members = nil
+		for _, n := range nodes {
+			c.Members = append(c.Members, n.Addr)
+		}
+	}
+}
+
+// waitingAtOnlyEndpoint opens the client with one endpoint, which leads, and returns it with a call that waits there.
+func (c *trial) waitingAtOnlyEndpoint(open command, changes ...func(*script.Config)) (*script.Node, *call) {
+	n := c.node(slices.Concat([]func(*script.Config){subscribable, term(1, 0xa)}, changes)...)
+	c.open(open, n)
+	a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+	c.sent(n, a)
+	settle()
+	return n, a
+}
+
+func (c *trial) awaitHandshakes(n *script.Node, count int) {
+	c.await("handshakes with a member", func() bool { return len(n.Sessions()) >= count })
+}
+
+var memberCases = []testCase{
+	{"members:only-endpoint-dies", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		old, a := c.waitingAtOnlyEndpoint(command{}, members(next))
+		c.hold(old, "held", 9000, 7)
+		old.Close()
+		c.sent(next, a)
+		c.next(next, "K")
+	}},
+	{"members:endpoint-is-cut-off", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		old, a := c.waitingAtOnlyEndpoint(command{}, members(next))
+		old.Restart(leaderless)
+		c.sent(next, a)
+	}},
+	{"members:list-is-replaced", func(c *trial) {
+		removed, added := c.node(subscribable, leaderless), c.node(subscribable, term(2, 0xc))
+		old, a := c.waitingAtOnlyEndpoint(command{}, members(removed))
+		old.Announce(members(added))
+		settle()
+		old.Close()
+		c.sent(added, a)
+		c.require(len(removed.Sessions()) == 0, "the client dialed a node that is no longer a member")
+	}},
+	{"members:not-for-an-ordinary-leader-change", func(c *trial) {
+		member := c.node(subscribable, leaderless)
+		balancer, a := c.waitingAtOnlyEndpoint(command{}, members(member))
+		balancer.Restart(term(2, 0xb))
+		c.sent(balancer, a)
+		time.Sleep(3 * time.Second) // past the first refill
+		c.require(len(member.Sessions()) == 0, "the client dialed a member although its endpoint led to the leader")
+	}},
+	{"members:later-in-a-fleet", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		old, a := c.waitingAtOnlyEndpoint(command{}, members(next), spread(1000))
+		closed := time.Now()
+		old.Close()
+		c.sent(next, a)
+		waited := next.Sessions()[0].Accepted.Sub(closed)
+		c.require(waited > 2500*time.Millisecond, "the client dialed a member after only %v", waited)
+	}},
+	{"members:no-standby-session", func(c *trial) {
+		follower := c.node(subscribable, term(1, 0xb), leaderless)
+		old, _ := c.waitingAtOnlyEndpoint(command{}, members(follower))
+		old.Close()
+		c.awaitHandshakes(follower, 1)
+		c.soon("the end of the session with a member that does not lead", follower.Sessions()[0].Ended)
+	}},
+	{"members:other-cluster", func(c *trial) {
+		stranger := c.node(subscribable, term(2, 0xb), otherID)
+		n, a := c.waitingAtOnlyEndpoint(command{Secret: secret}, members(stranger))
+		n.Restart(full)
+		c.await("handshakes with a member", func() bool { return len(stranger.Sessions()) >= 8 || len(stranger.Requests("U")) > 0 })
+		c.none(stranger, lockRequests+"U", "a request or the secret went to another cluster")
+
+		n.Set(func(c *script.Config) { c.Full = false })
+		c.sent(n, a) // the call has not failed
+	}},
+	{"members:tls-host", func(c *trial) {
+		ca, certificate := c.certificateFor("127.0.0.1")
+		impostor := c.nodeOn("127.0.0.2", certificate)
+		n, _ := c.waitingAtOnlyEndpoint(command{CA: ca, Secret: secret}, certificate, members(impostor))
+		n.Close()
+		c.awaitHandshakes(impostor, 2)
+		c.none(impostor, "HU", "a frame went to a node with another host's certificate")
+	}},
+	{"members:dead-address-hides-no-refusal", func(c *trial) {
+		dead := c.node(silent)
+		n, a := c.waitingAtOnlyEndpoint(command{Secret: secret}, members(dead))
+		n.Restart(func(c *script.Config) { c.BadSecret = true })
+		c.await("the refusal of the secret", a.done)
+	}},
+}

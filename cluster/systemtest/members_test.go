@@ -1,0 +1,72 @@
+package systemtest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/internal/node"
+	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// startCheckedJob runs a job on "job" until the test ends, and returns a check that it is neither stopped nor overlapped.
+func startCheckedJob(t *testing.T, cl *client.Client, lease time.Duration) (checkRuns func(leader *Node)) {
+	signals := make(chan context.Context)
+	go cl.Do(t.Context(), "job", func(ctx context.Context) error {
+		signals <- ctx
+		<-t.Context().Done()
+		return nil
+	}, client.WithLease(lease))
+	signal := <-signals
+	return func(leader *Node) {
+		t.Helper()
+		if signal.Err() != nil {
+			t.Fatalf("the job was told to stop: %v", context.Cause(signal))
+		}
+		heldBy(t, leader.Dial(), "job", client.Token(signal))
+	}
+}
+
+func TestJobOutlivesItsOnlyEndpoint(t *testing.T) {
+	for name, fault := range map[string]func(*Node){"kill": (*Node).Kill, "power off": (*Node).PowerOff, "freeze": (*Node).Freeze, "stop": (*Node).Stop} {
+		for _, tls := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/tls=", tls), func(t *testing.T) {
+				t.Parallel()
+				Run(t, Config{TLS: tls}, func(t *testing.T, c *Cluster) {
+					listed := c.Leader()
+					checkRuns := startCheckedJob(t, c.ClientOf([]string{listed.Client}), defaultLease)
+					fault(listed)
+					time.Sleep(3 * defaultLease)
+					checkRuns(c.WaitLeader())
+				})
+			})
+		}
+	}
+}
+
+func TestJobOutlivesAllItsNodes(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		c.Transfer(c.Nodes[2]) // so that no redirect names a new node before the last old one is lost
+		checkRuns := startCheckedJob(t, c.ClientOf([]string{c.Nodes[2].Client}), defaultLease)
+		successors := c.Neighbor(Config{Name: "new", Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
+		peers := slices.Clone(c.Nodes[0].Config.Cluster.Peers)
+		for i, next := range successors.Nodes {
+			c.Nodes[i].PowerOff()
+			c.Nodes[i] = next
+			peers[i] = cluster.Peer{ID: next.ID, Addr: next.Peer}
+			next.Config.Cluster.Peers = slices.Clone(peers)
+			next.Start()
+			Eventually(t, func() error {
+				return c.WaitLeader().Change("/v1/members/replace", admin.Change{Node: next.ID})
+			})
+			c.WaitReady()
+			time.Sleep(2 * defaultLease)
+			checkRuns(c.WaitLeader())
+		}
+	})
+}
