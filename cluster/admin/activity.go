@@ -191,6 +191,10 @@ func (h *handler) listClients(r *http.Request, q listQuery) (list activity.Clien
 	if err != nil {
 		return list, err
 	}
+	if err := checkReplayed(h.cfg.Node.Status()); err != nil { // each client's grants are counted in the table
+		return list, err
+	}
+
 	who, _ := h.identify(r)
 	everyKey := visible("") // only the empty prefix matches it
 	err = h.withFrontEnd(r, func(c activeClients) {

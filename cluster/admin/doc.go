@@ -39,6 +39,8 @@
 //
 //   - A read changes nothing, never waits for Raft and holds no lock that the state machine needs.
 //     It scans a copy-on-write snapshot of the lock table.
+//   - Until the node has replayed its log, its table is incomplete, and no route or page lists what is in it
+//     (checkReplayed). The status and the digest say how far the node is.
 //   - At most one scan for a lock list or digest and one for a backup run at a time. A list holds
 //     at most limit locks, so a large table costs time but not memory.
 //   - A list is ordered by key and then by token, and that pair is the paging cursor, so a page may

@@ -97,6 +97,9 @@ func (h *handler) listHistory(r *http.Request, q history.Query) (list history.Li
 	}
 	// Read the holders first: one that ends meanwhile is then in both lists, and not in neither.
 	if q.Ended == "" && q.Before == (history.Cursor{}) && (q.Key+q.Prefix != "" || !q.Since.IsZero() || !q.Until.IsZero()) {
+		if err := checkReplayed(status); err != nil {
+			return list, fmt.Errorf("%w; to list only grants that have ended, say how they ended (--ended)", err)
+		}
 		grants, total, err := h.oldestGrants(r, q)
 		if err != nil {
 			return list, err

@@ -138,9 +138,18 @@ func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
 		}
 		defer releaseSlot(h.large)
 	}
-	if list, ok := h.listLocks(w, r); ok {
-		writeLockList(w, list)
+
+	query, err := parseLockQuery(r.URL.Query())
+	if err != nil {
+		writeError(w, http.StatusBadRequest, "%v", err)
+		return
 	}
+	list, err := h.listLocks(r, query)
+	if err != nil {
+		writeError(w, http.StatusServiceUnavailable, "%v", err)
+		return
+	}
+	writeLockList(w, list)
 }
 
 // writeLockList is writeJSON, but encodes one lock at a time. With escapes, a whole page can take 100 MB.
@@ -211,20 +220,24 @@ func parseLockQuery(params url.Values) (lockQuery, error) {
 	return q, nil
 }
 
-// listLocks runs the request's lock query. If it returns false it has written the response.
-func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockList, ok bool) {
-	query, err := parseLockQuery(r.URL.Query())
-	if err != nil {
-		writeError(w, http.StatusBadRequest, "%v", err)
-		return list, false
-	}
-	if !acquireSlot(h.scan, w, r) {
-		return list, false
-	}
-	defer releaseSlot(h.scan)
+// listLocks runs a lock query. It fails only while the node cannot answer.
+func (h *handler) listLocks(r *http.Request, query lockQuery) (list LockList, err error) {
+	err = withSlot(r, h.scan, func() (err error) {
+		list, err = h.scanLocks(r, query)
+		return err
+	})
+	return list, err
+}
+
+// scanLocks is listLocks for a caller that holds the semaphore handler.scan.
+func (h *handler) scanLocks(r *http.Request, query lockQuery) (list LockList, err error) {
 	// Read the status before the table, so that a list marked "not stale" is at least as new as the
 	// moment at which this node was the leader.
 	status := h.cfg.Node.Status()
+	if err := checkReplayed(status); err != nil {
+		return list, err
+	}
+
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
 	grants, total := firstGrants(view, query, h.keyFilter(r))
@@ -244,7 +257,7 @@ func (h *handler) listLocks(w http.ResponseWriter, r *http.Request) (list LockLi
 		}
 		list.Locks = append(list.Locks, l)
 	}
-	return list, true
+	return list, nil
 }
 
 // acquireSlot takes a slot of a semaphore. If it returns true the caller must call releaseSlot. On a

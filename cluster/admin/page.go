@@ -112,6 +112,7 @@ func (h *handler) overviewPage(w http.ResponseWriter, r *http.Request) {
 type locksData struct {
 	frame
 	Locks   []lockRow
+	Problem string // why Locks and Total are unknown
 	Total   int
 	Prefix  string
 	After   string // the last key of the previous page
@@ -124,11 +125,15 @@ type locksData struct {
 const queueRows = 10
 
 func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
-	list, ok := h.listLocks(w, r)
-	if !ok {
+	query, err := parseLockQuery(r.URL.Query())
+	if err != nil {
+		writeError(w, http.StatusBadRequest, "%v", err)
 		return
 	}
+	list, err := h.listLocks(r, query)
+
 	data := locksData{frame: h.newFrame(r, "locks"), Total: list.Total, Prefix: r.URL.Query().Get("prefix"), After: r.URL.Query().Get("after")}
+	data.Problem = newSection(list, err).Problem
 	data.Waiters = newSection(h.listWaiters(r, listQuery{prefix: data.Prefix, limit: queueRows}))
 	for _, l := range list.Locks {
 		data.Locks = append(data.Locks, h.newLockRow(l))

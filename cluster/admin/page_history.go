@@ -101,6 +101,8 @@ func (h *handler) describeKey(r *http.Request, data *historyData) {
 	if !h.keyFilter(r)(data.Key) {
 		_, err := h.keysToQuery(r, data.Key)
 		data.Holders = newSection[[]lockRow](nil, err)
+	} else if err := checkReplayed(h.cfg.Node.Status()); err != nil {
+		data.Holders = newSection[[]lockRow](nil, err)
 	} else {
 		holders, clock := h.holdersOf(data.Key, defaultLimit)
 		data.HolderN = holders.Count

@@ -53,6 +53,10 @@ func (h *handler) longestQueues(r *http.Request, own Overview) (hot []HotKey, kn
 // stuckLocks returns the locks that are most likely stuck: the oldest of those that have waiters, and then of all.
 // unfiltered means that hot has the longest of all queues, so that any other lock that gets a row has no waiters.
 func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (rows []lockRow, err error) {
+	if err := checkReplayed(h.cfg.Node.Status()); err != nil {
+		return nil, err
+	}
+
 	grants, _, err := h.oldestGrants(r, history.Query{Limit: stuckRows, Visible: h.keyFilter(r)})
 	for _, k := range hot {
 		holders, _ := h.holdersOf(k.Key, 1)
@@ -79,11 +83,16 @@ func (h *handler) stuckLocks(r *http.Request, hot []HotKey, unfiltered bool) (ro
 	return rows[:min(len(rows), stuckRows)], err
 }
 
-// listTenants returns the identities whose clients the sender may list, those nearest to a quota first.
+// listTenants returns the identities whose clients the sender may list, those nearest to a quota first. What
+// they use is counted in the lock table, so it returns none while that is incomplete.
 func (h *handler) listTenants(r *http.Request) (list []activity.Tenant) {
 	if h.cfg.Access == nil || h.has.tenants == nil || h.cfg.Clients.Alive(aliveTimeout) != nil {
 		return nil
 	}
+	if h.cfg.Node.Status().Replaying {
+		return nil
+	}
+
 	list = h.has.tenants.Tenants()
 	if who, _ := h.identify(r); !h.mayQuery(who, "") {
 		list = slices.DeleteFunc(list, func(t activity.Tenant) bool { return t.Identity != who })

@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -192,18 +193,45 @@ func (c *Client) read(ctx context.Context, path string, into any) error {
 		if !node.IsLeader() && c.readFrom(ctx, node.Address, through(node.Leader.Node)+path, into) == nil {
 			return nil
 		}
-		return c.readFrom(ctx, node.Address, path, into)
+		if !node.Replaying {
+			return c.readFrom(ctx, node.Address, path, into)
+		}
+		err = Errorf(ErrUnavailable, "the leader, %s, is unreachable", node.Leader.Node)
 	}
 	if errors.Is(err, ErrRefused) {
 		return err
 	}
+	return c.readAnyNode(ctx, path, into, err)
+}
+
+// readAnyNode fetches a JSON document from the first node that serves it. noLeader says why the leader has not.
+func (c *Client) readAnyNode(ctx context.Context, path string, into any, noLeader error) error {
 	statuses, _ := c.UsableNodes(ctx)
+	slices.SortStableFunc(statuses, func(a, b NodeStatus) int { return replayRank(a) - replayRank(b) })
+
+	var unavailable error // of the best node, which says most about what to do
 	for _, s := range statuses {
-		if err := c.readFrom(ctx, s.Address, path, into); err == nil || errors.Is(err, ErrRefused) {
+		err := c.readFrom(ctx, s.Address, path, into)
+		if err == nil || errors.Is(err, ErrRefused) {
 			return err
 		}
+		unavailable = cmp.Or(unavailable, err)
 	}
-	return err
+	if unavailable == nil {
+		return noLeader
+	}
+	return Errorf(ErrUnavailable, "%v; %v", noLeader, unavailable)
+}
+
+// replayRank puts the nodes with a complete lock table first, and those without any data last.
+func replayRank(s NodeStatus) int {
+	switch {
+	case s.ClusterID == "":
+		return 2
+	case s.Replaying:
+		return 1
+	}
+	return 0
 }
 
 // readLeader is read within onLeader.

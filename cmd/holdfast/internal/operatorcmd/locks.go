@@ -27,7 +27,8 @@ func newLocks(env *cli.Env) *cobra.Command {
 		Use:   "locks",
 		Short: "List the locks that are held",
 		Long: `List the locks that are held, sorted by key, as reported by the leader. If there
-is no leader, another node reports its own state, without waiter counts.
+is no leader, another node reports its own state, without waiter counts. A node
+that has had no leader since its start does not know the locks, and is not used.
 
 A key with several holders has a row for each, oldest first; WAITERS is the
 length of the key's queue. The columns MODE (limit or shared, slot, released) and

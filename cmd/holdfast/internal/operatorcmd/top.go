@@ -78,8 +78,12 @@ func summaryLines(all admin.Overview, columns int) []string {
 	st := all.Status
 	lines := table.Wrap(fmt.Sprintf("%s: %s. %s", st.Cluster, all.Health.Title, all.Health.Text), columns)
 	if st.Node != st.Leader.Node {
+		held := fmt.Sprintf("%d held", st.Grants)
+		if st.Replaying {
+			held = "log not replayed"
+		}
 		return slices.Concat(lines,
-			table.Wrap(fmt.Sprintf("%d held   clock %s   reported by %s", st.Grants, st.ClockText(), st.Node), columns),
+			table.Wrap(fmt.Sprintf("%s   clock %s   reported by %s", held, st.ClockText(), st.Node), columns),
 			table.Wrap(onlyLeader(st.Leader.Node, "waiters"), columns))
 	}
 	lines = append(lines, table.Wrap(fmt.Sprintf("%d held   %d waiting   %d watching   %d sessions   clock %s   reported by %s",
