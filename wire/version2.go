@@ -70,7 +70,7 @@ const (
 	CodeBadValue     Code = 13 // a value that is too long or not valid UTF-8
 	CodeBadDelay     Code = 14 // a delayed release whose delay is over the longest lease
 	CodeUnsupported  Code = 15 // a member of the cluster is too old for this request
-	CodeSessionLimit Code = 16 // the identity has as many sessions as it may; also sent in version 1
+	CodeSessionLimit Code = 16 // the node or the identity has as many sessions as it may; also sent in version 1
 )
 
 const (

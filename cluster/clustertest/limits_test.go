@@ -28,14 +28,12 @@ func TestCapacity(t *testing.T) {
 	conn.Expect(wire.OpTimeout, first)
 	conn.Queue("c", 60, 1, 1) // the cancel freed a slot
 
-	// A session over the limit is closed at once. The others are unaffected.
+	// A session over the limit is closed at its first request. The others are unaffected.
 	for range 4 {
 		node.Dial().Quiet()
 	}
 	extra := node.Dial()
-	if c.clientTLS != nil { // it might displace another identity, which the node decides at its first request
-		extra.Send(wire.Request{Op: wire.OpPing, Owner: 1})
-	}
+	extra.Send(wire.Request{Op: wire.OpPing, Owner: 1})
 	extra.Closed(replyWait)
 	conn.Quiet()
 

@@ -14,8 +14,11 @@ import (
 // `holdfast serve`, and DefaultConfig returns the flags' defaults.
 type Config struct {
 	// MaxSessions is the maximum number of concurrent client connections (1 or more). Further
-	// connections are closed as soon as they are accepted.
+	// connections are refused.
 	MaxSessions int
+	// OpenFileLimit is the process's limit on file descriptors if MaxSessions was lowered to fit it, and otherwise 0.
+	// Refusals name it. It is not a flag.
+	OpenFileLimit uint64
 	// MaxSessionsPerAddress is the maximum number of connections from one address; 0 means no limit.
 	MaxSessionsPerAddress int
 	// MaxInflightPerSession is the maximum number of unanswered requests per session (1 or more). At the

@@ -34,6 +34,9 @@
 // than it reads is throttled. It is disconnected only if it stops reading, or if all clients together
 // leave more than 128 MiB unread and it is among those with the largest backlog.
 //
+// A connection over a session limit gets no session. The server tells it the limit, within bounds on the
+// descriptors and the CPU that this takes, and closes it (full.go).
+//
 // # Admission
 //
 // Only the replicated table knows who holds a key. Every acquire joins its key's queue (queue.go), and every

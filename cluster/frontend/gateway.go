@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"sync/atomic"
@@ -36,10 +37,27 @@ func (s *Server) Attach(raw net.Conn) *Conn {
 	conn := &attachedConn{raw}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || !s.reserveSlot(conn) {
+	if s.closing || s.reserveSlot(conn) != withinLimits {
 		s.stats.rejected.Add(1)
 		return nil
 	}
+	return s.attach(conn)
+}
+
+// AttachOrRefuse is Attach, except that the server closes a connection that it does not admit. Unless it has too many
+// of those, it first calls answer on another goroutine, to read one request and reply with the reason. The server
+// has put TLS and a deadline on that conn.
+func (s *Server) AttachOrRefuse(raw net.Conn, answer func(conn io.ReadWriter, reason string)) *Conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.reserveOrRefuse(raw, answer) {
+		return nil
+	}
+	return s.attach(&attachedConn{raw})
+}
+
+// attach registers a connection that has a slot. The caller holds s.mu.
+func (s *Server) attach(conn *attachedConn) *Conn {
 	s.active.Add(1)
 	return &Conn{sess: s.register(conn), encrypted: s.cfg.TLS != nil, frames: new([]byte)}
 }

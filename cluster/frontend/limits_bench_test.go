@@ -51,7 +51,7 @@ func (f *stubFleet) accept(host int) *session {
 	conn := newStubConn(host)
 	f.srv.mu.Lock()
 	defer f.srv.mu.Unlock()
-	if !f.srv.reserveSlot(conn) {
+	if f.srv.reserveSlot(conn) != withinLimits {
 		return nil
 	}
 	sess := f.srv.register(conn)

@@ -111,6 +111,7 @@ func (s *Server) closeBusiest() (closed int) {
 	for _, sess := range slices.SortedFunc(maps.Keys(rank), func(a, b *session) int { return rank[b] - rank[a] })[:closed] {
 		s.pressure.perHost = max(rank[sess]-1, 1)
 		s.stats.rejected.Add(1)
+		s.noteTurnedAway(memoryLimit)
 		sess.abort()
 	}
 	return closed

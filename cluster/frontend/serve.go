@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"runtime"
@@ -61,9 +62,7 @@ func (s *Server) Serve(ln net.Listener) error {
 func (s *Server) admit(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing || !s.reserveSlot(conn) {
-		s.stats.rejected.Add(1)
-		_ = conn.Close()
+	if !s.reserveOrRefuse(conn, refuseHello) {
 		return
 	}
 	conn = s.withPoller(conn)
@@ -89,30 +88,50 @@ func (s *Server) register(conn net.Conn) *session {
 	return sess
 }
 
-// reserveSlot counts conn against the session limits and reports whether it may be served. If the total
+// reserveOrRefuse reports whether conn has got a slot. If not, it refuses conn with answer. The caller holds s.mu.
+func (s *Server) reserveOrRefuse(conn net.Conn, answer func(conn io.ReadWriter, reason string)) bool {
+	if s.closing {
+		s.stats.rejected.Add(1)
+		_ = conn.Close()
+		return false
+	}
+	limit := s.reserveSlot(conn)
+	if limit == withinLimits {
+		return true
+	}
+	s.stats.rejected.Add(1)
+	s.refuse(conn, limit, answer)
+	return false
+}
+
+// reserveSlot counts conn against the session limits, or returns the limit that keeps it out. If the total
 // or per-address limit is reached, it evicts a standby session or the oldest unauthenticated one, so that idle
 // connections cannot lock out a legitimate client that reconnects.
-func (s *Server) reserveSlot(conn net.Conn) bool {
+func (s *Server) reserveSlot(conn net.Conn) connLimit {
 	if s.shedsHost(conn) {
-		return false
+		s.noteTurnedAway(memoryLimit)
+		return memoryLimit
 	}
 	host := hostOf(conn.RemoteAddr().String())
 	ofHost, all := s.hosts.Add(conn, 1)-s.hosts.Max, len(s.sessions)+1-s.cfg.MaxSessions // connections beyond each limit
-	fits, flag := true, "--max-sessions"
+	fits, limit, flag := true, totalLimit, "--max-sessions"
 	switch hasSpare := ofHost <= s.pools[host].spare() && all <= s.pools[allHosts].spare(); {
 	case ofHost > 0:
-		flag = "--max-sessions-per-address"
+		limit, flag = addressLimit, "--max-sessions-per-address"
 		fits = s.evictStandby(host) || hasSpare || s.evictUnauthenticated(s.unauthenticated.OldestLike(conn))
 	case all > 0:
 		fits = s.evictStandby(allHosts) || hasSpare || s.evictUnauthenticated(s.unauthenticated.Oldest())
 	}
-	if !fits {
-		s.hosts.Leave(conn)
-		if s.allowWarning() {
-			s.log.Warn("refused a connection", "from", conn.RemoteAddr(), "limit", flag)
-		}
+	if fits {
+		return withinLimits
 	}
-	return fits
+
+	s.hosts.Leave(conn)
+	s.noteTurnedAway(limit)
+	if s.allowWarning() {
+		s.log.Warn("refused a connection", "from", conn.RemoteAddr(), "limit", flag, "reason", limit.reason(&s.cfg))
+	}
+	return limit
 }
 
 func (s *Server) evictUnauthenticated(conn net.Conn) bool {
@@ -133,6 +152,7 @@ func (s *Server) Close() {
 	for ln := range s.listeners {
 		_ = ln.Close()
 	}
+	s.refusals.closeAll()
 }
 
 // startGracePeriods has the sessions close over the spread. The node is still a voter, and must keep answering Raft.

@@ -77,8 +77,9 @@ type Server struct {
 	pools     sessionPools
 	standbys  standbyIndex
 	pressure  pressure
+	refusals  refusals
 	closing   bool
-	active    sync.WaitGroup // accept loops and sessions
+	active    sync.WaitGroup // accept loops, sessions and refusals
 
 	pollers     []*poller // guarded by mu until closing is set
 	polledConns uint32    // guarded by mu

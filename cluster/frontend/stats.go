@@ -41,6 +41,10 @@ type Stats struct {
 	Watchers int // holders requests waiting now
 	Queue    int // operations waiting for a log entry now
 
+	// SessionLimitWarning is a sentence that names a limit on connections and its remedy. It is set while the node has
+	// MaxSessions sessions, and for a minute after any such limit has kept a client out. Quotas do not count.
+	SessionLimitWarning string
+
 	MemoryUsed   int // bytes that count against MemoryBudget now
 	MemoryBudget int // as in Config
 
@@ -80,7 +84,7 @@ func (s *Server) Stats() Stats {
 		Sessions: int(c.sessions.Load()), Waiters: int(c.waiters.Load()), Queue: int(c.queue.Load()),
 		Watchers:   int(c.watchers.Load()),
 		MemoryUsed: s.q.table.Bytes() + int(c.reserved.Load()), MemoryBudget: s.cfg.MemoryBudget,
-		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(),
+		SessionsAccepted: c.accepted.Load(), SessionsTurnedAway: c.rejected.Load(), SessionLimitWarning: s.sessionLimitWarning(),
 		Acquires: c.acquires.Load(), Queued: c.queued.Load(), Granted: c.granted.Load(), Timeouts: c.timeouts.Load(),
 		Busy: c.busy.Load(), Moved: c.moved.Load(), Refused: c.refused.Load(), Forbidden: c.forbidden.Load(),
 		Released: c.released.Load(), Kept: c.kept.Load(), NotHeld: c.notHeld.Load(),

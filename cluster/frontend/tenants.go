@@ -22,7 +22,7 @@ const (
 	allHosts = "*"
 )
 
-var errFull = errors.New("the node is full, and this client has its share of the sessions")
+var errFull = errors.New("this client has its share of the sessions")
 
 // sessionPool holds the authenticated sessions that count against one limit.
 type sessionPool struct {
@@ -136,13 +136,14 @@ func (s *Server) joinPools(sess *session, identity string) (evict func(), err er
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
-	pool, limit, flag := s.pools[allHosts], s.cfg.MaxSessions, "--max-sessions"
+	pool, size, limit := s.pools[allHosts], s.cfg.MaxSessions, totalLimit
 	if host := s.pools[hostOf(sess.addr)]; host.size >= s.hosts.Max {
-		pool, limit, flag = host, s.hosts.Max, "--max-sessions-per-address"
+		pool, size, limit = host, s.hosts.Max, addressLimit
 	}
-	if pool.size >= limit {
+	if pool.size >= size {
+		s.noteTurnedAway(limit) // this session or its victim
 		victim := pool.victim(identity)
-		full := fmt.Errorf("%w (%s)", errFull, flag)
+		full := fmt.Errorf("%w, and %s", errFull, limit.reason(&s.cfg))
 		if victim == nil {
 			return nil, full
 		}

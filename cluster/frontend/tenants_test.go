@@ -55,6 +55,9 @@ func TestFullNodeAdmitsAnIdentityWithFewSessions(t *testing.T) {
 			for range leaked {
 				b.dialAs("small")
 				b.wantTurnedAway("hog", flag)
+				if warning := b.srv.Stats().SessionLimitWarning; !strings.Contains(warning, flag) {
+					t.Errorf("the warning is %q", warning)
+				}
 				older := b.dial2()
 				older.send(secretFrame(1, secretOf("hog")))
 				older.wantClosed()

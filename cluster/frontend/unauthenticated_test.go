@@ -105,7 +105,7 @@ func TestRejectedConnectionEvictsNoOtherAddress(t *testing.T) {
 	s.hosts.Add(from(1), 1)
 	other := from(2)
 	s.unauthenticated.Join(other)
-	if s.reserveSlot(from(1)) || s.unauthenticated.Oldest() != other {
+	if s.reserveSlot(from(1)) != addressLimit || s.unauthenticated.Oldest() != other {
 		t.Error("a session from another address was evicted")
 	}
 }

@@ -279,16 +279,18 @@ func TestServerLimits(t *testing.T) {
 func TestSessionLimitsAreShared(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
-		for _, limit := range []func(*frontend.Config){
-			func(c *frontend.Config) { c.MaxSessions = 2 },
-			func(c *frontend.Config) { c.MaxSessionsPerAddress = 2 },
+		for flag, limit := range map[string]func(*frontend.Config){
+			"(--max-sessions)":             func(c *frontend.Config) { c.MaxSessions = 2 },
+			"(--max-sessions-per-address)": func(c *frontend.Config) { c.MaxSessionsPerAddress = 2 },
 		} {
 			s := newSite(t, limit)
 			s.dial(s.clientAddr)
 			first := s.send("acquire", `{"key":"k"}`)
 			first.response().want(200)
 			s.await(func(st frontend.Stats) bool { return st.Sessions == 2 })
-			s.dial(s.addr).closed()
+			refused := s.send("acquire", `{"key":"other"}`)
+			refused.response().fails(busy, flag)
+			refused.closed()
 			s.dial(s.clientAddr).closed()
 			first.Close()
 			s.await(func(st frontend.Stats) bool { return st.Sessions == 1 && st.SessionsTurnedAway == 2 })

@@ -98,10 +98,8 @@ func (x *exchange) respond(status int, result string, body any) error {
 		return err
 	}
 	h := x.w.Header()
-	h.Set("Content-Type", "application/json")
+	setJSONHeaders(h)
 	h.Set("Content-Length", strconv.Itoa(buf.Len()))
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
 	if status == notLeader.status || status == noLeader.status || !x.s.leading() {
 		h.Set("Connection", "close") // see keepalive.go
 	}
@@ -114,10 +112,19 @@ func (x *exchange) respond(status int, result string, body any) error {
 	return control.Flush()
 }
 
+func setJSONHeaders(h http.Header) {
+	h.Set("Content-Type", "application/json")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+}
+
+// retryAfter is the number of seconds after which a caller should repeat a request that may then succeed.
+const retryAfter = "1"
+
 // fail writes an error response. Nothing depends on its delivery.
 func (x *exchange) fail(f failure, format string, args ...any) {
 	if f == busy || f == noLeader {
-		x.w.Header().Set("Retry-After", "1")
+		x.w.Header().Set("Retry-After", retryAfter)
 	}
 	_ = x.respond(f.status, f.code, errorBody{f.code, fmt.Sprintf(format, args...)})
 }

@@ -133,9 +133,8 @@ func (l listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		attached := l.s.cfg.Clients.Attach(c)
+		attached := l.s.cfg.Clients.AttachOrRefuse(c, l.s.refuse)
 		if attached == nil {
-			_ = c.Close()
 			continue
 		}
 		if port := l.s.cfg.Limits.TLS; port != nil {

@@ -6,6 +6,14 @@ var frontendMutants = []mutant{
 	{"a failed HTTP response counts as delivered", "cluster/frontend/gateway.go",
 		"return 0, c.err", "return len(p), c.err",
 		"./cluster/httpapi", "TestUndeliveredGrantIsReleased"},
+	// Clients older than the refusal code give up for good at a node that is full for a moment.
+	{"a full node refuses every hello", "cluster/frontend/full.go",
+		" && req.Owner == wire.StandbyOwner", "",
+		"./cluster/frontend", "TestFullNodeRefusesOnlySubscribers"},
+	// A flood of connections takes the descriptor that the node needs for its next log segment.
+	{"refused connections are not limited", "cluster/frontend/full.go",
+		"_ = s.refusals.open.Oldest().Close()", "",
+		"./cluster/frontend", "TestRefusalsHoldFewDescriptors"},
 	// A grant is released as an orphan although its TLS client has received it.
 	{"queued ciphertext counts as unsent", "cluster/internal/nonblock/tls.go",
 		"err != nil || n == len(p) {", "err != nil {\nreturn 0, err\n} else if n == len(p) {",

@@ -49,9 +49,9 @@ func (c *serveConfig) budgetMemory(log *slog.Logger) {
 	}
 }
 
-// reservedFiles is the number of file descriptors reserved for the admin port, the log and snapshots,
-// in addition to client and peer connections. They must never run out: a node that cannot open its next
-// log segment exits.
+// reservedFiles is the number of file descriptors reserved for the admin port, the log, snapshots and the
+// connections that are being refused, in addition to client and peer connections. They must never run out:
+// a node that cannot open its next log segment exits.
 const reservedFiles = 512
 
 // capSessions lowers --max-sessions if that many clients would use up the file descriptors that the
@@ -63,5 +63,6 @@ func (c *serveConfig) capSessions(limit uint64, log *slog.Logger) {
 		log.Info("lowered --max-sessions to fit the open file limit (ulimit -n, LimitNOFILE)",
 			"files", limit, "max_sessions", c.frontend.MaxSessions, "used", available)
 		c.frontend.MaxSessions = int(available)
+		c.frontend.OpenFileLimit = limit
 	}
 }

@@ -113,6 +113,10 @@ func TestSessionsAreCappedByFileLimit(t *testing.T) {
 		if c.frontend.MaxSessions != want {
 			t.Errorf("file limit %d: MaxSessions = %d, want %d", limit, c.frontend.MaxSessions, want)
 		}
+		lowered, blamed := want < 20_000, c.frontend.OpenFileLimit == limit
+		if lowered != blamed {
+			t.Errorf("file limit %d: OpenFileLimit = %d", limit, c.frontend.OpenFileLimit)
+		}
 	}
 }
 
