@@ -224,6 +224,9 @@ func (c *Cluster) WaitApplied(n *Node) {
 		if err == nil && got.AppliedIndex < want.AppliedIndex {
 			err = fmt.Errorf("%s has applied %d of %d entries", n.ID, got.AppliedIndex, want.AppliedIndex)
 		}
+		if err == nil && got.Replaying { // Raft counts an entry as applied before the table has it
+			err = fmt.Errorf("%s has not replayed its log", n.ID)
+		}
 		return err
 	})
 }
