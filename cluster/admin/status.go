@@ -118,6 +118,9 @@ func (h *handler) newStatus() Status {
 	s.CertificatesDue = h.certificatesDue(node.NodeID)
 	s.RejectedFiles = h.rejectedFiles(node.NodeID)
 	s.Problems = node.Problems
+	if limit := clients.SessionLimitWarning; limit != "" {
+		s.Problems = append(s.Problems, problem.Problem{Kind: problem.SessionLimit, Text: "node " + node.NodeID + " " + limit})
+	}
 	if ready != nil {
 		s.NotReady = ready.Error()
 	}

@@ -39,28 +39,25 @@ func withWarnings(health Health, warnings ...warning) Health {
 
 func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
 
-// problemSummaries has the level and the title of each kind of problem.
-var problemSummaries = map[problem.Kind]Health{
-	problem.FilesMissing:  {Level: "bad", Title: "The data files are missing"},
-	problem.SecondCluster: {Level: "bad", Title: "There is a second cluster"},
-	problem.Outdated:      {Level: "warn", Title: "A node has outdated data"},
-	problem.OtherCluster:  {Level: "warn", Title: "A peer belongs to another cluster"},
+var problemTitles = map[problem.Kind]string{
+	problem.FilesMissing:  "The data files are missing",
+	problem.SecondCluster: "There is a second cluster",
+	problem.Outdated:      "A node has outdated data",
+	problem.OtherCluster:  "A peer belongs to another cluster",
+	problem.SessionLimit:  "Connections are at their limit",
 }
 
-// withProblems puts a node's problems ahead of its summary, whose symptoms they may explain. The first one heads it.
+// withProblems adds a node's problems to its summary. One that can lose locks is more urgent than the quorum, so it
+// heads the summary. The others are warnings.
 func withProblems(health Health, problems []problem.Problem) Health {
-	if len(problems) == 0 {
-		return health
-	}
-	summary := problemSummaries[problems[0].Kind]
-	if health.Level == "bad" {
-		summary.Level = health.Level
-	}
 	for _, p := range problems {
-		summary.Text += sentence(p.Text) + " "
+		if p.Kind == problem.FilesMissing || p.Kind == problem.SecondCluster {
+			health = Health{"bad", problemTitles[p.Kind], sentence(p.Text) + " " + health.Title + ". " + health.Text}
+		} else {
+			health = withWarnings(health, warning{problemTitles[p.Kind], []string{p.Text}})
+		}
 	}
-	summary.Text += health.Title + ". " + health.Text
-	return summary
+	return health
 }
 
 // rejectedFiles lists the failed reloads of the whole cluster or, if the node does not know the other members', its own.

@@ -97,11 +97,11 @@ func (s *Server) noteTurnedAway(limit connLimit) {
 // sessionLimitWarning returns the value of Stats.SessionLimitWarning.
 func (s *Server) sessionLimitWarning() string {
 	if s.stats.sessions.Load() >= int64(s.cfg.MaxSessions) {
-		return "This node has reached " + totalLimit.describe(&s.cfg) + "."
+		return "has reached " + totalLimit.describe(&s.cfg)
 	}
 	latest := s.refusals.latest.Load()
 	if latest != nil && s.mono()-latest.at < warningPeriod {
-		return "This node has turned connections away in the last minute, at " + latest.limit.describe(&s.cfg) + "."
+		return "has turned connections away in the last minute, at " + latest.limit.describe(&s.cfg)
 	}
 	return ""
 }

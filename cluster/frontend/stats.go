@@ -41,8 +41,9 @@ type Stats struct {
 	Watchers int // holders requests waiting now
 	Queue    int // operations waiting for a log entry now
 
-	// SessionLimitWarning is a sentence that names a limit on connections and its remedy. It is set while the node has
-	// MaxSessions sessions, and for a minute after any such limit has kept a client out. Quotas do not count.
+	// SessionLimitWarning names a limit on connections and its remedy, in words that follow the node's name. It is set
+	// while the node has MaxSessions sessions, and for a minute after any such limit has kept a client out. Quotas do
+	// not count.
 	SessionLimitWarning string
 
 	MemoryUsed   int // bytes that count against MemoryBudget now

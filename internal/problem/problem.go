@@ -15,6 +15,8 @@ const (
 	Outdated Kind = "outdated"
 	// OtherCluster means that a peer's address leads to a cluster that does not list this node.
 	OtherCluster Kind = "other_cluster"
+	// SessionLimit means that the node admits no more connections, or has recently turned one away.
+	SessionLimit Kind = "session_limit"
 )
 
 // Problem is one such condition.

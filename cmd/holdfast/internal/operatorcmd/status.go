@@ -42,9 +42,9 @@ leases are "unavailable" (until every member supports them), "available", or
 "in-use" (so the cluster can no longer be downgraded). HTTP is the address of the
 node's HTTP API for locks, if it has one.
 
-Warnings name the nodes whose data files are missing or outdated, the files that
-a node has failed to reload, the settings that differ between nodes, and the
-certificates that are due for renewal.`,
+Warnings name the nodes whose data files are missing or outdated, those at a limit
+on connections, the files that a node has failed to reload, the settings that
+differ between nodes, and the certificates that are due for renewal.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)

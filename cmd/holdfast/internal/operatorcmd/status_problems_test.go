@@ -56,3 +56,17 @@ func TestStatusNamesMissingFiles(t *testing.T) {
 		all.at(c.Nodes[1]).exits(exit.Unavailable, "status --expect-voters 3", "n3 has lost its files")
 	})
 }
+
+func TestStatusNamesTheConnectionLimit(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		n := c.Nodes[2]
+		n.Stop()
+		n.Config.FrontEnd.MaxSessions = 2
+		n.Config.FrontEnd.OpenFileLimit = 1024
+		n.Start()
+		c.WaitReady()
+		n.Dial2()
+		n.Dial2()
+		all.exits(0, "status", "warning: node n3 has reached its limit of 2 connections .*open-file limit of 1024")
+	})
+}
