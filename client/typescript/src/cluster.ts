@@ -156,15 +156,19 @@ export class Cluster {
     const { live } = this.#sessions;
     const status = this.#status(live);
     // A lookup or a TCP connect keeps the process alive. With no caller waiting, leave gaps in which it can exit.
-    if (this.#search && status.deadline === Infinity && this.#sessions.overdue.length === 0) {
+    const unattended = this.#search !== undefined && status.deadline === Infinity && this.#sessions.overdue.length === 0;
+    // A slow lookup cannot be cancelled and may outlast a lease, so keep dialing meanwhile. No slow name is looked up
+    // again before the next gap, or overlapping lookups would leave none.
+    const stalled = unattended && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
+    if (unattended && !stalled) {
       const busy = this.#finder.addresses.some(({ name, dialing }) => dialing || this.#hosts.get(name)?.lookup);
       this.#nextRoundAt = busy ? Infinity : Math.min(this.#nextRoundAt, now() + EXIT_PAUSE_MS);
       if (now() < this.#nextRoundAt) return this.#nextRoundAt;
     }
     this.#nextRoundAt = Infinity;
     const plan = this.#finder.plan(status, now());
-    for (const target of plan.dial) void this.#dial(target);
-    for (const name of plan.resolve) this.#resolve(this.#hosts.get(name) as Host).catch(() => undefined);
+    for (const target of plan.dial) void this.#dial(target, stalled);
+    for (const name of plan.resolve) this.#resolve(this.#hosts.get(name) as Host, stalled).catch(() => undefined);
     for (const index of plan.probe) live[index]?.ping();
     return plan.wakeAt;
   }
@@ -205,22 +209,23 @@ export class Cluster {
     this.#poll();
   }
 
-  async #resolve(host: Host): Promise<void> {
-    await host.resolve();
+  async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
+    const skip = skipIfSlow && host.slow;
+    if (!skip) await host.resolve();
     const { name, port } = host.address;
     this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
     this.#poll();
   }
 
   /** Performs one handshake of a plan. A search may begin or end meanwhile. It never rejects. */
-  async #dial(target: Target): Promise<void> {
+  async #dial(target: Target, skipSlowLookup: boolean): Promise<void> {
     const host = this.#hosts.get(target.name) as Host;
     const searchEnded = this.#search?.stop.signal;
     let handshake: Handshake | undefined;
     let session: Session | undefined;
     const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
     try {
-      await this.#resolve(host);
+      await this.#resolve(host, skipSlowLookup);
       const ip = host.ips[target.index];
       if (ip === undefined || searchEnded?.aborted) return;
       handshake = new Handshake(this.config, { target, address: host.address, ip }, this.#expectation(host), this.closed);

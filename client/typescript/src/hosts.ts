@@ -30,6 +30,8 @@ export class Host {
   outcomes: Outcome[] = [];
   /** Set while DNS has yet to answer. */
   lookup?: Promise<void>;
+  /** Whether the latest lookup has taken more than DNS_FALLBACK_MS. */
+  slow = false;
 
   constructor(readonly address: Address, readonly endpoint: boolean) {
     this.ips = isIP(address.host) ? [address.host] : [];
@@ -38,12 +40,17 @@ export class Host {
   /** Looks up the IP addresses. If DNS fails or is slow, the previous ones are kept. */
   async resolve(): Promise<void> {
     if (isIP(this.address.host)) return;
+    if (!this.lookup) this.slow = false;
     this.lookup ??= dns.lookup(this.address.host, { all: true }).then((results) => {
       this.ips = [...new Set(results.map(({ address }) => address))].sort().slice(0, MAX_IPS);
     }).finally(() => {
       this.lookup = undefined;
     });
-    await (this.ips.length > 0 ? until(this.lookup, now() + DNS_FALLBACK_MS) : this.lookup);
+
+    const { lookup } = this;
+    await until(lookup, now() + DNS_FALLBACK_MS);
+    if (this.lookup === lookup) this.slow = true;
+    if (this.ips.length === 0) await lookup;
   }
 }
 

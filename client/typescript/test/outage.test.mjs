@@ -125,6 +125,66 @@ describe("a process whose connection attempts hang", { concurrency: true }, () =
     await client.close();`));
 });
 
+describe("a closed client whose lookups hang", { concurrency: true }, () => {
+  /** Runs code with these names as endpoints. A lookup finds the leader, until the code replaces `answer`. */
+  function withNames(leader, names, code) {
+    const port = leader.endpoints[0].split(":")[1];
+    return runScript({ endpoints: names.map((name) => `${name}:${port}`) }, `
+      const found = async () => [{ address: "127.0.0.1" }];
+      const never = () => new Promise(() => undefined);
+      let answer = found;
+      (await import("node:dns/promises")).default.lookup = (name) => answer(name);
+      ${code}`);
+  }
+
+  const onlyA = "answer = (name) => (name === 'a.test' ? found() : never())";
+  const cases = [
+    ["no name answers", "", "answer = never"],
+    ["one name has never answered", onlyA, ""],
+    ["one name is silent, and the other loses its address for a while", "", `
+      let empty = 3;
+      answer = (name) => (name === "b.test" ? never() : empty-- > 0 ? Promise.resolve([]) : found())`],
+  ];
+  for (const [name, atStart, atRestart] of cases) {
+    it(`renews a function's key after a restart if ${name}`, async (t) => {
+      const { leader } = await start(t);
+      await withNames(leader, ["a.test", "b.test"], `
+        const { Socket } = await import("node:net");
+        const { connect } = Socket.prototype;
+        const sockets = [];
+        let refusals = 0;
+        let renewed;
+        Socket.prototype.connect = function (options) {
+          sockets.push(this.on("data", (data) => String(data).startsWith("K") && renewed?.()));
+          return refusals-- > 0 ? this.destroy(new Error("ECONNREFUSED")) : connect.call(this, options);
+        };
+        ${atStart};
+        const working = setInterval(() => undefined, 1000);
+        await assert.rejects(client.withLock("k", { leaseMs: 4500 }, async () => {
+          void client.close();
+          ${atRestart};
+          refusals = 4;
+          sockets.forEach((socket) => socket.destroy());
+          await new Promise((resolve) => (renewed = resolve));
+        }), holdfast.LockLostError);
+        clearInterval(working);`);
+    });
+  }
+
+  it("lets an idle process exit, although the lookups overlap", async (t) => {
+    const { leader } = await start(t);
+    leader.on.L = () => leader.hangUp(Infinity);
+    await withNames(leader, Array.from({ length: 6 }, (_, i) => `${i}.test`), `
+      await new Promise((entered) => client.withLock("k", { leaseMs: 4500 }, () => new Promise(() => entered())));
+      const searching = setInterval(() => undefined, 1000);
+      answer = (name) => new Promise((_, reject) => {
+        clearInterval(searching);
+        setTimeout(reject, 900 + 130 * parseInt(name), new Error("EAI_AGAIN")); // keeps the process alive, as a lookup does
+      });
+      await client.close();`);
+  });
+});
+
 it("a session has TCP keepalive", async (t) => {
   const { leader, client } = await start(t);
   await client.ping();
