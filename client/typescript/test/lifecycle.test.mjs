@@ -27,6 +27,18 @@ describe("a client", { concurrency: true }, () => {
     assert.deepEqual(await tokens(cluster.client(t), "scheduler"), []);
   });
 
+  it("finishes unreferenced work after close as the manual shows", async () => {
+    const [, example] = /Node does not count.*?```js\n(.*?)```/s.exec(readFileSync(join(packageDir, "README.md"), "utf8"));
+    const { stdout } = await runScript(cluster, `
+      async function exportInWorker() {
+        await client.close();
+        await new Promise((resolve) => setTimeout(resolve, 100).unref());
+        console.log("exported");
+      }
+      await assert.rejects(async () => { ${example} }, holdfast.LockLostError);`);
+    assert.equal(stdout, "exported\n");
+  });
+
   it("warns while a campaign finds no leader", async (t) => {
     const { leader } = await Leader.start(t);
     leader.hangUp(Infinity);
