@@ -8,6 +8,7 @@ import pickle
 import queue
 import ssl
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -94,6 +95,54 @@ def test_green_threads(cluster: Cluster, secured: dict[str, str], key: str) -> N
 def test_real_threads_beside_a_hub(cluster: Cluster, key: str, library: str, pool: str) -> None:
     finish(cluster.python(f"def work():\n    with client.lock(sys.argv[1]): pass\n{pool}\nwork()\n{pool}", key,
                           before=PATCHES[library]))
+
+
+@pytest.mark.parametrize("call", [
+    lambda client, lock: client.acquire(lock.key + "/2").release(),
+    lambda client, lock: client.lock_all([lock.key + "/2"])(lambda: None)(),
+    lambda client, lock: client.campaign(lock.key + "/2", lambda _: None),
+    lambda client, lock: next(client.watch(lock.key)),
+    lambda client, lock: client.holders(lock.key),
+    lambda client, lock: lock.renew(),
+    lambda client, lock: lock.lost.wait(0.01),
+], ids=["acquire", "lock_all", "campaign", "watch", "holders", "renew", "signal"])
+@pytest.mark.filterwarnings("error")
+def test_blocking_an_event_loop_warns_once(client: Client, key: str, call: Callable[[Client, holdfast.Lock], object],
+                                           caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    def warnings() -> int:
+        return caplog.text.count("running event loop")
+
+    async def main(lock: holdfast.Lock) -> None:
+        await asyncio.to_thread(call, client, lock)
+        lock.check()
+        assert warnings() == 0
+        for _ in range(2):
+            call(client, lock)
+            assert warnings() == 1
+
+    monkeypatch.setattr(_driver, "_loop_warning", threading.Lock())
+    with client.lock(key) as lock:
+        asyncio.run(main(lock))
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+def test_a_greenlet_beside_an_event_loop_does_not_warn(cluster: Cluster, library: str) -> None:
+    assert finish(cluster.python("""
+import asyncio, logging
+logging.basicConfig(stream=sys.stdout)
+seen = []
+
+def work():
+    client.ping()
+    seen.append(asyncio.get_running_loop())
+
+async def main():
+    spawn(work)
+    while not seen:
+        await asyncio.sleep(0.01)
+
+asyncio.run(main())
+""", before=PATCHES[library])) == ""
 
 
 def test_a_fork_in_c_neither_holds_nor_releases(cluster: Cluster, key: str) -> None:

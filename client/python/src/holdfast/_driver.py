@@ -12,7 +12,7 @@ from . import _runtime as runtime
 from ._clock import now
 from ._common import POLL, CancelToken
 from ._core.engine import CLOSE_TIMEOUT, TRANSPORT_TIMEOUT
-from ._core.scheduler import Task
+from ._core.scheduler import Task, log
 from ._events import Events
 from ._loop import ThreadLoop
 from ._network import Network
@@ -30,6 +30,16 @@ UWSGI = ("uWSGI runs without --enable-threads, so the client's thread stops betw
          "add --enable-threads, or enable-threads = true in the ini file")
 
 _running: set["ThreadNetwork"] = set()
+_loop_warning = runtime.real_lock()  # taken by the one caller in this process that warns, and never released
+
+
+def warn_if_blocking_loop() -> None:
+    """Warn once of a wait on an event loop. Unlike warnings.warn, a log record cannot fail the call under -W error."""
+    if _loop_warning.locked() or not runtime.blocks_event_loop():
+        return
+    if _loop_warning.acquire(blocking=False):
+        log.warning("holdfast.Client was called on a running event loop, and stops all of its tasks while it waits, "
+                    "even one that holds the key; use holdfast.aio.Client in `async def`, or call from a thread")
 
 
 class ThreadNetwork(Network):
@@ -84,6 +94,7 @@ class ThreadNetwork(Network):
         """Run task in the core, and cancel it if the caller is interrupted."""
         if cancel is not None and not isinstance(cancel, CancelToken):
             raise TypeError(f"cancel must be a holdfast.CancelToken, not {type(cancel).__name__}")
+        warn_if_blocking_loop()
         done = self.events.gate()
         task.on_done = done.open
 

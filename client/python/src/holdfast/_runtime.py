@@ -177,6 +177,19 @@ def current_hub() -> Hub | None:
     return known[1]
 
 
+def blocks_event_loop() -> bool:
+    """Report whether a wait of the caller would keep an asyncio loop from running."""
+    get_running_loop = getattr(sys.modules.get("asyncio"), "get_running_loop", None)
+    if get_running_loop is None:
+        return False
+    try:
+        get_running_loop()
+    except RuntimeError:
+        return False
+    # All greenlets of a thread see its loop, but one that waits on a hub lets the loop's greenlet run.
+    return current_hub() is None
+
+
 class Gate:
     """What one caller waits on, and any thread opens. Unlike an Event, KeyboardInterrupt cannot corrupt it."""
 

@@ -18,7 +18,7 @@ from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
 from ._core.options import Duration
 from ._core.scheduler import Task, log
-from ._driver import ThreadNetwork, shut_down
+from ._driver import ThreadNetwork, shut_down, warn_if_blocking_loop
 from ._scope import USE_AIO, Scope
 from .errors import Cancelled, Closed, Error, LockLost
 
@@ -38,6 +38,8 @@ class Signal(common.BaseSignal):
         call, ended = self._call, self._call.network.events.gate()
         until = math.inf if timeout is None else call.engine.now() + valid.seconds("timeout", timeout, 0, math.inf)
         sources, wake = (call.leases[0].listeners, call.resign._listeners), ended.open
+        if timeout != 0:
+            warn_if_blocking_loop()
         try:
             for listeners in sources:
                 listeners.append(wake)
