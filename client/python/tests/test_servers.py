@@ -1,4 +1,4 @@
-"""The README's examples for pytest, Django, Starlette and Celery, in the real servers."""
+"""The README's examples for pytest, Django, FastAPI, Starlette and Celery, in the real servers."""
 
 import os
 import re
@@ -94,6 +94,35 @@ response = download()
 print(len(locks.holders("export")), asyncio.run(anext(response.body_iterator)).decode())
 """
     assert finish(cluster.python(program)).startswith("0 exported with token")
+
+
+def test_fastapi_serves_other_requests_while_one_waits(project: Path, cluster: Cluster, key: str) -> None:
+    program = (project / "api.py").read_text() + """
+import asyncio
+
+async def post(name):
+    sent = asyncio.Queue()
+    scope = dict(type="http", method="POST", path=f"/reports/{name}", headers=[], query_string=b"")
+    await app(scope, asyncio.Queue().get, sent.put)
+    return sent.get_nowait()["status"]
+
+async def main(name):
+    async with lifespan(app):
+        async with locks.lock(f"report/{name}"):
+            waiting = asyncio.create_task(post(name))
+            while not waiting.done() and not (await locks.holders(f"report/{name}")).waiters:
+                pass
+            print(await post(f"{name}-other"), waiting.done())
+        print(await waiting)
+
+        lock = locks.lock
+        locks.lock = lambda key, wait: lock(key, wait=0)
+        async with lock(f"report/{name}"):
+            print(await post(name))
+
+asyncio.run(main(sys.argv[1]))
+"""
+    assert finish(cluster.python(program, key)) == "200 False\n200\n409\n"
 
 
 @pytest.mark.parametrize("worker, preload, patch", [
