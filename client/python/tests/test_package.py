@@ -20,7 +20,7 @@ def run(directory: Path, *command: str | Path) -> str:
 
 
 def examples(page: Path, cluster: Cluster) -> list[str]:
-    text = page.read_text().replace("127.0.0.1:7420", cluster.endpoints[0])
+    text = page.read_text().replace("127.0.0.1:7420,127.0.0.1:7430,127.0.0.1:7440", ",".join(cluster.endpoints))
     return re.findall(r"```python\n(?!# )(.*?)```", text, re.DOTALL)  # test_servers.py runs those that name a file
 
 
