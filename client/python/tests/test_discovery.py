@@ -123,6 +123,41 @@ def test_balancer_may_show_no_sign() -> None:
     assert plan(finder, 2, sessions).wake_at == 4
 
 
+@pytest.mark.parametrize("spread", [0, 1])
+def test_members_are_dialed_after_an_ordinary_leader_change_would_have_ended(spread: float) -> None:
+    finder = searching("a", spread)
+    finder.members(["a", "b", "c"])
+    due = 1 + 2 * spread
+    assert plan(finder, 0) == Plan(dial=[Target("a")], wake_at=due)
+    assert [dials(finder, now) for now in (due - 0.01, due)] == ["", "bc"]
+
+
+def test_members_of_the_latest_list_count() -> None:
+    finder = searching("a")
+    finder.members(["a", "b", "c"])
+    finder.members(["c", "d"])
+    assert [dials(finder, now) for now in (0, 1)] == ["a", "cd"]
+
+
+def test_members_named_as_the_leader_are_dialed_at_once_and_stay() -> None:
+    finder = searching("a")
+    finder.members(["b", "c"])
+    finder.resolved("b", [(0, "1"), (0, "2")], 0)
+    finder.leader_named("b", 0)
+    finder.members([])
+    assert [dials(finder, now) for now in (0, 1)] == ["abb", ""]
+
+
+def test_members_get_no_refill_and_no_lookup() -> None:
+    finder = searching("a")
+    finder.members(["b"])
+    finder.resolved("b", [(0, "1"), (0, "2")], 0)
+    finder.end_search(0)
+    plans = [plan(finder, now, [standby("a")]) for now in range(60, 420, 60)]
+    assert not any(each.dial for each in plans)
+    assert plans[-1].resolve == ["a"]
+
+
 @pytest.mark.parametrize("spread, deadline, until", [(1, math.inf, 2.5), (60, math.inf, 5), (1, 3, 1)])
 def test_listen_until_an_announcement(spread: float, deadline: float, until: float) -> None:
     finder, status = searching(spread=spread), Status([standby("a")], False, deadline)

@@ -3,6 +3,7 @@
 import math
 import random
 from collections.abc import Callable
+from contextlib import suppress
 from logging import DEBUG, WARNING
 
 from ..errors import Error, Unavailable, WrongCluster
@@ -66,6 +67,24 @@ class Connector:
             if record := self._records.by_target.get(link.target):
                 record.note(link.peer, _not_leader(link))
             self._follow(link)
+        self.replan()
+
+    def record_members(self, link: Link) -> None:
+        """Note the voters that the node of a session has listed, and trust each as if it had redirected there."""
+        accepted = link.peer.id != 0 and link.peer.id == self.sessions.cluster.id
+        if link.members is None or not accepted:
+            return
+        names: list[str] = []
+        for name in link.members.split():
+            with suppress(ValueError):
+                names.append(options.endpoint(name))
+
+        self.finder.members(names)
+        self._records.sync()
+        for record in self._records:
+            if record.member:
+                record.referral.cluster = link.peer
+                record.referral.allow_v1 = link.peer.oldest == 1
         self.replan()
 
     def ended(self, link: Link) -> None:
@@ -134,7 +153,10 @@ class Connector:
         if link.moved is None:
             yield from self._await_endpoints(link.peer)
         if link.moved is not None:
-            self.sessions.keep(link)
+            if record.member:
+                link.close(Unavailable("a member gets no standby session"))
+            else:
+                self.sessions.keep(link)
             if link in self.sessions.open:  # otherwise probe: only that tells a follower of stranded clients
                 self.finder.follower_view(link.term.node, False, self.scheduler.now())
             record.named = link.moved

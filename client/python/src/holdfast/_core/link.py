@@ -118,6 +118,7 @@ class Link:
         self.subscribed = False  # the node keeps the session open as a follower, and announces leaders
         self.promoted = False  # it is a session with the leader, as opposed to a standby session
         self.spread = 0.0
+        self.members: str | None = None  # the latest list of voters, which may arrive before the session is accepted
         self.unheard = False  # nothing has arrived since the latest request
         self.round_trip = 0.0  # of the hello or a recent ping, whichever was slower
         self.heard_at = self.busy_at = scheduler.now()
@@ -132,6 +133,7 @@ class Link:
         self.on_served: Callable[[], object] | None = None  # called once, when a call is answered without a redirect
         self.on_close: Callable[[Error], object] = lambda _: None
         self.on_view: Callable[[wire.Reply], object] = lambda _: None  # a V, or an M from the leader
+        self.on_members: Callable[[], object] = lambda: None
         self._decoder = wire.Decoder()
 
     def expect(self, op: int, owner: int, sent_at: float, patient: bool = False) -> Request:
@@ -217,7 +219,10 @@ class Link:
                 raise refusal(reply)
             if reply.op == "E" and reply.owner == wire.STANDBY_OWNER:
                 self._limit = reply.text
-            if reply.op == "V" and self.subscribed:
+            if reply.op == "V" and reply.owner == wire.MEMBERS_OWNER:
+                self.members = reply.text
+                self.on_members()
+            elif reply.op == "V" and self.subscribed:
                 self._view(reply)
             return
         if reply.op not in wire.ANSWERS[request.op]:

@@ -22,6 +22,7 @@ class Record:
     target: Target
     endpoint: bool
     referral: Referral  # shared by all addresses of the name
+    member: bool = False  # as in Address
     v1_until: float = -math.inf
     # The rest is about the latest handshake or probe in this search.
     tried: bool = False
@@ -53,6 +54,11 @@ class Records:
             target = address.target
             referral = self.by_target[Target(target.name)].referral if target.position else Referral()
             self.by_target[target] = old.get(target) or Record(target, address.endpoint, referral)
+            self.by_target[target].member = address.member
+
+    def _without_members(self) -> list[Record]:
+        """Members need not be reachable from here, so their failures neither cause an error nor hide one."""
+        return [record for record in self if not record.member]
 
     def begin_search(self) -> None:
         for record in self:
@@ -64,15 +70,17 @@ class Records:
         if not reached_leader:  # afterwards, an HTTP reply may be a proxy's report of an outage
             final += (WrongPort,)
         # Some addresses of a name may have no node, as with the IPv6 address of localhost.
-        refusing = {record.target.name for record in self if isinstance(record.error, final)}
-        return all(r.target.name in refusing and isinstance(r.error, (*final, Unreachable)) for r in self)
+        records = self._without_members()
+        refusing = {record.target.name for record in records if isinstance(record.error, final)}
+        return all(r.target.name in refusing and isinstance(r.error, (*final, Unreachable)) for r in records)
 
     def failure(self, reached_leader: bool) -> Error:
-        answers = dict.fromkeys(f"{record.target.name}: {record.error}" for record in self if record.error)
+        records = self._without_members()
+        answers = dict.fromkeys(f"{record.target.name}: {record.error}" for record in records if record.error)
         detail = "; ".join(answers) or "no node has answered"
-        if any(isinstance(record.error, WrongCluster) for record in self):
+        if any(isinstance(record.error, WrongCluster) for record in records):
             return WrongCluster(detail)
-        for error in (record.error for record in self if isinstance(record.error, Refused)):
+        for error in (record.error for record in records if isinstance(record.error, Refused)):
             if isinstance(error, Unsupported) or self.hopeless(reached_leader):
                 return type(error)(detail, error.code)
         return Unavailable(f"no leader reachable: {detail}")

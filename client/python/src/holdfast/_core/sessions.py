@@ -36,6 +36,9 @@ class Supervisor(Protocol):
     def viewed(self, link: Link, reply: wire.Reply) -> None:
         """A V, or an M from the leader, has arrived."""
 
+    def record_members(self, link: Link) -> None:
+        """A session has begun, or its node has listed the voters."""
+
     def ended(self, link: Link) -> None:
         """A session was closed."""
 
@@ -114,6 +117,8 @@ class Sessions:
         self._note_spread(link)
         link.task = self.scheduler.start(Task(self._monitor(link), daemon=True))
         link.on_view, link.on_close = partial(self._viewed, link), partial(self._ended, link)
+        link.on_members = partial(self._supervisor.record_members, link)
+        link.on_members()  # the list may have come with the handshake
 
     def _note_spread(self, link: Link) -> None:
         if link.subscribed and link.moved is None:

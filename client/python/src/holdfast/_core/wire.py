@@ -9,6 +9,7 @@ UNLIMITED = 0xFFFFFFFF
 MAX_SECONDS_V1 = 255
 PROBE_OWNER = int.from_bytes(b"leader\0\0")  # of a ping that asks the leader to identify itself
 STANDBY_OWNER = int.from_bytes(b"standby\0")  # of a hello that subscribes, and of the announcements that follow
+MEMBERS_OWNER = int.from_bytes(b"members\0")  # of a V in which the leader lists the voters' client addresses
 WAITING = b"AXW"  # the requests that may wait for a key
 BAD_VERSION, BAD_SECRET, UNSUPPORTED, SESSION_LIMIT = 6, 10, 15, 16
 

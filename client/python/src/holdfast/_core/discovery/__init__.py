@@ -2,9 +2,9 @@
 
 The connector reports events to a Finder, and after each one carries out its plan. A Finder affects only how soon the
 leader is found and at what cost, never which node is trusted. PROTOCOL.md explains the rules: search, backoff, spare,
-balancer, listen and refill. All official clients have this state machine, with the same names.
+balancer, members, listen and refill. All official clients have this state machine, with the same names.
 
-Invariant: the size of the fleet delays only work for which no caller is in a hurry.
+Invariant: the size of the fleet delays only the members, and work for which no caller is in a hurry.
 """
 
 from .addresses import INTERVAL, IP, Address, Session, Target

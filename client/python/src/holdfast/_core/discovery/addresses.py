@@ -11,6 +11,7 @@ INTERVAL = 0.4
 # A silent session gets this many round trips if that is longer, or handshakes would sustain an overload.
 SPARE_ROUND_TRIPS = 8
 MAX_HINTS = 8  # names from redirects, besides the endpoints
+MAX_MEMBERS = 9  # the most voters that a cluster can have
 
 IP = tuple[int, Any]  # the address family, and the socket address with its port
 
@@ -43,6 +44,7 @@ class Address:
 
     target: Target
     endpoint: bool  # configured, and never evicted
+    member: bool = False  # known only from a leader's list of voters: no redirect has named it
     ip: IP | None = None  # as of the latest lookup
     node: int = 0  # the process that last answered here
     dialing: bool = False
@@ -67,7 +69,7 @@ class Address:
 
 
 class AddressBook:
-    """The endpoints, and the leaders that nodes have named."""
+    """The endpoints, the leaders that nodes have named, and the other voters."""
 
     def __init__(self, endpoints: Iterable[str]) -> None:
         self._all = {Target(name): Address(Target(name), endpoint=True) for name in endpoints}
@@ -80,15 +82,25 @@ class AddressBook:
 
     def add_hint(self, name: str) -> None:
         """Add a name from a redirect. If the book is full, it replaces the hint that has failed most often."""
-        if Target(name) in self._all:
+        known = self.find(Target(name))
+        if known and not known.member:
             return
-        hints = [a for a in self if not a.endpoint and a.target.position == 0]
+        hints = [a for a in self if not a.endpoint and not a.member and a.target.position == 0]
         if len(hints) >= MAX_HINTS:
             idle = [a for a in hints if not a.dialing]
             if not idle:
                 return
             self.truncate(max(idle, key=lambda a: a.failures).target.name, 0)
-        self._all[Target(name)] = Address(Target(name), endpoint=False)
+        self._all.setdefault(Target(name), Address(Target(name), endpoint=False))
+        for address in self:
+            if address.target.name == name:
+                address.member = False
+
+    def set_members(self, names: list[str]) -> None:
+        """Replace the addresses that are known only as those of voters."""
+        self._all = {t: a for t, a in self._all.items() if not a.member or t.name in names}
+        for name in names[:MAX_MEMBERS]:
+            self._all.setdefault(Target(name), Address(Target(name), endpoint=False, member=True))
 
     def truncate(self, name: str, count: int) -> None:
         self._all = {t: a for t, a in self._all.items() if t.name != name or t.position < count}
@@ -105,7 +117,7 @@ class AddressBook:
         self.truncate(name, len(ips))
         for position, ip in enumerate(ips):
             target = Target(name, position)
-            address = self._all.setdefault(target, Address(target, first.endpoint))
+            address = self._all.setdefault(target, Address(target, first.endpoint, first.member))
             if address.ip != ip:
                 address.ip, address.node = ip, nodes.get(ip, 0)
         return grown

@@ -12,6 +12,9 @@ FIRST_BACKOFF = 0.02
 ELECTION_BACKOFF = 0.1
 ELECTION_TIME = 2.0
 FIRST_REFILL, LAST_REFILL = 2.0, 60.0  # outside a search, the pause between refills doubles from one to the other
+# How long a search relies on the endpoints alone, besides two spreads. By then an ordinary election has ended and its
+# winner has announced itself, so such a leader change costs no connections to the other voters.
+MEMBER_DELAY = 1.0
 MAX_SPREAD = 2.0  # limits how much a node can slow the client down
 
 
@@ -119,6 +122,10 @@ class Finder:
     def leader_view(self, spread: float) -> None:
         self._subscribed, self.spread = True, min(spread, MAX_SPREAD)
 
+    def members(self, names: list[str]) -> None:
+        """A leader's list of voters has these valid addresses."""
+        self.addresses.set_members(names)
+
     def follower_view(self, node: int, announced: bool, now: float) -> None:
         """A standby session has had a view, perhaps its first. announced is false if that answers a probe."""
         if search := self._search:
@@ -183,6 +190,9 @@ class Finder:
         if not self._search:
             missing = self._subscribed and address.endpoint and not any(map(address.leads_to, sessions))
             return -math.inf if refill and missing else math.inf
+        if address.member:
+            delayed_until = self._search.began + MEMBER_DELAY + 2 * self.spread
+            return max(address.retry_at, address.spared_until(sessions), delayed_until)
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of
         # one, and the refills cover a load balancer that shows neither.
         lacks_route = self._lacks_route_to_leader(self._search, address, sessions)
@@ -209,7 +219,7 @@ class Finder:
     def _stale_names(self) -> list[str]:
         """A name that has lost an address regains it when the node returns. Others change rarely."""
         slowest = self._refill_pause == LAST_REFILL
-        firsts = (address for address in self.addresses if address.target.position == 0)
+        firsts = (address for address in self.addresses if address.target.position == 0 and not address.member)
         return [first.target.name for first in firsts if slowest or self.addresses.has_shrunk(first)]
 
     def _between(self, low: float, high: float) -> float:
