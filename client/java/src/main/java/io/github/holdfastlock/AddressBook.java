@@ -8,10 +8,12 @@ import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 
-/** The endpoints and the leaders that nodes have named. Only the {@link Finder} changes it. */
+/** The endpoints, the leaders that nodes have named, and the other voters. Only the {@link Finder} changes it. */
 final class AddressBook {
     /** Limits the names that are kept from redirects, besides the endpoints. */
     private static final int MAX_HINTS = 8;
+    /** The most voters that a cluster can have. */
+    private static final int MAX_MEMBERS = 9;
 
     final List<Address> all = new ArrayList<>();
 
@@ -20,6 +22,8 @@ final class AddressBook {
         final Target target;
         /** Whether the user has configured it, so that it is never evicted. */
         final boolean endpoint;
+        /** Whether it is known only from a leader's list of voters: no redirect has named it. */
+        boolean member;
         /** As of the latest lookup, or null. */
         InetSocketAddress ip;
         /** The process that last answered here, or 0 if none has identified itself. */
@@ -73,10 +77,12 @@ final class AddressBook {
     /** Adds a name from a redirect. If the book is full, it replaces the hint that has failed most often. */
     void addHint(Endpoint name) {
         var target = new Target(name, 0);
-        if (find(target) != null) {
+        Address known = find(target);
+        if (known != null && !known.member) {
             return;
         }
-        List<Address> hints = all.stream().filter(each -> !each.endpoint && each.target.index() == 0).toList();
+        List<Address> hints = all.stream()
+                .filter(each -> !each.endpoint && !each.member && each.target.index() == 0).toList();
         if (hints.size() >= MAX_HINTS) {
             var worst = hints.stream().filter(hint -> !hint.dialing)
                     .max(Comparator.comparingInt(hint -> hint.failures));
@@ -85,7 +91,25 @@ final class AddressBook {
             }
             truncate(worst.get().target.name(), 0);
         }
-        all.add(new Address(target, false));
+        if (known == null) {
+            all.add(new Address(target, false));
+        }
+        for (Address address : all) {
+            address.member &= !address.target.name().equals(name);
+        }
+    }
+
+    /** Replaces the addresses that are known only as those of voters. */
+    void setMembers(List<Endpoint> names) {
+        all.removeIf(address -> address.member && !names.contains(address.target.name()));
+        for (Endpoint name : names.subList(0, Math.min(names.size(), MAX_MEMBERS))) {
+            var target = new Target(name, 0);
+            if (find(target) == null) {
+                var address = new Address(target, false);
+                address.member = true;
+                all.add(address);
+            }
+        }
     }
 
     /** Keeps the given number of a name's addresses. */
@@ -115,6 +139,7 @@ final class AddressBook {
             Address address = find(target);
             if (address == null) {
                 address = new Address(target, first.endpoint);
+                address.member = first.member;
                 all.add(address);
             }
             if (!ips.get(i).equals(address.ip)) {

@@ -14,6 +14,7 @@ import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.StringTokenizer;
 import java.util.concurrent.ThreadLocalRandom;
 
 /**
@@ -183,6 +184,27 @@ final class Connector extends Task {
         if (named != null && !name.equals(link.address)) {
             verifier.refer(named.referral, source, link.peer);
         }
+    }
+
+    /** Notes the voters that the node of a session has listed. Each is trusted as if it had redirected there. */
+    void recordMembers(Link link) {
+        var names = new ArrayList<Endpoint>();
+        for (var list = new StringTokenizer(link.members); list.hasMoreTokens();) {
+            try {
+                names.add(Endpoint.parse(list.nextToken()));
+            } catch (IllegalArgumentException e) {
+                // The other addresses are still of use, and a member is never the subject of an error.
+            }
+        }
+
+        finder.members(names);
+        syncDialers();
+        for (Dialer dialer : dialers.values()) {
+            if (dialer.address.member) {
+                verifier.refer(dialer.referral, dialers.get(link.target), link.peer);
+            }
+        }
+        wake();
     }
 
     /** Ends the search, because the session takes calls now. */

@@ -3,6 +3,7 @@ package io.github.holdfastlock;
 import java.util.Collection;
 import java.util.List;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** Explains why a search has found no leader, and says whether waiting can help. */
 final class Diagnosis {
@@ -17,9 +18,14 @@ final class Diagnosis {
                 link.moved.isEmpty() ? "knows no leader" : "not the leader, which is " + Text.quote(link.moved));
     }
 
+    /** Members need not be reachable from here, so their failures neither cause an error nor hide one. */
+    private Stream<Dialer> withoutMembers() {
+        return dialers.stream().filter(dialer -> !dialer.address.member);
+    }
+
     HoldfastException failure() {
-        List<Dialer> failed = dialers.stream().filter(dialer -> dialer.error != null).toList();
-        String detail = failed.isEmpty() ? "no answer from " + dialers.stream().map(d -> d.name).distinct().toList()
+        List<Dialer> failed = withoutMembers().filter(dialer -> dialer.error != null).toList();
+        String detail = failed.isEmpty() ? "no answer from " + withoutMembers().map(d -> d.name).distinct().toList()
                 : failed.stream().map(d -> d.name + ": " + d.error.getMessage()).distinct()
                         .collect(Collectors.joining("; "));
         if (failed.stream().anyMatch(dialer -> dialer.error instanceof WrongClusterException)) {
@@ -41,13 +47,13 @@ final class Diagnosis {
      * no connection, as the IPv6 address of localhost often does not.
      */
     boolean hopeless() {
-        List<Endpoint> rejected = dialers.stream().filter(Dialer::rejected).map(dialer -> dialer.name).toList();
-        return dialers.stream()
+        List<Endpoint> rejected = withoutMembers().filter(Dialer::rejected).map(dialer -> dialer.name).toList();
+        return withoutMembers()
                 .allMatch(dialer -> rejected.contains(dialer.name) && (dialer.rejected() || dialer.unreachable));
     }
 
     /** Reports whether a node seems to have more handshakes than it can serve. */
     boolean suggestsOverload() {
-        return dialers.stream().anyMatch(dialer -> dialer.overloaded);
+        return withoutMembers().anyMatch(dialer -> dialer.overloaded);
     }
 }

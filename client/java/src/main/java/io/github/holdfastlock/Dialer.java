@@ -172,6 +172,8 @@ final class Dialer extends Task {
             }
             connector.verifier.admit(link);
             engine.sessions.adopt(link);
+        } else if (link.moved != null && address.member) {
+            link.close(new UnavailableException("a member gets no standby session"));
         } else {
             engine.sessions.keep(link);
         }

@@ -17,11 +17,11 @@ import java.util.function.DoubleSupplier;
  * Decides how the client finds the leader. It is a state machine without I/O, threads or a clock: the
  * {@link Connector} reports events, and after each one carries out what {@link #plan} returns.
  *
- * <p>It follows the Go package client/internal/discovery, and the rules search, backoff, spare, balancer, listen and
- * refill of PROTOCOL.md. Only its lookups differ, because the JVM caches them. It affects how soon the leader is found
- * and at what cost, but not which node is trusted.
+ * <p>It follows the Go package client/internal/discovery, and the rules search, backoff, spare, balancer, members,
+ * listen and refill of PROTOCOL.md. Only its lookups differ, because the JVM caches them. It affects how soon the
+ * leader is found and at what cost, but not which node is trusted.
  *
- * <p>Invariant: the size of the fleet delays only work for which no caller is in a hurry.
+ * <p>Invariant: the size of the fleet delays only the members, and work for which no caller is in a hurry.
  */
 final class Finder {
     /**
@@ -41,6 +41,11 @@ final class Finder {
     private static final long FIRST_REFILL = 2 * SECOND;
     private static final long SETTLED_REFILL = 16 * SECOND;
     private static final long LAST_REFILL = 60 * SECOND;
+    /**
+     * How long a search relies on the endpoints alone, besides two spreads. By then an ordinary election has ended and
+     * its winner has announced itself, so such a leader change costs no connections to the other voters.
+     */
+    private static final long MEMBER_DELAY = SECOND;
     /** Limits how much a node can slow the client down. */
     private static final long MAX_SPREAD = 2 * SECOND;
 
@@ -216,6 +221,11 @@ final class Finder {
         spread = Math.min(reportedSpread, MAX_SPREAD);
     }
 
+    /** A leader's list of voters has these valid addresses. */
+    void members(List<Endpoint> names) {
+        addresses.setMembers(names);
+    }
+
     /** A node that does not lead has sent a view, as an announcement or as the answer to a probe. */
     void followerView(long node, boolean announced, long now) {
         if (search == null) {
@@ -298,6 +308,10 @@ final class Finder {
         if (search == null) {
             return refill && lacksStandby(address, sessions) && address.ip != null ? PAST : NEVER;
         }
+        if (address.member) {
+            long delayedUntil = search.began + MEMBER_DELAY + 2 * spread;
+            return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), delayedUntil);
+        }
         // A load balancer can lead to the leader although it has led to another node before. There are two signs of
         // one, and the refills cover a load balancer that shows neither.
         if (addresses.isOnlyWayIn(address) || lacksRouteToLeader(address, sessions) || refill) {
@@ -340,7 +354,8 @@ final class Finder {
         if (refillPause < SETTLED_REFILL) {
             return List.of();
         }
-        return addresses.all.stream().filter(each -> lacksStandby(each, sessions) || addresses.hasShrunk(each))
+        return addresses.all.stream().filter(each -> !each.member)
+                .filter(each -> lacksStandby(each, sessions) || addresses.hasShrunk(each))
                 .map(each -> each.target.name()).distinct().toList();
     }
 

@@ -40,6 +40,8 @@ final class Link {
     /** Whether it has answered a call since its promotion. */
     boolean served;
     long spread;
+    /** The latest list of voters, or null. It may arrive before the session is accepted. */
+    String members;
     long heardAt;
     long busySince;
     /** When the ping was sent since which nothing has arrived. */
@@ -315,6 +317,9 @@ final class Link {
                 close(reply.refusal());
             } else if (reply.op() == 'E' && reply.owner() == Wire.STANDBY_OWNER) {
                 limit = reply.text();
+            } else if (reply.op() == 'V' && reply.owner() == Wire.MEMBERS_OWNER) {
+                members = reply.text();
+                engine.sessions.reportMembers(this);
             } else if (reply.op() == 'V' && subscribed) {
                 view(reply);
             }

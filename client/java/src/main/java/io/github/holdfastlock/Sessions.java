@@ -65,6 +65,13 @@ final class Sessions {
         }
     }
 
+    /** Passes on the voters that the node has listed, once the link is a session with the accepted cluster. */
+    void reportMembers(Link link) {
+        if (link.members != null && open.contains(link) && link.peer.joined() && accepted(link)) {
+            engine.connector.recordMembers(link);
+        }
+    }
+
     void closed(Link link, boolean broken) {
         demote(link, link.error);
         if (open.remove(link)) {
@@ -99,6 +106,7 @@ final class Sessions {
         open.add(link);
         link.watcher = new Monitor(engine, link);
         reportSpread(link);
+        reportMembers(link);
     }
 
     private void reportSpread(Link link) {

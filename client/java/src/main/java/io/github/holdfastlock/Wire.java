@@ -20,6 +20,7 @@ final class Wire {
     static final int UNSUPPORTED = 15;
     static final long PROBE_OWNER = 0x6c65_6164_6572_0000L;
     static final long STANDBY_OWNER = 0x7374_616e_6462_7900L;
+    static final long MEMBERS_OWNER = 0x6d65_6d62_6572_7300L;
 
     private Wire() { }
 

@@ -37,6 +37,10 @@ class FinderTest {
                 IntStream.of(ips).mapToObj(ip -> new InetSocketAddress("127.0.0." + ip, 1)).toList(), now);
     }
 
+    private void members(String hosts) {
+        finder.members(hosts.chars().mapToObj(host -> name((char) host)).toList());
+    }
+
     /** Starts over with a client that has reached all its endpoints, and still has the given standby sessions. */
     private void client(String endpoints, String standbys, long spread) {
         now = 0;
@@ -198,6 +202,40 @@ class FinderTest {
         searching("ab", "ab", 0);
         now = 1900 * MILLI;
         expect("1900: probe a, probe b", "2000: dial a, dial b");
+    }
+
+    @Test
+    void membersAreDialedAfterAnOrdinaryLeaderChangeWouldHaveEnded() {
+        searching("a", "", SECOND);
+        members("abc");
+        expect("0: dial a", "3000: dial b, dial c");
+    }
+
+    @Test
+    void membersOfTheLatestListCount() {
+        searching("a", "", 0);
+        members("abc");
+        members("cd");
+        expect("0: dial a", "1000: dial c, dial d");
+    }
+
+    @Test
+    void membersNamedAsTheLeaderAreDialedAtOnceAndStay() {
+        searching("a", "", 0);
+        members("bc");
+        resolve('b', 1, 2);
+        finder.leaderNamed(name('b'), now);
+        members("");
+        expect("0: dial a, dial b, dial b'", "nothing");
+    }
+
+    @Test
+    void membersGetNoRefillAndNoLookup() {
+        client("a", "a", 0);
+        members("b");
+        resolve('b', 1, 2);
+        resolve('b', 1);
+        expect("nothing");
     }
 
     @Test
