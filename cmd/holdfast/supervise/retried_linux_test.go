@@ -66,6 +66,26 @@ func TestStepsOfAFailedRunEndBeforeTheRetry(t *testing.T) {
 	}
 }
 
+// An inner supervisor does not wait for the steps that its command leaves behind, so the outer one must find them.
+func TestStepsUnderInnerSupervisorsEndBeforeTheRetry(t *testing.T) {
+	t.Setenv(roleEnv, "watchdog")
+	t.Setenv("STEP", endlessStep)
+	// The command substitution returns when the step has printed its PID and closed its output.
+	script := `echo "$(sh -c "$STEP >/dev/null" &)"`
+	for depth := 1; depth <= 2; depth++ {
+		name := fmt.Sprint("SCRIPT", depth)
+		t.Setenv(name, script)
+		script = fmt.Sprintf(`%s=supervisor %s "$%s"`, roleEnv, os.Args[0], name)
+
+		cmd := Command{Lease: time.Minute, Retried: true, Leash: []string{os.Args[0]}, Log: t.Logf}
+		tr := startWith(t, newFakeLock(time.Hour), cmd, script+"; exit 3")
+		runs := stepRuns(t, tr.line())
+		if got := tr.finish(); runs() || got != (Result{Started: true, Code: 3}) {
+			t.Errorf("%d inner supervisors: the step has outlived the run, or the result is wrong: %+v", depth, got)
+		}
+	}
+}
+
 // The step has a group of its own and its parent is gone, so it is found only after the command has exited.
 func TestOrphanedStepOfATerminatedRunIsSignalled(t *testing.T) {
 	t.Setenv(roleEnv, "watchdog")

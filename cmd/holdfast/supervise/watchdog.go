@@ -37,10 +37,14 @@ type watchdog struct {
 	fired       bool          // set by query: it has sent SIGTERM to the command
 }
 
-// markName is an environment variable with a random value shared by a watchdog and its command. The
-// command may leave the group, and the supervisor be killed or stopped, before the watchdog has learned
-// the command's PID. The watchdog then finds the command by this variable.
-const markName = "_HOLDFAST_LEASH"
+// runVariable gives the watchdog the random ID of its run.
+const runVariable = "_HOLDFAST_LEASH"
+
+// markOf returns the environment entry that the processes of a run inherit. The command may leave the group,
+// and the supervisor be killed or stopped, before the watchdog has learned the command's PID. The watchdog
+// then finds the command by this entry. The ID is part of the name, so that a nested supervisor adds its
+// mark to those of the enclosing runs instead of replacing them.
+func markOf(run string) string { return runVariable + "_" + run + "=1" }
 
 // The watchdog protocol has one message per line:
 //
@@ -69,8 +73,9 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 	}
 	cmd := exec.Command(argv[0], append(argv[1:len(argv):len(argv)], grace.String())...)
 	cmd.Args[0] = os.Args[0] // a name that an operator recognizes in ps
-	mark := markName + "=" + rand.Text()
-	cmd.Dir, cmd.Env = "/", append(os.Environ(), mark)
+	id := rand.Text()
+	cmd.Dir = "/"
+	cmd.Env = append(os.Environ(), runVariable+"="+id)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, w, err := os.Pipe()
 	if err != nil {
@@ -90,7 +95,7 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 		r.Close()
 		return nil, err
 	}
-	wd := &watchdog{pipe: w, from: r, cmd: cmd, mark: mark}
+	wd := &watchdog{pipe: w, from: r, cmd: cmd, mark: markOf(id)}
 	line, err := bufio.NewReader(r).ReadString('\n')
 	var theirs time.Duration
 	var exact bool
@@ -189,7 +194,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	if _, err := fmt.Fprintln(out, msgReady, int64(sinceBoot()), clockError() == nil); err != nil {
 		return err
 	}
-	command := groups{started: unix.Getpgrp(), mark: markName + "=" + os.Getenv(markName)}
+	command := groups{started: unix.Getpgrp(), mark: markOf(os.Getenv(runVariable))}
 	deadline, termSent, supervisorGone := time.Duration(math.MaxInt64), false, false
 	var known []int
 	fired := false // unlike termSent, a later deadline does not reset it
