@@ -42,7 +42,8 @@
 //
 // # Limits
 //
-// Three kinds of process keep running without the lock: one that leaves both its group and its
-// parent, as daemons do; one of another user; and one that the command leaves in the background when
-// it exits normally, or with Command.Retried when it succeeds.
+// Four kinds of process keep running without the lock: one that leaves both its group and its
+// parent, as daemons do, or with Command.Retried both its session and its parent; one of another user; one
+// that a server starts for the command, as behind ssh; and one that the command leaves in the background
+// when it exits normally, or with Command.Retried when it succeeds.
 package supervise

@@ -109,10 +109,13 @@ func groupExists(group int) bool { return unix.Kill(-group, 0) != unix.ESRCH }
 
 // gone reports whether all processes have exited except the watchdog, which is in the initial group.
 // Call it only after the first process has been reaped.
-func (g *groups) gone(watchdog int) bool {
+func (g *groups) gone(watchdog int) bool { return !anyAlive(g.all(), watchdog) }
+
+// all returns the IDs of all known groups.
+func (g *groups) all() []int {
 	all := append(slices.Clone(g.jobs), g.started)
 	if g.own != 0 {
 		all = append(all, g.own)
 	}
-	return !anyAlive(all, watchdog)
+	return all
 }

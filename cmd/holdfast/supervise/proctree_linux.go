@@ -17,6 +17,7 @@ var haveProcfs = exists("/proc/self/stat")
 // process is the relevant part of /proc/PID/stat.
 type process struct {
 	pid, parent, group int
+	name               string
 	dead               bool // a zombie
 }
 
@@ -31,6 +32,7 @@ func processes() (list []process) {
 		var p process
 		var state string
 		if _, err := fmt.Sscan(string(text[:begin])+string(text[name+1:]), &p.pid, &state, &p.parent, &p.group); err == nil {
+			p.name = string(text[begin+len(" (") : name])
 			p.dead = state == "Z" || state == "X"
 			list = append(list, p)
 		}
@@ -44,9 +46,18 @@ func anyAlive(groups []int, except int) bool {
 	if !haveProcfs {
 		return slices.ContainsFunc(groups, groupExists)
 	}
-	return slices.ContainsFunc(processes(), func(p process) bool {
-		return !p.dead && p.pid != except && slices.Contains(groups, p.group)
-	})
+	return len(describeAlive(groups, except)) > 0
+}
+
+// describeAlive returns the name and PID of each process that anyAlive counts. It leaves out their
+// arguments, which may contain secrets.
+func describeAlive(groups []int, except int) (found []string) {
+	for _, p := range processes() {
+		if !p.dead && p.pid != except && slices.Contains(groups, p.group) {
+			found = append(found, fmt.Sprintf("%s[%d]", p.name, p.pid))
+		}
+	}
+	return found
 }
 
 // reapOrphans reaps zombies that were reparented to this process, as PID 1 of a container must. It

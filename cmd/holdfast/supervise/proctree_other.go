@@ -13,6 +13,9 @@ const haveProcfs = false
 // anyAlive reports whether one of the process groups contains a process.
 func anyAlive(groups []int, _ int) bool { return slices.ContainsFunc(groups, groupExists) }
 
+// describeAlive returns nil: a group's processes cannot be listed without /proc.
+func describeAlive([]int, int) []string { return nil }
+
 // processTree returns only pid: descendants cannot be listed without /proc.
 func processTree(pid int) []int { return []int{pid} }
 

@@ -48,10 +48,13 @@ func TestStepsOfAFailedRunEndBeforeTheRetry(t *testing.T) {
 		"daemon":              {step: "setsid " + step, end: "exit 3", retried: true, code: 3, stepOutlivesRun: true},
 		"no retry":            {step: step, end: "exit 3", code: 3, stepOutlivesRun: true},
 	} {
-		cmd := Command{Lease: time.Minute, Retried: c.retried, Leash: []string{os.Args[0]}, Log: t.Logf}
+		logged := make(chan string, 8)
+		log := func(format string, args ...any) { logged <- fmt.Sprintf(format, args...) }
+		cmd := Command{Lease: time.Minute, Retried: c.retried, Leash: []string{os.Args[0]}, Log: log}
 		tr := startWith(t, newFakeLock(time.Hour), cmd,
 			fmt.Sprintf(`trap '%s' TERM WINCH; %s & while :; do sleep 0.01; done`, c.end, c.step))
-		runs := stepRuns(t, tr.line())
+		line := tr.line()
+		runs := stepRuns(t, line)
 		if c.stop {
 			tr.signals <- syscall.SIGTERM
 		} else {
@@ -61,7 +64,13 @@ func TestStepsOfAFailedRunEndBeforeTheRetry(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
 		if got := runs(); got != c.stepOutlivesRun {
-			t.Errorf("%s: the step is running: %v", name, got)
+			t.Fatalf("%s: the step is running: %v", name, got)
+		}
+		if !c.stepOutlivesRun {
+			pid := "[" + strings.TrimPrefix(line, "step ") + "]"
+			if got := <-logged; !strings.Contains(got, "sleep"+pid) && !strings.Contains(got, "sh"+pid) {
+				t.Errorf("%s: the log does not name the step: %s", name, got)
+			}
 		}
 	}
 }

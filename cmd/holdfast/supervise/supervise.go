@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -211,7 +212,7 @@ func (r *run) checkLease() (bool, Result) {
 			return true, Result{Started: true, Code: r.code()}
 		} else if time.Since(r.exitedAt) >= r.cmd.KillAfter {
 			r.cleaningUp = true
-			r.terminate("some of its processes are still running")
+			r.terminate("some of its processes are still running" + r.nameLeftovers())
 		}
 	}
 	if !r.terminating && remaining <= r.lead {
@@ -292,6 +293,20 @@ func (r *run) allGone() bool {
 		}
 	}
 	return true
+}
+
+// nameLeftovers lists the remaining processes for a log line, because other programs may depend on one of
+// them, as on the ProxyJump of a shared ssh connection. It returns "" if they cannot be listed.
+func (r *run) nameLeftovers() string {
+	const most = 10
+	names := describeAlive(r.child.all(), r.watchdog.group())
+	if len(names) == 0 {
+		return ""
+	}
+	if len(names) > most {
+		names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+	}
+	return " (" + strings.Join(names, ", ") + ")"
 }
 
 // scanOrphans looks for the steps of a retried command whose parents have exited.

@@ -131,9 +131,16 @@ Child processes:
   - If a signal kills the command, the lock is held until the rest of its group
     has exited, for at most --kill-after. Remaining processes then get SIGTERM
     and SIGKILL. With --once, this applies to every run that does not succeed.
-  - Signals cannot reach a daemon, which leaves its process group and its
-    parent, or a process of another user. Put sudo before "holdfast lock", not
-    in the command.
+    On Linux, it then covers the groups that the command has created too, and
+    holdfast logs which processes it terminates.
+  - Signals cannot reach a daemon, which has a session of its own and has left
+    its parent. They do reach a helper that it has left behind, such as the
+    ProxyJump of an ssh ControlPersist connection. Open a connection that other
+    programs share before "holdfast lock".
+  - Signals cannot reach a process of another user. Put sudo before
+    "holdfast lock", not in the command.
+  - Signals end ssh, "docker exec" or "kubectl exec", but not the job behind
+    it, which then runs without the lock. Run "holdfast lock" on the far side.
 
 Signals:
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
