@@ -51,7 +51,7 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 		written := make(chan struct{})
 		go func() {
 			defer close(written)
-			env.Logf(logging.PriorityError, "%s", result.Text)
+			env.Logf(priorityOf(result), "%s", result.Text)
 		}()
 		select {
 		case <-written:
@@ -59,6 +59,18 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 		}
 	}
 	return result
+}
+
+// priorityOf returns the syslog priority of a command's last message. That of a success, such as a skipped job, must
+// not show up among the journal's errors.
+func priorityOf(result exit.Error) string {
+	switch {
+	case result.Code != exit.OK:
+		return logging.PriorityError
+	case strings.HasPrefix(result.Text, "warning: "):
+		return logging.PriorityWarning
+	}
+	return ""
 }
 
 // NormalizeFlag makes --node_id mean --node-id.

@@ -95,6 +95,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if err != nil {
 			return nil, err
 		}
+		waited := time.Since(l.calledAt())
 		var done *client.Holder
 		err = retryUntil(ctx, l.waiter.until, []int{exit.Refused, exit.Busy}, func() (err error) {
 			done, err = l.marker.check(ctx, l.cfg.lease)
@@ -112,7 +113,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 				settings.FormatDuration(l.cfg.once), exit.OneLine(err))
 		}
 		if done != nil {
-			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done)}
+			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done, waited)}
 		}
 		// The key was lost during the check, so another caller may be running the job. Queue again.
 		if time.Now().After(l.waiter.until) {
@@ -121,20 +122,32 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 	}
 }
 
-// skipNotice returns the message for a skipped job. It is empty for an ordinary skip under cron.
-func (l *onceLocker) skipNotice(done *client.Holder) string {
-	notice := fmt.Sprintf("%q: skipped, because %q has completed it; to run it again within %s: holdfast break -- %s",
-		l.cfg.name(), done.Label, settings.FormatDuration(max(done.Remaining.Round(time.Second), time.Second)),
+// skipNotice returns the message for a job that is skipped after a wait for its key. It is empty for an ordinary skip
+// under cron.
+func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) string {
+	started, err := time.Parse(doneLayout, done.Value)
+	when := ""
+	if err == nil {
+		when = " (started " + started.Format(time.RFC3339) + ")"
+	}
+	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again within %s: holdfast break -- %s",
+		l.cfg.name(), done.Label, when, settings.FormatDuration(max(done.Remaining.Round(time.Second), time.Second)),
 		printableWord(l.marker.key))
+
 	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
 	// wall clocks decide only about this warning.
-	started, err := time.Parse(doneLayout, done.Value)
 	gap := l.calledAt().Sub(started).Truncate(time.Second)
 	if err == nil && gap >= l.cfg.once*9/10 {
-		return fmt.Sprintf("warning: %s; that run was due %s earlier, so if this is the next scheduled run, "+
-			"lower --once below the interval minus the job's duration", notice, settings.FormatDuration(gap))
+		advice := "so if this is the next scheduled run, lower --once below the interval minus the job's duration"
+		if done.AgeExact && done.Age < waited { // however short the period, it would cover this caller
+			advice = "and succeeded only while this one waited"
+		}
+		return fmt.Sprintf("warning: %s; that run was due %s earlier, %s", notice, settings.FormatDuration(gap), advice)
 	}
-	if cli.IsTerminal(l.env.RawErr) || inCI(l.env) {
+
+	// cron mails any output, and nothing identifies it, so the notice goes only where it is known to be harmless.
+	inPod := l.env.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	if cli.IsTerminal(l.env.RawErr) || inCI(l.env) || l.env.InJournal() || inPod {
 		return notice
 	}
 	return ""

@@ -100,16 +100,50 @@ func TestOncePeriodCountsFromTheSuccess(t *testing.T) {
 	})
 }
 
-func TestOnceReportsASkipInCI(t *testing.T) {
-	for variable, want := range map[string]bool{"CI=true": true, "CI=false": false, "MAILTO=root": false} {
+func TestOnceReportsASkipExceptUnderCron(t *testing.T) {
+	for variable, want := range map[string]bool{
+		"CI=true": true, "KUBERNETES_SERVICE_HOST=10.0.0.1": true,
+		"CI=false": false, "MAILTO=root": false, "JOURNAL_STREAM=8:1": false, // cron passes on its own stream's name
+	} {
 		env := cli.New([]string{variable}, nil, io.Discard, io.Discard)
 		cfg := new(lockConfig)
 		lockCommand(env, cfg)
 		cfg.keys = []string{"job"}
 		l := newOnceLocker(&clientLocker{waiter: newWaiter(env, cfg.lockRequest)}, env, cfg)
-		if notice := l.skipNotice(&client.Holder{Value: doneValue}); (notice != "") != want {
+		if notice := l.skipNotice(&client.Holder{Value: doneValue}, 0); (notice != "") != want {
 			t.Errorf("%s: notice %q", variable, notice)
 		}
+	}
+}
+
+// A run takes an hour. The next one is due a little before or after its success, and is skipped with a warning.
+func TestOnceAdvisesAShorterPeriodOnlyIfThatHelps(t *testing.T) {
+	for _, due := range []time.Duration{-30 * time.Second, -time.Second, time.Second, 30 * time.Second} {
+		virtual.Run(t, virtual.Config{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
+			first := virtualOnce(c)
+			first.waiter.until = time.Now().Add(first.cfg.wait - time.Hour)
+			lock, err := first.Acquire(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			skipped := make(chan error)
+			go func() {
+				time.Sleep(time.Minute + due)
+				_, err := virtualOnce(c).Acquire(t.Context())
+				skipped <- err
+			}()
+			time.Sleep(time.Minute)
+			r := releaser{env: first.env, cfg: first.cfg, warn: t.Logf}
+			if err := r.finishOnce(lock, supervise.Result{}, first.recordSuccess(t.Context())); exit.Of(err).Code != exit.OK {
+				t.Error(err)
+			}
+
+			text := exit.Of(<-skipped).Text
+			if !strings.HasPrefix(text, "warning: ") || strings.Contains(text, "lower --once") != (due > 0) {
+				t.Errorf("due %v after the success: %s", due, text)
+			}
+		})
 	}
 }
 
