@@ -87,6 +87,9 @@ func FlagError(cmd *cobra.Command, err error) error {
 	var bad *settings.Error
 	var invalid *pflag.InvalidValueError
 	if !errors.As(err, &bad) {
+		if meant := LikelyFlag(cmd, err); meant != "" {
+			return exit.Usagef("%v; did you mean --%s? See %s --help", err, meant, cmd.CommandPath())
+		}
 		return exit.Usagef("%v%s; see %s --help", err, DashedKeyHint(cmd), cmd.CommandPath())
 	}
 	if cmd.Annotations[Configured] != "" {
@@ -96,6 +99,19 @@ func FlagError(cmd *cobra.Command, err error) error {
 		return exit.Usagef("%v%s", bad, DashedKeyHint(cmd))
 	}
 	return exit.Usagef("%v", bad)
+}
+
+// LikelyFlag returns the name of the flag that was probably meant, if err is about an unknown long flag, or "".
+func LikelyFlag(cmd *cobra.Command, err error) string {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok || unknown.GetSpecifiedShortnames() != "" {
+		return ""
+	}
+	flag, _ := similarFlag(cmd.Flags(), unknown.GetSpecifiedName())
+	if flag == nil || flag.Hidden {
+		return ""
+	}
+	return flag.Name
 }
 
 // Configured annotates commands that also read a configuration file and environment variables.

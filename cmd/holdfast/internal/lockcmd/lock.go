@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -174,7 +175,10 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		},
 	}
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if unknown := (*pflag.NotExistError)(nil); errors.As(err, &unknown) {
+		_, isUnknown := errors.AsType[*pflag.NotExistError](err)
+		// Without "--", even a flag that resembles one of ours may be the command's.
+		isOurs := cli.LikelyFlag(cmd, err) != "" && slices.Contains(env.Args, "--")
+		if isUnknown && !isOurs {
 			return exit.Usagef("%v; the command and its flags go after \"--\"%s; see holdfast lock --help", err, cli.DashedKeyHint(cmd))
 		}
 		return cli.FlagError(cmd, err)
