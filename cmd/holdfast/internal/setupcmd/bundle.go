@@ -140,6 +140,12 @@ func noteEdits(env *cli.Env, path string, edited, offered []byte) {
 		if len(names) > 0 {
 			env.Warnf("kept your edits of %s; set %s in %s too, or a new node will differ", path, strings.Join(names, ", "), planFile)
 		}
+	case envFile:
+		env.Warnf("kept your edits of %s", path)
+		if names := unexported(string(edited)); len(names) > 0 {
+			env.Warnf(`warning: a shell that loads %s does not export %s; add each name after "FOR_SHELLS= export"`,
+				path, strings.Join(names, ", "))
+		}
 	case accessFile, caFile:
 		env.Warnf("warning: kept your edits of %s; credentials that it accepts stay valid, even if you have revoked "+
 			"or replaced them. To discard the edits, move the file aside and run the command again", path)

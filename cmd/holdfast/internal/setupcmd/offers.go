@@ -62,7 +62,7 @@ func (b bundle) inferConfig(next []byte) string {
 // inferEnvironment is inferConfig for holdfast.env, whose addresses the checksum confirms.
 func (b bundle) inferEnvironment(next []byte, sum string) string {
 	for _, addresses := range []assignments{b.assignments(envFile), parseAssignments(string(next))} {
-		env := parseAssignments(strings.Replace(string(next), endOfExports, "", 1))
+		env := parseAssignments(strings.NewReplacer(endOfExports, "", optionalExports, "").Replace(string(next)))
 		env.set(addresses.get(endpointsVariable))
 		env.set(addresses.get(adminEndpointsVariable))
 		if checksum([]byte(env.String())) == sum || b.isPending(envFile) {

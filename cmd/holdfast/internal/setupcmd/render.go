@@ -54,6 +54,10 @@ func relocateConfig(text, dir string) string {
 // endOfExports keeps the carriage return out of the last name, if an editor saves holdfast.env with CRLF.
 const endOfExports = " # end of list"
 
+// optionalExports exports the client's other variables. A shell accepts names that are not set yet, so the operator
+// can add them anywhere in the file. It is a line of its own, so that it merges with an edited list of exports.
+const optionalExports = "OPTIONAL_FOR_SHELLS= export HOLDFAST_CONNECT_TIMEOUT HOLDFAST_SECRET_FILE # if you add them\n"
+
 // environment returns holdfast.env, with paths for relocate to complete.
 func environment(p plan) []byte {
 	addrs := func(offset int) string {
@@ -72,7 +76,26 @@ func environment(p plan) []byte {
 		text += "HOLDFAST_" + v[0] + "=" + quote(v[1]) + "\n"
 		export += " HOLDFAST_" + v[0]
 	}
-	return []byte(text + export + endOfExports + "\n")
+	return []byte(text + export + endOfExports + "\n" + optionalExports)
+}
+
+var exportCommand = regexp.MustCompile(`(?m)^(?:\w+= +)?export +([^#\n]*)`)
+
+// unexported returns the variables of an environment file that a shell would set, but not pass on to programs.
+func unexported(text string) (names []string) {
+	exported := map[string]bool{}
+	for _, m := range exportCommand.FindAllStringSubmatch(text, -1) {
+		for word := range strings.FieldsSeq(m[1]) {
+			name, _, _ := strings.Cut(word, "=")
+			exported[name] = true
+		}
+	}
+	for _, a := range parseAssignments(text) {
+		if a.name != "" && !exported[a.name] && !exportCommand.MatchString(a.text) {
+			names = append(names, a.name)
+		}
+	}
+	return names
 }
 
 var (

@@ -3,11 +3,13 @@ package setupcmd
 import (
 	"bytes"
 	"crypto/tls"
+	"maps"
 	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
 )
 
@@ -247,6 +250,41 @@ func TestEditsSurviveANewAddress(t *testing.T) {
 		s.has("etc/holdfast.yaml", `(?s)n3=10.0.0.8.*\nhttp-addr`)
 		if s.read("etc/access.yaml") != rules || s.read("etc/key.pem") != key {
 			s.Error("the rules or the key have changed")
+		}
+	})
+}
+
+func TestAddedVariablesAreExported(t *testing.T) {
+	// Every variable of the lock commands and the operator commands.
+	env, cmd := cli.New(nil, nil, nil, nil), new(cobra.Command)
+	connect.ClientFlags(env, cmd)
+	connect.AdminFlags(env, new(cobra.Command))
+	var names []string
+	for _, table := range slices.Concat(slices.Collect(maps.Values(env.Tables()))...) {
+		for _, row := range table.Rows() {
+			if !table.Local() {
+				names = append(names, row.Env())
+			}
+		}
+	}
+
+	onEachSite(t, func(s site) {
+		const path = ops + "/holdfast.env"
+		if missing(ops + "/" + basesFile) {
+			s.setup(0, "", "") // an edit in so old a directory cannot be merged
+		}
+		s.edit(path, `\z`, "MINE=added\nexport EXPORTED=added\n")
+		s.setup(0, "", "does not export MINE;")
+		s.edit(path, `(?m)^FOR_SHELLS= export`, "$0 MINE")
+		s.setup(0, "", `kept your edits of \S+\nnothing has changed`)
+
+		all := append([]string{"MINE", "EXPORTED"}, names...)
+		s.edit(path, `\z`, strings.Join(all, "=added\n")+"=added\n")
+		out, _ := exec.Command("env", "-i", "sh", "-c", ". "+path+"; env").CombinedOutput()
+		for _, name := range all {
+			if !strings.Contains(string(out), name+"=added\n") {
+				s.Errorf("%s is not exported:\n%s", name, out)
+			}
 		}
 	})
 }
