@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -32,7 +31,8 @@ func TestScheduledJobs(t *testing.T) {
 		t.Fatalf("the unit's SuccessExitStatus: %v", err)
 	}
 	scripts := map[string]string{
-		"cron": find(`([A-Z]+=.*)`) + "\n" + find(`(?:[\d*]+ ){5}app (.*)`),
+		"cron": find(`([A-Z]+=.*)`) + "\n" + find(`(?:[\d*]+ ){5}app (.*)`) +
+			` && echo ping || { code=$?; echo alert; exit $code; }`,
 		"systemd": fmt.Sprintf("PATH=/usr/local/bin:$PATH; . %s; exec %s",
 			find(`EnvironmentFile=(.*)`), find(`ExecStart=(.*)`)),
 	}
@@ -40,21 +40,22 @@ func TestScheduledJobs(t *testing.T) {
 		t.Run(scheduler, func(t *testing.T) {
 			paths := strings.NewReplacer("/etc/holdfast", startSecured(t), "/usr/local/bin", bin, "/app/report", job)
 			for _, run := range []struct {
-				job    string
-				stop   bool
+				job    string // its parent is holdfast
 				code   int
 				output string
 			}{
-				{"echo ran; exit 3", false, 3, "ran\n"},
-				{"echo ran; exec sleep 600", true, stopped, "ran\n"},
-				{"trap 'exit 0' TERM; echo ran; while :; do sleep 0.1; done", true, 76, "ran\n"},
-				{"echo ran", false, 0, "ran\n"},
-				{"echo ran again", false, 0, ""},
+				{"echo ran; exit 3", 3, "ran\n"},
+				{"echo ran; kill $PPID; exec sleep 600", stopped, "ran\n"},
+				{"trap 'exit 0' TERM; echo ran; kill $PPID; while :; do sleep 0.1; done", 76, "ran\n"},
+				{"echo ran", 0, "ran\n"},
+				{"echo ran again", 0, ""},
 			} {
-				p := clustertest.StartProcess(t, nil, "env", "-i", "JOB="+run.job, "sh", "-c", paths.Replace(script))
-				if run.stop {
-					terminateAfterOutput(t, p)
+				if scheduler == "cron" && run.code == 0 {
+					run.output += "ping\n"
+				} else if scheduler == "cron" {
+					run.output += "alert\n"
 				}
+				p := clustertest.StartProcess(t, nil, "env", "-i", "JOB="+run.job, "sh", "-c", paths.Replace(script))
 				code := p.Wait(clustertest.Patience)
 				needlessMail := code == 0 && p.Err.String() != ""
 				if code != run.code || p.Out.String() != run.output || needlessMail {
@@ -63,16 +64,6 @@ func TestScheduledJobs(t *testing.T) {
 			}
 		})
 	}
-}
-
-func terminateAfterOutput(t *testing.T, p *clustertest.Process) {
-	clustertest.Eventually(t, func() error {
-		if p.Out.String() == "" {
-			return fmt.Errorf("the job has not started: %s", p.Err)
-		}
-		return nil
-	})
-	p.Signal(syscall.SIGTERM)
 }
 
 // startSecured starts a node that requires the credentials from "holdfast setup", and returns their directory.
