@@ -198,6 +198,19 @@ var recipes = map[string]func(r recipe){
 			r.Errorf("the first machine printed %q, the second %q", first, second)
 		}
 	},
+	"Keep different jobs apart": func(r recipe) {
+		backup := r.start(r.blocks[0])
+		backup.prints("./backup.sh")
+		standby, prune := r.start(r.blocks[0]), r.start(r.blocks[1])
+		r.await("billing/backup", 1, 1)
+		r.await("billing/archive", 1, 1)
+		backup.finish()
+		prune.prints("./prune.sh")
+		if out := standby.finish(); out != "" {
+			r.Errorf("the standby printed %q", out)
+		}
+		prune.finish()
+	},
 	"Limit a pool of workers": func(r recipe) {
 		var workers []script
 		for slot := range 4 {

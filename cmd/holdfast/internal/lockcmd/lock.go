@@ -49,7 +49,8 @@ wait. After a failure or a crash, the next one runs it. After exit code 0 they
 skip it and exit with 0, as does any caller for the given period. Keep that
 above the lease, and well below the schedule's interval minus the job's
 duration: for an hourly job, use 10m, not 1h. Every caller of the key must use
---once, or the job runs twice.
+--once, or the job runs twice. Use one key per job: a different job with the
+same key would be skipped too.
 
 --once records the success in the key KEY.holdfast-once; break that to force a
 rerun. If it cannot be recorded, or holdfast was told to stop before the command
@@ -74,7 +75,8 @@ the next run may be skipped.
 and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code
 is 74. A process that SIGKILL cannot end, such as a step of another user, does
 not keep the key: the lease expires, and the next holder runs beside it. Protect
-the resource against such a step by fencing with HOLDFAST_TOKEN.
+the resource against such a step by fencing with HOLDFAST_TOKEN. Prefer
+--at-most to timeout(1), which hides Ctrl-C from --once.
 
 With --limit N, up to N commands hold the key together. With --shared, as many
 do as the nodes allow (16,384 by default), but not together with a command that
