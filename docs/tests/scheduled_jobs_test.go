@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -83,4 +84,49 @@ func startSecured(t *testing.T) string {
 		return exec.Command("sh", "-c", ping, clustertest.Binary(t), dir).Run()
 	})
 	return dir
+}
+
+// TestReloadUnderLock runs the guide's ExecReload on a primary and its standby, and checks the table above it.
+func TestReloadUnderLock(t *testing.T) {
+	if _, err := exec.LookPath("pkill"); err != nil {
+		t.Skip(err)
+	}
+	c := clustertest.Start(t, 1)
+	c.WaitReady()
+	const server = `trap "echo reloaded" HUP; trap "exit 0" USR1; echo ready; while :; do sleep 0.05; done`
+	start := func() *clustertest.Process { // the tests may run under nohup
+		return clustertest.StartProcess(t, nil, "env", "--default-signal=HUP", clustertest.Binary(t),
+			"lock", "primary", "--endpoints", c.Endpoints(), "--once", "1h", "--", "sh", "-c", server)
+	}
+	primary := start()
+	await := func(output string, waiters int) {
+		t.Helper()
+		clustertest.Eventually(t, func() error {
+			if got := int(c.Query("primary").Waiters); primary.Out.String() != output || got != waiters {
+				return fmt.Errorf("%d waiters, output %q and errors %q", got, primary.Out, primary.Err)
+			}
+			return nil
+		})
+	}
+	await("ready\n", 0)
+	standby := start()
+	await("ready\n", 1)
+
+	reload := matches(`(?m)^ExecReload=-(.*)$`, read(t, "docs/guide.md"))[0]
+	for _, p := range []*clustertest.Process{standby, primary} {
+		script := fmt.Sprintf("MAINPID=%d; %s", p.PID(), reload)
+		clustertest.StartProcess(t, nil, "sh", "-c", script).Wait(clustertest.Patience)
+	}
+	await("ready\nreloaded\n", 1)
+
+	standby.Signal(syscall.SIGHUP)
+	if code := standby.Wait(clustertest.Patience); code != 129 {
+		t.Errorf("the standby exited with %d: %s", code, standby.Err)
+	}
+	primary.Signal(syscall.SIGHUP)
+	await("ready\nreloaded\nreloaded\n", 0)
+	primary.Signal(syscall.SIGUSR1)
+	if code := primary.Wait(clustertest.Patience); code != 76 {
+		t.Errorf("the primary exited with %d: %s", code, primary.Err)
+	}
 }

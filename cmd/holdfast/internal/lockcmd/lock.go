@@ -146,6 +146,9 @@ Child processes:
     it, which then runs without the lock. Run "holdfast lock" on the far side.
 
 Signals:
+  - SIGHUP ends a holdfast that is waiting, with exit code 129. Later it goes to
+    the command's whole group, and --once then records no success. To reload a
+    server, signal only the children of holdfast: pkill -HUP -P PID.
   - In a systemd unit, set KillMode=mixed. Otherwise systemd also signals the
     command, and some programs abort on a second SIGTERM. Also set
     SuccessExitStatus=143, or "systemctl stop" leaves the unit failed.
