@@ -75,7 +75,7 @@ func (c *compactor) run() {
 // not grow.
 func (c *compactor) check() (again bool) {
 	n := c.n
-	if n.store.CheckFiles() != nil {
+	if n.store.CheckDirectory() != nil {
 		return true // the store would refuse a snapshot, and fail if it were asked to list them
 	}
 	snaps, err := n.store.Snapshots.List()

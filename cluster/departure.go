@@ -40,7 +40,7 @@ type departure struct {
 func (d *departure) describe(resp *transport.ProbeResponse) {
 	resp.Stopping = d.requested.Load()
 	resp.Leaving = d.leaving.Load()
-	resp.Unready = resp.State.Unready || d.inReadyDelay()
+	resp.Unready = resp.State.Unready || resp.State.FilesMissing || d.inReadyDelay()
 }
 
 func (d *departure) inReadyDelay() bool {

@@ -61,7 +61,7 @@ func checkLastCopyIsSafe(t *testing.T, n *Node, locks int) {
 
 func TestDeletedFilesAreNoticed(t *testing.T) {
 	patterns := map[string][]string{
-		cluster.LogStoreWAL:  {"", "*", "node.json", "raft.db", "raft.mark", "wal", "wal/*.wal", "wal/wal-meta.db", "snapshots", "snapshots/*/state.bin"},
+		cluster.LogStoreWAL:  {"", "*", "node.json", "raft.db", "raft.mark", "wal", "wal/*.wal", "wal/wal-meta.db", "snapshots"},
 		cluster.LogStoreBolt: {"", "raft.db"},
 	}
 	for store, list := range patterns {
@@ -81,11 +81,64 @@ func TestDeletedFilesAreNoticed(t *testing.T) {
 					elapsed(t, "noticing it", deleted, 0, 3*time.Second)
 
 					grantMany(n, "after", 60)
+					conn := n.Dial()
+					release(conn, "short", conn.Lock("short", 5)) // a row for the history
+					time.Sleep(2 * time.Second)
 					checkLastCopyIsSafe(t, n, 120)
+					if _, err := os.Stat(n.Config.Cluster.DataDir); pattern == "" && err == nil {
+						t.Error("the node has created another directory at the path")
+					}
 				})
 			})
 		}
 	}
+}
+
+func TestNextSnapshotReplacesADeletedOne(t *testing.T) {
+	Run(t, frequentSnapshots(cluster.LogStoreWAL), func(t *testing.T, c *Cluster) {
+		n := c.Nodes[0]
+		conn := n.Dial()
+		for i := range 100 {
+			conn.Lock(fmt.Sprint("before", i), 250)
+		}
+		time.Sleep(3 * time.Second)
+		paths, _ := filepath.Glob(filepath.Join(n.Config.Cluster.DataDir, "snapshots/*"))
+		for _, path := range paths {
+			check(t, os.RemoveAll(path))
+		}
+		reports(t, n, problem.FilesMissing)
+
+		grantMany(n, "after", 20)
+		reports(t, n)
+		n.Kill()
+		n.Start()
+		if locks := c.WaitReady().Parts().Cluster.Table().Len(); locks != 120 {
+			t.Errorf("%d locks after the restart, want 120", locks)
+		}
+	})
+}
+
+// A drain or a rolling restart must not begin to discard the last copies.
+func TestPlannedStopCountsNoVoterWithoutFiles(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		for _, n := range c.Nodes {
+			check(t, os.Rename(n.Config.Cluster.DataDir, n.Config.Cluster.DataDir+".moved"))
+		}
+		time.Sleep(3 * time.Second)
+		c.Nodes[0].PlanStop()
+		time.Sleep(2 * time.Minute)
+		if c.Nodes[0].Exited() {
+			t.Fatal("the node has stopped")
+		}
+
+		for _, n := range c.Nodes {
+			check(t, os.Rename(n.Config.Cluster.DataDir+".moved", n.Config.Cluster.DataDir))
+		}
+		time.Sleep(10 * time.Second)
+		if !c.Nodes[0].Exited() {
+			t.Error("the node still waits")
+		}
+	})
 }
 
 // The node keeps writing to the moved files, so they must stay a complete directory.
@@ -127,7 +180,6 @@ func TestFailedNodeOutlivesItsFiles(t *testing.T) {
 		}
 		checkLastCopyIsSafe(t, n, 1)
 
-		check(t, os.RemoveAll(dir)) // the history may have created it again
 		check(t, os.Rename(dir+".moved", dir))
 		if err := n.WaitFailure(); !strings.Contains(err.Error(), "disk hangs") {
 			t.Error(err)

@@ -240,9 +240,19 @@ func (w *writer) extend(stream int, s *segment, blocks []byte) bool {
 	return true
 }
 
+// makeDir creates the history's directory, but not its parent. If the data directory has been moved away, another one at
+// its path would keep an operator from moving it back.
+func (w *writer) makeDir() error {
+	err := os.Mkdir(w.cfg.Dir, 0o700)
+	if errors.Is(err, os.ErrExist) {
+		return nil
+	}
+	return err
+}
+
 // create writes a new segment and adds it to a sorted list.
 func (w *writer) create(stream int, list *[]segment, next segment, blocks []byte) error {
-	if err := os.MkdirAll(w.cfg.Dir, 0o700); err != nil {
+	if err := w.makeDir(); err != nil {
 		return err
 	}
 	if err := w.writeAt(stream, next, blocks, os.O_CREATE|os.O_TRUNC); err != nil {
@@ -285,7 +295,7 @@ func (w *writer) saveStarts(data []byte) error {
 	if int64(len(data)) > w.budget()/32 {
 		return errNoSpace
 	}
-	if err := os.MkdirAll(w.cfg.Dir, 0o700); err != nil {
+	if err := w.makeDir(); err != nil {
 		return err
 	}
 	path := filepath.Join(w.cfg.Dir, startsFile)

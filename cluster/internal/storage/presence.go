@@ -42,21 +42,25 @@ func isMissing(path string) bool {
 // CheckFiles returns an error if a file that the next start needs is no longer at its path. Writes would not show that:
 // they go on succeeding through the open descriptors of deleted files.
 func (s *Store) CheckFiles() error {
+	dir := s.snapshots.newest.Load()
+	if err := s.CheckDirectory(); err != nil || dir == nil {
+		return err
+	}
+	return checkPresent(filepath.Join(*dir, snapshotDataName), filepath.Join(*dir, snapshotMetaName))
+}
+
+// CheckDirectory is CheckFiles without the snapshot, which the next one replaces.
+func (s *Store) CheckDirectory() error {
 	mark := filepath.Join(s.dir, watermarkName)
-	needed := []string{filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark}
+	needed := []string{filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark, filepath.Join(s.dir, SnapshotsDir)}
 	if s.wal != nil {
 		needed = append(needed, filepath.Join(s.dir, walName, metadb.FileName))
 		if segment := s.wal.segments.firstMissing(); segment != "" {
 			needed = append(needed, segment)
 		}
 	}
-	if dir := s.snapshots.newest.Load(); dir != nil {
-		needed = append(needed, filepath.Join(*dir, snapshotDataName), filepath.Join(*dir, snapshotMetaName))
-	}
-	for _, path := range needed {
-		if isMissing(path) {
-			return fmt.Errorf("%s is missing", path)
-		}
+	if err := checkPresent(needed...); err != nil {
+		return err
 	}
 
 	// The watermark stays open and is never replaced, so another file there means another directory, such as a copy.
@@ -64,6 +68,15 @@ func (s *Store) CheckFiles() error {
 	current, errCurrent := os.Stat(mark)
 	if errOpened == nil && errCurrent == nil && !os.SameFile(opened, current) {
 		return fmt.Errorf("%s has been replaced", mark)
+	}
+	return nil
+}
+
+func checkPresent(paths ...string) error {
+	for _, path := range paths {
+		if isMissing(path) {
+			return fmt.Errorf("%s is missing", path)
+		}
 	}
 	return nil
 }

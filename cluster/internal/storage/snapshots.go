@@ -39,13 +39,13 @@ var errCandidate = errors.New("this node is a candidate and must keep its config
 
 // failStopSnapshots is a raft.SnapshotStore whose faults are final.
 type failStopSnapshots struct {
-	guard       *failStop
-	store       raft.SnapshotStore
-	dir         string // holds the snapshots' directories
-	log         *slog.Logger
-	isCandidate func() bool   // see Options.IsCandidate
-	lastIndex   func() uint64 // of the log
-	checkFiles  func() error  // see Store.CheckFiles
+	guard          *failStop
+	store          raft.SnapshotStore
+	dir            string // holds the snapshots' directories
+	log            *slog.Logger
+	isCandidate    func() bool   // see Options.IsCandidate
+	lastIndex      func() uint64 // of the log
+	checkDirectory func() error  // see Store.CheckDirectory
 
 	newest atomic.Pointer[string] // the directory of the snapshot that a restart would use; nil if there is none
 	// skipped holds the IDs of snapshots that were unreadable at startup, when an older one and the log
@@ -62,7 +62,7 @@ func (p *failStopSnapshots) Create(version raft.SnapshotVersion, index, term uin
 	}
 	// If the directory has been moved, the snapshot would go to the old path, and the compaction after it would
 	// delete entries from the only complete copy.
-	if err := p.checkFiles(); err != nil {
+	if err := p.checkDirectory(); err != nil {
 		return nil, err
 	}
 	err = p.guard.run(OpCreateSnapshot, p.guard.timeout, func() (err error) {

@@ -169,7 +169,7 @@ func (s *Store) open(o *Options) (*Identity, error) {
 	g := s.guard
 	s.snapshots = &failStopSnapshots{
 		guard: g, store: files, dir: filepath.Join(o.Dir, SnapshotsDir), log: log,
-		isCandidate: o.IsCandidate, lastIndex: s.LastIndex, checkFiles: s.CheckFiles,
+		isCandidate: o.IsCandidate, lastIndex: s.LastIndex, checkDirectory: s.CheckDirectory,
 	}
 	s.Snapshots = s.snapshots
 	s.Stable = &stableStore{guard: g, store: s.checksummed, bolt: values.write}
