@@ -45,8 +45,8 @@
 // cannot begin together, a leader that ends an outage or a start probes all peers before its Takeover.
 //
 // A superseded node takes no part in Raft, and presents no cluster ID to clients, which then accept the other cluster.
-// It marks its data directory, because the other cluster's locks outlast that cluster's outages. It resumes only if the
-// peer that it gave way to answers as a member of its own cluster again, or if an operator deletes the marker.
+// It marks its data directory, because the other cluster's locks outlast that cluster's outages. It resumes if an
+// operator deletes the marker, or if the peer that it gave way to answers as a member of its own cluster within a minute.
 //
 // A cluster that does not list this node may just have been given a peer's former address. The node then stays in
 // Raft, and only withholds its cluster ID while its own cluster is not serving.

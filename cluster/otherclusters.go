@@ -24,6 +24,9 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
+// staleDNSTime is twice the time for which Kubernetes caches a pod's address by default.
+const staleDNSTime = time.Minute
+
 // supersession records where a node found the cluster that superseded its own. It is the content of the marker file.
 type supersession struct {
 	Node    string    `json:"node"`
@@ -87,7 +90,8 @@ func (o *otherClusters) isServing() bool {
 		return true
 	}
 	// Contact alone may be with a leader that still waits for its clearance. The replay ends only after a Takeover.
-	return n.replay.check() && time.Since(n.lastContact(n.raft.Load())) < leaderlessAfter
+	longestElection := max(leaderlessAfter, readyWithin*n.cfg.ElectionTimeout)
+	return n.replay.check() && time.Since(n.lastContact(n.raft.Load())) < longestElection
 }
 
 // isOther reports whether an answer comes from another cluster. A node without an ID may be joining this one, unless it
@@ -111,6 +115,7 @@ func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult
 		answer, err = n.stream.Inquire(ctx, res.peer.ID, res.peer.Addr)
 	}
 	isOther := err == nil && o.isOther(&answer)
+	listsThisNode := isOther && answer.Lists(n.cfg.NodeID, n.addr) && !o.isRehearsal(ctx)
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -118,8 +123,19 @@ func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult
 		delete(o.sightings, res.peer)
 		return res
 	}
-	o.sightings[res.peer] = sighting{peer: res.peer, answer: answer, listsThisNode: answer.Lists(n.cfg.NodeID, n.addr)}
+	o.sightings[res.peer] = sighting{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
 	return probeResult{peer: res.peer, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
+}
+
+// isRehearsal reports whether this node is recovered from a copy, and its original still runs at the address that it
+// takes for its own.
+func (o *otherClusters) isRehearsal(ctx context.Context) bool {
+	if !o.isRecovered() {
+		return false
+	}
+	n := o.n
+	answer, err := n.stream.Inquire(ctx, n.cfg.NodeID, n.addr)
+	return err == nil && answer.Server != n.id.Self
 }
 
 func describeCluster(answer *transport.ProbeResponse) string {
@@ -152,7 +168,7 @@ func (o *otherClusters) conclude(round []probeResult) {
 	switch marker := o.superseded.Load(); {
 	case marker == nil && competitor >= 0 && !ownLeaderAnswers && !o.isServing():
 		o.giveWay(seen[competitor])
-	case marker != nil && competitor < 0 && o.isRefuted(marker, round):
+	case marker != nil && len(seen) == 0 && o.wasMistaken(marker, round):
 		o.resume()
 	}
 
@@ -163,11 +179,13 @@ func (o *otherClusters) conclude(round []probeResult) {
 	}
 }
 
-// isRefuted reports whether the peer that showed the other cluster now answers as a node of this one. Its address had
-// been reused for a moment, or the operator has undone a recovery.
-func (o *otherClusters) isRefuted(marker *supersession, round []probeResult) bool {
+// wasMistaken reports whether the peer that showed the other cluster soon answers as a node of this one: a stale DNS
+// record had led to another installation with the same names. Later, that peer has more likely been started with its
+// old data, and resuming would revive the cluster that a recovery has replaced.
+func (o *otherClusters) wasMistaken(marker *supersession, round []probeResult) bool {
 	own := o.n.clusterID()
-	return own.Known() && slices.ContainsFunc(round, func(res probeResult) bool {
+	isRecent := time.Since(marker.Found).Abs() < staleDNSTime
+	return own.Known() && isRecent && slices.ContainsFunc(round, func(res probeResult) bool {
 		return res.err == nil && res.peer.ID == marker.Node && res.resp.Cluster == own
 	})
 }
@@ -205,7 +223,7 @@ func (o *otherClusters) clearance() <-chan struct{} {
 	}
 
 	// Clients wait for the end of an outage, so a dead peer must not delay it for long. None waits for a recovered node.
-	timeout := n.cfg.HeartbeatTimeout
+	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
 	if !n.clusterID().Known() {
 		timeout = n.cfg.PeerTimeout
 	}
@@ -253,8 +271,8 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 
 	if !o.n.clusterID().Known() {
 		return &problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
-			"node %s was recovered as a second cluster and serves no clients, because %s: to keep that cluster, "+
-				"start %s with the data directory that it last used there, or with an empty one; %s", node, found, node, otherwise)}
+			"node %s was recovered as a second cluster and serves no clients, because %s: if \"holdfast locks\" shows "+
+				"that that cluster has the locks, start %s with the data directory that it last used there, or with an empty one; %s", node, found, node, otherwise)}
 	}
 	return &problem.Problem{Kind: problem.Outdated, Text: fmt.Sprintf(
 		"node %s is outdated and serves no clients, because %s: stop %s and start it with an empty data directory, keeping the old one; %s",
@@ -274,7 +292,8 @@ func (o *otherClusters) peerProblem(s sighting) problem.Problem {
 			found, serverid.NodeOf(raft.ServerID(s.answer.LeaderID)), seeTwoClusters)}
 	case s.answer.Recovered:
 		return problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
-			"%s, and serves no clients: start it with the data directory that it last used in this cluster, or with an empty one; %s",
+			"%s, and serves no clients: if \"holdfast locks\" shows that this cluster has the locks, "+
+				"start that node with the data directory that it last used here, or with an empty one; %s",
 			found, seeTwoClusters)}
 	}
 	return problem.Problem{Kind: problem.Outdated, Text: fmt.Sprintf(

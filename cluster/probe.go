@@ -47,6 +47,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
 	resp.Recovered = n.others.isRecovered()
+	resp.Cluster = n.clusterID() // read second: a recovered node must not answer with neither
 	resp.Superseded = n.others.isSuperseded()
 	if addr, id := n.leader(); !resp.Superseded { // a recovered node is raft's leader even then
 		resp.LeaderID, resp.LeaderAddr = string(id), string(addr)

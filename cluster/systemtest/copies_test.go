@@ -165,18 +165,20 @@ func awaitAddresses(t *testing.T, c *Cluster) {
 	c.WaitReady()
 }
 
-// A rehearsal serves at another address, even if its list still has the other nodes.
+// A rehearsal serves on another machine, even if it has kept some or all of the original's peer list.
 func TestRecoveryRehearsal(t *testing.T) {
-	for _, listsOthers := range []bool{false, true} {
-		t.Run(fmt.Sprint("listsOthers=", listsOthers), func(t *testing.T) {
+	for name, list := range map[string]func(own, original []cluster.Peer) []cluster.Peer{
+		"only itself":     func(own, _ []cluster.Peer) []cluster.Peer { return own },
+		"the other nodes": func(own, original []cluster.Peer) []cluster.Peer { return append(own, original[1:]...) },
+		"the same list":   func(_, original []cluster.Peer) []cluster.Peer { return original },
+	} {
+		t.Run(name, func(t *testing.T) {
 			Run(t, Config{}, func(t *testing.T, c *Cluster) {
 				token := c.Leader().Dial().Lock("job", 250)
 				c.WaitApplied(c.Nodes[0])
 				rehearsal := cloneCluster(t, c, 1)
 				n := rehearsal.Nodes[0]
-				if listsOthers {
-					n.Config.Cluster.Peers = append(n.Config.Cluster.Peers, c.Nodes[0].Config.Cluster.Peers[1:]...)
-				}
+				n.Config.Cluster.Peers = list(n.Config.Cluster.Peers, c.Nodes[0].Config.Cluster.Peers)
 				n.Recover()
 				n.Start()
 				time.Sleep(15 * time.Second)

@@ -7,11 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/internal/node"
 	"github.com/holdfast-lock/holdfast/internal/problem"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -290,7 +292,40 @@ func TestRestartedFollowerStaysWithItsLeader(t *testing.T) {
 	})
 }
 
-// A peer's address leads to another cluster only for a while, as with a stale DNS record or a recovery that is undone.
+// A node of the new cluster is started with its old data again, as configuration management might.
+func TestOldDataRevivesNoSupersededNode(t *testing.T) {
+	for name, before := range map[string]func(c *Cluster){
+		"while the new cluster answers": func(*Cluster) {},
+		"later": func(c *Cluster) {
+			time.Sleep(time.Minute)
+			c.Nodes[1].Kill()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				loseQuorum(c)
+				n := c.Nodes[0]
+				former := n.Recover()
+				n.Start()
+				startEmpty(c.Nodes[1])
+				c.WaitReady()
+				c.Transfer(c.Nodes[0])
+				c.Nodes[2].Start()
+				reports(t, c.Nodes[2], problem.Outdated)
+
+				before(c)
+				n.Kill()
+				time.Sleep(time.Second)
+				n.Config.Cluster.DataDir = former
+				n.Start()
+				onlyLeads(t, c)
+			})
+		})
+	}
+}
+
+// A peer's address leads to another cluster only for a moment, as with a stale DNS record.
 func TestSupersededNodesResume(t *testing.T) {
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		loseQuorum(c)
@@ -335,15 +370,33 @@ func TestSilentPeerBarelyDelaysTheFirstLeader(t *testing.T) {
 	})
 }
 
-func TestSupersededMarkerOfRelease(t *testing.T) {
+// With a long heartbeat timeout, an ordinary failover takes as long as an outage with the default one.
+func TestLongElectionIsNoOutage(t *testing.T) {
+	slow := func(cfg *node.Config) { cfg.Cluster.HeartbeatTimeout = 6 * time.Second }
+	Run(t, Config{Tune: slow}, func(t *testing.T, c *Cluster) {
+		c.Leader().PowerOff()
+		Eventually(t, func() error {
+			if !slices.ContainsFunc(c.Running(), func(n *Node) bool { return n.Status().LeaderID == n.ID }) {
+				return errors.New("no node is elected")
+			}
+			return nil
+		})
+		elected := time.Now()
+		c.WaitLeader()
+		elapsed(t, "the takeover", elected, 0, heartbeatTimeout)
+	})
+}
+
+func TestStoredMarkerKeepsANodeOut(t *testing.T) {
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
 		n := c.Nodes[1]
 		n.Stop()
-		c.Isolate(n)
 		check(t, os.CopyFS(n.DataDir(), os.DirFS("testdata/superseded")))
 		n.Start()
-		reports(t, n, problem.Outdated)
-		c.Net.Heal() // the marker names n1, which is in the node's own cluster
-		c.WaitReady()
+		time.Sleep(5 * time.Second)
+		s := n.Status()
+		if s.Role != cluster.RoleSuperseded || !strings.Contains(s.Problems[0].Text, "n1 at 10.0.0.1:7421 belonged to cluster ID 5c1f") {
+			t.Errorf("the node is %s with %v", s.Role, s.Problems)
+		}
 	})
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -176,7 +177,7 @@ func readProbeResponse(c net.Conn, w *welcome) (resp ProbeResponse, err error) {
 		return resp, err
 	}
 	resp.Server = w.server
-	resp.Cluster = w.cluster
+	resp.Cluster = cmp.Or(w.cluster, resp.Cluster)
 	return resp, nil
 }
 

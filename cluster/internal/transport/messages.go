@@ -41,8 +41,10 @@ type probeRequest struct {
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields
 // that they do not know, so a new field is how a node announces a new capability.
 type ProbeResponse struct {
-	Server  serverid.Name      `json:"-"` // from the handshake
-	Cluster serverid.ClusterID `json:"-"` // likewise
+	Server serverid.Name `json:"-"` // from the handshake
+	// Cluster is known here as soon as it is applied. The handshake, which is the source for an older release, has it
+	// only once it is saved.
+	Cluster serverid.ClusterID `json:"cluster,omitzero"`
 
 	Run         uint64       `json:"run,omitempty"`     // random ID of the process; 0 = a release without it
 	Fresh       bool         `json:"fresh"`             // it has no Raft state and no cluster ID

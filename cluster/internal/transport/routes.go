@@ -73,7 +73,7 @@ func (r *routes) isOutside(ctx context.Context, to route) (bool, error) {
 
 	r.outside.Store(to, time.Now())
 	r.warn("outside "+to.hostport, "ignoring a stored address, because its cluster has no address in --peers; "+
-		"this node is a copy, or all addresses have changed", "peer", to.node, "addr", to.hostport)
+		"this node is a copy, or all addresses have changed or are now written differently", "peer", to.node, "addr", to.hostport)
 	return true, nil
 }
 

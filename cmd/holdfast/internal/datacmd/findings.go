@@ -75,7 +75,8 @@ func reportMembers(ctx context.Context, env *cli.Env, dir string) {
 	}
 	if hasLeader {
 		env.Warnf("warning: the other nodes have a leader, so the recovered node will serve no clients beside them. " +
-			`Unless this is a rehearsal on a copy, do not start it: see "Two clusters" in the manual`)
+			`If "holdfast locks" shows that they have the locks, do not start it, unless this is a rehearsal on a copy. ` +
+			`Otherwise stop them first: see "Two clusters" in the manual`)
 	}
 }
 

@@ -45,7 +45,7 @@ directories and --join-only; they join automatically.
 
 The command also asks the other members whether they have a leader, with the
 peer certificate of this machine's node. If they do, it warns, and a node that is
-started with NEW-DIR at the same address serves no clients. To rehearse on a copy,
+started with NEW-DIR in this node's place serves no clients. To rehearse on a copy,
 pass another --peer-addr, and list only that address in the node's --peers.
 
 If you run this command as root, give NEW-DIR to the user that runs the node.`,
