@@ -26,6 +26,8 @@ const AGREEMENT_MS = 200;
 export const RECENT_CALL_MS = 1000;
 /** The pause between the rounds of a search for which no caller waits. */
 const EXIT_PAUSE_MS = 100;
+/** Attempts that take longer than this could overlap without end, in spite of their backoff. */
+const SLOW_DIAL_MS = 100;
 
 /** A call that waits for a session. */
 interface Waiter {
@@ -118,9 +120,10 @@ export class Cluster {
     this.#sessions.closeAll(error);
   }
 
+  /** Members are left out. They need not be reachable from here, so their failures neither cause an error nor hide one. */
   get #polls(): Poll[] {
     if (!this.#search) return [];
-    return this.#finder.addresses.map(({ name, index }) => {
+    return this.#finder.addresses.filter(({ member }) => !member).map(({ name, index }) => {
       const host = this.#hosts.get(name) as Host;
       return { host, outcome: host.outcomes[index] };
     });
@@ -159,7 +162,11 @@ export class Cluster {
     const unattended = this.#search !== undefined && status.deadline === Infinity && this.#sessions.overdue.length === 0;
     // A slow lookup cannot be cancelled and may outlast a lease, so keep dialing meanwhile. No slow name is looked up
     // again before the next gap, or overlapping lookups would leave none.
-    const stalled = unattended && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
+    const awaitsLookup = unattended && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
+    // A member may be unreachable, so keep dialing while one is tried too. Likewise, slow members wait for the next gap.
+    const awaitsMember = unattended && this.#finder.addresses.some(({ member, dialing }) => member && dialing);
+    if (awaitsMember) status.postponed = [...this.#hosts].filter(([, { dialMs }]) => dialMs > SLOW_DIAL_MS).map(([name]) => name);
+    const stalled = awaitsLookup || awaitsMember;
     if (unattended && !stalled) {
       const busy = this.#finder.addresses.some(({ name, dialing }) => dialing || this.#hosts.get(name)?.lookup);
       this.#nextRoundAt = busy ? Infinity : Math.min(this.#nextRoundAt, now() + EXIT_PAUSE_MS);
@@ -201,6 +208,7 @@ export class Cluster {
       if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
       this.#follow(session);
     }
+    this.#recordMembers(session);
     if (session.usable) {
       const upgraded = (session.peer?.oldest ?? 1) > 1;
       if (upgraded) this.#hosts.forEach(({ referral }) => delete referral.allowVersion1);
@@ -211,7 +219,7 @@ export class Cluster {
 
   async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
     const skip = skipIfSlow && host.slow;
-    if (!skip) await host.resolve();
+    if (!skip) await host.resolve(this.#finder.isMember(host.address.name));
     const { name, port } = host.address;
     this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
     this.#poll();
@@ -221,6 +229,7 @@ export class Cluster {
   async #dial(target: Target, skipSlowLookup: boolean): Promise<void> {
     const host = this.#hosts.get(target.name) as Host;
     const searchEnded = this.#search?.stop.signal;
+    const began = now();
     let handshake: Handshake | undefined;
     let session: Session | undefined;
     const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
@@ -239,6 +248,7 @@ export class Cluster {
       if (this.#hopeless()) this.#wake();
     } finally {
       cancel?.();
+      host.dialMs = now() - began;
       this.#finder.dialEnded(target, session?.term.node ?? 0n);
       if (this.#finder.searching) this.#finder.failed(target, now());
       this.#poll();
@@ -250,7 +260,9 @@ export class Cluster {
     const search = this.#search;
     if (search && session.moved === undefined) await this.#compare(session.peer, search);
     this.closed.throwIfAborted();
+    const memberFollows = session.moved !== undefined && this.#finder.isMember(host.address.name);
     if (search && search === this.#search && session.moved === undefined) this.#admit(session, host);
+    else if (memberFollows) session.retire();
     else this.#sessions.keep(session);
     if (session.moved === undefined) return;
     // A discarded handshake does not replace a probe, which tells a follower of stranded clients.
@@ -266,19 +278,31 @@ export class Cluster {
 
   /** Learns the host that a redirect names. A version 1 node passes on the identity that was expected of it. */
   #follow({ route, peer, moved = "" }: Session): void {
-    let address: Address;
-    try {
-      address = parseAddress(moved);
-    } catch {
-      return; // the other addresses are polled anyway
-    }
+    const address = validAddress(moved);
+    if (!address) return; // the other addresses are polled anyway
     const from = this.#hosts.get(route.target.name);
     const host = this.#hosts.get(address.name) ?? new Host(address, false);
     host.referral = peer
-      ? { cluster: peer, allowVersion1: peer.oldest === 1 }
+      ? referralBy(peer)
       : { cluster: from?.endpoint ? undefined : from?.referral.cluster, allowVersion1: !this.config.clusterName };
     this.#hosts.set(address.name, host);
     this.#finder.leaderNamed(address.name, now());
+    this.#pruneHosts();
+  }
+
+  /** Takes the voters that a node of the accepted cluster has listed. Each is trusted as if that node had redirected there. */
+  #recordMembers(session: Session): void {
+    const { peer, members } = session;
+    if (!members || !peer?.id || peer.id !== this.identity?.id) return;
+    session.members = undefined;
+
+    const addresses = members.flatMap((name) => validAddress(name) ?? []);
+    this.#finder.members(addresses.map(({ name }) => name));
+    for (const address of addresses.filter(({ name }) => this.#finder.isMember(name))) {
+      const host = this.#hosts.get(address.name) ?? new Host(address, false);
+      host.referral = referralBy(peer);
+      this.#hosts.set(address.name, host);
+    }
     this.#pruneHosts();
   }
 
@@ -333,6 +357,18 @@ export class Cluster {
       (error instanceof WrongClusterError && !this.identity) ||
       (error instanceof WrongPortError && !this.#sessions.latest)); // after a session, it may be a proxy's report of an outage
   }
+}
+
+function validAddress(text: string): Address | undefined {
+  try {
+    return parseAddress(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function referralBy(peer: Identity): Host["referral"] {
+  return { cluster: peer, allowVersion1: peer.oldest === 1 };
 }
 
 function notLeader({ moved }: Session): Error {

@@ -11,7 +11,7 @@ import { freshOwners, nextOwner } from "./owner";
 import { afterMicrotasks } from "./realtime";
 import { at, now } from "./time";
 import type { Cancel } from "./time";
-import { ANSWERS, Decoder, encode, PROBE_OWNER, STANDBY_OWNER, WrongPortError } from "./wire";
+import { ANSWERS, Decoder, encode, MEMBERS_OWNER, PROBE_OWNER, STANDBY_OWNER, WrongPortError } from "./wire";
 import type { Reply } from "./wire";
 
 export const PING_AFTER_MS = 250;
@@ -47,7 +47,7 @@ export interface Supervisor {
   readonly latest?: Session;
   /** How long the leader may be silent while all calls wait for keys. */
   readonly idleSilenceMs: number;
-  /** Is called when the session ends or its health changes, and with each `V` and the leader's first `M`. */
+  /** Is called when the session ends, its health changes or members are listed, and with each `V` and the leader's first `M`. */
   changed(session: Session, view?: Reply): void;
   /** Is called when a session with a new leader first answers a call without a redirect. */
   served(): void;
@@ -69,6 +69,8 @@ export class Session {
   term: Term = { epoch: 0n, node: 0n };
   /** The leader's address or "", unless this node leads. */
   moved?: string;
+  /** The voters that the node has listed, until the cluster takes them. They can arrive before the session is accepted. */
+  members?: string[];
   /** The reason for B replies, from the latest notice. */
   #limit?: string;
   /** Whether the node keeps the session open as a follower, and announces leaders. */
@@ -279,6 +281,12 @@ export class Session {
   }
 
   #dispatch(reply: Reply): void {
+    if (reply.op === "V" && reply.owner === MEMBERS_OWNER) {
+      this.members = reply.address.split(" ");
+      this.supervisor?.changed(this);
+      return;
+    }
+
     const exchange = this.#pending.get(reply.owner);
     if (!exchange?.request) {
       if (reply.op === "E" && reply.owner === 0n) {

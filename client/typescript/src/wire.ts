@@ -9,6 +9,8 @@ export const MAX_SHORT_MS = 255_000;
 export const PROBE_OWNER = 0x6c65616465720000n;
 /** The owner of a hello that subscribes, and of the announcements that follow. It spells "standby". */
 export const STANDBY_OWNER = 0x7374616e64627900n;
+/** The owner of a `V` whose address lists the voters. It spells "members". */
+export const MEMBERS_OWNER = 0x6d656d6265727300n;
 const NEWLINE = 0x0a;
 
 export type Request =

@@ -120,6 +120,43 @@ describe("balancer", () => {
   });
 });
 
+describe("members", () => {
+  it("are dialed after an ordinary leader change would have ended", () => {
+    const finder = searching("a", 100);
+    finder.members(["a", "b", "c"]);
+    assert.deepEqual([0, 1199, 1200].map((now) => dials(finder, now)), ["a", "", "bc"]);
+  });
+
+  it("are those of the latest list", () => {
+    const finder = searching("a");
+    finder.members(["a", "b", "c"]);
+    finder.members(["c", "d"]);
+    assert.deepEqual([0, 1000].map((now) => dials(finder, now)), ["a", "cd"]);
+  });
+
+  it("become hints when they are named as the leader", () => {
+    const finder = searching("a");
+    finder.members(["b", "c"]);
+    finder.leaderNamed("b", 0);
+    finder.members([]);
+    assert.deepEqual([0, 1000].map((now) => dials(finder, now)), ["ab", ""]);
+  });
+
+  it("can be postponed, unlike endpoints", () => {
+    const finder = searching("a");
+    finder.members(["b", "c"]);
+    assert.deepEqual([["a", "b"], []].map((postponed) => dials(finder, 1000, [], { postponed })), ["ac", "b"]);
+  });
+
+  it("get no refill and no lookup", () => {
+    const finder = searching("a");
+    finder.members(["b"]);
+    finder.endSearch(0);
+    const refills = [1, 2, 3, 4, 5, 6].map((minutes) => plan(finder, minutes * 60_000, [standby("a")]));
+    assert.deepEqual([refills.map(names).join(""), refills.flatMap(({ resolve }) => resolve)], ["", ["a"]]);
+  });
+});
+
 describe("listen", () => {
   it("until an announcement", () => {
     for (const [spreadMs, deadline, until] of [[1000, Infinity, 2500], [60_000, Infinity, 5000], [1000, 3000, 1000]]) {

@@ -11,6 +11,8 @@ const LAYOUTS = { H: [2, 10], P: [1, 9], C: [1, 9], A: [3, 11], X: [17, 27], F: 
 export class Leader {
   on = { X() {}, C() {} };
   acquires = [];
+  /** If set, a ping is answered with a view and this list of voters, in one write. */
+  members;
   /** The owner of each token that has not been released. */
   grants = new Map();
   #lastToken = 0n;
@@ -70,7 +72,11 @@ export class Leader {
           const header = answer === "E" ? [...fields, owner] : [owner, ...fields];
           socket.write(Buffer.concat([answer, ...header, "\n"].map(bytes)));
         };
-        this.handle(op, { owner, subject, ms, reply });
+        const lead = (members) => {
+          const view = (to, text) => ["V", to, 1n, 1n, [0, 0, 0, 0, 2, 1], text, "\n"];
+          socket.write(Buffer.concat([...view(owner, ""), ...view("members\0", members.join(" "))].map(bytes)));
+        };
+        this.handle(op, { owner, subject, ms, reply, lead });
       }
     });
   }
@@ -80,6 +86,7 @@ export class Leader {
     if (op === "X") this.acquires.push(request);
     if (this.on[op]) this.on[op](request);
     else if (op === "H") reply("I", 0n, 1n, [2], "prod");
+    else if (op === "P" && this.members) request.lead(this.members);
     else if (op === "P") reply("P");
     else if (op === "R") reply(this.grants.delete(subject) ? "R" : "N");
     else reply("S", ...[...this.grants].find(([, owner]) => owner === subject) ?? [0n, 0n], 0n);

@@ -185,6 +185,64 @@ describe("a closed client whose lookups hang", { concurrency: true }, () => {
   });
 });
 
+describe("a client whose members are unreachable", { concurrency: true }, () => {
+  const hanging = Array.from({ length: 4 }, (_, i) => [`127.0.1.${i}:1`, `silent${i}.test:1`]).flat();
+
+  /** Runs code in which connections to other hosts hang, and DNS is silent except that it does not know local.test. */
+  const withSilence = (leader, code) => runScript(leader, `
+    const { Socket } = await import("node:net");
+    const { connect } = Socket.prototype;
+    const dials = [];
+    Socket.prototype.connect = function (options) {
+      dials.push({ ...options, at: performance.now() });
+      if (options.host === "127.0.0.1") return connect.call(this, options);
+      const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
+      Object.defineProperty(this, "connecting", { value: true, writable: true });
+      return this.on("close", () => clearInterval(pending));
+    };
+    const { default: dns } = await import("node:dns/promises");
+    dns.Resolver = class {
+      resolve4(name) {
+        this.pending = setInterval(() => undefined, 1000);
+        return name === "local.test" ? Promise.reject(new Error("ENOTFOUND")) : new Promise(() => undefined);
+      }
+      cancel() {
+        clearInterval(this.pending);
+      }
+    };
+    dns.lookup = async (name) => (name === "local.test" ? [{ address: "127.0.0.1" }] : process.exit(9));
+    ${code}`);
+
+  it("finds the one that leads", async (t) => {
+    const [{ leader }, { leader: next }] = await Promise.all([start(t), start(t)]);
+    leader.members = ["not/valid", ...hanging, next.endpoints[0].replace("127.0.0.1", "local.test")];
+    leader.on.F = leader.on.X = () => leader.hangUp(Infinity);
+    next.on.X = (request) => next.grant(request);
+    await withSilence(leader, "await client.withLock('k', { waitMs: 30_000 }, () => undefined)");
+  });
+
+  it("names none of them in an error", async (t) => {
+    const { leader } = await start(t);
+    leader.members = hanging;
+    leader.on.R = () => leader.hangUp(Infinity);
+    await withSilence(leader, `
+      await (await client.acquire("k")).release().catch(() => undefined);
+      await assert.rejects(client.ping(), ({ message }) => /127.0.0.1/.test(message) && !/127.0.1|silent/.test(message));
+      assert.ok(dials.some(({ port }) => port === 1));`);
+  });
+
+  it("keeps dialing its endpoint after close, and then exits", async (t) => {
+    const { leader } = await start(t);
+    leader.members = hanging;
+    leader.on.L = () => leader.hangUp(Infinity);
+    await withSilence(leader, `
+      await new Promise((entered) => client.withLock("k", { leaseMs: 4500 }, () => new Promise(() => entered())));
+      await client.close();
+      const duringHang = ({ at }) => dials.some((other) => other.port === 1 && at > other.at + 350 && at < other.at + 950);
+      while (!dials.some((dial) => dial.port !== 1 && duringHang(dial))) await new Promise((resolve) => setTimeout(resolve, 50));`);
+  });
+});
+
 it("a session has TCP keepalive", async (t) => {
   const { leader, client } = await start(t);
   await client.ping();

@@ -9,6 +9,8 @@ export const INTERVAL_MS = 400;
 const SPARE_ROUND_TRIPS = 8;
 /** Names from redirects, besides the endpoints. */
 const MAX_HINTS = 8;
+/** The most voters that a cluster can have. */
+const MAX_MEMBERS = 9;
 
 /** One address of a name. It is given by position, because the name is resolved again for every connection. */
 export interface Target {
@@ -49,7 +51,8 @@ export class Address implements Target {
   /** At index 0: the most addresses that the name has had. */
   mostIps = 1;
 
-  constructor(readonly name: string, readonly index: number, readonly endpoint: boolean) {}
+  /** A `member` is known only from a leader's list of voters: no redirect has named it. */
+  constructor(readonly name: string, readonly index: number, readonly endpoint: boolean, public member = false) {}
 
   is({ name, index }: Target): boolean {
     return name === this.name && index === this.index;
@@ -69,7 +72,7 @@ export class Address implements Target {
   }
 }
 
-/** The endpoints, and the leaders that nodes have named. */
+/** The endpoints, the leaders that nodes have named, and the other voters. */
 export class AddressBook {
   all: Address[];
 
@@ -83,14 +86,24 @@ export class AddressBook {
 
   /** Adds a name from a redirect. If the book is full, it replaces the hint that has failed most often. */
   addHint(name: string): void {
-    if (this.find({ name, index: 0 })) return;
-    const hints = this.all.filter(({ endpoint, index }) => !endpoint && index === 0);
+    const known = this.find({ name, index: 0 });
+    if (known && !known.member) return;
+    const hints = this.all.filter(({ endpoint, member, index }) => !endpoint && !member && index === 0);
     if (hints.length >= MAX_HINTS) {
       const [worst] = hints.filter(({ dialing }) => !dialing).sort((a, b) => b.failures - a.failures);
       if (!worst) return;
       this.truncate(worst.name, 0);
     }
-    this.all.push(new Address(name, 0, false));
+    if (!known) this.all.push(new Address(name, 0, false));
+    for (const address of this.all) address.member &&= address.name !== name;
+  }
+
+  /** Replaces the addresses that are known only as those of voters. */
+  setMembers(names: string[]): void {
+    this.all = this.all.filter(({ name, member }) => !member || names.includes(name));
+    for (const name of names.slice(0, MAX_MEMBERS)) {
+      if (!this.find({ name, index: 0 })) this.all.push(new Address(name, 0, false, true));
+    }
   }
 
   truncate(name: string, count: number): void {
@@ -109,7 +122,7 @@ export class AddressBook {
     for (const [index, ip] of ips.entries()) {
       let address = this.find({ name, index });
       if (!address) {
-        address = new Address(name, index, first.endpoint);
+        address = new Address(name, index, first.endpoint, first.member);
         this.all.push(address);
       }
       if (address.ip !== ip) {

@@ -1,9 +1,9 @@
 // Decides how the client finds the leader: a state machine without I/O, timers or a clock. The cluster reports events to
 // a Finder, and after each one carries out its plan. A Finder affects only how soon the leader is found and at what
-// cost, never which node is trusted. wire/PROTOCOL.md explains the rules: search, backoff, spare, balancer, listen and
-// refill. All official clients have this state machine, with the same names.
+// cost, never which node is trusted. wire/PROTOCOL.md explains the rules: search, backoff, spare, balancer, members,
+// listen and refill. All official clients have this state machine, with the same names.
 //
-// Invariant: the size of the fleet delays only work for which no caller is in a hurry.
+// Invariant: the size of the fleet delays only members, and work for which no caller is in a hurry.
 
 import { AddressBook, INTERVAL_MS, standsBy } from "./addresses";
 import type { Address, Session, Target } from "./addresses";
@@ -16,6 +16,11 @@ const ELECTION_TIME_MS = 2000;
 // Outside a search, the pause between refills doubles from one to the other.
 const FIRST_REFILL_MS = 2000;
 const LAST_REFILL_MS = 60_000;
+/**
+ * How long a search relies on the endpoints alone, besides two spreads. By then an ordinary election has ended and its
+ * winner has announced itself, so such a leader change costs no connections to the other voters.
+ */
+const MEMBER_DELAY_MS = 1000;
 /** Limits how much a node can slow the client down. */
 const MAX_SPREAD_MS = 2000;
 
@@ -26,6 +31,8 @@ export interface Status {
   urgent: boolean;
   /** The earliest time by which a call must be sent. */
   deadline: number;
+  /** The names of members that must not be dialed now. */
+  postponed?: string[];
 }
 
 /** What the client must do now. */
@@ -78,6 +85,10 @@ export class Finder {
 
   get searching(): boolean {
     return this.#search !== undefined;
+  }
+
+  isMember(name: string): boolean {
+    return this.#book.find({ name, index: 0 })?.member ?? false;
   }
 
   /** Calls need a leader, and no session can take them. */
@@ -141,6 +152,11 @@ export class Finder {
     this.spreadMs = Math.min(spreadMs, MAX_SPREAD_MS);
   }
 
+  /** A leader's list of voters has these valid addresses. */
+  members(names: string[]): void {
+    this.#book.setMembers(names);
+  }
+
   /** A standby session has had a view, perhaps its first. `announced` is false if that answers a probe. */
   followerView(node: bigint, announced: boolean, now: number): void {
     if (!this.#search) return;
@@ -177,7 +193,7 @@ export class Finder {
     plan.wakeAt = this.#refillAt;
 
     for (const address of this.addresses) {
-      if (!address.dialing && plan.isDue(this.#dialAt(address, status.sessions, refill), now)) {
+      if (!address.dialing && plan.isDue(this.#dialAt(address, status, refill), now)) {
         address.dialing = true;
         plan.dial.push(address);
       }
@@ -204,10 +220,14 @@ export class Finder {
     return this.#search.probeAt.get(session.node) ?? this.#book.find(session.target)?.retryAt ?? -Infinity;
   }
 
-  #dialAt(address: Address, sessions: Session[], refill: boolean): number {
+  #dialAt(address: Address, { sessions, postponed }: Status, refill: boolean): number {
     if (!this.#search) {
       const missing = this.#subscribed && address.endpoint && !sessions.some((session) => address.leadsTo(session));
       return refill && missing ? -Infinity : Infinity;
+    }
+    if (address.member) {
+      if (postponed?.includes(address.name)) return Infinity;
+      return Math.max(address.retryAt, address.sparedUntil(sessions), this.#search.began + MEMBER_DELAY_MS + 2 * this.spreadMs);
     }
     // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,
     // and the refills cover a load balancer that shows neither.
@@ -241,7 +261,7 @@ export class Finder {
    */
   #staleNames(): string[] {
     const slowest = this.#refillPause === LAST_REFILL_MS;
-    const firsts = this.addresses.filter(({ index }) => index === 0);
+    const firsts = this.addresses.filter(({ index, member }) => index === 0 && !member);
     return firsts.filter((first) => slowest || this.#book.hasShrunk(first)).map(({ name }) => name);
   }
 
