@@ -117,7 +117,7 @@ func startChild(cmd Command, tty *terminal, wd *watchdog) (*child, error) {
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Pgid: group},
 	}
 	if wd != nil {
-		c.Env = append(c.Environ(), wd.mark)
+		c.Env = append(c.Environ(), runVariable+"="+wd.run, markOf(wd.run))
 	}
 	front := tty.startInForeground()
 	if front {

@@ -312,7 +312,7 @@ func (r *run) nameLeftovers() string {
 // scanOrphans looks for the steps of a retried command whose parents have exited.
 func (r *run) scanOrphans() {
 	if r.cmd.Retried && r.watchdog != nil {
-		r.child.scanOrphans(r.watchdog.mark)
+		r.child.scanOrphans(markOf(r.watchdog.run))
 	}
 }
 

@@ -30,14 +30,14 @@ type watchdog struct {
 	pipe        *os.File
 	from        *os.File // the watchdog's stdout
 	cmd         *exec.Cmd
-	mark        string        // added to the command's environment
+	run         string        // see runVariable
 	skew        time.Duration // a lower bound on how far its sinceBoot is ahead of ours
 	onTerminal  bool          // close asks about SIGINT
 	interrupted bool          // set by query: its group has received SIGINT
 	fired       bool          // set by query: it has sent SIGTERM to the command
 }
 
-// runVariable gives the watchdog the random ID of its run.
+// runVariable gives the watchdog and the command the random ID of their run.
 const runVariable = "_HOLDFAST_LEASH"
 
 // markOf returns the environment entry that the processes of a run inherit. The command may leave the group,
@@ -95,7 +95,7 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 		r.Close()
 		return nil, err
 	}
-	wd := &watchdog{pipe: w, from: r, cmd: cmd, mark: markOf(id)}
+	wd := &watchdog{pipe: w, from: r, cmd: cmd, run: id}
 	line, err := bufio.NewReader(r).ReadString('\n')
 	var theirs time.Duration
 	var exact bool
