@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
 )
 
@@ -41,6 +42,21 @@ var memberCases = []testCase{
 		old.Close()
 		c.sent(next, a)
 		c.next(next, "K")
+	}},
+	{"members:short-calls", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		old := c.connected(subscribable, term(1, 0xa), members(next))
+		_, first := c.hold(old, "held", long, 7)
+		settle()
+		old.Close()
+		c.await("the end of the session", first.Session.Ended)
+		a := c.acquire(command{Key: "k", WaitMS: 400})
+		c.await("an acquire at a member", func() bool {
+			if a.done() {
+				a = c.acquire(command{Key: "k", WaitMS: 400})
+			}
+			return len(next.Requests("A")) > 0
+		})
 	}},
 	{"members:endpoint-is-cut-off", func(c *trial) {
 		next := c.node(subscribable, term(2, 0xb))
@@ -103,6 +119,6 @@ var memberCases = []testCase{
 		dead := c.node(silent)
 		n, a := c.waitingAtOnlyEndpoint(command{Secret: secret}, members(dead))
 		n.Restart(func(c *script.Config) { c.BadSecret = true })
-		c.await("the refusal of the secret", a.done)
+		a.fails(adapter.Refused, adapter.Indeterminate) // the latter, because its first attempt had no reply
 	}},
 }

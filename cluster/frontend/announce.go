@@ -46,8 +46,11 @@ func (v view) sameLeader(w view) bool {
 // spread, so a large change of it counts too, as does a change of the members.
 func (v view) outdates(old view) bool {
 	resized := 4*max(v.spread, old.spread) > 5*min(v.spread, old.spread)+unpacedSessions*announceCost
-	return v.hasLeader() && (!v.sameLeader(old) || v.leads && resized || v.members != old.members)
+	return v.hasLeader() && (v.isNewsAfter(old) || (v.leads && resized))
 }
+
+// isNewsAfter reports whether the leader or the members have changed.
+func (v view) isNewsAfter(old view) bool { return !v.sameLeader(old) || v.members != old.members }
 
 // announcer decides when each subscribed session learns of a new view (PROTOCOL.md, section 13). Clients that are
 // looking for the leader are told first. The others follow in a round, which is paced over the spread.
@@ -98,7 +101,9 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		}
 		s := a.round[0]
 		a.round, a.urgent, a.next = shift(a.round, 1), max(a.urgent-1, 0), a.next+a.step
-		if old, ok := a.told[s]; ok && (!v.sameLeader(old) || v.leads && v.spread != old.spread || v.members != old.members) {
+		old, subscribed := a.told[s]
+		resized := v.leads && v.spread != old.spread
+		if subscribed && (v.isNewsAfter(old) || resized) {
 			a.told[s] = v
 			send(s)
 		}

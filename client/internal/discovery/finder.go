@@ -48,6 +48,7 @@ type Session struct {
 }
 
 func (s Session) standsBy() bool { return s.Standby && !s.Silent }
+func (s Session) serves() bool   { return !s.Standby && !s.Silent }
 
 // Status is the client's state at the time of a plan.
 type Status struct {
@@ -79,6 +80,9 @@ type Finder struct {
 	random    func() float64
 	addresses addressBook
 	search    *search // nil unless a leader is needed
+	// lostAt is when the first search since the last working session with a leader began, or Never. A search ends with
+	// its last call, so calls with short deadlines would otherwise never reach the members.
+	lostAt time.Duration
 
 	subscribed  bool          // a leader has sent a view, so the cluster offers standby sessions
 	spread      time.Duration // from the latest such view
@@ -98,7 +102,7 @@ type search struct {
 
 // New returns a Finder for the given endpoints. random returns a number in [0, 1).
 func New(endpoints []string, random func() float64) *Finder {
-	f := &Finder{random: random, refillAt: Never}
+	f := &Finder{random: random, refillAt: Never, lostAt: Never}
 	for _, name := range endpoints {
 		if f.addresses.find(Target{Name: name}) == nil {
 			f.addresses = append(f.addresses, &Address{Target: Target{Name: name}, Endpoint: true})
@@ -121,6 +125,7 @@ func (f *Finder) BeginSearch(now time.Duration) {
 	if f.search != nil {
 		return
 	}
+	f.lostAt = min(f.lostAt, now)
 	f.search = &search{
 		began:       now,
 		listenUntil: now + f.between(2*f.spread, 3*f.spread),
@@ -228,6 +233,9 @@ func (f *Finder) LeaderNamed(name string, now time.Duration) {
 
 // Plan returns what is due, and considers its dials and lookups started.
 func (f *Finder) Plan(status Status, now time.Duration) Plan {
+	if f.search == nil && slices.ContainsFunc(status.Sessions, Session.serves) {
+		f.lostAt = Never
+	}
 	if until := f.listensUntil(status); now < until {
 		return Plan{WakeAt: until}
 	}
@@ -290,7 +298,7 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 		return Never
 	}
 	if a.Member {
-		return max(a.retryAt, a.sparedUntil(sessions), f.search.began+memberDelay+2*f.spread)
+		return max(a.retryAt, a.sparedUntil(sessions), f.lostAt+memberDelay+2*f.spread)
 	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of
 	// one, and the refills cover a load balancer that shows neither.

@@ -242,6 +242,22 @@ func TestMembers(t *testing.T) {
 		d.Members(nil)
 		d.expect(0, "dial a, dial b")
 	})
+	searching(t, "the delay spans searches until a leader is found", "a", func(d *driver) {
+		delay := time.Second + 2*d.Spread()
+		d.Members([]string{"b"})
+		d.expect(0, "dial a")
+		d.EndSearch(d.now)
+		d.now += delay
+		d.BeginSearch(d.now)
+		d.expect(0, "dial b")
+
+		d.connect(at("b"), 2).Standby = false
+		d.EndSearch(d.now)
+		d.Plan(d.status, d.now)
+		d.status.Sessions = nil
+		d.BeginSearch(d.now)
+		d.expect(delay, "dial b")
+	})
 	t.Run("no refill and no lookup", func(t *testing.T) {
 		d := newDriver(t, 0, "a")
 		d.Members([]string{"b"})

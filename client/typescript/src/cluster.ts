@@ -219,7 +219,7 @@ export class Cluster {
 
   async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
     const skip = skipIfSlow && host.slow;
-    if (!skip) await host.resolve(this.#finder.isMember(host.address.name));
+    if (!skip) await host.resolve();
     const { name, port } = host.address;
     this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
     this.#poll();

@@ -4,7 +4,7 @@ import type { Address } from "./config";
 import { messageOf, RefusedError, UnavailableError, UnsupportedError, WrongClusterError } from "./errors";
 import type { Expectation, Identity } from "./identity";
 import { dns, isIP } from "./node";
-import { confirmed, now, until } from "./time";
+import { now, until } from "./time";
 
 const MAX_IPS = 32;
 const DNS_FALLBACK_MS = 300;
@@ -40,10 +40,10 @@ export class Host {
   }
 
   /** Looks up the IP addresses. If DNS fails or is slow, the previous ones are kept. */
-  async resolve(member: boolean): Promise<void> {
+  async resolve(): Promise<void> {
     if (isIP(this.address.host)) return;
     if (!this.lookup) this.slow = false;
-    this.lookup ??= (member ? lookUpMember : lookUp)(this.address.host).then((results) => {
+    this.lookup ??= dns.lookup(this.address.host, { all: true }).then((results) => {
       this.ips = [...new Set(results.map(({ address }) => address))].sort().slice(0, MAX_IPS);
     }).finally(() => {
       this.lookup = undefined;
@@ -54,21 +54,6 @@ export class Host {
     if (this.lookup === lookup) this.slow = true;
     if (this.ips.length === 0) await lookup;
   }
-}
-
-const lookUp = (host: string) => dns.lookup(host, { all: true });
-
-/**
- * A member's name need not resolve from here. A lookup that hangs cannot be cancelled: it keeps the process alive, and takes
- * one of the two threads that Node allows all lookups. So it starts only after DNS has promptly answered a query, which
- * has neither drawback. Any answer will do, because only the lookup knows of the hosts file and the search domains.
- */
-async function lookUpMember(host: string): ReturnType<typeof lookUp> {
-  const resolver = new dns.Resolver();
-  const answered = await confirmed(resolver.resolve4(host).then(() => true, () => true), now() + DNS_FALLBACK_MS);
-  resolver.cancel();
-  if (!answered) throw new Error(`DNS gave no answer within ${DNS_FALLBACK_MS} ms`);
-  return lookUp(host);
 }
 
 /** Returns the error of a search that has failed, with each node's answer. */

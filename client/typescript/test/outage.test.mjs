@@ -188,7 +188,7 @@ describe("a closed client whose lookups hang", { concurrency: true }, () => {
 describe("a client whose members are unreachable", { concurrency: true }, () => {
   const hanging = Array.from({ length: 4 }, (_, i) => [`127.0.1.${i}:1`, `silent${i}.test:1`]).flat();
 
-  /** Runs code in which connections to other hosts hang, and DNS is silent except that it does not know local.test. */
+  /** Runs code in which connections to other hosts hang, and lookups are slow and find only local.test. */
   const withSilence = (leader, code) => runScript(leader, `
     const { Socket } = await import("node:net");
     const { connect } = Socket.prototype;
@@ -201,16 +201,11 @@ describe("a client whose members are unreachable", { concurrency: true }, () => 
       return this.on("close", () => clearInterval(pending));
     };
     const { default: dns } = await import("node:dns/promises");
-    dns.Resolver = class {
-      resolve4(name) {
-        this.pending = setInterval(() => undefined, 1000);
-        return name === "local.test" ? Promise.reject(new Error("ENOTFOUND")) : new Promise(() => undefined);
-      }
-      cancel() {
-        clearInterval(this.pending);
-      }
+    dns.lookup = async (name) => {
+      await new Promise((resolve) => setTimeout(resolve, 700));
+      if (name !== "local.test") throw new Error("EAI_AGAIN");
+      return [{ address: "127.0.0.1" }];
     };
-    dns.lookup = async (name) => (name === "local.test" ? [{ address: "127.0.0.1" }] : process.exit(9));
     ${code}`);
 
   it("finds the one that leads", async (t) => {

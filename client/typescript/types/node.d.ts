@@ -64,10 +64,6 @@ declare module "node:fs" {
 }
 
 declare module "node:dns/promises" {
-  export class Resolver {
-    resolve4(host: string): Promise<string[]>;
-    cancel(): void;
-  }
   export function lookup(host: string, options: { all: true }): Promise<{ address: string }[]>;
 }
 

@@ -7,11 +7,11 @@ var clientMutants = []mutant{
 		"s.c.connector.recordMembers(s, string(reply.Text))", "",
 		"./cluster/systemtest", "TestJobOutlivesItsOnlyEndpoint"},
 	{"a change of the members is not announced", "cluster/frontend/announce.go",
-		"v.leads && resized || v.members != old.members)", "v.leads && resized)",
+		" || v.members != old.members }", " }",
 		"./cluster/systemtest", "TestJobOutlivesAllItsNodes"},
 	// Every leader change costs a fleet a handshake with each node.
 	{"members are dialed at once", "client/internal/discovery/finder.go",
-		"f.search.began+memberDelay+2*f.spread", "f.search.began",
+		"f.lostAt+memberDelay+2*f.spread", "f.lostAt",
 		"./client/internal/discovery", "TestMembers"},
 	{"wait not recomputed", "client/encode.go",
 		"max(k.waitEnd-now, 0)", "max(k.waitEnd-k.start, 0)",

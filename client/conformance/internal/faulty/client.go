@@ -41,6 +41,7 @@ type Client struct {
 	refilling sync.Once
 	spreadMS  atomic.Uint32
 	members   atomic.Pointer[memberList]
+	lostAt    atomic.Pointer[time.Time] // when the first search without a result began
 }
 
 func (c *Client) has(fault string) bool { return c.Fault == fault }

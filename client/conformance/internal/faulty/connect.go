@@ -12,11 +12,13 @@ import (
 
 // connect returns the session with the leader, or the kind of error.
 func (c *Client) connect(until time.Time) (*session, string) {
-	for began := time.Now(); time.Now().Before(until); c.backOff() {
-		c.discoverMembers(began)
+	c.lostAt.CompareAndSwap(nil, new(time.Now()))
+	for ; time.Now().Before(until); c.backOff() {
+		c.discoverMembers()
 		if s, refused := c.discover(); refused {
 			return nil, adapter.Refused
 		} else if s != nil && time.Now().Before(until) {
+			c.lostAt.Store(nil)
 			return s, ""
 		}
 	}

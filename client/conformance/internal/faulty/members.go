@@ -8,11 +8,13 @@ type memberList struct {
 	addrs []string
 }
 
-// discoverMembers dials the listed voters once a search that began at the given time has lasted long enough.
-func (c *Client) discoverMembers(began time.Time) {
-	list := c.members.Load()
-	due := time.Since(began) >= time.Second+2*c.spread() || c.has("eager-members")
-	if list == nil || !due || c.has("ignore-members") {
+// discoverMembers dials the listed voters once the client has been without a leader for long enough.
+func (c *Client) discoverMembers() {
+	list, lostAt := c.members.Load(), c.lostAt.Load()
+	if list == nil || lostAt == nil || c.has("ignore-members") {
+		return
+	}
+	if time.Since(*lostAt) < time.Second+2*c.spread() && !c.has("eager-members") {
 		return
 	}
 	from := list.from

@@ -36,6 +36,7 @@ const endOfSpare = ({ silentSince = Infinity, roundTrip = 0 }: Session): number 
   silentSince + Math.max(INTERVAL_MS, SPARE_ROUND_TRIPS * roundTrip);
 
 export const standsBy = (session: Session): boolean => session.standby && session.silentSince === undefined;
+export const serves = (session: Session): boolean => !session.standby && session.silentSince === undefined;
 
 /** What is known about a target. Only the Finder changes it. */
 export class Address implements Target {

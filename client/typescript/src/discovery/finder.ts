@@ -5,7 +5,7 @@
 //
 // Invariant: the size of the fleet delays only members, and work for which no caller is in a hurry.
 
-import { AddressBook, INTERVAL_MS, standsBy } from "./addresses";
+import { AddressBook, INTERVAL_MS, serves, standsBy } from "./addresses";
 import type { Address, Session, Target } from "./addresses";
 
 // The backoff of an address doubles from the first value to the second. An election takes well under a second, but
@@ -70,6 +70,11 @@ export class Finder {
   spreadMs = 0;
   readonly #book: AddressBook;
   #search?: Search;
+  /**
+   * When the first search since the last working session with a leader began. A search ends with its last call, so calls
+   * with short deadlines would otherwise never reach the members.
+   */
+  #lostAt = Infinity;
   /** Whether a leader has sent a view, so that the cluster offers standby sessions. */
   #subscribed = false;
   #refillAt = Infinity;
@@ -94,6 +99,7 @@ export class Finder {
   /** Calls need a leader, and no session can take them. */
   beginSearch(now: number): void {
     if (this.#search) return;
+    this.#lostAt = Math.min(this.#lostAt, now);
     this.#search = { began: now, listenUntil: now + this.#between(2 * this.spreadMs, 3 * this.spreadMs), probeAt: new Map() };
     this.#scheduleRefill(FIRST_REFILL_MS, now);
   }
@@ -183,6 +189,7 @@ export class Finder {
 
   /** Returns what is due, and considers its dials and lookups started. */
   plan(status: Status, now: number): Plan {
+    if (!this.#search && status.sessions.some(serves)) this.#lostAt = Infinity;
     const plan = new Plan();
     if (!plan.isDue(this.#listensUntil(status), now)) return plan;
     const refill = now >= this.#refillAt;
@@ -227,7 +234,7 @@ export class Finder {
     }
     if (address.member) {
       if (postponed?.includes(address.name)) return Infinity;
-      return Math.max(address.retryAt, address.sparedUntil(sessions), this.#search.began + MEMBER_DELAY_MS + 2 * this.spreadMs);
+      return Math.max(address.retryAt, address.sparedUntil(sessions), this.#lostAt + MEMBER_DELAY_MS + 2 * this.spreadMs);
     }
     // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,
     // and the refills cover a load balancer that shows neither.

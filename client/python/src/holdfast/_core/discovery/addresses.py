@@ -37,6 +37,9 @@ class Session:
     def stands_by(self) -> bool:
         return self.standby and self.silent_since is None
 
+    def serves(self) -> bool:
+        return not self.standby and self.silent_since is None
+
 
 @dataclass(eq=False)
 class Address:

@@ -63,6 +63,9 @@ class Finder:
         self.spread = 0.0  # how long the leader takes to tell all of its clients something; 0 unless there are hundreds
         self._random = random
         self._search: _Search | None = None
+        # When the first search since the last working session with a leader began. A search ends with its last call,
+        # so calls with short deadlines would otherwise never reach the members.
+        self._lost_at = math.inf
         self._subscribed = False  # a leader has sent a view, so the cluster offers standby sessions
         self._refill_at = math.inf
         self._refill_pause = FIRST_REFILL
@@ -74,6 +77,7 @@ class Finder:
     def begin_search(self, now: float) -> None:
         """Calls need a leader, and no session can take them."""
         if not self._search:
+            self._lost_at = min(self._lost_at, now)
             self._search = _Search(now, now + self._between(2 * self.spread, 3 * self.spread))
             self._schedule_refill(FIRST_REFILL, now)
 
@@ -149,6 +153,8 @@ class Finder:
 
     def plan(self, status: Status, now: float) -> Plan:
         """Return what is due, and consider its dials and lookups started."""
+        if not self._search and any(session.serves() for session in status.sessions):
+            self._lost_at = math.inf
         listens_until = self._listens_until(status)
         if now < listens_until:
             return Plan(wake_at=listens_until)
@@ -191,7 +197,7 @@ class Finder:
             missing = self._subscribed and address.endpoint and not any(map(address.leads_to, sessions))
             return -math.inf if refill and missing else math.inf
         if address.member:
-            delayed_until = self._search.began + MEMBER_DELAY + 2 * self.spread
+            delayed_until = self._lost_at + MEMBER_DELAY + 2 * self.spread
             return max(address.retry_at, address.spared_until(sessions), delayed_until)
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of
         # one, and the refills cover a load balancer that shows neither.

@@ -53,6 +53,11 @@ final class Finder {
     private final AddressBook addresses;
     /** Null unless a leader is needed. */
     private Search search;
+    /**
+     * When the first search since the last working session with a leader began. A search ends with its last call, so
+     * calls with short deadlines would otherwise never reach the members.
+     */
+    private long lostAt = NEVER;
     /** Whether a leader has sent a view, so that the cluster offers standby sessions. */
     private boolean subscribed;
     private long spread;
@@ -150,6 +155,7 @@ final class Finder {
     /** Calls need a leader, and no session can take them. */
     void beginSearch(long now) {
         if (search == null) {
+            lostAt = Math.min(lostAt, now);
             search = new Search(now, now + between(2 * spread, 3 * spread));
             scheduleRefill(FIRST_REFILL, now);
         }
@@ -259,6 +265,9 @@ final class Finder {
 
     /** Returns what is due, and considers its dials and lookups started. */
     Plan plan(Status status, long now) {
+        if (search == null && status.sessions().stream().anyMatch(session -> !session.standby() && !session.silent())) {
+            lostAt = NEVER;
+        }
         var plan = new Plan();
         if (!plan.isDue(listensUntil(status), now)) {
             return plan;
@@ -309,7 +318,7 @@ final class Finder {
             return refill && lacksStandby(address, sessions) && address.ip != null ? PAST : NEVER;
         }
         if (address.member) {
-            long delayedUntil = search.began + MEMBER_DELAY + 2 * spread;
+            long delayedUntil = lostAt + MEMBER_DELAY + 2 * spread;
             return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), delayedUntil);
         }
         // A load balancer can lead to the leader although it has led to another node before. There are two signs of
