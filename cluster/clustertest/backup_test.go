@@ -163,15 +163,14 @@ func TestRecoverFromOneSurvivor(t *testing.T) {
 		t.Errorf("token %d after %d", next, token)
 	}
 
-	// Two nodes with their old data would form the old cluster's quorum. One alone must neither join nor
-	// disrupt the new cluster.
+	// A node with its old data must neither join nor disrupt the new cluster.
 	term := survivor.status().Term
 	empty := lost[0].Dir
 	lost[0].Dir = oldDir
 	lost[0].Start()
 	Eventually(t, func() error {
-		if s, err := lost[0].Status(); err != nil || s.Waiting == "" {
-			return fmt.Errorf("it waits for %q, %v", s.Waiting, err)
+		if s, err := lost[0].Status(); err != nil || s.Role != "superseded" {
+			return fmt.Errorf("its role is %q, %v", s.Role, err)
 		}
 		return nil
 	})

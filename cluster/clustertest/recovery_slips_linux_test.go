@@ -16,10 +16,12 @@ type recoveryRun struct {
 	steps map[int]string // 6 is "Let clients in"
 }
 
-// noGrant fails if any node grants the key that is held, as its own machine's clients would ask.
-const noGrant = `for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
-	ssh $host 'timeout 0.5 holdfast acquire long --wait 0 -o token 2>/dev/null || true' &
-done >second-holder; wait; test ! -s second-holder || { echo "the key was granted again"; exit 1; }
+// secondHolders prints a line if two clusters have a leader, or a leader lacks the only lock. It asks each node alone,
+// whether or not clients are kept out, so that no check in a client can hide either.
+const secondHolders = asOps + `for host in 10.0.0.1 10.0.0.2 10.0.0.3; do
+	curl -s --cacert "$HOLDFAST_TLS_CA" --cert "$HOLDFAST_TLS_CERT" --key "$HOLDFAST_TLS_KEY" https://$host:7422/v1/status || true
+done | jq -rs 'map(select(.role == "leader")) | (select(map(.cluster_id) | unique | length > 1) | "two leaders"),
+	(.[] | select(.grants == 0) | "free at " + .node)'
 `
 
 func startRecoveryRun(t *testing.T) *recoveryRun {
@@ -56,7 +58,7 @@ func (r *recoveryRun) follow(steps ...int) {
 func (r *recoveryRun) run(script string) {
 	r.t.Helper()
 	r.expect(0, "", r.shell+script)
-	r.expect(0, "", noGrant)
+	r.expect(0, "^$", secondHolders)
 }
 
 var statusWait = regexp.MustCompile(`--wait \d+m`)
@@ -65,7 +67,7 @@ var statusWait = regexp.MustCompile(`--wait \d+m`)
 func (r *recoveryRun) fails(script string, code int, message string) {
 	r.t.Helper()
 	r.expect(code, message, r.shell+statusWait.ReplaceAllString(script, "--wait 1s"))
-	r.expect(0, "", noGrant)
+	r.expect(0, "^$", secondHolders)
 }
 
 func (r *recoveryRun) eventually(code int, pattern, script string) {
@@ -189,6 +191,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 		r.follow(1, 2, 3)
 		// The empty cluster would grant the key, but its clients are kept out.
 		r.expect(0, "", r.shell+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
+		r.expect(0, "^free at n", secondHolders)
 		r.on("10.0.0.9", 7, "", "curl 10.0.0.1:7420 10.0.0.2:7420 10.0.0.3:7420")
 		r.expect(70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`, r.shell+r.steps[4])
 		r.run(stopAll)
@@ -204,8 +207,8 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"old-node-after-6": bootOldNodeAfter(6),
 }
 
-// TestRecoverySlips repeats and skips each step of a recovery, and boots an old node after each. No node may grant the
-// held key after any command, and the messages and the page must lead back to a serving cluster.
+// TestRecoverySlips repeats and skips each step of a recovery, and boots an old node after each. No leader may lack the
+// held lock after any command, and the messages and the page must lead back to a serving cluster.
 func TestRecoverySlips(t *testing.T) {
 	t.Parallel()
 	for name, slip := range recoverySlips {
@@ -219,6 +222,7 @@ func TestRecoverySlips(t *testing.T) {
 			r.run("holdfast status --wait 1m --expect-voters 3")
 			r.expect(75, "", asOps+"holdfast acquire long --wait 0")
 			r.expect(0, "served", asOps+"holdfast release long $(jq -r .token grant); holdfast lock long -- echo served")
+			r.expect(0, "^free at n", secondHolders)
 		})
 	}
 }
