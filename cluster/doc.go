@@ -41,7 +41,7 @@
 //
 // A recovery makes a second cluster on the machines of the first, and old nodes can return. One rule keeps both from
 // serving: a node whose own cluster is not serving gives way to another one that has a leader and lists this node at
-// its address. A cluster that is serving, or was within the last five seconds, only reports the other. So that two
+// its address. A cluster that is serving, or may just be in an election, only reports the other. So that two
 // cannot begin together, a leader that ends an outage or a start probes all peers before its Takeover.
 //
 // A superseded node takes no part in Raft, and presents no cluster ID to clients, which then accept the other cluster.

@@ -22,8 +22,13 @@ type fileWatch struct {
 }
 
 func (w *fileWatch) run() {
-	for sleep.For(w.n.ctx, fileCheckInterval) {
+	n := w.n
+	for sleep.For(n.ctx, fileCheckInterval) {
 		w.check()
+		onlySnapshotIsMissing := w.areMissing() && n.store.CheckDirectory() == nil
+		if onlySnapshotIsMissing && !n.hasFailed() {
+			_ = n.wait(n.ctx, n.raft.Load().Snapshot()) // raft logs a failure, and the next check tries again
+		}
 	}
 }
 

@@ -77,10 +77,12 @@ func (o *otherClusters) isSuperseded() bool { return o.superseded.Load() != nil 
 
 // isRecovered reports whether this node is a cluster of one that has never served, as "holdfast recover" creates it.
 func (o *otherClusters) isRecovered() bool {
-	n := o.n
-	servers := n.servers()
-	alone := len(servers) == 1 && servers[0].ID == n.self
-	return n.hadState && alone && !n.clusterID().Known()
+	return o.n.hadState && o.isOnlyMember() && !o.n.clusterID().Known()
+}
+
+func (o *otherClusters) isOnlyMember() bool {
+	servers := o.n.servers()
+	return len(servers) == 1 && servers[0].ID == o.n.self
 }
 
 // isServing reports whether this node's cluster has a leader that serves clients, or had one a moment ago.
@@ -130,7 +132,7 @@ func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult
 // isRehearsal reports whether this node is recovered from a copy, and its original still runs at the address that it
 // takes for its own.
 func (o *otherClusters) isRehearsal(ctx context.Context) bool {
-	if !o.isRecovered() {
+	if !o.isOnlyMember() {
 		return false
 	}
 	n := o.n

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -180,9 +181,15 @@ func TestRecoveryRehearsal(t *testing.T) {
 				n := rehearsal.Nodes[0]
 				n.Config.Cluster.Peers = list(n.Config.Cluster.Peers, c.Nodes[0].Config.Cluster.Peers)
 				n.Recover()
-				n.Start()
-				time.Sleep(15 * time.Second)
-				heldBy(t, rehearsal.WaitReady().Dial(), "job", token)
+				for range 2 {
+					n.Start()
+					time.Sleep(15 * time.Second)
+					heldBy(t, rehearsal.WaitReady().Dial(), "job", token)
+					if problems := n.Status().Problems; problem.Has(problems, problem.SecondCluster) {
+						t.Errorf("the rehearsal reports %v", problems)
+					}
+					n.Stop()
+				}
 				if s := c.WaitReady().Status(); len(s.Problems) > 0 || len(s.Members) != 3 {
 					t.Errorf("the original is %+v", s)
 				}

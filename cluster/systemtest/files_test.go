@@ -94,28 +94,32 @@ func TestDeletedFilesAreNoticed(t *testing.T) {
 	}
 }
 
-func TestNextSnapshotReplacesADeletedOne(t *testing.T) {
-	Run(t, frequentSnapshots(cluster.LogStoreWAL), func(t *testing.T, c *Cluster) {
-		n := c.Nodes[0]
-		conn := n.Dial()
-		for i := range 100 {
-			conn.Lock(fmt.Sprint("before", i), 250)
-		}
-		time.Sleep(3 * time.Second)
-		paths, _ := filepath.Glob(filepath.Join(n.Config.Cluster.DataDir, "snapshots/*"))
-		for _, path := range paths {
-			check(t, os.RemoveAll(path))
-		}
-		reports(t, n, problem.FilesMissing)
+func TestDeletedSnapshotIsReplaced(t *testing.T) {
+	for _, pattern := range []string{"*", "*/state.bin", "*/meta.json"} {
+		t.Run(pattern, func(t *testing.T) {
+			t.Parallel()
+			Run(t, frequentSnapshots(cluster.LogStoreWAL), func(t *testing.T, c *Cluster) {
+				n := c.Nodes[0]
+				grantMany(n, "job", 100)
+				n.Stop()
+				n.Config.Cluster.SnapshotThreshold = 1 << 20 // so that no other snapshot is due
+				n.Start()
+				c.WaitReady()
+				paths, _ := filepath.Glob(filepath.Join(n.Config.Cluster.DataDir, "snapshots", pattern))
+				for _, path := range paths {
+					check(t, os.RemoveAll(path))
+				}
+				reports(t, n, problem.FilesMissing)
+				reports(t, n)
 
-		grantMany(n, "after", 20)
-		reports(t, n)
-		n.Kill()
-		n.Start()
-		if locks := c.WaitReady().Parts().Cluster.Table().Len(); locks != 120 {
-			t.Errorf("%d locks after the restart, want 120", locks)
-		}
-	})
+				n.Kill()
+				n.Start()
+				if locks := c.WaitReady().Parts().Cluster.Table().Len(); locks != 100 {
+					t.Errorf("%d locks after the restart, want 100", locks)
+				}
+			})
+		})
+	}
 }
 
 // A drain or a rolling restart must not begin to discard the last copies.

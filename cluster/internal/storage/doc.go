@@ -73,8 +73,8 @@
 // written. Raft futures that those goroutines would have answered never complete.
 //
 // Deleting or moving the files is no fault, because writes to open files still succeed. [Store.CheckFiles] detects it.
-// Unless only a snapshot is missing, none is created meanwhile,
-// so the log is not compacted, and a directory that was moved stays complete.
+// Unless only a snapshot is missing, none is created meanwhile. The log is therefore not compacted, and a directory
+// that was moved stays complete.
 //
 // # Crash recovery
 //
