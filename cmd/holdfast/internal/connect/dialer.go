@@ -166,7 +166,7 @@ func (d *Dialer) DialUntil(ctx context.Context, until time.Time, opts ...client.
 			return nil, err
 		}
 		if !notified {
-			go d.env.Warnf("no leader yet, retrying for up to %v: %s", left.Round(100*time.Millisecond), exit.OneLine(err)) // stderr may block
+			go d.env.Warnf("not connected yet, retrying for up to %v: %s", left.Round(100*time.Millisecond), exit.OneLine(err)) // stderr may block
 		}
 	}
 }
