@@ -125,8 +125,9 @@ func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult
 		delete(o.sightings, res.peer)
 		return res
 	}
-	o.sightings[res.peer] = sighting{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
-	return probeResult{peer: res.peer, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
+	found := sighting{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
+	o.sightings[res.peer] = found
+	return probeResult{peer: res.peer, other: &found, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
 }
 
 // isRehearsal reports whether this node is recovered from a copy, and its original still runs at the address that it
@@ -164,7 +165,12 @@ func (o *otherClusters) conclude(round []probeResult) {
 
 	o.deciding.Lock()
 	defer o.deciding.Unlock()
-	seen := o.seen()
+	var seen []sighting // not o.sightings, from which a concurrent round removes the peers that are too slow for it
+	for _, res := range round {
+		if res.other != nil {
+			seen = append(seen, *res.other)
+		}
+	}
 	competitor := slices.IndexFunc(seen, func(s sighting) bool { return s.listsThisNode && s.hasLeader() })
 	ownLeaderAnswers := slices.ContainsFunc(round, func(res probeResult) bool { return res.err == nil && Role(res.resp.Role) == RoleLeader })
 	switch marker := o.superseded.Load(); {

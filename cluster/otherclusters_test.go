@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
+	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
 // A recovered node serves as soon as it has applied its cluster ID, but its handshake has the ID only once that is saved.
@@ -40,6 +43,27 @@ func TestSurvivorIsSeenBeforeItHasSavedItsID(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if role := second.n.Status().Role; role != RoleSuperseded {
 			t.Errorf("the second survivor is %s", role)
+		}
+	})
+}
+
+// The regular probes have a shorter timeout than those before a Takeover, and run at the same time.
+func TestFailedProbeHidesNoCompetitor(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		n := c.nodes[0].start().n
+		if err := n.store.Adopt(serverid.NewClusterID(), true); err != nil {
+			t.Fatal(err)
+		}
+		peer := n.cfg.Peers[1]
+		answer := transport.ProbeResponse{Cluster: serverid.NewClusterID(), LeaderID: "n2.1", Peers: n.cfg.peerAddrs()}
+
+		found := n.others.screen(t.Context(), probeResult{peer: peer, resp: answer})
+		n.others.screen(t.Context(), probeResult{peer: peer, err: context.DeadlineExceeded})
+		n.others.conclude([]probeResult{found})
+		if !n.others.isSuperseded() {
+			t.Error("the node has not given way")
 		}
 	})
 }

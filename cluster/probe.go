@@ -68,6 +68,8 @@ type probeResult struct {
 	peer Peer
 	resp transport.ProbeResponse
 	err  error
+
+	other *sighting // set with err if the peer belongs to another cluster; see otherClusters.screen
 }
 
 // all concurrently probes every other node in the peer list, and the members that are not listed,
