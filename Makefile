@@ -37,7 +37,7 @@ test:
 test-race:
 	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-conformance-suite test-mutants test-seeds
+test-nightly: test-releases test-slips test-conformance-suite test-mutants test-seeds
 test-all: test test-race test-integration test-nightly
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
@@ -65,6 +65,8 @@ test-deploy: build
 # The parts of test-nightly.
 test-releases: build
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
+test-slips: build
+	$(INTEGRATION) -run TestRecoverySlips ./cluster/clustertest -all-slips
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$
 test-conformance-suite: build
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance

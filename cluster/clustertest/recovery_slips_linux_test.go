@@ -3,7 +3,9 @@
 package clustertest
 
 import (
+	"flag"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -207,14 +209,22 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"old-node-after-6": bootOldNodeAfter(6),
 }
 
+var allSlipsFlag = flag.Bool("all-slips", false, "run every slip of TestRecoverySlips, not only those that make a second cluster")
+
+// secondClusterSlips run for each change. Every slip needs a cluster of its own, so the rest are left to the nightly run.
+var secondClusterSlips = []string{"old-node-after-4", "repeat-4-with-another-name", "repeat-4-on-another-survivor", "start-before-4-without-join-only"}
+
 // TestRecoverySlips repeats and skips each step of a recovery, and boots an old node after each. No leader may lack the
 // held lock after any command, and the messages and the page must lead back to a serving cluster.
 func TestRecoverySlips(t *testing.T) {
 	t.Parallel()
 	for name, slip := range recoverySlips {
+		if !*allSlipsFlag && !slices.Contains(secondClusterSlips, name) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if !inNetworkNamespace(t) {
+			if !inNetworkNamespace(t, "-all-slips") {
 				return
 			}
 			r := startRecoveryRun(t)
