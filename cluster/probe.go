@@ -48,8 +48,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
 	resp.Recovered = n.others.isRecovered()
 	resp.Cluster = n.clusterID() // read second: a recovered node must not answer with neither
-	resp.Superseded = n.others.isSuperseded()
-	if addr, id := n.leader(); !resp.Superseded { // a recovered node is raft's leader even then
+	if addr, id := n.leader(); !n.others.isSuperseded() { // a recovered node is raft's leader even then
 		resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
 	}
 	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.divergence.appliedConfiguration()

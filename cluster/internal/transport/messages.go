@@ -71,9 +71,8 @@ type ProbeResponse struct {
 	Leaving     bool         `json:"leaving,omitempty"`      // it may stop at any moment
 	Sessions    int64        `json:"sessions,omitempty"`     // of clients
 
-	Peers      map[string]string `json:"peers,omitempty"`      // its peer list, by node ID; set by the Stream
-	Recovered  bool              `json:"recovered,omitempty"`  // its directory is from a recovery, and has not served yet
-	Superseded bool              `json:"superseded,omitempty"` // it has given way to another cluster
+	Peers     map[string]string `json:"peers,omitempty"`     // its peer list, by node ID; set by the Stream
+	Recovered bool              `json:"recovered,omitempty"` // its directory is from a recovery, and has not served yet
 
 	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release
