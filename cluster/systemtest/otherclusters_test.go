@@ -119,6 +119,28 @@ func TestOldNodesGiveWay(t *testing.T) {
 	}
 }
 
+// Another old node boots while the new cluster is down, and so cannot find it. It must get no quorum.
+func TestSupersededNodeDoesNotVote(t *testing.T) {
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		loseQuorum(c)
+		survivor := c.Nodes[0]
+		survivor.Recover()
+		survivor.Start()
+		c.WaitReady()
+		c.Nodes[2].Start()
+		reports(t, c.Nodes[2], problem.Outdated)
+
+		survivor.Kill()
+		c.Nodes[1].Start()
+		for range 150 {
+			if leader := c.Nodes[1].Status().LeaderID; leader != "" {
+				t.Fatalf("the old cluster has elected %s", leader)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
 // The operator has missed a node that still runs, and a client has kept its session there.
 func TestRunningOldNodeGivesWay(t *testing.T) {
 	Run(t, Config{}, func(t *testing.T, c *Cluster) {
