@@ -47,7 +47,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
 	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
 	resp.Recovered = n.others.isRecovered()
-	resp.Cluster = n.clusterID() // read second: a recovered node must not answer with neither
+	resp.Cluster = n.clusterID()                          // read second: a recovered node must not answer with neither
 	if addr, id := n.leader(); !n.others.isSuperseded() { // a recovered node is raft's leader even then
 		resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
 	}
