@@ -53,6 +53,9 @@ func (m addrTable) beginSearch() {
 	}
 }
 
+// isEndpoint reports whether t is an address of a configured name.
+func (m addrTable) isEndpoint(t target) bool { return m[t] != nil && m[t].Endpoint }
+
 // isMember reports whether t is known only from a leader's list of voters.
 func (m addrTable) isMember(t target) bool { return m[t] != nil && m[t].Member }
 

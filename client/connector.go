@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -244,6 +245,7 @@ func (n *connector) dial(t target) {
 	defer poke(n.wake)
 	var node uint64
 	if err == nil {
+		n.leaveMembers(g)
 		n.recordAttempt(t, g.peer)
 		node, err = g.term.node, n.use(g)
 	} else {
@@ -262,6 +264,35 @@ func (n *connector) dial(t target) {
 		n.recordRedirect(g.moved, t, now)
 	}
 	n.failIfHopeless()
+}
+
+// leaveMembers gives up the sessions at member addresses if g shows that an endpoint leads to the same leader, or to
+// another cluster. Those addresses only stand in for the endpoints: a client that stayed there after a load balancer
+// was moved would take keys from one cluster while new processes take them from the other. Requires c.mu.
+func (n *connector) leaveMembers(g *nodeConn) {
+	if !n.addrs.isEndpoint(g.addr) {
+		return
+	}
+	c, now := n.c, n.c.now()
+	atMembers := slices.DeleteFunc(slices.Clone(c.sessions), func(s *session) bool { return !n.addrs.isMember(s.addr) })
+	atEndpoint := slices.ContainsFunc(c.sessions, func(s *session) bool { return n.addrs.isEndpoint(s.addr) })
+
+	if n.verifier.replaces(g.peer) && !atEndpoint {
+		// Draining would leave the acquires in the queues of the previous cluster.
+		for _, s := range atMembers {
+			s.abort(fmt.Errorf("the endpoint %s belongs to %s", g.addr, g.peer))
+		}
+		n.finder.Members(nil)
+		n.addrs.sync(n.finder.Addresses())
+		return
+	}
+
+	for _, s := range atMembers {
+		if g.moved == nil && s.term.node == g.term.node {
+			s.drain(now)
+			c.assignCalls(now)
+		}
+	}
 }
 
 // use makes a session of a connection, or closes it. It returns an error unless the node is an acceptable leader.
@@ -424,6 +455,9 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 	if _, _, err := net.SplitHostPort(moved.leader); err != nil {
 		n.c.logLocked(slog.LevelWarn, "server sent an invalid leader address", "addr", moved.leader, "from", from.Name)
 		return
+	}
+	if n.addrs.isMember(from) && n.addrs.isMember(target{Name: moved.leader}) {
+		return // the leader's address remains a member address, for leaveMembers
 	}
 	referral := n.verifier.referralBy(from, moved.peer) // first, because the new name may evict from
 	n.finder.LeaderNamed(moved.leader, now)

@@ -34,6 +34,22 @@ func (c *trial) awaitHandshakes(n *script.Node, count int) {
 	c.await("handshakes with a member", func() bool { return len(n.Sessions()) >= count })
 }
 
+// waitingAtMember returns a load balancer that has stopped accepting sessions, and the leader behind it. A call waits at
+// the leader's own address, to which another member has redirected the client.
+func (c *trial) waitingAtMember() (balancer, leader *script.Node, a *call) {
+	leader = c.node(subscribable, term(1, 0xa), full)
+	follower := c.node(subscribable, term(1, 0xb), follows(leader))
+	leader.Set(members(leader, follower))
+	balancer, a = c.waitingAtOnlyEndpoint(command{}, members(leader, follower))
+	balancer.Restart(full)
+	c.awaitHandshakes(follower, 2)
+	leader.Set(accepting)
+	c.sent(leader, a)
+	return balancer, leader, a
+}
+
+func accepting(c *script.Config) { c.Full = false }
+
 var memberCases = []testCase{
 	{"members:only-endpoint-dies", func(c *trial) {
 		next := c.node(subscribable, term(2, 0xb))
@@ -97,6 +113,54 @@ var memberCases = []testCase{
 		c.awaitHandshakes(follower, 1)
 		c.soon("the end of the session with a member that does not lead", follower.Sessions()[0].Ended)
 	}},
+	{"members:backoff", func(c *trial) {
+		member := c.node(full)
+		old, _ := c.waitingAtOnlyEndpoint(command{}, members(member))
+		old.Close()
+		c.awaitHandshakes(member, 4)
+		took := member.Sessions()[3].Accepted.Sub(member.Sessions()[0].Accepted)
+		c.require(took > 500*time.Millisecond, "the client dialed a member four times in %v", took)
+	}},
+	{"members:back-to-the-endpoint", func(c *trial) {
+		balancer, leader, _ := c.waitingAtMember()
+		before := len(balancer.Requests("P"))
+		balancer.Set(accepting)
+		c.await("a refill", func() bool { return len(balancer.Requests("P")) > before })
+		settle()
+		c.sent(balancer, c.acquire(command{Key: "later", WaitMS: long}))
+		c.require(!leader.Requests("A")[0].Session.Ended(), "the client closed a session on which a call still waited")
+	}},
+	{"members:endpoint-is-moved", func(c *trial) {
+		balancer, leader, a := c.waitingAtMember()
+		balancer.Reroute(accepting, otherID, term(1, 0xc), members())
+		c.sent(balancer, a)
+		c.soon("the end of the session with the previous cluster", leader.Requests("A")[0].Session.Ended)
+	}},
+	{"members:endpoint-is-moved-during-an-election", func(c *trial) {
+		balancer, leader, a := c.waitingAtMember()
+		balancer.Reroute(accepting, otherID, term(1, 0xc), leaderless)
+		c.await("the end of the session with the previous cluster", leader.Requests("A")[0].Session.Ended)
+		time.Sleep(1500 * time.Millisecond) // past the time at which members are dialed
+		c.require(len(leader.Requests("A")) == 1, "the client returned to the previous cluster")
+		balancer.Restart(func(c *script.Config) { c.Follower = false })
+		c.sent(balancer, a)
+	}},
+	{"members:one-endpoint-is-reused", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		old, cutOff := c.node(subscribable, term(1, 0xa), members(next)), c.node(subscribable, term(1, 0xc), leaderless)
+		c.open(command{}, old, cutOff)
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(old, a)
+		settle()
+		old.Restart(full)
+		waiting := c.sent(next, a)
+
+		before := len(old.Requests("H"))
+		old.Reroute(accepting, otherID, term(1, 0xd))
+		c.await("a refill", func() bool { return len(old.Requests("H")) > before })
+		settle()
+		c.require(!waiting.Session.Ended(), "the client left its cluster although an endpoint still belongs to it")
+	}},
 	{"members:other-cluster", func(c *trial) {
 		stranger := c.node(subscribable, term(2, 0xb), otherID)
 		n, a := c.waitingAtOnlyEndpoint(command{Secret: secret}, members(stranger))
@@ -104,7 +168,7 @@ var memberCases = []testCase{
 		c.await("handshakes with a member", func() bool { return len(stranger.Sessions()) >= 8 || len(stranger.Requests("U")) > 0 })
 		c.none(stranger, lockRequests+"U", "a request or the secret went to another cluster")
 
-		n.Set(func(c *script.Config) { c.Full = false })
+		n.Set(accepting)
 		c.sent(n, a) // the call has not failed
 	}},
 	{"members:tls-host", func(c *trial) {

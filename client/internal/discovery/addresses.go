@@ -24,7 +24,7 @@ func (t Target) String() string { return t.Name }
 type Address struct {
 	Target
 	Endpoint bool   // configured by the user, and never evicted
-	Member   bool   // known only from a leader's list of voters: no redirect has named it
+	Member   bool   // known only from a leader's list of voters: only members have redirected there
 	IP       string // ip:port as of the latest lookup; empty if there was none
 
 	node     uint64 // the process that last answered here; 0 if none has identified itself
@@ -67,6 +67,11 @@ func (b addressBook) find(t Target) *Address {
 		}
 	}
 	return nil
+}
+
+func (b addressBook) isMember(t Target) bool {
+	a := b.find(t)
+	return a != nil && a.Member
 }
 
 // addHint adds a name from a redirect. If the book is full, it replaces the hint that has failed most often.

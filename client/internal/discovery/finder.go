@@ -174,7 +174,8 @@ func (f *Finder) Failed(t Target, now time.Duration) {
 	}
 	pause := min(firstBackoff<<min(a.failures, 10), electionBackoff)
 	// A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
-	if s := f.search; s != nil && now-max(s.began, s.firstNamed) >= electionTime {
+	longSearch := f.search != nil && now-max(f.search.began, f.search.firstNamed) >= electionTime
+	if longSearch || a.Member {
 		pause = Interval
 	}
 	a.failures++
@@ -291,7 +292,10 @@ func (f *Finder) probeAt(s Session) time.Duration {
 // dialAt returns when an address is due for a handshake.
 func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Duration {
 	if f.search == nil {
-		connected := slices.ContainsFunc(sessions, a.leadsTo)
+		// A session at a member address does not count, because the endpoint may lead to another cluster by now.
+		connected := slices.ContainsFunc(sessions, func(s Session) bool {
+			return a.leadsTo(s) && !f.addresses.isMember(s.Target)
+		})
 		if refill && f.subscribed && a.Endpoint && !connected {
 			return 0
 		}

@@ -258,6 +258,21 @@ func TestMembers(t *testing.T) {
 		d.BeginSearch(d.now)
 		d.expect(delay, "dial b")
 	})
+	searching(t, "the longest backoff from the start", "a", func(d *driver) {
+		d.Members([]string{"b"})
+		d.expect(0, "dial a")
+		d.expect(time.Second+2*d.Spread(), "dial b")
+		d.fail("b")
+		d.expect(Interval, "dial b")
+	})
+	t.Run("a session there does not stop the refills", func(t *testing.T) {
+		d := newDriver(t, 0, "a")
+		d.Members([]string{"b"})
+		d.DialEnded(at("a"), 1)
+		d.connect(at("b"), 1).Standby = false
+		d.SessionEnded(d.now)
+		d.expect(firstRefill*3/2, "dial a")
+	})
 	t.Run("no refill and no lookup", func(t *testing.T) {
 		d := newDriver(t, 0, "a")
 		d.Members([]string{"b"})

@@ -239,6 +239,7 @@ export class Cluster {
       if (ip === undefined || searchEnded?.aborted) return;
       handshake = new Handshake(this.config, { target, address: host.address, ip }, this.#expectation(host), this.closed);
       session = await handshake.run(this.#sessions.overdue[0]?.term.epoch);
+      if (host.endpoint) this.#leaveMembers(session);
       host.outcomes[target.index] = { peer: session.peer };
       await this.#use(session, host);
     } catch (error) {
@@ -252,6 +253,29 @@ export class Cluster {
       this.#finder.dialEnded(target, session?.term.node ?? 0n);
       if (this.#finder.searching) this.#finder.failed(target, now());
       this.#poll();
+    }
+  }
+
+  /**
+   * Gives up the sessions at member addresses if a connection to an endpoint leads to the same leader, or to another
+   * cluster. A client that stayed there after a load balancer was moved would take keys from one cluster while new
+   * processes take them from the other.
+   */
+  #leaveMembers({ route, peer, moved, term }: Session): void {
+    const { open } = this.#sessions;
+    const atMembers = open.filter((each) => this.#finder.isMember(each.route.target.name));
+    const atEndpoint = open.some((each) => this.#hosts.get(each.route.target.name)?.endpoint);
+
+    if (peer?.id && peer.id !== this.identity?.id && !atEndpoint) {
+      // Retiring would leave the acquires in the queues of the previous cluster.
+      for (const each of atMembers) each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
+      this.#finder.members([]);
+      this.#pruneHosts();
+      return;
+    }
+
+    for (const each of atMembers) {
+      if (moved === undefined && each.term.node === term.node) each.retire();
     }
   }
 
@@ -280,6 +304,8 @@ export class Cluster {
   #follow({ route, peer, moved = "" }: Session): void {
     const address = validAddress(moved);
     if (!address) return; // the other addresses are polled anyway
+    // The leader's address remains a member address, for #leaveMembers.
+    if (this.#finder.isMember(route.target.name) && this.#finder.isMember(address.name)) return;
     const from = this.#hosts.get(route.target.name);
     const host = this.#hosts.get(address.name) ?? new Host(address, false);
     host.referral = peer

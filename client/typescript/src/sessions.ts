@@ -25,6 +25,11 @@ export class Sessions implements Supervisor {
     return this.latest?.usable ? this.latest : undefined;
   }
 
+  /** Includes the retired sessions that still wait for replies. */
+  get open(): readonly Session[] {
+    return this.#open;
+  }
+
   get live(): Session[] {
     return this.#open.filter((session) => session.live);
   }

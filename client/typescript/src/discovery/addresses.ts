@@ -52,7 +52,7 @@ export class Address implements Target {
   /** At index 0: the most addresses that the name has had. */
   mostIps = 1;
 
-  /** A `member` is known only from a leader's list of voters: no redirect has named it. */
+  /** A `member` is known only from a leader's list of voters: only members have redirected there. */
   constructor(readonly name: string, readonly index: number, readonly endpoint: boolean, public member = false) {}
 
   is({ name, index }: Target): boolean {

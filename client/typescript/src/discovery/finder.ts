@@ -136,7 +136,8 @@ export class Finder {
     if (!address) return;
     // A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
     const since = this.#search?.leader?.firstNamed ?? this.#search?.began ?? now;
-    const pause = now - since >= ELECTION_TIME_MS ? INTERVAL_MS : Math.min(FIRST_BACKOFF_MS * 2 ** address.failures, ELECTION_BACKOFF_MS);
+    const slow = now - since >= ELECTION_TIME_MS || address.member;
+    const pause = slow ? INTERVAL_MS : Math.min(FIRST_BACKOFF_MS * 2 ** address.failures, ELECTION_BACKOFF_MS);
     address.failures++;
     address.retryAt = now + this.#between(pause / 2, pause);
   }
@@ -229,7 +230,9 @@ export class Finder {
 
   #dialAt(address: Address, { sessions, postponed }: Status, refill: boolean): number {
     if (!this.#search) {
-      const missing = this.#subscribed && address.endpoint && !sessions.some((session) => address.leadsTo(session));
+      // A session at a member address does not count, because the endpoint may lead to another cluster by now.
+      const connected = sessions.some((session) => address.leadsTo(session) && !this.isMember(session.target.name));
+      const missing = this.#subscribed && address.endpoint && !connected;
       return refill && missing ? -Infinity : Infinity;
     }
     if (address.member) {

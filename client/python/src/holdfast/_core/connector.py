@@ -128,6 +128,7 @@ class Connector:
             ips = yield from self._resolve(target.name)
             if target.position < len(ips):
                 link = yield from Handshake(self.config, self.sessions, record, ips[target.position]).run()
+                self._leave_members(link)
                 record.note(link.peer, record.error)
                 yield from self._use(record, link)
         except Error as error:
@@ -146,6 +147,28 @@ class Connector:
             for task in self.sessions.waiters:
                 self.sessions.waiters[task] = self.failure()
                 self.scheduler.wake(task)
+
+    def _leave_members(self, link: Link) -> None:
+        """Give up the sessions at member addresses if an endpoint leads to the same leader, or to another cluster.
+
+        A client that stayed there after a load balancer was moved would take keys from one cluster while new processes
+        take them from the other.
+        """
+        if not self.finder.is_endpoint(link.target):
+            return
+        at_members = [each for each in self.sessions.open if self.finder.is_member(each.target)]
+        at_endpoint = any(self.finder.is_endpoint(each.target) for each in self.sessions.open)
+
+        if self._is_new(link.peer) and not at_endpoint:
+            for each in at_members:  # retiring would leave the acquires in the queues of the previous cluster
+                each.close(Unavailable(f"the endpoint {link.address} belongs to {link.peer}"))
+            self.finder.members([])
+            self._records.sync()
+            return
+
+        for each in at_members:
+            if link.moved is None and each.term.node == link.term.node:
+                each.retire()
 
     def _use(self, record: Record, link: Link) -> Steps[None]:
         """Make a session of a connection that has completed the handshake. Raise unless the node leads."""
@@ -181,6 +204,8 @@ class Connector:
         except ValueError as error:
             self.scheduler.log(WARNING, "%s redirected to an invalid address: %s", link.address, error)
             return
+        if self.finder.is_member(link.target) and self.finder.is_member(Target(name)):
+            return  # the leader's address remains a member address, for _leave_members
         source = self._records.by_target.get(link.target)  # first, because the new name may evict it
         self.finder.leader_named(name, self.scheduler.now())
         self._records.sync()

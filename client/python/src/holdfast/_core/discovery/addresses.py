@@ -47,7 +47,7 @@ class Address:
 
     target: Target
     endpoint: bool  # configured, and never evicted
-    member: bool = False  # known only from a leader's list of voters: no redirect has named it
+    member: bool = False  # known only from a leader's list of voters: only members have redirected there
     ip: IP | None = None  # as of the latest lookup
     node: int = 0  # the process that last answered here
     dialing: bool = False

@@ -74,6 +74,14 @@ class Finder:
     def searching(self) -> bool:
         return self._search is not None
 
+    def is_endpoint(self, target: Target) -> bool:
+        address = self.addresses.find(target)
+        return address is not None and address.endpoint
+
+    def is_member(self, target: Target) -> bool:
+        address = self.addresses.find(target)
+        return address is not None and address.member
+
     def begin_search(self, now: float) -> None:
         """Calls need a leader, and no session can take them."""
         if not self._search:
@@ -110,7 +118,8 @@ class Finder:
             return
         pause = min(FIRST_BACKOFF * 2 ** min(address.failures, 10), ELECTION_BACKOFF)
         # A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
-        if search and now - max(search.began, search.first_named) >= ELECTION_TIME:
+        long_search = search and now - max(search.began, search.first_named) >= ELECTION_TIME
+        if long_search or address.member:
             pause = INTERVAL
         address.failures += 1
         address.retry_at = now + self._between(pause / 2, pause)
@@ -194,7 +203,9 @@ class Finder:
 
     def _dial_at(self, address: Address, sessions: list[Session], refill: bool) -> float:
         if not self._search:
-            missing = self._subscribed and address.endpoint and not any(map(address.leads_to, sessions))
+            # A session at a member address does not count, because the endpoint may lead to another cluster by now.
+            connected = any(address.leads_to(each) and not self.is_member(each.target) for each in sessions)
+            missing = self._subscribed and address.endpoint and not connected
             return -math.inf if refill and missing else math.inf
         if address.member:
             delayed_until = self._lost_at + MEMBER_DELAY + 2 * self.spread

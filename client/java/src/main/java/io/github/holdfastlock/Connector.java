@@ -91,7 +91,8 @@ final class Connector extends Task {
             links.get(index).ping();
         }
         for (Target target : plan.dial) {
-            dialers.get(target).start(!finder.searching());
+            // Only the current address of an endpoint can tell a client at a member that the name has been moved.
+            dialers.get(target).start(!finder.searching() && sessionsAtMembers().isEmpty());
         }
         for (Endpoint name : plan.resolve) {
             engine.workers.execute(() -> refresh(name));
@@ -177,6 +178,9 @@ final class Connector extends Task {
             engine.workers.log(Level.WARNING, link.address + " sent an invalid redirect: " + e.getMessage());
             return;
         }
+        if (finder.isMember(link.target) && finder.isMember(new Target(name, 0))) {
+            return; // the leader's address remains a member address, for leaveMembers
+        }
         Dialer source = dialers.get(link.target); // first, because the new name may evict it
         finder.leaderNamed(name, Clock.now());
         syncDialers();
@@ -205,6 +209,34 @@ final class Connector extends Task {
             }
         }
         wake();
+    }
+
+    /**
+     * Gives up the sessions at member addresses if a connection to an endpoint leads to the same leader, or to another
+     * cluster. A client that stayed there after a load balancer was moved would take keys from one cluster while new
+     * processes take them from the other.
+     */
+    void leaveMembers(Link link) {
+        boolean atEndpoint = engine.sessions.open.stream().anyMatch(each -> finder.isEndpoint(each.target));
+        if (verifier.isNew(link.peer) && !atEndpoint) {
+            // Retiring would leave the acquires in the queues of the previous cluster.
+            for (Link each : sessionsAtMembers()) {
+                each.close(new UnavailableException("the endpoint " + link.address + " belongs to " + link.peer));
+            }
+            finder.members(List.of());
+            syncDialers();
+            return;
+        }
+
+        for (Link each : sessionsAtMembers()) {
+            if (link.moved == null && each.term.node() == link.term.node()) {
+                each.retire();
+            }
+        }
+    }
+
+    private List<Link> sessionsAtMembers() {
+        return engine.sessions.open.stream().filter(link -> finder.isMember(link.target)).toList();
     }
 
     /** Ends the search, because the session takes calls now. */

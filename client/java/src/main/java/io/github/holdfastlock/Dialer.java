@@ -89,6 +89,9 @@ final class Dialer extends Task {
                 throw new UnavailableException("the node has just joined a cluster"); // zero-id
             }
             answered = true;
+            if (address.endpoint) {
+                engine.connector.leaveMembers(link);
+            }
             report(link.peer);
             return true;
         }

@@ -199,7 +199,8 @@ final class Finder {
         }
         long pause = Math.min(FIRST_BACKOFF << Math.min(address.failures, 10), ELECTION_BACKOFF);
         // A newly named leader restarts the time, because a load balancer may take several attempts to reach it.
-        if (search != null && now - Math.max(search.began, search.firstNamed) >= ELECTION_TIME) {
+        boolean longSearch = search != null && now - Math.max(search.began, search.firstNamed) >= ELECTION_TIME;
+        if (longSearch || address.member) {
             pause = INTERVAL;
         }
         address.failures++;
@@ -225,6 +226,16 @@ final class Finder {
     void leaderView(long reportedSpread) {
         subscribed = true;
         spread = Math.min(reportedSpread, MAX_SPREAD);
+    }
+
+    boolean isEndpoint(Target target) {
+        Address address = addresses.find(target);
+        return address != null && address.endpoint;
+    }
+
+    boolean isMember(Target target) {
+        Address address = addresses.find(target);
+        return address != null && address.member;
     }
 
     /** A leader's list of voters has these valid addresses. */
@@ -330,7 +341,9 @@ final class Finder {
     }
 
     private boolean lacksStandby(Address address, List<Session> sessions) {
-        return subscribed && address.endpoint && sessions.stream().noneMatch(address::leadsTo);
+        // A session at a member address does not count, because the endpoint may lead to another cluster by now.
+        return subscribed && address.endpoint
+                && sessions.stream().noneMatch(session -> address.leadsTo(session) && !isMember(session.target()));
     }
 
     /** Reports whether the named leader can only be reached through another address, such as the given one. */

@@ -82,7 +82,7 @@ final class Verifier {
         return answeredAt + (isNew(peer) && cluster.joined() ? fullAttempt : AGREEMENT_TIMEOUT);
     }
 
-    private boolean isNew(Identity peer) {
+    boolean isNew(Identity peer) {
         return peer.joined() && !peer.id().equals(cluster.id());
     }
 
