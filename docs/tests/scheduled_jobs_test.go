@@ -65,6 +65,14 @@ func TestScheduledJobs(t *testing.T) {
 			}
 		})
 	}
+
+	t.Run("cron without credentials", func(t *testing.T) {
+		script := strings.ReplaceAll(scripts["cron"], "/etc/holdfast", t.TempDir())
+		out, err := exec.Command("env", "-i", "sh", "-c", script).Output()
+		if err == nil || string(out) != "alert\n" {
+			t.Fatalf("got output %q and result %v, want an alert", out, err)
+		}
+	})
 }
 
 // startSecured starts a node that requires the credentials from "holdfast setup", and returns their directory.
