@@ -34,7 +34,8 @@ func (e *Entry) decode(b []byte) error {
 		return fmt.Errorf("%w: entry format %d, supported format is %d", ErrVersion, b[0], entryFormat)
 	}
 	d := decoder{b: b[1:], input: unsafe.String(&b[0], len(b))}
-	e.Epoch, e.Stamp = d.u64(), time.Duration(d.u64())
+	e.Epoch = d.u64()
+	e.Stamp = time.Duration(d.u64())
 	n := d.uvarint()
 	if e.Stamp < 0 || e.Stamp > maxStamp {
 		d.fail("stamp")
@@ -170,8 +171,11 @@ func (d *decoder) op(op *Op) {
 	case KindTakeover:
 		t := &Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 		copy(t.ClusterID[:], d.take(len(t.ClusterID), "cluster id"))
-		if op.Takeover = t; kind == kindTakeoverStaged {
-			if t.Staged, t.Unused = d.u64(), d.u64(); t.Staged == 0 {
+		op.Takeover = t
+		if kind == kindTakeoverStaged {
+			t.Staged = d.u64()
+			t.Unused = d.u64()
+			if t.Staged == 0 {
 				d.fail("number of staged grants")
 			}
 		}
@@ -179,14 +183,18 @@ func (d *decoder) op(op *Op) {
 	case KindStage:
 		op.Key = d.text()
 		op.Lease = d.lease(false)
-		op.Token, op.Owner = d.u64(), d.u64()
-		op.Label, op.Addr, op.Identity = d.text(), d.text(), d.text()
+		op.Token = d.u64()
+		op.Owner = d.u64()
+		op.Label = d.text()
+		op.Addr = d.text()
+		op.Identity = d.text()
 		return
 	case KindGrant:
 		op.Key = d.text()
 		op.Lease = d.lease(false)
 		op.Owner = d.u64()
-		op.Label, op.Addr = d.text(), d.text()
+		op.Label = d.text()
+		op.Addr = d.text()
 	case KindKeep:
 		op.Key = d.text()
 		op.Lease = d.lease(false)
@@ -197,7 +205,8 @@ func (d *decoder) op(op *Op) {
 	}
 	if op.Kind != kind {
 		// An empty identity would be treated as no identity, which skips the ownership check.
-		if op.Identity = d.text(); op.Identity == "" {
+		op.Identity = d.text()
+		if op.Identity == "" {
 			d.fail("identity")
 		}
 	}

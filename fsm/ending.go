@@ -30,7 +30,8 @@ func (e *endings) next(op *Op) {
 	if op == nil {
 		*e = endings{observer: e.observer} // the strings alias the entry
 	} else if author, n := op.Breaks(); n > 0 {
-		e.author, e.noted = author, n+1
+		e.author = author
+		e.noted = n + 1
 	}
 }
 

@@ -117,7 +117,8 @@ func (t *Table) grant(op *Op) Outcome {
 // release.
 func (t *Table) restartLease(at position, g grantRecord, lease time.Duration, code OutcomeCode) Outcome {
 	before := g.fingerprint()
-	g.lease, g.deadline = newLease(lease, code == Delayed), t.state.clock+lease
+	g.lease = newLease(lease, code == Delayed)
+	g.deadline = t.state.clock + lease
 	t.put(at, &g)
 	if code == Delayed && t.groups.m[g.key] != nil {
 		t.groups.m[g.key].checksum += g.fingerprint() - before

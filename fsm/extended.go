@@ -116,9 +116,15 @@ func (d *decoder) extendedOp(op *Op) {
 		op.Token = d.u64()
 		op.Slot, op.Released = d.placement()
 	case kindKeepExtended:
-		op.Kind, op.Lease, op.Token, op.Identity = KindKeep, d.millis(), d.u64(), d.text()
+		op.Kind = KindKeep
+		op.Lease = d.millis()
+		op.Token = d.u64()
+		op.Identity = d.text()
 	case kindReleaseDelayed:
-		op.Kind, op.Delay, op.Token, op.Identity = KindRelease, d.millis(), d.u64(), d.text()
+		op.Kind = KindRelease
+		op.Delay = d.millis()
+		op.Token = d.u64()
+		op.Identity = d.text()
 	case KindBreak:
 		op.Token = d.u64()
 	}
@@ -128,8 +134,12 @@ func (d *decoder) extendedOp(op *Op) {
 }
 
 func (d *decoder) holder(op *Op) {
-	op.Lease, op.Owner = d.millis(), d.u64()
-	op.Label, op.Addr, op.Identity, op.Value = d.text(), d.text(), d.text(), d.text()
+	op.Lease = d.millis()
+	op.Owner = d.u64()
+	op.Label = d.text()
+	op.Addr = d.text()
+	op.Identity = d.text()
+	op.Value = d.text()
 	op.Limit = d.limit()
 }
 

@@ -76,7 +76,8 @@ func (t *Table) leave(r *grantRecord) {
 		return
 	}
 	t.memory.bytes -= grp.bytes(r.key)
-	if grp.remove(r); grp.Len() == 0 || grp.Len() == 1 && grp.oldest().slot == 0 {
+	grp.remove(r)
+	if grp.Len() == 0 || (grp.Len() == 1 && grp.oldest().slot == 0) {
 		t.groups.delete(r.key)
 	} else {
 		t.memory.bytes += grp.bytes(r.key)
@@ -152,7 +153,8 @@ func (g *group) add(r *grantRecord) {
 		i, _ = g.search(r.token)
 	}
 	m := member{token: r.token, owner: r.owner, slot: r.slot}
-	g.members, g.first = slices.Insert(g.members, i, m), min(g.first, i)
+	g.members = slices.Insert(g.members, i, m)
+	g.first = min(g.first, i)
 	for len(g.slots) <= int(r.slot/64) {
 		g.slots = append(g.slots, 0)
 	}
@@ -173,7 +175,8 @@ func (g *group) addOwner(m member) {
 
 // indexOwners builds owners, if there are enough members.
 func (g *group) indexOwners() {
-	if g.owners = nil; len(g.members) < indexedMembers {
+	g.owners = nil
+	if len(g.members) < indexedMembers {
 		return
 	}
 	g.owners = make(map[uint64]ownerGrants)
@@ -210,12 +213,15 @@ func (g *group) remove(r *grantRecord) {
 
 // compact drops the tombstones, and the capacity that the group is unlikely to need again.
 func (g *group) compact() {
-	g.members, g.first = slices.DeleteFunc(g.members, func(m member) bool { return m.removed }), 0
+	g.members = slices.DeleteFunc(g.members, func(m member) bool { return m.removed })
+	g.first = 0
 	if cap(g.members) > 4*len(g.members)+minGrowth {
 		for len(g.slots) > 0 && g.slots[len(g.slots)-1] == 0 {
 			g.slots = g.slots[:len(g.slots)-1]
 		}
-		g.members, g.slots, g.limits = slices.Clone(g.members), slices.Clone(g.slots), slices.Clone(g.limits)
+		g.members = slices.Clone(g.members)
+		g.slots = slices.Clone(g.slots)
+		g.limits = slices.Clone(g.limits)
 	}
 	g.indexOwners()
 }

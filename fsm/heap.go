@@ -33,7 +33,8 @@ func (h *deadlineHeap) update(sh *shard, old time.Duration) {
 }
 
 func (h *deadlineHeap) remove(sh *shard) {
-	i, last := int(sh.pos), len(*h)-1
+	i := int(sh.pos)
+	last := len(*h) - 1
 	if i != last {
 		h.set(i, (*h)[last])
 	}
@@ -56,7 +57,8 @@ func (h deadlineHeap) up(i int) {
 		if !h.less(i, p) {
 			return
 		}
-		a, b := h[i], h[p]
+		a := h[i]
+		b := h[p]
 		h.set(p, a)
 		h.set(i, b)
 		i = p
@@ -66,7 +68,8 @@ func (h deadlineHeap) up(i int) {
 func (h deadlineHeap) down(i int) bool {
 	start := i
 	for {
-		first, best := 4*i+1, i
+		first := 4*i + 1
+		best := i
 		for c := first; c < min(first+4, len(h)); c++ {
 			if h.less(c, best) {
 				best = c
@@ -75,7 +78,8 @@ func (h deadlineHeap) down(i int) bool {
 		if best == i {
 			return i != start
 		}
-		a, b := h[i], h[best]
+		a := h[i]
+		b := h[best]
 		h.set(best, a)
 		h.set(i, b)
 		i = best

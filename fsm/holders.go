@@ -57,16 +57,21 @@ func (t *Table) Holders(key string, after uint64, limit int) Holders {
 	var members []member
 	if grp := t.groups.m[key]; grp != nil {
 		i, _ := grp.search(after)
-		members, h.Count, h.Version = grp.members[max(i, grp.first):], grp.Len(), grp.checksum
+		members = grp.members[max(i, grp.first):]
+		h.Count = grp.Len()
+		h.Version = grp.checksum
 	} else if at, g := t.find(key, 0); at.occupied() {
-		members, h.Count, h.Version = []member{{token: g.token}}, 1, g.fingerprint()
+		members = []member{{token: g.token}}
+		h.Count = 1
+		h.Version = g.fingerprint()
 	}
 	h.Version |= 1
 	for _, m := range members {
 		if m.removed || m.token <= after {
 			continue
 		}
-		if h.More = len(h.Grants) >= limit; h.More {
+		h.More = len(h.Grants) >= limit
+		if h.More {
 			break
 		}
 		_, g := t.find(key, m.slot)

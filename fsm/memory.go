@@ -60,12 +60,14 @@ func (h *holder) bytes() int { return holderBytes + textBytes(len(h.text)) }
 
 // count adds a grant of key to the totals if delta is 1, and removes it if delta is -1.
 func (t *Table) count(key string, h *holder, delta int) {
-	s, m := &t.state, &t.memory
+	s := &t.state
+	m := &t.memory
 	s.grants += delta
 	s.valueBytes += delta * len(h.value())
 	bytes := rowBytes + textBytes(len(key))
 	before := h.grants
-	if h.grants += int32(delta); before == 0 || h.grants == 0 {
+	h.grants += int32(delta)
+	if before == 0 || h.grants == 0 {
 		bytes += h.bytes()
 	}
 	if h.grants == 0 {
@@ -91,14 +93,16 @@ func (m *memory) intern(op *Op) *holder {
 	end := holderHeader
 	for i, text := range [...]string{op.Label, op.Addr, op.Identity} {
 		end += len(text)
-		ends[i], b = uint16(end), binary.BigEndian.AppendUint16(b, uint16(end))
+		ends[i] = uint16(end)
+		b = binary.BigEndian.AppendUint16(b, uint16(end))
 	}
 	b = append(append(append(append(b, op.Label...), op.Addr...), op.Identity...), op.Value...)
 	m.scratch = b
 	if m.last != nil && m.last.text == string(b) {
 		return m.last
 	}
-	if m.last = m.holders.m[string(b)]; m.last == nil {
+	m.last = m.holders.m[string(b)]
+	if m.last == nil {
 		m.last = &holder{text: string(b), ends: ends, limit: op.limit()}
 		m.markIdle(m.last) // a staged grant may never be committed
 		m.holders.put(m.last.text, m.last)
@@ -113,13 +117,17 @@ func (m *memory) markIdle(h *holder) {
 	}
 	if m.idleBytes > maxIdleHolderBytes {
 		for _, old := range m.idle {
-			if old.idle = false; old.grants == 0 && m.holders.m[old.text] == old {
+			old.idle = false
+			if old.grants == 0 && m.holders.m[old.text] == old {
 				m.holders.delete(old.text)
 			}
 		}
-		m.idle, m.idleBytes = nil, 0
+		m.idle = nil
+		m.idleBytes = 0
 	}
-	h.idle, m.idle, m.idleBytes = true, append(m.idle, h), m.idleBytes+h.bytes()
+	h.idle = true
+	m.idle = append(m.idle, h)
+	m.idleBytes = m.idleBytes + h.bytes()
 }
 
 // shrinkingMap is a map that gives memory back, which Go's maps never do. Read it through m.
@@ -137,9 +145,11 @@ func (s *shrinkingMap[V]) put(key string, v V) {
 }
 
 func (s *shrinkingMap[V]) delete(key string) {
-	if delete(s.m, key); s.peak > 4*len(s.m)+1024 {
+	delete(s.m, key)
+	if s.peak > 4*len(s.m)+1024 {
 		smaller := make(map[string]V, len(s.m))
 		maps.Copy(smaller, s.m)
-		s.m, s.peak = smaller, len(smaller)
+		s.m = smaller
+		s.peak = len(smaller)
 	}
 }

@@ -53,7 +53,8 @@ func (o *Occupancy) Remove(limit uint32) {
 		return
 	}
 	o.holders--
-	if o.limits[i].holders--; o.limits[i].holders == 0 {
+	o.limits[i].holders--
+	if o.limits[i].holders == 0 {
 		o.limits = slices.Delete(o.limits, i, i+1)
 	}
 }

@@ -26,8 +26,12 @@ func (t *Table) RestoreWithin(r io.Reader, maxBytes int) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.state, t.heap, t.groups, t.memory = next.state, next.heap, next.groups, next.memory
-	t.staged, t.hasGranted = nil, true
+	t.state = next.state
+	t.heap = next.heap
+	t.groups = next.groups
+	t.memory = next.memory
+	t.staged = nil
+	t.hasGranted = true
 	return nil
 }
 
@@ -97,13 +101,17 @@ func (t *Table) load(r io.Reader, maxBytes int) error {
 func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
 	d := decoder{b: b, input: string(b)}
 	s := &t.state
-	s.applied, s.epoch, s.clock, s.lastToken = d.u64(), d.u64(), time.Duration(d.u64()), d.u64()
+	s.applied = d.u64()
+	s.epoch = d.u64()
+	s.clock = time.Duration(d.u64())
+	s.lastToken = d.u64()
 	copy(s.clusterID[:], d.take(16, "cluster id"))
 	grants = d.u64()
 	s.leader = Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 	copy(s.leader.ClusterID[:], d.take(16, "cluster id"))
 	if version == snapshotExtended {
-		if s.longestLease = d.millis(); s.longestLease < MaxLease || s.longestLease > MaxExtendedLease {
+		s.longestLease = d.millis()
+		if s.longestLease < MaxLease || s.longestLease > MaxExtendedLease {
 			d.fail("longest lease")
 		}
 	}
@@ -173,12 +181,16 @@ func (t *Table) decodeGrant(b []byte, version byte, n int) (grantRecord, error) 
 	op := Op{Kind: KindStage, Key: d.text(), Token: d.u64(), Owner: d.u64()}
 	op.Lease = d.lease(version == snapshotExtended)
 	deadline := time.Duration(d.u64())
-	op.Label, op.Addr = d.text(), d.text()
+	op.Label = d.text()
+	op.Addr = d.text()
 	if version == snapshotExtended {
-		op.Identity, op.Value, op.Limit = d.text(), d.text(), d.limit()
+		op.Identity = d.text()
+		op.Value = d.text()
+		op.Limit = d.limit()
 		op.Slot, op.Released = d.placement()
 	} else if version == snapshotIdentities && len(d.b) > 0 {
-		if op.Identity = d.text(); op.Identity == "" {
+		op.Identity = d.text()
+		if op.Identity == "" {
 			d.fail("identity") // would be read as no identity, leaving the grant unprotected
 		}
 	}

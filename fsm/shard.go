@@ -89,7 +89,8 @@ func (sh *shard) add(hash uint32, key string) int {
 	}
 	sh.hashes = append(reserve(sh.hashes), hash)
 	sh.rows = append(reserve(sh.rows), row{deadline: noDeadline, keyAt: uint32(len(sh.keys) - len(key)), keyLen: uint16(len(key))})
-	sh.leases, sh.holders = append(reserve(sh.leases), 0), append(reserve(sh.holders), nil)
+	sh.leases = append(reserve(sh.leases), 0)
+	sh.holders = append(reserve(sh.holders), nil)
 	sh.keyBytes += uint32(len(key))
 	return len(sh.rows) - 1
 }
@@ -111,8 +112,12 @@ func (sh *shard) compactKeys(size int) {
 func (sh *shard) set(i int, g *grantRecord) {
 	r := &sh.rows[i]
 	oldDeadline := r.deadline
-	r.token, r.owner, r.deadline, r.slot = g.token, g.owner, g.deadline, g.slot
-	sh.leases[i], sh.holders[i] = g.lease, g.holder
+	r.token = g.token
+	r.owner = g.owner
+	r.deadline = g.deadline
+	r.slot = g.slot
+	sh.leases[i] = g.lease
+	sh.holders[i] = g.holder
 	sh.deadline = min(sh.deadline, g.deadline)
 	sh.updateDeadline(oldDeadline)
 }
@@ -120,8 +125,10 @@ func (sh *shard) set(i int, g *grantRecord) {
 func (sh *shard) remove(i int) {
 	oldDeadline := sh.rows[i].deadline
 	sh.keyBytes -= uint32(sh.rows[i].keyLen)
-	sh.hashes, sh.rows = swapRemove(sh.hashes, i), swapRemove(sh.rows, i)
-	sh.leases, sh.holders = swapRemove(sh.leases, i), swapRemove(sh.holders, i)
+	sh.hashes = swapRemove(sh.hashes, i)
+	sh.rows = swapRemove(sh.rows, i)
+	sh.leases = swapRemove(sh.leases, i)
+	sh.holders = swapRemove(sh.holders, i)
 	sh.updateDeadline(oldDeadline)
 	// Keep the spare capacity within what Table.Bytes counts.
 	if cap(sh.rows) > len(sh.rows)+len(sh.rows)/3+2*minGrowth {
@@ -147,8 +154,10 @@ func (sh *shard) updateDeadline(deadline time.Duration) {
 
 // copyColumns replaces the columns with private copies without excess capacity.
 func (sh *shard) copyColumns() {
-	sh.hashes, sh.rows = slices.Clone(sh.hashes), slices.Clone(sh.rows)
-	sh.leases, sh.holders = slices.Clone(sh.leases), slices.Clone(sh.holders)
+	sh.hashes = slices.Clone(sh.hashes)
+	sh.rows = slices.Clone(sh.rows)
+	sh.leases = slices.Clone(sh.leases)
+	sh.holders = slices.Clone(sh.holders)
 }
 
 // reserve returns s with capacity for one more element. It grows s in small steps because doubling

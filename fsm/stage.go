@@ -115,7 +115,11 @@ func (t *Table) Refound() *Table {
 	defer f.Release()
 	next := NewTable(t.hash)
 	s := &next.state
-	s.clock, s.epoch, s.applied, s.lastToken, s.leader = f.state.clock, f.state.epoch, f.state.applied, f.state.lastToken+refoundGap, f.state.leader
+	s.clock = f.state.clock
+	s.epoch = f.state.epoch
+	s.applied = f.state.applied
+	s.lastToken = f.state.lastToken + refoundGap
+	s.leader = f.state.leader
 	s.longestLease = f.state.longestLease
 	var active []grantRecord
 	f.each(func(g grantRecord) bool {

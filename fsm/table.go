@@ -186,7 +186,8 @@ func (t *Table) mutableShard(i uint32) *shard {
 // insert stores a new grant. If the position is occupied, it must be by an exclusive grant, which is
 // replaced.
 func (t *Table) insert(at position, g *grantRecord) {
-	if t.put(at, g); g.shared() {
+	t.put(at, g)
+	if g.shared() {
 		t.join(g)
 	}
 }

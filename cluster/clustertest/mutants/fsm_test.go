@@ -16,7 +16,7 @@ var fsmMutants = []mutant{
 		"./fsm", "TestEntryOfAnOldEpochIsNotExecuted"},
 	// Fencing fails: a resource accepts writes from a former holder.
 	{"token reused after restore", "fsm/restore.go",
-		"t.staged, t.hasGranted = nil, true", "t.staged, t.hasGranted = nil, true\n\tt.state.lastToken = next.state.leader.TokenFloor",
+		"t.hasGranted = true", "t.hasGranted = true\n\tt.state.lastToken = next.state.leader.TokenFloor",
 		"./cluster/frontend", "TestSimulation"},
 	// A delayed release ends the next holder's lock.
 	{"release by key only", "fsm/execute.go",
@@ -80,7 +80,7 @@ var fsmMutants = []mutant{
 		"./fsm", "TestGuarantees"},
 	// After a restart, a writer gets a key that readers hold.
 	{"groups lost in restore", "fsm/restore.go",
-		"t.state, t.heap, t.groups, t.memory = next.state, next.heap, next.groups, next.memory", "t.state, t.heap, t.memory = next.state, next.heap, next.memory",
+		"t.groups = next.groups", "",
 		"./fsm", "TestManyHolders"},
 	// After a restart, the primary's address is gone.
 	{"value lost in snapshot", "fsm/snapshot.go",
