@@ -16,9 +16,8 @@ var ErrDiverged = errors.New("log diverged")
 type Adapter struct {
 	Table *Table
 	// Fatal is called on raft's FSM goroutine when an entry cannot be applied or shows that the table has
-	// diverged, or when a snapshot was written by a newer version.
-	// It must terminate the process: continuing would skip the entry, or
-	// make the leader resend the snapshot forever.
+	// diverged, or when a snapshot was written by a newer version. It must terminate the process: continuing
+	// would skip the entry, or make the leader resend the snapshot forever.
 	Fatal func(error)
 }
 

@@ -62,6 +62,9 @@
 // backups. A floor above [MaxTokenFloor] can only come from a broken clock and is ignored, because
 // tokens must remain exact as JSON numbers.
 //
+// No grant has token 0, so a release or renewal with that token has no effect. A leader uses it to void an
+// operation that is already part of a batch.
+//
 // # Restoring a backup
 //
 // The leader stages the backup's grants over many entries and then commits them atomically with a
@@ -89,8 +92,8 @@
 //
 // In both formats, name:n is a field of n bytes, integers are big-endian, and a field without a size
 // is a string prefixed with its length as a uvarint. Stamps, clocks and deadlines are in nanoseconds,
-// lease:1 in seconds, and lease:4 and delay:4 in milliseconds. Tokens and owners are fixed-width because varints would not be shorter, and the
-// epoch and stamp because they occur only once per entry.
+// lease:1 in seconds, and lease:4 and delay:4 in milliseconds. Tokens and owners are fixed-width because
+// varints would not be shorter, and the epoch and stamp because they occur only once per entry.
 //
 //	entry      format:1 (=1) epoch:8 stamp:8 count:uvarint operation...
 //	operation  kind:1, followed by
@@ -113,7 +116,7 @@
 // Kinds 12 to 16 are the extended operations. They are valid only for what the other kinds cannot express,
 // so a cluster that uses no such feature can be downgraded.
 //
-// An expiry whose key starts with a newline is a note about the operations after it ([BreakNote]).
+// An expiry whose key starts with a newline is an audit note about the operations after it ([BreakNote]).
 //
 // A takeover is the only operation in its entry. An unknown format or kind stops the node
 // (Result.Err), because skipping the entry would make this replica diverge.
@@ -135,9 +138,9 @@
 // counter, a deadline is inconsistent with its lease, or the holders of a key conflict.
 //
 // The version is 3 once an extended operation has been executed. Until then it is 2 if any grant has an
-// identity, and 1 otherwise. Identities have their own snapshot
-// version and operation kinds so that a release without identity support stops instead of ignoring
-// ownership, while a cluster that never used them can still be downgraded.
+// identity, and 1 otherwise. Identities have their own snapshot version and operation kinds so that a
+// release without identity support stops instead of ignoring ownership, while a cluster that never used
+// them can still be downgraded.
 //
 // The golden files in testdata pin both formats. Neither decoder allocates more than a small multiple
 // of its input, and both are fuzzed:

@@ -18,31 +18,35 @@ func (t *Table) OnEnd(f func(*Ending)) { t.endings.observer = f }
 
 // endings is the state behind OnEnd. It is not replicated, and only the goroutine that calls Apply uses it.
 type endings struct {
-	observer func(*Ending)
-	scratch  Ending
-	author   string // of the latest note of this entry
-	noted    int    // operations that the note still covers, including the current one
+	observer   func(*Ending)
+	scratch    Ending // passed to the observer, so that an Ending needs no allocation
+	noteAuthor string // of the latest audit note of this entry
+	noteCovers int    // operations that the note still covers, including the current one
 }
 
-// next must be called before each operation of an entry, and with nil after the last.
-func (e *endings) next(op *Op) {
-	e.noted = max(e.noted-1, 0)
-	if op == nil {
-		*e = endings{observer: e.observer} // the strings alias the entry
-	} else if author, n := op.Breaks(); n > 0 {
-		e.author = author
-		e.noted = n + 1
+// beginOp must be called before each operation of an entry. It tracks which operations an audit note covers.
+func (e *endings) beginOp(op *Op) {
+	e.noteCovers = max(e.noteCovers-1, 0)
+	if author, breaks := op.Breaks(); breaks > 0 {
+		e.noteAuthor = author
+		e.noteCovers = breaks + 1 // the current operation is the note itself
 	}
 }
+
+// reset must be called after the last operation of an entry. A note does not cover the next entry, and the strings
+// must not be retained, because they alias this one.
+func (e *endings) reset() { *e = endings{observer: e.observer} }
 
 // released reports the effect of a release or break.
 func (e *endings) released(g *grantRecord, op *Op, code OutcomeCode) {
 	if e.observer == nil {
 		return
 	}
-	e.scratch = Ending{Grant: g.grant(), Code: code, Delay: op.Delay, Broken: e.noted > 0 || op.Kind == KindBreak}
-	if e.noted > 0 {
-		e.scratch.By = e.author
+
+	noted := e.noteCovers > 0
+	e.scratch = Ending{Grant: g.grant(), Code: code, Delay: op.Delay, Broken: noted || op.Kind == KindBreak}
+	if noted {
+		e.scratch.By = e.noteAuthor
 	}
 	e.observer(&e.scratch)
 }

@@ -38,21 +38,26 @@ func (t *Table) executeAll(ops []Op) []Outcome {
 	outcomes := make([]Outcome, len(ops))
 	for i := range ops {
 		op := &ops[i]
-		t.endings.next(op)
+		t.endings.beginOp(op)
+
 		if op.Extended() {
-			t.state.longestLease = max(t.state.longestLease, MaxLease)
-			// Consecutive grants for a key are the head of its queue, so none may pass a rejected one.
-			if op.Kind == KindGrant && i > 0 && outcomes[i-1].Code == Held && ops[i-1].Key == op.Key {
+			t.state.markExtended()
+			// Consecutive grants for a key are the head of its queue, so none may pass a rejected one. A grant
+			// that is not extended needs no check: it is exclusive, so the same holders reject it.
+			followsRejected := i > 0 && outcomes[i-1].Code == Held && ops[i-1].Key == op.Key
+			if op.Kind == KindGrant && followsRejected {
 				outcomes[i] = outcomes[i-1]
 				continue
 			}
 		}
 		outcomes[i] = t.execute(op)
 	}
-	t.endings.next(nil)
+
+	t.endings.reset()
 	return outcomes
 }
 
+// execute executes one operation other than a takeover.
 func (t *Table) execute(op *Op) Outcome {
 	switch op.Kind {
 	case KindTick:
@@ -62,16 +67,22 @@ func (t *Table) execute(op *Op) Outcome {
 	case KindGrant:
 		return t.grant(op)
 	}
+
+	// The other operations name their grant by its token, so that a late one cannot affect the key's next holder.
 	at, old := t.findToken(op.Key, op.Token)
 	active := at.occupied() && old.deadline > t.state.clock
+	// After a delayed release only a break can end the grant early. A retried release must not end the delay.
+	alreadyReleased := old.lease.released() && op.Kind != KindBreak
+
 	switch {
 	case op.Kind == KindExpire && (!at.occupied() || active):
+		// The grant may have been released or renewed since the leader proposed its expiry.
 		return Outcome{Code: NotExpired}
 	case op.Kind == KindExpire:
 		t.endings.expired(&old)
 		t.remove(at, &old)
 		return Outcome{Code: Expired, Shared: old.shared()}
-	case !active, old.lease.released() && op.Kind != KindBreak:
+	case !active, alreadyReleased:
 		return Outcome{Code: NotHeld}
 	case !old.belongsTo(op.Identity):
 		return Outcome{Code: Forbidden}
@@ -80,16 +91,18 @@ func (t *Table) execute(op *Op) Outcome {
 	case op.Kind == KindRelease && op.Delay > 0:
 		t.endings.released(&old, op, Delayed)
 		return t.restartLease(at, old, op.Delay, Delayed)
+	default: // a break, or a release without a delay
+		t.endings.released(&old, op, Released)
+		t.remove(at, &old)
+		return Outcome{Code: Released, Shared: old.shared()}
 	}
-	t.endings.released(&old, op, Released)
-	t.remove(at, &old)
-	return Outcome{Code: Released, Shared: old.shared()}
 }
 
 // grant applies the grant rule. It replaces an exclusive grant whose lease has expired. An expired shared
 // grant counts until an expiry removes it, so that the cost of a grant does not depend on their number.
 func (t *Table) grant(op *Op) Outcome {
 	s := &t.state
+
 	var slot uint16
 	at, old := t.findOldest(op.Key)
 	switch {
@@ -102,9 +115,10 @@ func (t *Table) grant(op *Op) Outcome {
 	case at.occupied() && old.deadline > s.clock:
 		return Outcome{Code: Held, Token: old.token, Deadline: old.deadline}
 	}
-	if at.occupied() {
+	if at.occupied() { // by an expired exclusive grant, which insert replaces
 		t.endings.expired(&old)
 	}
+
 	s.lastToken++
 	t.hasGranted = true
 	g := t.newRecord(op, s.lastToken, slot)
@@ -116,12 +130,15 @@ func (t *Table) grant(op *Op) Outcome {
 // restartLease makes g expire after lease from now. code is Kept for a renewal and Delayed for a delayed
 // release.
 func (t *Table) restartLease(at position, g grantRecord, lease time.Duration, code OutcomeCode) Outcome {
-	before := g.fingerprint()
-	g.lease = newLease(lease, code == Delayed)
+	released := code == Delayed
+	oldFingerprint := g.fingerprint()
+	g.lease = newLease(lease, released)
 	g.deadline = t.state.clock + lease
 	t.put(at, &g)
-	if code == Delayed && t.groups.m[g.key] != nil {
-		t.groups.m[g.key].checksum += g.fingerprint() - before
+
+	// Watchers must see a delayed release, so it changes Holders.Version. A renewal does not.
+	if released && t.groups.m[g.key] != nil {
+		t.groups.m[g.key].checksum += g.fingerprint() - oldFingerprint
 	}
 	return Outcome{Code: code, Shared: g.shared(), Token: g.token, Deadline: g.deadline}
 }

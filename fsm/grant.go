@@ -27,6 +27,10 @@ func (g *Grant) BelongsTo(identity string) bool {
 	return g.Identity == "" || identity == "" || g.Identity == identity
 }
 
+// noToken is the token of no grant, because the counter is incremented before each use. A release or renewal that
+// carries it matches nothing, which is how a leader voids one.
+const noToken = 0
+
 // grantRecord is the form in which a grant is passed to and from a shard.
 type grantRecord struct {
 	key      string
@@ -39,6 +43,8 @@ type grantRecord struct {
 }
 
 // lease is a grant's lease in milliseconds. With releasedBit set, it is the delay of its release.
+//
+// A lease must never be rounded: package frontend records in its parity whether a grant was ever renewed.
 type lease uint32
 
 const releasedBit lease = 1 << 31
@@ -58,13 +64,15 @@ func (l lease) released() bool          { return l&releasedBit != 0 }
 type holder struct {
 	text  string // limit and ends (holderHeader bytes), then label, address, identity and value
 	limit uint32
-	ends  [3]uint16 // offsets in text
+	ends  [3]uint16 // the offsets in text at which the label, the address and the identity end
 
 	// Frozen views do not read these two fields.
-	idle   bool  // in memory.idle
-	grants int32 // those in the table that refer to it
+	idle   bool  // it is listed in memory.idle
+	grants int32 // how many grants in the table refer to it
 }
 
+// holderHeader is the size of the limit and the ends at the start of holder.text. With them, text alone identifies
+// a holder, and serves as its key in memory.holders.
 const holderHeader = 4 + 3*2
 
 func (h *holder) label() string    { return h.text[holderHeader:h.ends[0]] }
@@ -74,8 +82,9 @@ func (h *holder) value() string    { return h.text[h.ends[2]:] }
 
 // newRecord returns the grant that a grant or stage operation describes, without its deadline.
 func (t *Table) newRecord(op *Op, token uint64, slot uint16) grantRecord {
+	released := op.Kind == KindStage && op.Released
 	return grantRecord{key: op.Key, token: token, owner: op.Owner, slot: slot,
-		lease: newLease(op.Lease, op.Kind == KindStage && op.Released), holder: t.memory.intern(op)}
+		lease: newLease(op.Lease, released), holder: t.memory.intern(op)}
 }
 
 func (g *grantRecord) grant() Grant {
@@ -93,7 +102,7 @@ func (g *grantRecord) belongsTo(identity string) bool {
 	return (&Grant{Identity: g.holder.identity()}).BelongsTo(identity)
 }
 
-// fingerprint is the grant's contribution to Holders.Version. A renewal does not change it.
+// fingerprint is the grant's contribution to Holders.Version. A delayed release changes it, and a renewal does not.
 func (g *grantRecord) fingerprint() uint64 {
 	if g.lease.released() {
 		return mix(^g.token)

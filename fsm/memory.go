@@ -24,7 +24,11 @@ func textBytes(n int) int { return n + n/4 }
 type Usage struct{ Grants, Bytes int }
 
 // Bytes returns the memory that the grants take.
-func (t *Table) Bytes() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.memory.bytes }
+func (t *Table) Bytes() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.memory.bytes
+}
 
 // Usage returns the share of an identity. It is zero for the empty identity.
 func (t *Table) Usage(identity string) Usage {

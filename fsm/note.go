@@ -2,24 +2,32 @@ package fsm
 
 import "strings"
 
-// To the table, an operator's break is a release. A note directly before a run of breaks tells readers of the
-// log that they are breaks, and who made them. It is the expiry of a key that no client can use, so it has no
-// effect in any release and needs no kind of its own.
+// The table executes an operator's break like a release. An audit note directly before a run of breaks tells
+// readers of the log that they are breaks, and who made them.
+//
+// A note is encoded as an expiry: its key is auditNotePrefix and the author, and its token is the number of breaks.
+// No grant has such a key, so every version of holdfast ignores the note, and it needs no kind of its own.
 
-// noteMark starts the key of a note. The client protocol cannot carry it in a key.
-const noteMark = "\n"
+// auditNotePrefix starts the key of an audit note. A newline ends a frame of the client protocol, so no client can
+// put one in a key.
+const auditNotePrefix = "\n"
 
-// BreakNote returns a note which says that the next n operations of its entry are breaks by author. A long
-// author is truncated.
-func BreakNote(author string, n int) Op {
-	key := noteMark + author
-	return Op{Kind: KindExpire, Key: strings.ToValidUTF8(key[:min(len(key), MaxKeyLen)], ""), Token: uint64(n)}
+func (op *Op) isAuditNote() bool {
+	return op.Kind == KindExpire && strings.HasPrefix(op.Key, auditNotePrefix)
 }
 
-// Breaks returns the arguments of [BreakNote] if op is a note. Otherwise n is 0.
+// BreakNote returns an audit note which says that the next n operations of its entry are breaks by author. A long
+// author is truncated.
+func BreakNote(author string, n int) Op {
+	key := auditNotePrefix + author
+	key = strings.ToValidUTF8(key[:min(len(key), MaxKeyLen)], "") // truncation may split a character
+	return Op{Kind: KindExpire, Key: key, Token: uint64(n)}
+}
+
+// Breaks returns the arguments of [BreakNote] if op is an audit note. Otherwise n is 0.
 func (op *Op) Breaks() (author string, n int) {
-	if author, ok := strings.CutPrefix(op.Key, noteMark); ok && op.Kind == KindExpire {
-		return author, int(op.Token)
+	if !op.isAuditNote() {
+		return "", 0
 	}
-	return "", 0
+	return op.Key[len(auditNotePrefix):], int(op.Token)
 }

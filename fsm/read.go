@@ -18,9 +18,18 @@ func (t *Table) Lookup(key string) (Grant, bool) {
 
 // Extended reports whether an extended operation (see Op.Extended) has ever been executed. From then on
 // the cluster cannot be downgraded to a release without them.
-func (t *Table) Extended() bool { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.extended() }
+func (t *Table) Extended() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.extended()
+}
 
+// extended reports whether markExtended has been called. The flag needs no field in snapshots, because only those of
+// the extended version store longestLease.
 func (s *state) extended() bool { return s.longestLease != 0 }
+
+// markExtended records that an extended operation has been executed.
+func (s *state) markExtended() { s.longestLease = max(s.longestLease, MaxLease) }
 
 // LongestLease returns the longest lease or delayed release so far, and at least MaxLease.
 func (t *Table) LongestLease() time.Duration {
@@ -30,28 +39,60 @@ func (t *Table) LongestLease() time.Duration {
 }
 
 // ValueBytes returns the total length of the values of all grants.
-func (t *Table) ValueBytes() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.valueBytes }
+func (t *Table) ValueBytes() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.valueBytes
+}
 
 // Len returns the number of grants in the table, including expired ones not yet removed.
-func (t *Table) Len() int { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.grants }
+func (t *Table) Len() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.grants
+}
 
 // Clock returns the cluster clock.
-func (t *Table) Clock() time.Duration { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.clock }
+func (t *Table) Clock() time.Duration {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.clock
+}
 
 // Epoch returns the log index of the latest Takeover, or 0 before the first.
-func (t *Table) Epoch() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.epoch }
+func (t *Table) Epoch() uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.epoch
+}
 
 // AppliedIndex returns the log index of the last applied entry.
-func (t *Table) AppliedIndex() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.applied }
+func (t *Table) AppliedIndex() uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.applied
+}
 
 // LastToken returns the token counter: the last token granted, or the token floor if that is higher.
-func (t *Table) LastToken() uint64 { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.lastToken }
+func (t *Table) LastToken() uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.lastToken
+}
 
 // Leader returns the latest Takeover.
-func (t *Table) Leader() Takeover { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.leader }
+func (t *Table) Leader() Takeover {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.leader
+}
 
 // ClusterID returns the cluster ID, which is zero before the first Takeover.
-func (t *Table) ClusterID() [16]byte { t.mu.RLock(); defer t.mu.RUnlock(); return t.state.clusterID }
+func (t *Table) ClusterID() [16]byte {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.clusterID
+}
 
 // NextDeadline returns the earliest deadline of any grant, or false if the table is empty.
 func (t *Table) NextDeadline() (time.Duration, bool) {
@@ -80,6 +121,7 @@ func (t *Table) Due(now time.Duration, limit int, skip func(key string) bool) []
 func (t *Table) DueGrants(now time.Duration, limit int, skip func(Due) bool) []Due {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	var due []Due
 	t.heap.due(0, now, func(sh *shard) bool {
 		for i := range sh.rows {
@@ -89,7 +131,9 @@ func (t *Table) DueGrants(now time.Duration, limit int, skip func(Due) bool) []D
 			if sh.rows[i].deadline > now {
 				continue
 			}
-			if d := (Due{sh.key(i), sh.rows[i].token}); !skip(d) {
+			d := Due{sh.key(i), sh.rows[i].token}
+			if !skip(d) {
+				// The key is a substring of the shard's keys, and would keep all of them in memory.
 				due = append(due, Due{strings.Clone(d.Key), d.Token})
 			}
 		}
@@ -118,6 +162,7 @@ func (f *Frozen) Hash() uint64 {
 		sum += mix(h.Sum64()) // addition is commutative, and grants are unordered
 		return true
 	})
+
 	h := fnv.New64a()
 	buf = appendHeader(buf[:0], s)
 	buf = binary.BigEndian.AppendUint64(buf, sum)

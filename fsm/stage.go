@@ -86,7 +86,11 @@ func (t *Table) conflicts(g *grantRecord) bool {
 
 // Staging reports whether any grants are staged. No snapshot may be taken while they are, because it
 // would omit them.
-func (t *Table) Staging() bool { t.mu.RLock(); defer t.mu.RUnlock(); return len(t.staged) > 0 }
+func (t *Table) Staging() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.staged) > 0
+}
 
 // Unused returns the token counter, which is then just the token floor, if this cluster has certainly
 // never granted a lock. Otherwise it returns 0. A table restored from a snapshot cannot be certain and

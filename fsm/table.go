@@ -42,7 +42,7 @@ type Table struct {
 // state is the part of a Table that a snapshot captures.
 type state struct {
 	shards       []*shard
-	gen          uint64
+	gen          uint64 // incremented by Freeze; a shard of an older generation may be shared with a view
 	grants       int
 	withIdentity int // number of grants that have an identity
 	valueBytes   int // total length of the grants' values
@@ -51,7 +51,7 @@ type state struct {
 	longestLease time.Duration
 	clock        time.Duration
 	epoch        uint64
-	applied      uint64
+	applied      uint64 // log index
 	lastToken    uint64
 	leader       Takeover
 	clusterID    [16]byte
@@ -60,7 +60,11 @@ type state struct {
 // NewTable returns an empty table with a zero clock, no leader and no cluster ID. hash assigns keys to
 // shards and may differ between replicas. Use package seeded if clients choose the keys.
 func NewTable(hash func(key string) uint32) *Table {
-	return &Table{hash: hash, state: state{shards: make([]*shard, shardCount)}, memory: memory{usage: make(map[string]Usage)}}
+	return &Table{
+		hash:   hash,
+		state:  state{shards: make([]*shard, shardCount)},
+		memory: memory{usage: make(map[string]Usage)},
+	}
 }
 
 // position is where a grant is stored, or would be. It is valid until the table changes.
@@ -83,8 +87,9 @@ func (t *Table) find(key string, slot uint16) (position, grantRecord) {
 	if !p.occupied() {
 		return p, grantRecord{}
 	}
+
 	g := sh.at(p.index)
-	g.key = key
+	g.key = key // the shard's copy would keep all of its keys in memory
 	return p, g
 }
 
@@ -92,7 +97,7 @@ func (t *Table) find(key string, slot uint16) (position, grantRecord) {
 func (t *Table) findToken(key string, token uint64) (position, grantRecord) {
 	var slot uint16
 	if grp := t.groups.m[key]; grp != nil {
-		slot, _ = grp.slotOf(token)
+		slot, _ = grp.slotOf(token) // an unknown token yields slot 0, and fails the comparison below
 	}
 	at, g := t.find(key, slot)
 	if g.token != token {
@@ -115,9 +120,11 @@ func (t *Table) findOldest(key string) (position, grantRecord) {
 //
 // entry must not be modified during the call. Apply does not retain it.
 func (t *Table) Apply(index uint64, entry []byte) Result {
+	// Decode before taking the lock, so that readers wait only for the execution.
 	e := &t.entry
 	err := e.decode(entry)
 	defer e.reset()
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.decodeErr == nil && err != nil {
@@ -127,14 +134,19 @@ func (t *Table) Apply(index uint64, entry []byte) Result {
 		return Result{Index: index, Err: t.decodeErr}
 	}
 	t.state.applied = index
+
+	// A stamp is valid only in the epoch whose base it was computed from. Before the first Takeover the table's
+	// epoch is 0, and no stamp is valid.
 	takeover := len(e.Ops) == 1 && e.Ops[0].Kind == KindTakeover
-	if !takeover && (e.Epoch != t.state.epoch || e.Epoch == 0) { // 0: no Takeover yet
+	wrongEpoch := e.Epoch != t.state.epoch || e.Epoch == 0
+	if !takeover && wrongEpoch {
 		return Result{Index: index, Clock: t.state.clock, Stale: true}
 	}
 	if takeover {
 		out := t.takeOver(index, e.Ops[0].Takeover)
 		return Result{Index: index, Clock: t.state.clock, Outcomes: []Outcome{out}}
 	}
+
 	t.state.clock = max(t.state.clock, e.Stamp)
 	return Result{Index: index, Clock: t.state.clock, Outcomes: t.executeAll(e.Ops)}
 }
@@ -143,7 +155,10 @@ func (t *Table) Apply(index uint64, entry []byte) Result {
 // clock value in this entry's Result.
 func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	s := &t.state
-	unused := to.Unused != 0 && to.Unused == s.lastToken
+	// The leader saw that no token had been issued, and the counter has not moved since. This must be checked before
+	// the token floor raises the counter.
+	noTokenIssued := to.Unused != 0 && to.Unused == s.lastToken
+
 	s.epoch = index
 	if to.TokenFloor <= MaxTokenFloor {
 		s.lastToken = max(s.lastToken, to.TokenFloor)
@@ -151,14 +166,20 @@ func (t *Table) takeOver(index uint64, to *Takeover) Outcome {
 	if s.clusterID == ([16]byte{}) {
 		s.clusterID = to.ClusterID
 	}
-	s.leader = Takeover{ // Staged and Unused describe this entry, not the leader
-		NodeID: strings.Clone(to.NodeID), ClientAddr: strings.Clone(to.ClientAddr), AdminAddr: strings.Clone(to.AdminAddr),
-		TokenFloor: to.TokenFloor, ClusterID: to.ClusterID,
+	// The strings alias the entry. Staged and Unused are omitted, because they describe the entry, not the leader.
+	s.leader = Takeover{
+		NodeID:     strings.Clone(to.NodeID),
+		ClientAddr: strings.Clone(to.ClientAddr),
+		AdminAddr:  strings.Clone(to.AdminAddr),
+		TokenFloor: to.TokenFloor,
+		ClusterID:  to.ClusterID,
 	}
+
+	// Every Takeover ends the staging. It commits the grants only if all are there, so that a restore is atomic.
 	staged := t.staged
 	t.staged = nil
 	if to.Staged > 0 && to.Staged == uint64(len(staged)) {
-		return t.commitStaged(staged, unused)
+		return t.commitStaged(staged, noTokenIssued)
 	}
 	return Outcome{Code: TookOver}
 }
@@ -170,10 +191,11 @@ func (t *Table) mutableShard(i uint32) *shard {
 	if sh != nil && sh.gen == t.state.gen {
 		return sh
 	}
+
 	writable := &shard{deadline: noDeadline}
 	if sh != nil && len(sh.rows) > 0 {
 		*writable = *sh
-		writable.copyColumns()
+		writable.copyColumns() // the keys are append-only, so they stay shared
 		t.heap.set(int(sh.pos), writable)
 	} else {
 		writable.text = new(strings.Builder)
@@ -196,17 +218,20 @@ func (t *Table) insert(at position, g *grantRecord) {
 func (t *Table) put(at position, g *grantRecord) int {
 	sh := t.mutableShard(shardOf(at.hash))
 	oldDeadline := sh.deadline
+
 	switch {
 	case !at.occupied():
 		at.index = sh.add(at.hash, g.key)
 		t.count(g.key, g.holder, +1)
-	case sh.holders[at.index] != g.holder:
+	case sh.holders[at.index] != g.holder: // with the same holder, as in a renewal, the totals do not change
 		t.count(g.key, sh.holders[at.index], -1)
 		t.count(g.key, g.holder, +1)
 	}
+	// A shorter lease must leave longestLease alone, because any value but 0 marks the table as extended.
 	if lease := g.lease.duration(); lease > MaxLease {
 		t.state.longestLease = max(t.state.longestLease, lease)
 	}
+
 	sh.set(at.index, g)
 	t.heap.update(sh, oldDeadline)
 	return at.index
@@ -219,14 +244,19 @@ func (t *Table) remove(at position, g *grantRecord) {
 	t.count(g.key, g.holder, -1)
 	sh.remove(at.index)
 	t.heap.update(sh, oldDeadline)
+
 	if g.shared() {
 		t.leave(g)
 	}
 }
 
-// reset clears the operations. It keeps their capacity for the next entry unless it is large.
+// maxReusedOps bounds the capacity that the decode buffer keeps between entries.
+const maxReusedOps = 4096
+
+// reset clears the operations, whose strings alias the encoded entry. It keeps their capacity for the next entry
+// unless it is large.
 func (e *Entry) reset() {
-	if cap(e.Ops) > 4096 {
+	if cap(e.Ops) > maxReusedOps {
 		e.Ops = nil
 	}
 	clear(e.Ops)

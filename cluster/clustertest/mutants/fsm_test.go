@@ -4,7 +4,7 @@ package mutants
 var fsmMutants = []mutant{
 	// A deposed leader expires leases by its own clock.
 	{"stale leader expires", "fsm/table.go",
-		"if !takeover && (e.Epoch != t.state.epoch || e.Epoch == 0) {", "if !takeover && e.Ops[0].Kind != KindExpire && (e.Epoch != t.state.epoch || e.Epoch == 0) {",
+		"if !takeover && wrongEpoch {", "if !takeover && e.Ops[0].Kind != KindExpire && wrongEpoch {",
 		"./fsm", "TestEntryOfAnOldEpochIsNotExecuted"},
 	// A renewal committed just before the expiry is lost.
 	{"keep races expiry", "fsm/execute.go",
@@ -12,7 +12,7 @@ var fsmMutants = []mutant{
 		"./fsm", "TestReplayAndSnapshotMatchModel"},
 	// Entries stamped in an earlier epoch end leases early.
 	{"epoch check removed", "fsm/table.go",
-		"(e.Epoch != t.state.epoch || e.Epoch == 0)", "e.Epoch == 0",
+		"e.Epoch != t.state.epoch || e.Epoch == 0", "e.Epoch == 0",
 		"./fsm", "TestEntryOfAnOldEpochIsNotExecuted"},
 	// Fencing fails: a resource accepts writes from a former holder.
 	{"token reused after restore", "fsm/restore.go",
@@ -64,11 +64,11 @@ var fsmMutants = []mutant{
 		"./fsm", "TestGuarantees"},
 	// A retried release ends the delay.
 	{"released token still works", "fsm/execute.go",
-		"case !active, old.lease.released() && op.Kind != KindBreak:", "case !active:",
+		"old.lease.released() && op.Kind != KindBreak", "false",
 		"./fsm", "TestGuarantees"},
 	// An operator cannot end a delay.
 	{"break spares a delay", "fsm/execute.go",
-		"old.lease.released() && op.Kind != KindBreak:", "old.lease.released():",
+		"old.lease.released() && op.Kind != KindBreak", "old.lease.released()",
 		"./fsm", "TestReplayAndSnapshotMatchModel"},
 	// A lease of 1.5 s ends after 1 s.
 	{"lease truncated to seconds", "fsm/extended.go",
