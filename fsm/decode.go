@@ -33,33 +33,36 @@ func (e *Entry) decode(b []byte) error {
 	if b[0] != entryFormat {
 		return fmt.Errorf("%w: entry format %d, supported format is %d", ErrVersion, b[0], entryFormat)
 	}
+
 	d := decoder{b: b[1:], input: unsafe.String(&b[0], len(b))}
 	e.Epoch = d.u64()
 	e.Stamp = time.Duration(d.u64())
-	n := d.uvarint()
+	opCount := d.uvarint()
 	if e.Stamp < 0 || e.Stamp > maxStamp {
 		d.fail("stamp")
 	}
-	if n > uint64(len(d.b)) { // every operation takes at least one byte
+	if opCount > uint64(len(d.b)) { // every operation takes at least one byte
 		d.fail("operation count")
 	}
 	if d.err != nil {
 		return d.err
 	}
+
 	// Preallocate by the input size, so that a bogus count costs little. Only ticks are shorter than
 	// minKeyedOp, and leaders do not batch many of them; append grows the slice if they do.
-	e.Ops = slices.Grow(e.Ops, min(int(n), len(d.b)/minKeyedOp+1))
-	for i := range int(n) {
+	e.Ops = slices.Grow(e.Ops, min(int(opCount), len(d.b)/minKeyedOp+1))
+	for i := range int(opCount) {
 		e.Ops = append(e.Ops, Op{})
 		op := &e.Ops[i]
 		d.op(op)
 		if d.err == nil {
-			d.err = op.validate(int(n))
+			d.err = op.validate(int(opCount))
 		}
 		if d.err != nil {
 			return fmt.Errorf("operation %d: %w", i, d.err)
 		}
 	}
+
 	if len(d.b) != 0 {
 		return fmt.Errorf("%w: %d trailing bytes after the last operation", ErrCorrupt, len(d.b))
 	}
@@ -74,6 +77,8 @@ type decoder struct {
 	err   error
 }
 
+// fail records that the named field is invalid, unless an earlier one was. It discards the rest of the input, so
+// that all later reads fail too.
 func (d *decoder) fail(what string) {
 	if d.err == nil {
 		d.err = fmt.Errorf("%w: invalid %s", ErrCorrupt, what)
@@ -81,6 +86,7 @@ func (d *decoder) fail(what string) {
 	d.b = nil
 }
 
+// take consumes n bytes of the named field. It returns nil if there are fewer.
 func (d *decoder) take(n int, what string) []byte {
 	if n > len(d.b) {
 		d.fail(what)
@@ -105,15 +111,11 @@ func (d *decoder) u32() uint32 {
 	return 0
 }
 
+// millis reads a lease or delay of the extended formats.
 func (d *decoder) millis() time.Duration { return time.Duration(d.u32()) * time.Millisecond }
 
-// lease reads a lease, which is in milliseconds in the extended formats and in seconds otherwise.
-func (d *decoder) lease(extended bool) time.Duration {
-	if extended {
-		return d.millis()
-	}
-	return time.Duration(d.u8()) * time.Second
-}
+// seconds reads a lease of the other formats.
+func (d *decoder) seconds() time.Duration { return time.Duration(d.u8()) * time.Second }
 
 func (d *decoder) u64() uint64 {
 	if p := d.take(8, "number"); p != nil {
@@ -142,6 +144,7 @@ func (d *decoder) bytes() []byte {
 	return d.take(int(n), "text")
 }
 
+// text reads a length-prefixed string without allocating: the result is the substring of d.input that was just read.
 func (d *decoder) text() string {
 	n := len(d.bytes())
 	if n == 0 {
@@ -151,10 +154,12 @@ func (d *decoder) text() string {
 	return d.input[end-n : end]
 }
 
+// op decodes one operation into op, which must be zero. It reads no fields of an unknown kind, and leaves it to
+// Op.validate to reject that.
 func (d *decoder) op(op *Op) {
-	kind := Kind(d.u8())
-	op.Kind = kind
-	switch kind {
+	encodedKind := Kind(d.u8())
+	op.Kind = encodedKind
+	switch encodedKind {
 	case kindGrantWithIdentity:
 		op.Kind = KindGrant
 	case kindReleaseWithIdentity:
@@ -167,12 +172,13 @@ func (d *decoder) op(op *Op) {
 		d.extendedOp(op)
 		return
 	}
+
 	switch op.Kind {
 	case KindTakeover:
 		t := &Takeover{NodeID: d.text(), ClientAddr: d.text(), AdminAddr: d.text(), TokenFloor: d.u64()}
 		copy(t.ClusterID[:], d.take(len(t.ClusterID), "cluster id"))
 		op.Takeover = t
-		if kind == kindTakeoverStaged {
+		if encodedKind == kindTakeoverStaged {
 			t.Staged = d.u64()
 			t.Unused = d.u64()
 			if t.Staged == 0 {
@@ -182,7 +188,7 @@ func (d *decoder) op(op *Op) {
 		return
 	case KindStage:
 		op.Key = d.text()
-		op.Lease = d.lease(false)
+		op.Lease = d.seconds()
 		op.Token = d.u64()
 		op.Owner = d.u64()
 		op.Label = d.text()
@@ -191,19 +197,21 @@ func (d *decoder) op(op *Op) {
 		return
 	case KindGrant:
 		op.Key = d.text()
-		op.Lease = d.lease(false)
+		op.Lease = d.seconds()
 		op.Owner = d.u64()
 		op.Label = d.text()
 		op.Addr = d.text()
 	case KindKeep:
 		op.Key = d.text()
-		op.Lease = d.lease(false)
+		op.Lease = d.seconds()
 		op.Token = d.u64()
 	case KindRelease, KindExpire:
 		op.Key = d.text()
 		op.Token = d.u64()
 	}
-	if op.Kind != kind {
+
+	hasIdentity := op.Kind != encodedKind // a takeover, whose kinds may differ too, has returned above
+	if hasIdentity {
 		// An empty identity would be treated as no identity, which skips the ownership check.
 		op.Identity = d.text()
 		if op.Identity == "" {

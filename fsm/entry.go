@@ -104,10 +104,12 @@ func AppendEntry(dst []byte, e *Entry) ([]byte, error) {
 	if e.Stamp < 0 || e.Stamp > maxStamp {
 		return dst, fmt.Errorf("%w: stamp %d ns, must be 0 to %d", ErrCorrupt, e.Stamp, maxStamp)
 	}
+
 	b := append(dst, entryFormat)
 	b = binary.BigEndian.AppendUint64(b, e.Epoch)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Stamp))
 	b = binary.AppendUvarint(b, uint64(len(e.Ops)))
+
 	for i := range e.Ops {
 		op := &e.Ops[i]
 		if err := op.validate(len(e.Ops)); err != nil {
@@ -118,12 +120,14 @@ func AppendEntry(dst []byte, e *Entry) ([]byte, error) {
 	return b, nil
 }
 
-func (op *Op) validate(n int) error {
+// validate checks op against the limits of the format. The encoder and the decoder share it, so that a leader cannot
+// propose an entry that would stop the replicas.
+func (op *Op) validate(opsInEntry int) error {
 	switch op.Kind {
 	case KindTick:
 		return nil
 	case KindTakeover:
-		if n != 1 || op.Takeover == nil {
+		if opsInEntry != 1 || op.Takeover == nil {
 			return fmt.Errorf("%w: a takeover must be the only operation in its entry", ErrCorrupt)
 		}
 		t := op.Takeover
@@ -131,16 +135,18 @@ func (op *Op) validate(n int) error {
 			return fmt.Errorf("%w: takeover node ID or address is longer than %d bytes", ErrCorrupt, MaxTextLen)
 		}
 		return nil
-	case KindGrant, KindKeep, KindRelease, KindExpire, KindStage, KindBreak:
+	case KindGrant, KindKeep, KindRelease, KindExpire, KindStage, KindBreak: // checked below
 	default:
 		return fmt.Errorf("%w: operation kind %d", ErrVersion, op.Kind)
 	}
+
 	if len(op.Key) == 0 || len(op.Key) > MaxKeyLen {
 		return fmt.Errorf("%w: invalid key length %d", ErrCorrupt, len(op.Key))
 	}
-	if op.Kind == KindStage && op.Token == 0 {
+	if op.Kind == KindStage && op.Token == noToken {
 		return fmt.Errorf("%w: staged grant has no token", ErrCorrupt)
 	}
+
 	if op.Extended() {
 		if err := op.validateExtended(); err != nil {
 			return err
@@ -148,7 +154,9 @@ func (op *Op) validate(n int) error {
 	} else if op.hasLease() && op.Lease < time.Second {
 		return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
 	}
-	if op.Identity != "" && (op.Kind == KindExpire || op.Kind == KindBreak) {
+
+	takesNoIdentity := op.Kind == KindExpire || op.Kind == KindBreak
+	if op.Identity != "" && takesNoIdentity {
 		return fmt.Errorf("%w: an expiry or break must not have an identity", ErrCorrupt)
 	}
 	if len(op.Label) > MaxTextLen || len(op.Addr) > MaxTextLen || len(op.Identity) > MaxTextLen {
@@ -157,12 +165,14 @@ func (op *Op) validate(n int) error {
 	return nil
 }
 
+// append appends the encoding of op, which must be valid.
 func (op *Op) append(b []byte) []byte {
 	if op.Extended() {
 		return op.appendExtended(b)
 	}
-	kind := op.encodedKind()
-	b = append(b, byte(kind))
+
+	encodedKind := op.encodedKind()
+	b = append(b, byte(encodedKind))
 	switch op.Kind {
 	case KindTakeover:
 		t := op.Takeover
@@ -171,7 +181,7 @@ func (op *Op) append(b []byte) []byte {
 		b = appendText(b, t.AdminAddr)
 		b = binary.BigEndian.AppendUint64(b, t.TokenFloor)
 		b = append(b, t.ClusterID[:]...)
-		if kind == kindTakeoverStaged {
+		if encodedKind == kindTakeoverStaged {
 			b = binary.BigEndian.AppendUint64(b, t.Staged)
 			b = binary.BigEndian.AppendUint64(b, t.Unused)
 		}
@@ -198,7 +208,9 @@ func (op *Op) append(b []byte) []byte {
 		b = appendText(b, op.Key)
 		b = binary.BigEndian.AppendUint64(b, op.Token)
 	}
-	if kind != op.Kind {
+
+	hasIdentity := encodedKind != op.Kind // a takeover, whose kinds may differ too, has returned above
+	if hasIdentity {
 		b = appendText(b, op.Identity)
 	}
 	return b

@@ -32,12 +32,14 @@ func (op *Op) Extended() bool {
 	return op.Kind == KindBreak
 }
 
+// fitsInSeconds reports whether the one-byte lease of the kinds that are not extended can express lease.
 func fitsInSeconds(lease time.Duration) bool { return lease <= MaxLease && lease%time.Second == 0 }
 
 func (op *Op) hasLease() bool {
 	return op.Kind == KindGrant || op.Kind == KindKeep || op.Kind == KindStage
 }
 
+// limit returns op.Limit, in which 0 stands for 1.
 func (op *Op) limit() uint32 { return max(op.Limit, 1) }
 
 func (op *Op) validateExtended() error {
@@ -45,6 +47,7 @@ func (op *Op) validateExtended() error {
 	if op.Kind == KindStage && op.Released {
 		shortest = time.Millisecond // the lease is the delay
 	}
+
 	switch {
 	case op.hasLease() && !validMillis(op.Lease, shortest):
 		return fmt.Errorf("%w: invalid lease %s", ErrCorrupt, op.Lease)
@@ -67,23 +70,36 @@ func validMillis(d, shortest time.Duration) bool {
 func (op *Op) appendExtended(b []byte) []byte {
 	switch op.Kind {
 	case KindGrant:
-		return op.appendHolder(append(b, byte(kindGrantExtended)))
+		b = append(b, byte(kindGrantExtended))
+		return op.appendHolder(b)
 	case KindStage:
-		b = op.appendHolder(append(b, byte(kindStageExtended)))
-		return appendPlacement(binary.BigEndian.AppendUint64(b, op.Token), op.Slot, op.Released)
+		b = append(b, byte(kindStageExtended))
+		b = op.appendHolder(b)
+		b = binary.BigEndian.AppendUint64(b, op.Token)
+		return appendPlacement(b, op.Slot, op.Released)
 	case KindKeep:
-		b = appendMillis(appendText(append(b, byte(kindKeepExtended)), op.Key), op.Lease)
+		b = append(b, byte(kindKeepExtended))
+		b = appendText(b, op.Key)
+		b = appendMillis(b, op.Lease)
 	case KindRelease:
-		b = appendMillis(appendText(append(b, byte(kindReleaseDelayed)), op.Key), op.Delay)
+		b = append(b, byte(kindReleaseDelayed))
+		b = appendText(b, op.Key)
+		b = appendMillis(b, op.Delay)
 	case KindBreak:
-		return binary.BigEndian.AppendUint64(appendText(append(b, byte(KindBreak)), op.Key), op.Token)
+		b = append(b, byte(KindBreak))
+		b = appendText(b, op.Key)
+		return binary.BigEndian.AppendUint64(b, op.Token)
 	}
-	return appendText(binary.BigEndian.AppendUint64(b, op.Token), op.Identity)
+
+	// A renewal and a delayed release end with the same fields.
+	b = binary.BigEndian.AppendUint64(b, op.Token)
+	return appendText(b, op.Identity)
 }
 
 // appendHolder appends the fields that grant and stage operations have in common.
 func (op *Op) appendHolder(b []byte) []byte {
-	b = appendMillis(appendText(b, op.Key), op.Lease)
+	b = appendText(b, op.Key)
+	b = appendMillis(b, op.Lease)
 	b = binary.BigEndian.AppendUint64(b, op.Owner)
 	for _, text := range [...]string{op.Label, op.Addr, op.Identity, op.Value} {
 		b = appendText(b, text)
@@ -95,6 +111,7 @@ func appendMillis(b []byte, d time.Duration) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(d/time.Millisecond))
 }
 
+// appendPlacement appends a grant's slot, and whether it occupies that slot only for the delay of a release.
 func appendPlacement(b []byte, slot uint32, released bool) []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(slot))
 	if released {
@@ -128,11 +145,13 @@ func (d *decoder) extendedOp(op *Op) {
 	case KindBreak:
 		op.Token = d.u64()
 	}
+
 	if !op.Extended() { // every operation has exactly one encoding
 		d.fail("use of an extended kind")
 	}
 }
 
+// holder reads what appendHolder writes after the key.
 func (d *decoder) holder(op *Op) {
 	op.Lease = d.millis()
 	op.Owner = d.u64()
@@ -151,6 +170,7 @@ func (d *decoder) limit() uint32 {
 	return limit
 }
 
+// placement reads what appendPlacement writes: two bytes for the slot, and one that is 0 or 1.
 func (d *decoder) placement() (slot uint32, released bool) {
 	p := d.take(3, "slot")
 	if p == nil || p[2] > 1 {

@@ -24,6 +24,7 @@ func (t *Table) RestoreWithin(r io.Reader, maxBytes int) error {
 	if err := next.load(r, maxBytes); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.state = next.state
@@ -31,7 +32,7 @@ func (t *Table) RestoreWithin(r io.Reader, maxBytes int) error {
 	t.groups = next.groups
 	t.memory = next.memory
 	t.staged = nil
-	t.hasGranted = true
+	t.hasGranted = true // a snapshot does not record this, so Unused must assume it
 	return nil
 }
 
@@ -42,22 +43,26 @@ type checksumReader struct {
 	buf []byte // the current record; overwritten by the next read
 }
 
+// record returns the next record without its length. The result is valid until the next call.
 func (s *checksumReader) record() ([]byte, error) {
-	var n [2]byte
-	if _, err := io.ReadFull(s.r, n[:]); err != nil {
+	var prefix [recordPrefixLen]byte
+	if _, err := io.ReadFull(s.r, prefix[:]); err != nil {
 		return nil, err
 	}
-	size := int(binary.BigEndian.Uint16(n[:]))
+
+	size := int(binary.BigEndian.Uint16(prefix[:]))
 	s.buf = slices.Grow(s.buf[:0], size)
-	b := s.buf[:size]
-	if _, err := io.ReadFull(s.r, b); err != nil {
+	body := s.buf[:size]
+	if _, err := io.ReadFull(s.r, body); err != nil {
 		return nil, err
 	}
-	_, _ = s.sum.Write(n[:])
-	_, _ = s.sum.Write(b)
-	return b, nil
+
+	_, _ = s.sum.Write(prefix[:])
+	_, _ = s.sum.Write(body)
+	return body, nil
 }
 
+// load reads a snapshot into t, which must be new and not yet shared. After an error, t must be discarded.
 func (t *Table) load(r io.Reader, maxBytes int) error {
 	in := &checksumReader{r: bufio.NewReaderSize(r, 64<<10), sum: crc64.New(crcTable)}
 	magic := make([]byte, len(snapshotMagic)+1)
@@ -68,28 +73,33 @@ func (t *Table) load(r io.Reader, maxBytes int) error {
 	version := magic[len(snapshotMagic)]
 	if string(magic[:len(snapshotMagic)]) != snapshotMagic {
 		return fmt.Errorf("%w: invalid magic number", ErrSnapshotCorrupt)
-	} else if version < snapshotPlain || version > snapshotExtended {
+	}
+	if version < snapshotPlain || version > snapshotExtended {
 		return fmt.Errorf("%w: snapshot version %d, latest supported version is %d", ErrVersion, version, snapshotExtended)
 	}
-	head, err := in.record()
+
+	header, err := in.record()
 	if err != nil {
 		return fmt.Errorf("%w: header: %w", ErrSnapshotCorrupt, err)
 	}
-	want, err := t.loadHeader(head, version)
+	wantGrants, err := t.loadHeader(header, version)
 	if err != nil {
 		return err
 	}
 	if err := t.loadGrants(in, version, maxBytes); err != nil {
 		return err
 	}
+
 	var sum [8]byte
 	if _, err := io.ReadFull(in.r, sum[:]); err != nil {
 		return fmt.Errorf("%w: checksum: %w", ErrSnapshotCorrupt, err)
 	}
-	if binary.BigEndian.Uint64(sum[:]) != in.sum.Sum64() || uint64(t.state.grants) != want {
+	if binary.BigEndian.Uint64(sum[:]) != in.sum.Sum64() || uint64(t.state.grants) != wantGrants {
 		return fmt.Errorf("%w: checksum or grant count mismatch", ErrSnapshotCorrupt)
 	}
-	switch _, err := in.r.ReadByte(); {
+
+	_, err = in.r.ReadByte()
+	switch {
 	case err == nil:
 		return fmt.Errorf("%w: trailing data after the checksum", ErrSnapshotCorrupt)
 	case err != io.EOF:
@@ -115,7 +125,10 @@ func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
 			d.fail("longest lease")
 		}
 	}
-	if d.err != nil || len(d.b) != 0 || s.clock < 0 || s.clock > maxStamp {
+
+	malformed := d.err != nil || len(d.b) != 0
+	clockOutOfRange := s.clock < 0 || s.clock > maxStamp
+	if malformed || clockOutOfRange {
 		return 0, fmt.Errorf("%w: invalid header", ErrSnapshotCorrupt)
 	}
 	return grants, nil
@@ -123,7 +136,9 @@ func (t *Table) loadHeader(b []byte, version byte) (grants uint64, err error) {
 
 // loadGrants reads grants up to and including the empty record that ends them.
 func (t *Table) loadGrants(in *checksumReader, version byte, maxBytes int) error {
-	var ungrouped []rowRef // the grants in slots other than 0
+	// Grants come shard by shard, but a group is cheap to build only in token order, so groups are built last. A grant
+	// in slot 0 need not be listed: it has no group if it is alone, and otherwise join finds it.
+	var ungrouped []rowRef
 	for n := 0; t.memory.bytes <= maxBytes; n++ {
 		b, err := in.record()
 		if err != nil {
@@ -132,6 +147,7 @@ func (t *Table) loadGrants(in *checksumReader, version byte, maxBytes int) error
 		if len(b) == 0 {
 			return t.loadGroups(ungrouped)
 		}
+
 		g, err := t.decodeGrant(b, version, n)
 		if err != nil {
 			return err
@@ -143,15 +159,17 @@ func (t *Table) loadGrants(in *checksumReader, version byte, maxBytes int) error
 		case at.occupied():
 			return fmt.Errorf("%w: duplicate key %q", ErrSnapshotCorrupt, g.key)
 		}
-		if row := t.put(at, &g); g.slot != 0 {
+
+		row := t.put(at, &g)
+		if g.slot != 0 {
 			ungrouped = append(ungrouped, rowRef{g.token, shardOf(at.hash), uint32(row)})
 		}
 	}
 	return ErrSnapshotTooLarge
 }
 
-// rowRef locates a grant while none is removed. It is a fraction of the grant's size, so that loading a
-// snapshot takes little more memory than the table.
+// rowRef locates a grant in its shard. It is valid until a grant is removed, which moves rows. It is a fraction
+// of the grant's size, so that loading a snapshot takes little more memory than the table.
 type rowRef struct {
 	token      uint64
 	shard, row uint32
@@ -176,10 +194,14 @@ func conflictError(key string) error {
 
 // decodeGrant decodes and validates the record that follows n others.
 func (t *Table) decodeGrant(b []byte, version byte, n int) (grantRecord, error) {
-	s := &t.state
+	// A record has the fields of a stage operation, and a deadline. Decoding it as one lets Op.validate check it.
 	d := decoder{b: b, input: string(b)}
 	op := Op{Kind: KindStage, Key: d.text(), Token: d.u64(), Owner: d.u64()}
-	op.Lease = d.lease(version == snapshotExtended)
+	if version == snapshotExtended {
+		op.Lease = d.millis()
+	} else {
+		op.Lease = d.seconds()
+	}
 	deadline := time.Duration(d.u64())
 	op.Label = d.text()
 	op.Addr = d.text()
@@ -194,14 +216,22 @@ func (t *Table) decodeGrant(b []byte, version byte, n int) (grantRecord, error) 
 			d.fail("identity") // would be read as no identity, leaving the grant unprotected
 		}
 	}
+
+	s := &t.state
+	malformed := d.err != nil || len(d.b) != 0
+	// The lease began at deadline - op.Lease, which must be a time that the clock has reached.
+	impossibleStart := deadline < op.Lease || deadline > s.clock+op.Lease
+	leaseTooLong := op.Lease > max(s.longestLease, MaxLease)
 	switch {
-	case d.err != nil, len(d.b) != 0, op.Token != 0 && op.validate(1) != nil:
+	case malformed, op.Token != noToken && op.validate(1) != nil: // a missing token gets the more specific error below
 		return grantRecord{}, fmt.Errorf("%w: invalid record after %d grants", ErrSnapshotCorrupt, n)
-	case op.Token == 0, op.Token > s.lastToken:
-		return grantRecord{}, fmt.Errorf("%w: key %q has invalid token %d (last token is %d)", ErrSnapshotCorrupt, op.Key, op.Token, s.lastToken)
-	case deadline < op.Lease, deadline > s.clock+op.Lease, op.Lease > max(s.longestLease, MaxLease):
+	case op.Token == noToken, op.Token > s.lastToken:
+		return grantRecord{}, fmt.Errorf("%w: key %q has invalid token %d (last token is %d)",
+			ErrSnapshotCorrupt, op.Key, op.Token, s.lastToken)
+	case impossibleStart, leaseTooLong:
 		return grantRecord{}, fmt.Errorf("%w: key %q has a deadline inconsistent with its lease", ErrSnapshotCorrupt, op.Key)
 	}
+
 	g := t.newRecord(&op, op.Token, uint16(op.Slot))
 	g.deadline = deadline
 	return g, nil

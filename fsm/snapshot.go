@@ -27,6 +27,9 @@ const (
 	snapshotExtended   = 3
 )
 
+// recordPrefixLen is the size of the length that precedes the header and each grant.
+const recordPrefixLen = 2
+
 // snapshotVersion returns the lowest version that can hold the state, so that a cluster can be downgraded
 // until it has used a newer feature.
 func (s *state) snapshotVersion() byte {
@@ -51,7 +54,7 @@ func (t *Table) Freeze() *Frozen {
 	defer t.mu.Unlock()
 	f := &Frozen{state: t.state}
 	f.state.shards = slices.Clone(t.state.shards)
-	t.state.gen++
+	t.state.gen++ // makes mutableShard copy each shard that the view shares
 	return f
 }
 
@@ -107,16 +110,20 @@ func (f *Frozen) Persist(w io.Writer) error {
 	if f.state.shards == nil {
 		return errors.New("write snapshot: view already released")
 	}
+
 	sum := crc64.New(crcTable)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
 	version := f.state.snapshotVersion()
+
 	buf := append([]byte(snapshotMagic), version)
-	begin := len(buf) + 2
-	buf = appendHeader(append(buf, 0, 0), &f.state)
-	binary.BigEndian.PutUint16(buf[begin-2:], uint16(len(buf)-begin))
+	buf = append(buf, 0, 0) // the header's length, which is filled in once it is known
+	headerAt := len(buf)
+	buf = appendHeader(buf, &f.state)
+	binary.BigEndian.PutUint16(buf[headerAt-recordPrefixLen:], uint16(len(buf)-headerAt))
 	if _, err := out.Write(buf); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
+
 	var err error
 	body := make([]byte, 0, 4096)
 	f.Grants(func(g Grant) bool {
@@ -129,9 +136,11 @@ func (f *Frozen) Persist(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	if _, err := out.Write([]byte{0, 0}); err != nil {
+	if _, err := out.Write([]byte{0, 0}); err != nil { // an empty record ends the grants
 		return fmt.Errorf("write snapshot: %w", err)
 	}
+
+	// Bytes reach the checksum only when they leave the buffer. The checksum does not cover itself, so it goes to w.
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
@@ -148,12 +157,14 @@ func appendHeader(b []byte, s *state) []byte {
 	b = binary.BigEndian.AppendUint64(b, s.lastToken)
 	b = append(b, s.clusterID[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.grants))
-	t := &s.leader
-	b = appendText(b, t.NodeID)
-	b = appendText(b, t.ClientAddr)
-	b = appendText(b, t.AdminAddr)
-	b = binary.BigEndian.AppendUint64(b, t.TokenFloor)
-	b = append(b, t.ClusterID[:]...)
+
+	leader := &s.leader
+	b = appendText(b, leader.NodeID)
+	b = appendText(b, leader.ClientAddr)
+	b = appendText(b, leader.AdminAddr)
+	b = binary.BigEndian.AppendUint64(b, leader.TokenFloor)
+	b = append(b, leader.ClusterID[:]...)
+
 	if s.extended() {
 		b = appendMillis(b, s.longestLease)
 	}
@@ -172,13 +183,14 @@ func appendGrant(b []byte, g *Grant, version byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(g.Deadline))
 	b = appendText(b, g.Label)
 	b = appendText(b, g.Addr)
+
 	if version == snapshotExtended {
 		b = appendText(b, g.Identity)
 		b = appendText(b, g.Value)
 		b = binary.BigEndian.AppendUint32(b, g.Limit)
 		return appendPlacement(b, g.Slot, g.Released)
 	}
-	if g.Identity != "" {
+	if g.Identity != "" { // optional in version 2, where the record's length shows whether it is present
 		b = appendText(b, g.Identity)
 	}
 	return b

@@ -14,7 +14,7 @@ import (
 // stage records a grant for the next Takeover to commit.
 func (t *Table) stage(op *Op) Outcome {
 	g := t.newRecord(op, op.Token, uint16(op.Slot))
-	g.key = strings.Clone(g.key)
+	g.key = strings.Clone(g.key) // op.Key aliases the entry
 	t.staged = append(t.staged, g)
 	return Outcome{Code: Staged}
 }
@@ -29,23 +29,36 @@ func (t *Table) stage(op *Op) Outcome {
 // has, and only blocks the key for one lease.
 func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 	s := &t.state
-	out := Outcome{Code: Restored}
-	staged = slices.DeleteFunc(staged, func(g grantRecord) bool { // a backup of this cluster may list a current holder
+
+	// A backup of this cluster may list a current holder, which must not join its key a second time.
+	staged = slices.DeleteFunc(staged, func(g grantRecord) bool {
 		at, old := t.findToken(g.key, g.token)
 		return at.occupied() && old.shared() && old.owner == g.owner
 	})
-	if s.extended() { // otherwise the order, which decides the new tokens, must be that of older releases
+	// The order decides the new tokens. Until the table is extended, a replica may run an older release, which
+	// does not sort.
+	if s.extended() {
 		sortByToken(staged)
 	}
+
+	var restored uint64
 	for i, g := range staged {
-		staged[i].key = "" // frees memory as the table takes it
-		if at, old := t.find(g.key, 0); at.occupied() && !old.shared() && old.deadline <= s.clock {
+		staged[i].key = "" // lets the garbage collector free each key once the table has copied it
+
+		// As in Table.grant, an expired exclusive grant does not count.
+		at, old := t.find(g.key, 0)
+		expiredExclusive := at.occupied() && !old.shared() && old.deadline <= s.clock
+		if expiredExclusive {
 			t.endings.expired(&old)
 			t.remove(at, &old)
 		}
-		if at, old := t.find(g.key, g.slot); at.occupied() && old.shared() {
+		// A shared holder keeps its slot, so the staged grant tries another.
+		at, old = t.find(g.key, g.slot)
+		if at.occupied() && old.shared() {
 			g.slot = t.freeSlot(g.key)
 		}
+
+		// A token above the counter cannot be kept, because the counter would issue it again.
 		renumber := !keepTokens || g.token > s.lastToken
 		if renumber {
 			g.token = s.lastToken + 1
@@ -54,13 +67,14 @@ func (t *Table) commitStaged(staged []grantRecord, keepTokens bool) Outcome {
 		if !t.place(&g) {
 			continue
 		}
+
 		if renumber {
 			s.lastToken++
 		}
 		t.hasGranted = true
-		out.Token++
+		restored++
 	}
-	return out
+	return Outcome{Code: Restored, Token: restored}
 }
 
 // place inserts a grant that already has its token and slot. It returns false if another grant of the key
@@ -80,8 +94,8 @@ func (t *Table) conflicts(g *grantRecord) bool {
 	if !at.occupied() {
 		return false
 	}
-	taken, _ := t.findToken(g.key, g.token)
-	return taken.occupied() || !t.admits(&oldest, g.holder.limit)
+	sameToken, _ := t.findToken(g.key, g.token)
+	return sameToken.occupied() || !t.admits(&oldest, g.holder.limit)
 }
 
 // Staging reports whether any grants are staged. No snapshot may be taken while they are, because it
@@ -117,6 +131,7 @@ const refoundGap = 1 << 26
 func (t *Table) Refound() *Table {
 	f := t.Freeze()
 	defer f.Release()
+
 	next := NewTable(t.hash)
 	s := &next.state
 	s.clock = f.state.clock
@@ -125,16 +140,21 @@ func (t *Table) Refound() *Table {
 	s.lastToken = f.state.lastToken + refoundGap
 	s.leader = f.state.leader
 	s.longestLease = f.state.longestLease
+
 	var active []grantRecord
 	f.each(func(g grantRecord) bool {
 		if g.deadline > s.clock {
-			h := g.holder // it counts the grants of one table only
-			g.holder = next.memory.intern(&Op{Label: h.label(), Addr: h.addr(), Identity: h.identity(), Value: h.value(), Limit: h.limit})
+			// A holder counts the grants that refer to it, so two tables cannot share one.
+			h := g.holder
+			g.holder = next.memory.intern(&Op{
+				Label: h.label(), Addr: h.addr(), Identity: h.identity(), Value: h.value(), Limit: h.limit,
+			})
 			g.deadline = s.clock + g.lease.duration()
 			active = append(active, g)
 		}
 		return true
 	})
+
 	sortByToken(active)
 	for i := range active {
 		next.place(&active[i])

@@ -88,7 +88,7 @@ var fsmMutants = []mutant{
 		"./fsm", "TestReplayAndSnapshotMatchModel"},
 	// A restored backup has more holders than their limit.
 	{"restore ignores the grant rule", "fsm/stage.go",
-		"taken.occupied() || !t.admits(&oldest, g.holder.limit)", "taken.occupied() || !oldest.shared()",
+		"sameToken.occupied() || !t.admits(&oldest, g.holder.limit)", "sameToken.occupied() || !oldest.shared()",
 		"./fsm", "TestReplayAndSnapshotMatchModel"},
 	// A recovery waits 255 s for leases that last hours.
 	{"longest lease lost in recovery", "fsm/stage.go",
