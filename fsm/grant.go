@@ -44,7 +44,7 @@ type grantRecord struct {
 
 // lease is a grant's lease in milliseconds. With releasedBit set, it is the delay of its release.
 //
-// A lease must never be rounded: package frontend records in its parity whether a grant was ever renewed.
+// A lease must never be rounded: package frontend records in its parity whether a gateway's grant was ever renewed.
 type lease uint32
 
 const releasedBit lease = 1 << 31

@@ -32,20 +32,30 @@ type member struct {
 
 // ownerGrants describes the members with one owner.
 type ownerGrants struct {
-	oldest uint64 // token
+	oldest uint64 // the lowest of their tokens
 	n      int
 }
 
 const (
-	indexedMembers = 128
-	groupBytes     = 224 // a group and its entry in Table.groups
+	indexedMembers = 128 // see group.owners
+	slotsPerWord   = 64  // in group.slots
+)
+
+// The memory of a group and its parts.
+const (
+	groupBytes      = 224 // a group and its entry in Table.groups
+	memberBytes     = 24
+	slotWordBytes   = 8
+	limitCountBytes = 8
+	ownerBytes      = 64 // an entry in group.owners
 )
 
 // bytes returns the memory of the group for key.
 func (g *group) bytes(key string) int {
-	n := groupBytes + textBytes(len(key)) + 24*cap(g.members) + 8*cap(g.slots) + 8*cap(g.limits)
+	n := groupBytes + textBytes(len(key)) +
+		memberBytes*cap(g.members) + slotWordBytes*cap(g.slots) + limitCountBytes*cap(g.limits)
 	if g.owners != nil {
-		n += 64 * len(g.members) // the map keeps the space of tombstones too
+		n += ownerBytes * len(g.members) // the map keeps the space of tombstones too
 	}
 	return n
 }
@@ -55,16 +65,18 @@ func (t *Table) join(r *grantRecord) {
 	grp := t.groups.m[r.key]
 	switch {
 	case grp != nil:
-		t.memory.bytes -= grp.bytes(r.key)
-	case r.slot == 0:
+		t.memory.bytes -= grp.bytes(r.key) // it is counted again below, at its new size
+	case r.slot == 0: // the only holder needs no group
 		return
 	default:
 		grp = new(group)
-		t.groups.put(strings.Clone(r.key), grp)
+		t.groups.put(strings.Clone(r.key), grp) // the key may alias an entry or a shard's keys
+		// A holder in slot 0 was alone until now, and so in no group.
 		if at, alone := t.find(r.key, 0); at.occupied() {
 			grp.add(&alone)
 		}
 	}
+
 	grp.add(r)
 	t.memory.bytes += grp.bytes(r.key)
 }
@@ -75,9 +87,13 @@ func (t *Table) leave(r *grantRecord) {
 	if grp == nil {
 		return
 	}
+
 	t.memory.bytes -= grp.bytes(r.key)
 	grp.remove(r)
-	if grp.Len() == 0 || (grp.Len() == 1 && grp.oldest().slot == 0) {
+
+	// Without a group, lookups try only slot 0. A last holder in another slot therefore keeps its group.
+	aloneInSlot0 := grp.Len() == 1 && grp.oldest().slot == 0
+	if grp.Len() == 0 || aloneInSlot0 {
 		t.groups.delete(r.key)
 	} else {
 		t.memory.bytes += grp.bytes(r.key)
@@ -89,6 +105,7 @@ func (t *Table) admits(held *grantRecord, limit uint32) bool {
 	if grp := t.groups.m[held.key]; grp != nil {
 		return grp.Admits(limit) && grp.Len() < MaxHolders
 	}
+	// Without a group, held is the only holder, so both limits must allow two.
 	return held.shared() && limit > 1
 }
 
@@ -97,12 +114,13 @@ func (t *Table) freeSlot(key string) uint16 {
 	if grp := t.groups.m[key]; grp != nil {
 		return grp.freeSlot()
 	}
-	return 1
+	return 1 // without a group, the only holder is in slot 0
 }
 
 func (g *group) oldest() member { return g.members[g.first] }
 
-// search returns the index of the first member whose token is not below token.
+// search returns the index of the first member whose token is not below token, and whether it has that token. The
+// member may be a tombstone.
 func (g *group) search(token uint64) (int, bool) {
 	// Unlike slices.BinarySearchFunc, sort.Search is inlined with its predicate.
 	i := sort.Search(len(g.members), func(i int) bool { return g.members[i].token >= token })
@@ -121,7 +139,7 @@ func (g *group) slotOf(token uint64) (uint16, bool) {
 // slotOfOwner returns the slot of the oldest holder with this owner.
 func (g *group) slotOfOwner(owner uint64) (uint16, bool) {
 	if g.owners != nil {
-		return g.slotOf(g.owners[owner].oldest)
+		return g.slotOf(g.owners[owner].oldest) // an unknown owner yields noToken, which no member has
 	}
 	m, ok := g.scanOwner(owner, g.first)
 	return m.slot, ok
@@ -141,26 +159,30 @@ func (g *group) scanOwner(owner uint64, from int) (member, bool) {
 func (g *group) freeSlot() uint16 {
 	for ; g.fullTo < len(g.slots); g.fullTo++ {
 		if free := ^g.slots[g.fullTo]; free != 0 {
-			return uint16(64*g.fullTo + bits.TrailingZeros64(free))
+			return uint16(slotsPerWord*g.fullTo + bits.TrailingZeros64(free))
 		}
 	}
-	return uint16(64 * g.fullTo)
+	return uint16(slotsPerWord * g.fullTo)
 }
 
 func (g *group) add(r *grantRecord) {
 	i := len(g.members)
-	if i > 0 && g.members[i-1].token >= r.token { // only a restored grant
+	if i > 0 && g.members[i-1].token >= r.token { // only a restored grant can be out of token order
 		i, _ = g.search(r.token)
 	}
 	m := member{token: r.token, owner: r.owner, slot: r.slot}
 	g.members = slices.Insert(g.members, i, m)
 	g.first = min(g.first, i)
-	for len(g.slots) <= int(r.slot/64) {
+
+	word := int(r.slot / slotsPerWord)
+	for len(g.slots) <= word {
 		g.slots = append(g.slots, 0)
 	}
-	g.slots[r.slot/64] |= 1 << (r.slot % 64)
+	g.slots[word] |= 1 << (r.slot % slotsPerWord)
+
 	g.Add(r.holder.limit)
 	g.checksum += r.fingerprint()
+
 	if g.owners != nil {
 		g.addOwner(m)
 	} else {
@@ -170,15 +192,20 @@ func (g *group) add(r *grantRecord) {
 
 func (g *group) addOwner(m member) {
 	o := g.owners[m.owner]
-	g.owners[m.owner] = ownerGrants{min(cmp.Or(o.oldest, m.token), m.token), o.n + 1}
+	if o.oldest == noToken || m.token < o.oldest {
+		o.oldest = m.token
+	}
+	o.n++
+	g.owners[m.owner] = o
 }
 
-// indexOwners builds owners, if there are enough members.
+// indexOwners rebuilds owners, or drops it if there are few enough members to scan.
 func (g *group) indexOwners() {
 	g.owners = nil
 	if len(g.members) < indexedMembers {
 		return
 	}
+
 	g.owners = make(map[uint64]ownerGrants)
 	for _, m := range g.members {
 		if !m.removed {
@@ -187,15 +214,20 @@ func (g *group) indexOwners() {
 	}
 }
 
+// remove replaces the member for r, which must be in the group, with a tombstone.
 func (g *group) remove(r *grantRecord) {
 	i, _ := g.search(r.token)
 	g.members[i].removed = true
-	g.slots[r.slot/64] &^= 1 << (r.slot % 64)
-	g.fullTo = min(g.fullTo, int(r.slot/64))
+
+	word := int(r.slot / slotsPerWord)
+	g.slots[word] &^= 1 << (r.slot % slotsPerWord)
+	g.fullTo = min(g.fullTo, word)
+
 	g.Remove(r.holder.limit)
 	g.checksum -= r.fingerprint()
+
 	if o := g.owners[r.owner]; o.n <= 1 {
-		delete(g.owners, r.owner)
+		delete(g.owners, r.owner) // does nothing if owners is nil
 	} else {
 		if o.oldest == r.token {
 			next, _ := g.scanOwner(r.owner, i)
@@ -203,10 +235,12 @@ func (g *group) remove(r *grantRecord) {
 		}
 		g.owners[r.owner] = ownerGrants{o.oldest, o.n - 1}
 	}
+
 	for g.first < len(g.members) && g.members[g.first].removed {
 		g.first++
 	}
-	if len(g.members) > 2*g.holders {
+	mostlyTombstones := len(g.members) > 2*g.holders
+	if mostlyTombstones {
 		g.compact()
 	}
 }
@@ -215,7 +249,9 @@ func (g *group) remove(r *grantRecord) {
 func (g *group) compact() {
 	g.members = slices.DeleteFunc(g.members, func(m member) bool { return m.removed })
 	g.first = 0
-	if cap(g.members) > 4*len(g.members)+minGrowth {
+
+	oversized := cap(g.members) > 4*len(g.members)+minGrowth
+	if oversized {
 		for len(g.slots) > 0 && g.slots[len(g.slots)-1] == 0 {
 			g.slots = g.slots[:len(g.slots)-1]
 		}
@@ -223,6 +259,7 @@ func (g *group) compact() {
 		g.slots = slices.Clone(g.slots)
 		g.limits = slices.Clone(g.limits)
 	}
+
 	g.indexOwners()
 }
 

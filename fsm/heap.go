@@ -6,8 +6,12 @@ import "time"
 // children per node keep the heap shallow and its comparisons within few cache lines.
 type deadlineHeap []*shard
 
+// heapArity is the number of children of a node. Those of node i start at index heapArity*i + 1.
+const heapArity = 4
+
 func (h deadlineHeap) less(i, j int) bool { return h[i].deadline < h[j].deadline }
 
+// set stores sh at index i, and records that in sh so that update can find it.
 func (h deadlineHeap) set(i int, sh *shard) {
 	h[i] = sh
 	sh.pos = uint32(i)
@@ -23,15 +27,16 @@ func (h *deadlineHeap) push(sh *shard) {
 func (h *deadlineHeap) update(sh *shard, old time.Duration) {
 	switch {
 	case sh.deadline == old:
-	case old == noDeadline:
+	case old == noDeadline: // it was empty
 		h.push(sh)
-	case sh.deadline == noDeadline:
+	case sh.deadline == noDeadline: // it has become empty
 		h.remove(sh)
 	default:
 		h.fix(int(sh.pos))
 	}
 }
 
+// remove fills the place of sh with the last shard, and then moves that one to where it belongs.
 func (h *deadlineHeap) remove(sh *shard) {
 	i := int(sh.pos)
 	last := len(*h) - 1
@@ -45,44 +50,49 @@ func (h *deadlineHeap) remove(sh *shard) {
 	}
 }
 
+// fix restores the heap order after the deadline at index i has changed.
 func (h *deadlineHeap) fix(i int) {
 	if !h.down(i) {
 		h.up(i)
 	}
 }
 
+// up moves the shard at index i towards the root, past all later deadlines.
 func (h deadlineHeap) up(i int) {
 	for i > 0 {
-		p := (i - 1) / 4
-		if !h.less(i, p) {
+		parent := (i - 1) / heapArity
+		if !h.less(i, parent) {
 			return
 		}
-		a := h[i]
-		b := h[p]
-		h.set(p, a)
-		h.set(i, b)
-		i = p
+
+		rising := h[i]
+		sinking := h[parent]
+		h.set(parent, rising)
+		h.set(i, sinking)
+		i = parent
 	}
 }
 
+// down moves the shard at index i towards the leaves, past all earlier deadlines. It reports whether it moved.
 func (h deadlineHeap) down(i int) bool {
 	start := i
 	for {
-		first := 4*i + 1
-		best := i
-		for c := first; c < min(first+4, len(h)); c++ {
-			if h.less(c, best) {
-				best = c
+		firstChild := heapArity*i + 1
+		earliest := i
+		for child := firstChild; child < min(firstChild+heapArity, len(h)); child++ {
+			if h.less(child, earliest) {
+				earliest = child
 			}
 		}
-		if best == i {
+		if earliest == i {
 			return i != start
 		}
-		a := h[i]
-		b := h[best]
-		h.set(best, a)
-		h.set(i, b)
-		i = best
+
+		sinking := h[i]
+		rising := h[earliest]
+		h.set(earliest, sinking)
+		h.set(i, rising)
+		i = earliest
 	}
 }
 
@@ -95,8 +105,8 @@ func (h deadlineHeap) due(i int, now time.Duration, f func(*shard) bool) bool {
 	if !f(h[i]) {
 		return false
 	}
-	for c := 4*i + 1; c <= 4*i+4; c++ {
-		if !h.due(c, now, f) {
+	for child := heapArity*i + 1; child <= heapArity*i+heapArity; child++ {
+		if !h.due(child, now, f) {
 			return false
 		}
 	}

@@ -18,13 +18,16 @@ func (t *Table) LookupToken(key string, token uint64) (Grant, bool) {
 func (t *Table) LookupOwner(key string, owner uint64) (Grant, bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	var slot uint16
+
+	var slot uint16 // without a group, the only holder is in slot 0
 	if grp := t.groups.m[key]; grp != nil {
 		var ok bool
-		if slot, ok = grp.slotOfOwner(owner); !ok {
+		slot, ok = grp.slotOfOwner(owner)
+		if !ok {
 			return Grant{}, false
 		}
 	}
+
 	at, g := t.find(key, slot)
 	if g.owner != owner {
 		return Grant{}, false
@@ -32,6 +35,7 @@ func (t *Table) LookupOwner(key string, owner uint64) (Grant, bool) {
 	return found(at, g)
 }
 
+// found converts the results of Table.find and its variants to those of a lookup method.
 func found(at position, g grantRecord) (Grant, bool) {
 	if !at.occupied() {
 		return Grant{}, false
@@ -53,31 +57,33 @@ type Holders struct {
 func (t *Table) Holders(key string, after uint64, limit int) Holders {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	var h Holders
+
+	var page Holders
 	var members []member
 	if grp := t.groups.m[key]; grp != nil {
 		i, _ := grp.search(after)
 		members = grp.members[max(i, grp.first):]
-		h.Count = grp.Len()
-		h.Version = grp.checksum
+		page.Count = grp.Len()
+		page.Version = grp.checksum
 	} else if at, g := t.find(key, 0); at.occupied() {
 		members = []member{{token: g.token}}
-		h.Count = 1
-		h.Version = g.fingerprint()
+		page.Count = 1
+		page.Version = g.fingerprint()
 	}
-	h.Version |= 1
+	page.Version |= 1 // the client protocol forbids version 0 in a reply
+
 	for _, m := range members {
 		if m.removed || m.token <= after {
 			continue
 		}
-		h.More = len(h.Grants) >= limit
-		if h.More {
+		page.More = len(page.Grants) >= limit
+		if page.More {
 			break
 		}
 		_, g := t.find(key, m.slot)
-		h.Grants = append(h.Grants, g.grant())
+		page.Grants = append(page.Grants, g.grant())
 	}
-	return h
+	return page
 }
 
 // Occupancy returns a copy of what the grant rule would count for key at the cluster time now.
@@ -91,11 +97,17 @@ func (t *Table) OccupancyFor(key string, now time.Duration, removals int) Occupa
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if grp := t.groups.m[key]; grp != nil {
-		n := min(len(grp.limits), removals+1) // the removals cannot take all of these
+		// The grant rule needs only the smallest limit. Each removal can eliminate at most one, so the smallest that
+		// remains is among the first removals+1.
+		n := min(len(grp.limits), removals+1)
 		return Occupancy{holders: grp.holders, limits: slices.Clone(grp.limits[:n]), partial: n < len(grp.limits)}
 	}
+
+	// As in Table.grant, a shared grant counts until it is removed, and an exclusive one until its deadline.
 	var o Occupancy
-	if at, g := t.find(key, 0); at.occupied() && (g.shared() || g.deadline > now) {
+	at, g := t.find(key, 0)
+	counts := at.occupied() && (g.shared() || g.deadline > now)
+	if counts {
 		o.Add(g.holder.limit)
 	}
 	return o

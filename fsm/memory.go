@@ -11,7 +11,7 @@ import (
 
 const (
 	rowBytes    = 64  // a grant's columns, with spare capacity
-	holderBytes = 112 // a holder and its entry in Table.holders
+	holderBytes = 112 // a holder and its entry in memory.holders
 	// maxIdleHolderBytes bounds the holders without grants that are kept for their clients' next acquire.
 	maxIdleHolderBytes = 4 << 20
 )
@@ -48,16 +48,16 @@ func (op *Op) GrantBytes() int {
 	return n
 }
 
-// memory is a Table's state for this file.
+// memory counts the memory of a Table's grants, and interns their holders.
 type memory struct {
 	bytes int
 	usage map[string]Usage // by identity
 
 	holders   shrinkingMap[*holder] // by text
 	last      *holder               // the latest result of intern
-	scratch   []byte
-	idle      []*holder // those that were created or lost their last grant since the last sweep
-	idleBytes int
+	scratch   []byte                // intern's buffer
+	idle      []*holder             // those that were created or lost their last grant since the last sweep; see markIdle
+	idleBytes int                   // their total size
 }
 
 func (h *holder) bytes() int { return holderBytes + textBytes(len(h.text)) }
@@ -68,16 +68,20 @@ func (t *Table) count(key string, h *holder, delta int) {
 	m := &t.memory
 	s.grants += delta
 	s.valueBytes += delta * len(h.value())
+
+	// A holder is shared, so its memory is added with its first grant and subtracted with its last.
 	bytes := rowBytes + textBytes(len(key))
-	before := h.grants
+	wasUnused := h.grants == 0
 	h.grants += int32(delta)
-	if before == 0 || h.grants == 0 {
+	isUnused := h.grants == 0
+	if wasUnused || isUnused {
 		bytes += h.bytes()
 	}
-	if h.grants == 0 {
+	if isUnused {
 		m.markIdle(h)
 	}
 	m.bytes += delta * bytes
+
 	identity := h.identity()
 	if identity == "" {
 		return
@@ -92,36 +96,46 @@ func (t *Table) count(key string, h *holder, delta int) {
 
 // intern returns the shared holder that a grant or stage operation describes.
 func (m *memory) intern(op *Op) *holder {
-	b := binary.BigEndian.AppendUint32(m.scratch[:0], op.limit())
+	// Build holder.text in the reused buffer, so that finding an existing holder allocates nothing.
+	text := binary.BigEndian.AppendUint32(m.scratch[:0], op.limit())
 	var ends [3]uint16
 	end := holderHeader
-	for i, text := range [...]string{op.Label, op.Addr, op.Identity} {
-		end += len(text)
+	for i, field := range [...]string{op.Label, op.Addr, op.Identity} {
+		end += len(field)
 		ends[i] = uint16(end)
-		b = binary.BigEndian.AppendUint16(b, uint16(end))
+		text = binary.BigEndian.AppendUint16(text, uint16(end))
 	}
-	b = append(append(append(append(b, op.Label...), op.Addr...), op.Identity...), op.Value...)
-	m.scratch = b
-	if m.last != nil && m.last.text == string(b) {
+	text = append(text, op.Label...)
+	text = append(text, op.Addr...)
+	text = append(text, op.Identity...)
+	text = append(text, op.Value...)
+	m.scratch = text
+
+	// A run of grants for one client needs no map lookup.
+	if m.last != nil && m.last.text == string(text) {
 		return m.last
 	}
-	m.last = m.holders.m[string(b)]
+
+	m.last = m.holders.m[string(text)]
 	if m.last == nil {
-		m.last = &holder{text: string(b), ends: ends, limit: op.limit()}
+		m.last = &holder{text: string(text), ends: ends, limit: op.limit()}
 		m.markIdle(m.last) // a staged grant may never be committed
 		m.holders.put(m.last.text, m.last)
 	}
 	return m.last
 }
 
-// markIdle lists a holder for the next sweep. A holder that is swept stays valid, but is no longer shared.
+// markIdle lists a holder for the next sweep. If the list is full, it first sweeps it: the holders that still have no
+// grant leave m.holders. A holder that is swept stays valid, but is no longer shared.
 func (m *memory) markIdle(h *holder) {
 	if h.idle {
 		return
 	}
+
 	if m.idleBytes > maxIdleHolderBytes {
 		for _, old := range m.idle {
 			old.idle = false
+			// If old was swept before, the map may have a newer holder with the same text, which must stay.
 			if old.grants == 0 && m.holders.m[old.text] == old {
 				m.holders.delete(old.text)
 			}
@@ -129,15 +143,16 @@ func (m *memory) markIdle(h *holder) {
 		m.idle = nil
 		m.idleBytes = 0
 	}
+
 	h.idle = true
 	m.idle = append(m.idle, h)
-	m.idleBytes = m.idleBytes + h.bytes()
+	m.idleBytes += h.bytes()
 }
 
 // shrinkingMap is a map that gives memory back, which Go's maps never do. Read it through m.
 type shrinkingMap[V any] struct {
 	m    map[string]V
-	peak int
+	peak int // the highest len(m) since m was made
 }
 
 func (s *shrinkingMap[V]) put(key string, v V) {
@@ -150,7 +165,9 @@ func (s *shrinkingMap[V]) put(key string, v V) {
 
 func (s *shrinkingMap[V]) delete(key string) {
 	delete(s.m, key)
-	if s.peak > 4*len(s.m)+1024 {
+
+	oversized := s.peak > 4*len(s.m)+1024
+	if oversized {
 		smaller := make(map[string]V, len(s.m))
 		maps.Copy(smaller, s.m)
 		s.m = smaller

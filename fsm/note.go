@@ -6,7 +6,7 @@ import "strings"
 // readers of the log that they are breaks, and who made them.
 //
 // A note is encoded as an expiry: its key is auditNotePrefix and the author, and its token is the number of breaks.
-// No grant has such a key, so every version of holdfast ignores the note, and it needs no kind of its own.
+// No grant has such a key, so the note has no effect on the table in any version, and needs no kind of its own.
 
 // auditNotePrefix starts the key of an audit note. A newline ends a frame of the client protocol, so no client can
 // put one in a key.

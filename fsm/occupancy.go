@@ -10,7 +10,7 @@ import (
 type Occupancy struct {
 	holders int
 	limits  []limitCount // ascending; callers rarely disagree, so there are few
-	partial bool         // limits omits the highest ones
+	partial bool         // limits omits the highest ones; see Table.OccupancyFor
 }
 
 type limitCount struct {
@@ -47,11 +47,12 @@ func (o *Occupancy) Add(limit uint32) {
 func (o *Occupancy) Remove(limit uint32) {
 	i, found := o.search(limit)
 	if !found {
-		if o.partial {
+		if o.partial { // the limit may be one of those omitted
 			o.holders--
 		}
 		return
 	}
+
 	o.holders--
 	o.limits[i].holders--
 	if o.limits[i].holders == 0 {
@@ -60,5 +61,7 @@ func (o *Occupancy) Remove(limit uint32) {
 }
 
 func (o *Occupancy) search(limit uint32) (int, bool) {
-	return slices.BinarySearchFunc(o.limits, limit, func(c limitCount, limit uint32) int { return cmp.Compare(c.limit, limit) })
+	return slices.BinarySearchFunc(o.limits, limit, func(c limitCount, limit uint32) int {
+		return cmp.Compare(c.limit, limit)
+	})
 }

@@ -39,12 +39,15 @@ type shard struct {
 	keyBytes uint32           // total length of the rows' keys
 	pos      uint32           // index in the deadline heap; valid while the shard is not empty
 
-	gen     uint64
+	gen uint64 // state.gen when the shard was created or copied
+
+	// The columns have one element per grant, at the same index.
 	hashes  []uint32 // of key and slot; see Table.find
 	rows    []row
 	leases  []lease
 	holders []*holder
-	keys    string // concatenated keys, including removed ones; append-only, so views can share it
+
+	keys string // concatenated keys, including removed ones; append-only, so views can share it
 }
 
 // row holds the fixed-size fields of a grant in 32 bytes.
@@ -80,26 +83,31 @@ func (sh *shard) at(i int) grantRecord {
 
 // add appends a row and returns its index. The caller fills it with set.
 func (sh *shard) add(hash uint32, key string) int {
-	if !strings.HasSuffix(sh.keys, key) { // a key that is locked repeatedly reuses its bytes
+	// Make sh.keys end with the key. It already does if the same key is locked repeatedly.
+	if !strings.HasSuffix(sh.keys, key) {
 		if sh.text.Len()+len(key) > sh.text.Cap() {
 			sh.compactKeys(min(minGrowth*len(key), MaxKeyLen))
 		}
 		sh.text.WriteString(key)
 		sh.keys = sh.text.String()
 	}
+	keyAt := len(sh.keys) - len(key)
+
 	sh.hashes = append(reserve(sh.hashes), hash)
-	sh.rows = append(reserve(sh.rows), row{deadline: noDeadline, keyAt: uint32(len(sh.keys) - len(key)), keyLen: uint16(len(key))})
+	sh.rows = append(reserve(sh.rows), row{deadline: noDeadline, keyAt: uint32(keyAt), keyLen: uint16(len(key))})
 	sh.leases = append(reserve(sh.leases), 0)
 	sh.holders = append(reserve(sh.holders), nil)
 	sh.keyBytes += uint32(len(key))
 	return len(sh.rows) - 1
 }
 
-// compactKeys rebuilds the key buffer without the removed keys and with size bytes of free capacity.
-func (sh *shard) compactKeys(size int) {
-	size += int(sh.keyBytes)
+// compactKeys rebuilds the key buffer without the removed keys and with at least spare bytes of free capacity.
+func (sh *shard) compactKeys(spare int) {
+	// Reset abandons the old buffer instead of reusing it, so sh.keys and the views can still read it.
+	size := spare + int(sh.keyBytes)
 	sh.text.Reset()
 	sh.text.Grow(size + size/16)
+
 	for i := range sh.rows {
 		key := sh.key(i)
 		sh.rows[i].keyAt = uint32(sh.text.Len())
@@ -118,6 +126,7 @@ func (sh *shard) set(i int, g *grantRecord) {
 	r.slot = g.slot
 	sh.leases[i] = g.lease
 	sh.holders[i] = g.holder
+
 	sh.deadline = min(sh.deadline, g.deadline)
 	sh.updateDeadline(oldDeadline)
 }
@@ -130,8 +139,10 @@ func (sh *shard) remove(i int) {
 	sh.leases = swapRemove(sh.leases, i)
 	sh.holders = swapRemove(sh.holders, i)
 	sh.updateDeadline(oldDeadline)
+
 	// Keep the spare capacity within what Table.Bytes counts.
-	if cap(sh.rows) > len(sh.rows)+len(sh.rows)/3+2*minGrowth {
+	columnsOversized := cap(sh.rows) > len(sh.rows)+len(sh.rows)/3+2*minGrowth
+	if columnsOversized {
 		sh.copyColumns()
 		sh.compactKeys(0)
 	} else if sh.text.Cap() > textBytes(int(sh.keyBytes))+spareKeyBytes {
@@ -142,9 +153,10 @@ func (sh *shard) remove(i int) {
 // updateDeadline recomputes the shard's deadline, if needed, after a grant with the given deadline was
 // removed or overwritten.
 func (sh *shard) updateDeadline(deadline time.Duration) {
-	if deadline != sh.deadline {
+	if deadline != sh.deadline { // that grant was not the earliest
 		return
 	}
+
 	earliest := noDeadline
 	for i := range sh.rows {
 		earliest = min(earliest, sh.rows[i].deadline)

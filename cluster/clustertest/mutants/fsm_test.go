@@ -52,7 +52,7 @@ var fsmMutants = []mutant{
 		"./fsm", "TestGuarantees"},
 	// Slots grow beyond the limit although lower ones are free.
 	{"freed slot not reused", "fsm/group.go",
-		"g.fullTo = min(g.fullTo, int(r.slot/64))", "_ = g.fullTo",
+		"g.fullTo = min(g.fullTo, word)", "_ = g.fullTo",
 		"./fsm", "TestManyHolders"},
 	// A reader overtakes the writer that is ahead of it in the same entry.
 	{"grant passes a rejected one", "fsm/execute.go",
