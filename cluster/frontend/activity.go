@@ -56,7 +56,8 @@ func (s *Server) scanQueues(visit func(*keyState)) {
 		s.do(func() {
 			for work := 0; work < scanStep; work++ {
 				var k *keyState
-				if k, more = next(); !more {
+				k, more = next()
+				if !more {
 					return
 				}
 				if k.waiters() > 0 {
@@ -96,12 +97,14 @@ func (s *Server) Queues(match func(key string) bool, offset, limit int) (list []
 	s.do(func() {
 		now := time.Now()
 		for i := 0; i < len(keys) && len(list) < limit; i, offset = i+1, 0 {
-			k, position := s.q.keys[keys[i].Key], 0
+			k := s.q.keys[keys[i].Key]
+			position := 0
 			if k == nil {
 				continue
 			}
 			for w := range k.queue {
-				if position++; position > offset && len(list) < limit {
+				position++
+				if position > offset && len(list) < limit {
 					list = append(list, s.q.describe(w, position, now))
 				}
 			}
@@ -116,7 +119,8 @@ func (q *sequencer) describe(w *waiter, position int, now time.Time) activity.Wa
 		Key: w.key.key, Position: position, Identity: w.sess.identity, Label: *w.sess.label.Load(), Addr: w.sess.addr,
 		LeaseMS: w.lease.Milliseconds(), Since: now.Add(-waited).UTC().Truncate(time.Millisecond), WaitedMS: waited.Milliseconds(),
 	}
-	if d.Mode, d.Limit = activity.ModeOf(w.limit); !w.overdue {
+	d.Mode, d.Limit = activity.ModeOf(w.limit)
+	if !w.overdue {
 		d.TimeoutMS = max(w.waitEnd-q.mono, 0).Milliseconds()
 	}
 	return d

@@ -72,7 +72,8 @@ func (w *waiter) awaitsAdmission() bool {
 // postponeTimeout keeps a waiter whose wait has ended in the queue until admission has seen it, so that it is
 // not answered Timeout when there is room for it. That is how a wait of 0 gets its one attempt.
 func (q *sequencer) postponeTimeout(w *waiter) {
-	w.overdue, w.waitEnd = true, never
+	w.overdue = true
+	w.waitEnd = never
 	heap.Fix(&q.waits, w.heapPos)
 	w.key.overdue++
 	w.key.late = append(w.key.late, w)
@@ -104,7 +105,9 @@ func (q *sequencer) admit(closing []fsm.Op) {
 			q.evictKey(k)
 		}
 	}
-	a.keys, a.closing, a.endedBy = shift(a.keys, n), nil, nil
+	a.keys = shift(a.keys, n)
+	a.closing = nil
+	a.endedBy = nil
 	clear(a.ending)
 }
 
@@ -164,7 +167,8 @@ func (q *sequencer) settleRest(k *keyState) {
 	var first *waiter
 	for w, left := k.tail, k.tentative; left > 0; w = w.prev {
 		if w.tentative {
-			first, left = w, left-1
+			first = w
+			left--
 		}
 	}
 	head := k.head
@@ -223,7 +227,8 @@ func (q *sequencer) eachRemoved(ending []*fsm.Op, f func(fsm.Grant)) {
 			ok = active
 		}
 		// After a delayed release, no other release of that token frees its slot.
-		if gone[op.Token] = ok; ok && op.Delay == 0 {
+		gone[op.Token] = ok
+		if ok && op.Delay == 0 {
 			f(g)
 		}
 	}
@@ -232,7 +237,8 @@ func (q *sequencer) eachRemoved(ending []*fsm.Op, f func(fsm.Grant)) {
 // startGrant adds the grant for w to the entry that is being closed, and counts it until endGrant.
 func (q *sequencer) startGrant(w *waiter, op *fsm.Op) {
 	a := &q.admission
-	a.ops, a.recs = append(a.ops, *op), append(a.recs, record{kind: fsm.KindGrant, key: w.key, wait: w})
+	a.ops = append(a.ops, *op)
+	a.recs = append(a.recs, record{kind: fsm.KindGrant, key: w.key, wait: w})
 	a.size += encodedSize(op)
 	w.unmatchedCancels = w.sess.unmatchedCancels
 	w.key.granting++
@@ -258,5 +264,7 @@ func (w *waiter) grantOp() fsm.Op {
 
 // reset drops the grants of the entry that was just proposed.
 func (a *admission) reset() {
-	a.ops, a.recs, a.size = shift(a.ops, len(a.ops)), shift(a.recs, len(a.recs)), 0
+	a.ops = shift(a.ops, len(a.ops))
+	a.recs = shift(a.recs, len(a.recs))
+	a.size = 0
 }

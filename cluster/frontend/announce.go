@@ -73,8 +73,10 @@ func newAnnouncer() announcer {
 
 // answered records that a probe of s was answered with v.
 func (a *announcer) answered(s *session, v view, now time.Duration) {
-	if a.told[s] = v; !v.leads {
-		a.searching[s], a.probedAt = now, now
+	a.told[s] = v
+	if !v.leads {
+		a.searching[s] = now
+		a.probedAt = now
 	}
 }
 
@@ -86,7 +88,8 @@ func (a *announcer) remove(s *session) {
 // announce calls send for the sessions that are due to learn of v.
 func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 	if !v.hasLeader() {
-		a.view, a.round = v, nil
+		a.view = v
+		a.round = nil
 	}
 	if v.outdates(a.view) && (len(a.round) == 0 || !v.sameLeader(a.view)) {
 		a.startRound(v, now)
@@ -100,7 +103,9 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 			return
 		}
 		s := a.round[0]
-		a.round, a.urgent, a.next = shift(a.round, 1), max(a.urgent-1, 0), a.next+a.step
+		a.round = shift(a.round, 1)
+		a.urgent = max(a.urgent-1, 0)
+		a.next += a.step
 		old, subscribed := a.told[s]
 		resized := v.leads && v.spread != old.spread
 		if subscribed && (v.isNewsAfter(old) || resized) {
@@ -113,18 +118,22 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 // startRound orders the subscribers. A leader first leaves its predecessor time to redirect its waiters. A follower
 // waits for the leader's round, because only clients without a session there need its news.
 func (a *announcer) startRound(v view, now time.Duration) {
-	a.view, a.round = v, make([]*session, 0, len(a.told))
+	a.view = v
+	a.round = make([]*session, 0, len(a.told))
 	searching := 0
 	for s := range a.told {
 		a.round = append(a.round, s)
 		if at, ok := a.searching[s]; ok && now-at < searchTime {
-			a.round[len(a.round)-1], a.round[searching] = a.round[searching], s
+			a.round[len(a.round)-1] = a.round[searching]
+			a.round[searching] = s
 			searching++
 		}
 	}
 	clear(a.searching)
 	a.step = v.spread * 5 / 4 / time.Duration(max(len(a.round), 1))
-	a.urgent, a.next, a.restAt = searching, now, now+v.spread/5
+	a.urgent = searching
+	a.next = now
+	a.restAt = now + v.spread/5
 	if !v.leads {
 		a.restAt = now + leaderRound(v.spread)
 	}
@@ -135,7 +144,7 @@ func leaderRound(spread time.Duration) time.Duration { return spread * 3 / 2 }
 
 // nextWake returns when announce must be called again. Nothing notifies a follower of a new leader, so it polls.
 func (a *announcer) nextWake(now time.Duration) (time.Duration, bool) {
-	if len(a.round) > 0 || len(a.searching) > 0 && now-a.probedAt < searchTime {
+	if len(a.round) > 0 || (len(a.searching) > 0 && now-a.probedAt < searchTime) {
 		return now + redirectPoll, len(a.told) > 0
 	}
 	return now + viewPoll, len(a.told) > 0 && !a.view.leads
@@ -243,7 +252,7 @@ func (q *sequencer) probe(s *session, owner uint64) {
 	if owner == wire.ProbeOwner {
 		p.until = q.mono + leaderlessHold
 	}
-	if q.leading || s.probed || p.isNews(q.table.Epoch()) && q.replicated.LeaderClientAddr() != "" {
+	if q.leading || s.probed || (p.isNews(q.table.Epoch()) && q.replicated.LeaderClientAddr() != "") {
 		q.answerProbe(p)
 		return
 	}
@@ -254,13 +263,14 @@ func (q *sequencer) probe(s *session, owner uint64) {
 // answerHeldProbes answers those for which there is news, and those that have waited long enough.
 func (q *sequencer) answerHeldProbes() {
 	h := &q.probes
-	if len(h.list) == 0 || !q.leading && q.mono < h.scanAt {
+	if len(h.list) == 0 || (!q.leading && q.mono < h.scanAt) {
 		return
 	}
 	h.scanAt = q.mono + redirectPoll
-	epoch, known := q.table.Epoch(), q.replicated.LeaderClientAddr() != ""
+	epoch := q.table.Epoch()
+	known := q.replicated.LeaderClientAddr() != ""
 	h.list = slices.DeleteFunc(h.list, func(p heldProbe) bool {
-		due := q.leading || known && p.isNews(epoch) || q.mono >= p.until
+		due := q.leading || (known && p.isNews(epoch)) || q.mono >= p.until
 		if due && !p.sess.closed {
 			q.answerProbe(p)
 		}

@@ -18,12 +18,14 @@ type presence struct {
 
 // notePresence records that a session has sent requests.
 func (s *Server) notePresence(sess *session) {
-	p, q := &sess.presence, s.q
+	p := &sess.presence
+	q := s.q
 	if q.mono < p.next {
 		return
 	}
 	first := p.next == 0
-	if p.next = q.mono + audience.Resolution; first {
+	p.next = q.mono + audience.Resolution
+	if first {
 		p.client = audience.Identify(sess.addr, *sess.label.Load())
 	}
 	switch {

@@ -106,7 +106,8 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 	if s.gotRequest {
 		return refuse(wire.CodeLateHello, "a secret must be sent only once, before any request")
 	}
-	s.gotFrame, s.gotRequest = true, true
+	s.gotFrame = true
+	s.gotRequest = true
 	if s.srv.cfg.Access != nil {
 		identity, err := s.checkSecret(req.Text, s.tls != nil)
 		if err != nil {
@@ -183,7 +184,8 @@ func (s *Server) rejectHandshake(sess *session, err error) {
 
 // allowWarning limits warnings that clients can trigger at will to one per second.
 func (s *Server) allowWarning() bool {
-	now, last := int64(s.mono()), s.lastWarningAt.Load()
+	now := int64(s.mono())
+	last := s.lastWarningAt.Load()
 	return (last == 0 || now-last > int64(time.Second)) && s.lastWarningAt.CompareAndSwap(last, now)
 }
 
@@ -204,7 +206,7 @@ func (s *Server) enforceRules() {
 func (q *sequencer) rejectForbiddenWaiters() {
 	var out []*waiter
 	for _, w := range q.waits {
-		if w.watch == nil && !q.mayAcquire(w.sess, w.key.key) || w.watch != nil && !q.mayQuery(w.sess, w.watch.page.key) {
+		if (w.watch == nil && !q.mayAcquire(w.sess, w.key.key)) || (w.watch != nil && !q.mayQuery(w.sess, w.watch.page.key)) {
 			out = append(out, w)
 		}
 	}

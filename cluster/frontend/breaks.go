@@ -59,7 +59,8 @@ func (s *Server) breakInBatches(
 	var running *breaks
 	next := func(refs []grantRef) { // the next batch is pending while one is in flight
 		before := running
-		if running = nil; len(refs) > 0 {
+		running = nil
+		if len(refs) > 0 {
 			running = s.startBreaks(ctx, refs, add)
 		}
 		if before != nil {
@@ -67,7 +68,8 @@ func (s *Server) breakInBatches(
 			if n > 0 && before.last.Deadline >= last.Deadline {
 				last = before.last
 			}
-			if broken += n; err == nil {
+			broken += n
+			if err == nil {
 				err = failed
 			}
 		}
@@ -80,9 +82,12 @@ func (s *Server) breakInBatches(
 		}
 		refs = append(refs, grantRef{strings.Clone(g.Key), g.Token}) // the key would retain its whole shard
 		// Leave a quarter of each entry to the clients.
-		if size += encodedSize(&fsm.Op{Key: g.Key}); len(refs) >= s.cfg.MaxBatchOps*3/4 || size >= maxEntryBytes*3/4 {
+		size += encodedSize(&fsm.Op{Key: g.Key})
+		if len(refs) >= s.cfg.MaxBatchOps*3/4 || size >= maxEntryBytes*3/4 {
 			next(refs)
-			if refs, size = nil, 0; err != nil {
+			refs = nil
+			size = 0
+			if err != nil {
 				break
 			}
 		}
@@ -120,9 +125,11 @@ func (b *breaks) resolve(g fsm.Grant, err error) {
 
 func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc) *breaks {
 	b := &breaks{err: ErrNotLeading, done: make(chan struct{})} // the result if the server has stopped and do runs nothing
-	by, started := author.Of(ctx), false
+	by := author.Of(ctx)
+	started := false
 	s.do(func() {
-		if started = s.q.leading; started {
+		started = s.q.leading
+		if started {
 			b.err = nil
 			b.unresolved = len(refs)
 			for _, ref := range refs {
@@ -184,9 +191,11 @@ func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op,
 			to++
 		}
 		if by != "" {
-			ops, recs = append(ops, fsm.BreakNote(by, to-from)), append(recs, record{kind: fsm.KindTick}) // nothing to resolve
+			ops = append(ops, fsm.BreakNote(by, to-from))
+			recs = append(recs, record{kind: fsm.KindTick}) // nothing to resolve
 		}
-		ops, recs = append(ops, q.ops[from:to]...), append(recs, q.recs[from:to]...)
+		ops = append(ops, q.ops[from:to]...)
+		recs = append(recs, q.recs[from:to]...)
 	}
 	return ops, recs
 }

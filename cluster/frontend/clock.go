@@ -136,7 +136,7 @@ func (c *clocks) now() timestamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := c.mono()
-	if age := before - c.last.mono; c.raw == nil || age < rawMaxAge && c.last != (timestamp{}) {
+	if age := before - c.last.mono; c.raw == nil || (age < rawMaxAge && c.last != (timestamp{})) {
 		return timestamp{before, c.last.raw + age}
 	}
 	for range readTries {
@@ -156,12 +156,15 @@ func withFallback(read func() (time.Duration, error), log *slog.Logger) func() t
 	if read == nil {
 		return nil
 	}
-	last, at, failed := time.Duration(0), time.Now(), false
+	last := time.Duration(0)
+	at := time.Now()
+	failed := false
 	return func() time.Duration {
 		if !failed {
 			now, err := read()
 			if err == nil {
-				last, at = now, time.Now()
+				last = now
+				at = time.Now()
 				return now
 			}
 			failed = true

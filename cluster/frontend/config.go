@@ -117,8 +117,10 @@ func DefaultConfig() Config {
 // withDefaults fills in the fields for which 0 means the default.
 func (c Config) withDefaults() Config {
 	d := DefaultConfig()
-	c.MaxHoldersPerKey, c.MaxWatchers = cmp.Or(c.MaxHoldersPerKey, d.MaxHoldersPerKey), cmp.Or(c.MaxWatchers, d.MaxWatchers)
-	c.MaxValueBytes, c.MaxLease = cmp.Or(c.MaxValueBytes, d.MaxValueBytes), cmp.Or(c.MaxLease, d.MaxLease)
+	c.MaxHoldersPerKey = cmp.Or(c.MaxHoldersPerKey, d.MaxHoldersPerKey)
+	c.MaxWatchers = cmp.Or(c.MaxWatchers, d.MaxWatchers)
+	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, d.MaxValueBytes)
+	c.MaxLease = cmp.Or(c.MaxLease, d.MaxLease)
 	return c
 }
 

@@ -55,10 +55,12 @@ type expiryLog struct {
 func (l *expiryLog) unlogged() int { return l.n - expiryLogLines }
 
 func (q *sequencer) logExpiry(g *fsm.Grant) {
-	if q.summarizeExpiries(); q.expiryLog.n == 0 {
+	q.summarizeExpiries()
+	if q.expiryLog.n == 0 {
 		q.expiryLog.until = q.mono + expiryLogInterval
 	}
-	if q.expiryLog.n++; q.expiryLog.unlogged() <= 0 {
+	q.expiryLog.n++
+	if q.expiryLog.unlogged() <= 0 {
 		q.log.Info("lease expired", "key", g.Key, "token", g.Token, "lease", g.Lease, "from", g.Addr, "identity", g.Identity, "label", g.Label)
 	}
 }

@@ -73,8 +73,10 @@ func (c *Conn) Detach() {
 // requests, because a proxy may share the connection among its callers. It fails if the server has access rules
 // and the request has no valid credential; the gateway then closes the connection, so that each guess costs one.
 func (c *Conn) Authenticate(certified, secret string) (identity string, err error) {
-	s, rules := c.sess, c.sess.srv.cfg.Access
-	switch identity = certified; {
+	s := c.sess
+	rules := c.sess.srv.cfg.Access
+	identity = certified
+	switch {
 	case rules == nil:
 	case secret != "":
 		identity, err = s.checkSecret([]byte(secret), c.encrypted)
@@ -110,7 +112,9 @@ func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Reque
 	c.sess.usedAt.Store(int64(c.sess.srv.mono()))
 	conn := &callConn{from: callAddr(c.sess.addr), frames: *c.frames, ctx: ctx, deliver: deliver, err: ErrNoReply}
 	sess := newSession(c.sess.srv, conn)
-	conn.out, sess.identity, sess.pooledAs = sess.out, identity, identity
+	conn.out = sess.out
+	sess.identity = identity
+	sess.pooledAs = identity
 	sess.out.wake = make(chan struct{}, 1)
 	c.sess.call.Store(sess.out)
 	defer c.sess.call.Store(nil)

@@ -45,7 +45,7 @@ type waiter struct {
 
 // before reports whether w belongs ahead of other in a key's queue.
 func (w *waiter) before(other *waiter) bool {
-	return w.since < other.since || w.since == other.since && w.arrival < other.arrival
+	return w.since < other.since || (w.since == other.since && w.arrival < other.arrival)
 }
 
 // keyState is what the sequencer knows about a key in addition to the table: its queue, and which of its
@@ -83,11 +83,14 @@ type waitList struct {
 
 // insertAfter inserts w behind prev, or at the head if prev is nil.
 func (l *waitList) insertAfter(prev, w *waiter) {
-	w.list, w.prev = l, prev
+	w.list = l
+	w.prev = prev
 	if prev != nil {
-		w.next, prev.next = prev.next, w
+		w.next = prev.next
+		prev.next = w
 	} else {
-		w.next, l.head = l.head, w
+		w.next = l.head
+		l.head = w
 	}
 	if w.next != nil {
 		w.next.prev = w
@@ -108,7 +111,9 @@ func (l *waitList) unlink(w *waiter) {
 	} else {
 		l.tail = w.prev
 	}
-	w.list, w.next, w.prev = nil, nil, nil
+	w.list = nil
+	w.next = nil
+	w.prev = nil
 	l.n--
 }
 
@@ -119,7 +124,8 @@ func (h waitHeap) Len() int           { return len(h) }
 func (h waitHeap) Less(i, j int) bool { return h[i].waitEnd < h[j].waitEnd }
 func (h waitHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapPos, h[j].heapPos = i, j
+	h[i].heapPos = i
+	h[j].heapPos = j
 }
 
 func (h *waitHeap) Push(x any) {
@@ -151,7 +157,8 @@ type keyCache struct {
 
 // add caches k and returns the state that it displaces, if any.
 func (c *keyCache) add(k *keyState) (evicted *keyState) {
-	evicted, c.ring[c.oldest] = c.ring[c.oldest], k
+	evicted = c.ring[c.oldest]
+	c.ring[c.oldest] = k
 	c.oldest = (c.oldest + 1) % len(c.ring)
 	k.cached = true
 	if evicted != nil {

@@ -24,11 +24,15 @@ const (
 func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.follow()
 	q.sendRedirects(anySession)
-	q.leading, q.epoch = true, epoch
+	q.leading = true
+	q.epoch = epoch
 	q.clock.start(base, q.timestamp)
 	q.reconnect.beginTerm(&q.clock)
-	q.ledAt, q.stamped, q.retryAt = q.mono, q.mono, 0
-	q.announcedAt, q.announcing = q.mono+leaderRound(q.spread()), true
+	q.ledAt = q.mono
+	q.stamped = q.mono
+	q.retryAt = 0
+	q.announcedAt = q.mono + leaderRound(q.spread())
+	q.announcing = true
 	q.stats.leading.Store(true)
 	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
 }
@@ -45,7 +49,10 @@ func (q *sequencer) follow() {
 	for i := range q.recs {
 		q.rejectRecord(&q.recs[i], false)
 	}
-	q.ops, q.recs, q.expiring, q.renewing = nil, nil, 0, 0
+	q.ops = nil
+	q.recs = nil
+	q.expiring = 0
+	q.renewing = 0
 	for len(q.waits) > 0 {
 		w := q.waits[0]
 		q.dequeue(w)
@@ -57,8 +64,13 @@ func (q *sequencer) follow() {
 	clear(q.accounts)
 	clear(q.renewals)
 	clear(q.expiryTokens)
-	q.admission.keys, q.earlyHandoffs = nil, earlyHandoffs{}
-	q.inflight, q.grants, q.reserved, q.valueBytes, q.firstRejected = 0, 0, 0, 0, 0
+	q.admission.keys = nil
+	q.earlyHandoffs = earlyHandoffs{}
+	q.inflight = 0
+	q.grants = 0
+	q.reserved = 0
+	q.valueBytes = 0
+	q.firstRejected = 0
 }
 
 // stepDown stops serving and asks the log to give up leadership.
@@ -71,7 +83,7 @@ func (q *sequencer) stepDown(reason string, err error) {
 // pollRedirects answers Moved to the acquires that were queued when leadership was lost, once the next
 // leader is known or redirectTimeout has passed.
 func (q *sequencer) pollRedirects() {
-	if len(q.redirects) == 0 || q.mono < q.redirectAt || q.replicated.LeaderClientAddr() == "" && q.mono < q.redirects[0].waitEnd {
+	if len(q.redirects) == 0 || q.mono < q.redirectAt || (q.replicated.LeaderClientAddr() == "" && q.mono < q.redirects[0].waitEnd) {
 		return
 	}
 	full := len(q.dirty) + redirectBatch

@@ -31,7 +31,8 @@ func (l *linger) entryResolved(mono, stampedAt time.Duration, n int) {
 	if l.expected > 0 { // the previous clients did not return within a whole commit
 		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt)) // well above the budget
 	}
-	l.resolvedAt, l.budget = mono, mono-stampedAt
+	l.resolvedAt = mono
+	l.budget = mono - stampedAt
 	if n >= largeBatch {
 		l.budget *= 2
 	}
@@ -43,7 +44,8 @@ func (l *linger) opArrived(mono time.Duration) {
 	if l.expected == 0 {
 		return
 	}
-	if l.expected--; l.expected == 0 {
+	l.expected--
+	if l.expected == 0 {
 		l.returnTime = mono - l.resolvedAt
 	}
 }

@@ -125,7 +125,8 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 
 // recycle empties output that has been sent. It keeps the buffer unless that is too large for an idle session.
 func (o *outbox) recycle(out *output) {
-	if out.reset(); cap(out.buf) > maxIdleBuf || cap(out.buf) > crowdedIdleBuf && o.budget.crowded.Load() {
+	out.reset()
+	if cap(out.buf) > maxIdleBuf || (cap(out.buf) > crowdedIdleBuf && o.budget.crowded.Load()) {
 		*out = output{}
 	}
 }
@@ -199,7 +200,8 @@ func (o *outbox) write() {
 	defer o.mu.Unlock()
 	for len(o.pending.buf) > 0 && !o.closed {
 		out := o.pending
-		o.pending, o.sending = o.spare, len(out.buf)
+		o.pending = o.spare
+		o.sending = len(out.buf)
 		o.mu.Unlock()
 		n, err := o.send(out.buf, out.sent)
 		if err != nil {
@@ -272,7 +274,8 @@ func (o *outbox) shut() []grantRef {
 	lost := append(o.lost, o.pending.unsent(o.pending.sent)...)
 	o.lost = nil
 	o.budget.add(-len(o.pending.buf))
-	o.pending, o.spare = output{}, output{}
+	o.pending = output{}
+	o.spare = output{}
 	return lost
 }
 
@@ -312,7 +315,8 @@ func (s *Server) shedSlowReaders() {
 		}
 		s.mu.Unlock()
 		slices.SortFunc(loads, func(a, b load) int { return cmp.Compare(b.bytes, a.bytes) })
-		closed, excess := 0, s.replyBudget.bytes.Load()-s.replyBudget.limit/2
+		closed := 0
+		excess := s.replyBudget.bytes.Load() - s.replyBudget.limit/2
 		for _, l := range loads {
 			if excess <= 0 || l.bytes == 0 { // the rest of the excess was written meanwhile
 				break

@@ -58,7 +58,8 @@ func (q *sequencer) resolve(result commitResult) {
 		q.firstRejected = 0
 	}
 	clear(result.entry.recs)
-	q.spareRecs, result.entry.recs = result.entry.recs[:0], nil
+	q.spareRecs = result.entry.recs[:0]
+	result.entry.recs = nil
 }
 
 // uncount removes the operations of a resolved entry from the counts of their keys.
@@ -161,7 +162,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 // flight: a cancel that may have been meant for it, or a change of the access rules.
 func (q *sequencer) requeue(w *waiter) {
 	switch missed := w.sess.unmatchedCancels - w.unmatchedCancels; {
-	case missed > 1 || missed == 1 && w.sess.lastUnmatchedOwner == w.owner:
+	case missed > 1 || (missed == 1 && w.sess.lastUnmatchedOwner == w.owner):
 		q.replyMoved(w.sess, w.owner)
 	case !q.mayAcquire(w.sess, w.key.key):
 		q.replyRevoked(w.sess, w.owner, w.key.key)

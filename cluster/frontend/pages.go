@@ -74,18 +74,21 @@ func (q *sequencer) answerWatchers() {
 // serveLane lets the sessions of a lane take turns. A turn ends when the session's outbox is full.
 func (q *sequencer) serveLane(lane *pageLane) {
 	for turns := len(lane.sessions); turns > 0 && lane.hasBudget(q.mono); turns-- {
-		s, next := lane.sessions[0], lane
+		s := lane.sessions[0]
+		next := lane
 		lane.sessions = shift(lane.sessions, 1)
 		for s.due.n > 0 && s.out.size() < maxPageBacklog && lane.hasBudget(q.mono) {
 			w := s.due.head
 			var version uint64
-			if next, version = q.laneFor(w.watch.page.key); next != lane {
+			next, version = q.laneFor(w.watch.page.key)
+			if next != lane {
 				break
 			}
 			q.dequeue(w)
 			q.replyPage(s, w.owner, w.watch.page, lane, version)
 		}
-		if s.backlogged = s.due.n > 0; s.backlogged {
+		s.backlogged = s.due.n > 0
+		if s.backlogged {
 			next.sessions = append(next.sessions, s)
 		}
 	}
@@ -100,11 +103,13 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 		if len(lane.cache) == 0 {
 			lane.cachedAt = q.mono
 		}
-		reply, cost = q.buildPage(page), sendCost+buildCost
+		reply = q.buildPage(page)
+		cost = sendCost + buildCost
 		lane.cache[page] = reply
 	}
 	lane.chargedTo = max(lane.chargedTo, q.mono) + cost*time.Duration(len(reply.Text))
-	reply.Owner, reply.Waiters = owner, q.waitersFor(page.key)
+	reply.Owner = owner
+	reply.Waiters = q.waitersFor(page.key)
 	q.reply(s, &reply, grantRef{})
 }
 

@@ -165,7 +165,8 @@ func (p *poller) round(ids []int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var first *inbound
-	last, urgent := &first, false
+	last := &first
+	urgent := false
 	for _, id := range ids {
 		s := p.sessions[id]
 		if s == nil {
@@ -174,7 +175,8 @@ func (p *poller) round(ids []int32) {
 		keep := s.pollable() && p.read(s)
 		if s.in != nil {
 			in := s.takeInbound()
-			*last, last = in, &in.next
+			*last = in
+			last = &in.next
 			urgent = urgent || !keep || !in.onlyRenewals()
 		}
 		if !keep {

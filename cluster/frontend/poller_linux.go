@@ -71,7 +71,8 @@ func (r *readySet) run(round func(ids []int32)) {
 	poll := func(fd uintptr) bool {
 		// With a timeout of 0 the call cannot block. Syscall would wake the runtime's monitor thread.
 		ready, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, fd, uintptr(unsafe.Pointer(&events[0])), maxReady, 0, 0, 0)
-		if n = int(ready); errno != 0 {
+		n = int(ready)
+		if errno != 0 {
 			n = 0
 		}
 		return n > 0 || errno == unix.EINTR

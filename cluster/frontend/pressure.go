@@ -99,7 +99,8 @@ func (s *Server) relieve(inUse int) (lowered, watching bool) {
 // closeBusiest aborts up to a quarter of the open sessions, each time one of the address that has the most left,
 // and lowers the limit per address to match. The caller holds s.mu.
 func (s *Server) closeBusiest() (closed int) {
-	rank, perHost := make(map[*session]int, len(s.sessions)), make(map[string]int)
+	rank := make(map[*session]int, len(s.sessions))
+	perHost := make(map[string]int)
 	for sess := range s.sessions {
 		if !sess.isClosing() {
 			host, _, _ := net.SplitHostPort(sess.addr)

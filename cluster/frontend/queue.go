@@ -16,7 +16,9 @@ import (
 func (q *sequencer) newWaiter(s *session, r *request, k *keyState, bytes int) *waiter {
 	var w *waiter
 	if last := len(q.freeWaiters) - 1; last >= 0 {
-		w, q.freeWaiters[last], q.freeWaiters = q.freeWaiters[last], nil, q.freeWaiters[:last]
+		w = q.freeWaiters[last]
+		q.freeWaiters[last] = nil
+		q.freeWaiters = q.freeWaiters[:last]
 	} else {
 		w = new(waiter)
 	}
@@ -71,13 +73,15 @@ const markSpacing = 64
 // when waiters return to a new leader in any order. The walk then starts at the nearest mark and leaves marks
 // behind, so that rebuilding a long queue does not take quadratic time.
 func (k *keyState) placeBehind(w *waiter) *waiter {
-	prev, i := k.tail, k.markAfter(w)
+	prev := k.tail
+	i := k.markAfter(w)
 	if i < len(k.marks) {
 		prev = k.marks[i]
 	}
 	for passed := 1; prev != nil && w.before(prev); passed++ {
 		if passed%markSpacing == 0 {
-			prev.marked, k.marks = true, slices.Insert(k.marks, i, prev)
+			prev.marked = true
+			k.marks = slices.Insert(k.marks, i, prev)
 		}
 		prev = prev.prev
 	}
@@ -91,10 +95,12 @@ func (k *keyState) markAfter(w *waiter) int {
 
 // endOverdue discounts an overdue acquire that leaves the queue.
 func (k *keyState) endOverdue() {
-	if k.overdue--; k.overdue > 0 {
+	k.overdue--
+	if k.overdue > 0 {
 		return
 	}
-	if k.late = shift(k.late, len(k.late)); cap(k.late) > 2 { // keeps an attempt on a free key from allocating
+	k.late = shift(k.late, len(k.late))
+	if cap(k.late) > 2 { // keeps an attempt on a free key from allocating
 		k.late = nil
 	}
 }
@@ -103,9 +109,11 @@ func (k *keyState) endOverdue() {
 func (k *keyState) remove(w *waiter) {
 	if w.marked {
 		i := k.markAfter(w)
-		w.marked, k.marks = false, slices.Delete(k.marks, i-1, i)
+		w.marked = false
+		k.marks = slices.Delete(k.marks, i-1, i)
 	}
-	if k.unlink(w); k.n == 0 {
+	k.unlink(w)
+	if k.n == 0 {
 		k.marks = nil
 	}
 }
@@ -116,7 +124,8 @@ func (q *sequencer) setTentative(w *waiter, tentative bool) {
 	if tentative {
 		delta = 1
 	}
-	w.tentative, w.enqueuedAt = tentative, q.mono
+	w.tentative = tentative
+	w.enqueuedAt = q.mono
 	w.key.tentative += delta
 	q.tentative += delta
 	w.account.addWaiters(-delta)
@@ -155,7 +164,8 @@ func (q *sequencer) dequeue(w *waiter) {
 		w.account.addWaiters(-1)
 	}
 	if w.overdue {
-		w.overdue, w.waitEnd = false, q.mono
+		w.overdue = false
+		w.waitEnd = q.mono
 		w.key.endOverdue()
 	}
 	w.sess.waiters.remove(w)
@@ -207,9 +217,9 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 	}
 	q.stats.acquires.Add(1)
 	k := q.stateFor(key)
-	mayFit := k.undecided() && r.limit > 1 || !k.undecided() && k.n == 0 && q.mayHaveRoom(k, r.limit)
+	mayFit := (k.undecided() && r.limit > 1) || (!k.undecided() && k.n == 0 && q.mayHaveRoom(k, r.limit))
 	// Admission may yet refuse all that are ahead, for example for their quota.
-	mayFit = mayFit || r.wait == 0 && k.listed && k.waiters() == 0
+	mayFit = mayFit || (r.wait == 0 && k.listed && k.waiters() == 0)
 	bytes := acquireBytes(s, r, key)
 	switch exceeded := q.limitFor(s, r, k, bytes, mayFit); {
 	case !mayFit && r.wait == 0:
@@ -276,14 +286,16 @@ type sessionWaiters struct {
 }
 
 func (s *sessionWaiters) add(w *waiter) {
-	w.sessionPos, s.all = len(s.all), append(s.all, w)
+	w.sessionPos = len(s.all)
+	s.all = append(s.all, w)
 	if s.byOwner != nil {
 		s.index(w)
 	}
 }
 
 func (s *sessionWaiters) index(w *waiter) {
-	if w.nextOwner = s.byOwner[w.owner]; w.nextOwner != nil {
+	w.nextOwner = s.byOwner[w.owner]
+	if w.nextOwner != nil {
 		w.nextOwner.prevOwner = w
 	}
 	s.byOwner[w.owner] = w
@@ -292,13 +304,16 @@ func (s *sessionWaiters) index(w *waiter) {
 func (s *sessionWaiters) remove(w *waiter) {
 	last := len(s.all) - 1
 	moved := s.all[last]
-	s.all[w.sessionPos], moved.sessionPos = moved, w.sessionPos
-	s.all[last], s.all = nil, s.all[:last]
+	s.all[w.sessionPos] = moved
+	moved.sessionPos = w.sessionPos
+	s.all[last] = nil
+	s.all = s.all[:last]
 	if s.byOwner != nil {
 		s.unindex(w)
 	}
 	if last == 0 {
-		if s.byOwner = nil; cap(s.all) > maxIdleWaiters {
+		s.byOwner = nil
+		if cap(s.all) > maxIdleWaiters {
 			s.all = nil
 		}
 	}
@@ -316,7 +331,8 @@ func (s *sessionWaiters) unindex(w *waiter) {
 	if w.nextOwner != nil {
 		w.nextOwner.prevOwner = w.prevOwner
 	}
-	w.nextOwner, w.prevOwner = nil, nil
+	w.nextOwner = nil
+	w.prevOwner = nil
 }
 
 // of returns the waiters with this owner.

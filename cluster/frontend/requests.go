@@ -91,7 +91,8 @@ func (q *sequencer) end(op fsm.Op, r record) {
 func (q *sequencer) cancel(s *session, owner uint64) {
 	waiters := s.waiters.of(owner)
 	if len(waiters) == 0 {
-		s.unmatchedCancels, s.lastUnmatchedOwner = s.unmatchedCancels+1, owner
+		s.unmatchedCancels++
+		s.lastUnmatchedOwner = owner
 	}
 	q.removeWaiters(waiters, func(w *waiter) {
 		if w.watch != nil {
@@ -107,7 +108,9 @@ func (q *sequencer) cancel(s *session, owner uint64) {
 func (q *sequencer) replyState(s *session, owner uint64, key string, g *fsm.Grant) {
 	reply := wire.Reply{Op: wire.OpState, Owner: owner, Waiters: q.waitersFor(key)}
 	if g.Deadline > q.clock.cluster || g.Limit > 1 {
-		reply.Token, reply.Holder, reply.RemainingMS = g.Token, g.Owner, q.remainingMS(g)
+		reply.Token = g.Token
+		reply.Holder = g.Owner
+		reply.RemainingMS = q.remainingMS(g)
 	}
 	q.reply(s, &reply, grantRef{})
 }

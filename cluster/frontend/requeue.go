@@ -41,7 +41,8 @@ func (q *sequencer) reconnecting() bool { return q.announcing || q.mono < q.anno
 // trackAnnouncement moves announcedAt if the first round of the term takes longer than planned.
 func (q *sequencer) trackAnnouncement() {
 	if q.announcing {
-		q.announcedAt, q.announcing = max(q.announcedAt, q.mono), len(q.announcer.round) > 0
+		q.announcedAt = max(q.announcedAt, q.mono)
+		q.announcing = len(q.announcer.round) > 0
 	}
 }
 
@@ -49,16 +50,19 @@ func (q *sequencer) trackAnnouncement() {
 func (q *sequencer) holdBack(key string) {
 	if h := &q.earlyHandoffs; !h.has[key] {
 		if h.has == nil {
-			h.has, h.orphan = make(map[string]bool), make(map[string]foundOrphan)
+			h.has = make(map[string]bool)
+			h.orphan = make(map[string]foundOrphan)
 		}
-		h.keys, h.has[key] = append(h.keys, key), true
+		h.keys = append(h.keys, key)
+		h.has[key] = true
 	}
 }
 
 // noteHandoff records that the holder of key with this token is about to be removed.
 func (q *sequencer) noteHandoff(key string, token uint64) {
 	if q.reconnecting() {
-		if q.holdBack(key); q.earlyHandoffs.orphan[key].token != token {
+		q.holdBack(key)
+		if q.earlyHandoffs.orphan[key].token != token {
 			delete(q.earlyHandoffs.orphan, key)
 		}
 	}

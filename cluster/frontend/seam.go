@@ -5,6 +5,7 @@ import "github.com/holdfast-lock/holdfast/internal/seam"
 func init() {
 	seam.VirtualFrontEnd = func(config any) {
 		c := config.(*Config)
-		c.rawClock, c.noPollers = nil, true
+		c.rawClock = nil
+		c.noPollers = true
 	}
 }

@@ -188,7 +188,7 @@ func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.admission.ke
 // shouldDelay reports whether the next proposal should wait, either to back off after a rejected entry
 // or to collect a larger batch (see linger and renewalInterval).
 func (q *sequencer) shouldDelay() bool {
-	return q.inflight == 0 && (q.mono < q.retryAt || q.mono < q.batchUntil() && q.batchHasSpace())
+	return q.inflight == 0 && (q.mono < q.retryAt || (q.mono < q.batchUntil() && q.batchHasSpace()))
 }
 
 // renewalInterval is the shortest time between entries that hold nothing but renewals. A holder renews long
@@ -234,7 +234,8 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 	}
 	wakeBy := func(t time.Duration) {
 		if !ok || t < wake {
-			wake, ok = t, true
+			wake = t
+			ok = true
 		}
 	}
 	if len(q.waits) > 0 && q.waits[0].waitEnd != never {
@@ -313,12 +314,14 @@ func (q *sequencer) propose() {
 	}
 	q.admit(q.ops[:n])
 	ops, recs := q.appendPending(q.entryOps, q.spareRecs, n)
-	if ops = append(ops, q.admission.ops...); len(ops) == 0 {
+	ops = append(ops, q.admission.ops...)
+	if len(ops) == 0 {
 		return
 	}
 	q.proposed++
 	e := &entry{epoch: q.epoch, number: q.proposed, stampedAt: q.timestamp}
-	e.recs, q.spareRecs = append(recs, q.admission.recs...), nil
+	e.recs = append(recs, q.admission.recs...)
+	q.spareRecs = nil
 	var err error
 	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: ops})
 	q.entryOps = shift(ops, len(ops))
@@ -355,7 +358,8 @@ func shift[T any](s []T, n int) []T {
 
 // add appends an operation other than a grant to the pending batch, and returns the state of its key.
 func (q *sequencer) add(op fsm.Op, r record) *keyState {
-	r.kind, r.token = op.Kind, op.Token
+	r.kind = op.Kind
+	r.token = op.Token
 	if op.Kind != fsm.KindTick {
 		r.key = q.stateFor(op.Key)
 	}

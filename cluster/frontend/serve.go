@@ -77,7 +77,7 @@ func (s *Server) admit(conn net.Conn) {
 
 // register creates the session of a connection that has a slot. The caller holds s.mu.
 func (s *Server) register(conn net.Conn) *session {
-	if s.cfg.Access != nil || s.cfg.TLS != nil && s.cfg.TLS.Asks() {
+	if s.cfg.Access != nil || (s.cfg.TLS != nil && s.cfg.TLS.Asks()) {
 		s.unauthenticated.Join(conn)
 	}
 	sess := newSession(s, conn)
@@ -113,11 +113,15 @@ func (s *Server) reserveSlot(conn net.Conn) connLimit {
 		return memoryLimit
 	}
 	host := hostOf(conn.RemoteAddr().String())
-	ofHost, all := s.hosts.Add(conn, 1)-s.hosts.Max, len(s.sessions)+1-s.cfg.MaxSessions // connections beyond each limit
-	fits, limit, flag := true, totalLimit, "--max-sessions"
+	ofHost := s.hosts.Add(conn, 1) - s.hosts.Max
+	all := len(s.sessions) + 1 - s.cfg.MaxSessions // connections beyond each limit
+	fits := true
+	limit := totalLimit
+	flag := "--max-sessions"
 	switch hasSpare := ofHost <= s.pools[host].spare() && all <= s.pools[allHosts].spare(); {
 	case ofHost > 0:
-		limit, flag = addressLimit, "--max-sessions-per-address"
+		limit = addressLimit
+		flag = "--max-sessions-per-address"
 		fits = s.evictStandby(host) || hasSpare || s.evictUnauthenticated(s.unauthenticated.OldestLike(conn))
 	case all > 0:
 		fits = s.evictStandby(allHosts) || hasSpare || s.evictUnauthenticated(s.unauthenticated.Oldest())
@@ -177,7 +181,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.Follow()
 	s.startGracePeriods(ctx)
 	done := make(chan struct{})
-	go func() { s.active.Wait(); close(done) }()
+	go func() {
+		s.active.Wait()
+		close(done)
+	}()
 	var err error
 	select {
 	case <-done:

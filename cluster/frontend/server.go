@@ -105,7 +105,8 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	}
 	s.cluster, _ = log.(Cluster)
 	s.hosts.Max = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt) // shedsHost needs the counts
-	s.replyBudget.limit, s.replyBudget.onExceeded = cfg.maxUnread(), s.shedSlowReaders
+	s.replyBudget.limit = cfg.maxUnread()
+	s.replyBudget.onExceeded = s.shedSlowReaders
 	s.audience.Backlogged = func() bool { return len(s.inbox) > 0 || s.stats.queue.Load() > int64(cfg.MaxBatchOps) }
 	s.audience.Sessions = s.stats.sessions.Load
 	s.inbounds.New = func() any { return new(inbound) }
@@ -176,12 +177,14 @@ func (s *Server) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		inbox, urgent := s.inbox, chan struct{}(nil)
+		inbox := s.inbox
+		urgent := chan struct{}(nil)
 		switch {
 		case s.q.full():
 			inbox = nil // backpressure: sessions block and stop reading their sockets
 		case s.q.collectsRenewals() && len(inbox) == 0:
-			inbox, urgent = nil, s.urgent // further renewals can wait for the timer
+			inbox = nil
+			urgent = s.urgent // further renewals can wait for the timer
 		}
 		select {
 		case in := <-inbox:
@@ -200,7 +203,8 @@ func (s *Server) run() {
 			return
 		}
 		s.gather()
-		if s.q.flush(); s.q.pacing() {
+		s.q.flush()
+		if s.q.pacing() {
 			// Timers and channels wake this goroutine ahead of those that wait for the CPU. It would add to them faster
 			// than they run, and Raft's goroutines wait in the same queue.
 			runtime.Gosched()
@@ -248,7 +252,8 @@ func (s *Server) handleInbound(in *inbound) (requests int) {
 		s.notePresence(in.sess)
 		s.q.handleRequests(in)
 		requests += len(in.reqs)
-		in.sess, in.next = nil, nil
+		in.sess = nil
+		in.next = nil
 		clear(in.reqs)
 		if s.undecided.Add(-int64(len(in.reqs))) <= maxUndecided { // see readSome
 			s.inbounds.Put(in)

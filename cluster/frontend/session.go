@@ -196,7 +196,7 @@ func (s *session) takeInbound() *inbound {
 func (s *session) readSome() error {
 	var readAt timestamp // time of the first request; the others had arrived by then
 	chunk := readChunk
-	for s.in == nil || (s.read.Buffered() || s.polled && len(s.unread) > 0) && len(s.in.reqs) < chunk {
+	for s.in == nil || ((s.read.Buffered() || (s.polled && len(s.unread) > 0)) && len(s.in.reqs) < chunk) {
 		var req wire.Request
 		err := s.read.Read(&req)
 		s.frameStart = time.Time{}
@@ -222,7 +222,8 @@ func (s *session) readSome() error {
 			}
 			continue
 		}
-		s.gotFrame, s.gotRequest = true, true
+		s.gotFrame = true
+		s.gotRequest = true
 		if s.srv.cfg.Access != nil && !s.authorized(&req) {
 			if err := s.rejectForbidden(&req); err != nil {
 				return err
@@ -234,11 +235,15 @@ func (s *session) readSome() error {
 		}
 		if s.in == nil {
 			if !s.polled && s.srv.congested() {
-				s.in, chunk = new(inbound), congestedChunk // one from the pool may be large
+				s.in = new(inbound)
+				chunk = congestedChunk // one from the pool may be large
 			} else {
 				s.in = s.srv.inbounds.Get().(*inbound)
 			}
-			s.in.sess, s.in.reqs, s.in.keys, readAt = s, s.in.reqs[:0], s.in.keys[:0], s.srv.now()
+			s.in.sess = s
+			s.in.reqs = s.in.reqs[:0]
+			s.in.keys = s.in.keys[:0]
+			readAt = s.srv.now()
 		}
 		if s.socket != nil && millis(req.WaitedMS) > socketClockTick {
 			// A new leader may read a fleet's sockets late and in any order, which must not reorder the waiters.
@@ -264,7 +269,8 @@ func (s *session) handleHandshake(req *wire.Request) error {
 	s.nameClient()
 	reply := &wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}
 	if req.Version == wire.Version2 {
-		reply, s.version2 = welcome(s.srv.cluster, req.Owner), true
+		reply = welcome(s.srv.cluster, req.Owner)
+		s.version2 = true
 		if req.Owner == wire.StandbyOwner {
 			s.srv.subscribe(s)
 		}

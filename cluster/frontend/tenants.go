@@ -39,16 +39,19 @@ func (p sessionPool) victim(identity string) (victim *session) {
 	if p.size == 0 || p.bySize[0].size() <= p.byIdentity[identity].size()+1 {
 		return nil
 	}
-	seen, oldest := 0, never
+	seen := 0
+	oldest := never
 	for s := range p.bySize[0].sessions {
 		usedAt := never
 		if s.isIdle() && s.call.Load() == nil {
 			usedAt = time.Duration(s.usedAt.Load())
 		}
 		if usedAt <= oldest {
-			victim, oldest = s, usedAt
+			victim = s
+			oldest = usedAt
 		}
-		if seen++; seen == evictionSample {
+		seen++
+		if seen == evictionSample {
 			break
 		}
 	}
@@ -136,9 +139,13 @@ func (s *Server) joinPools(sess *session, identity string) (evict func(), err er
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
-	pool, size, limit := s.pools[allHosts], s.cfg.MaxSessions, totalLimit
+	pool := s.pools[allHosts]
+	size := s.cfg.MaxSessions
+	limit := totalLimit
 	if host := s.pools[hostOf(sess.addr)]; host.size >= s.hosts.Max {
-		pool, size, limit = host, s.hosts.Max, addressLimit
+		pool = host
+		size = s.hosts.Max
+		limit = addressLimit
 	}
 	if pool.size >= size {
 		s.noteTurnedAway(limit) // this session or its victim
@@ -169,7 +176,7 @@ func (s *Server) noteSessionLimit(what, addr, identity string, why error) {
 // just closes the session of a client that does not subscribe, because older ones take every refusal for permanent.
 func (s *session) admit(req *wire.Request) error {
 	err := s.srv.admitIdentity(s, s.identity)
-	if err == nil || errors.Is(err, errFull) && !s.subscribed.Load() && req.Owner != wire.StandbyOwner {
+	if err == nil || (errors.Is(err, errFull) && !s.subscribed.Load() && req.Owner != wire.StandbyOwner) {
 		return err
 	}
 	return s.refuse(&wire.Refusal{Code: wire.CodeSessionLimit, Owner: req.Owner, Reason: err.Error(), Fatal: true})
@@ -181,7 +188,8 @@ func (s *Server) Tenants() (list []activity.Tenant) {
 		return nil
 	}
 	for _, identity := range s.cfg.Access.Identities() {
-		quota, used := s.cfg.Access.Quota(identity), s.q.table.Usage(identity)
+		quota := s.cfg.Access.Quota(identity)
+		used := s.q.table.Usage(identity)
 		s.mu.Lock()
 		sessions := s.pools[allHosts].byIdentity[identity].size()
 		s.mu.Unlock()

@@ -72,7 +72,7 @@ func (q *sequencer) holdersVersion(key string) uint64 { return q.table.Holders(k
 // wakeWatchers runs after an operation on key has been applied.
 func (q *sequencer) wakeWatchers(key string, o fsm.OutcomeCode) {
 	list := q.watchers.byKey[key]
-	if list == nil || o != fsm.Granted && o != fsm.Released && o != fsm.Expired && o != fsm.Delayed {
+	if list == nil || (o != fsm.Granted && o != fsm.Released && o != fsm.Expired && o != fsm.Delayed) {
 		return
 	}
 	q.wakeOutdated(list, q.holdersVersion(key))
@@ -89,7 +89,8 @@ func (q *sequencer) wakeOutdated(list *waitList, version uint64) {
 // unlinkWatcher takes w out of its key's watch list or its session's due list.
 func (q *sequencer) unlinkWatcher(w *waiter) {
 	list := w.list
-	if list.unlink(w); list.n == 0 && list != &w.sess.due {
+	list.unlink(w)
+	if list.n == 0 && list != &w.sess.due {
 		delete(q.watchers.byKey, w.watch.page.key)
 	}
 }
