@@ -44,8 +44,8 @@ func (q *sequencer) mayHaveRoom(k *keyState, limit uint32) bool {
 	return holders.Admits(limit)
 }
 
-// examine lists k for admission, unless it is undecided already.
-func (q *sequencer) examine(k *keyState) {
+// listForAdmission lists k for admission, unless it is undecided already.
+func (q *sequencer) listForAdmission(k *keyState) {
 	if !k.undecided() {
 		k.listed = true
 		q.admission.keys = append(q.admission.keys, k)
@@ -56,7 +56,7 @@ func (q *sequencer) examine(k *keyState) {
 // reconcileKey runs after an operation on k has been resolved, or the head of its queue has changed.
 func (q *sequencer) reconcileKey(k *keyState) {
 	if k.n > 0 && !k.undecided() && (k.overdue+k.tentative > 0 || q.mayHaveRoom(k, k.head.limit)) {
-		q.examine(k)
+		q.listForAdmission(k)
 	}
 	q.evictKey(k)
 }
@@ -76,17 +76,17 @@ func (q *sequencer) postponeTimeout(w *waiter) {
 	w.waitEnd = never
 	heap.Fix(&q.waits, w.heapPos)
 	w.key.overdue++
-	w.key.late = append(w.key.late, w)
+	w.key.overdueList = append(w.key.overdueList, w)
 }
 
-// outOfTime reports whether w must be answered Timeout if it does not fit now. It is not while a release that
+// mustTimeOut reports whether w must be answered Timeout if it does not fit now. It is not while a release that
 // arrived before it is unresolved: a client may pipeline a release and an attempt.
-func (w *waiter) outOfTime() bool { return w.overdue && w.endsBefore <= w.key.endsResolved }
+func (w *waiter) mustTimeOut() bool { return w.overdue && w.endsBefore <= w.key.endsResolved }
 
 // noteEnding records an operation of the entry being closed that may make room on k.
 func (q *sequencer) noteEnding(k *keyState, op *fsm.Op) {
 	if k.n > 0 {
-		q.examine(k)
+		q.listForAdmission(k)
 		q.admission.ending[k] = append(q.admission.ending[k], op)
 	}
 }
@@ -101,7 +101,7 @@ func (q *sequencer) admit(closing []fsm.Op) {
 		k := a.keys[n]
 		k.listed = false
 		if q.admitHead(k) { // otherwise it is listed again when its grants are resolved
-			q.settleRest(k)
+			q.settleUnadmitted(k)
 			q.evictKey(k)
 		}
 	}
@@ -124,8 +124,8 @@ func (q *sequencer) admitHead(k *keyState) bool {
 	}
 	holders, ended := q.holdersAfter(k, q.admission.ending[k])
 	for w := k.head; w != nil; w = k.head {
-		if !holders.Admits(w.limit) || q.awaitsOthers(w) {
-			if !w.outOfTime() {
+		if !holders.Admits(w.limit) || q.awaitsReturningWaiters(w) {
+			if !w.mustTimeOut() {
 				return true
 			}
 			q.dequeue(w) // the waiters behind it may fit
@@ -154,16 +154,16 @@ func (q *sequencer) admitHead(k *keyState) bool {
 	return true
 }
 
-// settleRest handles the acquires in k's queue that did not fit. Those whose wait has ended time out, and
+// settleUnadmitted handles the acquires in k's queue that did not fit. Those whose wait has ended time out, and
 // the tentative ones become waiters if the limits allow.
-func (q *sequencer) settleRest(k *keyState) {
-	for i := 0; i < len(k.late); i++ { // dequeue may empty it
-		if w := k.late[i]; w.key == k && w.outOfTime() { // one that has left may have been reused
+func (q *sequencer) settleUnadmitted(k *keyState) {
+	for i := 0; i < len(k.overdueList); i++ { // dequeue may empty it
+		if w := k.overdueList[i]; w.key == k && w.mustTimeOut() { // one that has left may have been reused
 			q.dequeue(w)
 			q.timeOut(w.sess, w.owner, k.key)
 		}
 	}
-	k.late = slices.DeleteFunc(k.late, func(w *waiter) bool { return w.key != k || !w.overdue })
+	k.overdueList = slices.DeleteFunc(k.overdueList, func(w *waiter) bool { return w.key != k || !w.overdue })
 	var first *waiter
 	for w, left := k.tail, k.tentative; left > 0; w = w.prev {
 		if w.tentative {

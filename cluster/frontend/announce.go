@@ -42,15 +42,15 @@ func (v view) sameLeader(w view) bool {
 	return v.epoch == w.epoch && v.leads == w.leads && v.leader == w.leader
 }
 
-// outdates reports whether v needs a round after one for old. Clients pace their connections by the leader's
+// needsRoundAfter reports whether v needs a round after one for old. Clients pace their connections by the leader's
 // spread, so a large change of it counts too, as does a change of the members.
-func (v view) outdates(old view) bool {
+func (v view) needsRoundAfter(old view) bool {
 	resized := 4*max(v.spread, old.spread) > 5*min(v.spread, old.spread)+unpacedSessions*announceCost
-	return v.hasLeader() && (v.isNewsAfter(old) || (v.leads && resized))
+	return v.hasLeader() && (v.changedSince(old) || (v.leads && resized))
 }
 
-// isNewsAfter reports whether the leader or the members have changed.
-func (v view) isNewsAfter(old view) bool { return !v.sameLeader(old) || v.members != old.members }
+// changedSince reports whether the leader or the members have changed.
+func (v view) changedSince(old view) bool { return !v.sameLeader(old) || v.members != old.members }
 
 // announcer decides when each subscribed session learns of a new view (PROTOCOL.md, section 13). Clients that are
 // looking for the leader are told first. The others follow in a round, which is paced over the spread.
@@ -59,12 +59,12 @@ type announcer struct {
 	searching map[*session]time.Duration // those that a node other than the leader has answered, and when
 	probedAt  time.Duration              // the latest of those times
 
-	view   view          // of the current round
-	round  []*session    // not yet visited
-	urgent int           // how many at the front of round are searching
-	restAt time.Duration // monotonic: the others are not due before it
-	next   time.Duration // monotonic: when round[0] is due
-	step   time.Duration
+	view        view          // of the current round
+	round       []*session    // not yet visited
+	urgent      int           // how many at the front of round are searching
+	othersDueAt time.Duration // monotonic: the others are not due before it
+	next        time.Duration // monotonic: when round[0] is due
+	step        time.Duration
 }
 
 func newAnnouncer() announcer {
@@ -91,13 +91,13 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		a.view = v
 		a.round = nil
 	}
-	if v.outdates(a.view) && (len(a.round) == 0 || !v.sameLeader(a.view)) {
+	if v.needsRoundAfter(a.view) && (len(a.round) == 0 || !v.sameLeader(a.view)) {
 		a.startRound(v, now)
 	}
 	a.next = max(a.next, now-maxCatchUp)
 	for len(a.round) > 0 {
 		if a.urgent == 0 {
-			a.next = max(a.next, a.restAt)
+			a.next = max(a.next, a.othersDueAt)
 		}
 		if a.next > now {
 			return
@@ -108,7 +108,7 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		a.next += a.step
 		old, subscribed := a.told[s]
 		resized := v.leads && v.spread != old.spread
-		if subscribed && (v.isNewsAfter(old) || resized) {
+		if subscribed && (v.changedSince(old) || resized) {
 			a.told[s] = v
 			send(s)
 		}
@@ -133,9 +133,9 @@ func (a *announcer) startRound(v view, now time.Duration) {
 	a.step = v.spread * 5 / 4 / time.Duration(max(len(a.round), 1))
 	a.urgent = searching
 	a.next = now
-	a.restAt = now + v.spread/5
+	a.othersDueAt = now + v.spread/5
 	if !v.leads {
-		a.restAt = now + leaderRound(v.spread)
+		a.othersDueAt = now + leaderRound(v.spread)
 	}
 }
 
@@ -235,8 +235,8 @@ func (r *request) isProbe(s *session) bool {
 	return r.op == wire.OpPing && r.owner>>16 == wire.ProbeOwner>>16 && s.version2
 }
 
-// isNews reports whether the leader of this epoch is not the one that the client has found silent.
-func (p heldProbe) isNews(epoch uint64) bool {
+// acceptsLeaderOf reports whether the leader of this epoch is not the one that the client has found silent.
+func (p heldProbe) acceptsLeaderOf(epoch uint64) bool {
 	return p.owner == wire.ProbeOwner || uint16(p.owner) != uint16(epoch)
 }
 
@@ -252,7 +252,7 @@ func (q *sequencer) probe(s *session, owner uint64) {
 	if owner == wire.ProbeOwner {
 		p.until = q.mono + leaderlessHold
 	}
-	if q.leading || s.probed || (p.isNews(q.table.Epoch()) && q.replicated.LeaderClientAddr() != "") {
+	if q.leading || s.probed || (p.acceptsLeaderOf(q.table.Epoch()) && q.replicated.LeaderClientAddr() != "") {
 		q.answerProbe(p)
 		return
 	}
@@ -270,7 +270,7 @@ func (q *sequencer) answerHeldProbes() {
 	epoch := q.table.Epoch()
 	known := q.replicated.LeaderClientAddr() != ""
 	h.list = slices.DeleteFunc(h.list, func(p heldProbe) bool {
-		due := q.leading || (known && p.isNews(epoch)) || q.mono >= p.until
+		due := q.leading || (known && p.acceptsLeaderOf(epoch)) || q.mono >= p.until
 		if due && !p.sess.closed {
 			q.answerProbe(p)
 		}

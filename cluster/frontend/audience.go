@@ -10,15 +10,15 @@ import (
 // lost them.
 func (s *Server) Audience() *audience.Tracker { return &s.audience }
 
-// presence is what the sequencer has told the audience.Tracker of a session.
-type presence struct {
+// reachability is what the sequencer has told the audience.Tracker of a session.
+type reachability struct {
 	client audience.Client
 	next   time.Duration // monotonic: when to report it again; 0 before its first request
 }
 
-// notePresence records that a session has sent requests.
-func (s *Server) notePresence(sess *session) {
-	p := &sess.presence
+// reportRequests records that a session has sent requests.
+func (s *Server) reportRequests(sess *session) {
+	p := &sess.reachability
 	q := s.q
 	if q.mono < p.next {
 		return
@@ -31,7 +31,7 @@ func (s *Server) notePresence(sess *session) {
 	switch {
 	case q.leading:
 		s.audience.Heard(p.client, q.epoch)
-		if _, isCall := sess.conn.(*callConn); isCall { // it ends with its reply, without a call of noteAbsence
+		if _, isCall := sess.conn.(*callConn); isCall { // it ends with its reply, without a call of reportSessionEnd
 			s.audience.Closed(p.client, q.epoch)
 		}
 	case !first || !sess.subscribed.Load(): // a client that has a leader opens standby sessions too
@@ -39,9 +39,9 @@ func (s *Server) notePresence(sess *session) {
 	}
 }
 
-// noteAbsence records that a session has ended.
-func (s *Server) noteAbsence(sess *session) {
-	if s.q.leading && sess.presence.next != 0 {
-		s.audience.Closed(sess.presence.client, s.q.epoch)
+// reportSessionEnd records that a session has ended.
+func (s *Server) reportSessionEnd(sess *session) {
+	if s.q.leading && sess.reachability.next != 0 {
+		s.audience.Closed(sess.reachability.client, s.q.epoch)
 	}
 }

@@ -115,7 +115,7 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 		}
 		s.identity = identity
 		s.nameClient()
-		if err := s.admit(req); err != nil {
+		if err := s.applyIdentityLimits(req); err != nil {
 			return err
 		}
 		s.markAuthenticated()

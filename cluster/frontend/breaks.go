@@ -178,7 +178,7 @@ func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(
 	if g.Released { // only then, because a break is an extended operation
 		op.Kind = fsm.KindBreak
 	}
-	q.end(op, record{notify: notify, brokenBy: by})
+	q.addEnding(op, record{notify: notify, brokenBy: by})
 	return g
 }
 

@@ -46,7 +46,7 @@ func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
 	}
 	// setBreakDelay raises the delay. It is never 0, which would free the key at once.
 	op := fsm.Op{Kind: fsm.KindRelease, Key: ref.key, Token: ref.token, Delay: time.Millisecond}
-	q.end(op, record{notify: notify, brokenBy: by, graceful: true})
+	q.addEnding(op, record{notify: notify, brokenBy: by, graceful: true})
 }
 
 // setBreakDelay sets the delay of a graceful break in the entry being proposed. Only now are all renewals known that

@@ -265,13 +265,13 @@ func TestBlockedSessionsReadLittle(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		if held := b.srv.undecided.Load(); held > maxUndecided+sessions*congestedChunk {
+		if held := b.srv.unhandled.Load(); held > maxUnhandled+sessions*congestedChunk {
 			t.Errorf("%d requests are in memory", held)
 		}
 		close(resume)
 		answered.Wait()
-		if synctest.Wait(); b.srv.undecided.Load() != 0 {
-			t.Errorf("%d requests are still counted", b.srv.undecided.Load())
+		if synctest.Wait(); b.srv.unhandled.Load() != 0 {
+			t.Errorf("%d requests are still counted", b.srv.unhandled.Load())
 		}
 	})
 }

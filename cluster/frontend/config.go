@@ -134,8 +134,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("--max-lease is %s: set it to between 255s, which protocol version 1 allows, and 24h", c.MaxLease)
 	}
 	for _, b := range []struct {
-		flag      string
-		got, min_ int
+		flag       string
+		got, least int
 	}{
 		{"--max-sessions", c.MaxSessions, 1},
 		{"--max-inflight-per-session", c.MaxInflightPerSession, 1},
@@ -149,8 +149,8 @@ func (c Config) Validate() error {
 		{"--max-batch-ops", c.MaxBatchOps, 2},
 		{"--max-entries-inflight", c.MaxEntriesInflight, 1},
 	} {
-		if b.got < b.min_ {
-			return fmt.Errorf("%s is %d: set it to %d or more", b.flag, b.got, b.min_)
+		if b.got < b.least {
+			return fmt.Errorf("%s is %d: set it to %d or more", b.flag, b.got, b.least)
 		}
 	}
 	if c.MemoryBudget != 0 && c.MemoryBudget < 4<<10 {

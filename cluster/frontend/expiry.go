@@ -27,7 +27,7 @@ func (q *sequencer) expire() {
 	for _, d := range due {
 		g, _ := q.table.LookupToken(d.Key, d.Token)
 		q.expiryTokens[d.Token] = true
-		q.end(fsm.Op{Kind: fsm.KindExpire, Key: d.Key, Token: d.Token}, record{expired: &g})
+		q.addEnding(fsm.Op{Kind: fsm.KindExpire, Key: d.Key, Token: d.Token}, record{expired: &g})
 	}
 }
 
@@ -91,5 +91,5 @@ func (q *sequencer) nextTick() time.Duration {
 	if q.clock.awaitsCommit() { // the last entry was rejected, and a long interval would keep the clock stopped
 		interval = min(interval, clockInterval)
 	}
-	return max(q.stamped+interval, q.retryAt)
+	return max(q.proposedAt+interval, q.retryAt)
 }

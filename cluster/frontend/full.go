@@ -69,17 +69,17 @@ type refusals struct {
 	latest atomic.Pointer[turnedAway]
 
 	// Guarded by Server.mu.
-	open   secure.Crowd
-	paidAt time.Duration // monotonic time at which the refusals so far will have kept to the rate
+	open      secure.Crowd
+	drainedAt time.Duration // monotonic time at which the refusals so far will have kept to the rate
 }
 
 // allow reports whether one more refusal keeps to the rate, and then counts it. A second's worth may come at once.
 func (r *refusals) allow(now, interval time.Duration) bool {
-	paidAt := max(r.paidAt, now) + interval
-	if paidAt > now+time.Second {
+	drainedAt := max(r.drainedAt, now) + interval
+	if drainedAt > now+time.Second {
 		return false
 	}
-	r.paidAt = paidAt
+	r.drainedAt = drainedAt
 	return true
 }
 

@@ -20,12 +20,12 @@ type waiter struct {
 	reply   wire.Op // for a grant
 	// tentative is set until admission has seen whether the acquire has to wait at all. Until then it counts
 	// as a pending operation, not as a waiter.
-	tentative  bool
-	overdue    bool   // see postponeTimeout
-	marked     bool   // in keyState.marks
-	endsBefore uint64 // keyState.ends when it arrived
-	readAt     timestamp
-	waitEnd    time.Duration // monotonic: when the wait times out; readAt for wait=0
+	tentative   bool
+	overdue     bool   // see postponeTimeout
+	inSkipIndex bool   // in keyState.skipIndex
+	endsBefore  uint64 // keyState.ends when it arrived
+	readAt      timestamp
+	waitEnd     time.Duration // monotonic: when the wait times out; readAt for wait=0
 
 	// A key's queue is sorted by since, and then by arrival.
 	since   time.Duration // monotonic: when the caller began to wait
@@ -56,8 +56,8 @@ type keyState struct {
 
 	waitList
 	tentative, overdue int       // acquires in the queue with that flag
-	late               []*waiter // the overdue ones, and some that have left the queue since
-	marks              []*waiter // some of the queue, in order; see placeBehind
+	overdueList        []*waiter // the overdue ones, and some that have left the queue since
+	skipIndex          []*waiter // some of the queue, in order; see findPredecessor
 
 	listed   bool // in admission.keys; never while granting
 	granting int  // grants in flight

@@ -29,7 +29,7 @@ func (q *sequencer) lead(epoch uint64, base time.Duration) {
 	q.clock.start(base, q.timestamp)
 	q.reconnect.beginTerm(&q.clock)
 	q.ledAt = q.mono
-	q.stamped = q.mono
+	q.proposedAt = q.mono
 	q.retryAt = 0
 	q.announcedAt = q.mono + leaderRound(q.spread())
 	q.announcing = true

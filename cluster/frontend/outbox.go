@@ -53,8 +53,8 @@ func (o *output) unsent(n int) []grantRef {
 }
 
 const (
-	// maxIdleBuf is the largest buffer that an idle session retains, and crowdedIdleBuf while there are many.
-	maxIdleBuf, crowdedIdleBuf = 16 << 10, 512
+	// maxIdleBuf is the largest buffer that an idle session retains, and smallIdleBuf while there are many.
+	maxIdleBuf, smallIdleBuf = 16 << 10, 512
 	// writeChunk is the maximum size of one write. Each write gets its own timeout, so a slow reader
 	// still makes progress.
 	writeChunk = 64 << 10
@@ -126,7 +126,7 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 // recycle empties output that has been sent. It keeps the buffer unless that is too large for an idle session.
 func (o *outbox) recycle(out *output) {
 	out.reset()
-	if cap(out.buf) > maxIdleBuf || (cap(out.buf) > crowdedIdleBuf && o.budget.crowded.Load()) {
+	if cap(out.buf) > maxIdleBuf || (cap(out.buf) > smallIdleBuf && o.budget.manySessions.Load()) {
 		*out = output{}
 	}
 }
@@ -285,10 +285,10 @@ const maxUnreadBytes = 128 << 20
 
 // replyBudget counts the bytes of unread replies across all sessions.
 type replyBudget struct {
-	bytes      atomic.Int64
-	crowded    atomic.Bool // there are more than safeSessions
-	limit      int64
-	onExceeded func() // called, from any goroutine, when bytes exceeds limit
+	bytes        atomic.Int64
+	manySessions atomic.Bool // there are more than safeSessions
+	limit        int64
+	onExceeded   func() // called, from any goroutine, when bytes exceeds limit
 }
 
 func (b *replyBudget) add(n int) {

@@ -207,7 +207,7 @@ func (q *sequencer) notExecuted(e *entry, current bool) {
 	q.reconcileKeys(e)
 	for i := range e.recs {
 		if r := &e.recs[i]; r.kind == fsm.KindRelease && r.sess == nil && r.notify == nil {
-			q.release(r.key.key, r.token) // retry an orphan's release: no client will
+			q.addOrphanRelease(r.key.key, r.token) // retry an orphan's release: no client will
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 const (
 	// safeSessions is the number of sessions that the server always admits and keeps.
 	safeSessions = 1000
-	// Above maxUndecided requests, a session reads congestedChunk at a time.
-	maxUndecided, congestedChunk = 32 << 10, 8
+	// Above maxUnhandled requests, a session reads congestedChunk at a time.
+	maxUnhandled, congestedChunk = 32 << 10, 8
 	// pressurePoll is how often memory is checked while there are more.
 	pressurePoll = 100 * time.Millisecond
 	// The percentages of MemoryLimit above which sessions are closed, and below which new ones are admitted again.
@@ -44,7 +44,7 @@ func liveMemory(fresh bool) int {
 
 // congested reports whether so many requests wait for the sequencer that sessions must read few at a time.
 // Otherwise each blocked session would hold a whole batch.
-func (s *Server) congested() bool { return s.undecided.Load() > maxUndecided }
+func (s *Server) congested() bool { return s.unhandled.Load() > maxUnhandled }
 
 // shedsHost reports whether memory is too short for another session from conn's address. The caller holds s.mu.
 func (s *Server) shedsHost(conn net.Conn) bool {
@@ -55,7 +55,7 @@ func (s *Server) shedsHost(conn net.Conn) bool {
 func (s *Server) noteSessions() {
 	if s.cfg.MemoryLimit > 0 && len(s.sessions) > safeSessions && !s.pressure.watching {
 		s.pressure.watching = true
-		s.replyBudget.crowded.Store(true)
+		s.replyBudget.manySessions.Store(true)
 		go s.watchMemory()
 	}
 }
@@ -72,19 +72,19 @@ func (s *Server) watchMemory() {
 		case <-s.stop:
 			return
 		}
-		lowered, watching = s.relieve(s.cfg.liveMemory(lowered))
+		lowered, watching = s.adjustHostLimit(s.cfg.liveMemory(lowered))
 	}
 }
 
-// relieve adjusts the limit per address to the memory in use, and closes the sessions above it.
-func (s *Server) relieve(inUse int) (lowered, watching bool) {
+// adjustHostLimit adjusts the limit per address to the memory in use, and closes the sessions above it.
+func (s *Server) adjustHostLimit(inUse int) (lowered, watching bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := &s.pressure
 	switch percent := inUse / max(s.cfg.MemoryLimit/100, 1); {
 	case len(s.sessions) < safeSessions:
 		*p = pressure{}
-		s.replyBudget.crowded.Store(false)
+		s.replyBudget.manySessions.Store(false)
 	case percent >= pressureHigh:
 		if closed := s.closeBusiest(); closed > 0 {
 			s.log.Warn("the node is short of memory; closed connections of the addresses that have the most",

@@ -58,7 +58,7 @@ func (q *sequencer) enqueue(w *waiter, returning bool) {
 			prev = next
 		}
 	} else {
-		prev = w.key.placeBehind(w)
+		prev = w.key.findPredecessor(w)
 	}
 	w.key.insertAfter(prev, w)
 	w.enqueuedAt = q.mono
@@ -66,31 +66,31 @@ func (q *sequencer) enqueue(w *waiter, returning bool) {
 	q.track(w)
 }
 
-// markSpacing is the number of waiters that placeBehind passes before it marks one.
-const markSpacing = 64
+// skipSpacing is the number of waiters that findPredecessor passes before it marks one.
+const skipSpacing = 64
 
-// placeBehind returns the waiter behind which a new one belongs, or nil for the head. That is the tail, except
+// findPredecessor returns the waiter behind which a new one belongs, or nil for the head. That is the tail, except
 // when waiters return to a new leader in any order. The walk then starts at the nearest mark and leaves marks
 // behind, so that rebuilding a long queue does not take quadratic time.
-func (k *keyState) placeBehind(w *waiter) *waiter {
+func (k *keyState) findPredecessor(w *waiter) *waiter {
 	prev := k.tail
-	i := k.markAfter(w)
-	if i < len(k.marks) {
-		prev = k.marks[i]
+	i := k.skipEntryAfter(w)
+	if i < len(k.skipIndex) {
+		prev = k.skipIndex[i]
 	}
 	for passed := 1; prev != nil && w.before(prev); passed++ {
-		if passed%markSpacing == 0 {
-			prev.marked = true
-			k.marks = slices.Insert(k.marks, i, prev)
+		if passed%skipSpacing == 0 {
+			prev.inSkipIndex = true
+			k.skipIndex = slices.Insert(k.skipIndex, i, prev)
 		}
 		prev = prev.prev
 	}
 	return prev
 }
 
-// markAfter returns the index of the first mark that is behind w in the queue's order.
-func (k *keyState) markAfter(w *waiter) int {
-	return sort.Search(len(k.marks), func(i int) bool { return w.before(k.marks[i]) })
+// skipEntryAfter returns the index of the first mark that is behind w in the queue's order.
+func (k *keyState) skipEntryAfter(w *waiter) int {
+	return sort.Search(len(k.skipIndex), func(i int) bool { return w.before(k.skipIndex[i]) })
 }
 
 // endOverdue discounts an overdue acquire that leaves the queue.
@@ -99,22 +99,22 @@ func (k *keyState) endOverdue() {
 	if k.overdue > 0 {
 		return
 	}
-	k.late = shift(k.late, len(k.late))
-	if cap(k.late) > 2 { // keeps an attempt on a free key from allocating
-		k.late = nil
+	k.overdueList = shift(k.overdueList, len(k.overdueList))
+	if cap(k.overdueList) > 2 { // keeps an attempt on a free key from allocating
+		k.overdueList = nil
 	}
 }
 
 // remove takes an acquire out of the queue.
 func (k *keyState) remove(w *waiter) {
-	if w.marked {
-		i := k.markAfter(w)
-		w.marked = false
-		k.marks = slices.Delete(k.marks, i-1, i)
+	if w.inSkipIndex {
+		i := k.skipEntryAfter(w)
+		w.inSkipIndex = false
+		k.skipIndex = slices.Delete(k.skipIndex, i-1, i)
 	}
 	k.unlink(w)
 	if k.n == 0 {
-		k.marks = nil
+		k.skipIndex = nil
 	}
 }
 
@@ -190,9 +190,9 @@ func (q *sequencer) timeOutWaiters() {
 			q.makeDue(w)
 		case w.awaitsAdmission():
 			q.postponeTimeout(w)
-		case q.awaitsOthers(w): // it can wait no longer, and may fit
+		case q.awaitsReturningWaiters(w): // it can wait no longer, and may fit
 			q.postponeTimeout(w)
-			q.examine(w.key)
+			q.listForAdmission(w.key)
 		default:
 			q.dequeue(w)
 			q.timeOut(w.sess, w.owner, w.key.key)
@@ -230,7 +230,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		w := q.newWaiter(s, r, k, bytes)
 		q.enqueue(w, false)
 		q.setTentative(w, true)
-		q.examine(k)
+		q.listForAdmission(k)
 		q.linger.opArrived(q.mono)
 	default:
 		w := q.newWaiter(s, r, k, bytes)

@@ -111,8 +111,8 @@ func renewedLease(lease time.Duration) time.Duration {
 	return min(time.Duration(lease.Milliseconds()|1)*time.Millisecond, fsm.MaxExtendedLease-time.Millisecond)
 }
 
-// spareAdopted voids the release of an orphan, in the entry being proposed, if a renewal of it is ahead in the log.
-func (q *sequencer) spareAdopted(op *fsm.Op) {
+// voidReleaseIfAdopted voids the release of an orphan, in the entry being proposed, if a renewal of it is ahead in the log.
+func (q *sequencer) voidReleaseIfAdopted(op *fsm.Op) {
 	g, ok := q.table.LookupToken(op.Key, op.Token)
 	if _, renewing := q.renewals[op.Token]; ok && adoptable(&g) && (renewing || !neverRenewed(&g)) {
 		op.Token = 0 // matches no grant

@@ -36,7 +36,7 @@ func (q *sequencer) handleRequest(s *session, r *request) {
 	case wire.OpRelease, wire.OpReleaseAfter, wire.OpAbandon:
 		op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: r.token, Delay: r.delay, Identity: s.identity}
 		if q.permits(s, r.owner, &op) {
-			q.end(op, record{sess: s, owner: r.owner, orphan: r.op == wire.OpAbandon})
+			q.addEnding(op, record{sess: s, owner: r.owner, orphan: r.op == wire.OpAbandon})
 		}
 	case wire.OpKeep, wire.OpKeepExt, wire.OpShorten:
 		// Only the log can decide whether a token is held. A leader that has been deposed without
@@ -71,14 +71,14 @@ func (q *sequencer) mayQuery(s *session, key string) bool {
 	return q.cfg.Access == nil || q.cfg.Access.May(s.identity, secure.Query, []byte(key))
 }
 
-// release adds the leader's own release of an orphan to the batch.
-func (q *sequencer) release(key string, token uint64) {
-	q.end(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}, record{orphan: true})
+// addOrphanRelease adds the leader's own release of an orphan to the batch.
+func (q *sequencer) addOrphanRelease(key string, token uint64) {
+	q.addEnding(fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}, record{orphan: true})
 }
 
-// end adds a release, break or expiry to the batch. The waiters for which it makes room are granted in the same
+// addEnding adds a release, break or expiry to the batch. The waiters for which it makes room are granted in the same
 // entry.
-func (q *sequencer) end(op fsm.Op, r record) {
+func (q *sequencer) addEnding(op fsm.Op, r record) {
 	k := q.add(op, r)
 	k.ends++
 	q.noteHandoff(k.key, op.Token)
@@ -189,6 +189,6 @@ func (q *sequencer) removeWaiters(all []*waiter, reply func(*waiter)) {
 func (q *sequencer) releaseOrphan(g grantRef) {
 	if q.leading {
 		q.stats.orphans.Add(1)
-		q.release(g.key, g.token)
+		q.addOrphanRelease(g.key, g.token)
 	}
 }

@@ -46,8 +46,8 @@ func (q *sequencer) trackAnnouncement() {
 	}
 }
 
-// holdBack delays the grants of key to waiters from before the term.
-func (q *sequencer) holdBack(key string) {
+// delayHandoffs delays the grants of key to waiters from before the term.
+func (q *sequencer) delayHandoffs(key string) {
 	if h := &q.earlyHandoffs; !h.has[key] {
 		if h.has == nil {
 			h.has = make(map[string]bool)
@@ -61,7 +61,7 @@ func (q *sequencer) holdBack(key string) {
 // noteHandoff records that the holder of key with this token is about to be removed.
 func (q *sequencer) noteHandoff(key string, token uint64) {
 	if q.reconnecting() {
-		q.holdBack(key)
+		q.delayHandoffs(key)
 		if q.earlyHandoffs.orphan[key].token != token {
 			delete(q.earlyHandoffs.orphan, key)
 		}
@@ -72,7 +72,7 @@ func (q *sequencer) noteHandoff(key string, token uint64) {
 func (q *sequencer) noteWaiter(w *waiter) {
 	if w.since < q.ledAt && q.reconnecting() {
 		if _, held := q.table.Lookup(w.key.key); held {
-			q.holdBack(w.key.key)
+			q.delayHandoffs(w.key.key)
 		}
 	}
 }
@@ -80,13 +80,13 @@ func (q *sequencer) noteWaiter(w *waiter) {
 // noteOrphan records that s has found a grant of key by its owner.
 func (q *sequencer) noteOrphan(s *session, key string, token uint64) {
 	if q.reconnecting() {
-		q.holdBack(key)
+		q.delayHandoffs(key)
 		q.earlyHandoffs.orphan[key] = foundOrphan{s, token}
 	}
 }
 
-// awaitsOthers reports whether the grant to w must wait for waiters that may be ahead of it.
-func (q *sequencer) awaitsOthers(w *waiter) bool {
+// awaitsReturningWaiters reports whether the grant to w must wait for waiters that may be ahead of it.
+func (q *sequencer) awaitsReturningWaiters(w *waiter) bool {
 	h := &q.earlyHandoffs
 	return w.since < q.ledAt && !w.overdue && h.has[w.key.key] && h.orphan[w.key.key].sess != w.sess
 }

@@ -33,7 +33,7 @@ type sequencer struct {
 	ledAt       time.Duration // monotonic time at which the term began
 	announcedAt time.Duration // monotonic time by which the term has been announced to every subscriber
 	announcing  bool          // that is in progress
-	stamped     time.Duration // monotonic time of the latest proposal
+	proposedAt  time.Duration // monotonic time of the latest proposal
 	renewalsAt  time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	retryAt     time.Duration // monotonic; nothing is proposed before it
 
@@ -301,7 +301,7 @@ func (q *sequencer) propose() {
 			q.noteEnding(q.recs[i].key, op)
 		case fsm.KindRelease, fsm.KindBreak:
 			if q.recs[i].orphan {
-				q.spareAdopted(op)
+				q.voidReleaseIfAdopted(op)
 			}
 			if q.recs[i].graceful {
 				q.setBreakDelay(op)
@@ -329,7 +329,7 @@ func (q *sequencer) propose() {
 	q.recs = shift(q.recs, n)
 	q.admission.reset()
 	q.inflight++
-	q.stamped = q.mono
+	q.proposedAt = q.mono
 	q.clock.awaitCommit()
 	if err != nil {
 		// Every operation was validated when it was read, so this is a bug. The entry was not appended,

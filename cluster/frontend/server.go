@@ -61,7 +61,7 @@ type Server struct {
 	stopOnce  sync.Once
 	stopped   chan struct{} // closed when run has returned
 	inbounds  sync.Pool
-	undecided atomic.Int64 // requests that are submitted and not yet handled
+	unhandled atomic.Int64 // requests that are submitted and not yet handled
 	hosts     secure.Hosts
 	// unauthenticated holds the sessions that must authenticate and have not done so yet. They are
 	// evicted first when a session limit is reached.
@@ -249,13 +249,13 @@ func (s *Server) handleInbound(in *inbound) (requests int) {
 	s.q.advanceClock(s.now())
 	for in != nil {
 		next := in.next
-		s.notePresence(in.sess)
+		s.reportRequests(in.sess)
 		s.q.handleRequests(in)
 		requests += len(in.reqs)
 		in.sess = nil
 		in.next = nil
 		clear(in.reqs)
-		if s.undecided.Add(-int64(len(in.reqs))) <= maxUndecided { // see readSome
+		if s.unhandled.Add(-int64(len(in.reqs))) <= maxUnhandled { // see readSome
 			s.inbounds.Put(in)
 		}
 		in = next
@@ -292,7 +292,7 @@ func (s *Server) sessionEnded(sess *session, lost []grantRef) {
 		return
 	}
 	s.do(func() {
-		s.noteAbsence(sess)
+		s.reportSessionEnd(sess)
 		s.q.sessionEnded(sess, lost)
 	})
 	if !isCall { // a call's Conn is registered instead

@@ -102,7 +102,7 @@ type session struct {
 
 	// Owned by the sequencer.
 	waiters            sessionWaiters
-	presence           presence
+	reachability       reachability
 	unmatchedCancels   uint32   // cancels that found no queued acquire (being granted, or answered)
 	lastUnmatchedOwner uint64   // owner of the latest such cancel
 	due                waitList // holders requests that wait for space in the outbox
@@ -186,7 +186,7 @@ func (s *session) submit() bool {
 func (s *session) takeInbound() *inbound {
 	in := s.in
 	s.in = nil
-	s.srv.undecided.Add(int64(len(in.reqs)))
+	s.srv.unhandled.Add(int64(len(in.reqs)))
 	s.acquireQuota(len(in.reqs))
 	return in
 }
@@ -212,7 +212,7 @@ func (s *session) readSome() error {
 			return err
 		}
 		if s.pooledAs != s.identity && s.authDeadline.IsZero() {
-			if err := s.admit(&req); err != nil {
+			if err := s.applyIdentityLimits(&req); err != nil {
 				return err
 			}
 		}

@@ -276,7 +276,7 @@ func (c *simChecker) afterRun(n *simNode) {
 	c.checkWaiters(n)
 	q := n.q
 	for _, k := range q.keys {
-		if k.n > 0 && !q.held(k.key) && q.inflight == 0 && !q.pending() && q.mono >= q.retryAt && !q.awaitsOthers(k.head) && !q.superseded() {
+		if k.n > 0 && !q.held(k.key) && q.inflight == 0 && !q.pending() && q.mono >= q.retryAt && !q.awaitsReturningWaiters(k.head) && !q.superseded() {
 			c.fail("n%d: %s is free but has %d waiters", n.id, k.key, k.n)
 		}
 		if k.granting < 0 || k.listed && k.granting > 0 || k.endsResolved > k.ends || k.waiters() < 0 || k.idle() && !k.cached || q.inflight < 0 || q.grants < 0 {

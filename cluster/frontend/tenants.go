@@ -172,9 +172,9 @@ func (s *Server) noteSessionLimit(what, addr, identity string, why error) {
 	}
 }
 
-// admit applies the limits of the session's identity. At a limit it refuses the request, and the session. A full node
+// applyIdentityLimits applies the limits of the session's identity. At a limit it refuses the request, and the session. A full node
 // just closes the session of a client that does not subscribe, because older ones take every refusal for permanent.
-func (s *session) admit(req *wire.Request) error {
+func (s *session) applyIdentityLimits(req *wire.Request) error {
 	err := s.srv.admitIdentity(s, s.identity)
 	if err == nil || (errors.Is(err, errFull) && !s.subscribed.Load() && req.Owner != wire.StandbyOwner) {
 		return err
