@@ -178,7 +178,7 @@ func (q *sequencer) announce() {
 	}
 	v := q.currentView()
 	q.announcer.announce(v, q.mono, func(s *session) {
-		if s.movedAt.Load() == 0 && s.acquireSlot(false) {
+		if !s.graceStarted() && s.acquireSlot(false) {
 			q.replyView(s, wire.StandbyOwner, v)
 		}
 	})
@@ -242,7 +242,7 @@ func (p heldProbe) acceptsLeaderOf(epoch uint64) bool {
 
 // probe answers a probe or holds it.
 func (q *sequencer) probe(s *session, owner uint64) {
-	if s.subscribed.Load() && s.movedAt.Load() == 0 && !s.closed {
+	if s.subscribed.Load() && !s.graceStarted() && !s.closed {
 		v := q.currentView()
 		q.announcer.answered(s, v, q.mono)
 		q.replyView(s, owner, v)
@@ -279,7 +279,7 @@ func (q *sequencer) answerHeldProbes() {
 }
 
 func (q *sequencer) answerProbe(p heldProbe) {
-	if !q.leading || p.sess.movedAt.Load() != 0 {
+	if !q.leading || p.sess.graceStarted() {
 		q.replyMoved(p.sess, p.owner)
 		return
 	}

@@ -31,6 +31,9 @@ type authState struct {
 	denialLogged atomic.Bool                // a denial has been logged
 }
 
+// mustAuthenticate reports whether the session has yet to present a credential that the access rules know.
+func (a *authState) mustAuthenticate() bool { return !a.authDeadline.IsZero() }
+
 // credential is an authenticated identity. proof is set if the client used a secret, and zero if it used
 // a certificate.
 type credential struct {
@@ -206,12 +209,12 @@ func (s *Server) enforceRules() {
 func (q *sequencer) rejectForbiddenWaiters() {
 	var out []*waiter
 	for _, w := range q.waits {
-		if (w.watch == nil && !q.mayAcquire(w.sess, w.key.key)) || (w.watch != nil && !q.mayQuery(w.sess, w.watch.page.key)) {
+		if (!w.isWatcher() && !q.mayAcquire(w.sess, w.key.key)) || (w.isWatcher() && !q.mayQuery(w.sess, w.watch.page.key)) {
 			out = append(out, w)
 		}
 	}
 	q.removeWaiters(out, func(w *waiter) {
-		if w.watch != nil {
+		if w.isWatcher() {
 			q.replyWatchRevoked(w.sess, w.owner, w.watch.page.key)
 		} else {
 			q.replyRevoked(w.sess, w.owner, w.key.key)

@@ -38,7 +38,7 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 
 // mayNameGrant reports whether a grant could have this key and token. An invalid key would spoil a whole entry.
 func mayNameGrant(key string, token uint64) bool {
-	return key != "" && len(key) <= fsm.MaxKeyLen && token != 0
+	return key != "" && len(key) <= fsm.MaxKeyLen && token != voidToken
 }
 
 // BreakAll is Break for many grants, and returns how many it ended. It skips those that have ended already. At
@@ -182,8 +182,12 @@ func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(
 	return g
 }
 
+// auditNoteKind is the kind of the record of an audit note (fsm.BreakNote). The note is encoded as an expiry, but it
+// ends no grant and nobody waits for it, so the sequencer resolves it like a tick.
+const auditNoteKind = fsm.KindTick
+
 // appendPending appends the first n pending operations and their records to those of an entry. Each run of
-// breaks gets a note with their author.
+// breaks is preceded by an audit note with their author.
 func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op, []record) {
 	for from, to := 0, 0; from < n; from = to {
 		by := q.recs[from].brokenBy
@@ -192,7 +196,7 @@ func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op,
 		}
 		if by != "" {
 			ops = append(ops, fsm.BreakNote(by, to-from))
-			recs = append(recs, record{kind: fsm.KindTick}) // nothing to resolve
+			recs = append(recs, record{kind: auditNoteKind})
 		}
 		ops = append(ops, q.ops[from:to]...)
 		recs = append(recs, q.recs[from:to]...)

@@ -55,7 +55,7 @@ func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
 func (q *sequencer) setBreakDelay(op *fsm.Op) {
 	g, ok := q.table.LookupToken(op.Key, op.Token)
 	if !ok {
-		op.Token = 0 // a guessed token must not match a grant in flight, whose deadline is unknown
+		op.Token = voidToken // a guessed token must not match a grant in flight, whose deadline is unknown
 		return
 	}
 	remaining := max(g.Deadline, q.renewals[op.Token].deadline) - q.clock.cluster

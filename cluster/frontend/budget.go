@@ -213,7 +213,7 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 		Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: []byte(limits[l].reason),
 	}, grantRef{}) {
 		s.lastLimit = l
-		s.releaseSlots(-1) // sending the notice releases a slot, like any reply
+		s.acquireExtraSlot()
 	}
 	q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: owner}, grantRef{})
 }

@@ -80,8 +80,8 @@
 //  6. The leader's clock can be late but never early; see Time.
 //  7. A keep (renewal) never makes a lease expire earlier than it would have without it, however keeps
 //     and releases interleave: a client that asked for a shorter lease and got no reply still relies on
-//     the old deadline. A token that has not been granted yet is proposed as 0, which matches no grant
-//     (setRenewalLease). The same holds for a graceful break (setBreakDelay).
+//     the old deadline. A token that has not been granted yet is proposed as voidToken, which matches no
+//     grant (setRenewalLease). The same holds for a graceful break (setBreakDelay).
 //  8. If the log rejects an entry but commits a later one that was built on it, the leader steps down.
 //  9. Wait timeouts use Go's monotonic clock, and by that clock a Timeout is never early. For an acquire
 //     that may fit, it waits for admission (postponeTimeout).

@@ -43,6 +43,9 @@ type waiter struct {
 	nextOwner, prevOwner *waiter // in sessionWaiters.byOwner
 }
 
+// isWatcher reports whether w is a holders request, and not an acquire.
+func (w *waiter) isWatcher() bool { return w.watch != nil }
+
 // before reports whether w belongs ahead of other in a key's queue.
 func (w *waiter) before(other *waiter) bool {
 	return w.since < other.since || (w.since == other.since && w.arrival < other.arrival)

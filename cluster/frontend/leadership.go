@@ -88,7 +88,7 @@ func (q *sequencer) pollRedirects() {
 	}
 	full := len(q.dirty) + redirectBatch
 	q.sendRedirects(func(s *session) bool { // a grace period must not end before the reply
-		return len(q.dirty) < full || s.dirty || !s.subscribed.Load() || s.movedAt.Load() != 0
+		return len(q.dirty) < full || s.dirty || !s.subscribed.Load() || s.graceStarted()
 	})
 	if len(q.redirects) > 0 {
 		q.redirectAt = q.mono + redirectPoll

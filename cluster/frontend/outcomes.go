@@ -216,7 +216,7 @@ func (q *sequencer) notExecuted(e *entry, current bool) {
 // wait time left returns to the head of its queue instead, because this node may remain the leader.
 func (q *sequencer) rejectRecord(r *record, retry bool) {
 	if w := r.wait; w != nil {
-		if retry && w.waitEnd > q.mono && !w.sess.closed && w.sess.movedAt.Load() == 0 {
+		if retry && w.waitEnd > q.mono && !w.sess.closed && !w.sess.graceStarted() {
 			q.requeue(w)
 			return
 		}

@@ -137,7 +137,7 @@ func (s *session) lend(c *polledConn) error {
 
 // pollable reports whether the session needs no read deadline, and has room for any input of pollReadSize.
 func (s *session) pollable() bool {
-	needsDeadline := !s.gotFrame || !s.authDeadline.IsZero() || s.movedAt.Load() != 0
+	needsDeadline := !s.gotFrame || s.mustAuthenticate() || s.graceStarted()
 	if needsDeadline || s.hasBufferedInput() || s.srv.congested() {
 		return false
 	}

@@ -149,7 +149,7 @@ func (q *sequencer) track(w *waiter) {
 func (q *sequencer) dequeue(w *waiter) {
 	heap.Remove(&q.waits, w.heapPos)
 	q.reserve(w, -1)
-	if w.watch != nil {
+	if w.isWatcher() {
 		q.unlinkWatcher(w)
 		q.watchers.n--
 	} else {
@@ -186,7 +186,7 @@ func (q *sequencer) waitersFor(key string) uint32 {
 func (q *sequencer) timeOutWaiters() {
 	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
 		switch w := q.waits[0]; {
-		case w.watch != nil:
+		case w.isWatcher():
 			q.makeDue(w)
 		case w.awaitsAdmission():
 			q.postponeTimeout(w)

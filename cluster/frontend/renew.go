@@ -24,7 +24,7 @@ type pendingRenewal struct {
 // latest lease.
 func (q *sequencer) setRenewalLease(op *fsm.Op, r *record, entry uint64) {
 	if op.Token > q.table.LastToken() { // check before Lookup: entries are applied concurrently
-		op.Token = 0 // guessed token: the keep precedes that grant and must not match it
+		op.Token = voidToken // guessed token: the keep precedes that grant and must not match it
 		return
 	}
 	g, ok := q.table.LookupToken(op.Key, op.Token)
@@ -33,7 +33,7 @@ func (q *sequencer) setRenewalLease(op *fsm.Op, r *record, entry uint64) {
 	}
 	pending, renewing := q.renewals[op.Token]
 	if r.shortens && (renewing || r.leaseVersion != leaseVersion(&g) || g.Limit > 1) {
-		op.Token = 0 // matches no grant
+		op.Token = voidToken
 		return
 	}
 	if remaining := max(g.Deadline, pending.deadline) - q.clock.cluster; remaining > op.Lease && !r.shortens {
@@ -97,24 +97,32 @@ func (q *sequencer) forgetRenewals(e *entry) {
 // That bit is the parity of the lease in milliseconds. A gateway acquires with an even lease, and every renewal gets an
 // odd one. It thus survives leader changes and snapshots in the formats that older nodes read.
 
+// renewedBit is set in the lease, in milliseconds, of an adoptable grant that has been renewed.
+const renewedBit = 1
+
+// hasRenewedBit reports whether the lease of an adoptable grant comes from a renewal.
+func hasRenewedBit(lease time.Duration) bool { return lease.Milliseconds()&renewedBit != 0 }
+
+// adoptable reports whether a gateway made g, so that a caller can claim it by its value.
 func adoptable(g *fsm.Grant) bool {
 	return g.Limit == 1 && strings.HasPrefix(g.Value, relay.ValuePrefix)
 }
 
 // neverRenewed reports whether g is adoptable and still has the lease of its acquire.
 func neverRenewed(g *fsm.Grant) bool {
-	return adoptable(g) && !g.Released && g.Lease.Milliseconds()%2 == 0
+	return adoptable(g) && !g.Released && !hasRenewedBit(g.Lease)
 }
 
-// renewedLease rounds a lease up to an odd number of milliseconds. The longest, of 24 hours, loses one instead.
+// renewedLease sets the renewedBit, which rounds a lease up to an odd number of milliseconds. The longest, of 24 hours,
+// loses one instead.
 func renewedLease(lease time.Duration) time.Duration {
-	return min(time.Duration(lease.Milliseconds()|1)*time.Millisecond, fsm.MaxExtendedLease-time.Millisecond)
+	return min(time.Duration(lease.Milliseconds()|renewedBit)*time.Millisecond, fsm.MaxExtendedLease-time.Millisecond)
 }
 
 // voidReleaseIfAdopted voids the release of an orphan, in the entry being proposed, if a renewal of it is ahead in the log.
 func (q *sequencer) voidReleaseIfAdopted(op *fsm.Op) {
 	g, ok := q.table.LookupToken(op.Key, op.Token)
 	if _, renewing := q.renewals[op.Token]; ok && adoptable(&g) && (renewing || !neverRenewed(&g)) {
-		op.Token = 0 // matches no grant
+		op.Token = voidToken
 	}
 }

@@ -20,7 +20,7 @@ func (q *sequencer) handleRequests(in *inbound) {
 			q.cancel(in.sess, r.owner)
 		case r.isProbe(in.sess):
 			q.probe(in.sess, r.owner)
-		case !q.leading || in.sess.movedAt.Load() != 0: // a redirected session is closing, even if we lead again
+		case !q.leading || in.sess.graceStarted(): // a redirected session is closing, even if we lead again
 			q.replyMoved(in.sess, r.owner)
 		default:
 			q.handleRequest(in.sess, r)
@@ -95,7 +95,7 @@ func (q *sequencer) cancel(s *session, owner uint64) {
 		s.lastUnmatchedOwner = owner
 	}
 	q.removeWaiters(waiters, func(w *waiter) {
-		if w.watch != nil {
+		if w.isWatcher() {
 			q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})
 		} else {
 			q.timeOut(s, owner, w.key.key)
@@ -178,7 +178,7 @@ func (q *sequencer) removeWaiters(all []*waiter, reply func(*waiter)) {
 		reply(w)
 	}
 	for _, w := range all {
-		if w.watch == nil {
+		if !w.isWatcher() {
 			q.reconcileKey(w.key)
 		}
 	}

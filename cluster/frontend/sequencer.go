@@ -99,6 +99,10 @@ type record struct {
 	expired  *fsm.Grant  // expiry: the grant that it ends
 }
 
+// voidToken matches no grant, because tokens start at 1. The sequencer voids a pending keep or release by giving it this
+// token. The operation keeps its place in the entry and has no effect, and its request is answered Not held.
+const voidToken = 0
+
 // entry is one proposed log entry.
 type entry struct {
 	epoch       uint64

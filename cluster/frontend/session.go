@@ -87,7 +87,7 @@ type session struct {
 	quotaUsed   int  // requests that count against sessionQuota
 	closing     bool // the session is closing, so the reader must not block
 
-	movedAt    atomic.Int64 // monotonic time of the first Moved; 0 = none
+	movedAt    atomic.Int64 // monotonic time at which the grace period began, or 0; see graceStarted
 	usedAt     atomic.Int64 // monotonic time of the latest reply other than to a ping, to within a second
 	subscribed atomic.Bool  // the hello asked for announcements, so Moved does not end the session
 	in         *inbound     // owned by the reader: requests not yet submitted; nil if none
@@ -138,7 +138,7 @@ func (s *session) run() {
 		s.nameClient()
 		err = s.readLoop()
 	}
-	if err == nil || s.movedAt.Load() != 0 {
+	if err == nil || s.graceStarted() {
 		s.closeGracefully()
 	}
 	s.flowMu.Lock()
@@ -211,7 +211,7 @@ func (s *session) readSome() error {
 		case err != nil:
 			return err
 		}
-		if s.pooledAs != s.identity && s.authDeadline.IsZero() {
+		if s.pooledAs != s.identity && !s.mustAuthenticate() {
 			if err := s.applyIdentityLimits(&req); err != nil {
 				return err
 			}
@@ -333,10 +333,16 @@ func (s *session) acquireSlot(wait bool) bool {
 	return true
 }
 
+// acquireExtraSlot takes a slot, even at the limit, for a frame that answers no request. The outbox releases a slot
+// for every frame that it sends, so the count would otherwise fall too low.
+func (s *session) acquireExtraSlot() { s.addInflight(1) }
+
 // releaseSlots frees the slots of n requests whose replies have been sent or never will be.
-func (s *session) releaseSlots(n int) {
+func (s *session) releaseSlots(n int) { s.addInflight(-n) }
+
+func (s *session) addInflight(delta int) {
 	s.flowMu.Lock()
-	s.inflight -= n
+	s.inflight += delta
 	s.flowCond.Signal()
 	s.flowMu.Unlock()
 }
@@ -366,7 +372,7 @@ func (r sessionReader) Read(p []byte) (int, error) {
 		empty := n == 0 && err == nil
 		// The access rules may have come to include the session's certificate while it waited.
 		knownInTime := n == 0 && errors.Is(err, os.ErrDeadlineExceeded) &&
-			!s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity)
+			s.mustAuthenticate() && s.srv.cfg.Access.Knows(s.identity)
 		if !empty && !knownInTime {
 			return n, err
 		}
@@ -378,7 +384,7 @@ func (s *session) readWithDeadline(p []byte, deadline time.Time) (int, error) {
 		return 0, err
 	}
 	// startGrace may have set its deadline just before ours, so check for it afterwards.
-	if s.movedAt.Load() != 0 {
+	if s.graceStarted() {
 		_ = s.conn.SetReadDeadline(s.graceDeadline())
 	}
 	return s.conn.Read(p)
@@ -386,10 +392,10 @@ func (s *session) readWithDeadline(p []byte, deadline time.Time) (int, error) {
 
 // readDeadline returns the deadline of the next read. idleDeadline applies if no other does.
 func (s *session) readDeadline(idleDeadline time.Time) time.Time {
-	if !s.authDeadline.IsZero() && s.srv.cfg.Access.Knows(s.identity) {
+	if s.mustAuthenticate() && s.srv.cfg.Access.Knows(s.identity) {
 		s.markAuthenticated() // the access rules now include its certificate
 	}
-	if !s.authDeadline.IsZero() { // other frames do not extend the authentication deadline
+	if s.mustAuthenticate() { // other frames do not extend the authentication deadline
 		return s.authDeadline
 	}
 	partialRecord := s.tls != nil && s.tls.Partial()
@@ -438,6 +444,10 @@ func (s *session) startGrace() {
 		_ = s.conn.SetReadDeadline(s.graceDeadline())
 	}
 }
+
+// graceStarted reports whether the session's grace period is running or over. Such a session is about to close, so it
+// is not served, even if this node leads again.
+func (s *session) graceStarted() bool { return s.movedAt.Load() != 0 }
 
 // graceDeadline returns the end of the grace period. It is not affected by wall clock changes.
 func (s *session) graceDeadline() time.Time {
