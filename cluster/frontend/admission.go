@@ -14,23 +14,25 @@ import (
 // waiters at the head of the queue that then fit.
 //
 // Admission waits while the key has grants in flight, because the table may or may not include them yet.
-// The key is examined again when they are resolved, and when any operation that may make room is.
+// The key is listed again when they are resolved, and when any operation that may make room is.
 
 // never is the waitEnd of a waiter that no timer answers.
 const never = time.Duration(math.MaxInt64)
 
-// admission is the sequencer's state for this file.
+// admission is the sequencer's state for deciding grants.
 type admission struct {
 	keys  []*keyState // the keys to decide, in FIFO order
 	total uint64      // keys ever appended
+
 	// The grants for the entry that is being closed.
 	ops  []fsm.Op
 	recs []record
-	size int
+	size int // their encoded size
+
 	// ending holds the operations of that entry that may remove a holder, by key with waiters.
 	ending  map[*keyState][]*fsm.Op
-	closing []fsm.Op       // all of its other operations
-	endedBy map[string]int // caches the method of that name
+	closing []fsm.Op       // all operations of that entry but its grants
+	endedBy map[string]int // caches sequencer.endedBy for that entry
 }
 
 // mayHaveRoom reports whether admission might grant k to a waiter with this limit: it fits now, or an
@@ -39,12 +41,14 @@ func (q *sequencer) mayHaveRoom(k *keyState, limit uint32) bool {
 	if k.endsResolved < k.ends {
 		return true
 	}
+
 	holders := q.table.OccupancyFor(k.key, q.clock.cluster, 0)
 	k.vacant = holders.Len() == 0
 	return holders.Admits(limit)
 }
 
-// listForAdmission lists k for admission, unless it is undecided already.
+// listForAdmission has the next entry decide k. A key with grants in flight is left to reconcileKey, which runs when
+// they are resolved.
 func (q *sequencer) listForAdmission(k *keyState) {
 	if !k.undecided() {
 		k.listed = true
@@ -53,10 +57,15 @@ func (q *sequencer) listForAdmission(k *keyState) {
 	}
 }
 
-// reconcileKey runs after an operation on k has been resolved, or the head of its queue has changed.
+// reconcileKey lists k for admission if its queue needs a decision, and drops its state if that is idle. It runs after
+// an operation on k has been resolved, or the head of its queue has changed.
 func (q *sequencer) reconcileKey(k *keyState) {
-	if k.n > 0 && !k.undecided() && (k.overdue+k.tentative > 0 || q.mayHaveRoom(k, k.head.limit)) {
-		q.listForAdmission(k)
+	if k.n > 0 && !k.undecided() {
+		// Only admission settles tentative and overdue acquires, so they need it even if the key is full.
+		unsettled := k.overdue+k.tentative > 0
+		if unsettled || q.mayHaveRoom(k, k.head.limit) {
+			q.listForAdmission(k)
+		}
 	}
 	q.evictKey(k)
 }
@@ -66,6 +75,9 @@ func (w *waiter) awaitsAdmission() bool {
 	if w.limit > 1 {
 		return w.key.undecided()
 	}
+
+	// An exclusive acquire cannot fit beside a grant in flight. It can fit at the head, or if it is tentative, because
+	// admission may refuse all that are ahead of it.
 	return w.key.listed && (w == w.key.head || w.tentative)
 }
 
@@ -75,12 +87,13 @@ func (q *sequencer) postponeTimeout(w *waiter) {
 	w.overdue = true
 	w.waitEnd = never
 	heap.Fix(&q.waits, w.heapPos)
+
 	w.key.overdue++
 	w.key.overdueList = append(w.key.overdueList, w)
 }
 
-// mustTimeOut reports whether w must be answered Timeout if it does not fit now. It is not while a release that
-// arrived before it is unresolved: a client may pipeline a release and an attempt.
+// mustTimeOut reports whether w must be answered Timeout if it does not fit now. An overdue acquire still waits for
+// the releases that arrived before it, because a client may pipeline a release and a try-lock.
 func (w *waiter) mustTimeOut() bool { return w.overdue && w.endsBefore <= w.key.endsResolved }
 
 // noteEnding records an operation of the entry being closed that may make room on k.
@@ -96,16 +109,19 @@ func (q *sequencer) noteEnding(k *keyState, op *fsm.Op) {
 func (q *sequencer) admit(closing []fsm.Op) {
 	a := &q.admission
 	a.closing = closing
-	n := 0
-	for ; n < len(a.keys) && !q.admissionFull(); n++ {
-		k := a.keys[n]
+
+	decided := 0
+	for ; decided < len(a.keys) && !q.admissionFull(); decided++ {
+		k := a.keys[decided]
 		k.listed = false
-		if q.admitHead(k) { // otherwise it is listed again when its grants are resolved
+		// If the entry fills up within k's queue, k is listed again when this entry's grants for it are resolved.
+		if q.admitHead(k) {
 			q.settleUnadmitted(k)
 			q.evictKey(k)
 		}
 	}
-	a.keys = shift(a.keys, n)
+
+	a.keys = shift(a.keys, decided)
 	a.closing = nil
 	a.endedBy = nil
 	clear(a.ending)
@@ -122,11 +138,14 @@ func (q *sequencer) admitHead(k *keyState) bool {
 	if k.n == 0 {
 		return true
 	}
-	holders, ended := q.holdersAfter(k, q.admission.ending[k])
+
+	// A grant that takes one of the freed slots does not grow the table, so MaxGrants does not apply to it.
+	holders, freed := q.holdersAfter(k, q.admission.ending[k])
 	for w := k.head; w != nil; w = k.head {
-		if !holders.Admits(w.limit) || q.awaitsReturningWaiters(w) {
+		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w)
+		if blocked {
 			if !w.mustTimeOut() {
-				return true
+				return true // the queue is FIFO, so nobody behind w may pass it
 			}
 			q.dequeue(w) // the waiters behind it may fit
 			q.timeOut(w.sess, w.owner, k.key)
@@ -135,19 +154,21 @@ func (q *sequencer) admitHead(k *keyState) bool {
 		if q.admissionFull() {
 			return false
 		}
+
 		q.dequeue(w)
-		switch op := w.grantOp(); {
+		op := w.grantOp()
+		switch {
 		case q.atGrantQuota(w):
 			q.busyAcquire(w.sess, w.owner, k.key, limitQuotaGrants)
 		case holders.Len() >= q.cfg.MaxHoldersPerKey:
 			q.busyAcquire(w.sess, w.owner, k.key, limitHoldersPerKey)
-		case ended == 0 && q.table.Len()+q.grants >= q.cfg.MaxGrants:
+		case freed == 0 && q.table.Len()+q.grants >= q.cfg.MaxGrants:
 			q.busyAcquire(w.sess, w.owner, k.key, limitGrants)
-		case q.permits(w.sess, w.owner, &op): // a member or a quota may have changed while it waited
+		case q.permits(w.sess, w.owner, &op): // checked again: the members or the quota may have changed while it waited
 			q.startGrant(w, &op)
-			if k.n > 0 { // spares an uncontended key an allocation
+			if k.n > 0 { // only further waiters need the new count, and Add allocates
 				holders.Add(w.limit)
-				ended = max(ended-1, 0)
+				freed = max(freed-1, 0)
 			}
 		}
 	}
@@ -157,25 +178,33 @@ func (q *sequencer) admitHead(k *keyState) bool {
 // settleUnadmitted handles the acquires in k's queue that did not fit. Those whose wait has ended time out, and
 // the tentative ones become waiters if the limits allow.
 func (q *sequencer) settleUnadmitted(k *keyState) {
-	for i := 0; i < len(k.overdueList); i++ { // dequeue may empty it
-		if w := k.overdueList[i]; w.key == k && w.mustTimeOut() { // one that has left may have been reused
+	// The length is read in each iteration, because dequeue empties the list with the last overdue acquire.
+	for i := 0; i < len(k.overdueList); i++ {
+		w := k.overdueList[i]
+		if w.key == k && w.mustTimeOut() { // a waiter that has left the queue may have been reused for another key
 			q.dequeue(w)
 			q.timeOut(w.sess, w.owner, k.key)
 		}
 	}
 	k.overdueList = slices.DeleteFunc(k.overdueList, func(w *waiter) bool { return w.key != k || !w.overdue })
-	var first *waiter
+
+	// Tentative acquires are recent arrivals, so searching from the tail avoids a walk of a long queue.
+	var firstTentative *waiter
 	for w, left := k.tail, k.tentative; left > 0; w = w.prev {
 		if w.tentative {
-			first = w
+			firstTentative = w
 			left--
 		}
 	}
-	head := k.head
-	for w := first; w != nil; {
-		next := w.next
-		switch exceeded := q.waiterLimit(w.sess, k, w.waitEnd-w.readAt.mono, 0); {
-		case !w.tentative || w.overdue:
+
+	// Settle them in queue order, so that a limit refuses the last ones.
+	oldHead := k.head
+	for w := firstTentative; w != nil; {
+		next := w.next // dequeue clears it
+		exceeded := q.waiterLimit(w.sess, k, w.waitEnd-w.readAt.mono, 0)
+		switch {
+		case !w.tentative:
+		case w.overdue: // it stays tentative until the releases that arrived before it are resolved
 		case exceeded != noLimit:
 			q.dequeue(w)
 			q.busyAcquire(w.sess, w.owner, k.key, exceeded)
@@ -185,7 +214,7 @@ func (q *sequencer) settleUnadmitted(k *keyState) {
 		}
 		w = next
 	}
-	if k.head != head {
+	if k.head != oldHead { // the new head may fit
 		q.reconcileKey(k)
 	}
 }
@@ -196,6 +225,7 @@ func (q *sequencer) holdersAfter(k *keyState, ending []*fsm.Op) (holders fsm.Occ
 	if k.vacant && len(ending) == 0 {
 		return holders, 0
 	}
+
 	// Read the occupancy first. A holder that an entry in flight removes meanwhile is then counted until
 	// that entry is resolved, instead of being discounted twice.
 	holders = q.table.OccupancyFor(k.key, q.clock.cluster, len(ending))
@@ -206,29 +236,34 @@ func (q *sequencer) holdersAfter(k *keyState, ending []*fsm.Op) (holders fsm.Occ
 	return holders, ended
 }
 
-// eachRemoved calls f for each grant that the given releases, breaks and expiries would remove from the table.
+// eachRemoved calls f for each grant that the given releases, breaks and expiries would remove from the table. It
+// predicts the rules of fsm.Table.Apply.
 func (q *sequencer) eachRemoved(ending []*fsm.Op, f func(fsm.Grant)) {
 	if len(ending) == 0 {
 		return
 	}
-	gone := make(map[uint64]bool, len(ending))
+
+	ended := make(map[uint64]bool, len(ending)) // by token: an earlier operation of this entry takes effect
 	for _, op := range ending {
-		g, ok := q.table.LookupToken(op.Key, op.Token)
-		if !ok || gone[op.Token] {
+		g, found := q.table.LookupToken(op.Key, op.Token)
+		if !found || ended[op.Token] {
 			continue
 		}
+
 		active := g.Deadline > q.clock.cluster
+		takesEffect := true
 		switch op.Kind {
 		case fsm.KindExpire:
-			ok = !active
+			takesEffect = !active
 		case fsm.KindRelease:
-			ok = active && !g.Released && g.BelongsTo(op.Identity)
+			takesEffect = active && !g.Released && g.BelongsTo(op.Identity)
 		case fsm.KindBreak:
-			ok = active
+			takesEffect = active
 		}
-		// After a delayed release, no other release of that token frees its slot.
-		gone[op.Token] = ok
-		if ok && op.Delay == 0 {
+
+		// A delayed release keeps its slot, and no later release of that token frees it.
+		ended[op.Token] = takesEffect
+		if takesEffect && op.Delay == 0 {
 			f(g)
 		}
 	}
@@ -240,7 +275,10 @@ func (q *sequencer) startGrant(w *waiter, op *fsm.Op) {
 	a.ops = append(a.ops, *op)
 	a.recs = append(a.recs, record{kind: fsm.KindGrant, key: w.key, wait: w})
 	a.size += encodedSize(op)
+
+	// A cancel cannot find w while it is in no queue. If the grant fails, requeue compares this count.
 	w.unmatchedCancels = w.sess.unmatchedCancels
+
 	w.key.granting++
 	w.key.vacant = false
 	q.grants++
@@ -248,6 +286,7 @@ func (q *sequencer) startGrant(w *waiter, op *fsm.Op) {
 	q.reserve(w, 1)
 }
 
+// endGrant reverses the counts of startGrant once the entry is resolved, whatever its outcome.
 func (q *sequencer) endGrant(w *waiter) {
 	w.key.granting--
 	q.grants--

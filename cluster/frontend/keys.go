@@ -6,7 +6,8 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
-// waiter is one acquire from its arrival to its answer, or a holders request that waits.
+// waiter is one acquire from its arrival to its answer, or a holders request that waits. The package documentation
+// has the states of an acquire.
 type waiter struct {
 	sess    *session
 	key     *keyState // nil for a holders request
@@ -17,15 +18,17 @@ type waiter struct {
 	value   string
 	limit   uint32
 	bytes   int32   // the memory that it reserves
-	reply   wire.Op // for a grant
+	reply   wire.Op // the reply that reports its grant
+
 	// tentative is set until admission has seen whether the acquire has to wait at all. Until then it counts
 	// as a pending operation, not as a waiter.
 	tentative   bool
-	overdue     bool   // see postponeTimeout
-	inSkipIndex bool   // in keyState.skipIndex
-	endsBefore  uint64 // keyState.ends when it arrived
-	readAt      timestamp
-	waitEnd     time.Duration // monotonic: when the wait times out; readAt for wait=0
+	overdue     bool // its wait has ended, but admission has yet to see it; see postponeTimeout
+	inSkipIndex bool // it is in keyState.skipIndex
+
+	endsBefore uint64 // keyState.ends when it arrived
+	readAt     timestamp
+	waitEnd    time.Duration // monotonic: when the wait times out; readAt for wait=0
 
 	// A key's queue is sorted by since, and then by arrival.
 	since   time.Duration // monotonic: when the caller began to wait
@@ -60,7 +63,7 @@ type keyState struct {
 	waitList
 	tentative, overdue int       // acquires in the queue with that flag
 	overdueList        []*waiter // the overdue ones, and some that have left the queue since
-	skipIndex          []*waiter // some of the queue, in order; see findPredecessor
+	skipIndex          []*waiter // a sparse, ordered sample of the queue; see findPredecessor
 
 	listed   bool // in admission.keys; never while granting
 	granting int  // grants in flight
@@ -95,6 +98,7 @@ func (l *waitList) insertAfter(prev, w *waiter) {
 		w.next = l.head
 		l.head = w
 	}
+
 	if w.next != nil {
 		w.next.prev = w
 	} else {
@@ -114,6 +118,7 @@ func (l *waitList) unlink(w *waiter) {
 	} else {
 		l.tail = w.prev
 	}
+
 	w.list = nil
 	w.next = nil
 	w.prev = nil
@@ -163,6 +168,7 @@ func (c *keyCache) add(k *keyState) (evicted *keyState) {
 	evicted = c.ring[c.oldest]
 	c.ring[c.oldest] = k
 	c.oldest = (c.oldest + 1) % len(c.ring)
+
 	k.cached = true
 	if evicted != nil {
 		evicted.cached = false

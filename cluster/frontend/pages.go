@@ -15,7 +15,7 @@ const (
 	maxPageBacklog = 64 << 10
 	// backlogPoll is how often sessions with due watchers are checked.
 	backlogPoll = time.Millisecond
-	// pageHolders is more than fit in one page.
+	// pageHolders is how many holders are read for one page, which is more than fit in it.
 	pageHolders = wire.MaxPageLen / 100
 	// manyHolders is the number of holders from which a key uses the second lane.
 	manyHolders = 32
@@ -40,7 +40,7 @@ type pageID struct {
 // pageLane paces and caches the pages of one class of keys.
 type pageLane struct {
 	sessions  []*session    // those whose next due watcher is in this lane, in FIFO order
-	chargedTo time.Duration // monotonic
+	chargedTo time.Duration // monotonic: the lane has been charged for the time until then
 	cache     map[pageID]wire.Reply
 	cachedAt  time.Duration // monotonic time of the oldest page in cache
 }
@@ -73,23 +73,26 @@ func (q *sequencer) answerWatchers() {
 
 // serveLane lets the sessions of a lane take turns. A turn ends when the session's outbox is full.
 func (q *sequencer) serveLane(lane *pageLane) {
+	// Each session gets at most one turn, although it may rejoin the lane.
 	for turns := len(lane.sessions); turns > 0 && lane.hasBudget(q.mono); turns-- {
 		s := lane.sessions[0]
-		next := lane
 		lane.sessions = shift(lane.sessions, 1)
+
+		nextLane := lane
 		for s.due.n > 0 && s.out.size() < maxPageBacklog && lane.hasBudget(q.mono) {
 			w := s.due.head
 			var version uint64
-			next, version = q.laneFor(w.watch.page.key)
-			if next != lane {
+			nextLane, version = q.laneFor(w.watch.page.key)
+			if nextLane != lane { // a session's watchers are answered in order, so the whole session changes lanes
 				break
 			}
 			q.dequeue(w)
 			q.replyPage(s, w.owner, w.watch.page, lane, version)
 		}
+
 		s.backlogged = s.due.n > 0
 		if s.backlogged {
-			next.sessions = append(next.sessions, s)
+			nextLane.sessions = append(nextLane.sessions, s)
 		}
 	}
 }
@@ -99,7 +102,7 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 	lane.expireCache(q.mono, pageMaxAge)
 	cost := sendCost
 	reply := lane.cache[page]
-	if reply.HoldersVersion != version {
+	if reply.HoldersVersion != version { // also if the page is not cached, because no version is 0
 		if len(lane.cache) == 0 {
 			lane.cachedAt = q.mono
 		}
@@ -107,7 +110,9 @@ func (q *sequencer) replyPage(s *session, owner uint64, page pageID, lane *pageL
 		cost = sendCost + buildCost
 		lane.cache[page] = reply
 	}
+
 	lane.chargedTo = max(lane.chargedTo, q.mono) + cost*time.Duration(len(reply.Text))
+
 	reply.Owner = owner
 	reply.Waiters = q.waitersFor(page.key)
 	q.reply(s, &reply, grantRef{})
@@ -134,10 +139,11 @@ func (q *sequencer) buildPage(page pageID) wire.Reply {
 			list[i].AgeExact = exact
 		}
 	}
+
 	text, n := wire.AppendPage(nil, list)
 	reply := wire.Reply{Op: wire.OpPage, HoldersVersion: h.Version, Holders: uint32(h.Count), Text: text}
 	if h.More || n < len(list) {
-		reply.Token = list[n-1].Token
+		reply.Token = list[n-1].Token // the client asks for the next page with this token
 	}
 	return reply
 }

@@ -22,14 +22,17 @@ func (q *sequencer) newWaiter(s *session, r *request, k *keyState, bytes int) *w
 	} else {
 		w = new(waiter)
 	}
+
 	q.arrivals++
 	*w = waiter{
 		sess: s, key: k, owner: r.owner, lease: r.lease, limit: r.limit, value: r.value, reply: wire.OpAcquired,
 		account: q.accountOf(s), bytes: int32(bytes),
 		endsBefore: k.ends, readAt: r.readAt, waitEnd: r.readAt.mono + r.wait, since: q.mono, arrival: q.arrivals,
 	}
+
 	if r.op == wire.OpAcquireExt {
 		w.reply = wire.OpGranted
+		// Early in a term, the time that the caller has waited at the previous leader restores its place.
 		if r.wait > 0 && q.requeueing() {
 			if r.waited > 0 {
 				w.since = r.readAt.mono - r.waited
@@ -60,24 +63,26 @@ func (q *sequencer) enqueue(w *waiter, returning bool) {
 	} else {
 		prev = w.key.findPredecessor(w)
 	}
+
 	w.key.insertAfter(prev, w)
 	w.enqueuedAt = q.mono
 	w.account.addWaiters(1)
 	q.track(w)
 }
 
-// skipSpacing is the number of waiters that findPredecessor passes before it marks one.
+// skipSpacing is the number of waiters that findPredecessor passes before it adds one to the skip index.
 const skipSpacing = 64
 
 // findPredecessor returns the waiter behind which a new one belongs, or nil for the head. That is the tail, except
-// when waiters return to a new leader in any order. The walk then starts at the nearest mark and leaves marks
-// behind, so that rebuilding a long queue does not take quadratic time.
+// when waiters return to a new leader in any order. The walk towards the head then starts at the nearest entry of the
+// skip index and adds entries on its way, so that rebuilding a long queue does not take quadratic time.
 func (k *keyState) findPredecessor(w *waiter) *waiter {
 	prev := k.tail
 	i := k.skipEntryAfter(w)
 	if i < len(k.skipIndex) {
 		prev = k.skipIndex[i]
 	}
+
 	for passed := 1; prev != nil && w.before(prev); passed++ {
 		if passed%skipSpacing == 0 {
 			prev.inSkipIndex = true
@@ -88,7 +93,7 @@ func (k *keyState) findPredecessor(w *waiter) *waiter {
 	return prev
 }
 
-// skipEntryAfter returns the index of the first mark that is behind w in the queue's order.
+// skipEntryAfter returns the position of the first waiter in the skip index that is behind w in the queue's order.
 func (k *keyState) skipEntryAfter(w *waiter) int {
 	return sort.Search(len(k.skipIndex), func(i int) bool { return w.before(k.skipIndex[i]) })
 }
@@ -99,8 +104,10 @@ func (k *keyState) endOverdue() {
 	if k.overdue > 0 {
 		return
 	}
+
+	// Keep only a small buffer, which lets a try-lock on a free key run without allocating.
 	k.overdueList = shift(k.overdueList, len(k.overdueList))
-	if cap(k.overdueList) > 2 { // keeps an attempt on a free key from allocating
+	if cap(k.overdueList) > 2 {
 		k.overdueList = nil
 	}
 }
@@ -108,10 +115,11 @@ func (k *keyState) endOverdue() {
 // remove takes an acquire out of the queue.
 func (k *keyState) remove(w *waiter) {
 	if w.inSkipIndex {
-		i := k.skipEntryAfter(w)
+		i := k.skipEntryAfter(w) // w itself is the entry before that
 		w.inSkipIndex = false
 		k.skipIndex = slices.Delete(k.skipIndex, i-1, i)
 	}
+
 	k.unlink(w)
 	if k.n == 0 {
 		k.skipIndex = nil
@@ -124,6 +132,7 @@ func (q *sequencer) setTentative(w *waiter, tentative bool) {
 	if tentative {
 		delta = 1
 	}
+
 	w.tentative = tentative
 	w.enqueuedAt = q.mono
 	w.key.tentative += delta
@@ -131,11 +140,13 @@ func (q *sequencer) setTentative(w *waiter, tentative bool) {
 	w.account.addWaiters(-delta)
 }
 
-// blocksSession reports whether a wait that is too long for version 1 would take the session's last
-// in-flight slot, once it has more waiters. The server would then not read the session, and so not see it
-// close, for up to a day.
-func (q *sequencer) blocksSession(s *session, wait time.Duration, more int) bool {
-	return wait > math.MaxUint8*time.Second && len(s.waiters.all)+more >= max(q.cfg.MaxInflightPerSession, 2)
+// blocksSession reports whether a wait that is too long for version 1 would take the session's last in-flight slot.
+// The server would then not read the session, and so not see it close, for up to a day. untracked is 1 for a request
+// that is not among the session's waiters yet, and 0 for one that is.
+func (q *sequencer) blocksSession(s *session, wait time.Duration, untracked int) bool {
+	longWait := wait > math.MaxUint8*time.Second
+	lastSlot := max(q.cfg.MaxInflightPerSession, 2) // a session with a single slot may still use it
+	return longWait && len(s.waiters.all)+untracked >= lastSlot
 }
 
 // track adds w to the wait heap and to its session.
@@ -149,12 +160,13 @@ func (q *sequencer) track(w *waiter) {
 func (q *sequencer) dequeue(w *waiter) {
 	heap.Remove(&q.waits, w.heapPos)
 	q.reserve(w, -1)
+
 	if w.isWatcher() {
 		q.unlinkWatcher(w)
 		q.watchers.n--
 	} else {
 		if w.tentative {
-			q.setTentative(w, false)
+			q.setTentative(w, false) // also resets enqueuedAt, so that no time counts as queueing
 		}
 		w.key.remove(w)
 		if waited := q.mono - w.enqueuedAt; waited > 0 {
@@ -163,9 +175,10 @@ func (q *sequencer) dequeue(w *waiter) {
 		}
 		w.account.addWaiters(-1)
 	}
+
 	if w.overdue {
 		w.overdue = false
-		w.waitEnd = q.mono
+		w.waitEnd = q.mono // postponeTimeout set it to never; if its grant fails, it must not wait again
 		w.key.endOverdue()
 	}
 	w.sess.waiters.remove(w)
@@ -185,12 +198,13 @@ func (q *sequencer) waitersFor(key string) uint32 {
 // timeOutWaiters handles the waiters whose wait has ended.
 func (q *sequencer) timeOutWaiters() {
 	for len(q.waits) > 0 && q.waits[0].waitEnd <= q.mono {
-		switch w := q.waits[0]; {
+		w := q.waits[0]
+		switch {
 		case w.isWatcher():
 			q.makeDue(w)
 		case w.awaitsAdmission():
 			q.postponeTimeout(w)
-		case q.awaitsReturningWaiters(w): // it can wait no longer, and may fit
+		case q.awaitsReturningWaiters(w): // it may fit, and an overdue acquire is not delayed for them
 			q.postponeTimeout(w)
 			q.listForAdmission(w.key)
 		default:
@@ -208,21 +222,29 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		s.releaseSlots(1)
 		return
 	}
-	if !q.mayAcquire(s, key) {
+	if !q.mayAcquire(s, key) { // the access rules have changed since the reader checked them
 		q.replyRevoked(s, r.owner, key)
 		return
 	}
 	if !q.permits(s, r.owner, &fsm.Op{Kind: fsm.KindGrant, Lease: r.lease, Limit: r.limit, Value: r.value}) {
 		return
 	}
+
 	q.stats.acquires.Add(1)
 	k := q.stateFor(key)
-	mayFit := (k.undecided() && r.limit > 1) || (!k.undecided() && k.n == 0 && q.mayHaveRoom(k, r.limit))
-	// Admission may yet refuse all that are ahead, for example for their quota.
-	mayFit = mayFit || (r.wait == 0 && k.listed && k.waiters() == 0)
+	tryLock := r.wait == 0
+	// A request that tolerates other holders may join the decision that is already pending.
+	joinsDecision := k.undecided() && r.limit > 1
+	firstInQueue := !k.undecided() && k.n == 0
+	// If only tentative acquires are ahead, admission may yet refuse them all, for example for their quota. A try-lock
+	// must not be told that such a key is taken.
+	mayBecomeFirst := tryLock && k.listed && k.waiters() == 0
+	mayFit := joinsDecision || (firstInQueue && q.mayHaveRoom(k, r.limit)) || mayBecomeFirst
+
 	bytes := acquireBytes(s, r, key)
-	switch exceeded := q.limitFor(s, r, k, bytes, mayFit); {
-	case !mayFit && r.wait == 0:
+	exceeded := q.limitFor(s, r, k, bytes, mayFit)
+	switch {
+	case tryLock && !mayFit:
 		q.timeOut(s, r.owner, key)
 	case exceeded != noLimit:
 		q.busyAcquire(s, r.owner, key, exceeded)
@@ -236,7 +258,7 @@ func (q *sequencer) acquire(s *session, r *request, key string) {
 		w := q.newWaiter(s, r, k, bytes)
 		q.enqueue(w, false)
 		q.stats.queued.Add(1)
-		if k.head == w { // it may have passed the others; see requeueWindow
+		if k.head == w { // the time that it has already waited may have put it ahead of the others; see requeueWindow
 			q.reconcileKey(k)
 		}
 	}
@@ -248,6 +270,7 @@ func (q *sequencer) limitFor(s *session, r *request, k *keyState, bytes int, may
 	if exceeded := q.bytesLimit(s, bytes); exceeded != noLimit {
 		return exceeded
 	}
+
 	switch {
 	case r.value != "" && q.table.ValueBytes()+q.valueBytes+len(r.value) > q.cfg.MaxValueBytes:
 		return limitValueBytes
@@ -259,9 +282,9 @@ func (q *sequencer) limitFor(s *session, r *request, k *keyState, bytes int, may
 	return noLimit
 }
 
-// waiterLimit returns the limit that one more waiter for k would exceed, or noLimit. more is as for
+// waiterLimit returns the limit that one more waiter for k would exceed, or noLimit. untracked is as for
 // blocksSession.
-func (q *sequencer) waiterLimit(s *session, k *keyState, wait time.Duration, more int) limit {
+func (q *sequencer) waiterLimit(s *session, k *keyState, wait time.Duration, untracked int) limit {
 	switch {
 	case q.atWaiterQuota(s):
 		return limitQuotaWaiters
@@ -269,7 +292,7 @@ func (q *sequencer) waiterLimit(s *session, k *keyState, wait time.Duration, mor
 		return limitWaitersPerKey
 	case q.queuedAcquires() >= q.cfg.MaxWaiters:
 		return limitWaiters
-	case q.blocksSession(s, wait, more):
+	case q.blocksSession(s, wait, untracked):
 		return limitSession
 	}
 	return noLimit
@@ -282,7 +305,7 @@ const maxIdleWaiters = 64
 // one builds that index, and it is dropped when the last waiter leaves.
 type sessionWaiters struct {
 	all     []*waiter
-	byOwner map[uint64]*waiter // chained; nil if there is no index
+	byOwner map[uint64]*waiter // heads of lists linked by waiter.nextOwner; nil if there is no index
 }
 
 func (s *sessionWaiters) add(w *waiter) {
@@ -302,12 +325,14 @@ func (s *sessionWaiters) index(w *waiter) {
 }
 
 func (s *sessionWaiters) remove(w *waiter) {
+	// Move the last waiter into w's place.
 	last := len(s.all) - 1
 	moved := s.all[last]
 	s.all[w.sessionPos] = moved
 	moved.sessionPos = w.sessionPos
 	s.all[last] = nil
 	s.all = s.all[:last]
+
 	if s.byOwner != nil {
 		s.unindex(w)
 	}
@@ -331,6 +356,7 @@ func (s *sessionWaiters) unindex(w *waiter) {
 	if w.nextOwner != nil {
 		w.nextOwner.prevOwner = w.prevOwner
 	}
+
 	w.nextOwner = nil
 	w.prevOwner = nil
 }
@@ -343,6 +369,7 @@ func (s *sessionWaiters) of(owner uint64) (found []*waiter) {
 			s.index(w)
 		}
 	}
+
 	for w := s.byOwner[owner]; w != nil; w = w.nextOwner {
 		found = append(found, w)
 	}

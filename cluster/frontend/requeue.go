@@ -6,8 +6,8 @@ import "time"
 // how long they have already waited.
 
 const (
-	// requeueWindow is how long after the announcement of a term that time counts. Later it is ignored, so it
-	// cannot be used to jump the queue.
+	// requeueWindow is how long after the announcement of a term the time already waited counts. Later it is ignored,
+	// so it cannot be used to jump the queue.
 	requeueWindow = 5 * time.Second
 	// reconnectTime is how long after the announcement clients may still be looking for the leader. An idle waiter
 	// takes up to 350 ms to notice a silent leader and 20 ms to start a new attempt, and an election begins no sooner
@@ -36,9 +36,10 @@ type foundOrphan struct {
 // spread grows as it does.
 func (q *sequencer) requeueing() bool { return q.mono < q.announcedAt+requeueWindow+10*q.spread() }
 
+// reconnecting reports whether waiters of the previous leader may still be on their way to this one.
 func (q *sequencer) reconnecting() bool { return q.announcing || q.mono < q.announcedAt+reconnectTime }
 
-// trackAnnouncement moves announcedAt if the first round of the term takes longer than planned.
+// trackAnnouncement moves announcedAt if the term's first round of announcements takes longer than planned.
 func (q *sequencer) trackAnnouncement() {
 	if q.announcing {
 		q.announcedAt = max(q.announcedAt, q.mono)
@@ -48,27 +49,31 @@ func (q *sequencer) trackAnnouncement() {
 
 // delayHandoffs delays the grants of key to waiters from before the term.
 func (q *sequencer) delayHandoffs(key string) {
-	if h := &q.earlyHandoffs; !h.has[key] {
-		if h.has == nil {
-			h.has = make(map[string]bool)
-			h.orphan = make(map[string]foundOrphan)
-		}
-		h.keys = append(h.keys, key)
-		h.has[key] = true
+	h := &q.earlyHandoffs
+	if h.has[key] {
+		return
 	}
+
+	if h.has == nil {
+		h.has = make(map[string]bool)
+		h.orphan = make(map[string]foundOrphan)
+	}
+	h.keys = append(h.keys, key)
+	h.has[key] = true
 }
 
 // noteHandoff records that the holder of key with this token is about to be removed.
 func (q *sequencer) noteHandoff(key string, token uint64) {
 	if q.reconnecting() {
 		q.delayHandoffs(key)
+		// The session that found an orphan goes first only if it is that orphan which makes room.
 		if q.earlyHandoffs.orphan[key].token != token {
 			delete(q.earlyHandoffs.orphan, key)
 		}
 	}
 }
 
-// noteWaiter holds back the key of a waiter from before the term, if it has a holder.
+// noteWaiter delays the handoffs of w's key if w began to wait before the term and the key has a holder.
 func (q *sequencer) noteWaiter(w *waiter) {
 	if w.since < q.ledAt && q.reconnecting() {
 		if _, held := q.table.Lookup(w.key.key); held {
@@ -85,10 +90,12 @@ func (q *sequencer) noteOrphan(s *session, key string, token uint64) {
 	}
 }
 
-// awaitsReturningWaiters reports whether the grant to w must wait for waiters that may be ahead of it.
+// awaitsReturningWaiters reports whether the grant to w must wait for waiters that were ahead of it at the previous
+// leader and may not be back yet. An overdue acquire cannot wait for them, and a foundOrphan shows that there are none.
 func (q *sequencer) awaitsReturningWaiters(w *waiter) bool {
 	h := &q.earlyHandoffs
-	return w.since < q.ledAt && !w.overdue && h.has[w.key.key] && h.orphan[w.key.key].sess != w.sess
+	waitedBeforeTerm := w.since < q.ledAt
+	return waitedBeforeTerm && !w.overdue && h.has[w.key.key] && h.orphan[w.key.key].sess != w.sess
 }
 
 // resumeHandoffs lets the early handoffs proceed once reconnectTime has passed.
@@ -97,6 +104,7 @@ func (q *sequencer) resumeHandoffs() {
 	if len(keys) == 0 || q.reconnecting() {
 		return
 	}
+
 	q.earlyHandoffs = earlyHandoffs{}
 	for _, key := range keys {
 		if k := q.keys[key]; k != nil {

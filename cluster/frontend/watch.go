@@ -17,7 +17,7 @@ type watch struct {
 	version uint64 // of the holders that the client knows
 }
 
-// watchers is the sequencer's state for this file.
+// watchers holds the holders requests that wait.
 type watchers struct {
 	n         int
 	byKey     map[string]*waitList
@@ -29,19 +29,23 @@ func (ws *watchers) backlogged() bool { return len(ws.few.sessions)+len(ws.many.
 
 // holders answers a holders request, or makes it wait.
 func (q *sequencer) holders(s *session, r *request, key string) {
-	if s.closed {
+	if s.closed { // the session's close was handled before this request
 		s.releaseSlots(1)
 		return
 	}
-	if !q.mayQuery(s, key) {
+	if !q.mayQuery(s, key) { // the access rules have changed since the reader checked them
 		q.replyWatchRevoked(s, r.owner, key)
 		return
 	}
+
 	page := pageID{key, r.token}
 	lane, version := q.laneFor(key)
 	due := r.wait == 0 || r.known != version
-	switch exceeded := q.bytesLimit(s, watcherBytes(key)); {
-	case due && s.due.n == 0 && s.out.size() < maxPageBacklog && len(lane.sessions) == 0 && lane.hasBudget(q.mono):
+	exceeded := q.bytesLimit(s, watcherBytes(key))
+	// A request that is due still waits for its turn, behind the due watchers of its session and of the lane.
+	answerNow := due && s.due.n == 0 && s.out.size() < maxPageBacklog && len(lane.sessions) == 0 && lane.hasBudget(q.mono)
+	switch {
+	case answerNow:
 		q.replyPage(s, r.owner, page, lane, version)
 	case exceeded != noLimit:
 		q.replyBusy(s, r.owner, key, exceeded)
@@ -52,12 +56,16 @@ func (q *sequencer) holders(s *session, r *request, key string) {
 	default:
 		w := &waiter{sess: s, owner: r.owner, waitEnd: r.readAt.mono + r.wait, watch: &watch{page, r.known},
 			account: q.accountOf(s), bytes: int32(watcherBytes(key))}
-		q.wakeOutdated(q.watchers.byKey[key], version) // the table may be ahead of the resolved entries
+
+		// All watchers in a list must know the same version, but the table may be ahead of the resolved entries.
+		// Waking the outdated ones deletes their list, so it is looked up again.
+		q.wakeOutdated(q.watchers.byKey[key], version)
 		list := q.watchers.byKey[key]
 		if list == nil {
 			list = new(waitList)
 			q.watchers.byKey[key] = list
 		}
+
 		list.insertAfter(list.tail, w)
 		q.watchers.n++
 		q.track(w)
@@ -69,13 +77,16 @@ func (q *sequencer) holders(s *session, r *request, key string) {
 
 func (q *sequencer) holdersVersion(key string) uint64 { return q.table.Holders(key, 0, 0).Version }
 
-// wakeWatchers runs after an operation on key has been applied.
-func (q *sequencer) wakeWatchers(key string, o fsm.OutcomeCode) {
+// wakeWatchers makes the watchers of key due if an applied operation with this outcome has changed its holders.
+func (q *sequencer) wakeWatchers(key string, outcome fsm.OutcomeCode) {
 	list := q.watchers.byKey[key]
-	if list == nil || (o != fsm.Granted && o != fsm.Released && o != fsm.Expired && o != fsm.Delayed) {
+	if list == nil {
 		return
 	}
-	q.wakeOutdated(list, q.holdersVersion(key))
+	switch outcome {
+	case fsm.Granted, fsm.Released, fsm.Expired, fsm.Delayed:
+		q.wakeOutdated(list, q.holdersVersion(key))
+	}
 }
 
 // wakeOutdated makes the watchers in a key's list, which may be nil, due unless they know this version.
@@ -100,10 +111,13 @@ func (q *sequencer) makeDue(w *waiter) {
 	s := w.sess
 	q.unlinkWatcher(w)
 	s.due.insertAfter(s.due.tail, w)
+
+	// It stays in the wait heap, where follow and the access rules find it, but needs no timer.
 	w.waitEnd = never
 	heap.Fix(&q.waits, w.heapPos)
+
 	if !s.backlogged {
 		s.backlogged = true
-		q.watchers.few.sessions = append(q.watchers.few.sessions, s) // serveLane moves it if need be
+		q.watchers.few.sessions = append(q.watchers.few.sessions, s) // serveLane moves it to the other lane if need be
 	}
 }
