@@ -25,6 +25,7 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 	if !mayNameGrant(key, token) {
 		return fsm.Grant{}, ErrNotHeld
 	}
+
 	b := s.startBreaks(ctx, []grantRef{{key, token}}, (*sequencer).addBreak)
 	n, err := s.awaitBreaks(ctx, b)
 	switch {
@@ -36,7 +37,8 @@ func (s *Server) Break(ctx context.Context, key string, token uint64) (fsm.Grant
 	return b.last, nil
 }
 
-// mayNameGrant reports whether a grant could have this key and token. An invalid key would spoil a whole entry.
+// mayNameGrant reports whether a grant could have this key and token. An operation with an invalid key would keep its
+// whole entry from being encoded.
 func mayNameGrant(key string, token uint64) bool {
 	return key != "" && len(key) <= fsm.MaxKeyLen && token != voidToken
 }
@@ -56,17 +58,20 @@ type breakFunc func(q *sequencer, b *breaks, ref grantRef, by string)
 func (s *Server) breakInBatches(
 	ctx context.Context, grants iter.Seq[fsm.Grant], add breakFunc,
 ) (broken int, last fsm.Grant, err error) {
+	// pipeline starts a batch, if refs has any grants, and then waits for the previous one. One batch is thus pending
+	// while another is in flight.
 	var running *breaks
-	next := func(refs []grantRef) { // the next batch is pending while one is in flight
-		before := running
+	pipeline := func(refs []grantRef) {
+		previous := running
 		running = nil
 		if len(refs) > 0 {
 			running = s.startBreaks(ctx, refs, add)
 		}
-		if before != nil {
-			n, failed := s.awaitBreaks(ctx, before)
-			if n > 0 && before.last.Deadline >= last.Deadline {
-				last = before.last
+
+		if previous != nil {
+			n, failed := s.awaitBreaks(ctx, previous)
+			if n > 0 && previous.last.Deadline >= last.Deadline {
+				last = previous.last
 			}
 			broken += n
 			if err == nil {
@@ -74,6 +79,7 @@ func (s *Server) breakInBatches(
 			}
 		}
 	}
+
 	var refs []grantRef
 	size := 0
 	for g := range grants {
@@ -81,10 +87,11 @@ func (s *Server) breakInBatches(
 			continue
 		}
 		refs = append(refs, grantRef{strings.Clone(g.Key), g.Token}) // the key would retain its whole shard
-		// Leave a quarter of each entry to the clients.
 		size += encodedSize(&fsm.Op{Key: g.Key})
+
+		// Leave a quarter of each entry to the clients.
 		if len(refs) >= s.cfg.MaxBatchOps*3/4 || size >= maxEntryBytes*3/4 {
-			next(refs)
+			pipeline(refs)
 			refs = nil
 			size = 0
 			if err != nil {
@@ -92,8 +99,9 @@ func (s *Server) breakInBatches(
 			}
 		}
 	}
-	next(refs)
-	next(nil)
+
+	pipeline(refs)
+	pipeline(nil) // waits for the last batch
 	return broken, last, err
 }
 
@@ -114,17 +122,22 @@ func (b *breaks) resolve(g fsm.Grant, err error) {
 		if g.Deadline >= b.last.Deadline {
 			b.last = g
 		}
-	case !errors.Is(err, ErrNotHeld) && !errors.Is(b.err, fsm.ErrUnknown):
+	case errors.Is(err, ErrNotHeld): // the grant had ended already, which is no failure of the batch
+	case errors.Is(b.err, fsm.ErrUnknown): // no later error may claim that the batch had no effect
+	default:
 		b.err = err
 	}
+
 	b.unresolved--
 	if b.unresolved == 0 {
 		close(b.done)
 	}
 }
 
+// startBreaks submits a batch to the sequencer. On a follower, or if the server has stopped, the batch is done at once
+// with ErrNotLeading.
 func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc) *breaks {
-	b := &breaks{err: ErrNotLeading, done: make(chan struct{})} // the result if the server has stopped and do runs nothing
+	b := &breaks{err: ErrNotLeading, done: make(chan struct{})}
 	by := author.Of(ctx)
 	started := false
 	s.do(func() {
@@ -137,6 +150,7 @@ func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc
 			}
 		}
 	})
+
 	if !started {
 		close(b.done)
 	}
@@ -147,8 +161,10 @@ func (s *Server) startBreaks(ctx context.Context, refs []grantRef, add breakFunc
 func (q *sequencer) addBreak(b *breaks, ref grantRef, by string) {
 	var g fsm.Grant
 	g = q.breakGrant(ref.key, ref.token, by, func(err error) {
+		// The break was proposed as a release, which fails if a delayed release was applied first. It is then repeated,
+		// and breakGrant makes it a KindBreak.
 		if errors.Is(err, ErrNotHeld) && q.leading && !g.Released {
-			if now, _ := q.table.LookupToken(ref.key, ref.token); now.Released { // a delayed release came first
+			if latest, _ := q.table.LookupToken(ref.key, ref.token); latest.Released {
 				q.addBreak(b, ref, by)
 				return
 			}
@@ -157,12 +173,15 @@ func (q *sequencer) addBreak(b *breaks, ref grantRef, by string) {
 	})
 }
 
+// awaitBreaks waits for a batch and returns the number of grants that it broke.
 func (s *Server) awaitBreaks(ctx context.Context, b *breaks) (broken int, err error) {
 	select {
 	case <-b.done:
 	case <-s.stop:
 	case <-ctx.Done():
 	}
+
+	// Prefer the result, even if the server has stopped or ctx has ended too.
 	select {
 	case <-b.done:
 		return b.broken, b.err
@@ -175,7 +194,9 @@ func (s *Server) awaitBreaks(ctx context.Context, b *breaks) (broken int, err er
 func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(error)) fsm.Grant {
 	g, _ := q.table.LookupToken(key, token)
 	op := fsm.Op{Kind: fsm.KindRelease, Key: key, Token: token}
-	if g.Released { // only then, because a break is an extended operation
+	// Only KindBreak ends a delayed release. It is an extended operation, so any other grant gets a plain release, which
+	// every member can apply.
+	if g.Released {
 		op.Kind = fsm.KindBreak
 	}
 	q.addEnding(op, record{notify: notify, brokenBy: by})
@@ -194,6 +215,7 @@ func (q *sequencer) appendPending(ops []fsm.Op, recs []record, n int) ([]fsm.Op,
 		for to < n && q.recs[to].brokenBy == by {
 			to++
 		}
+
 		if by != "" {
 			ops = append(ops, fsm.BreakNote(by, to-from))
 			recs = append(recs, record{kind: auditNoteKind})

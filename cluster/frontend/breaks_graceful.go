@@ -34,16 +34,18 @@ func (q *sequencer) addGracefulBreak(b *breaks, ref grantRef, by string) {
 		b.resolve(fsm.Grant{}, fmt.Errorf("%w: %w", errors.ErrUnsupported, err))
 		return
 	}
+
 	before, _ := q.table.LookupToken(ref.key, ref.token)
 	notify := func(err error) {
 		g, found := q.table.LookupToken(ref.key, ref.token)
 		if !found { // a later entry may have ended it already
 			g = before
 		} else if g.Released && errors.Is(err, ErrNotHeld) {
-			err = nil
+			err = nil // it was in a delayed release already, which counts as broken
 		}
 		b.resolve(g, err)
 	}
+
 	// setBreakDelay raises the delay. It is never 0, which would free the key at once.
 	op := fsm.Op{Kind: fsm.KindRelease, Key: ref.key, Token: ref.token, Delay: time.Millisecond}
 	q.addEnding(op, record{notify: notify, brokenBy: by, graceful: true})
@@ -58,6 +60,7 @@ func (q *sequencer) setBreakDelay(op *fsm.Op) {
 		op.Token = voidToken // a guessed token must not match a grant in flight, whose deadline is unknown
 		return
 	}
+
 	remaining := max(g.Deadline, q.renewals[op.Token].deadline) - q.clock.cluster
 	roundedUp := (remaining + time.Millisecond - 1).Truncate(time.Millisecond)
 	// The table may already hold a later leader's entries. This entry then has no effect, but must be valid.

@@ -19,7 +19,8 @@ import (
 // the wait heap and its session, and its key's state or watch list.
 const waiterBytes = 512
 
-// account is what an identity has in the sequencer. There are none without an access file.
+// account counts what an identity uses in the sequencer. Without an access file there are no accounts, so the methods
+// accept nil.
 type account struct {
 	bytes    int // reserved by its waiters, watchers and grants in flight
 	waiters  int // queued acquires that are not tentative
@@ -31,6 +32,7 @@ func (q *sequencer) accountOf(s *session) *account {
 	if q.cfg.Access == nil {
 		return nil
 	}
+
 	a := q.accounts[s.identity]
 	if a == nil {
 		a = new(account)
@@ -71,7 +73,8 @@ func (q *sequencer) reserve(w *waiter, delta int) {
 
 // bytesLimit returns the limit that a session would exceed by reserving n bytes, or noLimit.
 func (q *sequencer) bytesLimit(s *session, n int) limit {
-	switch a := q.accountOf(s); {
+	a := q.accountOf(s)
+	switch {
 	case a != nil && q.table.Usage(s.identity).Bytes+a.bytes+n > q.cfg.Access.Quota(s.identity).Bytes:
 		return limitQuotaBytes
 	case q.cfg.MemoryBudget > 0 && q.table.Bytes()+q.reserved+n > q.cfg.MemoryBudget:
@@ -90,8 +93,10 @@ func (q *sequencer) atGrantQuota(w *waiter) bool {
 	if w.account == nil {
 		return false
 	}
+
 	identity := w.sess.identity
 	room := q.cfg.Access.Quota(identity).Grants - q.table.Usage(identity).Grants - w.account.granting
+	// The entry's own releases make room too. Counting them takes a pass over the entry, so it is done only at the quota.
 	return room <= 0 && room+q.endedBy()[identity] <= 0
 }
 
@@ -132,7 +137,8 @@ func (c *Config) maxPending() int {
 	if c.MemoryBudget == 0 {
 		return 2 * c.MaxQueue
 	}
-	return min(2*c.MaxQueue, max(c.MemoryBudget/4>>10, 4*c.MaxBatchOps))
+	withinBudget := c.MemoryBudget / 4 >> 10
+	return min(2*c.MaxQueue, max(withinBudget, 4*c.MaxBatchOps))
 }
 
 // maxUnread returns the limit of the replyBudget.
@@ -195,8 +201,8 @@ func (q *sequencer) busyAcquire(s *session, owner uint64, key string, l limit) {
 	q.replyBusy(s, owner, key, l)
 }
 
-// replyBusy answers Busy. The frame has no reason, so the limit goes to the metrics, the log and a gateway,
-// and to a subscriber in a notice before it.
+// replyBusy answers Busy. The frame has no field for a reason, so the limit is named in the metrics, in the log, to a
+// gateway, and to a subscriber in a notice before the reply.
 func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 	q.stats.busyBy[l].Add(1)
 	if log := &q.busyLogs[l]; q.mono < log.nextAt {
@@ -206,15 +212,20 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 			"key", key, "unlogged", log.unlogged)
 		*log = busyLog{nextAt: q.mono + busyLogInterval}
 	}
+
 	if call, ok := s.conn.(*callConn); ok {
 		call.busyReason = limits[l].reason
 	}
-	if s.subscribed.Load() && s.lastLimit != l && s.out.put(&wire.Reply{
-		Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: []byte(limits[l].reason),
-	}, grantRef{}) {
-		s.lastLimit = l
-		s.acquireExtraSlot()
+
+	// A notice applies to every Busy that follows it, so one is needed only when the limit changes.
+	if s.subscribed.Load() && s.lastLimit != l {
+		notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: []byte(limits[l].reason)}
+		if s.out.put(&notice, grantRef{}) {
+			s.lastLimit = l
+			s.acquireExtraSlot()
+		}
 	}
+
 	q.reply(s, &wire.Reply{Op: wire.OpBusy, Owner: owner}, grantRef{})
 }
 

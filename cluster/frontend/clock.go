@@ -45,21 +45,26 @@ func (c *leaderClock) advance(at timestamp) time.Duration {
 	switch {
 	case passed <= 0:
 		return c.cluster
-	case passed > pauseThreshold:
+	case passed > pauseThreshold: // the process was paused, so none of this time counts
 		c.hold(at.mono + pauseHold)
 	case at.mono > c.holdUntil:
 		// The two clocks are not read atomically. An error in one step cancels out in the next, so only
 		// the accumulated difference counts.
 		c.ahead = max(c.ahead+passed-(at.raw-c.last.raw), -maxSkew)
+
+		// Count only the part of the interval that is after a hold and before a stall.
 		from := max(c.last.mono, c.holdUntil)
 		to := min(at.mono, cmp.Or(c.stopAt, never))
 		step := max(to-from, 0)
-		late := min(max(c.ahead, 0), step)
-		c.ahead -= late
-		c.cluster += step - late
+
+		// Deduct the monotonic clock's gain. What exceeds this step is deducted from later ones.
+		gain := min(max(c.ahead, 0), step)
+		c.ahead -= gain
+		c.cluster += step - gain
 	default:
 		c.cluster += time.Nanosecond // so that a renewal during a hold still changes the leaseVersion
 	}
+
 	c.last = at
 	return c.cluster
 }
@@ -92,7 +97,8 @@ func (c *leaderClock) skip(at timestamp) {
 // needs a commit.
 func (c *leaderClock) at(t time.Duration) time.Duration {
 	at := max(c.last.mono, c.holdUntil) + t - c.cluster
-	if c.awaitsCommit() && t > c.cluster && at > c.stopAt {
+	stopsFirst := c.awaitsCommit() && t > c.cluster && at > c.stopAt
+	if stopsFirst {
 		return never
 	}
 	return at
@@ -132,13 +138,19 @@ type clocks struct {
 // mono returns Go's monotonic time since start.
 func (c *clocks) mono() time.Duration { return time.Since(c.start) }
 
+// now reads the monotonic clock, and extrapolates the raw clock from its latest reading if that is recent.
 func (c *clocks) now() timestamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	before := c.mono()
-	if age := before - c.last.mono; c.raw == nil || (age < rawMaxAge && c.last != (timestamp{})) {
+	age := before - c.last.mono
+	recent := age < rawMaxAge && c.last != (timestamp{})
+	if c.raw == nil || recent {
 		return timestamp{before, c.last.raw + age}
 	}
+
+	// Read the raw clock between two readings of the monotonic one. If those are far apart, the thread was interrupted.
 	for range readTries {
 		c.last = timestamp{raw: c.raw(), mono: c.mono()}
 		if c.last.mono-before < maxSkew/2 {
@@ -156,6 +168,7 @@ func withFallback(read func() (time.Duration, error), log *slog.Logger) func() t
 	if read == nil {
 		return nil
 	}
+
 	last := time.Duration(0)
 	at := time.Now()
 	failed := false

@@ -17,11 +17,14 @@ func (q *sequencer) expire() {
 	if deadline, some := q.table.NextDeadline(); !some || deadline > q.clock.cluster {
 		return
 	}
+
 	// Expiries have their own limit, so that overload from other operations cannot starve them.
 	limit := q.cfg.MaxBatchOps*q.cfg.MaxEntriesInflight - q.expiring
 	if limit <= 0 {
 		return
 	}
+
+	// Skip the grants whose expiry is already pending or in flight.
 	due := q.table.DueGrants(q.clock.cluster, limit, func(d fsm.Due) bool { return q.expiryTokens[d.Token] })
 	slices.SortFunc(due, func(a, b fsm.Due) int { return cmp.Compare(a.Token, b.Token) }) // the oldest grant first
 	for _, d := range due {
@@ -52,6 +55,7 @@ type expiryLog struct {
 	n     int
 }
 
+// unlogged returns the number of expiries beyond expiryLogLines. It is negative while lines are left.
 func (l *expiryLog) unlogged() int { return l.n - expiryLogLines }
 
 func (q *sequencer) logExpiry(g *fsm.Grant) {
@@ -59,9 +63,11 @@ func (q *sequencer) logExpiry(g *fsm.Grant) {
 	if q.expiryLog.n == 0 {
 		q.expiryLog.until = q.mono + expiryLogInterval
 	}
+
 	q.expiryLog.n++
 	if q.expiryLog.unlogged() <= 0 {
-		q.log.Info("lease expired", "key", g.Key, "token", g.Token, "lease", g.Lease, "from", g.Addr, "identity", g.Identity, "label", g.Label)
+		q.log.Info("lease expired", "key", g.Key, "token", g.Token, "lease", g.Lease,
+			"from", g.Addr, "identity", g.Identity, "label", g.Label)
 	}
 }
 
@@ -70,6 +76,7 @@ func (q *sequencer) summarizeExpiries() {
 	if q.leading && q.mono < q.expiryLog.until {
 		return
 	}
+
 	if n := q.expiryLog.unlogged(); n > 0 {
 		q.log.Info("more leases expired than are logged; holdfast history --ended expired lists them", "unlogged", n)
 	}
@@ -79,7 +86,8 @@ func (q *sequencer) summarizeExpiries() {
 // tick proposes a timestamp-only entry if nothing else has been proposed for TickInterval, so that the
 // next leader's clock starts close behind this one's.
 func (q *sequencer) tick() {
-	if q.pending() || q.inflight > 0 || q.mono < q.nextTick() || q.table.Len() == 0 {
+	busy := q.pending() || q.inflight > 0
+	if busy || q.mono < q.nextTick() || q.table.Len() == 0 {
 		return
 	}
 	q.add(fsm.Op{Kind: fsm.KindTick}, record{})

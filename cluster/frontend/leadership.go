@@ -22,17 +22,21 @@ const (
 // lead begins a term of leadership: epoch is the index of our Takeover, base
 // the cluster time that its Apply returned.
 func (q *sequencer) lead(epoch uint64, base time.Duration) {
+	// End the previous term, if there is one, and answer its waiters here, because a leader does not poll redirects.
 	q.follow()
 	q.sendRedirects(anySession)
+
 	q.leading = true
 	q.epoch = epoch
 	q.clock.start(base, q.timestamp)
 	q.reconnect.beginTerm(&q.clock)
+
 	q.ledAt = q.mono
 	q.proposedAt = q.mono
 	q.retryAt = 0
 	q.announcedAt = q.mono + leaderRound(q.spread())
 	q.announcing = true
+
 	q.stats.leading.Store(true)
 	q.log.Info("serving clients", "epoch", epoch, "grants", q.table.Len())
 }
@@ -43,9 +47,11 @@ func (q *sequencer) follow() {
 	if !q.leading {
 		return
 	}
+
 	q.leading = false
 	q.stats.leading.Store(false)
 	q.reconnect.end(q.mono)
+
 	for i := range q.recs {
 		q.rejectRecord(&q.recs[i], false)
 	}
@@ -53,13 +59,17 @@ func (q *sequencer) follow() {
 	q.recs = nil
 	q.expiring = 0
 	q.renewing = 0
+
+	// The waiters are answered later, by pollRedirects, so that Moved can name the next leader. The grace period of a
+	// session may already be running, so they wait for at most half of one.
 	for len(q.waits) > 0 {
 		w := q.waits[0]
 		q.dequeue(w)
-		w.waitEnd = q.mono + min(redirectTimeout, q.cfg.CloseGrace/2) // its session's grace period may be running
+		w.waitEnd = q.mono + min(redirectTimeout, q.cfg.CloseGrace/2)
 		q.redirects = append(q.redirects, w)
 	}
 	q.log.Info("no longer serving clients", "epoch", q.epoch, "moved_waiters", len(q.redirects))
+
 	clear(q.keys)
 	clear(q.accounts)
 	clear(q.renewals)
@@ -83,12 +93,20 @@ func (q *sequencer) stepDown(reason string, err error) {
 // pollRedirects answers Moved to the acquires that were queued when leadership was lost, once the next
 // leader is known or redirectTimeout has passed.
 func (q *sequencer) pollRedirects() {
-	if len(q.redirects) == 0 || q.mono < q.redirectAt || (q.replicated.LeaderClientAddr() == "" && q.mono < q.redirects[0].waitEnd) {
+	if len(q.redirects) == 0 || q.mono < q.redirectAt {
 		return
 	}
-	full := len(q.dirty) + redirectBatch
-	q.sendRedirects(func(s *session) bool { // a grace period must not end before the reply
-		return len(q.dirty) < full || s.dirty || !s.subscribed.Load() || s.graceStarted()
+	leaderUnknown := q.replicated.LeaderClientAddr() == ""
+	if leaderUnknown && q.mono < q.redirects[0].waitEnd {
+		return
+	}
+
+	// Each session that gets a reply becomes dirty, so the dirty sessions measure the batch.
+	batchEnd := len(q.dirty) + redirectBatch
+	q.sendRedirects(func(s *session) bool {
+		inBatch := len(q.dirty) < batchEnd || s.dirty
+		// Only subscribers that stay open can wait for a later batch: a grace period must not end before the reply.
+		return inBatch || !s.subscribed.Load() || s.graceStarted()
 	})
 	if len(q.redirects) > 0 {
 		q.redirectAt = q.mono + redirectPoll

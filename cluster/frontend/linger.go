@@ -29,10 +29,11 @@ const largeBatch = 64
 // entryResolved records that an entry stamped at stampedAt has been resolved and answers n clients.
 func (l *linger) entryResolved(mono, stampedAt time.Duration, n int) {
 	if l.expected > 0 { // the previous clients did not return within a whole commit
-		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt)) // well above the budget
+		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt)) // well above the budget, so that the next entry does not wait
 	}
+
 	l.resolvedAt = mono
-	l.budget = mono - stampedAt
+	l.budget = mono - stampedAt // the commit latency
 	if n >= largeBatch {
 		l.budget *= 2
 	}

@@ -17,34 +17,39 @@ type commitResult struct {
 
 // resolve answers every request in an entry, given the entry's commit outcome.
 func (q *sequencer) resolve(result commitResult) {
-	current := q.leading && result.entry.epoch == q.epoch
+	// An entry of an earlier term still has requests to answer, but follow has already reset what counted it.
+	e := result.entry
+	current := q.leading && e.epoch == q.epoch
 	if current {
 		q.inflight--
-		q.forgetRenewals(result.entry)
-		q.forgetExpiries(result.entry)
-		q.uncount(result.entry)
-		q.linger.entryResolved(q.mono, result.entry.stampedAt.mono, result.entry.clients())
+		q.forgetRenewals(e)
+		q.forgetExpiries(e)
+		q.uncount(e)
+		q.linger.entryResolved(q.mono, e.stampedAt.mono, e.clients())
 	}
+
+	// A stale entry was committed after another Takeover, so the table has not executed it.
 	switch {
 	case result.err == nil && !result.res.Stale:
-		q.stats.observeCommit(q.mono - result.entry.stampedAt.mono)
+		q.stats.observeCommit(q.mono - e.stampedAt.mono)
 		if current {
 			q.clock.committed()
-			if q.inflight > 0 {
+			if q.inflight > 0 { // the next entry may stall too
 				q.clock.awaitCommit()
 			}
 		}
-		q.executed(result.entry, result.res.Outcomes, current)
-		if current && q.firstRejected != 0 && result.entry.number > q.firstRejected {
+		q.executed(e, result.res.Outcomes, current)
+		followsRejected := q.firstRejected != 0 && e.number > q.firstRejected
+		if current && followsRejected {
 			// This entry's grants and renewals assumed that the rejected entry took effect.
 			q.stepDown("the log rejected an entry but committed a later one", nil)
 		}
 	case result.err == nil || errors.Is(result.err, fsm.ErrNotExecuted):
-		q.notExecuted(result.entry, current)
+		q.notExecuted(e, current)
 		if current && result.res.Stale {
 			q.stepDown("another leader has taken over", nil)
 		} else if current && q.inflight > 0 && q.firstRejected == 0 {
-			q.firstRejected = result.entry.number
+			q.firstRejected = e.number
 		}
 	default:
 		// The entry may take effect later or never. Clients must not be told either, and the table no
@@ -52,14 +57,16 @@ func (q *sequencer) resolve(result commitResult) {
 		if current {
 			q.stepDown("the commit outcome of a log entry is unknown", result.err)
 		}
-		q.indeterminate(result.entry)
+		q.indeterminate(e)
 	}
 	if q.inflight == 0 {
 		q.firstRejected = 0
 	}
-	clear(result.entry.recs)
-	q.spareRecs = result.entry.recs[:0]
-	result.entry.recs = nil
+
+	// The next entry reuses the buffer of the records.
+	clear(e.recs)
+	q.spareRecs = e.recs[:0]
+	e.recs = nil
 }
 
 // uncount removes the operations of a resolved entry from the counts of their keys.
@@ -86,29 +93,34 @@ func (q *sequencer) executed(e *entry, outcomes []fsm.Outcome, current bool) {
 		q.indeterminate(e)
 		return
 	}
+
 	for i := range e.recs {
 		r := &e.recs[i]
+		code := outcomes[i].Code
 		if current && r.key != nil {
-			q.wakeWatchers(r.key.key, outcomes[i].Code)
+			q.wakeWatchers(r.key.key, code)
 		}
-		if outcomes[i].Code == fsm.Forbidden {
+		if code == fsm.Forbidden {
 			q.replyNotOwner(r)
 			continue
 		}
+
 		switch r.kind {
 		case fsm.KindGrant:
 			q.granted(e, r, outcomes[i], current)
 		case fsm.KindRelease, fsm.KindBreak:
-			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Released || outcomes[i].Code == fsm.Delayed, wire.OpReleased)
+			q.replyReleaseOrKeep(r, code == fsm.Released || code == fsm.Delayed, wire.OpReleased)
 		case fsm.KindKeep:
-			q.replyReleaseOrKeep(r, outcomes[i].Code == fsm.Kept, wire.OpKept)
+			q.replyReleaseOrKeep(r, code == fsm.Kept, wire.OpKept)
 		case fsm.KindExpire:
-			if outcomes[i].Code == fsm.Expired && !r.expired.Released { // the end of a delay is not a lost lease
+			if code == fsm.Expired && !r.expired.Released { // the end of a delay is not a lost lease
 				q.stats.expired.Add(1)
 				q.recordExpiry(r.expired)
 			}
 		}
 	}
+
+	// Reconcile only now, when every acquire whose grant failed is back in its queue.
 	if current {
 		q.reconcileKeys(e)
 	}
@@ -130,13 +142,17 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 		defer q.freeWaiter(w)
 		q.stats.granted.Add(1)
 		q.stats.observeGrant(q.mono-w.readAt.mono, w.queued)
+
 		ref := grantRef{r.key.key, o.Token}
 		if !q.mayAcquire(w.sess, r.key.key) { // the access rules changed while the grant was in flight
 			q.replyRevoked(w.sess, w.owner, r.key.key)
 			q.releaseOrphan(ref)
 			return
 		}
-		waited := e.stampedAt.since(w.readAt) / time.Millisecond // the client adds this to the lease's start
+
+		// The client adds the wait to the time at which it sent the request, to find the start of the lease. So the
+		// wait ends at the entry's timestamp, and must not be overestimated.
+		waited := e.stampedAt.since(w.readAt) / time.Millisecond
 		q.stats.waited.Add(uint64(waited))
 		reply := wire.Reply{Op: w.reply, Owner: w.owner, Token: o.Token, WaitedMS: uint32(waited), Slot: o.Slot}
 		if !q.reply(w.sess, &reply, ref) {
@@ -144,6 +160,7 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 		}
 		return
 	}
+
 	// A renewal in an earlier entry kept the key held. The acquire can return to the head of the queue,
 	// because no later waiter has been served in the meantime.
 	switch {
@@ -161,9 +178,12 @@ func (q *sequencer) granted(e *entry, r *record, o fsm.Outcome, current bool) {
 // requeue returns an acquire to the head of its queue, unless it missed an event while its grant was in
 // flight: a cancel that may have been meant for it, or a change of the access rules.
 func (q *sequencer) requeue(w *waiter) {
-	switch missed := w.sess.unmatchedCancels - w.unmatchedCancels; {
-	case missed > 1 || (missed == 1 && w.sess.lastUnmatchedOwner == w.owner):
-		q.replyMoved(w.sess, w.owner)
+	// A session remembers only the owner of its latest unmatched cancel, so any earlier one may have been for w.
+	missed := w.sess.unmatchedCancels - w.unmatchedCancels
+	mayBeCancelled := missed > 1 || (missed == 1 && w.sess.lastUnmatchedOwner == w.owner)
+	switch {
+	case mayBeCancelled:
+		q.replyMoved(w.sess, w.owner) // true either way: it was not executed, and a caller that still waits retries
 	case !q.mayAcquire(w.sess, w.key.key):
 		q.replyRevoked(w.sess, w.owner, w.key.key)
 	default:
@@ -178,6 +198,7 @@ func (q *sequencer) replyReleaseOrKeep(r *record, done bool, op wire.Op) {
 	} else if done {
 		q.stats.kept.Add(1)
 	}
+
 	if r.notify != nil {
 		if done {
 			r.notify(nil)
@@ -185,6 +206,7 @@ func (q *sequencer) replyReleaseOrKeep(r *record, done bool, op wire.Op) {
 			r.notify(ErrNotHeld)
 		}
 	}
+
 	if r.sess == nil {
 		return
 	}
@@ -197,17 +219,23 @@ func (q *sequencer) replyReleaseOrKeep(r *record, done bool, op wire.Op) {
 
 // notExecuted handles an entry that is known to have had no effect.
 func (q *sequencer) notExecuted(e *entry, current bool) {
+	retry := current && !e.unencodable
 	for i := range e.recs {
-		q.rejectRecord(&e.recs[i], current && !e.unencodable)
+		q.rejectRecord(&e.recs[i], retry)
 	}
 	if !current {
 		return
 	}
+
 	q.retryAt = q.mono + retryPause
 	q.reconcileKeys(e)
+
+	// The leader repeats its own releases of orphans, because no client or operator will.
 	for i := range e.recs {
-		if r := &e.recs[i]; r.kind == fsm.KindRelease && r.sess == nil && r.notify == nil {
-			q.addOrphanRelease(r.key.key, r.token) // retry an orphan's release: no client will
+		r := &e.recs[i]
+		ownRelease := r.kind == fsm.KindRelease && r.sess == nil && r.notify == nil
+		if ownRelease {
+			q.addOrphanRelease(r.key.key, r.token)
 		}
 	}
 }
@@ -216,7 +244,8 @@ func (q *sequencer) notExecuted(e *entry, current bool) {
 // wait time left returns to the head of its queue instead, because this node may remain the leader.
 func (q *sequencer) rejectRecord(r *record, retry bool) {
 	if w := r.wait; w != nil {
-		if retry && w.waitEnd > q.mono && !w.sess.closed && !w.sess.graceStarted() {
+		stillWaits := w.waitEnd > q.mono && !w.sess.closed
+		if retry && stillWaits && !w.sess.graceStarted() {
 			q.requeue(w)
 			return
 		}
@@ -238,9 +267,10 @@ func (q *sequencer) indeterminate(e *entry) {
 		if r.wait != nil {
 			s = r.wait.sess
 		}
+
 		if s != nil {
 			q.stats.unknown.Add(1)
-			s.releaseSlots(1)
+			s.releaseSlots(1) // the request gets no reply
 			if !s.indeterminate {
 				s.indeterminate = true
 				closing = append(closing, s)
@@ -249,6 +279,8 @@ func (q *sequencer) indeterminate(e *entry) {
 			r.notify(fsm.ErrUnknown)
 		}
 	}
+
+	// Their waiters are in q.redirects if the term has ended, and in the queues if another has begun.
 	q.sendRedirects(func(s *session) bool { return s.indeterminate })
 	for _, s := range closing {
 		q.removeSessionWaiters(s, func(w *waiter) { q.replyMoved(s, w.owner) })

@@ -47,6 +47,7 @@ func (s *session) releaseQuota(n int) {
 // chargeQuota releases the quota of a message that was just handled, or turns it into a reservation if
 // its operations are queued beyond the next entry. before is the position before the message.
 func (q *sequencer) chargeQuota(in *inbound, before position) {
+	// A message does not wait for a queue to which it has added nothing.
 	last := q.position()
 	if last.op == before.op {
 		last.op = 0
@@ -54,6 +55,7 @@ func (q *sequencer) chargeQuota(in *inbound, before position) {
 	if last.key == before.key {
 		last.key = 0
 	}
+
 	if q.inNextEntry(last) {
 		in.sess.releaseQuota(len(in.reqs))
 		return
@@ -73,6 +75,7 @@ func (q *sequencer) releaseReservations() {
 
 // inNextEntry reports whether less than a full entry is pending ahead of p.
 func (q *sequencer) inNextEntry(p position) bool {
+	// From the length of each queue, subtract what was appended after p.
 	ops := int64(len(q.ops)) - int64(q.built-p.op)
 	keys := int64(len(q.admission.keys)) - int64(q.admission.total-p.key)
 	return max(ops, keys) <= int64(q.cfg.MaxBatchOps)

@@ -44,13 +44,15 @@ func (p *reconnectPause) holdClock(clock *leaderClock) {
 	if p.overloadedAt == nil || last >= p.windowEnd {
 		return
 	}
+
 	if !p.active {
 		p.from = last
 	}
 	p.to = min(p.overloadedAt()+redialTime, p.limit())
-	if p.to <= last {
+	if p.to <= last { // the gate has not been overloaded lately, or the allowance is used up
 		return
 	}
+
 	if !p.active {
 		p.active = true
 		p.restoredAt = clock.cluster + maxReconnectPause
@@ -77,6 +79,7 @@ func (p *reconnectPause) end(at time.Duration) {
 	if !p.active {
 		return
 	}
+
 	length := at - p.from
 	if at < p.limit() {
 		p.log.Info("lease expiry resumed", "paused", length.Round(time.Millisecond))
@@ -85,6 +88,7 @@ func (p *reconnectPause) end(at time.Duration) {
 			"their locks. Add cores, use an ECDSA certificate, or block unwanted connections",
 			"paused", length.Round(time.Millisecond))
 	}
+
 	p.active = false
 	p.used += length
 }

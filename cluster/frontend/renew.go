@@ -20,33 +20,41 @@ type pendingRenewal struct {
 }
 
 // setRenewalLease sets the lease of a keep in the entry being proposed: the requested length, or more if
-// the grant would otherwise expire earlier than without the keep. Only a shortening is exempt, if its client has seen the
-// latest lease.
+// the grant would otherwise expire earlier than without the keep. Only a shortening is exempt, if its client has seen
+// the latest lease.
 func (q *sequencer) setRenewalLease(op *fsm.Op, r *record, entry uint64) {
-	if op.Token > q.table.LastToken() { // check before Lookup: entries are applied concurrently
-		op.Token = voidToken // guessed token: the keep precedes that grant and must not match it
+	// A token that has not been granted yet was guessed. It must not match a grant in flight, whose deadline is unknown.
+	// Entries are applied concurrently, so check this before the lookup.
+	if op.Token > q.table.LastToken() {
+		op.Token = voidToken
 		return
 	}
 	g, ok := q.table.LookupToken(op.Key, op.Token)
 	if !ok || g.Released || !g.BelongsTo(op.Identity) {
 		return // the keep will have no effect
 	}
+
+	// A shortening must not cut a renewal that its client has not seen. A shared grant has no version to prove that.
 	pending, renewing := q.renewals[op.Token]
 	if r.shortens && (renewing || r.leaseVersion != leaseVersion(&g) || g.Limit > 1) {
 		op.Token = voidToken
 		return
 	}
-	if remaining := max(g.Deadline, pending.deadline) - q.clock.cluster; remaining > op.Lease && !r.shortens {
-		// Rounding up to seconds with every keep can hold a lease at its length for as long as the keeps
-		// continue. Only a lease that is not extended needs that.
+
+	remaining := max(g.Deadline, pending.deadline) - q.clock.cluster
+	if remaining > op.Lease && !r.shortens {
+		// Rounding up to seconds with every keep can hold a lease at its length for as long as the keeps continue.
+		// It is therefore done only where a lease in milliseconds would turn a plain keep into an extended operation.
 		unit := time.Second
 		if (&fsm.Op{Kind: fsm.KindKeep, Lease: g.Lease}).Extended() || adoptable(&g) {
 			unit = time.Millisecond
 		}
+		roundedUp := (remaining + unit - 1).Truncate(unit)
 		// The table may already hold a later leader's entries. The bound keeps that from turning the keep
 		// into an extended operation.
-		op.Lease = min((remaining + unit - 1).Truncate(unit), max(q.table.LongestLease(), pending.lease))
+		op.Lease = min(roundedUp, max(q.table.LongestLease(), pending.lease))
 	}
+
 	if adoptable(&g) {
 		op.Lease = renewedLease(op.Lease)
 	}
@@ -59,6 +67,7 @@ func (q *sequencer) renewsEarlierLease(op *fsm.Op) bool {
 	if op.Kind != fsm.KindKeep || op.Token > q.table.LastToken() { // see setRenewalLease
 		return false
 	}
+
 	g, ok := q.table.LookupToken(op.Key, op.Token)
 	switch {
 	case !ok || g.Released:
@@ -73,10 +82,12 @@ func (q *sequencer) renewsEarlierLease(op *fsm.Op) bool {
 // leaseVersion identifies the current lease of an exclusive grant. A renewal that leaves it unchanged has the same
 // deadline and, but for a coincidence of nanoseconds, the same start.
 func leaseVersion(g *fsm.Grant) uint64 {
-	if g.Limit > 1 { // spares the pages of keys with many holders
+	if g.Limit > 1 { // a shared grant has no version, which keeps the pages of keys with many holders small
 		return 0
 	}
-	return uint64(g.Deadline)*0x9e3779b97f4a7c15 + uint64(g.Lease) | 1
+	const multiplier = 0x9e3779b97f4a7c15 // Fibonacci hashing
+	hash := uint64(g.Deadline)*multiplier + uint64(g.Lease)
+	return hash | 1 // never 0, which means no version
 }
 
 // forgetRenewals drops the pending renewals of a resolved entry; the table is now authoritative for
@@ -119,10 +130,13 @@ func renewedLease(lease time.Duration) time.Duration {
 	return min(time.Duration(lease.Milliseconds()|renewedBit)*time.Millisecond, fsm.MaxExtendedLease-time.Millisecond)
 }
 
-// voidReleaseIfAdopted voids the release of an orphan, in the entry being proposed, if a renewal of it is ahead in the log.
+// voidReleaseIfAdopted voids the release of an orphan, in the entry being proposed, if a renewal of it is ahead in
+// the log.
 func (q *sequencer) voidReleaseIfAdopted(op *fsm.Op) {
 	g, ok := q.table.LookupToken(op.Key, op.Token)
-	if _, renewing := q.renewals[op.Token]; ok && adoptable(&g) && (renewing || !neverRenewed(&g)) {
+	_, renewing := q.renewals[op.Token]
+	adopted := ok && adoptable(&g) && (renewing || !neverRenewed(&g))
+	if adopted {
 		op.Token = voidToken
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 // handleRequests answers, queues or batches every request of one inbound.
 func (q *sequencer) handleRequests(in *inbound) {
-	defer q.chargeQuota(in, q.position())
+	defer q.chargeQuota(in, q.position()) // the position is taken here, before the requests
+
 	for i := range in.reqs {
 		r := &in.reqs[i]
 		switch {
@@ -83,7 +84,7 @@ func (q *sequencer) addEnding(op fsm.Op, r record) {
 	k.ends++
 	q.noteHandoff(k.key, op.Token)
 	if k.n > 0 {
-		q.linger.opArrived(q.mono) // for the grant
+		q.linger.opArrived(q.mono) // counts the grant to the next waiter, which sends no request for it
 	}
 }
 
@@ -91,9 +92,11 @@ func (q *sequencer) addEnding(op fsm.Op, r record) {
 func (q *sequencer) cancel(s *session, owner uint64) {
 	waiters := s.waiters.of(owner)
 	if len(waiters) == 0 {
+		// The acquire may be in no queue because its grant is in flight; see requeue.
 		s.unmatchedCancels++
 		s.lastUnmatchedOwner = owner
 	}
+
 	q.removeWaiters(waiters, func(w *waiter) {
 		if w.isWatcher() {
 			q.reply(s, &wire.Reply{Op: wire.OpTimeout, Owner: owner}, grantRef{})
@@ -118,6 +121,7 @@ func (q *sequencer) replyState(s *session, owner uint64, key string, g *fsm.Gran
 // refuse answers a request that is not executed.
 func (q *sequencer) refuse(s *session, owner uint64, code wire.Code, reason string) {
 	q.stats.refused.Add(1)
+	// Truncation may split a UTF-8 sequence.
 	reason = strings.ToValidUTF8(reason[:min(len(reason), wire.MaxTextLen)], "")
 	q.reply(s, &wire.Reply{Op: wire.OpRefused, Code: code, Owner: owner, Text: []byte(reason)}, grantRef{})
 }
@@ -133,7 +137,9 @@ func (q *sequencer) timeOut(s *session, owner uint64, key string) {
 func (q *sequencer) replyMoved(s *session, owner uint64) {
 	q.stats.moved.Add(1)
 	q.reply(s, &wire.Reply{Op: wire.OpMoved, Owner: owner, Text: []byte(q.replicated.LeaderClientAddr())}, grantRef{})
-	if !q.leading && !s.subscribed.Load() { // a leader only had one entry rejected, so the session continues
+
+	// A leader that answers Moved can serve the session's next request, and a subscriber stays as a standby session.
+	if !q.leading && !s.subscribed.Load() {
 		s.startGrace()
 	}
 }
@@ -147,6 +153,7 @@ func (q *sequencer) reply(s *session, r *wire.Reply, grant grantRef) bool {
 		s.abort()
 		return false
 	}
+
 	if !s.dirty {
 		s.dirty = true
 		q.dirty = append(q.dirty, s)
@@ -165,9 +172,9 @@ func (q *sequencer) sessionEnded(s *session, lost []grantRef) {
 	}
 }
 
-// removeSessionWaiters removes all of a session's queued acquires and calls each for every one.
-func (q *sequencer) removeSessionWaiters(s *session, each func(*waiter)) {
-	q.removeWaiters(slices.Clone(s.waiters.all), each)
+// removeSessionWaiters removes all of a session's queued acquires and watchers, and calls reply for each.
+func (q *sequencer) removeSessionWaiters(s *session, reply func(*waiter)) {
+	q.removeWaiters(slices.Clone(s.waiters.all), reply) // dequeue reorders the original
 }
 
 // removeWaiters dequeues the waiters and calls reply for each. It reconciles their keys only afterwards,

@@ -32,7 +32,7 @@ type sequencer struct {
 	timestamp                 // time of the latest advanceClock
 	ledAt       time.Duration // monotonic time at which the term began
 	announcedAt time.Duration // monotonic time by which the term has been announced to every subscriber
-	announcing  bool          // that is in progress
+	announcing  bool          // the term's first round of announcements is in progress
 	proposedAt  time.Duration // monotonic time of the latest proposal
 	renewalsAt  time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	retryAt     time.Duration // monotonic; nothing is proposed before it
@@ -63,13 +63,13 @@ type sequencer struct {
 	// flight, or 0. Nothing is proposed until those are resolved. It is always 0 if MaxEntriesInflight
 	// is 1.
 	firstRejected uint64
-	grants        int // grants of this epoch that are in flight
-	redirects     []*waiter
+	grants        int           // grants of this epoch that are in flight
+	redirects     []*waiter     // were queued when a term ended, and have yet to be answered Moved
 	redirectAt    time.Duration // monotonic: when their next batch is due
 	probes        heldProbes
 	announcer     announcer
-	dirty         []*session
-	expiries      []expiry // the latest expiries, for View
+	dirty         []*session // those with replies that flush has yet to send
+	expiries      []expiry   // the latest expiries, for View
 
 	contention    activity.Contention
 	expiryLog     expiryLog
@@ -91,16 +91,16 @@ type record struct {
 
 	orphan       bool   // release: the grant's reply was lost
 	graceful     bool   // release: its delay must cover the lease
-	shortens     bool   // keep: it may end the lease sooner,
-	leaseVersion uint64 // if the lease still has this version
+	shortens     bool   // keep: it may end the lease sooner
+	leaseVersion uint64 // keep that shortens: the version that the lease must still have
 
 	notify   func(error) // release by an operator: receives the result
-	brokenBy string      // and who that is
+	brokenBy string      // release by an operator: its author, for the audit note
 	expired  *fsm.Grant  // expiry: the grant that it ends
 }
 
-// voidToken matches no grant, because tokens start at 1. The sequencer voids a pending keep or release by giving it this
-// token. The operation keeps its place in the entry and has no effect, and its request is answered Not held.
+// voidToken matches no grant, because no grant has token 0. The sequencer voids a pending keep or release by giving it
+// this token. The operation keeps its place in the entry and has no effect, and its request is answered Not held.
 const voidToken = 0
 
 // entry is one proposed log entry.
@@ -125,15 +125,26 @@ func (e *entry) clients() (n int) {
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResult func(*entry, fsm.Result, error)) *sequencer {
 	cluster, _ := log.(Cluster)
 	return &sequencer{
-		cfg: cfg.withDefaults(), replicated: log, cluster: cluster, table: table, stats: stats, log: cfg.Logger, onResult: onResult,
-		node: rand.Uint64(), keys: make(map[string]*keyState), accounts: make(map[string]*account), renewals: make(map[uint64]pendingRenewal),
-		expiryTokens: make(map[uint64]bool), keyCache: keyCache{ring: make([]*keyState, keyCacheSize)},
-		announcer: newAnnouncer(),
-		reconnect: reconnectPause{log: cfg.Logger},
-		admission: admission{ending: make(map[*keyState][]*fsm.Op)},
+		cfg:          cfg.withDefaults(),
+		replicated:   log,
+		cluster:      cluster,
+		table:        table,
+		stats:        stats,
+		log:          cfg.Logger,
+		onResult:     onResult,
+		node:         rand.Uint64(),
+		keys:         make(map[string]*keyState),
+		accounts:     make(map[string]*account),
+		renewals:     make(map[uint64]pendingRenewal),
+		expiryTokens: make(map[uint64]bool),
+		keyCache:     keyCache{ring: make([]*keyState, keyCacheSize)},
+		announcer:    newAnnouncer(),
+		reconnect:    reconnectPause{log: cfg.Logger},
+		admission:    admission{ending: make(map[*keyState][]*fsm.Op)},
 		watchers: watchers{
 			byKey: make(map[string]*waitList),
-			few:   pageLane{cache: make(map[pageID]wire.Reply)}, many: pageLane{cache: make(map[pageID]wire.Reply)},
+			few:   pageLane{cache: make(map[pageID]wire.Reply)},
+			many:  pageLane{cache: make(map[pageID]wire.Reply)},
 		},
 	}
 }
@@ -145,7 +156,9 @@ func (q *sequencer) advanceClock(at timestamp) {
 	if !q.leading {
 		return
 	}
-	if q.inflight == 0 && q.table.Len() == 0 {
+
+	noLeases := q.inflight == 0 && q.table.Len() == 0 // an entry in flight may hold a grant
+	if noLeases {
 		q.clock.skip(at)
 	} else {
 		q.reconnect.holdClock(&q.clock)
@@ -162,24 +175,28 @@ func (q *sequencer) flush() {
 		q.timeOutWaiters()
 		q.expire()
 		q.tick()
-		for q.pending() && q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0 && !q.shouldDelay() {
+
+		for q.pending() && q.mayPropose() && !q.shouldDelay() {
 			q.propose()
 			q.tick() // admission may have found nothing to propose
 		}
 	} else {
 		q.pollRedirects()
 	}
+
 	q.answerHeldProbes()
 	q.announce()
 	q.trackAnnouncement()
 	q.summarizeExpiries()
 	q.answerWatchers()
 	q.releaseReservations()
+
 	for _, s := range q.dirty {
 		s.dirty = false
 	}
 	flushAll(q.dirty)
 	q.dirty = shift(q.dirty, len(q.dirty))
+
 	q.stats.waiters.Store(int64(q.queuedAcquires()))
 	q.stats.reserved.Store(int64(q.reserved))
 	q.stats.watchers.Store(int64(q.watchers.n))
@@ -189,10 +206,19 @@ func (q *sequencer) flush() {
 // pending reports whether there may be something to propose.
 func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.admission.keys) > 0 }
 
+// mayPropose reports whether the entries in flight allow another one.
+func (q *sequencer) mayPropose() bool {
+	return q.inflight < q.cfg.MaxEntriesInflight && q.firstRejected == 0
+}
+
 // shouldDelay reports whether the next proposal should wait, either to back off after a rejected entry
 // or to collect a larger batch (see linger and renewalInterval).
 func (q *sequencer) shouldDelay() bool {
-	return q.inflight == 0 && (q.mono < q.retryAt || (q.mono < q.batchUntil() && q.batchHasSpace()))
+	if q.inflight != 0 {
+		return false
+	}
+	backingOff := q.mono < q.retryAt
+	return backingOff || (q.mono < q.batchUntil() && q.batchHasSpace())
 }
 
 // renewalInterval is the shortest time between entries that hold nothing but renewals. A holder renews long
@@ -205,6 +231,7 @@ func (q *sequencer) collectsRenewals() bool {
 	return q.leading && q.inflight == 0 && q.renewing > 0 && q.onlyRenewals() && q.mono < q.renewalsAt
 }
 
+// onlyRenewals reports whether nothing other than renewals is pending.
 func (q *sequencer) onlyRenewals() bool {
 	return q.renewing == len(q.ops) && len(q.admission.keys) == 0
 }
@@ -231,11 +258,13 @@ func (q *sequencer) full() bool { return len(q.ops) >= q.cfg.maxPending() }
 func (q *sequencer) nextWake() (time.Duration, bool) {
 	wake, ok := q.announcer.nextWake(q.mono)
 	if !q.leading {
+		// Redirects and held probes wait for the next leader's address, and nothing signals its arrival.
 		if len(q.redirects)+len(q.probes.list) > 0 {
 			return q.mono + redirectPoll, true
 		}
 		return wake, ok
 	}
+
 	wakeBy := func(t time.Duration) {
 		if !ok || t < wake {
 			wake = t
@@ -260,11 +289,12 @@ func (q *sequencer) nextWake() (time.Duration, bool) {
 	if q.pending() && q.shouldDelay() {
 		wakeBy(max(q.batchUntil(), q.retryAt))
 	}
+
 	if deadline, some := q.table.NextDeadline(); some {
 		if q.inflight == 0 && !q.pending() {
 			wakeBy(q.nextTick())
 		}
-		wakeBy(q.mono + clockInterval)
+		wakeBy(q.mono + clockInterval) // a longer sleep could be taken for a process pause
 		// A deadline in the past needs no timer: either an entry is in flight and its result wakes the
 		// sequencer, or the expiry is deferred until retryAt.
 		if at := max(q.clock.at(deadline), q.retryAt); at > q.mono {
@@ -298,8 +328,11 @@ func (q *sequencer) propose() {
 	if q.onlyRenewals() {
 		q.renewalsAt = q.mono + renewalInterval
 	}
+
+	// Finish the operations in log order: a lease or a delay depends on the renewals that precede it.
 	for i := range q.ops[:n] {
-		switch op := &q.ops[i]; op.Kind {
+		op := &q.ops[i]
+		switch op.Kind {
 		case fsm.KindExpire:
 			q.expiring--
 			q.noteEnding(q.recs[i].key, op)
@@ -316,33 +349,39 @@ func (q *sequencer) propose() {
 			q.setRenewalLease(op, &q.recs[i], q.proposed+1)
 		}
 	}
+
+	// The grants come last in the entry, behind the releases and expiries that make room for them.
 	q.admit(q.ops[:n])
 	ops, recs := q.appendPending(q.entryOps, q.spareRecs, n)
 	ops = append(ops, q.admission.ops...)
-	if len(ops) == 0 {
+	if len(ops) == 0 { // only keys were pending, and none of their waiters was granted
 		return
 	}
+
 	q.proposed++
 	e := &entry{epoch: q.epoch, number: q.proposed, stampedAt: q.timestamp}
 	e.recs = append(recs, q.admission.recs...)
-	q.spareRecs = nil
+	q.spareRecs = nil // the entry owns the buffer until resolve returns it
 	var err error
 	q.encoded, err = fsm.AppendEntry(q.encoded[:0], &fsm.Entry{Epoch: q.epoch, Stamp: q.clock.cluster, Ops: ops})
+
 	q.entryOps = shift(ops, len(ops))
 	q.ops = shift(q.ops, n)
 	q.recs = shift(q.recs, n)
 	q.admission.reset()
+
 	q.inflight++
 	q.proposedAt = q.mono
 	q.clock.awaitCommit()
 	if err != nil {
 		// Every operation was validated when it was read, so this is a bug. The entry was not appended,
-		// so resolve it as not executed.
+		// so resolve it as not executed. onResult blocks until this goroutine receives the result.
 		e.unencodable = true
 		q.log.Error("failed to encode log entry", "err", err)
 		go q.onResult(e, fsm.Result{}, fsm.ErrNotExecuted)
 		return
 	}
+
 	q.stats.entries.Add(1)
 	q.stats.batched.Add(uint64(len(e.recs)))
 	q.replicated.Propose(slices.Clone(q.encoded), func(res fsm.Result, err error) { q.onResult(e, res, err) })
@@ -367,12 +406,14 @@ func (q *sequencer) add(op fsm.Op, r record) *keyState {
 	if op.Kind != fsm.KindTick {
 		r.key = q.stateFor(op.Key)
 	}
+
 	switch op.Kind {
 	case fsm.KindExpire:
 		q.expiring++
 	case fsm.KindKeep:
 		q.renewing++
 	}
+
 	q.built++
 	q.ops = append(q.ops, op)
 	q.recs = append(q.recs, r)

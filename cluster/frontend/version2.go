@@ -30,8 +30,8 @@ func welcome(c Cluster, owner uint64) *wire.Reply {
 // permits reports whether this cluster can execute op for a client. If not, it refuses the request.
 func (q *sequencer) permits(s *session, owner uint64, op *fsm.Op) bool {
 	switch {
-	case !q.withinLeaseQuota(s, owner, op):
-	case !op.Extended():
+	case !q.withinLeaseQuota(s, owner, op): // which has refused the request
+	case !op.Extended(): // every member can apply it, and --max-lease is never below its longest lease
 		return true
 	case op.Lease > q.cfg.MaxLease && !q.renewsEarlierLease(op):
 		q.refuse(s, owner, wire.CodeBadLease, fmt.Sprintf("the lease must be 1s to %s, the server's --max-lease", q.cfg.MaxLease))

@@ -33,7 +33,7 @@ var frontendMutants = []mutant{
 		"./cluster/frontend", "TestSimulation"},
 	// Leases expire early while a time service slews the clock.
 	{"the leader's clock can be sped up", "cluster/frontend/clock.go",
-		"c.cluster += step - late", "c.cluster += step",
+		"c.cluster += step - gain", "c.cluster += step",
 		"./cluster/frontend", "TestSimulation"},
 	// A punctual renewal is stamped late, and a second job starts beside the holder.
 	{"the clock runs while the log stalls", "cluster/frontend/clock.go",
@@ -49,7 +49,7 @@ var frontendMutants = []mutant{
 		"./cluster/frontend", "TestSimulation"},
 	// A client that is told "not executed" retries and queues behind its own grant.
 	{"moved for a proposed request", "cluster/frontend/outcomes.go",
-		"q.indeterminate(result.entry)", "q.notExecuted(result.entry, false)",
+		"result.err)\n\t\t}\n\t\tq.indeterminate(e)", "result.err)\n\t\t}\n\t\tq.notExecuted(e, false)",
 		"./cluster/frontend", "TestSimulation"},
 	// The holder is told that its renewal succeeded, and the key passes on at the deadline before it.
 	{"a graceful break ignores a renewal ahead of it", "cluster/frontend/breaks_graceful.go",
