@@ -23,11 +23,13 @@ var replyOutcomes = [256]activity.Outcome{
 	wire.OpState: activity.Read, wire.OpPage: activity.Read,
 }
 
-// countReply records the client's activity. Pings and views are none, because an idle client has them too.
+// countReply records the client's activity. Answers to pings and probes do not count, because an idle client gets
+// them too.
 func (s *session) countReply(r *wire.Reply, now time.Duration) {
 	if r.Op == wire.OpPong || r.Op == wire.OpLeader || r.Op == wire.OpView {
 		return
 	}
+
 	s.client.Count(replyOutcomes[r.Op], now)
 	if now-time.Duration(s.usedAt.Load()) >= time.Second {
 		s.usedAt.Store(int64(now))
@@ -38,9 +40,9 @@ func (s *session) countReply(r *wire.Reply, now time.Duration) {
 // is before the first request.
 func (s *session) nameClient() {
 	now := s.srv.mono()
-	before := s.client
+	previous := s.client
 	s.client = s.srv.clients.Join(activity.NameOf(*s.label.Load(), s.identity, s.addr), now)
-	s.srv.clients.Leave(before, now)
+	s.srv.clients.Leave(previous, now)
 }
 
 // scanStep is roughly how many keys and waiters the sequencer visits at a time for an operator.
@@ -51,6 +53,7 @@ const scanStep = 1024
 func (s *Server) scanQueues(visit func(*keyState)) {
 	next, stop := iter.Pull(maps.Values(s.q.keys))
 	defer stop()
+
 	for more := true; more; {
 		more = false // stays false if the server has stopped
 		s.do(func() {
@@ -71,7 +74,10 @@ func (s *Server) scanQueues(visit func(*keyState)) {
 
 // queue yields the acquires that wait for a holder of the key, in order.
 func (k *keyState) queue(yield func(*waiter) bool) {
-	for w := k.head; w != nil && (w.tentative || yield(w)); w = w.next {
+	for w := k.head; w != nil; w = w.next {
+		if !w.tentative && !yield(w) {
+			return
+		}
 	}
 }
 
@@ -86,28 +92,31 @@ func (s *Server) queueLengths() (keys []HotKey) {
 func (s *Server) Queues(match func(key string) bool, offset, limit int) (list []activity.Waiter, total int) {
 	keys := slices.DeleteFunc(s.queueLengths(), func(k HotKey) bool { return !match(k.Key) })
 	slices.SortFunc(keys, func(a, b HotKey) int { return strings.Compare(a.Key, b.Key) })
-	keys = slices.CompactFunc(keys, func(a, b HotKey) bool { return a.Key == b.Key })
+	keys = slices.CompactFunc(keys, func(a, b HotKey) bool { return a.Key == b.Key }) // the scan may visit a key twice
 	for _, k := range keys {
 		total += k.Waiters
 	}
-	for ; len(keys) > 0 && keys[0].Waiters <= offset; keys = keys[1:] {
+
+	// Skip whole queues here, so that the sequencer walks only those that are listed.
+	for len(keys) > 0 && keys[0].Waiters <= offset {
 		offset -= keys[0].Waiters
+		keys = keys[1:]
 	}
-	list = []activity.Waiter{}
+
+	list = []activity.Waiter{} // not nil, which JSON would encode as null
 	s.do(func() {
 		now := time.Now()
-		for i := 0; i < len(keys) && len(list) < limit; i, offset = i+1, 0 {
-			k := s.q.keys[keys[i].Key]
-			position := 0
-			if k == nil {
-				continue
-			}
-			for w := range k.queue {
-				position++
-				if position > offset && len(list) < limit {
-					list = append(list, s.q.describe(w, position, now))
+		for i := 0; i < len(keys) && len(list) < limit; i++ {
+			if k := s.q.keys[keys[i].Key]; k != nil { // the queue may have emptied since the scan
+				position := 0
+				for w := range k.queue {
+					position++
+					if position > offset && len(list) < limit {
+						list = append(list, s.q.describe(w, position, now))
+					}
 				}
 			}
+			offset = 0 // it applies to the first queue only
 		}
 	})
 	return list, total
@@ -117,10 +126,11 @@ func (q *sequencer) describe(w *waiter, position int, now time.Time) activity.Wa
 	waited := q.mono - w.since
 	d := activity.Waiter{
 		Key: w.key.key, Position: position, Identity: w.sess.identity, Label: *w.sess.label.Load(), Addr: w.sess.addr,
-		LeaseMS: w.lease.Milliseconds(), Since: now.Add(-waited).UTC().Truncate(time.Millisecond), WaitedMS: waited.Milliseconds(),
+		LeaseMS: w.lease.Milliseconds(), Since: now.Add(-waited).UTC().Truncate(time.Millisecond),
+		WaitedMS: waited.Milliseconds(),
 	}
 	d.Mode, d.Limit = activity.ModeOf(w.limit)
-	if !w.overdue {
+	if !w.overdue { // an overdue acquire has no time left, although its waitEnd is never
 		d.TimeoutMS = max(w.waitEnd-q.mono, 0).Milliseconds()
 	}
 	return d
@@ -130,6 +140,8 @@ func (q *sequencer) describe(w *waiter, position int, now time.Time) activity.Wa
 func (s *Server) Contention() []activity.ContendedKey {
 	keys := map[string]activity.Waiting{}
 	s.do(func() { keys = s.q.contention.Sum(s.q.mono) })
+
+	// The sums include only waits that have ended, so add those that are in progress.
 	s.scanQueues(func(k *keyState) {
 		sum := keys[k.key]
 		sum.Waiters = k.waiters()
@@ -150,6 +162,7 @@ func (s *Server) ClientActivity() []activity.Client {
 			waiters[w.sess]++
 		}
 	})
+
 	list := s.clients.List(s.mono())
 	for sess, n := range waiters {
 		list = append(list, activity.Client{Name: activity.NameOf(*sess.label.Load(), sess.identity, sess.addr), Waiters: n})
@@ -190,10 +203,11 @@ func (s *Server) View(n int) (v View) {
 	hot := s.queueLengths()
 	slices.SortFunc(hot, compareHotKeys)
 	v.Hot = append(v.Hot, hot[:min(n, len(hot))]...)
+
 	s.do(func() {
 		now := time.Now()
-		for _, l := range slices.Backward(s.q.expiries) {
-			v.Lapsed = append(v.Lapsed, Lapsed{*l.grant, now.Add(l.at - s.q.mono)})
+		for _, e := range slices.Backward(s.q.expiries) {
+			v.Lapsed = append(v.Lapsed, Lapsed{*e.grant, now.Add(e.at - s.q.mono)})
 		}
 	})
 	return v

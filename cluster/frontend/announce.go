@@ -9,8 +9,8 @@ import (
 
 const (
 	// A node announces a leader to unpacedSessions at once, and allows announceCost for each further one. Every
-	// announcement by a leader brings requests back, and thousands at once would delay Raft's heartbeats. A node with so
-	// many sessions that maxSpread applies needs several cores anyway.
+	// announcement by a leader brings requests back, and thousands at once would delay Raft's heartbeats. The total is
+	// the spread. maxSpread caps it: a node with that many sessions needs several cores anyway.
 	unpacedSessions = 256
 	announceCost    = 200 * time.Microsecond
 	maxSpread       = 2 * time.Second
@@ -42,9 +42,10 @@ func (v view) sameLeader(w view) bool {
 	return v.epoch == w.epoch && v.leads == w.leads && v.leader == w.leader
 }
 
-// needsRoundAfter reports whether v needs a round after one for old. Clients pace their connections by the leader's
-// spread, so a large change of it counts too, as does a change of the members.
+// needsRoundAfter reports whether v must be announced after a round that announced old. Clients pace their connections
+// by the leader's spread, so a large change of it counts too, as does a change of the members.
 func (v view) needsRoundAfter(old view) bool {
+	// A large change is more than a quarter, plus a margin for spreads that are close to 0.
 	resized := 4*max(v.spread, old.spread) > 5*min(v.spread, old.spread)+unpacedSessions*announceCost
 	return v.hasLeader() && (v.changedSince(old) || (v.leads && resized))
 }
@@ -55,8 +56,8 @@ func (v view) changedSince(old view) bool { return !v.sameLeader(old) || v.membe
 // announcer decides when each subscribed session learns of a new view (PROTOCOL.md, section 13). Clients that are
 // looking for the leader are told first. The others follow in a round, which is paced over the spread.
 type announcer struct {
-	told      map[*session]view          // all subscribers
-	searching map[*session]time.Duration // those that a node other than the leader has answered, and when
+	told      map[*session]view          // all subscribers, with the view that each was last sent
+	searching map[*session]time.Duration // those that have probed this node while it did not lead, and when
 	probedAt  time.Duration              // the latest of those times
 
 	view        view          // of the current round
@@ -64,7 +65,7 @@ type announcer struct {
 	urgent      int           // how many at the front of round are searching
 	othersDueAt time.Duration // monotonic: the others are not due before it
 	next        time.Duration // monotonic: when round[0] is due
-	step        time.Duration
+	step        time.Duration // between two sessions of the round
 }
 
 func newAnnouncer() announcer {
@@ -91,9 +92,12 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		a.view = v
 		a.round = nil
 	}
-	if v.needsRoundAfter(a.view) && (len(a.round) == 0 || !v.sameLeader(a.view)) {
+	// Only another leader interrupts a round. Any other change waits for its end.
+	mayStart := len(a.round) == 0 || !v.sameLeader(a.view)
+	if v.needsRoundAfter(a.view) && mayStart {
 		a.startRound(v, now)
 	}
+
 	a.next = max(a.next, now-maxCatchUp)
 	for len(a.round) > 0 {
 		if a.urgent == 0 {
@@ -102,10 +106,13 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 		if a.next > now {
 			return
 		}
+
 		s := a.round[0]
 		a.round = shift(a.round, 1)
 		a.urgent = max(a.urgent-1, 0)
 		a.next += a.step
+
+		// Since the round began, the session may have ended, or learned of v from a probe.
 		old, subscribed := a.told[s]
 		resized := v.leads && v.spread != old.spread
 		if subscribed && (v.changedSince(old) || resized) {
@@ -115,8 +122,9 @@ func (a *announcer) announce(v view, now time.Duration, send func(*session)) {
 	}
 }
 
-// startRound orders the subscribers. A leader first leaves its predecessor time to redirect its waiters. A follower
-// waits for the leader's round, because only clients without a session there need its news.
+// startRound orders the subscribers: first those that are searching, then the others. Before it tells the others, a
+// leader leaves its predecessor time to redirect its waiters. A follower waits for the leader's whole round, because
+// only clients without a session there need its announcement.
 func (a *announcer) startRound(v view, now time.Duration) {
 	a.view = v
 	a.round = make([]*session, 0, len(a.told))
@@ -124,12 +132,15 @@ func (a *announcer) startRound(v view, now time.Duration) {
 	for s := range a.told {
 		a.round = append(a.round, s)
 		if at, ok := a.searching[s]; ok && now-at < searchTime {
+			// Swap s with the first session that is not searching.
 			a.round[len(a.round)-1] = a.round[searching]
 			a.round[searching] = s
 			searching++
 		}
 	}
 	clear(a.searching)
+
+	// A leader's delay of 1/5 of the spread and its steps of 5/4 in total stay within leaderRound.
 	a.step = v.spread * 5 / 4 / time.Duration(max(len(a.round), 1))
 	a.urgent = searching
 	a.next = now
@@ -144,12 +155,14 @@ func leaderRound(spread time.Duration) time.Duration { return spread * 3 / 2 }
 
 // nextWake returns when announce must be called again. Nothing notifies a follower of a new leader, so it polls.
 func (a *announcer) nextWake(now time.Duration) (time.Duration, bool) {
-	if len(a.round) > 0 || (len(a.searching) > 0 && now-a.probedAt < searchTime) {
+	clientsSearch := len(a.searching) > 0 && now-a.probedAt < searchTime
+	if len(a.round) > 0 || clientsSearch {
 		return now + redirectPoll, len(a.told) > 0
 	}
 	return now + viewPoll, len(a.told) > 0 && !a.view.leads
 }
 
+// spreadOf returns the time over which a node with this many sessions paces its announcements.
 func spreadOf(sessions int) time.Duration {
 	return min(time.Duration(max(sessions-unpacedSessions, 0))*announceCost, maxSpread)
 }
@@ -163,6 +176,7 @@ func (q *sequencer) currentView() view {
 	if !q.leading {
 		return view{epoch: q.table.Epoch(), leader: q.replicated.LeaderClientAddr(), spread: q.spread()}
 	}
+
 	v := view{epoch: q.epoch, leads: true, spread: q.spread()}
 	if voters, ok := q.replicated.(voterLister); ok {
 		v.members = voters.VoterClientAddrs()
@@ -176,6 +190,7 @@ func (q *sequencer) announce() {
 		q.announcer.round = nil
 		return
 	}
+
 	v := q.currentView()
 	q.announcer.announce(v, q.mono, func(s *session) {
 		if !s.graceStarted() && s.acquireSlot(false) {
@@ -231,11 +246,13 @@ type heldProbe struct {
 	until time.Duration // monotonic
 }
 
+// isProbe reports whether r is a probe. The low 16 bits of its owner may name an epoch; see wire.ProbeOwner.
 func (r *request) isProbe(s *session) bool {
 	return r.op == wire.OpPing && r.owner>>16 == wire.ProbeOwner>>16 && s.version2
 }
 
-// acceptsLeaderOf reports whether the leader of this epoch is not the one that the client has found silent.
+// acceptsLeaderOf reports whether the leader of this epoch answers the client's question: it asked for any leader, or
+// for another than the one that it has found silent.
 func (p heldProbe) acceptsLeaderOf(epoch uint64) bool {
 	return p.owner == wire.ProbeOwner || uint16(p.owner) != uint16(epoch)
 }
@@ -248,29 +265,40 @@ func (q *sequencer) probe(s *session, owner uint64) {
 		q.replyView(s, owner, v)
 		return
 	}
+
 	p := heldProbe{s, owner, q.mono + silentHold}
 	if owner == wire.ProbeOwner {
 		p.until = q.mono + leaderlessHold
 	}
-	if q.leading || s.probed || (p.acceptsLeaderOf(q.table.Epoch()) && q.replicated.LeaderClientAddr() != "") {
+	// Only one probe of a session is ever held, which bounds the list.
+	if q.leading || s.probed || q.canRedirect(p) {
 		q.answerProbe(p)
 		return
 	}
+
 	s.probed = true
 	q.probes.list = append(q.probes.list, p)
 }
 
-// answerHeldProbes answers those for which there is news, and those that have waited long enough.
+// canRedirect reports whether this node knows the address of a leader that p accepts.
+func (q *sequencer) canRedirect(p heldProbe) bool {
+	return p.acceptsLeaderOf(q.table.Epoch()) && q.replicated.LeaderClientAddr() != ""
+}
+
+// answerHeldProbes answers the probes for which a leader is known, and those that have waited long enough.
 func (q *sequencer) answerHeldProbes() {
-	h := &q.probes
-	if len(h.list) == 0 || (!q.leading && q.mono < h.scanAt) {
+	held := &q.probes
+	scanDue := q.leading || q.mono >= held.scanAt
+	if len(held.list) == 0 || !scanDue {
 		return
 	}
-	h.scanAt = q.mono + redirectPoll
+
+	held.scanAt = q.mono + redirectPoll
 	epoch := q.table.Epoch()
-	known := q.replicated.LeaderClientAddr() != ""
-	h.list = slices.DeleteFunc(h.list, func(p heldProbe) bool {
-		due := q.leading || (known && p.acceptsLeaderOf(epoch)) || q.mono >= p.until
+	leaderKnown := q.replicated.LeaderClientAddr() != ""
+	held.list = slices.DeleteFunc(held.list, func(p heldProbe) bool {
+		canRedirect := leaderKnown && p.acceptsLeaderOf(epoch)
+		due := q.leading || canRedirect || q.mono >= p.until
 		if due && !p.sess.closed {
 			q.answerProbe(p)
 		}

@@ -16,30 +16,35 @@ type reachability struct {
 	next   time.Duration // monotonic: when to report it again; 0 before its first request
 }
 
-// reportRequests records that a session has sent requests.
+// reportRequests tells the audience.Tracker that a session has sent requests, at most once per audience.Resolution.
 func (s *Server) reportRequests(sess *session) {
-	p := &sess.reachability
+	state := &sess.reachability
 	q := s.q
-	if q.mono < p.next {
+	if q.mono < state.next {
 		return
 	}
-	first := p.next == 0
-	p.next = q.mono + audience.Resolution
+
+	first := state.next == 0
+	state.next = q.mono + audience.Resolution
 	if first {
-		p.client = audience.Identify(sess.addr, *sess.label.Load())
+		state.client = audience.Identify(sess.addr, *sess.label.Load())
 	}
+
 	switch {
 	case q.leading:
-		s.audience.Heard(p.client, q.epoch)
-		if _, isCall := sess.conn.(*callConn); isCall { // it ends with its reply, without a call of reportSessionEnd
-			s.audience.Closed(p.client, q.epoch)
+		s.audience.Heard(state.client, q.epoch)
+		// A gateway's call ends with its reply, and Server.sessionEnded then skips reportSessionEnd.
+		if _, isCall := sess.conn.(*callConn); isCall {
+			s.audience.Closed(state.client, q.epoch)
 		}
-	case !first || !sess.subscribed.Load(): // a client that has a leader opens standby sessions too
-		s.audience.Redirected(p.client, q.table.Epoch())
+	case first && sess.subscribed.Load():
+		// Opening a standby session is no sign of a search: a client that has a leader does that too.
+	default:
+		s.audience.Redirected(state.client, q.table.Epoch())
 	}
 }
 
-// reportSessionEnd records that a session has ended.
+// reportSessionEnd tells a leader's audience.Tracker that a session which had sent requests has ended.
 func (s *Server) reportSessionEnd(sess *session) {
 	if s.q.leading && sess.reachability.next != 0 {
 		s.audience.Closed(sess.reachability.client, s.q.epoch)

@@ -133,6 +133,7 @@ func (c Config) Validate() error {
 	if c.MaxLease < fsm.MaxLease || c.MaxLease > fsm.MaxExtendedLease {
 		return fmt.Errorf("--max-lease is %s: set it to between 255s, which protocol version 1 allows, and 24h", c.MaxLease)
 	}
+
 	for _, b := range []struct {
 		flag       string
 		got, least int
@@ -153,6 +154,7 @@ func (c Config) Validate() error {
 			return fmt.Errorf("%s is %d: set it to %d or more", b.flag, b.got, b.least)
 		}
 	}
+
 	if c.MemoryBudget != 0 && c.MemoryBudget < 4<<10 {
 		return fmt.Errorf("--memory-budget is %d bytes: give a size with a unit, such as 256MiB", c.MemoryBudget)
 	}
@@ -161,6 +163,7 @@ func (c Config) Validate() error {
 			"--max-inflight-per-session allows; set it to %d or more, or lower --max-inflight-per-session",
 			c.WriteBufferBytes, c.MaxInflightPerSession, replyReserve*c.MaxInflightPerSession)
 	}
+
 	for _, d := range []struct {
 		flag string
 		got  time.Duration
