@@ -58,20 +58,24 @@ func (s *session) authenticateTLS() error {
 		if certs := t.ConnectionState().PeerCertificates; err == nil && len(certs) > 0 {
 			s.identity, err = secure.NameOf(certs[0]) // the handshake has just verified it
 		}
+
 		if err != nil {
 			if !errors.Is(err, net.ErrClosed) && !secure.IsHangup(err) {
 				s.srv.rejectHandshake(s, err)
 			}
 			if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) && plain.Conn != nil {
 				// Tell a plaintext client what is wrong, in the wire protocol.
-				b, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte("this port requires TLS")})
-				_, _ = plain.Conn.Write(b)
+				refusal := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte("this port requires TLS")}
+				frame, _ := wire.AppendReply(nil, &refusal)
+				_, _ = plain.Conn.Write(frame)
 			}
 			return err
 		}
+
 		_ = t.SetDeadline(time.Time{})
 		t.Start(cfg.WriteTimeout)
 	}
+
 	if cfg.Access != nil && s.identity != "" {
 		s.credential.Store(&credential{identity: s.identity})
 	}
@@ -79,7 +83,7 @@ func (s *session) authenticateTLS() error {
 	if cfg.Access != nil && !cfg.Access.Knows(s.identity) { // an identity missing from the rules is unauthenticated
 		s.authDeadline = time.Now().Add(cfg.FirstFrameTimeout)
 		s.setLimits(unauthenticatedInflight, unauthenticatedBytes)
-	} else if s.identity == "" { // otherwise its first frame admits it
+	} else if s.identity == "" { // a session with an identity leaves at its first frame, in admitIdentity
 		s.srv.unauthenticated.Leave(s.conn)
 	}
 	return nil
@@ -109,6 +113,7 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 	if s.gotRequest {
 		return refuse(wire.CodeLateHello, "a secret must be sent only once, before any request")
 	}
+
 	s.gotFrame = true
 	s.gotRequest = true
 	if s.srv.cfg.Access != nil {
@@ -123,6 +128,7 @@ func (s *session) authenticateSecret(req *wire.Request) error {
 		}
 		s.markAuthenticated()
 	}
+
 	s.out.put(&wire.Reply{Op: wire.OpKnown, Owner: req.Owner}, grantRef{})
 	s.flushIfIdle()
 	return nil
@@ -134,9 +140,11 @@ func (s *session) checkSecret(secret []byte, encrypted bool) (string, error) {
 	if !encrypted && !cfg.PlainSecrets && !secure.Local(s.conn) {
 		return "", errors.New("the secret was sent over an unencrypted connection: use TLS and rotate the secret")
 	}
+
 	proof := secure.ProofOf(secret)
 	identity := cfg.Access.Who(proof)
 	s.credential.Store(&credential{identity, proof})
+
 	// Check again: the rules may have changed before enforceRules could see the credential.
 	if identity == "" || cfg.Access.Who(proof) != identity {
 		return "", errors.New("unknown secret")
@@ -170,7 +178,8 @@ func (s *session) rejectForbidden(req *wire.Request) error {
 // Logging is also rate-limited for unauthenticated clients, which can open any number of sessions.
 func (s *session) recordDenial(key, reason string) {
 	s.srv.stats.forbidden.Add(1)
-	if s.denialLogged.CompareAndSwap(false, true) && (s.identity != "" || s.srv.allowWarning()) {
+	firstDenial := s.denialLogged.CompareAndSwap(false, true)
+	if firstDenial && (s.identity != "" || s.srv.allowWarning()) {
 		s.srv.log.Warn("denied a client request; further denials in this session are counted but not logged",
 			"from", s.addr, "identity", s.identity, "label", *s.label.Load(), "key", key, "reason", reason)
 	}
@@ -189,13 +198,15 @@ func (s *Server) rejectHandshake(sess *session, err error) {
 func (s *Server) allowWarning() bool {
 	now := int64(s.mono())
 	last := s.lastWarningAt.Load()
-	return (last == 0 || now-last > int64(time.Second)) && s.lastWarningAt.CompareAndSwap(last, now)
+	due := last == 0 || now-last > int64(time.Second)
+	return due && s.lastWarningAt.CompareAndSwap(last, now)
 }
 
 // enforceRules runs after the access rules change. It rejects queued acquires that are no longer allowed
 // and closes sessions whose secret or certificate is no longer valid.
 func (s *Server) enforceRules() {
 	s.do(s.q.rejectForbiddenWaiters)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for sess := range s.sessions {
@@ -206,14 +217,22 @@ func (s *Server) enforceRules() {
 	}
 }
 
+// rejectForbiddenWaiters refuses the queued acquires and watchers that the current access rules do not allow.
 func (q *sequencer) rejectForbiddenWaiters() {
-	var out []*waiter
+	var forbidden []*waiter // collected first, because dequeue reorders q.waits
 	for _, w := range q.waits {
-		if (!w.isWatcher() && !q.mayAcquire(w.sess, w.key.key)) || (w.isWatcher() && !q.mayQuery(w.sess, w.watch.page.key)) {
-			out = append(out, w)
+		var allowed bool
+		if w.isWatcher() {
+			allowed = q.mayQuery(w.sess, w.watch.page.key)
+		} else {
+			allowed = q.mayAcquire(w.sess, w.key.key)
+		}
+		if !allowed {
+			forbidden = append(forbidden, w)
 		}
 	}
-	q.removeWaiters(out, func(w *waiter) {
+
+	q.removeWaiters(forbidden, func(w *waiter) {
 		if w.isWatcher() {
 			q.replyWatchRevoked(w.sess, w.owner, w.watch.page.key)
 		} else {

@@ -16,8 +16,8 @@ import (
 // session limits, so they have their own: a number at a time, for the descriptors, and a rate, for the CPU.
 
 const (
-	// A node refuses an eighth of MaxSessions at a time, within these bounds. The descriptors come out of those that
-	// it reserves for itself, which are few under a low open-file limit.
+	// The number of refusals in progress is at most an eighth of MaxSessions, within these bounds. Their descriptors
+	// come out of those that the node reserves for itself, which are few under a low open-file limit.
 	minRefusals, maxRefusals = 8, 64
 	// The mean time between refusals. Connections that arrive faster are closed at once. TLS costs a handshake.
 	plainRefusalInterval = time.Second / 2000
@@ -70,10 +70,11 @@ type refusals struct {
 
 	// Guarded by Server.mu.
 	open      secure.Crowd
-	drainedAt time.Duration // monotonic time at which the refusals so far will have kept to the rate
+	drainedAt time.Duration // monotonic time at which the leaky bucket of allow is empty
 }
 
-// allow reports whether one more refusal keeps to the rate, and then counts it. A second's worth may come at once.
+// allow reports whether one more refusal keeps to the rate, and then counts it. It is a leaky bucket that holds a
+// second's worth of refusals.
 func (r *refusals) allow(now, interval time.Duration) bool {
 	drainedAt := max(r.drainedAt, now) + interval
 	if drainedAt > now+time.Second {
@@ -120,9 +121,11 @@ func (s *Server) refuse(raw net.Conn, limit connLimit, answer func(conn io.ReadW
 
 	// Close the oldest instead of the newest, so that silent connections cannot keep the answer from a prompt client.
 	open, _ := s.refusals.open.Enter(raw)
-	if open > min(max(s.cfg.MaxSessions/8, minRefusals), maxRefusals) {
+	maxOpen := min(max(s.cfg.MaxSessions/8, minRefusals), maxRefusals)
+	if open > maxOpen {
 		_ = s.refusals.open.Oldest().Close()
 	}
+
 	s.active.Go(func() {
 		s.runRefusal(raw, limit, answer)
 		s.mu.Lock()
@@ -158,6 +161,8 @@ func refuseHello(conn io.ReadWriter, reason string) {
 	if !subscribes {
 		return
 	}
-	frame, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeSessionLimit, Owner: req.Owner, Text: []byte(reason)})
+
+	refusal := wire.Reply{Op: wire.OpRefused, Code: wire.CodeSessionLimit, Owner: req.Owner, Text: []byte(reason)}
+	frame, _ := wire.AppendReply(nil, &refusal)
 	_, _ = conn.Write(frame)
 }

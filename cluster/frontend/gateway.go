@@ -22,7 +22,7 @@ var ErrNoReply = errors.New("the session ended without a reply")
 // limits, in the statistics, and for Shutdown, which waits for its Detach. The server closes it when it
 // would close a session. Its methods must not be called concurrently.
 type Conn struct {
-	sess      *session // never runs
+	sess      *session // stands for the connection in the limits and statistics; it has no reader
 	encrypted bool
 	overLimit error   // why the latest identity may not have this session
 	frames    *[]byte // the buffer of each call's input; a pointer keeps Conn comparable
@@ -75,6 +75,7 @@ func (c *Conn) Detach() {
 func (c *Conn) Authenticate(certified, secret string) (identity string, err error) {
 	s := c.sess
 	rules := c.sess.srv.cfg.Access
+
 	identity = certified
 	switch {
 	case rules == nil:
@@ -85,6 +86,7 @@ func (c *Conn) Authenticate(certified, secret string) (identity string, err erro
 	default:
 		s.credential.Store(&credential{identity: certified})
 	}
+
 	if err != nil {
 		s.recordDenial("", err.Error())
 	} else if rules == nil || rules.Knows(identity) {
@@ -99,25 +101,33 @@ func (c *Conn) Authenticate(certified, secret string) (identity string, err erro
 //
 // If deliver was not called, the error is a *wire.Refusal for a malformed request or label, or ErrNoReply.
 func (c *Conn) Call(ctx context.Context, identity, label string, req *wire.Request, deliver func(*wire.Reply) error) error {
-	frames, err := wire.AppendRequest((*c.frames)[:0], &wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(label)})
+	// The session reads the same frames as one on a socket: a hello with the label, and then the request.
+	hello := wire.Request{Op: wire.OpHello, Version: wire.Version2, Text: []byte(label)}
+	frames, err := wire.AppendRequest((*c.frames)[:0], &hello)
 	if err != nil {
 		return err
 	}
-	if *c.frames, err = wire.AppendRequest(frames, req); err != nil {
+	*c.frames, err = wire.AppendRequest(frames, req)
+	if err != nil {
 		return err
 	}
+
 	if c.overLimit != nil {
 		return deliver(&wire.Reply{Op: wire.OpBusy, Owner: req.Owner, Text: []byte(c.overLimit.Error())})
 	}
+
 	c.sess.usedAt.Store(int64(c.sess.srv.mono()))
 	conn := &callConn{from: callAddr(c.sess.addr), frames: *c.frames, ctx: ctx, deliver: deliver, err: ErrNoReply}
 	sess := newSession(c.sess.srv, conn)
 	conn.out = sess.out
 	sess.identity = identity
-	sess.pooledAs = identity
+	sess.pooledAs = identity // the Conn is in the session pools already, so the call must not join them
 	sess.out.wake = make(chan struct{}, 1)
+
+	// While the call runs, its output counts as the Conn's backlog, and the Conn does not count as idle.
 	c.sess.call.Store(sess.out)
 	defer c.sess.call.Store(nil)
+
 	sess.denialLogged.Store(c.sess.denialLogged.Load()) // one warning per connection, not per call
 	sess.run()
 	c.sess.denialLogged.Store(sess.denialLogged.Load())
@@ -148,6 +158,7 @@ func (c *callConn) Read(p []byte) (int, error) {
 		}
 		c.out.write()
 	}
+
 	n := copy(p, c.frames)
 	c.frames = c.frames[n:]
 	return n, nil
@@ -158,6 +169,7 @@ func (c *callConn) await() error {
 	if c.closed.Load() {
 		return net.ErrClosed
 	}
+
 	var expired <-chan time.Time
 	if deadline := c.readDeadline.Load(); deadline != nil {
 		expired = time.After(time.Until(*deadline))
@@ -177,19 +189,21 @@ func (c *callConn) Write(p []byte) (int, error) {
 	if c.closed.Load() {
 		return 0, net.ErrClosed
 	}
+
 	var reply wire.Reply
 	for r := wire.NewReplyReader2(bytes.NewReader(p)); r.Read(&reply) == nil; {
 		if reply.Op == wire.OpWelcome {
 			continue
 		}
 		if err := c.ctx.Err(); err != nil {
-			return 0, err
+			return 0, err // nothing counts as written, so a grant is released
 		}
+
 		if reply.Op == wire.OpBusy {
 			reply.Text = []byte(c.busyReason)
 		}
 		c.err = c.deliver(&reply)
-		_ = c.Close()
+		_ = c.Close() // the reply ends the session
 		if c.err != nil {
 			return 0, c.err
 		}
@@ -208,7 +222,8 @@ func (c *callConn) SetReadDeadline(t time.Time) error {
 		c.readDeadline.Store(nil)
 		return nil
 	}
-	deadline := t
+
+	deadline := t // a copy, so that t does not escape to the heap when it is zero
 	c.readDeadline.Store(&deadline)
 	c.out.signal()
 	return nil

@@ -28,7 +28,7 @@ type grantMark struct {
 // output is a run of encoded replies.
 type output struct {
 	buf     []byte
-	sent    int // bytes of buf that are on the socket already
+	sent    int // bytes of buf that flush has written directly; the writer continues from there
 	marks   []grantMark
 	replies int // replies in buf that hold an in-flight slot
 	// pageBytes is the size of the pages of holders in buf. maxPageBacklog bounds it, so it does not count
@@ -41,7 +41,7 @@ func (o *output) reset() {
 	*o = output{buf: o.buf[:0], marks: o.marks[:0]}
 }
 
-// unsent returns the grants whose frame starts at or after offset n.
+// unsent returns the grants whose frame starts at or after offset n. A frame that has been begun counts as sent.
 func (o *output) unsent(n int) []grantRef {
 	var refs []grantRef
 	for _, m := range o.marks {
@@ -53,7 +53,7 @@ func (o *output) unsent(n int) []grantRef {
 }
 
 const (
-	// maxIdleBuf is the largest buffer that an idle session retains, and smallIdleBuf while there are many.
+	// maxIdleBuf is the largest buffer that an idle session retains, and smallIdleBuf while there are many sessions.
 	maxIdleBuf, smallIdleBuf = 16 << 10, 512
 	// writeChunk is the maximum size of one write. Each write gets its own timeout, so a slow reader
 	// still makes progress.
@@ -98,9 +98,11 @@ func newOutbox(conn net.Conn, limit int, timeout time.Duration, budget *replyBud
 func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.closed || len(o.pending.buf)-o.pending.pageBytes >= o.limit {
 		return false
 	}
+
 	off := len(o.pending.buf)
 	if r.Op == wire.OpMoved && off >= o.limit/2 {
 		r.Text = nil // earlier replies carry the address; leave space to answer every request
@@ -111,6 +113,7 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 	}
 	o.pending.buf = buf
 	o.budget.add(len(buf) - off)
+
 	switch r.Op {
 	case wire.OpHelloOK, wire.OpWelcome, wire.OpKnown:
 		return true // these hold no in-flight slot
@@ -126,7 +129,9 @@ func (o *outbox) put(r *wire.Reply, grant grantRef) bool {
 // recycle empties output that has been sent. It keeps the buffer unless that is too large for an idle session.
 func (o *outbox) recycle(out *output) {
 	out.reset()
-	if cap(out.buf) > maxIdleBuf || (cap(out.buf) > smallIdleBuf && o.budget.manySessions.Load()) {
+	size := cap(out.buf)
+	tooLarge := size > maxIdleBuf || (size > smallIdleBuf && o.budget.manySessions.Load())
+	if tooLarge {
 		*out = output{}
 	}
 }
@@ -149,6 +154,7 @@ func (o *outbox) setLimit(limit int) {
 func (o *outbox) flush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.writing || o.closed || len(o.pending.buf) == 0 {
 		return
 	}
@@ -156,6 +162,8 @@ func (o *outbox) flush() {
 		o.signal()
 		return
 	}
+
+	// A short batch usually fits in the socket's buffer, and then needs no goroutine.
 	if c, ok := o.conn.(nonblock.Socket); ok && len(o.pending.buf) <= maxDirectWrite {
 		o.pending.sent, _ = c.TryWrite(o.pending.buf) // after an error the writer's attempt fails too
 		if o.pending.sent == len(o.pending.buf) {
@@ -165,6 +173,7 @@ func (o *outbox) flush() {
 			return
 		}
 	}
+
 	o.writing = true
 	go o.write()
 }
@@ -198,26 +207,31 @@ func flushEach(sessions []*session) {
 func (o *outbox) write() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for len(o.pending.buf) > 0 && !o.closed {
+		// Swap the buffers, so that put can continue while the write blocks.
 		out := o.pending
 		o.pending = o.spare
 		o.sending = len(out.buf)
+
 		o.mu.Unlock()
-		n, err := o.send(out.buf, out.sent)
+		written, err := o.send(out.buf, out.sent)
 		if err != nil {
 			o.fail()
 		}
 		o.onSent(out.replies)
 		o.mu.Lock()
+
 		o.budget.add(-o.sending)
 		o.sending = 0
 		if err != nil {
 			o.closed = true
-			o.lost = append(o.lost, out.unsent(n)...)
+			o.lost = append(o.lost, out.unsent(written)...)
 		}
 		o.recycle(&out)
 		o.spare = out
 	}
+
 	o.writing = false
 	o.idle.Broadcast()
 }
@@ -231,7 +245,9 @@ func (o *outbox) send(b []byte, n int) (int, error) {
 		m, err = o.conn.Write(b[n:min(n+writeChunk, len(b))])
 		n += m
 	}
-	if _, encrypted := o.conn.(*nonblock.TLS); encrypted { // TLS may need to write during a read
+
+	// TLS may need to write during a later read, which must not fail on this deadline.
+	if _, encrypted := o.conn.(*nonblock.TLS); encrypted {
 		_ = o.conn.SetWriteDeadline(time.Time{})
 	}
 	return n, err
@@ -253,6 +269,7 @@ func (o *outbox) drain() {
 		o.write()
 		return
 	}
+
 	o.flush()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -264,15 +281,20 @@ func (o *outbox) drain() {
 // shut closes the connection and returns the grants whose Acquired frame was
 // never handed to the socket. After it put accepts nothing.
 func (o *outbox) shut() []grantRef {
-	forceClose(o.conn)
+	forceClose(o.conn) // first, so that a blocked writer returns
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed = true
 	for o.writing {
 		o.idle.Wait()
 	}
+
+	// If the writer has not taken over a partial direct write, the start of the pending output is on the socket. The
+	// client may be using those grants, so they must not be released.
 	lost := append(o.lost, o.pending.unsent(o.pending.sent)...)
 	o.lost = nil
+
 	o.budget.add(-len(o.pending.buf))
 	o.pending = output{}
 	o.spare = output{}
@@ -302,8 +324,11 @@ func (s *Server) shedSlowReaders() {
 	if !s.shedding.CompareAndSwap(false, true) {
 		return
 	}
+
+	// The caller may hold an outbox's mutex, which size needs.
 	go func() {
 		defer s.shedding.Store(false)
+
 		type load struct {
 			sess  *session
 			bytes int
@@ -315,6 +340,7 @@ func (s *Server) shedSlowReaders() {
 		}
 		s.mu.Unlock()
 		slices.SortFunc(loads, func(a, b load) int { return cmp.Compare(b.bytes, a.bytes) })
+
 		closed := 0
 		excess := s.replyBudget.bytes.Load() - s.replyBudget.limit/2
 		for _, l := range loads {

@@ -43,6 +43,7 @@ type polledConn struct {
 	interrupt chan struct{}
 }
 
+// wake ends the reader's wait in lend. It never blocks.
 func (c *polledConn) wake() {
 	select {
 	case c.interrupt <- struct{}{}:
@@ -82,6 +83,7 @@ func (s *Server) withPoller(conn net.Conn) net.Conn {
 	if err != nil {
 		return conn
 	}
+
 	s.polledConns++
 	return &polledConn{TCPConn: tcp, raw: raw, id: int32(s.polledConns),
 		poller: s.pollers[s.polledConns%uint32(len(s.pollers))], interrupt: make(chan struct{}, 1)}
@@ -111,16 +113,20 @@ func (s *Server) stopPollers() {
 // lend lets the poller read the session, and returns once the reader must continue. The error is one that
 // readSome has returned to the poller.
 func (s *session) lend(c *polledConn) error {
+	// Discard a stale signal, such as one from the reader's own deadlines. No cause is lost: pollable notices a grace
+	// period or an abort, and add fails on a closed socket.
 	select {
-	case <-c.interrupt: // from the reader's own deadlines; pollable and add check for the other causes
+	case <-c.interrupt:
 	default:
 	}
 	if !s.pollable() {
 		return nil
 	}
+
 	p := c.poller
 	p.mu.Lock()
-	lent := p.sessions[c.id] == nil && p.ready.add(c) == nil // IDs wrap around
+	idIsFree := p.sessions[c.id] == nil // IDs wrap around
+	lent := idIsFree && p.ready.add(c) == nil
 	if lent {
 		p.sessions[c.id] = s
 	}
@@ -128,7 +134,10 @@ func (s *session) lend(c *polledConn) error {
 	if !lent {
 		return nil
 	}
+
 	<-c.interrupt
+
+	// Taking the mutex waits for a round that is reading the session.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.remove(s, c)
@@ -141,9 +150,12 @@ func (s *session) pollable() bool {
 	if needsDeadline || s.hasBufferedInput() || s.srv.congested() {
 		return false
 	}
+
 	s.flowMu.Lock()
 	defer s.flowMu.Unlock()
-	return !s.closing && s.inflight+pollRequests <= s.maxInflight && s.quotaUsed+pollRequests <= sessionQuota
+	hasSlots := s.inflight+pollRequests <= s.maxInflight
+	hasQuota := s.quotaUsed+pollRequests <= sessionQuota
+	return !s.closing && hasSlots && hasQuota
 }
 
 // hasBufferedInput reports whether input has left the socket and is not yet decoded. No readiness event announces it.
@@ -152,7 +164,7 @@ func (s *session) hasBufferedInput() bool {
 	return inTLS || len(s.unread) > 0 || s.read.Partial() || s.read.Buffered()
 }
 
-// remove requires p.mu.
+// remove stops polling a session, unless that has been done already. The caller holds p.mu.
 func (p *poller) remove(s *session, c *polledConn) {
 	if p.sessions[c.id] == s {
 		delete(p.sessions, c.id)
@@ -164,27 +176,30 @@ func (p *poller) remove(s *session, c *polledConn) {
 func (p *poller) round(ids []int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	var first *inbound
-	last := &first
+	link := &first // where the next batch is attached
 	urgent := false
 	for _, id := range ids {
 		s := p.sessions[id]
-		if s == nil {
+		if s == nil { // its reader has taken it back since the event
 			continue
 		}
-		keep := s.pollable() && p.read(s)
+
+		staysLent := s.pollable() && p.read(s)
 		if s.in != nil {
 			in := s.takeInbound()
-			*last = in
-			last = &in.next
-			urgent = urgent || !keep || !in.onlyRenewals()
+			*link = in
+			link = &in.next
+			urgent = urgent || !staysLent || !in.onlyRenewals()
 		}
-		if !keep {
+		if !staysLent {
 			c := s.socket.(*polledConn)
 			p.remove(s, c)
 			c.wake()
 		}
 	}
+
 	if first != nil {
 		p.srv.deliver(first, urgent)
 	}
@@ -194,17 +209,20 @@ func (p *poller) round(ids []int32) {
 func (p *poller) read(s *session) bool {
 	n, err := s.conn.(nonblock.Socket).TryRead(p.buf[:])
 	if n == len(p.buf) {
+		// There may be more input. The reader decodes all of it, from a copy, because the next session reuses the buffer.
 		s.unread = append([]byte(nil), p.buf[:]...)
 		return false
 	}
+
 	if n > 0 {
 		s.unread = p.buf[:n]
 		s.polled = true
 		err = s.readSome()
 		s.unread = nil
 		s.polled = false
-		s.out.flush()
+		s.out.flush() // readSome answers invalid and forbidden requests itself
 	}
+
 	if err != nonblock.ErrWouldBlock {
 		s.pollErr = err
 	}

@@ -52,7 +52,7 @@ func (r *readySet) add(c *polledConn) error { return r.control(unix.EPOLL_CTL_AD
 func (r *readySet) remove(c *polledConn) { _ = r.control(unix.EPOLL_CTL_DEL, c) }
 
 func (r *readySet) control(op int, c *polledConn) (err error) {
-	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: c.id}
+	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: c.id} // Fd is user data, which run gets back
 	if closed := c.raw.Control(func(fd uintptr) { err = unix.EpollCtl(r.fd, op, int(fd), &event) }); closed != nil {
 		return closed
 	}
@@ -65,6 +65,7 @@ func (r *readySet) run(round func(ids []int32)) {
 	if err != nil {
 		return
 	}
+
 	var events [maxReady]unix.EpollEvent
 	var n int
 	ids := make([]int32, 0, maxReady)
@@ -77,6 +78,8 @@ func (r *readySet) run(round func(ids []int32)) {
 		}
 		return n > 0 || errno == unix.EINTR
 	}
+
+	// raw.Read parks the goroutine until the epoll instance is readable whenever poll returns false.
 	for raw.Read(poll) == nil {
 		ids = ids[:0]
 		for i := range n {
@@ -105,6 +108,7 @@ func (c *polledConn) try(call uintptr, p []byte) (int, error) {
 	err := c.raw.Control(func(fd uintptr) {
 		n, _, errno = unix.RawSyscall(call, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
 	})
+
 	switch {
 	case err != nil:
 		return 0, err

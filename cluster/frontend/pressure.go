@@ -19,13 +19,13 @@ const (
 	safeSessions = 1000
 	// Above maxUnhandled requests, a session reads congestedChunk at a time.
 	maxUnhandled, congestedChunk = 32 << 10, 8
-	// pressurePoll is how often memory is checked while there are more.
+	// pressurePoll is how often memory is checked while there are more than safeSessions.
 	pressurePoll = 100 * time.Millisecond
 	// The percentages of MemoryLimit above which sessions are closed, and below which new ones are admitted again.
 	pressureHigh, pressureLow = 80, 70
 )
 
-// pressure is the Server's state for this file. It is guarded by Server.mu.
+// pressure is the state of the response to a shortage of memory. It is guarded by Server.mu.
 type pressure struct {
 	watching bool // watchMemory is running
 	perHost  int  // the lowered limit of sessions from one address, or 0
@@ -48,7 +48,7 @@ func (s *Server) congested() bool { return s.unhandled.Load() > maxUnhandled }
 
 // shedsHost reports whether memory is too short for another session from conn's address. The caller holds s.mu.
 func (s *Server) shedsHost(conn net.Conn) bool {
-	return s.pressure.perHost > 0 && s.hosts.Add(conn, 0) >= s.pressure.perHost
+	return s.pressure.perHost > 0 && s.hosts.Add(conn, 0) >= s.pressure.perHost // adding 0 reads the count
 }
 
 // noteSessions starts watchMemory if it is needed. The caller holds s.mu.
@@ -62,16 +62,20 @@ func (s *Server) noteSessions() {
 
 // watchMemory runs until the sessions are few again.
 func (s *Server) watchMemory() {
-	for lowered, watching := false, true; watching; {
+	lowered := false // the limit per address
+	for watching := true; watching; {
+		// While the limit is lowered, each check runs a collection, because an idle process would not notice that
+		// memory has been freed. Such checks are less frequent.
 		pause := pressurePoll
 		if lowered {
-			pause *= 5 // each check then costs a collection, since an idle process would not notice the relief
+			pause *= 5
 		}
 		select {
 		case <-time.After(pause):
 		case <-s.stop:
 			return
 		}
+
 		lowered, watching = s.adjustHostLimit(s.cfg.liveMemory(lowered))
 	}
 }
@@ -80,8 +84,10 @@ func (s *Server) watchMemory() {
 func (s *Server) adjustHostLimit(inUse int) (lowered, watching bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := &s.pressure
-	switch percent := inUse / max(s.cfg.MemoryLimit/100, 1); {
+	percent := inUse / max(s.cfg.MemoryLimit/100, 1)
+	switch {
 	case len(s.sessions) < safeSessions:
 		*p = pressure{}
 		s.replyBudget.manySessions.Store(false)
@@ -99,6 +105,7 @@ func (s *Server) adjustHostLimit(inUse int) (lowered, watching bool) {
 // closeBusiest aborts up to a quarter of the open sessions, each time one of the address that has the most left,
 // and lowers the limit per address to match. The caller holds s.mu.
 func (s *Server) closeBusiest() (closed int) {
+	// Number the sessions of each address. Closing in descending order of that number evens out the addresses.
 	rank := make(map[*session]int, len(s.sessions))
 	perHost := make(map[string]int)
 	for sess := range s.sessions {
@@ -108,8 +115,10 @@ func (s *Server) closeBusiest() (closed int) {
 			rank[sess] = perHost[host]
 		}
 	}
+
 	closed = max(min(len(rank)/4, len(rank)-safeSessions), 0)
-	for _, sess := range slices.SortedFunc(maps.Keys(rank), func(a, b *session) int { return rank[b] - rank[a] })[:closed] {
+	byRank := slices.SortedFunc(maps.Keys(rank), func(a, b *session) int { return rank[b] - rank[a] })
+	for _, sess := range byRank[:closed] {
 		s.pressure.perHost = max(rank[sess]-1, 1)
 		s.stats.rejected.Add(1)
 		s.noteTurnedAway(memoryLimit)

@@ -24,13 +24,14 @@ func (s *Server) Serve(ln net.Listener) error {
 		s.mu.Unlock()
 		return errors.Join(net.ErrClosed, ln.Close())
 	}
-	if _, tcp := ln.Addr().(*net.TCPAddr); tcp && !s.cfg.noPollers && s.pollers == nil {
+	if _, isTCP := ln.Addr().(*net.TCPAddr); isTCP && !s.cfg.noPollers && s.pollers == nil {
 		s.startPollers((runtime.GOMAXPROCS(0) + coresPerPoller - 1) / coresPerPoller)
 	}
 	s.listeners[ln] = struct{}{}
 	s.active.Add(1)
 	s.mu.Unlock()
 	defer s.active.Done()
+
 	backoff := time.Duration(0)
 	for {
 		conn, err := ln.Accept()
@@ -39,6 +40,7 @@ func (s *Server) Serve(ln net.Listener) error {
 			s.admit(conn)
 			continue
 		}
+
 		s.mu.Lock()
 		closing := s.closing
 		s.mu.Unlock()
@@ -48,6 +50,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		if errors.Is(err, net.ErrClosed) {
 			return fmt.Errorf("accept clients on %s: %w", ln.Addr(), err)
 		}
+
 		// Most likely the process is out of file descriptors, which clears as sessions end.
 		backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
 		s.log.Warn("failed to accept a client connection; retrying", "addr", ln.Addr(), "err", err, "pause", backoff)
@@ -59,17 +62,20 @@ func (s *Server) Serve(ln net.Listener) error {
 	}
 }
 
+// admit starts a session on a new connection, or refuses it at a limit.
 func (s *Server) admit(conn net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.reserveOrRefuse(conn, refuseHello) {
 		return
 	}
+
 	conn = s.withPoller(conn)
 	socket, _ := conn.(syscall.Conn)
 	if s.cfg.TLS != nil {
 		conn = nonblock.NewTLS(conn, s.cfg.TLS.Server)
 	}
+
 	sess := s.register(conn)
 	sess.socket = socket
 	s.active.Go(sess.run)
@@ -77,9 +83,11 @@ func (s *Server) admit(conn net.Conn) {
 
 // register creates the session of a connection that has a slot. The caller holds s.mu.
 func (s *Server) register(conn net.Conn) *session {
-	if s.cfg.Access != nil || (s.cfg.TLS != nil && s.cfg.TLS.Asks()) {
+	mayAuthenticate := s.cfg.Access != nil || (s.cfg.TLS != nil && s.cfg.TLS.Asks())
+	if mayAuthenticate {
 		s.unauthenticated.Join(conn)
 	}
+
 	sess := newSession(s, conn)
 	s.sessions[sess] = struct{}{}
 	s.noteSessions()
@@ -95,6 +103,7 @@ func (s *Server) reserveOrRefuse(conn net.Conn, answer func(conn io.ReadWriter, 
 		_ = conn.Close()
 		return false
 	}
+
 	limit := s.reserveSlot(conn)
 	if limit == withinLimits {
 		return true
@@ -112,18 +121,23 @@ func (s *Server) reserveSlot(conn net.Conn) connLimit {
 		s.noteTurnedAway(memoryLimit)
 		return memoryLimit
 	}
+
+	// Count the connections beyond each limit, including this one. A few may stay as spares until they have
+	// authenticated, and then displace a session of another identity or are refused; see joinPools.
 	host := hostOf(conn.RemoteAddr().String())
-	ofHost := s.hosts.Add(conn, 1) - s.hosts.Max
-	all := len(s.sessions) + 1 - s.cfg.MaxSessions // connections beyond each limit
+	hostExcess := s.hosts.Add(conn, 1) - s.hosts.Max
+	totalExcess := len(s.sessions) + 1 - s.cfg.MaxSessions
+	hasSpare := hostExcess <= s.pools[host].spare() && totalExcess <= s.pools[allHosts].spare()
+
 	fits := true
 	limit := totalLimit
 	flag := "--max-sessions"
-	switch hasSpare := ofHost <= s.pools[host].spare() && all <= s.pools[allHosts].spare(); {
-	case ofHost > 0:
+	switch {
+	case hostExcess > 0:
 		limit = addressLimit
 		flag = "--max-sessions-per-address"
 		fits = s.evictStandby(host) || hasSpare || s.evictUnauthenticated(s.unauthenticated.OldestLike(conn))
-	case all > 0:
+	case totalExcess > 0:
 		fits = s.evictStandby(allHosts) || hasSpare || s.evictUnauthenticated(s.unauthenticated.Oldest())
 	}
 	if fits {
@@ -138,6 +152,7 @@ func (s *Server) reserveSlot(conn net.Conn) connLimit {
 	return limit
 }
 
+// evictUnauthenticated closes conn, and reports whether there was one.
 func (s *Server) evictUnauthenticated(conn net.Conn) bool {
 	if conn == nil {
 		return false
@@ -159,12 +174,14 @@ func (s *Server) Close() {
 	s.refusals.closeAll()
 }
 
-// startGracePeriods has the sessions close over the spread. The node is still a voter, and must keep answering Raft.
+// startGracePeriods starts the grace periods of all sessions, paced like announcements. The node is still a voter, and
+// closing thousands of sessions at once would keep it from answering Raft.
 func (s *Server) startGracePeriods(ctx context.Context) {
 	const batch = 64
 	s.mu.Lock()
 	sessions := slices.Collect(maps.Keys(s.sessions))
 	s.mu.Unlock()
+
 	for i, sess := range sessions {
 		if i > 0 && i%batch == 0 && ctx.Err() == nil {
 			time.Sleep(spreadOf(len(sessions)) * batch / time.Duration(len(sessions)))
@@ -180,6 +197,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.Close()
 	s.Follow()
 	s.startGracePeriods(ctx)
+
 	done := make(chan struct{})
 	go func() {
 		s.active.Wait()
@@ -196,6 +214,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		}
 		s.mu.Unlock()
 	}
+
+	// Stop the sequencer before waiting for the aborted sessions, which may be blocked on its channels.
 	s.stopOnce.Do(func() { close(s.stop) })
 	<-done
 	<-s.stopped

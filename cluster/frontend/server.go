@@ -95,13 +95,21 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	if cfg.liveMemory == nil {
 		cfg.liveMemory = liveMemory
 	}
+
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, clocks: clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
-		inbox: make(chan *inbound, inboxSize), urgent: make(chan struct{}, 1),
-		results: make(chan commitResult), control: make(chan func()),
-		stop: make(chan struct{}), stopped: make(chan struct{}),
-		listeners: make(map[net.Listener]struct{}), sessions: make(map[*session]struct{}), pools: make(sessionPools),
-		standbys: make(standbyIndex),
+		cfg:       cfg,
+		log:       cfg.Logger,
+		clocks:    clocks{start: time.Now(), raw: withFallback(cfg.rawClock, cfg.Logger)},
+		inbox:     make(chan *inbound, inboxSize),
+		urgent:    make(chan struct{}, 1),
+		results:   make(chan commitResult),
+		control:   make(chan func()),
+		stop:      make(chan struct{}),
+		stopped:   make(chan struct{}),
+		listeners: make(map[net.Listener]struct{}),
+		sessions:  make(map[*session]struct{}),
+		pools:     make(sessionPools),
+		standbys:  make(standbyIndex),
 	}
 	s.cluster, _ = log.(Cluster)
 	s.hosts.Max = cmp.Or(cfg.MaxSessionsPerAddress, math.MaxInt) // shedsHost needs the counts
@@ -110,6 +118,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	s.audience.Backlogged = func() bool { return len(s.inbox) > 0 || s.stats.queue.Load() > int64(cfg.MaxBatchOps) }
 	s.audience.Sessions = s.stats.sessions.Load
 	s.inbounds.New = func() any { return new(inbound) }
+
 	s.q = newSequencer(cfg, table, log, &s.stats, func(e *entry, res fsm.Result, err error) {
 		select {
 		case s.results <- commitResult{e, res, err}:
@@ -122,6 +131,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 	if cfg.Access != nil {
 		cfg.Access.OnChange(s.enforceRules)
 	}
+
 	go s.run()
 	return s
 }
@@ -176,9 +186,11 @@ func (s *Server) run() {
 	defer close(s.stopped)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+
 	for {
+		// The select ignores a nil channel.
 		inbox := s.inbox
-		urgent := chan struct{}(nil)
+		var urgent chan struct{}
 		switch {
 		case s.q.full():
 			inbox = nil // backpressure: sessions block and stop reading their sockets
@@ -186,14 +198,15 @@ func (s *Server) run() {
 			inbox = nil
 			urgent = s.urgent // further renewals can wait for the timer
 		}
+
 		select {
 		case in := <-inbox:
 			s.handleInbound(in)
 		case <-urgent:
 			s.q.advanceClock(s.now())
-		case f := <-s.results:
+		case result := <-s.results:
 			s.q.advanceClock(s.now())
-			s.q.resolve(f)
+			s.q.resolve(result)
 		case f := <-s.control:
 			s.q.advanceClock(s.now())
 			f()
@@ -202,13 +215,15 @@ func (s *Server) run() {
 		case <-s.stop:
 			return
 		}
+
 		s.gather()
 		s.q.flush()
 		if s.q.pacing() {
-			// Timers and channels wake this goroutine ahead of those that wait for the CPU. It would add to them faster
-			// than they run, and Raft's goroutines wait in the same queue.
+			// Yield, because timers and channels wake this goroutine ahead of the run queue. It would otherwise make
+			// goroutines runnable faster than they can run, and Raft's goroutines wait in the same queue.
 			runtime.Gosched()
 		}
+
 		if wake, ok := s.q.nextWake(); ok {
 			timer.Reset(max(wake-s.mono(), 0))
 		} else {
@@ -220,18 +235,21 @@ func (s *Server) run() {
 // gather handles the input that is already waiting, so that it is batched into the same entry.
 func (s *Server) gather() {
 	for taken := 0; taken < gatherRequests; {
+		// Results and control calls come first, and are taken even under backpressure. Sessions end by control calls, so
+		// they would otherwise end one per iteration, and hold their memory until then.
 		select {
-		case f := <-s.results:
+		case result := <-s.results:
 			s.q.advanceClock(s.now())
-			s.q.resolve(f)
+			s.q.resolve(result)
 			continue
-		case f := <-s.control: // or sessions would end one per iteration, and hold their memory until then
+		case f := <-s.control:
 			s.q.advanceClock(s.now())
 			f()
 			taken += controlWeight
 			continue
 		default:
 		}
+
 		if s.q.full() {
 			return
 		}
@@ -252,10 +270,12 @@ func (s *Server) handleInbound(in *inbound) (requests int) {
 		s.reportRequests(in.sess)
 		s.q.handleRequests(in)
 		requests += len(in.reqs)
+
 		in.sess = nil
 		in.next = nil
 		clear(in.reqs)
-		if s.unhandled.Add(-int64(len(in.reqs))) <= maxUnhandled { // see readSome
+		// While the server is congested, readers allocate small batches instead of using the pool; see readSome.
+		if s.unhandled.Add(-int64(len(in.reqs))) <= maxUnhandled {
 			s.inbounds.Put(in)
 		}
 		in = next
@@ -271,7 +291,9 @@ func (s *Server) deliver(in *inbound, urgent bool) bool {
 	case <-s.stop:
 		return false
 	}
-	if urgent || len(s.inbox) > inboxSize/2 {
+
+	fillingUp := len(s.inbox) > inboxSize/2
+	if urgent || fillingUp {
 		s.wake()
 	}
 	return true
@@ -288,9 +310,10 @@ func (s *Server) wake() {
 // sessionEnded unregisters a session. It is the last call of the session's goroutine.
 func (s *Server) sessionEnded(sess *session, lost []grantRef) {
 	call, isCall := sess.conn.(*callConn)
-	if isCall && call.err == nil { // its only request was answered, so the sequencer has nothing of it left
+	if isCall && call.err == nil { // its only request was answered, so the sequencer holds no state for it
 		return
 	}
+
 	s.do(func() {
 		s.reportSessionEnd(sess)
 		s.q.sessionEnded(sess, lost)
@@ -307,6 +330,7 @@ func (s *Server) unregister(sess *session) {
 	s.pools.remove(sess)
 	s.standbys.remove(sess)
 	s.mu.Unlock()
+
 	s.hosts.Leave(sess.conn)
 	s.unauthenticated.Leave(sess.conn)
 	s.stats.sessions.Add(-1)

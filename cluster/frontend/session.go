@@ -51,12 +51,20 @@ type inbound struct {
 // add appends a copy of req.
 func (in *inbound) add(req *wire.Request, readAt timestamp) {
 	in.keys = append(in.keys, req.Text...)
-	in.reqs = append(in.reqs, request{ // of the alternative fields of req, at most one is set
-		op: req.Op, limit: max(req.Limit, 1), owner: req.Owner, token: req.Token, known: req.HoldersVersion | req.Holder | req.LeaseVersion,
-		key: in.keys[len(in.keys)-len(req.Text):], value: string(req.Value), readAt: readAt,
-		wait:  time.Duration(req.Wait)*time.Second + millis(req.WaitMS),
-		lease: time.Duration(req.Lease)*time.Second + millis(req.LeaseMS),
-		delay: millis(req.DelayMS), waited: millis(req.WaitedMS),
+	// Fields that are added or ORed together are alternatives: each op sets at most one of them.
+	in.reqs = append(in.reqs, request{
+		op:     req.Op,
+		limit:  max(req.Limit, 1),
+		owner:  req.Owner,
+		token:  req.Token,
+		known:  req.HoldersVersion | req.Holder | req.LeaseVersion,
+		key:    in.keys[len(in.keys)-len(req.Text):],
+		value:  string(req.Value),
+		readAt: readAt,
+		wait:   time.Duration(req.Wait)*time.Second + millis(req.WaitMS),
+		lease:  time.Duration(req.Lease)*time.Second + millis(req.LeaseMS),
+		delay:  millis(req.DelayMS),
+		waited: millis(req.WaitedMS),
 	})
 }
 
@@ -107,7 +115,7 @@ type session struct {
 	lastUnmatchedOwner uint64   // owner of the latest such cancel
 	due                waitList // holders requests that wait for space in the outbox
 	lastLimit          limit    // named in the latest notice
-	backlogged         bool     // in watchers.backlogged
+	backlogged         bool     // in the sessions of a pageLane
 	probed             bool     // a probe has been held, which happens at most once
 	toldMembers        string   // the list that the session was last sent; see replyView
 	dirty              bool     // has unflushed output
@@ -119,11 +127,13 @@ func newSession(srv *Server, conn net.Conn) *session {
 	s := &session{srv: srv, conn: conn, addr: conn.RemoteAddr().String()}
 	s.tls, _ = conn.(*nonblock.TLS)
 	s.out = newOutbox(conn, srv.cfg.WriteBufferBytes, srv.cfg.WriteTimeout, &srv.replyBudget, s.releaseSlots, s.abort)
+
 	newReader := wire.NewRequestReader
 	if srv.cluster != nil {
 		newReader = wire.NewRequestReader2
 	}
 	s.read = newReader(sessionReader{s})
+
 	s.maxInflight = srv.cfg.MaxInflightPerSession
 	s.flowCond.L = &s.flowMu
 	empty := ""
@@ -138,13 +148,16 @@ func (s *session) run() {
 		s.nameClient()
 		err = s.readLoop()
 	}
+
 	if err == nil || s.graceStarted() {
 		s.closeGracefully()
 	}
+
 	s.flowMu.Lock()
 	s.closing = true
 	s.flowCond.Broadcast()
 	s.flowMu.Unlock()
+
 	lost := s.out.shut()
 	s.srv.sessionEnded(s, lost)
 	s.srv.clients.Leave(s.client, s.srv.mono())
@@ -154,15 +167,18 @@ func (s *session) run() {
 // an error if the connection is unusable.
 func (s *session) readLoop() error {
 	polled, _ := s.socket.(*polledConn)
-	for light := false; ; {
+	sendsLittle := false // the latest batch was small enough for the poller
+	for {
 		var err error
-		if light && polled != nil {
+		if sendsLittle && polled != nil {
 			err = s.lend(polled)
 		}
 		if err == nil {
 			err = s.readSome()
 		}
-		light = s.in != nil && len(s.in.keys)+len(s.in.reqs)*requestOverhead < pollReadSize/2
+		sendsLittle = s.in != nil && len(s.in.keys)+len(s.in.reqs)*requestOverhead < pollReadSize/2
+
+		// The requests that were read before an error are still executed.
 		if !s.submit() {
 			return io.ErrClosedPipe
 		}
@@ -196,7 +212,7 @@ func (s *session) takeInbound() *inbound {
 func (s *session) readSome() error {
 	var readAt timestamp // time of the first request; the others had arrived by then
 	chunk := readChunk
-	for s.in == nil || ((s.read.Buffered() || (s.polled && len(s.unread) > 0)) && len(s.in.reqs) < chunk) {
+	for s.in == nil || ((s.read.Buffered() || s.hasPolledInput()) && len(s.in.reqs) < chunk) {
 		var req wire.Request
 		err := s.read.Read(&req)
 		s.frameStart = time.Time{}
@@ -211,6 +227,9 @@ func (s *session) readSome() error {
 		case err != nil:
 			return err
 		}
+
+		// A session whose identity comes from its certificate joins the session pools at its first frame, which tells
+		// whether the client understands a refusal.
 		if s.pooledAs != s.identity && !s.mustAuthenticate() {
 			if err := s.applyIdentityLimits(&req); err != nil {
 				return err
@@ -222,6 +241,7 @@ func (s *session) readSome() error {
 			}
 			continue
 		}
+
 		s.gotFrame = true
 		s.gotRequest = true
 		if s.srv.cfg.Access != nil && !s.authorized(&req) {
@@ -230,13 +250,16 @@ func (s *session) readSome() error {
 			}
 			continue
 		}
+		// A cancel has no reply of its own, so it takes no slot.
 		if req.Op != wire.OpCancel && !s.waitForSlot() {
 			return net.ErrClosed
 		}
+
+		// This must follow waitForSlot, which may submit the batch.
 		if s.in == nil {
 			if !s.polled && s.srv.congested() {
-				s.in = new(inbound)
-				chunk = congestedChunk // one from the pool may be large
+				s.in = new(inbound) // one from the pool may be large
+				chunk = congestedChunk
 			} else {
 				s.in = s.srv.inbounds.Get().(*inbound)
 			}
@@ -245,8 +268,10 @@ func (s *session) readSome() error {
 			s.in.keys = s.in.keys[:0]
 			readAt = s.srv.now()
 		}
+
 		if s.socket != nil && millis(req.WaitedMS) > socketClockTick {
-			// A new leader may read a fleet's sockets late and in any order, which must not reorder the waiters.
+			// A new leader may read a fleet's sockets late and in any order, which must not reorder the waiters. So the
+			// time that the request has spent in the socket counts as waited.
 			age := inputAge(s.socket) - (s.srv.mono() - readAt.mono)
 			req.WaitedMS += uint32(max(age-socketClockTick, 0).Milliseconds())
 		}
@@ -254,6 +279,9 @@ func (s *session) readSome() error {
 	}
 	return nil
 }
+
+// hasPolledInput reports whether the poller is decoding, and has read input that the decoder has yet to take.
+func (s *session) hasPolledInput() bool { return s.polled && len(s.unread) > 0 }
 
 // handleHandshake answers a hello or secret frame.
 func (s *session) handleHandshake(req *wire.Request) error {
@@ -263,10 +291,12 @@ func (s *session) handleHandshake(req *wire.Request) error {
 	if s.gotFrame {
 		return s.refuse(&wire.Refusal{Code: wire.CodeLateHello, Owner: req.Owner, Reason: "hello must be the first frame of a session", Fatal: true})
 	}
+
 	s.gotFrame = true
 	label := string(req.Text)
 	s.label.Store(&label)
 	s.nameClient()
+
 	reply := &wire.Reply{Op: wire.OpHelloOK, Version: wire.Version, Owner: req.Owner}
 	if req.Version == wire.Version2 {
 		reply = welcome(s.srv.cluster, req.Owner)
@@ -284,9 +314,15 @@ func (s *session) handleHandshake(req *wire.Request) error {
 func (s *session) refuse(r *wire.Refusal) error {
 	s.srv.stats.refused.Add(1)
 	s.client.Count(activity.Refused, s.srv.mono())
-	if !s.waitForSlot() || !s.out.put(&wire.Reply{Op: wire.OpRefused, Code: r.Code, Owner: r.Owner, Text: []byte(r.Reason)}, grantRef{}) {
+
+	if !s.waitForSlot() {
 		return net.ErrClosed
 	}
+	reply := wire.Reply{Op: wire.OpRefused, Code: r.Code, Owner: r.Owner, Text: []byte(r.Reason)}
+	if !s.out.put(&reply, grantRef{}) {
+		return net.ErrClosed
+	}
+
 	if r.Fatal {
 		return r
 	}
@@ -308,6 +344,7 @@ func (s *session) waitForSlot() bool {
 	if s.acquireSlot(false) {
 		return true
 	}
+
 	if !s.submit() {
 		return false
 	}
@@ -320,6 +357,7 @@ func (s *session) waitForSlot() bool {
 func (s *session) acquireSlot(wait bool) bool {
 	s.flowMu.Lock()
 	defer s.flowMu.Unlock()
+
 	for s.inflight >= s.maxInflight && !s.closing {
 		if !wait {
 			return false
@@ -329,6 +367,7 @@ func (s *session) acquireSlot(wait bool) bool {
 	if s.closing {
 		return false
 	}
+
 	s.inflight++
 	return true
 }
@@ -362,6 +401,7 @@ func (r sessionReader) Read(p []byte) (int, error) {
 	if s.polled {
 		return 0, nonblock.ErrWouldBlock
 	}
+
 	var idleDeadline time.Time // set only once, so that TLS records without data do not extend it
 	if !s.gotFrame {
 		idleDeadline = time.Now().Add(s.srv.cfg.FirstFrameTimeout)
@@ -398,6 +438,7 @@ func (s *session) readDeadline(idleDeadline time.Time) time.Time {
 	if s.mustAuthenticate() { // other frames do not extend the authentication deadline
 		return s.authDeadline
 	}
+
 	partialRecord := s.tls != nil && s.tls.Partial()
 	if partialRecord || s.read.Partial() {
 		if s.frameStart.IsZero() {
@@ -405,6 +446,7 @@ func (s *session) readDeadline(idleDeadline time.Time) time.Time {
 		}
 		return s.frameStart.Add(s.srv.cfg.FrameTimeout)
 	}
+
 	s.frameStart = time.Time{} // a record may have held no frame, as with a key update
 	return idleDeadline
 }
@@ -440,7 +482,8 @@ func (s *session) isIdle() bool {
 
 // startGrace starts the grace period after which a session that was answered Moved is closed.
 func (s *session) startGrace() {
-	if s.movedAt.CompareAndSwap(0, max(int64(s.srv.mono()), 1)) {
+	now := max(int64(s.srv.mono()), 1) // 0 means that there is no grace period
+	if s.movedAt.CompareAndSwap(0, now) {
 		_ = s.conn.SetReadDeadline(s.graceDeadline())
 	}
 }
@@ -466,6 +509,7 @@ func (s *session) closeAfterFlush() {
 // short time. Closing with unread input would reset the connection and lose the last replies.
 func (s *session) closeGracefully() {
 	s.out.drain()
+
 	half, ok := s.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return

@@ -50,13 +50,14 @@ func (s *Server) subscribe(sess *session) {
 // evictStandby closes a standby session of host, which may be allHosts, and reports whether it has found one. The
 // caller holds s.mu.
 func (s *Server) evictStandby(host string) bool {
-	if s.stats.leading.Load() {
+	if s.stats.leading.Load() { // a leader's subscribers are its clients, not standbys
 		return false
 	}
 	sess := s.standbys.findIdle(host)
 	if sess == nil {
 		return false
 	}
+
 	s.stats.rejected.Add(1)
 	s.standbys.remove(sess)
 	s.pools.remove(sess)

@@ -36,9 +36,12 @@ func (p sessionPool) spare() int { return min(p.size/4, maxSpareSessions) }
 
 // victim returns the session that must make room for one of identity, or nil if that has its share already.
 func (p sessionPool) victim(identity string) (victim *session) {
+	// With a lead of only one session, the two identities would just trade places.
 	if p.size == 0 || p.bySize[0].size() <= p.byIdentity[identity].size()+1 {
 		return nil
 	}
+
+	// Take the least recently used of a sample of the largest share. A session in use is the last choice.
 	seen := 0
 	oldest := never
 	for s := range p.bySize[0].sessions {
@@ -50,6 +53,7 @@ func (p sessionPool) victim(identity string) (victim *session) {
 			victim = s
 			oldest = usedAt
 		}
+
 		seen++
 		if seen == evictionSample {
 			break
@@ -74,6 +78,7 @@ func (pools sessionPools) add(s *session, identity string) {
 			p.byIdentity[identity] = own
 			heap.Push(&p.bySize, own)
 		}
+
 		own.sessions[s] = struct{}{}
 		heap.Fix(&p.bySize, own.index)
 		p.size++
@@ -92,12 +97,14 @@ func (pools sessionPools) remove(s *session) {
 		if _, ok := own.sessions[s]; !ok {
 			return
 		}
+
 		delete(own.sessions, s)
 		heap.Fix(&p.bySize, own.index)
 		if own.size() == 0 {
 			heap.Remove(&p.bySize, own.index)
 			delete(p.byIdentity, s.pooledAs)
 		}
+
 		p.size--
 		pools[key] = p
 		if p.size == 0 {
@@ -119,11 +126,13 @@ func (s *Server) admitIdentity(sess *session, identity string) error {
 	if sess.pooledAs == identity {
 		return nil
 	}
+
 	evict, err := s.joinPools(sess, identity)
 	if err != nil {
 		s.noteSessionLimit("refused a session", sess.addr, identity, err)
 		return err
 	}
+
 	s.unauthenticated.Leave(sess.conn)
 	if evict != nil {
 		evict()
@@ -131,29 +140,35 @@ func (s *Server) admitIdentity(sess *session, identity string) error {
 	return nil
 }
 
-// joinPools also returns a function that closes the displaced session, if there is one.
+// joinPools adds a session to the pools of its identity. If that displaces another session, it returns a function
+// that closes it, for the caller to run without s.mu.
 func (s *Server) joinPools(sess *session, identity string) (evict func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if quota := s.cfg.Access.SessionQuota(identity); s.pools[allHosts].byIdentity[identity].size() >= quota {
 		return nil, fmt.Errorf("this client has as many sessions on this node as it may (its quota of %d sessions in --access-file)", quota)
 	}
 	s.pools.remove(sess) // a secret may replace the identity of a certificate
+
+	// The limit of the address applies if it is reached, and otherwise that of the node.
 	pool := s.pools[allHosts]
-	size := s.cfg.MaxSessions
+	maxSize := s.cfg.MaxSessions
 	limit := totalLimit
 	if host := s.pools[hostOf(sess.addr)]; host.size >= s.hosts.Max {
 		pool = host
-		size = s.hosts.Max
+		maxSize = s.hosts.Max
 		limit = addressLimit
 	}
-	if pool.size >= size {
+
+	if pool.size >= maxSize {
 		s.noteTurnedAway(limit) // this session or its victim
 		victim := pool.victim(identity)
 		full := fmt.Errorf("%w, and %s", errFull, limit.reason(&s.cfg))
 		if victim == nil {
 			return nil, full
 		}
+
 		s.pools.remove(victim)
 		displaced := victim.pooledAs
 		evict = func() {
@@ -161,6 +176,7 @@ func (s *Server) joinPools(sess *session, identity string) (evict func(), err er
 			victim.abort()
 		}
 	}
+
 	s.pools.add(sess, identity)
 	return evict, nil
 }
@@ -172,11 +188,18 @@ func (s *Server) noteSessionLimit(what, addr, identity string, why error) {
 	}
 }
 
-// applyIdentityLimits applies the limits of the session's identity. At a limit it refuses the request, and the session. A full node
-// just closes the session of a client that does not subscribe, because older ones take every refusal for permanent.
+// applyIdentityLimits counts the session against the limits of its identity. At a limit it refuses the request, and
+// the session.
 func (s *session) applyIdentityLimits(req *wire.Request) error {
 	err := s.srv.admitIdentity(s, s.identity)
-	if err == nil || (errors.Is(err, errFull) && !s.subscribed.Load() && req.Owner != wire.StandbyOwner) {
+	if err == nil {
+		return nil
+	}
+
+	// A full node just closes the session of a client that does not subscribe, because older clients take every refusal
+	// for permanent.
+	subscribes := s.subscribed.Load() || req.Owner == wire.StandbyOwner
+	if errors.Is(err, errFull) && !subscribes {
 		return err
 	}
 	return s.refuse(&wire.Refusal{Code: wire.CodeSessionLimit, Owner: req.Owner, Reason: err.Error(), Fatal: true})
@@ -187,6 +210,7 @@ func (s *Server) Tenants() (list []activity.Tenant) {
 	if s.cfg.Access == nil {
 		return nil
 	}
+
 	for _, identity := range s.cfg.Access.Identities() {
 		quota := s.cfg.Access.Quota(identity)
 		used := s.q.table.Usage(identity)
@@ -201,6 +225,8 @@ func (s *Server) Tenants() (list []activity.Tenant) {
 			Sessions: activity.Use{Used: sessions, Quota: s.cfg.Access.SessionQuota(identity)},
 		})
 	}
+
+	// Add what only the sequencer knows: waiters, watchers and grants in flight.
 	s.do(func() {
 		for i := range list {
 			if a := s.q.accounts[list[i].Identity]; a != nil {
