@@ -21,8 +21,7 @@ const never = time.Duration(math.MaxInt64)
 
 // admission is the sequencer's state for deciding grants.
 type admission struct {
-	keys  []*keyState // the keys to decide, in FIFO order
-	total uint64      // keys ever appended
+	total uint64 // keys ever appended to termState.listedKeys
 
 	// The grants for the entry that is being closed.
 	ops  []fsm.Op
@@ -52,7 +51,7 @@ func (q *sequencer) mayHaveRoom(k *keyState, limit uint32) bool {
 func (q *sequencer) listForAdmission(k *keyState) {
 	if !k.undecided() {
 		k.listed = true
-		q.admission.keys = append(q.admission.keys, k)
+		q.listedKeys = append(q.listedKeys, k)
 		q.admission.total++
 	}
 }
@@ -111,8 +110,8 @@ func (q *sequencer) admit(closing []fsm.Op) {
 	a.closing = closing
 
 	decided := 0
-	for ; decided < len(a.keys) && !q.admissionFull(); decided++ {
-		k := a.keys[decided]
+	for ; decided < len(q.listedKeys) && !q.admissionFull(); decided++ {
+		k := q.listedKeys[decided]
 		k.listed = false
 		// If the entry fills up within k's queue, k is listed again when this entry's grants for it are resolved.
 		if q.admitHead(k) {
@@ -121,7 +120,7 @@ func (q *sequencer) admit(closing []fsm.Op) {
 		}
 	}
 
-	a.keys = shift(a.keys, decided)
+	q.listedKeys = shift(q.listedKeys, decided)
 	a.closing = nil
 	a.endedBy = nil
 	clear(a.ending)

@@ -65,7 +65,7 @@ type keyState struct {
 	overdueList        []*waiter // the overdue ones, and some that have left the queue since
 	skipIndex          []*waiter // a sparse, ordered sample of the queue; see findPredecessor
 
-	listed   bool // in admission.keys; never while granting
+	listed   bool // in termState.listedKeys; never while granting
 	granting int  // grants in flight
 	vacant   bool // the table had no holder, and no grant has been proposed since; saves admission a second lookup
 	// ends counts the releases, breaks and expiries built so far, and endsResolved those that are resolved.

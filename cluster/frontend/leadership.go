@@ -55,10 +55,7 @@ func (q *sequencer) follow() {
 	for i := range q.recs {
 		q.rejectRecord(&q.recs[i], false)
 	}
-	q.ops = nil
-	q.recs = nil
-	q.expiring = 0
-	q.renewing = 0
+	q.pendingOps = pendingOps{}
 
 	// The waiters are answered later, by pollRedirects, so that Moved can name the next leader. The grace period of a
 	// session may already be running, so they wait for at most half of one.
@@ -70,17 +67,18 @@ func (q *sequencer) follow() {
 	}
 	q.log.Info("no longer serving clients", "epoch", q.epoch, "moved_waiters", len(q.redirects))
 
+	// Reset last, because dequeue subtracts each waiter from the term's counts.
+	q.resetTerm()
+}
+
+// resetTerm zeroes the termState. It empties the maps in place, so that a scanQueues in progress visits no more keys of
+// the term that has ended.
+func (q *sequencer) resetTerm() {
 	clear(q.keys)
 	clear(q.accounts)
 	clear(q.renewals)
 	clear(q.expiryTokens)
-	q.admission.keys = nil
-	q.earlyHandoffs = earlyHandoffs{}
-	q.inflight = 0
-	q.grants = 0
-	q.reserved = 0
-	q.valueBytes = 0
-	q.firstRejected = 0
+	q.termState = termState{keys: q.keys, accounts: q.accounts, renewals: q.renewals, expiryTokens: q.expiryTokens}
 }
 
 // stepDown stops serving and asks the log to give up leadership.

@@ -77,6 +77,6 @@ func (q *sequencer) releaseReservations() {
 func (q *sequencer) inNextEntry(p position) bool {
 	// From the length of each queue, subtract what was appended after p.
 	ops := int64(len(q.ops)) - int64(q.built-p.op)
-	keys := int64(len(q.admission.keys)) - int64(q.admission.total-p.key)
+	keys := int64(len(q.listedKeys)) - int64(q.admission.total-p.key)
 	return max(ops, keys) <= int64(q.cfg.MaxBatchOps)
 }

@@ -92,7 +92,7 @@ func leaseVersion(g *fsm.Grant) uint64 {
 
 // forgetRenewals drops the pending renewals of a resolved entry; the table is now authoritative for
 // them. If the entry was rejected while earlier ones are in flight, nothing is proposed until those are
-// resolved too (sequencer.firstRejected).
+// resolved too (termState.firstRejected).
 func (q *sequencer) forgetRenewals(e *entry) {
 	for i := range e.recs {
 		if r := &e.recs[i]; r.kind == fsm.KindKeep && q.renewals[r.token].entry == e.number {

@@ -24,60 +24,86 @@ type sequencer struct {
 	// onResult is called, from any goroutine, with the commit outcome of an entry.
 	onResult func(*entry, fsm.Result, error)
 
-	node        uint64 // random; identifies this process in the answer to a probe
-	leading     bool
+	node      uint64 // random; identifies this process in the answer to a probe
+	timestamp        // time of the latest advanceClock
+	leading   bool
+
+	// Set when a term begins (lead).
 	epoch       uint64
 	clock       leaderClock
-	reconnect   reconnectPause
-	timestamp                 // time of the latest advanceClock
 	ledAt       time.Duration // monotonic time at which the term began
 	announcedAt time.Duration // monotonic time by which the term has been announced to every subscriber
 	announcing  bool          // the term's first round of announcements is in progress
 	proposedAt  time.Duration // monotonic time of the latest proposal
-	renewalsAt  time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
 	retryAt     time.Duration // monotonic; nothing is proposed before it
 
-	keys         map[string]*keyState
-	keyCache     keyCache
+	// Discarded when a term ends (follow).
+	pendingOps
+	termState
+
+	// The waiters. The end of a term moves each one from waits to redirects.
+	waits      waitHeap
+	tentative  int // acquires in waits with that flag
+	watchers   watchers
+	redirects  []*waiter     // were queued when a term ended, and have yet to be answered Moved
+	redirectAt time.Duration // monotonic: when their next batch is due
+
+	// Totals over all terms.
+	arrivals uint64 // waiters created for acquires
+	built    uint64 // operations built
+	proposed uint64 // entries proposed
+
+	// Caches and buffers.
+	keyCache    keyCache
+	freeWaiters []*waiter // free list for newWaiter
+	spareRecs   []record  // empty buffer for the next entry's records
+	entryOps    []fsm.Op  // scratch buffer for the operations of an entry
+	encoded     []byte    // scratch buffer: an entry's size is known only after encoding
+
+	admission    admission
+	linger       linger
+	renewalsAt   time.Duration // monotonic; an entry of nothing but renewals is not proposed before it
+	reservations []reservation // quota held by operations in ops, in order
+	reconnect    reconnectPause
+	probes       heldProbes
+	announcer    announcer
+	dirty        []*session // those with replies that flush has yet to send
+
+	// For operators.
+	expiries   []expiry // the latest expiries, for View
+	contention activity.Contention
+	expiryLog  expiryLog
+	busyLogs   [limitCount]busyLog
+}
+
+// pendingOps holds the operations of the current term that are built and not yet proposed. Grants are not among them,
+// because admission builds those when it closes an entry.
+type pendingOps struct {
+	ops      []fsm.Op
+	recs     []record // parallel to ops
+	expiring int      // expiries among ops
+	renewing int      // keeps among ops
+}
+
+// termState is the rest of the state that is valid for one term of leadership only. resetTerm discards all of it, so
+// an entry that is resolved after its term has ended must not be subtracted from its counts.
+type termState struct {
+	keys          map[string]*keyState
+	listedKeys    []*keyState // the keys that admission must decide, in FIFO order
+	earlyHandoffs earlyHandoffs
+
+	accounts   map[string]*account // by identity
+	reserved   int                 // bytes reserved by waiters, watchers and unresolved grants
+	valueBytes int                 // total length of the values of queued acquires and unresolved grants
+
+	inflight     int                       // entries that are proposed and unresolved
+	grants       int                       // grants in those entries
 	renewals     map[uint64]pendingRenewal // by token: the latest renewal in flight
-	freeWaiters  []*waiter                 // free list for newWaiter
-	waits        waitHeap
-	tentative    int                 // acquires in waits with that flag
-	arrivals     uint64              // total waiters created for acquires
-	reserved     int                 // bytes reserved by waiters, watchers and unresolved grants
-	accounts     map[string]*account // by identity
-	valueBytes   int                 // total length of the values of queued acquires and unresolved grants
-	ops          []fsm.Op            // built, not yet proposed
-	recs         []record            // parallel to ops
-	spareRecs    []record            // empty buffer for the next entry's records
-	entryOps     []fsm.Op            // scratch buffer for the operations of an entry
-	encoded      []byte              // scratch buffer: an entry's size is known only after encoding
-	built        uint64              // total operations built
-	reservations []reservation       // quota held by operations in ops, in order
-	expiring     int                 // expiries among ops
-	renewing     int                 // keeps among ops
-	expiryTokens map[uint64]bool     // the tokens of unresolved expiries
-	inflight     int                 // entries of this epoch that are proposed and unresolved
-	proposed     uint64              // total entries proposed
+	expiryTokens map[uint64]bool           // the tokens of unresolved expiries
 	// firstRejected is the number of the first entry that the log rejected while other entries were in
 	// flight, or 0. Nothing is proposed until those are resolved. It is always 0 if MaxEntriesInflight
 	// is 1.
 	firstRejected uint64
-	grants        int           // grants of this epoch that are in flight
-	redirects     []*waiter     // were queued when a term ended, and have yet to be answered Moved
-	redirectAt    time.Duration // monotonic: when their next batch is due
-	probes        heldProbes
-	announcer     announcer
-	dirty         []*session // those with replies that flush has yet to send
-	expiries      []expiry   // the latest expiries, for View
-
-	contention    activity.Contention
-	expiryLog     expiryLog
-	linger        linger
-	earlyHandoffs earlyHandoffs
-	admission     admission
-	watchers      watchers
-	busyLogs      [limitCount]busyLog
 }
 
 // record holds what the sequencer needs to resolve one operation of an entry.
@@ -125,22 +151,24 @@ func (e *entry) clients() (n int) {
 func newSequencer(cfg Config, table *fsm.Table, log Log, stats *counters, onResult func(*entry, fsm.Result, error)) *sequencer {
 	cluster, _ := log.(Cluster)
 	return &sequencer{
-		cfg:          cfg.withDefaults(),
-		replicated:   log,
-		cluster:      cluster,
-		table:        table,
-		stats:        stats,
-		log:          cfg.Logger,
-		onResult:     onResult,
-		node:         rand.Uint64(),
-		keys:         make(map[string]*keyState),
-		accounts:     make(map[string]*account),
-		renewals:     make(map[uint64]pendingRenewal),
-		expiryTokens: make(map[uint64]bool),
-		keyCache:     keyCache{ring: make([]*keyState, keyCacheSize)},
-		announcer:    newAnnouncer(),
-		reconnect:    reconnectPause{log: cfg.Logger},
-		admission:    admission{ending: make(map[*keyState][]*fsm.Op)},
+		cfg:        cfg.withDefaults(),
+		replicated: log,
+		cluster:    cluster,
+		table:      table,
+		stats:      stats,
+		log:        cfg.Logger,
+		onResult:   onResult,
+		node:       rand.Uint64(),
+		termState: termState{
+			keys:         make(map[string]*keyState),
+			accounts:     make(map[string]*account),
+			renewals:     make(map[uint64]pendingRenewal),
+			expiryTokens: make(map[uint64]bool),
+		},
+		keyCache:  keyCache{ring: make([]*keyState, keyCacheSize)},
+		announcer: newAnnouncer(),
+		reconnect: reconnectPause{log: cfg.Logger},
+		admission: admission{ending: make(map[*keyState][]*fsm.Op)},
 		watchers: watchers{
 			byKey: make(map[string]*waitList),
 			few:   pageLane{cache: make(map[pageID]wire.Reply)},
@@ -204,7 +232,7 @@ func (q *sequencer) flush() {
 }
 
 // pending reports whether there may be something to propose.
-func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.admission.keys) > 0 }
+func (q *sequencer) pending() bool { return len(q.ops) > 0 || len(q.listedKeys) > 0 }
 
 // mayPropose reports whether the entries in flight allow another one.
 func (q *sequencer) mayPropose() bool {
@@ -233,7 +261,7 @@ func (q *sequencer) collectsRenewals() bool {
 
 // onlyRenewals reports whether nothing other than renewals is pending.
 func (q *sequencer) onlyRenewals() bool {
-	return q.renewing == len(q.ops) && len(q.admission.keys) == 0
+	return q.renewing == len(q.ops) && len(q.listedKeys) == 0
 }
 
 // batchUntil returns the monotonic time until which the pending operations wait for more.

@@ -190,7 +190,7 @@ func (c *simChecker) checkFinalState() {
 			}
 		}
 		if q := n.q; len(q.waits)+len(q.ops)+len(q.reservations)+busy+len(q.renewals)+len(q.redirects)+q.inflight+q.grants+q.expiring+
-			q.renewing+q.tentative+q.reserved+q.valueBytes+len(q.expiryTokens)+len(q.admission.keys)+q.watchers.n+len(q.watchers.byKey) != 0 {
+			q.renewing+q.tentative+q.reserved+q.valueBytes+len(q.expiryTokens)+len(q.listedKeys)+q.watchers.n+len(q.watchers.byKey) != 0 {
 			c.fail("n%d has leftover state: %+v", n.id, q)
 		}
 	}
