@@ -57,6 +57,45 @@
 // Key states and waiters are reused, so a request for a recently used key allocates nothing between the
 // socket and the log (TestAllocations).
 //
+// # States of an acquire
+//
+// An acquire that is not answered on arrival is a waiter. Two flags give its state while it is in its key's queue:
+//
+//	waiting    neither flag: it waits for a holder, and counts against the limits on waiters
+//	tentative  it may fit at once, and admission has yet to see it; it counts as a pending operation (MaxQueue)
+//	overdue    its wait has ended, but it may fit, so its Timeout is postponed until admission has seen it
+//
+// It can be tentative and overdue at once, as a try-lock (a wait of 0) is until admission. In a fourth state,
+// granting, it has left the queue and its grant is in flight. The transitions, with the function that makes each:
+//
+//	from       event                                      to                       function
+//	arrival    it may fit                                 tentative                acquire
+//	arrival    it cannot fit                              waiting                  acquire
+//	arrival    it cannot fit, and its wait is 0           Timeout                  acquire
+//	arrival    it would exceed a limit                    Busy                     acquire
+//	tentative  it does not fit, and is not overdue        waiting, or Busy         settleUnadmitted
+//	queued     its wait ends, and it may fit              overdue                  timeOutWaiters
+//	queued     its wait ends, and it cannot fit           Timeout                  timeOutWaiters
+//	overdue    it does not fit                            Timeout                  admitHead, settleUnadmitted
+//	queued     it is at the head, and fits                granting, Busy, Refused  admitHead
+//	queued     it is cancelled                            Timeout                  cancel
+//	queued     the access rules forbid it                 Refused                  rejectForbiddenWaiters
+//	queued     the term ends                              Moved                    follow, pollRedirects
+//	queued     its session has an unknown outcome         Moved                    indeterminate
+//	queued     its session ends                           no reply                 sessionEnded
+//	granting   the table grants it                        Acquired, or an orphan   granted
+//	granting   the table rejects it                       waiting, Timeout, Moved  granted, requeue
+//	granting   the log rejects its entry                  waiting, Moved           rejectRecord, requeue
+//	granting   its entry's outcome is unknown             its session is closed    indeterminate
+//
+// "Queued" is any of the first three states. An overdue acquire that does not fit stays queued until the releases of
+// its key that arrived before it are resolved (mustTimeOut). An acquire whose grant fails waits again only within
+// the same term, and only if it has time left and no cancel may have been meant for it. It is refused if the access
+// rules forbid it by then.
+//
+// A third flag, inSkipIndex, is independent of these states. It marks the few waiters of a long queue from which
+// findPredecessor starts its search, and is cleared when the waiter leaves the queue.
+//
 // # Memory
 //
 // Grants, waiters and watchers count against a budget in bytes and against their identity's quota (budget.go).
@@ -131,7 +170,7 @@
 // [Server.Follow] ends the term. Pending and queued requests are answered Moved. Queued acquires first
 // wait up to 300 ms for the next leader's address, which saves their clients a search. Entries in flight
 // are answered as they are resolved. Their records are self-contained, so a new term can begin in the
-// meantime; entry.epoch tells the terms apart.
+// meantime; entry.epoch tells the terms apart. The state that ends with a term is in pendingOps and termState.
 //
 // A session that was answered Moved keeps answering Moved for CloseGrace. It is then half-closed and
 // drained for another CloseGrace, because closing with unread input would reset the connection and lose
