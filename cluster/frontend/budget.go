@@ -219,7 +219,8 @@ func (q *sequencer) replyBusy(s *session, owner uint64, key string, l limit) {
 
 	// A notice applies to every Busy that follows it, so one is needed only when the limit changes.
 	if s.subscribed.Load() && s.lastLimit != l {
-		notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: []byte(limits[l].reason)}
+		reason := []byte(limits[l].reason)
+		notice := wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Owner: wire.StandbyOwner, Text: reason}
 		if s.out.put(&notice, grantRef{}) {
 			s.lastLimit = l
 			s.acquireExtraSlot()

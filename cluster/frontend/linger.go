@@ -29,7 +29,8 @@ const largeBatch = 64
 // entryResolved records that an entry stamped at stampedAt has been resolved and answers n clients.
 func (l *linger) entryResolved(mono, stampedAt time.Duration, n int) {
 	if l.expected > 0 { // the previous clients did not return within a whole commit
-		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt)) // well above the budget, so that the next entry does not wait
+		// Record a time well above the budget, so that the next entry does not wait.
+		l.returnTime = max(l.returnTime, 4*(mono-l.resolvedAt))
 	}
 
 	l.resolvedAt = mono
