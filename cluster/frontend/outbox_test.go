@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"iter"
 	"net"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -138,4 +140,94 @@ func TestGrantThatTheSocketRefusedIsReleased(t *testing.T) {
 		rival.send(acquire(2, "k", 1, 10))
 		rival.next(wire.OpAcquired, 2)
 	})
+}
+
+// The session may end at any moment after a direct write that the socket took in part. Wherever that write was cut, and
+// whether or not the writer has taken over the rest, shut reports exactly the grants whose frames were not begun.
+func TestShutReportsOnlyUnsentGrants(t *testing.T) {
+	batch := []wire.Op{wire.OpAcquired, wire.OpPong, wire.OpGranted, wire.OpAcquired}
+	var replies []wire.Reply
+	var starts []int // the offset of each frame in the stream
+	var stream []byte
+	for i, op := range slices.Repeat(batch, 3) {
+		r := wire.Reply{Op: op, Owner: uint64(i + 1)}
+		if op != wire.OpPong {
+			r.Token = r.Owner
+		}
+		replies = append(replies, r)
+		starts = append(starts, len(stream))
+		var err error
+		if stream, err = wire.AppendReply(stream, &r); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for _, writerRuns := range []bool{false, true} {
+		for taken := range len(stream) + 1 {
+			var want []grantRef
+			for i, r := range replies {
+				if r.Token != 0 && starts[i] >= taken {
+					want = append(want, grantRef{"k", r.Token})
+				}
+			}
+			synctest.Test(t, func(t *testing.T) {
+				sent, lost := shutAfterDirectWrites(t, slices.Chunk(replies, len(batch)), taken, writerRuns)
+				if !bytes.Equal(sent, stream[:taken]) {
+					t.Fatalf("the socket has %q, want %q", sent, stream[:taken])
+				}
+				if !slices.Equal(lost, want) {
+					t.Fatalf("%d bytes taken, the writer runs: %v: lost %v, want %v", taken, writerRuns, lost, want)
+				}
+			})
+		}
+	}
+}
+
+// shutAfterDirectWrites flushes each batch to a socket with room for taken bytes, and shuts the outbox. It returns what
+// the socket has taken, and the lost grants. If writerRuns is set, the writer is blocked on the full socket by then.
+// Otherwise shut gets ahead of the writer that flush has started.
+func shutAfterDirectWrites(
+	t *testing.T, batches iter.Seq[[]wire.Reply], taken int, writerRuns bool,
+) ([]byte, []grantRef) {
+	client, server := net.Pipe()
+	defer client.Close()
+	socket := &shortWriteConn{fillingConn{Conn: server, buf: make([]byte, 0, taken)}, func() {}}
+	budget := &replyBudget{limit: maxUnreadBytes}
+	o := newOutbox(socket, 1<<20, time.Minute, budget, func(int) {}, func() {})
+	if !writerRuns {
+		// The scheduler rarely lets shut win that race, so take its first step while flush still holds the mutex.
+		socket.onShortWrite = func() { o.closed = true }
+	}
+
+	var refused []grantRef // the sequencer releases these itself
+	for batch := range batches {
+		for _, r := range batch {
+			grant := grantRef{"k", r.Token}
+			if !o.put(&r, grant) && r.Token != 0 {
+				refused = append(refused, grant)
+			}
+		}
+		o.flush()
+		synctest.Wait()
+	}
+
+	lost := o.shut()
+	if n := budget.bytes.Load(); n != 0 {
+		t.Errorf("%d bytes still count as unread", n)
+	}
+	return socket.buf, append(lost, refused...)
+}
+
+// shortWriteConn reports the direct writes that its socket does not take completely.
+type shortWriteConn struct {
+	fillingConn
+	onShortWrite func()
+}
+
+func (c *shortWriteConn) TryWrite(p []byte) (int, error) {
+	n, err := c.fillingConn.TryWrite(p)
+	if n < len(p) {
+		c.onShortWrite()
+	}
+	return n, err
 }

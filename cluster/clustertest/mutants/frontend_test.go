@@ -18,6 +18,10 @@ var frontendMutants = []mutant{
 	{"queued ciphertext counts as unsent", "cluster/internal/nonblock/tls.go",
 		"err != nil || n == len(p) {", "err != nil {\nreturn 0, err\n} else if n == len(p) {",
 		"./cluster/internal/nonblock", "TestFailedWriteCountsQueuedOutput"},
+	// A grant is released as an orphan although its client has received it, and the lock gets a second holder.
+	{"a partial direct write counts as unsent", "cluster/frontend/outbox.go",
+		"o.pending.unsent(o.pending.sent)", "o.pending.unsent(0)",
+		"./cluster/frontend", "TestShutReportsOnlyUnsentGrants"},
 	// An HTTP caller that is told "not executed" retries and queues behind its own grant.
 	{"503 for an unknown outcome", "cluster/httpapi/respond.go",
 		"x.respond(indeterminate.status,", "x.respond(noLeader.status,",
