@@ -144,7 +144,8 @@ func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
 			grown = true
 		}
 		if a.IP != ip {
-			a.IP, a.node = ip, nodes[ip]
+			a.IP = ip
+			a.node = nodes[ip]
 		}
 	}
 	return grown

@@ -186,7 +186,8 @@ func (f *Finder) Failed(t Target, now time.Duration) {
 // redirects every request would be retried without a growing pause.
 func (f *Finder) Served() {
 	for _, a := range f.addresses {
-		a.failures, a.retryAt = 0, 0
+		a.failures = 0
+		a.retryAt = 0
 	}
 }
 
@@ -195,7 +196,8 @@ func (f *Finder) SessionEnded(now time.Duration) { f.scheduleRefill(firstRefill,
 
 // LeaderView reports a view from a node that leads.
 func (f *Finder) LeaderView(spread time.Duration) {
-	f.subscribed, f.spread = true, min(spread, maxSpread)
+	f.subscribed = true
+	f.spread = min(spread, maxSpread)
 }
 
 // Members reports the valid addresses in a leader's list of voters.
@@ -224,7 +226,8 @@ func (f *Finder) LeaderNamed(name string, now time.Duration) {
 	if name == s.leader {
 		return
 	}
-	s.leader, s.firstNamed = name, now
+	s.leader = name
+	s.firstNamed = now
 	for _, a := range f.addresses {
 		if a.Name == name { // some pause remains, or two nodes that name each other would cause a storm
 			a.retryAt = min(a.retryAt, now+firstBackoff)
@@ -330,7 +333,8 @@ func (f *Finder) lacksRouteToLeader(a *Address, sessions []Session) bool {
 // scheduleRefill sets the next refill. The spread limits a restarted node to a few hundred handshakes a second.
 func (f *Finder) scheduleRefill(pause, now time.Duration) {
 	mean := pause + 10*f.spread
-	f.refillPause, f.refillAt = pause, now+f.between(mean/2, mean*3/2)
+	f.refillPause = pause
+	f.refillAt = now + f.between(mean/2, mean*3/2)
 }
 
 // staleNames returns the names that a refill looks up. A name that has lost an address regains it when the node
