@@ -98,13 +98,23 @@ func (c *Client) Submit(key string, opts ...AcquireOption) *Ticket {
 func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []AcquireOption) {
 	now := c.now()
 	k := &t.call
-	k.c, k.op, k.key, k.start, k.acquire = c, wire.OpAcquire, key, now, k
+	k.c = c
+	k.op = wire.OpAcquire
+	k.key = key
+	k.start = now
+	k.acquire = k
 	a, err := newAcquireConfig(key, opts)
-	k.renew, k.scoped, k.lease = a.renew, a.scoped, wholeSeconds(a.lease)
-	k.retry, k.partOfSet = a.retry, a.partOfSet
-	k.limit, k.value, k.atLeast = a.wireLimit(), a.value, a.atLeast
+	k.renew = a.renew
+	k.scoped = a.scoped
+	k.lease = wholeSeconds(a.lease)
+	k.retry = a.retry
+	k.partOfSet = a.partOfSet
+	k.limit = a.wireLimit()
+	k.value = a.value
+	k.atLeast = a.atLeast
 	k.atMost = a.atMost
-	k.waitEnd, k.deadline = now+a.wait, now+a.wait+transportTimeout
+	k.waitEnd = now + a.wait
+	k.deadline = now + a.wait + transportTimeout
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	c.lock()
 	defer c.unlock()
@@ -149,7 +159,8 @@ func (k *acquisition) checkReplyDeadline(now time.Duration) {
 		}
 		// Let the caller return. The session stays open because other calls use it; a grant that still
 		// arrives is released.
-		k.kind, k.cause = ErrIndeterminate, k.abandonErr
+		k.kind = ErrIndeterminate
+		k.cause = k.abandonErr
 		k.mayHoldUntil(k.latestExpiry(max(k.deadline, now+pauseTolerance)))
 		k.notify()
 	}

@@ -54,7 +54,8 @@ func WithLease(d time.Duration) AcquireOption {
 // applies. See also [Lock.Slot]. Of WithLimit and [WithShared], the last one given counts.
 func WithLimit(n int) AcquireOption {
 	return AcquireOption{number: int64(n), set: func(a acquireConfig, o AcquireOption) acquireConfig {
-		a.limit, a.shared = o.number, false
+		a.limit = o.number
+		a.shared = false
 		return a
 	}}
 }
@@ -63,7 +64,11 @@ func WithLimit(n int) AcquireOption {
 // --max-holders-per-key. A plain acquire of the same key is the write lock. Waiters are served in order, so readers
 // cannot starve a writer. A read lock cannot be upgraded.
 func WithShared() AcquireOption {
-	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.limit, a.shared = 1, true; return a }}
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.limit = 1
+		a.shared = true
+		return a
+	}}
 }
 
 // WithValue attaches v to the grant, for [Client.Holders] and [Client.Watch] to show. It is at most 1024 bytes
@@ -113,7 +118,11 @@ func WithoutRenewal() AcquireOption {
 // to renew the grant, so that no other holder starts beside the job after an outage or [Client.Close]. The caller must
 // release the lock even after a loss or Close, or the key stays taken until the process exits.
 func WithRenewalUntilRelease() AcquireOption {
-	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew, a.scoped = true, true; return a }}
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.renew = true
+		a.scoped = true
+		return a
+	}}
 }
 
 // WithRetry keeps an acquire waiting through leader failures and broken connections. Whenever an attempt
@@ -132,7 +141,11 @@ func WithRetry() AcquireOption {
 // asPartOfSet acquires one key of AcquireAll: the lock is renewed while the call waits for the other keys, and
 // Lock.joinSet starts its minimum hold.
 func asPartOfSet() AcquireOption {
-	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig { a.renew, a.partOfSet = true, true; return a }}
+	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
+		a.renew = true
+		a.partOfSet = true
+		return a
+	}}
 }
 
 func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {

@@ -120,7 +120,8 @@ func (k *call) onTimer(now time.Duration) {
 // checkAttemptTimeout handles an unanswered release, renewal, query or ping. These can be retried, so the
 // session is only marked as suspected, not closed.
 func (k *call) checkAttemptTimeout(now time.Duration) {
-	c, s := k.c, k.session
+	c := k.c
+	s := k.session
 	if now >= k.deadline {
 		if c.timers.postponeAfterPause(&k.timer, now) {
 			return
@@ -177,7 +178,8 @@ func (k *call) conclude(kind, cause error) {
 	c.timers.unschedule(&k.timer)
 	k.state = settled
 	if k.kind == nil { // otherwise the caller already has its result
-		k.kind, k.cause = kind, cause
+		k.kind = kind
+		k.cause = cause
 	}
 	if k.onSettle != nil {
 		k.onSettle(k)
@@ -191,7 +193,9 @@ func (k *call) conclude(kind, cause error) {
 
 // reject settles a call that was never submitted. Requires c.mu.
 func (k *call) reject(kind, cause error) {
-	k.state, k.kind, k.cause = settled, kind, cause
+	k.state = settled
+	k.kind = kind
+	k.cause = cause
 	k.notify()
 }
 
@@ -255,7 +259,8 @@ func (k *call) failure(now time.Duration) error {
 // settleUngranted ends an acquire that was definitely not granted.
 func (k *call) settleUngranted(kind, cause error) {
 	if k.abandonErr != nil {
-		kind, cause = k.abandonErr, nil
+		kind = k.abandonErr
+		cause = nil
 	}
 	k.settle(kind, cause)
 }

@@ -13,7 +13,9 @@ type callList struct {
 }
 
 func (l *callList) push(k *call) {
-	k.list, k.prev, k.next = l, l.last, nil
+	k.list = l
+	k.prev = l.last
+	k.next = nil
 	if l.last != nil {
 		l.last.next = k
 	} else {
@@ -24,7 +26,9 @@ func (l *callList) push(k *call) {
 }
 
 func (l *callList) pushFront(k *call) {
-	k.list, k.prev, k.next = l, nil, l.first
+	k.list = l
+	k.prev = nil
+	k.next = l.first
 	if l.first != nil {
 		l.first.prev = k
 	} else {
@@ -49,7 +53,9 @@ func (l *callList) remove(k *call) {
 	} else {
 		l.last = k.prev
 	}
-	k.list, k.prev, k.next = nil, nil, nil
+	k.list = nil
+	k.prev = nil
+	k.next = nil
 	l.n--
 }
 

@@ -243,7 +243,7 @@ func (c *Client) pickSession(op wire.Op) *session {
 			continue
 		}
 		usable++
-		if op == wire.OpAcquire && s.acquires >= maxAcquires || op == wire.OpHolders && s.watches >= maxWatches {
+		if (op == wire.OpAcquire && s.acquires >= maxAcquires) || (op == wire.OpHolders && s.watches >= maxWatches) {
 			continue
 		}
 		if best == nil || s.load < best.load {
@@ -311,8 +311,10 @@ func (c *Client) lock() { c.mu.Lock() }
 
 // unlock unlocks c.mu, then signals the woken callers and runs the deferred functions.
 func (c *Client) unlock() {
-	after, toSignal := c.deferred, c.toSignal
-	c.deferred, c.toSignal = nil, nil
+	after := c.deferred
+	toSignal := c.toSignal
+	c.deferred = nil
+	c.toSignal = nil
 	c.mu.Unlock()
 	for _, ch := range toSignal {
 		signal(ch)

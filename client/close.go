@@ -44,7 +44,8 @@ func (c *Client) Close() {
 		<-c.closeDone
 		return
 	}
-	c.closed, c.closeDone = true, make(chan struct{})
+	c.closed = true
+	c.closeDone = make(chan struct{})
 	c.endLocks()
 	c.abandonCalls()
 	idle := c.isIdle()

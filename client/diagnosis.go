@@ -147,7 +147,8 @@ func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 	rejected := make(map[string]bool)
 	for t, a := range d.addrs.withoutMembers {
 		if match(a.err) {
-			matching, rejected[t.Name] = append(matching, a), true
+			matching = append(matching, a)
+			rejected[t.Name] = true
 		} else if !isDialError(a.err) {
 			return nil
 		}
@@ -165,11 +166,13 @@ func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 // reloaded their ACL file or certificates yet.
 func (d *diagnosis) unanimousRefusal(match func(error) bool) error {
 	all := d.rejections(match)
-	names, refusals := make(map[string]bool), 0
+	names := make(map[string]bool)
+	refusals := 0
 	for t, a := range d.addrs.withoutMembers {
-		names[t.Name], refusals = true, refusals+a.refused
+		names[t.Name] = true
+		refusals += a.refused
 	}
-	if len(all) == 0 || len(names) == 1 && refusals < maxSecretRefusals {
+	if len(all) == 0 || (len(names) == 1 && refusals < maxSecretRefusals) {
 		return nil
 	}
 	return terse{all[0].err}
@@ -187,7 +190,8 @@ func (r *redirectRun) add(leader, from string, now time.Duration) {
 	if leader != r.leader {
 		*r = redirectRun{leader: leader, first: now}
 	}
-	r.from, r.last = from, now
+	r.from = from
+	r.last = now
 	if from == leader {
 		r.selfSince = cmp.Or(r.selfSince, now)
 		r.selfFor = now - r.selfSince
@@ -260,14 +264,16 @@ func (d *diagnosis) whyNoLeader() error {
 	var all joined
 	wrong := false
 	for t, a := range d.addrs.withoutMembers {
-		name, err := t.Name, cmp.Or(a.err, errNoReplyYet)
+		name := t.Name
+		err := cmp.Or(a.err, errNoReplyYet)
 		if d.cfg.needsLookup(name) && !a.lookedUp {
 			err = errNoAnswerYet
 		}
 		if d.addrs[target{Name: name, Index: 1}] != nil {
 			name += " at " + a.IP
 		}
-		all, wrong = append(all, fmt.Errorf("%s: %w", name, terse{err})), wrong || isWrongCluster(err)
+		all = append(all, fmt.Errorf("%s: %w", name, terse{err}))
+		wrong = wrong || isWrongCluster(err)
 	}
 	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
 	if wrong {

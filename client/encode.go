@@ -88,13 +88,16 @@ func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
 	wait := k.remainingWait(now)
 	switch {
 	case version2 && k.selector.holder != 0:
-		req.Op, req.Holder = wire.OpFind, k.selector.holder
+		req.Op = wire.OpFind
+		req.Holder = k.selector.holder
 	case version2 && (k.hasWaited(now) || k.hasFractionalWait() || k.extendedFeature(now) != ""):
 		k.extend(&req, wait, now)
 	default:
-		req.Wait, req.Lease = uint8(wholeSeconds(wait)), uint8(k.lease)
+		req.Wait = uint8(wholeSeconds(wait))
+		req.Lease = uint8(k.lease)
 	}
-	k.sentOp, k.waitSent = req.Op, seconds(req.Wait)+milliseconds(req.WaitMS)
+	k.sentOp = req.Op
+	k.waitSent = seconds(req.Wait) + milliseconds(req.WaitMS)
 	buf, err := wire.AppendRequest(buf, &req)
 	if err != nil {
 		panic(fmt.Sprintf("holdfast client: request was not validated: %v", err))
@@ -104,19 +107,24 @@ func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
 
 // extend turns req into the version 2 request for the call.
 func (k *call) extend(req *wire.Request, wait, now time.Duration) {
-	req.WaitMS, req.LeaseMS = wholeMilliseconds(wait), k.lease*1000
+	req.WaitMS = wholeMilliseconds(wait)
+	req.LeaseMS = k.lease * 1000
 	switch k.op {
 	case wire.OpAcquire:
-		req.Op, req.Limit, req.Value = wire.OpAcquireExt, k.acquire.limit, append(req.Text[len(req.Text):], k.acquire.value...)
+		req.Op = wire.OpAcquireExt
+		req.Limit = k.acquire.limit
+		req.Value = append(req.Text[len(req.Text):], k.acquire.value...)
 		if k.waitEnd > k.start {
 			req.WaitedMS = uint32(min(max(k.c.now()-k.start, 0).Milliseconds(), math.MaxUint32)) // a stale time would cost it places
 		}
 	case wire.OpKeep:
 		req.Op = wire.OpKeepExt
 	case wire.OpRelease:
-		req.Op, req.DelayMS = wire.OpReleaseAfter, wholeMilliseconds(k.holdUntil-now)
+		req.Op = wire.OpReleaseAfter
+		req.DelayMS = wholeMilliseconds(k.holdUntil - now)
 	case wire.OpHolders:
-		req.HoldersVersion, req.Token = k.selector.version, k.selector.after
+		req.HoldersVersion = k.selector.version
+		req.Token = k.selector.after
 	}
 	if k.relay != nil {
 		k.relay.extend(req)

@@ -43,7 +43,7 @@ func (e environment) text(name string) string { return strings.TrimRight(e(name)
 // program may change its working directory before the file is read again.
 func (e environment) path(name string) string {
 	path := e.text(name)
-	if path == "" || path == clientconf.SystemCAs && name == "HOLDFAST_TLS_CA" {
+	if path == "" || (path == clientconf.SystemCAs && name == "HOLDFAST_TLS_CA") {
 		return path
 	}
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
@@ -58,7 +58,8 @@ func (e environment) path(name string) string {
 // readEnv returns the endpoints and options that the variables specify. The caller's options decide which
 // endpoints are valid.
 func readEnv(env environment, callers []Option) (endpoints []string, opts []Option, err error) {
-	if endpoints = clientconf.SplitEndpoints(env("HOLDFAST_ENDPOINTS")); len(endpoints) == 0 {
+	endpoints = clientconf.SplitEndpoints(env("HOLDFAST_ENDPOINTS"))
+	if len(endpoints) == 0 {
 		return nil, nil, errors.New("HOLDFAST_ENDPOINTS is not set: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
 	var given config
@@ -79,7 +80,9 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 		}
 		opts = append(opts, WithDialTimeout(timeout))
 	}
-	ca, cert, key := env.path("HOLDFAST_TLS_CA"), env.path("HOLDFAST_TLS_CERT"), env.path("HOLDFAST_TLS_KEY")
+	ca := env.path("HOLDFAST_TLS_CA")
+	cert := env.path("HOLDFAST_TLS_CERT")
+	key := env.path("HOLDFAST_TLS_KEY")
 	if ca+cert+key != "" && given.tls == nil {
 		load := func() (*tls.Config, error) { return clientconf.TLS(ca, cert, key) }
 		if _, err := load(); err != nil {

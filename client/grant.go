@@ -12,7 +12,8 @@ import (
 
 // receiveGrant handles the reply that grants an acquire. Requires c.mu.
 func (k *acquisition) receiveGrant(now time.Duration) {
-	k.state, k.grantedAt = granted, now
+	k.state = granted
+	k.grantedAt = now
 	k.mayHoldUntil(now + seconds(k.lease)) // the lease began before the grant arrived
 	// The lease began waited_ms after the server read the request, which was after sentAt. The cap keeps a server
 	// that overstates the wait from extending the lease.
@@ -37,7 +38,8 @@ func (k *acquisition) receiveGrant(now time.Duration) {
 
 // setLease records a lease, in seconds, that the server started at start or later.
 func (k *acquisition) setLease(start time.Duration, lease uint32) {
-	k.leaseStart, k.validUntil = start, leaseDeadline(start, lease)
+	k.leaseStart = start
+	k.validUntil = leaseDeadline(start, lease)
 }
 
 // deliverBy returns the time from which a grant is too late for the caller.
@@ -78,7 +80,7 @@ func (k *acquisition) onGrantRenewed(renewal *call) {
 
 // offerGrant wakes the caller, unless it is already too late. Requires c.mu.
 func (k *acquisition) offerGrant(now time.Duration) {
-	if now >= k.deadline || k.retry && now >= k.validUntil {
+	if now >= k.deadline || (k.retry && now >= k.validUntil) {
 		k.discardGrant(errLateGrant)
 	} else {
 		k.notify() // the caller runs the final check in Ticket.collect
@@ -88,7 +90,8 @@ func (k *acquisition) offerGrant(now time.Duration) {
 // discardGrant releases a grant that will not be delivered and settles its call as indeterminate. Requires c.mu.
 func (k *acquisition) discardGrant(why error) {
 	if r := k.renewal; r != nil {
-		k.renewal, r.onSettle = nil, nil
+		k.renewal = nil
+		r.onSettle = nil
 		k.mayHoldUntil(k.c.now() + seconds(r.lease))
 		k.c.dropCall(r, ErrNotHeld)
 	}

@@ -79,9 +79,11 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	// dialer.
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
-	conn, in := raw, &headConn{Conn: raw}
+	conn := raw
+	in := &headConn{Conn: raw}
 	if h.cfg.tls != nil {
-		if conn, err = h.startTLS(ctx, in, t.Name); err != nil {
+		conn, err = h.startTLS(ctx, in, t.Name)
+		if err != nil {
 			_ = raw.Close()
 			return nil, explainHandshake(t.Name, in.head, cmp.Or(context.Cause(ctx), err))
 		}
@@ -115,7 +117,8 @@ func (h greeting) startTLS(ctx context.Context, raw net.Conn, name string) (net.
 	if conf == nil {
 		return nil, errors.New("the WithTLSFrom function returned a nil configuration")
 	}
-	if conf = conf.Clone(); conf.ServerName == "" {
+	conf = conf.Clone()
+	if conf.ServerName == "" {
 		conf.ServerName, _, _ = net.SplitHostPort(name)
 	}
 	conn := tls.Client(raw, conf)
@@ -149,9 +152,12 @@ func (h greeting) connect(ctx context.Context, address string) (net.Conn, error)
 func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error {
 	cfg := h.cfg
 	var buf []byte
-	hello, secret, ping := newOwner(), newOwner(), newOwner()
+	hello := newOwner()
+	secret := newOwner()
+	ping := newOwner()
 	if version == wire.Version2 {
-		hello, ping = wire.StandbyOwner, h.probe
+		hello = wire.StandbyOwner
+		ping = h.probe
 	}
 	if cfg.label != "" || version == wire.Version2 {
 		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: hello, Text: []byte(cfg.label)})
@@ -178,20 +184,24 @@ func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error
 		if !checked {
 			g.roundTrip = time.Since(begin)
 			nextStep()
-			if g.peer, err = h.checkWelcome(&reply, hello); err != nil {
+			g.peer, err = h.checkWelcome(&reply, hello)
+			if err != nil {
 				return err
 			}
-			if checked = true; first < len(buf) {
+			checked = true
+			if first < len(buf) {
 				_, _ = g.conn.Write(buf[first:])
 			}
 		}
-		g.subscribed, g.spreadMS = reply.Op == wire.OpView && g.peer.version2(), reply.SpreadMS
+		g.subscribed = reply.Op == wire.OpView && g.peer.version2()
+		g.spreadMS = reply.SpreadMS
 		switch leads := (reply.Op == wire.OpPong || reply.Op == wire.OpLeader || g.subscribed) && reply.Owner == ping; {
 		case reply.Op == wire.OpMoved:
 			g.moved = &movedError{string(reply.Text), g.peer}
 			return nil
 		case g.subscribed && reply.Role != wire.RoleLeader:
-			g.moved, g.term = &movedError{string(reply.Text), g.peer}, term{node: reply.Node}
+			g.moved = &movedError{string(reply.Text), g.peer}
+			g.term = term{node: reply.Node}
 			return nil
 		case reply.Op == wire.OpRefused:
 			return refusal(&reply)
@@ -200,7 +210,8 @@ func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error
 		case leads && g.peer.version2() && !g.peer.hasID():
 			return errNotJoined // it has joined since the welcome, and the next one will show where
 		case leads:
-			g.term, g.roundTrip = term{reply.Epoch, reply.Node}, cmp.Or(g.roundTrip, time.Since(begin))
+			g.term = term{reply.Epoch, reply.Node}
+			g.roundTrip = cmp.Or(g.roundTrip, time.Since(begin))
 			return nil
 		default:
 			return fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))

@@ -56,7 +56,8 @@ func (s *session) patience() time.Duration {
 // closeAfter returns how long a ping may stay unanswered before the session is closed, and the reason for closing it.
 // Requires c.mu.
 func (s *session) closeAfter() (time.Duration, error) {
-	timeout, why := deadTimeout, errUnresponsive
+	timeout := deadTimeout
+	why := errUnresponsive
 	if s.standby && s.load == 0 {
 		return timeout, why
 	}
@@ -65,7 +66,8 @@ func (s *session) closeAfter() (time.Duration, error) {
 		case known && t.term.supersedes(s.term):
 			return s.patience(), errSuperseded
 		case !known && t.addr != s.addr && t.usable():
-			timeout, why = replacedTimeout, errReplaced
+			timeout = replacedTimeout
+			why = errReplaced
 		}
 	}
 	return timeout, why
@@ -93,7 +95,7 @@ func (s *session) onTimer(now time.Duration) {
 	silence := s.allowedSilence()
 	s.quiet = false
 	switch {
-	case s.err != nil || s.load == 0 && s.pingAt == 0:
+	case s.err != nil || (s.load == 0 && s.pingAt == 0):
 		if s.err == nil && s.draining {
 			s.fail(errDrained)
 			s.c.afterUnlock(func() { _ = s.raw.Close() })
@@ -122,7 +124,8 @@ func (s *session) suspect(now time.Duration) {
 	if s.err != nil || s.suspected {
 		return
 	}
-	s.suspected, s.suspectedAt = true, now
+	s.suspected = true
+	s.suspectedAt = now
 	s.requeueUnsent()
 	s.pingAll(now)
 	if s.c.needsLeader() {
@@ -132,22 +135,26 @@ func (s *session) suspect(now time.Duration) {
 
 // sameServer reports whether both sessions lead to one process, at whichever of its addresses.
 func (s *session) sameServer(t *session) bool {
-	return s.addr == t.addr || s.term.known() && s.term.node == t.term.node
+	return s.addr == t.addr || (s.term.known() && s.term.node == t.term.node)
 }
 
 // pingAll pings the session and the other silent ones to its server, or they would time out one after another.
 // Requires c.mu.
 func (s *session) pingAll(now time.Duration) {
 	for _, t := range s.c.sessions {
-		if t.pingAt == 0 && (t == s || t.sameServer(s) && t.usable() && now-t.lastHeard >= pingAfter) {
+		if t.pingAt == 0 && (t == s || (t.sameServer(s) && t.usable() && now-t.lastHeard >= pingAfter)) {
 			t.ping(now)
 		}
 	}
 }
 
 func (s *session) ping(now time.Duration) {
-	s.pingOwner, s.pingAt, s.pingSentAt, s.pingDue = newOwner(), now, now, true
-	if s.quiet = false; s.standby {
+	s.pingOwner = newOwner()
+	s.pingAt = now
+	s.pingSentAt = now
+	s.pingDue = true
+	s.quiet = false
+	if s.standby {
 		s.pingOwner = wire.ProbeOwner // a pong would not give the epoch
 	}
 	poke(s.wake)

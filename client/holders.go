@@ -98,7 +98,9 @@ func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error
 // version, and returns only the first page if none comes.
 func (c *Client) listHolders(ctx context.Context, key string, known uint64) (Holders, error) {
 	var all Holders
-	for listings, cursor := 1, uint64(0); ; {
+	listings := 1
+	cursor := uint64(0)
+	for {
 		k := &call{op: wire.OpHolders, key: key, selector: selector{after: cursor, version: known}, attemptTimeout: maxAttemptTimeout, start: c.now()}
 		if known != 0 {
 			k.waitEnd = k.start + watchWait
@@ -117,7 +119,8 @@ func (c *Client) listHolders(ctx context.Context, key string, known uint64) (Hol
 			all = Holders{Version: k.reply.HoldersVersion}
 		case k.reply.HoldersVersion == all.Version:
 		case listings < maxListings:
-			listings, cursor = listings+1, 0
+			listings++
+			cursor = 0
 			continue
 		default:
 			all.Version = 0
@@ -129,7 +132,8 @@ func (c *Client) listHolders(ctx context.Context, key string, known uint64) (Hol
 		if k.reply.Token == 0 || k.reply.HoldersVersion == known {
 			return all, nil
 		}
-		cursor, known = k.reply.Token, 0
+		cursor = k.reply.Token
+		known = 0
 	}
 }
 

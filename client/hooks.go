@@ -51,7 +51,7 @@ const (
 // queueEvent queues f to run on the event goroutine after all earlier events. Requires c.mu.
 func (c *Client) queueEvent(f func()) {
 	since := time.Duration(c.eventStart.Load())
-	if n := len(c.pendingEvents); n < maxEventsWhenHung || n < maxEvents && (since == 0 || c.now()-since < hungAfter) {
+	if n := len(c.pendingEvents); n < maxEventsWhenHung || (n < maxEvents && (since == 0 || c.now()-since < hungAfter)) {
 		c.pendingEvents = append(c.pendingEvents, f)
 		poke(c.wakeEvents)
 	}

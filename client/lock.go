@@ -170,7 +170,8 @@ func (l *Lock) Context() context.Context {
 	if l.ctx == nil {
 		l.ctx, l.cancel = context.WithCancelCause(l.withGrant(context.Background()))
 		if l.state != held {
-			cancel, cause := l.cancel, l.stateErr()
+			cancel := l.cancel
+			cause := l.stateErr()
 			l.c.afterUnlock(func() { cancel(cause) })
 		}
 	}
@@ -221,7 +222,8 @@ func (l *Lock) finish(how lockState) {
 	}
 	c := l.c
 	l.state = how
-	isLost, cause := how == lost, l.stateErr()
+	isLost := how == lost
+	cause := l.stateErr()
 	if l.lostCh != nil && isLost {
 		close(l.lostCh)
 	}
@@ -330,7 +332,9 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	c := l.c
 	t := c.tickets.get()
 	k := t.call.asRelease(l.grantRef(), holdUntil, now, now+transportTimeout)
-	k.c, k.lock, k.onSettle = c, l, (*call).onReleaseDone
+	k.c = c
+	k.lock = l
+	k.onSettle = (*call).onReleaseDone
 	loss := l.beginRelease(k)
 	err := c.await(ctx, k)
 	if loss != nil {
@@ -345,10 +349,13 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 
 // onReleaseDone reconsiders a release of a Lock that failed. Requires c.mu.
 func (k *call) onReleaseDone() {
-	switch c, l := k.c, k.lock; {
+	c := k.c
+	l := k.lock
+	switch {
 	case k.kind == nil:
 	case errors.Is(k.kind, ErrNotHeld) && k.retried && c.now() < l.validUntil:
-		k.kind, k.cause = nil, nil // an earlier attempt has ended the grant
+		k.kind = nil
+		k.cause = nil // an earlier attempt has ended the grant
 	case errors.Is(k.kind, ErrNotHeld) && !k.retried && l.state == released:
 		c.reportLost(l, joined{ErrLost, errNotHolder}) // no renewal had noticed it
 	case k.unanswered() && !c.closed:

@@ -58,7 +58,8 @@ func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, client
 	m := multiAcquire{keys: slices.Compact(slices.Sorted(slices.Values(keys))), opts: slices.Clip(opts)}
 	for _, key := range m.keys {
 		var err error
-		if m.config, err = newAcquireConfig(key, opts); err != nil {
+		m.config, err = newAcquireConfig(key, opts)
+		if err != nil {
 			return nil, newError("acquire", key, ErrRefused, err)
 		}
 		c, err := clientFor(key)
@@ -150,8 +151,9 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 	errs := make([]error, len(locks.locks))
 	for i, l := range locks.locks {
 		// Only the last key still has its whole lease.
-		extend := m.config.atLeast > l.Lease() || m.config.atLeast > 0 && i < len(locks.locks)-1
-		if timeout := l.joinSet(m.config, extend); extend {
+		extend := m.config.atLeast > l.Lease() || (m.config.atLeast > 0 && i < len(locks.locks)-1)
+		timeout := l.joinSet(m.config, extend)
+		if extend {
 			extensions.Go(func() { errs[i] = l.extendToMinimum(ctx, timeout) })
 		}
 	}
@@ -169,7 +171,8 @@ func (l *Lock) joinSet(config acquireConfig, extend bool) time.Duration {
 	l.c.lock()
 	defer l.c.unlock()
 	now := l.c.now()
-	l.renews, l.minimumDue = config.renew, extend
+	l.renews = config.renew
+	l.minimumDue = extend
 	if config.atLeast > 0 {
 		l.holdUntil = now + config.atLeast
 	}
@@ -200,7 +203,8 @@ func indeterminateUntil(failure *Error, until time.Time, why string) *Error {
 		if e.Cause != nil {
 			reason += ": " + terse{e.Cause}.Error()
 		}
-		e.Kind, e.Cause = ErrIndeterminate, fmt.Errorf("%s, and %s", reason, why)
+		e.Kind = ErrIndeterminate
+		e.Cause = fmt.Errorf("%s, and %s", reason, why)
 	}
 	if until.After(e.TakenUntil) {
 		e.TakenUntil = until

@@ -128,7 +128,7 @@ func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) 
 		go cancel(nil) // ctx is the caller's implementation and may block
 		<-inner.Done()
 		for i, released := range s.releaseEach(context.WithoutCancel(ctx), release) {
-			if errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated) || s.locks[i].delayRefused(released) {
+			if (errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated)) || s.locks[i].delayRefused(released) {
 				err = errors.Join(err, released)
 			} else if l := s.locks[i]; released != nil {
 				l.c.logUnlocked(slog.LevelWarn, "release not confirmed, the key stays taken until a retry succeeds or its lease expires", "key", l.Key(), "token", l.Token(), "err", released)

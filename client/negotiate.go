@@ -32,7 +32,8 @@ func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *nodeCon
 	rejectV1 := h.expect.check(identity{})
 	remembered := rejectV1 == nil && h.cfg.now() < known.v1Until
 	if remembered {
-		if g, err = h.attempt(ctx, wire.Version); err != nil {
+		g, err = h.attempt(ctx, wire.Version)
+		if err != nil {
 			known.v1Until = 0 // it may be restarting for an upgrade
 			return nil, err
 		}
@@ -54,7 +55,8 @@ func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *nodeCon
 	if !remembered {
 		g, err = h.attempt(ctx, wire.Version)
 	}
-	known.v1Until, known.leader = h.cfg.now()+fallbackMemory, ""
+	known.v1Until = h.cfg.now() + fallbackMemory
+	known.leader = ""
 	if err == nil && g.moved != nil {
 		known.leader = g.moved.leader
 	}

@@ -106,20 +106,31 @@ func WithLabel(label string) Option { return func(c *config) { c.label = label }
 // only while a newer node of the cluster redirects to it, and otherwise the error is [ErrUnsupported]. An empty
 // name accepts any cluster.
 func WithClusterName(name string) Option {
-	return func(c *config) { c.clusterName, c.allowUnnamed = name, false }
+	return func(c *config) {
+		c.clusterName = name
+		c.allowUnnamed = false
+	}
 }
 
 // WithClusterNameIfKnown is like [WithClusterName], for a cluster that may not have been upgraded yet. It also
 // accepts a leader that speaks only protocol version 1, unless an endpoint presents another name. The name is
 // then unchecked, and [Client.Cluster] is empty.
 func WithClusterNameIfKnown(name string) Option {
-	return func(c *config) { c.clusterName, c.allowUnnamed = name, true }
+	return func(c *config) {
+		c.clusterName = name
+		c.allowUnnamed = true
+	}
 }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
 // client logs only two warnings, to [slog.Default]: that it cannot read the kernel's clocks, and that a lost lock is
 // still renewed (see [Client.Do]). A slow logger delays only its own records and the [Hooks].
-func WithLogger(l *slog.Logger) Option { return func(c *config) { c.log, c.hasLogger = l, true } }
+func WithLogger(l *slog.Logger) Option {
+	return func(c *config) {
+		c.log = l
+		c.hasLogger = true
+	}
+}
 
 // WithHooks installs callbacks for metrics and alerting.
 func WithHooks(h Hooks) Option { return func(c *config) { c.hooks = h } }

@@ -51,16 +51,19 @@ type orphan struct {
 // attempt. Requires c.mu.
 func (k *acquisition) searchForOrphan(waits bool, now time.Duration) {
 	c := k.c
-	if c.closed || !waits && len(c.orphans) >= maxOrphans {
+	if c.closed || (!waits && len(c.orphans) >= maxOrphans) {
 		return
 	}
 	o := &orphan{c: c, key: k.key, owner: k.owner, sentTo: k.sentTo, waitEnd: k.sentAt + k.waitSent + confirmDelay, until: k.takenUntil}
-	o.handler, o.adoptable, c.orphans[o] = o, k.relay != nil, true
+	o.handler = o
+	o.adoptable = k.relay != nil
+	c.orphans[o] = true
 	if lease := seconds(k.lease); k.waitSent > MaxWait || lease > MaxLease {
 		o.pollUntil = o.until - lease + 4*orphanPollInterval // a little beyond the latest possible grant
 	}
 	if waits {
-		o.waiter, o.until = k, max(o.until, k.deadline)
+		o.waiter = k
+		o.until = max(o.until, k.deadline)
 		k.orphans = append(k.orphans, o)
 	}
 	if k.state == granted { // its release is on the way, and the search only has to confirm that
@@ -84,7 +87,8 @@ func (o *orphan) onTimer(now time.Duration) {
 
 // handleReply releases the grant if its holder is the orphan's owner, and schedules the next query.
 func (o *orphan) handleReply(query *call) {
-	c, now := o.c, o.c.now()
+	c := o.c
+	now := c.now()
 	found := query.kind == nil && query.reply.Token != 0 && query.reply.Holder == o.owner
 	if found {
 		c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", o.key, "token", query.reply.Token)
@@ -128,7 +132,8 @@ func (o *orphan) queryBy(at time.Duration) {
 // detach lets the search go on without its acquire, which has ended. It starts over at once, because the
 // orphan may be granted together with the last attempt, and the program may be about to exit. Requires c.mu.
 func (o *orphan) detach(now time.Duration) {
-	o.waiter, o.delays = nil, 0
+	o.waiter = nil
+	o.delays = 0
 	o.c.timers.unschedule(&o.timer)
 	o.onTimer(now)
 }

@@ -40,13 +40,17 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	c := s.c
 	now := c.now()
-	s.lastRead, s.lastHeard, s.pingAt, s.unheard = now, now, 0, false
+	s.lastRead = now
+	s.lastHeard = now
+	s.pingAt = 0
+	s.unheard = false
 	if s.probing {
 		s.probing = false
 		poke(s.wake)
 	}
 	recovered := s.suspected
-	if s.suspected = false; recovered && s.err == nil {
+	s.suspected = false
+	if recovered && s.err == nil {
 		c.timers.schedule(&s.timer, now+pingAfter)
 	}
 	for n := 1; ; n++ {
@@ -111,7 +115,8 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		}
 		k.settle(ErrRefused, refusal(reply))
 	case wire.OpAcquired, wire.OpGranted:
-		k.reply, k.generation = *reply, s.generation
+		k.reply = *reply
+		k.generation = s.generation
 		k.reply.Text = nil
 		k.acquire.receiveGrant(now)
 	case wire.OpTimeout:
@@ -121,7 +126,8 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	case wire.OpNotHeld:
 		k.settle(ErrNotHeld, nil)
 	default: // Released, Kept, State, Pong, Page
-		k.reply, k.generation = *reply, s.generation
+		k.reply = *reply
+		k.generation = s.generation
 		k.reply.Text = bytes.Clone(reply.Text)
 		k.settle(nil, nil)
 	}

@@ -65,7 +65,7 @@ func (c *Client) relayResult(k *call) relay.Result {
 // carries reports whether r may be sent on this session, and records the session if so. Requires c.mu.
 func (s *session) carries(r *relayed) bool {
 	leader := relay.Leader{Session: s.id, Epoch: s.term.epoch}
-	if r.Leader != (relay.Leader{}) && r.Leader != leader || r.Op == wire.OpAbandon && !s.subscribed {
+	if (r.Leader != (relay.Leader{}) && r.Leader != leader) || (r.Op == wire.OpAbandon && !s.subscribed) {
 		return false
 	}
 	r.sentTo = leader
@@ -74,7 +74,8 @@ func (s *session) carries(r *relayed) bool {
 
 // extend adds what only a gateway can ask for to a version 2 request.
 func (r *relayed) extend(req *wire.Request) {
-	req.LeaseMS, req.LeaseVersion = wholeMilliseconds(r.Lease), r.LeaseVersion
+	req.LeaseMS = wholeMilliseconds(r.Lease)
+	req.LeaseVersion = r.LeaseVersion
 	if r.Op == wire.OpShorten || r.Op == wire.OpAbandon {
 		req.Op = r.Op
 	}

@@ -20,8 +20,14 @@ type grantRef struct {
 
 // asRelease initializes an empty call as a release of g that keeps the key taken until holdUntil.
 func (k *call) asRelease(g grantRef, holdUntil, now, deadline time.Duration) *call {
-	k.op, k.key, k.token, k.generation, k.holdUntil = wire.OpRelease, g.key, g.token, g.generation, holdUntil
-	k.start, k.deadline, k.attemptTimeout = now, deadline, maxAttemptTimeout
+	k.op = wire.OpRelease
+	k.key = g.key
+	k.token = g.token
+	k.generation = g.generation
+	k.holdUntil = holdUntil
+	k.start = now
+	k.deadline = deadline
+	k.attemptTimeout = maxAttemptTimeout
 	return k
 }
 

@@ -62,8 +62,10 @@ func (l *Lock) startRenewal(now time.Duration) {
 	if l.lingers() {
 		deadline = now + l.Lease()
 	}
-	c, k := l.c, l.newRenewCall(now, deadline, l.onRenewalDone)
-	l.renewCall, l.overdueAt = k, now+k.attemptTimeout
+	c := l.c
+	k := l.newRenewCall(now, deadline, l.onRenewalDone)
+	l.renewCall = k
+	l.overdueAt = now + k.attemptTimeout
 	spread := c.connector.finder.Spread()
 	k.patient = spread > 0 && c.sessions.hasStandby()
 	if k.patient {
@@ -188,7 +190,8 @@ func (l *Lock) Keep(ctx context.Context) error {
 func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c := l.c
 	c.lock()
-	if l.checkExpiry(now); l.state != held {
+	l.checkExpiry(now)
+	if l.state != held {
 		defer c.unlock()
 		return l.notHeld()
 	}
@@ -196,7 +199,8 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	k.done = make(chan struct{})
 	k.onSettle = func(k *call) {
 		if l.state == held {
-			if l.applyRenewal(k, c.now()); l.state == held {
+			l.applyRenewal(k, c.now())
+			if l.state == held {
 				l.arm()
 			}
 		}

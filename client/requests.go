@@ -80,7 +80,8 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 	c.lock()
 	defer c.unlock()
 	if l := c.lockOf(key, token); l != nil && l.generation == k.generation {
-		if l.checkExpiry(c.now()); l.state == held {
+		l.checkExpiry(c.now())
+		if l.state == held {
 			l.validUntil = max(l.validUntil, end)
 			l.arm()
 		}

@@ -37,7 +37,9 @@ func (k *acquisition) endAttempt(kind, cause error) {
 		k.endAcquire(kind, cause)
 	case errors.Is(kind, ErrTimeout) && !c.closed:
 		// A timeout promises that no lock is held for the caller, which includes the earlier attempts.
-		k.state, k.cause, k.confirmAt = confirming, cause, c.now()
+		k.state = confirming
+		k.cause = cause
+		k.confirmAt = c.now()
 		for _, o := range k.orphans {
 			k.confirmAt = max(k.confirmAt, o.waitEnd)
 		}
@@ -58,8 +60,11 @@ func (k *acquisition) mayRetry(now time.Duration) bool {
 func (k *acquisition) nextAttempt(cause error, now time.Duration) {
 	k.c.logLocked(slog.LevelDebug, "acquire is indeterminate, starting a new attempt", "key", k.key, "reason", cause)
 	backoff := min(firstRetryBackoff<<min(len(k.orphans)-1, 10), maxRetryBackoff)
-	k.state, k.owner = backingOff, 0
-	k.redirects, k.scope, k.orphanCause = 0, ScopeCall, cause
+	k.state = backingOff
+	k.owner = 0
+	k.redirects = 0
+	k.scope = ScopeCall
+	k.orphanCause = cause
 	k.c.timers.schedule(&k.timer, min(now+backoff/2+rand.N(backoff/2), k.waitEnd))
 }
 

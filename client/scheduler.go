@@ -27,7 +27,8 @@ func (h timers) Len() int           { return len(h) }
 func (h timers) Less(i, j int) bool { return h[i].at < h[j].at }
 func (h timers) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].pos, h[j].pos = i+1, j+1
+	h[i].pos = i + 1
+	h[j].pos = j + 1
 }
 func (h *timers) Push(x any) {
 	t := x.(*timer)
@@ -62,7 +63,8 @@ func (q *timerQueue) schedule(t *timer, at time.Duration) {
 		q.flush()
 	}
 	q.recent = append(q.recent, t)
-	t.at, t.pos = at, -len(q.recent)
+	t.at = at
+	t.pos = -len(q.recent)
 	if at < q.wakeAt {
 		q.wakeAt = at
 		poke(q.wake)
@@ -77,8 +79,10 @@ func (q *timerQueue) unschedule(t *timer) {
 	case t.pos < 0:
 		n := len(q.recent) - 1
 		last := q.recent[n]
-		q.recent[-t.pos-1], last.pos = last, t.pos
-		q.recent[n], t.pos = nil, 0
+		q.recent[-t.pos-1] = last
+		last.pos = t.pos
+		q.recent[n] = nil
+		t.pos = 0
 		q.recent = q.recent[:n]
 	}
 }

@@ -10,7 +10,10 @@ import (
 func init() {
 	seam.ClientClock = func(now func() time.Duration) any { return withClock(now) }
 	seam.ClientNetwork = func(dialer any) any {
-		return Option(func(c *config) { c.dial, c.dialer = nil, dialer.(*tcp.Dialer) })
+		return Option(func(c *config) {
+			c.dial = nil
+			c.dialer = dialer.(*tcp.Dialer)
+		})
 	}
 	seam.HeldLock = func(client any, token uint64) any {
 		c := client.(*Client)

@@ -98,13 +98,15 @@ func (s *session) overdue() bool { return s.err == nil && s.suspected && s.load 
 
 // add queues a call. Requires c.mu.
 func (s *session) add(k *call, now time.Duration) {
-	k.state, k.session = queued, s
+	k.state = queued
+	k.session = s
 	s.count(k, 1)
 	s.out = append(s.out, k)
 	s.added.Add(1)
 	s.unheard = s.unheard || now-s.c.lastWaitAt < recentCall
 	if s.timer.pos == 0 || s.quiet {
-		s.lastRead, s.quiet = now, false // no reply was outstanding until now
+		s.lastRead = now
+		s.quiet = false // no reply was outstanding until now
 		s.c.timers.schedule(&s.timer, now+pingAfter)
 	}
 	// The ping could use up a short wait, and could not become overdue within it.
@@ -228,14 +230,17 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		s.pending[k.owner] = k
 		s.inWrite = append(s.inWrite, frame{len(buf), k.owner})
 		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), s.peer.version2(), now)
-		k.state, k.sentAt, k.sentTo = possiblySent, now, s.term
+		k.state = possiblySent
+		k.sentAt = now
+		k.sentTo = s.term
 		if k.op != wire.OpAcquire && k.at > now+k.attemptTimeout {
 			c.timers.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
 		}
 	}
 	switch {
 	case s.next == len(s.out):
-		s.out, s.next = s.out[:0], 0
+		s.out = s.out[:0]
+		s.next = 0
 	case !s.probing:
 		poke(s.wake) // the rest goes with the next Write
 	}
@@ -258,13 +263,17 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	case now >= k.sendUntil():
 		kind, cause = k.unsentError()
 	case k.op == wire.OpKeep && k.lock != nil && !k.lock.renewable():
-		kind, cause = ErrNotHeld, k.lock.endReason() // renewing would keep the key locked for another lease
+		kind = ErrNotHeld
+		cause = k.lock.endReason() // renewing would keep the key locked for another lease
 	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
-		kind, cause = ErrNotHeld, s.c.replacedErr // here the same token may be another client's grant
+		kind = ErrNotHeld
+		cause = s.c.replacedErr // here the same token may be another client's grant
 	case k.relay != nil && !s.carries(k.relay):
 		kind = ErrTimeout
 	default:
-		if kind, cause = ErrRefused, s.checkSupport(k, now); cause == nil {
+		kind = ErrRefused
+		cause = s.checkSupport(k, now)
+		if cause == nil {
 			return false
 		}
 	}
@@ -376,5 +385,6 @@ func (s *session) requeueUnsent() {
 			s.c.requeue(k)
 		}
 	}
-	s.out, s.next = nil, 0
+	s.out = nil
+	s.next = 0
 }

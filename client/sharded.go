@@ -123,7 +123,8 @@ func home(names []string, key string) (best string) {
 		buf = append(append(append(buf[:0], name...), '\n'), key...)
 		sum := sha256.Sum256(buf)
 		if score := binary.BigEndian.Uint64(sum[:]); best == "" || score > highest {
-			best, highest = name, score
+			best = name
+			highest = score
 		}
 	}
 	return best

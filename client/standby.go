@@ -17,7 +17,8 @@ func (s *session) standsBy() bool { return s.standby && !s.suspected && !s.drain
 
 // receiveView handles an announcement or the answer to a probe. Requires c.mu.
 func (s *session) receiveView(v *wire.Reply, now time.Duration) {
-	c, leads := s.c, v.Role == wire.RoleLeader
+	c := s.c
+	leads := v.Role == wire.RoleLeader
 	if s.err != nil || s.draining {
 		return
 	}
@@ -63,12 +64,14 @@ func (s *session) promote(now time.Duration) {
 			alive++
 		}
 	}
-	s.standby, s.answered = false, false
+	s.standby = false
+	s.answered = false
 	for _, t := range c.sessions {
 		switch {
 		case t == s || t.standby || t.draining:
 		case t.subscribed && s.term.supersedes(t.term):
-			if t.demote(&movedError{s.addr.Name, t.peer}, now); t.load > 0 {
+			t.demote(&movedError{s.addr.Name, t.peer}, now)
+			if t.load > 0 {
 				t.suspect(now) // it redirects its calls, or is closed once the ping is overdue
 			}
 		case alive >= c.cfg.sessions && t.suspected:

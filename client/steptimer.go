@@ -21,7 +21,8 @@ type stepTimer struct {
 func (s *stepTimer) start(limit time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.due, s.postponed = time.Now().Add(limit), false
+	s.due = time.Now().Add(limit)
+	s.postponed = false
 	if s.timer == nil {
 		s.timer = time.AfterFunc(limit, s.fire)
 	} else {
