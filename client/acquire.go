@@ -20,7 +20,7 @@ import (
 type acquisition struct {
 	call
 	renew     bool // the lock renews itself
-	scoped    bool // see Lock.scoped
+	guardsJob bool // see Lock.guardsJob
 	retry     bool // see WithRetry
 	partOfSet bool // AcquireAll starts its minimum and maximum hold times
 	limit     uint32
@@ -105,7 +105,7 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.acquire = k
 	a, err := newAcquireConfig(key, opts)
 	k.renew = a.renew
-	k.scoped = a.scoped
+	k.guardsJob = a.guardsJob
 	k.lease = wholeSeconds(a.lease)
 	k.retry = a.retry
 	k.partOfSet = a.partOfSet

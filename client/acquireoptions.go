@@ -9,16 +9,16 @@ import (
 )
 
 type acquireConfig struct {
-	wait    time.Duration
-	lease   time.Duration
-	atLeast time.Duration
-	atMost  time.Duration
-	limit   int64
-	value   string
-	shared  bool
-	renew   bool
-	retry   bool
-	scoped  bool
+	wait      time.Duration
+	lease     time.Duration
+	atLeast   time.Duration
+	atMost    time.Duration
+	limit     int64
+	value     string
+	shared    bool
+	renew     bool
+	retry     bool
+	guardsJob bool
 
 	partOfSet bool // see asPartOfSet
 }
@@ -120,7 +120,7 @@ func WithoutRenewal() AcquireOption {
 func WithRenewalUntilRelease() AcquireOption {
 	return AcquireOption{set: func(a acquireConfig, _ AcquireOption) acquireConfig {
 		a.renew = true
-		a.scoped = true
+		a.guardsJob = true
 		return a
 	}}
 }

@@ -47,7 +47,7 @@ type call struct {
 	state          callState
 	redirects      uint8         // Moved replies so far
 	retried        bool          // an earlier attempt may have been executed
-	patient        bool          // a renewal that can wait for an announcement until lock.overdueAt
+	toleratesDelay bool          // a renewal that can wait for an announcement until lock.overdueAt
 	signaled       bool          // done has been signaled
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
@@ -93,12 +93,12 @@ func (k *call) sendUntil() time.Duration {
 // the deadline of the whole operation.
 func (k *call) onTimer(now time.Duration) {
 	c := k.c
-	if k.patient {
+	if k.toleratesDelay {
 		if now < k.lock.overdueAt {
 			c.timers.schedule(&k.timer, k.lock.overdueAt)
 			return
 		}
-		k.patient = false
+		k.toleratesDelay = false
 		c.promptCalls++
 		poke(c.connector.wake)
 	}
@@ -160,7 +160,7 @@ func (k *call) readOnly() bool {
 
 // isPrompt reports whether a leader answers the call at once, and a caller or a lease depends on that.
 func (k *call) isPrompt() bool {
-	return k.op != wire.OpAcquire && k.op != wire.OpHolders && k.selector.holder == 0 && !k.patient
+	return k.op != wire.OpAcquire && k.op != wire.OpHolders && k.selector.holder == 0 && !k.toleratesDelay
 }
 
 // settle ends a call, or the current attempt of an acquire. Requires c.mu.
@@ -268,7 +268,7 @@ func (k *call) settleUngranted(kind, cause error) {
 // unsentError explains why a call reached its send deadline without being sent. Requires c.mu.
 func (k *call) unsentError() (kind, cause error) {
 	switch here := k.state == queued || k.c.anyUsable(); {
-	case k.session != nil && k.session.probing:
+	case k.session != nil && k.session.awaitsPong:
 		return ErrUnavailable, errNoReply
 	case here && k.op == wire.OpAcquire:
 		return ErrTimeout, errStillQueued

@@ -53,11 +53,11 @@ type Client struct {
 	replacedErr   error            // explains the latest change of generation
 	promptCalls   int              // open calls that a leader answers at once
 	lastWaitAt    time.Duration    // start of the latest acquire or watch
-	locks         map[uint64]*Lock // by token: the locks that are held or lingering
+	locks         map[uint64]*Lock // by token: the locks that are held, or lost under a running job
 	closeDone     chan struct{}    // made by the first Close, and closed when later ones may return
 	orphans       map[*orphan]bool // those being searched for
 	releasing     int              // unfinished background releases
-	closed        bool             // Close has begun: only releases and the renewals of lingering locks continue
+	closed        bool             // Close has begun: only releases and the renewals for running jobs continue
 	terminated    bool             // Close has stopped waiting for those too
 	deferred      []func()         // calls into external code, run by unlock
 	toSignal      []chan struct{}  // signaled by unlock, because the woken callers need mu
@@ -274,7 +274,7 @@ func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
 	s := &session{
 		c: c, id: newOwner(), conn: g.conn, raw: g.raw, addr: g.addr, peer: g.peer, term: g.term, generation: c.generation, openedAt: now,
 		subscribed: g.subscribed, standby: true, wake: make(chan struct{}, 1), readerDone: make(chan struct{}),
-		pending: make(map[uint64]*call), pingOwner: newOwner(), roundTrip: g.roundTrip, lastRead: now, lastHeard: now,
+		pending: make(map[uint64]*call), pingOwner: newOwner(), roundTrip: g.roundTrip, silenceStart: now, lastRead: now,
 	}
 	s.handler = s
 	c.sessions = append(c.sessions, s)
@@ -297,7 +297,7 @@ func (c *Client) removeSession(s *session) {
 	}
 	c.connector.sessionEnded(s, c.now())
 	for _, t := range c.sessions {
-		if s.standby && t.quiet {
+		if s.standby && t.pingDelayed {
 			c.timers.schedule(&t.timer, c.now()) // it may have relied on s for news
 		}
 	}

@@ -73,8 +73,8 @@ func (c *Client) Close() {
 	awaitAll(closeTimeout, connsClosed, c.eventsDone) // a connection's Close or a hook may block, or a hook may have called Close
 }
 
-// doneRenewing reports whether the client is closed and no lock lingers. Until then it maintains its sessions, so that
-// renewals survive a leader change. Requires c.mu.
+// doneRenewing reports whether the client is closed and no job still runs under one of its locks (see
+// Lock.lostUnderJob). Until then it maintains its sessions, so that renewals survive a leader change. Requires c.mu.
 func (c *Client) doneRenewing() bool { return c.closed && len(c.locks) == 0 }
 
 // isIdle reports whether the client is closed and has nothing left to wait for. Requires c.mu.
@@ -96,7 +96,7 @@ func (c *Client) endLocks() {
 	if c.cfg.releaseOnClose {
 		c.afterContextsDone(func() {
 			for _, l := range locks {
-				if !l.scoped {
+				if !l.guardsJob {
 					c.releaseInBackground(l.grantRef(), l.holdUntil)
 				}
 			}
@@ -158,14 +158,14 @@ func (c *Client) failWaiting() {
 	c.settleWaiting(ErrClosed, nil, func(k *call) bool { return !c.mayWait(k) })
 }
 
-// mayWait reports whether a call may still wait for a session. After Close, the renewals of lingering locks may. So
+// mayWait reports whether a call may still wait for a session. After Close, the renewals for a running job may. So
 // may releases: a new leader may appear shortly, and another client may be waiting for the key.
 func (c *Client) mayWait(k *call) bool {
 	if !c.closed {
 		return true
 	}
-	lingering := k.lock != nil && k.lock.renewCall == k && k.lock.renewable()
-	return (lingering || k.op == wire.OpRelease) && !c.terminated
+	renewsForJob := k.lock != nil && k.lock.renewCall == k && k.lock.renewable()
+	return (renewsForJob || k.op == wire.OpRelease) && !c.terminated
 }
 
 // settleWaiting settles the calls that wait for a session and match which. Requires c.mu.

@@ -15,20 +15,20 @@ const (
 	// recentCall is how long after its start an acquire or a watch is still expected to be answered promptly.
 	recentCall = time.Second
 	// pingAfter is how long a session with outstanding calls may be silent before it is pinged. Together with
-	// minPatience it is about as long as an election takes. The server's reconnectTime depends on both.
+	// minPingTimeout it is about as long as an election takes. The server's reconnectTime depends on both.
 	pingAfter = 250 * time.Millisecond
 	// idlePingAfter applies instead while the calls only wait for keys, and a standby session would announce another
 	// leader. It exceeds the renewal interval of the default lease, so a waiter that also holds a lock sends no pings.
 	idlePingAfter = 6 * time.Second
-	// probeAfter is the silence after which an acquire is held back until the server answers a ping, because on a dead
+	// pingFirstAfter is the silence after which an acquire is held back until the server answers a ping, because on a dead
 	// connection it would become indeterminate. Other requests can be retried.
-	probeAfter = time.Second
-	// A ping is overdue after minPatience plus two round trips, and after maxPatience at the latest. New calls then
+	pingFirstAfter = time.Second
+	// A ping is overdue after minPingTimeout plus two round trips, and after maxPingTimeout at the latest. New calls then
 	// avoid the session, and discovery starts.
-	minPatience = 100 * time.Millisecond
-	maxPatience = time.Second
-	// pollingPatience applies to a leader that is too old to identify itself. Its followers would have to be polled.
-	pollingPatience = 750 * time.Millisecond
+	minPingTimeout = 100 * time.Millisecond
+	maxPingTimeout = time.Second
+	// legacyPingTimeout applies to a leader that is too old to identify itself. Its followers would have to be polled.
+	legacyPingTimeout = 750 * time.Millisecond
 	// replacedTimeout is how long a ping may stay unanswered once a leader was found at another address, if either of
 	// the two is too old to identify itself. By then TCP has made three attempts to deliver the ping.
 	replacedTimeout = 1250 * time.Millisecond
@@ -45,12 +45,12 @@ func (t term) known() bool { return t.epoch != 0 }
 // a node can be elected again while a session with it stays open.
 func (t term) supersedes(old term) bool { return t.epoch > old.epoch && t.node != old.node }
 
-// patience returns the time after which a ping is overdue.
-func (s *session) patience() time.Duration {
+// pingTimeout returns the time after which a ping is overdue.
+func (s *session) pingTimeout() time.Duration {
 	if !s.term.known() {
-		return pollingPatience
+		return legacyPingTimeout
 	}
-	return min(minPatience+2*s.roundTrip, maxPatience)
+	return min(minPingTimeout+2*s.roundTrip, maxPingTimeout)
 }
 
 // closeAfter returns how long a ping may stay unanswered before the session is closed, and the reason for closing it.
@@ -64,7 +64,7 @@ func (s *session) closeAfter() (time.Duration, error) {
 	for _, t := range s.c.sessions {
 		switch known := s.term.known() && t.term.known(); {
 		case known && t.term.supersedes(s.term):
-			return s.patience(), errSuperseded
+			return s.pingTimeout(), errSuperseded
 		case !known && t.addr != s.addr && t.usable():
 			timeout = replacedTimeout
 			why = errReplaced
@@ -77,8 +77,8 @@ func (s *session) closeAfter() (time.Duration, error) {
 func (s *session) allowedSilence() time.Duration {
 	spread := s.c.connector.finder.Spread()
 	onlyWaiting := s.load == s.acquires+s.watches
-	patient := spread > 0 && s.c.promptCalls == 0
-	expectsReply := s.unheard || (!onlyWaiting && !patient)
+	renewalsTolerateDelay := spread > 0 && s.c.promptCalls == 0
+	expectsReply := s.waitAddedSinceRead || (!onlyWaiting && !renewalsTolerateDelay)
 	switch {
 	case expectsReply || !s.usable():
 		return pingAfter
@@ -93,29 +93,29 @@ func (s *session) onTimer(now time.Duration) {
 	late := now - s.timer.at
 	timeout, why := s.closeAfter()
 	silence := s.allowedSilence()
-	s.quiet = false
+	s.pingDelayed = false
 	switch {
 	case s.err != nil || (s.load == 0 && s.pingAt == 0):
 		if s.err == nil && s.draining {
 			s.fail(errDrained)
 			s.c.afterUnlock(func() { _ = s.raw.Close() })
 		}
-	case s.pingAt == 0 && now-s.lastRead < silence:
-		s.quiet = silence > pingAfter
-		s.c.timers.schedule(&s.timer, s.lastRead+silence)
+	case s.pingAt == 0 && now-s.silenceStart < silence:
+		s.pingDelayed = silence > pingAfter
+		s.c.timers.schedule(&s.timer, s.silenceStart+silence)
 	case s.pingAt == 0:
 		s.pingAll(now)
 	case s.c.timers.postponeAfterPause(&s.timer, now):
 		s.pingAt += late
-	case now-s.pingAt < s.patience():
-		s.c.timers.schedule(&s.timer, s.pingAt+s.patience())
+	case now-s.pingAt < s.pingTimeout():
+		s.c.timers.schedule(&s.timer, s.pingAt+s.pingTimeout())
 	case now-s.pingAt < timeout:
 		s.suspect(now)
 		s.pingAll(now) // an idle session with this server keeps discovery from running, so it must stay proven
 		s.c.assignCalls(now)
 		s.c.timers.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
 	default:
-		s.abort(fmt.Errorf("%w for %v", why, (now - s.lastRead).Round(time.Millisecond)))
+		s.abort(fmt.Errorf("%w for %v", why, (now - s.silenceStart).Round(time.Millisecond)))
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *session) sameServer(t *session) bool {
 // Requires c.mu.
 func (s *session) pingAll(now time.Duration) {
 	for _, t := range s.c.sessions {
-		if t.pingAt == 0 && (t == s || (t.sameServer(s) && t.usable() && now-t.lastHeard >= pingAfter)) {
+		if t.pingAt == 0 && (t == s || (t.sameServer(s) && t.usable() && now-t.lastRead >= pingAfter)) {
 			t.ping(now)
 		}
 	}
@@ -153,10 +153,10 @@ func (s *session) ping(now time.Duration) {
 	s.pingAt = now
 	s.pingSentAt = now
 	s.pingDue = true
-	s.quiet = false
+	s.pingDelayed = false
 	if s.standby {
 		s.pingOwner = wire.ProbeOwner // a pong would not give the epoch
 	}
 	poke(s.wake)
-	s.c.timers.schedule(&s.timer, now+s.patience())
+	s.c.timers.schedule(&s.timer, now+s.pingTimeout())
 }

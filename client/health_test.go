@@ -24,7 +24,7 @@ func TestOnlyALaterLeaderEndsASilentSession(t *testing.T) {
 		old, other term
 		closeAfter time.Duration
 	}{
-		"later leader":           {term{5, 1}, term{6, 2}, minPatience},
+		"later leader":           {term{5, 1}, term{6, 2}, minPingTimeout},
 		"second address":         {term{5, 1}, term{5, 1}, deadTimeout},
 		"elected again":          {term{5, 1}, term{6, 1}, deadTimeout},
 		"deposed leader":         {term{5, 1}, term{4, 2}, deadTimeout},
@@ -88,7 +88,7 @@ func TestLeaderWithTwoAddressesGoesSilent(t *testing.T) {
 		silent := time.Now()
 		go w.lead("c:1", term{6, 2}).serve((*peer).alive)
 		wantErr(t, (<-got).err, ErrIndeterminate)
-		if took := time.Since(silent); took > pingAfter+maxPatience {
+		if took := time.Since(silent); took > pingAfter+maxPingTimeout {
 			t.Errorf("the waiter noticed after %v", took)
 		}
 	})
@@ -103,7 +103,7 @@ func TestSoleEndpointIsDialledAtOnce(t *testing.T) {
 		acquire(t.Context(), cl, "k")
 		go p.serve(func(*peer, wire.Request) {})
 		go w.leader("a:1").serve((*peer).alive)
-		if took := time.Since(begin); took != pingAfter+pollingPatience {
+		if took := time.Since(begin); took != pingAfter+legacyPingTimeout {
 			t.Errorf("the endpoint was dialled after %v", took)
 		}
 	})

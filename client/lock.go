@@ -33,24 +33,24 @@ type Lock struct {
 
 	// Guarded by Client.mu. The small fields are packed together because locks are the only allocation of a
 	// busy client.
-	state         lockState
-	endedOnServer bool // the cluster has ended the grant, or a release is in flight
-	renews        bool
-	minimumDue    bool          // no renewal has extended the lease to holdUntil yet
-	overdueAt     time.Duration // of renewCall
-	inJeopardy    bool          // see Hooks.Jeopardy
-	scoped        bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
-	toldToStop    bool          // see warnWhileRenewed
-	timer                       // for renewal and expiry
-	lostReason    error         // nil if it was lost because the client was closed
-	validUntil    time.Duration // client-side lease deadline
-	nextRenewal   time.Duration // when the next renewal is due
-	renewCall     *call         // the background renewal in flight
-	maximum       *maximumHold  // nil without WithAtMost
-	onNearExpiry  func()        // called once, warningLead before validUntil
-	lostCh        chan struct{}
-	ctx           context.Context
-	cancel        context.CancelCauseFunc
+	state           lockState
+	endedOnServer   bool // the cluster has ended the grant, or a release is in flight
+	renews          bool
+	minimumDue      bool          // no renewal has extended the lease to holdUntil yet
+	overdueAt       time.Duration // of renewCall
+	inJeopardy      bool          // see Hooks.Jeopardy
+	guardsJob       bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
+	warningsStarted bool          // see warnWhileRenewed
+	timer                         // for renewal and expiry
+	lostReason      error         // nil if it was lost because the client was closed
+	validUntil      time.Duration // client-side lease deadline
+	nextRenewal     time.Duration // when the next renewal is due
+	renewCall       *call         // the background renewal in flight
+	maximum         *maximumHold  // nil without WithAtMost
+	onNearExpiry    func()        // called once, warningLead before validUntil
+	lostCh          chan struct{}
+	ctx             context.Context
+	cancel          context.CancelCauseFunc
 }
 
 // margin returns how long before the earliest possible expiry of its lease a lock counts as lost. It allows
@@ -80,7 +80,7 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
 		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
-		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, scoped: k.scoped,
+		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, guardsJob: k.guardsJob,
 		nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
 	if k.atLeast > 0 {
@@ -195,15 +195,15 @@ func (l *Lock) lose(why error) {
 	l.c.logLocked(slog.LevelWarn, "lock lost", "key", l.key, "token", l.token, "reason", why)
 }
 
-// lingers reports whether the lock is lost for its caller, while its grant may live on under a running function. A
-// grant outlives an outage of the cluster and Close, so renewals keep other holders out until that function returns.
-// Other locks never linger, because a program may drop a lost handle without releasing it. Requires c.mu.
-func (l *Lock) lingers() bool { return l.state == lost && l.scoped && !l.endedOnServer }
+// lostUnderJob reports whether the lock is lost for its caller, while its grant may live on under a running job. A
+// grant outlives an outage of the cluster and Close, so renewals keep other holders out until that job ends. A lost
+// lock without a job is never renewed, because a program may drop its handle without releasing it. Requires c.mu.
+func (l *Lock) lostUnderJob() bool { return l.state == lost && l.guardsJob && !l.endedOnServer }
 
 // renewable reports whether a renewal may be sent. Requires c.mu.
-func (l *Lock) renewable() bool { return l.state == held || (l.lingers() && l.renews) }
+func (l *Lock) renewable() bool { return l.state == held || (l.lostUnderJob() && l.renews) }
 
-// forget removes a lock that is neither held nor lingering from the client. Requires c.mu.
+// forget removes a lock that is neither held nor lost under a job from the client. Requires c.mu.
 func (l *Lock) forget() {
 	if l.c.locks[l.token] == l { // another cluster may have issued the same token since
 		delete(l.c.locks, l.token)
@@ -230,7 +230,7 @@ func (l *Lock) finish(how lockState) {
 	if isLost {
 		c.reportLost(l, l.endReason())
 	}
-	if l.lingers() {
+	if l.lostUnderJob() {
 		l.warnWhileRenewed()
 	} else {
 		l.forget()
@@ -254,7 +254,7 @@ func (l *Lock) notifyNearExpiry(f func()) {
 		return
 	}
 	l.onNearExpiry = f
-	l.scoped = true
+	l.guardsJob = true
 	l.arm()
 }
 
@@ -370,7 +370,7 @@ func (l *Lock) beginRelease(k *call) (loss error) {
 	c.lock()
 	defer c.unlock()
 	l.checkExpiry(k.start)
-	if l.lingers() && (k.start < l.validUntil || c.closed) {
+	if l.lostUnderJob() && (k.start < l.validUntil || c.closed) {
 		// The grant has been renewed since its loss, or the program is shutting down. Wait briefly for the reply,
 		// because the program may exit on the error.
 		k.deadline = k.start + closeTimeout

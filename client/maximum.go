@@ -67,7 +67,7 @@ func (m *maximumHold) onTimer(now time.Duration) {
 	if l.renewCall != nil {
 		l.c.dropCall(l.renewCall, ErrNotHeld) // it may be waiting for a leader, and would then start a whole new lease
 	}
-	if !l.lingers() {
+	if !l.lostUnderJob() {
 		return
 	}
 	if expiry := m.end + l.Lease(); now < expiry {
@@ -75,7 +75,7 @@ func (m *maximumHold) onTimer(now time.Duration) {
 		return
 	}
 	// No renewal will reveal that the lease has run out, and a closed client must not wait for a job that hangs.
-	l.scoped = false
+	l.guardsJob = false
 	l.forget()
 	l.c.signalIfIdle()
 }

@@ -40,12 +40,12 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	c := s.c
 	now := c.now()
+	s.silenceStart = now
 	s.lastRead = now
-	s.lastHeard = now
 	s.pingAt = 0
-	s.unheard = false
-	if s.probing {
-		s.probing = false
+	s.waitAddedSinceRead = false
+	if s.awaitsPong {
+		s.awaitsPong = false
 		poke(s.wake)
 	}
 	recovered := s.suspected
@@ -83,7 +83,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 		case reply.Op == wire.OpRefused && reply.Owner == 0:
 			return fmt.Errorf("server refused the session: %s: %s", reply.Code, reply.Text)
 		case reply.Op == wire.OpRefused && reply.Owner == wire.StandbyOwner:
-			s.limit = errors.New(string(reply.Text))
+			s.busyCause = errors.New(string(reply.Text))
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
 		case reply.Op == wire.OpView && reply.Owner == wire.MembersOwner:
@@ -122,7 +122,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	case wire.OpTimeout:
 		k.settleUngranted(ErrTimeout, nil)
 	case wire.OpBusy:
-		k.settleUngranted(ErrBusy, s.limit)
+		k.settleUngranted(ErrBusy, s.busyCause)
 	case wire.OpNotHeld:
 		k.settle(ErrNotHeld, nil)
 	default: // Released, Kept, State, Pong, Page

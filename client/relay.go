@@ -62,8 +62,8 @@ func (c *Client) relayResult(k *call) relay.Result {
 	}
 }
 
-// carries reports whether r may be sent on this session, and records the session if so. Requires c.mu.
-func (s *session) carries(r *relayed) bool {
+// acceptRelayed reports whether r may be sent on this session, and records the session if so. Requires c.mu.
+func (s *session) acceptRelayed(r *relayed) bool {
 	leader := relay.Leader{Session: s.id, Epoch: s.term.epoch}
 	if (r.Leader != (relay.Leader{}) && r.Leader != leader) || (r.Op == wire.OpAbandon && !s.subscribed) {
 		return false

@@ -59,7 +59,7 @@ func (l *Lock) onTimer(now time.Duration) {
 // Requires c.mu.
 func (l *Lock) startRenewal(now time.Duration) {
 	deadline := l.validUntil
-	if l.lingers() {
+	if l.lostUnderJob() {
 		deadline = now + l.Lease()
 	}
 	c := l.c
@@ -67,8 +67,8 @@ func (l *Lock) startRenewal(now time.Duration) {
 	l.renewCall = k
 	l.overdueAt = now + k.attemptTimeout
 	spread := c.connector.finder.Spread()
-	k.patient = spread > 0 && c.sessions.hasStandby()
-	if k.patient {
+	k.toleratesDelay = spread > 0 && c.sessions.hasStandby()
+	if k.toleratesDelay {
 		l.overdueAt = max(l.overdueAt, now+min(2*spread, (l.validUntil-now)/3))
 	}
 	c.submit(k)

@@ -54,34 +54,34 @@ type session struct {
 	readerDone chan struct{} // closed when the reader has exited
 	added      atomic.Uint32 // counts the calls added to out
 
-	out         []*call          // unsent calls, oldest first; those that have left the session are skipped
-	next        int              // out[:next] is sent or skipped
-	inWrite     []frame          // the requests in the current Write
-	pending     map[uint64]*call // possibly sent and unanswered, by owner
-	load        int              // calls in out and pending
-	acquires    int              // how many of those are acquires
-	watches     int              // and how many are holders requests
-	cancels     []uint64         // owners to cancel
-	peer        identity
-	term        term // the epoch is the latest in which the node has led
-	standby     bool // the node does not lead; see standby.go
-	unheard     bool // a recent acquire or watch was added since the last read
-	quiet       bool // the timer is set for idlePingAfter
-	pingDue     bool
-	limit       error         // the cause of Busy replies, from the latest notice
-	pingOwner   uint64        // of the latest ping
-	pingSentAt  time.Duration // of the latest ping
-	roundTrip   time.Duration // of the handshake or a recent ping, whichever was slower
-	pingAt      time.Duration // time of a ping since which nothing has been read; 0 if none
-	lastRead    time.Duration // time of the last read, or when the session last became busy
-	lastHeard   time.Duration // time of the last read
-	probing     bool          // calls are held back until a ping is answered; see probeAfter
-	timer                     // for the health check
-	answered    bool          // a call has been answered since the handshake
-	suspected   bool          // a reply is overdue: no new calls until the server responds
-	suspectedAt time.Duration // when it last became suspected
-	draining    bool          // not the leader, or superseded: closed once it has no calls
-	err         error         // why the session ended; nil while it is open
+	out                []*call          // unsent calls, oldest first; those that have left the session are skipped
+	next               int              // out[:next] is sent or skipped
+	inWrite            []frame          // the requests in the current Write
+	pending            map[uint64]*call // possibly sent and unanswered, by owner
+	load               int              // calls in out and pending
+	acquires           int              // how many of those are acquires
+	watches            int              // and how many are holders requests
+	cancels            []uint64         // owners to cancel
+	peer               identity
+	term               term // the epoch is the latest in which the node has led
+	standby            bool // the node does not lead; see standby.go
+	waitAddedSinceRead bool // a recent acquire or watch was added since the last read
+	pingDelayed        bool // the timer is set for idlePingAfter
+	pingDue            bool
+	busyCause          error         // the cause of Busy replies, from the latest notice
+	pingOwner          uint64        // of the latest ping
+	pingSentAt         time.Duration // of the latest ping
+	roundTrip          time.Duration // of the handshake or a recent ping, whichever was slower
+	pingAt             time.Duration // time of a ping since which nothing has been read; 0 if none
+	silenceStart       time.Duration // time of the last read, or when the session last became busy
+	lastRead           time.Duration // time of the last read
+	awaitsPong         bool          // calls are held back until a ping is answered; see pingFirstAfter
+	timer                            // for the health check
+	answered           bool          // a call has been answered since the handshake
+	suspected          bool          // a reply is overdue: no new calls until the server responds
+	suspectedAt        time.Duration // when it last became suspected
+	draining           bool          // not the leader, or superseded: closed once it has no calls
+	err                error         // why the session ended; nil while it is open
 }
 
 // frame records where a call's request begins in a write buffer.
@@ -103,15 +103,15 @@ func (s *session) add(k *call, now time.Duration) {
 	s.count(k, 1)
 	s.out = append(s.out, k)
 	s.added.Add(1)
-	s.unheard = s.unheard || now-s.c.lastWaitAt < recentCall
-	if s.timer.pos == 0 || s.quiet {
-		s.lastRead = now
-		s.quiet = false // no reply was outstanding until now
+	s.waitAddedSinceRead = s.waitAddedSinceRead || now-s.c.lastWaitAt < recentCall
+	if s.timer.pos == 0 || s.pingDelayed {
+		s.silenceStart = now
+		s.pingDelayed = false // no reply was outstanding until now
 		s.c.timers.schedule(&s.timer, now+pingAfter)
 	}
 	// The ping could use up a short wait, and could not become overdue within it.
-	if k.op == wire.OpAcquire && !s.probing && now-s.lastHeard > probeAfter && k.sendUntil()-now > minPatience {
-		s.probing = true
+	if k.op == wire.OpAcquire && !s.awaitsPong && now-s.lastRead > pingFirstAfter && k.sendUntil()-now > minPingTimeout {
+		s.awaitsPong = true
 		s.pingAll(now)
 	}
 	poke(s.wake)
@@ -202,7 +202,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	s.inWrite = s.inWrite[:0]
 	now := c.now()
 	var owners acquireOwners
-	for !s.probing && s.next < len(s.out) && len(buf) < batchBytes {
+	for !s.awaitsPong && s.next < len(s.out) && len(buf) < batchBytes {
 		k := s.out[s.next]
 		s.out[s.next] = nil
 		s.next++
@@ -241,7 +241,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	case s.next == len(s.out):
 		s.out = s.out[:0]
 		s.next = 0
-	case !s.probing:
+	case !s.awaitsPong:
 		poke(s.wake) // the rest goes with the next Write
 	}
 	for _, owner := range s.cancels {
@@ -268,7 +268,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
 		kind = ErrNotHeld
 		cause = s.c.replacedErr // here the same token may be another client's grant
-	case k.relay != nil && !s.carries(k.relay):
+	case k.relay != nil && !s.acceptRelayed(k.relay):
 		kind = ErrTimeout
 	default:
 		kind = ErrRefused

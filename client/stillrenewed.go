@@ -25,10 +25,10 @@ type stillRenewedWarning struct {
 // warnWhileRenewed starts the warnings for a lock whose job has just been told to stop. Later calls do nothing.
 // Requires c.mu.
 func (l *Lock) warnWhileRenewed() {
-	if l.toldToStop || !l.renewedForFunc() {
+	if l.warningsStarted || !l.renewedForJob() {
 		return
 	}
-	l.toldToStop = true
+	l.warningsStarted = true
 	w := &stillRenewedWarning{lock: l, lostAt: l.c.now(), interval: l.Lease()}
 	w.handler = w
 	l.c.timers.schedule(&w.timer, w.lostAt+w.interval)
@@ -47,12 +47,12 @@ func (s *Locks) warnWhileRenewed() {
 	}
 }
 
-// renewedForFunc reports whether the client renews the grant until a function returns. Requires c.mu.
-func (l *Lock) renewedForFunc() bool { return l.scoped && l.renews && l.renewable() }
+// renewedForJob reports whether the client renews the grant until a job ends. Requires c.mu.
+func (l *Lock) renewedForJob() bool { return l.guardsJob && l.renews && l.renewable() }
 
 func (w *stillRenewedWarning) onTimer(now time.Duration) {
 	l := w.lock
-	if !l.renewedForFunc() {
+	if !l.renewedForJob() {
 		return
 	}
 	sinceLoss := (now - w.lostAt).Round(time.Second)

@@ -146,7 +146,7 @@ func TestIdleConnectionIsProbed(t *testing.T) {
 func TestShortWaitIsNotHeldBack(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cl, p := newNetwork(t, "a:1").open()
-		time.Sleep(2 * probeAfter)
+		time.Sleep(2 * pingFirstAfter)
 		got := acquire(t.Context(), cl, "k", WithWait(time.Millisecond))
 		req, err := p.read()
 		if err != nil || req.Op != wire.OpAcquire {
@@ -196,7 +196,7 @@ func TestAllConnectionsToADeadLeader(t *testing.T) {
 		begin := time.Now()
 		got := acquire(t.Context(), cl, "k")
 		p := w.leader("b:1")
-		if took := time.Since(begin); took > pingAfter+pollingPatience {
+		if took := time.Since(begin); took > pingAfter+legacyPingTimeout {
 			t.Errorf("it took %v to look for another leader", took)
 		}
 		p.grant(p.expect(wire.OpAcquire), 7)

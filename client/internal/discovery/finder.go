@@ -53,7 +53,8 @@ func (s Session) serves() bool   { return !s.Standby && !s.Silent }
 // Status is the client's state at the time of a plan.
 type Status struct {
 	Sessions []Session
-	// Urgent is false if every call has been waiting for a key for a while, or is a patient renewal.
+	// Urgent is false if every call has been waiting for a key for a while, or is a renewal that tolerates
+	// a delay (the rule patient-renewal).
 	Urgent bool
 	// Deadline is the earliest time by which an acquire or watch must be sent, or Never. It is ignored if Urgent is set.
 	Deadline time.Duration

@@ -132,7 +132,7 @@ var clientMutants = []mutant{
 		"c.releaseInBackground(l.grantRef(), l.holdUntil)", "_ = l",
 		"./client", "TestReleaseOnClose"},
 	{"Close ends the renewals of a running job", "client/lock.go",
-		"l.lingers() && l.renews", "l.lingers() && l.renews && !l.c.closed",
+		"l.lostUnderJob() && l.renews", "l.lostUnderJob() && l.renews && !l.c.closed",
 		"./client", "TestStillRenewedIntervalsDoubleUpToTheCap"},
 	{"lock not reported lost on Close", "client/close.go",
 		"l.finish(lost)", "l.finish(released)",
