@@ -7,7 +7,7 @@ package client
 // Client.assignCalls gives it a session, session.encode writes it, and session.dispatch reads its reply. A Moved
 // reply, or a session that ends before any byte was sent, returns it to waiting. Every other failure goes to
 // acquisition.endAttempt, which settles it or, with WithRetry, leads through backingOff to a new attempt or through
-// confirming to a timeout.
+// confirming to a timeout. doc.go lists the ways in which a call ends.
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type acquisition struct {
 	renew     bool // the lock renews itself
 	guardsJob bool // see Lock.guardsJob
 	retry     bool // see WithRetry
-	partOfSet bool // AcquireAll starts its minimum and maximum hold times
+	partOfSet bool // one key of AcquireAll, which starts the minimum and maximum hold times itself
 	limit     uint32
 	value     string
 	atLeast   time.Duration // see WithAtLeast
@@ -62,17 +62,20 @@ func (c *Client) TryAcquire(ctx context.Context, key string, opts ...AcquireOpti
 func (c *Client) Acquire(ctx context.Context, key string, opts ...AcquireOption) (lock *Lock, err error) {
 	t := c.tickets.get()
 	c.start(ctx, t, key, opts)
+
 	for lock == nil && err == nil { // repeats if a grant expired and a new attempt follows
 		select {
 		case <-t.call.done:
 		case <-ctx.Done():
+			// The call signals once the outcome of the cancel is known, or after cancelGrace.
 			t.abandon(ctx.Err(), cancelGrace)
 			<-t.call.done
 		}
 		lock, err = t.collect(ctx)
 	}
+
 	if lock != nil {
-		c.tickets.put(t)
+		c.tickets.put(t) // only after a success: a session may still refer to a failed call
 	}
 	return lock, err
 }
@@ -103,18 +106,22 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 	k.key = key
 	k.start = now
 	k.acquire = k
-	a, err := newAcquireConfig(key, opts)
-	k.renew = a.renew
-	k.guardsJob = a.guardsJob
-	k.lease = wholeSeconds(a.lease)
-	k.retry = a.retry
-	k.partOfSet = a.partOfSet
-	k.limit = a.wireLimit()
-	k.value = a.value
-	k.atLeast = a.atLeast
-	k.atMost = a.atMost
-	k.waitEnd = now + a.wait
-	k.deadline = now + a.wait + transportTimeout
+
+	config, err := newAcquireConfig(key, opts)
+	k.renew = config.renew
+	k.guardsJob = config.guardsJob
+	k.lease = wholeSeconds(config.lease)
+	k.retry = config.retry
+	k.partOfSet = config.partOfSet
+	k.limit = config.wireLimit()
+	k.value = config.value
+	k.atLeast = config.atLeast
+	k.atMost = config.atMost
+
+	// Both deadlines are fixed here, and hold across redirects and new attempts.
+	k.waitEnd = now + config.wait
+	k.deadline = now + config.wait + transportTimeout
+
 	ctxErr := ctx.Err() // outside c.mu: a custom context may call into this client
 	c.lock()
 	defer c.unlock()
@@ -132,19 +139,20 @@ func (c *Client) start(ctx context.Context, t *Ticket, key string, opts []Acquir
 
 // checkDeadline handles the timer of an acquire that is not waiting to be sent. Requires c.mu.
 func (k *acquisition) checkDeadline(now time.Duration) {
-	switch c := k.c; k.state {
+	c := k.c
+	switch k.state {
 	case possiblySent:
 		k.checkReplyDeadline(now)
-	case granted:
+	case granted: // the caller has not collected the grant yet
 		if now < k.deliverBy() {
 			c.timers.schedule(&k.timer, k.deliverBy())
 			return
 		}
 		k.discardGrant(errLateGrant)
-	case backingOff:
+	case backingOff: // the pause before the next attempt is over
 		c.enqueue(&k.call)
 		c.assignCalls(now)
-	case confirming:
+	case confirming: // the deadline has come before the leader has ruled out every earlier attempt
 		k.endUnconfirmed(ErrTimeout, k.cause)
 	}
 }
@@ -152,25 +160,30 @@ func (k *acquisition) checkDeadline(now time.Duration) {
 // checkReplyDeadline handles the timer of an acquire that may have been sent and has no reply. Requires c.mu.
 func (k *acquisition) checkReplyDeadline(now time.Duration) {
 	c := k.c
-	if k.abandonErr != nil && k.kind == nil {
+	callerAwaitsCancel := k.abandonErr != nil && k.kind == nil
+	if callerAwaitsCancel {
 		if now < min(k.cancelDeadline, k.deadline) {
 			c.timers.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 			return
 		}
-		// Let the caller return. The session stays open because other calls use it; a grant that still
-		// arrives is released.
+		// Let the caller return, without settling the call. The session stays open because other calls use it; a
+		// grant that still arrives is released.
 		k.kind = ErrIndeterminate
 		k.cause = k.abandonErr
-		k.mayHoldUntil(k.latestExpiry(max(k.deadline, now+pauseTolerance)))
+		sessionEnd := max(k.deadline, now+pauseTolerance) // the abort below may be postponed
+		k.mayHoldUntil(k.latestExpiry(sessionEnd))
 		k.notify()
 	}
+
 	if now < k.deadline {
-		if k.waitSent > MaxWait && k.abandonErr == nil && now >= k.waitEnd {
+		longWaitEnded := k.waitSent > MaxWait && now >= k.waitEnd
+		if longWaitEnded && k.abandonErr == nil {
 			k.session.cancel(k.owner) // over hours, the server's clock may fall behind by more than transportTimeout
 		}
 		c.timers.schedule(&k.timer, k.deadline)
 		return
 	}
+
 	if c.timers.postponeAfterPause(&k.timer, now) {
 		return
 	}
@@ -195,6 +208,7 @@ func (c *Client) abandon(k *acquisition, why error, grace time.Duration) {
 	if k.abandonErr != nil || k.state == settled {
 		return
 	}
+
 	k.abandonErr = why
 	switch k.state {
 	case possiblySent:
@@ -203,7 +217,7 @@ func (c *Client) abandon(k *acquisition, why error, grace time.Duration) {
 		c.timers.schedule(&k.timer, min(k.cancelDeadline, k.deadline))
 	case granted:
 		k.discardGrant(why)
-	default:
+	default: // no attempt is in flight
 		var cause error
 		if !c.anyUsable() {
 			cause = c.whyNoLeader()
@@ -223,7 +237,9 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 	c.lock()
 	defer c.unlock()
 	now := c.now()
-	if k.state == granted && k.renewal == nil {
+
+	offered := k.state == granted && k.renewal == nil
+	if offered {
 		switch {
 		case ctxErr != nil:
 			c.abandon(k, ctxErr, 0)
@@ -238,10 +254,14 @@ func (t *Ticket) collect(ctx context.Context) (*Lock, error) {
 			t.lock = k.newLock()
 		}
 	}
-	if k.state != settled && k.kind == nil {
+
+	// An abandoned call whose cancel is unanswered has a result although it is not settled.
+	hasResult := k.state == settled || k.kind != nil
+	if !hasResult {
 		k.signaled = false // the caller has received the signal, and waits for another
 		return nil, nil
 	}
+
 	if t.lock == nil && t.err == nil { // keep the first error: an abandoned call may still be updated
 		t.err = k.failure(now)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+// acquireConfig is the result of an acquire's options.
 type acquireConfig struct {
 	wait      time.Duration
 	lease     time.Duration
@@ -148,13 +149,15 @@ func asPartOfSet() AcquireOption {
 	}}
 }
 
+// newAcquireConfig applies opts to the defaults, and validates the result and the key.
 func newAcquireConfig(key string, opts []AcquireOption) (acquireConfig, error) {
 	a := acquireConfig{wait: DefaultWait, lease: DefaultLease, limit: 1, renew: true}
 	for _, o := range opts {
-		if o.set != nil {
+		if o.set != nil { // the zero AcquireOption has no effect
 			a = o.set(a, o)
 		}
 	}
+
 	var err error
 	switch {
 	case a.wait < 0 || a.wait > MaxExtendedWait:

@@ -14,7 +14,7 @@ import (
 type callState uint8
 
 const (
-	waiting      callState = iota // in Client.waiting or Client.urgent; has no session
+	waiting      callState = iota // in the list that Client.listFor returns; has no session
 	queued                        // in session.out; no byte has been sent
 	possiblySent                  // passed to Write; in session.pending
 	granted                       // acquire only: the grant has arrived, Ticket.collect has not checked it yet
@@ -47,7 +47,7 @@ type call struct {
 	state          callState
 	redirects      uint8         // Moved replies so far
 	retried        bool          // an earlier attempt may have been executed
-	toleratesDelay bool          // a renewal that can wait for an announcement until lock.overdueAt
+	toleratesDelay bool          // a renewal that is not urgent before lock.overdueAt; see startRenewal
 	signaled       bool          // done has been signaled
 	attemptTimeout time.Duration // how long a retryable call waits before trying another session
 	abandonErr     error         // why the caller stopped waiting, if it has
@@ -76,14 +76,21 @@ type transmission struct {
 // An outcome is the result of a call.
 type outcome struct {
 	reply wire.Reply // the successful reply; only a page of holders keeps its Text
-	kind  error      // see Error.Kind; nil on success
+	kind  error      // see Error.Kind; nil on success. Set before settled if the caller has its result early
 	cause error
 	scope Scope // see Error.Scope
 }
 
-// sendUntil is the last time at which the request may be sent.
+// hasWait reports whether the server may keep the request waiting. An acquire without a wait is one immediate attempt.
+func (k *call) hasWait() bool { return k.waitEnd > k.start }
+
+// seeksOrphan reports whether the call is the query of an orphan, which asks for the grant to one owner.
+func (k *call) seeksOrphan() bool { return k.selector.holder != 0 }
+
+// sendUntil is the last time at which the request may be sent: the end of an acquire's wait, or else the deadline. So an
+// immediate attempt has the whole transport timeout to find a leader.
 func (k *call) sendUntil() time.Duration {
-	if k.op == wire.OpAcquire && k.waitEnd > k.start {
+	if k.op == wire.OpAcquire && k.hasWait() {
 		return k.waitEnd
 	}
 	return k.deadline
@@ -98,10 +105,12 @@ func (k *call) onTimer(now time.Duration) {
 			c.timers.schedule(&k.timer, k.lock.overdueAt)
 			return
 		}
+		// The renewal is overdue. From here on it counts as a prompt call, which makes the search for a leader urgent.
 		k.toleratesDelay = false
 		c.promptCalls++
 		poke(c.connector.wake)
 	}
+
 	switch {
 	case k.state == waiting || k.state == queued:
 		if now < k.sendUntil() {
@@ -122,6 +131,8 @@ func (k *call) onTimer(now time.Duration) {
 func (k *call) checkAttemptTimeout(now time.Duration) {
 	c := k.c
 	s := k.session
+
+	// The whole call is out of time.
 	if now >= k.deadline {
 		if c.timers.postponeAfterPause(&k.timer, now) {
 			return
@@ -132,10 +143,14 @@ func (k *call) checkAttemptTimeout(now time.Duration) {
 		c.assignCalls(now)
 		return
 	}
+
+	// A long poll is not overdue before the wait that it asked for has ended.
 	if due := k.sentAt + k.waitSent + k.attemptTimeout; now < due {
 		c.timers.schedule(&k.timer, min(due, k.deadline))
 		return
 	}
+
+	// Only this attempt is out of time.
 	s.drop(k)
 	s.suspect(now)
 	k.prepareRetry()
@@ -158,10 +173,14 @@ func (k *call) readOnly() bool {
 	return k.op == wire.OpQuery || k.op == wire.OpPing || k.op == wire.OpHolders
 }
 
-// isPrompt reports whether a leader answers the call at once, and a caller or a lease depends on that.
+// isPrompt reports whether a leader answers the call at once, and a caller or a lease depends on that. Such calls are
+// counted in Client.promptCalls.
 func (k *call) isPrompt() bool {
-	return k.op != wire.OpAcquire && k.op != wire.OpHolders && k.selector.holder == 0 && !k.toleratesDelay
+	return !k.waitsForKey() && !k.seeksOrphan() && !k.toleratesDelay
 }
+
+// waitsForKey reports whether the call is of a kind that the server may hold until the key changes.
+func (k *call) waitsForKey() bool { return k.op == wire.OpAcquire || k.op == wire.OpHolders }
 
 // settle ends a call, or the current attempt of an acquire. Requires c.mu.
 func (k *call) settle(kind, cause error) {
@@ -177,13 +196,17 @@ func (k *call) conclude(kind, cause error) {
 	c := k.c
 	c.timers.unschedule(&k.timer)
 	k.state = settled
-	if k.kind == nil { // otherwise the caller already has its result
+	if k.kind == nil { // otherwise the caller already has its result; see acquisition.checkReplyDeadline
 		k.kind = kind
 		k.cause = cause
 	}
+
+	// The callback runs before the call is counted as done, so that a closed client does not look idle between this
+	// call and one that the callback submits.
 	if k.onSettle != nil {
 		k.onSettle(k)
 	}
+
 	if k.isPrompt() {
 		c.promptCalls--
 	}
@@ -207,12 +230,13 @@ func (k *call) notify() {
 	}
 }
 
-// settleUnsent ends a call that was definitely not executed.
+// settleUnsent ends a call whose current attempt was definitely not executed. Requires c.mu.
 func (k *call) settleUnsent(kind, cause error) {
 	k.list.remove(k)
 	if k.session != nil {
 		k.session.detach(k) // its entry in the session's queue is skipped
 	}
+
 	if k.retried {
 		// An earlier attempt may have been executed after all.
 		if cause == nil {
@@ -221,42 +245,49 @@ func (k *call) settleUnsent(kind, cause error) {
 		k.settleUnanswered(cause)
 		return
 	}
+
 	if k.abandonErr != nil {
 		kind = k.abandonErr
 	}
 	k.settle(kind, cause)
 }
 
-// settleUnanswered ends a call that may or may not have been executed.
+// settleUnanswered ends a call that may or may not have been executed. That makes no difference for a read, so
+// only the others are indeterminate. Requires c.mu.
 func (k *call) settleUnanswered(cause error) {
 	if k.readOnly() {
 		k.settle(ErrUnavailable, cause)
 		return
 	}
+
 	if a := k.acquire; a != nil {
 		a.mayHoldUntil(a.latestExpiry(k.c.now()))
 	}
 	k.settle(ErrIndeterminate, cause)
 }
 
-// failure returns the error of a settled call, or nil if it succeeded.
+// failure returns the error of a settled call, or nil if it succeeded. now matters only for an acquire.
 func (k *call) failure(now time.Duration) error {
 	if k.kind == nil {
 		return nil
 	}
+
 	cause := k.cause
 	if k.retried && k.op == wire.OpRelease && errors.Is(k.kind, ErrNotHeld) {
 		cause = ErrRepeated
 	}
+
 	e := newError(opName(k.op), k.key, k.kind, cause)
 	e.Scope = max(e.Scope, k.scope)
 	if a := k.acquire; a != nil && a.takenUntil > 0 && errors.Is(k.kind, ErrIndeterminate) {
+		// Convert from the client's clock to the caller's.
 		e.TakenUntil = time.Now().Add(a.takenUntil - now)
 	}
 	return e
 }
 
-// settleUngranted ends an acquire that was definitely not granted.
+// settleUngranted ends a call that the leader has answered with Timeout or Busy. If the caller has given up, that is
+// the result instead, because Timeout is also the reply to its cancel. Requires c.mu.
 func (k *call) settleUngranted(kind, cause error) {
 	if k.abandonErr != nil {
 		kind = k.abandonErr
@@ -267,12 +298,13 @@ func (k *call) settleUngranted(kind, cause error) {
 
 // unsentError explains why a call reached its send deadline without being sent. Requires c.mu.
 func (k *call) unsentError() (kind, cause error) {
-	switch here := k.state == queued || k.c.anyUsable(); {
+	hasLeader := k.state == queued || k.c.anyUsable()
+	switch {
 	case k.session != nil && k.session.awaitsPong:
 		return ErrUnavailable, errNoReply
-	case here && k.op == wire.OpAcquire:
+	case hasLeader && k.op == wire.OpAcquire:
 		return ErrTimeout, errStillQueued
-	case here: // not ErrTimeout: the call was not waiting for a lock
+	case hasLeader: // not ErrTimeout: the call was not waiting for a lock
 		return ErrUnavailable, errStillQueued
 	}
 	return ErrUnavailable, k.c.whyNoLeader()

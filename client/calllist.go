@@ -43,6 +43,7 @@ func (l *callList) remove(k *call) {
 	if l == nil || k.list != l {
 		return
 	}
+
 	if k.prev != nil {
 		k.prev.next = k.next
 	} else {
@@ -53,12 +54,14 @@ func (l *callList) remove(k *call) {
 	} else {
 		l.last = k.prev
 	}
+
 	k.list = nil
 	k.prev = nil
 	k.next = nil
 	l.n--
 }
 
+// all returns a copy of the list, so that the caller can remove calls while it iterates.
 func (l *callList) all() []*call {
 	res := make([]*call, 0, l.n)
 	for k := l.first; k != nil; k = k.next {
@@ -67,6 +70,7 @@ func (l *callList) all() []*call {
 	return res
 }
 
+// pop removes and returns the first call, or nil.
 func (l *callList) pop() *call {
 	k := l.first
 	if k != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// noticeableDelay is the time before its first send from which an acquire reports how long it has already
+	// noticeableDelay is how long an acquire must have been unsent before it tells the leader how long it has already
 	// waited.
 	noticeableDelay = 20 * time.Millisecond
 	// welcomeLifetime is how long a welcome is trusted to say that the cluster has version 1 members.
@@ -49,6 +49,7 @@ func (s *session) checkSupport(k *call, now time.Duration) error {
 		return unsupported(fmt.Sprintf("a minimum hold needs protocol version 2, which not every member of the cluster at %s speaks; "+
 			"upgrade all members", s.addr))
 	}
+
 	if s.peer.version2() {
 		return nil
 	}
@@ -61,7 +62,8 @@ func (s *session) checkSupport(k *call, now time.Duration) error {
 // needsFreshWelcome reports whether checkSupport would refuse the call because of an upgrade that may have
 // finished since the handshake.
 func (s *session) needsFreshWelcome(k *call) bool {
-	return k.acquire != nil && k.acquire.atLeast > 0 && s.peer.oldest == wire.Version && k.start-s.openedAt > welcomeLifetime
+	hasMinimum := k.acquire != nil && k.acquire.atLeast > 0
+	return hasMinimum && s.peer.oldest == wire.Version && k.start-s.openedAt > welcomeLifetime
 }
 
 // remainingWait returns how long the server may still keep the request waiting.
@@ -71,7 +73,11 @@ func (k *call) remainingWait(now time.Duration) time.Duration {
 
 // hasWaited reports whether an acquire should claim its place in the queue of a new leader.
 func (k *call) hasWaited(now time.Duration) bool {
-	return k.op == wire.OpAcquire && k.waitEnd > k.start && (k.redirects > 0 || len(k.acquire.orphans) > 0 || now-k.start >= noticeableDelay)
+	if k.op != wire.OpAcquire || !k.hasWait() {
+		return false
+	}
+	sentBefore := k.redirects > 0 || len(k.acquire.orphans) > 0
+	return sentBefore || now-k.start >= noticeableDelay
 }
 
 // hasFractionalWait reports whether the version 1 frame, which rounds up to seconds, would make an acquire time out
@@ -86,8 +92,9 @@ func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
 	req := wire.Request{Op: k.op, Owner: k.owner, Token: k.token}
 	req.Text = append(k.c.scratch[:0], k.key...)
 	wait := k.remainingWait(now)
+
 	switch {
-	case version2 && k.selector.holder != 0:
+	case version2 && k.seeksOrphan():
 		req.Op = wire.OpFind
 		req.Holder = k.selector.holder
 	case version2 && (k.hasWaited(now) || k.hasFractionalWait() || k.extendedFeature(now) != ""):
@@ -96,8 +103,9 @@ func (k *call) append(buf []byte, version2 bool, now time.Duration) []byte {
 		req.Wait = uint8(wholeSeconds(wait))
 		req.Lease = uint8(k.lease)
 	}
+
 	k.sentOp = req.Op
-	k.waitSent = seconds(req.Wait) + milliseconds(req.WaitMS)
+	k.waitSent = seconds(req.Wait) + milliseconds(req.WaitMS) // a frame has at most one of the two
 	buf, err := wire.AppendRequest(buf, &req)
 	if err != nil {
 		panic(fmt.Sprintf("holdfast client: request was not validated: %v", err))
@@ -113,9 +121,12 @@ func (k *call) extend(req *wire.Request, wait, now time.Duration) {
 	case wire.OpAcquire:
 		req.Op = wire.OpAcquireExt
 		req.Limit = k.acquire.limit
-		req.Value = append(req.Text[len(req.Text):], k.acquire.value...)
-		if k.waitEnd > k.start {
-			req.WaitedMS = uint32(min(max(k.c.now()-k.start, 0).Milliseconds(), math.MaxUint32)) // a stale time would cost it places
+		req.Value = append(req.Text[len(req.Text):], k.acquire.value...) // in Client.scratch, behind the key
+		if k.hasWait() {
+			// A new leader orders its queue by this time. Read the clock again, because now is as old as the batch, and
+			// too short a time would put the acquire behind later ones.
+			waited := max(k.c.now()-k.start, 0)
+			req.WaitedMS = uint32(min(waited.Milliseconds(), math.MaxUint32))
 		}
 	case wire.OpKeep:
 		req.Op = wire.OpKeepExt
@@ -124,8 +135,9 @@ func (k *call) extend(req *wire.Request, wait, now time.Duration) {
 		req.DelayMS = wholeMilliseconds(k.holdUntil - now)
 	case wire.OpHolders:
 		req.HoldersVersion = k.selector.version
-		req.Token = k.selector.after
+		req.Token = k.selector.after // the cursor of the page
 	}
+
 	if k.relay != nil {
 		k.relay.extend(req)
 	}

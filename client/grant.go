@@ -15,21 +15,25 @@ func (k *acquisition) receiveGrant(now time.Duration) {
 	k.state = granted
 	k.grantedAt = now
 	k.mayHoldUntil(now + seconds(k.lease)) // the lease began before the grant arrived
+
 	// The lease began waited_ms after the server read the request, which was after sentAt. The cap keeps a server
 	// that overstates the wait from extending the lease.
 	k.setLease(min(k.sentAt+milliseconds(k.reply.WaitedMS), now), k.lease)
 	k.minimumDue = k.atLeast > seconds(k.lease) && !k.partOfSet
+
+	afterLongWait := k.waitSent > MaxWait && now-k.sentAt > MaxWait
 	switch {
 	case k.abandonErr != nil:
 		k.discardGrant(k.abandonErr)
 	case k.generation != k.c.generation:
 		k.discardGrant(k.c.replacedErr)
-	case now < k.deadline && k.waitSent > MaxWait && now-k.sentAt > MaxWait:
+	case afterLongWait && now < k.deadline:
 		// After a wait of hours, the server's measure of that wait can differ from the client's by more than the
 		// lease, so only a renewal gives a reliable lease deadline.
-		k.validUntil = 0
+		k.validUntil = 0 // already past, so the grant is discarded unless the renewal succeeds
 		k.renewGrant(now, min(k.deadline, now+seconds(k.lease)))
 	case k.minimumDue && now < k.deliverBy():
+		// The minimum hold must outlast a crash of the holder, so the lease has to cover it before the work starts.
 		k.renewGrant(now, now+minimumTimeout(k.deliverBy()-now))
 	default:
 		k.offerGrant(now)
@@ -55,14 +59,17 @@ func (k *acquisition) renewGrant(now, deadline time.Duration) {
 	if k.minimumDue {
 		k.renewal.lease = wholeSeconds(k.atLeast)
 	}
+
 	k.c.timers.schedule(&k.timer, k.deadline)
 	k.c.submit(k.renewal)
 }
 
+// onGrantRenewed handles the outcome of renewGrant. Requires c.mu.
 func (k *acquisition) onGrantRenewed(renewal *call) {
 	now := k.c.now()
 	k.renewal = nil
-	k.mayHoldUntil(now + seconds(renewal.lease))
+	k.mayHoldUntil(now + seconds(renewal.lease)) // even an unanswered renewal may have been executed
+
 	switch {
 	case renewal.kind == nil:
 		k.setLease(renewal.sentAt, renewal.lease)
@@ -80,21 +87,25 @@ func (k *acquisition) onGrantRenewed(renewal *call) {
 
 // offerGrant wakes the caller, unless it is already too late. Requires c.mu.
 func (k *acquisition) offerGrant(now time.Duration) {
-	if now >= k.deadline || (k.retry && now >= k.validUntil) {
+	// An expired grant can lead to a new attempt, but for the Ticket of Submit only before its caller is woken. See
+	// mayRetry.
+	expiredWithRetry := k.retry && now >= k.validUntil
+	if now >= k.deadline || expiredWithRetry {
 		k.discardGrant(errLateGrant)
 	} else {
 		k.notify() // the caller runs the final check in Ticket.collect
 	}
 }
 
-// discardGrant releases a grant that will not be delivered and settles its call as indeterminate. Requires c.mu.
+// discardGrant releases a grant that will not be delivered and ends its attempt as indeterminate. Requires c.mu.
 func (k *acquisition) discardGrant(why error) {
-	if r := k.renewal; r != nil {
+	if renewal := k.renewal; renewal != nil {
 		k.renewal = nil
-		r.onSettle = nil
-		k.mayHoldUntil(k.c.now() + seconds(r.lease))
-		k.c.dropCall(r, ErrNotHeld)
+		renewal.onSettle = nil // or dropping it would offer or discard the grant again
+		k.mayHoldUntil(k.c.now() + seconds(renewal.lease))
+		k.c.dropCall(renewal, ErrNotHeld)
 	}
+
 	k.releaseGrant()
 	k.settle(ErrIndeterminate, why)
 }
@@ -109,5 +120,5 @@ func (k *acquisition) releaseGrant() {
 // given the time that is left to deliver the lock.
 func minimumTimeout(left time.Duration) time.Duration { return min(left/2, transportTimeout) }
 
-// minimumRefused returns the cause of an acquire that failed because that renewal was refused.
+// minimumRefused returns the cause of an acquire that failed because the renewal for its minimum hold was refused.
 func minimumRefused(refusal error) error { return fmt.Errorf("%w: %w", ErrAtLeast, terse{refusal}) }

@@ -47,25 +47,32 @@ type orphan struct {
 	timer                   // for the next query; not scheduled while one is in flight
 }
 
-// searchForOrphan starts the search for a grant to the current attempt of k. If waits is set, k goes on with a new
+// searchForOrphan starts the search for a grant to the current attempt of k. If retrying is set, k goes on with a new
 // attempt. Requires c.mu.
-func (k *acquisition) searchForOrphan(waits bool, now time.Duration) {
+func (k *acquisition) searchForOrphan(retrying bool, now time.Duration) {
 	c := k.c
-	if c.closed || (!waits && len(c.orphans) >= maxOrphans) {
+	overLimit := !retrying && len(c.orphans) >= maxOrphans
+	if c.closed || overLimit {
 		return
 	}
-	o := &orphan{c: c, key: k.key, owner: k.owner, sentTo: k.sentTo, waitEnd: k.sentAt + k.waitSent + confirmDelay, until: k.takenUntil}
+
+	o := &orphan{
+		c: c, key: k.key, owner: k.owner, sentTo: k.sentTo,
+		waitEnd: k.sentAt + k.waitSent + confirmDelay, until: k.takenUntil,
+	}
 	o.handler = o
 	o.adoptable = k.relay != nil
 	c.orphans[o] = true
 	if lease := seconds(k.lease); k.waitSent > MaxWait || lease > MaxLease {
-		o.pollUntil = o.until - lease + 4*orphanPollInterval // a little beyond the latest possible grant
+		latestGrant := o.until - lease
+		o.pollUntil = latestGrant + 4*orphanPollInterval
 	}
-	if waits {
+	if retrying {
 		o.waiter = k
 		o.until = max(o.until, k.deadline)
 		k.orphans = append(k.orphans, o)
 	}
+
 	if k.state == granted { // its release is on the way, and the search only has to confirm that
 		c.timers.schedule(&o.timer, now+holderPollInterval)
 	} else {
@@ -79,6 +86,7 @@ func (o *orphan) onTimer(now time.Duration) {
 		delete(o.c.orphans, o)
 		return
 	}
+
 	o.c.submit(&call{
 		op: wire.OpQuery, key: o.key, selector: selector{holder: o.owner}, start: now, deadline: o.until,
 		attemptTimeout: maxAttemptTimeout, onSettle: o.handleReply,
@@ -89,42 +97,53 @@ func (o *orphan) onTimer(now time.Duration) {
 func (o *orphan) handleReply(query *call) {
 	c := o.c
 	now := c.now()
-	found := query.kind == nil && query.reply.Token != 0 && query.reply.Holder == o.owner
+
+	// A version 1 session can only ask for the key's oldest holder, which may be another client.
+	answered := query.kind == nil
+	describesGrant := answered && query.reply.Token != 0 // 0 is never the token of a grant
+	found := describesGrant && query.reply.Holder == o.owner
 	if found {
 		c.logLocked(slog.LevelDebug, "releasing orphaned grant", "key", o.key, "token", query.reply.Token)
 		c.releaseUndelivered(grantRef{o.key, query.reply.Token, query.generation}, o.adoptable, o.until)
-	} else if query.kind == nil {
+	} else if answered {
 		o.absentAt = query.sentAt
 	}
-	k := o.waiter
+
+	// Schedule the next query, or end the search.
+	waiter := o.waiter
+	absentAtLaterLeader := answered && !found && o.sentTo.known() && query.sentTo.supersedes(o.sentTo)
+	useNextDelay := o.delays < len(orphanQueryDelays) && (waiter == nil || orphanQueryDelays[o.delays] < holderPollInterval)
 	switch {
-	case c.closed, found && k == nil:
+	case c.closed, found && waiter == nil:
 		delete(c.orphans, o)
-	case k != nil && query.kind == nil && !found && o.sentTo.known() && query.sentTo.supersedes(o.sentTo):
-		c.timers.schedule(&o.timer, o.until) // its queue has ended with its leader, so only the end of the acquire needs another query
-	case o.delays < len(orphanQueryDelays) && (k == nil || orphanQueryDelays[o.delays] < holderPollInterval):
+	case waiter != nil && absentAtLaterLeader:
+		// The orphan's queue has ended with its leader, so only the end of the acquire needs another query.
+		c.timers.schedule(&o.timer, o.until)
+	case useNextDelay:
 		c.timers.schedule(&o.timer, now+orphanQueryDelays[o.delays])
 		o.delays++
-	case k != nil:
+	case waiter != nil:
 		c.timers.schedule(&o.timer, now+holderPollInterval)
 	case now < o.pollUntil:
 		c.timers.schedule(&o.timer, now+orphanPollInterval)
 	default:
 		delete(c.orphans, o)
 	}
+
+	// Tell the acquire. This comes last, because it may bring the next query forward.
 	switch {
-	case k != nil && k.state == confirming:
-		k.confirmTimeout(now + confirmDelay)
-	case k != nil && found: // another orphan may be next in the queue
-		for _, other := range k.orphans {
+	case waiter != nil && waiter.state == confirming:
+		waiter.confirmTimeout(now + confirmDelay)
+	case waiter != nil && found: // another orphan may be next in the queue
+		for _, other := range waiter.orphans {
 			other.queryBy(now + confirmDelay)
 		}
 	}
 }
 
-// queryBy brings the next query forward. Requires c.mu.
+// queryBy brings the next query forward. It does nothing while a query is in flight. Requires c.mu.
 func (o *orphan) queryBy(at time.Duration) {
-	if o.pos != 0 && at < o.at {
+	if o.scheduled() && at < o.at {
 		o.c.timers.schedule(&o.timer, at)
 	}
 }

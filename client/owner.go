@@ -7,7 +7,8 @@ import (
 )
 
 // newOwner returns the owner of a request other than an acquire. It only matches the reply to the request, so
-// it does not matter if another process uses the same one.
+// it does not matter if another process uses the same one. The lowest bit is set because a call's owner is 0 until one
+// is drawn.
 func newOwner() uint64 { return rand.Uint64() | 1 }
 
 // acquireOwners provides the owners of the acquire attempts in one write. The client releases a grant that it finds
@@ -22,6 +23,7 @@ type acquireOwners struct {
 
 // next returns a new owner. The write has at most more acquires after this one.
 func (a *acquireOwners) next(more int) (owner uint64) {
+	// 0 stands for no owner, so it is skipped.
 	for owner == 0 {
 		if a.unused == 0 {
 			a.unused = min(8*(1+more), len(a.buf))
@@ -29,6 +31,7 @@ func (a *acquireOwners) next(more int) (owner uint64) {
 				_, _ = crand.Read(b) // never returns an error; it crashes the process instead
 			}
 		}
+
 		a.unused -= 8
 		owner = binary.BigEndian.Uint64(a.buf[a.unused:])
 	}

@@ -17,7 +17,8 @@ func (p *ticketPool) get() *Ticket {
 	return newTicket(make(chan struct{}, 1))
 }
 
-// pooled reports whether the call came from a ticketPool, so that exactly one goroutine waits for it.
+// pooled reports whether the call came from a ticketPool, so that exactly one goroutine waits for it. Only such a call
+// has a buffered done channel, because closing the channel would prevent its reuse.
 func (k *call) pooled() bool { return cap(k.done) > 0 }
 
 // put returns a ticket to the pool. Its call must have succeeded and its signal must have been
@@ -30,7 +31,8 @@ func (p *ticketPool) put(t *Ticket) {
 
 // signal wakes a call's waiters. It sends on the reusable channel of a pooled call and closes any other.
 func signal(done chan struct{}) {
-	if cap(done) > 0 {
+	reusable := cap(done) > 0
+	if reusable {
 		done <- struct{}{}
 	} else {
 		close(done)

@@ -21,23 +21,31 @@ func (c *Client) Relay(ctx context.Context, r relay.Request) (relay.Result, erro
 	if r.Op == wire.OpAcquire {
 		return c.relayAcquire(ctx, r)
 	}
-	k := &call{op: r.Op, key: r.Key, token: r.Token, lease: wholeSeconds(r.Lease), attemptTimeout: maxAttemptTimeout, relay: &relayed{Request: r}}
+
+	k := &call{
+		op: r.Op, key: r.Key, token: r.Token, lease: wholeSeconds(r.Lease),
+		attemptTimeout: maxAttemptTimeout, relay: &relayed{Request: r},
+	}
+	// The client treats these two as a renewal and a release. relayed.extend restores the op on the wire.
 	switch r.Op {
 	case wire.OpShorten:
 		k.op = wire.OpKeep
 	case wire.OpAbandon:
 		k.op = wire.OpRelease
 	}
+
 	err := c.request(ctx, k, wire.ValidKey(r.Key))
 	c.lock()
 	defer c.unlock()
 	return c.relayResult(k), err
 }
 
+// relayAcquire makes one immediate attempt. Unlike Acquire, it does not wait for the reply to a cancel.
 func (c *Client) relayAcquire(ctx context.Context, r relay.Request) (relay.Result, error) {
 	t := c.tickets.get()
 	t.call.relay = &relayed{Request: r}
 	c.start(ctx, t, r.Key, []AcquireOption{WithWait(0), WithLease(r.Lease), WithValue(r.Value), WithoutRenewal()})
+
 	select {
 	case <-t.call.done:
 	case <-ctx.Done():
@@ -45,6 +53,7 @@ func (c *Client) relayAcquire(ctx context.Context, r relay.Request) (relay.Resul
 		<-t.call.done
 	}
 	l, err := t.collect(ctx)
+
 	c.lock()
 	defer c.unlock()
 	result := c.relayResult(&t.call.call)
@@ -55,7 +64,7 @@ func (c *Client) relayAcquire(ctx context.Context, r relay.Request) (relay.Resul
 	return result, err
 }
 
-// relayResult requires c.mu.
+// relayResult describes the last attempt of k, even if that failed. Requires c.mu.
 func (c *Client) relayResult(k *call) relay.Result {
 	return relay.Result{
 		Leader: k.relay.sentTo, SentAt: time.Now().Add(k.sentAt - c.now()), Owner: k.owner, Token: k.reply.Token, Page: k.reply.Text,
@@ -65,15 +74,20 @@ func (c *Client) relayResult(k *call) relay.Result {
 // acceptRelayed reports whether r may be sent on this session, and records the session if so. Requires c.mu.
 func (s *session) acceptRelayed(r *relayed) bool {
 	leader := relay.Leader{Session: s.id, Epoch: s.term.epoch}
-	if (r.Leader != (relay.Leader{}) && r.Leader != leader) || (r.Op == wire.OpAbandon && !s.subscribed) {
+	boundElsewhere := r.Leader != (relay.Leader{}) && r.Leader != leader
+	lacksAbandon := r.Op == wire.OpAbandon && !s.subscribed // only nodes that offer subscriptions have that op
+	if boundElsewhere || lacksAbandon {
 		return false
 	}
+
 	r.sentTo = leader
 	return true
 }
 
 // extend adds what only a gateway can ask for to a version 2 request.
 func (r *relayed) extend(req *wire.Request) {
+	// Send the exact lease instead of the call's whole seconds, because its parity has a meaning: an even number of
+	// milliseconds marks a gateway's grant as never renewed. See frontend.neverRenewed.
 	req.LeaseMS = wholeMilliseconds(r.Lease)
 	req.LeaseVersion = r.LeaseVersion
 	if r.Op == wire.OpShorten || r.Op == wire.OpAbandon {
@@ -81,13 +95,16 @@ func (r *relayed) extend(req *wire.Request) {
 	}
 }
 
-// releaseUndelivered releases a grant that its caller never had. A gateway's caller may have adopted it through another
-// gateway, so that is left to the leader to judge. Requires c.mu.
+// releaseUndelivered releases a grant that its caller never had. A gateway's grant is adoptable: its caller may have
+// recognized it by its value, through another gateway, which then renews it. So it is ended with OpAbandon, which the
+// leader executes only if the grant was never renewed. until is the latest time at which the grant can expire.
+// Requires c.mu.
 func (c *Client) releaseUndelivered(g grantRef, adoptable bool, until time.Duration) {
 	if !adoptable {
 		c.releaseInBackground(g, 0)
 		return
 	}
+
 	now := c.now()
 	k := new(call).asRelease(g, 0, now, max(until, now+transportTimeout))
 	k.relay = &relayed{Request: relay.Request{Op: wire.OpAbandon}}

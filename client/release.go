@@ -60,11 +60,13 @@ func (r *backgroundRelease) onTimer(now time.Duration) {
 	if r.c.closed {
 		timeout = closeTimeout
 	}
+
 	k := new(call).asRelease(r.grant, r.holdUntil, now, now+timeout)
 	k.onSettle = r.onCallDone
 	r.c.submit(k)
 }
 
+// onCallDone repeats an unanswered call, or ends the release. Requires c.mu.
 func (r *backgroundRelease) onCallDone(k *call) {
 	c := r.c
 	if k.unanswered() && !c.closed && c.releasing <= maxBackgroundReleases {
@@ -72,8 +74,10 @@ func (r *backgroundRelease) onCallDone(k *call) {
 		c.timers.schedule(&r.timer, c.now())
 		return
 	}
+
 	c.releasing--
-	if errors.Is(k.kind, ErrRefused) && r.holdUntil > k.start {
+	delayed := r.holdUntil > k.start
+	if delayed && errors.Is(k.kind, ErrRefused) {
 		c.logLocked(slog.LevelWarn, "delayed release refused, the lock will expire with its lease", "key", k.key, "token", k.token, "err", k.cause)
 	}
 	c.logLocked(slog.LevelDebug, "background release finished", "key", k.key, "token", k.token, "err", k.kind)

@@ -54,7 +54,9 @@ func (c *Client) ReleaseTokenAfter(ctx context.Context, key string, token uint64
 	if argErr == nil {
 		c.markEnded(key, token, errReleasedByToken) // otherwise its holder would keep working
 	}
-	return c.request(ctx, &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + d, attemptTimeout: maxAttemptTimeout}, argErr)
+
+	k := &call{op: wire.OpRelease, key: key, token: token, holdUntil: c.now() + d, attemptTimeout: maxAttemptTimeout}
+	return c.request(ctx, k, argErr)
 }
 
 // KeepToken renews the grant identified by key and token once, for callers that have no [Lock]. The lease
@@ -69,6 +71,7 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 	if argErr == nil {
 		argErr = wire.ValidKey(key)
 	}
+
 	k := &call{op: wire.OpKeep, key: key, token: token, lease: wholeSeconds(lease), attemptTimeout: attemptTimeoutFor(lease)}
 	if err := c.request(ctx, k, argErr); err != nil {
 		if errors.Is(err, ErrNotHeld) {
@@ -76,10 +79,12 @@ func (c *Client) KeepToken(ctx context.Context, key string, token uint64, lease 
 		}
 		return time.Time{}, err
 	}
+
 	end := leaseDeadline(k.sentAt, k.lease)
 	c.lock()
 	defer c.unlock()
 	if l := c.lockOf(key, token); l != nil && l.generation == k.generation {
+		// Check first, so that a reply after the lease deadline does not revive the lock.
 		l.checkExpiry(c.now())
 		if l.state == held {
 			l.validUntil = max(l.validUntil, end)
@@ -98,6 +103,7 @@ func (c *Client) request(ctx context.Context, k *call, argErr error) error {
 	return err
 }
 
+// roundTrip is request without the hook. The caller has set k.start.
 func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 	if argErr != nil {
 		return newError(opName(k.op), k.key, ErrRefused, argErr)
@@ -105,7 +111,8 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 	if err := ctx.Err(); err != nil && !k.outlivesContext() {
 		return newError(opName(k.op), k.key, err, nil)
 	}
-	k.deadline = max(k.start, k.waitEnd) + transportTimeout
+
+	k.deadline = max(k.start, k.waitEnd) + transportTimeout // only a long poll has a waitEnd
 	k.done = make(chan struct{})
 	c.lock()
 	if c.closed {
@@ -115,6 +122,7 @@ func (c *Client) roundTrip(ctx context.Context, k *call, argErr error) error {
 	k.generation = c.generation
 	c.submit(k)
 	c.unlock()
+
 	return c.await(ctx, k)
 }
 
@@ -153,6 +161,7 @@ func (c *Client) dropCall(k *call, why error) {
 		k.settleUnsent(why, cause)
 		return
 	}
+
 	if k.waitSent > 0 {
 		k.session.cancel(k.owner) // frees the server's watcher
 	}

@@ -25,6 +25,8 @@ func (k *acquisition) endAttempt(kind, cause error) {
 	case errors.Is(kind, ErrIndeterminate):
 		now := c.now()
 		retry := k.mayRetry(now)
+		// A grant that has arrived is released by its token. It needs a search only if another attempt follows, whose
+		// timeout must be confirmed.
 		if retry || k.state != granted {
 			k.searchForOrphan(retry, now)
 		}
@@ -33,7 +35,7 @@ func (k *acquisition) endAttempt(kind, cause error) {
 		} else {
 			k.endAcquire(kind, cause)
 		}
-	case kind == nil || len(k.orphans) == 0:
+	case kind == nil || len(k.orphans) == 0: // no earlier attempt can change the result
 		k.endAcquire(kind, cause)
 	case errors.Is(kind, ErrTimeout) && !c.closed:
 		// A timeout promises that no lock is held for the caller, which includes the earlier attempts.
@@ -53,23 +55,28 @@ func (k *acquisition) endAttempt(kind, cause error) {
 // mayRetry reports whether an indeterminate attempt is followed by another. An acquire with a wait of 0 is always
 // past its send deadline, and the Ticket of Submit cannot wait again once its Done channel is closed. Requires c.mu.
 func (k *acquisition) mayRetry(now time.Duration) bool {
-	return k.retry && k.abandonErr == nil && !k.c.closed && now < k.waitEnd && (k.pooled() || !k.signaled)
+	wanted := k.retry && k.abandonErr == nil && !k.c.closed
+	canWaitAgain := k.pooled() || !k.signaled
+	return wanted && now < k.waitEnd && canWaitAgain
 }
 
 // nextAttempt schedules a new attempt after an indeterminate one. Requires c.mu.
 func (k *acquisition) nextAttempt(cause error, now time.Duration) {
 	k.c.logLocked(slog.LevelDebug, "acquire is indeterminate, starting a new attempt", "key", k.key, "reason", cause)
-	backoff := min(firstRetryBackoff<<min(len(k.orphans)-1, 10), maxRetryBackoff)
+
 	k.state = backingOff
-	k.owner = 0
+	k.owner = 0 // session.encode draws a new one; a grant to the old one is released as an orphan
 	k.redirects = 0
 	k.scope = ScopeCall
 	k.orphanCause = cause
+
+	doublings := min(len(k.orphans)-1, 10) // each indeterminate attempt has left an orphan
+	backoff := min(firstRetryBackoff<<doublings, maxRetryBackoff)
 	k.c.timers.schedule(&k.timer, min(now+backoff/2+rand.N(backoff/2), k.waitEnd))
 }
 
-// confirmTimeout ends the call with ErrTimeout if every orphan has been found absent since confirmAt. It has the
-// others queried again, no sooner than at. Requires c.mu.
+// confirmTimeout ends the call with ErrTimeout if every orphan has been found absent since confirmAt. Otherwise it
+// brings the next query for each remaining orphan forward to at, or to confirmAt if that is later. Requires c.mu.
 func (k *acquisition) confirmTimeout(at time.Duration) {
 	confirmed := true
 	for _, o := range k.orphans {
@@ -93,7 +100,7 @@ func (k *acquisition) endUnconfirmed(kind, cause error) {
 	k.endAcquire(ErrIndeterminate, opaque{fmt.Errorf("%w; next attempt: %s", k.orphanCause, last)})
 }
 
-// endAcquire records the outcome of an acquire. Requires c.mu.
+// endAcquire records the outcome of an acquire. The searches for its orphans go on without it. Requires c.mu.
 func (k *acquisition) endAcquire(kind, cause error) {
 	for _, o := range k.orphans {
 		o.detach(k.c.now())

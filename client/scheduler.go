@@ -18,23 +18,30 @@ type timer struct {
 	handler timerHandler
 }
 
+// scheduled reports whether the timer is in the queue. It is not while its handler runs, until that schedules it again.
+func (t *timer) scheduled() bool { return t.pos != 0 }
+
 // timerHandler is a timer's callback. onTimer runs with Client.mu held.
 type timerHandler interface{ onTimer(now time.Duration) }
 
+// timers is a min-heap by time, for container/heap.
 type timers []*timer
 
 func (h timers) Len() int           { return len(h) }
 func (h timers) Less(i, j int) bool { return h[i].at < h[j].at }
+
 func (h timers) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].pos = i + 1
 	h[j].pos = j + 1
 }
+
 func (h *timers) Push(x any) {
 	t := x.(*timer)
 	*h = append(*h, t)
 	t.pos = len(*h)
 }
+
 func (h *timers) Pop() any {
 	last := len(*h) - 1
 	t := (*h)[last]
@@ -62,9 +69,11 @@ func (q *timerQueue) schedule(t *timer, at time.Duration) {
 	if len(q.recent) == maxNewTimers {
 		q.flush()
 	}
+
 	q.recent = append(q.recent, t)
 	t.at = at
 	t.pos = -len(q.recent)
+
 	if at < q.wakeAt {
 		q.wakeAt = at
 		poke(q.wake)
@@ -77,6 +86,7 @@ func (q *timerQueue) unschedule(t *timer) {
 	case t.pos > 0:
 		heap.Remove(&q.heap, t.pos-1)
 	case t.pos < 0:
+		// The list is unordered, so its last timer fills the gap. That may be t itself, so t.pos is cleared last.
 		n := len(q.recent) - 1
 		last := q.recent[n]
 		q.recent[-t.pos-1] = last

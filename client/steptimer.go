@@ -21,6 +21,7 @@ type stepTimer struct {
 func (s *stepTimer) start(limit time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.due = time.Now().Add(limit)
 	s.postponed = false
 	if s.timer == nil {
@@ -37,12 +38,17 @@ func (s *stepTimer) stop() {
 	s.timer.Stop()
 }
 
+// fire runs when the runtime timer expires. It postpones the step once if that happened late, and otherwise ends it.
 func (s *stepTimer) fire() {
 	runtime.Gosched() // a timer runs ahead of the goroutines that wait for the CPU, and the reader may be one
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch late := time.Since(s.due); {
-	case s.due.IsZero() || late < 0: // the step has ended meanwhile
+
+	late := time.Since(s.due)
+	stopped := s.due.IsZero()
+	restarted := late < 0
+	switch {
+	case stopped || restarted: // the step has ended meanwhile
 	case late > pauseTolerance && !s.postponed:
 		s.postponed = true
 		s.timer.Reset(pauseTolerance)
