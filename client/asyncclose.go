@@ -19,7 +19,7 @@ type asyncCloseConn struct {
 func (f *asyncCloseConn) Close() error {
 	f.once.Do(func() {
 		f.closers.Go(func() {
-			_ = f.SetDeadline(time.Unix(1, 0))
+			_ = f.SetDeadline(time.Unix(1, 0)) // in the past; the zero time would mean no deadline
 			_ = f.Conn.Close()
 		})
 	})

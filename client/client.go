@@ -108,16 +108,26 @@ func newClient(endpoints []string, opts []Option) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client: endpoint %w", err)
 	}
+
 	c := &Client{
-		cfg: cfg, log: cfg.log, now: cfg.now,
-		timers: timerQueue{wake: make(chan struct{}, 1)}, idle: make(chan struct{}, 1),
-		stop: make(chan struct{}), stopped: make(chan struct{}), wakeEvents: make(chan struct{}, 1), eventsDone: make(chan struct{}),
-		locks: make(map[uint64]*Lock), orphans: make(map[*orphan]bool),
-		scratch: make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen), generation: 1,
+		cfg:        cfg,
+		log:        cfg.log,
+		now:        cfg.now,
+		timers:     timerQueue{wake: make(chan struct{}, 1)},
+		idle:       make(chan struct{}, 1),
+		stop:       make(chan struct{}),
+		stopped:    make(chan struct{}),
+		wakeEvents: make(chan struct{}, 1),
+		eventsDone: make(chan struct{}),
+		locks:      make(map[uint64]*Lock),
+		orphans:    make(map[*orphan]bool),
+		scratch:    make([]byte, 0, wire.MaxKeyLen+wire.MaxValueLen),
+		generation: 1,
 	}
 	c.connector = newConnector(c, names)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logEnabled = c.log.Enabled(c.ctx, slog.LevelError)
+
 	c.wg.Go(c.runTimers)
 	c.wg.Go(c.connector.run)
 	if cfg.hooks.any() || c.logEnabled {
@@ -142,21 +152,25 @@ func (c *Client) Cluster() ClusterInfo {
 
 // submit starts a call. Requires c.mu.
 func (c *Client) submit(k *call) {
-	if k.c == nil { // otherwise the call's Ticket may be reading it
+	if k.c == nil { // the call of a Ticket has it already, and the Ticket reads it without c.mu
 		k.c = c
 	}
 	k.handler = k
 	c.openCalls++
 	if k.isPrompt() {
 		c.promptCalls++
-	} else if k.op == wire.OpAcquire || k.op == wire.OpHolders {
+	} else if k.waitsForKey() {
 		c.lastWaitAt = k.start
 	}
-	first := k.sendUntil()
+
+	// Only an acquire has no timeout for an attempt, because it is never sent again without a reply.
+	firstCheck := k.sendUntil()
 	if k.op != wire.OpAcquire {
-		first = min(k.start+k.attemptTimeout, first)
+		firstCheck = min(k.start+k.attemptTimeout, firstCheck)
 	}
-	c.timers.schedule(&k.timer, first)
+	c.timers.schedule(&k.timer, firstCheck)
+
+	// Skip the list unless that would overtake an urgent call, or one of the same kind.
 	if s := c.pickSession(k.op); s != nil && c.urgent.n == 0 && c.listFor(k.op).n == 0 {
 		s.add(k, k.start)
 		return
@@ -180,6 +194,8 @@ func (c *Client) requeue(k *call) {
 	}
 }
 
+// queueFor makes k a waiting call and returns the list for it. If k may not wait, it settles k and returns nil.
+// Requires c.mu.
 func (c *Client) queueFor(k *call) *callList {
 	k.state = waiting
 	switch {
@@ -194,7 +210,8 @@ func (c *Client) queueFor(k *call) *callList {
 		k.settleUnsent(kind, cause)
 		return nil
 	}
-	if k.pos == 0 { // its timer has just fired, which is why it is being queued
+
+	if !k.scheduled() { // its timer has just fired, which is why it is being queued
 		c.timers.schedule(&k.timer, k.sendUntil())
 	}
 	return c.listFor(k.op)
@@ -227,6 +244,7 @@ func (c *Client) assignCalls(now time.Duration) {
 			s.add(l.pop(), now)
 		}
 	}
+
 	if c.needsLeader() {
 		c.connector.beginSearch(now)
 	} else {
@@ -234,7 +252,8 @@ func (c *Client) assignCalls(now time.Duration) {
 	}
 }
 
-// pickSession returns the least loaded usable session, or nil. Requires c.mu.
+// pickSession returns the least loaded usable session with room for op, or nil. If even that one is busy, it has another
+// opened. Requires c.mu.
 func (c *Client) pickSession(op wire.Op) *session {
 	var best *session
 	usable := 0
@@ -243,13 +262,17 @@ func (c *Client) pickSession(op wire.Op) *session {
 			continue
 		}
 		usable++
-		if (op == wire.OpAcquire && s.acquires >= maxAcquires) || (op == wire.OpHolders && s.watches >= maxWatches) {
+
+		fullOfAcquires := op == wire.OpAcquire && s.acquires >= maxAcquires
+		fullOfWatches := op == wire.OpHolders && s.watches >= maxWatches
+		if fullOfAcquires || fullOfWatches {
 			continue
 		}
 		if best == nil || s.load < best.load {
 			best = s
 		}
 	}
+
 	if best != nil && best.load >= growLoad && usable < c.cfg.sessions {
 		c.connector.grow(best.addr)
 	}
@@ -270,35 +293,41 @@ func (c *Client) anyUsable() bool { return c.sessions.anyUsable() }
 func (c *Client) whyNoLeader() error { return c.connector.diagnosis.whyNoLeader() }
 
 // startSession starts a session that carries no calls until it is promoted. Requires c.mu.
-func (c *Client) startSession(g *nodeConn, now time.Duration) *session {
+func (c *Client) startSession(nc *nodeConn, now time.Duration) *session {
 	s := &session{
-		c: c, id: newOwner(), conn: g.conn, raw: g.raw, addr: g.addr, peer: g.peer, term: g.term, generation: c.generation, openedAt: now,
-		subscribed: g.subscribed, standby: true, wake: make(chan struct{}, 1), readerDone: make(chan struct{}),
-		pending: make(map[uint64]*call), pingOwner: newOwner(), roundTrip: g.roundTrip, silenceStart: now, lastRead: now,
+		c: c, id: newOwner(), generation: c.generation, openedAt: now, standby: true,
+		conn: nc.conn, raw: nc.raw, addr: nc.addr, peer: nc.peer, term: nc.term, subscribed: nc.subscribed,
+		wake: make(chan struct{}, 1), readerDone: make(chan struct{}), pending: make(map[uint64]*call),
+		pingOwner: newOwner(), roundTrip: nc.roundTrip, silenceStart: now, lastRead: now,
 	}
 	s.handler = s
 	c.sessions = append(c.sessions, s)
+
 	c.wg.Add(2)
 	go s.writeLoop()
-	go s.readLoop(g.replies)
-	if g.subscribed && g.moved == nil {
-		c.connector.finder.LeaderView(milliseconds(g.spreadMS))
+	go s.readLoop(nc.replies)
+
+	if nc.subscribed && nc.moved == nil { // the handshake ended with a leader's view
+		c.connector.finder.LeaderView(milliseconds(nc.spreadMS))
 	}
 	return s
 }
 
 // removeSession removes an ended session from the client. Requires c.mu.
 func (c *Client) removeSession(s *session) {
-	for i, t := range c.sessions {
-		if t == s {
+	for i, other := range c.sessions {
+		if other == s {
+			// Limiting the capacity makes append copy, which leaves the old list intact for any loop over it.
 			c.sessions = append(c.sessions[:i:i], c.sessions[i+1:]...)
 			break
 		}
 	}
 	c.connector.sessionEnded(s, c.now())
-	for _, t := range c.sessions {
-		if s.standby && t.pingDelayed {
-			c.timers.schedule(&t.timer, c.now()) // it may have relied on s for news
+
+	// A session may have delayed its ping because s would announce the next leader. Check it again.
+	for _, other := range c.sessions {
+		if s.standby && other.pingDelayed {
+			c.timers.schedule(&other.timer, c.now())
 		}
 	}
 }
@@ -316,6 +345,7 @@ func (c *Client) unlock() {
 	c.deferred = nil
 	c.toSignal = nil
 	c.mu.Unlock()
+
 	for _, ch := range toSignal {
 		signal(ch)
 	}
@@ -342,16 +372,20 @@ func (c *Client) lockOf(key string, token uint64) *Lock {
 func (c *Client) runTimers() {
 	t := time.NewTimer(time.Hour)
 	defer t.Stop()
-	for warned := false; ; {
+	warned := false
+	for {
 		c.lock()
 		now := c.now()
 		if err := clock.Err(); err != nil && !warned {
 			warned = true
 			c.warnVisibly(clockWarning, "err", err)
 		}
+
+		// Flush before each timer, because a handler may schedule another that is already due.
 		for len(c.timers.flush()) > 0 && c.timers.heap[0].at <= now {
 			heap.Pop(&c.timers.heap).(*timer).handler.onTimer(now)
 		}
+
 		// With no timers, wakeAt is infinite, so that the next schedule always wakes this goroutine, even
 		// after a suspend that was longer than this sleep.
 		sleep := time.Hour
@@ -361,6 +395,7 @@ func (c *Client) runTimers() {
 			c.timers.wakeAt = now + sleep
 		}
 		c.unlock()
+
 		t.Reset(sleep)
 		select {
 		case <-t.C:

@@ -44,18 +44,21 @@ func (c *Client) Close() {
 		<-c.closeDone
 		return
 	}
+
 	c.closed = true
 	c.closeDone = make(chan struct{})
 	c.endLocks()
 	c.abandonCalls()
 	idle := c.isIdle()
-	funcsRunning := len(c.locks) > 0
+	jobsRunning := len(c.locks) > 0 // endLocks has removed all other locks
 	c.unlock()
 
 	if !idle {
 		idle = awaitAll(closeTimeout, c.idle)
 	}
-	if funcsRunning && !idle {
+
+	// A job that is still running keeps its key, so the client goes on in the background until the job has ended.
+	if jobsRunning && !idle {
 		go func() {
 			<-c.idle
 			c.terminate()
@@ -63,14 +66,17 @@ func (c *Client) Close() {
 		close(c.closeDone)
 		return
 	}
+
 	c.terminate()
 	close(c.closeDone)
+
+	// This wait is bounded, because a connection's Close or a hook may block, and a hook may have called Close.
 	connsClosed := make(chan struct{})
 	go func() {
 		c.mayBlock.Wait()
 		close(connsClosed)
 	}()
-	awaitAll(closeTimeout, connsClosed, c.eventsDone) // a connection's Close or a hook may block, or a hook may have called Close
+	awaitAll(closeTimeout, connsClosed, c.eventsDone)
 }
 
 // doneRenewing reports whether the client is closed and no job still runs under one of its locks (see
@@ -93,10 +99,11 @@ func (c *Client) endLocks() {
 	for _, l := range locks {
 		l.finish(lost)
 	}
+
 	if c.cfg.releaseOnClose {
 		c.afterContextsDone(func() {
 			for _, l := range locks {
-				if !l.guardsJob {
+				if !l.guardsJob { // the others are released when their jobs end
 					c.releaseInBackground(l.grantRef(), l.holdUntil)
 				}
 			}
@@ -107,15 +114,18 @@ func (c *Client) endLocks() {
 // abandonCalls fails or cancels the calls that Close does not wait for. Requires c.mu.
 func (c *Client) abandonCalls() {
 	c.failWaiting()
+
 	// The timers are the one place that lists every unsettled acquire, whether it is on a live session, on
-	// a closing one, or granted and not yet collected.
+	// a closing one, or granted and not yet collected. Ending a call changes the heap, so iterate over a copy.
 	for _, t := range slices.Clone(c.timers.flush()) {
-		if k, ok := t.handler.(*call); ok {
-			if k.acquire != nil {
-				c.abandon(k.acquire, ErrClosed, closeTimeout/2)
-			} else if k.op == wire.OpHolders && k.state != settled {
-				c.dropCall(k, ErrClosed)
-			}
+		k, ok := t.handler.(*call)
+		if !ok {
+			continue
+		}
+		if k.acquire != nil {
+			c.abandon(k.acquire, ErrClosed, closeTimeout/2)
+		} else if k.op == wire.OpHolders && k.state != settled {
+			c.dropCall(k, ErrClosed)
 		}
 	}
 }
@@ -126,11 +136,12 @@ func (c *Client) terminate() {
 	c.terminated = true
 	for len(c.sessions) > 0 {
 		s := c.sessions[0]
-		s.fail(ErrClosed)
+		s.fail(ErrClosed) // removes it from c.sessions
 		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
 	c.failWaiting()
 	c.unlock()
+
 	close(c.stop)
 	c.cancel()
 	c.wg.Wait()
@@ -172,7 +183,7 @@ func (c *Client) mayWait(k *call) bool {
 func (c *Client) settleWaiting(kind, cause error, which func(*call) bool) {
 	for _, l := range []*callList{&c.urgent, &c.waiting, &c.watching} {
 		for _, k := range l.all() {
-			if k.list == l && which(k) {
+			if k.list == l && which(k) { // settling an earlier call may have removed this one
 				k.settleUnsent(kind, cause)
 			}
 		}

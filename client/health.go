@@ -20,11 +20,11 @@ const (
 	// idlePingAfter applies instead while the calls only wait for keys, and a standby session would announce another
 	// leader. It exceeds the renewal interval of the default lease, so a waiter that also holds a lock sends no pings.
 	idlePingAfter = 6 * time.Second
-	// pingFirstAfter is the silence after which an acquire is held back until the server answers a ping, because on a dead
-	// connection it would become indeterminate. Other requests can be retried.
+	// pingFirstAfter is the silence after which an acquire is held back until the server answers a ping, because on a
+	// dead connection it would become indeterminate. Other requests can be retried.
 	pingFirstAfter = time.Second
-	// A ping is overdue after minPingTimeout plus two round trips, and after maxPingTimeout at the latest. New calls then
-	// avoid the session, and discovery starts.
+	// A ping is overdue after minPingTimeout plus two round trips, and after maxPingTimeout at the latest. New calls
+	// then avoid the session, and discovery starts.
 	minPingTimeout = 100 * time.Millisecond
 	maxPingTimeout = time.Second
 	// legacyPingTimeout applies to a leader that is too old to identify itself. Its followers would have to be polled.
@@ -45,6 +45,9 @@ func (t term) known() bool { return t.epoch != 0 }
 // a node can be elected again while a session with it stays open.
 func (t term) supersedes(old term) bool { return t.epoch > old.epoch && t.node != old.node }
 
+// pingUnanswered reports whether nothing has been read since the latest ping.
+func (s *session) pingUnanswered() bool { return s.pingAt != 0 }
+
 // pingTimeout returns the time after which a ping is overdue.
 func (s *session) pingTimeout() time.Duration {
 	if !s.term.known() {
@@ -58,14 +61,16 @@ func (s *session) pingTimeout() time.Duration {
 func (s *session) closeAfter() (time.Duration, error) {
 	timeout := deadTimeout
 	why := errUnresponsive
-	if s.standby && s.load == 0 {
+	if s.standby && s.load == 0 { // no call would gain from an early close
 		return timeout, why
 	}
-	for _, t := range s.c.sessions {
-		switch known := s.term.known() && t.term.known(); {
-		case known && t.term.supersedes(s.term):
+
+	for _, other := range s.c.sessions {
+		bothIdentified := s.term.known() && other.term.known()
+		switch {
+		case bothIdentified && other.term.supersedes(s.term):
 			return s.pingTimeout(), errSuperseded
-		case !known && t.addr != s.addr && t.usable():
+		case !bothIdentified && other.addr != s.addr && other.usable():
 			timeout = replacedTimeout
 			why = errReplaced
 		}
@@ -73,12 +78,14 @@ func (s *session) closeAfter() (time.Duration, error) {
 	return timeout, why
 }
 
-// allowedSilence returns how long the session may be silent before it is pinged. Requires c.mu.
+// allowedSilence returns how long the session may be silent before it is pinged. Calls that can wait allow a longer
+// silence, because the pings of a whole fleet would take the nodes' CPU. See the rules idle-waiter and patient-renewal
+// in wire/PROTOCOL.md. Requires c.mu.
 func (s *session) allowedSilence() time.Duration {
 	spread := s.c.connector.finder.Spread()
 	onlyWaiting := s.load == s.acquires+s.watches
-	renewalsTolerateDelay := spread > 0 && s.c.promptCalls == 0
-	expectsReply := s.waitAddedSinceRead || (!onlyWaiting && !renewalsTolerateDelay)
+	fleetCanWait := spread > 0 && s.c.promptCalls == 0
+	expectsReply := s.waitAddedSinceRead || (!onlyWaiting && !fleetCanWait)
 	switch {
 	case expectsReply || !s.usable():
 		return pingAfter
@@ -88,30 +95,37 @@ func (s *session) allowedSilence() time.Duration {
 	return pingAfter + 2*spread
 }
 
-// onTimer runs the health check of a session with outstanding calls.
+// onTimer runs the health check of a session with outstanding calls. A silent session is first pinged, then suspected,
+// and at last aborted.
 func (s *session) onTimer(now time.Duration) {
 	late := now - s.timer.at
 	timeout, why := s.closeAfter()
 	silence := s.allowedSilence()
 	s.pingDelayed = false
+
+	pinged := s.pingUnanswered()
+	idle := s.load == 0 && !pinged
 	switch {
-	case s.err != nil || (s.load == 0 && s.pingAt == 0):
-		if s.err == nil && s.draining {
+	case s.err != nil: // the session has ended
+	case idle: // the check stops until the next call or ping
+		if s.draining {
 			s.fail(errDrained)
 			s.c.afterUnlock(func() { _ = s.raw.Close() })
 		}
-	case s.pingAt == 0 && now-s.silenceStart < silence:
+	case !pinged && now-s.silenceStart < silence:
 		s.pingDelayed = silence > pingAfter
 		s.c.timers.schedule(&s.timer, s.silenceStart+silence)
-	case s.pingAt == 0:
+	case !pinged:
 		s.pingAll(now)
 	case s.c.timers.postponeAfterPause(&s.timer, now):
-		s.pingAt += late
+		s.pingAt += late // this process's own pause does not count against the server
 	case now-s.pingAt < s.pingTimeout():
 		s.c.timers.schedule(&s.timer, s.pingAt+s.pingTimeout())
-	case now-s.pingAt < timeout:
+	case now-s.pingAt < timeout: // the ping is overdue
 		s.suspect(now)
-		s.pingAll(now) // an idle session with this server keeps discovery from running, so it must stay proven
+		// Another session with this server keeps discovery from running while it is usable, so keep checking it even
+		// if it is idle.
+		s.pingAll(now)
 		s.c.assignCalls(now)
 		s.c.timers.schedule(&s.timer, min(s.pingAt+timeout, now+pingAfter))
 	default:
@@ -124,6 +138,7 @@ func (s *session) suspect(now time.Duration) {
 	if s.err != nil || s.suspected {
 		return
 	}
+
 	s.suspected = true
 	s.suspectedAt = now
 	s.requeueUnsent()
@@ -134,20 +149,26 @@ func (s *session) suspect(now time.Duration) {
 }
 
 // sameServer reports whether both sessions lead to one process, at whichever of its addresses.
-func (s *session) sameServer(t *session) bool {
-	return s.addr == t.addr || (s.term.known() && s.term.node == t.term.node)
+func (s *session) sameServer(other *session) bool {
+	sameNode := s.term.known() && s.term.node == other.term.node
+	return s.addr == other.addr || sameNode
 }
 
 // pingAll pings the session and the other silent ones to its server, or they would time out one after another.
 // Requires c.mu.
 func (s *session) pingAll(now time.Duration) {
-	for _, t := range s.c.sessions {
-		if t.pingAt == 0 && (t == s || (t.sameServer(s) && t.usable() && now-t.lastRead >= pingAfter)) {
-			t.ping(now)
+	for _, other := range s.c.sessions {
+		if other.pingUnanswered() {
+			continue
+		}
+		alsoSilent := other.sameServer(s) && other.usable() && now-other.lastRead >= pingAfter
+		if other == s || alsoSilent {
+			other.ping(now)
 		}
 	}
 }
 
+// ping has the writer send a ping, and sets the timer for when that is overdue. Requires c.mu.
 func (s *session) ping(now time.Duration) {
 	s.pingOwner = newOwner()
 	s.pingAt = now
@@ -157,6 +178,7 @@ func (s *session) ping(now time.Duration) {
 	if s.standby {
 		s.pingOwner = wire.ProbeOwner // a pong would not give the epoch
 	}
+
 	poke(s.wake)
 	s.c.timers.schedule(&s.timer, now+s.pingTimeout())
 }

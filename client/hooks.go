@@ -48,13 +48,28 @@ const (
 	hungAfter         = time.Second
 )
 
-// queueEvent queues f to run on the event goroutine after all earlier events. Requires c.mu.
+// queueEvent queues f to run on the event goroutine after all earlier events, or drops it if the queue is full.
+// Requires c.mu.
 func (c *Client) queueEvent(f func()) {
-	since := time.Duration(c.eventStart.Load())
-	if n := len(c.pendingEvents); n < maxEventsWhenHung || (n < maxEvents && (since == 0 || c.now()-since < hungAfter)) {
+	if c.hasRoomForEvent() {
 		c.pendingEvents = append(c.pendingEvents, f)
 		poke(c.wakeEvents)
 	}
+}
+
+// hasRoomForEvent reports whether the event queue is below its current limit. Requires c.mu.
+func (c *Client) hasRoomForEvent() bool {
+	began := time.Duration(c.eventStart.Load())
+	switch n := len(c.pendingEvents); {
+	case n < maxEventsWhenHung:
+		return true
+	case n >= maxEvents:
+		return false
+	}
+
+	eventRunning := began != 0
+	hung := eventRunning && c.now()-began >= hungAfter
+	return !hung
 }
 
 // logLocked logs through the event queue, so that a blocked logger cannot delay a lock. Even the handler's
@@ -63,6 +78,7 @@ func (c *Client) logLocked(level slog.Level, msg string, args ...any) {
 	if !c.logEnabled {
 		return
 	}
+
 	r := slog.NewRecord(time.Now(), level, msg, 0)
 	r.Add(args...)
 	c.queueEvent(func() {
@@ -92,11 +108,13 @@ func (c *Client) warnVisibly(msg string, args ...any) {
 // eventLoop is the goroutine that runs hooks and writes log records.
 func (c *Client) eventLoop() {
 	defer close(c.eventsDone)
-	for last := false; ; {
+	last := false
+	for {
 		c.lock()
 		events := c.pendingEvents
 		c.pendingEvents = nil
 		c.unlock()
+
 		for _, f := range events {
 			c.eventStart.Store(int64(c.now()))
 			c.cfg.hookSem <- struct{}{}
@@ -107,10 +125,11 @@ func (c *Client) eventLoop() {
 		if last {
 			return
 		}
+
 		select {
 		case <-c.wakeEvents:
 		case <-c.stopped:
-			last = true
+			last = true // one more round delivers the events of the shutdown
 		}
 	}
 }

@@ -17,9 +17,11 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 	defer s.c.wg.Done()
 	defer close(s.readerDone)
 	woken := make([]chan struct{}, 0, replyBatch)
+
 	for {
 		var reply wire.Reply
 		err := r.Read(&reply)
+
 		s.c.lock()
 		s.c.toSignal = woken // reuses the buffer, which is free again once unlock returns
 		if err == nil {
@@ -30,6 +32,7 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 			s.c.afterUnlock(func() { _ = s.raw.Close() }) // unblocks a pending Write
 		}
 		s.c.unlock()
+
 		if err != nil {
 			return
 		}
@@ -40,6 +43,8 @@ func (s *session) readLoop(r *wire.ReplyReader) {
 func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	c := s.c
 	now := c.now()
+
+	// Any reply shows that the server is alive, so it counts as the answer to a ping.
 	s.silenceStart = now
 	s.lastRead = now
 	s.pingAt = 0
@@ -53,6 +58,7 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 	if recovered && s.err == nil {
 		c.timers.schedule(&s.timer, now+pingAfter)
 	}
+
 	for n := 1; ; n++ {
 		if err := s.dispatch(reply, now); err != nil {
 			return err
@@ -64,10 +70,12 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 			return err
 		}
 	}
+
 	if s.draining && s.load == 0 && s.err == nil {
 		s.fail(errDrained)
 		c.afterUnlock(func() { _ = s.raw.Close() })
 	}
+	// The session may be usable again, or have room for acquires that were over its limit.
 	if recovered || c.unassigned() > 0 {
 		c.assignCalls(now)
 	}
@@ -79,10 +87,11 @@ func (s *session) receive(r *wire.ReplyReader, reply *wire.Reply) error {
 func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	k := s.pending[reply.Owner]
 	if k == nil {
+		// The frame is about the session, or answers a ping of the health check or a call that was dropped.
 		switch {
-		case reply.Op == wire.OpRefused && reply.Owner == 0:
+		case reply.Op == wire.OpRefused && reply.Owner == 0: // a frame could not be parsed, or the port requires TLS
 			return fmt.Errorf("server refused the session: %s: %s", reply.Code, reply.Text)
-		case reply.Op == wire.OpRefused && reply.Owner == wire.StandbyOwner:
+		case reply.Op == wire.OpRefused && reply.Owner == wire.StandbyOwner: // a notice, which refuses nothing
 			s.busyCause = errors.New(string(reply.Text))
 		case reply.Op == wire.OpMoved:
 			s.moved(string(reply.Text), now)
@@ -92,19 +101,23 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 			s.receiveView(reply, now)
 		}
 		if reply.Owner == s.pingOwner {
+			// Rise at once and fall slowly, so that one fast pong does not make a slow leader's next one overdue.
 			s.roundTrip = max(now-s.pingSentAt, s.roundTrip/2)
 		}
-		return nil // reply to a health-check ping or to a dropped call
+		return nil
 	}
+
 	if !answers(k.sentOp, reply.Op) {
 		return fmt.Errorf("unexpected reply to %s: %q", opName(k.op), byte(reply.Op))
 	}
+
 	c := s.c
 	s.drop(k)
 	if !s.answered && reply.Op != wire.OpMoved {
 		s.answered = true
 		c.connector.served(s.addr)
 	}
+
 	switch reply.Op {
 	case wire.OpMoved:
 		s.moved(string(reply.Text), now)
@@ -117,7 +130,7 @@ func (s *session) dispatch(reply *wire.Reply, now time.Duration) error {
 	case wire.OpAcquired, wire.OpGranted:
 		k.reply = *reply
 		k.generation = s.generation
-		k.reply.Text = nil
+		k.reply.Text = nil // it points into the reader's buffer
 		k.acquire.receiveGrant(now)
 	case wire.OpTimeout:
 		k.settleUngranted(ErrTimeout, nil)
@@ -140,6 +153,7 @@ func (s *session) redirect(k *call) {
 	if s.c.now()-k.sentAt > transportTimeout {
 		k.redirects = 0 // not a redirect loop: a wait of hours may outlast any number of leaders
 	}
+
 	k.redirects++
 	if k.redirects > maxRedirects {
 		k.settleUnsent(ErrUnavailable, errors.New("too many redirects"))
@@ -153,14 +167,17 @@ func (s *session) redirect(k *call) {
 func (s *session) moved(leader string, now time.Duration) {
 	c := s.c
 	moved := &movedError{leader, s.peer}
-	if !s.draining && !s.standby {
+	if !s.draining && !s.standby { // only the first of a burst of redirects lengthens the backoff
 		c.connector.recordFailure(s.addr, moved, now)
 	}
-	for _, t := range c.sessions {
-		if t.addr == s.addr && t.term.node == s.term.node {
-			t.demote(moved, now)
+
+	// Compare the nodes too, because the address of a load balancer leads to several.
+	for _, other := range c.sessions {
+		if other.addr == s.addr && other.term.node == s.term.node {
+			other.demote(moved, now)
 		}
 	}
+
 	c.connector.recordRedirect(moved, s.addr, now)
 	if c.unassigned() > 0 {
 		c.assignCalls(now)
@@ -196,6 +213,7 @@ func answers(op, reply wire.Op) bool {
 	return false
 }
 
+// opName returns the name of a call's op for errors, logs and hooks.
 func opName(op wire.Op) string {
 	switch op {
 	case wire.OpAcquire:

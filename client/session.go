@@ -54,34 +54,37 @@ type session struct {
 	readerDone chan struct{} // closed when the reader has exited
 	added      atomic.Uint32 // counts the calls added to out
 
-	out                []*call          // unsent calls, oldest first; those that have left the session are skipped
-	next               int              // out[:next] is sent or skipped
-	inWrite            []frame          // the requests in the current Write
-	pending            map[uint64]*call // possibly sent and unanswered, by owner
-	load               int              // calls in out and pending
-	acquires           int              // how many of those are acquires
-	watches            int              // and how many are holders requests
-	cancels            []uint64         // owners to cancel
-	peer               identity
-	term               term // the epoch is the latest in which the node has led
-	standby            bool // the node does not lead; see standby.go
-	waitAddedSinceRead bool // a recent acquire or watch was added since the last read
-	pingDelayed        bool // the timer is set for idlePingAfter
-	pingDue            bool
-	busyCause          error         // the cause of Busy replies, from the latest notice
-	pingOwner          uint64        // of the latest ping
-	pingSentAt         time.Duration // of the latest ping
-	roundTrip          time.Duration // of the handshake or a recent ping, whichever was slower
-	pingAt             time.Duration // time of a ping since which nothing has been read; 0 if none
-	silenceStart       time.Duration // time of the last read, or when the session last became busy
-	lastRead           time.Duration // time of the last read
-	awaitsPong         bool          // calls are held back until a ping is answered; see pingFirstAfter
-	timer                            // for the health check
-	answered           bool          // a call has been answered since the handshake
-	suspected          bool          // a reply is overdue: no new calls until the server responds
-	suspectedAt        time.Duration // when it last became suspected
-	draining           bool          // not the leader, or superseded: closed once it has no calls
-	err                error         // why the session ended; nil while it is open
+	out      []*call          // unsent calls, oldest first; those that have left the session are skipped
+	next     int              // out[:next] is sent or skipped
+	inWrite  []frame          // the requests in the current Write
+	pending  map[uint64]*call // possibly sent and unanswered, by owner
+	load     int              // calls in out and pending
+	acquires int              // how many of those are acquires
+	watches  int              // and how many are holders requests
+	cancels  []uint64         // owners to cancel
+
+	peer    identity
+	term    term // the epoch is the latest in which the node has led
+	standby bool // the node does not lead; see standby.go
+
+	waitAddedSinceRead bool // a call was added since the last read, within recentCall of an acquire or watch
+	pingDelayed        bool // the timer is set for a longer silence than pingAfter; see allowedSilence
+	pingDue            bool // the writer has yet to send the latest ping
+
+	busyCause    error         // the cause of Busy replies, from the latest notice
+	pingOwner    uint64        // of the latest ping
+	pingSentAt   time.Duration // of the latest ping
+	roundTrip    time.Duration // of the handshake or a recent ping, whichever was slower
+	pingAt       time.Duration // time of a ping since which nothing has been read; see pingUnanswered
+	silenceStart time.Duration // time of the last read, or when the session last became busy
+	lastRead     time.Duration // time of the last read
+	awaitsPong   bool          // calls are held back until a ping is answered; see pingFirstAfter
+	timer                      // for the health check
+	answered     bool          // a call has been answered since the handshake
+	suspected    bool          // a reply is overdue: no new calls until the server responds
+	suspectedAt  time.Duration // when it last became suspected
+	draining     bool          // not the leader, or superseded: closed once it has no calls
+	err          error         // why the session ended; nil while it is open
 }
 
 // frame records where a call's request begins in a write buffer.
@@ -103,17 +106,23 @@ func (s *session) add(k *call, now time.Duration) {
 	s.count(k, 1)
 	s.out = append(s.out, k)
 	s.added.Add(1)
+
+	// Start the health check, or return it to its normal pace.
 	s.waitAddedSinceRead = s.waitAddedSinceRead || now-s.c.lastWaitAt < recentCall
-	if s.timer.pos == 0 || s.pingDelayed {
-		s.silenceStart = now
-		s.pingDelayed = false // no reply was outstanding until now
+	if !s.timer.scheduled() || s.pingDelayed {
+		s.silenceStart = now // no reply was due until now
+		s.pingDelayed = false
 		s.c.timers.schedule(&s.timer, now+pingAfter)
 	}
-	// The ping could use up a short wait, and could not become overdue within it.
-	if k.op == wire.OpAcquire && !s.awaitsPong && now-s.lastRead > pingFirstAfter && k.sendUntil()-now > minPingTimeout {
+
+	// An acquire on a dead connection would become indeterminate, so after a silence it waits for a pong. One with a
+	// short wait does not: the ping could use up that wait, and could not become overdue within it.
+	needsPong := k.op == wire.OpAcquire && !s.awaitsPong && now-s.lastRead > pingFirstAfter
+	if needsPong && k.sendUntil()-now > minPingTimeout {
 		s.awaitsPong = true
 		s.pingAll(now)
 	}
+
 	poke(s.wake)
 }
 
@@ -123,6 +132,7 @@ func (s *session) detach(k *call) {
 	s.count(k, -1)
 }
 
+// count adds delta to the load counts that include k.
 func (s *session) count(k *call, delta int) {
 	s.load += delta
 	switch k.op {
@@ -150,10 +160,12 @@ func (s *session) cancel(owner uint64) {
 func (s *session) writeLoop() {
 	defer s.c.wg.Done()
 	var buf []byte
-	sent := 0
+	sent := 0 // bytes that the latest Write accepted
+
 	for {
 		<-s.wake
 		s.yieldToCallers()
+
 		var alive bool
 		buf, alive = s.encode(buf[:0])
 		if !alive {
@@ -163,13 +175,14 @@ func (s *session) writeLoop() {
 		if len(buf) == 0 {
 			continue
 		}
+
 		// A failed Write ends the session for every call, so allow the full transport timeout instead of
 		// any one call's deadline.
 		_ = s.conn.SetWriteDeadline(time.Now().Add(transportTimeout))
 		n, err := s.conn.Write(buf)
 		sent = n
 		if err != nil || n < len(buf) {
-			s.writeFailed(err)
+			s.writeFailed(err) // wakes this loop, whose next encode reports the end
 		}
 	}
 }
@@ -177,7 +190,8 @@ func (s *session) writeLoop() {
 // yieldToCallers yields to runnable goroutines for as long as they keep adding calls, so that one Write
 // carries them all.
 func (s *session) yieldToCallers() {
-	for begun := time.Now(); ; {
+	begun := time.Now()
+	for {
 		before := s.added.Load()
 		runtime.Gosched()
 		if s.added.Load() == before || time.Since(begun) > maxYield {
@@ -195,21 +209,23 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	if s.err != nil {
 		return buf, false
 	}
+
 	select {
 	case <-s.wake: // consume the wake-up for the calls encoded below
 	default:
 	}
 	s.inWrite = s.inWrite[:0]
 	now := c.now()
+
 	var owners acquireOwners
 	for !s.awaitsPong && s.next < len(s.out) && len(buf) < batchBytes {
 		k := s.out[s.next]
 		s.out[s.next] = nil
 		s.next++
-		if k.state != queued || k.session != s {
+		if !s.hasQueued(k) {
 			continue
 		}
-		if s.needsFreshWelcome(k) {
+		if s.needsFreshWelcome(k) { // only a new handshake brings one
 			s.drain(now)
 			s.detach(k)
 			c.requeue(k)
@@ -219,6 +235,7 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		if s.rejectUnsendable(k, now) {
 			continue
 		}
+
 		// An owner that was drawn earlier, while the call waited for a leader, would be part of a memory image taken
 		// meanwhile. A request that is sent again because it was definitely not executed keeps its owner.
 		if k.owner == 0 && k.op == wire.OpAcquire {
@@ -226,14 +243,16 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 		} else if k.owner == 0 {
 			k.owner = newOwner()
 		}
-		// These allocate first. A garbage collection can delay that, and the frame says how long the call has waited.
+
+		// Everything that allocates comes before k.append reads the clock. An allocation can wait for the garbage
+		// collector, and the frame would then understate how long the call has waited.
 		s.pending[k.owner] = k
 		s.inWrite = append(s.inWrite, frame{len(buf), k.owner})
 		buf = k.append(slices.Grow(buf, len(k.key)+frameOverhead), s.peer.version2(), now)
 		k.state = possiblySent
 		k.sentAt = now
 		k.sentTo = s.term
-		if k.op != wire.OpAcquire && k.at > now+k.attemptTimeout {
+		if k.op != wire.OpAcquire && k.timer.at > now+k.attemptTimeout {
 			c.timers.schedule(&k.timer, now+k.attemptTimeout) // it waited for a session; the attempt starts now
 		}
 	}
@@ -244,6 +263,8 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	case !s.awaitsPong:
 		poke(s.wake) // the rest goes with the next Write
 	}
+
+	// Cancels and the ping of the health check are sent even while the calls wait for a pong.
 	for _, owner := range s.cancels {
 		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpCancel, Owner: owner})
 	}
@@ -255,21 +276,28 @@ func (s *session) encode(buf []byte) (_ []byte, alive bool) {
 	return buf, true
 }
 
+// hasQueued reports whether an entry of s.out is still to be sent here. A call that ends or moves to another session
+// leaves its entry behind. Requires c.mu.
+func (s *session) hasQueued(k *call) bool { return k.state == queued && k.session == s }
+
 // rejectUnsendable settles a queued call that must not be sent on this session, and reports whether it did.
 // Requires c.mu.
 func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 	var kind, cause error
+	hasToken := k.op == wire.OpKeep || k.op == wire.OpRelease
 	switch {
 	case now >= k.sendUntil():
 		kind, cause = k.unsentError()
 	case k.op == wire.OpKeep && k.lock != nil && !k.lock.renewable():
+		// Renewing would keep the key locked for another lease.
 		kind = ErrNotHeld
-		cause = k.lock.endReason() // renewing would keep the key locked for another lease
-	case (k.op == wire.OpKeep || k.op == wire.OpRelease) && k.generation != s.generation:
+		cause = k.lock.endReason()
+	case hasToken && k.generation != s.generation:
+		// In this cluster the same token may be another client's grant.
 		kind = ErrNotHeld
-		cause = s.c.replacedErr // here the same token may be another client's grant
+		cause = s.c.replacedErr
 	case k.relay != nil && !s.acceptRelayed(k.relay):
-		kind = ErrTimeout
+		kind = ErrTimeout // see relay.Request.Leader
 	default:
 		kind = ErrRefused
 		cause = s.checkSupport(k, now)
@@ -277,6 +305,7 @@ func (s *session) rejectUnsendable(k *call, now time.Duration) bool {
 			return false
 		}
 	}
+
 	k.settleUnsent(kind, cause)
 	return true
 }
@@ -294,6 +323,7 @@ func (s *session) writeFailed(err error) {
 		err = errors.New("short write")
 	}
 	_ = s.conn.SetReadDeadline(time.Now().Add(drainTimeout))
+
 	s.c.lock()
 	s.fail(fmt.Errorf("write to %s: %w", s.addr, err))
 	s.c.unlock()
@@ -304,6 +334,7 @@ func (s *session) fail(err error) {
 	if s.err != nil {
 		return
 	}
+
 	s.err = err
 	s.c.timers.unschedule(&s.timer)
 	s.c.removeSession(s)
@@ -322,6 +353,8 @@ func (s *session) abort(err error) {
 // that the last Write accepted.
 func (s *session) finish(sent int) {
 	c := s.c
+
+	// The unsent calls need not wait for the reader.
 	c.lock()
 	now := c.now()
 	s.requeueUnsent()
@@ -332,6 +365,7 @@ func (s *session) finish(sent int) {
 	<-s.readerDone // replies that arrived before the failure still count
 	_ = s.raw.Close()
 
+	// The remaining calls will get no reply. An acquire is not idempotent, so it is never sent again.
 	c.lock()
 	now = c.now()
 	for _, k := range s.pending {
@@ -349,6 +383,7 @@ func (s *session) finish(sent int) {
 			c.enqueue(k)
 		}
 	}
+
 	c.logLocked(slog.LevelDebug, "session ended", "addr", s.addr.Name, "reason", s.err)
 	s.reportDisconnected(s.err)
 	c.assignCalls(now)
@@ -364,9 +399,10 @@ func (s *session) reportDisconnected(why error) {
 
 // requeueUnwritten requeues the calls of the last Write of which no byte was accepted. Requires c.mu.
 func (s *session) requeueUnwritten(sent int) {
+	// Go backwards, because requeue puts each call in front.
 	for i := len(s.inWrite) - 1; i >= 0; i-- {
 		f := s.inWrite[i]
-		if f.off < sent {
+		if f.off < sent { // this frame was at least begun, and so were all before it
 			break
 		}
 		if k := s.pending[f.owner]; k != nil {
@@ -379,8 +415,9 @@ func (s *session) requeueUnwritten(sent int) {
 
 // requeueUnsent requeues the calls that have not been passed to Write. Requires c.mu.
 func (s *session) requeueUnsent() {
+	// Go backwards, because requeue puts each call in front.
 	for i := len(s.out) - 1; i >= s.next; i-- {
-		if k := s.out[i]; k != nil && k.state == queued && k.session == s {
+		if k := s.out[i]; k != nil && s.hasQueued(k) {
 			s.detach(k)
 			s.c.requeue(k)
 		}

@@ -27,12 +27,16 @@ func (l sessionList) subscribesTo(node uint64) bool {
 	})
 }
 
+// probeEpochMask selects the bits of an epoch that fit into the owner of a probe.
+const probeEpochMask = 0xffff
+
 // probeOwner returns the owner for the ping of a handshake. It names the epoch of a silent leader, so that a follower
 // answers once it knows another, and need not be polled.
 func (l sessionList) probeOwner() uint64 {
 	for _, s := range l {
-		if s.suspected && !s.standby && !l.anyUsable() {
-			return wire.ProbeOwner | s.term.epoch&0xffff
+		silentLeader := s.suspected && !s.standby
+		if silentLeader && !l.anyUsable() {
+			return wire.ProbeOwner | s.term.epoch&probeEpochMask
 		}
 	}
 	return wire.ProbeOwner

@@ -16,39 +16,46 @@ import (
 func (s *session) standsBy() bool { return s.standby && !s.suspected && !s.draining }
 
 // receiveView handles an announcement or the answer to a probe. Requires c.mu.
-func (s *session) receiveView(v *wire.Reply, now time.Duration) {
+func (s *session) receiveView(view *wire.Reply, now time.Duration) {
 	c := s.c
-	leads := v.Role == wire.RoleLeader
 	if s.err != nil || s.draining {
 		return
 	}
-	s.peer.oldest = v.Version
+
+	s.peer.oldest = view.Version
 	c.connector.recordAttempt(s.addr, s.peer)
-	if leads {
-		c.connector.finder.LeaderView(milliseconds(v.SpreadMS))
-		s.receiveLeadership(v.Epoch, now)
+	if view.Role == wire.RoleLeader {
+		c.connector.finder.LeaderView(milliseconds(view.SpreadMS))
+		s.receiveLeadership(view.Epoch, now)
 		return
 	}
-	moved := &movedError{string(v.Text), s.peer}
+
+	moved := &movedError{string(view.Text), s.peer}
 	s.demote(moved, now)
-	for _, t := range c.sessions {
-		if t.usable() && t.term.known() && t.term.epoch < v.Epoch {
-			t.suspect(now) // its answer shows whether it was elected again
+
+	// The follower may know of a later term than that of the client's leader.
+	for _, other := range c.sessions {
+		if other.usable() && other.term.known() && other.term.epoch < view.Epoch {
+			other.suspect(now) // its answer shows whether it was elected again
 		}
 	}
 	c.assignCalls(now)
-	c.connector.followerView(s, moved, v.Owner == wire.StandbyOwner, now)
+
+	announced := view.Owner == wire.StandbyOwner // otherwise the view answers a probe
+	c.connector.followerView(s, moved, announced, now)
 }
 
 // receiveLeadership handles the news that the session's node leads. Requires c.mu.
 func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 	c := s.c
 	s.term.epoch = epoch
+
+	hasLaterLeader := func(other *session) bool { return other.usable() && other.term.supersedes(s.term) }
 	switch {
-	case !s.standby:
+	case !s.standby: // it already carries calls
 	case c.connector.verifier.isNew(s.peer): // only discovery compares a new identity with the endpoints
 		s.drain(now)
-	case slices.ContainsFunc(c.sessions, func(t *session) bool { return t.usable() && t.term.supersedes(s.term) }):
+	case slices.ContainsFunc(c.sessions, hasLaterLeader): // the news is stale
 	default:
 		c.connector.verifier.adoptLeader(s.peer)
 		s.promote(now)
@@ -58,30 +65,32 @@ func (s *session) receiveLeadership(epoch uint64, now time.Duration) {
 // promote lets the session carry calls, and moves new calls away from earlier leaders. Requires c.mu.
 func (s *session) promote(now time.Duration) {
 	c := s.c
-	alive := 0
-	for _, t := range c.sessions {
-		if !t.draining && !t.standby {
-			alive++
+	leaderSessions := 0 // besides s
+	for _, other := range c.sessions {
+		if !other.draining && !other.standby {
+			leaderSessions++
 		}
 	}
+
 	s.standby = false
 	s.answered = false
-	for _, t := range c.sessions {
+	for _, other := range c.sessions {
 		switch {
-		case t == s || t.standby || t.draining:
-		case t.subscribed && s.term.supersedes(t.term):
-			t.demote(&movedError{s.addr.Name, t.peer}, now)
-			if t.load > 0 {
-				t.suspect(now) // it redirects its calls, or is closed once the ping is overdue
+		case other == s || other.standby || other.draining:
+		case other.subscribed && s.term.supersedes(other.term):
+			other.demote(&movedError{s.addr.Name, other.peer}, now)
+			if other.load > 0 {
+				other.suspect(now) // it redirects its calls, or is closed once the ping is overdue
 			}
-		case alive >= c.cfg.sessions && t.suspected:
-			t.drain(now)
-			alive--
+		case leaderSessions >= c.cfg.sessions && other.suspected: // s takes its place within WithSessions
+			other.drain(now)
+			leaderSessions--
 		}
-		if t.pingAt != 0 {
-			c.timers.schedule(&t.timer, now) // s may be the evidence that t's leader was deposed
+		if other.pingUnanswered() {
+			c.timers.schedule(&other.timer, now) // s may be the evidence that the other's leader was deposed
 		}
 	}
+
 	c.logLocked(slog.LevelDebug, "connected to the leader", "addr", s.addr.Name)
 	if f := c.cfg.hooks.Connected; f != nil {
 		c.queueEvent(func() { f(s.addr.Name) })
@@ -95,11 +104,15 @@ func (s *session) demote(why error, now time.Duration) {
 	if s.standby || s.draining {
 		return
 	}
-	if !s.subscribed || slices.ContainsFunc(s.c.sessions, func(t *session) bool { return t.standsBy() && t.term.node == s.term.node }) {
+
+	// One standby session per node is enough.
+	standsByAtNode := func(other *session) bool { return other.standsBy() && other.term.node == s.term.node }
+	if !s.subscribed || slices.ContainsFunc(s.c.sessions, standsByAtNode) {
 		s.drain(now)
 		return
 	}
-	s.reportDisconnected(why)
+
+	s.reportDisconnected(why) // first, because it reports nothing for a standby session
 	s.standby = true
 	s.requeueUnsent()
 	s.c.timers.schedule(&s.timer, now) // the remaining calls are due to be redirected
