@@ -52,12 +52,13 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 		defer close(done)
 		go c.logOutages(key, done)
 	}
+
 	for {
 		l, err := c.Acquire(ctx, key, opts...)
 		switch {
 		case err == nil:
-			ended, err := l.run(ctx, func(ctx context.Context) error { return lead(ctx, l.token) })
-			if !ended || ctx.Err() != nil {
+			interrupted, err := l.run(ctx, func(ctx context.Context) error { return lead(ctx, l.token) })
+			if !interrupted || ctx.Err() != nil {
 				return err
 			}
 			c.logUnlocked(slog.LevelWarn, "lost leadership, campaigning again", "key", key, "token", l.token, "err", err)
@@ -68,6 +69,7 @@ func (c *Client) Campaign(ctx context.Context, key string, lead func(ctx context
 		default:
 			c.logUnlocked(slog.LevelDebug, "not elected yet", "key", key, "err", err)
 		}
+
 		// Pause, because a server at capacity replies immediately and this would become a busy loop.
 		select {
 		case <-time.After(campaignPause/2 + rand.N(campaignPause/2)):
@@ -85,12 +87,14 @@ const (
 // logOutages warns while acquires wait for a leader, because a campaign reports that in no other way.
 func (c *Client) logOutages(key string, done <-chan struct{}) {
 	warnAt := c.now() + outageWarningAfter
-	for tick := time.Tick(time.Second); ; {
+	tick := time.Tick(time.Second)
+	for {
 		select {
 		case <-done:
 			return
 		case <-tick:
 		}
+
 		c.lock()
 		if now := c.now(); c.anyUsable() {
 			warnAt = now + outageWarningAfter
@@ -102,9 +106,9 @@ func (c *Client) logOutages(key string, done <-chan struct{}) {
 	}
 }
 
-// run calls f under the lock and then releases it. ended reports whether f was told to stop because of the
+// run calls f under the lock and then releases it. interrupted reports whether f was told to stop because of the
 // lock, or the lock was lost before its release.
-func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ended bool, err error) {
+func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (interrupted bool, err error) {
 	inner, cancel := context.WithCancelCause(l.withGrant(ctx))
 	// Cancel whatever f left running before another client can acquire the key. cancel runs on its own
 	// goroutine because it calls into ctx, a caller-supplied implementation that may block.
@@ -113,10 +117,12 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 		<-inner.Done()
 		return how(l, context.WithoutCancel(ctx))
 	}
+
 	l.notifyNearExpiry(func() { go cancel(l.stopCause()) })
 	if l.Err() != nil {
 		return true, release(releaseUnused)
 	}
+
 	panicked := true
 	defer func() {
 		if panicked {
@@ -125,22 +131,31 @@ func (l *Lock) run(ctx context.Context, f func(ctx context.Context) error) (ende
 	}()
 	err = f(inner)
 	panicked = false
-	ended = errors.Is(context.Cause(inner), ErrLost)
-	switch released := release((*Lock).Release); {
-	case errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated):
-		ended = true
-		err = errors.Join(err, released)
-	case l.delayRefused(released):
-		err = errors.Join(err, released)
-	case released != nil:
-		l.c.logUnlocked(slog.LevelWarn, "release not confirmed, the key stays taken until a retry succeeds or its lease expires", "key", l.key, "token", l.token, "err", released)
+
+	interrupted = errors.Is(context.Cause(inner), ErrLost)
+	releaseErr := release((*Lock).Release)
+	switch {
+	case revealsLoss(releaseErr):
+		interrupted = true
+		err = errors.Join(err, releaseErr)
+	case l.delayRefused(releaseErr):
+		err = errors.Join(err, releaseErr)
+	case releaseErr != nil:
+		l.c.logUnlocked(slog.LevelWarn, releaseUnconfirmedMessage, "key", l.key, "token", l.token, "err", releaseErr)
 	}
-	return ended, err
+	return interrupted, err
 }
+
+const releaseUnconfirmedMessage = "release not confirmed, the key stays taken until a retry succeeds or its lease expires"
+
+// revealsLoss reports whether err, from Release, means that the lock was lost before. With ErrRepeated, the release
+// itself may have ended the grant.
+func revealsLoss(err error) bool { return errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrRepeated) }
 
 // delayRefused reports whether err, from Release, means that the key will not stay taken as WithAtLeast asked.
 func (l *Lock) delayRefused(err error) bool { return l.holdUntil != 0 && errors.Is(err, ErrRefused) }
 
+// lockKey is the context key of the Lock that Token and Slot describe.
 type lockKey struct{}
 
 // withGrant returns a context for [Token] and [Slot].

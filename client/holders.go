@@ -17,6 +17,8 @@ const (
 	// maxListings is how many times a list of several pages is read before one that changed meanwhile is
 	// accepted.
 	maxListings = 3
+	// noVersion is never the version of a key's holders, so a request with it is answered at once.
+	noVersion = 0
 )
 
 // A Holder is one grant of a key.
@@ -50,7 +52,7 @@ type Holders struct {
 // stale, so never enter a critical section based on it. The errors are those of Query, and [ErrUnsupported].
 func (c *Client) Holders(ctx context.Context, key string) (Holders, error) {
 	start := c.now()
-	holders, err := c.listHolders(ctx, key, 0)
+	holders, err := c.listHolders(ctx, key, noVersion)
 	c.reportDone(wire.OpHolders, key, start, err)
 	return holders, err
 }
@@ -69,11 +71,14 @@ func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error
 			yield(Holders{}, newError("watch", key, ErrBusy, errors.New("this client has too many watchers, raise WithSessions")))
 			return
 		}
-		for known := uint64(0); ; {
+
+		known := uint64(noVersion)
+		for {
 			holders, err := c.listHolders(ctx, key, known)
 			switch {
 			case err == nil:
-				if (known == 0 || holders.Version != known) && !yield(holders, nil) {
+				changed := known == noVersion || holders.Version != known // otherwise the long poll has timed out
+				if changed && !yield(holders, nil) {
 					return
 				}
 				known = holders.Version
@@ -94,46 +99,57 @@ func (c *Client) Watch(ctx context.Context, key string) iter.Seq2[Holders, error
 	}
 }
 
-// listHolders reads all pages of the holders. If known is not 0, it first waits up to watchWait for another
+// listHolders reads all pages of the holders. Unless known is noVersion, it first waits up to watchWait for another
 // version, and returns only the first page if none comes.
 func (c *Client) listHolders(ctx context.Context, key string, known uint64) (Holders, error) {
 	var all Holders
 	listings := 1
 	cursor := uint64(0)
 	for {
-		k := &call{op: wire.OpHolders, key: key, selector: selector{after: cursor, version: known}, attemptTimeout: maxAttemptTimeout, start: c.now()}
-		if known != 0 {
+		k := &call{
+			op: wire.OpHolders, key: key, selector: selector{after: cursor, version: known},
+			attemptTimeout: maxAttemptTimeout, start: c.now(),
+		}
+		if known != noVersion {
 			k.waitEnd = k.start + watchWait
 		}
 		if err := c.roundTrip(ctx, k, wire.ValidKey(key)); err != nil {
 			return Holders{}, err
 		}
+
+		// In a page, the reply's Token is the cursor of the next page.
+		next := k.reply.Token
+		firstPage := cursor == 0
+		lastPage := next == 0
 		page, err := wire.ParsePage(k.reply.Text)
-		if err == nil && k.reply.Token != 0 && k.reply.Token <= cursor {
+		if err == nil && !lastPage && next <= cursor {
 			err = errors.New("the server's list of holders does not advance")
 		}
+
+		// Pages form a consistent list only if they have the same version.
 		switch {
 		case err != nil:
 			return Holders{}, newError("holders", key, ErrUnavailable, err)
-		case cursor == 0:
+		case firstPage:
 			all = Holders{Version: k.reply.HoldersVersion}
 		case k.reply.HoldersVersion == all.Version:
-		case listings < maxListings:
+		case listings < maxListings: // start over
 			listings++
 			cursor = 0
 			continue
 		default:
-			all.Version = 0
+			all.Version = noVersion
 		}
+
 		all.Waiters = int(k.reply.Waiters)
 		for _, h := range page {
 			all.List = append(all.List, holderOf(h))
 		}
-		if k.reply.Token == 0 || k.reply.HoldersVersion == known {
+		if lastPage || k.reply.HoldersVersion == known {
 			return all, nil
 		}
-		cursor = k.reply.Token
-		known = 0
+		cursor = next
+		known = noVersion // only the first request waits
 	}
 }
 

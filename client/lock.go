@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+// lockState is what the caller knows of a lock. Only held can change.
 type lockState uint8
 
 const (
@@ -37,7 +38,7 @@ type Lock struct {
 	endedOnServer   bool // the cluster has ended the grant, or a release is in flight
 	renews          bool
 	minimumDue      bool          // no renewal has extended the lease to holdUntil yet
-	overdueAt       time.Duration // of renewCall
+	overdueAt       time.Duration // when renewCall is overdue
 	inJeopardy      bool          // see Hooks.Jeopardy
 	guardsJob       bool          // a job runs under it and may outlast it; see Do and WithRenewalUntilRelease
 	warningsStarted bool          // see warnWhileRenewed
@@ -79,19 +80,20 @@ func warningLead(lease time.Duration) time.Duration { return min(lease/5, 2*time
 // newLock creates and registers the Lock for a granted acquire. Requires c.mu.
 func (k *acquisition) newLock() *Lock {
 	l := &Lock{
-		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, lease: k.lease, renews: k.renew, validUntil: k.validUntil,
-		slot: uint16(k.reply.Slot), generation: k.generation, minimumDue: k.minimumDue, guardsJob: k.guardsJob,
-		nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
+		c: k.c, key: k.key, token: k.reply.Token, owner: k.owner, slot: uint16(k.reply.Slot), generation: k.generation,
+		lease: k.lease, renews: k.renew, minimumDue: k.minimumDue, guardsJob: k.guardsJob,
+		validUntil: k.validUntil, nextRenewal: k.leaseStart + renewalInterval(seconds(k.lease)),
 	}
 	if k.atLeast > 0 {
 		l.holdUntil = k.grantedAt + k.atLeast
 	}
 	if l.minimumDue {
-		l.nextRenewal = k.leaseStart
+		l.nextRenewal = k.leaseStart // at once, to repeat the renewal that had no reply
 	}
 	if !k.partOfSet {
 		l.startMaximum(k.grantedAt, k.atMost)
 	}
+
 	l.handler = l
 	k.c.locks[l.token] = l
 	l.arm()
@@ -125,6 +127,7 @@ func (l *Lock) Expires() time.Time {
 	now := time.Now() // read first, so that a pause between the two reads makes the result early, not late
 	l.c.lock()
 	defer l.c.unlock()
+
 	left := l.heldUntil() - l.c.now()
 	if l.state != held {
 		left = min(left, 0)
@@ -138,6 +141,8 @@ func (l *Lock) Expires() time.Time {
 func (l *Lock) Lost() <-chan struct{} {
 	l.c.lock()
 	defer l.c.unlock()
+
+	// The channel is made on demand, so that a lock that does not use it allocates none.
 	if l.lostCh == nil {
 		l.lostCh = make(chan struct{})
 		if l.state == lost {
@@ -167,6 +172,7 @@ func (l *Lock) Err() error {
 func (l *Lock) Context() context.Context {
 	l.c.lock()
 	defer l.c.unlock()
+
 	if l.ctx == nil {
 		l.ctx, l.cancel = context.WithCancelCause(l.withGrant(context.Background()))
 		if l.state != held {
@@ -209,7 +215,9 @@ func (l *Lock) forget() {
 		delete(l.c.locks, l.token)
 	}
 	l.c.timers.unschedule(&l.timer)
-	// If Err has noticed the limit first, the timer still has to drop a renewal.
+
+	// The timer of a maximum hold that has passed is left to fire. Lock.Err may have noticed the limit first, and only
+	// the timer drops a renewal in flight.
 	if m := l.maximum; m != nil && l.c.now() < m.end {
 		l.c.timers.unschedule(&m.timer)
 	}
@@ -220,6 +228,7 @@ func (l *Lock) finish(how lockState) {
 	if l.state != held {
 		return
 	}
+
 	c := l.c
 	l.state = how
 	isLost := how == lost
@@ -230,16 +239,19 @@ func (l *Lock) finish(how lockState) {
 	if isLost {
 		c.reportLost(l, l.endReason())
 	}
+
 	if l.lostUnderJob() {
 		l.warnWhileRenewed()
 	} else {
 		l.forget()
 	}
+
+	// Cancelling a context can run the caller's code, so it waits until c.mu is unlocked.
 	if cancel := l.cancel; cancel != nil {
 		c.afterUnlock(func() { cancel(cause) })
 	}
-	if early := l.onNearExpiry; early != nil && isLost {
-		c.afterUnlock(early)
+	if stopJob := l.onNearExpiry; stopJob != nil && isLost {
+		c.afterUnlock(stopJob)
 	}
 	l.onNearExpiry = nil
 }
@@ -253,6 +265,7 @@ func (l *Lock) notifyNearExpiry(f func()) {
 		l.c.afterUnlock(f)
 		return
 	}
+
 	l.onNearExpiry = f
 	l.guardsJob = true
 	l.arm()
@@ -265,7 +278,7 @@ func (l *Lock) stateErr() error {
 		return nil
 	case l.state == released:
 		return ErrReleased
-	case l.lostReason == nil:
+	case l.lostReason == nil: // only Close loses a lock without a reason
 		return ErrClosed
 	case errors.Is(l.lostReason, errMaximumHold):
 		return l.endReason() // other losses stay a bare ErrLost, which programs may compare with ==
@@ -328,6 +341,7 @@ func (l *Lock) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	return err
 }
 
+// release ends the lock, and waits for a release that keeps the key taken until holdUntil.
 func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error {
 	c := l.c
 	t := c.tickets.get()
@@ -335,28 +349,35 @@ func (l *Lock) release(ctx context.Context, now, holdUntil time.Duration) error 
 	k.c = c
 	k.lock = l
 	k.onSettle = (*call).onReleaseDone
+
 	loss := l.beginRelease(k)
 	err := c.await(ctx, k)
 	if loss != nil {
 		// The caller must learn that its work was unprotected, whatever became of the release or of ctx.
 		return newError("release", l.key, ErrNotHeld, loss)
 	}
+
 	if err == nil {
 		c.tickets.put(t)
 	}
 	return err
 }
 
-// onReleaseDone reconsiders a release of a Lock that failed. Requires c.mu.
+// onReleaseDone is the onSettle of a Lock's release. It reinterprets or follows up a failure. Requires c.mu.
 func (k *call) onReleaseDone() {
+	if k.kind == nil {
+		return
+	}
+
 	c := k.c
 	l := k.lock
+	notHeld := errors.Is(k.kind, ErrNotHeld)
 	switch {
-	case k.kind == nil:
-	case errors.Is(k.kind, ErrNotHeld) && k.retried && c.now() < l.validUntil:
+	case notHeld && k.retried && c.now() < l.validUntil:
+		// The lease cannot have expired yet, so an earlier attempt has ended the grant. That is a success.
 		k.kind = nil
-		k.cause = nil // an earlier attempt has ended the grant
-	case errors.Is(k.kind, ErrNotHeld) && !k.retried && l.state == released:
+		k.cause = nil
+	case notHeld && !k.retried && l.state == released:
 		c.reportLost(l, joined{ErrLost, errNotHolder}) // no renewal had noticed it
 	case k.unanswered() && !c.closed:
 		c.releaseInBackground(l.grantRef(), k.holdUntil) // another client may be waiting for the key
@@ -370,6 +391,7 @@ func (l *Lock) beginRelease(k *call) (loss error) {
 	c.lock()
 	defer c.unlock()
 	l.checkExpiry(k.start)
+
 	if l.lostUnderJob() && (k.start < l.validUntil || c.closed) {
 		// The grant has been renewed since its loss, or the program is shutting down. Wait briefly for the reply,
 		// because the program may exit on the error.
@@ -378,17 +400,19 @@ func (l *Lock) beginRelease(k *call) (loss error) {
 		l.markEnded(nil) // after submit, or a closed client would be idle and terminate
 		return l.endReason()
 	}
+
 	if l.state != held {
-		if l.state == lost && !l.endedOnServer && !c.closed {
-			// The cluster may still have the grant.
+		grantMayRemain := l.state == lost && !l.endedOnServer
+		if grantMayRemain && !c.closed {
 			l.markEnded(nil)
 			c.releaseInBackground(l.grantRef(), k.holdUntil)
 		}
 		k.reject(ErrNotHeld, l.endReason())
 		return nil
 	}
+
 	l.finish(released)
-	if l.cancel == nil {
+	if l.cancel == nil { // Lock.Context was never called, so there is no work to stop first
 		c.submit(k)
 		return nil
 	}

@@ -25,6 +25,7 @@ func (l *Lock) startMaximum(start, limit time.Duration) {
 	if limit == 0 {
 		return
 	}
+
 	m := &maximumHold{lock: l, limit: limit, end: start + min(limit, longestMaximum)}
 	m.handler = m
 	l.maximum = m
@@ -54,6 +55,7 @@ func (m *maximumHold) check(now time.Duration) {
 	if now < m.end {
 		return
 	}
+
 	l := m.lock
 	l.renews = false
 	if l.state == held && m.end <= l.validUntil { // after a pause, the loss names the earlier of the two deadlines
@@ -61,12 +63,14 @@ func (m *maximumHold) check(now time.Duration) {
 	}
 }
 
+// onTimer fires at the limit, and again one lease later if the job still runs.
 func (m *maximumHold) onTimer(now time.Duration) {
 	l := m.lock
 	l.checkExpiry(now)
 	if l.renewCall != nil {
 		l.c.dropCall(l.renewCall, ErrNotHeld) // it may be waiting for a leader, and would then start a whole new lease
 	}
+
 	if !l.lostUnderJob() {
 		return
 	}
@@ -74,6 +78,7 @@ func (m *maximumHold) onTimer(now time.Duration) {
 		l.c.timers.schedule(&m.timer, expiry)
 		return
 	}
+
 	// No renewal will reveal that the lease has run out, and a closed client must not wait for a job that hangs.
 	l.guardsJob = false
 	l.forget()

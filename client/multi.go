@@ -55,6 +55,7 @@ func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, client
 	if len(keys) == 0 {
 		return nil, newError("acquire", "", ErrRefused, errors.New("no keys, name at least one"))
 	}
+
 	m := multiAcquire{keys: slices.Compact(slices.Sorted(slices.Values(keys))), opts: slices.Clip(opts)}
 	for _, key := range m.keys {
 		var err error
@@ -68,6 +69,7 @@ func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, client
 		}
 		m.clients = append(m.clients, c)
 	}
+
 	m.waitEnd = m.clients[0].now() + m.config.wait
 	var takenUntil time.Time // by the grants of earlier attempts
 	for {
@@ -75,10 +77,14 @@ func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, client
 		if failure == nil {
 			return locks, nil
 		}
+
 		if time.Now().Before(takenUntil) {
 			failure = indeterminateUntil(failure, takenUntil, "a grant of an earlier attempt may remain")
 		}
-		if !m.config.retry || !errors.Is(failure, ErrLost) || m.waitLeft() == 0 || ctx.Err() != nil {
+
+		// Acquire has already retried every other failure for its own key.
+		startOver := m.config.retry && errors.Is(failure, ErrLost) && m.waitLeft() > 0 && ctx.Err() == nil
+		if !startOver {
 			return nil, failure
 		}
 		takenUntil = failure.TakenUntil
@@ -92,6 +98,8 @@ func (m *multiAcquire) waitLeft() time.Duration { return max(m.waitEnd-m.clients
 func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 	locks := newLocks()
 	failure := m.acquireEach(ctx, locks)
+
+	// A loss cancels the acquire of the next key, so the loss is reported instead of that failure.
 	if l := locks.firstLost(); l != nil {
 		lost := newError("acquire", l.Key(), ErrIndeterminate, fmt.Errorf("%w while waiting for the other keys", l.Err()))
 		if failure != nil {
@@ -102,14 +110,19 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 		}
 		failure = lost
 	}
+
 	if failure == nil {
 		locks.startMaximum(m.grantedAt, m.config.atMost) // only now, so that reaching it never causes a new attempt
 		context.AfterFunc(locks.ctx, locks.warnWhileRenewed)
 		return locks, nil
 	}
+
+	// A definite error promises that no key is held for the caller, so it needs every release to be confirmed.
 	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {
 		if l := locks.locks[i]; err != nil {
-			failure = indeterminateUntil(failure, time.Now().Add(max(l.Lease(), seconds(wholeSeconds(m.config.atLeast)))), fmt.Sprintf("the release of %q was not confirmed", l.Key()))
+			longestLease := max(l.Lease(), seconds(wholeSeconds(m.config.atLeast))) // complete may have extended it
+			why := fmt.Sprintf("the release of %q was not confirmed", l.Key())
+			failure = indeterminateUntil(failure, time.Now().Add(longestLease), why)
 		}
 	}
 	return nil, failure
@@ -122,18 +135,21 @@ func (m *multiAcquire) acquireEach(parent context.Context, locks *Locks) *Error 
 	ctx, cancel := context.WithTimeout(parent, m.waitLeft()+transportTimeout)
 	defer cancel()
 	defer context.AfterFunc(locks.Context(), cancel)()
+
 	for i, key := range m.keys {
 		l, err := m.clients[i].Acquire(ctx, key, append(m.opts, WithWait(m.waitLeft()), asPartOfSet())...)
 		if err != nil {
 			failure := newError("acquire", key, err, nil)
-			errors.As(err, &failure)
-			if errors.Is(failure.Kind, context.DeadlineExceeded) && parent.Err() == nil {
+			errors.As(err, &failure) // prefer the *Error in err
+			allowanceUsedUp := errors.Is(failure.Kind, context.DeadlineExceeded) && parent.Err() == nil
+			if allowanceUsedUp { // that deadline is not the caller's
 				return newError("acquire", key, ErrUnavailable, errNoReply)
 			}
 			return failure
 		}
 		locks.add(l)
 	}
+
 	m.grantedAt = m.clients[0].now()
 	if failure := m.complete(ctx, locks); failure != nil {
 		return failure
@@ -150,14 +166,17 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 	var extensions sync.WaitGroup
 	errs := make([]error, len(locks.locks))
 	for i, l := range locks.locks {
-		// Only the last key still has its whole lease.
-		extend := m.config.atLeast > l.Lease() || (m.config.atLeast > 0 && i < len(locks.locks)-1)
+		leaseTooShort := m.config.atLeast > l.Lease()
+		partlyUsed := i < len(locks.locks)-1 // only the last key still has its whole lease
+		extend := leaseTooShort || (m.config.atLeast > 0 && partlyUsed)
 		timeout := l.joinSet(m.config, extend)
 		if extend {
 			extensions.Go(func() { errs[i] = l.extendToMinimum(ctx, timeout) })
 		}
 	}
 	extensions.Wait()
+
+	// Only a refusal fails the call here. An outage is no reason to skip the work, and attempt notices a lost lock.
 	for _, err := range errs {
 		if e, ok := errors.AsType[*Error](err); ok && errors.Is(e.Kind, ErrRefused) {
 			return newError("acquire", e.Key, ErrRefused, minimumRefused(e.Cause))
@@ -170,6 +189,7 @@ func (m *multiAcquire) complete(ctx context.Context, locks *Locks) *Error {
 func (l *Lock) joinSet(config acquireConfig, extend bool) time.Duration {
 	l.c.lock()
 	defer l.c.unlock()
+
 	now := l.c.now()
 	l.renews = config.renew
 	l.minimumDue = extend
@@ -185,6 +205,7 @@ func (l *Lock) extendToMinimum(ctx context.Context, timeout time.Duration) error
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := l.keepNow(limited, l.c.now())
+
 	l.c.lock()
 	defer l.c.unlock()
 	if l.minimumDue && l.state == held && ctx.Err() == nil {

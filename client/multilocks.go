@@ -28,6 +28,7 @@ func newLocks() *Locks {
 	return s
 }
 
+// add appends l, whose end then ends the set.
 func (s *Locks) add(l *Lock) {
 	s.locks = append(s.locks, l)
 	ctx := l.Context()
@@ -74,7 +75,7 @@ func (s *Locks) Err() error {
 	return result
 }
 
-// firstLost returns a lock that is no longer held, or nil. None may have been released.
+// firstLost returns a lock that is no longer held, or nil. It must not be called once a lock has been released.
 func (s *Locks) firstLost() *Lock {
 	for _, l := range s.locks {
 		if l.Err() != nil {
@@ -108,6 +109,7 @@ func (s *Locks) releaseEach(ctx context.Context, release func(*Lock, context.Con
 		cause = ErrReleased
 	}
 	s.cancel(cause) // before another client can acquire any of the keys
+
 	errs := make([]error, len(s.locks))
 	var wg sync.WaitGroup
 	for i, l := range s.locks {
@@ -123,24 +125,29 @@ func releaseUnused(l *Lock, ctx context.Context) error { return l.ReleaseAfter(c
 // run calls f under the locks and then releases them, as Lock.run does for one.
 func (s *Locks) run(ctx context.Context, f func(context.Context, *Locks) error) (err error) {
 	inner, cancel := context.WithCancelCause(ctx)
-	release := releaseUnused
+	release := releaseUnused // until f starts
 	defer func() {
+		// Cancel whatever f left running before another client can acquire a key.
 		go cancel(nil) // ctx is the caller's implementation and may block
 		<-inner.Done()
-		for i, released := range s.releaseEach(context.WithoutCancel(ctx), release) {
-			if (errors.Is(released, ErrNotHeld) && !errors.Is(released, ErrRepeated)) || s.locks[i].delayRefused(released) {
-				err = errors.Join(err, released)
-			} else if l := s.locks[i]; released != nil {
-				l.c.logUnlocked(slog.LevelWarn, "release not confirmed, the key stays taken until a retry succeeds or its lease expires", "key", l.Key(), "token", l.Token(), "err", released)
+
+		for i, releaseErr := range s.releaseEach(context.WithoutCancel(ctx), release) {
+			l := s.locks[i]
+			if revealsLoss(releaseErr) || l.delayRefused(releaseErr) {
+				err = errors.Join(err, releaseErr)
+			} else if releaseErr != nil {
+				l.c.logUnlocked(slog.LevelWarn, releaseUnconfirmedMessage, "key", l.Key(), "token", l.Token(), "err", releaseErr)
 			}
 		}
 	}()
+
 	for _, l := range s.locks {
 		l.notifyNearExpiry(func() { go cancel(l.stopCause()) })
 	}
 	if s.Err() != nil {
 		return nil // the release reports which lock was lost
 	}
+
 	release = (*Lock).Release
 	return f(inner, s)
 }

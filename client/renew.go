@@ -12,12 +12,13 @@ import (
 
 // arm sets the lock's timer to its next event. Requires c.mu.
 func (l *Lock) arm() {
-	if l.state != held {
+	if l.state != held { // a lock that is lost under a job has only its renewals left
 		if l.renewable() && l.wantsRenewal() {
 			l.c.timers.schedule(&l.timer, l.nextRenewal)
 		}
 		return
 	}
+
 	at := l.validUntil
 	if l.wantsRenewal() {
 		at = min(at, l.nextRenewal)
@@ -40,6 +41,7 @@ func (l *Lock) onTimer(now time.Duration) {
 	if !l.renewable() {
 		return
 	}
+
 	if l.onNearExpiry != nil && now >= l.validUntil-warningLead(l.Lease()) {
 		l.c.afterUnlock(l.onNearExpiry)
 		l.onNearExpiry = nil
@@ -54,23 +56,26 @@ func (l *Lock) onTimer(now time.Duration) {
 	l.arm()
 }
 
-// startRenewal submits a background renewal. In a fleet it spends up to a third of the remaining lease on waiting for a
-// slow leader or for the announcement of the next one, because pings and probes from every holder would delay both.
-// Requires c.mu.
+// startRenewal submits a background renewal. Requires c.mu.
 func (l *Lock) startRenewal(now time.Duration) {
+	c := l.c
 	deadline := l.validUntil
-	if l.lostUnderJob() {
+	if l.lostUnderJob() { // its lease deadline may have passed
 		deadline = now + l.Lease()
 	}
-	c := l.c
 	k := l.newRenewCall(now, deadline, l.onRenewalDone)
 	l.renewCall = k
 	l.overdueAt = now + k.attemptTimeout
+
+	// In a fleet, the renewal spends up to a third of the remaining lease on waiting for a slow leader or for the
+	// announcement of the next one, because pings and probes from every holder would delay both. This is the rule
+	// patient-renewal in wire/PROTOCOL.md.
 	spread := c.connector.finder.Spread()
 	k.toleratesDelay = spread > 0 && c.sessions.hasStandby()
 	if k.toleratesDelay {
 		l.overdueAt = max(l.overdueAt, now+min(2*spread, (l.validUntil-now)/3))
 	}
+
 	c.submit(k)
 }
 
@@ -89,8 +94,10 @@ func (l *Lock) enterJeopardy(why error) {
 	if l.inJeopardy || l.state != held {
 		return
 	}
+
 	l.inJeopardy = true
-	l.c.logLocked(slog.LevelWarn, "lock in jeopardy: renewal overdue or failed, retrying", "key", l.key, "token", l.token, "left", l.validUntil-l.c.now(), "reason", why)
+	l.c.logLocked(slog.LevelWarn, "lock in jeopardy: renewal overdue or failed, retrying",
+		"key", l.key, "token", l.token, "left", l.validUntil-l.c.now(), "reason", why)
 	if f := l.c.cfg.hooks.Jeopardy; f != nil {
 		l.c.queueEvent(func() { f(l, why) })
 	}
@@ -101,6 +108,7 @@ func (l *Lock) leaveJeopardy() {
 	if !l.inJeopardy || l.state != held {
 		return
 	}
+
 	l.inJeopardy = false
 	l.c.logLocked(slog.LevelInfo, "lock renewed, no longer in jeopardy", "key", l.key, "token", l.token)
 	if f := l.c.cfg.hooks.Safe; f != nil {
@@ -129,9 +137,11 @@ func (l *Lock) onRenewalDone(k *call) {
 	if !l.renewable() {
 		return
 	}
+
 	if k.kind != nil {
-		// The call has already retried until its deadline, or was refused.
-		l.nextRenewal = now + attemptTimeoutFor(l.Lease())/2 + rand.N(attemptTimeoutFor(l.Lease())/2)
+		// The call has already retried until its deadline, or was refused, so pause before the next one.
+		pause := attemptTimeoutFor(l.Lease())
+		l.nextRenewal = now + pause/2 + rand.N(pause/2)
 		l.enterJeopardy(k.failure(now))
 	}
 	l.arm()
@@ -143,11 +153,17 @@ func (l *Lock) applyRenewal(k *call, now time.Duration) {
 	if !l.renewable() {
 		return
 	}
+
+	askedForMinimum := k.lease > l.lease
 	switch {
 	case k.kind == nil:
+		// The new lease counts from before the request was sent, and never shortens the previous one.
 		l.validUntil = max(l.validUntil, leaseDeadline(k.sentAt, k.lease))
-		l.minimumDue = l.minimumDue && k.sentAt+seconds(k.lease) < l.holdUntil
-		if every := renewalInterval(l.Lease()); l.nextRenewal > k.sentAt {
+		coversMinimum := k.sentAt+seconds(k.lease) >= l.holdUntil
+		l.minimumDue = l.minimumDue && !coversMinimum
+
+		every := renewalInterval(l.Lease())
+		if l.nextRenewal > k.sentAt { // it was sent before one was due, as by Lock.Keep
 			l.nextRenewal = max(l.nextRenewal, k.sentAt+every)
 		} else { // keep the original phase, or renewals delayed by an election would stay synchronized
 			l.nextRenewal += ((k.sentAt-l.nextRenewal)/every + 1) * every
@@ -155,19 +171,20 @@ func (l *Lock) applyRenewal(k *call, now time.Duration) {
 		l.leaveJeopardy()
 	case errors.Is(k.kind, ErrNotHeld):
 		l.markEnded(errNotHolder)
-	case errors.Is(k.kind, ErrRefused) && k.lease > l.lease:
+	case errors.Is(k.kind, ErrRefused) && askedForMinimum:
 		l.minimumDue = false // asking for it again would lose the lock
 	}
 }
 
-// markEnded marks the lock as lost because the cluster has ended the grant or is being asked to.
-// Requires c.mu.
+// markEnded marks the lock as lost because the cluster has ended the grant or is being asked to. That also
+// ends the renewals of a lock that is already lost, for which why is ignored. Requires c.mu.
 func (l *Lock) markEnded(why error) {
 	l.endedOnServer = true
 	if l.state == held {
 		l.lose(why)
 		return
 	}
+
 	l.forget()
 	if l.c.closed && l.renewCall != nil {
 		l.c.dropCall(l.renewCall, ErrClosed) // in an outage it would keep the client running for a whole lease
@@ -187,6 +204,7 @@ func (l *Lock) Keep(ctx context.Context) error {
 	return err
 }
 
+// keepNow is Keep without the hook.
 func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 	c := l.c
 	c.lock()
@@ -195,18 +213,20 @@ func (l *Lock) keepNow(ctx context.Context, now time.Duration) error {
 		defer c.unlock()
 		return l.notHeld()
 	}
+
 	k := l.newRenewCall(now, l.heldUntil(), nil)
 	k.done = make(chan struct{})
 	k.onSettle = func(k *call) {
 		if l.state == held {
 			l.applyRenewal(k, c.now())
-			if l.state == held {
+			if l.state == held { // the reply may have ended the lock
 				l.arm()
 			}
 		}
 	}
 	c.submit(k)
 	c.unlock()
+
 	err := c.await(ctx, k)
 	if err == nil {
 		c.lock()

@@ -28,6 +28,7 @@ func (l *Lock) warnWhileRenewed() {
 	if l.warningsStarted || !l.renewedForJob() {
 		return
 	}
+
 	l.warningsStarted = true
 	w := &stillRenewedWarning{lock: l, lostAt: l.c.now(), interval: l.Lease()}
 	w.handler = w
@@ -40,6 +41,7 @@ func (s *Locks) warnWhileRenewed() {
 	if errors.Is(context.Cause(s.ctx), ErrReleased) {
 		return
 	}
+
 	for _, l := range s.locks {
 		l.c.lock()
 		l.warnWhileRenewed()
@@ -50,13 +52,16 @@ func (s *Locks) warnWhileRenewed() {
 // renewedForJob reports whether the client renews the grant until a job ends. Requires c.mu.
 func (l *Lock) renewedForJob() bool { return l.guardsJob && l.renews && l.renewable() }
 
+// onTimer logs a warning and schedules the next, for as long as the lock is renewed.
 func (w *stillRenewedWarning) onTimer(now time.Duration) {
 	l := w.lock
 	if !l.renewedForJob() {
 		return
 	}
+
 	sinceLoss := (now - w.lostAt).Round(time.Second)
 	l.c.warnVisibly(stillRenewedMessage, "key", l.key, "token", l.token, "since_loss", sinceLoss)
+
 	w.interval = min(2*w.interval, maxStillRenewedInterval)
 	l.c.timers.schedule(&w.timer, now+w.interval)
 }
