@@ -85,9 +85,10 @@ type diagnosis struct {
 
 // misconfiguration returns the kind and cause of an error if searching on is unlikely to help. Otherwise why is nil.
 func (d *diagnosis) misconfiguration() (kind, why error) {
-	if old := d.unanimousRefusal(isUnsupported); old != nil {
-		return ErrRefused, old
+	if tooOld := d.unanimousRefusal(isUnsupported); tooOld != nil {
+		return ErrRefused, tooOld
 	}
+
 	why = cmp.Or(d.endpointConflict(), d.unanimousRefusal(isWrongCluster), d.unreachableLeader(), d.tlsRejection())
 	if why == nil && len(d.rejections(isWrongPort)) > 0 && !d.lostContact() {
 		why = wrongAddress(d.whyNoLeader().Error())
@@ -100,7 +101,9 @@ func (d *diagnosis) misconfiguration() (kind, why error) {
 func (d *diagnosis) endpointConflict() error {
 	for t, a := range d.addrs.withoutMembers {
 		for u, b := range d.addrs.withoutMembers {
-			if a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id && a.seen.first < b.seen.last && b.seen.first < a.seen.last {
+			differ := a.seen.hasID() && b.seen.hasID() && a.seen.id != b.seen.id
+			overlap := a.seen.first < b.seen.last && b.seen.first < a.seen.last
+			if differ && overlap {
 				return conflict(t, a.seen.identity, u, b.seen.identity)
 			}
 		}
@@ -153,6 +156,7 @@ func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 			return nil
 		}
 	}
+
 	for t := range d.addrs.withoutMembers {
 		if !rejected[t.Name] {
 			return nil
@@ -166,13 +170,16 @@ func (d *diagnosis) rejections(match func(error) bool) (matching []*addr) {
 // reloaded their ACL file or certificates yet.
 func (d *diagnosis) unanimousRefusal(match func(error) bool) error {
 	all := d.rejections(match)
+
 	names := make(map[string]bool)
 	refusals := 0
 	for t, a := range d.addrs.withoutMembers {
 		names[t.Name] = true
 		refusals += a.refused
 	}
-	if len(all) == 0 || (len(names) == 1 && refusals < maxSecretRefusals) {
+
+	mayBeBalancer := len(names) == 1 && refusals < maxSecretRefusals
+	if len(all) == 0 || mayBeBalancer {
 		return nil
 	}
 	return terse{all[0].err}
@@ -190,6 +197,7 @@ func (r *redirectRun) add(leader, from string, now time.Duration) {
 	if leader != r.leader {
 		*r = redirectRun{leader: leader, first: now}
 	}
+
 	r.from = from
 	r.last = now
 	if from == leader {
@@ -216,6 +224,8 @@ func (d *diagnosis) unreachableLeader() error {
 	if r.leader == "" || r.last-r.first < redirectTimeout || d.lostContact() {
 		return nil
 	}
+
+	// Any address that may yet lead to the leader ends the diagnosis.
 	var why error
 	for t, a := range d.addrs.withoutMembers {
 		moved, _ := errors.AsType[*movedError](a.err)
@@ -244,6 +254,7 @@ func (d *diagnosis) unreachableLeader() error {
 	if why == nil {
 		return nil
 	}
+
 	return wrongAddress(fmt.Sprintf("%s redirects to the leader at %s, which this client cannot reach: %v; "+
 		"give every node an endpoint that works from here, or set --advertise-client-addr on each node to an address that clients can reach",
 		r.from, r.leader, why))
@@ -262,23 +273,26 @@ func (d *diagnosis) isEndpoint(t target, a *addr) bool {
 // whyNoLeader returns an error that lists the latest failure of each address.
 func (d *diagnosis) whyNoLeader() error {
 	var all joined
-	wrong := false
+	anyWrongCluster := false
 	for t, a := range d.addrs.withoutMembers {
 		name := t.Name
 		err := cmp.Or(a.err, errNoReplyYet)
 		if d.cfg.needsLookup(name) && !a.lookedUp {
 			err = errNoAnswerYet
 		}
-		if d.addrs[target{Name: name, Index: 1}] != nil {
+		hasSeveralIPs := d.addrs[target{Name: name, Index: 1}] != nil
+		if hasSeveralIPs {
 			name += " at " + a.IP
 		}
 		all = append(all, fmt.Errorf("%s: %w", name, terse{err}))
-		wrong = wrong || isWrongCluster(err)
+		anyWrongCluster = anyWrongCluster || isWrongCluster(err)
 	}
 	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
-	if wrong {
+
+	if anyWrongCluster {
 		return wrongCluster("%v", all)
 	}
+	// If all other nodes name a leader, the cluster is up, and the session limit is the whole explanation.
 	if i := slices.IndexFunc(all, isSessionLimit); i >= 0 && !slices.ContainsFunc(all, suggestsOutage) {
 		return explained{errSessionLimit, all[i].Error()}
 	}
@@ -327,6 +341,7 @@ func explainHandshake(name string, head []byte, err error) error {
 	case errors.As(err, new(*wire.Refusal)), isWrongCluster(err), isUnsupported(err):
 		return err
 	}
+
 	// An older node, or one that rejects the TLS handshake, does not say which port this is.
 	for port, kind := range map[int]string{tcp.DefaultPeerPort: "peer", tcp.DefaultAdminPort: "admin"} {
 		if strings.HasSuffix(name, ":"+strconv.Itoa(port)) {

@@ -43,9 +43,11 @@ func (e environment) text(name string) string { return strings.TrimRight(e(name)
 // program may change its working directory before the file is read again.
 func (e environment) path(name string) string {
 	path := e.text(name)
-	if path == "" || (path == clientconf.SystemCAs && name == "HOLDFAST_TLS_CA") {
+	isKeyword := path == clientconf.SystemCAs && name == "HOLDFAST_TLS_CA"
+	if path == "" || isKeyword {
 		return path
 	}
+
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
 		path = filepath.Join(home, path[2:])
 	}
@@ -62,6 +64,7 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 	if len(endpoints) == 0 {
 		return nil, nil, errors.New("HOLDFAST_ENDPOINTS is not set: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
+
 	var given config
 	for _, o := range callers {
 		o(&given)
@@ -69,6 +72,7 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 	if _, err := given.normalizeEndpoints(endpoints); err != nil {
 		return nil, nil, fmt.Errorf("HOLDFAST_ENDPOINTS: %w", err)
 	}
+
 	opts = []Option{WithClusterName(env.text("HOLDFAST_CLUSTER_NAME"))}
 	if text := env.text("HOLDFAST_CONNECT_TIMEOUT"); text != "" {
 		timeout, err := duration.Parse(text)
@@ -80,16 +84,20 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 		}
 		opts = append(opts, WithDialTimeout(timeout))
 	}
+
+	// Files are read once here, so that an error names its variable. They are ignored if an option replaces them.
 	ca := env.path("HOLDFAST_TLS_CA")
 	cert := env.path("HOLDFAST_TLS_CERT")
 	key := env.path("HOLDFAST_TLS_KEY")
-	if ca+cert+key != "" && given.tls == nil {
+	wantsTLS := ca != "" || cert != "" || key != ""
+	if wantsTLS && given.tls == nil {
 		load := func() (*tls.Config, error) { return clientconf.TLS(ca, cert, key) }
 		if _, err := load(); err != nil {
 			return nil, nil, fmt.Errorf("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY: %w", err)
 		}
 		opts = append(opts, WithTLSFrom(load))
 	}
+
 	if file := env.path("HOLDFAST_SECRET_FILE"); file != "" && given.secret == nil {
 		secret, err := clientconf.FollowSecret(file)
 		if err != nil {

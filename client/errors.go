@@ -80,14 +80,16 @@ func (e *Error) Error() string {
 	if e.Key != "" {
 		s += fmt.Sprintf(" %q", e.Key)
 	}
+
 	switch {
 	case e.Cause == nil:
 		s += ": " + e.Kind.Error()
-	case errors.Is(e.Kind, ErrRefused), errors.Is(e.Kind, ErrBusy), errors.Is(e.Cause, errSessionLimit) && errors.Is(e.Kind, ErrUnavailable):
+	case e.causeReplacesKind():
 		s += ": " + terse{e.Cause}.Error()
 	default:
 		s += ": " + e.Kind.Error() + " (" + e.Cause.Error() + ")"
 	}
+
 	if !e.TakenUntil.IsZero() {
 		layout := time.TimeOnly
 		if time.Until(e.TakenUntil) > 12*time.Hour {
@@ -96,6 +98,14 @@ func (e *Error) Error() string {
 		s += "; the key may stay locked until " + e.TakenUntil.Format(layout)
 	}
 	return s
+}
+
+// causeReplacesKind reports whether the cause is a refusal or names a limit, and so says all that the kind would.
+func (e *Error) causeReplacesKind() bool {
+	if errors.Is(e.Kind, ErrRefused) || errors.Is(e.Kind, ErrBusy) {
+		return true
+	}
+	return errors.Is(e.Cause, errSessionLimit) && errors.Is(e.Kind, ErrUnavailable)
 }
 
 // Unwrap returns the kind and, if there is one, the cause.
@@ -138,6 +148,7 @@ func newError(op, key string, kind, cause error) *Error {
 			}
 		}
 	}
+
 	e := &Error{Op: op, Key: key, Kind: kind, Cause: cause}
 	if kind == ErrClosed { //nolint:errorlint // as above
 		e.Scope = ScopeClient
@@ -154,6 +165,7 @@ type explained struct {
 func (e explained) Error() string { return e.text }
 func (e explained) Unwrap() error { return e.err }
 
+// unsupported returns an error that matches ErrUnsupported.
 func unsupported(why string) error {
 	return explained{ErrUnsupported, ErrUnsupported.Error() + ": " + why}
 }

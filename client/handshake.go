@@ -61,6 +61,7 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	limit := stepTimer{expire: func() { cancel(context.DeadlineExceeded) }}
 	limit.start(timeout)
 	defer limit.stop()
+
 	dialCtx := ctx
 	if h.cfg.dial != nil { // a custom dialer enforces the limit itself
 		limit.stop()
@@ -72,13 +73,15 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 	if err != nil {
 		return nil, dialError{err}
 	}
+
 	limit.start(timeout)
 	_ = raw.SetDeadline(time.Time{}) // a custom dialer may have left one
 	raw = withAsyncClose(raw, h.closers)
 	// Close the connection when ctx is done. That interrupts any I/O, even on a connection from a custom
 	// dialer.
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	defer stop()
+	stopClosing := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stopClosing()
+
 	conn := raw
 	in := &headConn{Conn: raw}
 	if h.cfg.tls != nil {
@@ -89,18 +92,23 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 		}
 		in = &headConn{Conn: conn}
 	}
-	g := &nodeConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader2(in)}
-	err = h.probeLeader(g, version, func() { limit.start(timeout) })
-	usable := g.moved == nil || g.subscribed
-	if err == nil && usable && !stop() {
-		err = ctx.Err() // ctx closed the connection just after the pong
+
+	nc := &nodeConn{addr: t, conn: conn, raw: raw, replies: wire.NewReplyReader2(in)}
+	err = h.probeLeader(nc, version, func() { limit.start(timeout) })
+	staysOpen := nc.moved == nil || nc.subscribed
+	if err == nil && staysOpen {
+		closedByCtx := !stopClosing() // ctx may have ended just after the pong
+		if closedByCtx {
+			err = ctx.Err()
+		}
 	}
-	if err != nil || !usable {
+	if err != nil || !staysOpen {
 		reset(raw)
 	}
 	if err == nil {
-		return g, nil
+		return nc, nil
 	}
+
 	if ctx.Err() != nil {
 		err = fmt.Errorf("no reply: %w", context.Cause(ctx))
 	}
@@ -117,6 +125,7 @@ func (h greeting) startTLS(ctx context.Context, raw net.Conn, name string) (net.
 	if conf == nil {
 		return nil, errors.New("the WithTLSFrom function returned a nil configuration")
 	}
+
 	conf = conf.Clone()
 	if conf.ServerName == "" {
 		conf.ServerName, _, _ = net.SplitHostPort(name)
@@ -135,10 +144,12 @@ func reset(raw net.Conn) {
 	_ = raw.Close()
 }
 
+// connect opens the TCP connection. The step timer ends a dial by cancelling ctx, which is reported as a timeout.
 func (h greeting) connect(ctx context.Context, address string) (net.Conn, error) {
 	if h.cfg.dial != nil {
 		return h.cfg.dial(ctx, "tcp", address)
 	}
+
 	conn, err := h.cfg.dialer.Connect(ctx, "tcp", address)
 	if err != nil && errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 		err = fmt.Errorf("dial tcp %s: %w", address, os.ErrDeadlineExceeded)
@@ -149,69 +160,80 @@ func (h greeting) connect(ctx context.Context, address string) (net.Conn, error)
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
 // They go in one write, unless the node's identity could be wrong: then the secret waits for the welcome.
 // nextStep restarts the time limit.
-func (h greeting) probeLeader(g *nodeConn, version uint8, nextStep func()) error {
+func (h greeting) probeLeader(nc *nodeConn, version uint8, nextStep func()) error {
 	cfg := h.cfg
-	var buf []byte
-	hello := newOwner()
-	secret := newOwner()
-	ping := newOwner()
+	helloOwner := newOwner()
+	secretOwner := newOwner()
+	pingOwner := newOwner()
 	if version == wire.Version2 {
-		hello = wire.StandbyOwner
-		ping = h.probe
+		helloOwner = wire.StandbyOwner // asks to subscribe
+		pingOwner = h.probe
 	}
+
+	var buf []byte
 	if cfg.label != "" || version == wire.Version2 {
-		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: hello, Text: []byte(cfg.label)})
+		buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpHello, Version: version, Owner: helloOwner, Text: []byte(cfg.label)})
 	}
-	first := len(buf)
-	buf, err := cfg.appendSecret(buf, secret)
+	firstWrite := len(buf)
+	buf, err := cfg.appendSecret(buf, secretOwner)
 	if err != nil {
 		return err
 	}
-	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: ping})
-	if cfg.secret == nil || version == wire.Version || !h.expect.restricts() {
-		first = len(buf)
+	buf, _ = wire.AppendRequest(buf, &wire.Request{Op: wire.OpPing, Owner: pingOwner})
+	withholdSecret := cfg.secret != nil && version != wire.Version && h.expect.restricts()
+	if !withholdSecret {
+		firstWrite = len(buf)
 	}
+
 	nextStep()
 	begin := time.Now()
 	// If the write fails, so does the read, and only the read returns the alert with which a TLS 1.3 server
 	// rejects the client's certificate.
-	_, _ = g.conn.Write(buf[:first])
-	for checked := version == wire.Version; ; {
+	_, _ = nc.conn.Write(buf[:firstWrite])
+
+	awaitsWelcome := version != wire.Version
+	for {
 		var reply wire.Reply
-		if err := g.replies.Read(&reply); err != nil {
+		if err := nc.replies.Read(&reply); err != nil {
 			return err
 		}
-		if !checked {
-			g.roundTrip = time.Since(begin)
+
+		if awaitsWelcome {
+			nc.roundTrip = time.Since(begin)
 			nextStep()
-			g.peer, err = h.checkWelcome(&reply, hello)
+			nc.peer, err = h.checkWelcome(&reply, helloOwner)
 			if err != nil {
 				return err
 			}
-			checked = true
-			if first < len(buf) {
-				_, _ = g.conn.Write(buf[first:])
+			awaitsWelcome = false
+			if firstWrite < len(buf) {
+				_, _ = nc.conn.Write(buf[firstWrite:])
 			}
 		}
-		g.subscribed = reply.Op == wire.OpView && g.peer.version2()
-		g.spreadMS = reply.SpreadMS
-		switch leads := (reply.Op == wire.OpPong || reply.Op == wire.OpLeader || g.subscribed) && reply.Owner == ping; {
+
+		// A node that has subscribed the session answers the probe with a view, whether it leads or not.
+		nc.subscribed = reply.Op == wire.OpView && nc.peer.version2()
+		nc.spreadMS = reply.SpreadMS
+		answersPing := (reply.Op == wire.OpPong || reply.Op == wire.OpLeader || nc.subscribed) && reply.Owner == pingOwner
+		answersHello := (reply.Op == wire.OpHelloOK || reply.Op == wire.OpWelcome) && reply.Owner == helloOwner
+		answersSecret := reply.Op == wire.OpKnown && reply.Owner == secretOwner
+		switch {
 		case reply.Op == wire.OpMoved:
-			g.moved = &movedError{string(reply.Text), g.peer}
+			nc.moved = &movedError{string(reply.Text), nc.peer}
 			return nil
-		case g.subscribed && reply.Role != wire.RoleLeader:
-			g.moved = &movedError{string(reply.Text), g.peer}
-			g.term = term{node: reply.Node}
+		case nc.subscribed && reply.Role != wire.RoleLeader:
+			nc.moved = &movedError{string(reply.Text), nc.peer}
+			nc.term = term{node: reply.Node}
 			return nil
 		case reply.Op == wire.OpRefused:
 			return refusal(&reply)
-		case (reply.Op == wire.OpHelloOK || reply.Op == wire.OpWelcome) && reply.Owner == hello:
-		case reply.Op == wire.OpKnown && reply.Owner == secret:
-		case leads && g.peer.version2() && !g.peer.hasID():
-			return errNotJoined // it has joined since the welcome, and the next one will show where
-		case leads:
-			g.term = term{reply.Epoch, reply.Node}
-			g.roundTrip = cmp.Or(g.roundTrip, time.Since(begin))
+		case answersHello, answersSecret: // the answer to the ping follows
+		case answersPing && nc.peer.version2() && !nc.peer.hasID():
+			// The node leads, so it has joined a cluster since its welcome. The next handshake shows which.
+			return errNotJoined
+		case answersPing:
+			nc.term = term{reply.Epoch, reply.Node}
+			nc.roundTrip = cmp.Or(nc.roundTrip, time.Since(begin)) // version 1 has no welcome to measure
 			return nil
 		default:
 			return fmt.Errorf("unexpected reply %q during the handshake", byte(reply.Op))

@@ -18,7 +18,7 @@ const fallbackMemory = 30 * time.Second
 // negotiation is what earlier handshakes have shown about the protocol version at an address.
 type negotiation struct {
 	v1Until time.Duration // it rejected version 2 less than fallbackMemory before this time
-	leader  string        // the leader that it has named in this discovery
+	leader  string        // the leader that it has named in this search
 }
 
 // errVersion1 is the result of a version 2 hello that the server has rejected.
@@ -28,37 +28,41 @@ var errVersion1 = errors.New("the server speaks only protocol version 1")
 //
 // A remembered fallback saves the second connection only while polling yields nothing new. The node may have
 // been upgraded since, so a pong or a new redirect counts only once it has rejected version 2 again.
-func (h greeting) negotiate(ctx context.Context, known *negotiation) (g *nodeConn, err error) {
-	rejectV1 := h.expect.check(identity{})
-	remembered := rejectV1 == nil && h.cfg.now() < known.v1Until
+func (h greeting) negotiate(ctx context.Context, known *negotiation) (v1 *nodeConn, err error) {
+	v1Rejection := h.expect.check(identity{}) // a version 1 node presents the zero identity
+	remembered := v1Rejection == nil && h.cfg.now() < known.v1Until
 	if remembered {
-		g, err = h.attempt(ctx, wire.Version)
+		v1, err = h.attempt(ctx, wire.Version)
 		if err != nil {
 			known.v1Until = 0 // it may be restarting for an upgrade
 			return nil, err
 		}
-		if g.moved != nil && (g.moved.leader == "" || g.moved.leader == known.leader) {
-			return g, nil
+		nothingNew := v1.moved != nil && (v1.moved.leader == "" || v1.moved.leader == known.leader)
+		if nothingNew {
+			return v1, nil
 		}
 	}
-	g2, err2 := h.attempt(ctx, wire.Version2)
-	if !errors.Is(err2, errVersion1) {
-		if g != nil {
-			reset(g.raw)
+
+	v2, v2Err := h.attempt(ctx, wire.Version2)
+	if !errors.Is(v2Err, errVersion1) {
+		if v1 != nil {
+			reset(v1.raw)
 		}
 		*known = negotiation{}
-		return g2, err2
+		return v2, v2Err
 	}
-	if rejectV1 != nil {
-		return nil, rejectV1
+
+	// The node has just rejected version 2.
+	if v1Rejection != nil {
+		return nil, v1Rejection
 	}
 	if !remembered {
-		g, err = h.attempt(ctx, wire.Version)
+		v1, err = h.attempt(ctx, wire.Version)
 	}
 	known.v1Until = h.cfg.now() + fallbackMemory
 	known.leader = ""
-	if err == nil && g.moved != nil {
-		known.leader = g.moved.leader
+	if err == nil && v1.moved != nil {
+		known.leader = v1.moved.leader
 	}
-	return g, err
+	return v1, err
 }

@@ -144,6 +144,7 @@ func WithReleaseOnClose() Option { return func(c *config) { c.releaseOnClose = t
 // withClock replaces the clock in tests.
 func withClock(now func() time.Duration) Option { return func(c *config) { c.now = now } }
 
+// newConfig applies opts to the defaults, and validates the result.
 func newConfig(opts []Option) (config, error) {
 	c := config{
 		sessions: defaultSessions, dialTimeout: defaultDialTimeout, label: defaultLabel(),
@@ -155,6 +156,7 @@ func newConfig(opts []Option) (config, error) {
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)
 	}
+
 	if c.sessions < 1 || c.sessions > maxSessions {
 		return c, fmt.Errorf("client: WithSessions(%d): use 1 to %d", c.sessions, maxSessions)
 	}
@@ -164,9 +166,12 @@ func newConfig(opts []Option) (config, error) {
 	if len(c.clusterName) > wire.MaxClusterNameLen {
 		return c, fmt.Errorf("client: WithClusterName: the name is longer than %d bytes", wire.MaxClusterNameLen)
 	}
+
 	if c.dialer == nil {
 		c.dialer = tcp.NewDialer(min(dnsFallbackDelay, c.dialTimeout/3))
 	}
+
+	// Encode the label and the secret once, so that Open reports an invalid one. The handshake relies on a valid label.
 	if _, err := wire.AppendRequest(nil, &wire.Request{Op: wire.OpHello, Version: wire.Version, Text: []byte(c.label)}); err != nil {
 		return c, fmt.Errorf("client: WithLabel(%q): %w", c.label, terse{err})
 	}
@@ -182,6 +187,7 @@ func (c *config) appendSecret(buf []byte, owner uint64) ([]byte, error) {
 	if c.secret == nil {
 		return buf, nil
 	}
+
 	secret, err := c.secret()
 	if err == nil {
 		buf, err = wire.AppendRequest(buf, &wire.Request{Op: wire.OpSecret, Owner: owner, Text: []byte(secret)})

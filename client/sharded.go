@@ -68,6 +68,7 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 			return nil, fmt.Errorf("client: invalid cluster name %q, use a non-empty name without newlines", name)
 		}
 	}
+
 	hookSem := make(chan struct{}, 1) // the clients share their hooks, which must run one at a time
 	opts = append(opts[:len(opts):len(opts)], func(c *config) { c.hookSem = hookSem })
 	for _, name := range s.names {
@@ -78,6 +79,7 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 		}
 		s.clients[name] = c
 	}
+
 	if err := s.ping(ctx); err != nil {
 		s.Close()
 		return nil, err
@@ -89,6 +91,7 @@ func OpenSharded(ctx context.Context, shards Shards, opts ...Option) (*Sharded, 
 func (s *Sharded) ping(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	answers := make(chan error, len(s.names))
 	for name, c := range s.clients {
 		go func() {
@@ -99,6 +102,7 @@ func (s *Sharded) ping(ctx context.Context) error {
 			answers <- err
 		}()
 	}
+
 	var errs []error
 	for range s.names {
 		err := <-answers
@@ -116,6 +120,7 @@ func (s *Sharded) ping(ctx context.Context) error {
 // each of the others, and no other key moves.
 func (s *Sharded) Home(key string) string { return home(s.names, key) }
 
+// home returns the name with the highest score for key; see Sharded.Home.
 func home(names []string, key string) (best string) {
 	var highest uint64
 	buf := make([]byte, 0, 128)
@@ -134,6 +139,7 @@ func home(names []string, key string) (best string) {
 // before each acquire, and do not use the client for any other key.
 func (s *Sharded) For(key string) (*Client, error) { return s.route("acquire", key) }
 
+// route is For, with the name of the operation for the error.
 func (s *Sharded) route(op, key string) (*Client, error) {
 	at := s.Home(key)
 	if s.next != nil {
