@@ -85,7 +85,8 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 		opts = append(opts, WithDialTimeout(timeout))
 	}
 
-	// Files are read once here, so that an error names its variable. They are ignored if an option replaces them.
+	// Try the files here, so that an error names its variable. They are ignored if one of the caller's options
+	// replaces them.
 	ca := env.path("HOLDFAST_TLS_CA")
 	cert := env.path("HOLDFAST_TLS_CERT")
 	key := env.path("HOLDFAST_TLS_KEY")

@@ -82,7 +82,7 @@ func acquireAll(ctx context.Context, keys []string, opts []AcquireOption, client
 			failure = indeterminateUntil(failure, takenUntil, "a grant of an earlier attempt may remain")
 		}
 
-		// Acquire has already retried every other failure for its own key.
+		// Only the loss of an earlier key is retried here. New attempts for a single key are up to Acquire.
 		startOver := m.config.retry && errors.Is(failure, ErrLost) && m.waitLeft() > 0 && ctx.Err() == nil
 		if !startOver {
 			return nil, failure
@@ -121,8 +121,8 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {
 		if l := locks.locks[i]; err != nil {
 			longestLease := max(l.Lease(), seconds(wholeSeconds(m.config.atLeast))) // complete may have extended it
-			why := fmt.Sprintf("the release of %q was not confirmed", l.Key())
-			failure = indeterminateUntil(failure, time.Now().Add(longestLease), why)
+			until := time.Now().Add(longestLease)
+			failure = indeterminateUntil(failure, until, fmt.Sprintf("the release of %q was not confirmed", l.Key()))
 		}
 	}
 	return nil, failure
