@@ -115,8 +115,8 @@ package client
 //	                          ^                                      |
 //	          collect/await   +----  session.pending  <-  reader  <--+
 //
-// Every request is a call; acquire.go has the states of an acquire. Acquire is Submit followed by Ticket.collect;
-// Do and Campaign are Acquire followed by Lock.run. Each decision is made in one place:
+// Every request is a call, named k throughout; acquire.go has the states of an acquire. Acquire is Submit followed by
+// Ticket.collect; Do and Campaign are Acquire followed by Lock.run. Each decision is made in one place:
 //
 //   - session.encode computes the wait on the wire and enforces the send deadline, just before Write.
 //   - call.append chooses between the version 1 and version 2 frames, and session.checkSupport refuses what
@@ -132,6 +132,53 @@ package client
 //   - acquisition.endAttempt decides whether an indeterminate acquire gets a new attempt, and how it is reported.
 //   - orphan.handleReply is the only place that releases a grant which the client did not receive.
 //   - Lock.checkExpiry decides whether a lease is still valid, on access and from the lock's timer.
+//
+// # How a call ends
+//
+// A call goes from waiting (for a session) through queued (on one) to possiblySent, and an acquire on to granted. It
+// ends in one of nine ways, each with its own function:
+//
+//	way            from             function                    result
+//	1 rejected     not submitted    call.reject                 ErrRefused, ErrClosed, ErrNotHeld or the context's error
+//	2 unsent       waiting, queued  call.settleUnsent           a definite error, such as ErrUnavailable
+//	3 answered     possiblySent     session.dispatch            success (except for an acquire), ErrRefused or ErrNotHeld
+//	4 not granted  possiblySent     call.settleUngranted        ErrTimeout, ErrBusy, or why the caller gave up
+//	5 unanswered   possiblySent     call.settleUnanswered       ErrIndeterminate; ErrUnavailable for a read
+//	6 dropped read possiblySent     Client.dropCall             why it was dropped
+//	7 delivered    granted          Ticket.collect              a Lock
+//	8 discarded    granted          acquisition.discardGrant    ErrIndeterminate
+//	9 no minimum   granted          acquisition.onGrantRenewed  ErrRefused with ErrAtLeast
+//
+// Their causes are:
+//
+//  1. The arguments are invalid, the context is done, the client is closed, or the lock to release has ended.
+//     Client.roundTrip and Lock.keepNow return such errors directly.
+//  2. The send deadline has passed, the caller has given up, the client is closed, its session cannot carry it,
+//     the search for a leader has found a misconfiguration, or there were too many redirects. A redirected request
+//     counts as unsent, and so does an acquire between attempts. A release or renewal that was sent before ends as in 5.
+//  3. The leader has executed or refused the request.
+//  4. The leader has replied Timeout or Busy.
+//  5. For an acquire, its session has ended, or it has aborted that session at its deadline. Other calls are sent again
+//     after the end of a session, and end this way at their deadline, or if a release or renewal is dropped.
+//  6. The caller of a query, ping or holders request has given up, or Close has ended a holders request.
+//  7. The grant has passed the final check.
+//  8. The grant is too late, its cluster was replaced, its renewal before delivery has failed, the caller has given up,
+//     or the client is closed. The client releases the grant.
+//  9. The leader has refused the renewal for WithAtLeast. The client releases the grant.
+//
+// All but the first lead to call.settle, and from there to call.conclude, which records the outcome and wakes the
+// caller. For an acquire they end only the attempt, and acquisition.endAttempt decides what follows:
+//
+//	the attempt is       and                              then
+//	indeterminate        mayRetry holds                   backingOff, and a new attempt
+//	timed out            an earlier one is indeterminate  confirming, and ErrTimeout once the leader has shown that no
+//	                                                      earlier attempt holds the key; otherwise ErrIndeterminate
+//	any other failure    an earlier one is indeterminate  ErrIndeterminate (endUnconfirmed)
+//	anything else                                         its result is that of the call (endAcquire)
+//
+// In two cases the caller returns with ErrIndeterminate before its call ends. An acquire whose cancel is unanswered
+// stays on its session, so that a late grant is released (acquisition.checkReplyDeadline). A release goes on after its
+// context is done (Client.await).
 //
 // # Concurrency
 //
