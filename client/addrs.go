@@ -23,9 +23,9 @@ type addr struct {
 	refused  int   // consecutive rejections of the secret or the TLS handshake
 	stalled  bool  // the latest handshake failed after slowFailure or more, on an open connection
 
-	tried       bool     // a handshake or a probe has finished in this search
-	seen        sighting // endpoints only
-	referral    referral // of all addresses of the name; kept with the first
+	tried       bool              // a handshake or a probe has finished in this search
+	seen        presentedIdentity // endpoints only
+	referral    referral          // of all addresses of the name; kept with the first
 	negotiation negotiation
 }
 
@@ -46,7 +46,9 @@ func (m addrTable) sync(known []*discovery.Address) {
 // beginSearch forgets the answers that count only within one search.
 func (m addrTable) beginSearch() {
 	for _, a := range m {
-		a.tried, a.seen, a.negotiation.leader = false, sighting{}, ""
+		a.tried = false
+		a.seen = presentedIdentity{}
+		a.negotiation.leader = ""
 		if isRejection(a.err) || isWrongPort(a.err) || isDialError(a.err) {
 			a.err = nil
 		}
@@ -85,8 +87,9 @@ func (c *config) normalizeEndpoints(lists []string) (names []string, err error) 
 	for _, list := range lists {
 		endpoints := clientconf.SplitEndpoints(list)
 		if len(endpoints) == 0 || c.hasCustomSyntax(list) {
-			endpoints = []string{list}
+			endpoints = []string{list} // do not split it; an empty list then fails below
 		}
+
 		for _, endpoint := range endpoints {
 			name, err := tcp.NormalizeEndpoint(endpoint, tcp.DefaultClientPort)
 			if err != nil {
@@ -101,6 +104,7 @@ func (c *config) normalizeEndpoints(lists []string) (names []string, err error) 
 	return names, nil
 }
 
+// hasCustomSyntax reports whether endpoint may be passed unchanged to a custom dialer.
 func (c *config) hasCustomSyntax(endpoint string) bool {
 	_, _, err := net.SplitHostPort(endpoint)
 	return c.dial != nil && err == nil && !strings.Contains(endpoint, "://")

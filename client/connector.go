@@ -50,7 +50,8 @@ type connector struct {
 }
 
 func newConnector(c *Client, endpoints []string) *connector {
-	finder, addrs := discovery.New(endpoints, rand.Float64), make(addrTable)
+	finder := discovery.New(endpoints, rand.Float64)
+	addrs := make(addrTable)
 	addrs.sync(finder.Addresses())
 	return &connector{
 		c:         c,
@@ -74,6 +75,7 @@ func (n *connector) run() {
 		case <-n.c.stop:
 			return
 		}
+
 		n.c.lock()
 		now := n.c.now()
 		wakeAt := n.step(now)
@@ -91,8 +93,10 @@ func (n *connector) step(now time.Duration) time.Duration {
 			return discovery.Never
 		}
 	}
+
 	sessions := slices.DeleteFunc(slices.Clone(c.sessions), func(s *session) bool { return s.draining })
 	plan := n.finder.Plan(n.status(sessions), now)
+
 	for _, i := range plan.Probe {
 		sessions[i].ping(now)
 	}
@@ -108,16 +112,16 @@ func (n *connector) step(now time.Duration) time.Duration {
 // status describes the sessions and the calls to the finder. Requires c.mu.
 func (n *connector) status(sessions sessionList) discovery.Status {
 	c := n.c
-	status := discovery.Status{
-		Urgent:   c.promptCalls > 0 || n.searchBegan-c.lastWaitAt < recentCall,
-		Deadline: discovery.Never,
-	}
+	hasNewWaiter := n.searchBegan-c.lastWaitAt < recentCall // it began just before the search, or during it
+	status := discovery.Status{Urgent: c.promptCalls > 0 || hasNewWaiter, Deadline: discovery.Never}
 	for _, s := range sessions {
 		status.Sessions = append(status.Sessions, discovery.Session{
 			Target: s.addr, Node: s.term.node, Standby: s.standby,
-			Pinged: s.pingAt != 0, Silent: s.suspected, SilentSince: s.suspectedAt, RoundTrip: s.roundTrip,
+			Pinged: s.pingUnanswered(), Silent: s.suspected, SilentSince: s.suspectedAt, RoundTrip: s.roundTrip,
 		})
 	}
+
+	// The finder ignores the deadline of an urgent search, and there may be thousands of calls to look at.
 	if status.Urgent {
 		return status
 	}
@@ -135,9 +139,11 @@ func (n *connector) beginSearch(now time.Duration) {
 	if n.finder.Searching() {
 		return
 	}
+
 	n.finder.BeginSearch(now)
 	n.addrs.beginSearch()
-	n.searchBegan, n.diagnosis.redirects = now, redirectRun{}
+	n.searchBegan = now
+	n.diagnosis.redirects = redirectRun{}
 }
 
 // endSearch ends the search, if one is running. Requires c.mu.
@@ -152,15 +158,18 @@ func (n *connector) endSearch(now time.Duration) {
 func (n *connector) awaitLeader(ctx context.Context) error {
 	const maxTotal = 2 * tcp.LookupTimeout // an endpoint, then the leader that it names
 	c := n.c
-	for begin := c.now(); ; {
-		attempt := c.now()
+	begin := c.now()
+	for {
+		pingBegan := c.now()
 		err := c.Ping(ctx)
 		misconfigured := errors.Is(err, ErrWrongAddress) || errors.Is(err, ErrTLS) || isWrongCluster(err)
 		if !errors.Is(err, ErrUnavailable) || misconfigured || c.now()-begin > maxTotal {
 			return err
 		}
+
 		c.lock()
-		slowDNS := n.diagnosis.awaitsLookup() || n.slowLookupAt > attempt+transportTimeout/5
+		lookupEndedLate := n.slowLookupAt > pingBegan+transportTimeout/5 // it used over a fifth of the ping's time
+		slowDNS := n.diagnosis.awaitsLookup() || lookupEndedLate
 		overloaded := n.diagnosis.suggestsOverload() && c.now()-begin < maxOverloadTime
 		c.unlock()
 		if !slowDNS && !overloaded {
@@ -176,17 +185,19 @@ func (n *connector) resolve(ctx context.Context, t target) (string, error) {
 	if !c.cfg.needsLookup(t.Name) {
 		return t.Name, nil
 	}
+
 	begin := c.now()
 	ips, err := c.cfg.dialer.Addrs(ctx, t.Name)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
-	ips = slices.Sorted(slices.Values(ips))
+	ips = slices.Sorted(slices.Values(ips)) // a target is a position in this order
 	ips = ips[:min(len(ips), maxAddrsPerName)]
 
 	c.lock()
 	defer c.unlock()
-	a, now := n.addrs[t], c.now()
+	a := n.addrs[t]
+	now := c.now()
 	if a == nil {
 		return "", errAddrGone
 	}
@@ -197,6 +208,7 @@ func (n *connector) resolve(ctx context.Context, t target) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	n.finder.Resolved(t.Name, ips, now)
 	n.addrs.sync(n.finder.Addresses())
 	poke(n.wake)
@@ -214,10 +226,12 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 	if err != nil {
 		return nil, dialError{err}
 	}
-	h := greeting{cfg: &c.cfg, closers: &c.mayBlock, target: t, address: address}
-	var known negotiation
+
+	h := handshaker{cfg: &c.cfg, closers: &c.mayBlock, target: t, address: address}
+	var known negotiation // a copy, because the handshake runs without c.mu
 	c.lock()
-	h.expect, h.probe = n.verifier.expectationFor(t), c.sessions.probeOwner()
+	h.expect = n.verifier.expectationFor(t)
+	h.probe = c.sessions.probeOwner()
 	a := n.addrs[t]
 	if a != nil {
 		known = a.negotiation
@@ -225,29 +239,33 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 	c.unlock()
 
 	begin := c.now()
-	g, err := h.negotiate(ctx, &known)
+	nc, err := h.negotiate(ctx, &known)
 	if a != nil {
 		c.lock()
 		a.negotiation = known
 		a.answered = a.answered || err == nil
-		a.stalled = err != nil && c.now()-begin >= slowFailure && !isDialError(err) && !isRejection(err)
+		failedSlowly := err != nil && c.now()-begin >= slowFailure
+		a.stalled = failedSlowly && !isDialError(err) && !isRejection(err)
 		c.unlock()
 	}
-	return g, err
+	return nc, err
 }
 
 // dial performs one handshake of a plan and records the result. A search may begin or end meanwhile.
 func (n *connector) dial(t target) {
 	c := n.c
-	g, err := n.handshake(c.ctx, t)
+	nc, err := n.handshake(c.ctx, t)
+
 	c.lock()
 	defer c.unlock()
 	defer poke(n.wake)
-	var node uint64
+
+	var node uint64 // 0 unless a node has identified itself
 	if err == nil {
-		n.leaveMembers(g)
-		n.recordAttempt(t, g.peer)
-		node, err = g.term.node, n.use(g)
+		n.leaveMembers(nc)
+		n.recordAttempt(t, nc.peer)
+		node = nc.term.node
+		err = n.use(nc)
 	} else {
 		n.recordAttempt(t, identity{})
 	}
@@ -255,32 +273,36 @@ func (n *connector) dial(t target) {
 	if a := n.addrs[t]; a != nil {
 		a.err = err
 	}
+
+	// Only a failure during a search counts towards the backoff and the diagnosis.
 	if err == nil || !c.needsLeader() {
 		return
 	}
 	now := c.now()
 	n.recordFailure(t, err, now)
-	if g != nil && g.moved != nil {
-		n.recordRedirect(g.moved, t, now)
+	if nc != nil && nc.moved != nil {
+		n.recordRedirect(nc.moved, t, now)
 	}
-	n.failIfHopeless()
+	n.failIfMisconfigured()
 }
 
-// leaveMembers gives up the sessions at member addresses if g shows that an endpoint leads to the same leader, or to
+// leaveMembers gives up the sessions at member addresses if nc shows that an endpoint leads to the same leader, or to
 // another cluster. Those addresses only stand in for the endpoints: a client that stayed there after a load balancer
 // was moved would take keys from one cluster while new processes take them from the other. Requires c.mu.
-func (n *connector) leaveMembers(g *nodeConn) {
-	if !n.addrs.isEndpoint(g.addr) {
+func (n *connector) leaveMembers(nc *nodeConn) {
+	if !n.addrs.isEndpoint(nc.addr) {
 		return
 	}
-	c, now := n.c, n.c.now()
+
+	c := n.c
+	now := c.now()
 	atMembers := slices.DeleteFunc(slices.Clone(c.sessions), func(s *session) bool { return !n.addrs.isMember(s.addr) })
 	atEndpoint := slices.ContainsFunc(c.sessions, func(s *session) bool { return n.addrs.isEndpoint(s.addr) })
 
-	if n.verifier.replaces(g.peer) && !atEndpoint {
+	if n.verifier.replaces(nc.peer) && !atEndpoint {
 		// Draining would leave the acquires in the queues of the previous cluster.
 		for _, s := range atMembers {
-			s.abort(fmt.Errorf("the endpoint %s belongs to %s", g.addr, g.peer))
+			s.abort(fmt.Errorf("the endpoint %s belongs to %s", nc.addr, nc.peer))
 		}
 		n.finder.Members(nil)
 		n.addrs.sync(n.finder.Addresses())
@@ -288,7 +310,7 @@ func (n *connector) leaveMembers(g *nodeConn) {
 	}
 
 	for _, s := range atMembers {
-		if g.moved == nil && s.term.node == g.term.node {
+		if nc.moved == nil && s.term.node == nc.term.node {
 			s.drain(now)
 			c.assignCalls(now)
 		}
@@ -297,71 +319,84 @@ func (n *connector) leaveMembers(g *nodeConn) {
 
 // use makes a session of a connection, or closes it. It returns an error unless the node is an acceptable leader.
 // Requires c.mu, and may unlock it for a while.
-func (n *connector) use(g *nodeConn) error {
+func (n *connector) use(nc *nodeConn) error {
 	c := n.c
-	if g.moved != nil {
-		n.keepSpare(g)
-		return g.moved
+	if nc.moved != nil {
+		n.keepAsStandby(nc)
+		return nc.moved
 	}
-	began := n.searchBegan // the next search forgets what the endpoints have presented
-	n.awaitEndpoints(g.peer)
-	if !c.needsLeader() || n.searchBegan != began {
-		n.keepSpare(g)
+
+	// The search may end while c.mu is unlocked, and the next one forgets what the endpoints have presented.
+	began := n.searchBegan
+	n.awaitEndpoints(nc.peer)
+	sameSearch := c.needsLeader() && n.searchBegan == began
+	if !sameSearch {
+		n.keepAsStandby(nc)
 		return nil
 	}
+
 	now := c.now()
 	for _, s := range c.sessions {
-		if s.standby && g.peer.hasID() && s.peer.id != g.peer.id {
+		if s.standby && nc.peer.hasID() && s.peer.id != nc.peer.id {
 			s.drain(now) // its address may lead to the new cluster by now
 		}
 	}
-	previous, replaces := n.verifier.cluster, n.verifier.replaces(g.peer)
-	if err := n.verifier.admit(g.addr, g.peer); err != nil {
-		c.afterUnlock(func() { reset(g.raw) })
+
+	// Read these first, because admit adopts the new identity.
+	previous := n.verifier.cluster
+	replaces := n.verifier.replaces(nc.peer)
+	if err := n.verifier.admit(nc.addr, nc.peer); err != nil {
+		c.afterUnlock(func() { reset(nc.raw) })
 		return err
 	}
 	if replaces {
-		n.replaceCluster(previous, g.peer)
+		n.replaceCluster(previous, nc.peer)
 	}
-	c.startSession(g, now).promote(now)
+
+	c.startSession(nc, now).promote(now)
 	return nil
 }
 
-// keepSpare keeps a connection that no search waits for, if it is the only one with its node. Requires c.mu.
-func (n *connector) keepSpare(g *nodeConn) {
+// keepAsStandby keeps a connection that no search waits for, if it is the only one with its node. Requires c.mu.
+func (n *connector) keepAsStandby(nc *nodeConn) {
 	c := n.c
-	ownCluster := g.peer.hasID() && !n.verifier.replaces(g.peer)
-	memberFollows := g.moved != nil && n.addrs.isMember(g.addr)
-	if c.doneRenewing() || !g.subscribed || !ownCluster || memberFollows || c.sessions.subscribesTo(g.term.node) {
-		c.afterUnlock(func() { reset(g.raw) })
+	ownCluster := nc.peer.hasID() && !n.verifier.replaces(nc.peer)
+	followerAtMember := nc.moved != nil && n.addrs.isMember(nc.addr) // a member address is kept only if it leads
+	canStandBy := nc.subscribed && ownCluster && !followerAtMember
+	if c.doneRenewing() || !canStandBy || c.sessions.subscribesTo(nc.term.node) {
+		c.afterUnlock(func() { reset(nc.raw) })
 		return
 	}
-	s := c.startSession(g, c.now())
-	if g.moved == nil {
-		s.receiveLeadership(g.term.epoch, c.now())
+
+	s := c.startSession(nc, c.now())
+	if nc.moved == nil {
+		s.receiveLeadership(nc.term.epoch, c.now())
 	} else {
-		n.finder.FollowerView(g.term.node, false, c.now())
+		n.finder.FollowerView(nc.term.node, false, c.now())
 	}
 }
 
 // awaitEndpoints gives the other endpoints time to present their identity before a new one is admitted. Requires c.mu,
 // and unlocks it while waiting.
 func (n *connector) awaitEndpoints(peer identity) {
-	c, timeout := n.c, n.verifier.agreementTime(peer)
+	c := n.c
+	timeout := n.verifier.agreementTime(peer)
 	if timeout == 0 {
 		return
 	}
+
 	expired := time.NewTimer(timeout)
 	defer expired.Stop()
-	for waiting := true; waiting && c.needsLeader() && n.addrs.hasUntriedEndpoint(); {
+	gaveUp := false
+	for !gaveUp && c.needsLeader() && n.addrs.hasUntriedEndpoint() {
 		tried := n.addrTried
 		c.unlock()
 		select {
 		case <-tried:
 		case <-expired.C:
-			waiting = false
+			gaveUp = true
 		case <-c.stop:
-			waiting = false
+			gaveUp = true
 		}
 		c.lock()
 	}
@@ -374,6 +409,7 @@ func (n *connector) replaceCluster(previous, current identity) {
 	c := n.c
 	c.logLocked(slog.LevelWarn, "the endpoints now belong to another cluster", "previous", previous.String(), "current", current.String())
 	replaced := wrongCluster("the endpoints now belong to %s, which has replaced %s", current, previous)
+
 	if current.name != previous.name {
 		c.generation++
 		c.replacedErr = replaced
@@ -381,9 +417,12 @@ func (n *connector) replaceCluster(previous, current identity) {
 			l.markEnded(replaced)
 		}
 	}
+
 	for len(c.sessions) > 0 {
-		c.sessions[0].abort(opaque{replaced})
+		c.sessions[0].abort(opaque{replaced}) // removes it from c.sessions
 	}
+
+	// Forget the names that nodes of other clusters have given. The first address of a name holds its referral.
 	for t, a := range n.addrs {
 		if t.Index == 0 && !a.Endpoint && a.referral.cluster.id != current.id {
 			n.finder.Forget(t.Name)
@@ -398,21 +437,24 @@ func (n *connector) grow(t target) {
 	if c.closed || c.now() < n.growAt {
 		return
 	}
-	n.growAt = discovery.Never
+
+	n.growAt = discovery.Never // one handshake at a time
 	c.wg.Go(func() {
-		g, err := n.handshake(c.ctx, t)
+		nc, err := n.handshake(c.ctx, t)
 		c.lock()
 		defer c.unlock()
+
 		now := c.now()
 		n.growAt = now + growPause
 		switch {
-		case g == nil:
+		case nc == nil:
 			c.logLocked(slog.LevelDebug, "failed to open an additional session", "addr", t.Name, "reason", err)
-		case c.closed || g.moved != nil || !c.sessions.usableAt(t) || g.peer.id != n.verifier.leader.id:
-			c.afterUnlock(func() { _ = g.conn.Close() })
+		case c.closed || nc.moved != nil || !c.sessions.usableAt(t) || nc.peer.id != n.verifier.leader.id:
+			// The client has closed, or t has stopped leading to its leader.
+			c.afterUnlock(func() { _ = nc.conn.Close() })
 		default:
-			n.growAt = now
-			c.startSession(g, now).promote(now)
+			n.growAt = now // only a failure causes a pause
+			c.startSession(nc, now).promote(now)
 		}
 	})
 }
@@ -434,6 +476,7 @@ func (n *connector) recordFailure(t target, err error, now time.Duration) {
 	if a == nil {
 		return
 	}
+
 	a.err = err
 	if isRejection(err) {
 		a.refused++
@@ -449,6 +492,7 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 	if !n.addrs.isMember(from) {
 		n.diagnosis.redirects.add(moved.leader, from.Name, now)
 	}
+
 	if moved.leader == "" {
 		return
 	}
@@ -459,10 +503,11 @@ func (n *connector) recordRedirect(moved *movedError, from target, now time.Dura
 	if n.addrs.isMember(from) && n.addrs.isMember(target{Name: moved.leader}) {
 		return // the leader's address remains a member address, for leaveMembers
 	}
+
 	referral := n.verifier.referralBy(from, moved.peer) // first, because the new name may evict from
 	n.finder.LeaderNamed(moved.leader, now)
 	n.addrs.sync(n.finder.Addresses())
-	if a := n.addrs[target{Name: moved.leader}]; a != nil && moved.leader != from.Name {
+	if a := n.addrs[target{Name: moved.leader}]; a != nil && moved.leader != from.Name { // a redirect to itself is no referral
 		a.referral = referral
 	}
 }
@@ -473,13 +518,15 @@ func (n *connector) recordMembers(s *session, list string) {
 	if !s.peer.hasID() || s.peer.id != n.verifier.cluster.id {
 		return
 	}
+
 	n.finder.Members(slices.DeleteFunc(strings.Fields(list), func(name string) bool {
 		_, _, err := net.SplitHostPort(name)
 		return err != nil
 	}))
 	n.addrs.sync(n.finder.Addresses())
+
 	for t, a := range n.addrs {
-		if a.Member && t.Index == 0 {
+		if a.Member && t.Index == 0 { // the first address of a name holds its referral
 			a.referral = n.verifier.referralBy(s.addr, s.peer)
 		}
 	}
@@ -494,7 +541,7 @@ func (n *connector) followerView(s *session, moved *movedError, announced bool, 
 	n.finder.FollowerView(s.term.node, announced, now)
 	n.recordRedirect(moved, s.addr, now)
 	if n.finder.Searching() {
-		n.failIfHopeless()
+		n.failIfMisconfigured()
 	}
 }
 
@@ -518,12 +565,13 @@ func (n *connector) sessionEnded(s *session, now time.Duration) {
 	poke(n.wake)
 }
 
-// failIfHopeless fails the waiting calls that further discovery cannot help. Requires c.mu.
-func (n *connector) failIfHopeless() {
+// failIfMisconfigured fails the waiting calls that further discovery cannot help. Requires c.mu.
+func (n *connector) failIfMisconfigured() {
 	if why := n.diagnosis.unanimousRefusal(isBadSecret); why != nil {
 		n.c.settleWaiting(ErrRefused, why, func(*call) bool { return true })
 		return
 	}
+
 	// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.
 	if kind, why := n.diagnosis.misconfiguration(); why != nil {
 		n.c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })

@@ -40,8 +40,8 @@ func (e *movedError) Error() string {
 	return "not the leader, redirects to " + e.leader
 }
 
-// A greeting holds the parameters of one handshake.
-type greeting struct {
+// A handshaker holds the parameters of one handshake.
+type handshaker struct {
 	cfg     *config
 	closers *sync.WaitGroup // see asyncCloseConn
 	target  target
@@ -53,7 +53,7 @@ type greeting struct {
 // attempt opens one connection and greets the server in the given protocol version. The dial timeout applies to each
 // step that takes a round trip: connecting, TLS, the hello, and the rest. So a distant node gets the time that it needs,
 // while a silent one is given up as soon as a near one would be.
-func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error) {
+func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, error) {
 	t := h.target
 	timeout := h.cfg.dialTimeout
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -117,7 +117,7 @@ func (h greeting) attempt(ctx context.Context, version uint8) (*nodeConn, error)
 
 // startTLS runs the TLS handshake. By default the certificate must be valid for the host in name, whichever
 // of its addresses was dialed.
-func (h greeting) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
+func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
 	conf, err := h.cfg.tls()
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func reset(raw net.Conn) {
 }
 
 // connect opens the TCP connection. The step timer ends a dial by cancelling ctx, which is reported as a timeout.
-func (h greeting) connect(ctx context.Context, address string) (net.Conn, error) {
+func (h handshaker) connect(ctx context.Context, address string) (net.Conn, error) {
 	if h.cfg.dial != nil {
 		return h.cfg.dial(ctx, "tcp", address)
 	}
@@ -160,7 +160,7 @@ func (h greeting) connect(ctx context.Context, address string) (net.Conn, error)
 // probeLeader sends the hello, the secret and a ping, and reads the replies. Only the leader sends a pong.
 // They go in one write, unless the node's identity could be wrong: then the secret waits for the welcome.
 // nextStep restarts the time limit.
-func (h greeting) probeLeader(nc *nodeConn, version uint8, nextStep func()) error {
+func (h handshaker) probeLeader(nc *nodeConn, version uint8, nextStep func()) error {
 	cfg := h.cfg
 	helloOwner := newOwner()
 	secretOwner := newOwner()
@@ -243,7 +243,7 @@ func (h greeting) probeLeader(nc *nodeConn, version uint8, nextStep func()) erro
 
 // checkWelcome checks the first reply after a version 2 hello and returns the server's identity. A server that
 // carries on without a welcome counts as version 1.
-func (h greeting) checkWelcome(reply *wire.Reply, hello uint64) (peer identity, err error) {
+func (h handshaker) checkWelcome(reply *wire.Reply, hello uint64) (peer identity, err error) {
 	switch {
 	case reply.Op == wire.OpRefused && reply.Code == wire.CodeBadVersion:
 		return peer, errVersion1

@@ -47,8 +47,10 @@ type identity struct {
 	oldest uint8    // the lowest protocol version that a member is known to speak
 }
 
+// version2 reports whether the node speaks version 2, whose welcome never has an oldest version of 0.
 func (i identity) version2() bool { return i.oldest != 0 }
-func (i identity) hasID() bool    { return i.id != [16]byte{} }
+
+func (i identity) hasID() bool { return i.id != [16]byte{} }
 
 func (i identity) String() string {
 	if !i.hasID() {
@@ -80,8 +82,9 @@ type verifier struct {
 // passes on the identity that was expected of it.
 func (v *verifier) referralBy(from target, peer identity) referral {
 	if peer.version2() {
-		return referral{from.Name, peer, peer.oldest == wire.Version}
+		return referral{from: from.Name, cluster: peer, allowV1: peer.oldest == wire.Version}
 	}
+
 	r := referral{from: from.Name, allowV1: !v.cfg.requiresName()}
 	if a := v.addrs[target{Name: from.Name}]; a != nil && !a.Endpoint {
 		r.cluster = a.referral.cluster
@@ -103,10 +106,12 @@ func (c *config) requiresName() bool { return c.clusterName != "" && !c.allowUnn
 func (v *verifier) expectationFor(t target) expectation {
 	e := expectation{name: v.cfg.clusterName, requiresName: v.cfg.requiresName()}
 	if a := v.addrs[target{Name: t.Name}]; a != nil {
-		e.referral, e.endpoint = a.referral, a.Endpoint
+		e.referral = a.referral
+		e.endpoint = a.Endpoint
 	}
+
 	switch {
-	case e.endpoint:
+	case e.endpoint: // it may present any cluster; verifier.admit compares it with the other endpoints
 		e.cluster = identity{}
 	case !e.cluster.hasID() && v.cluster.hasID():
 		e.cluster = v.cluster
@@ -121,22 +126,26 @@ var errNotJoined = errors.New("the node has not joined a cluster yet")
 
 // check returns an error unless a node that presents peer meets the expectation.
 func (e expectation) check(peer identity) error {
-	switch {
-	case peer.version2():
-	case e.allowV1:
-		return nil
-	case e.requiresName:
-		return unsupported(fmt.Sprintf("the node speaks only protocol version 1, so it cannot confirm that it belongs to cluster %q; "+
-			"upgrade it, or connect without a cluster name", e.name))
-	case e.cluster.version2():
-		return wrongCluster("the node speaks only protocol version 1, so it is not a member of %s, whose node %s redirected there", e.cluster, e.from)
-	default:
+	if !peer.version2() { // it presents no identity
+		switch {
+		case e.allowV1:
+			return nil
+		case e.requiresName:
+			return unsupported(fmt.Sprintf("the node speaks only protocol version 1, so it cannot confirm that it belongs to cluster %q; "+
+				"upgrade it, or connect without a cluster name", e.name))
+		case e.cluster.version2():
+			return wrongCluster("the node speaks only protocol version 1, so it is not a member of %s, whose node %s redirected there", e.cluster, e.from)
+		}
 		return nil
 	}
+
+	// A node that redirects before it has joined a cluster has no ID, so its target is compared by name.
+	otherID := e.cluster.hasID() && peer.id != e.cluster.id
+	otherName := e.cluster.version2() && !e.cluster.hasID() && peer.name != e.cluster.name
 	switch {
 	case e.cluster.hasID() && !peer.hasID() && peer.name == e.cluster.name:
 		return errNotJoined
-	case e.cluster.hasID() && peer.id != e.cluster.id, e.cluster.version2() && !e.cluster.hasID() && peer.name != e.cluster.name:
+	case otherID, otherName:
 		return wrongCluster("the node belongs to %s, but %s of %s redirected there; "+
 			"set --advertise-client-addr on each node to an address that leads to that node from here", peer, e.from, e.cluster)
 	case e.name != "" && peer.name != e.name:
@@ -145,20 +154,23 @@ func (e expectation) check(peer identity) error {
 	return nil
 }
 
-// A sighting is the identity that an endpoint has presented in consecutive handshakes of this search.
-type sighting struct {
+// A presentedIdentity is the identity that an endpoint has presented in consecutive handshakes of this search.
+type presentedIdentity struct {
 	identity
 	first, last time.Duration
 }
 
 // record notes the result of a handshake. peer is zero if it failed.
-func (s *sighting) record(peer identity, now time.Duration) {
+func (s *presentedIdentity) record(peer identity, now time.Duration) {
 	if peer.id != s.id {
 		s.first = now
 	}
-	s.identity, s.last = peer, now
+	s.identity = peer
+	s.last = now
 }
 
+// conflict returns the error for two addresses that belong to different clusters. It sorts them, so that the text does
+// not depend on which answered first.
 func conflict(t target, a identity, u target, b identity) error {
 	if u.Name < t.Name {
 		t, a, u, b = u, b, t, a
@@ -178,7 +190,7 @@ func (v *verifier) isDowngrade(peer identity) bool {
 // counts as the same cluster, so that locks survive a rolling downgrade.
 func (v *verifier) checkDowngrade() (err error) {
 	for t, a := range v.addrs {
-		if a.seen.oldest == wire.Version {
+		if a.seen.oldest == wire.Version { // this endpoint knows of a version 1 member
 			return nil
 		}
 		if a.seen.hasID() {
@@ -229,19 +241,22 @@ func (v *verifier) admit(t target, peer identity) error {
 			return err
 		}
 	}
+
 	if v.isNew(peer) {
-		vouched := !v.cluster.hasID()
+		// No endpoint may contradict a new ID. Unless it is the client's first, one of them must also present it.
+		confirmed := !v.cluster.hasID()
 		for u, a := range v.addrs {
 			if a.seen.hasID() && a.seen.id != peer.id {
 				return conflict(t, peer, u, a.seen.identity)
 			}
-			vouched = vouched || a.seen.hasID()
+			confirmed = confirmed || a.seen.hasID()
 		}
-		if !vouched {
+		if !confirmed {
 			return wrongCluster("the node belongs to %s, but the endpoints last belonged to %s", peer, v.cluster)
 		}
 		v.cluster = peer
 	}
+
 	v.adoptLeader(peer)
 	return nil
 }

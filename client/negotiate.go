@@ -28,7 +28,7 @@ var errVersion1 = errors.New("the server speaks only protocol version 1")
 //
 // A remembered fallback saves the second connection only while polling yields nothing new. The node may have
 // been upgraded since, so a pong or a new redirect counts only once it has rejected version 2 again.
-func (h greeting) negotiate(ctx context.Context, known *negotiation) (v1 *nodeConn, err error) {
+func (h handshaker) negotiate(ctx context.Context, known *negotiation) (v1 *nodeConn, err error) {
 	v1Rejection := h.expect.check(identity{}) // a version 1 node presents the zero identity
 	remembered := v1Rejection == nil && h.cfg.now() < known.v1Until
 	if remembered {
