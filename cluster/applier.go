@@ -130,7 +130,8 @@ func (r *applier) recordConf(c raft.Configuration, index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if index > r.confIndex {
-		r.conf, r.confIndex = c.Clone(), index
+		r.conf = c.Clone()
+		r.confIndex = index
 	}
 	if slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == r.self }) {
 		r.member.Store(true)

@@ -48,7 +48,8 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 	var lastLogged, lastProbed time.Time
 	leaderSeen := time.Now()
 	for {
-		pause, why := joinPollInterval, ""
+		pause := joinPollInterval
+		why := ""
 		switch own, ok := n.ownServer(); {
 		case n.hasFailed():
 			return
@@ -77,7 +78,8 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 			} else {
 				res := n.probes.all(ctx) // the leader may be a node that this one does not know yet
 				long := time.Since(leaderSeen) > leaderlessAfter
-				if why = j.rejoinIfExcluded(ctx, res, long); why == "" && long {
+				why = j.rejoinIfExcluded(ctx, res, long)
+				if why == "" && long {
 					why = j.diagnoseNoLeader(res)
 				}
 			}
@@ -255,7 +257,7 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, res []probeResult, long b
 		res = slices.Concat(res[i:i+1], res) // the leader first
 	}
 	for _, p := range res {
-		if p.err != nil || p.resp.LeaderID == "" || Role(p.resp.Role) != RoleLeader && !long {
+		if p.err != nil || p.resp.LeaderID == "" || (Role(p.resp.Role) != RoleLeader && !long) {
 			continue
 		}
 		addr, other := findServer(p.resp.Servers, n.id.Self)

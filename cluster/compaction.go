@@ -52,13 +52,15 @@ func (c *compactor) run() {
 	if n.cfg.SnapshotBytes == 0 {
 		return
 	}
-	c.inherited, c.pending = n.store.LastIndex(), -1
+	c.inherited = n.store.LastIndex()
+	c.pending = -1
 	for {
 		var timeout <-chan time.Time
 		grown := n.store.LogGrown()
 		switch again := c.check(); {
 		case n.cfg.StrictSnapshotInterval:
-			grown, timeout = nil, time.After(n.cfg.SnapshotInterval)
+			grown = nil
+			timeout = time.After(n.cfg.SnapshotInterval)
 		case again:
 			timeout = time.After(compactionRetry)
 		}
@@ -82,7 +84,8 @@ func (c *compactor) check() (again bool) {
 	if err != nil {
 		return false // the store has already failed the node
 	}
-	threshold, from := n.store.ByteThreshold(snaps), c.counted+1
+	threshold := n.store.ByteThreshold(snaps)
+	from := c.counted + 1
 	if len(snaps) > 0 {
 		from = max(from, snaps[0].Index+1)
 	}
@@ -98,14 +101,15 @@ func (c *compactor) check() (again bool) {
 		return false
 	}
 	applied := n.applier.last.Load()
-	if applied < min(c.inherited, last) || c.pending == 0 && n.store.LogBytes(from, applied) < threshold {
+	if applied < min(c.inherited, last) || (c.pending == 0 && n.store.LogBytes(from, applied) < threshold) {
 		return true
 	}
 	// This fails during a membership change, a restore or an InstallSnapshot. Raft logs the cause.
 	if err := n.wait(n.ctx, n.raft.Load().Snapshot()); err != nil {
 		return true
 	}
-	c.counted, c.pending = n.applier.last.Load(), max(c.pending-1, 0)
+	c.counted = n.applier.last.Load()
+	c.pending = max(c.pending-1, 0)
 	if c.pending > 0 {
 		return true
 	}

@@ -193,12 +193,13 @@ func (c Config) validatePeers() (errs []error) {
 	if len(c.Peers) == 0 || len(c.Peers) > maxPeers {
 		bad("--peers has %d entries: list every node of the cluster, this one too, 1 to %d as id=host:port", len(c.Peers), maxPeers)
 	}
-	if c.Founders < 0 || c.Founders > len(c.Peers) || c.Founders > 0 && 2*c.Founders <= len(c.Peers) {
+	if c.Founders < 0 || c.Founders > len(c.Peers) || (c.Founders > 0 && 2*c.Founders <= len(c.Peers)) {
 		// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must
 		// not be a majority of the old one.
 		bad("--founders is %d with %d entries in --peers: use more than half of them, or 0 for all", c.Founders, len(c.Peers))
 	}
-	ids, addrs := map[string]bool{}, map[string]string{}
+	ids := map[string]bool{}
+	addrs := map[string]string{}
 	for _, p := range c.Peers {
 		if !serverid.ValidName(p.ID) {
 			bad("--peers: node id %q: use 1 to 64 letters, digits, '-', '_' or '.'", p.ID)

@@ -44,7 +44,8 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 // newestConfiguration returns the last configuration in the log or snapshot. It reports false while more
 // entries are unapplied than the log cache holds: they are checked once the FSM has caught up.
 func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration, bool) {
-	applied, last := d.n.applier.last.Load(), r.LastIndex()
+	applied := d.n.applier.last.Load()
+	last := r.LastIndex()
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
 	}
@@ -130,7 +131,8 @@ func divergedError(dir, diagnosis string) error {
 func describeServers(servers []transport.ServerInfo) string {
 	names := make([]string, len(servers))
 	for i, s := range servers {
-		if names[i] = s.Addr; !s.Voter {
+		names[i] = s.Addr
+		if !s.Voter {
 			names[i] += " (non-voter)"
 		}
 	}

@@ -74,7 +74,8 @@ func (h *healthMeter) measureForLeader() {
 	m := h.start(h.n.ctx, pingRequest{})
 	defer m.Stop()
 	window := health.Window / 2 // the first report arrives in time for the leader's first round
-	for unasked := time.Duration(0); unasked < reportLifetime; unasked, window = unasked+window, health.Window {
+	var unasked time.Duration
+	for unasked < reportLifetime {
 		if !sleep.For(h.n.ctx, window) {
 			return
 		}
@@ -82,6 +83,8 @@ func (h *healthMeter) measureForLeader() {
 		if h.asked.Swap(false) {
 			unasked = 0
 		}
+		unasked += window
+		window = health.Window
 	}
 }
 

@@ -22,7 +22,8 @@ func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
 		if p.err != nil {
 			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
 		} else if p.resp.LeaderAddr != "" && p.resp.Term >= term {
-			leader, term = raft.ServerAddress(p.resp.LeaderAddr), p.resp.Term
+			leader = raft.ServerAddress(p.resp.LeaderAddr)
+			term = p.resp.Term
 		}
 	}
 	if leader == "" {
@@ -67,7 +68,8 @@ func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
 // what the node is waiting for.
 func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) (problem string) {
 	n := j.n
-	m, addr := n.membership.Load(), n.id.Self.At(n.addr)
+	m := n.membership.Load()
+	addr := n.id.Self.At(n.addr)
 	switch {
 	case own.Address == addr:
 		return ""

@@ -110,7 +110,8 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 		case <-l.ctx.Done():
 			return
 		case <-failing:
-			failing, l.retry = nil, nil
+			failing = nil
+			l.retry = nil
 			l.cleared = nil
 			l.term++
 			l.endTerm("this node has failed")
@@ -150,7 +151,8 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 func (l *leadership) handleNotify(gained bool) {
 	wasServing := l.leading
 	l.term++
-	l.tries, l.retry = 0, nil
+	l.tries = 0
+	l.retry = nil
 	l.cleared = nil
 	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
 	l.endTerm("another node may lead")
@@ -186,7 +188,8 @@ func (l *leadership) endTerm(why string) {
 // takeover proposes this node's Takeover; the result arrives on l.results. It is called from run, so a
 // Takeover of an earlier term cannot be appended after this one and end its epoch.
 func (l *leadership) takeover() {
-	term, own := l.term, l.newTakeover(wallClock())
+	term := l.term
+	own := l.newTakeover(wallClock())
 	l.retry = nil
 	l.restore.applyTo(own)
 	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{term: term, res: res, err: err}) }
@@ -214,7 +217,7 @@ func (l *leadership) handleTakeoverResult(d takeoverResult) {
 		return // the notification of the loss is in flight
 	}
 	err := d.err
-	if err == nil && (d.res.Stale || len(d.res.Outcomes) != 1 || d.res.Outcomes[0].Code != fsm.TookOver && d.res.Outcomes[0].Code != fsm.Restored) {
+	if err == nil && (d.res.Stale || len(d.res.Outcomes) != 1 || (d.res.Outcomes[0].Code != fsm.TookOver && d.res.Outcomes[0].Code != fsm.Restored)) {
 		err = fmt.Errorf("not applied as a takeover (stale: %v)", d.res.Stale)
 	}
 	if err != nil {

@@ -34,7 +34,8 @@ func (w *watchdog) stallLimit() time.Duration {
 // snapshot transfer or log replay would keep it from ever catching up.
 func (w *watchdog) run() {
 	n := w.n
-	r, progress := n.raft.Load(), n.store.WatchProgress()
+	r := n.raft.Load()
+	progress := n.store.WatchProgress()
 	ticker := time.NewTicker(w.stallLimit() / stallChecks)
 	defer ticker.Stop()
 	answered := w.pingMainLoop(r)
@@ -47,9 +48,11 @@ func (w *watchdog) run() {
 		working, reading := progress()
 		select {
 		case <-answered:
-			stalls, answered = 0, w.pingMainLoop(r)
+			stalls = 0
+			answered = w.pingMainLoop(r)
 		default:
-			if stalls++; working || reading && r.State() != raft.Leader {
+			stalls++
+			if working || (reading && r.State() != raft.Leader) {
 				stalls = 0
 			}
 		}

@@ -59,7 +59,8 @@ func (n *Node) Roster(ctx context.Context) Roster {
 		if name == n.id.Self {
 			m.setFromProbe(n.probes.Answer())
 		} else {
-			ask, at = append(ask, peer), append(at, len(res.Members))
+			ask = append(ask, peer)
+			at = append(at, len(res.Members))
 		}
 		res.Members = append(res.Members, m)
 	}
@@ -84,7 +85,11 @@ func (n *Node) Roster(ctx context.Context) Roster {
 }
 
 func (m *MemberState) setFromProbe(resp transport.ProbeResponse) {
-	m.Role, m.AppliedIndex, m.LastIndex = Role(resp.Role), resp.Applied, resp.LastIndex
-	m.ClientAddr, m.AdminAddr, m.Version = resp.ClientAddr, resp.AdminAddr, resp.Version
+	m.Role = Role(resp.Role)
+	m.AppliedIndex = resp.Applied
+	m.LastIndex = resp.LastIndex
+	m.ClientAddr = resp.ClientAddr
+	m.AdminAddr = resp.AdminAddr
+	m.Version = resp.Version
 	m.HTTPAddr = resp.HTTPAddr
 }

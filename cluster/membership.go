@@ -241,7 +241,8 @@ func countOtherMembers(conf raft.Configuration, node string) (n int) {
 // advance takes the next step for a server that is already in the configuration: it updates a changed
 // address, removes the previous incarnation, or promotes the server once it has caught up.
 func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Server, from serverid.Name, req transport.JoinRequest, conf raft.Configuration, index uint64) (transport.JoinResponse, error) {
-	r, addr := m.n.raft.Load(), from.At(req.Addr)
+	r := m.n.raft.Load()
+	addr := from.At(req.Addr)
 	switch {
 	case s.Address != addr:
 		now, err := m.probeAs(ctx, from, req.Addr)
@@ -277,7 +278,8 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 	if err != nil {
 		return err
 	}
-	commit, term := m.n.commitIndex(), m.n.term()
+	commit := m.n.commitIndex()
+	term := m.n.term()
 	sleep.Until(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
 	resp, err := m.n.stream.Probe(ctx, name.Node, peer.Addr)
 	if err != nil {
@@ -353,7 +355,9 @@ func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, c
 	if gone.Suffrage != raft.Voter {
 		return nil
 	}
-	voters, alive, commit := 0, 0, m.n.raft.Load().CommitIndex()
+	voters := 0
+	alive := 0
+	commit := m.n.raft.Load().CommitIndex()
 	var ask []Peer
 	want := map[string]serverid.Name{}
 	for _, s := range conf.Servers {
@@ -369,7 +373,8 @@ func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, c
 		if err != nil {
 			return err
 		}
-		ask, want[peer.ID] = append(ask, peer), name
+		ask = append(ask, peer)
+		want[peer.ID] = name
 	}
 	for _, p := range m.n.probes.each(ctx, ask) {
 		if p.err == nil && p.resp.Server == want[p.peer.ID] && p.resp.LastIndex+InFlight >= commit {

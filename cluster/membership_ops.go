@@ -226,7 +226,7 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	switch {
 	case leader == "":
 		return fmt.Errorf("%w: this node has stepped down, but knows no new leader yet: see 'holdfast status'", fsm.ErrUnknown)
-	case leader == n.id.Self.ID() || node != "" && serverid.NodeOf(leader) != node:
+	case leader == n.id.Self.ID() || (node != "" && serverid.NodeOf(leader) != node):
 		return fmt.Errorf("the target did not win the election, and %s is the leader: try again",
 			serverid.NodeOf(leader))
 	}

@@ -142,10 +142,15 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
 		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), stopped: make(chan struct{}),
 	}
-	n.identity, n.probes = &identityWriter{n: n, changed: make(chan struct{}, 1)}, &prober{n: n, runID: rand.Uint64() | 1}
+	n.identity = &identityWriter{n: n, changed: make(chan struct{}, 1)}
+	n.probes = &prober{n: n, runID: rand.Uint64() | 1}
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
-	n.health, n.watchdog, n.divergence = &healthMeter{n: n}, &watchdog{n: n}, &divergenceCheck{n}
-	n.joiner, n.readiness, n.departure = &joiner{n: n}, &readiness{n: n}, &departure{n: n}
+	n.health = &healthMeter{n: n}
+	n.watchdog = &watchdog{n: n}
+	n.divergence = &divergenceCheck{n}
+	n.joiner = &joiner{n: n}
+	n.readiness = &readiness{n: n}
+	n.departure = &departure{n: n}
 	n.replay = &replay{n: n}
 	n.others = &otherClusters{n: n, sightings: map[Peer]sighting{}}
 	n.files = &fileWatch{n: n}
@@ -159,7 +164,8 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.id, n.self = n.store.Identity, n.store.Identity.Self.ID()
+	n.id = n.store.Identity
+	n.self = n.store.Identity.Self.ID()
 	defer func() {
 		if err != nil {
 			_ = n.store.Close()
@@ -210,7 +216,8 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
 	if dial := n.cfg.machine.Dial; dial != nil {
-		n.dialer.Connect, n.dialer.Resolve = dial, noResolver
+		n.dialer.Connect = dial
+		n.dialer.Resolve = noResolver
 	}
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
@@ -252,7 +259,8 @@ func (n *Node) clearance() <-chan struct{} { return n.others.clearance() }
 
 // beginServing implements termHost.
 func (n *Node) beginServing(ctx context.Context) {
-	m, term := newMembership(ctx, n), n.term()
+	m := newMembership(ctx, n)
+	term := n.term()
 	n.spawn(m.run)
 	if n.cfg.LeaderHandover {
 		n.spawn(func() { n.watch.speed(ctx, term) })
@@ -323,9 +331,13 @@ func (n *Node) spawn(f func()) bool {
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = n.id.Self.ID()
-	c.HeartbeatTimeout, c.ElectionTimeout = n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout
-	c.LeaderLeaseTimeout, c.CommitTimeout = n.cfg.LeaderLeaseTimeout, n.cfg.CommitTimeout
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = n.cfg.SnapshotInterval, n.cfg.SnapshotThreshold, n.cfg.raftTrailingLogs()
+	c.HeartbeatTimeout = n.cfg.HeartbeatTimeout
+	c.ElectionTimeout = n.cfg.ElectionTimeout
+	c.LeaderLeaseTimeout = n.cfg.LeaderLeaseTimeout
+	c.CommitTimeout = n.cfg.CommitTimeout
+	c.SnapshotInterval = n.cfg.SnapshotInterval
+	c.SnapshotThreshold = n.cfg.SnapshotThreshold
+	c.TrailingLogs = n.cfg.raftTrailingLogs()
 	c.MaxAppendEntries = n.cfg.MaxAppendEntries
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false // a removed node keeps running and reports that it was removed

@@ -112,7 +112,8 @@ func (o *otherClusters) isOther(answer *transport.ProbeResponse) bool {
 // screen records whether a probe has reached another cluster, and if so turns its result into an error.
 func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult {
 	n := o.n
-	answer, err := res.resp, res.err
+	answer := res.resp
+	err := res.err
 	if transport.IsOtherCluster(err) {
 		answer, err = n.stream.Inquire(ctx, res.peer.ID, res.peer.Addr)
 	}
@@ -235,7 +236,8 @@ func (o *otherClusters) clearance() <-chan struct{} {
 	if !n.clusterID().Known() {
 		timeout = n.cfg.PeerTimeout
 	}
-	term, cleared := n.term(), make(chan struct{})
+	term := n.term()
+	cleared := make(chan struct{})
 	n.spawn(func() {
 		n.probes.allWithin(n.ctx, timeout)
 		for o.isSuperseded() {

@@ -136,7 +136,8 @@ func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.P
 }
 
 func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
-	req, resp := pingRequest{State: true, Padding: fullPacket}, pingResponse{}
+	req := pingRequest{State: true, Padding: fullPacket}
+	resp := pingResponse{}
 	if m.n.leading.Load() {
 		req.Epoch = m.n.table.Epoch()
 	}

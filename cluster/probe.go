@@ -40,18 +40,23 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	if n.clients.Sessions != nil {
 		resp.Sessions = n.clients.Sessions()
 	}
-	if resp.Fresh = n.joiner.isFresh(); resp.Fresh {
+	resp.Fresh = n.joiner.isFresh()
+	if resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
 	}
 	resp.Crashed = string(n.crashes.CrashedLeader()) // before LastIndex, which is final once this is set
-	resp.Term, resp.LastIndex = r.CurrentTerm(), r.LastIndex()
-	resp.Applied, resp.Role = r.AppliedIndex(), string(n.role())
+	resp.Term = r.CurrentTerm()
+	resp.LastIndex = r.LastIndex()
+	resp.Applied = r.AppliedIndex()
+	resp.Role = string(n.role())
 	resp.Recovered = n.others.isRecovered()
 	resp.Cluster = n.clusterID()                          // read second: a recovered node must not answer with neither
 	if addr, id := n.leader(); !n.others.isSuperseded() { // a recovered node is raft's leader even then
-		resp.LeaderID, resp.LeaderAddr = string(id), string(addr)
+		resp.LeaderID = string(id)
+		resp.LeaderAddr = string(addr)
 	}
-	resp.Servers, resp.Configuration = serverInfos(r.GetConfiguration().Configuration()), n.divergence.appliedConfiguration()
+	resp.Servers = serverInfos(r.GetConfiguration().Configuration())
+	resp.Configuration = n.divergence.appliedConfiguration()
 	return resp
 }
 
@@ -152,7 +157,8 @@ func (pr *prober) OtherVoters(ctx context.Context, include func(raft.ServerID) b
 			continue
 		}
 		if _, p, err := serverPeer(s); err == nil {
-			ask, servers[p.ID] = append(ask, p), s
+			ask = append(ask, p)
+			servers[p.ID] = s
 		}
 	}
 	for _, p := range pr.each(ctx, ask) {

@@ -56,7 +56,8 @@ func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 
 func (p *peerProtocols) recordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
 	if checkAddr(addr, true) != nil {
-		addr, takesWaited = "", false
+		addr = ""
+		takesWaited = false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

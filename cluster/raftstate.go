@@ -65,11 +65,12 @@ func (l localLog) SnapshotIndex() uint64 { return l.n.store.SnapshotIndex() }
 // HasEntry reads the log first: an entry is compacted only after it was applied.
 func (l localLog) HasEntry(index, term uint64) bool {
 	var entry raft.Log
-	return l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term || index <= l.n.raft.Load().AppliedIndex()
+	return (l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term) || index <= l.n.raft.Load().AppliedIndex()
 }
 
 func (l localLog) ExtendBatch(batch []*raft.Log, bytes int) []*raft.Log {
-	r, last := l.n.raft.Load(), batch[len(batch)-1].Index
+	r := l.n.raft.Load()
+	last := batch[len(batch)-1].Index
 	if r == nil || len(batch) < l.n.cfg.MaxAppendEntries {
 		return batch
 	}
@@ -81,7 +82,8 @@ func (l localLog) ExtendBatch(batch []*raft.Log, bytes int) []*raft.Log {
 		if l.n.store.Log.GetLog(last+1, entry) != nil || entry.Term == 0 { // compacted, or replaced by a snapshot
 			break
 		}
-		batch, bytes = append(batch, entry), bytes-len(entry.Data)
+		batch = append(batch, entry)
+		bytes -= len(entry.Data)
 	}
 	return batch
 }

@@ -100,9 +100,11 @@ func (rd *readiness) checkRole() error {
 	if last := n.transport.LastAppend(); !last.IsZero() && time.Since(last) > max(minAppendStall, 5*n.cfg.PeerTimeout) {
 		return fmt.Errorf("heartbeats from the leader %s arrive, but log entries do not: is the link too slow?", id)
 	}
-	if last, due := r.LastIndex(), rd.due.Load(); last < due {
+	lastIndex := r.LastIndex()
+	due := rd.due.Load()
+	if lastIndex < due {
 		return fmt.Errorf("lagging: the log ends at entry %d, but entry %d was committed over %v ago: is the disk or the link too slow?",
-			last, due, lagSamples*quorum.Interval)
+			lastIndex, due, lagSamples*quorum.Interval)
 	}
 	return nil
 }
@@ -118,8 +120,10 @@ func (rd *readiness) checkCaughtUp(r *raft.Raft) error {
 	if !n.hadState || rd.upToDate.Load() {
 		return nil
 	}
-	committed, now := n.transport.LeaderCommit(), int64(time.Since(n.started))
-	applied, last := r.AppliedIndex(), max(r.LastIndex(), committed)
+	committed := n.transport.LeaderCommit()
+	now := int64(time.Since(n.started))
+	applied := r.AppliedIndex()
+	last := max(r.LastIndex(), committed)
 	if committed == 0 || applied+InFlight < last {
 		rd.caughtUpSince.Store(0)
 		return fmt.Errorf("catching up: %d of %d log entries are applied", applied, last)

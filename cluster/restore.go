@@ -45,7 +45,9 @@ type restoreResult struct {
 
 func (b *restoreRequest) applyTo(t *fsm.Takeover) {
 	if b != nil {
-		t.Staged, t.Unused, t.TokenFloor = b.staged, b.unused, max(b.floor, t.TokenFloor)
+		t.Staged = b.staged
+		t.Unused = b.unused
+		t.TokenFloor = max(b.floor, t.TokenFloor)
 	}
 }
 
@@ -167,7 +169,8 @@ func grantsByToken(table *fsm.Table) ([]fsm.Grant, error) {
 func stageBatchLen(grants []fsm.Grant) int {
 	size := 0
 	for i, g := range grants {
-		if size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity) + len(g.Value); i == stageOps || size > stageBytes && i > 0 {
+		size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity) + len(g.Value)
+		if i == stageOps || (size > stageBytes && i > 0) {
 			return i
 		}
 	}

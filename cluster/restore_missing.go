@@ -32,7 +32,8 @@ func missingGrants(table *fsm.Table, saved []fsm.Grant) []fsm.Grant {
 			held[g.Key] = append(held[g.Key], g)
 		}
 	}
-	present, clock := map[uint64]bool{}, table.Clock()
+	present := map[uint64]bool{}
+	clock := table.Clock()
 	for key, grants := range held {
 		current := table.Holders(key, 0, fsm.MaxHolders).Grants
 		markPresent(present, grants, slices.DeleteFunc(current, func(g fsm.Grant) bool { return g.Deadline <= clock }))
@@ -63,7 +64,8 @@ func markPresent(present map[uint64]bool, saved, current []fsm.Grant) {
 	for _, g := range saved {
 		leases := copies[originOf(g)]
 		if i, _ := slices.BinarySearch(leases, g.Lease); i < len(leases) && !present[g.Token] {
-			present[g.Token], copies[originOf(g)] = true, slices.Delete(leases, i, i+1)
+			present[g.Token] = true
+			copies[originOf(g)] = slices.Delete(leases, i, i+1)
 		}
 	}
 }

@@ -27,7 +27,8 @@ func (n *Node) cpu() health.CPU {
 
 // storageHook returns the hook that tests have set, preceded by the wait for a virtual disk if there is one.
 func (n *Node) storageHook() storage.Hook {
-	disk, next := n.cfg.machine.Disk, n.opt.hook
+	disk := n.cfg.machine.Disk
+	next := n.opt.hook
 	if disk == nil {
 		return next
 	}

@@ -85,7 +85,8 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	_ = n.transport.Close()
 	if r != nil {
-		rctx, cancel := ctx, context.CancelFunc(func() {})
+		rctx := ctx
+		cancel := context.CancelFunc(func() {})
 		if n.hasFailed() { // raft may be waiting for goroutines that exited in a storage call
 			rctx, cancel = context.WithTimeout(ctx, failedStopLimit)
 		}

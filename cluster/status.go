@@ -96,14 +96,19 @@ func (n *Node) Status() Status {
 		return s
 	}
 	s.Role = n.role()
-	s.Term, s.AppliedIndex, s.CommitIndex, s.LastIndex = r.CurrentTerm(), r.AppliedIndex(), r.CommitIndex(), r.LastIndex()
+	s.Term = r.CurrentTerm()
+	s.AppliedIndex = r.AppliedIndex()
+	s.CommitIndex = r.CommitIndex()
+	s.LastIndex = r.LastIndex()
 	if _, id := n.leader(); id != "" && s.Role != RoleSuperseded {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
 			t := n.currentTakeover(r, name.Node)
-			s.LeaderClientAddr, s.LeaderAdminAddr = t.ClientAddr, t.AdminAddr
+			s.LeaderClientAddr = t.ClientAddr
+			s.LeaderAdminAddr = t.AdminAddr
 			api := n.protocols.of(id)
-			s.LeaderHTTPAddr, s.LeaderTakesWaited = api.httpAddr, api.takesWaited
+			s.LeaderHTTPAddr = api.httpAddr
+			s.LeaderTakesWaited = api.takesWaited
 		}
 	}
 	if node, claim := n.monitor.unappliedLeader(); claim != nil {
@@ -123,7 +128,9 @@ func (n *Node) Status() Status {
 	for _, srv := range n.servers() {
 		m := Member{Voter: srv.Suffrage == raft.Voter}
 		if name, hostport, err := serverid.ParseAddress(srv.Address); err == nil {
-			m.NodeID, m.Incarnation, m.PeerAddr = name.Node, fmt.Sprintf("%016x", name.Incarnation), hostport
+			m.NodeID = name.Node
+			m.Incarnation = fmt.Sprintf("%016x", name.Incarnation)
+			m.PeerAddr = hostport
 		}
 		s.Members = append(s.Members, m)
 	}
@@ -237,7 +244,8 @@ func (n *Node) Liveness() error {
 	if n.watchdog.stuck.Load() {
 		return fmt.Errorf("raft's main loop has neither answered nor made progress for %v: restart the node", n.watchdog.stallLimit())
 	}
-	pong, timeout := make(chan struct{}), time.NewTimer(livenessWait)
+	pong := make(chan struct{})
+	timeout := time.NewTimer(livenessWait)
 	defer timeout.Stop()
 	select {
 	case n.lead.pings <- pong:
