@@ -31,11 +31,12 @@ const (
 	probeInterval      = 10 * time.Second       // between peer probes while there is a leader
 )
 
-// joiner makes a node a voter of its cluster, and knows what it is waiting for.
+// joiner makes a node a voter of its cluster. Its methods that return a string describe what the node is waiting for,
+// in words that complete "waiting for", or return "" if it waits for nothing.
 type joiner struct {
 	n *Node
 
-	waiting         atomic.Pointer[string] // nil if nothing
+	waiting         atomic.Pointer[string] // what the node is waiting for; nil if nothing
 	removed         atomic.Bool            // the leader reports that an operator removed this node
 	reportedServers sync.Map               // node ID -> []transport.ServerInfo: the configuration that each listed peer last reported
 }
@@ -47,62 +48,69 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 	n := j.n
 	var lastLogged, lastProbed time.Time
 	leaderSeen := time.Now()
+
 	for {
 		pause := joinPollInterval
-		why := ""
-		switch own, ok := n.ownServer(); {
+		waitingFor := ""
+		own, isMember := n.ownServer()
+		switch {
 		case n.hasFailed():
 			return
 		case n.others.isSuperseded():
 			pause = memberPollInterval
 			n.probes.all(ctx) // they may show that the node can resume
-		case !ok || own.Suffrage != raft.Voter:
-			why = j.bootstrapOrJoin(ctx, ok)
+		case !isMember || own.Suffrage != raft.Voter:
+			waitingFor = j.bootstrapOrJoin(ctx, isMember)
 		default:
-			pause = memberPollInterval
-			if r := n.raft.Load(); n.readiness.checkCaughtUp(r) != nil {
-				pause = joinPollInterval
+			caughtUp := n.readiness.checkCaughtUp(n.raft.Load()) == nil
+			if caughtUp {
+				pause = memberPollInterval
 			}
-			if _, id := n.leader(); id != "" {
+
+			if _, leader := n.leader(); leader != "" {
 				leaderSeen = time.Now()
 				j.removed.Store(false)
-				why = j.correctOwnAddress(ctx, own)
+				waitingFor = j.correctOwnAddress(ctx, own)
+
 				// A follower talks only to the leader, but must find the others if it fails.
-				if time.Since(lastProbed) > probeInterval || j.awaitsNews() {
+				if time.Since(lastProbed) > probeInterval || j.needsFrequentProbes() {
 					n.probes.all(ctx)
 					lastProbed = time.Now()
 				}
-				if pause == memberPollInterval {
+				if caughtUp {
 					j.reportedServers.Clear() // the log is now current, and authoritative for membership
 				}
 			} else {
-				res := n.probes.all(ctx) // the leader may be a node that this one does not know yet
-				long := time.Since(leaderSeen) > leaderlessAfter
-				why = j.rejoinIfExcluded(ctx, res, long)
-				if why == "" && long {
-					why = j.diagnoseNoLeader(res)
+				probes := n.probes.all(ctx) // the leader may be a node that this one does not know yet
+				leaderlessForLong := time.Since(leaderSeen) > leaderlessAfter
+				waitingFor = j.rejoinIfExcluded(ctx, probes, leaderlessForLong)
+				if waitingFor == "" && leaderlessForLong {
+					waitingFor = j.diagnoseNoLeader(probes)
 				}
 			}
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		j.setWaiting(why)
-		if why == "" {
+
+		j.setWaiting(waitingFor)
+		if waitingFor == "" {
 			lastLogged = time.Time{}
 		} else if time.Since(lastLogged) >= waitLogInterval {
 			lastLogged = time.Now()
-			n.log.Info("waiting", "for", why)
+			n.log.Info("waiting", "for", waitingFor)
 		}
+
 		if !sleep.For(ctx, pause) {
 			return
 		}
 	}
 }
 
-// awaitsNews reports whether a member that has a leader should probe at every check. A voter that has stopped answering
-// may return as another cluster, and the status must follow what the operator does about that.
-func (j *joiner) awaitsNews() bool {
+// needsFrequentProbes reports whether a member that has a leader should probe at every check. It does while a member's
+// protocol version is unknown, while a voter is silent, because that voter may return as part of another cluster, and
+// while a peer belongs to another cluster, so that the status soon shows the operator's repair.
+func (j *joiner) needsFrequentProbes() bool {
 	n := j.n
 	voterIsSilent := slices.ContainsFunc(n.monitor.Links(), func(l failover.Link) bool { return !l.Works() })
 	return n.protocols.awaitsReport() || voterIsSilent || len(n.others.seen()) > 0
@@ -116,35 +124,39 @@ func (j *joiner) setWaiting(why string) {
 	j.waiting.Store(&why)
 }
 
-// bootstrapOrJoin makes one attempt to become a voter and returns what the node is waiting for. known is
+// bootstrapOrJoin makes one attempt to become a voter and returns what the node is waiting for. isMember is
 // true if this server is already in its own configuration, as a non-voter.
-func (j *joiner) bootstrapOrJoin(ctx context.Context, known bool) string {
+func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 	n := j.n
-	res := n.probes.all(ctx)
+	probes := n.probes.all(ctx)
 	if ctx.Err() != nil {
 		return ""
 	}
-	if !known && j.isFresh() {
-		allFresh, why := j.canBootstrap(res)
-		first := n.cfg.initialMembers()[0]
+
+	if !isMember && j.isFresh() {
+		allFresh, missing := j.canBootstrap(probes)
+		bootstrapper := n.cfg.initialMembers()[0]
 		blocker := j.bootstrapBlocker()
-		if n.cfg.JoinOnly && !anyState(res) {
+		clusterExists := anyPeerHasState(probes)
+
+		if n.cfg.JoinOnly && !clusterExists {
 			return blocker
 		}
-		if allFresh && first == n.cfg.NodeID {
+		if allFresh && bootstrapper == n.cfg.NodeID {
 			if blocker != "" {
 				return blocker
 			}
-			return j.bootstrap(res)
+			return j.bootstrap(probes)
 		}
 		if allFresh {
-			return "node " + first + " to bootstrap the cluster"
+			return "node " + bootstrapper + " to bootstrap the cluster"
 		}
-		if !anyState(res) {
-			return why
+		if !clusterExists {
+			return missing
 		}
 	}
-	return j.joinOnce(ctx, res)
+
+	return j.joinOnce(ctx, probes)
 }
 
 // isFresh reports whether this node has never been part of a cluster.
@@ -164,11 +176,13 @@ func (j *joiner) bootstrapBlocker() string {
 		return fmt.Sprintf("an operator: %s, of the existing cluster %s, lists this node as a member, so it must not bootstrap another: list the members in --peers, or 'holdfast member replace %s %s'; if that cluster is gone for good, restart %s",
 			by.By, by.Cluster, n.cfg.NodeID, n.addr, n.cfg.NodeID)
 	}
+
 	if n.cfg.JoinOnly {
 		return fmt.Sprintf(`an existing cluster, because --join-only keeps %s from forming a new one: `+
 			`if the nodes should have data, mount it and restart them; if it is lost, see "Lost quorum" in the manual; `+
 			`for the first start of a cluster, unset --join-only`, n.cfg.NodeID)
 	}
+
 	if delay := j.bootstrapDelay(); time.Since(n.started) < delay {
 		return fmt.Sprintf("calls from an existing cluster, until %v after startup", delay)
 	}
@@ -176,16 +190,19 @@ func (j *joiner) bootstrapBlocker() string {
 }
 
 // bootstrapDelay is how long members may take to call a node that has come back. If it was their leader
-// they must first detect its loss, which takes up to two heartbeat timeouts (see staggeredTimeout). A call
-// to a machine that was powered off hangs for the peer timeout before the next attempt, which cannot
-// happen on loopback.
+// they must first detect its loss, which takes up to two heartbeat timeouts (see failover.ElectionTimer).
 func (j *joiner) bootstrapDelay() time.Duration {
 	n := j.n
 	delay := 2 * n.cfg.HeartbeatTimeout
-	if len(n.cfg.Peers) == 1 { // there is no peer to probe
+	if len(n.cfg.Peers) == 1 { // with no peer to probe, only such a call can reveal an existing cluster
 		delay *= 2
 	}
-	if at, err := netip.ParseAddrPort(n.addr); err != nil || !at.Addr().IsLoopback() {
+
+	// A call to a machine that was powered off hangs for the peer timeout before the next attempt. That cannot happen
+	// on loopback.
+	addr, err := netip.ParseAddrPort(n.addr)
+	onLoopback := err == nil && addr.Addr().IsLoopback()
+	if !onLoopback {
 		delay += n.cfg.PeerTimeout
 	}
 	return delay
@@ -194,16 +211,16 @@ func (j *joiner) bootstrapDelay() time.Duration {
 // canBootstrap reports whether every initial member answered that it is fresh and has the same initial
 // members, and no other peer has state. Otherwise it returns what is missing. An unreachable initial
 // member may hold the cluster's state, so a majority is not enough.
-func (j *joiner) canBootstrap(res []probeResult) (bool, string) {
+func (j *joiner) canBootstrap(probes []probeResult) (bool, string) {
 	var missing []string
-	own := j.n.cfg.initialMembers()
-	for _, p := range res {
+	initial := j.n.cfg.initialMembers()
+	for _, p := range probes {
 		switch {
-		case p.err != nil && !slices.Contains(own, p.peer.ID): // not an initial member, so it need not exist
+		case p.err != nil && !slices.Contains(initial, p.peer.ID): // not an initial member, so it need not exist
 		case p.err != nil:
 			missing = append(missing, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		case !slices.Equal(p.resp.Founders, own):
-			missing = append(missing, fmt.Sprintf("%s to have the same peer list (its initial members are %s, this node's are %s)", p.peer.ID, strings.Join(p.resp.Founders, ","), strings.Join(own, ",")))
+		case !slices.Equal(p.resp.Founders, initial):
+			missing = append(missing, fmt.Sprintf("%s to have the same peer list (its initial members are %s, this node's are %s)", p.peer.ID, strings.Join(p.resp.Founders, ","), strings.Join(initial, ",")))
 		case !p.resp.Fresh:
 			missing = append(missing, p.peer.ID+" (it has state from an earlier cluster)")
 		case p.resp.Claimed != "":
@@ -213,31 +230,37 @@ func (j *joiner) canBootstrap(res []probeResult) (bool, string) {
 	return len(missing) == 0, strings.Join(missing, "; ")
 }
 
-func anyState(res []probeResult) bool {
-	return slices.ContainsFunc(res, func(p probeResult) bool { return p.err == nil && !p.resp.Fresh })
+// anyPeerHasState reports whether a peer has answered that it is, or has been, part of a cluster.
+func anyPeerHasState(probes []probeResult) bool {
+	return slices.ContainsFunc(probes, func(p probeResult) bool { return p.err == nil && !p.resp.Fresh })
 }
 
+// shortErr describes a failed call to a peer, for a message that already names the peer and its address.
 func shortErr(err error) string {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return "no answer"
 	}
-	if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
-		if sys := (*os.SyscallError)(nil); errors.As(op.Err, &sys) {
-			return sys.Err.Error() // the caller already prints the address
+
+	var op *net.OpError
+	if errors.As(err, &op) && op.Op == "dial" {
+		var sys *os.SyscallError
+		if errors.As(op.Err, &sys) {
+			return sys.Err.Error()
 		}
 	}
 	return err.Error()
 }
 
 // bootstrap creates the cluster from exactly the incarnations that answered.
-func (j *joiner) bootstrap(res []probeResult) string {
+func (j *joiner) bootstrap(probes []probeResult) string {
 	n := j.n
 	servers := []raft.Server{{Suffrage: raft.Voter, ID: n.id.Self.ID(), Address: n.id.Self.At(n.addr)}}
-	for _, p := range res {
+	for _, p := range probes {
 		if slices.Contains(n.cfg.initialMembers(), p.peer.ID) {
 			servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: p.resp.Server.ID(), Address: p.resp.Server.At(p.peer.Addr)})
 		}
 	}
+
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
 	r := n.raft.Load()
 	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
@@ -250,24 +273,28 @@ func (j *joiner) bootstrap(res []probeResult) string {
 
 // rejoinIfExcluded checks whether the peers have a leader whose configuration lacks this member or its
 // current address, and if so sends a join request. It returns what the node is waiting for. A follower's
-// configuration may be stale, so it is trusted only if long is set: the condition has persisted.
-func (j *joiner) rejoinIfExcluded(ctx context.Context, res []probeResult, long bool) string {
+// configuration may be stale, so it counts only with trustFollowers, which callers set once the problem has persisted.
+func (j *joiner) rejoinIfExcluded(ctx context.Context, probes []probeResult, trustFollowers bool) string {
 	n := j.n
-	if i := slices.IndexFunc(res, func(p probeResult) bool { return p.err == nil && Role(p.resp.Role) == RoleLeader }); i > 0 {
-		res = slices.Concat(res[i:i+1], res) // the leader first
+	if i := slices.IndexFunc(probes, probeResult.isFromLeader); i > 0 {
+		probes = slices.Concat(probes[i:i+1], probes) // the leader first
 	}
-	for _, p := range res {
-		if p.err != nil || p.resp.LeaderID == "" || (Role(p.resp.Role) != RoleLeader && !long) {
+
+	for _, p := range probes {
+		knowsLeader := p.err == nil && p.resp.LeaderID != ""
+		trusted := p.isFromLeader() || trustFollowers
+		if !knowsLeader || !trusted {
 			continue
 		}
-		addr, other := findServer(p.resp.Servers, n.id.Self)
+
+		addr, successor := findServer(p.resp.Servers, n.id.Self)
 		switch {
-		case addr == "" && other != "":
+		case addr == "" && successor != "":
 			return fmt.Sprintf("an operator: the cluster has replaced this server, %s, by %s, so %s is outdated: %s",
-				n.id.Self, other, n.cfg.DataDir, storage.Remedy)
+				n.id.Self, successor, n.cfg.DataDir, storage.Remedy)
 		case addr != string(n.transport.LocalAddr()): // removed while unreachable, or moved to another address
 			return j.joinOnce(ctx, []probeResult{p})
-		case Role(p.resp.Role) == RoleLeader:
+		case p.isFromLeader(): // the leader lists this server, so no follower's opinion matters
 			return ""
 		}
 	}
@@ -275,15 +302,17 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, res []probeResult, long b
 }
 
 // diagnoseNoLeader explains why a member has no leader.
-func (j *joiner) diagnoseNoLeader(res []probeResult) string {
+func (j *joiner) diagnoseNoLeader(probes []probeResult) string {
 	var unreachable []string
 	members := j.n.probes.Answer().Servers
-	for _, p := range res {
+	for _, p := range probes {
 		// Only members can vote, so other peers are not reported.
-		if _, id := findServer(members, serverid.Name{Node: p.peer.ID}); p.err != nil && id != "" {
+		_, memberID := findServer(members, serverid.Name{Node: p.peer.ID}) // any incarnation of the node
+		if p.err != nil && memberID != "" {
 			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
 		}
 	}
+
 	why := "a leader to be elected"
 	if len(unreachable) > 0 {
 		why = "a leader; these nodes are unreachable: " + strings.Join(unreachable, "; ")

@@ -34,6 +34,7 @@ func AskFormerMembers(ctx context.Context, dataDir string, peerTLS *secure.Port)
 		return nil, err
 	}
 	defer dir.Close()
+
 	addrs, err := storage.MemberAddrs(dir)
 	if err != nil {
 		return nil, err
@@ -55,12 +56,13 @@ func AskFormerMembers(ctx context.Context, dataDir string, peerTLS *secure.Port)
 		ClusterName: dir.ClusterName, ClusterID: func() serverid.ClusterID { return serverid.ClusterID{} },
 		Dialer: dialer, TLS: peerTLS, MaxConns: len(peers), Logger: slog.New(slog.DiscardHandler),
 	})
+
 	return concurrently(ctx, formerMemberTimeout, peers, func(ctx context.Context, peer Peer) FormerMember {
 		answer, err := stream.Inquire(ctx, peer.ID, peer.Addr)
 		switch {
 		case err != nil:
 			return FormerMember{Peer: peer, Problem: shortErr(err)}
-		case !answer.Cluster.Known() && !answer.Recovered:
+		case !answer.Cluster.Known() && !answer.Recovered: // it has no data
 			return FormerMember{Peer: peer}
 		}
 		return FormerMember{Peer: peer, Cluster: describeCluster(&answer), Leader: serverid.NodeOf(raft.ServerID(answer.LeaderID))}

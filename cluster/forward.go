@@ -19,8 +19,7 @@ func (n *Node) OnRelay(f RelayFunc) { n.forwardHandler.Store(&f) }
 // port may listen on loopback only. ErrNotLeader means that the request was not handled. After any other
 // error its outcome is unknown.
 func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMessage, error) {
-	r := n.raft.Load()
-	if r == nil {
+	if n.raft.Load() == nil {
 		return nil, ErrNotLeader
 	}
 	addr, _ := n.leader()
@@ -28,6 +27,7 @@ func (n *Node) Relay(ctx context.Context, request json.RawMessage) (json.RawMess
 	if err != nil || name == n.id.Self {
 		return nil, fmt.Errorf("%w: no leader is known", ErrNotLeader)
 	}
+
 	resp, sent, err := n.stream.Forward(ctx, name, hostport, request)
 	switch {
 	case err != nil && !sent:
@@ -48,7 +48,9 @@ func (n *Node) RelayTo(ctx context.Context, node string, request json.RawMessage
 		if err != nil || name.Node != node {
 			continue
 		}
-		switch resp, _, err := n.stream.Forward(ctx, name, peer.Addr, request); {
+
+		resp, _, err := n.stream.Forward(ctx, name, peer.Addr, request)
+		switch {
 		case err != nil:
 			failure = fmt.Errorf("%s does not reach %s at %s: %s", n.cfg.NodeID, node, peer.Addr, shortErr(err))
 		case resp.Refused != "":

@@ -9,26 +9,31 @@ import (
 // identityWriter keeps node.json up to date with the applied log.
 type identityWriter struct {
 	n       *Node
-	changed chan struct{} // signals new facts
-	saved   atomic.Int32  // how many facts node.json has
+	changed chan struct{} // signals that the applied log has established more than is saved
+	saved   atomic.Int32  // what run has saved in node.json: one of the constants below
 }
 
-// facts counts what the applied log has established about this node: 1 for the cluster ID, 2 if
-// this data directory is also known to be a member.
-func (w *identityWriter) facts() (count int32) {
-	if w.n.table.ClusterID() != (serverid.ClusterID{}) {
-		count++
-		if w.n.applier.member.Load() {
-			count++
-		}
+// How much is known about a node's identity. Each value implies those before it.
+const (
+	knowsNothing int32 = iota
+	knowsClusterID
+	knowsMembership // this data directory has been in a committed configuration
+)
+
+// known returns what the applied log has established about this node.
+func (w *identityWriter) known() int32 {
+	if w.n.table.ClusterID() == (serverid.ClusterID{}) {
+		return knowsNothing
 	}
-	return count
+	if !w.n.applier.member.Load() {
+		return knowsClusterID
+	}
+	return knowsMembership
 }
 
-// signal wakes run when there is a new fact to save. It runs after every applied batch
-// and must be cheap.
+// signal wakes run when there is something new to save. It runs after every applied batch and must be cheap.
 func (w *identityWriter) signal() {
-	if w.saved.Load() == 2 || w.facts() <= w.saved.Load() {
+	if w.saved.Load() == knowsMembership || w.known() <= w.saved.Load() {
 		return
 	}
 	select {
@@ -47,16 +52,18 @@ func (w *identityWriter) run() {
 			return
 		case <-w.changed:
 		}
-		known := w.facts()
-		cid := serverid.ClusterID(n.table.ClusterID())
+
+		known := w.known()
+		clusterID := serverid.ClusterID(n.table.ClusterID())
 		before := n.id.ClusterID()
-		if err := n.store.Adopt(cid, known == 2); err != nil {
+		if err := n.store.Adopt(clusterID, known == knowsMembership); err != nil {
 			n.fail(err)
 			return
 		}
+
 		w.saved.Store(known)
-		if before != cid {
-			n.log.Info("saved the cluster ID", "cluster_id", cid.String())
+		if before != clusterID {
+			n.log.Info("saved the cluster ID", "cluster_id", clusterID.String())
 		}
 	}
 }

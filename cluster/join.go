@@ -13,17 +13,19 @@ import (
 
 // joinOnce sends one join request to the leader that the probes report, and returns what this node is
 // waiting for.
-func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
+func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 	n := j.n
+
+	// Peers may know different leaders. Only the one of the newest term can still lead.
 	var leader raft.ServerAddress
 	var unreachable []string
-	var term uint64
-	for _, p := range res {
+	var newestTerm uint64
+	for _, p := range probes {
 		if p.err != nil {
 			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		} else if p.resp.LeaderAddr != "" && p.resp.Term >= term {
+		} else if p.resp.LeaderAddr != "" && p.resp.Term >= newestTerm {
 			leader = raft.ServerAddress(p.resp.LeaderAddr)
-			term = p.resp.Term
+			newestTerm = p.resp.Term
 		}
 	}
 	if leader == "" {
@@ -33,6 +35,7 @@ func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
 		}
 		return why
 	}
+
 	name, hostport, err := serverid.ParseAddress(leader)
 	if err != nil {
 		return fmt.Sprintf("a leader with a valid address (%v)", err)
@@ -43,12 +46,15 @@ func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
 		}
 		return "" // this node was just elected; its own configuration will show that
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
-	resp, err := n.stream.Join(ctx, name, hostport, transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()})
+	req := transport.JoinRequest{Addr: n.addr, Applied: n.raft.Load().AppliedIndex(), Member: n.id.WasMember()}
+	resp, err := n.stream.Join(ctx, name, hostport, req)
 	if err != nil {
 		return fmt.Sprintf("the leader %s to answer (%v)", name.Node, shortErr(err))
 	}
+
 	j.removed.Store(resp.State == transport.JoinRemoved)
 	switch resp.State {
 	case transport.JoinRemoved:
@@ -66,16 +72,22 @@ func (j *joiner) joinOnce(ctx context.Context, res []probeResult) string {
 
 // correctOwnAddress updates this node's address in the configuration if the node has moved. It returns
 // what the node is waiting for.
-func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) (problem string) {
+func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string {
 	n := j.n
 	m := n.membership.Load()
 	addr := n.id.Self.At(n.addr)
-	switch {
-	case own.Address == addr:
+	if own.Address == addr {
 		return ""
-	case m == nil: // the current leader has found this node, but the next one may not
-		return j.rejoinIfExcluded(ctx, n.probes.all(ctx), true)
 	}
+
+	if m == nil {
+		// This node follows. The current leader has found it at the new address, but the next one may not, so ask
+		// the leader to commit that address.
+		const trustFollowers = true
+		return j.rejoinIfExcluded(ctx, n.probes.all(ctx), trustFollowers)
+	}
+
+	// This node leads, so it makes the change itself.
 	err := m.do(ctx, func(ctx context.Context) error {
 		_, index, err := m.conf()
 		if err != nil {

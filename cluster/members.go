@@ -38,15 +38,17 @@ type Roster struct {
 
 // Roster probes all members concurrently, for at most one second.
 func (n *Node) Roster(ctx context.Context) Roster {
-	var res Roster
+	var roster Roster
 	r := n.raft.Load()
 	if r == nil {
-		return res
+		return roster
 	}
-	res.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
+
+	roster.CommitIndex = r.CommitIndex() // read before probing, or every member would appear to lag
 	_, leader := n.leader()
+
 	var ask []Peer
-	var at []int // index in Members of each probed peer
+	var memberIndex []int // index in Members of each probed peer
 	for _, s := range n.servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil {
@@ -60,28 +62,30 @@ func (n *Node) Roster(ctx context.Context) Roster {
 			m.setFromProbe(n.probes.Answer())
 		} else {
 			ask = append(ask, peer)
-			at = append(at, len(res.Members))
+			memberIndex = append(memberIndex, len(roster.Members))
 		}
-		res.Members = append(res.Members, m)
+		roster.Members = append(roster.Members, m)
 	}
+
 	for i, p := range n.probes.each(ctx, ask) {
-		m := &res.Members[at[i]]
-		switch inc := fmt.Sprintf("%016x", p.resp.Server.Incarnation); {
+		m := &roster.Members[memberIndex[i]]
+		switch incarnation := fmt.Sprintf("%016x", p.resp.Server.Incarnation); {
 		case p.err != nil:
 			m.Problem = shortErr(p.err)
-		case inc != m.Incarnation:
-			m.Problem = "has lost its data directory; it has a new one, " + inc
+		case incarnation != m.Incarnation:
+			m.Problem = "has lost its data directory; it has a new one, " + incarnation
 		default:
 			m.setFromProbe(p.resp)
 		}
 	}
+
 	if m := n.membership.Load(); m != nil {
-		res.Leading = true
-		for _, a := range m.pendingJoiners() {
-			res.Asking = append(res.Asking, Asker{a.server.Node, a.addr, a.wasMember})
+		roster.Leading = true
+		for _, p := range m.pendingJoiners() {
+			roster.Asking = append(roster.Asking, Asker{NodeID: p.server.Node, PeerAddr: p.addr, Removed: p.wasMember})
 		}
 	}
-	return res
+	return roster
 }
 
 func (m *MemberState) setFromProbe(resp transport.ProbeResponse) {

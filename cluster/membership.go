@@ -19,8 +19,8 @@ import (
 // ends. A single loop makes one change at a time.
 type membership struct {
 	n     *Node
-	ctx   context.Context
-	calls chan func()
+	ctx   context.Context // ends with the leader's term
+	calls chan func()     // the changes that wait for the loop
 
 	mu      sync.Mutex
 	pending map[string]pendingJoiner // guarded by mu; by node ID; rejected and still retrying
@@ -38,8 +38,8 @@ type membership struct {
 type pendingJoiner struct {
 	server    serverid.Name
 	addr      string
-	wasMember bool // it was removed
-	at        time.Time
+	wasMember bool      // it was removed
+	at        time.Time // of its latest request
 }
 
 const (
@@ -51,6 +51,7 @@ func newMembership(ctx context.Context, n *Node) *membership {
 	return &membership{n: n, ctx: ctx, calls: make(chan func()), pending: map[string]pendingJoiner{}, removed: map[raft.ServerID]bool{}}
 }
 
+// run is the loop that makes the changes.
 func (m *membership) run() {
 	for {
 		select {
@@ -69,9 +70,11 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 	call := func() {
 		ctx, cancel := context.WithTimeout(ctx, m.n.cfg.JoinTimeout)
 		defer cancel()
-		defer context.AfterFunc(m.ctx, cancel)()
+		stop := context.AfterFunc(m.ctx, cancel) // the end of the term interrupts f
+		defer stop()
 		res <- f(ctx)
 	}
+
 	select {
 	case m.calls <- call:
 	case <-m.ctx.Done():
@@ -79,6 +82,7 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 	case <-ctx.Done():
 		return errors.New("the leader is busy with another change: try again")
 	}
+
 	select {
 	case err := <-res:
 		if m.ctx.Err() != nil && err != nil {
@@ -94,23 +98,31 @@ func (m *membership) do(ctx context.Context, f func(context.Context) error) erro
 // voter. That many entries can be in flight to a healthy follower.
 const InFlight = 128
 
-// identities finds a node in a configuration. It returns the server itself, and the other incarnations of
-// the same node ID, which are its former data directories.
-func identities(conf raft.Configuration, of serverid.Name) (own *raft.Server, others []raft.Server, err error) {
+// findIncarnations finds a server in a configuration. It returns the server itself, or nil, and the other incarnations
+// of the same node ID, which are its former data directories.
+func findIncarnations(conf raft.Configuration, server serverid.Name) (own *raft.Server, others []raft.Server, err error) {
 	for _, s := range conf.Servers {
 		name, err := serverid.ParseID(s.ID)
 		switch {
 		case err != nil:
 			return nil, nil, err
-		case name == of:
+		case name == server:
 			own = &s
-		case name.Node == of.Node:
+		case name.Node == server.Node:
 			others = append(others, s)
 		}
 	}
 	return own, others, nil
 }
 
+// incarnationsOf returns all servers in a configuration that have the given node ID. There are several while the node
+// is being replaced.
+func incarnationsOf(conf raft.Configuration, node string) ([]raft.Server, error) {
+	_, all, err := findIncarnations(conf, serverid.Name{Node: node}) // a name without an incarnation is no server's own
+	return all, err
+}
+
+// conf returns the committed configuration and its index, on which the next change must be conditional.
 func (m *membership) conf() (raft.Configuration, uint64, error) {
 	conf, index := m.n.applier.committedConf()
 	if index == 0 {
@@ -133,11 +145,13 @@ func (m *membership) configure(ctx context.Context, s raft.Server, index uint64)
 func (m *membership) commit(ctx context.Context, change func(*raft.Raft) raft.Future) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	pending := &pendingAppend{abort: cancel}
 	if err := m.n.appends.enter(pending); err != nil {
 		return err
 	}
 	defer m.n.appends.leave(pending)
+
 	return m.n.wait(ctx, change(m.n.raft.Load()))
 }
 
@@ -149,13 +163,16 @@ func (m *membership) admit(ctx context.Context, from serverid.Name, req transpor
 	if err != nil {
 		return transport.JoinResponse{}, err
 	}
-	own, old, err := identities(conf, from)
+
+	own, old, err := findIncarnations(conf, from)
 	if err != nil {
 		return transport.JoinResponse{}, err
 	}
 	if own != nil {
 		return m.advance(ctx, *own, old, from, req, conf, index)
 	}
+
+	// The server is not in the configuration. See "Membership" in doc.go for who may join without an operator.
 	_, listed := m.n.cfg.peer(from.Node)
 	req.Member = req.Member || m.removed[from.ID()]
 	switch {
@@ -166,6 +183,7 @@ func (m *membership) admit(ctx context.Context, from serverid.Name, req transpor
 		m.recordPending(from, req)
 		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("node %s is neither a member nor in the peer list of the leader: add it with 'holdfast member add %s'", from.Node, from.Node)}, nil
 	}
+
 	for _, s := range old {
 		if err := m.checkReplaced(ctx, s, from); err != nil {
 			m.recordPending(from, req)
@@ -182,12 +200,14 @@ func (m *membership) admit(ctx context.Context, from serverid.Name, req transpor
 func (m *membership) recordPending(from serverid.Name, req transport.JoinRequest) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
-	for id, a := range m.pending {
-		if now.Sub(a.at) > pendingJoinerTTL {
+	for id, p := range m.pending {
+		if now.Sub(p.at) > pendingJoinerTTL {
 			delete(m.pending, id)
 		}
 	}
+
 	if _, known := m.pending[from.Node]; known || len(m.pending) < maxPendingJoiners {
 		m.pending[from.Node] = pendingJoiner{server: from, addr: req.Addr, wasMember: req.Member, at: now}
 	}
@@ -214,13 +234,16 @@ func (m *membership) add(ctx context.Context, server serverid.Name, addr string,
 	if _, err := m.probeAs(ctx, server, addr); err != nil {
 		return err
 	}
+	// The probe has carried the server's protocol version.
 	if err := m.n.protocols.checkAdmissible(server.ID()); err != nil {
 		return err
 	}
+
 	m.n.log.Info("adding a non-voter", "server", server.String(), "addr", addr)
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Nonvoter, ID: server.ID(), Address: server.At(addr)}, index); err != nil {
 		return fmt.Errorf("add %s: %w", server, err)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.pending, server.Node)
@@ -245,23 +268,25 @@ func (m *membership) advance(ctx context.Context, s raft.Server, old []raft.Serv
 	addr := from.At(req.Addr)
 	switch {
 	case s.Address != addr:
-		now, err := m.probeAs(ctx, from, req.Addr)
+		atNewAddr, err := m.probeAs(ctx, from, req.Addr)
 		if err == nil {
-			err = m.checkMoved(ctx, from, s, req.Addr, now.Run)
+			err = m.checkMoved(ctx, from, s, req.Addr, atNewAddr.Run)
 		}
 		if err != nil {
 			return transport.JoinResponse{}, err
 		}
+
 		m.n.log.Info("updating a member's address", "server", from.String(), "addr", req.Addr)
 		if err := m.configure(ctx, raft.Server{Suffrage: s.Suffrage, ID: s.ID, Address: addr}, index); err != nil {
 			return transport.JoinResponse{}, fmt.Errorf("change the address of %s: %w", from, err)
 		}
-	case s.Suffrage == raft.Voter:
-	case len(old) > 0:
+	case s.Suffrage == raft.Voter: // the join is complete
+	case len(old) > 0: // before the promotion, so that the node ID never has two votes
 		return transport.JoinResponse{State: transport.JoinNonvoter}, m.retire(ctx, old[0], from, conf, index)
 	case req.Applied+InFlight >= r.CommitIndex() || m.checkCaughtUp(ctx, s) == nil:
 		return transport.JoinResponse{State: transport.JoinVoter}, m.promote(ctx, s, index)
 	}
+
 	if s.Suffrage == raft.Voter {
 		return transport.JoinResponse{State: transport.JoinVoter}, nil
 	}
@@ -278,9 +303,12 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 	if err != nil {
 		return err
 	}
+
 	commit := m.n.commitIndex()
 	term := m.n.term()
 	sleep.Until(ctx, catchUpTime, func() bool { return m.n.transport.MatchIndex(s.ID, term) >= commit })
+
+	// The match index shows only what the server has stored. The probe shows what it has applied.
 	resp, err := m.n.stream.Probe(ctx, name.Node, peer.Addr)
 	if err != nil {
 		return fmt.Errorf("%w: %s does not answer at %s: %s", ErrRefused, name.Node, peer.Addr, shortErr(err))
@@ -291,11 +319,13 @@ func (m *membership) checkCaughtUp(ctx context.Context, s raft.Server) error {
 	return nil
 }
 
+// promote makes a non-voter a voter. The caller has checked that it has caught up.
 func (m *membership) promote(ctx context.Context, s raft.Server, index uint64) error {
 	// The first extended operation may have been in flight when the server was added.
 	if err := m.n.protocols.checkAdmissible(s.ID); err != nil {
 		return err
 	}
+
 	m.n.log.Info("promoting a non-voter that has caught up", "server", string(s.ID))
 	if err := m.configure(ctx, raft.Server{Suffrage: raft.Voter, ID: s.ID, Address: s.Address}, index); err != nil {
 		return fmt.Errorf("promote %s: %w", s.ID, err)
@@ -313,9 +343,11 @@ func (m *membership) retire(ctx context.Context, old raft.Server, successor serv
 	return m.remove(ctx, old, index)
 }
 
+// remove takes a server out of the configuration. The caller has checked that a quorum remains.
 func (m *membership) remove(ctx context.Context, s raft.Server, index uint64) error {
 	m.removed[s.ID] = true
-	if err := m.commit(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.n.cfg.JoinTimeout) }); err != nil {
+	err := m.commit(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(s.ID, index, m.n.cfg.JoinTimeout) })
+	if err != nil {
 		return fmt.Errorf("remove %s: %w", s.ID, err)
 	}
 	return nil
@@ -338,6 +370,7 @@ func (m *membership) checkReplaced(ctx context.Context, old raft.Server, success
 func (m *membership) probeAs(ctx context.Context, want serverid.Name, hostport string) (transport.ProbeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	resp, err := m.n.stream.Probe(ctx, want.Node, hostport)
 	if err != nil {
 		return resp, fmt.Errorf("%s does not answer as %s: %s", hostport, want, shortErr(err))
@@ -351,22 +384,23 @@ func (m *membership) probeAs(ctx context.Context, want serverid.Name, hostport s
 // checkQuorumWithout refuses a removal unless the voters that are reachable and caught up form a majority
 // of the remaining voters. A voter that still needs a snapshot does not count, because every commit would
 // wait for it.
-func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, conf raft.Configuration) error {
-	if gone.Suffrage != raft.Voter {
+func (m *membership) checkQuorumWithout(ctx context.Context, leaving raft.Server, conf raft.Configuration) error {
+	if leaving.Suffrage != raft.Voter {
 		return nil
 	}
-	voters := 0
-	alive := 0
-	commit := m.n.raft.Load().CommitIndex()
+
+	remaining := 0
+	caughtUp := 0
+	commit := m.n.raft.Load().CommitIndex() // read before probing, or the voters would appear to lag
 	var ask []Peer
-	want := map[string]serverid.Name{}
+	expected := map[string]serverid.Name{}
 	for _, s := range conf.Servers {
-		if s.Suffrage != raft.Voter || s.ID == gone.ID {
+		if s.Suffrage != raft.Voter || s.ID == leaving.ID {
 			continue
 		}
-		voters++
+		remaining++
 		if s.ID == m.n.id.Self.ID() {
-			alive++
+			caughtUp++
 			continue
 		}
 		name, peer, err := serverPeer(s)
@@ -374,18 +408,21 @@ func (m *membership) checkQuorumWithout(ctx context.Context, gone raft.Server, c
 			return err
 		}
 		ask = append(ask, peer)
-		want[peer.ID] = name
+		expected[peer.ID] = name
 	}
+
 	for _, p := range m.n.probes.each(ctx, ask) {
-		if p.err == nil && p.resp.Server == want[p.peer.ID] && p.resp.LastIndex+InFlight >= commit {
-			alive++
+		answered := p.err == nil && p.resp.Server == expected[p.peer.ID] // another incarnation does not have its vote
+		if answered && p.resp.LastIndex+InFlight >= commit {
+			caughtUp++
 		}
 	}
-	if voters == 0 {
-		return fmt.Errorf("%w: %s is the last voter and cannot be removed", ErrRefused, gone.ID)
+
+	if remaining == 0 {
+		return fmt.Errorf("%w: %s is the last voter and cannot be removed", ErrRefused, leaving.ID)
 	}
-	if need := voters/2 + 1; alive < need {
-		return fmt.Errorf("%w: removing %s would lose the quorum: of the %d other voters %d answer and have caught up, %d are needed", ErrRefused, gone.ID, voters, alive, need)
+	if need := remaining/2 + 1; caughtUp < need {
+		return fmt.Errorf("%w: removing %s would lose the quorum: of the %d other voters %d answer and have caught up, %d are needed", ErrRefused, leaving.ID, remaining, caughtUp, need)
 	}
 	return nil
 }

@@ -32,6 +32,7 @@ func (n *Node) changeMembership(ctx context.Context, node string, f func(context
 	if m == nil {
 		return ErrNotLeader
 	}
+
 	return m.do(ctx, func(ctx context.Context) error {
 		conf, index, err := m.conf()
 		if err != nil {
@@ -46,20 +47,25 @@ func (n *Node) changeMembership(ctx context.Context, node string, f func(context
 // existing member does nothing.
 func (n *Node) AddMember(ctx context.Context, node, addr string) error {
 	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		server, addr, missing := m.locate(ctx, node, addr)
-		if missing != nil {
-			if _, members, err := identities(conf, serverid.Name{Node: node}); err != nil || len(members) > 0 {
-				return err // already a member, so it need not be reachable
+		server, addr, locateErr := m.locate(ctx, node, addr)
+		if locateErr != nil {
+			members, err := incarnationsOf(conf, node)
+			if err != nil {
+				return err
 			}
-			return missing
+			if len(members) > 0 {
+				return nil // already a member, so it need not be reachable
+			}
+			return locateErr
 		}
-		own, members, err := identities(conf, server)
+
+		own, others, err := findIncarnations(conf, server)
 		switch {
 		case err != nil:
 			return err
 		case own != nil:
 			return nil
-		case len(members) > 0:
+		case len(others) > 0:
 			return fmt.Errorf("%w: %s is already a member with another data directory; if that is lost, run 'holdfast member replace %s'", ErrRefused, node, node)
 		}
 		return m.add(ctx, server, addr, conf, index)
@@ -69,17 +75,21 @@ func (n *Node) AddMember(ctx context.Context, node, addr string) error {
 // locate returns a node's current incarnation and address, from the pending joiners if addr is empty.
 func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Name, string, error) {
 	if addr == "" {
-		for _, a := range m.pendingJoiners() {
-			if a.server.Node == node {
-				return a.server, a.addr, nil
+		for _, p := range m.pendingJoiners() {
+			if p.server.Node == node {
+				return p.server, p.addr, nil
 			}
 		}
 		return serverid.Name{}, "", fmt.Errorf("%w: node %s has not asked to join: start it with the members and itself in --peers, or give its peer address", ErrRefused, node)
 	}
+
 	if err := checkAddr(addr, true); err != nil {
 		return serverid.Name{}, "", fmt.Errorf("%w: peer address %q: %w", ErrRefused, addr, err)
 	}
-	_, _ = m.n.dialer.Addrs(ctx, addr) // a slow DNS lookup would outlast the probe, which reports any error
+
+	// Resolve the name first, because a slow DNS lookup would use up the probe's timeout. The probe reports any error.
+	_, _ = m.n.dialer.Addrs(ctx, addr)
+
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	resp, err := m.n.stream.Probe(ctx, node, addr)
@@ -94,26 +104,30 @@ func (m *membership) locate(ctx context.Context, node, addr string) (serverid.Na
 // that it is. The old incarnation never votes again, even if it returns.
 func (n *Node) ReplaceMember(ctx context.Context, node, addr string) error {
 	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverid.Name{Node: node})
+		members, err := incarnationsOf(conf, node)
 		if err != nil {
 			return err
 		}
 		if len(members) == 0 {
 			return fmt.Errorf("%w: %s is not a member: add a new node with 'holdfast member add %s'", ErrRefused, node, node)
 		}
+
 		for i, old := range slices.Backward(members) { // the latest successor first
 			name, peer, err := serverPeer(old)
 			if err != nil {
 				return err
 			}
 			_, err = m.probeAs(ctx, name, peer.Addr)
+			running := err == nil
+			isSuccessor := i > 0 // raft appends new servers to the configuration
 			switch {
-			case err == nil && i > 0:
-				return nil // already in progress: advance completes it
-			case err == nil || old.ID == n.id.Self.ID():
+			case running && isSuccessor:
+				return nil // the replacement is already in progress, and advance completes it
+			case running || old.ID == n.id.Self.ID():
 				return fmt.Errorf("%w: %s is running with its data intact at %s: there is nothing to replace", ErrRefused, name, peer.Addr)
 			}
 		}
+
 		server, addr, err := m.locate(ctx, node, addr)
 		if err != nil {
 			return err
@@ -132,10 +146,13 @@ func (m *membership) replace(ctx context.Context, lost []raft.Server, server ser
 			return err
 		}
 	}
+
 	if err := m.add(ctx, server, addr, conf, index); err != nil {
 		return err
 	}
+
 	for _, old := range lost {
+		// Each change has given the configuration a new index.
 		conf, index, err := m.conf()
 		if err != nil {
 			return err
@@ -150,7 +167,7 @@ func (m *membership) replace(ctx context.Context, lost []raft.Server, server ser
 // PromoteMember makes a non-voter that has caught up a voter. A running node requests this automatically.
 func (n *Node) PromoteMember(ctx context.Context, node string) error {
 	return n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverid.Name{Node: node})
+		members, err := incarnationsOf(conf, node)
 		switch {
 		case err != nil:
 			return err
@@ -161,6 +178,7 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 		case members[0].Suffrage == raft.Voter:
 			return nil
 		}
+
 		if err := m.checkCaughtUp(ctx, members[0]); err != nil {
 			return err
 		}
@@ -172,33 +190,37 @@ func (n *Node) PromoteMember(ctx context.Context, node string) error {
 // that is asked to remove itself transfers leadership and returns ErrNotLeader, so that the caller retries
 // on the new leader. Removing a non-member does nothing.
 func (n *Node) RemoveMember(ctx context.Context, node string) error {
-	self := false
+	removesSelf := false
 	err := n.changeMembership(ctx, node, func(ctx context.Context, m *membership, conf raft.Configuration, index uint64) error {
-		_, members, err := identities(conf, serverid.Name{Node: node})
+		members, err := incarnationsOf(conf, node)
 		if err != nil {
 			return err
 		}
+
 		for _, s := range members {
 			if err := m.checkQuorumWithout(ctx, s, conf); err != nil {
 				return err
 			}
 			if s.ID == n.id.Self.ID() {
-				self = true
+				removesSelf = true
 				return nil
 			}
+
 			n.log.Warn("removing a member", "server", string(s.ID))
 			if err := m.remove(ctx, s, index); err != nil {
 				return err
 			}
-			if conf, index, err = m.conf(); err != nil {
+			conf, index, err = m.conf() // the next removal is conditional on the new index
+			if err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	if err != nil || !self {
+	if err != nil || !removesSelf {
 		return err
 	}
+
 	if err := n.transfers.ToNode(ctx, ""); err != nil {
 		return fmt.Errorf("transfer leadership before removing %s: %w", node, err)
 	}
@@ -214,19 +236,24 @@ func (n *Node) HandOver(ctx context.Context, node string) error {
 	if node == n.cfg.NodeID {
 		return nil
 	}
+
 	if err := n.transfers.ToNode(ctx, node); err != nil {
 		return err
 	}
+
 	// The target can lose the election that deposed this node, even to this node.
 	var leader raft.ServerID
 	sleep.Until(ctx, 3*n.cfg.PeerTimeout, func() bool {
 		_, leader = n.leader()
 		return leader != ""
 	})
+
+	stillLeads := leader == n.id.Self.ID()
+	otherNodeWon := node != "" && serverid.NodeOf(leader) != node
 	switch {
 	case leader == "":
 		return fmt.Errorf("%w: this node has stepped down, but knows no new leader yet: see 'holdfast status'", fsm.ErrUnknown)
-	case leader == n.id.Self.ID() || (node != "" && serverid.NodeOf(leader) != node):
+	case stillLeads || otherNodeWon:
 		return fmt.Errorf("the target did not win the election, and %s is the leader: try again",
 			serverid.NodeOf(leader))
 	}

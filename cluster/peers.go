@@ -18,13 +18,16 @@ type peerHandler struct{ n *Node }
 
 func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.Answer() }
 
+// Ping answers a peer's ping. See pingRequest for what a ping can ask.
 func (h peerHandler) Ping(raw json.RawMessage) any {
 	n := h.n
 	var req pingRequest
-	_ = json.Unmarshal(raw, &req) // what this release cannot read asks for nothing
+	_ = json.Unmarshal(raw, &req) // a request that this release cannot decode counts as empty
+
 	if req.Handover != "" {
 		n.handovers.SetLatest(req.Handover)
 	}
+
 	if req.State {
 		return n.monitor.answer(req)
 	}
@@ -44,6 +47,7 @@ func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport
 	if err := checkAddr(req.Addr, true); err != nil {
 		return transport.JoinResponse{State: transport.JoinRefused, Reason: fmt.Sprintf("invalid peer address %q: %v", req.Addr, err)}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.JoinTimeout)
 	defer cancel()
 	var resp transport.JoinResponse
@@ -51,28 +55,33 @@ func (h peerHandler) Join(ctx context.Context, from serverid.Name, req transport
 		resp, err = m.admit(ctx, from, req)
 		return err
 	})
+
 	switch {
 	case err == nil:
 		return resp
 	case errors.Is(err, ErrNotLeader):
 		return transport.JoinResponse{State: transport.JoinMoved}
 	}
+
 	n.warnings.Warn(n.log, "join "+from.String(), "cannot add the node yet", "server", from.String(), "reason", err)
 	return transport.JoinResponse{State: transport.JoinLater, Reason: err.Error()}
 }
 
+// Forward passes a member's forwarded request to the handler that Node.OnRelay has set.
 func (h peerHandler) Forward(ctx context.Context, from serverid.Name, request json.RawMessage) transport.ForwardResponse {
 	n := h.n
-	f := n.forwardHandler.Load()
-	if f == nil {
+	handler := n.forwardHandler.Load()
+	if handler == nil {
 		return transport.ForwardResponse{Refused: "it does not accept forwarded requests"}
 	}
+
 	// Check the committed configuration: any node can claim to be a member.
 	conf, _ := n.applier.committedConf()
-	if own, _, err := identities(conf, from); err != nil || own == nil {
+	if own, _, err := findIncarnations(conf, from); err != nil || own == nil {
 		return transport.ForwardResponse{Refused: fmt.Sprintf("%s is not a member: send the request to a member", from.Node)}
 	}
-	return transport.ForwardResponse{Answer: (*f)(ctx, from.Node, request)}
+
+	return transport.ForwardResponse{Answer: (*handler)(ctx, from.Node, request)}
 }
 
 func (h peerHandler) Reported(peer serverid.Name, protocol uint8) {
@@ -94,6 +103,7 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 		}
 		return nil
 	}
+
 	for _, p := range n.cfg.Peers {
 		listed = append(listed, hostOf(p)...)
 	}
@@ -102,6 +112,7 @@ func (h peerHandler) Hosts(node string) (listed, reported []string) {
 			listed = append(listed, hostOf(p)...)
 		}
 	}
+
 	n.joiner.reportedServers.Range(func(_, servers any) bool {
 		for _, s := range servers.([]transport.ServerInfo) {
 			if _, p, err := serverPeer(raft.Server{Address: raft.ServerAddress(s.Addr)}); err == nil {

@@ -16,6 +16,9 @@ import (
 // probeTimeout bounds one probe: connect, handshake, answer.
 const probeTimeout = time.Second
 
+// noRunID is the run ID in the answer of a release that sends none.
+const noRunID = 0
+
 // prober asks the peers for their state, and answers their probes.
 type prober struct {
 	n     *Node
@@ -75,6 +78,9 @@ type probeResult struct {
 
 	other *sighting // set with err if the peer belongs to another cluster; see otherClusters.screen
 }
+
+// isFromLeader reports whether the peer has answered as a leader that serves clients.
+func (p probeResult) isFromLeader() bool { return p.err == nil && Role(p.resp.Role) == RoleLeader }
 
 // all concurrently probes every other node in the peer list, and the members that are not listed,
 // because a cluster can outgrow the list that a node was started with. It records the configuration that

@@ -40,6 +40,7 @@ type protocolReport struct {
 	takesWaited bool   // see Status.LeaderTakesWaited
 }
 
+// record keeps the protocol version that a peer has reported.
 func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,28 +50,36 @@ func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 			return !slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == id })
 		})
 	}
+
 	report := p.reported[peer]
-	report.version = max(version, protocolBasic)
+	report.version = max(version, protocolBasic) // a release that sends no version has reported too
 	p.reported[peer] = report
 }
 
+// recordHTTPAPI adds the address of a peer's HTTP API to its report, if it has one. An invalid address counts as none.
 func (p *peerProtocols) recordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
 	if checkAddr(addr, true) != nil {
 		addr = ""
 		takesWaited = false
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if report, ok := p.reported[peer]; ok {
-		p.reported[peer] = protocolReport{report.version, addr, takesWaited}
+		p.reported[peer] = protocolReport{version: report.version, httpAddr: addr, takesWaited: takesWaited}
 	}
 }
 
 // of returns what a server last reported, or the zero value.
 func (p *peerProtocols) of(server raft.ServerID) protocolReport {
 	if n := p.n; server == n.id.Self.ID() {
-		return protocolReport{cmp.Or(n.opt.protocol, protocolExtended), n.cfg.AdvertiseHTTPAddr, true}
+		return protocolReport{
+			version:     cmp.Or(n.opt.protocol, protocolExtended),
+			httpAddr:    n.cfg.AdvertiseHTTPAddr,
+			takesWaited: true,
+		}
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reported[server]
