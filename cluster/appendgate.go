@@ -27,6 +27,7 @@ func (g *appendGate) enter(a *pendingAppend) error {
 	if g.paused {
 		return raft.ErrLeadershipTransferInProgress
 	}
+
 	if g.pending == nil {
 		g.pending = map[*pendingAppend]struct{}{}
 	}
@@ -63,6 +64,7 @@ func (g *appendGate) abortAll() {
 	g.mu.Lock()
 	pending := slices.Collect(maps.Keys(g.pending))
 	g.mu.Unlock()
+
 	for _, a := range pending {
 		a.abort()
 	}

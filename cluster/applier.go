@@ -35,70 +35,76 @@ type applier struct {
 }
 
 // ApplyBatch implements raft.BatchingFSM.
-func (r *applier) ApplyBatch(logs []*raft.Log) []any {
+func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
-			r.recordConf(raft.DecodeConfiguration(l.Data), l.Index)
+			a.recordConf(raft.DecodeConfiguration(l.Data), l.Index)
 		}
 	}
-	res := r.BatchingFSM.ApplyBatch(logs)
-	r.last.Store(logs[len(logs)-1].Index)
-	r.term.Store(logs[len(logs)-1].Term)
-	r.applied()
+	res := a.BatchingFSM.ApplyBatch(logs)
+
+	// Publish the index only now, so that whoever reads it finds a configuration and a table that are at least as new.
+	newest := logs[len(logs)-1]
+	a.last.Store(newest.Index)
+	a.term.Store(newest.Term)
+	a.applied()
 	return res
 }
 
 // withoutOwnSnapshot runs f while this node takes no snapshot, or not at all if stop closes first. Raft takes
 // snapshots outside its main loop. One that finished after a newer snapshot was installed would move raft's
 // snapshot index backwards, and compact the log while the main loop deletes it.
-func (r *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
+func (a *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 	select {
-	case r.snapshotting <- struct{}{}:
-		defer func() { <-r.snapshotting }()
+	case a.snapshotting <- struct{}{}:
+		defer func() { <-a.snapshotting }()
 		f()
 	case <-stop:
 	}
 }
 
-// Snapshot implements raft.FSM. It cannot wait for an installation, which needs the FSM goroutine.
-func (r *applier) Snapshot() (raft.FSMSnapshot, error) {
+// Snapshot implements raft.FSM. It fails while the leader's snapshot is being installed. Waiting would deadlock,
+// because both run on raft's FSM goroutine.
+func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	select {
-	case r.snapshotting <- struct{}{}:
+	case a.snapshotting <- struct{}{}:
 	default:
 		return nil, errors.New("the leader's snapshot is being installed")
 	}
-	snap, err := r.BatchingFSM.Snapshot()
+
+	snap, err := a.BatchingFSM.Snapshot()
 	if err != nil {
-		<-r.snapshotting
+		<-a.snapshotting
 		return nil, err
 	}
-	r.snapshotAt(r.last.Load())
-	return ownSnapshot{snap, r}, nil
+
+	a.snapshotAt(a.last.Load())
+	return ownSnapshot{snap, a}, nil // its Release ends the exclusion
 }
 
 // ownSnapshot is a snapshot that this node takes. Raft releases it after compaction, or when it gives up.
 type ownSnapshot struct {
 	raft.FSMSnapshot
-	r *applier
+	applier *applier
 }
 
 func (s ownSnapshot) Persist(sink raft.SnapshotSink) error {
-	return s.FSMSnapshot.Persist(throttledSink{sink, &s.r.stopping})
+	return s.FSMSnapshot.Persist(throttledSink{sink, &s.applier.stopping})
 }
 
 // throttledSink sleeps before each snapshot write of about 64 KiB. The Go runtime polls the network when a
-// core is idle and otherwise only every 10 ms, so on one core every step of every commit would wait that
-// long.
+// core is idle and otherwise only every 10 ms. Without the pauses, a snapshot on one core would make every step of
+// every commit wait that long.
 type throttledSink struct {
 	raft.SnapshotSink
 	stopping *atomic.Bool
 }
 
-func (u throttledSink) Write(b []byte) (int, error) {
-	if !u.stopping.Load() {
+func (s throttledSink) Write(b []byte) (int, error) {
+	if !s.stopping.Load() {
 		time.Sleep(snapshotPause)
 	}
-	return u.SnapshotSink.Write(b)
+	return s.SnapshotSink.Write(b)
 }
 
 // snapshotPause is roughly the time that it takes to encode the data of one write.
@@ -106,42 +112,44 @@ const snapshotPause = 250 * time.Microsecond
 
 func (s ownSnapshot) Release() {
 	s.FSMSnapshot.Release()
-	<-s.r.snapshotting
+	<-s.applier.snapshotting
 }
 
 // Restore implements raft.FSM.
-func (r *applier) Restore(rc io.ReadCloser) error {
+func (a *applier) Restore(rc io.ReadCloser) error {
 	meta, err := storage.SnapshotMeta(rc)
 	if err != nil {
 		return err
 	}
-	if err := r.BatchingFSM.Restore(rc); err != nil {
+	if err := a.BatchingFSM.Restore(rc); err != nil {
 		return err
 	}
-	r.recordConf(meta.Configuration, meta.ConfigurationIndex)
-	r.last.Store(meta.Index)
-	r.term.Store(meta.Term)
-	r.snapshotAt(meta.Index)
-	r.applied()
+
+	a.recordConf(meta.Configuration, meta.ConfigurationIndex)
+	a.last.Store(meta.Index)
+	a.term.Store(meta.Term)
+	a.snapshotAt(meta.Index)
+	a.applied()
 	return nil
 }
 
-func (r *applier) recordConf(c raft.Configuration, index uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if index > r.confIndex {
-		r.conf = c.Clone()
-		r.confIndex = index
+// recordConf keeps a committed configuration, unless a newer one is known.
+func (a *applier) recordConf(c raft.Configuration, index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if index > a.confIndex {
+		a.conf = c.Clone()
+		a.confIndex = index
 	}
-	if slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == r.self }) {
-		r.member.Store(true)
+	if slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == a.self }) {
+		a.member.Store(true)
 	}
 }
 
 // committedConf returns the configuration of the newest committed change that
 // this node has applied, and its index; 0 if there is none yet. Callers must not modify it.
-func (r *applier) committedConf() (raft.Configuration, uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.conf, r.confIndex
+func (a *applier) committedConf() (raft.Configuration, uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.conf, a.confIndex
 }

@@ -22,8 +22,8 @@ func (c *Config) retention() storage.Retention {
 	}
 }
 
-// raftTrailingLogs returns how many entries raft itself spares when it compacts: those promised,
-// and the one before them, which an AppendEntries RPC names. The store may keep more.
+// raftTrailingLogs returns how many entries raft itself keeps when it compacts: the configured minimum, plus the
+// entry before those, whose term an AppendEntries RPC must state. The store may keep more.
 func (c *Config) raftTrailingLogs() uint64 {
 	if c.trimsByBytes() {
 		return c.minTrailingLogs() + 1
@@ -31,16 +31,18 @@ func (c *Config) raftTrailingLogs() uint64 {
 	return c.TrailingLogs + 1
 }
 
-// compactor requests snapshots by bytes. Its view of raft may be out of date, which can only make
-// a snapshot early or late.
+// compactor requests a snapshot when the log has grown by enough bytes; raft itself counts only entries. What the
+// compactor reads of raft may be out of date, which can only make a snapshot early or late.
 type compactor struct {
 	n *Node
 	// inherited is the last index of the log that the node started with. No snapshot competes with
 	// its replay.
 	inherited uint64
-	// pending counts the snapshots needed to cut an oversized inherited log. It takes two, because the
-	// log always reaches back to the previous snapshot. -1 = not examined yet.
-	pending int
+	// checkInherited is set until the size of that log has been checked.
+	checkInherited bool
+	// forced counts the snapshots that are still needed to cut an oversized inherited log, whatever the
+	// threshold. It takes two, because the log always reaches back to the previous snapshot.
+	forced int
 	// counted is the applied index when the last requested snapshot finished. Entries applied while a
 	// snapshot is written do not count towards the next, or a slow one would be followed at once.
 	counted uint64
@@ -52,18 +54,21 @@ func (c *compactor) run() {
 	if n.cfg.SnapshotBytes == 0 {
 		return
 	}
+
 	c.inherited = n.store.LastIndex()
-	c.pending = -1
+	c.checkInherited = true
 	for {
 		var timeout <-chan time.Time
 		grown := n.store.LogGrown()
-		switch again := c.check(); {
+		again := c.check()
+		switch {
 		case n.cfg.StrictSnapshotInterval:
 			grown = nil
 			timeout = time.After(n.cfg.SnapshotInterval)
 		case again:
 			timeout = time.After(compactionRetry)
 		}
+
 		select {
 		case <-grown:
 		case <-timeout:
@@ -84,35 +89,45 @@ func (c *compactor) check() (again bool) {
 	if err != nil {
 		return false // the store has already failed the node
 	}
+
 	threshold := n.store.ByteThreshold(snaps)
-	from := c.counted + 1
+	from := c.counted + 1 // the first entry that counts towards the threshold
 	if len(snaps) > 0 {
 		from = max(from, snaps[0].Index+1)
 	}
-	if c.pending < 0 {
-		c.pending = 0
+
+	if c.checkInherited {
+		c.checkInherited = false
 		// In steady state the log spans up to storage.TrailingRatio+1 thresholds, plus two partial segments.
 		if n.cfg.trimsByBytes() && n.store.LogFileBytes() > (storage.TrailingRatio+2)*threshold+2*storage.SegmentSize {
-			c.pending = storage.RetainedSnapshots
+			c.forced = storage.RetainedSnapshots
 		}
 	}
+
 	last := n.store.LastIndex()
-	if c.pending == 0 && n.store.LogBytes(from, last) < threshold {
+	if c.forced == 0 && n.store.LogBytes(from, last) < threshold {
 		return false
 	}
+
 	applied := n.applier.last.Load()
-	if applied < min(c.inherited, last) || (c.pending == 0 && n.store.LogBytes(from, applied) < threshold) {
+	replaying := applied < min(c.inherited, last)
+	if replaying {
 		return true
 	}
+	if c.forced == 0 && n.store.LogBytes(from, applied) < threshold {
+		return true // the log is long enough, but a snapshot would cover only what is applied
+	}
+
 	// This fails during a membership change, a restore or an InstallSnapshot. Raft logs the cause.
 	if err := n.wait(n.ctx, n.raft.Load().Snapshot()); err != nil {
 		return true
 	}
 	c.counted = n.applier.last.Load()
-	c.pending = max(c.pending-1, 0)
-	if c.pending > 0 {
+	c.forced = max(c.forced-1, 0)
+	if c.forced > 0 {
 		return true
 	}
+
 	if err := n.store.ShrinkBolt(n.ctx, storage.TrailingRatio*threshold); err != nil && n.ctx.Err() == nil {
 		n.log.Warn("failed to shrink the log file; retrying after the next snapshot", "error", err)
 	}

@@ -17,8 +17,9 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 )
 
-// A node that counts other voters than its peers can form a second quorum. Two checks detect that and
-// stop the node, so that it neither reports ready nor campaigns.
+// divergenceCheck stops a node that counts other voters than its peers, so that it neither reports ready nor
+// campaigns. Such a node could form a second quorum. One check compares raft's configuration with the node's own log,
+// and the other compares the applied configuration with a peer's.
 type divergenceCheck struct{ n *Node }
 
 // checkOwnConfiguration verifies that the configuration raft uses is the newest one in the snapshot and the
@@ -30,6 +31,7 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 	if applied, _ := d.n.applier.committedConf(); slices.Equal(active.Servers, applied.Servers) {
 		return
 	}
+
 	want, known := d.newestConfiguration(r)
 	if !known || slices.Equal(active.Servers, want.Servers) {
 		return
@@ -37,6 +39,7 @@ func (d *divergenceCheck) checkOwnConfiguration() {
 	if r.State() == raft.Leader || !slices.Equal(active.Servers, d.n.servers()) {
 		return // this node was elected and has changed it meanwhile
 	}
+
 	d.n.fail(fmt.Errorf("configuration diverged: raft uses %s, but the log has %s; restart this node and report the bug",
 		describeServers(serverInfos(active)), describeServers(serverInfos(want))))
 }
@@ -49,6 +52,7 @@ func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration,
 	if last > applied+InFlight {
 		return raft.Configuration{}, false
 	}
+
 	for index := last; index > applied; index-- {
 		var l raft.Log
 		if err := d.n.store.Log.GetLog(index, &l); err != nil {
@@ -58,6 +62,7 @@ func (d *divergenceCheck) newestConfiguration(r *raft.Raft) (raft.Configuration,
 			return raft.DecodeConfiguration(l.Data), true
 		}
 	}
+
 	conf, _ := d.n.applier.committedConf()
 	return conf, true
 }
@@ -72,18 +77,19 @@ func (d *divergenceCheck) appliedConfiguration() *transport.AppliedConfiguration
 	return &transport.AppliedConfiguration{Cluster: cluster.String(), Index: index, Servers: serverInfos(conf)}
 }
 
-// contradicts reports whether a peer's configuration proves wrong that of a node which has applied the log
-// up to the given index. Either the node has passed a change without adopting it, or the two disagree about
-// the same change, and then the leader is trusted.
+// contradicts reports whether a peer's configuration proves this node's own wrong. applied is the index up to which
+// this node has applied the log.
 func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peerLeads bool) bool {
 	switch {
 	case peer == nil || own == nil || peer.Cluster != own.Cluster:
 		return false
 	case slices.Equal(peer.Servers, own.Servers): // both count the same voters, even if one has a corrupt index
 		return false
-	case peer.Index == own.Index:
+	case peer.Index == own.Index: // they disagree about the same change, and the leader is trusted
 		return peerLeads
 	}
+
+	// This node has applied the entry that changed the peer's configuration, and has not adopted it.
 	return own.Index < peer.Index && peer.Index <= applied
 }
 
@@ -91,25 +97,28 @@ func contradicts(peer, own *transport.AppliedConfiguration, applied uint64, peer
 // is on disk, and after a restart the node could campaign before it reaches a peer, so the directory is marked.
 func (d *divergenceCheck) comparePeerConfiguration(peer transport.ProbeResponse) {
 	n := d.n
-	applied := n.applier.last.Load() // read first: the configuration is updated before it
+	// Read the index first. The applier updates the configuration before the index, so own is then at least as new as
+	// applied, and a change that is just being applied does not look skipped.
+	applied := n.applier.last.Load()
 	own := d.appliedConfiguration()
 	if !contradicts(peer.Configuration, own, applied, Role(peer.Role) == RoleLeader) {
 		return
 	}
+
 	diagnosis := fmt.Sprintf("at index %d this node has %s (from index %d), but %s has %s (from index %d)",
 		applied, describeServers(own.Servers), own.Index, peer.Server.Node, describeServers(peer.Configuration.Servers), peer.Configuration.Index)
-	d.stopForGood(diagnosis)
+	d.stopPermanently(diagnosis)
 }
 
-// stopForGood stops the node, and marks its data directory so that it does not start again.
-func (d *divergenceCheck) stopForGood(diagnosis string) {
+// stopPermanently stops the node, and marks its data directory so that it does not start again.
+func (d *divergenceCheck) stopPermanently(diagnosis string) {
 	n := d.n
 	n.stream.Fence()
 	err := n.store.WriteFile(datadir.Diverged, []byte(diagnosis+"\n"))
 	n.fail(errors.Join(divergedError(n.cfg.DataDir, diagnosis), err))
 }
 
-// checkNotDiverged refuses a data directory that stopForGood has marked.
+// checkNotDiverged refuses a data directory that stopPermanently has marked.
 func checkNotDiverged(dir string) error {
 	diagnosis, err := os.ReadFile(filepath.Join(dir, datadir.Diverged))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -121,6 +130,8 @@ func checkNotDiverged(dir string) error {
 	return divergedError(dir, strings.TrimSpace(string(diagnosis)))
 }
 
+// divergedError explains why dir is unusable. The diagnosis is either the text of an fsm.ErrDiverged, which says what has
+// diverged, or a comparison of two configurations.
 func divergedError(dir, diagnosis string) error {
 	if !strings.HasPrefix(diagnosis, fsm.ErrDiverged.Error()) {
 		diagnosis = "configuration diverged: " + diagnosis

@@ -22,7 +22,8 @@ type recordingFSM struct {
 
 func (f recordingFSM) Apply(l *raft.Log) any {
 	r := f.raft.Load()
-	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: r != nil && r.CurrentTerm() == l.Term}
+	inCurrentTerm := r != nil && r.CurrentTerm() == l.Term
+	e := history.Entry{Index: l.Index, Appended: l.AppendedAt, Current: inCurrentTerm}
 	return history.ApplyEntry(f.history, e, func() fsm.Result { return f.adapter.Apply(l).(fsm.Result) })
 }
 

@@ -19,8 +19,8 @@ const takeoverRetry = 100 * time.Millisecond
 // takeoverTries is the number of attempts before the leader resigns.
 const takeoverTries = 5
 
-// raftView is what leadership reads of a replica. No method blocks.
-type raftView interface {
+// raftReader is what leadership reads of a replica. No method blocks.
+type raftReader interface {
 	state() raft.RaftState
 	term() uint64
 }
@@ -29,55 +29,59 @@ type raftView interface {
 type termHost interface {
 	// elected is called once for each of raft's terms that the node wins.
 	elected(term uint64)
-	// clearance returns a channel that closes when the elected node may take over, or nil if it may now.
-	clearance() <-chan struct{}
+	// probeBeforeTakeover looks for a competing cluster. It returns a channel that closes when the elected node may
+	// take over, or nil if it may now.
+	probeBeforeTakeover() <-chan struct{}
 	// beginServing is called before Lead, and stopServing before Follow. ctx ends with the term.
 	beginServing(ctx context.Context)
 	stopServing()
 	propose(entry []byte, done func(fsm.Result, error))
+	// abortProposals tells the callers of the proposals in flight that the outcome is unknown.
 	abortProposals()
 	hasFailed() bool
 	Resign(reason string)
 }
 
-// leadership turns raft's leadership notifications into calls of Lead and Follow. Only run accesses its
-// fields.
+// leadership turns raft's leadership notifications into calls of Lead and Follow. The time between the two is a term
+// of the front end; one of raft's terms can hold several. Other goroutines use only ctx and the channels at the end,
+// and run owns the rest.
 type leadership struct {
-	ctx  context.Context // ends when the node stops
-	cfg  *Config
-	log  *slog.Logger
-	raft raftView
-	host termHost
-	f    FrontEnd
+	ctx      context.Context // ends when the node stops
+	cfg      *Config
+	log      *slog.Logger
+	raft     raftReader
+	host     termHost
+	frontEnd FrontEnd
 
-	term    uint64             // counts gains and losses (not raft's term); tags in-flight Takeovers
-	watched uint64             // raft's term at the last call of elected
-	tries   int                // failed Takeovers of this term
-	retry   <-chan time.Time   // fires when the next attempt is due; nil if none is
-	cleared <-chan struct{}    // closes when the first attempt may be made; nil if none waits for that
-	restore *restoreRequest    // the backup that this term's Takeover restores; nil if none
-	leading bool               // between Lead and Follow
-	cancel  context.CancelFunc // ends the loops of the term; nil if none
+	generation  uint64             // rises with every gain and loss, so that the result of an earlier Takeover is ignored
+	electedTerm uint64             // raft's term at the last call of elected
+	failedTries int                // failed Takeovers of this generation
+	retry       <-chan time.Time   // fires when the next attempt is due; nil if none is
+	mayTakeOver <-chan struct{}    // closes when the first attempt may be made; nil if none waits for that
+	restore     *restoreRequest    // the backup that this generation's Takeover restores; nil if none
+	leading     bool               // between Lead and Follow
+	cancel      context.CancelFunc // ends the loops of the term; nil if none
 
-	results  chan takeoverResult
-	pings    chan chan struct{}
-	deposed  chan chan struct{} // see noticeLoss
-	newTerm  chan struct{}      // requests a new term on the same leader; see Resign
-	restores chan *restoreRequest
+	results    chan takeoverResult
+	pings      chan chan struct{} // from Node.Liveness
+	lossChecks chan chan struct{} // see noticeLoss
+	newTerm    chan struct{}      // requests a new term on the same leader; see Resign
+	restores   chan *restoreRequest
 }
 
 // takeoverResult is the outcome of one Takeover.
 type takeoverResult struct {
-	term uint64
-	res  fsm.Result
-	err  error
+	generation uint64 // in which it was proposed
+	res        fsm.Result
+	err        error
 }
 
-func newLeadership(ctx context.Context, cfg *Config, log *slog.Logger, view raftView, host termHost) *leadership {
+func newLeadership(ctx context.Context, cfg *Config, log *slog.Logger, reader raftReader, host termHost) *leadership {
 	return &leadership{
-		ctx: ctx, cfg: cfg, log: log, raft: view, host: host,
-		results: make(chan takeoverResult, 4), pings: make(chan chan struct{}), deposed: make(chan chan struct{}),
-		newTerm: make(chan struct{}, 1), restores: make(chan *restoreRequest),
+		ctx: ctx, cfg: cfg, log: log, raft: reader, host: host,
+		results: make(chan takeoverResult, 4), pings: make(chan chan struct{}),
+		lossChecks: make(chan chan struct{}), newTerm: make(chan struct{}, 1),
+		restores: make(chan *restoreRequest),
 	}
 }
 
@@ -94,7 +98,7 @@ func (l *leadership) requestNewTerm() {
 func (l *leadership) noticeLoss() {
 	done := make(chan struct{})
 	select {
-	case l.deposed <- done:
+	case l.lossChecks <- done:
 		<-done
 	case <-l.ctx.Done():
 	}
@@ -103,39 +107,42 @@ func (l *leadership) noticeLoss() {
 // run is the only reader of raft's notifications (raft blocks while they are unread) and the only caller
 // of the FrontEnd. It returns when the node stops.
 func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-chan struct{}) {
-	l.f = f
+	l.frontEnd = f
 	defer l.endTerm("shutting down")
+
 	for {
 		select {
 		case <-l.ctx.Done():
 			return
 		case <-failing:
-			failing = nil
+			failing = nil // it is closed, and would be selected forever
 			l.retry = nil
-			l.cleared = nil
-			l.term++
+			l.mayTakeOver = nil
+			l.generation++
 			l.endTerm("this node has failed")
 		case gained := <-notify:
 			l.handleNotify(gained)
-		case <-stepDowns: // raft's own notification waits for the disk
+		case <-stepDowns:
+			// This node has stepped down. Raft reports that, and fails the proposals in flight, only when its main
+			// loop no longer waits for the disk.
 			if l.raft.state() != raft.Leader {
 				l.handleNotify(false)
 				l.host.abortProposals()
 			}
-		case done := <-l.results:
-			l.handleTakeoverResult(done)
+		case result := <-l.results:
+			l.handleTakeoverResult(result)
 		case <-l.retry:
 			l.takeover()
-		case <-l.cleared:
-			l.cleared = nil
+		case <-l.mayTakeOver:
+			l.mayTakeOver = nil
 			l.takeover()
 		case <-l.newTerm:
 			if l.leading && !l.host.hasFailed() {
 				l.handleNotify(true)
 			}
-		case b := <-l.restores:
-			l.beginRestore(b)
-		case done := <-l.deposed:
+		case req := <-l.restores:
+			l.beginRestore(req)
+		case done := <-l.lossChecks:
 			if l.leading && l.raft.state() != raft.Leader {
 				l.handleNotify(false)
 			}
@@ -150,24 +157,31 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 // every gain starts a new term with its own Takeover.
 func (l *leadership) handleNotify(gained bool) {
 	wasServing := l.leading
-	l.term++
-	l.tries = 0
+
+	// A pending Takeover must not outlive its generation: appended after a later one, it would end that one's epoch.
+	l.generation++
+	l.failedTries = 0
 	l.retry = nil
-	l.cleared = nil
+	l.mayTakeOver = nil
 	l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: leadership changed meanwhile", fsm.ErrUnknown))
 	l.endTerm("another node may lead")
-	if gained && !l.host.hasFailed() {
-		l.log.Info("elected, taking over", "raft_term", l.raft.term())
-		if term := l.raft.term(); term != l.watched {
-			l.watched = term
-			l.host.elected(term)
-		}
-		if !wasServing {
-			l.cleared = l.host.clearance()
-		}
-		if l.cleared == nil {
-			l.takeover()
-		}
+	if !gained || l.host.hasFailed() {
+		return
+	}
+
+	l.log.Info("elected, taking over", "raft_term", l.raft.term())
+	if term := l.raft.term(); term != l.electedTerm {
+		l.electedTerm = term
+		l.host.elected(term)
+	}
+
+	// A cluster that was serving never gives way to another, so only a leader that ends an outage or a start looks
+	// for one. See "Other clusters" in doc.go.
+	if !wasServing {
+		l.mayTakeOver = l.host.probeBeforeTakeover()
+	}
+	if l.mayTakeOver == nil {
+		l.takeover()
 	}
 }
 
@@ -181,66 +195,82 @@ func (l *leadership) endTerm(why string) {
 	if l.leading {
 		l.leading = false
 		l.log.Info("no longer leading", "reason", why)
-		l.f.Follow()
+		l.frontEnd.Follow()
 	}
 }
 
 // takeover proposes this node's Takeover; the result arrives on l.results. It is called from run, so a
 // Takeover of an earlier term cannot be appended after this one and end its epoch.
 func (l *leadership) takeover() {
-	term := l.term
-	own := l.newTakeover(wallClock())
+	generation := l.generation
+	takeover := l.newTakeover(wallClock())
 	l.retry = nil
-	l.restore.applyTo(own)
-	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{term: term, res: res, err: err}) }
-	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: own}}})
+	l.restore.applyTo(takeover)
+
+	done := func(res fsm.Result, err error) { l.deliver(takeoverResult{generation: generation, res: res, err: err}) }
+	entry, err := fsm.AppendEntry(nil, &fsm.Entry{Ops: []fsm.Op{{Kind: fsm.KindTakeover, Takeover: takeover}}})
 	if err != nil {
-		go done(fsm.Result{}, err)
+		go done(fsm.Result{}, err) // done may block until run, which is this goroutine, receives the result
 		return
 	}
 	l.host.propose(entry, done)
 }
 
-func (l *leadership) deliver(d takeoverResult) {
+// deliver passes the result of a Takeover to run.
+func (l *leadership) deliver(result takeoverResult) {
 	select {
-	case l.results <- d:
+	case l.results <- result:
 	case <-l.ctx.Done():
 	}
 }
 
 // handleTakeoverResult starts leading if the Takeover was applied and leadership has not changed since.
-func (l *leadership) handleTakeoverResult(d takeoverResult) {
-	if d.term != l.term || l.leading || l.host.hasFailed() {
+func (l *leadership) handleTakeoverResult(result takeoverResult) {
+	if result.generation != l.generation || l.leading || l.host.hasFailed() {
 		return // superseded by a later gain or loss
 	}
 	if l.raft.state() != raft.Leader {
 		return // the notification of the loss is in flight
 	}
-	err := d.err
-	if err == nil && (d.res.Stale || len(d.res.Outcomes) != 1 || (d.res.Outcomes[0].Code != fsm.TookOver && d.res.Outcomes[0].Code != fsm.Restored)) {
-		err = fmt.Errorf("not applied as a takeover (stale: %v)", d.res.Stale)
+
+	err := result.err
+	if err == nil && !appliedAsTakeover(result.res) {
+		err = fmt.Errorf("not applied as a takeover (stale: %v)", result.res.Stale)
 	}
 	if err != nil {
-		l.tries++
-		if errors.Is(err, fsm.ErrNotExecuted) && l.tries < takeoverTries {
+		l.failedTries++
+		if errors.Is(err, fsm.ErrNotExecuted) && l.failedTries < takeoverTries {
 			l.retry = time.After(takeoverRetry)
 			return
 		}
+
+		// The attempts are used up, or the Takeover may be in the log and this node does not know its epoch.
 		l.log.Warn("elected but the takeover failed", "error", err)
 		l.finishRestore(fsm.Outcome{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
-		l.tries = 0
+		l.failedTries = 0
 		l.host.Resign("the takeover failed")
 		l.retry = time.After(l.cfg.ElectionTimeout + takeoverRetry) // in case no other node can be elected
 		return
 	}
+
 	l.leading = true
 	ctx, cancel := context.WithCancel(l.ctx)
 	l.cancel = cancel
-	l.log.Info("leading", "epoch", d.res.Index, "clock", d.res.Clock)
+	l.log.Info("leading", "epoch", result.res.Index, "clock", result.res.Clock)
 	l.host.beginServing(ctx)
-	l.f.Lead(d.res.Index, d.res.Clock)
-	l.announceTakeover(d.res)
-	l.finishRestore(d.res.Outcomes[0], nil)
+	l.frontEnd.Lead(result.res.Index, result.res.Clock)
+
+	l.announceTakeover(result.res)
+	l.finishRestore(result.res.Outcomes[0], nil)
+}
+
+// appliedAsTakeover reports whether the entry with this result has begun an epoch.
+func appliedAsTakeover(res fsm.Result) bool {
+	if res.Stale || len(res.Outcomes) != 1 {
+		return false
+	}
+	code := res.Outcomes[0].Code
+	return code == fsm.TookOver || code == fsm.Restored
 }
 
 // announceTakeover appends a no-op tick. It carries the Takeover's commit to the followers immediately
@@ -252,6 +282,7 @@ func (l *leadership) announceTakeover(took fsm.Result) {
 	}
 }
 
+// The token floor is the time since tokenOrigin, in units of 2^-tokenShift seconds.
 var (
 	tokenOrigin      = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 	minPlausibleTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -264,15 +295,19 @@ func tokenFloor(now time.Time) uint64 {
 	if now.Before(minPlausibleTime) {
 		return 0
 	}
+
 	// Include the fraction of the second, because a cluster can be rebuilt within one. The floor rises by
 	// four million per second, faster than tokens are ever granted.
-	floor := uint64(now.Unix()-tokenOrigin.Unix())<<tokenShift | uint64(now.Nanosecond())<<tokenShift/uint64(time.Second)
+	seconds := uint64(now.Unix() - tokenOrigin.Unix())
+	fraction := (uint64(now.Nanosecond()) << tokenShift) / uint64(time.Second)
+	floor := seconds<<tokenShift | fraction
 	if floor > fsm.MaxTokenFloor { // the FSM would ignore it, and a backup's lower floor with it
 		return 0
 	}
 	return floor
 }
 
+// newTakeover returns this node's Takeover. Each proposes a random cluster ID, and the table adopts only the first.
 func (l *leadership) newTakeover(now time.Time) *fsm.Takeover {
 	return &fsm.Takeover{
 		NodeID: l.cfg.NodeID, ClientAddr: l.cfg.AdvertiseClientAddr, AdminAddr: l.cfg.AdvertiseAdminAddr,

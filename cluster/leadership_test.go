@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
-// fakeLeader is the raftView of a leader.
+// fakeLeader is the raftReader of a leader.
 type fakeLeader struct{}
 
 func (fakeLeader) state() raft.RaftState { return raft.Leader }
@@ -22,7 +22,7 @@ type fakeHost struct {
 }
 
 func (*fakeHost) elected(uint64)                            {}
-func (*fakeHost) clearance() <-chan struct{}                { return nil }
+func (*fakeHost) probeBeforeTakeover() <-chan struct{}      { return nil }
 func (*fakeHost) stopServing()                              {}
 func (*fakeHost) hasFailed() bool                           { return false }
 func (h *fakeHost) propose([]byte, func(fsm.Result, error)) { h.proposals++ }
@@ -32,7 +32,7 @@ func (h *fakeHost) propose([]byte, func(fsm.Result, error)) { h.proposals++ }
 func TestTakeoverEndsWithItsTerm(t *testing.T) {
 	host, cfg := &fakeHost{}, &Config{NodeID: "n1", AdvertiseClientAddr: "n1:7420"}
 	l := newLeadership(t.Context(), cfg, slog.New(slog.DiscardHandler), &fakeLeader{}, host)
-	failure := takeoverResult{term: l.term, err: fsm.ErrNotExecuted}
+	failure := takeoverResult{generation: l.generation, err: fsm.ErrNotExecuted}
 	l.handleTakeoverResult(failure)
 	if l.retry == nil {
 		t.Fatal("the takeover is not retried in its own term")

@@ -254,8 +254,8 @@ func (n *Node) elected(term uint64) {
 	n.spawn(func() { n.watch.progress(term) })
 }
 
-// clearance implements termHost.
-func (n *Node) clearance() <-chan struct{} { return n.others.clearance() }
+// probeBeforeTakeover implements termHost.
+func (n *Node) probeBeforeTakeover() <-chan struct{} { return n.others.probeBeforeTakeover() }
 
 // beginServing implements termHost.
 func (n *Node) beginServing(ctx context.Context) {
@@ -427,7 +427,7 @@ func (n *Node) hasFailed() bool { return n.failure() != nil }
 func (n *Node) fatalEntry(err error) {
 	switch {
 	case errors.Is(err, fsm.ErrDiverged):
-		n.divergence.stopForGood(err.Error()) // a restart could replay the new log, and hide that locks were lost
+		n.divergence.stopPermanently(err.Error()) // a restart could replay the new log, and hide that locks were lost
 	case errors.Is(err, fsm.ErrVersion):
 		n.fail(err)
 	default:

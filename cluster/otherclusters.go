@@ -91,7 +91,8 @@ func (o *otherClusters) isServing() bool {
 	if _, claim := n.monitor.unappliedLeader(); claim != nil || n.leading.Load() {
 		return true
 	}
-	// Contact alone may be with a leader that still waits for its clearance. The replay ends only after a Takeover.
+	// Contact alone may be with a leader that still probes for other clusters and does not serve. The replay ends only
+	// after a Takeover.
 	longestElection := max(leaderlessAfter, readyWithin*n.cfg.ElectionTimeout)
 	return n.replay.check() && time.Since(n.lastContact(n.raft.Load())) < longestElection
 }
@@ -222,9 +223,9 @@ func (o *otherClusters) resume() {
 	n.log.Info("resuming: the peer that belonged to another cluster is a node of this one again")
 }
 
-// clearance returns a channel that closes once a round of probes has found no competing cluster. It returns nil if the
+// probeBeforeTakeover returns a channel that closes once a round of probes has found no competing cluster. It returns nil if the
 // elected node may take over at once. Both competitors ask only after their election, so at least one sees the other.
-func (o *otherClusters) clearance() <-chan struct{} {
+func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 	n := o.n
 	isNew := !n.hadState && !n.clusterID().Known() // it has just bootstrapped, with the consent of its peers
 	if isNew || (o.isServing() && !o.isSuperseded()) {

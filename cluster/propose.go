@@ -38,6 +38,8 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 		go done(fsm.Result{}, fmt.Errorf("%w: this node is not running", fsm.ErrNotExecuted))
 		return
 	}
+
+	// Raft's answer, the timeout and abortProposals race to finish the proposal. Only the first calls done.
 	pending := new(pendingAppend)
 	finish := func(res fsm.Result, err error) {
 		if n.appends.leave(pending) {
@@ -46,26 +48,30 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 	}
 	pending.abort = func() { go finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, raft.ErrLeadershipLost)) }
 	if err := n.appends.enter(pending); err != nil {
-		go done(fsm.Result{}, classify(err, 0))
+		go done(fsm.Result{}, classify(err, noIndex))
 		return
 	}
-	f := r.Apply(entry, enqueueTimeout)
-	// Raft never resolves some futures after a failure.
-	late := time.AfterFunc(n.cfg.ProposeTimeout, func() {
+
+	future := r.Apply(entry, enqueueTimeout)
+
+	// After a failure raft never resolves some futures, so a timer enforces ProposeTimeout.
+	timeout := time.AfterFunc(n.cfg.ProposeTimeout, func() {
 		finish(fsm.Result{}, fmt.Errorf("%w: no answer within %v", fsm.ErrUnknown, n.cfg.ProposeTimeout))
 	})
+
 	go func() {
-		err := n.resolve(f)
-		late.Stop()
-		if errors.Is(err, errStopped) { // raft may still own f, so its index cannot be read
+		err := n.resolve(future)
+		timeout.Stop()
+		if errors.Is(err, errStopped) { // raft may still own the future, so its index cannot be read
 			finish(fsm.Result{}, fmt.Errorf("%w: %w", fsm.ErrUnknown, err))
 			return
 		}
 		if err != nil {
-			finish(fsm.Result{}, classify(err, f.Index()))
+			finish(fsm.Result{}, classify(err, future.Index()))
 			return
 		}
-		res, ok := f.Response().(fsm.Result)
+
+		res, ok := future.Response().(fsm.Result)
 		if !ok {
 			finish(fsm.Result{}, fmt.Errorf("%w: the state machine returned no result", fsm.ErrUnknown))
 			return
@@ -76,6 +82,9 @@ func (n *Node) propose(entry []byte, done func(fsm.Result, error)) {
 
 // abortProposals implements termHost.
 func (n *Node) abortProposals() { n.appends.abortAll() }
+
+// noIndex is the log index of a proposal that raft has not appended.
+const noIndex = 0
 
 // classify maps a failed proposal to ErrNotExecuted or ErrUnknown. In raft v1.7.3:
 //   - ErrNotLeader is returned for entries that a follower, a candidate or a leader that is stepping down
@@ -88,8 +97,10 @@ func (n *Node) abortProposals() { n.appends.abortAll() }
 // Every other error (ErrLeadershipLost, a store error) concerns an entry that is in the log.
 func classify(err error, index uint64) error {
 	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout),
-		errors.Is(err, raft.ErrRaftShutdown) && index == 0:
+	case errors.Is(err, raft.ErrNotLeader),
+		errors.Is(err, raft.ErrLeadershipTransferInProgress),
+		errors.Is(err, raft.ErrEnqueueTimeout),
+		errors.Is(err, raft.ErrRaftShutdown) && index == noIndex:
 		return fmt.Errorf("%w: %w", fsm.ErrNotExecuted, err)
 	default:
 		return fmt.Errorf("%w: %w", fsm.ErrUnknown, err)
@@ -101,7 +112,7 @@ var errStopped = errors.New("the node has stopped")
 // resolve waits for a raft future, or until the node has stopped. Raft never resolves the futures that are
 // queued when it shuts down or that a failed goroutine held, and their Error method would block forever.
 //
-// The method also returns when the future's ShutdownCh is closed. Raft sets that exported field only on futures
+// Error also returns when the future's ShutdownCh is closed. Raft sets that exported field only on futures
 // that it awaits itself, and their types are unexported, hence the reflection.
 func (n *Node) resolve(f raft.Future) error {
 	v := reflect.ValueOf(f)
@@ -109,6 +120,7 @@ func (n *Node) resolve(f raft.Future) error {
 		return f.Error() // raft did not queue the request
 	}
 	v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(n.stopped))
+
 	err := f.Error()
 	select {
 	case <-n.stopped:

@@ -32,17 +32,20 @@ func (s raftState) CommitIndex() uint64 {
 }
 
 func (s raftState) Leads(peer raft.ServerID) bool {
-	return s.n.state() == raft.Leader && slices.ContainsFunc(s.n.servers(), func(s raft.Server) bool { return s.ID == peer })
+	isPeer := func(server raft.Server) bool { return server.ID == peer }
+	return s.n.state() == raft.Leader && slices.ContainsFunc(s.n.servers(), isPeer)
 }
 
 func (s raftState) VotesUnder(leader raft.ServerID) bool { return s.n.votesUnder(leader) }
 
 func (s raftState) SuspectedLeader() raft.ServerAddress { return s.n.elections.SuspectedLeader() }
 
-// VoterID makes raft grant its vote to a candidate that this node does not know as a voter. Raft uses the ID
-// for nothing else. A node that was down during a membership change does not know the new voters, who may need
-// its vote (Raft thesis, 4.1). A removed node gains nothing: a majority has the entry that removed it and
-// denies it the vote for its shorter log.
+// VoterID returns the ID under which raft sees a vote request: the candidate's own if it is a known voter, and
+// otherwise that of any known voter. Raft would deny the vote to an unknown one, and uses the ID for nothing else.
+//
+// A node that was down during a membership change does not know the new voters, who may need its vote (Raft thesis,
+// 4.1). A removed node gains nothing: a majority has the entry that removed it and denies it the vote for its
+// shorter log.
 func (s raftState) VoterID(candidate []byte) []byte {
 	voter := candidate
 	for _, server := range s.n.servers() {
@@ -57,33 +60,43 @@ func (s raftState) VoterID(candidate []byte) []byte {
 	return voter
 }
 
+// placeholderTerm is the term of the entry that the log store returns for one that a snapshot has replaced.
+const placeholderTerm = 0
+
 // localLog implements transport.LocalLog.
 type localLog struct{ n *Node }
 
 func (l localLog) SnapshotIndex() uint64 { return l.n.store.SnapshotIndex() }
 
-// HasEntry reads the log first: an entry is compacted only after it was applied.
+// HasEntry implements transport.LocalLog. It reads the log before the applied index. An entry is compacted only after
+// it was applied, so in this order one of the two shows it.
 func (l localLog) HasEntry(index, term uint64) bool {
 	var entry raft.Log
-	return (l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term) || index <= l.n.raft.Load().AppliedIndex()
+	inLog := l.n.store.Log.GetLog(index, &entry) == nil && entry.Term == term
+	return inLog || index <= l.n.raft.Load().AppliedIndex()
 }
 
-func (l localLog) ExtendBatch(batch []*raft.Log, bytes int) []*raft.Log {
+// ExtendBatch implements transport.LocalLog. Raft ends a batch after MaxAppendEntries, however small the entries are.
+// ExtendBatch appends further ones until their data exceeds budget, in bytes.
+func (l localLog) ExtendBatch(batch []*raft.Log, budget int) []*raft.Log {
 	r := l.n.raft.Load()
 	last := batch[len(batch)-1].Index
 	if r == nil || len(batch) < l.n.cfg.MaxAppendEntries {
 		return batch
 	}
+
 	for _, entry := range batch {
-		bytes -= len(entry.Data)
+		budget -= len(entry.Data)
 	}
-	for end := min(r.LastIndex(), batch[0].Index+l.n.cfg.maxBatchEntries()-1); last < end && bytes >= 0; last++ {
+
+	end := min(r.LastIndex(), batch[0].Index+l.n.cfg.maxBatchEntries()-1)
+	for index := last + 1; index <= end && budget >= 0; index++ {
 		entry := new(raft.Log)
-		if l.n.store.Log.GetLog(last+1, entry) != nil || entry.Term == 0 { // compacted, or replaced by a snapshot
-			break
+		if l.n.store.Log.GetLog(index, entry) != nil || entry.Term == placeholderTerm {
+			break // compacted, or replaced by a snapshot
 		}
 		batch = append(batch, entry)
-		bytes -= len(entry.Data)
+		budget -= len(entry.Data)
 	}
 	return batch
 }

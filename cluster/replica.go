@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
 
-// replica is a node's raft instance with its transport.
+// replica is a node's raft instance with its transport. Read the role and the leader here and not from raft, which
+// learns late that a leader has stepped down: see state.
 type replica struct {
 	self      raft.ServerID
 	raft      atomic.Pointer[raft.Raft] // nil before Start

@@ -34,8 +34,10 @@ type Restoration struct {
 
 // restoreRequest asks for a Takeover that installs staged grants.
 type restoreRequest struct {
-	staged, unused, floor uint64
-	done                  chan restoreResult // capacity 1
+	staged      uint64             // how many grants are staged
+	unusedToken uint64             // from fsm.Table.Unused; 0 if the cluster may have granted a lock
+	tokenFloor  uint64             // the backup's last token
+	done        chan restoreResult // capacity 1
 }
 
 type restoreResult struct {
@@ -43,24 +45,26 @@ type restoreResult struct {
 	err     error
 }
 
-func (b *restoreRequest) applyTo(t *fsm.Takeover) {
-	if b != nil {
-		t.Staged = b.staged
-		t.Unused = b.unused
-		t.TokenFloor = max(b.floor, t.TokenFloor)
+// applyTo makes t install the staged grants. It does nothing if req is nil.
+func (req *restoreRequest) applyTo(t *fsm.Takeover) {
+	if req != nil {
+		t.Staged = req.staged
+		t.Unused = req.unusedToken
+		t.TokenFloor = max(req.tokenFloor, t.TokenFloor)
 	}
 }
 
-// beginRestore starts a new term whose Takeover installs the grants staged for b.
-func (l *leadership) beginRestore(b *restoreRequest) {
+// beginRestore starts a new term whose Takeover installs the grants staged for req.
+func (l *leadership) beginRestore(req *restoreRequest) {
 	if !l.leading || l.host.hasFailed() {
-		b.done <- restoreResult{err: ErrNotLeader}
+		req.done <- restoreResult{err: ErrNotLeader}
 		return
 	}
-	l.term++
-	l.tries = 0
+
+	l.generation++
+	l.failedTries = 0
 	l.endTerm("a backup is being restored")
-	l.restore = b
+	l.restore = req
 	l.takeover()
 }
 
@@ -89,7 +93,8 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 		return res, fmt.Errorf("%w: another backup is being restored", ErrRefused)
 	}
 	defer n.restoring.Store(false)
-	unused := n.table.Unused()
+
+	unusedToken := n.table.Unused()
 	grants, err := grantsByToken(table)
 	if err != nil {
 		return res, err
@@ -99,42 +104,56 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 			return res, fmt.Errorf("%w: the backup has locks that need protocol version 2, but %w", ErrRefused, err)
 		}
 	}
-	// Another restore would start a new epoch, in which these grants cannot be staged.
+
+	// Read the epoch before comparing with the table. If another restore adds grants after the comparison, it also
+	// starts a new epoch, and staging fails instead of adding them twice.
 	epoch := n.table.Epoch()
 	grants = missingGrants(n.table, grants)
 	res.Present = res.Locks - len(grants)
-	b := &restoreRequest{staged: uint64(len(grants)), unused: unused, floor: table.LastToken(), done: make(chan restoreResult, 1)}
+	req := &restoreRequest{
+		staged: uint64(len(grants)), unusedToken: unusedToken, tokenFloor: table.LastToken(),
+		done: make(chan restoreResult, 1),
+	}
+
 	if err := n.stage(ctx, epoch, grants); err != nil {
 		n.lead.requestNewTerm() // which discards the staged grants
 		if !errors.Is(err, ErrNotLeader) {
-			err = errors.New(err.Error()) // drop ErrUnknown: one entry's outcome may be unknown, but the restore certainly failed
+			// Drop ErrUnknown: one entry's outcome may be unknown, but the restore has certainly failed.
+			err = errors.New(err.Error())
 		}
 		return res, fmt.Errorf("nothing was restored: %w", err)
 	}
+
+	// The leadership loop commits the Takeover that installs the staged grants.
 	select {
-	case n.lead.restores <- b:
+	case n.lead.restores <- req:
 	case <-n.ctx.Done():
 		return res, ErrNotLeader
 	}
 	select {
-	case out := <-b.done:
+	case out := <-req.done:
 		if out.err != nil {
 			return res, out.err
 		}
 		if len(grants) > 0 && out.outcome.Code != fsm.Restored {
 			return res, errors.New("nothing was restored: leadership changed meanwhile; try again")
 		}
-		res.Restored = int(out.outcome.Token)
+		res.Restored = int(out.outcome.Token) // for fsm.Restored, this field holds the number of grants
 	case <-n.failing:
 		return res, fmt.Errorf("%w: the node failed", fsm.ErrUnknown)
 	case <-n.ctx.Done():
 		return res, fmt.Errorf("%w: the node stopped", fsm.ErrUnknown)
 	}
-	res.Tokens = b.unused != 0 && slices.ContainsFunc(grants, n.holds)
+
+	// Only a cluster that has never granted a lock lets the grants keep their tokens. The Takeover checks that again,
+	// so the table shows whether they did.
+	neverGranted := req.unusedToken != 0
+	res.Tokens = neverGranted && slices.ContainsFunc(grants, n.holds)
 	n.log.Warn("a backup was restored", "taken", m.Taken, "cluster_id", m.ClusterID, "index", m.Index, "locks", res.Locks, "restored", res.Restored, "present", res.Present, "old_tokens", res.Tokens)
 	return res, nil
 }
 
+// holds reports whether the table has the grant under its original token.
 func (n *Node) holds(g fsm.Grant) bool {
 	_, ok := n.table.LookupToken(g.Key, g.Token)
 	return ok
@@ -153,10 +172,11 @@ func needsExtendedOp(g fsm.Grant) bool {
 // grantsByToken returns the table's grants in the order in which they were made. They can keep their
 // tokens only if they are restored in that order.
 func grantsByToken(table *fsm.Table) ([]fsm.Grant, error) {
-	view := table.Freeze()
-	defer view.Release()
-	grants := slices.AppendSeq(make([]fsm.Grant, 0, view.Len()), view.Grants)
+	frozen := table.Freeze()
+	defer frozen.Release()
+	grants := slices.AppendSeq(make([]fsm.Grant, 0, frozen.Len()), frozen.Grants)
 	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+
 	for i := 1; i < len(grants); i++ {
 		if grants[i].Token == grants[i-1].Token {
 			return nil, fmt.Errorf("%w: the backup has the token %d twice", ErrRefused, grants[i].Token)
@@ -170,7 +190,8 @@ func stageBatchLen(grants []fsm.Grant) int {
 	size := 0
 	for i, g := range grants {
 		size += len(g.Key) + len(g.Label) + len(g.Addr) + len(g.Identity) + len(g.Value)
-		if i == stageOps || (size > stageBytes && i > 0) {
+		tooLarge := size > stageBytes && i > 0 // an entry takes at least one grant
+		if i == stageOps || tooLarge {
 			return i
 		}
 	}
@@ -179,18 +200,20 @@ func stageBatchLen(grants []fsm.Grant) int {
 
 // stage writes the grants to the log, where they wait for a Takeover. It fails if the epoch has ended.
 func (n *Node) stage(ctx context.Context, epoch uint64, grants []fsm.Grant) error {
-	clock := n.table.Clock() // this timestamp does not advance the clock
+	clock := n.table.Clock() // entries with the current time as their stamp do not advance the clock
 	for len(grants) > 0 && ctx.Err() == nil {
-		part := grants[:stageBatchLen(grants)]
-		grants = grants[len(part):]
-		e := fsm.Entry{Epoch: epoch, Stamp: clock}
-		for _, g := range part {
-			e.Ops = append(e.Ops, stageOp(g))
+		batch := grants[:stageBatchLen(grants)]
+		grants = grants[len(batch):]
+
+		entry := fsm.Entry{Epoch: epoch, Stamp: clock}
+		for _, g := range batch {
+			entry.Ops = append(entry.Ops, stageOp(g))
 		}
-		data, err := fsm.AppendEntry(nil, &e)
+		data, err := fsm.AppendEntry(nil, &entry)
 		if err != nil {
 			return err
 		}
+
 		done := make(chan error, 1)
 		n.Propose(data, func(res fsm.Result, err error) {
 			if err == nil && res.Stale {

@@ -23,21 +23,24 @@ func originOf(g fsm.Grant) origin {
 	return origin{owner: g.Owner, addr: g.Addr, label: g.Label, identity: g.Identity, value: g.Value, limit: g.Limit}
 }
 
-// missingGrants returns those of a backup's grants that no active grant in table stands for, in their order.
+// missingGrants returns those of a backup's grants that have no active counterpart in table, in their order.
 // The backup's tokens must be distinct. The result reuses saved.
 func missingGrants(table *fsm.Table, saved []fsm.Grant) []fsm.Grant {
-	held := map[string][]fsm.Grant{}
+	held := map[string][]fsm.Grant{} // the saved grants of the keys that have holders
 	for _, g := range saved {
 		if _, ok := table.Lookup(g.Key); ok {
 			held[g.Key] = append(held[g.Key], g)
 		}
 	}
-	present := map[uint64]bool{}
+
+	present := map[uint64]bool{} // by token in the backup
 	clock := table.Clock()
 	for key, grants := range held {
 		current := table.Holders(key, 0, fsm.MaxHolders).Grants
-		markPresent(present, grants, slices.DeleteFunc(current, func(g fsm.Grant) bool { return g.Deadline <= clock }))
+		active := slices.DeleteFunc(current, func(g fsm.Grant) bool { return g.Deadline <= clock })
+		markPresent(present, grants, active)
 	}
+
 	return slices.DeleteFunc(saved, func(g fsm.Grant) bool { return present[g.Token] })
 }
 
@@ -50,6 +53,8 @@ func markPresent(present map[uint64]bool, saved, current []fsm.Grant) {
 	for _, g := range saved {
 		origins[g.Token] = originOf(g)
 	}
+
+	// First pair the grants that have kept their tokens. Any other current grant may be a copy.
 	copies := map[origin][]time.Duration{} // their leases, ascending
 	for _, g := range current {
 		if o, ok := origins[g.Token]; ok && o == originOf(g) {
@@ -61,9 +66,12 @@ func markPresent(present map[uint64]bool, saved, current []fsm.Grant) {
 	for _, leases := range copies {
 		slices.Sort(leases)
 	}
+
+	// Give each remaining saved grant the shortest copy that is long enough, which leaves the longer ones to others.
 	for _, g := range saved {
 		leases := copies[originOf(g)]
-		if i, _ := slices.BinarySearch(leases, g.Lease); i < len(leases) && !present[g.Token] {
+		i, _ := slices.BinarySearch(leases, g.Lease)
+		if i < len(leases) && !present[g.Token] {
 			present[g.Token] = true
 			copies[originOf(g)] = slices.Delete(leases, i, i+1)
 		}

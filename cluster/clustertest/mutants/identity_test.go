@@ -17,7 +17,7 @@ var identityMutants = []mutant{
 
 	// Two clusters grant the same key.
 	{"a recovered node serves before it has asked its peers", "cluster/leadership.go",
-		"l.cleared = l.host.clearance()", "_ = l.host.clearance()",
+		"l.mayTakeOver = l.host.probeBeforeTakeover()", "_ = l.host.probeBeforeTakeover()",
 		"./cluster/systemtest", "TestRecoveredNodeGivesWayToItsPeers"},
 	{"a recovered node hardly waits for its peers", "cluster/otherclusters.go",
 		"timeout = n.cfg.PeerTimeout", "_ = timeout",
