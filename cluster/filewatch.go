@@ -25,6 +25,8 @@ func (w *fileWatch) run() {
 	n := w.n
 	for sleep.For(n.ctx, fileCheckInterval) {
 		w.check()
+
+		// If the directory itself is intact, a new snapshot replaces the missing one.
 		onlySnapshotIsMissing := w.areMissing() && n.store.CheckDirectory() == nil
 		if onlySnapshotIsMissing && !n.hasFailed() {
 			_ = n.wait(n.ctx, n.raft.Load().Snapshot()) // raft logs a failure, and the next check tries again
@@ -40,7 +42,7 @@ func (w *fileWatch) check() {
 	ctx, cancel := context.WithTimeout(n.ctx, fileCheckInterval)
 	defer cancel()
 	var cause error
-	if await(ctx, func() { cause = n.store.CheckFiles() }) != nil {
+	if err := await(ctx, func() { cause = n.store.CheckFiles() }); err != nil {
 		return
 	}
 
@@ -50,6 +52,7 @@ func (w *fileWatch) check() {
 		}
 		return
 	}
+
 	text := fmt.Sprintf(`node %s has lost its files (%v), so its memory may be the last copy of the locks: `+
 		`do not stop or restart any node, run "holdfast snapshot save FILE" first, and then see "Missing files" in the manual`,
 		n.cfg.NodeID, cause)

@@ -16,18 +16,19 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
+// A pingRequest serves a health measurement, the announcement of a handover, or the peer monitor.
+//
 // Voters measure their health only while the leader asks them to. Its pings carry that request, and their
-// responses the latest report. Followers ping each other with empty requests.
-
+// responses the latest report. Followers that measure ping each other with empty requests.
 type pingRequest struct {
-	Measure  bool   `json:"measure,omitempty"`
-	Handover string `json:"handover,omitempty"` // describes one that the sender has just made
+	Measure  bool   `json:"measure,omitempty"`  // the leader asks for a health report
+	Handover string `json:"handover,omitempty"` // describes a handover that the sender has just made
 
 	// These belong to the peer monitor.
-	State   bool   `json:"state,omitempty"`
+	State   bool   `json:"state,omitempty"`   // asks for the receiver's state
 	Recheck bool   `json:"recheck,omitempty"` // the sender has started or wants to stop: test all links now
 	Epoch   uint64 `json:"epoch,omitempty"`   // the sender leads, and asks for the clients that cannot reach it
-	Padding string `json:"padding,omitempty"`
+	Padding string `json:"padding,omitempty"` // see fullPacket
 }
 
 type pingResponse struct {
@@ -50,11 +51,11 @@ type leaderClaim struct {
 // reportLifetime is how long the leader uses a follower's report, and a follower measures without being asked.
 const reportLifetime = 3 * health.Window
 
-// healthMeter makes this node's measurements. Its state is that of a follower.
+// healthMeter measures this node's disk, CPU and links. Its fields are used only while the node measures as a follower.
 type healthMeter struct {
 	n         *Node
-	measuring atomic.Bool
-	asked     atomic.Bool // since the last window ended
+	measuring atomic.Bool // measureForLeader is running
+	asked     atomic.Bool // the leader has asked for a report since the last window ended
 	report    atomic.Pointer[health.Report]
 }
 
@@ -73,17 +74,19 @@ func (h *healthMeter) measureForLeader() {
 	defer h.report.Store(nil)
 	m := h.start(h.n.ctx, pingRequest{})
 	defer m.Stop()
+
 	window := health.Window / 2 // the first report arrives in time for the leader's first round
-	var unasked time.Duration
-	for unasked < reportLifetime {
+	var sinceAsked time.Duration
+	for sinceAsked < reportLifetime {
 		if !sleep.For(h.n.ctx, window) {
 			return
 		}
 		h.report.Store(new(h.ownReport(m)))
+
 		if h.asked.Swap(false) {
-			unasked = 0
+			sinceAsked = 0
 		}
-		unasked += window
+		sinceAsked += window
 		window = health.Window
 	}
 }
@@ -95,9 +98,9 @@ type measurement struct {
 	cancel context.CancelFunc
 	voters map[string]raft.Server // the others, by node ID
 
-	mu      sync.Mutex
-	reports map[string]receivedReport // guarded by mu
-	older   bool                      // guarded by mu: a voter cannot measure
+	mu            sync.Mutex
+	reports       map[string]receivedReport // guarded by mu
+	hasOlderVoter bool                      // guarded by mu; a voter runs a release that cannot measure
 }
 
 type receivedReport struct {
@@ -110,31 +113,35 @@ func (h *healthMeter) start(ctx context.Context, req pingRequest) *measurement {
 	n := h.n
 	m := &measurement{meter: h, voters: map[string]raft.Server{}, reports: map[string]receivedReport{}}
 	ctx, m.cancel = context.WithCancel(ctx)
+
 	pings := map[string]func() error{}
 	for _, s := range n.servers() {
 		name, peer, err := serverPeer(s)
 		if err != nil || s.Suffrage != raft.Voter || name == n.id.Self {
 			continue
 		}
+
 		pinger := n.stream.NewPinger(ctx, name, peer.Addr)
 		m.voters[peer.ID] = s
 		pings[peer.ID] = func() error {
 			var resp pingResponse
 			err := pinger.Ping(req, &resp)
+
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.older = m.older || errors.Is(err, transport.ErrNoPings)
+			m.hasOlderVoter = m.hasOlderVoter || errors.Is(err, transport.ErrNoPings)
 			if resp.Report != nil {
 				m.reports[peer.ID] = receivedReport{*resp.Report, time.Now()}
 			}
 			return err
 		}
 	}
+
 	m.Monitor = health.StartMonitor(ctx, health.Probes{Fsync: n.store.ProbeFsync, Pings: pings, CPU: n.cpu()})
 	return m
 }
 
-// ownReport ends a window of m.
+// ownReport ends a window of m, and returns this node's report for it.
 func (h *healthMeter) ownReport(m *measurement) health.Report {
 	n := h.n
 	r := m.Report()
@@ -143,15 +150,16 @@ func (h *healthMeter) ownReport(m *measurement) health.Report {
 	return r
 }
 
-// Round ends a window of the leader's measurement. An older voter might be the leader's fastest follower,
-// so with one the round has no followers, and no handover happens.
+// Round ends a window of the leader's measurement. A voter of an older release cannot measure, but might be the
+// leader's fastest follower. If there is one, the round therefore has no followers' reports, and no handover happens.
 func (m *measurement) Round() health.Round {
 	round := health.Round{Voters: len(m.voters) + 1, Reports: map[string]health.Report{}}
 	round.Reports[m.meter.n.cfg.NodeID] = m.meter.ownReport(m)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for node, r := range m.reports {
-		if !m.older && time.Since(r.at) < reportLifetime {
+		if !m.hasOlderVoter && time.Since(r.at) < reportLifetime {
 			round.Reports[node] = r.Report
 		}
 	}

@@ -38,13 +38,16 @@ func (w *watchdog) run() {
 	progress := n.store.WatchProgress()
 	ticker := time.NewTicker(w.stallLimit() / stallChecks)
 	defer ticker.Stop()
+
 	answered := w.pingMainLoop(r)
-	for stalls := 0; ; {
+	stalls := 0 // consecutive checks with neither an answer nor progress
+	for {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-ticker.C:
 		}
+
 		working, reading := progress()
 		select {
 		case <-answered:
@@ -52,15 +55,19 @@ func (w *watchdog) run() {
 			answered = w.pingMainLoop(r)
 		default:
 			stalls++
-			if working || (reading && r.State() != raft.Leader) {
+			// A leader's replication reads the log independently of the main loop, so its reads prove nothing.
+			loopReads := reading && r.State() != raft.Leader
+			if working || loopReads {
 				stalls = 0
 			}
 		}
-		switch stuck := stalls >= stallChecks; {
-		case w.stuck.Swap(stuck) == stuck:
-		case stuck:
+
+		stuck := stalls >= stallChecks
+		wasStuck := w.stuck.Swap(stuck)
+		switch {
+		case stuck && !wasStuck:
 			n.log.Error("raft's main loop is stuck; the node reports that it is not live", "stalled_for", w.stallLimit())
-		default:
+		case !stuck && wasStuck:
 			n.log.Info("raft's main loop is running again")
 		}
 	}

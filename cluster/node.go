@@ -152,7 +152,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	n.readiness = &readiness{n: n}
 	n.departure = &departure{n: n}
 	n.replay = &replay{n: n}
-	n.others = &otherClusters{n: n, sightings: map[Peer]sighting{}}
+	n.others = &otherClusters{n: n, foreign: map[Peer]foreignPeer{}}
 	n.files = &fileWatch{n: n}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -251,7 +251,7 @@ func (n *Node) sendTimeoutNow(to raft.Server) error {
 // elected implements termHost.
 func (n *Node) elected(term uint64) {
 	n.monitor.connect() // a new cluster has no links yet
-	n.spawn(func() { n.watch.progress(term) })
+	n.spawn(func() { n.watch.watchProgress(term) })
 }
 
 // probeBeforeTakeover implements termHost.
@@ -263,7 +263,7 @@ func (n *Node) beginServing(ctx context.Context) {
 	term := n.term()
 	n.spawn(m.run)
 	if n.cfg.LeaderHandover {
-		n.spawn(func() { n.watch.speed(ctx, term) })
+		n.spawn(func() { n.watch.watchSpeed(ctx, term) })
 	}
 	n.membership.Store(m)
 	n.leading.Store(true)

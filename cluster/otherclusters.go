@@ -24,7 +24,8 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 )
 
-// staleDNSTime is twice the time for which Kubernetes caches a pod's address by default.
+// staleDNSTime is how long a name may still lead to its previous owner: twice the time for which Kubernetes caches a
+// pod's address by default.
 const staleDNSTime = time.Minute
 
 // supersession records where a node found the cluster that superseded its own. It is the content of the marker file.
@@ -35,8 +36,8 @@ type supersession struct {
 	Found   time.Time `json:"found"`
 }
 
-// sighting is the answer of a peer that belongs to another cluster.
-type sighting struct {
+// foreignPeer is a peer that belongs to another cluster, with its answer to a probe.
+type foreignPeer struct {
 	peer   Peer
 	answer transport.ProbeResponse
 	// listsThisNode means that its cluster expects this node at this address. The two clusters then compete for the same
@@ -44,17 +45,18 @@ type sighting struct {
 	listsThisNode bool
 }
 
-func (s sighting) hasLeader() bool { return s.answer.LeaderID != "" }
+func (p foreignPeer) hasLeader() bool { return p.answer.LeaderID != "" }
 
-// otherClusters applies the rule in the package's section "Other clusters" to the results of the probes.
+// otherClusters keeps two clusters on the same machines from both serving. From the results of the probes it decides
+// whether this node gives way to another cluster. See "Other clusters" in doc.go for the rule.
 type otherClusters struct {
 	n *Node
 
 	superseded atomic.Pointer[supersession] // nil unless the node has given way
 	deciding   sync.Mutex                   // held while superseded and its file change
 
-	mu        sync.Mutex
-	sightings map[Peer]sighting // guarded by mu; from each peer's latest probe
+	mu      sync.Mutex
+	foreign map[Peer]foreignPeer // guarded by mu; from each peer's latest probe
 }
 
 func (o *otherClusters) markerPath() string {
@@ -67,6 +69,7 @@ func (o *otherClusters) loadMarker() {
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
+
 	marker := &supersession{Node: "a peer", Addr: "an unknown address", Cluster: "another cluster"}
 	_ = json.Unmarshal(raw, marker) // the file counts even if it is unreadable
 	o.superseded.Store(marker)
@@ -91,14 +94,15 @@ func (o *otherClusters) isServing() bool {
 	if _, claim := n.monitor.unappliedLeader(); claim != nil || n.leading.Load() {
 		return true
 	}
+
 	// Contact alone may be with a leader that still probes for other clusters and does not serve. The replay ends only
 	// after a Takeover.
-	longestElection := max(leaderlessAfter, readyWithin*n.cfg.ElectionTimeout)
+	longestElection := max(leaderlessAfter, maxSilentTimeouts*n.cfg.ElectionTimeout)
 	return n.replay.check() && time.Since(n.lastContact(n.raft.Load())) < longestElection
 }
 
-// isOther reports whether an answer comes from another cluster. A node without an ID may be joining this one, unless it
-// is recovered.
+// isOther reports whether an answer comes from another cluster. A node without a cluster ID, whether this one or the
+// peer, may just be joining the other's cluster. A recovered node has no ID either, but is a cluster of its own.
 func (o *otherClusters) isOther(answer *transport.ProbeResponse) bool {
 	own := o.n.clusterID()
 	switch {
@@ -110,12 +114,12 @@ func (o *otherClusters) isOther(answer *transport.ProbeResponse) bool {
 	return answer.Cluster.Known() && answer.Cluster != own
 }
 
-// screen records whether a probe has reached another cluster, and if so turns its result into an error.
-func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult {
+// detect records whether a probe has reached another cluster, and if so turns its result into an error.
+func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult {
 	n := o.n
 	answer := res.resp
 	err := res.err
-	if transport.IsOtherCluster(err) {
+	if transport.IsOtherCluster(err) { // the handshake has failed, but a node of any cluster answers an inquiry
 		answer, err = n.stream.Inquire(ctx, res.peer.ID, res.peer.Addr)
 	}
 	isOther := err == nil && o.isOther(&answer)
@@ -124,16 +128,16 @@ func (o *otherClusters) screen(ctx context.Context, res probeResult) probeResult
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !isOther {
-		delete(o.sightings, res.peer)
+		delete(o.foreign, res.peer)
 		return res
 	}
-	found := sighting{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
-	o.sightings[res.peer] = found
+	found := foreignPeer{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
+	o.foreign[res.peer] = found
 	return probeResult{peer: res.peer, other: &found, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
 }
 
-// isRehearsal reports whether this node is recovered from a copy, and its original still runs at the address that it
-// takes for its own.
+// isRehearsal reports whether this node is a trial recovery from a copy of a data directory. The original then still
+// answers at this node's advertised address, so a cluster that lists that address means the original.
 func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 	if !o.isOnlyMember() {
 		return false
@@ -150,35 +154,41 @@ func describeCluster(answer *transport.ProbeResponse) string {
 	return "cluster ID " + answer.Cluster.String()
 }
 
-// seen returns the current sightings, sorted by node ID.
-func (o *otherClusters) seen() []sighting {
+// foreignPeers returns the peers that belonged to another cluster at their latest probe, sorted by node ID.
+func (o *otherClusters) foreignPeers() []foreignPeer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return slices.SortedFunc(maps.Values(o.sightings), func(a, b sighting) int { return strings.Compare(a.peer.ID, b.peer.ID) })
+	return slices.SortedFunc(maps.Values(o.foreign), func(a, b foreignPeer) int { return strings.Compare(a.peer.ID, b.peer.ID) })
 }
 
-// conclude decides, after a round of probes to all peers, whether the node gives way or resumes.
-func (o *otherClusters) conclude(round []probeResult) {
+// decide makes the node give way or resume, if a round of probes to all peers calls for that.
+func (o *otherClusters) decide(round []probeResult) {
+	// Forget the peers that are no longer probed.
 	o.mu.Lock()
-	maps.DeleteFunc(o.sightings, func(p Peer, _ sighting) bool {
+	maps.DeleteFunc(o.foreign, func(p Peer, _ foreignPeer) bool {
 		return !slices.ContainsFunc(round, func(res probeResult) bool { return res.peer == p })
 	})
 	o.mu.Unlock()
 
 	o.deciding.Lock()
 	defer o.deciding.Unlock()
-	var seen []sighting // not o.sightings, from which a concurrent round removes the peers that are too slow for it
+
+	// Judge by this round alone. A concurrent round with a shorter timeout removes slow peers from o.foreign.
+	var seen []foreignPeer
 	for _, res := range round {
 		if res.other != nil {
 			seen = append(seen, *res.other)
 		}
 	}
-	competitor := slices.IndexFunc(seen, func(s sighting) bool { return s.listsThisNode && s.hasLeader() })
-	ownLeaderAnswers := slices.ContainsFunc(round, func(res probeResult) bool { return res.err == nil && Role(res.resp.Role) == RoleLeader })
+
+	competitor := slices.IndexFunc(seen, func(p foreignPeer) bool { return p.listsThisNode && p.hasLeader() })
+	hasCompetitor := competitor >= 0
+	// A follower that has just restarted does not count as serving yet, although its cluster may be.
+	ownLeaderAnswers := slices.ContainsFunc(round, probeResult.isFromLeader)
 	switch marker := o.superseded.Load(); {
-	case marker == nil && competitor >= 0 && !ownLeaderAnswers && !o.isServing():
+	case marker == nil && hasCompetitor && !ownLeaderAnswers && !o.isServing():
 		o.giveWay(seen[competitor])
-	case marker != nil && len(seen) == 0 && o.wasMistaken(marker, round):
+	case marker != nil && len(seen) == 0 && o.wasStaleDNS(marker, round):
 		o.resume()
 	}
 
@@ -189,10 +199,11 @@ func (o *otherClusters) conclude(round []probeResult) {
 	}
 }
 
-// wasMistaken reports whether the peer that showed the other cluster soon answers as a node of this one: a stale DNS
-// record had led to another installation with the same names. Later, that peer has more likely been started with its
-// old data, and resuming would revive the cluster that a recovery has replaced.
-func (o *otherClusters) wasMistaken(marker *supersession, round []probeResult) bool {
+// wasStaleDNS reports whether the node has given way by mistake, because a stale DNS record led to another installation
+// with the same names. The evidence is that the same peer answers as a node of this cluster within staleDNSTime. After
+// that, the peer has more likely been started with its old data, and resuming would revive the cluster that a recovery
+// has replaced.
+func (o *otherClusters) wasStaleDNS(marker *supersession, round []probeResult) bool {
 	own := o.n.clusterID()
 	isRecent := time.Since(marker.Found).Abs() < staleDNSTime
 	return own.Known() && isRecent && slices.ContainsFunc(round, func(res probeResult) bool {
@@ -200,7 +211,8 @@ func (o *otherClusters) wasMistaken(marker *supersession, round []probeResult) b
 	})
 }
 
-func (o *otherClusters) giveWay(to sighting) {
+// giveWay takes the node out of Raft, and marks its data directory so that it stays out after a restart.
+func (o *otherClusters) giveWay(to foreignPeer) {
 	n := o.n
 	marker := &supersession{Node: to.peer.ID, Addr: to.peer.Addr, Cluster: describeCluster(&to.answer), Found: time.Now().UTC().Truncate(time.Second)}
 	o.superseded.Store(marker)
@@ -212,19 +224,22 @@ func (o *otherClusters) giveWay(to sighting) {
 	}
 }
 
+// resume undoes giveWay. The node stays superseded if the marker cannot be deleted.
 func (o *otherClusters) resume() {
 	n := o.n
 	if err := os.Remove(o.markerPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.warnings.Warn(n.log, "marker", "cannot resume", "error", err)
 		return
 	}
+
 	o.superseded.Store(nil)
 	n.stream.Isolate(false)
 	n.log.Info("resuming: the peer that belonged to another cluster is a node of this one again")
 }
 
-// probeBeforeTakeover returns a channel that closes once a round of probes has found no competing cluster. It returns nil if the
-// elected node may take over at once. Both competitors ask only after their election, so at least one sees the other.
+// probeBeforeTakeover starts a round of probes, and returns a channel that closes once the round is over and the node is
+// not superseded. It returns nil if the elected node may take over at once. The leaders of two competing clusters each
+// probe only after their election, so at least one sees the other.
 func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 	n := o.n
 	isNew := !n.hadState && !n.clusterID().Known() // it has just bootstrapped, with the consent of its peers
@@ -232,13 +247,15 @@ func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 		return nil
 	}
 
-	// Clients wait for the end of an outage, so a dead peer must not delay it for long. None waits for a recovered node.
+	// During an outage clients are waiting, so a dead peer must not delay the Takeover for long. A recovered node, which
+	// has no cluster ID yet, has no waiting clients and can give slow peers more time.
 	timeout := min(n.cfg.HeartbeatTimeout, probeTimeout)
 	if !n.clusterID().Known() {
 		timeout = n.cfg.PeerTimeout
 	}
+
 	term := n.term()
-	cleared := make(chan struct{})
+	mayTakeOver := make(chan struct{})
 	n.spawn(func() {
 		n.probes.allWithin(n.ctx, timeout)
 		for o.isSuperseded() {
@@ -246,15 +263,19 @@ func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 				return
 			}
 		}
-		close(cleared)
+		close(mayTakeOver)
 	})
-	return cleared
+	return mayTakeOver
 }
 
-// yieldsClients reports whether clients should use the peers' cluster. They refuse endpoints that present different
-// cluster IDs, so the node then presents none.
-func (o *otherClusters) yieldsClients() bool {
-	return o.isSuperseded() || (slices.ContainsFunc(o.seen(), sighting.hasLeader) && !o.isServing())
+// withholdsClusterID reports whether the node presents no cluster ID, so that clients can use the peers' cluster.
+// Clients refuse a list of endpoints that present different cluster IDs.
+func (o *otherClusters) withholdsClusterID() bool {
+	if o.isSuperseded() {
+		return true
+	}
+	otherHasLeader := slices.ContainsFunc(o.foreignPeers(), foreignPeer.hasLeader)
+	return otherHasLeader && !o.isServing()
 }
 
 // problems describes this node's supersession or, without one, the peers of other clusters.
@@ -262,8 +283,8 @@ func (o *otherClusters) problems() (list []problem.Problem) {
 	if own := o.ownProblem(); own != nil {
 		return []problem.Problem{*own}
 	}
-	for _, s := range o.seen() {
-		list = append(list, o.peerProblem(s))
+	for _, other := range o.foreignPeers() {
+		list = append(list, o.peerProblem(other))
 	}
 	return list
 }
@@ -276,6 +297,7 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 	if marker == nil {
 		return nil
 	}
+
 	node := o.n.cfg.NodeID
 	found := fmt.Sprintf("%s at %s belonged to %s, which had a leader at %s", marker.Node, marker.Addr, marker.Cluster, marker.Found.Format(time.RFC3339))
 	otherwise := fmt.Sprintf("if that cluster is the mistake, stop all its nodes, delete %s and restart %s; %s", o.markerPath(), node, seeTwoClusters)
@@ -290,18 +312,19 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 		node, found, node, otherwise)}
 }
 
-func (o *otherClusters) peerProblem(s sighting) problem.Problem {
-	found := fmt.Sprintf("node %s at %s belongs to %s", s.peer.ID, s.peer.Addr, describeCluster(&s.answer))
+// peerProblem tells the operator what to do about a peer of another cluster.
+func (o *otherClusters) peerProblem(other foreignPeer) problem.Problem {
+	found := fmt.Sprintf("node %s at %s belongs to %s", other.peer.ID, other.peer.Addr, describeCluster(&other.answer))
 	switch {
-	case !s.listsThisNode:
+	case !other.listsThisNode:
 		return problem.Problem{Kind: problem.OtherCluster, Text: fmt.Sprintf(
 			"%s, which does not list %s at %s: if that is a recovery of this cluster, %[2]s is outdated, so stop it; "+
-				"otherwise correct --peers, or replace or remove %[4]s; %[5]s", found, o.n.cfg.NodeID, o.n.addr, s.peer.ID, seeTwoClusters)}
-	case s.hasLeader():
+				"otherwise correct --peers, or replace or remove %[4]s; %[5]s", found, o.n.cfg.NodeID, o.n.addr, other.peer.ID, seeTwoClusters)}
+	case other.hasLeader():
 		return problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
 			"%s, whose leader %s can grant the same keys as this cluster: stop all nodes of one of the two; %s",
-			found, serverid.NodeOf(raft.ServerID(s.answer.LeaderID)), seeTwoClusters)}
-	case s.answer.Recovered:
+			found, serverid.NodeOf(raft.ServerID(other.answer.LeaderID)), seeTwoClusters)}
+	case other.answer.Recovered:
 		return problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
 			"%s, and serves no clients: if \"holdfast locks\" shows that this cluster has the locks, "+
 				"start that node with the data directory that it last used here, or with an empty one; %s",

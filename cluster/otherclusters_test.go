@@ -59,9 +59,9 @@ func TestFailedProbeHidesNoCompetitor(t *testing.T) {
 		peer := n.cfg.Peers[1]
 		answer := transport.ProbeResponse{Cluster: serverid.NewClusterID(), LeaderID: "n2.1", Peers: n.cfg.peerAddrs()}
 
-		found := n.others.screen(t.Context(), probeResult{peer: peer, resp: answer})
-		n.others.screen(t.Context(), probeResult{peer: peer, err: context.DeadlineExceeded})
-		n.others.conclude([]probeResult{found})
+		found := n.others.detect(t.Context(), probeResult{peer: peer, resp: answer})
+		n.others.detect(t.Context(), probeResult{peer: peer, err: context.DeadlineExceeded})
+		n.others.decide([]probeResult{found})
 		if !n.others.isSuperseded() {
 			t.Error("the node has not given way")
 		}

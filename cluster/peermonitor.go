@@ -36,9 +36,9 @@ type peerMonitor struct {
 type link struct {
 	failover.Link
 	stop    context.CancelFunc
-	wake    chan struct{}
-	recheck bool         // see pingRequest
-	leading *leaderClaim // nil unless its last answer made one
+	wake    chan struct{} // requests a ping before the next interval
+	recheck bool          // the next ping sets pingRequest.Recheck
+	leading *leaderClaim  // from its last answer; nil unless the voter claimed to lead
 
 	clientAddr string // from its last answer; empty for a release that sends none
 }
@@ -49,11 +49,14 @@ func (m *peerMonitor) run() {
 	m.connect()
 	for sleep.For(n.ctx, m.untilNextPing()) {
 		m.connect()
+
+		// Ask the other voters too, because a lagging follower also gets the leader's commit index late.
 		committed := n.transport.LeaderCommit()
 		for _, l := range m.Links() {
 			committed = max(committed, l.State.Commit)
 		}
 		n.readiness.noteCommit(committed)
+
 		if n.readiness.diskHangs() {
 			n.warnings.Warn(n.log, "disk", diskHangsText, "store_timeout", n.cfg.StoreTimeout)
 		}
@@ -73,16 +76,19 @@ func (m *peerMonitor) connect() {
 	n := m.n
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	servers := n.servers()
 	if n.joiner.removed.Load() {
 		servers = nil
 	}
+
 	for id, l := range m.links {
 		if !slices.Contains(servers, l.Server) {
 			l.stop()
 			delete(m.links, id)
 		}
 	}
+
 	for _, s := range servers {
 		if m.links[s.ID] != nil || s.Suffrage != raft.Voter {
 			continue
@@ -99,7 +105,8 @@ func (m *peerMonitor) connect() {
 			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)) })
 		}
 	}
-	n.stream.Reserve(2 * len(m.links))
+
+	n.stream.Reserve(2 * len(m.links)) // each pair of voters keeps one connection in each direction
 	m.publishClientAddrs()
 }
 
@@ -117,12 +124,14 @@ func (m *peerMonitor) publishClientAddrs() {
 	}
 
 	list := strings.Join(addrs, " ")
-	for len(list) > wire.MaxAddrLen { // one address has at most 255 bytes
+	// Drop addresses from the end until the list fits. One address always does, so there is a space to cut at.
+	for len(list) > wire.MaxAddrLen {
 		list = list[:strings.LastIndexByte(list, ' ')]
 	}
 	m.clientAddrs.Store(&list)
 }
 
+// maintain pings one voter until ctx ends.
 func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.Pinger) {
 	for {
 		m.ping(l, pinger)
@@ -135,9 +144,9 @@ func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.P
 	}
 }
 
+// ping sends one ping and records the answer. A failure is not recorded: it shows in the age of l.Answered.
 func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 	req := pingRequest{State: true, Padding: fullPacket}
-	resp := pingResponse{}
 	if m.n.leading.Load() {
 		req.Epoch = m.n.table.Epoch()
 	}
@@ -145,9 +154,13 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 	req.Recheck = l.recheck
 	l.recheck = false
 	m.mu.Unlock()
+
+	// An older release refuses pings, but its refusal shows that the link works.
+	var resp pingResponse
 	if err := pinger.Ping(req, &resp); err != nil && !errors.Is(err, transport.ErrNoPings) {
 		return
 	}
+
 	m.record(l.ID, resp.State)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,6 +178,7 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 // if there is none. Raft learns of a leader through the disk, so with a slow or hung one it could not redirect clients.
 func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
 	minTerm := max(m.n.term(), m.n.applier.term.Load()+1)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
@@ -177,7 +191,7 @@ func (m *peerMonitor) unappliedLeader() (node string, claim *leaderClaim) {
 	return node, claim
 }
 
-// record keeps the state from a voter's answer to a ping or a probe. It is nil for an older release.
+// record keeps the state from a voter's answer to a ping or a probe. state is nil for an older release.
 func (m *peerMonitor) record(from raft.ServerID, state *quorum.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -193,13 +207,14 @@ func (m *peerMonitor) record(from raft.ServerID, state *quorum.State) {
 // PingNow implements failover.PeerMonitor.
 func (m *peerMonitor) PingNow() { m.testLinks(false) }
 
-// testLinks tests this node's links at once and, with everywhere, those of its peers.
-func (m *peerMonitor) testLinks(everywhere bool) {
+// testLinks pings all voters at once. With peersToo, each of them is asked to test its own links as well.
+func (m *peerMonitor) testLinks(peersToo bool) {
 	m.connect()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		l.recheck = l.recheck || everywhere
+		l.recheck = l.recheck || peersToo
 		select {
 		case l.wake <- struct{}{}:
 		default:
@@ -212,13 +227,19 @@ func (m *peerMonitor) answer(req pingRequest) pingResponse {
 	if req.Recheck {
 		m.PingNow()
 	}
+
 	resp := pingResponse{State: m.ownState(), ClientAddr: m.n.cfg.AdvertiseClientAddr}
 	if req.Epoch != 0 {
 		resp.Stranded = m.n.clients.Stranded(req.Epoch)
 	}
+
 	term := m.n.term() // read first, so that a deposed leader cannot claim its successor's term
-	if cfg := &m.n.cfg; m.n.Leading() {
-		resp.Leading = &leaderClaim{term, cfg.AdvertiseClientAddr, cfg.AdvertiseAdminAddr, cfg.AdvertiseHTTPAddr}
+	if m.n.Leading() {
+		cfg := &m.n.cfg
+		resp.Leading = &leaderClaim{
+			Term: term, ClientAddr: cfg.AdvertiseClientAddr, AdminAddr: cfg.AdvertiseAdminAddr,
+			HTTPAddr: cfg.AdvertiseHTTPAddr,
+		}
 	}
 	return resp
 }
@@ -243,6 +264,7 @@ func (m *peerMonitor) fsyncOf(voter raft.ServerID) time.Duration {
 	return 0
 }
 
+// ownState returns what this node reports about itself in its answers to pings and probes.
 func (m *peerMonitor) ownState() *quorum.State {
 	n := m.n
 	s := &quorum.State{
@@ -279,6 +301,7 @@ func (m *peerMonitor) Announce(text string) {
 // View implements quorum.Observer.
 func (m *peerMonitor) View() quorum.View {
 	m.connect()
+
 	view := quorum.View{}
 	if own, ok := m.n.ownServer(); ok && own.Suffrage == raft.Voter {
 		view[m.n.cfg.NodeID] = m.ownState().Voter()

@@ -25,7 +25,7 @@ type prober struct {
 	runID uint64 // random; distinguishes this process from one on a copy of its data directory
 }
 
-// Answer implements failover.Prober.
+// Answer returns this node's answer to a probe. It implements failover.Prober.
 func (pr *prober) Answer() transport.ProbeResponse {
 	n := pr.n
 	resp := transport.ProbeResponse{
@@ -36,6 +36,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	resp.State = n.monitor.ownState()
 	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
 	n.departure.describe(&resp)
+
 	r := n.raft.Load()
 	if r == nil {
 		return resp
@@ -47,17 +48,26 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	if resp.Fresh {
 		resp.Claimed = n.joiner.bootstrapBlocker()
 	}
-	resp.Crashed = string(n.crashes.CrashedLeader()) // before LastIndex, which is final once this is set
+
+	// Read Crashed before LastIndex. Once the leader has crashed the log no longer grows, so peers that compare logs to
+	// choose a candidate get the final index.
+	resp.Crashed = string(n.crashes.CrashedLeader())
 	resp.Term = r.CurrentTerm()
 	resp.LastIndex = r.LastIndex()
 	resp.Applied = r.AppliedIndex()
 	resp.Role = string(n.role())
+
+	// Read Recovered before the cluster ID. A node stops being recovered when it gets an ID, so in the other order it
+	// could report neither, and peers would take it for a node that is joining them.
 	resp.Recovered = n.others.isRecovered()
-	resp.Cluster = n.clusterID()                          // read second: a recovered node must not answer with neither
-	if addr, id := n.leader(); !n.others.isSuperseded() { // a recovered node is raft's leader even then
+	resp.Cluster = n.clusterID()
+
+	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
+	if addr, id := n.leader(); !n.others.isSuperseded() {
 		resp.LeaderID = string(id)
 		resp.LeaderAddr = string(addr)
 	}
+
 	resp.Servers = serverInfos(r.GetConfiguration().Configuration())
 	resp.Configuration = n.divergence.appliedConfiguration()
 	return resp
@@ -76,7 +86,7 @@ type probeResult struct {
 	resp transport.ProbeResponse
 	err  error
 
-	other *sighting // set with err if the peer belongs to another cluster; see otherClusters.screen
+	other *foreignPeer // set with err if the peer belongs to another cluster; see otherClusters.detect
 }
 
 // isFromLeader reports whether the peer has answered as a leader that serves clients.
@@ -87,46 +97,57 @@ func (p probeResult) isFromLeader() bool { return p.err == nil && Role(p.resp.Ro
 // each one reports. A node of another cluster counts as an error.
 func (pr *prober) all(ctx context.Context) []probeResult { return pr.allWithin(ctx, probeTimeout) }
 
+// allWithin is all with another timeout.
 func (pr *prober) allWithin(ctx context.Context, timeout time.Duration) []probeResult {
 	n := pr.n
 	ask := slices.Clone(n.cfg.Peers)
-	home := map[serverid.Name]string{} // addresses in the configuration
+	configured := map[serverid.Name]string{} // the address of each server, until it has answered there
 	for _, s := range n.servers() {
 		if name, p, err := serverPeer(s); err == nil {
-			home[name] = p.Addr
+			configured[name] = p.Addr
 			if !slices.Contains(ask, p) {
 				ask = append(ask, p)
 			}
 		}
 	}
 	ask = slices.DeleteFunc(ask, func(p Peer) bool { return p.ID == n.cfg.NodeID })
-	res := concurrently(ctx, timeout, ask, func(ctx context.Context, p Peer) probeResult {
-		return n.others.screen(ctx, pr.one(ctx, p))
+
+	results := concurrently(ctx, timeout, ask, func(ctx context.Context, p Peer) probeResult {
+		return n.others.detect(ctx, pr.one(ctx, p))
 	})
-	n.others.conclude(res)
-	for _, p := range res {
-		if p.err == nil {
-			n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)
-			if home[p.resp.Server] == p.peer.Addr { // the process at the configured address wins over any clone
-				// Any other process may be a copy with a history of its own, which must not stop this node.
-				n.divergence.comparePeerConfiguration(p.resp)
-				n.stream.ClearMoved(p.resp.Server)
-				delete(home, p.resp.Server)
-			}
+	n.others.decide(results)
+
+	for _, p := range results {
+		if p.err != nil {
+			continue
+		}
+		n.joiner.reportedServers.Store(p.peer.ID, p.resp.Servers)
+
+		// Trust only the process at the configured address. Any other may be a clone with a history of its own, which
+		// must neither stop this node nor receive the original's RPCs.
+		if configured[p.resp.Server] == p.peer.Addr {
+			n.divergence.comparePeerConfiguration(p.resp)
+			n.stream.ClearMoved(p.resp.Server)
+			delete(configured, p.resp.Server)
 		}
 	}
-	for _, p := range res {
-		if _, away := home[p.resp.Server]; away && p.err == nil {
+
+	// A server that has answered only at another address has moved, and raft must dial it there.
+	for _, p := range results {
+		if _, notAtConfigured := configured[p.resp.Server]; notAtConfigured && p.err == nil {
 			n.stream.SetMoved(p.resp.Server, p.peer.Addr)
 		}
 	}
-	return res
+	return results
 }
 
+// each probes the given peers concurrently, and returns the results in their order. Unlike all, it draws no conclusions
+// about other clusters, configurations or addresses.
 func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
 	return concurrently(ctx, probeTimeout, peers, pr.one)
 }
 
+// one probes a peer, and passes the state that it reports to the peer monitor.
 func (pr *prober) one(ctx context.Context, p Peer) probeResult {
 	resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
 	if err == nil {
@@ -139,6 +160,7 @@ func (pr *prober) one(ctx context.Context, p Peer) probeResult {
 func concurrently[Result any](ctx context.Context, timeout time.Duration, peers []Peer, ask func(context.Context, Peer) Result) []Result {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	res := make([]Result, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
@@ -167,6 +189,7 @@ func (pr *prober) OtherVoters(ctx context.Context, include func(raft.ServerID) b
 			servers[p.ID] = s
 		}
 	}
+
 	for _, p := range pr.each(ctx, ask) {
 		if s := servers[p.peer.ID]; p.err == nil && p.resp.Server.ID() == s.ID {
 			found = append(found, failover.Voter{Server: s, Answer: p.resp})

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 )
 
-// readyWithin is how many election timeouts a ready follower may go without leader contact.
-const readyWithin = 3
+// maxSilentTimeouts is how many election timeouts a ready follower may go without leader contact.
+const maxSilentTimeouts = 3
 
 // lagSamples is for how many intervals of the peer monitor a follower may lack a committed entry.
 const lagSamples = 4
@@ -23,10 +23,10 @@ const lagSamples = 4
 type readiness struct {
 	n *Node
 
-	upToDate      atomic.Bool        // see checkCaughtUp
+	upToDate      atomic.Bool        // checkCaughtUp has succeeded, which is final
 	caughtUpSince atomic.Int64       // when this node caught up, in nanoseconds since it started; 0 = it is behind
 	commits       [lagSamples]uint64 // owned by noteCommit; oldest first
-	due           atomic.Uint64      // the index that the log must have reached
+	due           atomic.Uint64      // the commit index of lagSamples intervals ago, which the log must have reached
 }
 
 // noteCommit records the highest commit index that this node has heard of, once per interval of the peer monitor.
@@ -36,6 +36,7 @@ func (rd *readiness) noteCommit(index uint64) {
 	rd.commits[lagSamples-1] = index
 }
 
+// check implements Node.Ready.
 func (rd *readiness) check() error {
 	if err := rd.n.failure(); err != nil {
 		return err
@@ -43,8 +44,9 @@ func (rd *readiness) check() error {
 	if superseded := rd.n.others.ownProblem(); superseded != nil {
 		return errors.New(superseded.Text)
 	}
+
 	err := rd.checkRole()
-	if err != nil && rd.diskHangs() { // its symptoms look like those of a broken link
+	if err != nil && rd.diskHangs() { // err would blame the link, because a hung disk has the same symptoms
 		return errors.New(diskHangsText)
 	}
 	return err
@@ -54,9 +56,11 @@ const diskHangsText = "a write to the data directory has not returned for second
 
 func (rd *readiness) diskHangs() bool {
 	took, idle := rd.n.store.LatestFsync()
-	return idle == 0 && took > failover.MaxStall
+	writing := idle == 0
+	return writing && took > failover.MaxStall
 }
 
+// checkRole returns nil for a leader that serves, and for a follower that is in contact with it and caught up.
 func (rd *readiness) checkRole() error {
 	n := rd.n
 	r := n.raft.Load()
@@ -66,7 +70,7 @@ func (rd *readiness) checkRole() error {
 	switch role := n.role(); role {
 	case RoleLeader:
 		return nil
-	case RoleFollower:
+	case RoleFollower: // checked below
 	case RoleElected:
 		return errors.New("elected leader, but its takeover is not committed yet")
 	case RoleCandidate:
@@ -84,22 +88,27 @@ func (rd *readiness) checkRole() error {
 	default:
 		return errors.New("stopped")
 	}
-	_, id := n.leader()
-	last := n.lastContact(r)
-	if id == "" || last.IsZero() {
+
+	_, leader := n.leader()
+	lastContact := n.lastContact(r)
+	if leader == "" || lastContact.IsZero() {
 		return errors.New("no leader is known")
 	}
-	if ago := time.Since(last); ago > readyWithin*n.cfg.ElectionTimeout {
-		return fmt.Errorf("no contact with the leader %s for %v", id, ago.Round(time.Millisecond))
+	if ago := time.Since(lastContact); ago > maxSilentTimeouts*n.cfg.ElectionTimeout {
+		return fmt.Errorf("no contact with the leader %s for %v", leader, ago.Round(time.Millisecond))
 	}
-	// Heartbeats are small and can cross a link that log entries cannot. A leader sends AppendEntries
-	// several times per second even when idle, so their absence is checked too.
+
 	if err := rd.checkCaughtUp(r); err != nil {
 		return err
 	}
-	if last := n.transport.LastAppend(); !last.IsZero() && time.Since(last) > max(minAppendStall, 5*n.cfg.PeerTimeout) {
-		return fmt.Errorf("heartbeats from the leader %s arrive, but log entries do not: is the link too slow?", id)
+
+	// Heartbeats are small and can cross a link that log entries cannot. A leader sends AppendEntries
+	// several times per second even when idle, so their absence is checked too.
+	lastAppend := n.transport.LastAppend()
+	if !lastAppend.IsZero() && time.Since(lastAppend) > max(minAppendStall, 5*n.cfg.PeerTimeout) {
+		return fmt.Errorf("heartbeats from the leader %s arrive, but log entries do not: is the link too slow?", leader)
 	}
+
 	lastIndex := r.LastIndex()
 	due := rd.due.Load()
 	if lastIndex < due {
@@ -120,20 +129,24 @@ func (rd *readiness) checkCaughtUp(r *raft.Raft) error {
 	if !n.hadState || rd.upToDate.Load() {
 		return nil
 	}
+
 	committed := n.transport.LeaderCommit()
 	now := int64(time.Since(n.started))
 	applied := r.AppliedIndex()
 	last := max(r.LastIndex(), committed)
-	if committed == 0 || applied+InFlight < last {
+	heardFromLeader := committed != 0
+	if !heardFromLeader || applied+InFlight < last {
 		rd.caughtUpSince.Store(0)
 		return fmt.Errorf("catching up: %d of %d log entries are applied", applied, last)
 	}
+
 	// The leader's commit index may be stale, because raft accepted no RPCs while it applied the log. The
 	// leader sends it again within two CommitTimeouts.
 	rd.caughtUpSince.CompareAndSwap(0, now)
 	if now-rd.caughtUpSince.Load() < int64(3*n.cfg.CommitTimeout) {
 		return errors.New("catching up: waiting for the leader's current commit index")
 	}
+
 	rd.upToDate.Store(true)
 	return nil
 }

@@ -281,7 +281,7 @@ func (n *Node) FsyncLatency() FsyncLatency {
 // ClusterIdentity returns the cluster's name and ID. The ID is zero until this node has joined, and while it
 // leaves the clients to another cluster.
 func (n *Node) ClusterIdentity() (name string, id [16]byte) {
-	if n.others.yieldsClients() {
+	if n.others.withholdsClusterID() {
 		return n.cfg.ClusterName, id
 	}
 	return n.cfg.ClusterName, n.clusterID()

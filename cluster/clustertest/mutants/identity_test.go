@@ -46,7 +46,7 @@ var identityMutants = []mutant{
 
 	// One outdated node makes clients refuse the whole cluster.
 	{"an outdated node presents its cluster ID", "cluster/status.go",
-		"if n.others.yieldsClients() {", "if false {",
+		"if n.others.withholdsClusterID() {", "if false {",
 		"./cluster/systemtest", "TestOldNodesGiveWay"},
 
 	// Another cluster stops a healthy one.
@@ -57,7 +57,7 @@ var identityMutants = []mutant{
 		" && !ownLeaderAnswers &&", " && (!ownLeaderAnswers || true) &&",
 		"./cluster/systemtest", "TestRestartedFollowerStaysWithItsLeader"},
 	{"a node gives way to a cluster that does not list it", "cluster/otherclusters.go",
-		"return s.listsThisNode && s.hasLeader()", "return s.hasLeader()",
+		"return p.listsThisNode && p.hasLeader()", "return p.hasLeader()",
 		"./cluster/systemtest", "TestRecoveryRehearsal"},
 
 	// The last copy of the locks is lost.
