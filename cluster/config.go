@@ -127,6 +127,7 @@ func (c *Config) fillDerived() {
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, c.HeartbeatTimeout)
 	c.LeaderLeaseTimeout = cmp.Or(c.LeaderLeaseTimeout, c.HeartbeatTimeout)
 	c.PeerTimeout = cmp.Or(c.PeerTimeout, max(c.ElectionTimeout, 2*time.Second))
+
 	// The byte limits refine the defaults. They never override a value that the caller chose.
 	defaults := DefaultConfig()
 	c.StrictSnapshotInterval = c.StrictSnapshotInterval || c.SnapshotInterval != defaults.SnapshotInterval
@@ -164,6 +165,7 @@ func (c Config) Validate() error {
 	if c.LogStore != LogStoreBolt && c.LogStore != LogStoreWAL {
 		bad("--log-store %q: use %s or %s", c.LogStore, LogStoreBolt, LogStoreWAL)
 	}
+
 	if c.PeerListener == nil {
 		if err := checkAddr(c.PeerAddr, false); err != nil {
 			bad("--peer-addr %q: %v", c.PeerAddr, err)
@@ -183,6 +185,7 @@ func (c Config) Validate() error {
 	if c.PeerTLS != nil && !c.PeerTLS.Asks() {
 		bad("the peer port has a certificate and no CA: without one any client could impersonate a node")
 	}
+
 	errs = append(errs, c.validatePeers()...)
 	errs = append(errs, c.validateTimings()...)
 	return errors.Join(errs...)
@@ -190,14 +193,19 @@ func (c Config) Validate() error {
 
 func (c Config) validatePeers() (errs []error) {
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+
 	if len(c.Peers) == 0 || len(c.Peers) > maxPeers {
 		bad("--peers has %d entries: list every node of the cluster, this one too, 1 to %d as id=host:port", len(c.Peers), maxPeers)
 	}
-	if c.Founders < 0 || c.Founders > len(c.Peers) || (c.Founders > 0 && 2*c.Founders <= len(c.Peers)) {
-		// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must
-		// not be a majority of the old one.
+
+	// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must
+	// not be a majority of the old one.
+	outOfRange := c.Founders < 0 || c.Founders > len(c.Peers)
+	noMajority := c.Founders > 0 && 2*c.Founders <= len(c.Peers)
+	if outOfRange || noMajority {
 		bad("--founders is %d with %d entries in --peers: use more than half of them, or 0 for all", c.Founders, len(c.Peers))
 	}
+
 	ids := map[string]bool{}
 	addrs := map[string]string{}
 	for _, p := range c.Peers {
@@ -208,6 +216,7 @@ func (c Config) validatePeers() (errs []error) {
 			bad("--peers: node id %q is listed twice: give each node its own id", p.ID)
 		}
 		ids[p.ID] = true
+
 		if err := checkAddr(p.Addr, true); err != nil {
 			bad("--peers: address %q of %s: %v", p.Addr, p.ID, err)
 		}
@@ -216,6 +225,7 @@ func (c Config) validatePeers() (errs []error) {
 		}
 		addrs[p.Addr] = p.ID
 	}
+
 	switch own, ok := c.peer(c.NodeID); {
 	case !ok:
 		bad("--peers does not contain this node (%s): add it, the list is the same on every node", c.NodeID)
@@ -240,6 +250,7 @@ func (c Config) validateTimings() (errs []error) {
 	within("--propose-timeout", c.ProposeTimeout, 100*time.Millisecond, 10*time.Minute)
 	within("--peer-timeout", c.PeerTimeout, c.ElectionTimeout, 5*time.Minute)
 	within("--join-timeout", c.JoinTimeout, time.Second, 10*time.Minute)
+
 	count := func(flag string, v, lo, hi uint64) {
 		if v < lo || v > hi {
 			errs = append(errs, fmt.Errorf("%s is %d: use %d to %d", flag, v, lo, hi))
@@ -258,23 +269,29 @@ func (c Config) validateTimings() (errs []error) {
 	return errs
 }
 
-// checkAddr validates host:port. An address that other nodes dial also needs a specific host and port.
+// checkAddr validates host:port. dialled means that others connect to the address, which then also needs a specific
+// host and port.
 func checkAddr(addr string, dialled bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return errors.New("use host:port")
 	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
+
+	number, err := strconv.Atoi(port)
+	if err != nil || number < 0 || number > 65535 {
 		return errors.New("the port must be a number from 1 to 65535")
-	} else if dialled && n == 0 {
+	}
+	if dialled && number == 0 {
 		return errors.New("port 0 cannot be dialled: name the port")
 	}
+
 	if len(addr) > 255 {
 		return errors.New("longer than 255 bytes")
 	}
 	if strings.ContainsFunc(addr, func(r rune) bool { return r <= ' ' || r > '~' }) { // it is shown to operators
 		return errors.New("use printable ASCII without spaces")
 	}
+
 	if !dialled {
 		return nil
 	}
@@ -311,6 +328,7 @@ func (c Config) initialMembers() []string {
 	if c.Founders > 0 {
 		first = first[:c.Founders]
 	}
+
 	ids := make([]string, 0, len(first))
 	for _, p := range first {
 		ids = append(ids, p.ID)

@@ -81,10 +81,9 @@
 //     cluster, even if it is listed.
 //
 // A join has three steps: add as non-voter, remove the old incarnation, and promote once the applied index
-// is within [InFlight] entries of what was committed up to a second earlier.
-// A node ID thus never has two votes. A removal is
-// refused unless the reachable, caught-up voters are a majority of those that remain. A leader transfers
-// leadership before it is removed.
+// is within [InFlight] entries of what was committed up to a second earlier. A node ID thus never has two
+// votes. A removal is refused unless the reachable, caught-up voters are a majority of those that remain.
+// A leader transfers leadership before it is removed.
 //
 // One loop, which lives for the leader's term, makes one change at a time. Each change is conditional on
 // the index of the configuration that it was decided on. Raft's GetConfiguration always reports index 0,

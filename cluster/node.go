@@ -37,7 +37,8 @@ type FrontEnd interface {
 	Follow()
 }
 
-// trackingFrontEnd is a FrontEnd that records its clients. With any other, a leader cannot notice that it has lost them.
+// trackingFrontEnd is a FrontEnd that tracks client reachability. With any other, a leader cannot notice that its
+// clients no longer reach it.
 type trackingFrontEnd interface{ Audience() *audience.Tracker }
 
 // Node is one member of the cluster. Open, Start, then Shutdown; a Node is not
@@ -67,7 +68,7 @@ type Node struct {
 	joiner     *joiner
 	readiness  *readiness
 	replay     *replay
-	departure  *departure
+	shutdown   *gracefulShutdown
 	probes     *prober
 	protocols  *peerProtocols
 	monitor    *peerMonitor
@@ -100,7 +101,7 @@ type Node struct {
 	leading        atomic.Bool                // between Lead and Follow
 	membership     atomic.Pointer[membership] // nil unless leading
 	forwardHandler atomic.Pointer[RelayFunc]  // nil = forwarded requests are rejected
-	restoring      atomic.Bool
+	restoring      atomic.Bool                // a call of Restore is in progress
 
 	mu       sync.Mutex
 	stopping bool           // guarded by mu: no new goroutines
@@ -127,35 +128,39 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	ln := cfg.PeerListener
+
+	ln := cfg.PeerListener // closed on any error, as is one that is created below
 	defer func() {
 		if err != nil && ln != nil {
 			_ = ln.Close()
 		}
 	}()
+
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	cfg.fillDerived()
+
 	own, _ := cfg.peer(cfg.NodeID)
 	n := &Node{
 		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), addr: own.Addr, table: seeded.NewTable(),
 		opt: opt, notify: make(chan bool, 64), failed: make(chan error, 1), failing: make(chan struct{}), stopped: make(chan struct{}),
 	}
 	n.identity = &identityWriter{n: n, changed: make(chan struct{}, 1)}
-	n.probes = &prober{n: n, runID: rand.Uint64() | 1}
+	n.probes = &prober{n: n, runID: rand.Uint64() | 1} // the low bit keeps it from being noRunID
 	n.protocols = &peerProtocols{n: n, reported: map[raft.ServerID]protocolReport{}}
 	n.health = &healthMeter{n: n}
 	n.watchdog = &watchdog{n: n}
 	n.divergence = &divergenceCheck{n}
 	n.joiner = &joiner{n: n}
 	n.readiness = &readiness{n: n}
-	n.departure = &departure{n: n}
+	n.shutdown = &gracefulShutdown{n: n}
 	n.replay = &replay{n: n}
 	n.others = &otherClusters{n: n, foreign: map[Peer]foreignPeer{}}
 	n.files = &fileWatch{n: n}
 	n.monitor = &peerMonitor{n: n, links: map[raft.ServerID]*link{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+
 	n.store, err = storage.Open(storage.Options{
 		Dir: cfg.DataDir, NodeID: cfg.NodeID, ClusterName: cfg.ClusterName, LogStore: cfg.LogStore, Retention: cfg.retention(),
 		Timeout: cfg.StoreTimeout, OnFail: n.fail, NeedsFollowers: n.needsFollowers, IsCandidate: n.isCandidate,
@@ -171,19 +176,24 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			_ = n.store.Close()
 		}
 	}()
+
 	if err := checkNotDiverged(cfg.DataDir); err != nil {
 		return nil, err
 	}
-	if n.hadState, err = n.store.HasState(); err != nil {
+	n.hadState, err = n.store.HasState()
+	if err != nil {
 		return nil, err
 	}
+
 	if ln == nil {
-		if ln, err = net.Listen("tcp", cfg.PeerAddr); err != nil {
+		ln, err = net.Listen("tcp", cfg.PeerAddr)
+		if err != nil {
 			return nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
 	n.openTransport(ln)
 	n.others.loadMarker()
+
 	n.assembleLeadership()
 	n.applier = &applier{
 		BatchingFSM:  n.store.TrackFSM(n.openHistory(&fsm.Adapter{Table: n.table, Fatal: n.fatalEntry})),
@@ -214,18 +224,22 @@ func (n *Node) openTransport(ln net.Listener) {
 	if n.opt.noPings {
 		ping = nil
 	}
+
 	n.dialer = tcp.NewDialer(dnsFallbackDelay)
 	if dial := n.cfg.machine.Dial; dial != nil {
 		n.dialer.Connect = dial
 		n.dialer.Resolve = noResolver
 	}
+
 	n.stream = transport.NewStream(transport.Config{
 		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
 		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Ping: ping, Logger: n.log,
 	})
-	n.transport = transport.New(n.stream, transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}, raftState{n}, localLog{n})
+
+	timeouts := transport.Timeouts{Heartbeat: n.cfg.HeartbeatTimeout, RPC: n.cfg.PeerTimeout}
+	n.transport = transport.New(n.stream, timeouts, raftState{n}, localLog{n})
 	n.outbound = n.transport
 	if n.opt.trans != nil {
 		n.outbound = n.opt.trans(n.transport)
@@ -243,6 +257,8 @@ func (n *Node) assembleLeadership() {
 	n.watch = &leaderWatch{n: n, env: env}
 }
 
+// sendTimeoutNow tells a server to campaign at once. Raft's own leadership transfer is not used, because it can block
+// forever: see docs/internals/raft-workarounds.md.
 func (n *Node) sendTimeoutNow(to raft.Server) error {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: []byte(n.id.Self.At(n.addr))}
 	return n.outbound.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
@@ -265,6 +281,7 @@ func (n *Node) beginServing(ctx context.Context) {
 	if n.cfg.LeaderHandover {
 		n.spawn(func() { n.watch.watchSpeed(ctx, term) })
 	}
+
 	n.membership.Store(m)
 	n.leading.Store(true)
 }
@@ -278,9 +295,10 @@ func (n *Node) stopServing() {
 // openHistory returns the state machine for raft, which records the history if that is enabled.
 func (n *Node) openHistory(adapter *fsm.Adapter) raft.BatchingFSM {
 	dir := filepath.Join(n.cfg.DataDir, historyDir)
-	if !n.hadState { // its log indexes may be those of another cluster
+	if !n.hadState { // a history that is left in the directory may have the log indexes of another cluster
 		history.Discard(dir)
 	}
+
 	if n.cfg.HistoryBytes == 0 {
 		return adapter
 	}
@@ -297,15 +315,18 @@ func (n *Node) Start(f FrontEnd) error {
 		_ = n.Kill() // releases the files and the port; err is the error to report
 		return err
 	}
+
 	n.clients = &audience.Tracker{}
 	if tracking, ok := f.(trackingFrontEnd); ok {
 		n.clients = tracking.Audience()
 	}
 	n.started = time.Now()
-	n.raft.Store(r)
+	n.raft.Store(r) // before the peer port accepts connections, because the handlers of RPCs use it
+
 	n.spawn(func() { n.lead.run(f, n.notify, n.transport.StepDowns(), n.failing) })
 	n.spawn(func() { n.transfers.Run(n.ctx) })
 	n.stream.Start()
+
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
 	n.spawn(n.watchdog.run)
@@ -331,14 +352,17 @@ func (n *Node) spawn(f func()) bool {
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = n.id.Self.ID()
+
 	c.HeartbeatTimeout = n.cfg.HeartbeatTimeout
 	c.ElectionTimeout = n.cfg.ElectionTimeout
 	c.LeaderLeaseTimeout = n.cfg.LeaderLeaseTimeout
 	c.CommitTimeout = n.cfg.CommitTimeout
+
 	c.SnapshotInterval = n.cfg.SnapshotInterval
 	c.SnapshotThreshold = n.cfg.SnapshotThreshold
 	c.TrailingLogs = n.cfg.raftTrailingLogs()
 	c.MaxAppendEntries = n.cfg.MaxAppendEntries
+
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false // a removed node keeps running and reports that it was removed
 	c.NotifyCh = n.notify
@@ -354,19 +378,22 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		r   *raft.Raft
 		err error
 	}
+
 	res := make(chan outcome, 1)
 	go func() {
-		out := outcome{err: errors.New("storage failed")}
+		out := outcome{err: errors.New("storage failed")} // the result if the goroutine ends inside NewRaft
 		defer func() {
 			if p := recover(); p != nil {
 				out = outcome{err: fmt.Errorf("%v", p)}
 			}
 			res <- out
 		}()
+
 		started := n.store.AttachRaft()
 		defer started()
 		out.r, out.err = raft.NewRaft(n.raftConfig(), n.applier, n.store.Log, n.store.Stable, n.store.Snapshots, n.outbound)
 	}()
+
 	select {
 	case out := <-res:
 		if out.err != nil {
@@ -406,7 +433,7 @@ func (n *Node) fail(err error) {
 
 // reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
 func (n *Node) reportFailure(err error) {
-	if n.raft.Load() != nil {
+	if n.raft.Load() != nil { // a node that has not started has no locks in memory to save
 		n.files.awaitFiles(err)
 	}
 	n.failed <- err
@@ -427,8 +454,9 @@ func (n *Node) hasFailed() bool { return n.failure() != nil }
 func (n *Node) fatalEntry(err error) {
 	switch {
 	case errors.Is(err, fsm.ErrDiverged):
-		n.divergence.stopPermanently(err.Error()) // a restart could replay the new log, and hide that locks were lost
-	case errors.Is(err, fsm.ErrVersion):
+		// A restart could replay the diverged log without an error, and hide that locks were lost.
+		n.divergence.stopPermanently(err.Error())
+	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
 		n.fail(err)
 	default:
 		n.fail(fmt.Errorf("%w; %s", err, storage.Remedy))

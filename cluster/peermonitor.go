@@ -268,7 +268,7 @@ func (m *peerMonitor) fsyncOf(voter raft.ServerID) time.Duration {
 func (m *peerMonitor) ownState() *quorum.State {
 	n := m.n
 	s := &quorum.State{
-		Unready: n.Ready() != nil, Stopping: n.departure.requested.Load(), Commit: raftState{n}.CommitIndex(),
+		Unready: n.Ready() != nil, Stopping: n.shutdown.requested.Load(), Commit: raftState{n}.CommitIndex(),
 		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{}, FilesMissing: n.files.areMissing(),
 	}
 	s.Fsync, _ = n.store.LatestFsync()
@@ -316,4 +316,4 @@ func (m *peerMonitor) View() quorum.View {
 }
 
 // StopDelayed implements quorum.Observer.
-func (m *peerMonitor) StopDelayed() bool { return m.n.departure.delayed.Load() }
+func (m *peerMonitor) StopDelayed() bool { return m.n.shutdown.delayed.Load() }

@@ -35,7 +35,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	}
 	resp.State = n.monitor.ownState()
 	resp.Slow = n.handovers.IsLastChoice(resp.State.Fsync)
-	n.departure.describe(&resp)
+	n.shutdown.describe(&resp)
 
 	r := n.raft.Load()
 	if r == nil {

@@ -32,10 +32,11 @@ func (n *Node) storageHook() storage.Hook {
 	if disk == nil {
 		return next
 	}
+
 	return func(op storage.Op, count uint64, after bool) error {
 		if !after {
 			fsyncs := n.fsyncs(op)
-			for range max(fsyncs, 1) {
+			for range max(fsyncs, 1) { // an operation without an fsync still waits for a disk that hangs
 				disk(fsyncs > 0)
 			}
 		}
@@ -49,11 +50,18 @@ func (n *Node) storageHook() storage.Hook {
 // fsyncs returns how many fsyncs a storage operation waits for. A bbolt transaction makes two, and the WAL keeps its
 // list of segments in bbolt. A leader's append to the WAL leaves its fsync to a later OpSync.
 func (n *Node) fsyncs(op storage.Op) int {
-	switch {
-	case op == storage.OpWriteVote, op == storage.OpDelete, op == storage.OpAppend && n.cfg.LogStore != LogStoreWAL:
+	switch op {
+	case storage.OpWriteVote, storage.OpDelete:
 		return 2
-	case op == storage.OpSync, op == storage.OpFinishSnapshot, op == storage.OpProbe, op == storage.OpAppend && !n.needsFollowers():
+	case storage.OpSync, storage.OpFinishSnapshot, storage.OpProbe:
 		return 1
+	case storage.OpAppend:
+		if n.cfg.LogStore != LogStoreWAL {
+			return 2
+		}
+		if !n.needsFollowers() {
+			return 1
+		}
 	}
 	return 0
 }

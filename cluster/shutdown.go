@@ -12,22 +12,22 @@ import (
 const (
 	stopLimit       = 15 * time.Second // for Shutdown, if the caller's context allows that long
 	transferLimit   = 3 * time.Second  // for the leadership transfer when stopping
-	killLimit       = 10 * time.Second
-	failedStopLimit = time.Second // for raft to stop after a storage failure
+	killLimit       = 10 * time.Second // for Kill
+	failedStopLimit = time.Second      // for raft to stop after a storage failure
 	// historyStopLimit is for the history's last writes. The next start derives them from the log if they are lost.
 	historyStopLimit = time.Second
 )
 
 // OnReadyDelay sets the check that fails while this node is ready, but must not yet replace another: its new address
 // may not have reached all hosts. Peers in [Node.AwaitSafeStop] do not count on it until the check passes.
-func (n *Node) OnReadyDelay(check func() error) { n.departure.readyDelay.Store(&check) }
+func (n *Node) OnReadyDelay(check func() error) { n.shutdown.readyDelay.Store(&check) }
 
 // AwaitSafeStop returns when the node can stop without taking away the quorum, or when ctx ends. The node serves
 // meanwhile, and the caller must stop it afterwards.
 //
 // It also returns if there is no quorum to keep: the cluster has fewer than three members to begin with, too few
 // voters are running, all of them have been told to stop, or they have had no leader for a minute.
-func (n *Node) AwaitSafeStop(ctx context.Context) { n.departure.await(ctx) }
+func (n *Node) AwaitSafeStop(ctx context.Context) { n.shutdown.await(ctx) }
 
 // TransferLeadership transfers leadership to a caught-up, reachable voter and waits until the new
 // leader's client address is known here, so that waiting clients can be redirected. It does nothing on a
@@ -52,11 +52,13 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		ctx, cancel := context.WithTimeout(ctx, stopLimit)
 		defer cancel()
-		tctx, tcancel := context.WithTimeout(ctx, transferLimit)
-		if err := n.TransferLeadership(tctx); err != nil && n.voters() > 1 {
+
+		transferCtx, cancelTransfer := context.WithTimeout(ctx, transferLimit)
+		if err := n.TransferLeadership(transferCtx); err != nil && n.voters() > 1 {
 			n.log.Warn("stopping without transferring leadership", "error", err)
 		}
-		tcancel()
+		cancelTransfer()
+
 		n.stopErr = n.stop(ctx)
 	})
 	return n.stopErr
@@ -77,49 +79,62 @@ func (n *Node) Kill() error {
 // stopped, and closes the files once they are unused.
 func (n *Node) stop(ctx context.Context) error {
 	var errs []error
+
 	r := n.raft.Load()
-	var f raft.Future
+	var raftStopped raft.Future
 	if r != nil {
 		n.applier.stopping.Store(true)
-		f = r.Shutdown()
+		raftStopped = r.Shutdown()
 	}
 	_ = n.transport.Close()
+
 	if r != nil {
-		rctx := ctx
+		raftCtx := ctx
 		cancel := context.CancelFunc(func() {})
 		if n.hasFailed() { // raft may be waiting for goroutines that exited in a storage call
-			rctx, cancel = context.WithTimeout(ctx, failedStopLimit)
+			raftCtx, cancel = context.WithTimeout(ctx, failedStopLimit)
 		}
-		err := await(rctx, func() { _ = f.Error() })
+		err := await(raftCtx, func() { _ = raftStopped.Error() })
 		cancel()
 		if err != nil && !n.hasFailed() {
 			errs = append(errs, fmt.Errorf("raft did not stop: %w", err))
 		}
 	}
+
+	// Raft no longer needs its notifications read, so the node's own loops can end.
 	n.mu.Lock()
 	n.stopping = true
 	n.mu.Unlock()
 	n.cancel()
-	close(n.stopped)
-	if err := await(ctx, func() { n.wg.Wait(); n.stream.Wait() }); err != nil {
+	close(n.stopped) // releases the goroutines that wait for futures; see resolve
+	waitForLoops := func() {
+		n.wg.Wait()
+		n.stream.Wait()
+	}
+	if err := await(ctx, waitForLoops); err != nil {
 		errs = append(errs, fmt.Errorf("the node's loops did not stop: %w", err))
 	}
+
 	if n.history != nil { // before the data directory is unlocked
-		hctx, cancel := context.WithTimeout(ctx, historyStopLimit)
-		n.history.Close(hctx)
+		historyCtx, cancel := context.WithTimeout(ctx, historyStopLimit)
+		n.history.Close(historyCtx)
 		cancel()
 	}
 	if err := n.store.Shutdown(ctx); err != nil {
 		errs = append(errs, err)
 	}
+
 	n.log.Info("stopped")
 	return errors.Join(errs...)
 }
 
-// await runs f, but waits for it no longer than ctx.
+// await runs f on another goroutine and waits for it. If ctx ends first, it returns the error and f keeps running.
 func await(ctx context.Context, f func()) error {
 	done := make(chan struct{})
-	go func() { defer close(done); f() }()
+	go func() {
+		defer close(done)
+		f()
+	}()
 	select {
 	case <-done:
 		return nil

@@ -69,21 +69,27 @@ type Status struct {
 	Problems []problem.Problem // what needs an operator although the node keeps running
 }
 
+// neverContacted is Status.LastContact on a node that has not heard from a leader.
+const neverContacted = -1
+
 // Status returns a description of the node. It never waits for raft.
 func (n *Node) Status() Status {
-	replaying := !n.replay.check() // before the table is read
+	// Check the replay first: if it ended after the table was read, an incomplete table would be reported as complete.
+	replaying := !n.replay.check()
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
-		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(), LastContact: -1,
-		HTTPAddr: n.cfg.AdvertiseHTTPAddr, Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
+		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),
+		LastContact: neverContacted,
+		HTTPAddr:    n.cfg.AdvertiseHTTPAddr, Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
 	}
 	if replaying {
 		s.Replaying = true
 		s.LongestLease = fsm.MaxExtendedLease
 	}
-	if cid := n.id.ClusterID(); cid.Known() {
-		s.ClusterID = cid.String()
+	if clusterID := n.id.ClusterID(); clusterID.Known() {
+		s.ClusterID = clusterID.String()
 	}
+
 	if w := n.joiner.waiting.Load(); w != nil {
 		s.Waiting = *w
 	}
@@ -91,6 +97,7 @@ func (n *Node) Status() Status {
 		s.Problems = append(s.Problems, *missing)
 	}
 	s.Problems = append(s.Problems, n.others.problems()...)
+
 	r := n.raft.Load()
 	if r == nil {
 		return s
@@ -100,31 +107,36 @@ func (n *Node) Status() Status {
 	s.AppliedIndex = r.AppliedIndex()
 	s.CommitIndex = r.CommitIndex()
 	s.LastIndex = r.LastIndex()
+
 	if _, id := n.leader(); id != "" && s.Role != RoleSuperseded {
 		if name, err := serverid.ParseID(id); err == nil {
 			s.LeaderID = name.Node
-			t := n.currentTakeover(r, name.Node)
-			s.LeaderClientAddr = t.ClientAddr
-			s.LeaderAdminAddr = t.AdminAddr
+			takeover := n.currentTakeover(r, name.Node)
+			s.LeaderClientAddr = takeover.ClientAddr
+			s.LeaderAdminAddr = takeover.AdminAddr
 			api := n.protocols.of(id)
 			s.LeaderHTTPAddr = api.httpAddr
 			s.LeaderTakesWaited = api.takesWaited
 		}
 	}
+
+	// A leader's own claim is newer than what raft knows while this node's disk is slow or hangs.
 	if node, claim := n.monitor.unappliedLeader(); claim != nil {
 		s.Term = claim.Term
 		s.LeaderID = node
 		s.LeaderClientAddr = claim.ClientAddr
 		s.LeaderAdminAddr = claim.AdminAddr
 		s.LeaderHTTPAddr = claim.HTTPAddr
-		s.LeaderTakesWaited = claim.HTTPAddr != "" // every release that makes claims does
+		s.LeaderTakesWaited = claim.HTTPAddr != "" // every release that makes claims accepts waited_ms
 	}
+
 	switch last := n.lastContact(r); {
 	case n.state() == raft.Leader:
 		s.LastContact = 0
 	case !last.IsZero():
 		s.LastContact = time.Since(last)
 	}
+
 	for _, srv := range n.servers() {
 		m := Member{Voter: srv.Suffrage == raft.Voter}
 		if name, hostport, err := serverid.ParseAddress(srv.Address); err == nil {
@@ -149,6 +161,7 @@ func (n *Node) role() Role {
 	if n.others.isSuperseded() {
 		return RoleSuperseded
 	}
+
 	switch n.state() {
 	case raft.Leader:
 		if n.leading.Load() {
@@ -163,10 +176,13 @@ func (n *Node) role() Role {
 	case raft.Shutdown:
 		return RoleStopped
 	}
-	switch own, ok := n.ownServer(); {
+
+	// Raft calls every other node a follower.
+	own, isMember := n.ownServer()
+	switch {
 	case n.joiner.removed.Load():
 		return RoleRemoved
-	case !ok:
+	case !isMember:
 		return RoleForming
 	case own.Suffrage != raft.Voter:
 		return RoleNonvoter
@@ -185,15 +201,18 @@ func (n *Node) LeaderClientAddr() string {
 	if _, claim := n.monitor.unappliedLeader(); claim != nil {
 		return claim.ClientAddr
 	}
+
 	_, id := n.leader()
 	name, err := serverid.ParseID(id)
 	if err != nil { // also: no leader is known
 		return ""
 	}
-	if name == n.id.Self && !n.leading.Load() {
+
+	isSelf := name == n.id.Self
+	if isSelf && !n.leading.Load() {
 		return ""
 	}
-	if name != n.id.Self && time.Since(n.lastContact(r)) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
+	if !isSelf && time.Since(n.lastContact(r)) > max(redirectWithin, 3*n.cfg.CommitTimeout) {
 		return ""
 	}
 	return n.currentTakeover(r, name.Node).ClientAddr
@@ -244,6 +263,8 @@ func (n *Node) Liveness() error {
 	if n.watchdog.stuck.Load() {
 		return fmt.Errorf("raft's main loop has neither answered nor made progress for %v: restart the node", n.watchdog.stallLimit())
 	}
+
+	// The leadership loop is live if it receives the ping.
 	pong := make(chan struct{})
 	timeout := time.NewTimer(livenessWait)
 	defer timeout.Stop()

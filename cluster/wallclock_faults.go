@@ -17,6 +17,7 @@ func wallClock() time.Time {
 	if text == "" {
 		return now
 	}
+
 	all := strings.Split(text, ",")
 	skew, err := time.ParseDuration(all[now.Unix()%int64(len(all))])
 	if err != nil {

@@ -23,7 +23,7 @@ var nodeMutants = []mutant{
 		"./cluster/internal/failover", "TestRuleCutOff"},
 
 	// A planned stop or a handover leaves the cluster waiting for a voter that is far behind.
-	{"--keep-quorum ignores readiness", "cluster/departure.go",
+	{"--keep-quorum ignores readiness", "cluster/gracefulshutdown.go",
 		"resp.Unready = resp.State.Unready || ", "resp.Unready = ",
 		"./cluster/systemtest", "TestStopWaitsForDegradedCluster"},
 	{"a lagging node is the target of a handover", "cluster/health.go",
