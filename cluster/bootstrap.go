@@ -83,6 +83,7 @@ func (j *joiner) maintainMembership(ctx context.Context) {
 			} else {
 				probes := n.probes.all(ctx) // the leader may be a node that this one does not know yet
 				leaderlessForLong := time.Since(leaderSeen) > leaderlessAfter
+				// Followers may be out of date, so their word counts only once the lack of a leader has persisted.
 				waitingFor = j.rejoinIfExcluded(ctx, probes, leaderlessForLong)
 				if waitingFor == "" && leaderlessForLong {
 					waitingFor = j.diagnoseNoLeader(probes)
@@ -133,6 +134,7 @@ func (j *joiner) bootstrapOrJoin(ctx context.Context, isMember bool) string {
 		return ""
 	}
 
+	// A fresh node joins if any peer has state, and otherwise waits for the bootstrap. See "Bootstrap" in doc.go.
 	if !isMember && j.isFresh() {
 		allFresh, missing := j.canBootstrap(probes)
 		bootstrapper := n.cfg.initialMembers()[0]
@@ -273,7 +275,7 @@ func (j *joiner) bootstrap(probes []probeResult) string {
 
 // rejoinIfExcluded checks whether the peers have a leader whose configuration lacks this member or its
 // current address, and if so sends a join request. It returns what the node is waiting for. A follower's
-// configuration may be stale, so it counts only with trustFollowers, which callers set once the problem has persisted.
+// configuration may be stale, so it counts only if trustFollowers is set.
 func (j *joiner) rejoinIfExcluded(ctx context.Context, probes []probeResult, trustFollowers bool) string {
 	n := j.n
 	if i := slices.IndexFunc(probes, probeResult.isFromLeader); i > 0 {

@@ -198,9 +198,9 @@ func (c Config) validatePeers() (errs []error) {
 		bad("--peers has %d entries: list every node of the cluster, this one too, 1 to %d as id=host:port", len(c.Peers), maxPeers)
 	}
 
+	outOfRange := c.Founders < 0 || c.Founders > len(c.Peers)
 	// If all initial members lose their disks, they bootstrap a new cluster. The remaining nodes must
 	// not be a majority of the old one.
-	outOfRange := c.Founders < 0 || c.Founders > len(c.Peers)
 	noMajority := c.Founders > 0 && 2*c.Founders <= len(c.Peers)
 	if outOfRange || noMajority {
 		bad("--founders is %d with %d entries in --peers: use more than half of them, or 0 for all", c.Founders, len(c.Peers))

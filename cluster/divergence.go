@@ -130,8 +130,8 @@ func checkNotDiverged(dir string) error {
 	return divergedError(dir, strings.TrimSpace(string(diagnosis)))
 }
 
-// divergedError explains why dir is unusable. The diagnosis is either the text of an fsm.ErrDiverged, which says what has
-// diverged, or a comparison of two configurations.
+// divergedError explains why dir is unusable. The diagnosis is either the text of an fsm.ErrDiverged, which says what
+// has diverged, or a comparison of two configurations.
 func divergedError(dir, diagnosis string) error {
 	if !strings.HasPrefix(diagnosis, fsm.ErrDiverged.Error()) {
 		diagnosis = "configuration diverged: " + diagnosis

@@ -51,7 +51,7 @@ type leaderClaim struct {
 // reportLifetime is how long the leader uses a follower's report, and a follower measures without being asked.
 const reportLifetime = 3 * health.Window
 
-// healthMeter measures this node's disk, CPU and links. Its fields are used only while the node measures as a follower.
+// healthMeter measures this node's disk, CPU and links. Its state is used only while it measures as a follower.
 type healthMeter struct {
 	n         *Node
 	measuring atomic.Bool // measureForLeader is running

@@ -80,9 +80,9 @@ func (j *joiner) correctOwnAddress(ctx context.Context, own raft.Server) string 
 		return ""
 	}
 
-	if m == nil {
-		// This node follows. The current leader has found it at the new address, but the next one may not, so ask
-		// the leader to commit that address.
+	if m == nil { // not leading
+		// The current leader has found this node at its new address, but the next one may not. Ask the leader to
+		// commit that address.
 		const trustFollowers = true
 		return j.rejoinIfExcluded(ctx, n.probes.all(ctx), trustFollowers)
 	}

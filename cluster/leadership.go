@@ -158,7 +158,7 @@ func (l *leadership) run(f FrontEnd, notify <-chan bool, stepDowns, failing <-ch
 func (l *leadership) handleNotify(gained bool) {
 	wasServing := l.leading
 
-	// A pending Takeover must not outlive its generation: appended after a later one, it would end that one's epoch.
+	// Cancel any retry. Appended after a later generation's Takeover, it would end the epoch that serves clients.
 	l.generation++
 	l.failedTries = 0
 	l.retry = nil
@@ -175,8 +175,8 @@ func (l *leadership) handleNotify(gained bool) {
 		l.host.elected(term)
 	}
 
-	// A cluster that was serving never gives way to another, so only a leader that ends an outage or a start looks
-	// for one. See "Other clusters" in doc.go.
+	// A cluster that is serving never gives way to another, so only a node that was not serving looks for one.
+	// See "Other clusters" in doc.go.
 	if !wasServing {
 		l.mayTakeOver = l.host.probeBeforeTakeover()
 	}

@@ -433,7 +433,7 @@ func (n *Node) fail(err error) {
 
 // reportFailure delivers the fatal error, as soon as the process can exit without losing the node's data.
 func (n *Node) reportFailure(err error) {
-	if n.raft.Load() != nil { // a node that has not started has no locks in memory to save
+	if n.raft.Load() != nil {
 		n.files.awaitFiles(err)
 	}
 	n.failed <- err
@@ -454,7 +454,7 @@ func (n *Node) hasFailed() bool { return n.failure() != nil }
 func (n *Node) fatalEntry(err error) {
 	switch {
 	case errors.Is(err, fsm.ErrDiverged):
-		// A restart could replay the diverged log without an error, and hide that locks were lost.
+		// A restart could replay the log that has replaced the applied entries, and so hide that locks were lost.
 		n.divergence.stopPermanently(err.Error())
 	case errors.Is(err, fsm.ErrVersion): // the data is intact, so storage.Remedy does not apply
 		n.fail(err)

@@ -237,9 +237,9 @@ func (o *otherClusters) resume() {
 	n.log.Info("resuming: the peer that belonged to another cluster is a node of this one again")
 }
 
-// probeBeforeTakeover starts a round of probes, and returns a channel that closes once the round is over and the node is
-// not superseded. It returns nil if the elected node may take over at once. The leaders of two competing clusters each
-// probe only after their election, so at least one sees the other.
+// probeBeforeTakeover starts a round of probes, and returns a channel that closes once the round is over and the node
+// is not superseded. It returns nil if the elected node may take over at once. The leaders of two competing clusters
+// each probe only after their election, so at least one sees the other.
 func (o *otherClusters) probeBeforeTakeover() <-chan struct{} {
 	n := o.n
 	isNew := !n.hadState && !n.clusterID().Known() // it has just bootstrapped, with the consent of its peers

@@ -22,7 +22,7 @@ func (h peerHandler) Probe() transport.ProbeResponse { return h.n.probes.Answer(
 func (h peerHandler) Ping(raw json.RawMessage) any {
 	n := h.n
 	var req pingRequest
-	_ = json.Unmarshal(raw, &req) // a request that this release cannot decode counts as empty
+	_ = json.Unmarshal(raw, &req) // a field that this release cannot decode requests nothing
 
 	if req.Handover != "" {
 		n.handovers.SetLatest(req.Handover)

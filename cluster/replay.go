@@ -22,14 +22,12 @@ func (p *replay) check() bool {
 		return false
 	}
 
-	// The target is fixed by the first commit index that this process learns.
 	p.target.CompareAndSwap(0, max(p.n.transport.LeaderCommit(), r.CommitIndex()))
 	target := p.target.Load()
 	reached := target > 0 && p.n.applier.last.Load() >= target
 
 	// A new leader's own commit index is too low until it has committed an entry of its term.
 	current := p.n.applier.term.Load() >= r.CurrentTerm()
-
 	if reached && current {
 		p.complete.Store(true)
 	}

@@ -74,13 +74,14 @@ const neverContacted = -1
 
 // Status returns a description of the node. It never waits for raft.
 func (n *Node) Status() Status {
-	// Check the replay first: if it ended after the table was read, an incomplete table would be reported as complete.
+	// Check the replay before reading the table. In the other order the replay could end in between, and the values
+	// of an incomplete table would be reported as complete.
 	replaying := !n.replay.check()
 	s := Status{
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),
-		LastContact: neverContacted,
-		HTTPAddr:    n.cfg.AdvertiseHTTPAddr, Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
+		LastContact: neverContacted, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
+		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
 	}
 	if replaying {
 		s.Replaying = true
@@ -177,7 +178,7 @@ func (n *Node) role() Role {
 		return RoleStopped
 	}
 
-	// Raft calls every other node a follower.
+	// To raft, a non-voter and a node outside the configuration are followers too.
 	own, isMember := n.ownServer()
 	switch {
 	case n.joiner.removed.Load():
