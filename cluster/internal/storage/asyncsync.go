@@ -48,8 +48,10 @@ func (l *asyncSyncLog) StoreLogs(logs []*raft.Log) error {
 		return l.failStopLog.StoreLogs(logs)
 	}
 	defer l.guard.fsyncs.latest.begin(1).discard()
-	last, start := logs[len(logs)-1].Index, time.Now()
-	l.deferral.requested, l.deferral.file = true, nil
+	last := logs[len(logs)-1].Index
+	start := time.Now()
+	l.deferral.requested = true
+	l.deferral.file = nil
 	err := l.guard.run(OpAppend, l.guard.timeout, func() error {
 		if err := l.store.write(logs); err != nil || l.deferral.file != nil {
 			return err

@@ -146,7 +146,8 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 		if err := os.Rename(path+TmpSuffix, path); err != nil {
 			return err
 		}
-		b.db, b.broken = next, atomicfile.SyncDir(s.dir)
+		b.db = next
+		b.broken = atomicfile.SyncDir(s.dir)
 		return b.broken
 	})
 }
@@ -166,7 +167,8 @@ func copyNewEntries(ctx context.Context, dst, src raft.LogStore) error {
 			if err := src.GetLog(index, entry); err != nil {
 				return fmt.Errorf("log entry %d: %w", index, err)
 			}
-			batch, size = append(batch, entry), size+entrySize(entry)
+			batch = append(batch, entry)
+			size += entrySize(entry)
 		}
 		if err := errors.Join(ctx.Err(), dst.StoreLogs(batch)); err != nil {
 			return err

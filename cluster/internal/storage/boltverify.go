@@ -123,7 +123,8 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 			freelist: boltOrder.Uint64(m[32:]), high: boltOrder.Uint64(m[40:]), tx: boltOrder.Uint64(m[48:]),
 		}
 		if meta.pageSize >= 512 && meta.pageSize <= 16<<20 && (!found || meta.tx > best.tx) {
-			best, found = meta, true
+			best = meta
+			found = true
 		}
 	}
 	try(0)
@@ -211,7 +212,8 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 	if _, err := c.f.ReadAt(page[:size], at); err != nil || len(page) == size {
 		return err
 	}
-	flags, count := boltOrder.Uint16(page[8:]), int(boltOrder.Uint16(page[10:]))
+	flags := boltOrder.Uint16(page[8:])
+	count := int(boltOrder.Uint16(page[10:]))
 	if flags != boltLeaf || boltHeader+count*boltElem > size {
 		_, err := c.f.ReadAt(page, at)
 		return err
@@ -222,7 +224,8 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 			return nil // checkPage reports it
 		}
 		off := boltHeader + i*boltElem
-		start, length := off+int(boltOrder.Uint32(page[off+4:])), len(key)
+		start := off + int(boltOrder.Uint32(page[off+4:]))
+		length := len(key)
 		if boltOrder.Uint32(page[off:])&boltBucket != 0 {
 			length += len(value)
 		}
@@ -234,7 +237,8 @@ func (c *boltFile) readStructure(page []byte, at int64) error {
 }
 
 func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root bool) error {
-	flags, count := boltOrder.Uint16(page[8:]), int(boltOrder.Uint16(page[10:]))
+	flags := boltOrder.Uint16(page[8:])
+	count := int(boltOrder.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
 		return fmt.Errorf("page %d has unknown type %#x", pg, flags)
 	}
@@ -250,7 +254,7 @@ func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root boo
 		if err != nil {
 			return fmt.Errorf("page %d element %d: %w", pg, i, err)
 		}
-		if cmp := bytes.Compare(prev, key); prev != nil && (cmp > 0 || i > 0 && cmp == 0) || hi != nil && bytes.Compare(key, hi) >= 0 {
+		if cmp := bytes.Compare(prev, key); (prev != nil && (cmp > 0 || (i > 0 && cmp == 0))) || (hi != nil && bytes.Compare(key, hi) >= 0) {
 			return fmt.Errorf("page %d element %d: key is out of order", pg, i)
 		}
 		prev = key
@@ -340,9 +344,13 @@ func firstBoltKey(page []byte) []byte {
 func boltElement(page []byte, i int, flags uint16) (key, value []byte, err error) {
 	off := boltHeader + i*boltElem
 	e := page[off : off+boltElem]
-	pos, ksize, vsize := uint64(boltOrder.Uint32(e)), uint64(boltOrder.Uint32(e[4:])), uint64(0)
+	pos := uint64(boltOrder.Uint32(e))
+	ksize := uint64(boltOrder.Uint32(e[4:]))
+	vsize := uint64(0)
 	if flags == boltLeaf {
-		pos, ksize, vsize = uint64(boltOrder.Uint32(e[4:])), uint64(boltOrder.Uint32(e[8:])), uint64(boltOrder.Uint32(e[12:]))
+		pos = uint64(boltOrder.Uint32(e[4:]))
+		ksize = uint64(boltOrder.Uint32(e[8:]))
+		vsize = uint64(boltOrder.Uint32(e[12:]))
 	}
 	start := uint64(off) + pos
 	if ksize == 0 || pos < boltElem || start+ksize+vsize > uint64(len(page)) {

@@ -77,7 +77,8 @@ func (g *failStop) run(op Op, limit time.Duration, fn func() error) error {
 		g.endCaller()
 		return errStoreClosed
 	}
-	w, work := g.startWatchdog(op, limit), g.progress.ofStorageCall(op)
+	w := g.startWatchdog(op, limit)
+	work := g.progress.ofStorageCall(op)
 	work.begin()
 	err := g.try(op, fn)
 	work.end()
@@ -121,7 +122,8 @@ func (w *watchdog) step() {
 	if w.steps == 0 {
 		return
 	}
-	if w.steps--; w.steps > 0 {
+	w.steps--
+	if w.steps > 0 {
 		w.timer.Reset(w.limit / watchdogSteps)
 		return
 	}

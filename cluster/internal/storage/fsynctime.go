@@ -63,7 +63,8 @@ func (w timedWrite) perFsync() time.Duration { return time.Since(w.began) / time
 func (w timedWrite) end() {
 	g := w.gauge
 	g.mu.Lock()
-	g.last, g.ended = w.perFsync(), time.Now()
+	g.last = w.perFsync()
+	g.ended = time.Now()
 	g.mu.Unlock()
 	w.discard()
 }

@@ -161,6 +161,7 @@ func (id *Identity) adopt(cid serverid.ClusterID, member bool) error {
 	if err := id.write(cid, member); err != nil {
 		return fmt.Errorf("write the cluster ID: %w", err)
 	}
-	id.cluster, id.member = cid, member
+	id.cluster = cid
+	id.member = member
 	return nil
 }

@@ -72,7 +72,8 @@ func (m *meteredLog) GetLog(index uint64, out *raft.Log) error {
 	}
 	// Once the log has changed, what was just read may already be stale.
 	if starting && m.changes == 0 && m.cached+size <= maxReplayCache {
-		m.replay[index], m.cached = *out, m.cached+size
+		m.replay[index] = *out
+		m.cached += size
 	}
 	return nil
 }
@@ -89,7 +90,8 @@ func (m *meteredLog) StoreLogs(logs []*raft.Log) error {
 	defer m.mu.Unlock()
 	m.changes++
 	if logs[0].Index != m.first+uint64(len(m.sizes)) {
-		m.first, m.sizes = logs[0].Index, nil
+		m.first = logs[0].Index
+		m.sizes = nil
 	}
 	for _, l := range logs {
 		delete(m.replay, l.Index)
@@ -116,7 +118,8 @@ func (m *meteredLog) DeleteRange(lo, hi uint64) error {
 		}
 	}
 	if from, to := m.clip(lo, hi); from == 0 {
-		m.first, m.sizes = m.first+to, m.sizes[to:]
+		m.first += to
+		m.sizes = m.sizes[to:]
 	} else {
 		m.sizes = m.sizes[:from]
 	}

@@ -134,7 +134,7 @@ func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), 
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case exists:
-		if files, err := os.ReadDir(sub); err == nil && len(files) == 0 || errors.Is(err, fs.ErrNotExist) {
+		if files, err := os.ReadDir(sub); (err == nil && len(files) == 0) || errors.Is(err, fs.ErrNotExist) {
 			return nil, explainedError{fmt.Errorf("%s should hold the log but is empty: if it is on a separate disk, "+
 				"mount it and restart the node; delete nothing; if that disk is lost, and %s", sub, Remedy)}
 		}

@@ -92,7 +92,10 @@ func (d *Stopped) readIdentity() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	d.NodeID, d.Incarnation, d.ClusterName, d.ClusterID = doc.NodeID, doc.Incarnation, doc.ClusterName, doc.ClusterID
+	d.NodeID = doc.NodeID
+	d.Incarnation = doc.Incarnation
+	d.ClusterName = doc.ClusterName
+	d.ClusterID = doc.ClusterID
 	return nil
 }
 
@@ -163,7 +166,9 @@ func (d *Stopped) readSnapshots() {
 func readSnapshot(dir string) (s StoredSnapshot, err error) {
 	s.ID = filepath.Base(dir)
 	name := parseSnapshotName(s.ID)
-	s.Term, s.Index = name[0], name[1] // known even if the files are corrupt
+	// The name gives the term and index even if the files are corrupt.
+	s.Term = name[0]
+	s.Index = name[1]
 	meta, err := readSnapshotMeta(dir)
 	if err != nil {
 		return s, err

@@ -67,11 +67,13 @@ func (d *Stopped) Records(yield func(Record) bool) {
 	if d.store.checksummed == nil || d.store.checksummed.log == nil || d.Last == 0 {
 		return
 	}
-	table, applied := seeded.NewTable(), uint64(0)
+	table := seeded.NewTable()
+	applied := uint64(0)
 	for i := range d.Snapshots {
 		if s := &d.Snapshots[i]; s.table != nil && d.First > 1 && s.Index+1 >= d.First {
 			if again, err := readSnapshot(filepath.Join(d.Dir, SnapshotsDir, s.ID)); err == nil {
-				table, applied = again.table, s.Index // a second copy, so that s.table is not modified
+				table = again.table // a second copy, so that s.table is not modified
+				applied = s.Index
 			}
 			break
 		}
@@ -86,7 +88,8 @@ func (d *Stopped) Records(yield func(Record) bool) {
 		case err != nil:
 			rec.Problem = err.Error()
 		case i == applied+1:
-			if applied = i; l.Type == raft.LogCommand {
+			applied = i
+			if l.Type == raft.LogCommand {
 				rec.outcomes(table.Apply(i, l.Data))
 			}
 		}
@@ -97,7 +100,8 @@ func (d *Stopped) Records(yield func(Record) bool) {
 }
 
 func (r *Record) fill(l *raft.Log) (err error) {
-	r.Term, r.Appended = l.Term, l.AppendedAt
+	r.Term = l.Term
+	r.Appended = l.AppendedAt
 	switch l.Type {
 	case raft.LogNoop:
 		r.Type = "noop"
@@ -109,7 +113,9 @@ func (r *Record) fill(l *raft.Log) (err error) {
 				err = fmt.Errorf("%v", p)
 			}
 		}()
-		r.Type, r.Members = "members", memberAddrs(raft.DecodeConfiguration(l.Data))
+		members := memberAddrs(raft.DecodeConfiguration(l.Data))
+		r.Type = "members" // only after decoding, so that a panic leaves the record unreadable
+		r.Members = members
 	case raft.LogCommand:
 		e, err := fsm.DecodeEntry(l.Data)
 		if errors.Is(err, fsm.ErrVersion) {
@@ -118,7 +124,9 @@ func (r *Record) fill(l *raft.Log) (err error) {
 		if err != nil {
 			return err
 		}
-		r.Type, r.Epoch, r.ClockMS = "entry", e.Epoch, e.Stamp.Milliseconds()
+		r.Type = "entry"
+		r.Epoch = e.Epoch
+		r.ClockMS = e.Stamp.Milliseconds()
 		r.Operations = newOperations(e.Ops)
 	default:
 		return fmt.Errorf("unknown entry type %d", l.Type)
@@ -132,9 +140,12 @@ func newOperations(ops []fsm.Op) (list []Operation) {
 	for i := range ops {
 		o := newOperation(&ops[i])
 		if by, n := ops[i].Breaks(); n > 0 {
-			author, breaks, o = by, n, Operation{Op: noteName, BrokenBy: by}
+			author = by
+			breaks = n
+			o = Operation{Op: noteName, BrokenBy: by}
 		} else if breaks > 0 {
-			o.BrokenBy, breaks = author, breaks-1
+			o.BrokenBy = author
+			breaks--
 		}
 		list = append(list, o)
 	}
@@ -151,7 +162,8 @@ func newOperation(op *fsm.Op) Operation {
 		o.Limit = int(op.Limit)
 	}
 	if op.Takeover != nil {
-		o.Node, o.Token = op.Takeover.NodeID, op.Takeover.TokenFloor
+		o.Node = op.Takeover.NodeID
+		o.Token = op.Takeover.TokenFloor
 	}
 	return o
 }
@@ -163,7 +175,8 @@ func (r *Record) outcomes(res fsm.Result) {
 			r.Operations[i].Outcome = outcomeNames[o.Code]
 		}
 		if o.Code == fsm.Granted {
-			r.Operations[i].Token, r.Operations[i].Slot = o.Token, int(o.Slot)
+			r.Operations[i].Token = o.Token
+			r.Operations[i].Slot = int(o.Slot)
 		}
 	}
 }

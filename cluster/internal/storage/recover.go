@@ -126,10 +126,13 @@ func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
 	var problems []error
 	for _, s := range slices.Backward(d.Snapshots) {
 		if s.Problem == nil {
-			replay, index, term = s.table, s.Index, s.Term
+			replay = s.table
+			index = s.Index
+			term = s.Term
 			break
 		}
-		if problems = append(problems, s.Problem); s.Index > d.Last {
+		problems = append(problems, s.Problem)
+		if s.Index > d.Last {
 			return nil, 0, 0, d.unrecoverable(problems...)
 		}
 	}
@@ -146,7 +149,8 @@ func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
 				return nil, 0, 0, d.unrecoverable(res.Err)
 			}
 		}
-		index, term = l.Index, l.Term
+		index = l.Index
+		term = l.Term
 	}
 	if replay.Epoch() == 0 {
 		return nil, 0, 0, fmt.Errorf("%s never belonged to a cluster with a leader: there is nothing to recover", d.Dir)

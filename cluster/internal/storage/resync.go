@@ -80,7 +80,8 @@ func rewritePrefix(path string, size int64) error {
 		return err
 	}
 	defer f.Close()
-	page, zeros := make([]byte, 4096), make([]byte, 4096)
+	page := make([]byte, 4096)
+	zeros := make([]byte, 4096)
 	for at := int64(0); ; at += int64(len(page)) {
 		n, err := f.ReadAt(page, at)
 		if !bytes.Equal(page[:n], zeros[:n]) {
@@ -88,7 +89,7 @@ func rewritePrefix(path string, size int64) error {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) || err == nil && at+int64(n) >= size {
+		if errors.Is(err, io.EOF) || (err == nil && at+int64(n) >= size) {
 			return f.Sync()
 		}
 		if err != nil {

@@ -69,7 +69,8 @@ func (s *Store) firstKept(first uint64) (uint64, error) {
 	if err != nil || len(snaps) < 2 {
 		return first, err
 	}
-	newest, previous := snaps[0].Index, snaps[1].Index
+	newest := snaps[0].Index
+	previous := snaps[1].Index
 	behind := func(entries uint64) uint64 { return newest - min(newest, entries) }
 	keep := s.spanStart(max(first, behind(s.retention.TrailingLogs)), newest, TrailingRatio*s.ByteThreshold(snaps))
 	return min(keep, previous, behind(s.retention.MinTrailingLogs)), nil
@@ -78,7 +79,8 @@ func (s *Store) firstKept(first uint64) (uint64, error) {
 // spanStart walks the log backwards from hi and returns the index at which it has passed limit
 // bytes, or lo. It reads those entries whose size is not known yet, which predate this process.
 func (s *Store) spanStart(lo, hi, limit uint64) uint64 {
-	for index, sum := hi, uint64(0); index > lo; index-- {
+	var sum uint64
+	for index := hi; index > lo; index-- {
 		size := s.metered.bytes(index, index)
 		if size == 0 {
 			// The snapshot covers this entry, so an unreadable one is no reason to fail the node.
@@ -86,7 +88,8 @@ func (s *Store) spanStart(lo, hi, limit uint64) uint64 {
 			_ = s.guard.try(opMeasureEntry, func() error { return s.metered.GetLog(index, &entry) })
 			size = entrySize(&entry)
 		}
-		if sum += size; sum >= limit {
+		sum += size
+		if sum >= limit {
 			return index
 		}
 	}

@@ -42,7 +42,8 @@ func parseSnapshotName(id string) (n [3]uint64) {
 
 // CompareSnapshots orders snapshot names by term, index and time.
 func CompareSnapshots(a, b string) int {
-	x, y := parseSnapshotName(a), parseSnapshotName(b)
+	x := parseSnapshotName(a)
+	y := parseSnapshotName(b)
 	return slices.Compare(x[:], y[:])
 }
 

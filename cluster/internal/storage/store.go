@@ -125,7 +125,8 @@ func Open(o Options) (*Store, error) {
 
 // open verifies and repairs the locked directory, builds the layers of the log, and returns the identity.
 func (s *Store) open(o *Options) (*Identity, error) {
-	log, lg := o.Logger, logging.NewRaftLogger(o.Logger)
+	log := o.Logger
+	lg := logging.NewRaftLogger(o.Logger)
 	id, err := loadIdentity(o)
 	exists := err == nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -151,8 +152,10 @@ func (s *Store) open(o *Options) (*Identity, error) {
 	}
 	values := &boltLog{db: s.bolt}
 	if s.wal == nil {
-		s.boltLog, s.guard.fsyncs.perAppend = values, boltFsyncs
-		s.checksummed.kv, s.checksummed.log = s.boltLog, s.boltLog
+		s.boltLog = values
+		s.guard.fsyncs.perAppend = boltFsyncs
+		s.checksummed.kv = s.boltLog
+		s.checksummed.log = s.boltLog
 	}
 	s.metered = newMeteredLog(s.checksummed.log, first, last, o.Retention.SnapshotBytes/checksPerThreshold, s.guard.starting.Load)
 	s.checksummed.log = s.metered
@@ -173,8 +176,10 @@ func (s *Store) open(o *Options) (*Identity, error) {
 	}
 	s.Snapshots = s.snapshots
 	s.Stable = &stableStore{guard: g, store: s.checksummed, bolt: values.write}
-	s.async.failStopLog, s.async.needsFollowers = failStopLog{guard: g, store: s.checksummed}, o.NeedsFollowers
-	s.truncated.asyncSyncLog, s.truncated.owner = &s.async, s
+	s.async.failStopLog = failStopLog{guard: g, store: s.checksummed}
+	s.async.needsFollowers = o.NeedsFollowers
+	s.truncated.asyncSyncLog = &s.async
+	s.truncated.owner = s
 	if s.Log, err = raft.NewLogCache(logCacheSize, &s.truncated); err != nil {
 		return nil, err
 	}

@@ -32,8 +32,10 @@ func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 	if closed, _, err := tail.Sealed(); err != nil || !closed {
 		return err
 	}
-	next, entries := old, []types.LogEntry(nil)
-	next.ID, next.CreateTime = state.NextSegmentID, time.Now()
+	next := old
+	var entries []types.LogEntry
+	next.ID = state.NextSegmentID
+	next.CreateTime = time.Now()
 	next.BaseIndex = max(old.BaseIndex, old.MinIndex)
 	size := uint64(SegmentSize) // space for further appends
 	for i := next.BaseIndex; i <= tail.LastIndex(); i++ {

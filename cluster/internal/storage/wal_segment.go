@@ -67,7 +67,9 @@ func (f *segmentFile) resume(end int64) error {
 	if _, err := f.File.ReadAt(buf[:end-at], at); err != nil {
 		return err
 	}
-	f.buf, f.start, f.end = buf, at, end
+	f.buf = buf
+	f.start = at
+	f.end = end
 	return nil
 }
 
@@ -101,8 +103,11 @@ func (f *segmentFile) write() error {
 	if err := f.writeBlocks(f.buf[:to-f.start]); err != nil {
 		return err
 	}
-	f.dirty, f.initialized = false, max(f.initialized, to)
-	if have, full := f.end-f.start, (f.end-f.start)&^(blockSize-1); full > 0 {
+	f.dirty = false
+	f.initialized = max(f.initialized, to)
+	have := f.end - f.start
+	full := have &^ (blockSize - 1)
+	if full > 0 {
 		clear(f.buf[copy(f.buf, f.buf[full:have]):have])
 		f.start += full
 	}
@@ -112,7 +117,8 @@ func (f *segmentFile) write() error {
 func (f *segmentFile) writeBlocks(b []byte) (err error) {
 	if f.direct != nil && !f.directRefused {
 		_, err = f.direct.WriteAt(b, f.start)
-		if f.directRefused = errors.Is(err, syscall.EINVAL); !f.directRefused { // EINVAL: for example, larger blocks
+		f.directRefused = errors.Is(err, syscall.EINVAL) // for example, the disk has larger blocks
+		if !f.directRefused {
 			return err
 		}
 	}

@@ -85,8 +85,10 @@ func (m *watermark) decode(b []byte) error {
 	if binary.BigEndian.Uint32(b[watermarkLen-4:]) != crc32.Checksum(b[:watermarkLen-4], crcTable) {
 		return errChecksum
 	}
-	m.last, m.term = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
-	m.voteTerm, m.candidate = binary.BigEndian.Uint64(b[24:]), binary.BigEndian.Uint32(b[32:])
+	m.last = binary.BigEndian.Uint64(b[8:])
+	m.term = binary.BigEndian.Uint64(b[16:])
+	m.voteTerm = binary.BigEndian.Uint64(b[24:])
+	m.candidate = binary.BigEndian.Uint32(b[32:])
 	return nil
 }
 
@@ -167,7 +169,8 @@ func (m *watermark) noteValue(k, v []byte) error {
 	case bytes.Equal(k, keyCurrentTerm):
 		m.term = binary.BigEndian.Uint64(v)
 	case bytes.Equal(k, keyLastVoteTerm):
-		m.voteTerm, m.candidate = binary.BigEndian.Uint64(v), 0
+		m.voteTerm = binary.BigEndian.Uint64(v)
+		m.candidate = 0
 	case bytes.Equal(k, keyLastVoteCand):
 		m.candidate = crc32.Checksum(v, crcTable)
 	default:
