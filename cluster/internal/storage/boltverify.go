@@ -16,21 +16,78 @@ import (
 // and a truncated file faults in its memory map. The whole page tree is therefore verified with plain reads
 // before bbolt opens the file.
 
+// The constants below describe bbolt's file format. They mirror the structs in its package internal/common, which
+// cannot be imported. A name that ends in At is the offset of a field within its struct.
+
+// The page header (Page).
 const (
-	boltMagic    = 0xED0CDAED
-	boltVersion  = 2
+	boltPageIDAt       = 0  // uint64
+	boltPageTypeAt     = 8  // uint16
+	boltPageCountAt    = 10 // uint16: the number of elements, which follow the header
+	boltPageOverflowAt = 12 // uint32: the number of further pages that this one extends into
+	boltHeaderLen      = 16
+)
+
+// The page types.
+const (
 	boltBranch   = 0x01
 	boltLeaf     = 0x02
 	boltFreelist = 0x10
-	boltHeader   = 16 // id:8 flags:2 count:2 overflow:4
-	boltElem     = 16 // branch: pos:4 ksize:4 pgid:8; leaf: flags:4 pos:4 ksize:4 vsize:4
-	boltMetaLen  = 64
-	boltBucket   = 0x01
-	boltMaxDepth = 32
+)
 
+// The body of a meta page (Meta).
+const (
+	boltMetaMagicAt     = 0  // uint32
+	boltMetaVersionAt   = 4  // uint32
+	boltMetaPageSizeAt  = 8  // uint32
+	boltMetaRootAt      = 16 // uint64: the page ID in the root bucket's header
+	boltMetaFreelistAt  = 32 // uint64
+	boltMetaAllocatedAt = 40 // uint64
+	boltMetaTxAt        = 48 // uint64
+	boltMetaChecksumAt  = 56 // uint64: FNV-1a of the fields before it
+	boltMetaLen         = 64
+
+	boltMagic     = 0xED0CDAED
+	boltVersion   = 2
+	boltMetaPages = 2 // pages 0 and 1, which transactions write in turn
+)
+
+// The elements of a branch (branchPageElement) and of a leaf (leafPageElement). The position of a key is relative to
+// its element, and a leaf's value follows its key.
+const (
+	boltBranchKeyPosAt  = 0 // uint32
+	boltBranchKeySizeAt = 4 // uint32
+	boltBranchChildAt   = 8 // uint64: a page ID
+
+	boltLeafFlagsAt     = 0  // uint32
+	boltLeafKeyPosAt    = 4  // uint32
+	boltLeafKeySizeAt   = 8  // uint32
+	boltLeafValueSizeAt = 12 // uint32
+
+	boltElementLen = 16
+	boltBucketFlag = 0x01 // in a leaf element's flags: the value is a bucket
+)
+
+// The header of a bucket's value (InBucket).
+const (
+	boltBucketRootAt    = 0 // uint64: a page ID, or boltInlineBucket
+	boltBucketHeaderLen = 16
+
+	boltInlineBucket = 0 // as the root's page ID: the bucket's only page follows the header
+)
+
+// The freelist, whose elements are page IDs.
+const (
 	boltPageIDLen    = 8
 	boltNoFreelist   = math.MaxUint64 // as the freelist's page ID: bbolt derives the list from the tree
 	boltLongFreelist = math.MaxUint16 // as the freelist's count: the first element holds the real count
+)
+
+// Limits beyond which a file counts as corrupt.
+const (
+	boltMinPageSize = 512
+	boltMaxPageSize = 16 << 20
+	boltMaxDepth    = 32
 )
 
 // boltAccess says how a file is going to be opened. A reader tolerates damage that affects only writes,
@@ -44,18 +101,21 @@ const (
 
 var boltOrder = binary.NativeEndian // bbolt uses the machine's byte order
 
+// boltMeta is the content of a meta page.
 type boltMeta struct {
-	pageSize   uint32
-	root, high uint64 // root page; first page ID that was never allocated
-	freelist   uint64 // page that lists the free pages, or boltNoFreelist
-	tx         uint64
+	pageSize  uint32
+	root      uint64 // root page of the tree
+	allocated uint64 // number of pages, and so the first page ID that was never allocated
+	freelist  uint64 // page that lists the free pages, or boltNoFreelist
+	tx        uint64 // ID of the transaction that wrote the page
 }
 
-type boltFile struct {
+// boltVerifier is the state of one call of verifyBolt.
+type boltVerifier struct {
 	f       *os.File
 	access  boltAccess
 	meta    boltMeta
-	seen    []bool
+	seen    []bool          // by page ID: a reference to the page has been found
 	buckets map[string]bool // names at the root
 }
 
@@ -67,32 +127,36 @@ func verifyBolt(path string, access boltAccess, wantBuckets ...string) error {
 		return err
 	}
 	defer f.Close()
-	st, err := f.Stat()
+	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
-	if st.Size() == 0 {
+	if info.Size() == 0 {
 		return errors.New("the file is empty")
 	}
-	c := &boltFile{f: f, access: access, buckets: map[string]bool{}}
-	if c.meta, err = readBoltMeta(f, st.Size()); err != nil {
+
+	v := &boltVerifier{f: f, access: access, buckets: map[string]bool{}}
+	if v.meta, err = readBoltMeta(f, info.Size()); err != nil {
 		return err
 	}
-	pages := uint64(st.Size()) / uint64(c.meta.pageSize)
-	if c.meta.high > pages {
-		return fmt.Errorf("the file is truncated: %d pages of %d bytes, expected at least %d", pages, c.meta.pageSize, c.meta.high)
+	pages := uint64(info.Size()) / uint64(v.meta.pageSize)
+	if v.meta.allocated > pages {
+		return fmt.Errorf("the file is truncated: %d pages of %d bytes, expected at least %d",
+			pages, v.meta.pageSize, v.meta.allocated)
 	}
-	c.seen = make([]bool, c.meta.high)
-	if err := c.walk(c.meta.root, nil, nil, 0, true); err != nil {
+
+	v.seen = make([]bool, v.meta.allocated)
+	if err := v.walk(v.meta.root, nil, nil, 0, true); err != nil {
 		return err
 	}
 	for _, b := range wantBuckets {
-		if !c.buckets[b] {
+		if !v.buckets[b] {
 			return fmt.Errorf("bucket %q is missing", b)
 		}
 	}
-	if access == forWriting && c.meta.freelist != boltNoFreelist {
-		if err := c.checkFreelist(); err != nil {
+
+	if access == forWriting && v.meta.freelist != boltNoFreelist {
+		if err := v.checkFreelist(); err != nil {
 			return fmt.Errorf("freelist: %w", err)
 		}
 	}
@@ -105,35 +169,49 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 	found := false
 	var failed error // an I/O error, which is more useful than "not found"
 	try := func(off int64) {
-		buf := make([]byte, boltHeader+boltMetaLen)
+		buf := make([]byte, boltHeaderLen+boltMetaLen)
 		if _, err := f.ReadAt(buf, off); err != nil {
 			if failed == nil && !errors.Is(err, io.EOF) {
 				failed = err
 			}
 			return
 		}
-		m := buf[boltHeader:]
+
+		body := buf[boltHeaderLen:]
 		sum := fnv.New64a()
-		_, _ = sum.Write(m[:56])
-		if boltOrder.Uint32(m) != boltMagic || boltOrder.Uint32(m[4:]) != boltVersion || boltOrder.Uint64(m[56:]) != sum.Sum64() {
+		_, _ = sum.Write(body[:boltMetaChecksumAt])
+		knownFormat := boltOrder.Uint32(body[boltMetaMagicAt:]) == boltMagic &&
+			boltOrder.Uint32(body[boltMetaVersionAt:]) == boltVersion
+		intact := boltOrder.Uint64(body[boltMetaChecksumAt:]) == sum.Sum64()
+		if !knownFormat || !intact {
 			return
 		}
+
 		meta := boltMeta{
-			pageSize: boltOrder.Uint32(m[8:]), root: boltOrder.Uint64(m[16:]),
-			freelist: boltOrder.Uint64(m[32:]), high: boltOrder.Uint64(m[40:]), tx: boltOrder.Uint64(m[48:]),
+			pageSize:  boltOrder.Uint32(body[boltMetaPageSizeAt:]),
+			root:      boltOrder.Uint64(body[boltMetaRootAt:]),
+			freelist:  boltOrder.Uint64(body[boltMetaFreelistAt:]),
+			allocated: boltOrder.Uint64(body[boltMetaAllocatedAt:]),
+			tx:        boltOrder.Uint64(body[boltMetaTxAt:]),
 		}
-		if meta.pageSize >= 512 && meta.pageSize <= 16<<20 && (!found || meta.tx > best.tx) {
+		plausible := meta.pageSize >= boltMinPageSize && meta.pageSize <= boltMaxPageSize
+		newest := !found || meta.tx > best.tx
+		if plausible && newest {
 			best = meta
 			found = true
 		}
 	}
+
+	// The second meta page lies one page into the file. If the first cannot tell the page size, search the powers of
+	// two from 1 KiB, as bbolt does.
 	try(0)
 	if found {
 		try(int64(best.pageSize))
 	}
-	for off := int64(1024); !found && off <= 16<<20 && off < size; off *= 2 {
+	for off := int64(1024); !found && off <= boltMaxPageSize && off < size; off *= 2 {
 		try(off)
 	}
+
 	switch {
 	case found:
 		return best, nil
@@ -143,218 +221,259 @@ func readBoltMeta(f io.ReaderAt, size int64) (best boltMeta, err error) {
 	return best, errors.New("not a bbolt file, or both meta pages are corrupt")
 }
 
-// walk verifies the subtree at page pg, whose keys must satisfy lo <= key < hi. A nil bound is open.
-func (c *boltFile) walk(pg uint64, lo, hi []byte, depth int, root bool) error {
+// walk verifies the subtree at pageID, whose keys must satisfy lo <= key < hi. A nil bound is open. inRoot says that
+// the page belongs to the root bucket, which holds only other buckets.
+func (v *boltVerifier) walk(pageID uint64, lo, hi []byte, depth int, inRoot bool) error {
 	if depth > boltMaxDepth {
-		return fmt.Errorf("page %d: the tree is too deep", pg)
+		return fmt.Errorf("page %d: the tree is too deep", pageID)
 	}
-	page, err := c.load(pg)
+	page, err := v.load(pageID)
 	if err != nil {
 		return err
 	}
-	if err := c.checkPage(pg, page, lo, hi, depth, root); err != nil {
+	if err := v.checkPage(pageID, page, lo, hi, depth, inRoot); err != nil {
 		return err
 	}
+
 	// When bbolt rewrites a page, it finds the parent's element by the page's first key. If the two keys differ,
 	// it adds a second element, and the old one points to a page that is then reused.
 	hasParent := lo != nil
-	if c.access == forWriting && hasParent && !bytes.Equal(firstBoltKey(page), lo) {
-		return fmt.Errorf("page %d does not begin with the key that its parent lists", pg)
+	if v.access == forWriting && hasParent && !bytes.Equal(firstBoltKey(page), lo) {
+		return fmt.Errorf("page %d does not begin with the key that its parent lists", pageID)
 	}
 	return nil
 }
 
 // mark records a reference to a page. A page has at most one, from the tree or from the freelist.
-func (c *boltFile) mark(pg uint64) error {
-	if pg < 2 || pg >= c.meta.high {
-		return fmt.Errorf("page %d is out of range", pg)
+func (v *boltVerifier) mark(pageID uint64) error {
+	if pageID < boltMetaPages || pageID >= v.meta.allocated {
+		return fmt.Errorf("page %d is out of range", pageID)
 	}
-	if c.seen[pg] {
-		return fmt.Errorf("page %d is used twice", pg)
+	if v.seen[pageID] {
+		return fmt.Errorf("page %d is used twice", pageID)
 	}
-	c.seen[pg] = true
+	v.seen[pageID] = true
 	return nil
 }
 
 // load reads a page with its overflow pages and marks them as seen.
-func (c *boltFile) load(pg uint64) ([]byte, error) {
-	size := uint64(c.meta.pageSize)
-	if err := c.mark(pg); err != nil {
+func (v *boltVerifier) load(pageID uint64) ([]byte, error) {
+	size := uint64(v.meta.pageSize)
+	if err := v.mark(pageID); err != nil {
 		return nil, err
 	}
-	var head [boltHeader]byte
-	if _, err := c.f.ReadAt(head[:], int64(pg*size)); err != nil {
-		return nil, fmt.Errorf("page %d: %w", pg, err)
+
+	var head [boltHeaderLen]byte
+	if _, err := v.f.ReadAt(head[:], int64(pageID*size)); err != nil {
+		return nil, fmt.Errorf("page %d: %w", pageID, err)
 	}
-	over := uint64(boltOrder.Uint32(head[12:]))
-	if id := boltOrder.Uint64(head[:]); id != pg {
-		return nil, fmt.Errorf("page %d has page ID %d in its header", pg, id)
+	overflow := uint64(boltOrder.Uint32(head[boltPageOverflowAt:]))
+	if id := boltOrder.Uint64(head[boltPageIDAt:]); id != pageID {
+		return nil, fmt.Errorf("page %d has page ID %d in its header", pageID, id)
 	}
-	if over >= c.meta.high-pg {
-		return nil, fmt.Errorf("page %d extends past the end of the file", pg)
+
+	if overflow >= v.meta.allocated-pageID {
+		return nil, fmt.Errorf("page %d extends past the end of the file", pageID)
 	}
-	for i := pg + 1; i <= pg+over; i++ {
-		if err := c.mark(i); err != nil {
+	for i := pageID + 1; i <= pageID+overflow; i++ {
+		if err := v.mark(i); err != nil {
 			return nil, err
 		}
 	}
-	page := make([]byte, (over+1)*size)
-	if err := c.readStructure(page, int64(pg*size)); err != nil {
-		return nil, fmt.Errorf("page %d: %w", pg, err)
+
+	page := make([]byte, (overflow+1)*size)
+	if err := v.readStructure(page, int64(pageID*size)); err != nil {
+		return nil, fmt.Errorf("page %d: %w", pageID, err)
 	}
 	return page, nil
 }
 
 // readStructure fills page from offset at, but skips plain values in a leaf's overflow. Those are log
 // entries, most of the file, and have a checksum that is verified when they are used.
-func (c *boltFile) readStructure(page []byte, at int64) error {
-	size := int(c.meta.pageSize)
-	if _, err := c.f.ReadAt(page[:size], at); err != nil || len(page) == size {
+func (v *boltVerifier) readStructure(page []byte, at int64) error {
+	size := int(v.meta.pageSize)
+	if _, err := v.f.ReadAt(page[:size], at); err != nil {
 		return err
 	}
-	flags := boltOrder.Uint16(page[8:])
-	count := int(boltOrder.Uint16(page[10:]))
-	if flags != boltLeaf || boltHeader+count*boltElem > size {
-		_, err := c.f.ReadAt(page, at)
+	if len(page) == size {
+		return nil // no overflow
+	}
+
+	// Values can be skipped only in a leaf, and only if the elements that locate them have been read already.
+	pageType := boltPageType(page)
+	count := boltPageCount(page)
+	if pageType != boltLeaf || boltElementAt(count) > size {
+		_, err := v.f.ReadAt(page, at)
 		return err
 	}
+
 	for i := range count {
-		key, value, err := boltElement(page, i, flags)
+		key, value, err := boltElement(page, i, pageType)
 		if err != nil {
 			return nil // checkPage reports it
 		}
-		off := boltHeader + i*boltElem
-		start := off + int(boltOrder.Uint32(page[off+4:]))
+		off := boltElementAt(i)
+		start := off + int(boltOrder.Uint32(page[off+boltLeafKeyPosAt:]))
 		length := len(key)
-		if boltOrder.Uint32(page[off:])&boltBucket != 0 {
+		if isBoltBucket(page, i) {
 			length += len(value)
 		}
-		if _, err := c.f.ReadAt(page[start:start+length], at+int64(start)); err != nil {
+		if _, err := v.f.ReadAt(page[start:start+length], at+int64(start)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *boltFile) checkPage(pg uint64, page, lo, hi []byte, depth int, root bool) error {
-	flags := boltOrder.Uint16(page[8:])
-	count := int(boltOrder.Uint16(page[10:]))
-	if flags != boltBranch && flags != boltLeaf {
-		return fmt.Errorf("page %d has unknown type %#x", pg, flags)
+// checkPage verifies the elements of a branch or leaf, and the subtrees and buckets that they refer to. The page is
+// the one at pageID, or an inline page within it. The other arguments are those of walk.
+func (v *boltVerifier) checkPage(pageID uint64, page, lo, hi []byte, depth int, inRoot bool) error {
+	pageType := boltPageType(page)
+	count := boltPageCount(page)
+	if pageType != boltBranch && pageType != boltLeaf {
+		return fmt.Errorf("page %d has unknown type %#x", pageID, pageType)
 	}
-	if boltHeader+count*boltElem > len(page) {
-		return fmt.Errorf("page %d has too many elements (%d)", pg, count)
+	if boltElementAt(count) > len(page) {
+		return fmt.Errorf("page %d has too many elements (%d)", pageID, count)
 	}
-	if flags == boltBranch && count == 0 {
-		return fmt.Errorf("page %d is an empty branch", pg)
+	if pageType == boltBranch && count == 0 {
+		return fmt.Errorf("page %d is an empty branch", pageID)
 	}
+
 	prev := lo
 	for i := range count {
-		key, rest, err := boltElement(page, i, flags)
+		key, value, err := boltElement(page, i, pageType)
 		if err != nil {
-			return fmt.Errorf("page %d element %d: %w", pg, i, err)
+			return fmt.Errorf("page %d element %d: %w", pageID, i, err)
 		}
-		if cmp := bytes.Compare(prev, key); (prev != nil && (cmp > 0 || (i > 0 && cmp == 0))) || (hi != nil && bytes.Compare(key, hi) >= 0) {
-			return fmt.Errorf("page %d element %d: key is out of order", pg, i)
+
+		// Keys ascend strictly, but the first one may equal the lower bound.
+		order := bytes.Compare(prev, key)
+		repeated := i > 0 && order == 0
+		tooLow := prev != nil && (order > 0 || repeated)
+		tooHigh := hi != nil && bytes.Compare(key, hi) >= 0
+		if tooLow || tooHigh {
+			return fmt.Errorf("page %d element %d: key is out of order", pageID, i)
 		}
 		prev = key
-		off := boltHeader + i*boltElem
+
 		switch {
-		case flags == boltBranch:
+		case pageType == boltBranch:
+			// A child's keys end where those of the next child begin.
 			next := hi
 			if i+1 < count {
-				if next, _, err = boltElement(page, i+1, flags); err != nil {
-					return fmt.Errorf("page %d element %d: %w", pg, i+1, err)
+				if next, _, err = boltElement(page, i+1, pageType); err != nil {
+					return fmt.Errorf("page %d element %d: %w", pageID, i+1, err)
 				}
 			}
-			if err := c.walk(boltOrder.Uint64(page[off+8:]), key, next, depth+1, root); err != nil {
+			child := boltOrder.Uint64(page[boltElementAt(i)+boltBranchChildAt:])
+			if err := v.walk(child, key, next, depth+1, inRoot); err != nil {
 				return err
 			}
-		case boltOrder.Uint32(page[off:])&boltBucket != 0:
-			if err := c.checkBucket(pg, rest, depth); err != nil {
+		case isBoltBucket(page, i):
+			if err := v.checkBucket(pageID, value, depth); err != nil {
 				return err
 			}
-			if root {
-				c.buckets[string(key)] = true
+			if inRoot {
+				v.buckets[string(key)] = true
 			}
-		case root:
-			return fmt.Errorf("page %d element %d: root element is not marked as a bucket", pg, i)
+		case inRoot:
+			return fmt.Errorf("page %d element %d: root element is not marked as a bucket", pageID, i)
 		}
 	}
 	return nil
 }
 
 // checkBucket follows a bucket's root page, or checks the page inlined in its value.
-func (c *boltFile) checkBucket(pg uint64, value []byte, depth int) error {
-	if len(value) < 16 {
-		return fmt.Errorf("page %d: bucket header is truncated", pg)
+func (v *boltVerifier) checkBucket(pageID uint64, value []byte, depth int) error {
+	if len(value) < boltBucketHeaderLen {
+		return fmt.Errorf("page %d: bucket header is truncated", pageID)
 	}
-	if root := boltOrder.Uint64(value); root != 0 {
-		return c.walk(root, nil, nil, depth+1, false)
+	if root := boltOrder.Uint64(value[boltBucketRootAt:]); root != boltInlineBucket {
+		return v.walk(root, nil, nil, depth+1, false)
 	}
-	inline := value[16:]
-	if len(inline) < boltHeader || boltOrder.Uint16(inline[8:]) != boltLeaf {
-		return fmt.Errorf("page %d: inline bucket page is corrupt", pg)
+
+	inline := value[boltBucketHeaderLen:]
+	if len(inline) < boltHeaderLen || boltPageType(inline) != boltLeaf {
+		return fmt.Errorf("page %d: inline bucket page is corrupt", pageID)
 	}
 	// An inline page has ID 0. With another ID, bbolt would free that page when the bucket gets a page of its own.
-	if id := boltOrder.Uint64(inline); id != 0 && c.access == forWriting {
-		return fmt.Errorf("page %d: inline bucket has page ID %d in its header", pg, id)
+	if id := boltOrder.Uint64(inline[boltPageIDAt:]); id != 0 && v.access == forWriting {
+		return fmt.Errorf("page %d: inline bucket has page ID %d in its header", pageID, id)
 	}
-	return c.checkPage(pg, inline, nil, nil, depth+1, false)
+	return v.checkPage(pageID, inline, nil, nil, depth+1, false)
 }
 
 // checkFreelist verifies that bbolt may overwrite each page on the freelist. It needs the marks that walk leaves
 // in seen. A free page that is missing from the list only wastes space, and is accepted.
-func (c *boltFile) checkFreelist() error {
-	pg := c.meta.freelist
-	page, err := c.load(pg)
+func (v *boltVerifier) checkFreelist() error {
+	pageID := v.meta.freelist
+	page, err := v.load(pageID)
 	if err != nil {
 		return err
 	}
-	if flags := boltOrder.Uint16(page[8:]); flags != boltFreelist {
-		return fmt.Errorf("page %d has the wrong type %#x", pg, flags)
+	if pageType := boltPageType(page); pageType != boltFreelist {
+		return fmt.Errorf("page %d has the wrong type %#x", pageID, pageType)
 	}
-	count := uint64(boltOrder.Uint16(page[10:]))
-	ids := page[boltHeader:]
+
+	count := uint64(boltPageCount(page))
+	ids := page[boltHeaderLen:]
 	if count == boltLongFreelist {
 		count = boltOrder.Uint64(ids)
 		ids = ids[boltPageIDLen:]
 	}
 	if count > uint64(len(ids)/boltPageIDLen) {
-		return fmt.Errorf("page %d has too many elements (%d)", pg, count)
+		return fmt.Errorf("page %d has too many elements (%d)", pageID, count)
 	}
+
 	for id := range slices.Chunk(ids[:count*boltPageIDLen], boltPageIDLen) {
-		if err := c.mark(boltOrder.Uint64(id)); err != nil {
+		if err := v.mark(boltOrder.Uint64(id)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+func boltPageType(page []byte) uint16 { return boltOrder.Uint16(page[boltPageTypeAt:]) }
+func boltPageCount(page []byte) int   { return int(boltOrder.Uint16(page[boltPageCountAt:])) }
+
+// boltElementAt returns the offset of element i in its page, which is also where the elements before it end.
+func boltElementAt(i int) int { return boltHeaderLen + i*boltElementLen }
+
+// isBoltBucket reports whether the value of a leaf's element i is a bucket.
+func isBoltBucket(leaf []byte, i int) bool {
+	return boltOrder.Uint32(leaf[boltElementAt(i)+boltLeafFlagsAt:])&boltBucketFlag != 0
+}
+
 // firstBoltKey returns the first key of a verified page, or nil if the page is empty.
 func firstBoltKey(page []byte) []byte {
-	if count := boltOrder.Uint16(page[10:]); count == 0 {
+	if boltPageCount(page) == 0 {
 		return nil
 	}
-	key, _, _ := boltElement(page, 0, boltOrder.Uint16(page[8:]))
+	key, _, _ := boltElement(page, 0, boltPageType(page))
 	return key
 }
 
 // boltElement returns the key and, on a leaf, the value of element i, within the page.
-func boltElement(page []byte, i int, flags uint16) (key, value []byte, err error) {
-	off := boltHeader + i*boltElem
-	e := page[off : off+boltElem]
-	pos := uint64(boltOrder.Uint32(e))
-	ksize := uint64(boltOrder.Uint32(e[4:]))
-	vsize := uint64(0)
-	if flags == boltLeaf {
-		pos = uint64(boltOrder.Uint32(e[4:]))
-		ksize = uint64(boltOrder.Uint32(e[8:]))
-		vsize = uint64(boltOrder.Uint32(e[12:]))
+func boltElement(page []byte, i int, pageType uint16) (key, value []byte, err error) {
+	off := boltElementAt(i)
+	element := page[off : off+boltElementLen]
+	var keyPos, keySize, valueSize uint64
+	if pageType == boltLeaf {
+		keyPos = uint64(boltOrder.Uint32(element[boltLeafKeyPosAt:]))
+		keySize = uint64(boltOrder.Uint32(element[boltLeafKeySizeAt:]))
+		valueSize = uint64(boltOrder.Uint32(element[boltLeafValueSizeAt:]))
+	} else {
+		keyPos = uint64(boltOrder.Uint32(element[boltBranchKeyPosAt:]))
+		keySize = uint64(boltOrder.Uint32(element[boltBranchKeySizeAt:]))
 	}
-	start := uint64(off) + pos
-	if ksize == 0 || pos < boltElem || start+ksize+vsize > uint64(len(page)) {
+
+	keyStart := uint64(off) + keyPos
+	keyEnd := keyStart + keySize
+	valueEnd := keyEnd + valueSize
+	overlapsElement := keyPos < boltElementLen
+	if keySize == 0 || overlapsElement || valueEnd > uint64(len(page)) {
 		return nil, nil, errors.New("points outside its page")
 	}
-	return page[start : start+ksize], page[start+ksize : start+ksize+vsize], nil
+	return page[keyStart:keyEnd], page[keyEnd:valueEnd], nil
 }

@@ -187,7 +187,7 @@ func TestLongFreelist(t *testing.T) {
 		t.Fatal(err)
 	}
 	damageBolt(t, sample.path, func(content []byte, meta boltMeta) {
-		elements := content[meta.freelist*samplePageSize+boltHeader:]
+		elements := content[meta.freelist*samplePageSize+boltHeaderLen:]
 		count := boltOrder.Uint64(elements)
 		boltOrder.PutUint64(elements[count*boltPageIDLen:], meta.root)
 	})
@@ -229,7 +229,7 @@ func TestRecoverToleratesDamageThatAffectsOnlyWrites(t *testing.T) {
 		damage                 func(content []byte, meta boltMeta)
 	}{
 		{"used twice", LogStoreWAL, segmentList, func(content []byte, meta boltMeta) {
-			boltOrder.PutUint64(page(content, meta, meta.freelist)[boltHeader:], meta.root)
+			boltOrder.PutUint64(page(content, meta, meta.freelist)[boltHeaderLen:], meta.root)
 		}},
 		{"page ID 0", LogStoreWAL, segmentList, func(content []byte, meta boltMeta) {
 			clear(page(content, meta, meta.freelist))

@@ -28,7 +28,7 @@ func rollBack(path string) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt([]byte{0xff, 0xff}, int64(meta.tx%2)*int64(meta.pageSize)+boltHeader+60)
+	_, err = f.WriteAt([]byte{0xff, 0xff}, int64(meta.tx%2)*int64(meta.pageSize)+boltHeaderLen+boltMetaChecksumAt+4)
 	return err
 }
 
