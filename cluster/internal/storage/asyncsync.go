@@ -44,34 +44,46 @@ func (l *asyncSyncLog) StoreLogs(logs []*raft.Log) error {
 	if err := l.waitPending(); err != nil {
 		return err
 	}
-	if l.deferral == nil || !l.needsFollowers() || hasConfiguration(logs) {
+
+	mayDefer := l.deferral != nil && l.needsFollowers() && !hasConfiguration(logs)
+	if !mayDefer {
 		return l.failStopLog.StoreLogs(logs)
 	}
+
+	// Append, and ask the segment to leave its fsync to this function. Even without an fsync the append can block on
+	// a frozen file system, so the gauge watches it while it runs.
 	defer l.guard.fsyncs.latest.begin(1).discard()
 	last := logs[len(logs)-1].Index
 	start := time.Now()
 	l.deferral.requested = true
 	l.deferral.file = nil
 	err := l.guard.run(OpAppend, l.guard.timeout, func() error {
-		if err := l.store.write(logs); err != nil || l.deferral.file != nil {
+		if err := l.store.write(logs); err != nil {
 			return err
+		}
+		deferred := l.deferral.file != nil
+		if deferred {
+			return nil // the watermark must not advance before the fsync
 		}
 		return l.store.watermark.noteAppend(last)
 	})
 	l.deferral.requested = false
-	if err != nil || l.deferral.file == nil {
+	syncedAlready := l.deferral.file == nil
+	if err != nil || syncedAlready {
 		l.guard.fsyncs.log.ObserveSince(start)
 		return err
 	}
+
+	// Sync in the background, while raft replicates the batch.
 	file := l.deferral.file
 	// err is preset because a storage fault ends the goroutine before it can assign one.
-	b := &pendingSync{first: logs[0].Index, done: make(chan struct{}), err: errStoreClosed}
-	l.pending.Store(b)
+	batch := &pendingSync{first: logs[0].Index, done: make(chan struct{}), err: errStoreClosed}
+	l.pending.Store(batch)
 	go func() {
-		defer close(b.done)
+		defer close(batch.done)
 		defer l.guard.fsyncs.log.ObserveSince(time.Now())
 		defer l.guard.fsyncs.latest.begin(1).end()
-		b.err = l.guard.run(OpSync, l.guard.timeout, func() error {
+		batch.err = l.guard.run(OpSync, l.guard.timeout, func() error {
 			if err := file.flush(dataSync); err != nil {
 				return err
 			}
@@ -94,27 +106,29 @@ func (l *asyncSyncLog) DeleteRange(lo, hi uint64) error {
 
 // waitPending waits until every appended entry is durable.
 func (l *asyncSyncLog) waitPending() error {
-	b := l.pending.Load()
-	if b == nil {
+	batch := l.pending.Load()
+	if batch == nil {
 		return nil
 	}
-	<-b.done
-	if b.err != nil {
-		l.guard.endCaller()
+
+	<-batch.done
+	if batch.err != nil {
+		l.guard.endCaller() // as if the caller had made the failed fsync itself
 	}
-	return b.err
+	return batch.err
 }
 
 // WaitDurable blocks until the log is durable up to index, which must have been appended. It returns an
 // error if the fsync failed or stop is closed first.
 func (s *Store) WaitDurable(index uint64, stop <-chan struct{}) error {
-	b := s.async.pending.Load()
-	if b == nil || index < b.first {
+	batch := s.async.pending.Load()
+	if batch == nil || index < batch.first {
 		return nil // earlier batches were synced before the latest was appended
 	}
+
 	select {
-	case <-b.done:
-		return b.err
+	case <-batch.done:
+		return batch.err
 	case <-stop:
 		return errStoreClosed
 	}

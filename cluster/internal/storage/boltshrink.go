@@ -104,16 +104,19 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 		return nil
 	}
 	old, deletions := b.current()
-	if free := uint64(old.Stats().FreeAlloc); free <= max(slack, s.LogFileBytes()/2) {
+	freeBytes := uint64(old.Stats().FreeAlloc)
+	if freeBytes <= max(slack, s.LogFileBytes()/2) {
 		return nil
 	}
+
 	path := filepath.Join(s.dir, boltName)
 	if err := os.Remove(path + TmpSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	next, err := raftboltdb.New(raftboltdb.Options{Path: path + TmpSuffix, BoltOptions: boltOptions()})
 	defer func() {
-		if now, _ := b.current(); now == next {
+		// Dispose of whichever file is not in use in the end.
+		if inUse, _ := b.current(); inUse == next {
 			_ = old.Close() // frees the disk space, which may take a while
 			return
 		}
@@ -125,6 +128,7 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 	if err != nil {
 		return err
 	}
+
 	// A failure before the rename, such as a full disk, leaves the node's data intact, so it is not a
 	// storage fault.
 	err = s.guard.try(opCopyBolt, func() error {
@@ -134,6 +138,8 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", path, err)
 	}
+
+	// The exclusive lock keeps out all writes, so the last pass completes the copy.
 	return s.guard.try(opReplaceBolt, func() error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -143,6 +149,7 @@ func (s *Store) ShrinkBolt(ctx context.Context, slack uint64) error {
 		if err := errors.Join(copyNewEntries(ctx, next, old), copyStable(next, old)); err != nil {
 			return fmt.Errorf("copy %s: %w", path, err)
 		}
+
 		if err := os.Rename(path+TmpSuffix, path); err != nil {
 			return err
 		}
@@ -160,6 +167,7 @@ func copyNewEntries(ctx context.Context, dst, src raft.LogStore) error {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
+
 	for index := max(first, copied+1); index <= last; {
 		var batch []*raft.Log
 		for size := uint64(0); index <= last && size < copyBatchBytes; index++ {
@@ -177,6 +185,7 @@ func copyNewEntries(ctx context.Context, dst, src raft.LogStore) error {
 	return nil
 }
 
+// copyStable copies the stable store values that src has, checksums included.
 func copyStable(dst, src keyValues) error {
 	for _, k := range stableKeys {
 		v, err := src.Get(k)

@@ -48,8 +48,12 @@ func (s *checksumStore) IsMonotonic() bool { return true }
 // crashed after installing a snapshot and before raft deleted the log that it replaced.
 func (s *checksumStore) clearBeforeGap(next uint64) error {
 	last, err := s.log.LastIndex()
-	if err != nil || last == 0 || next <= last+1 {
+	if err != nil {
 		return err
+	}
+	leavesGap := last > 0 && next > last+1
+	if !leavesGap {
+		return nil
 	}
 	return s.clear()
 }
@@ -75,6 +79,7 @@ func (s *checksumStore) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.watermark.beforeDelete(lo, hi, first, last); err != nil {
 		return err
 	}
@@ -83,11 +88,11 @@ func (s *checksumStore) DeleteRange(lo, hi uint64) error {
 
 // entryChecksum covers the index, term, type and data, but not AppendedAt.
 func entryChecksum(l *raft.Log, data []byte) uint32 {
-	var h [17]byte
-	binary.BigEndian.PutUint64(h[0:], l.Index)
-	binary.BigEndian.PutUint64(h[8:], l.Term)
-	h[16] = byte(l.Type)
-	return crc32.Update(crc32.Checksum(h[:], crcTable), crcTable, data)
+	var header [17]byte // index:8 term:8 type:1
+	binary.BigEndian.PutUint64(header[0:], l.Index)
+	binary.BigEndian.PutUint64(header[8:], l.Term)
+	header[16] = byte(l.Type)
+	return crc32.Update(crc32.Checksum(header[:], crcTable), crcTable, data)
 }
 
 // StoreLogs implements raft.LogStore.
@@ -104,6 +109,8 @@ func (s *checksumStore) write(logs []*raft.Log) error {
 	if err := s.clearBeforeGap(logs[0].Index); err != nil {
 		return err
 	}
+
+	// The data of all copies shares one buffer, which is grown once.
 	copies := make([]raft.Log, len(logs))
 	ptrs := make([]*raft.Log, len(logs))
 	size := 0
@@ -114,6 +121,7 @@ func (s *checksumStore) write(logs []*raft.Log) error {
 	if cap(buf) <= maxWriteBuffer {
 		s.buf = buf
 	}
+
 	for i, l := range logs {
 		copies[i] = *l
 		start := len(buf)
@@ -128,11 +136,11 @@ func (s *checksumStore) write(logs []*raft.Log) error {
 // GetLog returns raft.ErrLogNotFound for a missing entry, and an error that names the index for a corrupt
 // one.
 func (s *checksumStore) GetLog(index uint64, out *raft.Log) error {
-	var l raft.Log
-	err := s.log.GetLog(index, &l)
+	var entry raft.Log
+	err := s.log.GetLog(index, &entry)
 	// raft-wal may close a segment that was just deleted while a reader is still using it.
 	for tries := 0; errors.Is(err, fs.ErrClosed) && tries < 10; tries++ {
-		err = s.log.GetLog(index, &l)
+		err = s.log.GetLog(index, &entry)
 	}
 	if err != nil {
 		if errors.Is(err, raft.ErrLogNotFound) {
@@ -140,15 +148,19 @@ func (s *checksumStore) GetLog(index uint64, out *raft.Log) error {
 		}
 		return fmt.Errorf("log entry %d: %w", index, err)
 	}
-	n := len(l.Data) - checksumLen
-	if n < 0 || l.Index != index || binary.BigEndian.Uint32(l.Data[n:]) != entryChecksum(&l, l.Data[:n]) {
+
+	dataLen := len(entry.Data) - checksumLen
+	intact := dataLen >= 0 && entry.Index == index &&
+		binary.BigEndian.Uint32(entry.Data[dataLen:]) == entryChecksum(&entry, entry.Data[:dataLen])
+	if !intact {
 		return fmt.Errorf("log entry %d: %w", index, errChecksum)
 	}
-	l.Data = l.Data[:n:n]
-	if n == 0 {
-		l.Data = nil
+
+	entry.Data = entry.Data[:dataLen:dataLen]
+	if dataLen == 0 {
+		entry.Data = nil
 	}
-	*out = l
+	*out = entry
 	return nil
 }
 
@@ -156,6 +168,7 @@ func valueChecksum(k, v []byte) uint32 {
 	return crc32.Update(crc32.Checksum(k, crcTable), crcTable, v)
 }
 
+// withChecksum returns a copy of v, followed by a checksum that covers the key too.
 func withChecksum(k, v []byte) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clone(v), valueChecksum(k, v))
 }
@@ -173,11 +186,13 @@ func (s *checksumStore) Get(k []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := len(v) - checksumLen
-	if n < 0 || binary.BigEndian.Uint32(v[n:]) != valueChecksum(k, v[:n]) {
+
+	valueLen := len(v) - checksumLen
+	intact := valueLen >= 0 && binary.BigEndian.Uint32(v[valueLen:]) == valueChecksum(k, v[:valueLen])
+	if !intact {
 		return nil, fmt.Errorf("%s: %w", k, errChecksum)
 	}
-	return v[:n:n], nil
+	return v[:valueLen:valueLen], nil
 }
 
 func (s *checksumStore) SetUint64(k []byte, v uint64) error {

@@ -14,15 +14,20 @@ func dataSync(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	var serr error
-	if err := raw.Control(func(fd uintptr) {
-		for serr = unix.EINTR; errors.Is(serr, unix.EINTR); {
-			serr = unix.Fdatasync(int(fd))
+
+	var syncErr error
+	err = raw.Control(func(fd uintptr) {
+		for {
+			syncErr = unix.Fdatasync(int(fd))
+			if !errors.Is(syncErr, unix.EINTR) {
+				return
+			}
 		}
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
-	return os.NewSyscallError("fdatasync", serr)
+	return os.NewSyscallError("fdatasync", syncErr)
 }
 
 // openDirect opens a file for writes that bypass the page cache. It returns nil if that is not supported.

@@ -40,14 +40,14 @@ type failStop struct {
 	fsyncs   fsyncTimes
 	progress progress
 
-	calls  atomic.Uint64
-	inRaft atomic.Bool // callers are raft's goroutines
-	// starting is set while raft.NewRaft looks for a readable snapshot. It skips a corrupt one for the
+	calls  atomic.Uint64 // numbers the operations for hook
+	inRaft atomic.Bool   // callers are raft's goroutines
+	// starting is set while raft.NewRaft runs. A corrupt snapshot is then no fault, because raft falls back to the
 	// previous one.
 	starting atomic.Bool
-	closed   atomic.Bool
-	once     sync.Once
-	tripped  atomic.Bool
+	closed   atomic.Bool // set by Store.Shutdown
+	once     sync.Once   // calls onFail
+	tripped  atomic.Bool // a fault has occurred
 }
 
 // trip records a fault, and reports it if it is the first.
@@ -77,17 +77,22 @@ func (g *failStop) run(op Op, limit time.Duration, fn func() error) error {
 		g.endCaller()
 		return errStoreClosed
 	}
+
 	w := g.startWatchdog(op, limit)
 	work := g.progress.ofStorageCall(op)
 	work.begin()
 	err := g.try(op, fn)
 	work.end()
 	w.stop()
+
 	if !okOrNotFound(err) {
 		err = fmt.Errorf("storage: %s: %w", op, withRemedy(err))
 		g.trip(err)
 	}
-	if g.tripped.Load() || g.closed.Load() { // a stop does not wait for a call that hangs
+
+	// Shutdown does not wait for a call that hangs. If such a call resumes, it gets an error from the closed store,
+	// on which raft would panic.
+	if g.tripped.Load() || g.closed.Load() {
 		g.endCaller()
 	}
 	return err
@@ -116,12 +121,14 @@ func (g *failStop) startWatchdog(op Op, limit time.Duration) *watchdog {
 	return w
 }
 
+// step runs each time the timer fires. It restarts the timer, or reports the fault after the last step.
 func (w *watchdog) step() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.steps == 0 {
 		return
 	}
+
 	w.steps--
 	if w.steps > 0 {
 		w.timer.Reset(w.limit / watchdogSteps)
@@ -142,6 +149,7 @@ func (w *watchdog) stop() {
 func (g *failStop) try(op Op, fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverInto(&err)
+
 	n := g.calls.Add(1)
 	if g.hook != nil {
 		if err := g.hook(op, n, false); err != nil {
@@ -150,8 +158,8 @@ func (g *failStop) try(op Op, fn func() error) (err error) {
 	}
 	err = fn()
 	if g.hook != nil && okOrNotFound(err) {
-		if herr := g.hook(op, n, true); herr != nil {
-			return herr
+		if hookErr := g.hook(op, n, true); hookErr != nil {
+			return hookErr
 		}
 	}
 	return err
@@ -170,14 +178,20 @@ type failStopLog struct {
 	store *checksumStore
 }
 
-func (l failStopLog) FirstIndex() (i uint64, err error) {
-	err = l.guard.run(OpFirstIndex, l.guard.timeout, func() (err error) { i, err = l.store.FirstIndex(); return err })
-	return i, err
+func (l failStopLog) FirstIndex() (index uint64, err error) {
+	err = l.guard.run(OpFirstIndex, l.guard.timeout, func() (err error) {
+		index, err = l.store.FirstIndex()
+		return err
+	})
+	return index, err
 }
 
-func (l failStopLog) LastIndex() (i uint64, err error) {
-	err = l.guard.run(OpLastIndex, l.guard.timeout, func() (err error) { i, err = l.store.LastIndex(); return err })
-	return i, err
+func (l failStopLog) LastIndex() (index uint64, err error) {
+	err = l.guard.run(OpLastIndex, l.guard.timeout, func() (err error) {
+		index, err = l.store.LastIndex()
+		return err
+	})
+	return index, err
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
@@ -207,7 +221,9 @@ func (l failStopLog) DeleteRange(lo, hi uint64) error {
 	if err != nil {
 		return err
 	}
-	for head := lo <= first; head && hi-lo >= deleteChunk; {
+
+	isPrefix := lo <= first
+	for isPrefix && hi-lo >= deleteChunk {
 		if err := l.deleteOnce(lo, lo+deleteChunk-1); err != nil {
 			return err
 		}

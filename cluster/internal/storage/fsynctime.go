@@ -15,7 +15,7 @@ const boltFsyncs = 2
 type fsyncTimes struct {
 	log, vote latency.Histogram
 	latest    fsyncGauge
-	perAppend int // fsyncs
+	perAppend int // the number of fsyncs in one append; 0 counts as 1
 }
 
 // FsyncLatency returns the durations of log appends and of term and vote writes since Open.
@@ -29,6 +29,7 @@ func (s *Store) LatestFsync() (took, idle time.Duration) {
 	g := &s.guard.fsyncs.latest
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if len(g.writes) > 0 {
 		return max(g.last, g.writes[0].perFsync()), 0
 	}
@@ -38,19 +39,21 @@ func (s *Store) LatestFsync() (took, idle time.Duration) {
 // fsyncGauge times the latest durable write.
 type fsyncGauge struct {
 	mu     sync.Mutex
-	writes []timedWrite // in progress, oldest first
-	last   time.Duration
-	ended  time.Time
+	writes []timedWrite  // in progress, oldest first
+	last   time.Duration // per fsync, of the write that ended last
+	ended  time.Time     // when that write ended
 }
 
+// timedWrite is a write in progress. Exactly one call of end or discard finishes it.
 type timedWrite struct {
 	gauge  *fsyncGauge
 	began  time.Time
 	fsyncs int
 }
 
+// begin starts to time a write that consists of that many fsyncs.
 func (g *fsyncGauge) begin(fsyncs int) timedWrite {
-	w := timedWrite{g, time.Now(), max(fsyncs, 1)}
+	w := timedWrite{gauge: g, began: time.Now(), fsyncs: max(fsyncs, 1)}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.writes = append(g.writes, w)

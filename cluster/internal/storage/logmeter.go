@@ -29,12 +29,12 @@ type meteredLog struct {
 	step     uint64
 
 	mu       sync.Mutex
-	first    uint64   // index of sizes[0]
-	sizes    []uint32 // one for each entry in the store; 0 = neither written nor read by this process
-	appended uint64   // bytes since the last signal
-	changes  uint64   // appends and deletions so far
-	replay   map[uint64]raft.Log
-	cached   uint64 // bytes ever put into replay
+	first    uint64              // index of sizes[0]
+	sizes    []uint32            // one for each entry in the store; 0 = neither written nor read by this process
+	appended uint64              // bytes since the last signal
+	changes  uint64              // appends and deletions so far
+	replay   map[uint64]raft.Log // by index: the entries that NewRaft has read and raft has not read again
+	cached   uint64              // bytes ever put into replay
 }
 
 func newMeteredLog(store raft.LogStore, first, last, step uint64, starting func() bool) *meteredLog {
@@ -53,7 +53,7 @@ func (m *meteredLog) GetLog(index uint64, out *raft.Log) error {
 	starting := m.starting()
 	m.mu.Lock()
 	entry, hit := m.replay[index]
-	if hit && !starting {
+	if hit && !starting { // the second read
 		delete(m.replay, index)
 	}
 	m.mu.Unlock()
@@ -61,17 +61,22 @@ func (m *meteredLog) GetLog(index uint64, out *raft.Log) error {
 		*out = entry
 		return nil
 	}
+
 	if err := m.LogStore.GetLog(index, out); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	size := entrySize(out)
 	if at := index - m.first; index >= m.first && at < uint64(len(m.sizes)) {
 		m.sizes[at] = uint32(size)
 	}
+
 	// Once the log has changed, what was just read may already be stale.
-	if starting && m.changes == 0 && m.cached+size <= maxReplayCache {
+	unchanged := m.changes == 0
+	fits := m.cached+size <= maxReplayCache
+	if starting && unchanged && fits {
 		m.replay[index] = *out
 		m.cached += size
 	}
@@ -86,10 +91,12 @@ func (m *meteredLog) StoreLogs(logs []*raft.Log) error {
 	if err := m.LogStore.StoreLogs(logs); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.changes++
-	if logs[0].Index != m.first+uint64(len(m.sizes)) {
+	continuesLog := logs[0].Index == m.first+uint64(len(m.sizes))
+	if !continuesLog { // the log was empty, and begins with this batch
 		m.first = logs[0].Index
 		m.sizes = nil
 	}
@@ -98,6 +105,7 @@ func (m *meteredLog) StoreLogs(logs []*raft.Log) error {
 		m.sizes = append(m.sizes, uint32(entrySize(l)))
 		m.appended += entrySize(l)
 	}
+
 	if m.appended >= m.step {
 		m.appended = 0
 		select {
@@ -117,13 +125,17 @@ func (m *meteredLog) DeleteRange(lo, hi uint64) error {
 			delete(m.replay, index)
 		}
 	}
-	if from, to := m.clip(lo, hi); from == 0 {
+
+	from, to := m.clip(lo, hi)
+	isPrefix := from == 0
+	if isPrefix {
 		m.first += to
 		m.sizes = m.sizes[to:]
 	} else {
 		m.sizes = m.sizes[:from]
 	}
 	m.mu.Unlock()
+
 	return m.LogStore.DeleteRange(lo, hi)
 }
 
@@ -131,7 +143,8 @@ func (m *meteredLog) DeleteRange(lo, hi uint64) error {
 func (m *meteredLog) clip(lo, hi uint64) (from, to uint64) {
 	end := m.first + uint64(len(m.sizes))
 	from = min(max(lo, m.first), end)
-	return from - m.first, min(max(hi+1, from), end) - m.first
+	to = min(max(hi+1, from), end)
+	return from - m.first, to - m.first
 }
 
 // bytes returns the total of the known sizes of the entries lo..hi.
@@ -171,6 +184,7 @@ func (s *Store) LogFileBytes() (sum uint64) {
 	for _, e := range segments {
 		paths = append(paths, filepath.Join(s.dir, walName, e.Name()))
 	}
+
 	for _, path := range paths {
 		if info, err := os.Stat(path); err == nil {
 			sum += uint64(info.Size())

@@ -15,14 +15,18 @@ func (a *activity) begin() { a.begun.Add(1) }
 func (a *activity) end()   { a.ended.Add(1) }
 
 // step records completed work that has no timeout, and so must not count while in flight.
-func (a *activity) step() { a.begin(); a.end() }
+func (a *activity) step() {
+	a.begin()
+	a.end()
+}
 
 // advanced reports whether an operation was in flight at any time since the previous call with
 // the same cursor.
 func (a *activity) advanced(cursor *uint64) bool {
-	previous := *cursor
+	// An operation that had not ended by the previous call was in flight then, or has begun since.
+	endedBefore := *cursor
 	*cursor = a.ended.Load()
-	return a.begun.Load() > previous
+	return a.begun.Load() > endedBefore
 }
 
 // progress tracks the work that can keep raft's main loop busy for a long time. It lets the

@@ -47,6 +47,7 @@ func (l *truncatedLog) limitCompaction(lo, hi uint64) (end uint64, ok bool, err 
 	if !l.owner.retention.TrimByBytes {
 		return hi, true, nil
 	}
+
 	last, err := l.LastIndex()
 	if err != nil {
 		return 0, false, err
@@ -54,6 +55,7 @@ func (l *truncatedLog) limitCompaction(lo, hi uint64) (end uint64, ok bool, err 
 	if hi >= last {
 		return hi, true, nil
 	}
+
 	keep, err := l.owner.firstKept(lo)
 	if err != nil || keep <= lo {
 		return 0, false, err
@@ -69,10 +71,12 @@ func (s *Store) firstKept(first uint64) (uint64, error) {
 	if err != nil || len(snaps) < 2 {
 		return first, err
 	}
+
 	newest := snaps[0].Index
 	previous := snaps[1].Index
 	behind := func(entries uint64) uint64 { return newest - min(newest, entries) }
-	keep := s.spanStart(max(first, behind(s.retention.TrailingLogs)), newest, TrailingRatio*s.ByteThreshold(snaps))
+	keepByCount := max(first, behind(s.retention.TrailingLogs))
+	keep := s.spanStart(keepByCount, newest, TrailingRatio*s.ByteThreshold(snaps))
 	return min(keep, previous, behind(s.retention.MinTrailingLogs)), nil
 }
 

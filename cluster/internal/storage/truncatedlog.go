@@ -21,29 +21,34 @@ type truncatedLog struct {
 	unreadable atomic.Uint64 // the entry that getCovered last warned about
 }
 
-// logConflict is the type of a placeholder entry. Raft would panic rather than apply it.
-const logConflict = raft.LogType(0xff)
+// logPlaceholder is the type of an entry that truncatedLog makes up. Raft would panic rather than apply it.
+const logPlaceholder = raft.LogType(0xff)
 
 // GetLog implements raft.LogStore.
 func (l *truncatedLog) GetLog(index uint64, out *raft.Log) error {
 	snapshot := l.snapshot.Load()
 	last, err := l.LastIndex()
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	covered := index <= snapshot
+	logReachesSnapshot := last >= snapshot // false if an installed snapshot has left the log empty or shorter
+	switch {
 	case snapshot == 0 && index == last && l.guard.starting.Load():
 		return l.getLast(index, out)
-	case last >= snapshot && index <= snapshot:
+	case logReachesSnapshot && covered:
 		return l.getCovered(index, out)
-	case last >= snapshot:
+	case logReachesSnapshot:
 		return l.asyncSyncLog.GetLog(index, out)
-	case index <= snapshot:
+	case covered:
 		// A crash between installing the snapshot and deleting the log can leave uncommitted entries here.
 		return raft.ErrLogNotFound
 	}
+
 	// The cached last index may lie beyond the snapshot. Raft then compares new entries with ones that no
 	// longer exist, and would reject them forever. Term 0 conflicts with every entry, so raft overwrites it.
-	*out = raft.Log{Index: index, Type: logConflict}
+	*out = raft.Log{Index: index, Type: logPlaceholder}
 	return nil
 }
 
@@ -59,7 +64,7 @@ func (l *truncatedLog) getCovered(index uint64, out *raft.Log) error {
 		if okOrNotFound(err) {
 			return err
 		}
-		if l.unreadable.Swap(index) != index {
+		if l.unreadable.Swap(index) != index { // raft may ask for the same entry again and again
 			l.owner.log.Warn("using the snapshot instead of an unreadable log entry; check the disk", "err", err)
 		}
 		return raft.ErrLogNotFound
@@ -76,7 +81,7 @@ func (l *truncatedLog) getLast(index uint64, out *raft.Log) error {
 	if len(snaps) == 0 || snaps[0].Index != index {
 		return l.asyncSyncLog.GetLog(index, out)
 	}
-	*out = raft.Log{Index: index, Term: snaps[0].Term, Type: logConflict}
+	*out = raft.Log{Index: index, Term: snaps[0].Term, Type: logPlaceholder}
 	return nil
 }
 
@@ -102,9 +107,13 @@ func (l *truncatedLog) DeleteRange(lo, hi uint64) error {
 	if err != nil || last == 0 || lo > last {
 		return err // placeholders are not stored
 	}
+
 	// A replaced log is deleted in chunks from its head. The entries after the snapshot go first: left alone
 	// by a crash, they would appear to follow it.
-	if snapshot := l.snapshot.Load(); lo <= snapshot && snapshot < last && hi >= last {
+	snapshot := l.snapshot.Load()
+	spansSnapshot := lo <= snapshot && snapshot < last
+	includesLast := hi >= last
+	if spansSnapshot && includesLast {
 		if err := l.asyncSyncLog.DeleteRange(snapshot+1, last); err != nil {
 			return err
 		}

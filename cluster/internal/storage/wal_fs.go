@@ -32,6 +32,7 @@ func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error)
 	if last := *f.tail; last != nil {
 		last.finish()
 	}
+
 	made, err := f.FS.Create(dir, name, size)
 	if err == nil {
 		err = made.Close() // raft-wal was only needed to preallocate the file
@@ -49,6 +50,9 @@ func (f walFS) Create(dir, name string, size uint64) (types.WritableFile, error)
 func (f walFS) Delete(dir, name string) error {
 	path := filepath.Join(dir, name)
 	f.segments.remove(path)
+
+	// During startup, only record the file: a corrupt segment list can make any segment look like a leftover.
+	// Store.openLog deletes it once the watermark shows that the log is complete.
 	if f.unlisted != nil && !f.opened.Load() {
 		*f.unlisted = append(*f.unlisted, path)
 		return nil
@@ -61,8 +65,11 @@ func (f walFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f.segments.add(file.Name())
-	*f.tail = &segmentFile{entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, deferral: f.deferral}
+	*f.tail = &segmentFile{
+		entryFile: entryFile{file, f.opened}, direct: openDirect(file.Name()), dir: dir, deferral: f.deferral,
+	}
 	return *f.tail, nil
 }
 
@@ -85,25 +92,31 @@ type entryFile struct {
 const (
 	walReadSize    = 64 << 10 // raft-wal's first read of an entry; the remainder of a larger one can have this size too
 	frameHeaderLen = 8        // type:1 reserved:3 length:4, little-endian
-	shortReadSize  = 4 << 10
+	frameLengthAt  = 4        // the offset of the length in a frame header
+	shortReadSize  = 4 << 10  // what entryFile reads instead of walReadSize
 )
 
 // ReadAt returns only the frame at the offset if that frame is short, as if the file ended after it. A read
 // of the remainder of a large entry is recognized by the frame header just before the offset.
 func (f entryFile) ReadAt(b []byte, at int64) (int, error) {
-	if len(b) != walReadSize || !f.opened.Load() {
+	mayBeEntryRead := len(b) == walReadSize && f.opened.Load()
+	if !mayBeEntryRead {
 		return f.File.ReadAt(b, at)
 	}
+
+	// Start one header early. b then holds what precedes the offset, the frame's header, and its payload.
 	n, _ := f.File.ReadAt(b[:shortReadSize], at-frameHeaderLen)
 	if n < 2*frameHeaderLen {
 		return f.File.ReadAt(b, at)
 	}
-	rest := binary.LittleEndian.Uint32(b[frameHeaderLen/2:]) == walReadSize
-	end := 2*frameHeaderLen + int64(binary.LittleEndian.Uint32(b[frameHeaderLen+frameHeaderLen/2:]))
-	if rest || end > int64(n) {
+
+	frame := b[frameHeaderLen:n]
+	isRemainder := binary.LittleEndian.Uint32(b[frameLengthAt:]) == walReadSize
+	frameLen := frameHeaderLen + int64(binary.LittleEndian.Uint32(frame[frameLengthAt:]))
+	if isRemainder || frameLen > int64(len(frame)) {
 		return f.File.ReadAt(b, at)
 	}
-	return copy(b, b[frameHeaderLen:end]), io.EOF
+	return copy(b, frame[:frameLen]), io.EOF
 }
 
 // walMeta is raft-wal's segment list. It reports a failed write as a storage fault.

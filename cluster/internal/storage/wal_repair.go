@@ -16,11 +16,17 @@ import (
 // copies the newest segment into a new, unsealed one.
 func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) error {
 	state, err := meta.Load(dir)
-	n := len(state.Segments)
-	if err != nil || n == 0 || !state.Segments[n-1].SealTime.IsZero() {
+	if err != nil || len(state.Segments) == 0 {
 		return err
 	}
-	old := state.Segments[n-1]
+	newest := len(state.Segments) - 1
+	old := state.Segments[newest]
+	listedAsSealed := !old.SealTime.IsZero()
+	if listedAsSealed {
+		return nil
+	}
+
+	// The list calls the newest segment open. It needs the repair only if its file says otherwise.
 	tail, err := files.RecoverTail(old)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // listed but not created yet, which raft-wal handles
@@ -29,14 +35,15 @@ func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 		return err
 	}
 	defer func() { _ = tail.Close() }()
-	if closed, _, err := tail.Sealed(); err != nil || !closed {
+	if sealed, _, err := tail.Sealed(); err != nil || !sealed {
 		return err
 	}
+
 	next := old
-	var entries []types.LogEntry
 	next.ID = state.NextSegmentID
 	next.CreateTime = time.Now()
-	next.BaseIndex = max(old.BaseIndex, old.MinIndex)
+	next.BaseIndex = max(old.BaseIndex, old.MinIndex) // entries below MinIndex have been compacted
+	var entries []types.LogEntry
 	size := uint64(SegmentSize) // space for further appends
 	for i := next.BaseIndex; i <= tail.LastIndex(); i++ {
 		b, err := tail.GetLog(i)
@@ -48,8 +55,10 @@ func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 		_ = b.Close()
 	}
 	next.SizeLimit = uint32(min(size, math.MaxInt32))
+
+	// An interrupted repair may have left a file of the same name.
 	if err := files.Delete(next.BaseIndex, next.ID); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err // the file may exist from an interrupted repair
+		return err
 	}
 	w, err := files.Create(next)
 	if err != nil {
@@ -59,8 +68,9 @@ func repairTail(meta types.MetaStore, dir string, files types.SegmentFiler) erro
 	if err := w.Append(entries); err != nil {
 		return err
 	}
+
 	// This commit switches to the new segment. raft-wal deletes the old one, which is no longer listed.
 	state.NextSegmentID++
-	state.Segments[n-1] = next
+	state.Segments[newest] = next
 	return meta.CommitState(state)
 }

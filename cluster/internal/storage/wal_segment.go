@@ -35,21 +35,23 @@ type segmentFile struct {
 
 	mu            sync.Mutex // held during writes to the disk
 	buf           []byte     // the file's intended content from start to end, followed by zeros
-	start, end    int64
-	dirty         bool  // buf holds data that is not in the file yet
-	initialized   int64 // the file has been written up to here, if only with zeros
-	directRefused bool  // the kernel rejected a direct write
+	start, end    int64      // file offsets; start is a multiple of blockSize
+	dirty         bool       // buf holds data that is not in the file yet
+	initialized   int64      // the file has been written up to here, if only with zeros
+	directRefused bool       // the kernel rejected a direct write
 }
 
 // WriteAt appends a batch. raft-wal writes nowhere else, and ignores whatever follows the batch.
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if at != f.end {
 		if err := f.resume(at); err != nil {
 			return 0, err
 		}
 	}
+
 	f.grow(len(b))
 	f.end += int64(copy(f.buf[f.end-f.start:], b))
 	f.dirty = true
@@ -62,23 +64,25 @@ func (f *segmentFile) resume(end int64) error {
 	if f.buf != nil {
 		return fmt.Errorf("%s: write at offset %d is not an append: the data ends at %d", f.Name(), end, f.end)
 	}
-	at := end &^ (blockSize - 1)
+
+	blockStart := roundDownToBlock(end)
 	buf := alignedBuffer(blockSize)
-	if _, err := f.File.ReadAt(buf[:end-at], at); err != nil {
+	if _, err := f.File.ReadAt(buf[:end-blockStart], blockStart); err != nil {
 		return err
 	}
 	f.buf = buf
-	f.start = at
+	f.start = blockStart
 	f.end = end
 	return nil
 }
 
 // grow ensures that buf can hold n more bytes and the zeros after them.
 func (f *segmentFile) grow(n int) {
-	have := int(f.end - f.start)
-	if need := have + n + blockSize + zeroFillAhead; need > len(f.buf) {
+	buffered := int(f.end - f.start)
+	need := buffered + n + blockSize + zeroFillAhead
+	if need > len(f.buf) {
 		buf := alignedBuffer(need + n)
-		copy(buf, f.buf[:have])
+		copy(buf, f.buf[:buffered])
 		f.buf = buf
 	}
 }
@@ -86,8 +90,12 @@ func (f *segmentFile) grow(n int) {
 // alignedBuffer returns n zero bytes at an address that is a multiple of blockSize.
 func alignedBuffer(n int) []byte {
 	b := make([]byte, n+blockSize)
-	return b[-uintptr(unsafe.Pointer(&b[0]))%blockSize:][:n]
+	padding := -uintptr(unsafe.Pointer(&b[0])) % blockSize // the distance to the next aligned address
+	return b[padding:][:n]
 }
+
+func roundDownToBlock(n int64) int64 { return n &^ (blockSize - 1) }
+func roundUpToBlock(n int64) int64   { return roundDownToBlock(n + blockSize - 1) }
 
 // write writes the buffered data to the file, without an fsync.
 func (f *segmentFile) write() error {
@@ -96,8 +104,10 @@ func (f *segmentFile) write() error {
 	if !f.dirty {
 		return nil
 	}
-	to := (f.end + blockSize - 1) &^ (blockSize - 1)
-	if f.initialized <= to && to < SegmentSize {
+
+	to := roundUpToBlock(f.end)
+	zerosUsedUp := f.initialized <= to
+	if zerosUsedUp && to < SegmentSize {
 		to = min(to+zeroFillAhead, SegmentSize)
 	}
 	if err := f.writeBlocks(f.buf[:to-f.start]); err != nil {
@@ -105,15 +115,19 @@ func (f *segmentFile) write() error {
 	}
 	f.dirty = false
 	f.initialized = max(f.initialized, to)
-	have := f.end - f.start
-	full := have &^ (blockSize - 1)
+
+	// Drop the full blocks from buf. The last, partial one stays, because the next batch rewrites it.
+	buffered := f.end - f.start
+	full := roundDownToBlock(buffered)
 	if full > 0 {
-		clear(f.buf[copy(f.buf, f.buf[full:have]):have])
+		kept := copy(f.buf, f.buf[full:buffered])
+		clear(f.buf[kept:buffered])
 		f.start += full
 	}
 	return nil
 }
 
+// writeBlocks writes b at f.start. Once the kernel has refused a direct write, it uses the page cache.
 func (f *segmentFile) writeBlocks(b []byte) (err error) {
 	if f.direct != nil && !f.directRefused {
 		_, err = f.direct.WriteAt(b, f.start)
@@ -138,13 +152,16 @@ func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 func (f *segmentFile) Sync() error {
 	// A batch that passes SegmentSize is the segment's last and is never deferred: as soon as this returns,
 	// raft-wal lists the segment as sealed and rotates to the next.
-	if f.dirSynced && f.deferral != nil && f.deferral.requested && f.end <= SegmentSize {
+	mayDefer := f.dirSynced && f.deferral != nil && f.deferral.requested
+	if mayDefer && f.end <= SegmentSize {
 		f.deferral.file = f
 		return nil
 	}
 	if f.dirSynced {
 		return f.flush(dataSync)
 	}
+
+	// This process syncs the segment for the first time, so the file's metadata and name are included.
 	if err := f.flush((*os.File).Sync); err != nil {
 		return err
 	}
@@ -169,6 +186,7 @@ func (f *segmentFile) finish() {
 	if f.dirty {
 		return // its fsync is still pending
 	}
+
 	if f.end > 0 {
 		_ = f.Truncate(f.end) // the file may have been deleted
 	}

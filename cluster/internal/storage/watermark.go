@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -26,9 +27,22 @@ import (
 // written back, but it is never ahead. A store that is behind its watermark is corrupt.
 
 const (
-	watermarkMagic = "hfmark01"
-	watermarkLen   = 40 // magic:8 last:8 term:8 voted:8 candidate:4 crc:4
+	watermarkKind  = "hfmark"
+	watermarkMagic = watermarkKind + "01" // the digits are the format's version
 )
+
+// The offsets of the file's big-endian fields, which follow the magic number.
+const (
+	watermarkLastAt      = 8  // uint64
+	watermarkTermAt      = 16 // uint64
+	watermarkVoteTermAt  = 24 // uint64
+	watermarkCandidateAt = 32 // uint32
+	watermarkChecksumAt  = 36 // uint32: CRC-32C of everything before it
+	watermarkLen         = 40
+)
+
+// unknownCandidate is position.candidate if no candidate has been recorded for the vote.
+const unknownCandidate = 0
 
 // watermark is a lower bound on what the store holds. It is safe for concurrent use. A nil watermark
 // ignores writes to the store.
@@ -44,7 +58,7 @@ type position struct {
 	last      uint64 // index of the last log entry, 0 = none
 	term      uint64
 	voteTerm  uint64 // term of the last vote
-	candidate uint32 // checksum of the candidate voted for
+	candidate uint32 // checksum of the candidate voted for, or unknownCandidate
 }
 
 // openWatermark reads the watermark of a data directory, or creates one at the zero position.
@@ -54,12 +68,14 @@ func openWatermark(dir string) (*watermark, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &watermark{dir: dir, f: f}
 	buf := make([]byte, watermarkLen)
 	n, err := io.ReadFull(f, buf)
 	switch {
-	case errors.Is(err, io.EOF): // new
-		if err = m.write(); err == nil {
+	case errors.Is(err, io.EOF): // the file is empty, and so new
+		err = m.write()
+		if err == nil {
 			err = m.sync(dir)
 		}
 	case err == nil || errors.Is(err, io.ErrUnexpectedEOF):
@@ -76,30 +92,34 @@ func openWatermark(dir string) (*watermark, error) {
 }
 
 func (m *watermark) decode(b []byte) error {
-	if len(b) >= 8 && string(b[:6]) == watermarkMagic[:6] && string(b[:8]) > watermarkMagic {
+	magic := string(b[:min(len(b), len(watermarkMagic))])
+	isWatermark := len(magic) == len(watermarkMagic) && strings.HasPrefix(magic, watermarkKind)
+	if isWatermark && magic > watermarkMagic {
 		return errNewer
 	}
-	if len(b) != watermarkLen || string(b[:8]) != watermarkMagic {
+	if len(b) != watermarkLen || magic != watermarkMagic {
 		return errors.New("wrong size or magic number")
 	}
-	if binary.BigEndian.Uint32(b[watermarkLen-4:]) != crc32.Checksum(b[:watermarkLen-4], crcTable) {
+	if binary.BigEndian.Uint32(b[watermarkChecksumAt:]) != crc32.Checksum(b[:watermarkChecksumAt], crcTable) {
 		return errChecksum
 	}
-	m.last = binary.BigEndian.Uint64(b[8:])
-	m.term = binary.BigEndian.Uint64(b[16:])
-	m.voteTerm = binary.BigEndian.Uint64(b[24:])
-	m.candidate = binary.BigEndian.Uint32(b[32:])
+
+	m.last = binary.BigEndian.Uint64(b[watermarkLastAt:])
+	m.term = binary.BigEndian.Uint64(b[watermarkTermAt:])
+	m.voteTerm = binary.BigEndian.Uint64(b[watermarkVoteTermAt:])
+	m.candidate = binary.BigEndian.Uint32(b[watermarkCandidateAt:])
 	return nil
 }
 
+// write overwrites the file with the current position, without an fsync.
 func (m *watermark) write() error {
 	var b [watermarkLen]byte
 	copy(b[:], watermarkMagic)
-	binary.BigEndian.PutUint64(b[8:], m.last)
-	binary.BigEndian.PutUint64(b[16:], m.term)
-	binary.BigEndian.PutUint64(b[24:], m.voteTerm)
-	binary.BigEndian.PutUint32(b[32:], m.candidate)
-	binary.BigEndian.PutUint32(b[watermarkLen-4:], crc32.Checksum(b[:watermarkLen-4], crcTable))
+	binary.BigEndian.PutUint64(b[watermarkLastAt:], m.last)
+	binary.BigEndian.PutUint64(b[watermarkTermAt:], m.term)
+	binary.BigEndian.PutUint64(b[watermarkVoteTermAt:], m.voteTerm)
+	binary.BigEndian.PutUint32(b[watermarkCandidateAt:], m.candidate)
+	binary.BigEndian.PutUint32(b[watermarkChecksumAt:], crc32.Checksum(b[:watermarkChecksumAt], crcTable))
 	_, err := m.f.WriteAt(b[:], 0)
 	return err
 }
@@ -145,10 +165,11 @@ func (m *watermark) beforeDelete(lo, hi, first, last uint64) error {
 	if m == nil || hi < last {
 		return nil // a prefix is deleted, and the last entry stays
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last = 0
-	if lo > first {
+	if lo > first { // only a suffix is deleted
 		m.last = lo - 1
 	}
 	if err := m.write(); err != nil {
@@ -163,6 +184,7 @@ func (m *watermark) noteValue(k, v []byte) error {
 	if m == nil {
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -170,7 +192,7 @@ func (m *watermark) noteValue(k, v []byte) error {
 		m.term = binary.BigEndian.Uint64(v)
 	case bytes.Equal(k, keyLastVoteTerm):
 		m.voteTerm = binary.BigEndian.Uint64(v)
-		m.candidate = 0
+		m.candidate = unknownCandidate
 	case bytes.Equal(k, keyLastVoteCand):
 		m.candidate = crc32.Checksum(v, crcTable)
 	default:
@@ -191,23 +213,24 @@ func (m *watermark) resetTerm() error {
 }
 
 // currentPosition reads the store's position.
-func (s *checksumStore) currentPosition() (r position, err error) {
-	if r.last, err = s.LastIndex(); err != nil {
-		return r, err
+func (s *checksumStore) currentPosition() (pos position, err error) {
+	if pos.last, err = s.LastIndex(); err != nil {
+		return pos, err
 	}
-	if r.term, err = s.uint64OrZero(keyCurrentTerm); err != nil {
-		return r, err
+	if pos.term, err = s.uint64OrZero(keyCurrentTerm); err != nil {
+		return pos, err
 	}
-	if r.voteTerm, err = s.uint64OrZero(keyLastVoteTerm); err != nil {
-		return r, err
+	if pos.voteTerm, err = s.uint64OrZero(keyLastVoteTerm); err != nil {
+		return pos, err
 	}
-	cand, err := s.Get(keyLastVoteCand)
+
+	candidate, err := s.Get(keyLastVoteCand)
 	if err == nil {
-		r.candidate = crc32.Checksum(cand, crcTable)
+		pos.candidate = crc32.Checksum(candidate, crcTable)
 	} else if okOrNotFound(err) {
 		err = nil
 	}
-	return r, err
+	return pos, err
 }
 
 // check returns an error if the store is behind the watermark. If it is ahead, the process ended between a
@@ -215,47 +238,54 @@ func (s *checksumStore) currentPosition() (r position, err error) {
 func (m *watermark) check(s *checksumStore) (ahead bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, err := s.currentPosition()
+	stored, err := s.currentPosition()
 	if err != nil {
 		return false, err
 	}
 	snapshot, err := newestSnapshotIndex(m.dir)
-	switch {
-	case err != nil:
+	if err != nil {
 		return false, err
-	case now.last < m.last && snapshot != m.last: // a snapshot of the whole log has the missing entries
-		return false, fmt.Errorf("the log ends at entry %d, but entry %d was written", now.last, m.last)
-	case now.term < m.term:
-		return false, fmt.Errorf("the term is %d, but term %d was written", now.term, m.term)
-	case now.voteTerm < m.voteTerm:
-		return false, fmt.Errorf("the last vote is for term %d, but a vote for term %d was written", now.voteTerm, m.voteTerm)
-	case now.voteTerm == m.voteTerm && m.candidate != 0 && now.candidate != m.candidate: // 0 = candidate unknown
+	}
+
+	snapshotCoversLog := snapshot == m.last // it then has the entries that the log lacks
+	otherCandidate := m.candidate != unknownCandidate && stored.candidate != m.candidate
+	switch {
+	case stored.last < m.last && !snapshotCoversLog:
+		return false, fmt.Errorf("the log ends at entry %d, but entry %d was written", stored.last, m.last)
+	case stored.term < m.term:
+		return false, fmt.Errorf("the term is %d, but term %d was written", stored.term, m.term)
+	case stored.voteTerm < m.voteTerm:
+		return false, fmt.Errorf("the last vote is for term %d, but a vote for term %d was written",
+			stored.voteTerm, m.voteTerm)
+	case stored.voteTerm == m.voteTerm && otherCandidate:
 		return false, errors.New("the last vote is not for the candidate that was written")
 	}
-	if now.last > m.last { // a corrupt index must not become the watermark
-		if err := s.GetLog(now.last, new(raft.Log)); err != nil {
+
+	// resync will advance the watermark to the last index. Verify that entry, so that a corrupt index is not adopted.
+	if stored.last > m.last {
+		if err := s.GetLog(stored.last, new(raft.Log)); err != nil {
 			return false, err
 		}
 	}
-	return now != m.position, nil
+	return stored != m.position, nil
 }
 
 // hasCandidate reports whether both halves of the vote in the given term were recorded.
-func (m *watermark) hasCandidate(voted uint64) bool {
+func (m *watermark) hasCandidate(voteTerm uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.voteTerm == voted && m.candidate != 0
+	return m.voteTerm == voteTerm && m.candidate != unknownCandidate
 }
 
 // advanceTo moves the watermark to the store's position.
 func (m *watermark) advanceTo(s *checksumStore) error {
-	now, err := s.currentPosition()
+	stored, err := s.currentPosition()
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.position = now
+	m.position = stored
 	return m.write()
 }
 
