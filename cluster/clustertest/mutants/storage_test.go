@@ -20,15 +20,15 @@ var storageMutants = []mutant{
 		"./cluster/internal/storage", "TestShrinkLosesNothing"},
 	// After one flipped bit, a node skips log entries and grants held keys again.
 	{"a snapshot's index is not verified", "cluster/internal/storage/snapshotmeta.go",
-		" || meta.Index != name[1] {", " {",
+		" && meta.Index == index\n", " && (meta.Index == index || true)\n",
 		"./cluster/internal/storage", "TestEveryBitOfSnapshotMetadata"},
 	// A node forgets all grants since its previous snapshot.
 	{"a corrupt snapshot is skipped without its log", "cluster/internal/storage/snapshots.go",
-		" && p.lastIndex() >= parseSnapshotName(id)[1] {", " {",
+		" && p.lastIndex() >= indexInSnapshotName(id)\n", "\n",
 		"./cluster", "TestDamagedFile"},
 	// One flipped bit makes the last survivor delete its log.
 	{"leftovers are deleted although the log is incomplete", "cluster/internal/storage/logstore.go",
-		"if err != nil || !exists {", "if !exists {",
+		"if err != nil || !hasIdentity {", "if !hasIdentity {",
 		"./cluster", "TestDamageDoesNotDeleteTheLog"},
 	// After one flipped bit, a node overwrites its list of log segments.
 	{"a page in use may be on the freelist", "cluster/internal/storage/boltverify.go",

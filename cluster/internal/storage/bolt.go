@@ -14,6 +14,12 @@ import (
 	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
+// The buckets in which raft-boltdb keeps the log and the stable store. It does not export their names.
+const (
+	logsBucket   = "logs"
+	stableBucket = "conf"
+)
+
 // newBolt creates the raft.db of a new directory and records the log store in it. A file left by an
 // interrupted first start is kept.
 func (s *Store) newBolt(logStore string) error {
@@ -27,25 +33,29 @@ func (s *Store) newBolt(logStore string) error {
 	return nil
 }
 
+// openBolt verifies raft.db and opens it for writing.
 func (s *Store) openBolt() (err error) {
 	path := filepath.Join(s.dir, boltName)
+	// bbolt would create a missing file, and the node would forget its term and vote.
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return openError(path, errMissing)
 	} else if err != nil {
 		return err
 	}
-	if err := verifyBolt(path, forWriting, "logs", "conf"); err != nil {
+
+	if err := verifyBolt(path, forWriting, logsBucket, stableBucket); err != nil {
 		if errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return openError(path, err)
 	}
+
 	err = s.guard.try(opOpenBolt, func() (err error) {
 		s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		return err
 	})
 	switch {
-	case errors.Is(err, berrors.ErrTimeout):
+	case errors.Is(err, berrors.ErrTimeout): // of bbolt's own file lock
 		return inUseError(s.dir)
 	case err != nil:
 		return openError(path, err)
@@ -63,6 +73,7 @@ func createBolt(path string, values map[string][]byte) error {
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	b, err := raftboltdb.New(raftboltdb.Options{Path: tmp, BoltOptions: boltOptions()})
 	if err != nil {
 		return err
@@ -74,6 +85,7 @@ func createBolt(path string, values map[string][]byte) error {
 	if err := errors.Join(err, b.Close()); err != nil {
 		return err
 	}
+
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 // directory. The file is never deleted; the kernel releases the lock when the process ends.
 type dirLock struct{ f *os.File }
 
+// lockDir locks a data directory, and waits up to wait for another holder to release it.
 func lockDir(dir string, wait time.Duration) (*dirLock, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -36,17 +37,21 @@ func lockDirReadOnly(dir string) (*dirLock, error) {
 	return lockFile(f, dir, openTimeout)
 }
 
+// lockFile takes the flock on f, the lock file of dir. It closes f if it fails.
 func lockFile(f *os.File, dir string, wait time.Duration) (*dirLock, error) {
-	for end := time.Now().Add(wait); ; {
+	deadline := time.Now().Add(wait)
+	for {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
 			return &dirLock{f: f}, nil
 		}
-		if !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, unix.EINTR) {
+
+		retryable := errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, unix.EINTR)
+		if !retryable {
 			_ = f.Close()
 			return nil, fmt.Errorf("lock the data directory %s: %w", dir, err)
 		}
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			_ = f.Close()
 			return nil, inUseError(dir)
 		}

@@ -35,6 +35,7 @@ func makeDataDir(dir string) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("data directory: %w", err)
 	}
+
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
@@ -47,9 +48,9 @@ func makeDataDir(dir string) error {
 // removeTempFiles removes the temporary files that a crash left behind. It spares other files that end in
 // .tmp, because the directory may have been named by mistake. The caller holds the directory's lock.
 func removeTempFiles(dir string, log *slog.Logger) error {
-	var left []string
+	var candidates []string
 	for _, name := range []string{IdentityFile, boltName, walName} {
-		left = append(left, filepath.Join(dir, name+TmpSuffix))
+		candidates = append(candidates, filepath.Join(dir, name+TmpSuffix))
 	}
 	snaps, err := os.ReadDir(filepath.Join(dir, SnapshotsDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -57,10 +58,11 @@ func removeTempFiles(dir string, log *slog.Logger) error {
 	}
 	for _, e := range snaps {
 		if strings.HasSuffix(e.Name(), TmpSuffix) && snapshotNamePattern.MatchString(e.Name()) {
-			left = append(left, filepath.Join(dir, SnapshotsDir, e.Name()))
+			candidates = append(candidates, filepath.Join(dir, SnapshotsDir, e.Name()))
 		}
 	}
-	for _, path := range left {
+
+	for _, path := range candidates {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -57,6 +57,7 @@ func loadIdentity(o *Options) (*Identity, error) {
 	if err != nil {
 		return nil, openError(path, err)
 	}
+
 	if doc.NodeID != o.NodeID {
 		return nil, fmt.Errorf("data directory %s belongs to node %s, not to %s: "+
 			"start it with that node ID or name another directory", o.Dir, doc.NodeID, o.NodeID)
@@ -65,10 +66,16 @@ func loadIdentity(o *Options) (*Identity, error) {
 		return nil, fmt.Errorf("data directory %s belongs to cluster %s, not to %s: "+
 			"start it with that cluster name or name another directory", o.Dir, doc.ClusterName, o.ClusterName)
 	}
-	return &Identity{dir: o.Dir, Self: name, ClusterName: doc.ClusterName, created: doc.Created, cluster: cid, member: doc.Member}, nil
+
+	return &Identity{
+		dir: o.Dir, Self: name, ClusterName: doc.ClusterName, created: doc.Created,
+		cluster: cid, member: doc.Member,
+	}, nil
 }
 
+// decodeIdentity parses and validates node.json. The error matches errNewer if a newer version wrote the file.
 func decodeIdentity(raw []byte) (doc identityDoc, name serverid.Name, cid serverid.ClusterID, err error) {
+	// The format is checked before the error, so that a newer file that does not decode is not called corrupt.
 	err = json.Unmarshal(raw, &doc)
 	switch {
 	case doc.Format > identityFormat:
@@ -78,6 +85,7 @@ func decodeIdentity(raw []byte) (doc identityDoc, name serverid.Name, cid server
 	case doc.Format == 0 || doc.ClusterName == "" || doc.Created == "": // as after a corrupt byte in a key
 		return doc, name, cid, errors.New("a required field is missing")
 	}
+
 	name, err = serverid.ParseID(raft.ServerID(doc.NodeID + "." + doc.Incarnation))
 	if err != nil {
 		return doc, name, cid, err
@@ -85,6 +93,7 @@ func decodeIdentity(raw []byte) (doc identityDoc, name serverid.Name, cid server
 	if name.Incarnation == 0 {
 		return doc, name, cid, errors.New("the incarnation is zero")
 	}
+
 	if doc.ClusterID != "" {
 		b, err := hex.DecodeString(doc.ClusterID)
 		if err != nil || len(b) != len(cid) {
@@ -92,9 +101,12 @@ func decodeIdentity(raw []byte) (doc identityDoc, name serverid.Name, cid server
 		}
 		copy(cid[:], b)
 	}
-	known := json.NewDecoder(bytes.NewReader(raw))
-	known.DisallowUnknownFields() // a newer field may be unsafe to ignore
-	if err := known.Decode(&doc); err != nil {
+
+	// Decode once more, to reject unknown fields: a newer field may be unsafe to ignore. This comes last, because a
+	// corrupt key is an unknown field too.
+	strict := json.NewDecoder(bytes.NewReader(raw))
+	strict.DisallowUnknownFields()
+	if err := strict.Decode(&doc); err != nil {
 		return doc, name, cid, fmt.Errorf("%w: %w", err, errNewer)
 	}
 	return doc, name, cid, nil
@@ -119,6 +131,7 @@ func (id *Identity) write(cid serverid.ClusterID, member bool) error {
 	if cid.Known() {
 		doc.ClusterID = cid.String()
 	}
+
 	raw, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		return err
@@ -150,7 +163,8 @@ func (s *Store) Adopt(cid serverid.ClusterID, member bool) error {
 func (id *Identity) adopt(cid serverid.ClusterID, member bool) error {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	member = member || id.member
+
+	member = member || id.member // it records that the server has ever been one
 	switch {
 	case id.cluster == cid && id.member == member:
 		return nil
@@ -158,6 +172,7 @@ func (id *Identity) adopt(cid serverid.ClusterID, member bool) error {
 		return fmt.Errorf("data directory %s belongs to cluster ID %s but its log belongs to cluster ID %s: "+
 			"it was mixed with another cluster's files", id.dir, id.cluster, cid)
 	}
+
 	if err := id.write(cid, member); err != nil {
 		return fmt.Errorf("write the cluster ID: %w", err)
 	}

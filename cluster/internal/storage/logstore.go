@@ -55,27 +55,32 @@ func (s *Store) recordedLogStore() (string, error) {
 // It fails if the store is behind the watermark, and reports whether it is ahead. Nothing is deleted before that
 // check: one flipped bit in raft.db or in the segment list can make the whole log look like a leftover.
 //
-// It then deletes what an interrupted migration left in the other store, but only if node.json exists. A
-// directory without that file was never migrated. It may belong to another program, or the file may be
+// It then deletes what an interrupted migration left in the other store, but only if node.json exists (hasIdentity).
+// A directory without that file was never migrated. It may belong to another program, or the file may be
 // restored later.
-func (s *Store) openLog(exists bool, lg hclog.Logger) (ahead bool, err error) {
-	have, err := s.recordedLogStore()
+func (s *Store) openLog(hasIdentity bool, lg hclog.Logger) (ahead bool, err error) {
+	recorded, err := s.recordedLogStore()
 	if err != nil {
 		return false, openError(filepath.Join(s.dir, boltName), err)
 	}
-	if have == LogStoreWAL {
+	if recorded == LogStoreWAL {
 		s.async.deferral = &syncDeferral{}
-		s.wal, err = openWAL(s.dir, exists, s.async.deferral, s.guard.trip, lg)
+		s.wal, err = openWAL(s.dir, hasIdentity, s.async.deferral, s.guard.trip, lg)
 		if err != nil {
 			return false, err
 		}
 		s.checksummed.log = s.wal
 	}
-	err = s.guard.try(opCheckWatermark, func() (err error) { ahead, err = s.watermark.check(s.checksummed); return err })
-	if err != nil || !exists {
+
+	err = s.guard.try(opCheckWatermark, func() (err error) {
+		ahead, err = s.watermark.check(s.checksummed)
+		return err
+	})
+	if err != nil || !hasIdentity {
 		return ahead, err
 	}
-	if have == LogStoreBolt {
+
+	if recorded == LogStoreBolt {
 		return ahead, removeSegments(s.dir)
 	}
 	return ahead, cmp.Or(s.wal.removeUnlisted(), clearLog(s.bolt))
@@ -105,6 +110,7 @@ func removeSegments(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	for _, e := range entries {
 		if name := e.Name(); name == metadb.FileName || filepath.Ext(name) == segmentSuffix {
 			err = errors.Join(err, os.Remove(filepath.Join(sub, name)))
@@ -114,9 +120,9 @@ func removeSegments(dir string) error {
 	return err
 }
 
-// openWAL opens the segment files under dir, or creates the first one if the directory is new. Errors that
+// openWAL opens the segment files under dir, or creates the first one unless mustExist is set. Errors that
 // raft-wal does not return to raft are passed to fail. If deferral is not nil, it can take over fsyncs.
-func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), lg hclog.Logger) (*walLog, error) {
+func openWAL(dir string, mustExist bool, deferral *syncDeferral, fail func(error), lg hclog.Logger) (*walLog, error) {
 	sub := filepath.Join(dir, walName)
 	meta := filepath.Join(sub, metadb.FileName)
 	_, err := os.Stat(meta)
@@ -133,34 +139,42 @@ func openWAL(dir string, exists bool, deferral *syncDeferral, fail func(error), 
 		}
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
-	case exists:
-		if files, err := os.ReadDir(sub); (err == nil && len(files) == 0) || errors.Is(err, fs.ErrNotExist) {
+	case mustExist:
+		files, err := os.ReadDir(sub)
+		isEmpty := err == nil && len(files) == 0
+		if isEmpty || errors.Is(err, fs.ErrNotExist) {
 			return nil, explainedError{fmt.Errorf("%s should hold the log but is empty: if it is on a separate disk, "+
 				"mount it and restart the node; delete nothing; if that disk is lost, and %s", sub, Remedy)}
 		}
 		return nil, openError(meta, errMissing)
 	}
+
 	if err := makeDataDir(sub); err != nil {
 		return nil, err
 	}
 	if err := atomicfile.SyncDir(dir); err != nil {
 		return nil, err
 	}
+
 	opened := &atomic.Bool{}
-	files := walFS{FS: walfs.New(), deferral: deferral, fail: fail, opened: opened, tail: new(*segmentFile), segments: new(fileSet)}
-	state := &walMeta{fail: fail}
+	files := walFS{
+		FS: walfs.New(), deferral: deferral, fail: fail, opened: opened,
+		tail: new(*segmentFile), segments: new(fileSet),
+	}
+	segmentList := &walMeta{fail: fail}
 	w := &walLog{}
-	err = repairTail(state, sub, segment.NewFiler(sub, files))
+	err = repairTail(segmentList, sub, segment.NewFiler(sub, files))
 	if err == nil {
-		files.unlisted = &w.unlisted
+		files.unlisted = &w.unlisted // openLog deletes them, once it has checked the watermark
 		files.segments = &w.segments // without the segment that the repair has replaced
 		w.WAL, err = wal.Open(sub, wal.WithSegmentSize(SegmentSize), wal.WithLogger(lg),
-			wal.WithMetaStore(state), wal.WithSegmentFiler(segment.NewFiler(sub, files)))
+			wal.WithMetaStore(segmentList), wal.WithSegmentFiler(segment.NewFiler(sub, files)))
 	}
 	if err != nil {
-		_ = state.Close() // raft-wal leaves it open and locked when it fails
+		_ = segmentList.Close() // raft-wal leaves it open and locked when it fails
 		return nil, openError(sub, err)
 	}
+
 	opened.Store(true)
 	return w, nil
 }
@@ -175,6 +189,7 @@ func clearLog(log raft.LogStore) error {
 	if err != nil || last == 0 {
 		return err
 	}
+
 	for ; first+deleteChunk <= last; first += deleteChunk {
 		if err := log.DeleteRange(first, first+deleteChunk-1); err != nil {
 			return err

@@ -31,17 +31,19 @@ func MigrateLog(ctx context.Context, dataDir, to string) (Migration, error) {
 	if to != LogStoreBolt && to != LogStoreWAL {
 		return Migration{}, fmt.Errorf("log store %q: use %s or %s", to, LogStoreBolt, LogStoreWAL)
 	}
-	var owned unix.Stat_t
-	if err := unix.Stat(filepath.Join(dataDir, IdentityFile), &owned); err != nil {
+
+	var identity unix.Stat_t
+	if err := unix.Stat(filepath.Join(dataDir, IdentityFile), &identity); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return Migration{}, fmt.Errorf("%s is not a data directory: it has no %s", dataDir, IdentityFile)
 		}
 		return Migration{}, err
 	}
-	if int(owned.Uid) != os.Geteuid() { // the node could not open files that root creates
+	if int(identity.Uid) != os.Geteuid() { // the node could not open files that root creates
 		return Migration{}, fmt.Errorf("%s is owned by user ID %d: run this as that user, "+
-			"for example with runuser -u holdfast -- holdfast migrate-log", dataDir, owned.Uid)
+			"for example with runuser -u holdfast -- holdfast migrate-log", dataDir, identity.Uid)
 	}
+
 	lock, err := lockDir(dataDir, openTimeout)
 	if err != nil {
 		return Migration{}, err
@@ -51,6 +53,7 @@ func MigrateLog(ctx context.Context, dataDir, to string) (Migration, error) {
 	return m, errors.Join(err, s.Close())
 }
 
+// migrate opens the locked directory, and moves its log unless that is in the given store already.
 func (s *Store) migrate(ctx context.Context, to string) (m Migration, err error) {
 	if err := removeTempFiles(s.dir, slog.New(slog.DiscardHandler)); err != nil {
 		return m, err
@@ -62,25 +65,30 @@ func (s *Store) migrate(ctx context.Context, to string) (m Migration, err error)
 		return m, err
 	}
 	s.checksummed.watermark = nil // the log is only moved, so the watermark stays valid
-	have, err := s.recordedLogStore()
+
+	from, err := s.recordedLogStore()
 	if err != nil {
 		return m, openError(filepath.Join(s.dir, boltName), err)
 	}
-	m = Migration{From: have, To: to}
-	err = s.guard.try(opOpenLog, func() error { _, err := s.openLog(true, hclog.NewNullLogger()); return err })
+	m = Migration{From: from, To: to}
+	err = s.guard.try(opOpenLog, func() error {
+		_, err := s.openLog(true, hclog.NewNullLogger())
+		return err
+	})
 	if err != nil {
 		return m, openError(s.dir, err)
 	}
-	if have == to {
+	if from == to {
 		return m, nil
 	}
+
 	if to == LogStoreWAL {
 		m.Entries, err = s.boltToWAL(ctx)
 	} else {
 		m.Entries, err = s.walToBolt(ctx)
 	}
 	if err != nil {
-		err = fmt.Errorf("convert the log of %s from %s to %s: %w; the log is still in %s", s.dir, have, to, err, have)
+		err = fmt.Errorf("convert the log of %s from %s to %s: %w; the log is still in %s", s.dir, from, to, err, from)
 	}
 	return m, err
 }
@@ -99,6 +107,8 @@ func (s *Store) boltToWAL(ctx context.Context) (n uint64, err error) {
 	if err := errors.Join(err, w.Close()); err != nil {
 		return 0, err
 	}
+
+	// The segments must be durable under their final name before dropBoltLog switches to them.
 	if err := os.Rename(filepath.Join(tmp, walName), filepath.Join(s.dir, walName)); err != nil {
 		return 0, err
 	}
@@ -120,10 +130,12 @@ func (s *Store) dropBoltLog() error {
 			return err
 		}
 	}
+
 	values[string(keyLogStore)] = []byte(LogStoreWAL)
 	return createBolt(filepath.Join(s.dir, boltName), values)
 }
 
+// walToBolt copies the log into raft.db, and then switches to it with one write.
 func (s *Store) walToBolt(ctx context.Context) (n uint64, err error) {
 	if n, err = copyLog(ctx, &checksumStore{log: s.bolt}, s.checksummed); err != nil {
 		return 0, err
@@ -145,10 +157,12 @@ func copyLog(ctx context.Context, dst, src *checksumStore) (uint64, error) {
 	if err != nil || last == 0 {
 		return 0, err
 	}
+
 	for at := first; at <= last; {
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
+
 		batch := make([]*raft.Log, 0, migrateBatch)
 		for ; at <= last && len(batch) < migrateBatch; at++ {
 			l := new(raft.Log)
@@ -160,12 +174,13 @@ func copyLog(ctx context.Context, dst, src *checksumStore) (uint64, error) {
 		if err := dst.StoreLogs(batch); err != nil {
 			return 0, err
 		}
+
 		for _, l := range batch {
-			var back raft.Log
-			if err := dst.GetLog(l.Index, &back); err != nil {
+			var readBack raft.Log
+			if err := dst.GetLog(l.Index, &readBack); err != nil {
 				return 0, err
 			}
-			if entryChecksum(&back, back.Data) != entryChecksum(l, l.Data) {
+			if entryChecksum(&readBack, readBack.Data) != entryChecksum(l, l.Data) {
 				return 0, fmt.Errorf("verify log entry %d: it differs from what was written", l.Index)
 			}
 		}

@@ -42,17 +42,22 @@ func isMissing(path string) bool {
 // CheckFiles returns an error if a file that the next start needs is no longer at its path. Writes would not show that:
 // they go on succeeding through the open descriptors of deleted files.
 func (s *Store) CheckFiles() error {
-	dir := s.snapshots.newest.Load()
-	if err := s.CheckDirectory(); err != nil || dir == nil {
+	snapshotDir := s.snapshots.newest.Load()
+	if err := s.CheckDirectory(); err != nil {
 		return err
 	}
-	return checkPresent(filepath.Join(*dir, snapshotDataName), filepath.Join(*dir, snapshotMetaName))
+	if snapshotDir == nil {
+		return nil
+	}
+	return checkPresent(filepath.Join(*snapshotDir, snapshotDataName), filepath.Join(*snapshotDir, snapshotMetaName))
 }
 
 // CheckDirectory is CheckFiles without the snapshot, which the next one replaces.
 func (s *Store) CheckDirectory() error {
 	mark := filepath.Join(s.dir, watermarkName)
-	needed := []string{filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark, filepath.Join(s.dir, SnapshotsDir)}
+	needed := []string{
+		filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark, filepath.Join(s.dir, SnapshotsDir),
+	}
 	if s.wal != nil {
 		needed = append(needed, filepath.Join(s.dir, walName, metadb.FileName))
 		if segment := s.wal.segments.firstMissing(); segment != "" {

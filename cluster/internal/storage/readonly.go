@@ -60,20 +60,24 @@ func OpenStopped(dir string) (*Stopped, error) {
 		}
 		return nil, err
 	}
+
 	lock, err := lockDirReadOnly(dir)
 	if err != nil {
 		return nil, err
 	}
-	d := &Stopped{Dir: dir, store: &Store{dir: dir, lock: lock, guard: &failStop{timeout: time.Minute, onFail: func(error) {}}}}
-	d.problem(d.readIdentity())
+
+	guard := &failStop{timeout: time.Minute, onFail: func(error) {}}
+	d := &Stopped{Dir: dir, store: &Store{dir: dir, lock: lock, guard: guard}}
+	d.addProblem(d.readIdentity())
 	if err := d.store.guard.try(opOpenLog, d.openState); err != nil {
-		d.problem(err)
+		d.addProblem(err)
 	}
 	d.readSnapshots()
 	return d, nil
 }
 
-func (d *Stopped) problem(err error) {
+// addProblem appends err to Problems, unless it is nil.
+func (d *Stopped) addProblem(err error) {
 	if err != nil {
 		d.Problems = append(d.Problems, err)
 	}
@@ -92,6 +96,7 @@ func (d *Stopped) readIdentity() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+
 	d.NodeID = doc.NodeID
 	d.Incarnation = doc.Incarnation
 	d.ClusterName = doc.ClusterName
@@ -99,9 +104,10 @@ func (d *Stopped) readIdentity() error {
 	return nil
 }
 
+// openState opens raft.db and the log, and reads the term and the log's bounds.
 func (d *Stopped) openState() (err error) {
 	path := filepath.Join(d.Dir, boltName)
-	if err := verifyBolt(path, forReading, "logs", "conf"); err != nil {
+	if err := verifyBolt(path, forReading, logsBucket, stableBucket); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	options := boltOptions()
@@ -110,18 +116,20 @@ func (d *Stopped) openState() (err error) {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	d.store.checksummed = &checksumStore{kv: d.store.bolt, log: d.store.bolt}
+
 	if d.LogStore, err = d.store.recordedLogStore(); err != nil {
 		return err
 	}
 	if d.LogStore == LogStoreWAL {
 		log, err := openWALReadOnly(filepath.Join(d.Dir, walName))
 		if err != nil {
-			d.store.checksummed.log = nil
+			d.store.checksummed.log = nil // raft.db does not hold the log, so nothing may read it there
 			return fmt.Errorf("open the log in %s: %w", filepath.Join(d.Dir, walName), err)
 		}
 		d.store.wal = &walLog{WAL: log}
 		d.store.checksummed.log = log
 	}
+
 	if d.Term, err = d.store.checksummed.uint64OrZero(keyCurrentTerm); err != nil {
 		return err
 	}
@@ -140,6 +148,7 @@ func (d *Stopped) checkWatermark() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+
 	m := &watermark{dir: d.Dir}
 	if err == nil {
 		err = m.decode(raw)
@@ -147,13 +156,14 @@ func (d *Stopped) checkWatermark() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", watermarkName, err)
 	}
+
 	_, err = m.check(d.store.checksummed)
 	return err
 }
 
 func (d *Stopped) readSnapshots() {
 	paths, err := snapshotPaths(d.Dir)
-	d.problem(err)
+	d.addProblem(err)
 	for _, path := range paths {
 		snap, err := readSnapshot(path)
 		if err != nil {
@@ -163,17 +173,18 @@ func (d *Stopped) readSnapshots() {
 	}
 }
 
+// readSnapshot reads and verifies the snapshot in dir. Its ID, term and index come from the directory's name, so they
+// are set even with an error.
 func readSnapshot(dir string) (s StoredSnapshot, err error) {
 	s.ID = filepath.Base(dir)
-	name := parseSnapshotName(s.ID)
-	// The name gives the term and index even if the files are corrupt.
-	s.Term = name[0]
-	s.Index = name[1]
+	s.Term, s.Index, _ = parseSnapshotName(s.ID)
+
 	meta, err := readSnapshotMeta(dir)
 	if err != nil {
 		return s, err
 	}
 	s.Members = memberAddrs(meta.Configuration)
+
 	f, err := os.Open(filepath.Join(dir, snapshotDataName))
 	if err != nil {
 		return s, err
@@ -218,6 +229,7 @@ func openWALReadOnly(dir string) (*wal.WAL, error) {
 		wal.WithMetaStore(readOnlyMeta{}), wal.WithSegmentFiler(segment.NewFiler(dir, readOnlyFS{walfs.New()})))
 }
 
+// readOnlyFS gives raft-wal only descriptors that are open for reading, and ignores its deletions.
 type readOnlyFS struct{ *walfs.FS }
 
 func (readOnlyFS) Create(string, string, uint64) (types.WritableFile, error) {
@@ -228,6 +240,7 @@ func (readOnlyFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return os.Open(filepath.Join(dir, name))
 }
 
+// readOnlyMeta reads raft-wal's segment list, and discards changes to it.
 type readOnlyMeta struct{}
 
 func (readOnlyMeta) Load(dir string) (state types.PersistentState, err error) {
@@ -236,14 +249,17 @@ func (readOnlyMeta) Load(dir string) (state types.PersistentState, err error) {
 		return state, err
 	}
 	defer db.Close()
-	return state, db.View(func(tx *bbolt.Tx) error {
+
+	err = db.View(func(tx *bbolt.Tx) error {
 		raw := tx.Bucket([]byte(metadb.MetaBucket)).Get([]byte(metadb.MetaKey))
 		if raw == nil {
 			return nil // a log that was never written to
 		}
 		return json.Unmarshal(raw, &state)
 	})
+	return state, err
 }
+
 func (readOnlyMeta) CommitState(types.PersistentState) error { return nil }
 func (readOnlyMeta) GetStable([]byte) ([]byte, error)        { return nil, nil }
 func (readOnlyMeta) SetStable([]byte, []byte) error          { return errors.ErrUnsupported }

@@ -64,33 +64,41 @@ var outcomeNames = map[fsm.OutcomeCode]string{
 // replays the log on the oldest snapshot that the log continues from. An entry that cannot be read or
 // decoded is yielded with Problem set, and the entries after it have no outcomes unless that snapshot covers it.
 func (d *Stopped) Records(yield func(Record) bool) {
-	if d.store.checksummed == nil || d.store.checksummed.log == nil || d.Last == 0 {
+	logIsOpen := d.store.checksummed != nil && d.store.checksummed.log != nil
+	if !logIsOpen || d.Last == 0 {
 		return
 	}
+
+	// A log that begins with entry 1 is replayed on an empty table.
 	table := seeded.NewTable()
 	applied := uint64(0)
 	for i := range d.Snapshots {
-		if s := &d.Snapshots[i]; s.table != nil && d.First > 1 && s.Index+1 >= d.First {
-			if again, err := readSnapshot(filepath.Join(d.Dir, SnapshotsDir, s.ID)); err == nil {
-				table = again.table // a second copy, so that s.table is not modified
+		s := &d.Snapshots[i]
+		logContinuesIt := d.First > 1 && s.Index+1 >= d.First
+		if s.table != nil && logContinuesIt {
+			// Read a second copy, so that the replay does not modify s.table.
+			if copied, err := readSnapshot(filepath.Join(d.Dir, SnapshotsDir, s.ID)); err == nil {
+				table = copied.table
 				applied = s.Index
 			}
 			break
 		}
 	}
+
 	for i := d.First; i <= d.Last; i++ {
 		l, err := d.entry(i)
 		rec := Record{Index: i, Type: "unreadable"}
 		if err == nil {
-			err = rec.fill(&l)
+			err = rec.decode(&l)
 		}
+
 		switch {
 		case err != nil:
 			rec.Problem = err.Error()
-		case i == applied+1:
+		case i == applied+1: // false for entries that the snapshot covers, and for all after a gap
 			applied = i
 			if l.Type == raft.LogCommand {
-				rec.outcomes(table.Apply(i, l.Data))
+				rec.setOutcomes(table.Apply(i, l.Data))
 			}
 		}
 		if !yield(rec) {
@@ -99,9 +107,11 @@ func (d *Stopped) Records(yield func(Record) bool) {
 	}
 }
 
-func (r *Record) fill(l *raft.Log) (err error) {
+// decode fills in everything that the entry itself tells.
+func (r *Record) decode(l *raft.Log) (err error) {
 	r.Term = l.Term
 	r.Appended = l.AppendedAt
+
 	switch l.Type {
 	case raft.LogNoop:
 		r.Type = "noop"
@@ -119,7 +129,8 @@ func (r *Record) fill(l *raft.Log) (err error) {
 	case raft.LogCommand:
 		e, err := fsm.DecodeEntry(l.Data)
 		if errors.Is(err, fsm.ErrVersion) {
-			return fmt.Errorf("%w: a newer holdfast can read it; raw data: %s", err, hex.EncodeToString(l.Data[:min(len(l.Data), 64)]))
+			head := l.Data[:min(len(l.Data), 64)]
+			return fmt.Errorf("%w: a newer holdfast can read it; raw data: %s", err, hex.EncodeToString(head))
 		}
 		if err != nil {
 			return err
@@ -134,30 +145,35 @@ func (r *Record) fill(l *raft.Log) (err error) {
 	return nil
 }
 
+// newOperations describes the operations of an entry. An audit note names the author of the breaks that follow it.
 func newOperations(ops []fsm.Op) (list []Operation) {
 	var author string
-	breaks := 0
+	breaksLeft := 0
 	for i := range ops {
 		o := newOperation(&ops[i])
 		if by, n := ops[i].Breaks(); n > 0 {
 			author = by
-			breaks = n
+			breaksLeft = n
 			o = Operation{Op: noteName, BrokenBy: by}
-		} else if breaks > 0 {
+		} else if breaksLeft > 0 {
 			o.BrokenBy = author
-			breaks--
+			breaksLeft--
 		}
 		list = append(list, o)
 	}
 	return list
 }
 
+// noteName is the Op of an audit note, which the log stores as an expiry.
 const noteName = "note"
 
 func newOperation(op *fsm.Op) Operation {
-	o := Operation{Op: kindNames[op.Kind], Key: op.Key, Token: op.Token, Owner: op.Owner, LeaseS: int(op.Lease / time.Second),
-		LeaseMS: op.Lease.Milliseconds(), DelayMS: op.Delay.Milliseconds(), Shared: op.Limit == fsm.Unlimited,
-		Slot: int(op.Slot), Value: op.Value, Released: op.Released, Label: op.Label, Addr: op.Addr, Identity: op.Identity}
+	o := Operation{
+		Op: kindNames[op.Kind], Key: op.Key, Token: op.Token, Owner: op.Owner,
+		LeaseS: int(op.Lease / time.Second), LeaseMS: op.Lease.Milliseconds(), DelayMS: op.Delay.Milliseconds(),
+		Shared: op.Limit == fsm.Unlimited, Slot: int(op.Slot), Value: op.Value, Released: op.Released,
+		Label: op.Label, Addr: op.Addr, Identity: op.Identity,
+	}
 	if op.Limit > 1 && !o.Shared {
 		o.Limit = int(op.Limit)
 	}
@@ -168,7 +184,8 @@ func newOperation(op *fsm.Op) Operation {
 	return o
 }
 
-func (r *Record) outcomes(res fsm.Result) {
+// setOutcomes adds the result of applying the entry.
+func (r *Record) setOutcomes(res fsm.Result) {
 	r.Stale = res.Stale
 	for i, o := range res.Outcomes {
 		if r.Operations[i].Op != noteName {

@@ -37,6 +37,7 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	if _, err := os.Lstat(newDir); !errors.Is(err, fs.ErrNotExist) {
 		return rec, fmt.Errorf("%s already exists: name a new directory", newDir)
 	}
+
 	old, err := OpenStopped(oldDir)
 	if err != nil {
 		return rec, err
@@ -52,6 +53,8 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 		}
 	}
 	rec = found
+
+	// Write under a temporary name, so that newDir appears only when it is complete.
 	if err := makeDataDir(filepath.Dir(newDir)); err != nil {
 		return rec, err
 	}
@@ -67,6 +70,7 @@ func Recover(oldDir, newDir, peerAddr string) (rec Recovered, err error) {
 	if err := writeRecovered(old, tmp, peerAddr, table, rec.Index, max(rec.Term, old.Term)); err != nil {
 		return rec, fmt.Errorf("write %s: %w", tmp, err)
 	}
+
 	if err := os.Rename(tmp, newDir); err != nil {
 		return rec, err
 	}
@@ -105,8 +109,8 @@ func (d *Stopped) writeTime(index uint64) time.Time {
 	if err == nil || len(d.Snapshots) == 0 {
 		return l.AppendedAt
 	}
-	name := parseSnapshotName(d.Snapshots[len(d.Snapshots)-1].ID)
-	return time.UnixMilli(int64(name[2]))
+	_, _, unixMilli := parseSnapshotName(d.Snapshots[len(d.Snapshots)-1].ID)
+	return time.UnixMilli(int64(unixMilli))
 }
 
 // unrecoverable returns the error for a directory that cannot be recovered from.
@@ -121,12 +125,12 @@ func (d *Stopped) unrecoverable(problems ...error) error {
 
 // replay restores the newest intact snapshot and applies the log after it. The log must reach at least as
 // far as any newer, corrupt snapshot.
-func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
-	replay = seeded.NewTable()
+func (d *Stopped) replay() (table *fsm.Table, index, term uint64, err error) {
+	table = seeded.NewTable()
 	var problems []error
 	for _, s := range slices.Backward(d.Snapshots) {
 		if s.Problem == nil {
-			replay = s.table
+			table = s.table
 			index = s.Index
 			term = s.Term
 			break
@@ -136,26 +140,31 @@ func (d *Stopped) replay() (replay *fsm.Table, index, term uint64, err error) {
 			return nil, 0, 0, d.unrecoverable(problems...)
 		}
 	}
-	if d.Last > index && d.First > index+1 {
-		return nil, 0, 0, d.unrecoverable(append(problems, fmt.Errorf("the log begins at entry %d, but the snapshot ends at %d", d.First, index))...)
+
+	hasGap := d.Last > index && d.First > index+1
+	if hasGap {
+		gap := fmt.Errorf("the log begins at entry %d, but the snapshot ends at %d", d.First, index)
+		return nil, 0, 0, d.unrecoverable(append(problems, gap)...)
 	}
+
 	for index < d.Last {
 		l, err := d.entry(index + 1)
 		if err != nil {
 			return nil, 0, 0, d.unrecoverable(err)
 		}
 		if l.Type == raft.LogCommand {
-			if res := replay.Apply(l.Index, l.Data); res.Err != nil {
+			if res := table.Apply(l.Index, l.Data); res.Err != nil {
 				return nil, 0, 0, d.unrecoverable(res.Err)
 			}
 		}
 		index = l.Index
 		term = l.Term
 	}
-	if replay.Epoch() == 0 {
+
+	if table.Epoch() == 0 { // no Takeover was applied
 		return nil, 0, 0, fmt.Errorf("%s never belonged to a cluster with a leader: there is nothing to recover", d.Dir)
 	}
-	return replay, index, term, nil
+	return table, index, term, nil
 }
 
 // members returns the newest configuration, in the form of StoredSnapshot.Members.
@@ -167,6 +176,8 @@ func (d *Stopped) members() (members []string, err error) {
 			covered = s.Index
 		}
 	}
+
+	// The last configuration in the log after that snapshot overrides the snapshot's.
 	for i := d.Last; i > covered; i-- {
 		l, err := d.entry(i)
 		if err != nil {
@@ -195,6 +206,7 @@ func (d *Stopped) ownAddr() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	for _, m := range members {
 		if strings.HasSuffix(m, nonVoterSuffix) {
 			continue
@@ -214,24 +226,28 @@ func writeRecovered(old *Stopped, dir, peerAddr string, table *fsm.Table, index,
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+
 	if err := s.Stable.SetUint64(keyCurrentTerm, term); err != nil {
 		return err
 	}
-	conf := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: s.Identity.Self.ID(), Address: s.Identity.Self.At(peerAddr)}}}
-	_, trans := raft.NewInmemTransport("")
+
+	self := raft.Server{Suffrage: raft.Voter, ID: s.Identity.Self.ID(), Address: s.Identity.Self.At(peerAddr)}
+	conf := raft.Configuration{Servers: []raft.Server{self}}
+	_, trans := raft.NewInmemTransport("") // raft needs one to encode the metadata's deprecated field Peers
 	sink, err := s.Snapshots.Create(raft.SnapshotVersionMax, index, term, conf, index, trans)
 	if err != nil {
 		return err
 	}
-	view := table.Refound().Freeze()
-	defer view.Release()
-	if err := view.Persist(sink); err != nil {
+
+	frozen := table.Refound().Freeze()
+	defer frozen.Release()
+	if err := frozen.Persist(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return err
 	}
-	return s.verifySnapshot(view)
+	return s.verifySnapshot(frozen)
 }
 
 // verifySnapshot reads back the snapshot that was written and compares it with want.
@@ -243,16 +259,17 @@ func (s *Store) verifySnapshot(want *fsm.Frozen) error {
 	if len(list) != 1 {
 		return fmt.Errorf("verify the snapshot: found %d snapshots instead of one", len(list))
 	}
+
 	_, rc, err := s.Snapshots.Open(list[0].ID)
 	if err != nil {
 		return err
 	}
 	defer rc.Close()
-	back := seeded.NewTable()
-	if err := back.Restore(rc); err != nil {
+	readBack := seeded.NewTable()
+	if err := readBack.Restore(rc); err != nil {
 		return err
 	}
-	if back.Hash() != want.Hash() {
+	if readBack.Hash() != want.Hash() {
 		return errors.New("verify the snapshot: it differs from what was written")
 	}
 	return nil

@@ -22,6 +22,7 @@ func (s *Store) resync() error {
 	if err := rewriteBoltMeta(filepath.Join(s.dir, boltName)); err != nil {
 		return err
 	}
+
 	if s.wal != nil {
 		files, err := os.ReadDir(filepath.Join(s.dir, walName)) // sorted by name, and so by index
 		if err != nil {
@@ -36,6 +37,7 @@ func (s *Store) resync() error {
 			return err
 		}
 	}
+
 	return s.watermark.advanceTo(s.checksummed)
 }
 
@@ -47,9 +49,13 @@ var noCandidate = []byte("(nobody)")
 // candidate, and would grant that candidate its vote without comparing logs. With the vote voided, it
 // denies every candidate in that term.
 func (s *Store) voidPartialVote() error {
-	now, err := s.checksummed.currentPosition()
-	if err != nil || now.voteTerm == 0 || s.watermark.hasCandidate(now.voteTerm) {
+	stored, err := s.checksummed.currentPosition()
+	if err != nil {
 		return err
+	}
+	neverVoted := stored.voteTerm == 0
+	if neverVoted || s.watermark.hasCandidate(stored.voteTerm) {
+		return nil
 	}
 	return s.checksummed.Set(keyLastVoteCand, noCandidate)
 }
@@ -70,7 +76,7 @@ func rewriteBoltMeta(path string) error {
 	if err != nil {
 		return err
 	}
-	return rewritePrefix(path, 2*int64(meta.pageSize))
+	return rewritePrefix(path, boltMetaPages*int64(meta.pageSize))
 }
 
 // rewritePrefix is rewrite for the first size bytes.
@@ -80,6 +86,7 @@ func rewritePrefix(path string, size int64) error {
 		return err
 	}
 	defer f.Close()
+
 	page := make([]byte, 4096)
 	zeros := make([]byte, 4096)
 	for at := int64(0); ; at += int64(len(page)) {
@@ -89,7 +96,9 @@ func rewritePrefix(path string, size int64) error {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) || (err == nil && at+int64(n) >= size) {
+
+		reachedSize := err == nil && at+int64(n) >= size
+		if reachedSize || errors.Is(err, io.EOF) {
 			return f.Sync()
 		}
 		if err != nil {

@@ -35,16 +35,22 @@ const (
 var snapshotNamePattern = regexp.MustCompile(`^\d+-\d+-\d{5,}(\.tmp)?$`)
 
 // parseSnapshotName returns the term, index and time in a snapshot's name.
-func parseSnapshotName(id string) (n [3]uint64) {
-	_, _ = fmt.Sscanf(id, "%d-%d-%d", &n[0], &n[1], &n[2])
-	return n
+func parseSnapshotName(id string) (term, index, unixMilli uint64) {
+	_, _ = fmt.Sscanf(id, "%d-%d-%d", &term, &index, &unixMilli)
+	return term, index, unixMilli
+}
+
+// indexInSnapshotName returns the last index of a snapshot without reading its files.
+func indexInSnapshotName(id string) uint64 {
+	_, index, _ := parseSnapshotName(id)
+	return index
 }
 
 // CompareSnapshots orders snapshot names by term, index and time.
 func CompareSnapshots(a, b string) int {
-	x := parseSnapshotName(a)
-	y := parseSnapshotName(b)
-	return slices.Compare(x[:], y[:])
+	termA, indexA, timeA := parseSnapshotName(a)
+	termB, indexB, timeB := parseSnapshotName(b)
+	return cmp.Or(cmp.Compare(termA, termB), cmp.Compare(indexA, indexB), cmp.Compare(timeA, timeB))
 }
 
 // snapshotPaths returns the directories of the finished snapshots in a data directory, the oldest first.
@@ -54,6 +60,7 @@ func snapshotPaths(dataDir string) (paths []string, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return CompareSnapshots(a.Name(), b.Name()) })
 	for _, e := range entries {
 		if e.IsDir() && snapshotNamePattern.MatchString(e.Name()) && !strings.HasSuffix(e.Name(), TmpSuffix) {
@@ -69,7 +76,7 @@ func newestSnapshotIndex(dataDir string) (uint64, error) {
 	if len(paths) == 0 {
 		return 0, err
 	}
-	return parseSnapshotName(filepath.Base(paths[len(paths)-1]))[1], err
+	return indexInSnapshotName(filepath.Base(paths[len(paths)-1])), err
 }
 
 // configurationSum returns the content of meta.crc: a CRC-32C of the configuration and its index, and then a CRC-32C
@@ -88,6 +95,7 @@ func readSnapshotMeta(dir string) (*raft.SnapshotMeta, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var file struct {
 		raft.SnapshotMeta
 		CRC []byte // raft ignores a snapshot if it cannot decode this either
@@ -101,10 +109,12 @@ func readSnapshotMeta(dir string) (*raft.SnapshotMeta, error) {
 // verifySnapshotMeta checks that meta is what was written for the snapshot in dir.
 func verifySnapshotMeta(dir string, meta *raft.SnapshotMeta) error {
 	id := filepath.Base(dir)
-	name := parseSnapshotName(id)
-	if meta.Version != raft.SnapshotVersionMax || meta.ID != id || meta.Term != name[0] || meta.Index != name[1] {
+	term, index, _ := parseSnapshotName(id)
+	matchesName := meta.ID == id && meta.Term == term && meta.Index == index
+	if meta.Version != raft.SnapshotVersionMax || !matchesName {
 		return fmt.Errorf("%s has a wrong version, ID, term or index", snapshotMetaName)
 	}
+
 	// Open the file, because Raft would report one that this user may not read as corrupt.
 	file, err := os.Open(filepath.Join(dir, snapshotDataName))
 	if err != nil {
@@ -118,6 +128,7 @@ func verifySnapshotMeta(dir string, meta *raft.SnapshotMeta) error {
 	if data.Size() != meta.Size {
 		return fmt.Errorf("%s has %d bytes, but %s expects %d", data.Name(), data.Size(), snapshotMetaName, meta.Size)
 	}
+
 	sum, err := os.ReadFile(filepath.Join(dir, snapshotSumName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -145,7 +156,10 @@ func consistentConfiguration(meta *raft.SnapshotMeta) bool {
 			return false
 		}
 	}
-	return len(meta.Configuration.Servers) > 0 && meta.ConfigurationIndex > 0 && meta.ConfigurationIndex <= meta.Index
+
+	hasMembers := len(meta.Configuration.Servers) > 0
+	indexIsCovered := meta.ConfigurationIndex > 0 && meta.ConfigurationIndex <= meta.Index
+	return hasMembers && indexIsCovered
 }
 
 // checkSnapshots hides the snapshots with corrupt metadata from raft. That is safe only if the log, which holds
@@ -158,35 +172,41 @@ func checkSnapshots(dataDir string, first, last uint64, log *slog.Logger) error 
 	if err != nil {
 		return err
 	}
-	var intact int
-	var newest uint64
-	var corrupt []string
+
+	var intact int          // the number of intact snapshots so far, from the newest back
+	var newestIntact uint64 // the highest index among them
+	var corruptMetas []string
 	var firstProblem error
 	for _, path := range slices.Backward(paths) {
 		_, err := readSnapshotMeta(path)
-		index := parseSnapshotName(filepath.Base(path))[1]
+		index := indexInSnapshotName(filepath.Base(path))
 		switch {
 		case err == nil:
 			intact++
-			newest = max(newest, index)
+			newestIntact = max(newestIntact, index)
 		case intact >= RetainedSnapshots:
 			log.Info("removing an unreadable snapshot that newer ones have replaced", "path", path)
 			if err := os.RemoveAll(path); err != nil {
 				return err
 			}
-		case index > max(newest, last) || isIOError(err):
+		case index > max(newestIntact, last): // it has entries that are nowhere else
+			return openError(path, err)
+		case isIOError(err): // the snapshot itself may be intact
 			return openError(path, err)
 		default:
 			log.Warn("skipping a corrupt snapshot", "path", path, "err", err)
-			corrupt = append(corrupt, filepath.Join(path, snapshotMetaName))
+			corruptMetas = append(corruptMetas, filepath.Join(path, snapshotMetaName))
 			firstProblem = cmp.Or(firstProblem, openError(path, err))
 		}
 	}
-	if first > newest+1 {
+
+	logContinuesSnapshot := first <= newestIntact+1
+	if !logContinuesSnapshot {
 		return firstProblem
 	}
+
 	// Raft chooses the snapshots to delete by their metadata, so it could keep a corrupt one instead of a good one.
-	for _, meta := range corrupt {
+	for _, meta := range corruptMetas {
 		if err := os.Rename(meta, meta+".corrupt"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -17,17 +17,23 @@ import (
 // dropReplacedLog deletes a log that conflicts with the newest snapshot. That snapshot came from the
 // leader, and the process ended before raft deleted the log that it replaces.
 func (s *Store) dropReplacedLog(snaps raft.SnapshotStore) error {
-	have, err := snaps.List()
-	if err != nil || len(have) == 0 {
+	list, err := snaps.List()
+	if err != nil || len(list) == 0 {
 		return err
 	}
-	var l raft.Log
-	if err := s.checksummed.GetLog(have[0].Index, &l); err != nil || l.Term == have[0].Term {
+	newest := list[0]
+	var entry raft.Log
+	if err := s.checksummed.GetLog(newest.Index, &entry); err != nil {
 		return nil // raft reports an unreadable entry if it needs it
 	}
+	conflicts := entry.Term != newest.Term
+	if !conflicts {
+		return nil
+	}
+
 	last, err := s.checksummed.LastIndex()
-	if err == nil && last > l.Index {
-		err = s.checksummed.DeleteRange(l.Index+1, last) // suffix first, as in truncatedLog.DeleteRange
+	if err == nil && last > entry.Index {
+		err = s.checksummed.DeleteRange(entry.Index+1, last) // suffix first, as in truncatedLog.DeleteRange
 	}
 	if err != nil {
 		return err
@@ -65,6 +71,7 @@ func (p *failStopSnapshots) Create(version raft.SnapshotVersion, index, term uin
 	if err := p.checkDirectory(); err != nil {
 		return nil, err
 	}
+
 	err = p.guard.run(OpCreateSnapshot, p.guard.timeout, func() (err error) {
 		sink, err = p.store.Create(version, index, term, conf, confIndex, trans)
 		if err != nil {
@@ -84,18 +91,23 @@ func (p *failStopSnapshots) setNewest(id string) { p.newest.Store(new(filepath.J
 
 // List omits skipped snapshots, because raft would send the newest one to a follower that needs it. It does not verify
 // the metadata again: raft acts only on what Open returns, and a leader that hid its snapshot would starve followers.
-func (p *failStopSnapshots) List() (l []*raft.SnapshotMeta, err error) {
-	err = p.guard.run(OpListSnapshots, p.guard.timeout, func() (err error) { l, err = p.store.List(); return err })
-	return slices.DeleteFunc(l, func(m *raft.SnapshotMeta) bool {
+func (p *failStopSnapshots) List() (list []*raft.SnapshotMeta, err error) {
+	err = p.guard.run(OpListSnapshots, p.guard.timeout, func() (err error) {
+		list, err = p.store.List()
+		return err
+	})
+	list = slices.DeleteFunc(list, func(m *raft.SnapshotMeta) bool {
 		_, skipped := p.skipped.Load(m.ID)
 		return skipped
-	}), err
+	})
+	return list, err
 }
 
 // Open implements raft.SnapshotStore.
 func (p *failStopSnapshots) Open(id string) (meta *raft.SnapshotMeta, rc io.ReadCloser, err error) {
 	// At startup, raft falls back to the previous snapshot. The node would forget entries unless the log has them.
-	if p.guard.starting.Load() && p.lastIndex() >= parseSnapshotName(id)[1] {
+	maySkip := p.guard.starting.Load() && p.lastIndex() >= indexInSnapshotName(id)
+	if maySkip {
 		meta, rc, err = p.openVerified(id)
 		if err != nil {
 			p.skipped.Store(id, nil)
@@ -103,18 +115,20 @@ func (p *failStopSnapshots) Open(id string) (meta *raft.SnapshotMeta, rc io.Read
 		}
 		return meta, rc, err
 	}
-	var reaped error
+
+	var supersededErr error // returned to raft, but hidden from the guard because it is no fault
 	err = p.guard.run(OpOpenSnapshot, snapshotTimeoutFactor*p.guard.timeout, func() (err error) {
 		meta, rc, err = p.openVerified(id)
 		if err != nil && p.superseded(id) {
-			reaped = err
+			supersededErr = err
 			return nil
 		}
 		return err
 	})
-	return meta, rc, cmp.Or(err, reaped)
+	return meta, rc, cmp.Or(err, supersededErr)
 }
 
+// openVerified opens a snapshot, whose data raft's store verifies, and verifies its metadata.
 func (p *failStopSnapshots) openVerified(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, rc, err := p.store.Open(id)
 	if err != nil {
@@ -124,7 +138,8 @@ func (p *failStopSnapshots) openVerified(id string) (*raft.SnapshotMeta, io.Read
 		_ = rc.Close()
 		return nil, nil, err
 	}
-	if p.guard.starting.Load() {
+
+	if p.guard.starting.Load() { // raft restores this one
 		p.setNewest(id)
 	}
 	return meta, openSnapshot{rc, meta}, nil
@@ -165,7 +180,10 @@ type failStopSink struct {
 func (k *failStopSink) ID() string { return k.sink.ID() }
 
 func (k *failStopSink) Write(b []byte) (n int, err error) {
-	err = k.guard.run(OpWriteSnapshot, k.guard.timeout, func() (err error) { n, err = k.sink.Write(b); return err })
+	err = k.guard.run(OpWriteSnapshot, k.guard.timeout, func() (err error) {
+		n, err = k.sink.Write(b)
+		return err
+	})
 	return n, err
 }
 

@@ -22,7 +22,8 @@ import (
 type stableStore struct {
 	guard *failStop
 	store *checksumStore
-	bolt  func(write func(*raftboltdb.BoltStore) error) error
+	// bolt calls write with the open bbolt file; see boltLog.write.
+	bolt func(write func(*raftboltdb.BoltStore) error) error
 
 	term     []byte // as last written by this process
 	voteTerm []byte // not written yet
@@ -36,6 +37,7 @@ func (s *stableStore) Set(k, v []byte) error {
 	case bytes.Equal(k, keyCurrentTerm) && bytes.Equal(v, s.term):
 		return nil
 	}
+
 	defer s.guard.fsyncs.vote.ObserveSince(time.Now())
 	defer s.guard.fsyncs.latest.begin(boltFsyncs).end()
 	return s.guard.run(OpWriteVote, s.guard.timeout, func() error {
@@ -50,12 +52,14 @@ func (s *stableStore) Set(k, v []byte) error {
 	})
 }
 
+// writeVote writes the candidate, and the term that Set has kept back, in one transaction. That bypasses
+// checksumStore, so it adds the checksums and updates the watermark itself.
 func (s *stableStore) writeVote(candidate []byte) error {
 	term := s.voteTerm
 	s.voteTerm = nil
 	err := s.bolt(func(store *raftboltdb.BoltStore) error {
 		return databaseOf(store).Update(func(tx *bbolt.Tx) error {
-			values := tx.Bucket([]byte("conf"))
+			values := tx.Bucket([]byte(stableBucket))
 			return errors.Join(
 				values.Put(keyLastVoteTerm, withChecksum(keyLastVoteTerm, term)),
 				values.Put(keyLastVoteCand, withChecksum(keyLastVoteCand, candidate)))
@@ -64,7 +68,10 @@ func (s *stableStore) writeVote(candidate []byte) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.store.watermark.noteValue(keyLastVoteTerm, term), s.store.watermark.noteValue(keyLastVoteCand, candidate))
+
+	return errors.Join(
+		s.store.watermark.noteValue(keyLastVoteTerm, term),
+		s.store.watermark.noteValue(keyLastVoteCand, candidate))
 }
 
 // databaseOf returns the store's database. raft-boltdb exports neither that nor a write of two values.
@@ -78,11 +85,17 @@ func (s *stableStore) SetUint64(k []byte, v uint64) error {
 }
 
 func (s *stableStore) Get(k []byte) (v []byte, err error) {
-	err = s.guard.run(OpReadVote, s.guard.timeout, func() (err error) { v, err = s.store.Get(k); return err })
+	err = s.guard.run(OpReadVote, s.guard.timeout, func() (err error) {
+		v, err = s.store.Get(k)
+		return err
+	})
 	return v, err
 }
 
 func (s *stableStore) GetUint64(k []byte) (v uint64, err error) {
-	err = s.guard.run(OpReadVote, s.guard.timeout, func() (err error) { v, err = s.store.GetUint64(k); return err })
+	err = s.guard.run(OpReadVote, s.guard.timeout, func() (err error) {
+		v, err = s.store.GetUint64(k)
+		return err
+	})
 	return v, err
 }

@@ -107,6 +107,7 @@ func Open(o Options) (*Store, error) {
 	if o.NeedsFollowers == nil {
 		o.NeedsFollowers = func() bool { return false }
 	}
+
 	if err := makeDataDir(o.Dir); err != nil {
 		return nil, err
 	}
@@ -114,6 +115,7 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	guard := &failStop{timeout: o.Timeout, onFail: o.OnFail, hook: o.Hook}
 	s := &Store{dir: o.Dir, log: o.Logger, retention: o.Retention, lock: lock, guard: guard}
 	if s.Identity, err = s.open(&o); err != nil {
@@ -126,22 +128,24 @@ func Open(o Options) (*Store, error) {
 // open verifies and repairs the locked directory, builds the layers of the log, and returns the identity.
 func (s *Store) open(o *Options) (*Identity, error) {
 	log := o.Logger
-	lg := logging.NewRaftLogger(o.Logger)
+	raftLogger := logging.NewRaftLogger(o.Logger)
+
 	id, err := loadIdentity(o)
-	exists := err == nil
+	hasIdentity := err == nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if err := removeTempFiles(o.Dir, log); err != nil {
 		return nil, err
 	}
-	if err := s.openState(o.LogStore, exists, lg); err != nil {
+	if err := s.openState(o.LogStore, hasIdentity, raftLogger); err != nil {
 		return nil, err
 	}
 	if inWAL := s.wal != nil; inWAL != (o.LogStore == LogStoreWAL) {
 		log.Info("the data directory keeps its existing log store; to convert it, stop the node and run: " +
 			"holdfast migrate-log --to " + o.LogStore + " " + o.Dir)
 	}
+
 	first, err1 := s.checksummed.FirstIndex()
 	last, err2 := s.checksummed.LastIndex()
 	if err := errors.Join(err1, err2); err != nil {
@@ -150,49 +154,57 @@ func (s *Store) open(o *Options) (*Identity, error) {
 	if first > last && last > 0 {
 		return nil, openError(o.Dir, fmt.Errorf("the log begins at entry %d, but ends at %d", first, last))
 	}
-	values := &boltLog{db: s.bolt}
+
+	// Build the log's lower layers. ShrinkBolt replaces a raft.db that holds the log, so every access to such a file
+	// must go through boltLog.
+	boltFile := &boltLog{db: s.bolt}
 	if s.wal == nil {
-		s.boltLog = values
+		s.boltLog = boltFile
 		s.guard.fsyncs.perAppend = boltFsyncs
 		s.checksummed.kv = s.boltLog
 		s.checksummed.log = s.boltLog
 	}
-	s.metered = newMeteredLog(s.checksummed.log, first, last, o.Retention.SnapshotBytes/checksPerThreshold, s.guard.starting.Load)
+	checkStep := o.Retention.SnapshotBytes / checksPerThreshold
+	s.metered = newMeteredLog(s.checksummed.log, first, last, checkStep, s.guard.starting.Load)
 	s.checksummed.log = s.metered
+
+	// Check the snapshots first, so that a corrupt one cannot make dropReplacedLog delete the log.
 	if err := checkSnapshots(o.Dir, first, last, log); err != nil {
 		return nil, err
 	}
-	files, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, RetainedSnapshots, lg)
+	files, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, RetainedSnapshots, raftLogger)
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
 	}
 	if err := s.dropReplacedLog(files); err != nil {
 		return nil, fmt.Errorf("delete the log that a snapshot replaced in %s: %w", o.Dir, err)
 	}
-	g := s.guard
+
+	// Build the three stores that raft gets.
 	s.snapshots = &failStopSnapshots{
-		guard: g, store: files, dir: filepath.Join(o.Dir, SnapshotsDir), log: log,
+		guard: s.guard, store: files, dir: filepath.Join(o.Dir, SnapshotsDir), log: log,
 		isCandidate: o.IsCandidate, lastIndex: s.LastIndex, checkDirectory: s.CheckDirectory,
 	}
 	s.Snapshots = s.snapshots
-	s.Stable = &stableStore{guard: g, store: s.checksummed, bolt: values.write}
-	s.async.failStopLog = failStopLog{guard: g, store: s.checksummed}
+	s.Stable = &stableStore{guard: s.guard, store: s.checksummed, bolt: boltFile.write}
+	s.async.failStopLog = failStopLog{guard: s.guard, store: s.checksummed}
 	s.async.needsFollowers = o.NeedsFollowers
 	s.truncated.asyncSyncLog = &s.async
 	s.truncated.owner = s
 	if s.Log, err = raft.NewLogCache(logCacheSize, &s.truncated); err != nil {
 		return nil, err
 	}
-	if exists {
+
+	if hasIdentity {
 		return id, nil
 	}
 	// node.json is written last, so an empty store without it is an interrupted creation. A store that has
 	// state has lost the file, and with it the record of which server cast its votes.
-	has, err := s.HasState()
+	hasState, err := s.HasState()
 	if err != nil {
 		return nil, err
 	}
-	if has {
+	if hasState {
 		return nil, fmt.Errorf("data directory %s has state but no %s: restore that file, or, %s",
 			o.Dir, IdentityFile, Remedy)
 	}
@@ -204,8 +216,8 @@ func (s *Store) open(o *Options) (*Identity, error) {
 
 // openState opens raft.db, the log and the watermark. It fails if the store is behind the watermark, and
 // resyncs the store if it is ahead.
-func (s *Store) openState(logStore string, exists bool, lg hclog.Logger) (err error) {
-	if !exists {
+func (s *Store) openState(logStore string, hasIdentity bool, lg hclog.Logger) (err error) {
+	if !hasIdentity {
 		if err := s.newBolt(logStore); err != nil {
 			return err
 		}
@@ -216,8 +228,12 @@ func (s *Store) openState(logStore string, exists bool, lg hclog.Logger) (err er
 	if err := s.openChecksummed(); err != nil {
 		return err
 	}
+
 	ahead := false
-	err = s.guard.try(opOpenLog, func() (err error) { ahead, err = s.openLog(exists, lg); return err })
+	err = s.guard.try(opOpenLog, func() (err error) {
+		ahead, err = s.openLog(hasIdentity, lg)
+		return err
+	})
 	if err != nil {
 		return openError(s.dir, err)
 	}
@@ -255,21 +271,24 @@ func (s *Store) HasState() (bool, error) {
 	if last > 0 || len(snaps) > 0 {
 		return true, nil
 	}
+
 	term, err := s.checksummed.uint64OrZero(keyCurrentTerm)
 	if err != nil {
 		return false, err
 	}
-	vote, err := s.checksummed.uint64OrZero(keyLastVoteTerm)
+	voteTerm, err := s.checksummed.uint64OrZero(keyLastVoteTerm)
 	if err != nil {
 		return false, err
 	}
-	if term == 1 && vote == 0 {
+	interruptedBootstrap := term == 1 && voteTerm == 0
+	if interruptedBootstrap {
+		// Lower the watermark first: after a crash in between, a store that is behind it would be refused.
 		if err := s.watermark.resetTerm(); err != nil {
 			return false, err
 		}
 		return false, s.Stable.SetUint64(keyCurrentTerm, 0)
 	}
-	return term > 0 || vote > 0, nil
+	return term > 0 || voteTerm > 0, nil
 }
 
 // Shutdown rejects further calls from raft and closes the store. It waits only until ctx ends, because a
@@ -293,7 +312,7 @@ func (s *Store) Close() error {
 		errs = append(errs, s.wal.Close())
 	}
 	if s.boltLog != nil {
-		db, _ := s.boltLog.current()
+		db, _ := s.boltLog.current() // ShrinkBolt may have replaced s.bolt
 		errs = append(errs, db.Close())
 	} else if s.bolt != nil {
 		errs = append(errs, s.bolt.Close())
