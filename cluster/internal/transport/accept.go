@@ -137,7 +137,8 @@ func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
 func (s *Stream) serveProbe(c net.Conn, from serverid.Name, received func()) {
 	defer closeGracefully(c)
 	resp := s.cfg.Handler.Probe()
-	resp.Protocol, resp.Pings = s.cfg.Protocol, s.cfg.Ping != nil
+	resp.Protocol = s.cfg.Protocol
+	resp.Pings = s.cfg.Ping != nil
 	resp.Peers = s.cfg.Peers
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	if writeControl(c, resp) != nil {

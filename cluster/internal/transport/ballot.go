@@ -41,8 +41,11 @@ func (b *ballot) askPreVote(req *raft.RequestPreVoteRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.round != req && req.Term > b.state.Term() {
-		b.round, b.term, b.yielded = req, req.Term, false
-		b.willing, b.answers = map[raft.ServerID]bool{}, map[raft.ServerID]bool{}
+		b.round = req
+		b.term = req.Term
+		b.yielded = false
+		b.willing = map[raft.ServerID]bool{}
+		b.answers = map[raft.ServerID]bool{}
 		b.setOpen(false)
 	}
 }
@@ -96,8 +99,11 @@ func (b *ballot) support(candidate raft.ServerID) {
 func (b *ballot) askVote(req *raft.RequestVoteRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if req.LeadershipTransfer && (req.Term > b.term || req.Term == b.term && b.willing != nil) {
-		b.round, b.term, b.willing, b.answers = nil, req.Term, nil, map[raft.ServerID]bool{}
+	if req.LeadershipTransfer && (req.Term > b.term || (req.Term == b.term && b.willing != nil)) {
+		b.round = nil
+		b.term = req.Term
+		b.willing = nil
+		b.answers = map[raft.ServerID]bool{}
 		b.setOpen(true)
 	}
 }
@@ -117,7 +123,8 @@ func (b *ballot) countVote(from raft.ServerID, term uint64, granted bool) {
 		return
 	}
 	b.answers[from] = granted
-	voters, possible := b.state.Voters(), len(b.willing)
+	voters := b.state.Voters()
+	possible := len(b.willing)
 	if b.willing == nil {
 		possible = voters - 1
 	}

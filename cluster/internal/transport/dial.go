@@ -135,7 +135,7 @@ func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	switch {
 	case w.code != welcomeOK:
 		return nil, &refusal{code: w.code, reason: w.reason}
-	case w.server.Node != h.to.Node || h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation:
+	case w.server.Node != h.to.Node || (h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation):
 		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered instead of %s", w.server, h.to)}
 	case own.Known() && w.cluster.Known() && own != w.cluster && !isInquiry:
 		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it belongs to cluster ID %s, not %s", w.cluster, own)}
@@ -149,7 +149,8 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 	if err != nil {
 		return resp, err
 	}
-	if resp, err = readProbeResponse(c, w); err != nil {
+	resp, err = readProbeResponse(c, w)
+	if err != nil {
 		return resp, err
 	}
 	s.cfg.Handler.Reported(w.server, resp.Protocol)

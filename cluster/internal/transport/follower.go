@@ -25,8 +25,9 @@ func (t *Transport) follower(id raft.ServerID) *follower {
 func (t *Transport) recordMatch(id raft.ServerID, term, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f := t.follower(id); term > f.term || term == f.term && index > f.match {
-		f.term, f.match = term, index
+	if f := t.follower(id); term > f.term || (term == f.term && index > f.match) {
+		f.term = term
+		f.match = index
 	}
 }
 
@@ -53,7 +54,8 @@ func (t *Transport) TakeSlowestRPC(id raft.ServerID) (slowest time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.follower(id)
-	slowest, f.slowestRPC = f.slowestRPC, 0
+	slowest = f.slowestRPC
+	f.slowestRPC = 0
 	return slowest
 }
 
@@ -95,7 +97,8 @@ func (t *Transport) adaptBatchLimit(id raft.ServerID, entries int, truncated boo
 func truncateEntries(req *raft.AppendEntriesRequest, limit int) bool {
 	size := 0
 	for i, l := range req.Entries {
-		if size += len(l.Data); size > limit && i > 0 {
+		size += len(l.Data)
+		if size > limit && i > 0 {
 			req.Entries = req.Entries[:i]
 			return true
 		}

@@ -164,8 +164,11 @@ func decodeHello(body []byte) (h hello, err error) {
 	r := reader{b: body}
 	h.purpose = purpose(r.byte())
 	h.cluster = r.id()
-	h.from.Incarnation, h.to.Incarnation = r.uint64(), r.uint64()
-	h.name, h.from.Node, h.to.Node = r.string(), r.string(), r.string()
+	h.from.Incarnation = r.uint64()
+	h.to.Incarnation = r.uint64()
+	h.name = r.string()
+	h.from.Node = r.string()
+	h.to.Node = r.string()
 	if err := r.end(); err != nil {
 		return hello{}, err
 	}
@@ -190,7 +193,8 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 	w.code = welcomeCode(r.byte())
 	w.cluster = r.id()
 	w.server.Incarnation = r.uint64()
-	w.server.Node, w.reason = r.string(), r.string()
+	w.server.Node = r.string()
+	w.reason = r.string()
 	if err := r.end(); err != nil {
 		return welcome{}, err
 	}

@@ -99,12 +99,15 @@ func (h *heartbeater) hedge(id raft.ServerID, target raft.ServerAddress, req raf
 		resp raft.AppendEntriesResponse
 		err  error
 	}
-	p, results, returned := h.peer(id), make(chan *result), make(chan struct{})
+	p := h.peer(id)
+	results := make(chan *result)
+	returned := make(chan struct{})
 	defer close(returned)
 	attempt := func() {
 		var r result
 		sent := time.Now()
-		if r.err = h.trans.AppendEntries(id, target, &req, &r.resp); r.err == nil {
+		r.err = h.trans.AppendEntries(id, target, &req, &r.resp)
+		if r.err == nil {
 			h.answered(id, time.Since(sent))
 		}
 		select {
@@ -115,7 +118,8 @@ func (h *heartbeater) hedge(id raft.ServerID, target raft.ServerAddress, req raf
 	}
 	timer := time.NewTimer(h.hedgeDelay)
 	defer timer.Stop()
-	for left, pending := heartbeatAttempts, 0; left > 0 || pending > 0; left-- {
+	pending := 0
+	for left := heartbeatAttempts; left > 0 || pending > 0; left-- {
 		if left > 0 {
 			if pending == 0 || int(p.inFlight.Load()) < h.limit() {
 				pending++

@@ -68,7 +68,8 @@ func (t *Transport) deliver(rpc raft.RPC) {
 		}
 		resp := t.pass(raft.RPC{Command: req})
 		if vote, ok := resp.(*raft.RequestPreVoteResponse); ok && vote.Granted {
-			if vote.Granted = t.ballot.admitRival(rival); vote.Granted {
+			vote.Granted = t.ballot.admitRival(rival)
+			if vote.Granted {
 				t.lastPreVote.mark()
 			}
 		}
@@ -142,7 +143,8 @@ func (t *Transport) prepareAppend(req *raft.AppendEntriesRequest) {
 	// leader whose term raft accepts.
 	if snapshot := t.log.SnapshotIndex(); req.PrevLogEntry <= snapshot {
 		req.Entries = req.Entries[min(snapshot-req.PrevLogEntry, uint64(len(req.Entries))):]
-		req.PrevLogEntry, req.PrevLogTerm = 0, 0
+		req.PrevLogEntry = 0
+		req.PrevLogTerm = 0
 	}
 }
 

@@ -74,7 +74,7 @@ func (s *Stream) verifyAddr(c net.Conn, addr string) error {
 // fromNode reports whether the dialer has a node certificate. Without TLS, every dialer counts as a node.
 func (s *Stream) fromNode(c net.Conn) bool {
 	cert := certificateOf(c)
-	return s.cfg.TLS == nil || cert != nil && secure.IsNode(cert)
+	return s.cfg.TLS == nil || (cert != nil && secure.IsNode(cert))
 }
 
 func certificateOf(c net.Conn) *x509.Certificate {

@@ -77,18 +77,22 @@ func (p *Pinger) Ping(req, resp any) (err error) {
 func (p *Pinger) connect() error {
 	ctx, cancel := context.WithTimeout(p.ctx, cmp.Or(p.steady, p.dialTimeout))
 	defer cancel()
-	began, limit := time.Now(), p.dialTimeout
+	began := time.Now()
+	limit := p.dialTimeout
 	p.dialTimeout = min(limit*3/2, handshakeTimeout)
 	c, _, err := p.s.open(ctx, purposeProbe, p.to, p.hostport, true)
 	if err != nil {
 		return err
 	}
-	p.conn, p.in, p.stop = c, newControlReader(c), context.AfterFunc(p.ctx, func() { _ = c.Close() })
+	p.conn = c
+	p.in = newControlReader(c)
+	p.stop = context.AfterFunc(p.ctx, func() { _ = c.Close() })
 	var resp ProbeResponse
 	if err := p.in.read(&resp); err != nil {
 		return err
 	}
-	if p.older = !resp.Pings; p.older {
+	p.older = !resp.Pings
+	if p.older {
 		return ErrNoPings
 	}
 	p.dialTimeout = max(minDialTimeout, limit*2/3, 2*time.Since(began))

@@ -151,7 +151,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if req.Term < t.state.Term() { // after the last read of the log
 		return errDeposed
 	}
-	truncated, sent := truncateEntries(req, limit), time.Now()
+	truncated := truncateEntries(req, limit)
+	sent := time.Now()
 	if t.Sending != nil {
 		t.Sending(req)
 	}
@@ -193,7 +194,8 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	}
 	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
 	if err != nil && err.Error() == staleSnapshotError {
-		resp.Success, err = true, nil // otherwise raft would resend it forever, and no entries after it
+		resp.Success = true
+		err = nil // otherwise raft would resend it forever, and no entries after it
 	}
 	return t.holdUntilReachable(id, err)
 }
@@ -238,7 +240,8 @@ func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, req 
 func (t *Transport) retryStaleConns(rpc func() error) (err error) {
 	for range pooledConns + 1 {
 		start := time.Now()
-		if err = rpc(); err == nil || time.Since(start) > t.interval {
+		err = rpc()
+		if err == nil || time.Since(start) > t.interval {
 			return err
 		}
 	}
