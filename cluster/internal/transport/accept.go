@@ -18,9 +18,9 @@ import (
 
 const (
 	handshakeTimeout = 5 * time.Second
-	// maxHandshaking bounds the connections that have not finished their handshake. One address may have
-	// a quarter of them.
-	maxHandshaking = 64
+	// maxHandshaking bounds the connections that have not finished their handshake.
+	maxHandshaking        = 64
+	maxHandshakingPerHost = maxHandshaking / 4
 )
 
 func (s *Stream) acceptLoop() {
@@ -38,22 +38,27 @@ func (s *Stream) acceptLoop() {
 			}
 			continue
 		}
+
+		// Close the oldest connection instead of the new one, so that idle connections cannot keep a peer out.
 		total, sameHost := s.handshaking.Enter(c)
-		if sameHost > maxHandshaking/4 {
-			s.warn("handshakes from one host", "too many unfinished peer handshakes from one address, closing the oldest", "from", c.RemoteAddr().String())
+		if sameHost > maxHandshakingPerHost {
+			s.warn("handshakes from one host", "too many unfinished peer handshakes from one address, closing the oldest",
+				"from", c.RemoteAddr().String())
 			_ = s.handshaking.OldestLike(c).Close()
 		} else if total > maxHandshaking {
 			s.warn("handshakes", "too many unfinished peer handshakes, closing the oldest", "limit", maxHandshaking)
 			_ = s.handshaking.Oldest().Close()
 		}
+
 		s.wg.Go(func() { s.serve(c) })
 	}
 }
 
 // serve runs the accepting side of the handshake and dispatches the connection.
 func (s *Stream) serve(raw net.Conn) {
-	established := func() { s.handshaking.Leave(raw) }
-	defer established()
+	endHandshake := func() { s.handshaking.Leave(raw) }
+	defer endHandshake()
+
 	tracked, err := s.track(raw)
 	if err != nil {
 		s.warn("track", "closing a peer connection", "from", raw.RemoteAddr().String(), "reason", err)
@@ -61,6 +66,7 @@ func (s *Stream) serve(raw net.Conn) {
 		return
 	}
 	_ = tracked.SetDeadline(time.Now().Add(handshakeTimeout))
+
 	c, err := s.acceptTLS(tracked)
 	if err != nil {
 		s.rejectInvalid(tracked, err)
@@ -75,11 +81,13 @@ func (s *Stream) serve(raw net.Conn) {
 		s.rejectInvalid(c, err)
 		return
 	}
+
 	s.recordClaim(c, &h)
 	code, reason := s.checkHello(&h)
 	if code == welcomeOK {
 		code, reason = s.verifyPeer(c, &h)
 	}
+
 	w := welcome{code: code, cluster: s.cfg.ClusterID(), server: s.cfg.Self, reason: reason}
 	if code != welcomeOK && h.purpose != purposeRetired {
 		s.logRefusal(c, h.from, &w)
@@ -88,26 +96,30 @@ func (s *Stream) serve(raw net.Conn) {
 		closeGracefully(c)
 		return
 	}
+
+	// A Raft connection may stay idle in the dialer's pool, so it gets no deadline. The others keep theirs, and count as
+	// handshaking, until their request has arrived.
 	if h.purpose == purposeRaft {
 		tracked.from.Store(&h.from)
 		_ = c.SetDeadline(time.Time{})
-		established()
+		endHandshake()
 	}
-	s.dispatch(c, &h, established)
+	s.dispatch(c, &h, endHandshake)
 }
 
-// recordClaim runs before the hello is checked: a node that lost its disk has a new incarnation, so the
-// hellos of its former cluster are refused.
+// recordClaim records a [Claim] if a member of an existing cluster calls this node while it has no cluster ID. It runs
+// before the hello is checked: a node that lost its disk has a new incarnation, so the hellos of its former cluster
+// are refused.
 func (s *Stream) recordClaim(c net.Conn, h *hello) {
-	addressed := h.purpose == purposeRaft && h.name == s.cfg.ClusterName && h.to.Node == s.cfg.Self.Node
-	if addressed && s.fromNode(c) && h.cluster.Known() && !s.cfg.ClusterID().Known() {
+	takenForMember := h.purpose == purposeRaft && h.name == s.cfg.ClusterName && h.to.Node == s.cfg.Self.Node
+	if takenForMember && s.fromNode(c) && h.cluster.Known() && !s.cfg.ClusterID().Known() {
 		s.claim.CompareAndSwap(nil, &Claim{By: h.from, Cluster: h.cluster})
 	}
 }
 
-// dispatch hands a connection to whatever its hello asks for. received is called once a control request has
+// dispatch hands a connection to whatever its hello asks for. endHandshake is called once a control request has
 // been read; until then the connection counts as handshaking.
-func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
+func (s *Stream) dispatch(c net.Conn, h *hello, endHandshake func()) {
 	switch h.purpose {
 	case purposeRaft:
 		select {
@@ -116,9 +128,9 @@ func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
 			_ = c.Close()
 		}
 	case purposeProbe:
-		s.serveProbe(c, h.from, received)
+		s.serveProbe(c, h.from, endHandshake)
 	case purposeJoin:
-		serveControl(s, c, received, func(ctx context.Context, req JoinRequest) JoinResponse {
+		serveControl(s, c, endHandshake, func(ctx context.Context, req JoinRequest) JoinResponse {
 			if err := s.verifyAddr(c, req.Addr); err != nil {
 				return JoinResponse{State: JoinRefused, Reason: err.Error()}
 			}
@@ -126,7 +138,7 @@ func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
 			return s.cfg.Handler.Join(ctx, h.from, req)
 		})
 	case purposeForward:
-		serveControl(s, c, received, func(ctx context.Context, req json.RawMessage) ForwardResponse {
+		serveControl(s, c, endHandshake, func(ctx context.Context, req json.RawMessage) ForwardResponse {
 			return s.cfg.Handler.Forward(ctx, h.from, req)
 		})
 	}
@@ -134,8 +146,9 @@ func (s *Stream) dispatch(c net.Conn, h *hello, received func()) {
 
 // serveProbe answers before it reads the request, because an older release sends none: it closes the
 // connection once it has the answer.
-func (s *Stream) serveProbe(c net.Conn, from serverid.Name, received func()) {
+func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func()) {
 	defer closeGracefully(c)
+
 	resp := s.cfg.Handler.Probe()
 	resp.Protocol = s.cfg.Protocol
 	resp.Pings = s.cfg.Ping != nil
@@ -144,18 +157,24 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, received func()) {
 	if writeControl(c, resp) != nil {
 		return
 	}
+
+	// The empty request describes an older release. After any other error nothing is known about the peer.
 	var req probeRequest
 	in := newControlReader(c)
-	if err := in.read(&req); err == nil || errors.Is(err, io.EOF) {
+	err := in.read(&req)
+	olderRelease := errors.Is(err, io.EOF)
+	if err == nil || olderRelease {
 		s.cfg.Handler.Reported(from, req.Protocol)
 		s.cfg.Handler.Advertised(from, req.HTTPAddr, req.TakesWaited)
 	}
+
 	if req.Pings && resp.Pings {
-		received()
+		endHandshake()
 		s.servePings(c, in)
 	}
 }
 
+// logRefusal warns of a refused peer. Warnings are rate-limited by key, so each listed node and code gets its own.
 func (s *Stream) logRefusal(c net.Conn, from serverid.Name, w *welcome) {
 	key := "refused an unlisted node" // it can claim any name, so the name must not be part of the key
 	if listed, _ := s.cfg.Handler.Hosts(from.Node); len(listed) > 0 {
@@ -166,31 +185,41 @@ func (s *Stream) logRefusal(c net.Conn, from serverid.Name, w *welcome) {
 
 // rejectInvalid closes a connection that did not begin with a valid hello.
 func (s *Stream) rejectInvalid(c net.Conn, err error) {
-	if v, ok := errors.AsType[versionError](err); ok {
-		w := welcome{code: refusedVersion, server: s.cfg.Self, reason: fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(v))}
+	version, otherVersion := errors.AsType[versionError](err)
+	otherProtocol := errors.Is(err, errHandshake) || errors.As(err, new(tls.RecordHeaderError))
+	switch {
+	case otherVersion:
+		reason := fmt.Sprintf("this node speaks peer protocol version %d, not %d", handshakeVersion, byte(version))
+		w := welcome{code: refusedVersion, server: s.cfg.Self, reason: reason}
 		_, _ = c.Write(w.encode())
 		closeGracefully(c)
-	} else if errors.Is(err, errHandshake) || errors.As(err, new(tls.RecordHeaderError)) {
+	case otherProtocol:
 		// Most likely a client was given the wrong port, so tell it in its own protocol.
-		b, _ := wire.AppendReply(nil, &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte(tcp.PeerPortNotice)})
+		notice := &wire.Reply{Op: wire.OpRefused, Code: wire.CodeForbidden, Text: []byte(tcp.PeerPortNotice)}
+		b, _ := wire.AppendReply(nil, notice)
 		_, _ = c.Write(b)
 		closeGracefully(c)
-	} else {
+	default:
 		_ = c.Close()
 	}
+
+	// A health check connects and hangs up, which is no reason for a warning.
 	if !secure.IsHangup(err) && !s.isClosed() {
-		s.warn("invalid", "closed a connection to the peer port: invalid handshake", "from", c.RemoteAddr().String(), "error", err)
+		s.warn("invalid", "closed a connection to the peer port: invalid handshake",
+			"from", c.RemoteAddr().String(), "error", err)
 	}
 }
 
-// serveControl reads one request, calls received, and writes the response of handle.
-func serveControl[Req, Resp any](s *Stream, c net.Conn, received func(), handle func(context.Context, Req) Resp) {
+// serveControl reads one request, calls endHandshake, and writes the response of handle.
+func serveControl[Req, Resp any](s *Stream, c net.Conn, endHandshake func(), handle func(context.Context, Req) Resp) {
 	var req Req
 	if err := readControl(c, &req); err != nil {
 		_ = c.Close()
 		return
 	}
-	received()
+	endHandshake()
+
+	// The handler's context ends when the Stream is closed.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
@@ -200,9 +229,12 @@ func serveControl[Req, Resp any](s *Stream, c net.Conn, received func(), handle 
 		case <-ctx.Done():
 		}
 	}()
+
 	respond(c, handle(ctx, req))
 }
 
+// respond writes a control response and closes the connection. It sets a new deadline, because the handler may have
+// outlasted that of the handshake.
 func respond(c net.Conn, v any) {
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	_ = writeControl(c, v)

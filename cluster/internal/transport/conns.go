@@ -18,16 +18,19 @@ type peerConn struct {
 	s    *Stream
 	from atomic.Pointer[serverid.Name] // the dialer of an inbound Raft connection; otherwise nil
 	once sync.Once
-	err  error
+	err  error // the result of the first Close
 }
 
+// Close closes the connection and stops counting it. It is idempotent.
 func (c *peerConn) Close() error {
 	c.once.Do(func() {
 		c.s.mu.Lock()
 		delete(c.s.conns, c)
 		c.s.mu.Unlock()
 		c.err = c.Conn.Close()
-		if c.from.Load() != nil {
+
+		inboundRaft := c.from.Load() != nil
+		if inboundRaft {
 			select {
 			case c.s.disconnects <- struct{}{}:
 			default: // a signal is already queued
@@ -60,6 +63,7 @@ func (s *Stream) track(c net.Conn) (*peerConn, error) {
 	case len(s.conns) >= s.cfg.MaxConns+int(s.reserved.Load()):
 		return nil, fmt.Errorf("%d peer connections are open, which is the limit set by --max-peer-conns", s.cfg.MaxConns)
 	}
+
 	pc := &peerConn{Conn: c, s: s}
 	s.conns[pc] = struct{}{}
 	return pc, nil
@@ -68,14 +72,16 @@ func (s *Stream) track(c net.Conn) (*peerConn, error) {
 // closeConns closes the tracked connections that match.
 func (s *Stream) closeConns(match func(*peerConn) bool) {
 	s.mu.Lock()
-	var victims []*peerConn
+	var matching []*peerConn
 	for c := range s.conns {
 		if match(c) {
-			victims = append(victims, c)
+			matching = append(matching, c)
 		}
 	}
 	s.mu.Unlock()
-	for _, c := range victims {
+
+	// Close takes s.mu.
+	for _, c := range matching {
 		_ = c.Close()
 	}
 }

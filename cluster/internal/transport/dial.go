@@ -27,11 +27,13 @@ func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	if at, ok := s.moved.Load(to); ok && at != hostport {
-		if c, err := s.dialRaft(to, at.(string), timeout); err == nil {
+
+	if movedTo, ok := s.moved.Load(to); ok && movedTo != hostport {
+		c, err := s.dialRaft(to, movedTo.(string), timeout)
+		if err == nil {
 			return c, nil
 		}
-		s.moved.CompareAndDelete(to, at)
+		s.moved.CompareAndDelete(to, movedTo) // unless SetMoved has recorded another address during the dial
 	}
 	return s.dialRaft(to, hostport, timeout)
 }
@@ -49,29 +51,32 @@ func (s *Stream) dialRaft(to serverid.Name, hostport string, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	_ = c.SetDeadline(time.Time{})
+	_ = c.SetDeadline(time.Time{}) // raft sets its own for each RPC
 	return c, nil
 }
 
 // connect dials and runs the calling side of the handshake. The returned connection has ctx's deadline.
 func (s *Stream) connect(ctx context.Context, p purpose, to serverid.Name, hostport string) (net.Conn, *welcome, error) {
-	return s.open(ctx, p, to, hostport, false)
+	return s.resolveAndConnect(ctx, p, to, hostport, false)
 }
 
-// open is connect, with the choice of asking for pings after a probe.
-func (s *Stream) open(ctx context.Context, p purpose, to serverid.Name, hostport string, pings bool) (net.Conn, *welcome, error) {
+// resolveAndConnect is connect, with the choice of asking for pings after a probe.
+func (s *Stream) resolveAndConnect(ctx context.Context, p purpose, to serverid.Name, hostport string, pings bool) (net.Conn, *welcome, error) {
 	hostport, err := s.routes.resolve(ctx, to.Node, hostport)
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.greet(ctx, hostport, &hello{purpose: p, cluster: s.cfg.ClusterID(), name: s.cfg.ClusterName, from: s.cfg.Self, to: to, pings: pings})
+	h := &hello{purpose: p, cluster: s.cfg.ClusterID(), name: s.cfg.ClusterName, from: s.cfg.Self, to: to, pings: pings}
+	return s.dialAndHandshake(ctx, hostport, h)
 }
 
-// greet dials hostport and exchanges the handshake.
-func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn, *welcome, error) {
+// dialAndHandshake dials hostport, runs TLS and sends h. It tells the Dialer whether the expected node answered,
+// because a cached IP address may have passed to another host.
+func (s *Stream) dialAndHandshake(ctx context.Context, hostport string, h *hello) (net.Conn, *welcome, error) {
 	if s.isClosed() {
 		return nil, nil, errClosed
 	}
+
 	raw, err := s.cfg.Dialer.Dial(ctx, hostport)
 	if err != nil {
 		return nil, nil, err
@@ -81,6 +86,7 @@ func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn
 		_ = raw.Close()
 		return nil, nil, err
 	}
+	// Check after track: a concurrent Isolate then either closes the connection or is seen here.
 	if h.purpose == purposeRaft && s.isolated.Load() {
 		_ = tracked.Close()
 		return nil, nil, errIsolated
@@ -88,6 +94,7 @@ func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = tracked.SetDeadline(deadline)
 	}
+
 	c, err := s.dialTLS(ctx, tracked, hostport)
 	if err != nil {
 		_ = tracked.Close()
@@ -97,6 +104,7 @@ func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn
 		}
 		return nil, nil, err
 	}
+
 	w, err := s.sendHello(c, h)
 	if err != nil {
 		_ = c.Close()
@@ -106,6 +114,7 @@ func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn
 		}
 		return nil, nil, err
 	}
+
 	s.cfg.Dialer.Remember(hostport, raw.RemoteAddr().String())
 	return c, w, nil
 }
@@ -113,12 +122,16 @@ func (s *Stream) greet(ctx context.Context, hostport string, h *hello) (net.Conn
 // sendHello sends the hello and checks the welcome: the dialer verifies the identities too.
 func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	out := bytes.NewBuffer(h.encode())
-	if h.purpose == purposeProbe { // in the same write, or an abandoned probe would look like an older release's
-		_ = writeControl(out, probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings})
+	if h.purpose == purposeProbe {
+		// The request goes in the same write as the hello. If the probe were abandoned between the two, the peer would
+		// take this node for an older release, which sends no request.
+		req := probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings}
+		_ = writeControl(out, req)
 	}
 	if _, err := out.WriteTo(c); err != nil {
 		return nil, err
 	}
+
 	body, err := readHandshake(c)
 	if v, ok := errors.AsType[versionError](err); ok {
 		return nil, &refusal{code: refusedVersion, reason: v.Error()}
@@ -130,14 +143,18 @@ func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	own := s.cfg.ClusterID()
+	otherNode := w.server.Node != h.to.Node
+	otherIncarnation := h.to.Incarnation != anyIncarnation && w.server.Incarnation != h.to.Incarnation
+	otherCluster := own.Known() && w.cluster.Known() && own != w.cluster
 	isInquiry := h.from == inquirer
 	switch {
 	case w.code != welcomeOK:
 		return nil, &refusal{code: w.code, reason: w.reason}
-	case w.server.Node != h.to.Node || (h.to.Incarnation != 0 && w.server.Incarnation != h.to.Incarnation):
+	case otherNode || otherIncarnation:
 		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered instead of %s", w.server, h.to)}
-	case own.Known() && w.cluster.Known() && own != w.cluster && !isInquiry:
+	case otherCluster && !isInquiry:
 		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it belongs to cluster ID %s, not %s", w.cluster, own)}
 	}
 	return &w, nil
@@ -153,6 +170,7 @@ func (s *Stream) Probe(ctx context.Context, node, hostport string) (resp ProbeRe
 	if err != nil {
 		return resp, err
 	}
+
 	s.cfg.Handler.Reported(w.server, resp.Protocol)
 	s.cfg.Handler.Advertised(w.server, resp.HTTPAddr, resp.TakesWaited)
 	return resp, nil
@@ -164,7 +182,9 @@ var inquirer = serverid.Name{Node: "holdfast.inquiry"}
 // Inquire is a Probe that changes nothing on either side. It names neither this server nor its cluster ID, so a node of
 // any cluster of the same name answers. With TLS, both still need node certificates.
 func (s *Stream) Inquire(ctx context.Context, node, hostport string) (ProbeResponse, error) {
-	c, w, err := s.greet(ctx, hostport, &hello{purpose: purposeProbe, name: s.cfg.ClusterName, from: inquirer, to: serverid.Name{Node: node}})
+	// This bypasses s.routes, which itself depends on inquiries.
+	h := &hello{purpose: purposeProbe, name: s.cfg.ClusterName, from: inquirer, to: serverid.Name{Node: node}}
+	c, w, err := s.dialAndHandshake(ctx, hostport, h)
 	if err != nil {
 		return ProbeResponse{}, err
 	}
@@ -178,7 +198,7 @@ func readProbeResponse(c net.Conn, w *welcome) (resp ProbeResponse, err error) {
 		return resp, err
 	}
 	resp.Server = w.server
-	resp.Cluster = cmp.Or(w.cluster, resp.Cluster)
+	resp.Cluster = cmp.Or(w.cluster, resp.Cluster) // either may be unknown; see ProbeResponse.Cluster
 	return resp, nil
 }
 
@@ -189,6 +209,7 @@ func (s *Stream) Join(ctx context.Context, leader serverid.Name, hostport string
 		return resp, err
 	}
 	defer c.Close()
+
 	req.Protocol = s.cfg.Protocol
 	if err := writeControl(c, req); err != nil {
 		return resp, err
@@ -206,6 +227,8 @@ func (s *Stream) Forward(ctx context.Context, leader serverid.Name, hostport str
 		return resp, false, err
 	}
 	defer c.Close()
+
+	// Replace the short deadline of the dial. If ctx has none, the zero time removes it.
 	deadline, _ := ctx.Deadline()
 	_ = c.SetDeadline(deadline)
 	if err := writeControl(c, req); err != nil {

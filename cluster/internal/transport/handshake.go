@@ -20,9 +20,12 @@ import (
 const (
 	handshakeMagic   = "HFPC"
 	handshakeVersion = 1
-	handshakeHead    = len(handshakeMagic) + 3
-	maxHandshake     = 1024 // bytes of the body; checked before it is read
+	handshakeHead    = len(handshakeMagic) + 1 + 2 // magic, version and length
+	maxHandshake     = 1024                        // bytes of the body; checked before it is read
 )
+
+// anyIncarnation, in a hello, names a node without saying which of its data directories is meant.
+const anyIncarnation = 0
 
 // purpose is what a peer connection is for.
 type purpose byte
@@ -101,6 +104,7 @@ func readHandshake(r io.Reader) ([]byte, error) {
 	if v := head[len(handshakeMagic)]; v != handshakeVersion {
 		return nil, versionError(v)
 	}
+
 	n := int(binary.BigEndian.Uint16(head[len(handshakeMagic)+1:]))
 	if n > maxHandshake {
 		return nil, errHandshake
@@ -112,6 +116,7 @@ func readHandshake(r io.Reader) ([]byte, error) {
 	return body, nil
 }
 
+// appendString appends s with a one-byte length. It truncates a longer string, without splitting a character.
 func appendString(dst []byte, s string) []byte {
 	if len(s) > 255 {
 		s = strings.ToValidUTF8(s[:255], "")
@@ -126,6 +131,7 @@ type reader struct {
 	err error
 }
 
+// take consumes n bytes. After an error it returns n zero bytes, so that only end needs to be checked.
 func (r *reader) take(n int) []byte {
 	if r.err != nil || len(r.b) < n {
 		r.err = errShort
@@ -136,12 +142,16 @@ func (r *reader) take(n int) []byte {
 	return v
 }
 
-func (r *reader) byte() byte                 { return r.take(1)[0] }
-func (r *reader) uint64() uint64             { return binary.BigEndian.Uint64(r.take(8)) }
-func (r *reader) string() string             { return string(r.take(int(r.byte()))) }
-func (r *reader) id() (c serverid.ClusterID) { copy(c[:], r.take(len(c))); return c }
+func (r *reader) byte() byte     { return r.take(1)[0] }
+func (r *reader) uint64() uint64 { return binary.BigEndian.Uint64(r.take(8)) }
+func (r *reader) string() string { return string(r.take(int(r.byte()))) }
 
-// end fails if bytes are left.
+func (r *reader) id() (c serverid.ClusterID) {
+	copy(c[:], r.take(len(c)))
+	return c
+}
+
+// end returns the first error. Bytes that are left are an error too.
 func (r *reader) end() error {
 	if r.err == nil && len(r.b) != 0 {
 		r.err = errHandshake
@@ -172,7 +182,8 @@ func decodeHello(body []byte) (h hello, err error) {
 	if err := r.end(); err != nil {
 		return hello{}, err
 	}
-	// These end up in log lines and in the configuration.
+
+	// The names end up in log lines and in the configuration.
 	if !serverid.ValidName(h.name) || !serverid.ValidName(h.from.Node) || !serverid.ValidName(h.to.Node) {
 		return hello{}, errHandshake
 	}
@@ -198,6 +209,7 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 	if err := r.end(); err != nil {
 		return welcome{}, err
 	}
+
 	if w.server.Node != "" && !serverid.ValidName(w.server.Node) {
 		return welcome{}, errHandshake
 	}
@@ -208,20 +220,26 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 // checkHello decides whether to accept a connection.
 func (s *Stream) checkHello(h *hello) (welcomeCode, string) {
 	own := s.cfg.ClusterID()
+	otherCluster := own.Known() && h.cluster.Known() && own != h.cluster
+	otherIncarnation := h.to.Incarnation != anyIncarnation && h.to.Incarnation != s.cfg.Self.Incarnation
+	namesBothIncarnations := h.to.Incarnation != anyIncarnation && h.from.Incarnation != anyIncarnation
+
 	switch {
 	case h.purpose < purposeRaft || h.purpose > purposeForward:
 		return refusedPurpose, fmt.Sprintf("unknown purpose %d", h.purpose)
 	case h.name != s.cfg.ClusterName:
 		return refusedName, fmt.Sprintf("this node belongs to cluster %s, not %s", s.cfg.ClusterName, h.name)
-	case own.Known() && h.cluster.Known() && own != h.cluster:
+	case otherCluster:
 		return refusedID, fmt.Sprintf("this node belongs to cluster ID %s, not %s", own, h.cluster)
 	case h.to.Node != s.cfg.Self.Node:
 		return refusedServer, fmt.Sprintf("this is node %s, not %s: check the peer list", s.cfg.Self.Node, h.to.Node)
-	case h.from.Node == s.cfg.Self.Node && h.purpose != purposeProbe: // a probe is how a node detects a copy of its own directory
+	case h.from.Node == s.cfg.Self.Node && h.purpose != purposeProbe:
+		// A probe is allowed, because that is how a node detects a copy of its own directory.
 		return refusedSelf, fmt.Sprintf("this node has the same node ID %s: give each node its own", h.from.Node)
-	case h.to.Incarnation != 0 && h.to.Incarnation != s.cfg.Self.Incarnation:
+	case otherIncarnation:
 		return refusedServer, fmt.Sprintf("this is %s, not %s: the data directory was replaced", s.cfg.Self, h.to)
-	case h.purpose == purposeRaft && (h.to.Incarnation == 0 || h.from.Incarnation == 0):
+	case h.purpose == purposeRaft && !namesBothIncarnations:
+		// A node that has lost its disk must not vote or acknowledge entries as the server that it was.
 		return refusedServer, "a Raft connection must name both servers exactly"
 	case h.purpose == purposeRaft && s.isolated.Load():
 		return refusedBusy, errIsolated.Error()

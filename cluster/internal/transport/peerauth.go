@@ -45,12 +45,15 @@ func (s *Stream) verifyPeer(c net.Conn, h *hello) (welcomeCode, string) {
 	if s.cfg.TLS == nil {
 		return welcomeOK, ""
 	}
+
 	cert := certificateOf(c)
 	if cert == nil || !secure.IsNode(cert) {
 		return refusedCert, "its certificate is not a node certificate: it must name its host and allow both server and client authentication"
 	}
+
 	listed, reported := s.cfg.Handler.Hosts(h.from.Node)
-	if len(listed) == 0 && (h.purpose == purposeProbe || h.purpose == purposeJoin) {
+	openToUnlisted := h.purpose == purposeProbe || h.purpose == purposeJoin
+	if len(listed) == 0 && openToUnlisted {
 		return welcomeOK, ""
 	}
 	if err := secure.ValidFor(cert, append(listed, reported...)); err != nil {
@@ -74,9 +77,11 @@ func (s *Stream) verifyAddr(c net.Conn, addr string) error {
 // fromNode reports whether the dialer has a node certificate. Without TLS, every dialer counts as a node.
 func (s *Stream) fromNode(c net.Conn) bool {
 	cert := certificateOf(c)
-	return s.cfg.TLS == nil || (cert != nil && secure.IsNode(cert))
+	hasNodeCert := cert != nil && secure.IsNode(cert)
+	return s.cfg.TLS == nil || hasNodeCert
 }
 
+// certificateOf returns the certificate of the other side, or nil if it has none or the connection has no TLS.
 func certificateOf(c net.Conn) *x509.Certificate {
 	if t, ok := c.(tlsConn); ok {
 		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 {

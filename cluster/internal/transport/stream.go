@@ -51,9 +51,9 @@ type Config struct {
 type Stream struct {
 	reserved atomic.Int32 // see Reserve
 
-	cfg    Config
-	limit  logging.Limiter
-	routes routes
+	cfg        Config
+	logLimiter logging.Limiter
+	routes     routes
 
 	isolated atomic.Bool // see Isolate
 
@@ -74,8 +74,11 @@ type Stream struct {
 // NewStream returns a Stream that can dial at once and accepts after Start.
 func NewStream(cfg Config) *Stream {
 	s := &Stream{
-		cfg: cfg, ready: make(chan net.Conn), disconnects: make(chan struct{}, 1), done: make(chan struct{}),
-		conns: make(map[*peerConn]struct{}),
+		cfg:         cfg,
+		ready:       make(chan net.Conn),
+		disconnects: make(chan struct{}, 1),
+		done:        make(chan struct{}),
+		conns:       make(map[*peerConn]struct{}),
 	}
 	s.routes = routes{listed: cfg.Peers, inquire: s.Inquire, warn: s.warn}
 	return s
@@ -121,6 +124,7 @@ func (s *Stream) Close() error {
 	s.closed = true
 	close(s.done)
 	s.mu.Unlock()
+
 	err := s.cfg.Listener.Close()
 	s.cfg.Dialer.CancelLookups()
 	s.closeConns(anyConn)
@@ -139,4 +143,7 @@ func (s *Stream) isClosed() bool {
 	}
 }
 
-func (s *Stream) warn(key, msg string, args ...any) { s.limit.Warn(s.cfg.Logger, key, msg, args...) }
+// warn logs a warning. Those with the same key are rate-limited together.
+func (s *Stream) warn(key, msg string, args ...any) {
+	s.logLimiter.Warn(s.cfg.Logger, key, msg, args...)
+}
