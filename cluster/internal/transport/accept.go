@@ -97,8 +97,8 @@ func (s *Stream) serve(raw net.Conn) {
 		return
 	}
 
-	// A Raft connection may stay idle in the dialer's pool, so it gets no deadline. The others keep theirs, and count as
-	// handshaking, until their request has arrived.
+	// A Raft connection may stay idle in the dialer's pool, so it gets no deadline. Any other still has a request to
+	// send, and counts as handshaking meanwhile.
 	if h.purpose == purposeRaft {
 		tracked.from.Store(&h.from)
 		_ = c.SetDeadline(time.Time{})
@@ -158,7 +158,8 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func())
 		return
 	}
 
-	// The empty request describes an older release. After any other error nothing is known about the peer.
+	// An older release closes the connection instead of sending a request, and is reported with the zero values. Any
+	// other error says nothing about the peer.
 	var req probeRequest
 	in := newControlReader(c)
 	err := in.read(&req)

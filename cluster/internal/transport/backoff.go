@@ -10,12 +10,14 @@ import (
 func (t *Transport) setReachable(id raft.ServerID, answered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch f := t.follower(id); {
-	case answered && f.reachable != nil:
-		close(f.reachable)
-		f.reachable = nil
-	case !answered && f.reachable == nil:
-		f.reachable = make(chan struct{})
+
+	f := t.follower(id)
+	switch {
+	case answered && f.unreachable():
+		close(f.recovered) // wakes holdUntilReachable
+		f.recovered = nil
+	case !answered && !f.unreachable():
+		f.recovered = make(chan struct{})
 	}
 }
 
@@ -23,7 +25,7 @@ func (t *Transport) setReachable(id raft.ServerID, answered bool) {
 func (t *Transport) Unreachable(id raft.ServerID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.follower(id).reachable != nil
+	return t.follower(id).unreachable()
 }
 
 // holdUntilReachable returns err. If that is an error and the peer is unreachable, it first waits until the
@@ -34,16 +36,19 @@ func (t *Transport) Unreachable(id raft.ServerID) bool {
 // This way raft sees a single failure, however long the outage.
 func (t *Transport) holdUntilReachable(id raft.ServerID, err error) error {
 	t.mu.Lock()
-	reachable := t.follower(id).reachable
+	recovered := t.follower(id).recovered
 	t.mu.Unlock()
-	if err == nil || reachable == nil {
+	reachable := recovered == nil
+	if err == nil || reachable {
 		return err
 	}
+
+	// Nothing signals that this node has stopped replicating to the peer, so that is polled.
 	ticker := time.NewTicker(t.interval)
 	defer ticker.Stop()
 	for t.state.Leads(id) {
 		select {
-		case <-reachable:
+		case <-recovered:
 			return err
 		case <-t.done:
 			return err

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ballot follows this node's candidacy, so that an election gets the time that its fsyncs take.
+// ballot tracks this node's candidacy, so that an election gets the time that its fsyncs take.
 //
 // Raft has one timeout for the pre-vote, which needs no disk and should be repeated soon, and for the vote, which
 // waits for four fsyncs on the candidate and four on each voter. The ballot is open from when a quorum has granted the
@@ -18,16 +18,24 @@ import (
 type ballot struct {
 	state RaftState
 
-	mu           sync.Mutex
-	round        *raft.RequestPreVoteRequest // raft sends one value to all peers; nil once the round is over
-	term         uint64
-	willing      map[raft.ServerID]bool // granted the pre-vote; nil if the election had none
-	answers      map[raft.ServerID]bool // whether the vote was granted
+	mu sync.Mutex
+	// round identifies the latest round of pre-votes, because raft passes the same pointer for every peer. It is nil
+	// if the latest election had no pre-vote.
+	round        *raft.RequestPreVoteRequest
+	term         uint64                 // that the node campaigns for
+	willing      map[raft.ServerID]bool // the peers that granted the pre-vote; see skippedPreVote
+	answers      map[raft.ServerID]bool // by peer, whether it granted its vote
 	yielded      bool                   // the round was given up for a rival's
-	open         bool
-	abstainUntil time.Time
-	supportUntil time.Time // see support
+	open         bool                   // votes are due, and the election timeout is suspended
+	abstainUntil time.Time              // see Transport.Abstain
+	supportUntil time.Time              // see support
 }
+
+// skippedPreVote reports whether the election began without a pre-vote, as it does after TimeoutNow. It requires b.mu.
+func (b *ballot) skippedPreVote() bool { return b.willing == nil }
+
+// expectsVote reports whether a voter is expected to grant its vote. Without a pre-vote, all are. It requires b.mu.
+func (b *ballot) expectsVote(voter raft.ServerID) bool { return b.skippedPreVote() || b.willing[voter] }
 
 // setOpen triggers the suspend rule. It requires b.mu.
 func (b *ballot) setOpen(open bool) {
@@ -37,10 +45,14 @@ func (b *ballot) setOpen(open bool) {
 	}
 }
 
-func (b *ballot) askPreVote(req *raft.RequestPreVoteRequest) {
+// beginPreVote is called before each peer is asked for its pre-vote. The first call with a request starts its round.
+func (b *ballot) beginPreVote(req *raft.RequestPreVoteRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.round != req && req.Term > b.state.Term() {
+
+	// A pre-vote asks for the next term. If the node has reached that term, the request is late and starts nothing.
+	newRound := b.round != req
+	if newRound && req.Term > b.state.Term() {
 		b.round = req
 		b.term = req.Term
 		b.yielded = false
@@ -57,8 +69,10 @@ func (b *ballot) countPreVote(from raft.ServerID, req *raft.RequestPreVoteReques
 	if b.round != req || b.yielded {
 		return false
 	}
+
 	b.willing[from] = true
-	if len(b.willing) == b.state.Voters()/2 && b.state.IsCandidate() {
+	completesQuorum := len(b.willing) == b.state.Voters()/2 // together with this node's own pre-vote
+	if completesQuorum && b.state.IsCandidate() {
 		b.setOpen(true)
 	}
 	return true
@@ -70,11 +84,14 @@ func (b *ballot) countPreVote(from raft.ServerID, req *raft.RequestPreVoteReques
 func (b *ballot) admitRival(id string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	awaitsVotes := b.open && b.state.IsCandidate()
 	if awaitsVotes || time.Now().Before(b.supportUntil) {
 		return false
 	}
-	if !b.open && b.round != nil && id < string(b.round.ID) {
+
+	inPreVote := !b.open && b.round != nil
+	if inPreVote && id < string(b.round.ID) { // round.ID is this node's own
 		b.yielded = true
 	}
 	return true
@@ -87,8 +104,8 @@ func (b *ballot) abstains() bool {
 	return time.Now().Before(b.abstainUntil) || time.Now().Before(b.supportUntil)
 }
 
-// support is the support rule. It keeps this node out of other elections while the candidate that has its vote saves
-// its own. Raft asks some voters before that and the rest afterwards.
+// support is the support rule. After this node has voted for a candidate, it stays out of other elections for as long
+// as the candidate needs to save its own vote. Raft asks some voters before that write and the rest only afterwards.
 func (b *ballot) support(candidate raft.ServerID) {
 	until := time.Now().Add(b.state.VoteTime(candidate))
 	b.mu.Lock()
@@ -96,10 +113,15 @@ func (b *ballot) support(candidate raft.ServerID) {
 	b.supportUntil = until
 }
 
-func (b *ballot) askVote(req *raft.RequestVoteRequest) {
+// beginVote is called before each peer is asked for its vote. An election after TimeoutNow has no pre-vote to open
+// the ballot, so its first call does.
+func (b *ballot) beginVote(req *raft.RequestVoteRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if req.LeadershipTransfer && (req.Term > b.term || (req.Term == b.term && b.willing != nil)) {
+
+	newTerm := req.Term > b.term
+	replacesPreVote := req.Term == b.term && !b.skippedPreVote() // the node had begun a round for the same term
+	if req.LeadershipTransfer && (newTerm || replacesPreVote) {
 		b.round = nil
 		b.term = req.Term
 		b.willing = nil
@@ -112,10 +134,10 @@ func (b *ballot) askVote(req *raft.RequestVoteRequest) {
 func (b *ballot) awaits(voter raft.ServerID, term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open && b.term == term && b.state.IsCandidate() && (b.willing == nil || b.willing[voter])
+	return b.open && b.term == term && b.state.IsCandidate() && b.expectsVote(voter)
 }
 
-// countVote closes the ballot if the remaining votes cannot make a quorum.
+// countVote records a voter's answer, and closes the ballot if the remaining votes cannot make a quorum.
 func (b *ballot) countVote(from raft.ServerID, term uint64, granted bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -123,20 +145,25 @@ func (b *ballot) countVote(from raft.ServerID, term uint64, granted bool) {
 		return
 	}
 	b.answers[from] = granted
+
+	// Count the peers' votes that this node can still get: those that it expected, corrected by the answers so far.
 	voters := b.state.Voters()
 	possible := len(b.willing)
-	if b.willing == nil {
+	if b.skippedPreVote() {
 		possible = voters - 1
 	}
 	for id, granted := range b.answers {
-		switch expected := b.willing == nil || b.willing[id]; {
+		expected := b.expectsVote(id)
+		switch {
 		case granted && !expected:
 			possible++
 		case !granted && expected:
 			possible--
 		}
 	}
-	b.setOpen(possible >= voters/2)
+
+	canWin := possible >= voters/2 // together with this node's own vote
+	b.setOpen(canWin)
 }
 
 // EndCandidacy restores the election timeout if the node is no longer a candidate.

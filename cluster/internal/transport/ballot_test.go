@@ -46,7 +46,7 @@ func campaign(t *testing.T, test func(*testing.T, candidate)) {
 
 func (c candidate) beginRound() *raft.RequestPreVoteRequest {
 	req := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("b")}, Term: 2}
-	c.ballot.askPreVote(req)
+	c.ballot.beginPreVote(req)
 	return req
 }
 

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// instant is the time of the latest event of some kind.
-type instant struct{ at atomic.Pointer[time.Time] }
+// atomicTime is a time that is safe for concurrent use. Its zero value is the zero time.
+type atomicTime struct{ at atomic.Pointer[time.Time] }
 
-func (i *instant) mark() { i.at.Store(new(time.Now())) }
+func (a *atomicTime) setNow() { a.at.Store(new(time.Now())) }
 
-func (i *instant) load() time.Time {
-	if at := i.at.Load(); at != nil {
+func (a *atomicTime) load() time.Time {
+	if at := a.at.Load(); at != nil {
 		return *at
 	}
 	return time.Time{}

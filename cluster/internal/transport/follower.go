@@ -8,13 +8,17 @@ import (
 
 // follower is what a leader knows about its replication to one peer.
 type follower struct {
-	reachable   chan struct{} // closed when it answers a heartbeat again; nil = it answered the last one
-	term, match uint64        // in that term, its log matched the leader's up to that index
-	batchLimit  int           // bytes of entries in the next AppendEntries
-	slowestRPC  time.Duration // see TakeSlowestRPC
+	recovered  chan struct{} // closed when it answers a heartbeat again; nil unless it is unreachable
+	term       uint64        // in which match was acknowledged
+	match      uint64        // its log matched the leader's up to this index
+	batchLimit int           // bytes of entries in the next AppendEntries
+	slowestRPC time.Duration // see TakeSlowestRPC
 }
 
-// follower requires t.mu.
+// unreachable reports whether the peer failed its last heartbeat.
+func (f *follower) unreachable() bool { return f.recovered != nil }
+
+// follower returns the state for a peer, and creates it if needed. It requires t.mu.
 func (t *Transport) follower(id raft.ServerID) *follower {
 	if t.peers[id] == nil {
 		t.peers[id] = &follower{batchLimit: MaxBatchBytes}
@@ -22,10 +26,15 @@ func (t *Transport) follower(id raft.ServerID) *follower {
 	return t.peers[id]
 }
 
+// recordMatch records that a peer has acknowledged the log up to index. It ignores an outdated acknowledgment.
 func (t *Transport) recordMatch(id raft.ServerID, term, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f := t.follower(id); term > f.term || (term == f.term && index > f.match) {
+
+	f := t.follower(id)
+	laterTerm := term > f.term
+	laterIndex := term == f.term && index > f.match
+	if laterTerm || laterIndex {
 		f.term = term
 		f.match = index
 	}
@@ -75,17 +84,22 @@ func (t *Transport) batchLimit(id raft.ServerID) int {
 	return t.follower(id).batchLimit
 }
 
-// adaptBatchLimit records the result of an AppendEntries. Only a truncated one says anything about larger ones.
+// adaptBatchLimit records the result of an AppendEntries. A success raises the limit only if the batch was
+// truncated, because a smaller batch does not show that the link could carry more.
 func (t *Transport) adaptBatchLimit(id raft.ServerID, entries int, truncated bool, took time.Duration, err error) {
 	if entries == 0 {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch f := t.follower(id); {
+	f := t.follower(id)
+	slow := took > t.interval
+	hasTimeToSpare := took < t.rpcTimeout/3 // a batch of twice the size would not time out
+	switch {
 	case err != nil:
 		f.batchLimit = max(min(f.batchLimit, MaxBatchBytes)/2, minBatchBytes)
-	case truncated && took > t.interval && took < t.rpcTimeout/3:
+	case truncated && slow && hasTimeToSpare:
 		f.batchLimit = min(2*f.batchLimit, maxCatchUpBytes)
 	case truncated:
 		f.batchLimit = min(2*f.batchLimit, MaxBatchBytes)

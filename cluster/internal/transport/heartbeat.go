@@ -36,13 +36,13 @@ func heartbeatInterval(timeout time.Duration) time.Duration { return timeout * 3
 // connection every tenth of the timeout, and the first response counts. With 2 % loss in each direction
 // an attempt stalls with probability 0.04, and six in a row with 4e-9: once in about 200 days.
 type heartbeater struct {
-	trans      appendSender
-	interval   time.Duration
-	hedgeDelay time.Duration
-	limit      func() int                         // heartbeats in flight per peer; set before the first send
-	answered   func(raft.ServerID, time.Duration) // receives each attempt's round trip; set before the first send
-	birth      time.Time                          // start of the first interval
-	done       <-chan struct{}                    // closed when the node stops
+	sender      appendSender
+	interval    time.Duration
+	hedgeDelay  time.Duration
+	maxInFlight func() int                         // per peer; set before the first send
+	onAnswer    func(raft.ServerID, time.Duration) // receives each attempt's round trip; set before the first send
+	start       time.Time                          // of the first interval
+	done        <-chan struct{}                    // closed when the node stops
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]*heartbeatPeer // guarded by mu
@@ -60,11 +60,16 @@ type heartbeatPeer struct {
 	failedTerm atomic.Uint64 // term of the latest heartbeat if it failed, otherwise 0
 }
 
-func newHeartbeater(trans appendSender, timeout time.Duration, done <-chan struct{}) *heartbeater {
+func newHeartbeater(sender appendSender, timeout time.Duration, done <-chan struct{}) *heartbeater {
 	return &heartbeater{
-		trans: trans, interval: heartbeatInterval(timeout), hedgeDelay: timeout / 10, birth: time.Now(), done: done,
-		limit: func() int { return maxHeartbeatsInFlight }, peers: map[raft.ServerID]*heartbeatPeer{},
-		answered: func(raft.ServerID, time.Duration) {},
+		sender:      sender,
+		interval:    heartbeatInterval(timeout),
+		hedgeDelay:  timeout / 10,
+		maxInFlight: func() int { return maxHeartbeatsInFlight },
+		onAnswer:    func(raft.ServerID, time.Duration) {},
+		start:       time.Now(),
+		done:        done,
+		peers:       map[raft.ServerID]*heartbeatPeer{},
 	}
 }
 
@@ -72,16 +77,19 @@ func newHeartbeater(trans appendSender, timeout time.Duration, done <-chan struc
 // single attempt, so one that is down costs one connection at a time.
 func (h *heartbeater) send(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
 	select {
-	case <-time.After(h.wait(id, time.Now())):
+	case <-time.After(h.reserveInterval(id, time.Now())):
 	case <-h.done:
 		return errClosed
 	}
+
 	p := h.peer(id)
-	if p.failedTerm.Load() == req.Term {
-		err = h.trans.AppendEntries(id, target, req, resp)
+	previousFailed := p.failedTerm.Load() == req.Term
+	if previousFailed {
+		err = h.sender.AppendEntries(id, target, req, resp)
 	} else {
-		err = h.hedge(id, target, *req, resp)
+		err = h.hedge(id, target, *req, resp) // a copy, because stalled attempts outlive this call
 	}
+
 	if err != nil {
 		p.failedTerm.Store(req.Term)
 	} else {
@@ -103,31 +111,38 @@ func (h *heartbeater) hedge(id raft.ServerID, target raft.ServerAddress, req raf
 	results := make(chan *result)
 	returned := make(chan struct{})
 	defer close(returned)
+
 	attempt := func() {
 		var r result
 		sent := time.Now()
-		r.err = h.trans.AppendEntries(id, target, &req, &r.resp)
+		r.err = h.sender.AppendEntries(id, target, &req, &r.resp)
 		if r.err == nil {
-			h.answered(id, time.Since(sent))
+			h.onAnswer(id, time.Since(sent))
 		}
+
+		// If hedge receives the result, it decrements inFlight itself before it returns. The next heartbeat then
+		// cannot find the successful attempt still counted.
 		select {
-		case results <- &r: // counts until received, so that the winner's slot is free for the next heartbeat
+		case results <- &r:
 		case <-returned:
 			p.inFlight.Add(-1)
 		}
 	}
+
 	timer := time.NewTimer(h.hedgeDelay)
 	defer timer.Stop()
-	pending := 0
+	pending := 0 // attempts of this call that have not ended
 	for left := heartbeatAttempts; left > 0 || pending > 0; left-- {
 		if left > 0 {
-			if pending == 0 || int(p.inFlight.Load()) < h.limit() {
+			// One attempt is always allowed, so that stalled attempts of earlier heartbeats cannot block this one.
+			if pending == 0 || int(p.inFlight.Load()) < h.maxInFlight() {
 				pending++
 				p.inFlight.Add(1)
 				go attempt()
 			}
 			timer.Reset(h.hedgeDelay)
 		}
+
 		select {
 		case <-timer.C:
 		case r := <-results:
@@ -152,14 +167,19 @@ func (h *heartbeater) peer(id raft.ServerID) *heartbeatPeer {
 	return h.peers[id]
 }
 
-// wait reserves the next interval for a heartbeat to the peer and returns the time until it begins.
-func (h *heartbeater) wait(id raft.ServerID, now time.Time) time.Duration {
+// reserveInterval reserves the next interval for a heartbeat to the peer and returns the time until it begins.
+func (h *heartbeater) reserveInterval(id raft.ServerID, now time.Time) time.Duration {
 	p := h.peer(id)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	slot := max(p.next, int64(now.Sub(h.birth)/h.interval))
-	p.next = slot + 1
-	return max(h.birth.Add(time.Duration(slot)*h.interval).Sub(now), 0)
+
+	// Intervals are numbered from h.start, so that those of all peers begin at the same instants.
+	current := int64(now.Sub(h.start) / h.interval)
+	reserved := max(p.next, current)
+	p.next = reserved + 1
+
+	begins := h.start.Add(time.Duration(reserved) * h.interval)
+	return max(begins.Sub(now), 0)
 }
 
 // heartbeatsWithin returns how many heartbeats may be in flight per peer without exhausting maxConns.

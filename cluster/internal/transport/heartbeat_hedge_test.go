@@ -139,7 +139,7 @@ func TestHedgingIsBoundedOnSlowLinks(t *testing.T) {
 		for _, limit := range []int{1, 2, maxHeartbeatsInFlight} {
 			link := &fakeLink{outcome: func(int, bool) (time.Duration, error) { return rtt, nil }}
 			runHeartbeats(t, link, func(t *testing.T, r *heartbeatRun) {
-				r.limit = func() int { return limit }
+				r.maxInFlight = func() int { return limit }
 				r.longestGap(t, 100)
 			})
 			if link.peak > limit || link.dials > limit {

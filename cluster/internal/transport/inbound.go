@@ -26,6 +26,7 @@ func (t *Transport) Consumer() <-chan raft.RPC {
 	return t.incoming
 }
 
+// dispatch is the one goroutine that passes RPCs to raft's main loop.
 func (t *Transport) dispatch(network <-chan raft.RPC) {
 	for {
 		select {
@@ -34,7 +35,7 @@ func (t *Transport) dispatch(network <-chan raft.RPC) {
 		case rpc := <-t.local:
 			t.deliver(rpc)
 		case rpc := <-t.heartbeats:
-			t.pass(rpc)
+			t.passToRaft(rpc)
 		case <-t.done:
 			return
 		}
@@ -66,21 +67,26 @@ func (t *Transport) deliver(rpc raft.RPC) {
 		if leader := t.state.SuspectedLeader(); leader != "" {
 			req.Addr = []byte(leader) // raft only compares it with its leader's address
 		}
-		resp := t.pass(raft.RPC{Command: req})
+
+		// Pass the request without its response channel, so that the ballot can still deny what raft has granted.
+		resp := t.passToRaft(raft.RPC{Command: req})
 		if vote, ok := resp.(*raft.RequestPreVoteResponse); ok && vote.Granted {
 			vote.Granted = t.ballot.admitRival(rival)
 			if vote.Granted {
-				t.lastPreVote.mark()
+				t.lastPreVote.setNow()
 			}
 		}
 		if resp != nil {
 			rpc.Respond(resp, nil)
 		}
 	case *raft.RequestVoteRequest:
+		// The same two workarounds as for a pre-vote. Raft ignores its leader if the vote is for a leadership transfer.
 		candidate := raft.ServerID(req.ID)
 		req.ID = t.state.VoterID(req.ID)
 		req.LeadershipTransfer = req.LeadershipTransfer || t.state.SuspectedLeader() != ""
-		if vote, ok := t.pass(rpc).(*raft.RequestVoteResponse); ok && vote.Granted {
+
+		resp := t.passToRaft(rpc)
+		if vote, ok := resp.(*raft.RequestVoteResponse); ok && vote.Granted {
 			t.ballot.support(candidate)
 		}
 	case *raft.TimeoutNowRequest:
@@ -90,15 +96,15 @@ func (t *Transport) deliver(rpc raft.RPC) {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errNotFromLeader)
 			return
 		}
-		t.pass(rpc)
+		t.passToRaft(rpc)
 	default:
-		t.pass(rpc)
+		t.passToRaft(rpc)
 	}
 }
 
-// pass hands an RPC to raft's main loop, waits for the response, forwards it to the sender and returns it.
-// It returns nil if the node stops first.
-func (t *Transport) pass(rpc raft.RPC) any {
+// passToRaft hands an RPC to raft's main loop, waits for the response, forwards it to the sender, if the RPC has a
+// response channel, and returns it. It returns nil if the node stops first.
+func (t *Transport) passToRaft(rpc raft.RPC) any {
 	sender := rpc.RespChan
 	rpc.RespChan = t.responses
 	select {
@@ -106,6 +112,7 @@ func (t *Transport) pass(rpc raft.RPC) any {
 	case <-t.done:
 		return nil
 	}
+
 	select {
 	case resp := <-t.responses:
 		if sender != nil {
@@ -117,33 +124,41 @@ func (t *Transport) pass(rpc raft.RPC) any {
 	}
 }
 
+// appendEntries delivers an AppendEntries request other than a heartbeat.
 func (t *Transport) appendEntries(rpc raft.RPC, req *raft.AppendEntriesRequest) {
-	// AppendEntries ends a candidacy unless the node has received TimeoutNow. A heartbeat tells the two apart.
+	// A candidate must not receive entries; see errCandidate. AppendEntries of its term ends the candidacy, unless that
+	// began with TimeoutNow. A heartbeat has the same effect without entries, so it shows which case this is.
 	if req.Term == t.state.Term() && t.state.IsCandidate() {
-		t.pass(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}})
+		t.passToRaft(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}})
 		if t.state.IsCandidate() {
 			rpc.Respond(&raft.AppendEntriesResponse{}, errCandidate)
 			return
 		}
 	}
+
 	t.prepareAppend(req)
-	if resp, ok := t.pass(rpc).(*raft.AppendEntriesResponse); ok && resp.Success {
+	resp := t.passToRaft(rpc)
+	if result, ok := resp.(*raft.AppendEntriesResponse); ok && result.Success {
 		t.log.CheckConfiguration()
 	}
 }
 
+// prepareAppend records the arrival of a request, and rewrites it where raft would mishandle it.
 func (t *Transport) prepareAppend(req *raft.AppendEntriesRequest) {
 	t.leaderCommit.Store(req.LeaderCommitIndex)
-	t.lastAppend.mark()
+	t.lastAppend.setNow()
+
 	// Raft commits up to its own last index. The request only proves that the logs match up to its last
 	// entry: beyond that may be entries of an earlier term that the leader is about to overwrite.
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+
 	// Raft cannot compare entries that only the snapshot holds. It would reject the request, and the leader
 	// would send the snapshot again, forever. Those entries are committed, so they match the log of any
 	// leader whose term raft accepts.
 	if snapshot := t.log.SnapshotIndex(); req.PrevLogEntry <= snapshot {
-		req.Entries = req.Entries[min(snapshot-req.PrevLogEntry, uint64(len(req.Entries))):]
-		req.PrevLogEntry = 0
+		inSnapshot := min(snapshot-req.PrevLogEntry, uint64(len(req.Entries)))
+		req.Entries = req.Entries[inSnapshot:]
+		req.PrevLogEntry = 0 // makes raft skip the comparison
 		req.PrevLogTerm = 0
 	}
 }
@@ -152,16 +167,23 @@ func (t *Transport) prepareAppend(req *raft.AppendEntriesRequest) {
 // this node has acknowledged. The leader is told that it succeeded and continues after the snapshot.
 func (t *Transport) installSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	rpc.Reader = &stallGuard{rpc.Reader, t.stallTimeout, func() { t.disconnect(raft.ServerID(req.ID)) }}
-	if req.Term >= t.state.Term() && t.log.HasEntry(req.LastLogIndex, req.LastLogTerm) {
+
+	// A request of an earlier term is left to raft, which rejects it.
+	stale := req.Term >= t.state.Term() && t.log.HasEntry(req.LastLogIndex, req.LastLogTerm)
+	if stale {
+		// The leader reads the response only after it has sent all data. Other RPCs need not wait for that.
 		go func() {
 			_, err := io.Copy(io.Discard, rpc.Reader)
 			rpc.Respond(&raft.InstallSnapshotResponse{Term: req.Term, Success: err == nil}, err)
 		}()
 		return
 	}
+
 	rpc.Reader = t.log.TrackReceive(rpc.Reader)
+	// If this node finished a snapshot of its own after the installation, the snapshot index would move backwards.
 	t.log.WithoutOwnSnapshot(t.done, func() {
-		if resp, ok := t.pass(rpc).(*raft.InstallSnapshotResponse); ok && resp.Success {
+		resp := t.passToRaft(rpc)
+		if result, ok := resp.(*raft.InstallSnapshotResponse); ok && result.Success {
 			t.log.CheckConfiguration()
 		}
 	})
@@ -176,7 +198,8 @@ type stallGuard struct {
 }
 
 func (g *stallGuard) Read(b []byte) (int, error) {
-	defer time.AfterFunc(g.timeout, g.disconnect).Stop()
+	timer := time.AfterFunc(g.timeout, g.disconnect)
+	defer timer.Stop()
 	return g.Reader.Read(b)
 }
 
@@ -199,8 +222,12 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 		}
 		return
 	}
-	t.lastHeartbeat.mark()
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}, Term: req.Term, Success: true}, nil)
+
+	t.lastHeartbeat.setNow()
+	header := raft.RPCHeader{ProtocolVersion: req.ProtocolVersion}
+	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: req.Term, Success: true}, nil)
+
+	// Raft must still see the heartbeat, or it would time out. The copy has no response channel.
 	select {
 	case t.heartbeats <- raft.RPC{Command: req}:
 	default: // one is already queued

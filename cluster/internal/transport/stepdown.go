@@ -6,18 +6,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// untilStepDown sends AppendEntries unless the leader has stepped down. It lies below all waits and retries, because one
-// late request would restart a follower's heartbeat timeout.
-type untilStepDown struct {
+// stepDownFilter sends AppendEntries unless the leader has stepped down. It wraps the network directly, so that it also
+// stops requests that are waiting or being retried: one late request would restart a follower's heartbeat timeout.
+type stepDownFilter struct {
 	network   appendSender
-	endedTerm atomic.Uint64
+	endedTerm atomic.Uint64 // the latest term passed to StepDown
 }
 
-func (u *untilStepDown) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if req.Term <= u.endedTerm.Load() {
+func (f *stepDownFilter) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if req.Term <= f.endedTerm.Load() {
 		return errDeposed
 	}
-	return u.network.AppendEntries(id, target, req, resp)
+	return f.network.AppendEntries(id, target, req, resp)
 }
 
 // StepDown ends this node's leadership of a term for good. It needs neither a link nor the disk, and does not block.
@@ -31,11 +31,14 @@ func (t *Transport) StepDown(term uint64) {
 	if t.SteppedDown(term) {
 		return
 	}
+
 	t.appends.endedTerm.Store(term)
 	select {
 	case t.stepDowns <- struct{}{}:
 	default: // a signal is already queued
 	}
+
+	// Raft's main loop may be waiting for the disk, so the heartbeat is queued in the background.
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
 	go func() {
 		select {

@@ -18,7 +18,9 @@ const throttleDelay = 10 * time.Millisecond
 // neither is a follower that is catching up.
 func (t *Transport) throttle(sent *raft.AppendEntriesRequest) {
 	last := sent.Entries[len(sent.Entries)-1].Index
-	if caughtUp := last >= sent.LeaderCommitIndex; caughtUp && t.state.CommitIndex() >= last {
+	caughtUp := last >= sent.LeaderCommitIndex
+	// Raft has not seen this response yet, so if the entries are committed, other followers made the quorum.
+	if caughtUp && t.state.CommitIndex() >= last {
 		time.Sleep(throttleDelay)
 	}
 }

@@ -69,11 +69,11 @@ type Transport struct {
 	// Sending, if a test sets it, sees each AppendEntries after its batch has been sized.
 	Sending func(*raft.AppendEntriesRequest)
 
-	state   RaftState
-	log     LocalLog
-	appends untilStepDown
-	beats   *heartbeater
-	ballot  ballot
+	state       RaftState
+	log         LocalLog
+	appends     stepDownFilter
+	heartbeater *heartbeater
+	ballot      ballot
 
 	interval     time.Duration // between heartbeats
 	rpcTimeout   time.Duration
@@ -86,12 +86,12 @@ type Transport struct {
 	heartbeats chan raft.RPC         // received, and not yet seen by raft
 	local      chan raft.RPC         // from this node itself
 
-	stepDowns chan struct{}
+	stepDowns chan struct{} // see StepDowns
 
 	leaderCommit  atomic.Uint64
-	lastAppend    instant
-	lastHeartbeat instant
-	lastPreVote   instant
+	lastAppend    atomicTime
+	lastHeartbeat atomicTime
+	lastPreVote   atomicTime
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]*follower // guarded by mu, including the values
@@ -106,22 +106,36 @@ func New(s *Stream, timeouts Timeouts, state RaftState, log LocalLog) *Transport
 		Stream: s, MaxPool: pooledConns, Timeout: timeouts.RPC, Logger: logging.NewRaftLogger(s.cfg.Logger),
 	})
 	network.TimeoutScale = snapshotBytesPerTimeout
+
 	t := wrap(network, timeouts, s.done, state, log)
 	t.disconnect = s.disconnect
-	t.beats.answered = t.recordRPC
-	t.beats.limit = func() int { return heartbeatsWithin(s.cfg.MaxConns, state.Members()) }
+	t.heartbeater.onAnswer = t.recordRPC
+	t.heartbeater.maxInFlight = func() int { return heartbeatsWithin(s.cfg.MaxConns, state.Members()) }
 	return t
 }
 
+// wrap returns a Transport over network, without the parts that need a Stream.
 func wrap(network *raft.NetworkTransport, timeouts Timeouts, done <-chan struct{}, state RaftState, log LocalLog) *Transport {
 	t := &Transport{
-		NetworkTransport: network, state: state, log: log, stepDowns: make(chan struct{}, 1),
-		interval: heartbeatInterval(timeouts.Heartbeat), stallTimeout: 5 * timeouts.RPC, done: done,
-		incoming: make(chan raft.RPC), responses: make(chan raft.RPCResponse, 1), heartbeats: make(chan raft.RPC, 1),
-		ballot: ballot{state: state}, rpcTimeout: timeouts.RPC, local: make(chan raft.RPC), peers: make(map[raft.ServerID]*follower),
+		NetworkTransport: network,
+		state:            state,
+		log:              log,
+		ballot:           ballot{state: state},
+
+		interval:     heartbeatInterval(timeouts.Heartbeat),
+		rpcTimeout:   timeouts.RPC,
+		stallTimeout: 5 * timeouts.RPC,
+		done:         done,
+
+		incoming:   make(chan raft.RPC),
+		responses:  make(chan raft.RPCResponse, 1),
+		heartbeats: make(chan raft.RPC, 1),
+		local:      make(chan raft.RPC),
+		stepDowns:  make(chan struct{}, 1),
+		peers:      make(map[raft.ServerID]*follower),
 	}
 	t.appends.network = network
-	t.beats = newHeartbeater(&t.appends, timeouts.Heartbeat, done)
+	t.heartbeater = newHeartbeater(&t.appends, timeouts.Heartbeat, done)
 	return t
 }
 
@@ -133,8 +147,8 @@ var errDeposed = errors.New("this node is no longer the leader")
 // AppendEntries implements raft.Transport.
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if IsHeartbeat(req) {
-		err := t.beats.send(id, target, req, resp)
-		if errors.Is(err, errDeposed) { // which says nothing about the peer
+		err := t.heartbeater.send(id, target, req, resp)
+		if errors.Is(err, errDeposed) { // this node has stepped down, which says nothing about the peer
 			return err
 		}
 		t.setReachable(id, err == nil)
@@ -144,21 +158,27 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 		}
 		return err
 	}
+
+	// Size the batch in bytes. Extend it only if it follows what the peer has acknowledged: any other may be rejected.
 	limit := t.batchLimit(id)
 	if len(req.Entries) > 0 && t.MatchIndex(id, req.Term) == req.PrevLogEntry {
 		req.Entries = t.log.ExtendBatch(req.Entries, limit)
 	}
-	if req.Term < t.state.Term() { // after the last read of the log
+	// This check must follow the last read of the log; see errDeposed.
+	if req.Term < t.state.Term() {
 		return errDeposed
 	}
 	truncated := truncateEntries(req, limit)
+
 	sent := time.Now()
 	if t.Sending != nil {
 		t.Sending(req)
 	}
 	err := t.appends.AppendEntries(id, target, req, resp)
 	t.adaptBatchLimit(id, len(req.Entries), truncated, time.Since(sent), err)
-	if err != nil && len(req.Entries) > 0 && time.Since(sent) >= t.rpcTimeout && !t.Unreachable(id) {
+
+	batchTimedOut := err != nil && len(req.Entries) > 0 && time.Since(sent) >= t.rpcTimeout
+	if batchTimedOut && !t.Unreachable(id) {
 		// Heartbeats pass and entries do not. A request without entries keeps raft's backoff from growing, and tells the
 		// follower that it is behind.
 		req.Entries = nil
@@ -167,11 +187,13 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, r
 	if err != nil || !resp.Success {
 		return t.holdUntilReachable(id, err)
 	}
+
 	last := req.PrevLogEntry + uint64(len(req.Entries))
 	t.recordMatch(id, req.Term, last)
 	t.recordRPC(id, time.Since(sent))
 	if len(req.Entries) > 0 {
-		// Raft already counts the leader's copy, so it must not learn of this one before that is durable.
+		// Raft counts the leader's copy toward the quorum before its fsync has finished. It must not learn of the
+		// follower's copy until then, or it could commit entries that are not durable on a quorum.
 		err = t.log.WaitDurable(last, t.done)
 		t.throttle(req)
 	}
@@ -192,10 +214,12 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if req.Term < t.state.Term() || t.SteppedDown(req.Term) {
 		return errDeposed
 	}
+
 	err := t.NetworkTransport.InstallSnapshot(id, target, req, resp, data)
 	if err != nil && err.Error() == staleSnapshotError {
+		// Report success, or raft would resend the snapshot forever and never send the entries after it.
 		resp.Success = true
-		err = nil // otherwise raft would resend it forever, and no entries after it
+		err = nil
 	}
 	return t.holdUntilReachable(id, err)
 }
@@ -205,12 +229,15 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if t.ballot.abstains() {
 		return nil // not granted
 	}
-	t.ballot.askPreVote(req)
+
+	t.ballot.beginPreVote(req)
 	err := t.retryStaleConns(func() error { return t.NetworkTransport.RequestPreVote(id, target, req, resp) })
 	resp.Granted = err == nil && resp.Granted && t.ballot.countPreVote(id, req)
+
 	if resp.Granted {
-		// Raft's main loop picks at random between this response and the notice of a suspended timeout. It must take the
-		// notice first, or the old timer expires while it saves its vote.
+		// countPreVote may have suspended the election timeout, which raft's main loop learns from a channel. If this
+		// response were ready too, its select would pick at random. It must see the suspension first, or the old timer
+		// expires while it saves its vote.
 		time.Sleep(time.Millisecond)
 	}
 	return err
@@ -218,13 +245,14 @@ func (t *Transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 
 // RequestVote implements raft.Transport.
 func (t *Transport) RequestVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	t.ballot.askVote(req)
+	t.ballot.beginVote(req)
 	ask := func() error { return t.NetworkTransport.RequestVote(id, target, req, resp) }
 	err := t.retryStaleConns(ask)
 	if err != nil && t.ballot.awaits(id, req.Term) {
 		// The ask again rule: the voter's fsyncs may outlast one RPC, and it repeats a vote that it has saved.
 		err = ask()
 	}
+
 	t.ballot.countVote(id, req.Term, err == nil && resp.Granted)
 	return err
 }
@@ -241,7 +269,7 @@ func (t *Transport) retryStaleConns(rpc func() error) (err error) {
 	for range pooledConns + 1 {
 		start := time.Now()
 		err = rpc()
-		if err == nil || time.Since(start) > t.interval {
+		if err == nil || time.Since(start) > t.interval { // a dead pooled connection fails faster than that
 			return err
 		}
 	}

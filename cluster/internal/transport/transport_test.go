@@ -151,7 +151,7 @@ func TestHedgingFollowsTheConnectionLimit(t *testing.T) {
 		s.cfg.MaxConns = 16
 		trans := New(s.Stream, Timeouts{Heartbeat: time.Second, RPC: time.Second}, node, node)
 		defer trans.Close()
-		if got := trans.beats.limit(); got != 1 {
+		if got := trans.heartbeater.maxInFlight(); got != 1 {
 			t.Errorf("%d heartbeats in flight per peer with 16 connections for 9 members", got)
 		}
 	})
