@@ -109,7 +109,8 @@ type child struct {
 func startChild(cmd Command, tty *terminal, wd *watchdog) (*child, error) {
 	group := wd.group()
 	if isScript(cmd.Path) {
-		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", cmd.Path}, cmd.Args[1:]...)
+		cmd.Args = append([]string{"sh", cmd.Path}, cmd.Args[1:]...)
+		cmd.Path = "/bin/sh"
 	}
 	c := exec.Cmd{
 		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env,

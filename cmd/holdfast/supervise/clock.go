@@ -27,7 +27,8 @@ func sinceBoot() time.Duration {
 		var ts unix.Timespec
 		clock.err = os.NewSyscallError("clock_gettime", unix.ClockGettime(bootClock, &ts))
 		if clock.err == nil {
-			clock.last, clock.at = time.Duration(ts.Nano()), time.Now()
+			clock.last = time.Duration(ts.Nano())
+			clock.at = time.Now()
 			return clock.last
 		}
 	}

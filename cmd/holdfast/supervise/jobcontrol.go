@@ -21,13 +21,16 @@ const maxTTYStops = 4
 // handleStatus handles an exit or stop of the child.
 func (r *run) handleStatus(status unix.WaitStatus) {
 	if !status.Stopped() {
-		r.exited, r.exitedAt, r.status, r.child.first = true, time.Now(), status, 0
+		r.exited = true
+		r.exitedAt = time.Now()
+		r.status = status
+		r.child.first = 0
 		r.sentDeadline = 0 // force an update: the watchdog must know what is left
 		if r.cmd.Retried && !r.terminating {
 			r.collectStops()
 		}
 		// A process that was killed by the signal has not passed it on to its jobs.
-		if r.terminating || r.stopSignal != 0 && status.Signaled() {
+		if r.terminating || (r.stopSignal != 0 && status.Signaled()) {
 			r.scanOrphans()
 			r.child.signalJobs(r.stopSignal)
 			r.child.signalJobs(unix.SIGCONT)
@@ -49,7 +52,8 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 		// If no shell can bring the supervisor to the foreground, the command would stop forever while
 		// its lock is renewed. The kernel hangs up an orphaned process group, but this one is not
 		// orphaned: the supervisor is its parent.
-		if r.ttyStops++; r.ttyStops == maxTTYStops {
+		r.ttyStops++
+		if r.ttyStops == maxTTYStops {
 			r.logf("the command needs the terminal but cannot get it: terminating the command")
 			r.stop(unix.SIGHUP)
 			r.child.signal(unix.SIGCONT)

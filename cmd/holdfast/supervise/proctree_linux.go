@@ -25,7 +25,8 @@ func processes() (list []process) {
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range stats {
 		text, _ := os.ReadFile(path) // it may have exited
-		begin, name := strings.IndexByte(string(text), ' '), strings.LastIndexByte(string(text), ')')
+		begin := strings.IndexByte(string(text), ' ')
+		name := strings.LastIndexByte(string(text), ')')
 		if name < 0 {
 			continue
 		}

@@ -245,7 +245,7 @@ func (r *run) checkLease() (bool, Result) {
 	if !gone && !r.killedAt.IsZero() {
 		r.child.signalJobs(unix.SIGKILL) // allGone may have found more of them
 	}
-	if gone || !r.killedAt.IsZero() && now.Sub(r.killedAt) > afterKill {
+	if gone || (!r.killedAt.IsZero() && now.Sub(r.killedAt) > afterKill) {
 		if !gone {
 			r.logf("a process of the command is still running %v after SIGKILL", afterKill)
 		}
@@ -356,7 +356,8 @@ func (r *run) terminate(why string) {
 	if r.terminating {
 		return
 	}
-	r.terminating, r.termAt = true, time.Now()
+	r.terminating = true
+	r.termAt = time.Now()
 	r.stop(unix.SIGTERM)
 	r.child.signal(unix.SIGCONT) // a stopped process handles SIGTERM only once it is continued
 	if r.exited {                // otherwise handleStatus signals the jobs
@@ -369,7 +370,8 @@ func (r *run) terminate(why string) {
 // logf logs asynchronously and in order: a terminal stopped with Ctrl-S, or a full pipe, must not keep
 // the command alive.
 func (r *run) logf(format string, args ...any) {
-	before, logged := r.logged, make(chan struct{})
+	before := r.logged
+	logged := make(chan struct{})
 	r.logged = logged
 	go func() {
 		defer close(logged)

@@ -61,7 +61,9 @@ func (t *terminal) afterStart(given bool, group int) {
 	if t == nil {
 		return
 	}
-	t.given, t.group, t.since = given, group, time.Now()
+	t.given = given
+	t.group = group
+	t.since = time.Now()
 	signal.Ignore(unix.SIGTTOU)
 }
 
@@ -84,7 +86,9 @@ func (t *terminal) give(group int) bool {
 		t.takeBack(false) // it is in its own session: the supervisor receives Ctrl-C and forwards it
 		return false
 	}
-	t.group, t.given, t.since = group, true, time.Now()
+	t.group = group
+	t.given = true
+	t.since = time.Now()
 	return true
 }
 

@@ -87,7 +87,8 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 		w.Close()
 		return nil, err
 	}
-	cmd.Stdin, cmd.Stdout = in, out
+	cmd.Stdin = in
+	cmd.Stdout = out
 	err = cmd.Start()
 	out.Close()
 	if err != nil {
@@ -195,7 +196,9 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 		return err
 	}
 	command := groups{started: unix.Getpgrp(), mark: markOf(os.Getenv(runVariable))}
-	deadline, termSent, supervisorGone := time.Duration(math.MaxInt64), false, false
+	deadline := time.Duration(math.MaxInt64)
+	termSent := false
+	supervisorGone := false
 	var known []int
 	fired := false // unlike termSent, a later deadline does not reset it
 	for {
@@ -212,7 +215,8 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 		for ; !supervisorGone && readable(in, wait); wait = 0 {
 			switch kind, by, pid, left, err := readLatest(in); {
 			case err != nil:
-				supervisorGone, deadline = true, min(deadline, sinceBoot()+grace)
+				supervisorGone = true
+				deadline = min(deadline, sinceBoot()+grace)
 				command.scan()
 				command.jobs = append(command.jobs, known...) // in case the first process has exited
 				command.first = 0                             // its PID may be reused from now on
@@ -222,7 +226,10 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 				flushSignals()
 				fmt.Fprintln(out, msgReport, len(interrupts) > 0, fired)
 			case by != 0:
-				deadline, termSent, command.first, known = by, kind == msgEnding, pid, left
+				deadline = by
+				termSent = kind == msgEnding
+				command.first = pid
+				known = left
 				if pid == 0 {
 					command.jobs = known
 				} else {
