@@ -16,11 +16,13 @@ func ProcessID() string { return fmt.Sprintf("%d@%s", os.Getpid(), pidNamespace(
 // [ProcessID], as happens to a background job when its parent exits. It returns false if that cannot be
 // determined: without Linux's /proc, or from another PID namespace.
 func DetachedFrom(id string) bool {
-	text, namespace, _ := strings.Cut(id, "@")
-	ancestor, err := strconv.Atoi(text)
+	pidText, namespace, _ := strings.Cut(id, "@")
+	ancestor, err := strconv.Atoi(pidText)
 	if err != nil || namespace == "" || namespace != pidNamespace() {
 		return false
 	}
+
+	// Follow the chain of parents until it reaches the ancestor, or ends at init.
 	for pid := os.Getppid(); pid != ancestor; {
 		if pid <= 1 {
 			return true

@@ -30,10 +30,11 @@ var barrierMu sync.Mutex
 func flushSignals() {
 	barrierMu.Lock()
 	defer barrierMu.Unlock()
+
 	barriers := make(chan os.Signal, 1)
 	signal.Notify(barriers, barrierSignal)
 	defer signal.Stop(barriers)
-	arrives := func() bool {
+	awaitBarrier := func() bool {
 		select {
 		case <-barriers:
 			return true
@@ -41,13 +42,14 @@ func flushSignals() {
 			return false
 		}
 	}
+
 	_ = unix.Kill(os.Getpid(), barrierSignal)
-	if !arrives() {
+	if !awaitBarrier() {
 		return
 	}
 	for _, thread := range threads(os.Getpid()) {
 		err := signalThread(thread, barrierSignal)
-		if err == nil && !arrives() {
+		if err == nil && !awaitBarrier() {
 			return
 		}
 	}

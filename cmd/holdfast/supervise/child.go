@@ -92,9 +92,15 @@ func isScript(path string) bool {
 		return false // it may be executable but not readable
 	}
 	defer f.Close()
+
 	head := make([]byte, 80)
 	n, err := f.Read(head)
-	return (err == nil || errors.Is(err, io.EOF)) && !bytes.HasPrefix(head[:n], []byte("#!")) && !bytes.Contains(head[:n], []byte{0})
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false
+	}
+	hasShebang := bytes.HasPrefix(head[:n], []byte("#!"))
+	isBinary := bytes.Contains(head[:n], []byte{0})
+	return !hasShebang && !isBinary
 }
 
 // child is the started command.
@@ -112,33 +118,37 @@ func startChild(cmd Command, tty *terminal, wd *watchdog) (*child, error) {
 		cmd.Args = append([]string{"sh", cmd.Path}, cmd.Args[1:]...)
 		cmd.Path = "/bin/sh"
 	}
-	c := exec.Cmd{
+	proc := exec.Cmd{
 		Path: cmd.Path, Args: cmd.Args, Env: cmd.Env,
 		Stdin: cmd.Stdin, Stdout: cmd.Out, Stderr: cmd.Err,
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Pgid: group},
 	}
 	if wd != nil {
-		c.Env = append(c.Environ(), runVariable+"="+wd.run, markOf(wd.run))
+		// The watchdog looks for the mark. runVariable itself is there for scripts, which may test for it.
+		proc.Env = append(proc.Environ(), runVariable+"="+wd.runID, markOf(wd.runID))
 	}
-	front := tty.startInForeground()
-	if front {
-		c.SysProcAttr.Foreground = true
-		c.SysProcAttr.Ctty = int(tty.file.Fd())
+	inForeground := tty.startInForeground()
+	if inForeground {
+		proc.SysProcAttr.Foreground = true
+		proc.SysProcAttr.Ctty = int(tty.file.Fd())
 	}
-	err := c.Start()
+
+	err := proc.Start()
 	if err == nil && group == 0 {
-		group = c.Process.Pid
+		group = proc.Process.Pid // without a watchdog, the command leads a new group
 	}
-	tty.afterStart(front, group)
+	tty.afterStart(inForeground, group)
 	if err != nil {
-		tty.takeBack(false)
+		tty.reclaimForeground(false)
 		return nil, err
 	}
-	ch := &child{groups: groups{first: c.Process.Pid, started: group}, pid: c.Process.Pid, changes: make(chan unix.WaitStatus, 1)}
+
+	pid := proc.Process.Pid
+	c := &child{groups: groups{firstPID: pid, initial: group}, pid: pid, changes: make(chan unix.WaitStatus, 1)}
 	// Wait by PID, because os.Process does not report stops.
-	_ = c.Process.Release()
-	go ch.wait(ch.pid)
-	return ch, nil
+	_ = proc.Process.Release()
+	go c.wait(pid)
+	return c, nil
 }
 
 // wait reports every state change until the child has exited.

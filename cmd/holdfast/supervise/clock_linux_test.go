@@ -40,8 +40,8 @@ func TestClockDeniedLater(t *testing.T) {
 	defer l.close()
 	const lease = time.Second
 	l.setDeadline(msgHeld, before+lease, nil)
-	_ = l.from.SetReadDeadline(time.Now().Add(10 * time.Second))
-	if _, err := l.from.Read(make([]byte, 1)); os.IsTimeout(err) { // it dies with its group
+	_ = l.stdout.SetReadDeadline(time.Now().Add(10 * time.Second))
+	if _, err := l.stdout.Read(make([]byte, 1)); os.IsTimeout(err) { // it dies with its group
 		t.Error("the watchdog missed its deadline")
 	}
 	if took := time.Since(began); took < lease/2 {

@@ -12,33 +12,35 @@ import (
 // groups tracks the process groups of a command: the one it was started in and those that its processes
 // have created.
 type groups struct {
-	first   int    // PID of the command's first process; 0 if unknown or possibly reused
-	mark    string // environment marker of its processes; cleared once first is known
-	started int
+	firstPID int    // of the command's first process; 0 if unknown or possibly reused
+	mark     string // environment marker of its processes; cleared once firstPID is known
+
+	initial int   // the group that the command was started in
 	own     int   // created by the first process, as timeout(1) and interactive shells do; 0 if none
 	jobs    []int // created by other processes, such as the jobs of an interactive shell
 }
 
 // scan finds the command's current groups. It discards earlier results, because their group IDs may
-// have been reused.
+// have been reused. Without the first process it keeps them, because no process tree leads to them again.
 func (g *groups) scan() {
-	if g.first != 0 {
+	if g.firstPID != 0 {
 		g.jobs = nil
 	}
-	g.scanMore()
+	g.extendScan()
 }
 
-// scanMore adds the groups created since a recent scan. It keeps that scan's results, which are the
+// extendScan adds the groups created since a recent scan. It keeps that scan's results, which are the
 // only record of processes that have been orphaned in the meantime.
-func (g *groups) scanMore() {
+func (g *groups) extendScan() {
 	var pids []int
 	switch {
-	case g.first != 0:
-		pids = processTree(g.first)
+	case g.firstPID != 0:
+		pids = processTree(g.firstPID)
 	case g.mark != "":
 		pids = findByMark(g.mark, func(int) bool { return true })
 	}
-	if group := g.current(); group != g.started {
+
+	if group := g.current(); group != g.initial {
 		g.own = group
 	}
 	for _, pid := range pids {
@@ -49,19 +51,20 @@ func (g *groups) scanMore() {
 // scanOrphans adds the groups of the processes that have mark in their environment, because no process
 // tree leads to them once the command has exited. It skips daemons, which have a session of their own.
 func (g *groups) scanOrphans(mark string) {
-	ours, _ := unix.Getsid(0)
+	ourSession, _ := unix.Getsid(0)
 	inSession := func(pid int) bool {
 		session, err := unix.Getsid(pid)
-		return err == nil && session == ours
+		return err == nil && session == ourSession
 	}
 	for _, pid := range findByMark(mark, inSession) {
 		g.addGroupOf(pid)
 	}
 }
 
+// addGroupOf adds a process's group to jobs, unless it is known already or is the caller's own group.
 func (g *groups) addGroupOf(pid int) {
 	group, err := unix.Getpgid(pid)
-	known := group == g.started || group == g.own || slices.Contains(g.jobs, group)
+	known := group == g.initial || group == g.own || slices.Contains(g.jobs, group)
 	if err == nil && !known && group != unix.Getpgrp() {
 		g.jobs = append(g.jobs, group)
 	}
@@ -69,24 +72,24 @@ func (g *groups) addGroupOf(pid int) {
 
 // current returns the first process's current group.
 func (g *groups) current() int {
-	if g.first != 0 {
-		if group, err := unix.Getpgid(g.first); err == nil && group != unix.Getpgrp() {
+	if g.firstPID != 0 {
+		if group, err := unix.Getpgid(g.firstPID); err == nil && group != unix.Getpgrp() {
 			return group
 		}
 	}
-	return g.started
+	return g.initial
 }
 
 // signal signals the first process's groups, ignoring those that no longer exist. The initial group
 // comes last, because the watchdog is in it.
 func (g *groups) signal(sig syscall.Signal) {
-	if group := g.current(); group != g.started {
+	if group := g.current(); group != g.initial {
 		g.own = group
 	}
 	if g.own != 0 {
 		_ = unix.Kill(-g.own, sig)
 	}
-	_ = unix.Kill(-g.started, sig)
+	_ = unix.Kill(-g.initial, sig)
 }
 
 // signalJobs signals the other groups that scan has found.
@@ -99,7 +102,7 @@ func (g *groups) signalJobs(sig syscall.Signal) {
 // prune drops the groups that no longer exist, because their IDs may be reused.
 func (g *groups) prune() {
 	g.jobs = slices.DeleteFunc(g.jobs, func(group int) bool { return !groupExists(group) })
-	if g.first == 0 && g.own != 0 && !groupExists(g.own) {
+	if g.firstPID == 0 && g.own != 0 && !groupExists(g.own) {
 		g.own = 0
 	}
 }
@@ -113,7 +116,7 @@ func (g *groups) gone(watchdog int) bool { return !anyAlive(g.all(), watchdog) }
 
 // all returns the IDs of all known groups.
 func (g *groups) all() []int {
-	all := append(slices.Clone(g.jobs), g.started)
+	all := append(slices.Clone(g.jobs), g.initial)
 	if g.own != 0 {
 		all = append(all, g.own)
 	}

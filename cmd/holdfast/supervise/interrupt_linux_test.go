@@ -27,7 +27,7 @@ func TestWatchdogReportsInterruptOnStalledThread(t *testing.T) {
 		all := threads(wd.group())
 		resume := stallInterrupt(t, wd.group(), all[i%len(all)])
 		wd.write(time.Second, msgReport)
-		readable(wd.from, 50*time.Millisecond) // time for a premature answer
+		readable(wd.stdout, 50*time.Millisecond) // time for a premature answer
 		resume()
 		wd.close()
 		if !wd.interrupted {

@@ -24,46 +24,52 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 		r.exited = true
 		r.exitedAt = time.Now()
 		r.status = status
-		r.child.first = 0
-		r.sentDeadline = 0 // force an update: the watchdog must know what is left
+		r.child.firstPID = 0            // it has been reaped, so its PID may be reused
+		r.sentDeadline = resendDeadline // the watchdog must know what is left
 		if r.cmd.Retried && !r.terminating {
 			r.collectStops()
 		}
+
 		// A process that was killed by the signal has not passed it on to its jobs.
-		if r.terminating || (r.stopSignal != 0 && status.Signaled()) {
+		diedOfStopSignal := r.stopRequested() && status.Signaled()
+		if r.terminating || diedOfStopSignal {
 			r.scanOrphans()
 			r.child.signalJobs(r.stopSignal)
 			r.child.signalJobs(unix.SIGCONT)
 		}
 		return
 	}
+
 	if r.terminating {
-		r.child.signal(unix.SIGCONT)
+		r.child.signal(unix.SIGCONT) // a stopped process cannot handle its SIGTERM
 		return
 	}
+
 	switch status.StopSignal() {
 	case unix.SIGTTIN, unix.SIGTTOU:
 		// The command needs the terminal. Give it the foreground if possible.
-		if r.tty.give(r.child.current()) {
+		if r.tty.giveForeground(r.child.current()) {
 			r.ttyStops = 0
 			r.child.signal(unix.SIGCONT)
 			return
 		}
+
 		// If no shell can bring the supervisor to the foreground, the command would stop forever while
 		// its lock is renewed. The kernel hangs up an orphaned process group, but this one is not
 		// orphaned: the supervisor is its parent.
 		r.ttyStops++
-		if r.ttyStops == maxTTYStops {
+		switch r.ttyStops {
+		case maxTTYStops:
 			r.logf("the command needs the terminal but cannot get it: terminating the command")
-			r.stop(unix.SIGHUP)
+			r.requestStop(unix.SIGHUP)
 			r.child.signal(unix.SIGCONT)
 			return
-		} else if r.ttyStops == 2*maxTTYStops { // it ignores SIGHUP, as under nohup
+		case 2 * maxTTYStops: // it ignores SIGHUP, as under nohup
 			r.logf("the command still waits for the terminal: killing the command")
 			r.child.signal(unix.SIGKILL)
 			return
 		}
-	case unix.SIGTSTP:
+	case unix.SIGTSTP: // Ctrl-Z
 	default:
 		// SIGSTOP: its sender is expected to send SIGCONT. However, a foreground process may have
 		// stopped itself in response to Ctrl-Z, as runuser(1) and shells do. The two cases are
@@ -72,14 +78,15 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 			return
 		}
 	}
+
 	// Stop like any other job, together with the rest of the pipeline, so that the shell notices.
 	// Nothing renews the lock meanwhile; the watchdog terminates the command when necessary. SIGTSTP is
 	// caught, so use SIGTTIN, which has the same effect. The kernel discards it if no shell controls
 	// this job.
 	r.child.scan()
 	r.child.signalJobs(unix.SIGSTOP) // the terminal signals only one group
-	r.hadTerminal = r.tty.takeBack(false)
-	r.stoppedAt = time.Now()
+	r.hadTerminal = r.tty.reclaimForeground(false)
+	r.suspendedAt = time.Now()
 	_ = unix.Kill(0, unix.SIGTTIN)
 }
 
@@ -87,7 +94,12 @@ func (r *run) handleStatus(status unix.WaitStatus) {
 // the terminal. Otherwise Ctrl-C would not reach a command under timeout(1). SIGCONT resumes processes
 // that have already stopped on a read. A shell takes the foreground by itself.
 func (r *run) followCommand() {
-	if group := r.child.current(); r.tty.moved(group) && r.tty.foreground() != group && r.tty.give(group) {
+	group := r.child.current()
+	leftForeground := r.tty.givenToOther(group) && r.tty.foreground() != group
+	if !leftForeground {
+		return
+	}
+	if r.tty.giveForeground(group) {
 		r.child.signal(unix.SIGCONT)
 	}
 }
@@ -95,13 +107,14 @@ func (r *run) followCommand() {
 // resume continues the command after a job control stop. If the lease has run too low meanwhile, it
 // leaves the command stopped, and checkLease terminates it.
 func (r *run) resume() {
-	r.stoppedAt = time.Time{}
+	r.suspendedAt = time.Time{}
 	if r.isLost() || r.lock.Remaining() <= r.lead {
 		return
 	}
+
 	r.updateWatchdog() // the watchdog may have been stopped too, with an outdated deadline
 	if r.hadTerminal {
-		r.tty.give(r.child.current())
+		r.tty.giveForeground(r.child.current())
 	}
 	r.child.signalJobs(unix.SIGCONT)
 	r.child.signal(unix.SIGCONT)
@@ -114,12 +127,13 @@ func (r *run) forward(sig os.Signal) {
 	if number == unix.SIGCONT {
 		r.ttyStops = 0 // a shell is controlling this job
 	}
+
 	switch {
-	case !ok:
-	case number == unix.SIGTSTP && r.terminating:
-	case number == unix.SIGCONT && !r.stoppedAt.IsZero(): // handled by resume
+	case !ok: // it cannot be sent
+	case number == unix.SIGTSTP && r.terminating: // dropped: a stopped command could not exit
+	case number == unix.SIGCONT && r.suspended(): // handled by resume
 	case Stops(number):
-		r.stop(number)
+		r.requestStop(number)
 	default:
 		r.child.signal(number)
 	}

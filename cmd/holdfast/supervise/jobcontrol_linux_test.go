@@ -204,7 +204,7 @@ func TestExitedGroupsAreDropped(t *testing.T) {
 	}
 	end.Close()
 	lines := bufio.NewScanner(out)
-	g := groups{first: cmd.Process.Pid, started: cmd.Process.Pid}
+	g := groups{firstPID: cmd.Process.Pid, initial: cmd.Process.Pid}
 	for _, want := range []struct {
 		line string
 		jobs int
@@ -300,7 +300,7 @@ func TestCtrlZUnderTwoLocks(t *testing.T) {
 	inner := roleEnv + "=terminal " + os.Args[0] + ` 'echo ready; read word; echo "got-$word"; exit 3'`
 	window, lines, wait := session(t, "shell terminal", inner)
 	await(t, lines, "ready")
-	<-time.After(justGiven)
+	<-time.After(lateStopWindow)
 	fmt.Fprint(window, "\x1a")
 	await(t, lines, "job stopped")
 	fmt.Fprintln(window, "fg")

@@ -21,19 +21,25 @@ type process struct {
 	dead               bool // a zombie
 }
 
+// processes lists the processes in /proc.
 func processes() (list []process) {
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, path := range stats {
-		text, _ := os.ReadFile(path) // it may have exited
-		begin := strings.IndexByte(string(text), ' ')
-		name := strings.LastIndexByte(string(text), ')')
-		if name < 0 {
+		raw, _ := os.ReadFile(path) // it may have exited
+
+		// The line reads "PID (NAME) STATE PARENT GROUP ...". The name may itself contain spaces and parentheses.
+		text := string(raw)
+		pidEnd := strings.IndexByte(text, ' ')
+		nameEnd := strings.LastIndexByte(text, ')')
+		if nameEnd < 0 {
 			continue
 		}
+		withoutName := text[:pidEnd] + text[nameEnd+1:]
+
 		var p process
 		var state string
-		if _, err := fmt.Sscan(string(text[:begin])+string(text[name+1:]), &p.pid, &state, &p.parent, &p.group); err == nil {
-			p.name = string(text[begin+len(" (") : name])
+		if _, err := fmt.Sscan(withoutName, &p.pid, &state, &p.parent, &p.group); err == nil {
+			p.name = text[pidEnd+len(" (") : nameEnd]
 			p.dead = state == "Z" || state == "X"
 			list = append(list, p)
 		}
@@ -74,7 +80,7 @@ func reapOrphans(ours ...int) {
 // processTree returns pid and its descendants. It misses those whose parent has exited.
 func processTree(pid int) []int {
 	found := []int{pid}
-	for i := 0; i < len(found); i++ {
+	for i := 0; i < len(found); i++ { // breadth first: found grows meanwhile
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", found[i]))
 		for _, list := range lists {
 			text, _ := os.ReadFile(list)

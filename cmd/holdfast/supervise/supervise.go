@@ -67,20 +67,25 @@ type Result struct {
 	Remains bool
 }
 
-// afterKill limits the wait for processes to exit after SIGKILL, so that one that is blocked in the
+// waitAfterKill limits the wait for processes to exit after SIGKILL, so that one that is blocked in the
 // kernel cannot hold up the supervisor forever.
-const afterKill = 2 * time.Second
+const waitAfterKill = 2 * time.Second
 
 // pollInterval is the longest time between two lease checks. After a suspension of the machine, timers
 // are late by its whole duration, but Lock.Remaining accounts for it.
 const pollInterval = 250 * time.Millisecond
+
+// resendDeadline, as run.sentDeadline, makes the next updateWatchdog send its message even if the deadline has not
+// changed. The message also carries the command's PID and groups, and those change independently.
+const resendDeadline = 0
 
 // Lead returns how long before the lease deadline the command gets SIGTERM (lead) and, at the latest,
 // SIGKILL (margin). The grace period is limited to a sixth of the lease, so that a holder that renews
 // after each third can still ride out more than a third of the lease without a leader.
 func Lead(lease, killAfter time.Duration) (lead, margin time.Duration) {
 	margin = min(max(lease/20, 50*time.Millisecond), 500*time.Millisecond)
-	return min(killAfter, lease/6) + margin, margin
+	grace := min(killAfter, lease/6)
+	return grace + margin, margin
 }
 
 // Run starts the command, unless a termination signal is pending or the lock is lost, and returns when
@@ -92,9 +97,12 @@ func Run(cmd Command, lock Lock) (Result, error) {
 
 	r.tty = openTerminal(cmd.Stdin, cmd.Out)
 	defer r.tty.close()
+
 	var err error
-	// The watchdog's SIGTERM is due slightly after the supervisor's, so that the command gets only one.
-	if r.watchdog, err = startWatchdog(cmd.Leash, max(r.lead-r.margin*3/2, 0)); err != nil {
+	// The watchdog's SIGTERM is due half a margin after the supervisor's, so that the command gets only one. Its grace
+	// period counts back from the SIGKILL, which is due one margin before the lease deadline.
+	watchdogGrace := max(r.lead-r.margin*3/2, 0)
+	if r.watchdog, err = startWatchdog(cmd.Leash, watchdogGrace); err != nil {
 		return Result{}, fmt.Errorf("start watchdog process: %w", err)
 	}
 	defer r.watchdog.close()
@@ -104,6 +112,7 @@ func Run(cmd Command, lock Lock) (Result, error) {
 
 	catchJobSignals(r.jobSignals)
 	defer signal.Stop(r.jobSignals)
+
 	// Check once more right before the start: a signal or the loss of the lock may have arrived
 	// meanwhile.
 	if sig := PendingStop(cmd.Signals); sig != 0 {
@@ -112,23 +121,29 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	if r.isLost() || lock.Remaining() <= r.lead {
 		return Result{Lost: true}, nil
 	}
-	r.updateWatchdog()
+
+	r.updateWatchdog() // before the start, so that the command never runs without a deadline
 	r.child, err = startChild(cmd, r.tty, r.watchdog)
 	if err != nil {
 		return Result{}, err
 	}
-	r.sentDeadline = 0 // force an update: the watchdog needs the command's PID
+	r.sentDeadline = resendDeadline // the watchdog needs the command's PID
 	defer r.flushLog()
 	if err := clockError(); err != nil {
 		r.logf("%v; falling back to Go's clocks, which may miss a suspension of the machine; allow clock_gettime in the seccomp profile", err)
 	}
+
 	result := r.loop()
-	result.Stopped = r.stopSignal != 0 && result.Code == 0 && !result.Lost
+	result.Stopped = r.stopRequested() && result.Code == 0 && !result.Lost
 	result.Interrupted = r.exited && r.status.Signaled() && r.status.Signal() == unix.SIGINT
-	result.Typed = r.typed
-	if had := r.tty.takeBack(r.status.Signaled()); had && r.stopSignal == 0 {
-		r.watchdog.close()
-		if r.watchdog != nil && r.tty.group == r.watchdog.group() {
+	result.Typed = r.gotCtrlC
+
+	// Ctrl-C reaches only the foreground group. If that was the command's, the supervisor has not seen the signal,
+	// but the watchdog has, as a member of that group.
+	wasForeground := r.tty.reclaimForeground(r.status.Signaled())
+	if wasForeground && !r.stopRequested() {
+		r.watchdog.close() // updates interrupted
+		if r.watchdog != nil && r.tty.givenTo == r.watchdog.group() {
 			result.Typed = r.watchdog.interrupted
 		} else { // the command has left the watchdog's group
 			result.Typed = result.Interrupted
@@ -145,12 +160,12 @@ type run struct {
 	child        *child
 	tty          *terminal
 	watchdog     *watchdog
-	lead         time.Duration
-	margin       time.Duration
+	lead         time.Duration // see Lead
+	margin       time.Duration // see Lead
 	began        time.Duration // on the clock of sinceBoot
-	sentDeadline time.Duration // the last deadline sent to the watchdog
+	sentDeadline time.Duration // the last deadline sent to the watchdog, or resendDeadline
 
-	jobSignals chan os.Signal
+	jobSignals chan os.Signal // see catchJobSignals
 
 	terminating bool      // the supervisor has sent SIGTERM
 	termAt      time.Time // time of the SIGTERM
@@ -160,18 +175,28 @@ type run struct {
 	cleaningUp  bool           // the lock is still held; only the command's leftover processes are being terminated
 	overran     bool           // the lock is still held; the command is being terminated because of AtMost
 	stopSignal  syscall.Signal // the last termination signal sent to the command; 0 if none
-	typed       bool           // a retried command received Ctrl-C from the terminal
+	gotCtrlC    bool           // a retried command received Ctrl-C from the terminal
 	status      unix.WaitStatus
-	// stoppedAt is when job control stopped the command and the supervisor.
-	stoppedAt   time.Time
-	hadTerminal bool // the command was in the foreground before that stop
-	ttyStops    int  // consecutive stops for the terminal during which the supervisor kept running
+
+	suspendedAt time.Time // when job control stopped the command and the supervisor; zero once resumed
+	hadTerminal bool      // the command was in the foreground before that stop
+	ttyStops    int       // consecutive stops for the terminal during which the supervisor kept running
 
 	reapedAt time.Time // last call of reapOrphans
 
 	logged chan struct{} // closed when the latest log line has been written
 }
 
+// stopRequested reports whether the command has been sent a termination signal.
+func (r *run) stopRequested() bool { return r.stopSignal != 0 }
+
+// killed reports whether the grace period has ended, and the supervisor has sent SIGKILL.
+func (r *run) killed() bool { return !r.killedAt.IsZero() }
+
+// suspended reports whether job control has stopped the command, and resume has not run since.
+func (r *run) suspended() bool { return !r.suspendedAt.IsZero() }
+
+// loop handles events, and checks the lease after each, until the run is over.
 func (r *run) loop() Result {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -185,10 +210,11 @@ func (r *run) loop() Result {
 		case sig := <-r.jobSignals:
 			r.forward(sig)
 		case <-lost:
-			lost = nil
+			lost = nil // a closed channel would be selected again and again
 			r.terminate("the lock was lost")
 		case <-timer.C:
 		}
+
 		if done, result := r.checkLease(); done {
 			return result
 		}
@@ -201,20 +227,25 @@ func (r *run) loop() Result {
 func (r *run) checkLease() (bool, Result) {
 	remaining := r.lock.Remaining()
 	r.child.prune()
-	if os.Getpid() == 1 && time.Since(r.reapedAt) > time.Second {
+	isInit := os.Getpid() == 1
+	if isInit && time.Since(r.reapedAt) > time.Second {
 		r.reapedAt = time.Now()
 		reapOrphans(r.child.pid, r.watchdog.group())
 	}
+
+	// The command has exited by itself. The run is over, unless the lock was lost or leftover processes count.
 	if r.exited && !r.terminating {
-		if r.isLost() || remaining <= 0 {
+		switch {
+		case r.isLost() || remaining <= 0:
 			r.terminate("the lock was lost before the command exited")
-		} else if !r.awaitsLeftovers() || r.allGone() {
+		case !r.awaitsLeftovers() || r.allGone():
 			return true, Result{Started: true, Code: r.code()}
-		} else if time.Since(r.exitedAt) >= r.cmd.KillAfter {
+		case time.Since(r.exitedAt) >= r.cmd.KillAfter:
 			r.cleaningUp = true
 			r.terminate("some of its processes are still running" + r.nameLeftovers())
 		}
 	}
+
 	if !r.terminating && remaining <= r.lead {
 		r.terminate("the lock could not be renewed and its lease is about to expire")
 	}
@@ -222,8 +253,9 @@ func (r *run) checkLease() (bool, Result) {
 		r.overran = true
 		r.terminate("the maximum hold is over")
 	}
+
 	now := time.Now()
-	if !r.stoppedAt.IsZero() && now.Sub(r.stoppedAt) > resumeDelay {
+	if r.suspended() && now.Sub(r.suspendedAt) > resumeDelay {
 		r.resume()
 	}
 	if !r.terminating {
@@ -231,43 +263,55 @@ func (r *run) checkLease() (bool, Result) {
 		r.updateWatchdog()
 		return false, Result{}
 	}
+
+	// The command is being terminated. The watchdog's deadline still moves if the lock is still renewed: otherwise
+	// the watchdog would cut the grace period short.
 	stillRenewed := (r.cleaningUp || r.overran) && !r.isLost()
-	if r.sentDeadline == 0 || stillRenewed {
+	if r.sentDeadline == resendDeadline || stillRenewed {
 		r.updateWatchdog()
 	}
-	if r.killedAt.IsZero() && (now.Sub(r.termAt) >= r.cmd.KillAfter || remaining <= r.margin) {
+
+	graceIsOver := now.Sub(r.termAt) >= r.cmd.KillAfter
+	leaseIsEnding := remaining <= r.margin
+	if !r.killed() && (graceIsOver || leaseIsEnding) {
 		r.killedAt = now
-		r.child.scanMore()
+		r.child.extendScan()
 		r.child.signalJobs(unix.SIGKILL)
 		r.child.signal(unix.SIGKILL)
 	}
+
 	gone := r.exited && r.allGone()
-	if !gone && !r.killedAt.IsZero() {
+	if !gone && r.killed() {
 		r.child.signalJobs(unix.SIGKILL) // allGone may have found more of them
 	}
-	if gone || (!r.killedAt.IsZero() && now.Sub(r.killedAt) > afterKill) {
-		if !gone {
-			r.logf("a process of the command is still running %v after SIGKILL", afterKill)
-		}
-		lost := !r.cleaningUp || r.isLost() || remaining <= 0
-		return true, Result{Started: true, Lost: lost, Overran: r.overran, Code: r.code(), Remains: !gone}
+	survivedKill := r.killed() && now.Sub(r.killedAt) > waitAfterKill
+	if !gone && !survivedKill {
+		return false, Result{}
 	}
-	return false, Result{}
+
+	if !gone {
+		r.logf("a process of the command is still running %v after SIGKILL", waitAfterKill)
+	}
+	// Terminating only the leftovers of a command that exited under its lock is no loss, as long as the lock lasted.
+	lost := !r.cleaningUp || r.isLost() || remaining <= 0
+	return true, Result{Started: true, Lost: lost, Overran: r.overran, Code: r.code(), Remains: !gone}
 }
 
-// collectStops finds out whether a command that has just exited was told to stop. If it got the signal from
-// another process, its exit can be reported first.
+// collectStops finds out whether a command that has just exited was told to stop. If another process has signalled
+// both the command and the supervisor, the command's exit can be reported before the supervisor's own signal.
 func (r *run) collectStops() {
 	flushSignals()
 	if sig := PendingStop(r.cmd.Signals); sig != 0 {
-		r.stop(sig)
+		r.requestStop(sig)
 	}
-	if r.watchdog == nil || r.stopSignal != 0 {
+	if r.watchdog == nil || r.stopRequested() {
 		return
 	}
+
+	// Only the watchdog knows of a Ctrl-C that went to the command's group, and of its own SIGTERM.
 	r.watchdog.query()
-	r.typed = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
-	if r.watchdog.fired { // the supervisor was paused until its lease had nearly ended
+	r.gotCtrlC = r.watchdog.interrupted && r.tty.heldBy(r.watchdog.group())
+	if r.watchdog.sentSIGTERM { // the supervisor was paused until its lease had nearly ended
 		r.stopSignal = unix.SIGTERM
 	}
 }
@@ -276,7 +320,7 @@ func (r *run) collectStops() {
 // dies of a signal immediately, but its child may still need the lock to clean up. A retry must not start beside a
 // step of the failed run.
 func (r *run) awaitsLeftovers() bool {
-	failed := r.code() != 0 || r.stopSignal != 0 || r.typed
+	failed := r.code() != 0 || r.stopRequested() || r.gotCtrlC
 	return r.status.Signaled() || (r.cmd.Retried && failed)
 }
 
@@ -298,13 +342,13 @@ func (r *run) allGone() bool {
 // nameLeftovers lists the remaining processes for a log line, because other programs may depend on one of
 // them, as on the ProxyJump of a shared ssh connection. It returns "" if they cannot be listed.
 func (r *run) nameLeftovers() string {
-	const most = 10
+	const maxNames = 10
 	names := describeAlive(r.child.all(), r.watchdog.group())
 	if len(names) == 0 {
 		return ""
 	}
-	if len(names) > most {
-		names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+	if len(names) > maxNames {
+		names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
 	}
 	return " (" + strings.Join(names, ", ") + ")"
 }
@@ -312,43 +356,49 @@ func (r *run) nameLeftovers() string {
 // scanOrphans looks for the steps of a retried command whose parents have exited.
 func (r *run) scanOrphans() {
 	if r.cmd.Retried && r.watchdog != nil {
-		r.child.scanOrphans(markOf(r.watchdog.run))
+		r.child.scanOrphans(markOf(r.watchdog.runID))
 	}
 }
 
-// stop sends a termination signal to the command. Jobs in their own groups get it only after the
+// requestStop sends a termination signal to the command. Jobs in their own groups get it only after the
 // command has exited: a command that forwards signals, such as sudo(8), waits for its jobs, and some
 // programs skip their cleanup on a second signal.
-func (r *run) stop(sig syscall.Signal) {
+func (r *run) requestStop(sig syscall.Signal) {
 	r.stopSignal = sig
 	r.child.scan()
-	r.sentDeadline = 0 // the watchdog must learn the groups before the command exits
+	r.sentDeadline = resendDeadline // the watchdog must learn the groups before the command exits
 	r.updateWatchdog()
+
 	r.child.signal(sig)
-	if r.child.first != 0 && errors.Is(unix.Kill(r.child.first, 0), unix.EPERM) {
+	if r.child.firstPID != 0 && errors.Is(unix.Kill(r.child.firstPID, 0), unix.EPERM) {
 		r.logf("cannot signal the command: it runs as another user; put sudo before holdfast, not after it")
 	}
 }
 
 // updateWatchdog sends the watchdog the deadline by which the command must be gone, if it has changed.
 func (r *run) updateWatchdog() {
-	by := sinceBoot() + r.lock.Remaining() - r.margin
-	if (by - r.sentDeadline).Abs() > r.margin/10 {
-		r.sentDeadline = by
-		kind := msgHeld
-		if r.terminating {
-			kind = msgEnding
-		}
-		r.watchdog.setDeadline(kind, by, r.child)
+	deadline := sinceBoot() + r.lock.Remaining() - r.margin
+	// The two clock readings are not simultaneous, so the same deadline comes out slightly different each time.
+	changed := (deadline - r.sentDeadline).Abs() > r.margin/10
+	if !changed {
+		return
 	}
+
+	r.sentDeadline = deadline
+	kind := msgHeld
+	if r.terminating {
+		kind = msgEnding
+	}
+	r.watchdog.setDeadline(kind, deadline, r.child)
 }
 
 // nextCheck returns how long to wait for events before the next lease check.
 func (r *run) nextCheck() time.Duration {
 	if r.terminating || r.exited {
-		return 20 * time.Millisecond
+		return 20 * time.Millisecond // no event reports the exit of the command's other processes
 	}
-	return min(max(r.lock.Remaining()-r.lead, time.Millisecond), pollInterval)
+	untilSIGTERM := r.lock.Remaining() - r.lead
+	return min(max(untilSIGTERM, time.Millisecond), pollInterval)
 }
 
 // terminate sends SIGTERM and starts the grace period before SIGKILL.
@@ -358,7 +408,8 @@ func (r *run) terminate(why string) {
 	}
 	r.terminating = true
 	r.termAt = time.Now()
-	r.stop(unix.SIGTERM)
+
+	r.requestStop(unix.SIGTERM)
 	r.child.signal(unix.SIGCONT) // a stopped process handles SIGTERM only once it is continued
 	if r.exited {                // otherwise handleStatus signals the jobs
 		r.child.signalJobs(unix.SIGTERM)
@@ -370,13 +421,13 @@ func (r *run) terminate(why string) {
 // logf logs asynchronously and in order: a terminal stopped with Ctrl-S, or a full pipe, must not keep
 // the command alive.
 func (r *run) logf(format string, args ...any) {
-	before := r.logged
+	previous := r.logged
 	logged := make(chan struct{})
 	r.logged = logged
 	go func() {
 		defer close(logged)
-		if before != nil {
-			<-before
+		if previous != nil {
+			<-previous
 		}
 		r.cmd.Log(format, args...)
 	}()
@@ -402,6 +453,7 @@ func (r *run) isLost() bool {
 	}
 }
 
+// code returns the command's exit code as a shell reports it.
 func (r *run) code() int {
 	switch {
 	case !r.exited: // it survived SIGKILL, blocked in the kernel

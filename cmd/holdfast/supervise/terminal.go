@@ -3,7 +3,6 @@
 package supervise
 
 import (
-	"errors"
 	"os"
 	"os/signal"
 	"time"
@@ -18,25 +17,27 @@ import (
 // and receives Ctrl-C. An interactive command therefore starts in the foreground. Any other command
 // gets the foreground when it first tries to read; until then a pager in the same pipeline keeps it.
 type terminal struct {
-	file        *os.File
-	interactive bool // stdin and stdout are the terminal: the command is interactive
-	given       bool // the supervisor has given the foreground to group
-	group       int
-	since       time.Time
-	own         int // the supervisor's process group
-	modes       *term.State
+	file            *os.File
+	interactive     bool // stdin and stdout are the terminal: the command is interactive
+	supervisorGroup int
+	modes           *term.State // as they were before the command started; nil if unknown
+
+	given   bool      // the supervisor has given the foreground away, and has not reclaimed it
+	givenTo int       // the group that it was last given to
+	givenAt time.Time // when that happened
 }
 
-// justGiven is how long after the command got the terminal an earlier stop for it may still be
+// lateStopWindow is how long after the command got the terminal an earlier stop for it may still be
 // reported.
-const justGiven = time.Second
+const lateStopWindow = time.Second
 
+// openTerminal returns nil if the process has no controlling terminal.
 func openTerminal(stdin, stdout *os.File) *terminal {
 	file, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		return nil
 	}
-	t := &terminal{file: file, own: unix.Getpgrp()}
+	t := &terminal{file: file, supervisorGroup: unix.Getpgrp()}
 	t.interactive = term.IsTerminal(int(stdin.Fd())) && term.IsTerminal(int(stdout.Fd()))
 	t.modes, _ = term.GetState(int(file.Fd()))
 	return t
@@ -50,7 +51,7 @@ func (t *terminal) close() {
 
 // startInForeground reports whether the command should start in the foreground.
 func (t *terminal) startInForeground() bool {
-	return t != nil && t.interactive && t.foreground() == t.own
+	return t != nil && t.interactive && t.foreground() == t.supervisorGroup
 }
 
 // afterStart records whether the command was started in the foreground. It must also be called after a
@@ -62,64 +63,72 @@ func (t *terminal) afterStart(given bool, group int) {
 		return
 	}
 	t.given = given
-	t.group = group
-	t.since = time.Now()
+	t.givenTo = group
+	t.givenAt = time.Now()
 	signal.Ignore(unix.SIGTTOU)
 }
 
-// give moves one of the command's groups to the foreground, if the supervisor or another of the
-// command's groups has it.
-func (t *terminal) give(group int) bool {
+// giveForeground moves one of the command's groups to the foreground, if the supervisor or another of the
+// command's groups has it. It reports whether the group has just got the terminal.
+func (t *terminal) giveForeground(group int) bool {
 	if t == nil {
 		return false
 	}
-	front := t.foreground()
-	if t.given && front == group {
+
+	foreground := t.foreground()
+	if t.given && foreground == group {
 		// Either it tried to read just before it got the terminal, or it is a nested supervisor that
 		// stops itself on Ctrl-Z.
-		return time.Since(t.since) < justGiven
+		return time.Since(t.givenAt) < lateStopWindow
 	}
-	if front != t.own && !(t.moved(group) && front == t.group) {
+
+	heldBySupervisor := foreground == t.supervisorGroup
+	heldByEarlierGroup := t.givenToOther(group) && foreground == t.givenTo
+	if !heldBySupervisor && !heldByEarlierGroup {
 		return false
 	}
-	if unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, group) != nil {
-		t.takeBack(false) // it is in its own session: the supervisor receives Ctrl-C and forwards it
+
+	if err := unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, group); err != nil {
+		t.reclaimForeground(false) // it is in its own session: the supervisor receives Ctrl-C and forwards it
 		return false
 	}
-	t.group = group
+	t.givenTo = group
 	t.given = true
-	t.since = time.Now()
+	t.givenAt = time.Now()
 	return true
 }
 
 // heldBy reports whether this group of the command is in the foreground.
 func (t *terminal) heldBy(group int) bool { return t != nil && t.given && t.foreground() == group }
 
-// moved reports whether the terminal was given to a group that the command has since left for this one.
-func (t *terminal) moved(group int) bool { return t != nil && t.given && t.group != group }
+// givenToOther reports whether the terminal was given to a group that the command has since left for this one.
+func (t *terminal) givenToOther(group int) bool { return t != nil && t.given && t.givenTo != group }
 
-// takeBack returns the foreground to the supervisor's group if it was given away, and reports whether
+// reclaimForeground returns the foreground to the supervisor's group if it was given away, and reports whether
 // it did. With restore it also resets the terminal modes, which a killed full-screen command leaves
 // changed. It leaves the terminal alone if another live group, such as the user's shell, has it. A
 // foreground group that no longer exists is taken to be the killed command's.
-func (t *terminal) takeBack(restore bool) bool {
+func (t *terminal) reclaimForeground(restore bool) bool {
 	if t == nil || !t.given {
 		return false
 	}
+
 	t.given = false
-	switch front := t.foreground(); {
-	case front == t.own:
-	case front == t.group, errors.Is(unix.Kill(-front, 0), unix.ESRCH):
-		_ = unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, t.own)
+	switch foreground := t.foreground(); {
+	case foreground == t.supervisorGroup: // it is back already
+	case foreground == t.givenTo || !groupExists(foreground):
+		_ = unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, t.supervisorGroup)
 	default:
 		return false
 	}
+
 	if restore && t.modes != nil {
 		_ = term.Restore(int(t.file.Fd()), t.modes)
 	}
 	return true
 }
 
+// foreground returns the terminal's foreground group, or -1 if that cannot be read.
 func (t *terminal) foreground() int {
 	group, err := unix.IoctlGetInt(int(t.file.Fd()), unix.TIOCGPGRP)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -27,14 +28,14 @@ import (
 // The watchdog is the leader of the process group that the command joins. The command therefore never
 // runs unwatched, and the group ID cannot be reused while the watchdog is alive.
 type watchdog struct {
-	pipe        *os.File
-	from        *os.File // the watchdog's stdout
+	stdin       *os.File // the write end of the watchdog's stdin; nil after close
+	stdout      *os.File // the read end of its stdout
 	cmd         *exec.Cmd
-	run         string        // see runVariable
+	runID       string        // see runVariable
 	skew        time.Duration // a lower bound on how far its sinceBoot is ahead of ours
 	onTerminal  bool          // close asks about SIGINT
 	interrupted bool          // set by query: its group has received SIGINT
-	fired       bool          // set by query: it has sent SIGTERM to the command
+	sentSIGTERM bool          // set by query: it has sent SIGTERM to the command
 }
 
 // runVariable gives the watchdog and the command the random ID of their run.
@@ -53,7 +54,7 @@ func markOf(run string) string { return runVariable + "_" + run + "=1" }
 //	supervisor: ending TIME PID GROUP...  the same, after the supervisor has sent SIGTERM
 //	supervisor: done                      exit without signalling the command
 //	supervisor: report                    ask which signals the command has had
-//	watchdog:   report INTERRUPTED FIRED  whether its group has received SIGINT, and whether it has sent SIGTERM
+//	watchdog:   report SIGINT SIGTERM     whether its group has received SIGINT, and whether it has sent SIGTERM
 //
 // TIME is on the watchdog's clock. PID is the command's first process, or 0 before its start and
 // after its exit. The GROUPs are the command's other known process groups.
@@ -71,42 +72,50 @@ func startWatchdog(argv []string, grace time.Duration) (*watchdog, error) {
 	if argv == nil {
 		return nil, nil
 	}
-	cmd := exec.Command(argv[0], append(argv[1:len(argv):len(argv)], grace.String())...)
+
+	args := append(slices.Clone(argv[1:]), grace.String())
+	cmd := exec.Command(argv[0], args...)
 	cmd.Args[0] = os.Args[0] // a name that an operator recognizes in ps
-	id := rand.Text()
+	runID := rand.Text()
 	cmd.Dir = "/"
-	cmd.Env = append(os.Environ(), runVariable+"="+id)
+	cmd.Env = append(os.Environ(), runVariable+"="+runID)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	in, w, err := os.Pipe()
+
+	stdinReader, stdinWriter, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	defer in.Close()
-	r, out, err := os.Pipe()
+	defer stdinReader.Close()
+	stdoutReader, stdoutWriter, err := os.Pipe()
 	if err != nil {
-		w.Close()
+		stdinWriter.Close()
 		return nil, err
 	}
-	cmd.Stdin = in
-	cmd.Stdout = out
+
+	cmd.Stdin = stdinReader
+	cmd.Stdout = stdoutWriter
 	err = cmd.Start()
-	out.Close()
+	stdoutWriter.Close() // so that the read below ends if the watchdog exits
 	if err != nil {
-		w.Close()
-		r.Close()
+		stdinWriter.Close()
+		stdoutReader.Close()
 		return nil, err
 	}
-	wd := &watchdog{pipe: w, from: r, cmd: cmd, run: id}
-	line, err := bufio.NewReader(r).ReadString('\n')
-	var theirs time.Duration
+	wd := &watchdog{stdin: stdinWriter, stdout: stdoutReader, cmd: cmd, runID: runID}
+
+	line, readErr := bufio.NewReader(stdoutReader).ReadString('\n')
+	var theirTime time.Duration
 	var exact bool
-	if _, malformed := fmt.Sscanf(line, msgReady+" %d %t", &theirs, &exact); malformed != nil {
+	if _, err := fmt.Sscanf(line, msgReady+" %d %t", &theirTime, &exact); err != nil {
 		wd.close()
-		return nil, fmt.Errorf("unexpected ready message %q: %v", line, err)
+		return nil, fmt.Errorf("unexpected ready message %q: %v", line, readErr)
 	}
+
 	// Fallback clocks have no common origin. The line's delay makes deadlines early, never late.
-	if ours := sinceBoot(); !exact || clockError() != nil {
-		wd.skew = theirs - ours
+	ourTime := sinceBoot()
+	sameClock := exact && clockError() == nil
+	if !sameClock {
+		wd.skew = theirTime - ourTime
 	}
 	return wd, nil
 }
@@ -119,18 +128,23 @@ func (wd *watchdog) group() int {
 	return wd.cmd.Process.Pid
 }
 
-// setDeadline tells the watchdog by when the command must be gone.
-func (wd *watchdog) setDeadline(kind string, by time.Duration, command *child) {
-	if wd == nil || wd.pipe == nil {
+// setDeadline tells the watchdog by when the command must be gone. command is nil before its start.
+func (wd *watchdog) setDeadline(kind string, deadline time.Duration, command *child) {
+	if wd == nil || wd.stdin == nil {
 		return
 	}
-	fields := []any{kind, int64(by + wd.skew), 0}
-	if command != nil {
-		fields[2] = command.first
-		for _, group := range append(command.jobs[:len(command.jobs):len(command.jobs)], command.own) {
+
+	fields := []any{kind, int64(deadline + wd.skew)}
+	if command == nil {
+		fields = append(fields, 0) // no PID yet
+	} else {
+		fields = append(fields, command.firstPID)
+		for _, group := range command.jobs {
 			fields = append(fields, group)
 		}
+		fields = append(fields, command.own)
 	}
+
 	// The watchdog may have been stopped with its group. The pipe would then fill up with outdated
 	// deadlines.
 	_ = wd.cmd.Process.Signal(unix.SIGCONT)
@@ -141,46 +155,50 @@ func (wd *watchdog) setDeadline(kind string, by time.Duration, command *child) {
 // supervisor.
 func (wd *watchdog) write(timeout time.Duration, fields ...any) error {
 	line := fmt.Appendln(nil, fields...)
+
 	// Go does not attempt a write after its deadline, which can pass while this thread waits for a CPU. The pipe
 	// is non-blocking, so try without one first.
 	written := 0
-	if raw, err := wd.pipe.SyscallConn(); err == nil {
+	if raw, err := wd.stdin.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { written, _ = unix.Write(int(fd), line) })
 	}
 	if written == len(line) {
 		return nil
 	}
-	_ = wd.pipe.SetWriteDeadline(time.Now().Add(timeout))
-	_, err := wd.pipe.Write(line[max(written, 0):])
+
+	_ = wd.stdin.SetWriteDeadline(time.Now().Add(timeout))
+	_, err := wd.stdin.Write(line[max(written, 0):]) // a failed write returns -1
 	return err
 }
 
-// query updates interrupted and fired. It leaves them unchanged if the watchdog is gone.
+// query updates interrupted and sentSIGTERM. It leaves them unchanged if the watchdog is gone.
 func (wd *watchdog) query() {
-	if wd == nil || wd.pipe == nil {
+	if wd == nil || wd.stdin == nil {
 		return
 	}
 	_ = wd.cmd.Process.Signal(unix.SIGCONT) // it may have been stopped with its group
 	err := wd.write(time.Second, msgReport)
 	if err == nil {
-		_, _ = fmt.Fscanf(wd.from, msgReport+" %t %t\n", &wd.interrupted, &wd.fired)
+		_, _ = fmt.Fscanf(wd.stdout, msgReport+" %t %t\n", &wd.interrupted, &wd.sentSIGTERM)
 	}
 }
 
 // close makes the watchdog exit without signalling the command. It is idempotent.
 func (wd *watchdog) close() {
-	if wd == nil || wd.pipe == nil {
+	if wd == nil || wd.stdin == nil {
 		return
 	}
+
 	_ = wd.cmd.Process.Signal(unix.SIGCONT) // it may have been stopped with its group
 	if wd.onTerminal {
 		wd.query()
 	}
+
 	_ = wd.write(time.Second, msgDone)
-	wd.pipe.Close()
-	wd.pipe = nil
+	wd.stdin.Close()
+	wd.stdin = nil
 	_ = wd.cmd.Wait()
-	wd.from.Close()
+	wd.stdout.Close()
 }
 
 // Leash is the main function of the watchdog process. It sends SIGTERM to the command's process groups
@@ -195,53 +213,60 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 	if _, err := fmt.Fprintln(out, msgReady, int64(sinceBoot()), clockError() == nil); err != nil {
 		return err
 	}
-	command := groups{started: unix.Getpgrp(), mark: markOf(os.Getenv(runVariable))}
-	deadline := time.Duration(math.MaxInt64)
-	termSent := false
+
+	command := groups{initial: unix.Getpgrp(), mark: markOf(os.Getenv(runVariable))}
+	var reportedGroups []int // those in the supervisor's latest message
 	supervisorGone := false
-	var known []int
-	fired := false // unlike termSent, a later deadline does not reset it
+	deadline := time.Duration(math.MaxInt64) // of the SIGKILL
+	// terminating means that either process has sent SIGTERM, and the next deadline may reset it. sentSIGTERM means
+	// that the watchdog has ever sent one.
+	terminating := false
+	sentSIGTERM := false
+
 	for {
-		next := deadline
-		if !termSent {
-			next -= grace
+		nextSignal := deadline
+		if !terminating {
+			nextSignal -= grace
 		}
-		wait := min(next-sinceBoot(), pollInterval)
+		wait := min(nextSignal-sinceBoot(), pollInterval)
 		if supervisorGone {
-			time.Sleep(wait)
+			time.Sleep(wait) // a closed pipe is always readable, so it cannot time the wait
 		}
+
 		// Drain the pipe before acting: the watchdog may have been stopped with its group until after
 		// an older deadline.
 		for ; !supervisorGone && readable(in, wait); wait = 0 {
-			switch kind, by, pid, left, err := readLatest(in); {
-			case err != nil:
+			kind, newDeadline, pid, otherGroups, err := readLatest(in)
+			switch {
+			case err != nil: // the pipe was closed without "done": start the grace period at once
 				supervisorGone = true
 				deadline = min(deadline, sinceBoot()+grace)
 				command.scan()
-				command.jobs = append(command.jobs, known...) // in case the first process has exited
-				command.first = 0                             // its PID may be reused from now on
+				command.jobs = append(command.jobs, reportedGroups...) // in case the first process has exited
+				command.firstPID = 0                                   // its PID may be reused from now on
 			case kind == msgDone:
 				return nil
 			case kind == msgReport:
-				flushSignals()
-				fmt.Fprintln(out, msgReport, len(interrupts) > 0, fired)
-			case by != 0:
-				deadline = by
-				termSent = kind == msgEnding
-				command.first = pid
-				known = left
+				flushSignals() // a SIGINT may still be on its way to the channel
+				fmt.Fprintln(out, msgReport, len(interrupts) > 0, sentSIGTERM)
+			case newDeadline != 0: // msgHeld or msgEnding
+				deadline = newDeadline
+				terminating = kind == msgEnding
+				command.firstPID = pid
+				reportedGroups = otherGroups
 				if pid == 0 {
-					command.jobs = known
+					command.jobs = reportedGroups // there is no process tree to scan
 				} else {
 					command.mark = ""
 				}
 			}
 		}
+
 		command.prune()
 		now := sinceBoot()
-		if !termSent && now >= deadline-grace {
-			termSent = true
-			fired = true
+		if !terminating && now >= deadline-grace {
+			terminating = true
+			sentSIGTERM = true
 			command.scan()
 			for _, sig := range []syscall.Signal{unix.SIGTERM, unix.SIGCONT} {
 				command.signalJobs(sig)
@@ -249,7 +274,7 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 			}
 		}
 		if now >= deadline {
-			command.scanMore()
+			command.extendScan()
 			command.signalJobs(unix.SIGKILL)
 			command.signal(unix.SIGKILL)
 		}
@@ -259,21 +284,27 @@ func Leash(in *os.File, out io.Writer, grace time.Duration) error {
 // readable waits up to wait for data or EOF.
 func readable(in *os.File, wait time.Duration) bool {
 	fds := []unix.PollFd{{Fd: int32(in.Fd()), Events: unix.POLLIN}}
-	n, _ := unix.Poll(fds, int(max(wait, 0).Milliseconds())+1)
+	timeoutMS := int(max(wait, 0).Milliseconds()) + 1 // rounded up, so that it does not return early
+	n, _ := unix.Poll(fds, timeoutMS)
 	return n > 0
 }
 
 // readLatest reads all available lines and parses the last one.
-func readLatest(in *os.File) (kind string, by time.Duration, pid int, left []int, err error) {
+func readLatest(in *os.File) (kind string, deadline time.Duration, pid int, otherGroups []int, err error) {
 	buf := make([]byte, 1<<16) // the capacity of a pipe
 	n, err := in.Read(buf)
 	lines := strings.Split(strings.TrimSpace(string(buf[:n])), "\n")
 	last := lines[len(lines)-1]
-	_, _ = fmt.Sscan(last, &kind, &by, &pid)
+
+	const firstGroupField = 3 // after the kind, TIME and PID
+	_, _ = fmt.Sscan(last, &kind, &deadline, &pid)
 	for i, field := range strings.Fields(last) {
-		if group, err := strconv.Atoi(field); i >= 3 && err == nil && group > 1 {
-			left = append(left, group)
+		group, err := strconv.Atoi(field)
+		// 0 stands for no group. To kill(2), group 0 would mean the caller's group, and group 1 every process.
+		isGroup := i >= firstGroupField && err == nil && group > 1
+		if isGroup {
+			otherGroups = append(otherGroups, group)
 		}
 	}
-	return kind, by, pid, left, err
+	return kind, deadline, pid, otherGroups, err
 }

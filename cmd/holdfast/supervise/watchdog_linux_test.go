@@ -39,7 +39,7 @@ func TestWatchdogFindsCommandByMark(t *testing.T) {
 	}
 	_, another, _ := start(t)
 	for name, failSupervisor := range map[string]func(*watchdog){
-		"killed": func(l *watchdog) { l.pipe.Close() },
+		"killed": func(l *watchdog) { l.stdin.Close() },
 		"frozen": func(l *watchdog) { l.setDeadline(msgHeld, sinceBoot()+100*time.Millisecond, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {

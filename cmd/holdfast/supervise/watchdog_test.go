@@ -219,7 +219,7 @@ func TestLateWriteReachesTheWatchdog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	wd := &watchdog{pipe: w}
+	wd := &watchdog{stdin: w}
 	err = wd.write(0, msgHeld, 1)
 	w.Close()
 	if got, _ := io.ReadAll(r); err != nil || string(got) != "held 1\n" {
