@@ -92,9 +92,11 @@ func checkEnvironSize(env *cli.Env, cfg *lockConfig) error {
 		grants[key] = grantID{token: 1 << 53, owner: math.MaxUint64, slot: math.MaxUint16} // the longest
 	}
 	const overhead = 1 + 8 // the NUL and the pointer
-	longest, total := 0, 0
+	longest := 0
+	total := 0
 	for _, text := range append(childEnviron(env, cfg, grants), cfg.argv...) {
-		longest, total = max(longest, len(text)+1), total+len(text)+overhead
+		longest = max(longest, len(text)+1)
+		total += len(text) + overhead
 	}
 	if each, all := execLimits(); longest > each || total > all {
 		fit := len(cfg.keys) * min(100*each/longest, 100*all/total) / 100

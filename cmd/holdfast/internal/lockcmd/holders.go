@@ -67,7 +67,9 @@ func newKeyInfo(key string, holders client.Holders) keyInfo {
 	}
 	if info.Held {
 		oldest := info.Holders[0]
-		info.Token, info.Owner, info.RemainingMS = oldest.Token, oldest.Owner, oldest.RemainingMS
+		info.Token = oldest.Token
+		info.Owner = oldest.Owner
+		info.RemainingMS = oldest.RemainingMS
 	}
 	return info
 }

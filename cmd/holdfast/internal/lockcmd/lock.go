@@ -254,7 +254,8 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	if err != nil {
 		return connect.InCluster(locks.Cluster(), err)
 	}
-	granted, cluster := time.Now(), locks.Cluster()
+	granted := time.Now()
+	cluster := locks.Cluster()
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
 		Stdin: env.In, Out: fileOr(env.Out, os.Stdout), Err: fileOr(env.RawErr, os.Stderr),
@@ -348,12 +349,14 @@ func fileOr(w io.Writer, file *os.File) *os.File {
 func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error) {
 	switch dash := cmd.ArgsLenAtDash(); {
 	case cmd.Flags().Changed(cli.KeyFlag) && dash >= 0:
-		keys, argv = args[:dash], args[dash:]
+		keys = args[:dash]
+		argv = args[dash:]
 	case cmd.Flags().Changed(cli.KeyFlag):
 		return nil, nil, exit.Usagef("put \"--\" before the command; usage: %s", cmd.UseLine())
 	case dash == 0 && len(args) > 1 && args[1] == "--":
-		keys, argv = args[:1], args[2:]
-	case len(args) == 0 || dash == 0 && !cli.IsDashed(args[0]):
+		keys = args[:1]
+		argv = args[2:]
+	case len(args) == 0 || (dash == 0 && !cli.IsDashed(args[0])):
 		return nil, nil, exit.Usagef("missing KEY; usage: %s", cmd.UseLine())
 	case dash == 0 && len(args) > 1 && cli.IsDashed(args[1]):
 		return nil, nil, exit.Usagef("put the flags before the first \"--\": holdfast lock [flags] -- KEY -- COMMAND ARG...")
@@ -361,7 +364,8 @@ func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error
 		return nil, nil, exit.Usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
 	default:
 		n := max(dash, 1)
-		keys, argv = args[:n], args[n:]
+		keys = args[:n]
+		argv = args[n:]
 	}
 	if len(argv) == 0 {
 		return nil, nil, exit.Usagef("missing COMMAND; usage: %s", cmd.UseLine())

@@ -85,7 +85,8 @@ func stateTable(info keyInfo) *table.Table {
 		t.Add(info.Key, "free", "-", "-", info.Waiters)
 	}
 	for _, h := range info.Holders {
-		state, limit := "held", strconv.Itoa(h.Limit)
+		state := "held"
+		limit := strconv.Itoa(h.Limit)
 		if h.Released {
 			state = "released"
 		}
