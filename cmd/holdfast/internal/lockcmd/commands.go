@@ -32,5 +32,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(env *cli.Env) []*cobra.Command {
-	return []*cobra.Command{newLock(env), newAcquire(env), newRelease(env), newKeep(env), newQuery(env), newWatch(env), newWatchdog(env)}
+	return []*cobra.Command{
+		newLock(env), newAcquire(env), newRelease(env), newKeep(env), newQuery(env), newWatch(env), newWatchdog(env),
+	}
 }

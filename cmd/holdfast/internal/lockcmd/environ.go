@@ -31,44 +31,55 @@ var numberedVariable = regexp.MustCompile(`^(` + envKey + `|` + envToken + `|` +
 
 // childEnviron returns our environment plus the variables set for the child command. An empty value
 // removes a variable, so that the child never sees a mixture of its own and an enclosing lock's.
-func childEnviron(env *cli.Env, r *lockConfig, grants map[string]grantID) []string {
-	vars := [][2]string{
+func childEnviron(env *cli.Env, cfg *lockConfig, grants map[string]grantID) []string {
+	type variable struct{ name, value string }
+	vars := []variable{
 		{envEnclosing, enclosingWith(env, grants)},
-		{envLease, strconv.Itoa(int(r.lease / time.Second))},
-		{settings.Prefix + "ENDPOINTS", strings.Join(r.dialer.Endpoints, ",")},
-		{settings.Prefix + "CLUSTER_NAME", r.dialer.ClusterName},
+		{envLease, strconv.Itoa(int(cfg.lease / time.Second))},
+		{settings.Prefix + "ENDPOINTS", strings.Join(cfg.dialer.Endpoints, ",")},
+		{settings.Prefix + "CLUSTER_NAME", cfg.dialer.ClusterName},
 	}
+
 	// Release 0.1 rejects variables that it does not know, and the child may run it. The slot and the
 	// numbered variables are therefore set only for a command line that it would not accept either.
 	describe := func(key, suffix string) {
 		slot := ""
-		if r.usesSlots() {
+		if cfg.usesSlots() {
 			slot = strconv.Itoa(grants[key].slot)
 		}
 		token := strconv.FormatUint(grants[key].token, 10)
-		vars = append(vars, [][2]string{{envKey + suffix, key}, {envToken + suffix, token}, {envSlot + suffix, slot}}...)
+		vars = append(vars,
+			variable{envKey + suffix, key}, variable{envToken + suffix, token}, variable{envSlot + suffix, slot})
 	}
-	describe(r.keys[0], "")
-	if len(r.keys) > 1 {
-		for i, key := range r.keys {
+	describe(cfg.keys[0], "")
+	if len(cfg.keys) > 1 {
+		for i, key := range cfg.keys {
 			describe(key, "_"+strconv.Itoa(i+1))
 		}
 	}
+
 	// Pass on the credentials, so that the child's own holdfast calls use TLS if we did.
-	c := r.dialer.Credentials
-	for _, file := range [][2]string{{"TLS_CA", c.Files.CA}, {"TLS_CERT", c.Files.Cert}, {"TLS_KEY", c.Files.Key}, {"SECRET_FILE", c.SecretFile}} {
-		if path, err := filepath.Abs(file[1]); err == nil && file[1] != "" && file[1] != secure.SystemCAs {
-			file[1] = path // the child may change its working directory
+	creds := cfg.dialer.Credentials
+	for _, file := range []variable{
+		{"TLS_CA", creds.Files.CA}, {"TLS_CERT", creds.Files.Cert}, {"TLS_KEY", creds.Files.Key},
+		{"SECRET_FILE", creds.SecretFile},
+	} {
+		isPath := file.value != "" && file.value != secure.SystemCAs
+		if path, err := filepath.Abs(file.value); err == nil && isPath {
+			file.value = path // the child may change its working directory
 		}
-		vars = append(vars, [2]string{settings.Prefix + file[0], file[1]})
+		vars = append(vars, variable{settings.Prefix + file.name, file.value})
 	}
+
+	// An enclosing lock may have more keys than this one, so all of its numbered variables are removed.
 	environ := slices.DeleteFunc(slices.Clone(env.Environ), func(pair string) bool {
 		name, _, _ := strings.Cut(pair, "=")
-		return numberedVariable.MatchString(name) || slices.ContainsFunc(vars, func(t [2]string) bool { return t[0] == name })
+		replaced := slices.ContainsFunc(vars, func(v variable) bool { return v.name == name })
+		return replaced || numberedVariable.MatchString(name)
 	})
-	for _, pair := range vars {
-		if pair[1] != "" {
-			environ = append(environ, pair[0]+"="+pair[1])
+	for _, v := range vars {
+		if v.value != "" {
+			environ = append(environ, v.name+"="+v.value)
 		}
 	}
 	return environ
@@ -76,21 +87,28 @@ func childEnviron(env *cli.Env, r *lockConfig, grants map[string]grantID) []stri
 
 // execLimits returns the kernel's limits for one environment variable, and for all of them and the arguments.
 func execLimits() (each, all int) {
-	const linuxString, linuxMost, otherSystems = 128 << 10, 6 << 20, 1 << 20
+	const (
+		linuxMaxString = 128 << 10
+		linuxMaxTotal  = 6 << 20
+		otherSystems   = 1 << 20
+	)
 	var stack unix.Rlimit
 	if runtime.GOOS != "linux" || unix.Getrlimit(unix.RLIMIT_STACK, &stack) != nil {
 		return otherSystems, otherSystems
 	}
-	return linuxString, int(max(min(stack.Cur/4, linuxMost), linuxString))
+	// Linux allows a quarter of the stack limit, within these bounds; see execve(2).
+	return linuxMaxString, int(max(min(stack.Cur/4, linuxMaxTotal), linuxMaxString))
 }
 
 // checkEnvironSize fails if the command could not be started once the keys are held, because the variables
 // that describe them would be too large.
 func checkEnvironSize(env *cli.Env, cfg *lockConfig) error {
+	// The grants are not known yet, so assume the numbers with the most digits. Tokens stay below 2^53.
 	grants := make(map[string]grantID, len(cfg.keys))
 	for _, key := range cfg.keys {
-		grants[key] = grantID{token: 1 << 53, owner: math.MaxUint64, slot: math.MaxUint16} // the longest
+		grants[key] = grantID{token: 1 << 53, owner: math.MaxUint64, slot: math.MaxUint16}
 	}
+
 	const overhead = 1 + 8 // the NUL and the pointer
 	longest := 0
 	total := 0
@@ -98,10 +116,12 @@ func checkEnvironSize(env *cli.Env, cfg *lockConfig) error {
 		longest = max(longest, len(text)+1)
 		total += len(text) + overhead
 	}
-	if each, all := execLimits(); longest > each || total > all {
-		fit := len(cfg.keys) * min(100*each/longest, 100*all/total) / 100
-		return exit.Usagef("%d keys are too many to describe in the command's environment, where about %d fit: lock fewer, or one key that stands for them all",
-			len(cfg.keys), fit)
+
+	maxEach, maxTotal := execLimits()
+	if longest <= maxEach && total <= maxTotal {
+		return nil
 	}
-	return nil
+	percentThatFits := min(100*maxEach/longest, 100*maxTotal/total)
+	return exit.Usagef("%d keys are too many to describe in the command's environment, where about %d fit: "+
+		"lock fewer, or one key that stands for them all", len(cfg.keys), len(cfg.keys)*percentThatFits/100)
 }

@@ -21,9 +21,11 @@ func fetchHolders(ctx context.Context, cl *client.Client, key string) (client.Ho
 	if !errors.Is(err, client.ErrUnsupported) {
 		return holders, err
 	}
+
 	state, err := cl.Query(ctx, key)
 	holders = client.Holders{Waiters: state.Waiters}
-	if state.Token != 0 {
+	held := state.Token != 0
+	if held {
 		holders.List = []client.Holder{{Token: state.Token, Owner: state.Owner, Limit: 1, Remaining: state.Remaining}}
 	}
 	return holders, err
@@ -79,6 +81,7 @@ func describeHolders(list []client.Holder, limit int) string {
 	if len(list) == 0 {
 		return "free"
 	}
+
 	var names []string
 	for _, h := range list[:min(len(list), limit)] {
 		names = append(names, describeHolder(h))

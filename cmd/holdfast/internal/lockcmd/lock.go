@@ -161,6 +161,7 @@ func newLock(env *cli.Env) *cobra.Command {
 	return lockCommand(env, &lockConfig{open: openClient, watchdog: []string{ownExecutable(), "leash"}})
 }
 
+// lockCommand returns "holdfast lock", which parses its arguments into cfg.
 func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	cfg.killAfter = 10 * time.Second
 	cmd := &cobra.Command{
@@ -179,6 +180,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 			return err
 		},
 	}
+
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		_, isUnknown := errors.AsType[*pflag.NotExistError](err)
 		// Without "--", even a flag that resembles one of ours may be the command's.
@@ -188,14 +190,17 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		}
 		return cli.FlagError(cmd, err)
 	})
+
 	cfg.dialer = connect.ClientFlags(env, cmd)
 	cfg.lockRequest = requestFlags(env, cmd, "Lease duration: how long the lock stays held if this process dies")
-	t := env.Flags(cmd)
-	t.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
-	t.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
-	t.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
-	t.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
-	t.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
+	flags := env.Flags(cmd)
+	flags.Duration(&cfg.atLeast, "at-least", "Keep the key taken until this long after the grant, even if the command exits sooner; up to 24h")
+	flags.Duration(&cfg.atMost, "at-most", "Terminate the command this long after the grant; 0s sets no limit")
+	flags.WholeSeconds(&cfg.once, "once", "Skip the command if it has succeeded under this key within this period; 1s to 24h")
+	flags.Duration(&cfg.killAfter, "kill-after", "Time between SIGTERM and SIGKILL when the command must be terminated")
+	// --key needs no variable, because RunE takes its values from the command line.
+	flags.String(new(string), cli.KeyFlag, "key", "Lock this key, even if it reads as a flag or as part of a flag's value; may be repeated")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := errors.Join(cfg.check(), checkDelay("at-least", cfg.atLeast)); err != nil {
 			return err
@@ -203,6 +208,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 		if cfg.atMost > 0 && cfg.atMost < cfg.atLeast {
 			return exit.Usagef("--at-most is below --at-least: raise it, or lower --at-least")
 		}
+
 		cfg.keys, cfg.argv, _ = lockArgs(cmd, args) // validated by Args
 		if len(cfg.keys) > 1 || cfg.given(cli.KeyFlag) {
 			_, words, err := cmd.Root().Find(env.Args) // the parser does not keep the order of keys and flags
@@ -213,6 +219,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 				return err
 			}
 		}
+
 		if err := cfg.prepareOnce(env); err != nil {
 			return err
 		}
@@ -222,6 +229,7 @@ func lockCommand(env *cli.Env, cfg *lockConfig) *cobra.Command {
 	return cmd
 }
 
+// runLocked acquires the lock, runs the command under it, and releases it. The error carries the exit code.
 func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	path, err := supervise.Find(cfg.argv[0])
 	switch {
@@ -233,6 +241,7 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	if err := checkEnvironSize(env, cfg); err != nil {
 		return err
 	}
+
 	// Catch signals before contacting the cluster, so that no interrupt is missed.
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, supervise.Caught()...)
@@ -249,12 +258,14 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 	warn := func(format string, args ...any) {
 		env.Warnf("%s: %s%s", cfg.name(), fmt.Sprintf(format, args...), connect.ClusterSuffix(locks.Cluster()))
 	}
+
 	r := releaser{env: env, cfg: cfg, warn: warn}
 	lock, err := unlessStopped(ctx, signals, locks.Acquire, func(lock heldLock) { r.bestEffort(lock, 0) })
 	if err != nil {
 		return connect.InCluster(locks.Cluster(), err)
 	}
-	granted := time.Now()
+
+	grantedAt := time.Now()
 	cluster := locks.Cluster()
 	result, err := supervise.Run(supervise.Command{
 		Path: path, Args: cfg.argv, Env: childEnviron(env, cfg, lock.Grants()),
@@ -266,7 +277,10 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		r.bestEffort(lock, 0) // without --at-least, so that another machine can run the command
 		return connect.InCluster(cluster, notStarted(cfg, result, err))
 	}
-	if once, ok := locks.(*onceLocker); ok && !result.Lost && result.Code == 0 {
+
+	once, isOnce := locks.(*onceLocker)
+	succeeded := !result.Lost && result.Code == 0
+	if isOnce && succeeded {
 		if result.Stopped || result.Typed { // a clean shutdown is no proof that the job is complete
 			return r.finishStopped(lock, result)
 		}
@@ -275,7 +289,9 @@ func runLocked(ctx context.Context, env *cli.Env, cfg *lockConfig) error {
 		}, func(any) {})
 		return connect.InCluster(cluster, r.finishOnce(lock, result, err))
 	}
-	return connect.InCluster(cluster, r.finish(lock, result, max(cfg.atLeast-time.Since(granted), 0)))
+
+	restOfAtLeast := max(cfg.atLeast-time.Since(grantedAt), 0)
+	return connect.InCluster(cluster, r.finish(lock, result, restOfAtLeast))
 }
 
 // name returns the keys as messages begin with them.
@@ -286,6 +302,7 @@ func (c *lockConfig) name() string { return strings.Join(c.keys, ", ") }
 func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(context.Context) (T, error), undo func(T)) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type result struct {
 		got T
 		err error
@@ -295,11 +312,13 @@ func unlessStopped[T any](ctx context.Context, signals chan os.Signal, get func(
 		got, err := get(ctx)
 		done <- result{got, err}
 	}()
+
 	var none T
-	var stop syscall.Signal
+	var stop syscall.Signal // the first stop signal; 0 until one arrives
 	for {
 		select {
 		case r := <-done:
+			// A signal that arrived while get was failing decides the exit code.
 			if stop == 0 && r.err != nil {
 				signal.Stop(signals) // after Stop returns, every delivered signal is in the channel
 				stop = supervise.PendingStop(signals)
@@ -336,37 +355,45 @@ func notStarted(cfg *lockConfig, result supervise.Result, err error) error {
 	return exit.Errorf(exit.Lost, "%s: the lock was lost before the command could be started", cfg.name())
 }
 
-func fileOr(w io.Writer, file *os.File) *os.File {
+// fileOr returns w if it is a file, which the command can inherit, and otherwise fallback.
+func fileOr(w io.Writer, fallback *os.File) *os.File {
 	if f, ok := w.(*os.File); ok {
 		return f
 	}
-	return file
+	return fallback
 }
 
 // lockArgs splits the operands of "holdfast lock", which are "KEY... -- COMMAND" or "-- KEY -- COMMAND". The
 // second "--" is optional after a key that starts with a dash, because no command does. With --key, which
 // keys does not include, all words after the first "--" are the command.
 func lockArgs(cmd *cobra.Command, args []string) (keys, argv []string, err error) {
-	switch dash := cmd.ArgsLenAtDash(); {
-	case cmd.Flags().Changed(cli.KeyFlag) && dash >= 0:
+	dash := cmd.ArgsLenAtDash() // the number of operands before the first "--", or -1
+	hasDash := dash >= 0
+	dashFirst := dash == 0
+	hasKeyFlag := cmd.Flags().Changed(cli.KeyFlag)
+	noKey := len(args) == 0 || (dashFirst && !cli.IsDashed(args[0]))
+
+	switch {
+	case hasKeyFlag && hasDash:
 		keys = args[:dash]
 		argv = args[dash:]
-	case cmd.Flags().Changed(cli.KeyFlag):
+	case hasKeyFlag:
 		return nil, nil, exit.Usagef("put \"--\" before the command; usage: %s", cmd.UseLine())
-	case dash == 0 && len(args) > 1 && args[1] == "--":
+	case dashFirst && len(args) > 1 && args[1] == "--": // -- KEY -- COMMAND
 		keys = args[:1]
 		argv = args[2:]
-	case len(args) == 0 || (dash == 0 && !cli.IsDashed(args[0])):
+	case noKey:
 		return nil, nil, exit.Usagef("missing KEY; usage: %s", cmd.UseLine())
-	case dash == 0 && len(args) > 1 && cli.IsDashed(args[1]):
+	case dashFirst && len(args) > 1 && cli.IsDashed(args[1]): // -- -KEY --flag
 		return nil, nil, exit.Usagef("put the flags before the first \"--\": holdfast lock [flags] -- KEY -- COMMAND ARG...")
-	case dash < 0 && len(args) > 1:
+	case !hasDash && len(args) > 1:
 		return nil, nil, exit.Usagef("put \"--\" between KEY and the command; usage: %s", cmd.UseLine())
-	default:
-		n := max(dash, 1)
-		keys = args[:n]
-		argv = args[n:]
+	default: // KEY... -- COMMAND, or -- -KEY COMMAND, or a key alone
+		keyCount := max(dash, 1)
+		keys = args[:keyCount]
+		argv = args[keyCount:]
 	}
+
 	if len(argv) == 0 {
 		return nil, nil, exit.Usagef("missing COMMAND; usage: %s", cmd.UseLine())
 	}

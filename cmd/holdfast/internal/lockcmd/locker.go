@@ -54,13 +54,15 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 	}
 	opts := l.waiter.clientOptions(client.Hooks{
 		Jeopardy: func(lock *client.Lock, why error) {
-			warn(lock, "lease renewal failed, retrying for up to %v: %s", time.Until(lock.Expires()).Round(100*time.Millisecond), exit.OneLine(why))
+			left := time.Until(lock.Expires()).Round(100 * time.Millisecond)
+			warn(lock, "lease renewal failed, retrying for up to %v: %s", left, exit.OneLine(why))
 		},
 		Safe: func(lock *client.Lock) { warn(lock, "lease renewal recovered") },
 	})
-	quiet := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
+	noLogger := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
+
 	var err error
-	if l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, quiet)...); err != nil {
+	if l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger)...); err != nil {
 		return nil, err
 	}
 	if cfg.once > 0 {
@@ -75,7 +77,8 @@ func (l *clientLocker) Acquire(ctx context.Context) (heldLock, error) {
 	locks, err := l.waiter.acquire(ctx, l.Client, client.WithAtLeast(l.atLeast))
 	if errors.Is(err, client.ErrAtLeast) {
 		return nil, exit.Errorf(exit.Refused, "--at-least: %s", exit.OneLine(err))
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
@@ -101,8 +104,12 @@ type clientLock struct {
 // old lease so that the command has that long to exit cleanly. A deadline in the past is always
 // accepted, because Go's monotonic clock stops while the machine is suspended.
 func (l *clientLock) Remaining() time.Duration {
-	before := time.Now()
-	if end := l.Expires(); l.end.IsZero() || end.Before(before) || l.Err() == nil {
+	// Read the clock first. For a lock that was lost early, Expires returns the time of its own call, which must not
+	// count as a deadline in the past.
+	now := time.Now()
+	end := l.Expires()
+	firstCall := l.end.IsZero()
+	if firstCall || end.Before(now) || l.Err() == nil {
 		l.end = end
 	}
 	return time.Until(l.end)
@@ -124,16 +131,22 @@ func (l *clientLock) ReleaseAfter(ctx context.Context, delay time.Duration) erro
 		calls.Go(func() { errs[i] = l.releaseOne(ctx, lock, delay) })
 	}
 	calls.Wait()
+
 	// A repeated release found the lock held to the end, and must not hide the loss of another key.
-	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, client.ErrRepeated) })...)
+	errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, client.ErrRepeated) })
+	return errors.Join(errs...)
 }
 
 // releaseOne releases one key. The grant of a lost lock may have outlived an outage, and only a release by token
 // reports whether a leader has answered.
 func (l *clientLock) releaseOne(ctx context.Context, lock *client.Lock, delay time.Duration) error {
-	if lock.Err() == nil || l.client.Cluster().Name != l.cluster { // a token must not go to another cluster
+	// A token must not go to another cluster, where it could name another client's grant.
+	releaseByToken := lock.Err() != nil && l.client.Cluster().Name == l.cluster
+	if !releaseByToken {
 		return lock.ReleaseAfter(ctx, delay)
 	}
+
+	// The lock was lost, so the error matches ErrNotHeld whatever the leader answers.
 	err := l.client.ReleaseTokenAfter(ctx, lock.Key(), lock.Token(), delay)
 	if err == nil || errors.Is(err, client.ErrNotHeld) {
 		return client.ErrNotHeld

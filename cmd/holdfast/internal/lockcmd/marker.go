@@ -37,7 +37,7 @@ type marker struct {
 func (m marker) check(ctx context.Context, lease time.Duration) (*client.Holder, error) {
 	// A query may be stale, so only a grant, which goes through a quorum, proves that there is no record.
 	probe, err := m.take(ctx, probeValue, lease)
-	if errors.Is(err, client.ErrTimeout) {
+	if errors.Is(err, client.ErrTimeout) { // the marker is taken
 		return m.findRecord(ctx)
 	}
 	if err != nil {
@@ -46,10 +46,11 @@ func (m marker) check(ctx context.Context, lease time.Duration) (*client.Holder,
 	if err := probe.Release(ctx); err != nil {
 		return nil, err
 	}
+
 	// The leader compares a delay with --max-lease and the quota before it looks at the token, so this tests the
 	// period and changes nothing. A probe with the period as its lease would block the job that long after a crash.
 	err = m.client.ReleaseTokenAfter(ctx, m.key, probe.Token(), m.period)
-	if errors.Is(err, client.ErrNotHeld) {
+	if errors.Is(err, client.ErrNotHeld) { // the period was accepted
 		return nil, nil
 	}
 	return nil, err
@@ -61,14 +62,21 @@ func (m marker) record(ctx context.Context, started time.Time) error {
 	if err != nil && !errors.Is(err, client.ErrTimeout) { // an earlier attempt may hold the marker
 		return err
 	}
+
 	done, err := m.findRecord(ctx)
-	if err != nil || done.Released {
+	if err != nil {
 		return err
 	}
-	// After a delayed release, nothing can take the grant for an orphan of a failed attempt and end it.
+	if done.Released {
+		return nil // an earlier attempt has completed the record
+	}
+
+	// An ordinary grant could still be released as the orphan of a failed attempt. A delayed release prevents that,
+	// so the record lasts for the period.
 	return m.client.ReleaseTokenAfter(ctx, m.key, done.Token, m.period)
 }
 
+// take tries once to acquire the marker, and does not renew it. The error matches client.ErrTimeout if it is taken.
 func (m marker) take(ctx context.Context, value string, lease time.Duration) (*client.Lock, error) {
 	return m.client.TryAcquire(ctx, m.key, client.WithValue(value), client.WithLease(lease), client.WithoutRenewal())
 }

@@ -48,7 +48,10 @@ func parseEnclosing(text string) (grants []enclosingGrant) {
 func enclosingWith(env *cli.Env, grants map[string]grantID) string {
 	entries := strings.Fields(env.Getenv(envEnclosing))
 	for _, key := range slices.Sorted(maps.Keys(grants)) {
-		entries = append(entries, enclosingGrant{key, grants[key].token, grants[key].owner, supervise.ProcessID()}.String())
+		grant := enclosingGrant{
+			key: key, token: grants[key].token, owner: grants[key].owner, process: supervise.ProcessID(),
+		}
+		entries = append(entries, grant.String())
 	}
 	return strings.Join(entries, " ")
 }
@@ -64,13 +67,17 @@ func refuseNested(ctx context.Context, env *cli.Env, cl *client.Client, r *lockR
 			enclosing[g.key] = append(enclosing[g.key], g)
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(enclosing)) {
 		holders, err := fetchHolders(ctx, cl, key)
 		if err != nil {
 			continue
 		}
 		parents := slices.DeleteFunc(holders.List, func(h client.Holder) bool {
-			return h.Released || !slices.ContainsFunc(enclosing[key], func(g enclosingGrant) bool { return g.token == h.Token && g.owner == h.Owner })
+			isEnclosing := slices.ContainsFunc(enclosing[key], func(g enclosingGrant) bool {
+				return g.token == h.Token && g.owner == h.Owner
+			})
+			return h.Released || !isEnclosing // a delayed release ends without waiting for this process
 		})
 		if err := checkRoom(key, r, parents); err != nil {
 			return err
@@ -93,6 +100,7 @@ func checkRoom(key string, r *lockRequest, parents []client.Holder) error {
 	if len(parents) < limit {
 		return nil
 	}
+
 	why := "locks are not reentrant"
 	if limit > 1 {
 		why = fmt.Sprintf("the parents alone fill its limit of %d", limit)

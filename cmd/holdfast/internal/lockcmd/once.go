@@ -46,13 +46,16 @@ func (c *lockConfig) prepareOnce(env *cli.Env) error {
 		return exit.Usagef("the key has %d bytes, and --once appends %q for its marker: use at most %d",
 			len(c.keys[0]), markerSuffix, maxKeyLen)
 	}
+
 	if !c.given("wait") {
 		c.wait = c.defaultStandbyWait()
 	}
 	if err := checkDuration("once", c.once, client.MinLease, client.MaxExtendedLease); err != nil {
 		return err
 	}
-	// A frozen standby is granted the key after the success, and keeps the next one from the marker for a lease.
+
+	// A frozen standby is granted the key after the success, and holds it for a lease. The next standby checks the
+	// marker only after that, when a shorter period has already ended.
 	if c.once <= c.lease {
 		env.Warnf("warning: --once %s is not above --lease %s, so the job can run twice if a waiting machine freezes; "+
 			"raise --once or lower --lease", settings.FormatDuration(c.once), settings.FormatDuration(c.lease))
@@ -95,8 +98,9 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		waited := time.Since(l.calledAt())
-		var done *client.Holder
+		var done *client.Holder // the record of an earlier success, if any
 		err = retryUntil(ctx, l.waiter.until, []int{exit.Refused, exit.Busy}, func() (err error) {
 			done, err = l.marker.check(ctx, l.cfg.lease)
 			return err
@@ -104,9 +108,11 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if errors.Is(err, client.ErrBusy) {
 			err = fmt.Errorf("the marker needs a grant of its own: %w", err)
 		}
-		if err == nil && done == nil && locks.Err() == nil {
+		mustRun := err == nil && done == nil
+		if mustRun && locks.Err() == nil {
 			return &clientLock{lockSet: locks, client: l.Client, cluster: l.Cluster()}, nil
 		}
+
 		_ = locks.Release(context.WithoutCancel(ctx)) // a failure only delays the next caller by a lease
 		if err != nil {
 			return nil, exit.Errorf(exit.Of(err).Code, "--once %s: the command was not started: %s",
@@ -115,6 +121,7 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 		if done != nil {
 			return nil, &exit.Error{Code: exit.OK, Text: l.skipNotice(done, waited)}
 		}
+
 		// The key was lost during the check, so another caller may be running the job. Queue again.
 		if time.Now().After(l.waiter.until) {
 			return nil, notStarted(l.cfg, supervise.Result{Lost: true}, nil)
@@ -126,8 +133,9 @@ func (l *onceLocker) Acquire(ctx context.Context) (heldLock, error) {
 // under cron.
 func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) string {
 	started, err := time.Parse(doneLayout, done.Value)
+	startIsKnown := err == nil
 	when := ""
-	if err == nil {
+	if startIsKnown {
 		when = " (started " + started.Format(time.RFC3339) + ")"
 	}
 	notice := fmt.Sprintf("%q: skipped, because %q has completed it%s; to run it again within %s: holdfast break -- %s",
@@ -137,7 +145,7 @@ func (l *onceLocker) skipNotice(done *client.Holder, waited time.Duration) strin
 	// A caller that starts about a period after the recorded run is probably the schedule's next tick. The machines'
 	// wall clocks decide only about this warning.
 	gap := l.calledAt().Sub(started).Truncate(time.Second)
-	if err == nil && gap >= l.cfg.once*9/10 {
+	if startIsKnown && gap >= l.cfg.once*9/10 {
 		advice := "so if this is the next scheduled run, lower --once below the interval minus the job's duration"
 		if done.AgeExact && done.Age < waited { // however short the period, it would cover this caller
 			advice = "and succeeded only while this one waited"
@@ -174,7 +182,11 @@ func (l *onceLocker) recordSuccess(ctx context.Context) error {
 func retryUntil(ctx context.Context, deadline time.Time, final []int, attempt func() error) error {
 	for {
 		err := attempt()
-		if err == nil || slices.Contains(final, exit.Of(err).Code) || !time.Now().Before(deadline) {
+		if err == nil {
+			return nil
+		}
+		isFinal := slices.Contains(final, exit.Of(err).Code)
+		if isFinal || !time.Now().Before(deadline) {
 			return err
 		}
 		if !cli.Sleep(ctx, markerRetryInterval) {

@@ -31,18 +31,23 @@ key stays taken for the remaining time. Columns that are empty for every holder
 are left out, so use -o json in scripts.`,
 		Args: cli.ExactArgs("KEY"),
 	}
+
 	dialer := connect.ClientFlags(env, cmd)
 	out := cli.OutputFlag(env, cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 			holders, err := fetchHolders(ctx, cl, args[0])
 			if err != nil {
 				return err
 			}
-			if err := printState(out, args[0], holders); err != nil || len(holders.List) > 0 {
+			if err := printState(out, args[0], holders); err != nil {
 				return err
 			}
-			return &exit.Error{Code: exit.NotHeld}
+			if len(holders.List) == 0 {
+				return &exit.Error{Code: exit.NotHeld}
+			}
+			return nil
 		})
 	}
 	return cmd
@@ -57,15 +62,17 @@ func printState(out *cli.Output, key string, holders client.Holders) error {
 // wide, each holder's label and value go below its row: shortened, an address would be useless.
 func stateLines(info keyInfo, columns int) []string {
 	t := stateTable(info)
-	if columns == 0 {
+	forScript := columns == 0
+	if forScript {
 		t.Drop("AGE") // scripts may rely on which column is the last
 	}
-	if columns == 0 || t.Width() <= columns || !info.Held {
+	if forScript || t.Width() <= columns || !info.Held {
 		return t.Lines(columns)
 	}
+
 	t.Drop("LABEL", "VALUE")
 	rows := t.Lines(columns)
-	lines := []string{rows[0]}
+	lines := []string{rows[0]} // the heading
 	for i, h := range info.Holders {
 		lines = append(lines, rows[i+1])
 		if h.Label != "" {
@@ -97,7 +104,9 @@ func stateTable(info keyInfo) *table.Table {
 		remaining := fmt.Sprintf("%.1fs", float64(h.RemainingMS)/1000)
 		t.Add(info.Key, state, h.Token, remaining, info.Waiters, h.Slot, limit, h.Label, h.Value, age)
 	}
-	if !slices.ContainsFunc(info.Holders, func(h holderInfo) bool { return h.Limit != 1 }) {
+
+	allExclusive := !slices.ContainsFunc(info.Holders, func(h holderInfo) bool { return h.Limit != 1 })
+	if allExclusive {
 		t.Drop("SLOT", "LIMIT")
 	}
 	t.DropIfAll("", "LABEL", "VALUE", "AGE")

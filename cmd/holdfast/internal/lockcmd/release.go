@@ -39,6 +39,7 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 		lost.Text = fmt.Sprintf("%s: the command was terminated at its maximum hold (--at-most %s)",
 			r.cfg.name(), settings.FormatDuration(r.cfg.atMost))
 	}
+
 	if result.Remains { // no release follows, so that the lease protects the surviving processes while it lasts
 		r.warnOfSurvivor()
 	}
@@ -48,12 +49,17 @@ func (r releaser) finish(lock heldLock, result supervise.Result, delay time.Dura
 		}
 		return lost
 	}
+
 	ended := &exit.Error{Code: result.Code, Interrupted: result.Interrupted, Typed: result.Typed}
 	if result.Remains {
 		return ended
 	}
+
 	err := r.release(lock, delay, releaseTimeout)
-	if errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated) {
+	// The release may be the first to find that the lock was lost. If it was retried, ErrNotHeld proves nothing,
+	// because its own first attempt may have ended the grant.
+	wasLost := errors.Is(err, client.ErrNotHeld) && !errors.Is(err, client.ErrRepeated)
+	if wasLost {
 		lost.Typed = result.Typed
 		return lost
 	}
@@ -75,13 +81,16 @@ func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
 func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
 	if recordErr != nil {
 		r.bestEffort(lock, 0)
-		if exit.Of(recordErr).Code > exit.Signal { // the sender may have signalled the command first
+		// Whoever has signalled this process may have signalled the command first, so its exit code 0 proves nothing.
+		signalled := exit.Of(recordErr).Code > exit.Signal
+		if signalled {
 			return exit.Errorf(exit.Indeterminate, "%s: told to stop while recording the command's exit code 0; "+
 				"check that the job is complete, because the next caller may either skip or repeat it", r.cfg.name())
 		}
 		return exit.Errorf(exit.Indeterminate, "%s: the command succeeded, but may run again: record the success: %s",
 			r.cfg.name(), exit.OneLine(recordErr))
 	}
+
 	if lock.Remaining() <= 0 { // the lease covered the command, and ran out while the record waited for a leader
 		r.bestEffort(lock, 0)
 		return nil
@@ -104,6 +113,7 @@ func (r releaser) release(lock heldLock, delay, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := lock.ReleaseAfter(ctx, delay)
+
 	unanswered := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrIndeterminate)
 	switch {
 	case unanswered:
@@ -118,6 +128,7 @@ func (r releaser) release(lock heldLock, delay, timeout time.Duration) error {
 	return err
 }
 
+// longestLease returns how long the key can stay taken without a release. --at-least extends the lease to its length.
 func (r releaser) longestLease() time.Duration { return max(r.cfg.lease, r.cfg.atLeast) }
 
 // connectionFlags returns those flags of cmd's command line that "holdfast release" needs to reach the same cluster.
@@ -138,7 +149,8 @@ func connectionFlags(cmd *cobra.Command) (words []string) {
 func releaseCommands(flags []string, grants map[string]grantID, delay time.Duration) (commands []string) {
 	words := append([]string{"holdfast", "release"}, flags...)
 	if delay > 0 {
-		words = append(words, fmt.Sprint("--after=", delay.Truncate(time.Second)+time.Second))
+		roundedUp := delay.Truncate(time.Second) + time.Second
+		words = append(words, fmt.Sprint("--after=", roundedUp))
 	}
 	for _, key := range slices.Sorted(maps.Keys(grants)) {
 		commands = append(commands, fmt.Sprintf("%s -- %s %d", strings.Join(words, " "), printableWord(key), grants[key].token))
@@ -151,6 +163,7 @@ func printableWord(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return cli.ShellWord(text)
 	}
+
 	var octal strings.Builder
 	for _, b := range []byte(text) {
 		fmt.Fprintf(&octal, `\%03o`, b)

@@ -31,18 +31,21 @@ type lockRequest struct {
 // requestFlags adds the flags that lock and acquire have in common. leaseUsage says what the lease means.
 func requestFlags(env *cli.Env, cmd *cobra.Command, leaseUsage string) *lockRequest {
 	r := &lockRequest{wait: client.DefaultWait, lease: client.DefaultLease, limit: 1, conflictCode: exit.Timeout, cmd: cmd}
-	t := env.Flags(cmd)
-	t.Duration(&r.wait, "wait", "Maximum time to wait for the lock, up to 24h; 0s tries once")
-	t.WholeSeconds(&r.lease, "lease", leaseUsage+"; 1s to 24h, rounded up to whole seconds")
-	t.Int(&r.limit, "limit", "Use the key as a semaphore with at most this many holders, 1 to 65535")
-	t.Bool(&r.shared, "shared", "Take a read lock, which --shared callers hold together, up to the nodes' --max-holders-per-key")
-	t.String(&r.value, "value", "text", "Publish this text with the lock for query and watch, such as an address; at most 1024 bytes")
-	t.String(&r.label, "label", "text", "Name of this holder as others see it, at most 255 bytes; the default is HOST/holdfast/PID")
-	t.Int(&r.conflictCode, conflictFlagName, "Exit with this code, 0 to 255, and print nothing if another client still holds the key after --wait")
-	t.Rows()[len(t.Rows())-1].Short = "E"
+
+	flags := env.Flags(cmd)
+	flags.Duration(&r.wait, "wait", "Maximum time to wait for the lock, up to 24h; 0s tries once")
+	flags.WholeSeconds(&r.lease, "lease", leaseUsage+"; 1s to 24h, rounded up to whole seconds")
+	flags.Int(&r.limit, "limit", "Use the key as a semaphore with at most this many holders, 1 to 65535")
+	flags.Bool(&r.shared, "shared", "Take a read lock, which --shared callers hold together, up to the nodes' --max-holders-per-key")
+	flags.String(&r.value, "value", "text", "Publish this text with the lock for query and watch, such as an address; at most 1024 bytes")
+	flags.String(&r.label, "label", "text", "Name of this holder as others see it, at most 255 bytes; the default is HOST/holdfast/PID")
+	flags.Int(&r.conflictCode, conflictFlagName, "Exit with this code, 0 to 255, and print nothing if another client still holds the key after --wait")
+	rows := flags.Rows()
+	rows[len(rows)-1].Short = "E" // for --conflict-exit-code
 	return r
 }
 
+// check validates the flags.
 func (r *lockRequest) check() error {
 	switch {
 	case r.shared && r.given("limit"):
@@ -58,6 +61,7 @@ func (r *lockRequest) check() error {
 	)
 }
 
+// given reports whether the flag is on the command line.
 func (r *lockRequest) given(flag string) bool { return r.cmd.Flags().Changed(flag) }
 
 // usesSlots reports whether the caller asked for a kind of lock that can have several holders.
@@ -70,7 +74,8 @@ func (r *lockRequest) acquireOptions(until time.Time) []client.AcquireOption {
 		kind = client.WithShared()
 	}
 	return []client.AcquireOption{
-		client.WithWait(max(time.Until(until), 0)), client.WithLease(r.lease), client.WithRetry(), kind, client.WithValue(r.value),
+		client.WithWait(max(time.Until(until), 0)), client.WithLease(r.lease), client.WithRetry(), kind,
+		client.WithValue(r.value),
 	}
 }
 
@@ -84,7 +89,8 @@ func checkDelay(flag string, delay time.Duration) error {
 }
 
 func checkDuration(flag string, d, lowest, highest time.Duration) error {
-	if format := settings.FormatDuration; d < lowest || d > highest {
+	if d < lowest || d > highest {
+		format := settings.FormatDuration
 		return exit.Usagef("--%s %s: use %s to %s", flag, format(d), format(lowest), format(highest))
 	}
 	return nil
@@ -112,12 +118,14 @@ func (r *lockRequest) quiet() bool { return r.given(conflictFlagName) }
 // answer, and like every other failure it is never silenced. holders may return none.
 func (r *lockRequest) explainConflict(err error, holders func(key string) client.Holders) error {
 	var failed *client.Error
-	if !errors.As(err, &failed) || !errors.Is(failed.Kind, client.ErrTimeout) || failed.Cause != nil {
+	isConflict := errors.As(err, &failed) && errors.Is(failed.Kind, client.ErrTimeout) && failed.Cause == nil
+	if !isConflict {
 		return err
 	}
 	if r.quiet() {
 		return &exit.Error{Code: r.conflictCode}
 	}
+
 	held := "held by another client"
 	if h := holders(failed.Key); len(h.List) > 0 {
 		held = describeHolders(h.List, namedHolders)

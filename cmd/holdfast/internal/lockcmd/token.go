@@ -62,9 +62,11 @@ the interrupted attempt does not hold the lock.`,
   holdfast release staging "$token"`,
 		Args: cli.ExactArgs("KEY"),
 	}
+
 	dialer := connect.ClientFlags(env, cmd)
 	r := requestFlags(env, cmd, "Lease duration: the lock expires after this time unless renewed")
 	out := cli.OutputFlag(env, cmd, outputToken)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := r.check(); err != nil {
 			return err
@@ -73,6 +75,7 @@ the interrupted attempt does not hold the lock.`,
 			return exit.Usagef("--%s 0 cannot be combined with -o token: a script would continue without the lock; "+
 				"use another code and test for it", conflictFlagName)
 		}
+
 		r.keys = args
 		cli.CatchSIGPIPE() // so that the lock can be released if the token cannot be printed
 		w := newWaiter(env, r)
@@ -81,10 +84,11 @@ the interrupted attempt does not hold the lock.`,
 			if err != nil {
 				return err
 			}
+
 			lock := locks.All()[0]
-			g := newGrantInfo(cl, lock.Key(), lock.Token(), lock.Expires())
-			g.Slot = new(lock.Slot())
-			if err := printGrant(out, "EXPIRES", g, r.usesSlots()); err != nil {
+			grant := newGrantInfo(cl, lock.Key(), lock.Token(), lock.Expires())
+			grant.Slot = new(lock.Slot())
+			if err := printGrant(out, "EXPIRES", grant, r.usesSlots()); err != nil {
 				_ = lock.Release(ctx) // the caller never received the token
 				return err
 			}
@@ -99,6 +103,7 @@ func printGrant(out *cli.Output, heading string, g grantInfo, showSlot bool) err
 	if out.Format == outputToken {
 		return printChange(out, g.Cluster, g, g.Token)
 	}
+
 	t := table.New("KEY", "TOKEN", heading, "SLOT")
 	t.Add(g.Key, g.Token, g.Expires.Format(time.RFC3339), *cmp.Or(g.Slot, new(0)))
 	if !showSlot {
@@ -139,9 +144,11 @@ The exit code is 1 if TOKEN is not the key's active grant. "holdfast renew" is
 an alias.`,
 		Args: cli.ExactArgs("KEY", "TOKEN"),
 	}
+
 	dialer := connect.ClientFlags(env, cmd)
 	env.Flags(cmd).WholeSeconds(&lease, "lease", "New lease duration, counted from now; 1s to 24h, rounded up to whole seconds")
 	out := cli.OutputFlag(env, cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkLease(lease); err != nil {
 			return err
@@ -150,6 +157,7 @@ an alias.`,
 		if err != nil {
 			return err
 		}
+
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 			expires, err := cl.KeepToken(ctx, args[0], token, lease)
 			if err != nil {
@@ -175,9 +183,11 @@ With --after, the token stops working at once, but the key stays taken for that
 long, whatever remained of the lease. "holdfast break" ends the delay.`,
 		Args: cli.ExactArgs("KEY", "TOKEN"),
 	}
+
 	dialer := connect.ClientFlags(env, cmd)
 	env.Flags(cmd).Duration(&after, "after", "Keep the key taken for this long from now, up to 24h")
 	out := cli.OutputFlag(env, cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkDelay("after", after); err != nil {
 			return err
@@ -186,10 +196,12 @@ long, whatever remained of the lease. "holdfast break" ends the delay.`,
 		if err != nil {
 			return err
 		}
+
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 			if err := cl.ReleaseTokenAfter(ctx, args[0], token, after); err != nil {
 				return err
 			}
+
 			result := struct {
 				Key      string `json:"key"`
 				Token    string `json:"token"`

@@ -44,6 +44,7 @@ func (w *waiter) clientOptions(hooks client.Hooks) []client.Option {
 			w.granted.Store(0)
 		}
 	}
+
 	opts := []client.Option{client.WithHooks(hooks)}
 	if w.request.given("label") {
 		opts = append(opts, client.WithLabel(w.request.label))
@@ -57,12 +58,15 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 	if err := refuseNested(ctx, w.env, cl, r); err != nil {
 		return nil, err
 	}
-	waiting, done := context.WithCancel(ctx)
-	if (cli.IsTerminal(w.env.RawErr) || inCI(w.env)) && !r.quiet() {
-		go w.announce(waiting, cl)
+
+	announceCtx, stopAnnouncing := context.WithCancel(ctx)
+	outputIsWatched := cli.IsTerminal(w.env.RawErr) || inCI(w.env)
+	if outputIsWatched && !r.quiet() {
+		go w.announce(announceCtx, cl)
 	}
 	locks, err := cl.AcquireAll(ctx, r.keys, append(r.acquireOptions(w.until), opts...)...)
-	done()
+	stopAnnouncing()
+
 	return locks, r.explainConflict(err, func(key string) client.Holders { return lookUpHolders(ctx, cl, key) })
 }
 
@@ -70,18 +74,24 @@ func (w *waiter) acquire(ctx context.Context, cl *client.Client, opts ...client.
 // redraw, because the terminal may be shared with other jobs.
 func (w *waiter) announce(ctx context.Context, cl *client.Client) {
 	keys := slices.Compact(slices.Sorted(slices.Values(w.request.keys))) // the order of AcquireAll
-	for announced := -1; announced < len(keys)-1; {
-		next := int(w.granted.Load())
+
+	announced := -1 // index of the last key that was announced
+	for announced < len(keys)-1 {
+		next := int(w.granted.Load()) // index of the key that AcquireAll is waiting for
 		if !cli.Sleep(ctx, noticeDelay) {
 			return
 		}
-		if next != int(w.granted.Load()) || next <= announced || next >= len(keys) || time.Until(w.until) < noticeDelay/2 {
+
+		stillWaiting := next == int(w.granted.Load()) && next < len(keys)
+		waitEndsSoon := time.Until(w.until) < noticeDelay/2
+		if !stillWaiting || next <= announced || waitEndsSoon {
 			continue
 		}
+
 		announced = next
 		holders := lookUpHolders(ctx, cl, keys[next])
 		switch cluster := connect.ClusterSuffix(cl.Cluster().Name); {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil: // the wait ended during the lookup
 		case len(holders.List) == 0:
 			w.env.Warnf("waiting for %q%s", keys[next], cluster)
 		default:
@@ -111,6 +121,7 @@ func describeAge(list []client.Holder) string {
 	if len(list) > 1 {
 		subject = ", the first"
 	}
+
 	switch {
 	case oldest.AgeExact:
 		return fmt.Sprintf("%s for %v, since %s", subject, age, time.Now().Add(-oldest.Age).UTC().Format(time.RFC3339))

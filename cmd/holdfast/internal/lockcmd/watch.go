@@ -39,15 +39,18 @@ when it has a leader again.`,
   holdfast watch db/primary -o json | jq --unbuffered -r '.holders[0].value'`,
 		Args: cli.ExactArgs("KEY"),
 	}
+
 	dialer := connect.ClientFlags(env, cmd)
 	out := cli.OutputFlag(env, cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return dialer.With(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 			var monitor sync.WaitGroup
 			defer monitor.Wait()
 			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
+			defer cancel() // runs before Wait, and ends the monitor
 			monitor.Go(func() { reportOutages(ctx, env, cl.Ping) })
+
 			for holders, err := range cl.Watch(ctx, args[0]) {
 				if err != nil {
 					return err
@@ -65,16 +68,20 @@ when it has a leader again.`,
 // reportOutages says on stderr when the leader stops answering and when it answers again, until ctx is done.
 // Client.Watch is silent during an outage, which looks the same as a key that does not change.
 func reportOutages(ctx context.Context, env *cli.Env, ping func(context.Context) error) {
-	for lost := false; ; {
+	wasLost := false
+	for {
 		if !cli.Sleep(ctx, contactInterval) {
 			return
 		}
 		attempt, cancel := context.WithTimeout(ctx, contactTimeout)
 		err := ping(attempt)
 		cancel()
+
+		lost := err != nil
 		switch now := time.Now().Format(time.TimeOnly); {
-		case ctx.Err() != nil || lost == (err != nil):
-		case lost:
+		case ctx.Err() != nil: // the ping was cancelled, which says nothing about the leader
+		case lost == wasLost: // only changes are reported
+		case wasLost:
 			env.Warnf("%s: contact with the cluster is restored", now)
 		default:
 			why := "no reply from the leader"
@@ -83,7 +90,7 @@ func reportOutages(ctx context.Context, env *cli.Env, ping func(context.Context)
 			}
 			env.Warnf("%s: lost contact with the cluster, so the last line may be out of date; retrying: %s", now, why)
 		}
-		lost = err != nil
+		wasLost = lost
 	}
 }
 
@@ -92,5 +99,6 @@ func printWatched(out *cli.Output, key string, holders client.Holders) error {
 		Time time.Time `json:"time"`
 		keyInfo
 	}{time.Now().Round(time.Millisecond), newKeyInfo(key, holders)}
-	return out.Streamf(state, "%s  %s  %s", state.Time.Format(time.TimeOnly), escape.Text(key), describeHolders(holders.List, len(holders.List)))
+	return out.Streamf(state, "%s  %s  %s",
+		state.Time.Format(time.TimeOnly), escape.Text(key), describeHolders(holders.List, len(holders.List)))
 }
