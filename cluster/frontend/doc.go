@@ -69,6 +69,7 @@
 // granting, it has left the queue and its grant is in flight. The transitions, with the function that makes each:
 //
 //	from       event                                      to                       function
+//	arrival    it is forbidden or unsupported             Refused                  acquire
 //	arrival    it may fit                                 tentative                acquire
 //	arrival    it cannot fit                              waiting                  acquire
 //	arrival    it cannot fit, and its wait is 0           Timeout                  acquire
@@ -90,8 +91,9 @@
 //
 // "Queued" is any of the first three states. An overdue acquire that does not fit stays queued until the releases of
 // its key that arrived before it are resolved (mustTimeOut). An acquire whose grant fails waits again only within
-// the same term, and only if it has time left and no cancel may have been meant for it. It is refused if the access
-// rules forbid it by then.
+// the same term, and only if it has time left and no cancel may have been meant for it. If the access rules have come
+// to forbid an acquire while it was granting, it is refused instead of being answered Acquired or queued again, and a
+// grant that it got is released as an orphan.
 //
 // A third flag, inSkipIndex, is independent of these states. It marks the few waiters of a long queue from which
 // findPredecessor starts its search, and is cleared when the waiter leaves the queue.
