@@ -51,7 +51,8 @@ const scanStep = 1024
 // scanQueues calls visit, on the sequencer's goroutine, for each key that has waiters. Requests are served between
 // the steps of the scan, so a queue that is created meanwhile may be missed or, rarely, visited twice.
 func (s *Server) scanQueues(visit func(*keyState)) {
-	// Only the sequencer's goroutine may read s.q.keys. This function starts to run there, in the first call of next.
+	// resetTerm assigns s.q.keys, so the field must not be read here. The closure reads it in the first call of next,
+	// which the sequencer makes.
 	next, stop := iter.Pull(func(yield func(*keyState) bool) { maps.Values(s.q.keys)(yield) })
 	defer stop()
 

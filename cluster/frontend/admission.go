@@ -202,7 +202,7 @@ func (q *sequencer) settleUnadmitted(k *keyState) {
 		next := w.next // dequeue clears it
 		exceeded := q.waiterLimit(w.sess, k, w.waitEnd-w.readAt.mono, 0)
 		switch {
-		case !w.tentative:
+		case !w.tentative: // it is a waiter already
 		case w.overdue: // it stays tentative until the releases that arrived before it are resolved
 		case exceeded != noLimit:
 			q.dequeue(w)

@@ -183,7 +183,8 @@ func (q *sequencer) requeue(w *waiter) {
 	mayBeCancelled := missed > 1 || (missed == 1 && w.sess.lastUnmatchedOwner == w.owner)
 	switch {
 	case mayBeCancelled:
-		q.replyMoved(w.sess, w.owner) // true either way: it was not executed, and a caller that still waits retries
+		// Moved is correct whether or not w was cancelled: it was not executed, and a caller that still waits retries.
+		q.replyMoved(w.sess, w.owner)
 	case !q.mayAcquire(w.sess, w.key.key):
 		q.replyRevoked(w.sess, w.owner, w.key.key)
 	default:

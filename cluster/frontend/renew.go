@@ -44,7 +44,8 @@ func (q *sequencer) setRenewalLease(op *fsm.Op, r *record, entry uint64) {
 	remaining := max(g.Deadline, pending.deadline) - q.clock.cluster
 	if remaining > op.Lease && !r.shortens {
 		// Rounding up to seconds with every keep can hold a lease at its length for as long as the keeps continue.
-		// It is therefore done only where a lease in milliseconds would turn a plain keep into an extended operation.
+		// It is therefore done only for a grant with a plain lease, whose keep must not become an extended operation
+		// by the rounding.
 		unit := time.Second
 		if (&fsm.Op{Kind: fsm.KindKeep, Lease: g.Lease}).Extended() || adoptable(&g) {
 			unit = time.Millisecond

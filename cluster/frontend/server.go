@@ -195,8 +195,8 @@ func (s *Server) run() {
 		case s.q.full():
 			inbox = nil // backpressure: sessions block and stop reading their sockets
 		case s.q.collectsRenewals() && len(inbox) == 0:
-			inbox = nil
-			urgent = s.urgent // further renewals can wait for the timer
+			inbox = nil // further renewals can wait for the timer
+			urgent = s.urgent
 		}
 
 		select {
