@@ -107,7 +107,7 @@ func (s *Stream) serve(raw net.Conn) {
 	s.dispatch(c, &h, endHandshake)
 }
 
-// recordClaim records a [Claim] if a member of an existing cluster calls this node while it has no cluster ID. It runs
+// recordClaim records a [Claim] if this node has no cluster ID and a member of an existing cluster calls it. It runs
 // before the hello is checked: a node that lost its disk has a new incarnation, so the hellos of its former cluster
 // are refused.
 func (s *Stream) recordClaim(c net.Conn, h *hello) {

@@ -90,8 +90,8 @@ func (b *ballot) admitRival(id string) bool {
 		return false
 	}
 
-	inPreVote := !b.open && b.round != nil
-	if inPreVote && id < string(b.round.ID) { // round.ID is this node's own
+	mayBeInPreVote := !b.open && b.round != nil    // round also stays set after its election has ended
+	if mayBeInPreVote && id < string(b.round.ID) { // round.ID is this node's own
 		b.yielded = true
 	}
 	return true
