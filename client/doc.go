@@ -151,19 +151,20 @@ package client
 //
 // Their causes are:
 //
-//  1. The arguments are invalid, the context is done, the client is closed, or the lock to release has ended.
+//  1. The arguments are invalid, the context is done, the client is closed, or the lock to release or renew has ended.
 //     Client.roundTrip and Lock.keepNow return such errors directly.
-//  2. The send deadline has passed, the caller has given up, the client is closed, its session cannot carry it,
-//     the search for a leader has found a misconfiguration, or there were too many redirects. A redirected request
-//     counts as unsent, and so does an acquire between attempts. A release or renewal that was sent before ends as in 5.
-//  3. The leader has executed or refused the request.
+//  2. The send deadline has passed, the caller has given up, the client is closed, the lock to renew has ended, the
+//     session cannot carry the request (session.rejectUnsendable), the search for a leader has found a
+//     misconfiguration, or there were too many redirects. A redirected request counts as unsent, and so does an acquire
+//     between attempts. A release or renewal ends as in 5 instead if an earlier attempt of it went unanswered.
+//  3. The leader has executed or refused the request, or has replied that the token is not held.
 //  4. The leader has replied Timeout or Busy.
 //  5. For an acquire, its session has ended, or it has aborted that session at its deadline. Other calls are sent again
 //     after the end of a session, and end this way at their deadline, or if a release or renewal is dropped.
 //  6. The caller of a query, ping or holders request has given up, or Close has ended a holders request.
 //  7. The grant has passed the final check.
-//  8. The grant is too late, its cluster was replaced, its renewal before delivery has failed, the caller has given up,
-//     or the client is closed. The client releases the grant.
+//  8. The grant is too late, its cluster was replaced, a renewal before delivery has found it ended, the caller has
+//     given up, or the client is closed. The client releases the grant.
 //  9. The leader has refused the renewal for WithAtLeast. The client releases the grant.
 //
 // All but the first lead to call.settle, and from there to call.conclude, which records the outcome and wakes the
@@ -178,7 +179,7 @@ package client
 //
 // In two cases the caller returns with ErrIndeterminate before its call ends. An acquire whose cancel is unanswered
 // stays on its session, so that a late grant is released (acquisition.checkReplyDeadline). A release goes on after its
-// context is done (Client.await).
+// context is done, unless a gateway relays it (Client.await).
 //
 // # Concurrency
 //
