@@ -163,7 +163,7 @@ func (c *Client) submit(k *call) {
 		c.lastWaitAt = k.start
 	}
 
-	// Only an acquire has no timeout for an attempt, because it is never sent again without a reply.
+	// An acquire has no attempt timeout: it is not idempotent, so an unanswered one cannot be sent again.
 	firstCheck := k.sendUntil()
 	if k.op != wire.OpAcquire {
 		firstCheck = min(k.start+k.attemptTimeout, firstCheck)
@@ -252,8 +252,8 @@ func (c *Client) assignCalls(now time.Duration) {
 	}
 }
 
-// pickSession returns the least loaded usable session with room for op, or nil. If even that one is busy, it has another
-// opened. Requires c.mu.
+// pickSession returns the least loaded usable session with room for op, or nil. If even that one is busy, it asks the
+// connector for another session. Requires c.mu.
 func (c *Client) pickSession(op wire.Op) *session {
 	var best *session
 	usable := 0

@@ -111,7 +111,7 @@ func (v *verifier) expectationFor(t target) expectation {
 	}
 
 	switch {
-	case e.endpoint: // it may present any cluster; verifier.admit compares it with the other endpoints
+	case e.endpoint: // it may present any ID; verifier.admit compares it with the other endpoints
 		e.cluster = identity{}
 	case !e.cluster.hasID() && v.cluster.hasID():
 		e.cluster = v.cluster

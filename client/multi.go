@@ -120,7 +120,7 @@ func (m *multiAcquire) attempt(ctx context.Context) (*Locks, *Error) {
 	// A definite error promises that no key is held for the caller, so it needs every release to be confirmed.
 	for i, err := range locks.releaseEach(context.WithoutCancel(ctx), releaseUnused) {
 		if l := locks.locks[i]; err != nil {
-			longestLease := max(l.Lease(), seconds(wholeSeconds(m.config.atLeast))) // complete may have extended it
+			longestLease := max(l.Lease(), seconds(wholeSeconds(m.config.atLeast))) // m.complete may have extended it
 			until := time.Now().Add(longestLease)
 			failure = indeterminateUntil(failure, until, fmt.Sprintf("the release of %q was not confirmed", l.Key()))
 		}

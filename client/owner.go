@@ -7,8 +7,8 @@ import (
 )
 
 // newOwner returns the owner of a request other than an acquire. It only matches the reply to the request, so
-// it does not matter if another process uses the same one. The lowest bit is set because a call's owner is 0 until one
-// is drawn.
+// it does not matter if another process uses the same one. The lowest bit is set to rule out 0, which marks a call
+// without an owner, and is the owner in the refusal of a whole session.
 func newOwner() uint64 { return rand.Uint64() | 1 }
 
 // acquireOwners provides the owners of the acquire attempts in one write. The client releases a grant that it finds

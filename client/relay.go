@@ -86,8 +86,8 @@ func (s *session) acceptRelayed(r *relayed) bool {
 
 // extend adds what only a gateway can ask for to a version 2 request.
 func (r *relayed) extend(req *wire.Request) {
-	// Send the exact lease instead of the call's whole seconds, because its parity has a meaning: an even number of
-	// milliseconds marks a gateway's grant as never renewed. See frontend.neverRenewed.
+	// A gateway's lease is exact to the millisecond, so it replaces the call's whole seconds. Its parity matters too:
+	// an even number of milliseconds marks the grant as never renewed. See frontend.neverRenewed.
 	req.LeaseMS = wholeMilliseconds(r.Lease)
 	req.LeaseVersion = r.LeaseVersion
 	if r.Op == wire.OpShorten || r.Op == wire.OpAbandon {
