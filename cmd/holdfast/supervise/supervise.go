@@ -102,7 +102,8 @@ func Run(cmd Command, lock Lock) (Result, error) {
 	// The watchdog's SIGTERM is due half a margin after the supervisor's, so that the command gets only one. Its grace
 	// period counts back from the SIGKILL, which is due one margin before the lease deadline.
 	watchdogGrace := max(r.lead-r.margin*3/2, 0)
-	if r.watchdog, err = startWatchdog(cmd.Leash, watchdogGrace); err != nil {
+	r.watchdog, err = startWatchdog(cmd.Leash, watchdogGrace)
+	if err != nil {
 		return Result{}, fmt.Errorf("start watchdog process: %w", err)
 	}
 	defer r.watchdog.close()
@@ -233,7 +234,8 @@ func (r *run) checkLease() (bool, Result) {
 		reapOrphans(r.child.pid, r.watchdog.group())
 	}
 
-	// The command has exited by itself. The run is over, unless the lock was lost or leftover processes count.
+	// The command has exited by itself or on a forwarded signal. The run is over, unless the lock was lost or
+	// awaitsLeftovers keeps it open for the command's other processes.
 	if r.exited && !r.terminating {
 		switch {
 		case r.isLost() || remaining <= 0:
