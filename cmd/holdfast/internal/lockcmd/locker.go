@@ -62,7 +62,8 @@ func openClient(ctx context.Context, env *cli.Env, cfg *lockConfig) (locker, err
 	noLogger := client.WithLogger(nil) // the supervisor reports an unreadable kernel clock itself
 
 	var err error
-	if l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger)...); err != nil {
+	l.Client, err = cfg.dialer.DialUntil(ctx, l.waiter.until, append(opts, noLogger)...)
+	if err != nil {
 		return nil, err
 	}
 	if cfg.once > 0 {
