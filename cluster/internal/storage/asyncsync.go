@@ -51,7 +51,7 @@ func (l *asyncSyncLog) StoreLogs(logs []*raft.Log) error {
 	}
 
 	// Append, and ask the segment to leave its fsync to this function. Even without an fsync the append can block on
-	// a frozen file system, so the gauge watches it while it runs.
+	// a frozen file system, so LatestFsync includes it while it runs.
 	defer l.guard.fsyncs.latest.begin(1).discard()
 	last := logs[len(logs)-1].Index
 	start := time.Now()

@@ -33,10 +33,9 @@ func (s *Store) newBolt(logStore string) error {
 	return nil
 }
 
-// openBolt verifies raft.db and opens it for writing.
+// openBolt verifies raft.db and opens it for writing. Unlike bbolt, it does not create a missing file.
 func (s *Store) openBolt() (err error) {
 	path := filepath.Join(s.dir, boltName)
-	// bbolt would create a missing file, and the node would forget its term and vote.
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return openError(path, errMissing)
 	} else if err != nil {

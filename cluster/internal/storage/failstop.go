@@ -42,8 +42,8 @@ type failStop struct {
 
 	calls  atomic.Uint64 // numbers the operations for hook
 	inRaft atomic.Bool   // callers are raft's goroutines
-	// starting is set while raft.NewRaft runs. A corrupt snapshot is then no fault, because raft falls back to the
-	// previous one.
+	// starting is set while raft.NewRaft runs. A corrupt snapshot whose entries the log still has is then no fault,
+	// because raft falls back to the previous one.
 	starting atomic.Bool
 	closed   atomic.Bool // set by Store.Shutdown
 	once     sync.Once   // calls onFail
