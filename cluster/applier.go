@@ -64,7 +64,7 @@ func (a *applier) withoutOwnSnapshot(stop <-chan struct{}, f func()) {
 }
 
 // Snapshot implements raft.FSM. It fails while the leader's snapshot is being installed. Waiting would deadlock,
-// because both run on raft's FSM goroutine.
+// because the installation needs raft's FSM goroutine, on which this method runs.
 func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	select {
 	case a.snapshotting <- struct{}{}:

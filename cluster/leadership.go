@@ -53,7 +53,7 @@ type leadership struct {
 	host     termHost
 	frontEnd FrontEnd
 
-	generation  uint64             // rises with every gain and loss, so that the result of an earlier Takeover is ignored
+	generation  uint64             // rises with every gain, loss, restore and failure, which outdate earlier Takeovers
 	electedTerm uint64             // raft's term at the last call of elected
 	failedTries int                // failed Takeovers of this generation
 	retry       <-chan time.Time   // fires when the next attempt is due; nil if none is

@@ -19,8 +19,8 @@ type leaderWatch struct {
 	env *failover.Env
 }
 
-// watchProgress applies the rules stalled, cut off and stranded. It runs from the election until the end of Raft's
-// term, because the Takeover can stall too.
+// watchProgress applies failover's rules "stalled", "cut off" and "stranded". It runs from the election until the end
+// of Raft's term, because the Takeover can stall too.
 func (w *leaderWatch) watchProgress(term uint64) {
 	n := w.n
 	watch := failover.NewProgressWatch(w.env.Config, n.clients)
@@ -53,7 +53,7 @@ func (w *leaderWatch) sample(term uint64) failover.Sample {
 	return s
 }
 
-// watchSpeed applies the rule slow. It runs while the node serves clients, which is until ctx ends.
+// watchSpeed applies failover's rule "slow". It runs while the node serves clients, which is until ctx ends.
 func (w *leaderWatch) watchSpeed(ctx context.Context, term uint64) {
 	n := w.n
 	measure := func() failover.Measurement { return n.health.start(ctx, pingRequest{Measure: true}) }

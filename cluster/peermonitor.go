@@ -50,7 +50,7 @@ func (m *peerMonitor) run() {
 	for sleep.For(n.ctx, m.untilNextPing()) {
 		m.connect()
 
-		// Use the other voters' commit indexes too, because a lagging follower also gets the leader's late.
+		// Use the other voters' commit indexes too: the leader's arrives with AppendEntries, and so lags with the log.
 		committed := n.transport.LeaderCommit()
 		for _, l := range m.Links() {
 			committed = max(committed, l.State.Commit)

@@ -56,7 +56,8 @@ func (p *peerProtocols) record(peer raft.ServerID, version uint8) {
 	p.reported[peer] = report
 }
 
-// recordHTTPAPI adds the address of a peer's HTTP API to its report, if it has one. An invalid address counts as none.
+// recordHTTPAPI adds the address of a peer's HTTP API to its report. It ignores a peer that has not reported its
+// version. An invalid address counts as none.
 func (p *peerProtocols) recordHTTPAPI(peer raft.ServerID, addr string, takesWaited bool) {
 	if checkAddr(addr, true) != nil {
 		addr = ""

@@ -77,7 +77,7 @@ func (l localLog) HasEntry(index, term uint64) bool {
 }
 
 // ExtendBatch implements transport.LocalLog. Raft ends a batch after MaxAppendEntries, however small the entries are.
-// ExtendBatch appends further ones until their data exceeds budget, in bytes.
+// ExtendBatch appends further ones until the data of the whole batch exceeds budget, in bytes.
 func (l localLog) ExtendBatch(batch []*raft.Log, budget int) []*raft.Log {
 	r := l.n.raft.Load()
 	last := batch[len(batch)-1].Index

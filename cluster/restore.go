@@ -200,7 +200,7 @@ func stageBatchLen(grants []fsm.Grant) int {
 
 // stage writes the grants to the log, where they wait for a Takeover. It fails if the epoch has ended.
 func (n *Node) stage(ctx context.Context, epoch uint64, grants []fsm.Grant) error {
-	clock := n.table.Clock() // entries with the current time as their stamp do not advance the clock
+	clock := n.table.Clock() // stamped with the table's own clock, the entries do not advance it
 	for len(grants) > 0 && ctx.Err() == nil {
 		batch := grants[:stageBatchLen(grants)]
 		grants = grants[len(batch):]
