@@ -274,7 +274,7 @@ func (n *connector) dial(t target) {
 		a.err = err
 	}
 
-	// Only a failure during a search counts towards the backoff and the diagnosis.
+	// Only a failure during a search counts towards the backoff and the count of refusals.
 	if err == nil || !c.needsLeader() {
 		return
 	}
