@@ -88,7 +88,9 @@ func (s *Store) migrate(ctx context.Context, to string) (m Migration, err error)
 		m.Entries, err = s.walToBolt(ctx)
 	}
 	if err != nil {
-		err = fmt.Errorf("convert the log of %s from %s to %s: %w; the log is still in %s", s.dir, from, to, err, from)
+		// If only the last fsync has failed, the switch has happened. So the message must not say where the log is.
+		err = fmt.Errorf("convert the log of %s from %s to %s: %w; no entry is lost. Delete no files, and run the command again",
+			s.dir, from, to, err)
 	}
 	return m, err
 }

@@ -51,7 +51,7 @@ func TestMigrateLog(t *testing.T) {
 			to := map[string]string{LogStoreBolt: LogStoreWAL, LogStoreWAL: LogStoreBolt}[from]
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
-			if _, err := MigrateLog(ctx, d.Dir, to); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "still in "+from) {
+			if _, err := MigrateLog(ctx, d.Dir, to); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "Delete no files") {
 				t.Fatal(err)
 			}
 			if err := readAll(d.Dir); err != nil {
