@@ -299,13 +299,13 @@ func (n *connector) leaveMembers(nc *nodeConn) {
 	atMembers := slices.DeleteFunc(slices.Clone(c.sessions), func(s *session) bool { return !n.addrs.isMember(s.addr) })
 	atEndpoint := slices.ContainsFunc(c.sessions, func(s *session) bool { return n.addrs.isEndpoint(s.addr) })
 
-	if n.verifier.replaces(nc.peer) && !atEndpoint {
+	moved := n.verifier.replaces(nc.peer) && !atEndpoint
+	n.finder.EndpointAnswered(nc.addr, moved)
+	if moved {
 		// Draining would leave the acquires in the queues of the previous cluster.
 		for _, s := range atMembers {
 			s.abort(fmt.Errorf("the endpoint %s belongs to %s", nc.addr, nc.peer))
 		}
-		n.finder.Members(nil)
-		n.addrs.sync(n.finder.Addresses())
 		return
 	}
 

@@ -145,6 +145,30 @@ var memberCases = []testCase{
 		balancer.Restart(func(c *script.Config) { c.Follower = false })
 		c.sent(balancer, a)
 	}},
+	{"members:endpoint-is-misrouted-briefly", func(c *trial) {
+		balancer, leader, a := c.waitingAtMember()
+		balancer.Reroute(accepting, otherID, term(1, 0xc), leaderless)
+		c.await("the end of the session with the previous cluster", leader.Requests("A")[0].Session.Ended)
+		balancer.Close()
+		c.sent(leader, a)
+	}},
+	{"members:endpoint-has-another-name", func(c *trial) {
+		next := c.node(subscribable, term(2, 0xb))
+		balancer, a := c.waitingAtOnlyEndpoint(command{Cluster: "main"}, members(next))
+		balancer.Restart(full)
+		waiting := c.sent(next, a)
+
+		balancer.Reroute(accepting, otherID, func(c *script.Config) { c.Name = "other" })
+		c.await("a refill", func() bool { return len(balancer.Requests("H")) > 1 })
+		settle()
+		c.require(!waiting.Session.Ended(), "the client left the cluster that it was told to use")
+	}},
+	{"members:frequent-refills", func(c *trial) {
+		balancer, _, _ := c.waitingAtMember()
+		settle()
+		before := len(balancer.Sessions())
+		c.awaitHandshakes(balancer, before+5) // if the pauses doubled, they would add up to 31 s or more
+	}},
 	{"members:one-endpoint-is-reused", func(c *trial) {
 		next := c.node(subscribable, term(2, 0xb))
 		old, cutOff := c.node(subscribable, term(1, 0xa), members(next)), c.node(subscribable, term(1, 0xc), leaderless)

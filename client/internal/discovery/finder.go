@@ -163,6 +163,16 @@ func (f *Finder) DialEnded(t Target, node uint64) {
 	a.dialing = false
 	if node != 0 {
 		a.node = node
+	} else {
+		a.moved = false
+	}
+}
+
+// EndpointAnswered reports whether a handshake shows that the endpoint t has been moved to another cluster. If so, no
+// member is dialed until it fails or answers otherwise, or until a leader lists the members again.
+func (f *Finder) EndpointAnswered(t Target, moved bool) {
+	if a := f.addresses.find(t); a != nil {
+		a.moved = moved
 	}
 }
 
@@ -202,7 +212,12 @@ func (f *Finder) LeaderView(spread time.Duration) {
 }
 
 // Members reports the valid addresses in a leader's list of voters.
-func (f *Finder) Members(names []string) { f.addresses.setMembers(names) }
+func (f *Finder) Members(names []string) {
+	f.addresses.setMembers(names)
+	for _, a := range f.addresses {
+		a.moved = false
+	}
+}
 
 // FollowerView reports a view on a standby session, the first one included. announced is false if it answers a probe.
 // A handshake that is discarded does not count: only probes tell a follower that its clients cannot reach the leader.
@@ -238,7 +253,10 @@ func (f *Finder) LeaderNamed(name string, now time.Duration) {
 
 // Plan returns what is due, and considers its dials and lookups started.
 func (f *Finder) Plan(status Status, now time.Duration) Plan {
-	if f.search == nil && slices.ContainsFunc(status.Sessions, Session.serves) {
+	// While the leader's session is at a member address, the endpoints still count as lost. So the next search dials
+	// the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
+	atMember := slices.ContainsFunc(status.Sessions, func(s Session) bool { return s.serves() && f.addresses.isMember(s.Target) })
+	if f.search == nil && slices.ContainsFunc(status.Sessions, Session.serves) && !atMember {
 		f.lostAt = Never
 	}
 	if until := f.listensUntil(status); now < until {
@@ -248,7 +266,7 @@ func (f *Finder) Plan(status Status, now time.Duration) Plan {
 	refill := now >= f.refillAt
 	if refill {
 		plan.Resolve = f.staleNames()
-		if f.search == nil {
+		if f.search == nil && !atMember {
 			f.refillPause = min(2*f.refillPause, lastRefill)
 		}
 		f.scheduleRefill(f.refillPause, now)
@@ -306,6 +324,9 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 		return Never
 	}
 	if a.Member {
+		if slices.ContainsFunc(f.addresses, func(other *Address) bool { return other.moved }) {
+			return Never
+		}
 		return max(a.retryAt, a.sparedUntil(sessions), f.lostAt+memberDelay+2*f.spread)
 	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of

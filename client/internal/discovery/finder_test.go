@@ -251,13 +251,37 @@ func TestMembers(t *testing.T) {
 		d.BeginSearch(d.now)
 		d.expect(0, "dial b")
 
-		d.connect(at("b"), 2).Standby = false
-		d.EndSearch(d.now)
-		d.Plan(d.status, d.now)
-		d.status.Sessions = nil
-		d.BeginSearch(d.now)
-		d.expect(delay, "dial b")
+		for _, leader := range []struct {
+			name  string
+			delay time.Duration
+		}{{"b", 0}, {"x", delay}} {
+			d.DialEnded(at("b"), 2)
+			d.connect(at(leader.name), 2).Standby = false
+			d.EndSearch(d.now)
+			d.Plan(d.status, d.now)
+			d.status.Sessions = nil
+			d.BeginSearch(d.now)
+			d.expect(leader.delay, "dial b")
+		}
 	})
+	for event, happen := range map[string]func(*driver){
+		"fails":    func(d *driver) { d.DialEnded(at("a"), 0) },
+		"returns":  func(d *driver) { d.EndpointAnswered(at("a"), false) },
+		"is taken": func(d *driver) { d.Members([]string{"b"}) },
+	} {
+		searching(t, "not until a moved endpoint "+event, "a", func(d *driver) {
+			d.Members([]string{"b"})
+			d.expect(0, "dial a")
+			d.EndpointAnswered(at("a"), true)
+			d.DialEnded(at("a"), 1)
+			d.now += time.Minute
+			d.expect(0, "dial a")
+			happen(d)
+			if plan := d.Plan(d.status, d.now); !slices.Contains(plan.Dial, at("b")) {
+				t.Errorf("dialed %v", plan.Dial)
+			}
+		})
+	}
 	searching(t, "the longest backoff from the start", "a", func(d *driver) {
 		d.Members([]string{"b"})
 		d.expect(0, "dial a")
@@ -265,13 +289,16 @@ func TestMembers(t *testing.T) {
 		d.fail("b")
 		d.expect(Interval, "dial b")
 	})
-	t.Run("a session there does not stop the refills", func(t *testing.T) {
+	t.Run("a session there neither stops nor slows the refills", func(t *testing.T) {
 		d := newDriver(t, 0, "a")
 		d.Members([]string{"b"})
 		d.DialEnded(at("a"), 1)
 		d.connect(at("b"), 1).Standby = false
 		d.SessionEnded(d.now)
-		d.expect(firstRefill*3/2, "dial a")
+		for range 3 {
+			d.expect(firstRefill*3/2, "dial a")
+			d.fail("a")
+		}
 	})
 	t.Run("no refill and no lookup", func(t *testing.T) {
 		d := newDriver(t, 0, "a")

@@ -219,8 +219,8 @@ export class Cluster {
 
   async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
     const skip = skipIfSlow && host.slow;
-    if (!skip) await host.resolve();
     const { name, port } = host.address;
+    if (!skip) await (this.#finder.isMember(name) ? host.resolveInTurn(this.#search?.stop.signal) : host.resolve());
     this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
     this.#poll();
   }
@@ -266,11 +266,11 @@ export class Cluster {
     const atMembers = open.filter((each) => this.#finder.isMember(each.route.target.name));
     const atEndpoint = open.some((each) => this.#hosts.get(each.route.target.name)?.endpoint);
 
-    if (peer?.id && peer.id !== this.identity?.id && !atEndpoint) {
+    const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
+    this.#finder.endpointAnswered(route.target, otherCluster && !atEndpoint);
+    if (peer && otherCluster && !atEndpoint) {
       // Retiring would leave the acquires in the queues of the previous cluster.
       for (const each of atMembers) each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));
-      this.#finder.members([]);
-      this.#pruneHosts();
       return;
     }
 

@@ -9,6 +9,9 @@ import { now, until } from "./time";
 const MAX_IPS = 32;
 const DNS_FALLBACK_MS = 300;
 
+/** The pending lookup of Host.resolveInTurn, for all clients of the process. It never rejects. */
+let currentTurn: Promise<void> | undefined;
+
 /** The result of a handshake or a probe. */
 export interface Outcome {
   peer?: Identity;
@@ -53,6 +56,21 @@ export class Host {
     await until(lookup, now() + DNS_FALLBACK_MS);
     if (this.lookup === lookup) this.slow = true;
     if (this.ips.length === 0) await lookup;
+  }
+
+  /**
+   * Is resolve for a member, whose name DNS may never answer from here. Node runs only two lookups at a time and cannot
+   * cancel one, so the members take turns, and leave the other to the endpoints and to the application.
+   */
+  async resolveInTurn(searchEnded?: AbortSignal): Promise<void> {
+    while (currentTurn && this.ips.length === 0) await currentTurn;
+    if (currentTurn || searchEnded?.aborted) return;
+
+    const resolved = this.resolve();
+    currentTurn = this.lookup?.catch(() => undefined).finally(() => {
+      currentTurn = undefined;
+    });
+    await resolved;
   }
 }
 

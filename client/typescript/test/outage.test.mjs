@@ -216,6 +216,25 @@ describe("a client whose members are unreachable", { concurrency: true }, () => 
     await withSilence(leader, "await client.withLock('k', { waitMs: 30_000 }, () => undefined)");
   });
 
+  it("looks up one of them at a time", async (t) => {
+    const { leader } = await start(t);
+    leader.members = hanging;
+    leader.on.R = () => leader.hangUp(Infinity);
+    await withSilence(leader, `
+      const { lookup } = dns;
+      const names = new Set();
+      let pending = 0;
+      let most = 0;
+      dns.lookup = (name) => {
+        names.add(name);
+        most = Math.max(most, ++pending);
+        return lookup(name).finally(() => pending--);
+      };
+      await (await client.acquire("k")).release().catch(() => undefined);
+      while (names.size < 4) await assert.rejects(client.ping());
+      assert.equal(most, 1);`);
+  });
+
   it("names none of them in an error", async (t) => {
     const { leader } = await start(t);
     leader.members = hanging;

@@ -15,10 +15,10 @@ var clientMutants = []mutant{
 		"./client/internal/discovery", "TestMembers"},
 	// A client stays with the previous cluster after its load balancer has been moved, and both clusters grant its key.
 	{"a session at a member outlasts the endpoint's cluster", "client/connector.go",
-		"if n.verifier.replaces(nc.peer) && !atEndpoint {", "if false && !atEndpoint {",
+		"n.verifier.replaces(nc.peer) && !atEndpoint", "false && !atEndpoint",
 		"./client/conformance", "TestConformance/members:endpoint-is-moved"},
-	{"the members of the previous cluster are kept", "client/connector.go",
-		"n.finder.Members(nil)", "",
+	{"the members of the previous cluster are dialed", "client/connector.go",
+		"n.finder.EndpointAnswered(nc.addr, moved)", "",
 		"./client/conformance", "TestConformance/members:endpoint-is-moved-during-an-election"},
 	{"a member's redirect makes an ordinary address", "client/connector.go",
 		"n.addrs.isMember(from) && n.addrs.isMember(target{Name: moved.leader})", "false",
@@ -28,7 +28,7 @@ var clientMutants = []mutant{
 		"./client/conformance", "TestConformance/members:back-to-the-endpoint"},
 	// One reused address costs a job its session.
 	{"a client leaves although an endpoint is in its cluster", "client/connector.go",
-		"&& !atEndpoint {", "&& (atEndpoint || true) {",
+		"&& !atEndpoint", "&& (atEndpoint || true)",
 		"./client/conformance", "TestConformance/members:one-endpoint-is-reused"},
 	{"wait not recomputed", "client/encode.go",
 		"max(k.waitEnd-now, 0)", "max(k.waitEnd-k.start, 0)",

@@ -45,6 +45,8 @@ export class Address implements Target {
   /** The process that last answered here. */
   node = 0n;
   dialing = false;
+  /** See Finder.endpointAnswered. */
+  moved = false;
   /** Since a leader last served a call. */
   failures = 0;
   /** The end of the backoff. */

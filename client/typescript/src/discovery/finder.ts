@@ -128,6 +128,16 @@ export class Finder {
     if (!address) return;
     address.dialing = false;
     if (node !== 0n) address.node = node;
+    else address.moved = false;
+  }
+
+  /**
+   * A handshake has shown whether an endpoint has been moved to another cluster. If so, no member is dialed until it fails
+   * or answers otherwise, or until a leader lists the members again.
+   */
+  endpointAnswered(target: Target, moved: boolean): void {
+    const address = this.#book.find(target);
+    if (address) address.moved = moved;
   }
 
   /** A handshake of a search has found no leader, a session has broken, or the leader has redirected a request. */
@@ -162,6 +172,7 @@ export class Finder {
   /** A leader's list of voters has these valid addresses. */
   members(names: string[]): void {
     this.#book.setMembers(names);
+    for (const address of this.addresses) address.moved = false;
   }
 
   /** A standby session has had a view, perhaps its first. `announced` is false if that answers a probe. */
@@ -190,13 +201,16 @@ export class Finder {
 
   /** Returns what is due, and considers its dials and lookups started. */
   plan(status: Status, now: number): Plan {
-    if (!this.#search && status.sessions.some(serves)) this.#lostAt = Infinity;
+    // While the leader's session is at a member address, the endpoints still count as lost. So the next search dials
+    // the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
+    const atMember = status.sessions.some((session) => serves(session) && this.isMember(session.target.name));
+    if (!this.#search && status.sessions.some(serves) && !atMember) this.#lostAt = Infinity;
     const plan = new Plan();
     if (!plan.isDue(this.#listensUntil(status), now)) return plan;
     const refill = now >= this.#refillAt;
     if (refill) {
       plan.resolve = this.#staleNames();
-      this.#scheduleRefill(this.#search ? FIRST_REFILL_MS : Math.min(2 * this.#refillPause, LAST_REFILL_MS), now);
+      this.#scheduleRefill(this.#search || atMember ? FIRST_REFILL_MS : Math.min(2 * this.#refillPause, LAST_REFILL_MS), now);
     }
     plan.wakeAt = this.#refillAt;
 
@@ -236,7 +250,7 @@ export class Finder {
       return refill && missing ? -Infinity : Infinity;
     }
     if (address.member) {
-      if (postponed?.includes(address.name)) return Infinity;
+      if (postponed?.includes(address.name) || this.addresses.some(({ moved }) => moved)) return Infinity;
       return Math.max(address.retryAt, address.sparedUntil(sessions), this.#lostAt + MEMBER_DELAY_MS + 2 * this.spreadMs);
     }
     // A load balancer can lead to the leader although it has led to another node before. There are two signs of one,

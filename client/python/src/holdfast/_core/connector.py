@@ -159,11 +159,11 @@ class Connector:
         at_members = [each for each in self.sessions.open if self.finder.is_member(each.target)]
         at_endpoint = any(self.finder.is_endpoint(each.target) for each in self.sessions.open)
 
-        if self._is_new(link.peer) and not at_endpoint:
+        moved = self.sessions.cluster.id != 0 and self._is_new(link.peer) and not at_endpoint
+        self.finder.endpoint_answered(link.target, moved)
+        if moved:
             for each in at_members:  # retiring would leave the acquires in the queues of the previous cluster
                 each.close(Unavailable(f"the endpoint {link.address} belongs to {link.peer}"))
-            self.finder.members([])
-            self._records.sync()
             return
 
         for each in at_members:

@@ -110,6 +110,16 @@ class Finder:
         if address := self.addresses.find(target):
             address.dialing = False
             address.node = node or address.node
+            if not node:
+                address.moved = False
+
+    def endpoint_answered(self, target: Target, moved: bool) -> None:
+        """A handshake has shown whether an endpoint has been moved to another cluster.
+
+        If so, no member is dialed until it fails or answers otherwise, or until a leader lists the members again.
+        """
+        if address := self.addresses.find(target):
+            address.moved = moved
 
     def failed(self, target: Target, now: float) -> None:
         """A handshake of a search has found no leader, a session has broken, or the leader has redirected a request."""
@@ -138,6 +148,8 @@ class Finder:
     def members(self, names: list[str]) -> None:
         """A leader's list of voters has these valid addresses."""
         self.addresses.set_members(names)
+        for address in self.addresses:
+            address.moved = False
 
     def follower_view(self, node: int, announced: bool, now: float) -> None:
         """A standby session has had a view, perhaps its first. announced is false if that answers a probe."""
@@ -162,7 +174,10 @@ class Finder:
 
     def plan(self, status: Status, now: float) -> Plan:
         """Return what is due, and consider its dials and lookups started."""
-        if not self._search and any(session.serves() for session in status.sessions):
+        # While the leader's session is at a member address, the endpoints still count as lost. So the next search
+        # dials the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
+        at_member = any(session.serves() and self.is_member(session.target) for session in status.sessions)
+        if not self._search and any(session.serves() for session in status.sessions) and not at_member:
             self._lost_at = math.inf
         listens_until = self._listens_until(status)
         if now < listens_until:
@@ -171,7 +186,8 @@ class Finder:
         refill = now >= self._refill_at
         if refill:
             plan.resolve = self._stale_names()
-            self._schedule_refill(FIRST_REFILL if self._search else min(2 * self._refill_pause, LAST_REFILL), now)
+            keeps_pace = self._search or at_member
+            self._schedule_refill(FIRST_REFILL if keeps_pace else min(2 * self._refill_pause, LAST_REFILL), now)
         plan.wake_at = self._refill_at
 
         for address in self.addresses:
@@ -208,6 +224,8 @@ class Finder:
             missing = self._subscribed and address.endpoint and not connected
             return -math.inf if refill and missing else math.inf
         if address.member:
+            if any(other.moved for other in self.addresses):
+                return math.inf
             delayed_until = self._lost_at + MEMBER_DELAY + 2 * self.spread
             return max(address.retry_at, address.spared_until(sessions), delayed_until)
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of

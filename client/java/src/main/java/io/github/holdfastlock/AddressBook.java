@@ -22,13 +22,15 @@ final class AddressBook {
         final Target target;
         /** Whether the user has configured it, so that it is never evicted. */
         final boolean endpoint;
-        /** Whether it is known only from a leader's list of voters: no redirect has named it. */
+        /** Whether it is known only from a leader's list of voters: only members have redirected there. */
         boolean member;
         /** As of the latest lookup, or null. */
         InetSocketAddress ip;
         /** The process that last answered here, or 0 if none has identified itself. */
         long node;
         boolean dialing;
+        /** See {@link Finder#endpointAnswered}. */
+        boolean moved;
         /** Since a leader last served a call. */
         int failures;
         /** The end of the backoff. */

@@ -218,13 +218,13 @@ final class Connector extends Task {
      */
     void leaveMembers(Link link) {
         boolean atEndpoint = engine.sessions.open.stream().anyMatch(each -> finder.isEndpoint(each.target));
-        if (verifier.isNew(link.peer) && !atEndpoint) {
+        boolean moved = verifier.cluster.joined() && verifier.isNew(link.peer) && !atEndpoint;
+        finder.endpointAnswered(link.target, moved);
+        if (moved) {
             // Retiring would leave the acquires in the queues of the previous cluster.
             for (Link each : sessionsAtMembers()) {
                 each.close(new UnavailableException("the endpoint " + link.address + " belongs to " + link.peer));
             }
-            finder.members(List.of());
-            syncDialers();
             return;
         }
 

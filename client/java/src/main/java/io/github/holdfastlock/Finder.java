@@ -188,6 +188,18 @@ final class Finder {
         if (address != null) {
             address.dialing = false;
             address.node = node != 0 ? node : address.node;
+            address.moved &= node != 0;
+        }
+    }
+
+    /**
+     * A handshake has shown whether an endpoint has been moved to another cluster. If so, no member is dialed until it
+     * fails or answers otherwise, or until a leader lists the members again.
+     */
+    void endpointAnswered(Target target, boolean moved) {
+        Address address = addresses.find(target);
+        if (address != null) {
+            address.moved = moved;
         }
     }
 
@@ -241,6 +253,7 @@ final class Finder {
     /** A leader's list of voters has these valid addresses. */
     void members(List<Endpoint> names) {
         addresses.setMembers(names);
+        addresses.all.forEach(address -> address.moved = false);
     }
 
     /** A node that does not lead has sent a view, as an announcement or as the answer to a probe. */
@@ -276,7 +289,11 @@ final class Finder {
 
     /** Returns what is due, and considers its dials and lookups started. */
     Plan plan(Status status, long now) {
-        if (search == null && status.sessions().stream().anyMatch(session -> !session.standby() && !session.silent())) {
+        // While the leader's session is at a member address, the endpoints still count as lost. So the next search
+        // dials the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
+        List<Session> serving = status.sessions().stream().filter(each -> !each.standby() && !each.silent()).toList();
+        boolean atMember = serving.stream().anyMatch(session -> isMember(session.target()));
+        if (search == null && !serving.isEmpty() && !atMember) {
             lostAt = NEVER;
         }
         var plan = new Plan();
@@ -287,7 +304,7 @@ final class Finder {
         boolean refill = now >= refillAt;
         if (refill) {
             plan.resolve.addAll(staleNames(sessions));
-            scheduleRefill(search != null ? FIRST_REFILL : Math.min(2 * refillPause, LAST_REFILL), now);
+            scheduleRefill(search != null || atMember ? FIRST_REFILL : Math.min(2 * refillPause, LAST_REFILL), now);
         }
         plan.wakeAt = refillAt;
 
@@ -329,6 +346,9 @@ final class Finder {
             return refill && lacksStandby(address, sessions) && address.ip != null ? PAST : NEVER;
         }
         if (address.member) {
+            if (addresses.all.stream().anyMatch(other -> other.moved)) {
+                return NEVER;
+            }
             long delayedUntil = lostAt + MEMBER_DELAY + 2 * spread;
             return Math.max(Math.max(address.retryAt, address.sparedUntil(sessions)), delayedUntil);
         }
