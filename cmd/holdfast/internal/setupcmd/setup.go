@@ -1,7 +1,7 @@
 // Package setupcmd implements the commands that write a secured cluster's files and install them on a host.
 //
-// The sources are cluster.yaml, access.yaml and certs/. The directories of the nodes and the clients are derived from
-// them on every run, so an interrupted run is completed by the next.
+// The sources are cluster.yaml, access.yaml and certs/. The directories of the nodes and the clients, and the script
+// cluster.sh that installs them, are derived from them on every run, so an interrupted run is completed by the next.
 package setupcmd
 
 import (
@@ -47,7 +47,8 @@ func newSetup(env *cli.Env) *cobra.Command {
 		Short: "Write the certificates, configuration and access rules of a cluster",
 		Long: `Write a directory for each node and each client of a cluster with mutual TLS:
 DIR/nodes/ID and DIR/clients/NAME. Copy each to its host, and run "holdfast
-install" on it there. Keep DIR itself off the nodes: it has every private key.
+install" on it there. The script DIR/cluster.sh does that over ssh; run it with
+--help. Keep DIR itself off the nodes: it has every private key.
 
 Run the command again to add nodes or clients, or after editing DIR/access.yaml
 or DIR/cluster.yaml, which also holds the nodes' settings. Edits of the other
@@ -131,9 +132,9 @@ func setUp(env *cli.Env, dir string, r request) error {
 	return writeBundles(env, dir, p, store, configs, rules.text)
 }
 
-// writeBundles brings the directory of each node and client up to date.
+// writeBundles brings the directory of each node and client up to date, and then the script.
 func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[string]string, rules []byte) error {
-	summary := "nothing has changed"
+	anyChanged := false
 	var incomplete []string
 	for i, name := range p.names() {
 		isNode := i < len(p.nodes)
@@ -157,8 +158,21 @@ func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[
 			incomplete = append(incomplete, b.dir)
 		}
 		if len(changed) > 0 {
-			summary = `copy each of these directories to its host, and run "holdfast install DIR" there as root`
+			anyChanged = true
 		}
+	}
+
+	// The script comes last: once it has the checksum of the current sources, it assumes current directories.
+	summary := "nothing has changed"
+	if updateScript(env, dir, p) {
+		summary = "nothing else has changed"
+		line := fmt.Sprintf("wrote %s, which can install the directories over ssh", filepath.Join(dir, scriptFile))
+		if err := cli.WriteLines(env.Out, []string{line}); err != nil {
+			return err
+		}
+	}
+	if anyChanged {
+		summary = `copy each of these directories to its host, and run "holdfast install DIR" there as root`
 	}
 	if len(incomplete) > 0 {
 		return exit.Configf("not up to date: %s; resolve the warnings above, and run \"holdfast setup\" again without flags", strings.Join(incomplete, ", "))

@@ -1,0 +1,243 @@
+package setupcmd
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/bubble"
+)
+
+const script = "prod/" + scriptFile
+
+// toolHeader defines log, which records a call, and exits with $CODE if it matches the pattern in $FAIL.
+const toolHeader = `#!/bin/sh -e
+log() {
+	echo "$*" >>"$SITE/calls"
+	case $* in ${FAIL:-}) exit "${CODE:-1}" ;; esac
+}
+`
+
+// scriptTools stand in for the programs that the script calls, here and on the hosts. TestSecuredSetup runs the script
+// with OpenSSH and real nodes.
+var scriptTools = map[string]string{
+	"ssh": `shift 2; log ssh "$1"; shift
+cd "$SITE/host"; TMPDIR="$PWD/${HOST_TMP:-my tmp}" exec sh -c "$*"`,
+	"id":        `echo "${HOST_UID:-0}"`,
+	"sudo":      `log sudo; exec "$@"`,
+	"systemctl": `log systemctl "$@"`,
+	"sleep":     ``,
+	"holdfast": `case $1 in
+install)
+	[ -z "$(find "$2/.." -prune ! -perm 700)" ] # other users of the host must not reach the copy
+	[ -f "$2/key.pem" ]
+	shift 2; log install "$@" ;;
+status)
+	log status "$3" "$5" "${HOLDFAST_SECRET_FILE-}${9%/*}"
+	case $9 in old/*) exit "${OLD:-77}" ;; esac ;;
+*) log "$@" ;;
+esac`,
+}
+
+// newScriptSite has nodes with an IPv4 address, an IPv6 address and another port, and hosts for the client billing.
+func newScriptSite(t *testing.T) site {
+	dir := bubble.TempDir(t)
+	t.Chdir(dir)
+	t.Setenv("SITE", dir)
+	t.Setenv("PATH", filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
+	s := site{t}
+	s.check(os.MkdirAll("host/my tmp/mine", 0o755))
+	s.check(os.Mkdir("bin", 0o755))
+	for name, text := range scriptTools {
+		s.check(os.WriteFile("bin/"+name, []byte(toolHeader+text+"\n"), 0o755))
+	}
+	s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=[fd00::2],n3=c.test:8421 --clients billing,reports", "")
+	s.check(os.WriteFile("prod/client-hosts", []byte("# ours\r\nbilling  app@web1 # first\r\n\r\nbilling web2"), 0o600))
+	return s
+}
+
+// shell checks a command line's exit code, that its output matches a pattern, and the calls that it makes. Those are
+// separated by commas, and a repeated call counts once. The host must be left with its own files and no others.
+func (s site) shell(code int, line, pattern, wantCalls string) {
+	s.Helper()
+	s.check(os.WriteFile("calls", nil, 0o600))
+	cmd := exec.Command("sh", "-c", line)
+	out, _ := cmd.CombinedOutput()
+	calls := strings.Join(slices.Compact(strings.Split(strings.TrimSpace(s.read("calls")), "\n")), ", ")
+	if got := cmd.ProcessState.ExitCode(); got != code || calls != wantCalls || !regexp.MustCompile(pattern).Match(out) {
+		s.Errorf("%s: got exit code %d and calls %q,\nwant %d, %q and %q:\n%s", line, got, calls, code, wantCalls, pattern, out)
+	}
+	if left, _ := filepath.Glob("host/*/*"); len(left) != 1 || missing("host/my tmp/mine") {
+		s.Errorf("%s: the host has %q", line, left)
+	}
+}
+
+func TestScriptCommands(t *testing.T) {
+	const (
+		n1, n2, n3 = "ssh 10.0.0.1, ", "ssh fd00::2, ", "ssh c.test, "
+		billing    = "ssh app@web1, install, ssh web2, install"
+		enable     = "systemctl enable --now holdfast"
+		restart    = "systemctl restart holdfast, healthcheck --ready"
+		ask1       = "status prod 10.0.0.1:7422 "
+		ask2       = "status prod [fd00::2]:7422 "
+		ask3       = "status prod c.test:8422 "
+		check1     = ask1 + "prod/nodes/n1"
+		check2     = ask2 + "prod/nodes/n2"
+		check3     = ask3 + "prod/nodes/n3"
+	)
+	s := newScriptSite(t)
+	s.copyDir("prod/clients/billing", "old")
+	for _, c := range []struct {
+		env, args     string
+		code          int
+		output, calls string
+	}{
+		{"", "push", 0, "no host for them: reports\n$", n1 + "install, " + n2 + "install, " + n3 + "install, " + billing},
+		{"", "push billing n2", 0, "", billing + ", " + n2 + "install"},
+		{"HOST_UID=5", "start n1", 0, "", n1 + "sudo, install, " + n1 + "sudo, " + enable},
+		{"", `push --allow-revoked n1 --user="it's \$(a) *"`, 0, "", n1 + "install --allow-revoked --user it's $(a) *"},
+		{"", "restart n3 n1", 0, "", n3 + restart + ", " + n1 + restart},
+		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + check2 + ", " + check3},
+		{"", "refused old", 0, "", strings.Join([]string{check1, ask1 + "old", check2, ask2 + "old", check3, ask3 + "old"}, ", ")},
+
+		// Nothing follows a failure.
+		{"FAIL='ssh fd*' CODE=255", "push", 255, "push n2 to fd00::2: ssh failed", n1 + "install, ssh fd00::2"},
+		{"FAIL=install CODE=78", "push billing n1", 78, "push billing to app@web1: failed", "ssh app@web1, install"},
+		{"FAIL=install", "start", 1, "", n1 + "install"},
+		{"HOST_TMP=missing", "push", 1, "", "ssh 10.0.0.1"},
+		{"FAIL='systemctl*'", "start", 1, "start n1: failed", n1 + "install, " + n1 + enable},
+		{"FAIL='systemctl*'", "restart", 1, "", n1 + "systemctl restart holdfast"},
+		{"FAIL='health*'", "restart", 1, "restart n1: failed", n1 + restart},
+		{"FAIL='*/n2' CODE=69", "check", 69, "check n2: ", check1 + ", " + check2},
+		{"OLD=69", "refused old", 1, "cannot confirm that n1", check1 + ", " + ask1 + "old"},
+
+		// No host is contacted unless all arguments are valid.
+		{"", "", 64, "^Usage", ""},
+		{"", "push --help", 0, "n2 on fd00::2", ""},
+		{"", "stop", 64, "unknown command", ""},
+		{"", "push n1 10.0.0.1", 64, "takes any of n1 n2 n3 billing reports", ""},
+		{"", "push ''", 64, "unknown name", ""},
+		{"", "push '*'", 64, "unknown name", ""},
+		{"", "push ../certs", 64, "unknown name", ""},
+		{"", "push n1 reports", 64, "add --host", ""},
+		{"", "push n1 --host other", 64, "one client", ""},
+		{"", "push --host other", 64, "one client", ""},
+		{"", "push reports --host -v", 64, "needs a host", ""},
+		{"", "push reports --host a --host b", 64, "one host", ""},
+		{"", "push --user app", 64, "needs the names", ""},
+		{"", "push n1 --to dir", 64, "no flag --to", ""},
+		{"", "restart n1 billing", 64, "unknown name", ""},
+		{"", "restart ''", 64, "unknown name", ""},
+		{"", "refused missing", 64, "cannot read", ""},
+	} {
+		s.shell(c.code, c.env+" "+script+" "+c.args, c.output, c.calls)
+		if c.code == 0 || c.code == 255 {
+			s.shell(c.code, c.env+" bash "+script+" "+c.args, c.output, c.calls)
+		}
+	}
+}
+
+func TestScriptRemembersClientHosts(t *testing.T) {
+	s := newScriptSite(t)
+	s.shell(1, "FAIL=install "+script+" push reports --host typo", "", "ssh typo, install")
+	s.shell(0, script+" push reports --host web3 --user app", "added", "ssh web3, install --user app")
+	s.shell(0, script+" push reports --host web3", "web3\n$", "ssh web3, install")
+	s.shell(0, script+" push reports", "", "ssh web3, install")
+	s.has("prod/client-hosts", "\nbilling web2\nreports web3\n$")
+
+	s.edit("prod/cluster.yaml", ` *- reports\n`, "")
+	s.setup(0, "", "")
+	s.shell(78, script+" push", "lists reports, which is not a client", "")
+	s.edit("prod/client-hosts", "reports web3", "billing web3 web4")
+	s.shell(78, script+" push", "one line", "")
+}
+
+func TestScriptFindsItsDirectory(t *testing.T) {
+	s := newScriptSite(t)
+	const calls = "ssh 10.0.0.1, install"
+	s.shell(0, `mv prod "it's moved"; cd host; "../it's moved/cluster.sh" push n1`, "", calls)
+	s.shell(0, `cd "it's moved"; sh cluster.sh push n1`, "", calls)
+	s.shell(0, `ln -s "../it's moved/cluster.sh" bin/prod; prod push n1`, "", calls)
+	s.shell(78, `cp bin/prod alone; ./alone push n1`, "keep this script in the directory", "")
+	s.shell(78, `rm -r "it's moved/nodes/n1"; prod push n1`, "missing or incomplete", "")
+}
+
+func TestScriptRefusesChangedSources(t *testing.T) {
+	s := newScriptSite(t)
+	for _, source := range []string{"prod/cluster.yaml", "prod/access.yaml"} {
+		s.edit(source, `\n`, "\r\n")
+		s.shell(78, script+" start", `run "holdfast setup prod"`, "")
+		s.setup(0, "", "wrote "+script)
+		s.shell(0, script+" push n1", "", "ssh 10.0.0.1, install")
+	}
+
+	// The script that is kept for its edits must not send a key to a node's former host.
+	s.edit(script, `\z`, "# mine\n")
+	s.setup(0, "--peers n1=10.0.0.8 --reissue n1", "kept your")
+	s.shell(78, script+" push n1", "has changed", "")
+	s.shell(0, script+pendingSuffix+" push n1", "", "ssh 10.0.0.8, install")
+}
+
+func TestSetupReplacesOnlyItsOwnScript(t *testing.T) {
+	onEachSite(t, func(s site) {
+		s.setup(0, "", "")
+		s.has(script, `\nn3 10.0.0.3 10.0.0.3:7422\n`)
+		s.setup(0, "", "^nothing has changed")
+		generated := s.read(script)
+
+		// Another release's script, and one that a copy has given other line endings or another mode.
+		otherRelease := addChecksum("#!/bin/sh" + checksumPlaceholder)
+		for _, text := range []string{otherRelease, strings.ReplaceAll(generated, "\n", "\r\n"), generated} {
+			s.check(os.WriteFile(script, []byte(text), 0))
+			s.check(os.Chmod(script, 0o600))
+			s.setup(0, "", "^wrote "+script+".*\nnothing else has changed")
+			if s.read(script) != generated {
+				s.Errorf("%.40q was not replaced", text)
+			}
+		}
+
+		for _, mine := range []string{generated + "# mine\n", "push() { :; }\n", ""} {
+			s.check(os.WriteFile(script, []byte(mine), 0))
+			s.setup(0, "", "kept your "+script)
+			if s.read(script) != mine || s.read(script+pendingSuffix) != generated {
+				s.Errorf("%.40q was replaced, or the new script is not beside it", mine)
+			}
+		}
+		s.check(os.Remove(script))
+		s.check(os.Mkdir(script, 0o700))
+		s.setup(0, "", "kept your "+script)
+
+		s.check(os.Remove(script))
+		s.check(os.WriteFile("other", []byte(generated), 0o700))
+		s.check(os.Symlink("../other", script))
+		s.setup(0, "--clients more", "kept your "+script)
+		if s.read("other") != generated {
+			s.Error("the target of a link has changed")
+		}
+
+		for range 2 { // with and without a pending version
+			s.check(os.Remove(script))
+			s.setup(0, "", "^wrote "+script)
+			if !missing(script + pendingSuffix) {
+				s.Error("the pending version is left")
+			}
+		}
+	})
+}
+
+func TestCksum(t *testing.T) {
+	for _, size := range []int{0, 1, 255, 256, 70000} {
+		data := bytes.Repeat([]byte("\xffa\n"), size)[:size]
+		cmd := exec.Command("cksum")
+		cmd.Stdin = bytes.NewReader(data)
+		want, err := cmd.Output()
+		if got := cksum(data) + "\n"; err != nil || got != string(want) {
+			t.Errorf("%d bytes: got %q, want %q (error: %v)", size, got, want, err)
+		}
+	}
+}
