@@ -27,18 +27,16 @@ const (
 	newDisk = "mkdir -p /var/lib/holdfast; mount -t tmpfs disk /var/lib/holdfast\n"
 )
 
-// startRecoveryHosts sets up a cluster as the manual does, acquires the key "long" and saves the backup locks.tar. It
-// returns the definitions that the manual's examples need.
-func startRecoveryHosts(t *testing.T) (h *hosts, shell string) {
-	h = startHosts(t, 1, 2, 3, 9)
+// startRecoveryHosts sets up a cluster as the manual does, acquires the key "long" and saves the backup locks.tar.
+func startRecoveryHosts(t *testing.T) *hosts {
+	h := startHosts(t, 1, 2, 3, 9)
 	for _, host := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
 		h.on(host, 0, "", newDisk)
 	}
 	start := shellBlocks(t, "setup.md", "Start the nodes")[0]
 	h.expect(0, "", shellBlocks(t, "setup.md", "Write the files")[0]+start)
 	h.expect(0, "", asOps+"holdfast acquire long --lease 7h -o json >grant; holdfast snapshot save locks.tar")
-	functions, _, _ := strings.Cut(start, "start n1")
-	return h, asOps + functions + shellBlocks(t, "setup.md", "Change the cluster")[0]
+	return h
 }
 
 // TestRecoveryPage follows the recovery page on a bad day: the data directories are mount points, the survivor has
@@ -50,7 +48,7 @@ func TestRecoveryPage(t *testing.T) {
 	}
 	const page = "recovery.md"
 	const n1, n2, n3 = "10.0.0.1", "10.0.0.2", "10.0.0.3"
-	h, shell := startRecoveryHosts(t)
+	h := startRecoveryHosts(t)
 	noSecondHolder := func() {
 		t.Helper()
 		h.expect(75, "", asOps+"holdfast acquire long --wait 2s")
@@ -89,15 +87,15 @@ done`)
 	steps := shellBlocks(t, page, survivor)
 	h.expect(0, "", "echo settings: >>prod/cluster.yaml")
 	h.expect(0, "", recoverySettings(t, "Keep clients out")+recoverySettings(t, survivor))
-	h.expect(0, `(?s)with 1 lock.*until 7h0m0s.*n1 +leader`, shell+steps[0])
+	h.expect(0, `(?s)with 1 lock.*until 7h0m0s.*n1 +leader`, asOps+steps[0])
 	h.expect(69, "1 instead of 3", asOps+inlineCommand(t, page, "Lost quorum", "--expect-voters")+noWait)
-	h.expect(0, `\nlong `, shell+steps[1])
+	h.expect(0, `\nlong `, asOps+steps[1])
 	for _, host := range []string{n1, n2, n3} {
 		h.on("10.0.0.9", 7, "", "curl "+host+":7420")
 		h.on("10.0.0.9", 7, "", "curl "+host+":7423")
 	}
 
-	h.expect(0, "", shell+"sed -i '/-addr: 127/d' prod/cluster.yaml\n"+shellBlocks(t, page, "Let clients in")[0])
+	h.expect(0, "", asOps+"sed -i '/-addr: 127/d' prod/cluster.yaml\n"+shellBlocks(t, page, "Let clients in")[0])
 	for _, host := range []string{n1, n2, n3} {
 		h.expect(0, "", asOps+"holdfast ping --endpoints "+host)
 	}

@@ -14,7 +14,6 @@ import (
 // machine that is off and still has its old data.
 type recoveryRun struct {
 	*hosts
-	shell string
 	steps map[int]string // 6 is "Let clients in"
 }
 
@@ -28,10 +27,10 @@ done | jq -rs 'map(select(.role == "leader")) | (select(map(.cluster_id) | uniqu
 
 func startRecoveryRun(t *testing.T) *recoveryRun {
 	const page, survivor = "recovery.md", "Recover from one survivor"
-	h, shell := startRecoveryHosts(t)
+	h := startRecoveryHosts(t)
 	blocks := shellBlocks(t, page, survivor)
 	inspect := strings.NewReplacer("DATA-DIR", "/var/lib/holdfast").Replace(inlineCommand(t, page, survivor, "holdfast inspect"))
-	r := &recoveryRun{h, shell, map[int]string{
+	r := &recoveryRun{h, map[int]string{
 		1: "for host in 10.0.0.1 10.0.0.2; do ssh $host systemctl disable --now holdfast; done",
 		2: "ssh 10.0.0.1 " + inspect + "; holdfast snapshot inspect locks.tar",
 		3: recoverySettings(t, "Keep clients out") + recoverySettings(t, survivor),
@@ -59,7 +58,7 @@ func (r *recoveryRun) follow(steps ...int) {
 
 func (r *recoveryRun) run(script string) {
 	r.t.Helper()
-	r.expect(0, "", r.shell+script)
+	r.expect(0, "", asOps+script)
 	r.expect(0, "^$", secondHolders)
 }
 
@@ -68,19 +67,19 @@ var statusWait = regexp.MustCompile(`--wait \d+m`)
 // fails runs a script that must fail, without waiting minutes for that.
 func (r *recoveryRun) fails(script string, code int, message string) {
 	r.t.Helper()
-	r.expect(code, message, r.shell+statusWait.ReplaceAllString(script, "--wait 1s"))
+	r.expect(code, message, asOps+statusWait.ReplaceAllString(script, "--wait 1s"))
 	r.expect(0, "^$", secondHolders)
 }
 
 func (r *recoveryRun) eventually(code int, pattern, script string) {
 	r.t.Helper()
-	Eventually(r.t, func() error { return r.try(code, pattern, r.shell+script) })
+	Eventually(r.t, func() error { return r.try(code, pattern, asOps+script) })
 }
 
 // bootOldNode starts n3 with its old data, whatever its settings have become.
 func (r *recoveryRun) bootOldNode() {
 	r.t.Helper()
-	r.run("ssh $n3 'systemctl stop holdfast; HOLDFAST_DATA_DIR=/var/lib/holdfast systemctl start holdfast'")
+	r.run("ssh 10.0.0.3 'systemctl stop holdfast; HOLDFAST_DATA_DIR=/var/lib/holdfast systemctl start holdfast'")
 }
 
 // replaceOldNode does what the status and the page say about an outdated node.
@@ -123,8 +122,8 @@ func bootOldNodeAfter(last int) func(*recoveryRun) {
 	}
 }
 
-const startAll = "holdfast setup prod && start n1 10.0.0.1 && start n2 10.0.0.2 && start n3 $n3\n"
-const stopAll = "for host in 10.0.0.1 10.0.0.2 $n3; do ssh $host systemctl stop holdfast; done"
+const startAll = "holdfast setup prod && prod/cluster.sh start\n"
+const stopAll = "for host in 10.0.0.1 10.0.0.2 10.0.0.3; do ssh $host systemctl stop holdfast; done"
 
 // recoverySlips lacks only the slips under "What no node can detect".
 var recoverySlips = map[string]func(*recoveryRun){
@@ -138,7 +137,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"repeat-4": func(r *recoveryRun) {
 		r.follow(1, 2, 3, 4)
 		r.fails(r.steps[4], 70, `(?s)holdfast: cluster ID \w+, last write .* 1 lock, longest lease 7h.*recovered: cluster ID .* 1 lock.*start the node with it`)
-		r.run("start n1 10.0.0.1")
+		r.run("prod/cluster.sh start n1")
 		r.follow(5, 6)
 	},
 	"repeat-4-with-another-name": func(r *recoveryRun) {
@@ -147,7 +146,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 		r.chooseAnotherName()
 		r.fails(r.steps[4], 69, `(?s)recovered is a data directory too.*n2 at 10.0.0.2:7421 is running in cluster ID \w+, with the leader.*do not start it`)
 		r.eventually(69, "node n1 was recovered as a second cluster.*the data directory that it last used", "holdfast status")
-		r.run("sed -i s/second/recovered/ prod/cluster.yaml; holdfast setup prod && push n1 10.0.0.1 && restart 10.0.0.1")
+		r.run("sed -i s/second/recovered/ prod/cluster.yaml; holdfast setup prod && prod/cluster.sh push n1 && prod/cluster.sh restart n1")
 		r.follow(6)
 	},
 	"repeat-4-on-another-survivor": func(r *recoveryRun) {
@@ -169,7 +168,7 @@ var recoverySlips = map[string]func(*recoveryRun){
 		r.fails(r.steps[4], 69, "")
 		r.eventually(69, "if /var/lib/holdfast/recovered is from a recovery .* set --data-dir to it", "holdfast status")
 		r.follow(3)
-		r.run("holdfast setup prod && push n1 10.0.0.1 && restart 10.0.0.1")
+		r.run("holdfast setup prod && prod/cluster.sh push n1 && prod/cluster.sh restart n1")
 		r.follow(5, 6)
 	},
 	"skip-4": func(r *recoveryRun) {
@@ -192,10 +191,10 @@ var recoverySlips = map[string]func(*recoveryRun){
 	"start-before-4-without-join-only": func(r *recoveryRun) {
 		r.follow(1, 2, 3)
 		// The empty cluster would grant the key, but its clients are kept out.
-		r.expect(0, "", r.shell+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
+		r.expect(0, "", asOps+"sed -i /join-only/d prod/cluster.yaml\n"+startAll+"holdfast status --wait 1m --expect-voters 3")
 		r.expect(0, "^free at n", secondHolders)
 		r.on("10.0.0.9", 7, "", "curl 10.0.0.1:7420 10.0.0.2:7420 10.0.0.3:7420")
-		r.expect(70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`, r.shell+r.steps[4])
+		r.expect(70, `(?s)holdfast: cluster ID .* 1 lock, longest lease 7h.*recovered: cluster ID .* 0 locks.*stop all nodes`, asOps+r.steps[4])
 		r.run(stopAll)
 		r.chooseAnotherName()
 		r.follow(4, 5, 6)

@@ -69,31 +69,30 @@ func (p procedure) example(t *testing.T) string {
 var setupProcedures = []procedure{
 	{"setup.md", "Write the files", "cp -r prod/clients/ops outdated"},
 	{"setup.md", "Start the nodes", `
-ssh 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
+console 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
 	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},
 	{"setup.md", "Connect a client", `
 ssh app@10.0.0.9 '. /etc/holdfast/clients/billing/holdfast.env
 	holdfast lock billing/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & job=$!
 until holdfast locks | grep billing/job; do sleep 0.1; done`},
-	{"setup.md", "Change the cluster", ""},
 	{"setup.md", "Add, change or remove a client", `
-cp -r prod/clients/reports leaked; cp -r prod colleague; if refused leaked; then exit 1; fi
+cp -r prod/clients/reports leaked; cp -r prod colleague; grep -x 'reports 10.0.0.9' prod/client-hosts
 ssh app@10.0.0.9 '. /etc/holdfast/clients/reports/holdfast.env
 	holdfast lock reports/job --lease 30s -- sh -c "until [ -e finish ]; do sleep 0.1; done"' & revoked_job=$!
 until holdfast locks | grep reports/job; do sleep 0.1; done`},
 	{"security.md", "Revoke a client's credentials", `
 rm -r old; holdfast setup colleague --clients late; mkdir laptop; mv colleague laptop/prod
-(cd laptop; push n1 10.0.0.1 2>&1) | grep 'nothing was installed'
+laptop/prod/cluster.sh push 2>&1 | grep 'nothing was installed'
 for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
 	{"setup.md", "Change the nodes' settings", ""},
 	{"security.md", "Rotate certificates", `
 holdfast leader transfer n3
-ssh 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
+console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
 	{"operations.md", "Move a node", `
 holdfast member list | grep 'n3 .* yes .* 10.0.0.7:7421'
-ssh 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
+console 10.0.0.7 'ip link del eth0; kill -9 $(cat service.pid)'`},
 	{"operations.md", "Replace a lost node", `
 . prod/clients/ops/holdfast.env; holdfast status | grep 10.0.0.8:7423
 grep 64MiB 10.0.0.8/etc/holdfast/holdfast.yaml; grep 999 10.0.0.1/etc/holdfast/holdfast.yaml`},
@@ -103,9 +102,7 @@ holdfast status --wait 1m --expect-voters 3`},
 	{"operations.md", "Add nodes", `
 touch 10.0.0.9/home/finish; wait $job; wait $revoked_job; holdfast history billing/job`},
 	{"setup.md", "Add a shard", `
-for i in 1 2 3; do
-	scp -r prod2/nodes/m$i 10.0.0.1$i:; ssh 10.0.0.1$i "holdfast install m$i && systemctl enable --now holdfast"
-done
+prod2/cluster.sh check # in the environment of prod
 . prod2/clients/ops/holdfast.env; holdfast status --wait 1m --expect-voters 3
 . prod/clients/ops/holdfast.env; holdfast ping --cluster-name prod2 --endpoints 10.0.0.11,10.0.0.12,10.0.0.13`},
 }
@@ -116,28 +113,25 @@ func followSetupProcedures(t *testing.T, h *hosts) {
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t)+"[ $? = 0 ]\n"+p.then+"\n") // sh -e ignores a failure before &&
 	}
-	shard := len(blocks) - 1 // it needs none of the shell's definitions
-	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`,
-		strings.Join(blocks[:shard], nextPart))
+	h.expect(0, `(?s)\nlocked\n.*replaced n3.*added n4.*\nbilling/job [^\n]* released\n`, strings.Join(blocks, nextPart))
 	h.expect(0, "^$", "find 10.*/home -name key.pem")
-	h.expect(0, "", blocks[shard])
+	h.expect(0, "Accepted publickey for root", "cat 10.0.0.1/home/sshd.log")
 }
 
 // TestSetupPageStopsAtAFailure lets each step of each example fail for good, in a shell without -e like the reader's.
 func TestSetupPageStopsAtAFailure(t *testing.T) {
 	t.Parallel()
-	const tools = `echo 0 >count; failing=0 # the count is in a file, because some steps run in subshells
-step() {
-	read count <count; count=$((count + 1)); echo $count 1<>count
-	echo $*; [ $failing = 0 ] || [ $count -lt $failing ]
-}
-ls() { :; }; tar() { :; } # see TestPushDeletesOnlyItsCopy
-holdfast() { step holdfast "$@" && case "$*" in *old/cert.pem*) return 77 ;; esac; }
-for tool in ssh scp rm cp mkdir; do eval "$tool() { step $tool \"\$@\"; }"; done
-sleep() { [ $count -lt 1000 ] || exit 0; }
+	const tools = `echo 0 >count; export failing=%d
+for tool in holdfast ssh rm cp mkdir; do eval "$tool() { ./step $tool \"\$@\"; }"; done
 `
-	dir, definitions := t.TempDir(), ":\n"
+	const step = `#!/bin/sh
+read count <count; count=$((count + 1)); echo $count >count
+echo $0 $*; [ $failing = 0 ] || [ $count -lt $failing ]
+`
+	dir := t.TempDir()
 	runTool(t, "install", "-D", "/dev/null", dir+"/prod/clients/ops/holdfast.env")
+	runTool(t, "sh", "-c", `cd "$0" && printf %s "$1" >step && chmod +x step && mkdir prod2 &&
+ln step prod/cluster.sh && ln step prod2/cluster.sh`, dir, step)
 	var blocks []string
 	for _, p := range setupProcedures {
 		blocks = append(blocks, p.example(t))
@@ -147,8 +141,7 @@ sleep() { [ $count -lt 1000 ] || exit 0; }
 	}
 	for _, block := range blocks {
 		run := func(failing int) (steps []string, err error) {
-			const script = "%s{\n%s} >/dev/null\necho 0 >count; failing=%d\n%s"
-			shell := exec.Command("/bin/sh", "-c", fmt.Sprintf(script, tools, definitions, failing, block))
+			shell := exec.Command("/bin/sh", "-c", fmt.Sprintf(tools, failing)+block)
 			shell.Dir = dir
 			out, err := shell.Output()
 			return slices.Collect(strings.Lines(string(out))), err
@@ -159,47 +152,8 @@ sleep() { [ $count -lt 1000 ] || exit 0; }
 		}
 		for i, step := range all {
 			steps, err := run(i + 1)
-			if rest := slices.Compact(steps[i:]); err == nil || len(rest) > 1 {
+			if rest := steps[i:]; err == nil || len(rest) > 1 {
 				t.Errorf("after %q fails, the example runs %q and ends with error %v", step, rest[1:], err)
-			}
-		}
-		if strings.Contains(block, "() {") {
-			definitions += block
-		}
-	}
-}
-
-// TestPushDeletesOnlyItsCopy runs the manual's push against a host whose home and temporary directory have other files.
-func TestPushDeletesOnlyItsCopy(t *testing.T) {
-	t.Parallel()
-	const prepare = `mkdir -p prod/certs prod/nodes/n1 prod/clients/ops host/n1 host/my "host/my tmp"
-touch prod/certs/ca-key.pem prod/certs/n1-key.pem prod/nodes/n1/holdfast.env host/n1/mine "host/my tmp/mine"
-ln -s ../../certs/n1-key.pem prod/nodes/n1/key.pem; chmod 755 prod/nodes/n1
-sudo='sudo() {
-	find "$TMPDIR"/tmp.* -prune ! -perm 700 # other users of the host must not reach the copy
-	[ -e "$3/key.pem" ] || return 9; shift 3; echo install "$@"; return ${code:-0}
-}'
-ssh() ( [ "$1" = host ] || exit 255; echo connect; shift; cd host; TMPDIR="$PWD/${tmp:-my tmp}" sh -c "$sudo; $*" )
-before=$(find . | sort)
-`
-	const check = `; echo exit $?; [ "$(find . | sort)" = "$before" ] || find .`
-	const unsent = `exit [1-9]\d*`
-	functions, _, _ := strings.Cut(shellBlocks(t, "setup.md", "Start the nodes")[0], "start n1")
-	for call, want := range map[string]string{
-		"push n1 host --user app":           "connect\ninstall --user app\nexit 0",
-		"export code=78; push n1 host":      "connect\ninstall\nexit 78",
-		"tmp=missing; push n1 host":         "connect\nexit 1",
-		"tar() { echo cut; }; push n1 host": "connect\nexit [12]",
-
-		"push": unsent, "push n1": unsent, "push n1 ''": unsent, "push '' host": unsent, "push n9 host": unsent,
-		"push . host": unsent, "push .. host": unsent, "push '*' host": unsent, "push ca-key.pem host": unsent,
-	} {
-		for _, name := range []string{"sh", "bash"} {
-			shell := exec.Command(name, "-c", prepare+functions+call+check)
-			shell.Dir = t.TempDir()
-			out, err := shell.Output()
-			if err != nil || !regexp.MustCompile("^"+want+"\n$").Match(out) {
-				t.Errorf("%s in %s: got %q and error %v, want %q", call, name, out, err, want)
 			}
 		}
 	}
@@ -249,7 +203,7 @@ func addSecuredShard(t *testing.T, h *hosts) {
 	for shard, only := range map[string]uint64{"prod": before, "prod2": moved} {
 		Eventually(t, func() error { return h.try(0, fmt.Sprintf(`^\S+ +%d .*\n$`, only), history, shard, key) })
 	}
-	h.expect(0, "", "for i in 1 2 3; do ssh 10.0.0.1$i 'kill -9 $(cat service.pid)'; done")
+	h.expect(0, "", "for i in 1 2 3; do console 10.0.0.1$i 'kill -9 $(cat service.pid)'; done")
 }
 
 // checkCredentials runs the checks of the security page before and after a renewal and a revocation reach the nodes.
@@ -276,11 +230,16 @@ cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
 	for _, c := range checks {
 		h.expect(c.before, "", c.script)
 	}
+	const impatient = `mkdir -p impatient; ln -sf /bin/true impatient/sleep; PATH=$PWD/impatient:$PATH `
+	h.expect(77, "check n1: ", impatient+"prod/cluster.sh refused old")
+
+	// The directories also work without the script.
 	h.expect(0, "", `push() { scp -r prod/nodes/$1 $2:; ssh $2 holdfast install $1; }
 push n1 10.0.0.1; push n2 10.0.0.2; push n3 10.0.0.8; push n4 10.0.0.4`)
 	for _, c := range checks {
 		Eventually(t, func() error { return h.try(c.after, "", c.script) })
 	}
+	h.expect(1, "cannot confirm that n1", impatient+"prod/cluster.sh refused new")
 }
 
 // restartInTurn follows the rolling restart on the hosts of n1 to n3. Its check must fail while any of them is left.
@@ -299,7 +258,7 @@ func restartInTurn(t *testing.T, h *hosts, nodes ...string) {
 // noWait overrides the --wait of a check that is expected to fail.
 const noWait = " --wait 0s"
 
-// TestSecuredSetup runs the set-up page as it is written, and then the manual's procedures on its nodes.
+// TestSecuredSetup runs the set-up page as it is written, over OpenSSH, and then the manual's procedures on its nodes.
 func TestSecuredSetup(t *testing.T) {
 	t.Parallel()
 	if !inNetworkNamespace(t) {
@@ -307,6 +266,7 @@ func TestSecuredSetup(t *testing.T) {
 	}
 	const n1, n2 = "10.0.0.1", "10.0.0.2"
 	h := startHosts(t, 1, 2, 3, 4, 8, 9, 11, 12, 13)
+	h.startSSH()
 	followSetupProcedures(t, h)
 	addSecuredShard(t, h)
 	checkCredentials(t, h)
