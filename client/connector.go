@@ -267,6 +267,7 @@ func (n *connector) dial(t target) {
 		node = nc.term.node
 		err = n.use(nc)
 	} else {
+		n.finder.SetMoved(t, false)
 		n.recordAttempt(t, identity{})
 	}
 	n.finder.DialEnded(t, node)
@@ -300,7 +301,7 @@ func (n *connector) leaveMembers(nc *nodeConn) {
 	atEndpoint := slices.ContainsFunc(c.sessions, func(s *session) bool { return n.addrs.isEndpoint(s.addr) })
 
 	moved := n.verifier.replaces(nc.peer) && !atEndpoint
-	n.finder.EndpointAnswered(nc.addr, moved)
+	n.finder.SetMoved(nc.addr, moved)
 	if moved {
 		// Draining would leave the acquires in the queues of the previous cluster.
 		for _, s := range atMembers {

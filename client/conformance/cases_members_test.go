@@ -138,7 +138,7 @@ var memberCases = []testCase{
 	}},
 	{"members:endpoint-is-moved-during-an-election", func(c *trial) {
 		balancer, leader, a := c.waitingAtMember()
-		balancer.Reroute(accepting, otherID, term(1, 0xc), leaderless)
+		balancer.Reroute(accepting, otherID, term(1, 0xc), leaderless, func(c *script.Config) { c.Standby = false })
 		c.await("the end of the session with the previous cluster", leader.Requests("A")[0].Session.Ended)
 		time.Sleep(1500 * time.Millisecond) // past the time at which members are dialed
 		c.require(len(leader.Requests("A")) == 1, "the client returned to the previous cluster")

@@ -29,7 +29,7 @@ type Address struct {
 
 	node     uint64 // the process that last answered here; 0 if none has identified itself
 	dialing  bool
-	moved    bool          // see Finder.EndpointAnswered
+	moved    bool          // see Finder.SetMoved
 	failures int           // since a leader last served a call
 	retryAt  time.Duration // the end of the backoff
 	mostIPs  int           // at index 0: the most addresses that the name has had

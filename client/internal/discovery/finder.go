@@ -163,14 +163,12 @@ func (f *Finder) DialEnded(t Target, node uint64) {
 	a.dialing = false
 	if node != 0 {
 		a.node = node
-	} else {
-		a.moved = false
 	}
 }
 
-// EndpointAnswered reports whether a handshake shows that the endpoint t has been moved to another cluster. If so, no
-// member is dialed until it fails or answers otherwise, or until a leader lists the members again.
-func (f *Finder) EndpointAnswered(t Target, moved bool) {
+// SetMoved reports whether the latest handshake shows that the endpoint t has been moved to another cluster. No member is
+// dialed while that holds for any endpoint, or until a leader lists the members again.
+func (f *Finder) SetMoved(t Target, moved bool) {
 	if a := f.addresses.find(t); a != nil {
 		a.moved = moved
 	}

@@ -265,15 +265,14 @@ func TestMembers(t *testing.T) {
 		}
 	})
 	for event, happen := range map[string]func(*driver){
-		"fails":    func(d *driver) { d.DialEnded(at("a"), 0) },
-		"returns":  func(d *driver) { d.EndpointAnswered(at("a"), false) },
+		"returns":  func(d *driver) { d.SetMoved(at("a"), false) },
 		"is taken": func(d *driver) { d.Members([]string{"b"}) },
 	} {
 		searching(t, "not until a moved endpoint "+event, "a", func(d *driver) {
 			d.Members([]string{"b"})
 			d.expect(0, "dial a")
-			d.EndpointAnswered(at("a"), true)
-			d.DialEnded(at("a"), 1)
+			d.SetMoved(at("a"), true)
+			d.DialEnded(at("a"), 0)
 			d.now += time.Minute
 			d.expect(0, "dial a")
 			happen(d)

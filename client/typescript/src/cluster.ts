@@ -161,8 +161,8 @@ export class Cluster {
     // A lookup or a TCP connect keeps the process alive. With no caller waiting, leave gaps in which it can exit.
     const unattended = this.#search !== undefined && status.deadline === Infinity && this.#sessions.overdue.length === 0;
     // A slow lookup cannot be cancelled and may outlast a lease, so keep dialing meanwhile. No slow name is looked up
-    // again before the next gap, or overlapping lookups would leave none.
-    const awaitsLookup = unattended && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
+    // again before the next gap, or overlapping lookups would leave none. The same goes for refills.
+    const awaitsLookup = (unattended || !this.#search) && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
     // A member may be unreachable, so keep dialing while one is tried too. Likewise, slow members wait for the next gap.
     const awaitsMember = unattended && this.#finder.addresses.some(({ member, dialing }) => member && dialing);
     if (awaitsMember) status.postponed = [...this.#hosts].filter(([, { dialMs }]) => dialMs > SLOW_DIAL_MS).map(([name]) => name);
@@ -244,6 +244,7 @@ export class Cluster {
       await this.#use(session, host);
     } catch (error) {
       if (!session?.supervisor) session?.retire();
+      if (!session && !searchEnded?.aborted) this.#finder.setMoved(target, false);
       host.outcomes[target.index] = { peer: handshake?.session?.peer, error };
       this.config.observer.log("debug", () => `${target.name}: ${messageOf(error)}`);
       if (this.#hopeless()) this.#wake();
@@ -267,7 +268,7 @@ export class Cluster {
     const atEndpoint = open.some((each) => this.#hosts.get(each.route.target.name)?.endpoint);
 
     const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
-    this.#finder.endpointAnswered(route.target, otherCluster && !atEndpoint);
+    this.#finder.setMoved(route.target, otherCluster && !atEndpoint);
     if (peer && otherCluster && !atEndpoint) {
       // Retiring would leave the acquires in the queues of the previous cluster.
       for (const each of atMembers) each.close(new Error(`the endpoint ${route.address.name} belongs to ${describe(peer)}`));

@@ -125,7 +125,7 @@ describe("a process whose connection attempts hang", { concurrency: true }, () =
     await client.close();`));
 });
 
-describe("a closed client whose lookups hang", { concurrency: true }, () => {
+describe("a client whose lookups hang", { concurrency: true }, () => {
   /** Runs code with these names as endpoints. A lookup finds the leader, until the code replaces `answer`. */
   function withNames(leader, names, code) {
     const port = leader.endpoints[0].split(":")[1];
@@ -182,6 +182,17 @@ describe("a closed client whose lookups hang", { concurrency: true }, () => {
         setTimeout(reject, 900 + 130 * parseInt(name), new Error("EAI_AGAIN")); // keeps the process alive, as a lookup does
       });
       await client.close();`);
+  });
+
+  it("lets a process exit that is connected to a member, and keeps trying its endpoints", async (t) => {
+    const [{ leader }, { leader: next }] = await Promise.all([start(t), start(t)]);
+    leader.members = next.endpoints;
+    leader.on.F = leader.on.X = () => leader.hangUp(Infinity);
+    next.on.X = (request) => next.grant(request);
+    await withNames(leader, Array.from({ length: 6 }, (_, i) => `${i}.test`), `
+      await client.ping();
+      answer = (name) => new Promise((_, reject) => setTimeout(reject, 3000 + 600 * parseInt(name), new Error("EAI_AGAIN")));
+      await client.withLock("k", { waitMs: 30_000 }, () => undefined);`);
   });
 });
 

@@ -18,7 +18,7 @@ var clientMutants = []mutant{
 		"n.verifier.replaces(nc.peer) && !atEndpoint", "false && !atEndpoint",
 		"./client/conformance", "TestConformance/members:endpoint-is-moved"},
 	{"the members of the previous cluster are dialed", "client/connector.go",
-		"n.finder.EndpointAnswered(nc.addr, moved)", "",
+		"n.finder.SetMoved(nc.addr, moved)", "",
 		"./client/conformance", "TestConformance/members:endpoint-is-moved-during-an-election"},
 	{"a member's redirect makes an ordinary address", "client/connector.go",
 		"n.addrs.isMember(from) && n.addrs.isMember(target{Name: moved.leader})", "false",

@@ -45,7 +45,7 @@ export class Address implements Target {
   /** The process that last answered here. */
   node = 0n;
   dialing = false;
-  /** See Finder.endpointAnswered. */
+  /** See Finder.setMoved. */
   moved = false;
   /** Since a leader last served a call. */
   failures = 0;

@@ -128,14 +128,13 @@ export class Finder {
     if (!address) return;
     address.dialing = false;
     if (node !== 0n) address.node = node;
-    else address.moved = false;
   }
 
   /**
-   * A handshake has shown whether an endpoint has been moved to another cluster. If so, no member is dialed until it fails
-   * or answers otherwise, or until a leader lists the members again.
+   * Whether the latest handshake shows that an endpoint has been moved to another cluster. No member is dialed while that
+   * holds for any endpoint, or until a leader lists the members again.
    */
-  endpointAnswered(target: Target, moved: boolean): void {
+  setMoved(target: Target, moved: boolean): void {
     const address = this.#book.find(target);
     if (address) address.moved = moved;
   }

@@ -137,6 +137,8 @@ class Connector:
             record.note(link.peer if link else Identity(), error)
             self._fail_if_hopeless()
         finally:
+            if link is None:
+                self.finder.set_moved(target, False)
             self.finder.dial_ended(target, link.term.node if link else 0)
             if self.finder.searching:
                 self.finder.failed(target, self.scheduler.now())
@@ -160,7 +162,7 @@ class Connector:
         at_endpoint = any(self.finder.is_endpoint(each.target) for each in self.sessions.open)
 
         moved = self.sessions.cluster.id != 0 and self._is_new(link.peer) and not at_endpoint
-        self.finder.endpoint_answered(link.target, moved)
+        self.finder.set_moved(link.target, moved)
         if moved:
             for each in at_members:  # retiring would leave the acquires in the queues of the previous cluster
                 each.close(Unavailable(f"the endpoint {link.address} belongs to {link.peer}"))

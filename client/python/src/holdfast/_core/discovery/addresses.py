@@ -51,7 +51,7 @@ class Address:
     ip: IP | None = None  # as of the latest lookup
     node: int = 0  # the process that last answered here
     dialing: bool = False
-    moved: bool = False  # see Finder.endpoint_answered
+    moved: bool = False  # see Finder.set_moved
     failures: int = 0  # since a leader last served a call
     retry_at: float = -math.inf  # the end of the backoff
     most_ips: int = 1  # at position 0: the most addresses that the name has had

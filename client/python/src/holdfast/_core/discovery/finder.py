@@ -110,13 +110,11 @@ class Finder:
         if address := self.addresses.find(target):
             address.dialing = False
             address.node = node or address.node
-            if not node:
-                address.moved = False
 
-    def endpoint_answered(self, target: Target, moved: bool) -> None:
-        """A handshake has shown whether an endpoint has been moved to another cluster.
+    def set_moved(self, target: Target, moved: bool) -> None:
+        """Whether the latest handshake shows that an endpoint has been moved to another cluster.
 
-        If so, no member is dialed until it fails or answers otherwise, or until a leader lists the members again.
+        No member is dialed while that holds for any endpoint, or until a leader lists the members again.
         """
         if address := self.addresses.find(target):
             address.moved = moved

@@ -29,7 +29,7 @@ final class AddressBook {
         /** The process that last answered here, or 0 if none has identified itself. */
         long node;
         boolean dialing;
-        /** See {@link Finder#endpointAnswered}. */
+        /** See {@link Finder#setMoved}. */
         boolean moved;
         /** Since a leader last served a call. */
         int failures;

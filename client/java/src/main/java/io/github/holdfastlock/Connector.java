@@ -219,7 +219,7 @@ final class Connector extends Task {
     void leaveMembers(Link link) {
         boolean atEndpoint = engine.sessions.open.stream().anyMatch(each -> finder.isEndpoint(each.target));
         boolean moved = verifier.cluster.joined() && verifier.isNew(link.peer) && !atEndpoint;
-        finder.endpointAnswered(link.target, moved);
+        finder.setMoved(link.target, moved);
         if (moved) {
             // Retiring would leave the acquires in the queues of the previous cluster.
             for (Link each : sessionsAtMembers()) {

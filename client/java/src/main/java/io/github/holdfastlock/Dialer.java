@@ -213,6 +213,9 @@ final class Dialer extends Task {
 
     private void failed(HoldfastException cause) {
         link.close(cause);
+        if (!answered) {
+            engine.connector.finder.setMoved(address.target, false);
+        }
         if (refill) { // a search that has begun meanwhile must ask the name's current address
             error = new UnavailableException(cause.getMessage());
             finish();

@@ -188,15 +188,14 @@ final class Finder {
         if (address != null) {
             address.dialing = false;
             address.node = node != 0 ? node : address.node;
-            address.moved &= node != 0;
         }
     }
 
     /**
-     * A handshake has shown whether an endpoint has been moved to another cluster. If so, no member is dialed until it
-     * fails or answers otherwise, or until a leader lists the members again.
+     * Whether the latest handshake shows that an endpoint has been moved to another cluster. No member is dialed while
+     * that holds for any endpoint, or until a leader lists the members again.
      */
-    void endpointAnswered(Target target, boolean moved) {
+    void setMoved(Target target, boolean moved) {
         Address address = addresses.find(target);
         if (address != null) {
             address.moved = moved;
