@@ -208,6 +208,25 @@ restart_node() {
 	say "$1 is ready"
 }
 
+# restart NODE... begins with the nodes that are not ready, such as one whose last restart has failed. To stop another
+# node while that one is down could cost the quorum.
+restart() {
+	ready='' unready=''
+	for id; do
+		find_node "$id"
+		code=0
+		remote "$node_host" 'holdfast healthcheck --ready >/dev/null 2>&1' </dev/null || code=$?
+		case $code in
+		0) ready="$ready $id" ;;
+		255) step_failed "$code" "restart $id" ;;
+		*) unready="$unready $id" ;;
+		esac
+	done
+	for id in $unready $ready; do
+		restart_node "$id"
+	done
+}
+
 # status NODE DIRECTORY [FLAG...] asks one node with the certificate in a directory. It trusts only the node's current
 # certificate, and takes no credentials or expectations from the environment, which may be that of another cluster.
 status() {
@@ -320,9 +339,14 @@ start | restart | check)
 	for word; do
 		add_name "$word" "$node_ids"
 	done
-	for id in ${names:-$node_ids}; do
-		"${action}_node" "$id"
-	done
+	if [ "$action" = restart ]; then
+		# shellcheck disable=SC2086 # a list of words
+		restart ${names:-$node_ids}
+	else
+		for id in ${names:-$node_ids}; do
+			"${action}_node" "$id"
+		done
+	fi
 	;;
 refused)
 	check_sources

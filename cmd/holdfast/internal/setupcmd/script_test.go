@@ -26,7 +26,7 @@ log() {
 // scriptTools stand in for the programs that the script calls, here and on the hosts. TestSecuredSetup runs the script
 // with OpenSSH and real nodes.
 var scriptTools = map[string]string{
-	"ssh": `shift 2; log ssh "$1"; shift
+	"ssh": `shift 2; log ssh "$1"; export HOST="$1"; shift
 cd "$SITE/host"; TMPDIR="$PWD/${HOST_TMP:-my tmp}" exec sh -c "$*"`,
 	"id":        `echo "${HOST_UID:-0}"`,
 	"sudo":      `log sudo; exec "$@"`,
@@ -40,7 +40,9 @@ install)
 status)
 	log status "$3" "$5" "${HOLDFAST_SECRET_FILE-}${9%/*}"
 	case $9 in old/*) exit "${OLD:-77}" ;; esac ;;
-*) log "$@" ;;
+healthcheck)
+	log "$@"
+	[ "$HOST" != "${UNREADY-}" ] ;;
 esac`,
 }
 
@@ -83,6 +85,8 @@ func TestScriptCommands(t *testing.T) {
 		billing    = "ssh app@web1, install, ssh web2, install"
 		enable     = "systemctl enable --now holdfast"
 		restart    = "systemctl restart holdfast, healthcheck --ready"
+		probe      = "healthcheck --ready, "
+		probeAll   = n1 + probe + n2 + probe + n3 + probe
 		ask1       = "status prod 10.0.0.1:7422 "
 		ask2       = "status prod [fd00::2]:7422 "
 		ask3       = "status prod c.test:8422 "
@@ -101,7 +105,7 @@ func TestScriptCommands(t *testing.T) {
 		{"", "push billing n2", 0, "", billing + ", " + n2 + "install"},
 		{"HOST_UID=5", "start n1", 0, "", n1 + "sudo, install, " + n1 + "sudo, " + enable},
 		{"", `push --allow-revoked n1 --user="it's \$(a) *"`, 0, "", n1 + "install --allow-revoked --user it's $(a) *"},
-		{"", "restart n3 n1", 0, "", n3 + restart + ", " + n1 + restart},
+		{"", "restart n3 n1", 0, "", n3 + probe + n1 + probe + n3 + restart + ", " + n1 + restart},
 		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + check2 + ", " + check3},
 		{"", "refused old", 0, "", strings.Join([]string{check1, ask1 + "old", check2, ask2 + "old", check3, ask3 + "old"}, ", ")},
 
@@ -111,10 +115,14 @@ func TestScriptCommands(t *testing.T) {
 		{"FAIL=install", "start", 1, "", n1 + "install"},
 		{"HOST_TMP=missing", "push", 1, "", "ssh 10.0.0.1"},
 		{"FAIL='systemctl*'", "start", 1, "start n1: failed", n1 + "install, " + n1 + enable},
-		{"FAIL='systemctl*'", "restart", 1, "", n1 + "systemctl restart holdfast"},
-		{"FAIL='health*'", "restart", 1, "restart n1: failed", n1 + restart},
+		{"FAIL='systemctl*'", "restart", 1, "", probeAll + n1 + "systemctl restart holdfast"},
+		{"FAIL='health*'", "restart", 1, "restart n1: failed", probeAll + n1 + restart},
 		{"FAIL='*/n2' CODE=69", "check", 69, "check n2: ", check1 + ", " + check2},
 		{"OLD=69", "refused old", 1, "cannot confirm that n1", check1 + ", " + ask1 + "old"},
+
+		// No working node is stopped while another is down.
+		{"UNREADY=fd00::2", "restart", 1, "restart n2: failed", probeAll + n2 + restart},
+		{"FAIL='ssh c.test' CODE=255", "restart", 255, "restart n3: ssh failed", n1 + probe + n2 + probe + "ssh c.test"},
 
 		// No host is contacted unless all arguments are valid.
 		{"", "", 64, "^Usage", ""},
