@@ -68,9 +68,11 @@ $nodes
 END
 }
 
-# client_hosts prints the lines of client-hosts without comments and carriage returns.
+# client_hosts prints the lines of client-hosts without comments, carriage returns and byte-order marks.
 client_hosts() {
-	[ ! -e "$dir/client-hosts" ] || awk '{ sub(/[#\r].*/, "") } NF { $1 = $1; print }' "$dir/client-hosts"
+	[ -e "$dir/client-hosts" ] || return 0
+	LC_ALL=C tr '\r' '\n' <"$dir/client-hosts" |
+		LC_ALL=C awk '{ sub(/^\357\273\277/, ""); sub(/#.*/, "") } NF { $1 = $1; print }'
 }
 
 # hosts_of CLIENT
@@ -142,15 +144,19 @@ push_to_host() {
 
 # check_client_hosts refuses the line of a removed client, whose host would get the key of the next client of that name.
 check_client_hosts() {
-	lines=$(client_hosts) || fail 78 "cannot read $dir/client-hosts"
+	[ -e "$dir/client-hosts" ] || return 0
+	# shellcheck disable=SC2094 # both only read it
+	LC_ALL=C tr -d '\000' <"$dir/client-hosts" | cmp -s - "$dir/client-hosts" || # UTF-16 has zero bytes
+		fail 78 "cannot read $dir/client-hosts: it must be readable, and saved as UTF-8"
 	while read -r name host rest; do
 		[ -n "$name" ] || continue
-		contains "$name" "$clients" || fail 78 "$dir/client-hosts lists $name, which is not a client: delete that line"
+		contains "$name" "$clients" ||
+			fail 78 "$dir/client-hosts lists $name, which is not a client: correct the name, or delete a removed client's line"
 		if [ -z "$host" ] || [ -n "$rest" ]; then
 			fail 78 "$dir/client-hosts: write one line \"$name HOST\" for each host of $name"
 		fi
 	done <<END
-$lines
+$(client_hosts)
 END
 }
 

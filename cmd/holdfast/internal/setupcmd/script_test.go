@@ -165,6 +165,21 @@ func TestScriptRemembersClientHosts(t *testing.T) {
 	s.shell(78, script+" push", "one line", "")
 }
 
+func TestScriptReadsClientHostsFromAnyEditor(t *testing.T) {
+	s := newScriptSite(t)
+	for _, text := range []string{
+		"\ufeffbilling web1\r\nbilling web2\r\n",
+		"\ufeff# ours\nbilling web1\n\ufeffbilling web2\n",
+		"billing web1\rbilling web2\r",
+	} {
+		s.check(os.WriteFile("prod/client-hosts", []byte(text), 0o600))
+		s.shell(0, script+" push billing", "", "ssh web1, install, ssh web2, install")
+	}
+
+	s.check(os.WriteFile("prod/client-hosts", []byte("\xff\xfeb\x00i\x00"), 0o600))
+	s.shell(78, script+" push", "saved as UTF-8", "")
+}
+
 func TestScriptFindsItsDirectory(t *testing.T) {
 	s := newScriptSite(t)
 	const calls = "ssh 10.0.0.1, install"
