@@ -218,7 +218,7 @@ func TestSetupReplacesOnlyItsOwnScript(t *testing.T) {
 		for _, text := range []string{otherRelease, strings.ReplaceAll(generated, "\n", "\r\n"), generated} {
 			s.check(os.WriteFile(script, []byte(text), 0))
 			s.check(os.Chmod(script, 0o600))
-			s.setup(0, "", "^wrote "+script+".*\nnothing else has changed")
+			s.setup(0, "", "^holdfast: wrote "+script+".*\nnothing else has changed")
 			if s.read(script) != generated {
 				s.Errorf("%.40q was not replaced", text)
 			}
@@ -245,7 +245,7 @@ func TestSetupReplacesOnlyItsOwnScript(t *testing.T) {
 
 		for range 2 { // with and without a pending version
 			s.check(os.Remove(script))
-			s.setup(0, "", "^wrote "+script)
+			s.setup(0, "", "^holdfast: wrote "+script)
 			if !missing(script + pendingSuffix) {
 				s.Error("the pending version is left")
 			}

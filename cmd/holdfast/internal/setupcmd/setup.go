@@ -166,10 +166,8 @@ func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[
 	summary := "nothing has changed"
 	if updateScript(env, dir, p) {
 		summary = "nothing else has changed"
-		line := fmt.Sprintf("wrote %s, which can install the directories over ssh", filepath.Join(dir, scriptFile))
-		if err := cli.WriteLines(env.Out, []string{line}); err != nil {
-			return err
-		}
+		// Not on stdout, where each line that starts with "wrote" names a directory to install.
+		env.Warnf("wrote %s, which can install the directories over ssh", filepath.Join(dir, scriptFile))
 	}
 	if anyChanged {
 		summary = `copy each of these directories to its host, and run "holdfast install DIR" there as root`
