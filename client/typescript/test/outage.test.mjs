@@ -191,8 +191,13 @@ describe("a client whose lookups hang", { concurrency: true }, () => {
     next.on.X = (request) => next.grant(request);
     await withNames(leader, Array.from({ length: 6 }, (_, i) => `${i}.test`), `
       await client.ping();
-      answer = (name) => new Promise((_, reject) => setTimeout(reject, 3000 + 600 * parseInt(name), new Error("EAI_AGAIN")));
-      await client.withLock("k", { waitMs: 30_000 }, () => undefined);`);
+      let allowed = Infinity;
+      answer = (name) => new Promise((_, reject) => {
+        if (--allowed < 0) process.exit(1);
+        setTimeout(reject, 3000 + 600 * parseInt(name), new Error("EAI_AGAIN"));
+      });
+      await client.withLock("k", { waitMs: 30_000 }, () => undefined);
+      allowed = 6; // one more round`);
   });
 });
 
