@@ -67,9 +67,9 @@ failure is still reported.
 --at-least keeps the key taken until that long after the grant, however the
 command ends. holdfast does not wait for that time. If the command could not be
 started, the key is freed at once. If holdfast itself is killed, the key also
-stays taken, but for up to --at-least from then. Outages and stalls of the
-cluster prolong the time, so choose one well below the schedule's interval, or
-the next run may be skipped.
+stays taken, but for up to --at-least from then. Choose at most half of the
+schedule's interval, or an outage of the cluster may cause the next run to be
+skipped.
 
 --at-most ends a command that hangs. That long after the grant it gets SIGTERM,
 and SIGKILL after --kill-after. The lock is renewed meanwhile, and the exit code
