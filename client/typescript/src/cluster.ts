@@ -1,15 +1,15 @@
 // Supplies calls with a session. It carries out the plans of discovery, and accepts the first node that leads and
 // passes the identity checks.
 
-import { parseAddress } from "./config";
-import type { Address, Config } from "./config";
+import { validAddress } from "./config";
+import type { Config } from "./config";
 import { INTERVAL_MS } from "./discovery/addresses";
 import type { Target } from "./discovery/addresses";
 import { Finder } from "./discovery/finder";
 import type { Status } from "./discovery/finder";
 import { ClosedError, messageOf, RefusedError, WrongClusterError } from "./errors";
 import { Handshake } from "./handshake";
-import { explain, Host } from "./hosts";
+import { explain, Host, referralBy } from "./hosts";
 import type { Poll } from "./hosts";
 import { checkAgreement, describe } from "./identity";
 import type { Expectation, Identity } from "./identity";
@@ -384,18 +384,6 @@ export class Cluster {
       (error instanceof WrongClusterError && !this.identity) ||
       (error instanceof WrongPortError && !this.#sessions.latest)); // after a session, it may be a proxy's report of an outage
   }
-}
-
-function validAddress(text: string): Address | undefined {
-  try {
-    return parseAddress(text);
-  } catch {
-    return undefined;
-  }
-}
-
-function referralBy(peer: Identity): Host["referral"] {
-  return { cluster: peer, allowVersion1: peer.oldest === 1 };
 }
 
 function notLeader({ moved }: Session): Error {

@@ -104,3 +104,12 @@ export function configure(endpoints: unknown, options: ClientOptions): Config {
     observer: new Observer(options),
   };
 }
+
+/** Parses an address that a node has sent. */
+export function validAddress(text: string): Address | undefined {
+  try {
+    return parseAddress(text);
+  } catch {
+    return undefined;
+  }
+}

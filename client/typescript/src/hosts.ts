@@ -74,6 +74,11 @@ export class Host {
   }
 }
 
+/** Returns what to expect at an address that a node with this identity has given. */
+export function referralBy(peer: Identity): Host["referral"] {
+  return { cluster: peer, allowVersion1: peer.oldest === 1 };
+}
+
 /** Returns the error of a search that has failed, with each node's answer. */
 export function explain(polls: Poll[], hopeless: boolean): Error {
   const answers = new Set(polls.map(({ host, outcome }) => `${host.address.name}: ${messageOf(outcome?.error ?? "no answer yet")}`));

@@ -125,18 +125,18 @@ describe("a process whose connection attempts hang", { concurrency: true }, () =
     await client.close();`));
 });
 
-describe("a client whose lookups hang", { concurrency: true }, () => {
-  /** Runs code with these names as endpoints. A lookup finds the leader, until the code replaces `answer`. */
-  function withNames(leader, names, code) {
-    const port = leader.endpoints[0].split(":")[1];
-    return runScript({ endpoints: names.map((name) => `${name}:${port}`) }, `
-      const found = async () => [{ address: "127.0.0.1" }];
-      const never = () => new Promise(() => undefined);
-      let answer = found;
-      (await import("node:dns/promises")).default.lookup = (name) => answer(name);
-      ${code}`);
-  }
+/** Runs code with these names as endpoints. A lookup finds the leader, until the code replaces `answer`. */
+function withNames(leader, names, code) {
+  const port = leader.endpoints[0].split(":")[1];
+  return runScript({ endpoints: names.map((name) => `${name}:${port}`) }, `
+    const found = async () => [{ address: "127.0.0.1" }];
+    const never = () => new Promise(() => undefined);
+    let answer = found;
+    (await import("node:dns/promises")).default.lookup = (name) => answer(name);
+    ${code}`);
+}
 
+describe("a client whose lookups hang", { concurrency: true }, () => {
   const onlyA = "answer = (name) => (name === 'a.test' ? found() : never())";
   const cases = [
     ["no name answers", "", "answer = never"],
@@ -201,28 +201,28 @@ describe("a client whose lookups hang", { concurrency: true }, () => {
   });
 });
 
+/** Runs code in which connections to other hosts hang, and lookups are slow and find only local.test. */
+const withSilence = (leader, code) => runScript(leader, `
+  const { Socket } = await import("node:net");
+  const { connect } = Socket.prototype;
+  const dials = [];
+  Socket.prototype.connect = function (options) {
+    dials.push({ ...options, at: performance.now() });
+    if (options.host === "127.0.0.1") return connect.call(this, options);
+    const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
+    Object.defineProperty(this, "connecting", { value: true, writable: true });
+    return this.on("close", () => clearInterval(pending));
+  };
+  const { default: dns } = await import("node:dns/promises");
+  dns.lookup = async (name) => {
+    await new Promise((resolve) => setTimeout(resolve, 700));
+    if (name !== "local.test") throw new Error("EAI_AGAIN");
+    return [{ address: "127.0.0.1" }];
+  };
+  ${code}`);
+
 describe("a client whose members are unreachable", { concurrency: true }, () => {
   const hanging = Array.from({ length: 4 }, (_, i) => [`127.0.1.${i}:1`, `silent${i}.test:1`]).flat();
-
-  /** Runs code in which connections to other hosts hang, and lookups are slow and find only local.test. */
-  const withSilence = (leader, code) => runScript(leader, `
-    const { Socket } = await import("node:net");
-    const { connect } = Socket.prototype;
-    const dials = [];
-    Socket.prototype.connect = function (options) {
-      dials.push({ ...options, at: performance.now() });
-      if (options.host === "127.0.0.1") return connect.call(this, options);
-      const pending = setInterval(() => undefined, 1000); // keeps the process alive, as a real attempt does
-      Object.defineProperty(this, "connecting", { value: true, writable: true });
-      return this.on("close", () => clearInterval(pending));
-    };
-    const { default: dns } = await import("node:dns/promises");
-    dns.lookup = async (name) => {
-      await new Promise((resolve) => setTimeout(resolve, 700));
-      if (name !== "local.test") throw new Error("EAI_AGAIN");
-      return [{ address: "127.0.0.1" }];
-    };
-    ${code}`);
 
   it("finds the one that leads", async (t) => {
     const [{ leader }, { leader: next }] = await Promise.all([start(t), start(t)]);
