@@ -86,7 +86,7 @@ final class Connector extends Task {
                         link.suspect() ? link.overdueAt() : NEVER, link.roundTrip));
             }
         }
-        Finder.Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
+        Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
         for (int index : plan.probe) {
             links.get(index).ping();
         }

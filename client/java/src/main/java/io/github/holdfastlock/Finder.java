@@ -7,7 +7,6 @@ import static io.github.holdfastlock.Clock.SECOND;
 
 import io.github.holdfastlock.AddressBook.Address;
 import java.net.InetSocketAddress;
-import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -94,26 +93,6 @@ final class Finder {
      * @param deadline the earliest time by which a call must be sent, or NEVER
      */
     record Status(List<Session> sessions, boolean urgent, long deadline) { }
-
-    /** What the client must do now. */
-    static final class Plan {
-        /** Start a handshake with each, and call dialEnded after it. Outside a search, use the last known IP. */
-        final List<Target> dial = new ArrayList<>();
-        /** Send a probe on the sessions at these positions. */
-        final List<Integer> probe = new ArrayList<>();
-        /** Look up each, and call resolved if that succeeds. */
-        final List<Endpoint> resolve = new ArrayList<>();
-        /** Ask for the next plan then, or after the next event. */
-        long wakeAt = NEVER;
-
-        /** Reports whether the time has come, and otherwise asks to be woken then. */
-        private boolean isDue(long at, long now) {
-            if (at > now) {
-                wakeAt = Math.min(wakeAt, at);
-            }
-            return at <= now;
-        }
-    }
 
     /** The state that lasts for as long as calls need a leader. */
     private static final class Search {

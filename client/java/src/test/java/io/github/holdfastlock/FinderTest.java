@@ -64,7 +64,7 @@ class FinderTest {
     /** Returns what the finder plans next, and when. The followers answer their probes at once. */
     private String next() {
         while (now < 600 * SECOND) {
-            Finder.Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
+            Plan plan = finder.plan(new Finder.Status(sessions, urgent, deadline), now);
             var actions = new ArrayList<String>();
             plan.dial.forEach(each -> actions.add("dial " + each.name().host() + "'".repeat(each.index())));
             plan.resolve.forEach(each -> actions.add("resolve " + each.host()));
