@@ -1,11 +1,11 @@
 package memnet
 
 import (
+	"container/list"
 	"context"
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -30,8 +30,8 @@ type Host struct {
 	stopped   chan struct{} // closed when state leaves running
 	thawed    chan struct{} // nil unless frozen
 	listeners map[uint16]*listener
-	conns     []*conn // those that still send
-	ports     int     // ephemeral ports handed out
+	conns     list.List // of *conn; those that still send
+	ports     int       // ephemeral ports handed out
 }
 
 type hostState int
@@ -110,7 +110,7 @@ func (h *Host) thaw() {
 	}
 	close(h.thawed)
 	h.thawed = nil
-	for _, c := range slices.Clone(h.conns) {
+	for _, c := range h.openConns() {
 		c.finishClose()
 	}
 }
@@ -146,12 +146,21 @@ func (h *Host) stop(state hostState) {
 	for _, l := range h.listeners {
 		l.close()
 	}
-	for _, c := range slices.Clone(h.conns) {
+	for _, c := range h.openConns() {
 		c.close()
 		if h.state == vanished {
 			c.fail(syscall.ECONNRESET)
 		}
 	}
+}
+
+// openConns returns a copy of h.conns, oldest first.
+func (h *Host) openConns() []*conn {
+	conns := make([]*conn, 0, h.conns.Len())
+	for e := h.conns.Front(); e != nil; e = e.Next() {
+		conns = append(conns, e.Value.(*conn))
+	}
+	return conns
 }
 
 func (h *Host) ephemeralPort() uint16 {

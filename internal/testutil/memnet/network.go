@@ -30,8 +30,9 @@ type Network struct {
 	byIP     map[netip.Addr]*Host
 	links    map[route]*link
 	rules    []rule
-	inFlight []packet // by arrival time, then in the order sent
-	timer    *time.Timer
+	inFlight []packet    // by arrival time, then in the order sent
+	timer    *time.Timer // of inFlight
+	timers   connTimers
 }
 
 type route struct{ from, to string }
@@ -74,7 +75,9 @@ type packet struct {
 
 // New returns a network without hosts. The seed determines which packets are lost.
 func New(seed uint64) *Network {
-	return &Network{seed: seed, hosts: map[string]*Host{}, byIP: map[netip.Addr]*Host{}, links: map[route]*link{}}
+	n := &Network{seed: seed, hosts: map[string]*Host{}, byIP: map[netip.Addr]*Host{}, links: map[route]*link{}}
+	n.timers.net = n
+	return n
 }
 
 // SetLatency sets the time that a packet takes from one host to another.
@@ -212,7 +215,7 @@ func (n *Network) afterFunc(d time.Duration, f func()) *time.Timer {
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, c := range slices.Clone(n.hosts[a].conns) {
+	for _, c := range n.hosts[a].openConns() {
 		if c.peer.host.name == b {
 			c.fail(syscall.ECONNRESET)
 			c.peer.fail(syscall.ECONNRESET)

@@ -1,7 +1,7 @@
 package memnet
 
 import (
-	"slices"
+	"container/list"
 	"syscall"
 	"time"
 
@@ -26,8 +26,9 @@ type segment struct {
 
 // stream is the protocol state of one end of a connection.
 type stream struct {
-	acceptor *listener // gets the connection when its first segment arrives
-	err      error     // why the connection broke
+	acceptor *listener     // gets the connection when its first segment arrives
+	entry    *list.Element // in Host.conns, from open on
+	err      error         // why the connection broke
 
 	nextSeq       int
 	finSent       bool
@@ -36,8 +37,8 @@ type stream struct {
 	transmissions int
 	backoff       int       // consecutive timeouts; new segments wait while it is not 0
 	progressAt    time.Time // when unacked last shrank or became non-empty
-	timer         *time.Timer
 	timerAt       time.Time // zero = stopped
+	timerIndex    int       // in connTimers.queue
 
 	expected int              // the next sequence number to deliver
 	early    map[int]*segment // arrived after a gap
@@ -46,18 +47,16 @@ type stream struct {
 }
 
 func (c *conn) open() {
-	c.host.conns = append(c.host.conns, c)
+	c.entry = c.host.conns.PushBack(c)
 	c.heardAt = time.Now()
-	c.timer = c.host.net.afterFunc(tcp.KeepAlive.Idle, c.timeout)
 	c.restartTimer()
 }
 
 // release stops the timer of a connection that has nothing more to send.
 func (c *conn) release() {
 	if !c.timerAt.IsZero() {
-		c.timer.Stop()
-		c.timerAt = time.Time{}
-		c.host.conns = slices.DeleteFunc(c.host.conns, func(other *conn) bool { return other == c })
+		c.host.net.timers.stop(c)
+		c.host.conns.Remove(c.entry)
 	}
 }
 
@@ -196,20 +195,17 @@ func (c *conn) restartTimer() {
 	c.setTimer(wait)
 }
 
-func (c *conn) setTimer(wait time.Duration) {
-	c.timerAt = time.Now().Add(wait)
-	c.timer.Reset(wait)
-}
+func (c *conn) setTimer(wait time.Duration) { c.host.net.timers.set(c, time.Now().Add(wait)) }
 
 func (c *conn) timeout() {
 	switch silence := time.Since(c.heardAt); {
-	case c.timerAt.IsZero() || time.Now().Before(c.timerAt): // changed while this call waited for the lock
 	case len(c.unacked) > 0 && time.Since(c.progressAt) < tcp.DeadPeerTimeout:
 		c.backoff++
 		c.transmit(c.unacked[0])
 		c.restartTimer()
 	case len(c.unacked) > 0 || silence >= tcp.DeadPeerTimeout:
 		c.fail(syscall.ETIMEDOUT)
+		c.release() // fail does nothing if the connection is broken already
 	case silence < tcp.KeepAlive.Idle:
 		c.setTimer(tcp.KeepAlive.Idle - silence)
 	default:
