@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// maxWaiting bounds the memory of the queue. A further handshake displaces the oldest.
-	maxWaiting = 4096
+	// waitingPerCore bounds the memory of the queue. A further handshake displaces the oldest. The queue must hold most of
+	// the clients that a node of this size can serve, because a displaced one dials again three times as often.
+	waitingPerCore = 8192
 	// longWait is a quarter of the time that an official client allows for the handshake. A wait of this length means
 	// overload, and after each one the gate checks that the caller is still there.
 	longWait = 250 * time.Millisecond
@@ -38,6 +39,7 @@ func Shed() uint64 { return shedTotal.Load() }
 // A Gate admits the handshakes of one port.
 type Gate struct {
 	log          *slog.Logger
+	maxWaiting   int
 	overloadedAt atomic.Pointer[time.Time]
 
 	mu           sync.Mutex
@@ -53,7 +55,9 @@ type waiter struct {
 }
 
 // NewGate returns a gate with a slot for every second core.
-func NewGate(log *slog.Logger, cores int) *Gate { return &Gate{log: log, free: max(cores/2, 1)} }
+func NewGate(log *slog.Logger, cores int) *Gate {
+	return &Gate{log: log, maxWaiting: waitingPerCore * max(cores, 1), free: max(cores/2, 1)}
+}
 
 // OverloadedAt returns when the gate last shed a handshake, or kept one waiting for so long that a caller that
 // [Retries] would be shed. It returns the zero time if that has never happened, or if the gate is nil.
@@ -80,7 +84,7 @@ func (g *Gate) enter(begun bool, abandoned func() bool) bool {
 		g.mu.Unlock()
 		return <-w.turn
 	}
-	if g.fresh.Len() >= maxWaiting {
+	if g.fresh.Len() >= g.maxWaiting {
 		endWait(&g.fresh, g.fresh.Front(), false)
 	}
 	entry := g.fresh.PushBack(w)
