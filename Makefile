@@ -106,6 +106,15 @@ bench:
 compare growth limits:
 	deploy/bench/$@
 
+# Large fleets in virtual time. Each run has a process of its own, so that it can report its peak memory.
+SIZES  ?= 1000 10000 100000
+EVENTS ?= crash rolling restart balancer
+fleet:
+	@for size in $(SIZES); do for event in $(EVENTS); do \
+		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 1h -run TestLargeFleet/$$event ./cluster/systemtest \
+			-fleet $$size -fleet.handshake 900us $(FLAGS) || failed=1; \
+	done; done; exit $${failed:-0}
+
 # The container image and the Debian package of the working tree, and every release artifact of the current commit.
 IMAGE      ?= holdfast:latest
 IMAGE_ARCH ?= $(shell $(GO) env GOARCH)

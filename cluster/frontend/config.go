@@ -78,9 +78,10 @@ type Config struct {
 	// Logger receives the server's log output; nil discards it.
 	Logger *slog.Logger
 
-	rawClock   func() (time.Duration, error) // nil in tests that run in virtual time
-	liveMemory func(fresh bool) int          // replaced in tests
-	noPollers  bool                          // set in tests that run in virtual time, which epoll would stop
+	rawClock     func() (time.Duration, error) // nil in tests that run in virtual time
+	liveMemory   func(fresh bool) int          // replaced in tests
+	noPollers    bool                          // set in tests that run in virtual time, which epoll would stop
+	overloadedAt func() time.Time              // of the handshake gate; that of TLS unless a test models the handshakes
 }
 
 // replyReserve is the write buffer needed per in-flight request. It exceeds the size of any reply that

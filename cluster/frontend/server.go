@@ -126,7 +126,10 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		}
 	})
 	if cfg.TLS != nil {
-		s.q.reconnect.overloadedAt = func() time.Duration { return cfg.TLS.OverloadedAt().Sub(s.start) }
+		cfg.overloadedAt = cfg.TLS.OverloadedAt
+	}
+	if cfg.overloadedAt != nil {
+		s.q.reconnect.overloadedAt = func() time.Duration { return cfg.overloadedAt().Sub(s.start) }
 	}
 	if cfg.Access != nil {
 		cfg.Access.OnChange(s.enforceRules)

@@ -25,6 +25,10 @@ var HeldLock func(client any, token uint64) any
 // VirtualFrontEnd changes a *frontend.Config so that the front end uses neither the kernel's raw clock nor epoll.
 var VirtualFrontEnd func(config any)
 
+// FrontEndGate changes a *frontend.Config without TLS so that the front end learns from overloadedAt when a handshake
+// gate before its listener was last overloaded.
+var FrontEndGate func(config any, overloadedAt func() time.Time)
+
 // VirtualPort makes a *secure.Port compute one handshake at a time, however many cores the machine has. It returns the
 // port's configuration, which may be changed before the first connection.
 var VirtualPort func(port any) *tls.Config

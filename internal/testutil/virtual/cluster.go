@@ -25,6 +25,8 @@ type Config struct {
 	TLS     bool   // every port uses TLS and requires a certificate
 	Stopped bool   // the test starts the nodes
 	Seed    uint64 // of the network's packet loss
+	// Handshakes, if not nil, replaces TLS on the client ports.
+	Handshakes *HandshakeModel
 	// Tune changes each node's configuration.
 	Tune func(*node.Config)
 }
@@ -38,6 +40,8 @@ type Cluster struct {
 	t   *testing.T
 	log *clustertest.Log // of all nodes on the network
 	pki *pki             // nil without TLS
+
+	handshakes *handshakes // nil without a HandshakeModel
 }
 
 // Run runs test in a new bubble, with a cluster that is ready unless cfg.Stopped is set.
@@ -63,6 +67,9 @@ func (c *Cluster) Neighbor(cfg Config) *Cluster {
 	dir := bubble.TempDir(c.t)
 	if cfg.TLS {
 		c.pki = newPKI(c.t)
+	}
+	if cfg.Handshakes != nil {
+		c.handshakes = newHandshakes(*cfg.Handshakes)
 	}
 	var peers []cluster.Peer
 	for i := range cmp.Or(cfg.Nodes, 3) {

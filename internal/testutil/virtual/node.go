@@ -94,6 +94,9 @@ func (n *Node) Start() {
 		}
 	}})
 	ln := node.Listeners{Client: listen(n.Client), Admin: listen(n.Admin)}
+	if n.c.handshakes != nil {
+		ln.Client = n.c.handshakes.listener(n, ln.Client, &cfg.FrontEnd)
+	}
 	if cfg.Cluster.AdvertiseHTTPAddr != "" {
 		ln.HTTP = listen(n.HTTP)
 	}

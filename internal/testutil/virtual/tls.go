@@ -62,7 +62,7 @@ func (p *pki) secure(n *Node) {
 }
 
 // SetHandshakeTime sets how long the node computes for each further TLS handshake on its client and HTTP ports, also
-// after a restart. It computes one at a time.
+// after a restart. It computes one at a time, unless the cluster has a [HandshakeModel].
 func (n *Node) SetHandshakeTime(d time.Duration) { n.handshake.Store(int64(d)) }
 
 func check(t testing.TB, err error) {
