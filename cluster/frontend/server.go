@@ -126,6 +126,7 @@ func New(cfg Config, table *fsm.Table, log Log) *Server {
 		}
 	})
 	if cfg.TLS != nil {
+		cfg.TLS.SetConnectionLimit(cfg.MaxSessions)
 		cfg.overloadedAt = cfg.TLS.OverloadedAt
 	}
 	if cfg.overloadedAt != nil {

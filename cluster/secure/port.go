@@ -168,6 +168,10 @@ func (p *Port) Asks() bool { return p.current.Load().cas != nil }
 // Demand returns the port's client certificate policy.
 func (p *Port) Demand() Demand { return p.demand }
 
+// SetConnectionLimit tells the port how many connections its server admits. With a high limit, more of them may wait
+// for their TLS handshakes.
+func (p *Port) SetConnectionLimit(limit int) { p.gate.SetConnectionLimit(limit) }
+
 // OverloadedAt returns when the port last kept a caller out because too many TLS handshakes were waiting, or the
 // zero time if it never has.
 func (p *Port) OverloadedAt() time.Time { return p.gate.OverloadedAt() }

@@ -3,11 +3,13 @@ package systemtest
 import (
 	"crypto/tls"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
 	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
@@ -110,4 +112,42 @@ func TestEndlessHandshakesDelayExpiryByTwoMinutes(t *testing.T) {
 		elapsed(t, "the expiry", began, 2*time.Minute, 3*time.Minute)
 		contains(t, leader.Log(), "lease expiry resumed at the time limit")
 	})
+}
+
+// clientHello returns the first message of a TLS client, which is expensive to compute.
+func clientHello(t *testing.T) []byte {
+	caller, server := net.Pipe()
+	defer server.Close()
+	go tls.Client(caller, &tls.Config{ServerName: "node"}).Handshake()
+	hello := make([]byte, 4096)
+	n, err := server.Read(hello)
+	check(t, err)
+	return hello[:n]
+}
+
+// A fleet that does not fit in the queue dials three times as often. But with the default limit, a longer queue would
+// take the places of the standby sessions.
+func TestHandshakeQueueGrowsWithTheSessionLimit(t *testing.T) {
+	const callers = 4200
+	hello := clientHello(t)
+	defaultLimit := frontend.DefaultConfig().MaxSessions
+	for limit, fit := range map[int]bool{defaultLimit: false, 2 * defaultLimit: true} {
+		cfg := single(func(c *frontend.Config) { c.MaxSessions = limit })
+		cfg.TLS = true
+		Run(t, cfg, func(t *testing.T, c *Cluster) {
+			leader := c.Leader()
+			leader.SetHandshakeTime(time.Second)
+			for range callers {
+				go func() {
+					if conn, err := c.Net.Host(ClientHost).Dial(t.Context(), "tcp", leader.Client); err == nil {
+						_, _ = conn.Write(hello)
+					}
+				}()
+			}
+			time.Sleep(100 * time.Millisecond)
+			if open := leader.Parts().FrontEnd.Stats().Sessions; (open >= callers) != fit {
+				t.Errorf("%d of %d callers wait, with a limit of %d sessions", open, callers, limit)
+			}
+		})
+	}
 }

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// waitingPerCore bounds the memory of the queue. A further handshake displaces the oldest. The queue must hold most of
-	// the clients that a node of this size can serve, because a displaced one dials again three times as often.
-	waitingPerCore = 8192
+	// maxWaiting bounds the memory of the queue. A further handshake displaces the oldest.
+	maxWaiting = 4096
+	// smallPort is the number of connections for which maxWaiting is enough. See Gate.SetConnectionLimit.
+	smallPort = 20_000
 	// longWait is a quarter of the time that an official client allows for the handshake. A wait of this length means
 	// overload, and after each one the gate checks that the caller is still there.
 	longWait = 250 * time.Millisecond
@@ -39,11 +40,11 @@ func Shed() uint64 { return shedTotal.Load() }
 // A Gate admits the handshakes of one port.
 type Gate struct {
 	log          *slog.Logger
-	maxWaiting   int
 	overloadedAt atomic.Pointer[time.Time]
 
 	mu           sync.Mutex
 	free         int
+	moreWaiting  int           // beyond maxWaiting
 	begun, fresh list.List     // of waiter, oldest first
 	rest         time.Duration // that the slots still owe
 	loggedAt     time.Time
@@ -55,8 +56,18 @@ type waiter struct {
 }
 
 // NewGate returns a gate with a slot for every second core.
-func NewGate(log *slog.Logger, cores int) *Gate {
-	return &Gate{log: log, maxWaiting: waitingPerCore * max(cores, 1), free: max(cores/2, 1)}
+func NewGate(log *slog.Logger, cores int) *Gate { return &Gate{log: log, free: max(cores/2, 1)} }
+
+// SetConnectionLimit lengthens the queue of a port that admits many connections. The queue must hold most of a fleet,
+// because a displaced client dials again three times as often as one that waits. Waiting handshakes count against the
+// limit too, so they get only half of the further connections. A nil gate ignores the call.
+func (g *Gate) SetConnectionLimit(limit int) {
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.moreWaiting = max(limit-smallPort, 0) / 2
 }
 
 // OverloadedAt returns when the gate last shed a handshake, or kept one waiting for so long that a caller that
@@ -84,7 +95,7 @@ func (g *Gate) enter(begun bool, abandoned func() bool) bool {
 		g.mu.Unlock()
 		return <-w.turn
 	}
-	if g.fresh.Len() >= g.maxWaiting {
+	if g.fresh.Len() >= maxWaiting+g.moreWaiting {
 		endWait(&g.fresh, g.fresh.Front(), false)
 	}
 	entry := g.fresh.PushBack(w)

@@ -45,7 +45,7 @@ func newServer(t *testing.T, cost time.Duration, version uint16) *server {
 		time.Sleep(cost)
 		return nil
 	}
-	s.gate = NewGate(slog.New(slog.NewTextHandler(&s.log, nil)), 1)
+	s.gate = &Gate{log: slog.New(slog.NewTextHandler(&s.log, nil)), free: 1}
 	s.client = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{cert}, MaxVersion: version}
 	s.config = &tls.Config{
 		ClientAuth:            tls.RequireAnyClientCert,
@@ -149,7 +149,7 @@ func TestOnlyCallersThatRetryAreResetBeforeTheirTimeout(t *testing.T) {
 // Newest first would starve some of them, although the queue is short.
 func TestSteadyCallersAreNotShed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := NewGate(slog.New(slog.DiscardHandler), 1)
+		g := &Gate{log: slog.New(slog.DiscardHandler), free: 1}
 		var callers sync.WaitGroup
 		for range 16 {
 			callers.Go(func() {
@@ -167,15 +167,13 @@ func TestSteadyCallersAreNotShed(t *testing.T) {
 	})
 }
 
-// The queue grows with the cores, as the number of clients that a node can serve does.
 func TestFullQueueDisplacesTheOldest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const cores, excess = 2, 3
+		const excess = 3
 		var log strings.Builder
-		g, shedBefore := NewGate(slog.New(slog.NewTextHandler(&log, nil)), cores), Shed()
-		g.enter(false, nil) // takes the only slot
+		g, shedBefore := &Gate{log: slog.New(slog.NewTextHandler(&log, nil))}, Shed()
 		var callers sync.WaitGroup
-		for i := range cores*waitingPerCore + excess {
+		for i := range maxWaiting + excess {
 			callers.Go(func() {
 				admitted := g.enter(false, func() bool { return false })
 				if admitted {
@@ -214,7 +212,7 @@ func TestAbandonedHandshakeLeavesTheQueue(t *testing.T) {
 			caller, _ := net.Dial("tcp", ln.Addr().String())
 			defer caller.Close()
 			accepted, _ := ln.Accept()
-			c := &conn{Conn: accepted, gate: &Gate{log: slog.New(slog.DiscardHandler), maxWaiting: 1}}
+			c := &conn{Conn: accepted, gate: &Gate{log: slog.New(slog.DiscardHandler)}}
 			if c.abandoned() {
 				t.Fatal("an open connection counts as abandoned")
 			}

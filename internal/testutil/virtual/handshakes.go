@@ -60,6 +60,7 @@ func (h *handshakes) compute(d time.Duration) {
 // listener puts a new gate in front of a node's client port, and connects it to the given front end configuration.
 func (h *handshakes) listener(n *Node, ln net.Listener, frontEnd any) net.Listener {
 	gate := handshake.NewGate(n.Config.FrontEnd.Logger, h.Cores)
+	gate.SetConnectionLimit(n.Config.FrontEnd.MaxSessions)
 	seam.FrontEndGate(frontEnd, gate.OverloadedAt)
 	return &modelledListener{Listener: ln, node: n, gate: gate}
 }
