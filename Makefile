@@ -108,11 +108,13 @@ compare growth limits:
 
 # Large fleets in virtual time. Each run has a process of its own, so that it can report its peak memory.
 SIZES  ?= 1000 10000 100000
-EVENTS ?= crash rolling restart balancer
+ALL_EVENTS := crash rolling restart balancer
+EVENTS ?= $(ALL_EVENTS)
 fleet:
+	$(if $(filter-out $(ALL_EVENTS),$(EVENTS)),$(error EVENTS takes any of: $(ALL_EVENTS)))
 	@for size in $(SIZES); do for event in $(EVENTS); do \
 		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 1h -run TestLargeFleet/$$event ./cluster/systemtest \
-			-fleet $$size -fleet.handshake 900us $(FLAGS) || failed=1; \
+			-fleet $$size -fleet.handshake 900us $(FLEET_FLAGS) || failed=1; \
 	done; done; exit $${failed:-0}
 
 # The container image and the Debian package of the working tree, and every release artifact of the current commit.

@@ -22,10 +22,10 @@ import (
 // The flags of TestLargeFleet. By default, a few clients overload the nodes as thousands would. "make fleet" runs it at
 // its real sizes.
 var (
-	fleetSize     = flag.Int("fleet", 30, "clients in TestLargeFleet")
+	fleetSize     = flag.Int("fleet", 60, "clients in TestLargeFleet")
 	fleetCores    = flag.Int("fleet.cores", 0, "cores of each node; 0 = as the manual advises")
 	fleetShared   = flag.Bool("fleet.shared-core", false, "all nodes compute their handshakes on one core")
-	handshakeCost = flag.Duration("fleet.handshake", slowHandshake, "a node's CPU time per handshake")
+	handshakeCost = flag.Duration("fleet.handshake", 2*slowHandshake, "a node's CPU time per handshake")
 )
 
 const (
@@ -34,6 +34,8 @@ const (
 	clientsPerTwoCores = 20_000 // see "Sizing" in docs/performance.md
 	// longestOutage bounds the waits for a fleet to reconnect. It exceeds the pause of lease expiry.
 	longestOutage = 5 * time.Minute
+	// afterLastHandshake is how long lease expiry can stay paused once the last job has renewed.
+	afterLastHandshake = 3 * time.Second
 )
 
 // fleetCluster configures nodes with modelled handshakes, and room for a fleet.
@@ -165,7 +167,8 @@ func (f *jobFleet) losses() (stopped, expired int) {
 	return stopped, expired
 }
 
-// restartInTurn follows the manual: it stops the next node once the previous one is ready and has its clients back.
+// restartInTurn follows the manual: it stops the next node once the previous one is ready, and has as many sessions as
+// there are clients. Some of those may still wait for their handshakes.
 func (f *jobFleet) restartInTurn(t *testing.T) {
 	for _, n := range f.c.Nodes {
 		n.Stop()
@@ -194,7 +197,11 @@ func measureUsage(t *testing.T, c *Cluster) usage {
 	var process syscall.Rusage
 	check(t, syscall.Getrusage(syscall.RUSAGE_SELF, &process))
 	cpu := time.Duration(process.Utime.Nano() + process.Stime.Nano())
-	return usage{c.Traffic(), memory.Mallocs, cpu, int64(process.Maxrss) << 10}
+	peakMemory := int64(process.Maxrss)
+	if runtime.GOOS == "linux" {
+		peakMemory <<= 10 // it reports KiB
+	}
+	return usage{c.Traffic(), memory.Mallocs, cpu, peakMemory}
 }
 
 // perClient describes the growth since an earlier usage.
@@ -240,7 +247,7 @@ func TestLargeFleet(t *testing.T) {
 				tc.event(t, f)
 				f.awaitRenewals(t, deadlines)
 				renewed := time.Since(began)
-				awaitFreeKey(t, longestOutage, c.WaitLeader(), "dead")
+				awaitFreeKey(t, client.DefaultLease+afterLastHandshake, c.WaitLeader(), "dead")
 				freed := time.Since(began)
 				// A job whose renewals have stopped since the last node's restart is not told at once.
 				f.awaitRenewals(t, f.deadlines())
@@ -253,8 +260,15 @@ func TestLargeFleet(t *testing.T) {
 				t.Logf("all jobs had renewed by %.1f s, and the dead holder's key was free by %.1f s", renewed.Seconds(), freed.Seconds())
 				t.Logf("per client, in %v: %s", time.Since(began).Round(time.Second), after.perClient(before, *fleetSize))
 				t.Logf("the process has used %.1f GiB and %v of CPU", float64(after.peakMemory)/(1<<30), after.cpu.Round(time.Second))
-				if expired > 0 || (tc.seamless && (stopped > 0 || gap > time.Second)) {
-					t.Error("the fleet has missed its target")
+				if expired > 0 {
+					t.Error("grants have expired under their jobs")
+				}
+				if freed < client.DefaultLease {
+					t.Error("the dead holder's lease has ended early")
+				}
+				late := gap > max(time.Second, FailoverLimit(c.Term()-term)) // the latter only after split votes
+				if errs := caller.Stop(); tc.seamless && (stopped > 0 || late || len(errs) > 0) {
+					t.Errorf("the event was not seamless; the caller's errors: %v", errs)
 				}
 			})
 		})

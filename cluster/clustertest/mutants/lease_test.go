@@ -42,6 +42,13 @@ var leaseMutants = []mutant{
 	{"the clock runs while handshakes are shed", "cluster/frontend/reconnect.go",
 		"clock.hold(p.to)", "",
 		"./cluster/frontend", "TestReconnectPause"},
+	{"the front end does not learn of the gate's overload", "cluster/frontend/server.go",
+		"if cfg.overloadedAt != nil {", "if false {",
+		"./cluster/systemtest", "TestLargeFleet/restart"},
+	// A fleet of 100,000 dials three times as often.
+	{"the handshake queue ignores the session limit", "cluster/frontend/server.go",
+		"cfg.TLS.SetConnectionLimit(cfg.MaxSessions)", "",
+		"./cluster/systemtest", "TestHandshakeQueueGrowsWithTheSessionLimit"},
 	// Any host that reaches the port can delay expiry at any time.
 	{"a reconnect pause long after the Takeover", "cluster/frontend/reconnect.go",
 		"p.windowEnd = clock.last.mono + maxReconnectPause", "p.windowEnd = never",
