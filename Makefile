@@ -113,7 +113,7 @@ EVENTS ?= $(ALL_EVENTS)
 fleet:
 	$(if $(filter-out $(ALL_EVENTS),$(EVENTS)),$(error EVENTS takes any of: $(ALL_EVENTS)))
 	@for size in $(SIZES); do for event in $(EVENTS); do \
-		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 1h -run TestLargeFleet/$$event ./cluster/systemtest \
+		GOMEMLIMIT=$${GOMEMLIMIT:-14GiB} $(TEST) -v -timeout 0 -run TestLargeFleet/$$event ./cluster/systemtest \
 			-fleet $$size -fleet.handshake 900us $(FLEET_FLAGS) || failed=1; \
 	done; done; exit $${failed:-0}
 

@@ -16,8 +16,8 @@
 //
 // A [Node] can be killed, powered off, frozen, stopped, wiped and restarted, and its disk and CPU can be slowed.
 // [Cluster.Net] changes the links between hosts, by [Node.Host] and [ClientHost]. [Node.Dial] sends raw frames,
-// [Cluster.Client] opens the Go client, and [Cluster.Workload] feeds the history checker. A failed test prints the
-// end of the nodes' log.
+// [Cluster.Client] opens the Go client, and [Cluster.Workload] feeds the history checker. A [HandshakeModel] replaces
+// TLS for a large fleet. A failed test prints the end of the nodes' log.
 //
 // Rules for a test that cannot flake:
 //
