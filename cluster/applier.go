@@ -43,7 +43,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	}
 	res := a.BatchingFSM.ApplyBatch(logs)
 
-	// Publish the index only now, so that whoever reads it finds a configuration and a table that are at least as new.
+	// Publish the index only now, so that a reader finds a configuration and a table that are at least as new.
 	newest := logs[len(logs)-1]
 	a.last.Store(newest.Index)
 	a.term.Store(newest.Term)

@@ -144,7 +144,7 @@ func (q *sequencer) admitHead(k *keyState) bool {
 		blocked := !holders.Admits(w.limit) || q.awaitsReturningWaiters(w)
 		if blocked {
 			if !w.mustTimeOut() {
-				return true // the queue is FIFO, so nobody behind w may pass it
+				return true // the queue is FIFO, so no later waiter may pass w
 			}
 			q.dequeue(w) // the waiters behind it may fit
 			q.timeOut(w.sess, w.owner, k.key)

@@ -204,7 +204,7 @@ func (q *sequencer) breakGrant(key string, token uint64, by string, notify func(
 }
 
 // auditNoteKind is the kind of the record of an audit note (fsm.BreakNote). The note is encoded as an expiry, but it
-// ends no grant and nobody waits for it, so the sequencer resolves it like a tick.
+// ends no grant and no request waits for it, so the sequencer resolves it like a tick.
 const auditNoteKind = fsm.KindTick
 
 // appendPending appends the first n pending operations and their records to those of an entry. Each run of

@@ -59,7 +59,7 @@ export class Host {
   }
 
   /**
-   * Is resolve for a member, whose name DNS may never answer from here. Node runs only two lookups at a time and cannot
+   * Looks up a member's name, which DNS may never answer from here. Node runs only two lookups at a time and cannot
    * cancel one, so the members take turns, and leave the other to the endpoints and to the application.
    */
   async resolveInTurn(searchEnded?: AbortSignal): Promise<void> {

@@ -81,7 +81,7 @@ func (r releaser) finishStopped(lock heldLock, result supervise.Result) error {
 func (r releaser) finishOnce(lock heldLock, result supervise.Result, recordErr error) error {
 	if recordErr != nil {
 		r.bestEffort(lock, 0)
-		// Whoever has signalled this process may have signalled the command first, so its exit code 0 proves nothing.
+		// The sender of the signal may have signalled the command first, so its exit code 0 proves nothing.
 		signalled := exit.Of(recordErr).Code > exit.Signal
 		if signalled {
 			return exit.Errorf(exit.Indeterminate, "%s: told to stop while recording the command's exit code 0; "+
