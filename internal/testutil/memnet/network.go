@@ -190,6 +190,8 @@ func (n *Network) schedule(after time.Duration, arrive func()) {
 	}
 }
 
+// deliver runs the arrivals that are due. Each stays in the queue while it runs, so that its replies do not start the
+// timer early: moving a running timer makes a synctest bubble scan all of its timers.
 func (n *Network) deliver() {
 	for len(n.inFlight) > 0 {
 		next := n.inFlight[0]
@@ -197,8 +199,8 @@ func (n *Network) deliver() {
 			n.timer.Reset(wait)
 			return
 		}
-		n.inFlight[0], n.inFlight = packet{}, n.inFlight[1:]
 		next.arrive()
+		n.inFlight[0], n.inFlight = packet{}, n.inFlight[1:]
 	}
 }
 
