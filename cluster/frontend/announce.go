@@ -193,7 +193,7 @@ func (q *sequencer) announce() {
 
 	v := q.currentView()
 	q.announcer.announce(v, q.mono, func(s *session) {
-		if !s.graceStarted() && s.acquireSlot(false) {
+		if !s.graceEnded() && s.acquireSlot(false) {
 			q.replyView(s, wire.StandbyOwner, v)
 		}
 	})
@@ -202,6 +202,7 @@ func (q *sequencer) announce() {
 // replyView sends a view, followed by the members if the session has yet to learn them. A session without a free slot
 // for those gets them with its next view.
 func (q *sequencer) replyView(s *session, owner uint64, v view) {
+	v.leads = v.leads && !s.graceStarted() // a session that is closing takes no more requests
 	r := wire.Reply{
 		Op: wire.OpView, Owner: owner, Epoch: v.epoch, Node: q.node, SpreadMS: uint32(v.spread.Milliseconds()),
 		Version: q.cluster.OldestProtocol(), Text: []byte(v.leader),
@@ -259,7 +260,7 @@ func (p heldProbe) acceptsLeaderOf(epoch uint64) bool {
 
 // probe answers a probe or holds it.
 func (q *sequencer) probe(s *session, owner uint64) {
-	if s.subscribed.Load() && !s.graceStarted() && !s.closed {
+	if s.subscribed.Load() && !s.closed {
 		v := q.currentView()
 		q.announcer.answered(s, v, q.mono)
 		q.replyView(s, owner, v)

@@ -176,7 +176,8 @@
 //
 // A session that was answered Moved keeps answering Moved for CloseGrace. It is then half-closed and
 // drained for another CloseGrace, because closing with unread input would reset the connection and lose
-// the last replies.
+// the last replies. Moved starts no such period for a subscriber, but a shutdown does. A subscriber still
+// gets views and announcements during it, but never one that says that this node leads.
 //
 // # Simulation
 //

@@ -492,6 +492,12 @@ func (s *session) startGrace() {
 // is not served, even if this node leads again.
 func (s *session) graceStarted() bool { return s.movedAt.Load() != 0 }
 
+// graceEnded reports whether the grace period is over. The reader then half-closes the connection, so a further write
+// would fail and cut the draining short.
+func (s *session) graceEnded() bool {
+	return s.graceStarted() && s.srv.mono() >= time.Duration(s.movedAt.Load())+s.srv.cfg.CloseGrace
+}
+
 // graceDeadline returns the end of the grace period. It is not affected by wall clock changes.
 func (s *session) graceDeadline() time.Time {
 	return time.Now().Add(s.srv.cfg.CloseGrace - (s.srv.mono() - time.Duration(s.movedAt.Load())))

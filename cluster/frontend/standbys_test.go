@@ -2,9 +2,11 @@ package frontend
 
 import (
 	"math/rand/v2"
+	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -20,6 +22,76 @@ func TestOnlyAFollowerEvictsASubscribedSession(t *testing.T) {
 		synctest.Wait()
 		b.dial2()
 		p.wantClosed()
+	})
+}
+
+// subscribeAndShutDown makes p a subscriber, and starts its grace period.
+func (b *harness) subscribeAndShutDown(p *peer) {
+	p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner})
+	p.next(wire.OpWelcome, wire.StandbyOwner)
+	go func() { _ = b.srv.Shutdown(b.t.Context()) }()
+	synctest.Wait()
+}
+
+func (p *peer) probeView() wire.Reply {
+	p.t.Helper()
+	p.send(wire.Request{Op: wire.OpPing, Owner: wire.ProbeOwner})
+	return p.next(wire.OpView, wire.ProbeOwner)
+}
+
+// nameLeader gives the node the leader's address, and waits until it has noticed.
+func (b *harness) nameLeader(addr string) {
+	b.log.mu.Lock()
+	b.log.hint = addr
+	b.log.mu.Unlock()
+	time.Sleep(viewPoll)
+	synctest.Wait()
+}
+
+// After Moved, a Go client would probe again at once.
+func TestClosingSubscriberGetsAFollowersView(t *testing.T) {
+	for _, leadsAgain := range []bool{false, true} {
+		inBubble(t, nil, func(b *harness) {
+			p := b.dial()
+			b.subscribeAndShutDown(p)
+			if leadsAgain {
+				b.takeOver()
+			}
+
+			if p.probeView().Role == wire.RoleLeader {
+				b.t.Error("a session that is closing was offered for requests")
+			}
+			time.Sleep(b.srv.cfg.CloseGrace)
+			p.wantClosed()
+		})
+	}
+}
+
+// halfCloser is a pipe that the server can half-close. It still delivers later writes, so that a test can see them.
+type halfCloser struct{ net.Conn }
+
+func (halfCloser) CloseWrite() error { return nil }
+
+// A searching client pauses after a view, and this node may be the only one that it knows.
+func TestClosingSubscriberLearnsOfLeadersUntilItIsHalfClosed(t *testing.T) {
+	inBubble(t, nil, func(b *harness) {
+		client, server := net.Pipe()
+		defer client.Close()
+		b.srv.admit(halfCloser{server})
+		p := &peer{t: b.t, conn: client, got: make(chan *wire.Reply, 8), end: make(chan error, 1)}
+		go p.read()
+		b.subscribeAndShutDown(p)
+		p.probeView()
+
+		time.Sleep(b.srv.cfg.CloseGrace - 2*viewPoll)
+		b.nameLeader("n2:7420")
+		if v := p.next(wire.OpView, wire.StandbyOwner); string(v.Text) != "n2:7420" {
+			b.t.Errorf("the announcement names %q", v.Text)
+		}
+
+		time.Sleep(2 * viewPoll)
+		b.nameLeader("n3:7420")
+		p.wantNoReply()
 	})
 }
 

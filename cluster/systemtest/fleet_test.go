@@ -186,6 +186,35 @@ func TestIdleWaitersOnlyRenew(t *testing.T) {
 	})
 }
 
+// A client that cannot reach the leader paces its probes, also while its only node shuts down.
+func TestSearchingClientDoesNotSpin(t *testing.T) {
+	for name, change := range map[string]func(*Cluster, *Node){
+		"stop":     func(_ *Cluster, n *Node) { n.Stop() },
+		"transfer": func(c *Cluster, n *Node) { c.Transfer(c.Others(n)[0]) },
+		"transfer and stop": func(c *Cluster, n *Node) {
+			c.Transfer(c.Others(n)[0])
+			time.Sleep(time.Second)
+			n.Stop()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				only := c.Leader()
+				for _, other := range c.Others(only) {
+					c.Net.RefuseDials(ClientHost, other.Host)
+				}
+				f := startWaitingFleet(t, c, 1)
+				before := f.writes.Load()
+				change(c, only)
+				time.Sleep(2 * time.Second)
+				if n := f.writes.Load() - before; n < 1 || n > 15 {
+					t.Errorf("%d writes in about 3 s, want a few probes", n)
+				}
+			})
+		})
+	}
+}
+
 // Standby sessions must not keep a client from the leader when every address leads to a random node.
 func TestStandbySessionsBehindLoadBalancers(t *testing.T) {
 	for _, endpoints := range [][]string{{"lb:1"}, {"lb:1", "lb:2"}} {
