@@ -17,6 +17,7 @@ const readyPollInterval = 100 * time.Millisecond
 // the other followers may have the old address in their DNS caches. If an orchestrator stopped the leader
 // then, the remaining nodes could be unable to elect another, or clients unable to reach it. The delay starts
 // with readiness and not with the process, because the leader's contact shows that the new record is published.
+// It also gives a large fleet of clients time to reconnect to the node.
 //
 // A leader is exempt. Otherwise a load balancer would have no backend after all nodes have started together.
 type readyDelay struct {
@@ -47,5 +48,5 @@ func (d *readyDelay) check(cfg Config) error {
 	if left <= 0 || cfg.Node.Status().Role == cluster.RoleLeader {
 		return nil
 	}
-	return fmt.Errorf("waiting %v more for DNS caches to expire (--ready-delay)", left.Truncate(time.Second)+time.Second)
+	return fmt.Errorf("waiting %v more for DNS caches to expire and clients to return (--ready-delay)", left.Truncate(time.Second)+time.Second)
 }

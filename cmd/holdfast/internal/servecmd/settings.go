@@ -63,7 +63,7 @@ func serveSettings(c *serveConfig) *settings.Table {
 	c.log.Declare(t)
 	t.Duration(&c.grace, "shutdown-grace", "Maximum time for a graceful shutdown on SIGINT or SIGTERM: transferring leadership, answering clients and closing files")
 	t.Bool(&c.keepQuorum, "keep-quorum", "On SIGINT or SIGTERM, keep serving until the other voters are a quorum without this node, unless they are stopping too. A second signal ends the wait")
-	t.Duration(&c.readyDelay, "ready-delay", "Time for which /readyz keeps failing on a follower after it has started and caught up. Where a restart changes the node's IP address, set it above the DNS cache time, so that a rolling restart waits until every host can reach the node")
+	t.Duration(&c.readyDelay, "ready-delay", "Time for which /readyz keeps failing on a follower after it has started and caught up. Where a restart changes the node's IP address, set it above the DNS cache time, so that a rolling restart waits until every host can reach the node. With thousands of TLS clients, set it to a minute, so that they can reconnect")
 	t.Duration(&c.backupMaxAge, "backup-max-age", "Time without a backup after which the alert HoldfastBackupOverdue fires; 0s = no backups are expected")
 	t.List(&c.prefixEntries, "metrics-prefixes", "prefixes", "Key prefixes whose holders, waiters and oldest grant "+
 		"are exported as metrics, such as cron/=1h,deploy/. With a duration, a grant that is older fires the alert "+

@@ -79,6 +79,7 @@ client_hosts() {
 hosts_of() { client_hosts | awk -v name="$1" '$1 "" == name { print $2 }'; }
 
 # remote HOST SCRIPT runs the script in sh, whatever the login shell is. In the script, $sudo gives root's rights.
+# It must be one line, because csh accepts no line break between quotes.
 remote() {
 	# shellcheck disable=SC2016 # the host expands it
 	ssh -T -- "$1" "sh -c $(quote 'sudo=sudo; [ "$(id -u)" != 0 ] || sudo=; '"$2")"
@@ -204,11 +205,13 @@ start_node() {
 	say "$1 is running"
 }
 
+# restart_node ID waits long enough for a node that has a --ready-delay, and prints meanwhile what it waits for.
 restart_node() {
 	find_node "$1"
 	say "restarting $1"
 	# shellcheck disable=SC2016 # the host expands it
-	await='for attempt in $(seq 60); do holdfast healthcheck --ready >/dev/null 2>&1 && exit; sleep 1; done'
+	try='why=$(holdfast healthcheck --ready 2>&1) && exit; [ $((attempt % 30)) -ne 10 ] || printf "%s\n" "$why"'
+	await="for attempt in \$(seq 300); do $try; sleep 1; done"
 	remote "$node_host" "\$sudo systemctl restart holdfast || exit; $await; holdfast healthcheck --ready" \
 		</dev/null || step_failed $? "restart $1"
 	say "$1 is ready"

@@ -27,11 +27,13 @@ log() {
 // with OpenSSH and real nodes.
 var scriptTools = map[string]string{
 	"ssh": `shift 2; log ssh "$1"; export HOST="$1"; shift
+[ "$(printf %s "$*" | wc -l)" -eq 0 ] # as with csh for a login shell
 cd "$SITE/host"; TMPDIR="$PWD/${HOST_TMP:-my tmp}" exec sh -c "$*"`,
 	"id":        `echo "${HOST_UID:-0}"`,
 	"sudo":      `log sudo; exec "$@"`,
 	"systemctl": `log systemctl "$@"`,
 	"sleep":     ``,
+	"seq":       `[ -n "${DELAY-}" ] || set -- 3; command -p seq "$@"`, // a node that stays unready needs few attempts
 	"holdfast": `case $1 in
 install)
 	[ -z "$(find "$2/.." -prune ! -perm 700)" ] # other users of the host must not reach the copy
@@ -42,6 +44,7 @@ status)
 	case $9 in old/*) exit "${OLD:-77}" ;; esac ;;
 healthcheck)
 	log "$@"
+	if [ -n "${DELAY-}" ] && [ "$(wc -l <"$SITE/calls")" -lt "$DELAY" ]; then echo "100% delayed" >&2; exit 1; fi
 	[ "$HOST" != "${UNREADY-}" ] ;;
 esac`,
 }
@@ -106,6 +109,7 @@ func TestScriptCommands(t *testing.T) {
 		{"HOST_UID=5", "start n1", 0, "", n1 + "sudo, install, " + n1 + "sudo, " + enable},
 		{"", `push --allow-revoked n1 --user="it's \$(a) *"`, 0, "", n1 + "install --allow-revoked --user it's $(a) *"},
 		{"", "restart n3 n1", 0, "", n3 + probe + n1 + probe + n3 + restart + ", " + n1 + restart},
+		{"DELAY=130", "restart n1", 0, "n1\n(100% delayed\n){4}n1 is ready", n1 + probe + n1 + restart},
 		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + check2 + ", " + check3},
 		{"", "refused old", 0, "", strings.Join([]string{check1, ask1 + "old", check2, ask2 + "old", check3, ask3 + "old"}, ", ")},
 
