@@ -107,7 +107,7 @@ compare growth limits:
 	deploy/bench/$@
 
 # Large fleets in virtual time. Each run has a process of its own, so that it can report its peak memory.
-SIZES  ?= 1000 10000 100000
+SIZES  ?= 1000 10000 20000 100000
 ALL_EVENTS := crash rolling restart balancer
 EVENTS ?= $(ALL_EVENTS)
 fleet:

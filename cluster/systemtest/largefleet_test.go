@@ -26,6 +26,7 @@ var (
 	fleetCores    = flag.Int("fleet.cores", 0, "cores of each node; 0 = as the manual advises")
 	fleetShared   = flag.Bool("fleet.shared-core", false, "all nodes compute their handshakes on one core")
 	handshakeCost = flag.Duration("fleet.handshake", 2*slowHandshake, "a node's CPU time per handshake")
+	fleetDelay    = flag.Duration("fleet.ready-delay", 35*time.Second, "wait for each restarted node; the default is that of the chart")
 )
 
 const (
@@ -167,20 +168,17 @@ func (f *jobFleet) losses() (stopped, expired int) {
 	return stopped, expired
 }
 
-// restartInTurn follows the manual: it stops the next node once the previous one is ready, and has as many sessions as
-// there are clients. Some of those may still wait for their handshakes.
+// restartInTurn follows "Rolling restart" in docs/operations.md. The wait for each node is fixed, as with --ready-delay,
+// so some clients may not be back when the next node stops.
 func (f *jobFleet) restartInTurn(t *testing.T) {
 	for _, n := range f.c.Nodes {
 		n.Stop()
 		n.Start()
 		f.c.WaitReady()
-		Within(t, longestOutage, func() error {
-			if back := int(n.Parts().FrontEnd.Stats().Sessions); back < len(f.jobs) {
-				return fmt.Errorf("%d clients are back at %s", back, n.ID)
-			}
-			return nil
-		})
+		time.Sleep(*fleetDelay)
+		t.Logf("%s has %d sessions after %v", n.ID, n.Parts().FrontEnd.Stats().Sessions, *fleetDelay)
 	}
+	f.awaitRenewals(t, f.deadlines()) // earlier renewals do not show that a job has survived the last restart
 }
 
 // usage is what a fleet and its nodes have consumed so far.
@@ -249,8 +247,7 @@ func TestLargeFleet(t *testing.T) {
 				renewed := time.Since(began)
 				awaitFreeKey(t, client.DefaultLease+afterLastHandshake, c.WaitLeader(), "dead")
 				freed := time.Since(began)
-				// A job whose renewals have stopped since the last node's restart is not told at once.
-				f.awaitRenewals(t, f.deadlines())
+				f.awaitRenewals(t, f.deadlines()) // now that lease expiry has resumed
 
 				after := measureUsage(t, c)
 				stopped, expired := f.losses()
