@@ -20,7 +20,8 @@ import (
 const (
 	// maxWaiting bounds the memory of the queue. A further handshake displaces the oldest.
 	maxWaiting = 4096
-	// smallPort is the number of connections for which maxWaiting is enough. See Gate.SetConnectionLimit.
+	// smallPort is the number of connections for which maxWaiting is enough: the default of --max-sessions. See
+	// Gate.SetConnectionLimit.
 	smallPort = 20_000
 	// longWait is a quarter of the time that an official client allows for the handshake. A wait of this length means
 	// overload, and after each one the gate checks that the caller is still there.
