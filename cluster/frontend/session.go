@@ -494,13 +494,14 @@ func (s *session) graceStarted() bool { return s.movedAt.Load() != 0 }
 
 // graceEnded reports whether the grace period is over. The reader then half-closes the connection, so a further write
 // would fail and cut the draining short.
-func (s *session) graceEnded() bool {
-	return s.graceStarted() && s.srv.mono() >= time.Duration(s.movedAt.Load())+s.srv.cfg.CloseGrace
-}
+func (s *session) graceEnded() bool { return s.graceStarted() && s.graceLeft() <= 0 }
 
 // graceDeadline returns the end of the grace period. It is not affected by wall clock changes.
-func (s *session) graceDeadline() time.Time {
-	return time.Now().Add(s.srv.cfg.CloseGrace - (s.srv.mono() - time.Duration(s.movedAt.Load())))
+func (s *session) graceDeadline() time.Time { return time.Now().Add(s.graceLeft()) }
+
+// graceLeft returns the rest of a grace period that has started.
+func (s *session) graceLeft() time.Duration {
+	return s.srv.cfg.CloseGrace - (s.srv.mono() - time.Duration(s.movedAt.Load()))
 }
 
 // closeAfterFlush closes the session as if its grace period were over. Replies in the outbox are still

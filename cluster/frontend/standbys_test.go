@@ -11,11 +11,16 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+func (p *peer) subscribe() {
+	p.t.Helper()
+	p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner})
+	p.next(wire.OpWelcome, wire.StandbyOwner)
+}
+
 func TestOnlyAFollowerEvictsASubscribedSession(t *testing.T) {
 	inBubble(t, func(c *Config) { c.MaxSessions = 1 }, func(b *harness) {
 		p := b.dial()
-		p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner})
-		p.next(wire.OpWelcome, wire.StandbyOwner)
+		p.subscribe()
 		b.dial().wantClosed()
 		p.wantNoReply()
 		b.srv.Follow()
@@ -27,8 +32,7 @@ func TestOnlyAFollowerEvictsASubscribedSession(t *testing.T) {
 
 // subscribeAndShutDown makes p a subscriber, and starts its grace period.
 func (b *harness) subscribeAndShutDown(p *peer) {
-	p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner})
-	p.next(wire.OpWelcome, wire.StandbyOwner)
+	p.subscribe()
 	go func() { _ = b.srv.Shutdown(b.t.Context()) }()
 	synctest.Wait()
 }

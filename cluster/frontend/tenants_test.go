@@ -19,8 +19,7 @@ clients:
 func (b *harness) wantTurnedAway(identity, limit string) {
 	b.t.Helper()
 	p := b.dial()
-	p.send(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: wire.StandbyOwner})
-	p.next(wire.OpWelcome, wire.StandbyOwner)
+	p.subscribe()
 	p.send(secretFrame(1, secretOf(identity)))
 	if r := p.next(wire.OpRefused, 1); !strings.Contains(string(r.Text), limit) {
 		b.t.Errorf("%s is refused with %q, which does not name %s", identity, r.Text, limit)
