@@ -10,6 +10,7 @@
 #
 # NAME-setup.tar.gz contains prod/, as "holdfast setup" wrote it. Its keys are for tests only. If the release
 # can revoke credentials, prod/ has settings too, and leaked/ is a revoked directory of the client "billing".
+# If it has cluster.sh, that script has written prod/client-hosts.
 # NAME-fence-*.sql are the SQL fences of that commit.
 set -eu
 bin=$1 name=$2 out=$(cd "$(dirname "$0")" && pwd) tmp=$(mktemp -d) node=
@@ -113,6 +114,12 @@ if "$bin" setup --help >/dev/null 2>&1; then
     cp -pR prod/clients/billing leaked
     printf 'settings:\n  max-lease: 1h\nnode-settings:\n  n2:\n    log-level: debug\n' >>prod/cluster.yaml
     "$bin" setup prod --revoke billing --life 175200h >/dev/null
+  fi
+  if [ -e prod/cluster.sh ]; then
+    mkdir "$tmp/bin"
+    printf '#!/bin/sh\ncat >/dev/null\n' >"$tmp/bin/ssh" # so that the push reaches no host
+    chmod +x "$tmp/bin/ssh"
+    PATH=$tmp/bin:$PATH prod/cluster.sh push billing --host app@web1 </dev/null >/dev/null
   fi
   tar --owner 0 --group 0 --numeric-owner -czf "$out/$name-setup.tar.gz" -- *
 fi
