@@ -1,0 +1,72 @@
+// Package giveway decides what a node does about peers that belong to another cluster. It has no I/O.
+//
+// A recovery or a rebuild makes a second cluster on the machines of the first, and old nodes can return. So that the two
+// do not both serve, a node whose own cluster is not serving gives way to one that has a leader and lists this node at
+// its address.
+//
+// Names and addresses are reused, so an empty cluster or another installation can meet those conditions too. A cluster
+// that has served therefore never gives way to a stranger: one whose origin proves that it has none of this cluster's
+// locks. A cluster of unknown origin may be a recovery, and counts as related.
+//
+// testdata/meetings.txt lists the outcome for each pair of clusters.
+package giveway
+
+import (
+	"slices"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+)
+
+// Node is the node that decides.
+type Node struct {
+	Cluster origin.Cluster
+	Serving bool // its cluster has a leader that serves clients, or may just be in an election
+	Voters  int  // in its configuration
+}
+
+// Peer is a node of another cluster that has answered at a peer's address.
+type Peer struct {
+	Cluster   origin.Cluster
+	HasLeader bool
+	// ListsNode means that its cluster expects the deciding node at that node's address. The two clusters then compete for
+	// the same machines and clients. Otherwise an address has merely been reused.
+	ListsNode bool
+	// DisplacesVoter means that it has the address of one of the deciding node's voters.
+	DisplacesVoter bool
+}
+
+// GivesWayTo reports whether the node must leave Raft because of the peer.
+func (n Node) GivesWayTo(p Peer) bool {
+	competes := p.HasLeader && p.ListsNode
+	return competes && !n.Serving && !n.Ignores(p)
+}
+
+// Ignores reports whether the node never gives way to the peer, whatever the states of the two. A recovered cluster that
+// has never served ignores no peer, because it would become a second cluster beside one that clients may be using.
+func (n Node) Ignores(p Peer) bool {
+	hasServed := n.Cluster.ID != ""
+	return hasServed && p.Cluster.IsStrangerTo(n.Cluster)
+}
+
+// IsUnrelatedTo reports whether either cluster is a stranger to the other. Neither may then be called outdated.
+func (n Node) IsUnrelatedTo(p Peer) bool {
+	return p.Cluster.IsStrangerTo(n.Cluster) || n.Cluster.IsStrangerTo(p.Cluster)
+}
+
+// LeavesClientsTo reports whether the node should present no cluster ID to clients. They refuse endpoints that present
+// different IDs, so one old node would otherwise lock them out of the cluster that has replaced its own.
+//
+// That refusal also keeps clients from a stranger. The node gives it up only if other clusters have displaced so many
+// voters that its own has no quorum, as after a rebuild without a backup.
+func (n Node) LeavesClientsTo(peers []Peer) bool {
+	remaining := n.Voters
+	for _, p := range peers {
+		if p.DisplacesVoter {
+			remaining--
+		}
+	}
+	displaced := remaining <= n.Voters/2
+
+	mayTakeClients := func(p Peer) bool { return p.HasLeader && (displaced || !n.Ignores(p)) }
+	return !n.Serving && slices.ContainsFunc(peers, mayTakeClients)
+}

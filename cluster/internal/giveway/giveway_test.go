@@ -1,0 +1,190 @@
+package giveway
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"text/tabwriter"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+)
+
+var update = flag.Bool("update", false, "rewrite testdata/meetings.txt")
+
+// subject is a cluster with the truth about it, which its record may lack.
+type subject struct {
+	origin.Cluster
+	name   string
+	source string // the cluster in which its locks were first granted
+	traced bool   // release 0.8 has had no part in its descent
+}
+
+func formed(name string) subject {
+	return subject{origin.Cluster{ID: name, Origin: origin.Empty()}, name, name, true}
+}
+
+func (s subject) descendant(step string, o origin.Origin) subject {
+	name := s.name + "+" + step
+	return subject{origin.Cluster{ID: name, Origin: o}, name, s.source, s.traced}
+}
+
+func (s subject) recovered() subject { return s.descendant("recover", s.Recovered()) }
+
+func (s subject) restored() subject {
+	return s.descendant("restore", origin.Empty().Merge(s.Inheritance()))
+}
+
+// unserved is a recovery before its first Takeover.
+func (s subject) unserved() subject {
+	s = s.descendant("recover(unserved)", s.Recovered())
+	s.ID = ""
+	return s
+}
+
+// byRelease returns the cluster as release 0.8 would have made it.
+func (s subject) byRelease() subject {
+	name := s.name + "(0.8)"
+	return subject{origin.Cluster{ID: name}, name, s.source, false}
+}
+
+func subjects() []subject {
+	p := formed("P")
+	q := formed("Q")
+	u := formed("U").byRelease()
+	return []subject{
+		p, p.unserved(), p.recovered(), p.restored(), p.recovered().restored(), p.recovered().byRelease(),
+		q, q.recovered(),
+		u, u.unserved(), u.recovered(), u.restored(), u.recovered().byRelease(),
+		formed("V").byRelease(),
+	}
+}
+
+type rule func(Node, Peer) bool
+
+func releasedRule(n Node, p Peer) bool { return p.HasLeader && p.ListsNode && !n.Serving }
+
+type state int
+
+const (
+	leaderless state = iota
+	elected          // its leader probes before the Takeover
+	serving
+)
+
+// view returns what a node of the cluster own sees of the other.
+func view(own, other subject, ownState, otherState state, listed bool) (Node, Peer) {
+	return Node{Cluster: own.Cluster, Serving: ownState == serving},
+		Peer{Cluster: other.Cluster, HasLeader: otherState != leaderless, ListsNode: listed}
+}
+
+// survivors returns which of two clusters that list each other stay in service.
+func survivors(givesWay rule, a, b subject, stateA, stateB state) string {
+	impossible := (a.ID == "" && stateA == serving) || (b.ID == "" && stateB == serving)
+	aLeaves := givesWay(view(a, b, stateA, stateB, true))
+	bLeaves := givesWay(view(b, a, stateB, stateA, true))
+	switch {
+	case impossible:
+		return "-"
+	case aLeaves && bLeaves:
+		return "none"
+	case aLeaves:
+		return "B"
+	case bLeaves:
+		return "A"
+	}
+	return "both"
+}
+
+func TestMeetings(t *testing.T) {
+	var table strings.Builder
+	table.WriteString("# Which of two clusters that list each other stay in service: with release 0.8 / now.\n" +
+		"# P and Q were formed empty. (0.8) marks a step of that release, which records no origin.\n" +
+		"# \"together\" is the worst case, in which both have elected a leader before either has probed the other.\n")
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "A\tB\tA starts first\tB starts first\ttogether\tboth serve before they meet")
+	all := subjects()
+	for i, a := range all {
+		for _, b := range all[i+1:] {
+			fmt.Fprintf(w, "%s\t%s", a.name, b.name)
+			for _, s := range [][2]state{{serving, elected}, {elected, serving}, {elected, elected}, {serving, serving}} {
+				fmt.Fprintf(w, "\t%s / %s", survivors(releasedRule, a, b, s[0], s[1]), survivors(Node.GivesWayTo, a, b, s[0], s[1]))
+			}
+			fmt.Fprintln(w)
+		}
+	}
+	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+
+	const file = "testdata/meetings.txt"
+	if *update {
+		if err := os.WriteFile(file, []byte(table.String()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile(file); err != nil || string(want) != table.String() {
+		t.Errorf("the outcomes differ from %s (%v); run the test with -update, and review the difference", file, err)
+	}
+}
+
+// The rule differs from that of release 0.8 only toward a cluster that cannot have this one's locks.
+func TestEveryCombination(t *testing.T) {
+	for _, own := range subjects() {
+		for _, other := range subjects() {
+			if own.name == other.name {
+				continue
+			}
+			// A recovery by release 0.8 has no record of its source. It stays, and its relatives give way to it.
+			hasForgotten := own.name == "P+recover(0.8)"
+			stranger := other.traced && (own.source != other.source || hasForgotten)
+			exempt := stranger && own.ID != ""
+
+			for ownState := range serving + 1 {
+				for otherState := range serving + 1 {
+					for _, listed := range []bool{false, true} {
+						n, p := view(own, other, ownState, otherState, listed)
+						if want := releasedRule(n, p) && !exempt; n.GivesWayTo(p) != want {
+							t.Errorf("%+v gives way to %+v: want %v", n, p, want)
+						}
+					}
+				}
+			}
+
+			n, p := view(own, other, serving, leaderless, true)
+			reverseNode, reversePeer := view(other, own, serving, leaderless, true)
+			if stranger && !(n.IsUnrelatedTo(p) && reverseNode.IsUnrelatedTo(reversePeer)) {
+				t.Errorf("one of %s and %s can call the other outdated", own.name, other.name)
+			}
+		}
+	}
+}
+
+func TestLeavesClients(t *testing.T) {
+	own := formed("P")
+	relative := Peer{Cluster: own.recovered().Cluster, HasLeader: true}
+	stranger := Peer{Cluster: formed("Q").Cluster, HasLeader: true}
+	atVoter := Peer{Cluster: stranger.Cluster, HasLeader: true, DisplacesVoter: true}
+	withoutLeader := Peer{Cluster: relative.Cluster, DisplacesVoter: true}
+	for name, tc := range map[string]struct {
+		voters  int
+		serving bool
+		peers   []Peer
+		want    bool
+	}{
+		"a relative":                  {3, false, []Peer{relative}, true},
+		"a relative, while serving":   {3, true, []Peer{relative}, false},
+		"relatives without a leader":  {3, false, []Peer{withoutLeader, withoutLeader}, false},
+		"strangers beside the voters": {3, false, []Peer{stranger, stranger}, false},
+		"one voter of three":          {3, false, []Peer{atVoter}, false},
+		"two voters of three":         {3, false, []Peer{atVoter, atVoter}, true},
+		"two voters of four":          {4, false, []Peer{atVoter, atVoter}, true},
+		"two voters of five":          {5, false, []Peer{atVoter, atVoter}, false},
+	} {
+		n := Node{Cluster: own.Cluster, Serving: tc.serving, Voters: tc.voters}
+		if got := n.LeavesClientsTo(tc.peers); got != tc.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
