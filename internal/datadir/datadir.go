@@ -1,11 +1,18 @@
-// Package datadir knows the traces that a recovery leaves in a data directory. Both the node and "holdfast recover" read them.
+// Package datadir knows the traces that a recovery leaves in a data directory. Both the node and the commands read them.
 package datadir
 
 import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 )
+
+// Identity is the file that names a directory's node and cluster.
+const Identity = "node.json"
 
 // The files that keep a node from serving with its directory.
 const (
@@ -21,10 +28,30 @@ func Nested(dir string) (dirs []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		inner := filepath.Join(dir, e.Name())
-		_, err := os.Stat(filepath.Join(inner, "node.json"))
+		_, err := os.Stat(filepath.Join(inner, Identity))
 		if err == nil && !strings.HasPrefix(e.Name(), "aside.") {
 			dirs = append(dirs, inner)
 		}
 	}
 	return dirs
+}
+
+// ClusterName returns the name of the cluster that dir belongs to. Its node may be running.
+func ClusterName(dir string) (string, error) {
+	path := filepath.Join(dir, Identity)
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("%s is not a data directory: it has no %s", dir, Identity)
+	}
+	if err != nil {
+		return "", err
+	}
+
+	var identity struct {
+		ClusterName string `json:"cluster_name"`
+	}
+	if err := json.Unmarshal(raw, &identity); err != nil {
+		return "", fmt.Errorf("read %s: %w", path, err)
+	}
+	return identity.ClusterName, nil
 }

@@ -47,6 +47,7 @@ type Env struct {
 // Node is what a command needs to know of a node's configuration to reach it from the same machine.
 type Node struct {
 	Cluster, ClientAddr, AdminAddr string
+	DataDir                        string
 	ClientTLS                      bool
 	AdminTLS, PeerTLS              secure.Files
 }

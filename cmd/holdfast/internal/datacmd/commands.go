@@ -1,4 +1,4 @@
-// Package datacmd implements the commands that work on the data directory of a stopped node.
+// Package datacmd implements the commands that work on a node's data directory.
 package datacmd
 
 import (
@@ -12,25 +12,34 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(env *cli.Env) []*cobra.Command {
-	return []*cobra.Command{newInspect(env), newRecover(env), newMigrateLog(env)}
+	return []*cobra.Command{newInspect(env), newRecover(env), newReinstate(env), newMigrateLog(env)}
 }
 
-// dataDirGuard adds --cluster-name to a command that changes the data directory of a stopped node. The
-// returned function refuses a directory of another cluster, and otherwise returns the cluster's name.
-func dataDirGuard(env *cli.Env, cmd *cobra.Command) func(dir string) (string, error) {
+// dataDirGuard adds --cluster-name to a command that changes a data directory. The returned function refuses a
+// directory of another cluster, and otherwise returns the cluster's name, which it gets from readName.
+func dataDirGuard(env *cli.Env, cmd *cobra.Command, readName func(dir string) (string, error)) func(dir string) (string, error) {
 	want := ""
 	env.Declare(cmd, settings.New()).String(&want, "cluster-name", "name", "Refuse to use a cluster with any other name")
 	cmd.PreRunE = func(*cobra.Command, []string) error { return cli.LoadVariables(env, cmd) }
 	return func(dir string) (string, error) {
-		d, err := cluster.OpenStopped(dir)
+		name, err := readName(dir)
 		if err != nil {
 			return "", exit.Errorf(exit.Failed, "%s", exit.OneLine(err))
 		}
-		defer d.Close()
-		// An unreadable node.json leaves the name empty. The command itself reports that.
-		if want != "" && d.ClusterName != "" && d.ClusterName != want {
-			return "", exit.Errorf(exit.Refused, "%s belongs to cluster %s, not %s: check the directory, --cluster-name and HOLDFAST_CLUSTER_NAME", dir, d.ClusterName, want)
+		if want != "" && name != "" && name != want {
+			return "", exit.Errorf(exit.Refused, "%s belongs to cluster %s, not %s: check the directory, --cluster-name and HOLDFAST_CLUSTER_NAME", dir, name, want)
 		}
-		return d.ClusterName, nil
+		return name, nil
 	}
+}
+
+// stoppedClusterName fails if the directory's node is running. An unreadable node.json leaves the name empty, and the
+// command itself reports that.
+func stoppedClusterName(dir string) (string, error) {
+	d, err := cluster.OpenStopped(dir)
+	if err != nil {
+		return "", err
+	}
+	defer d.Close()
+	return d.ClusterName, nil
 }

@@ -23,7 +23,7 @@ nothing, so run it again.`,
 		Args: cli.PathArgs("DATA-DIR"),
 	}
 	env.Flags(cmd).Choice(&to, "to", "Log store to convert to", cluster.LogStoreBolt, cluster.LogStoreWAL)
-	checkCluster := dataDirGuard(env, cmd)
+	checkCluster := dataDirGuard(env, cmd, stoppedClusterName)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, err := checkCluster(args[0])
 		if err != nil {

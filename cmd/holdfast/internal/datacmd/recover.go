@@ -54,7 +54,7 @@ If you run this command as root, give NEW-DIR to the user that runs the node.`,
 		Args: cli.PathArgs("DATA-DIR", "NEW-DIR"),
 	}
 	env.Flags(cmd).String(&addr, "peer-addr", "host:port", "Address at which the other nodes will reach this one; defaults to its previous address")
-	checkCluster := dataDirGuard(env, cmd)
+	checkCluster := dataDirGuard(env, cmd, stoppedClusterName)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if addr != "" {
 			if addr, err = tcp.NormalizeEndpoint(addr, tcp.DefaultPeerPort); err != nil {

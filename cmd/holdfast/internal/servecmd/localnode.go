@@ -30,7 +30,7 @@ func LocalNode(env *cli.Env) *cli.Node {
 	}
 	return &cli.Node{
 		Cluster: c.node.ClusterName, ClientAddr: c.node.AdvertiseClientAddr, ClientTLS: c.security.client.Given(),
-		AdminAddr: dialAddr(c.adminAddr), AdminTLS: c.security.admin, PeerTLS: c.security.peer,
+		AdminAddr: dialAddr(c.adminAddr), AdminTLS: c.security.admin, PeerTLS: c.security.peer, DataDir: c.node.DataDir,
 	}
 }
 
