@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
@@ -266,6 +267,7 @@ func (j *joiner) bootstrap(probes []probeResult) string {
 	n.log.Info("all initial members are fresh; bootstrapping the cluster", "servers", len(servers))
 	r := n.raft.Load()
 	if err := n.wait(n.ctx, r.BootstrapCluster(raft.Configuration{Servers: servers})); err == nil {
+		n.origin.merge(origin.Empty())
 		n.elections.CheckHeartbeatNow() // there is no leader yet, and only this node can be elected
 	} else if !errors.Is(err, context.Canceled) {
 		return fmt.Sprintf("another attempt to bootstrap the cluster (%v)", err)

@@ -39,17 +39,14 @@
 //
 // # Other clusters
 //
-// A recovery makes a second cluster on the machines of the first, and old nodes can return. One rule keeps both from
-// serving: a node whose own cluster is not serving gives way to another one that has a leader and lists this node at
-// its address. A cluster that is serving, or may just be in an election, only reports the other. So that two
-// cannot begin together, a leader that ends an outage or a start probes all peers before its Takeover.
+// A recovery makes a second cluster on the machines of the first, and old nodes can return. Package internal/giveway
+// decides whether a node gives way to another cluster or only reports it, from their states and their origins (see
+// originRecord). So that two cannot begin together, a leader that ends an outage or a start probes all peers before its
+// Takeover.
 //
 // A superseded node takes no part in Raft, and presents no cluster ID to clients, which then accept the other cluster.
 // It marks its data directory, because the other cluster's locks outlast that cluster's outages. It resumes if an
 // operator deletes the marker, or if the peer that it gave way to answers as a member of its own cluster within a minute.
-//
-// A cluster that does not list this node may just have been given a peer's former address. The node then stays in
-// Raft, and only withholds its cluster ID while its own cluster is not serving.
 //
 // # Bootstrap
 //

@@ -36,10 +36,7 @@ func (w *identityWriter) signal() {
 	if w.saved.Load() == knowsMembership || w.known() <= w.saved.Load() {
 		return
 	}
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
+	wake(w.changed)
 }
 
 // run saves the cluster ID, and that this data directory is a member, in node.json when they

@@ -65,6 +65,7 @@ type Node struct {
 
 	// Each part has its own state, and a file with its methods.
 	identity   *identityWriter
+	origin     *originRecord
 	joiner     *joiner
 	readiness  *readiness
 	replay     *replay
@@ -191,6 +192,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			return nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
+	n.origin = loadOriginRecord(n.store, n.log)
 	n.openTransport(ln)
 	n.others.loadMarker()
 
@@ -208,6 +210,7 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 // noteApplied runs on raft's FSM goroutine after each batch of entries, and must be cheap.
 func (n *Node) noteApplied() {
 	n.identity.signal()
+	n.origin.noteEpoch(n.table.Epoch())
 	n.replay.check()
 }
 
@@ -329,6 +332,7 @@ func (n *Node) Start(f FrontEnd) error {
 
 	n.spawn(func() { n.joiner.maintainMembership(n.ctx) })
 	n.spawn(n.identity.run)
+	n.spawn(func() { n.origin.run(n.ctx, n.probes.leader) })
 	n.spawn(n.watchdog.run)
 	n.spawn(n.files.run)
 	n.spawn((&compactor{n: n}).run)

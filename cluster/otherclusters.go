@@ -17,6 +17,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/giveway"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
@@ -36,19 +38,8 @@ type supersession struct {
 	Found   time.Time `json:"found"`
 }
 
-// foreignPeer is a peer that belongs to another cluster, with its answer to a probe.
-type foreignPeer struct {
-	peer   Peer
-	answer transport.ProbeResponse
-	// listsThisNode means that its cluster expects this node at this address. The two clusters then compete for the same
-	// machines and clients. Otherwise an address has merely been reused.
-	listsThisNode bool
-}
-
-func (p foreignPeer) hasLeader() bool { return p.answer.LeaderID != "" }
-
-// otherClusters keeps two clusters on the same machines from both serving. From the results of the probes it decides
-// whether this node gives way to another cluster. See "Other clusters" in doc.go for the rule.
+// otherClusters keeps two clusters on the same machines from both serving. It finds other clusters in the results of the
+// probes, and does what package giveway decides. See "Other clusters" in doc.go.
 type otherClusters struct {
 	n *Node
 
@@ -131,7 +122,12 @@ func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult
 		delete(o.foreign, res.peer)
 		return res
 	}
-	found := foreignPeer{peer: res.peer, answer: answer, listsThisNode: listsThisNode}
+	found := foreignPeer{peer: res.peer, answer: answer, facts: giveway.Peer{
+		Cluster:        origin.NewCluster(answer.Cluster, answer.Origin),
+		HasLeader:      answer.LeaderID != "",
+		ListsNode:      listsThisNode,
+		DisplacesVoter: o.isVoter(res.peer),
+	}}
 	o.foreign[res.peer] = found
 	return probeResult{peer: res.peer, other: &found, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
 }
@@ -147,11 +143,23 @@ func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 	return err == nil && answer.Server != n.id.Self
 }
 
-func describeCluster(answer *transport.ProbeResponse) string {
-	if !answer.Cluster.Known() {
-		return "a newly recovered cluster"
+// isVoter reports whether a voter of this node's configuration has the peer's node ID.
+func (o *otherClusters) isVoter(p Peer) bool {
+	return slices.ContainsFunc(o.n.servers(), func(s raft.Server) bool {
+		return s.Suffrage == raft.Voter && serverid.NodeOf(s.ID) == p.ID
+	})
+}
+
+// self describes this node to package giveway.
+func (o *otherClusters) self() giveway.Node {
+	n := o.n
+	self := giveway.Node{Cluster: origin.NewCluster(n.clusterID(), n.origin.get()), Serving: o.isServing()}
+	for _, s := range n.servers() {
+		if s.Suffrage == raft.Voter {
+			self.Voters++
+		}
 	}
-	return "cluster ID " + answer.Cluster.String()
+	return self
 }
 
 // foreignPeers returns the peers that belonged to another cluster at their latest probe, sorted by node ID.
@@ -173,20 +181,22 @@ func (o *otherClusters) decide(round []probeResult) {
 	o.deciding.Lock()
 	defer o.deciding.Unlock()
 
+	// A follower that has just restarted does not count as serving yet, although its cluster may be.
+	ownLeaderAnswers := slices.ContainsFunc(round, probeResult.isFromLeader)
+	self := o.self()
+	self.Serving = self.Serving || ownLeaderAnswers
+
 	// Judge by this round alone. A concurrent round with a shorter timeout removes slow peers from o.foreign.
 	var seen []foreignPeer
 	for _, res := range round {
-		if res.other != nil {
+		if res.other != nil && !self.Ignores(res.other.facts) {
 			seen = append(seen, *res.other)
 		}
 	}
 
-	competitor := slices.IndexFunc(seen, func(p foreignPeer) bool { return p.listsThisNode && p.hasLeader() })
-	hasCompetitor := competitor >= 0
-	// A follower that has just restarted does not count as serving yet, although its cluster may be.
-	ownLeaderAnswers := slices.ContainsFunc(round, probeResult.isFromLeader)
+	competitor := slices.IndexFunc(seen, func(p foreignPeer) bool { return self.GivesWayTo(p.facts) })
 	switch marker := o.superseded.Load(); {
-	case marker == nil && hasCompetitor && !ownLeaderAnswers && !o.isServing():
+	case marker == nil && competitor >= 0:
 		o.giveWay(seen[competitor])
 	case marker != nil && len(seen) == 0 && o.wasStaleDNS(marker, round):
 		o.resume()
@@ -274,8 +284,12 @@ func (o *otherClusters) withholdsClusterID() bool {
 	if o.isSuperseded() {
 		return true
 	}
-	otherHasLeader := slices.ContainsFunc(o.foreignPeers(), foreignPeer.hasLeader)
-	return otherHasLeader && !o.isServing()
+
+	var peers []giveway.Peer
+	for _, p := range o.foreignPeers() {
+		peers = append(peers, p.facts)
+	}
+	return len(peers) > 0 && o.self().LeavesClientsTo(peers) // each new session asks, so the usual case is kept cheap
 }
 
 // problems describes this node's supersession or, without one, the peers of other clusters.
@@ -284,12 +298,11 @@ func (o *otherClusters) problems() (list []problem.Problem) {
 		return []problem.Problem{*own}
 	}
 	for _, other := range o.foreignPeers() {
-		list = append(list, o.peerProblem(other))
+		unrelated := o.self().IsUnrelatedTo(other.facts)
+		list = append(list, other.problem(Peer{ID: o.n.cfg.NodeID, Addr: o.n.addr}, unrelated))
 	}
 	return list
 }
-
-const seeTwoClusters = `see "Two clusters" in the manual`
 
 // ownProblem returns nil unless the node is superseded.
 func (o *otherClusters) ownProblem() *problem.Problem {
@@ -300,7 +313,7 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 
 	node := o.n.cfg.NodeID
 	found := fmt.Sprintf("%s at %s belonged to %s, which had a leader at %s", marker.Node, marker.Addr, marker.Cluster, marker.Found.Format(time.RFC3339))
-	otherwise := fmt.Sprintf("if that cluster is the mistake, stop all its nodes, delete %s and restart %s; %s", o.markerPath(), node, seeTwoClusters)
+	otherwise := `if that cluster is the mistake, stop all its nodes, and run "holdfast reinstate" on each superseded node; ` + seeTwoClusters
 
 	if !o.n.clusterID().Known() {
 		return &problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
@@ -308,29 +321,7 @@ func (o *otherClusters) ownProblem() *problem.Problem {
 				"that that cluster has the locks, start %s with the data directory that it last used there, or with an empty one; %s", node, found, node, otherwise)}
 	}
 	return &problem.Problem{Kind: problem.Outdated, Text: fmt.Sprintf(
-		"node %s is outdated and serves no clients, because %s: stop %s and start it with an empty data directory, keeping the old one; %s",
+		"node %s has given way and serves no clients, because %s: check with \"holdfast locks\" that that cluster has the locks; "+
+			"if so, node %s is outdated and needs an empty data directory, but keep the old one; %s",
 		node, found, node, otherwise)}
-}
-
-// peerProblem tells the operator what to do about a peer of another cluster.
-func (o *otherClusters) peerProblem(other foreignPeer) problem.Problem {
-	found := fmt.Sprintf("node %s at %s belongs to %s", other.peer.ID, other.peer.Addr, describeCluster(&other.answer))
-	switch {
-	case !other.listsThisNode:
-		return problem.Problem{Kind: problem.OtherCluster, Text: fmt.Sprintf(
-			"%s, which does not list %s at %s: if that is a recovery of this cluster, %[2]s is outdated, so stop it; "+
-				"otherwise correct --peers, or replace or remove %[4]s; %[5]s", found, o.n.cfg.NodeID, o.n.addr, other.peer.ID, seeTwoClusters)}
-	case other.hasLeader():
-		return problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
-			"%s, whose leader %s can grant the same keys as this cluster: stop all nodes of one of the two; %s",
-			found, serverid.NodeOf(raft.ServerID(other.answer.LeaderID)), seeTwoClusters)}
-	case other.answer.Recovered:
-		return problem.Problem{Kind: problem.SecondCluster, Text: fmt.Sprintf(
-			"%s, and serves no clients: if \"holdfast locks\" shows that this cluster has the locks, "+
-				"start that node with the data directory that it last used here, or with an empty one; %s",
-			found, seeTwoClusters)}
-	}
-	return problem.Problem{Kind: problem.Outdated, Text: fmt.Sprintf(
-		"%s, which has no leader: if its data is outdated, stop it and start it with an empty data directory, keeping the old one; %s",
-		found, seeTwoClusters)}
 }

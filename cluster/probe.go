@@ -61,6 +61,7 @@ func (pr *prober) Answer() transport.ProbeResponse {
 	// could report neither, and peers would take it for a node that is joining them.
 	resp.Recovered = n.others.isRecovered()
 	resp.Cluster = n.clusterID()
+	resp.Origin = n.origin.get()
 
 	// A superseded node reports no leader, although raft still makes a recovered node the leader of its cluster of one.
 	if addr, id := n.leader(); !n.others.isSuperseded() {
@@ -147,13 +148,29 @@ func (pr *prober) each(ctx context.Context, peers []Peer) []probeResult {
 	return concurrently(ctx, probeTimeout, peers, pr.one)
 }
 
-// one probes a peer, and passes the state that it reports to the peer monitor.
-func (pr *prober) one(ctx context.Context, p Peer) probeResult {
-	resp, err := pr.n.stream.Probe(ctx, p.ID, p.Addr)
-	if err == nil {
-		pr.n.monitor.record(resp.Server.ID(), resp.State)
+// leader probes the leader, if that is another node.
+func (pr *prober) leader(ctx context.Context) {
+	addr, id := pr.n.leader()
+	_, p, err := serverPeer(raft.Server{Address: addr})
+	if err == nil && id != pr.n.self {
+		pr.each(ctx, []Peer{p})
 	}
-	return probeResult{peer: p, resp: resp, err: err}
+}
+
+// one probes a peer, and records its state and what it knows of this cluster's origin.
+func (pr *prober) one(ctx context.Context, p Peer) probeResult {
+	n := pr.n
+	resp, err := n.stream.Probe(ctx, p.ID, p.Addr)
+	if err != nil {
+		return probeResult{peer: p, resp: resp, err: err}
+	}
+
+	n.monitor.record(resp.Server.ID(), resp.State)
+	sameCluster := resp.Cluster.Known() && resp.Cluster == n.clusterID()
+	if sameCluster {
+		n.origin.merge(resp.Origin)
+	}
+	return probeResult{peer: p, resp: resp}
 }
 
 // concurrently asks all peers at once, and returns the results in their order.

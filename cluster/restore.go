@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -122,6 +123,12 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 			err = errors.New(err.Error())
 		}
 		return res, fmt.Errorf("nothing was restored: %w", err)
+	}
+
+	// Record the ancestor first, because the Takeover can succeed without this node learning of it.
+	if m.ClusterID != n.clusterID().String() {
+		source := origin.Cluster{ID: m.ClusterID, Origin: m.Origin}
+		n.origin.merge(source.Inheritance())
 	}
 
 	// The leadership loop commits the Takeover that installs the staged grants.

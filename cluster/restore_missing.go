@@ -11,16 +11,16 @@ import (
 // machine cannot see that, because an earlier restore may have given the holder a new token, and its rules
 // are fixed by the released log format. The leader therefore stages only the grants that its table lacks.
 
-// origin identifies the acquire behind a grant: the connection, the request's number and its terms. A
+// acquireID identifies the acquire behind a grant: the connection, the request's number and its terms. A
 // restore preserves all of these, but not always the token or the slot.
-type origin struct {
+type acquireID struct {
 	owner                        uint64
 	addr, label, identity, value string
 	limit                        uint32
 }
 
-func originOf(g fsm.Grant) origin {
-	return origin{owner: g.Owner, addr: g.Addr, label: g.Label, identity: g.Identity, value: g.Value, limit: g.Limit}
+func acquireIDOf(g fsm.Grant) acquireID {
+	return acquireID{owner: g.Owner, addr: g.Addr, label: g.Label, identity: g.Identity, value: g.Value, limit: g.Limit}
 }
 
 // missingGrants returns those of a backup's grants that have no active counterpart in table, in their order.
@@ -45,22 +45,22 @@ func missingGrants(table *fsm.Table, saved []fsm.Grant) []fsm.Grant {
 }
 
 // markPresent pairs the saved grants of one key with its current ones, and marks the tokens of the saved
-// grants that have a partner. A partner has the same origin, and is either the grant itself, with its
-// token, or a copy whose lease is no shorter. A client may reuse an owner, so origins can repeat, and each
+// grants that have a partner. A partner has the same acquireID, and is either the grant itself, with its
+// token, or a copy whose lease is no shorter. A client may reuse an owner, so acquireIDs can repeat, and each
 // current grant stands for at most one saved grant.
 func markPresent(present map[uint64]bool, saved, current []fsm.Grant) {
-	origins := make(map[uint64]origin, len(saved))
+	acquireIDs := make(map[uint64]acquireID, len(saved))
 	for _, g := range saved {
-		origins[g.Token] = originOf(g)
+		acquireIDs[g.Token] = acquireIDOf(g)
 	}
 
 	// First pair the grants that have kept their tokens. Any other current grant may be a copy.
-	copies := map[origin][]time.Duration{} // their leases, ascending
+	copies := map[acquireID][]time.Duration{} // their leases, ascending
 	for _, g := range current {
-		if o, ok := origins[g.Token]; ok && o == originOf(g) {
+		if o, ok := acquireIDs[g.Token]; ok && o == acquireIDOf(g) {
 			present[g.Token] = true
 		} else {
-			copies[originOf(g)] = append(copies[originOf(g)], g.Lease)
+			copies[acquireIDOf(g)] = append(copies[acquireIDOf(g)], g.Lease)
 		}
 	}
 	for _, leases := range copies {
@@ -69,11 +69,11 @@ func markPresent(present map[uint64]bool, saved, current []fsm.Grant) {
 
 	// Give each remaining saved grant the shortest copy that is long enough, which leaves the longer ones to others.
 	for _, g := range saved {
-		leases := copies[originOf(g)]
+		leases := copies[acquireIDOf(g)]
 		i, _ := slices.BinarySearch(leases, g.Lease)
 		if i < len(leases) && !present[g.Token] {
 			present[g.Token] = true
-			copies[originOf(g)] = slices.Delete(leases, i, i+1)
+			copies[acquireIDOf(g)] = slices.Delete(leases, i, i+1)
 		}
 	}
 }

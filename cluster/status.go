@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/latency"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
@@ -66,6 +67,8 @@ type Status struct {
 	Handovers    uint64 // how often this process has given up leadership because it was slow
 	LastHandover string // describes the last such handover by any node; empty if none is known
 
+	Origin origin.Origin // what the cluster descends from
+
 	Problems []problem.Problem // what needs an operator although the node keeps running
 }
 
@@ -81,7 +84,7 @@ func (n *Node) Status() Status {
 		NodeID: n.cfg.NodeID, Incarnation: fmt.Sprintf("%016x", n.id.Self.Incarnation), ClusterName: n.cfg.ClusterName,
 		Role: RoleStopped, Epoch: n.table.Epoch(), Clock: n.table.Clock(), LongestLease: n.table.LongestLease(),
 		LastContact: neverContacted, HTTPAddr: n.cfg.AdvertiseHTTPAddr,
-		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(),
+		Handovers: n.handovers.Count(), LastHandover: n.handovers.Latest(), Origin: n.origin.get(),
 	}
 	if replaying {
 		s.Replaying = true

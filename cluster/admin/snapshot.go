@@ -51,7 +51,7 @@ func (h *handler) save(w http.ResponseWriter, r *http.Request) {
 	}
 	view := h.cfg.Locks.Freeze()
 	defer view.Release()
-	m := backup.Manifest{Version: h.cfg.Version, Cluster: node.ClusterName, Node: node.NodeID, Taken: time.Now()}
+	m := backup.Manifest{Version: h.cfg.Version, Cluster: node.ClusterName, Node: node.NodeID, Taken: time.Now(), Origin: node.Origin}
 	if err := backup.Write(w, m, view); err != nil {
 		h.cfg.Logger.Warn("failed to send backup", "to", r.RemoteAddr, "reason", err)
 		panic(http.ErrAbortHandler)

@@ -20,6 +20,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
 )
@@ -64,6 +65,10 @@ type Manifest struct {
 	// LongestLeaseMS is the longest lease or delayed release that the cluster had granted, and 255 s at
 	// least. Read sets it for an older backup that lacks it.
 	LongestLeaseMS int64 `json:"longest_lease_ms"`
+
+	// Origin lists the cluster's ancestors, for the cluster that the backup is restored into. It is zero in a backup from
+	// release 0.8 or earlier.
+	Origin origin.Origin `json:"origin,omitzero"`
 }
 
 // LongestLease returns LongestLeaseMS as a duration.
@@ -71,7 +76,7 @@ func (m Manifest) LongestLease() time.Duration {
 	return time.Duration(m.LongestLeaseMS) * time.Millisecond
 }
 
-// Write writes a backup of view to w. The caller sets Version, Cluster, Node and Taken in m; Write
+// Write writes a backup of view to w. The caller sets Version, Cluster, Node, Taken and Origin in m; Write
 // fills in the other fields.
 func Write(w io.Writer, m Manifest, view *fsm.Frozen) error {
 	id := view.ClusterID()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/fsm"
 	"github.com/holdfast-lock/holdfast/fsm/seeded"
@@ -228,6 +229,11 @@ func writeRecovered(old *Stopped, dir, peerAddr string, table *fsm.Table, index,
 	defer func() { err = errors.Join(err, s.Close()) }()
 
 	if err := s.Stable.SetUint64(keyCurrentTerm, term); err != nil {
+		return err
+	}
+
+	oldOrigin, _ := readOrigin(old.Dir, old.Incarnation) // an unreadable origin is unknown, and must not prevent a recovery
+	if err := s.SaveOrigin(origin.NewCluster(table.ClusterID(), oldOrigin).Recovered()); err != nil {
 		return err
 	}
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 )
@@ -73,6 +74,7 @@ type ProbeResponse struct {
 
 	Peers     map[string]string `json:"peers,omitempty"`     // its peer list, by node ID; set by the Stream
 	Recovered bool              `json:"recovered,omitempty"` // its directory is from a recovery, and has not served yet
+	Origin    origin.Origin     `json:"origin,omitzero"`     // of its cluster
 
 	State         *quorum.State         `json:"state,omitempty"`         // nil = an older release
 	Configuration *AppliedConfiguration `json:"configuration,omitempty"` // nil = unknown, or an older release

@@ -39,7 +39,7 @@ func TestStatusNamesAnOutdatedNode(t *testing.T) {
 		c.WaitReady()
 		c.Nodes[2].Start()
 		time.Sleep(time.Second)
-		const outdated = "warning: node n3 is outdated .* empty data directory"
+		const outdated = "warning: node n3 has given way .* check .* n3 is outdated .* empty data directory"
 		all.exits(0, "status", `n3 +superseded +- +\d+ +\d+ +unknown `, outdated)
 		all.at(c.Nodes[2]).exits(exit.Unavailable, "status", outdated)
 	})

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
+)
+
+// originRecord keeps what this node knows of its cluster's origin, in memory and in the data directory.
+//
+// The origin changes at a bootstrap or a restore, on one node, and a Takeover follows both. The other nodes therefore
+// ask the leader after each Takeover. One that gets no answer learns the origin from its regular probes.
+type originRecord struct {
+	store *storage.Store
+	log   *slog.Logger
+
+	epoch    atomic.Uint64 // the latest that noteEpoch has seen
+	newEpoch chan struct{}
+	unsaved  chan struct{}
+
+	mu    sync.Mutex
+	known origin.Origin // guarded by mu
+	saved origin.Origin // guarded by mu
+}
+
+func loadOriginRecord(store *storage.Store, log *slog.Logger) *originRecord {
+	saved, err := store.LoadOrigin()
+	if err != nil {
+		log.Warn("the cluster's origin is unknown until a peer reports it", "error", err)
+	}
+	return &originRecord{
+		store: store, log: log, known: saved, saved: saved,
+		newEpoch: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
+	}
+}
+
+func (r *originRecord) get() origin.Origin {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.known
+}
+
+// merge adds to the record. It does not wait for the disk, because probes call it during a failover.
+func (r *originRecord) merge(more origin.Origin) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.known = r.known.Merge(more)
+	if r.known != r.saved {
+		wake(r.unsaved)
+	}
+}
+
+// noteEpoch runs after every applied batch and must be cheap.
+func (r *originRecord) noteEpoch(epoch uint64) {
+	if r.epoch.Swap(epoch) != epoch {
+		wake(r.newEpoch)
+	}
+}
+
+// run saves each change, and calls askLeader after each Takeover, until ctx ends.
+func (r *originRecord) run(ctx context.Context, askLeader func(context.Context)) {
+	var warnings logging.Limiter
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.newEpoch:
+			askLeader(ctx)
+		case <-r.unsaved:
+			if err := r.save(); err != nil { // the next merge tries again
+				warnings.Warn(r.log, "save", "cannot save the cluster's origin", "error", err)
+			}
+		}
+	}
+}
+
+func (r *originRecord) save() error {
+	known := r.get()
+	if err := r.store.SaveOrigin(known); err != nil {
+		return err
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.saved = known
+	return nil
+}
+
+// wake signals on a channel of capacity 1, unless a signal is already queued.
+func wake(signal chan<- struct{}) {
+	select {
+	case signal <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,219 @@
+package systemtest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster"
+	"github.com/holdfast-lock/holdfast/cluster/backup"
+	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
+	"github.com/holdfast-lock/holdfast/internal/node"
+	"github.com/holdfast-lock/holdfast/internal/problem"
+	. "github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// forgetOrigin leaves stopped nodes as release 0.8 would have.
+func forgetOrigin(t *testing.T, nodes ...*Node) {
+	t.Helper()
+	for _, n := range nodes {
+		check(t, os.Remove(filepath.Join(n.DataDir(), storage.OriginFile)))
+	}
+}
+
+// withStoppedProduction runs a test on a new and on an upgraded cluster, whose nodes have granted "job" and are down.
+func withStoppedProduction(t *testing.T, test func(t *testing.T, c *Cluster, token uint64)) {
+	t.Parallel()
+	for _, upgraded := range []bool{false, true} {
+		t.Run(fmt.Sprint("upgraded=", upgraded), func(t *testing.T) {
+			t.Parallel()
+			Run(t, Config{}, func(t *testing.T, c *Cluster) {
+				token := loseQuorum(c)
+				if upgraded {
+					forgetOrigin(t, c.Nodes...)
+				}
+				test(t, c, token)
+			})
+		})
+	}
+}
+
+// startOnVolume starts nodes with the named data directory, or with their first one if the name is empty.
+func startOnVolume(volume string, nodes ...*Node) {
+	for _, n := range nodes {
+		if n.Running() {
+			n.Kill()
+		}
+	}
+	for _, n := range nodes {
+		n.Config.Cluster.DataDir = filepath.Join(filepath.Dir(n.DataDir()), n.ID+volume)
+		n.Start()
+	}
+}
+
+func callNoneOutdated(t *testing.T, nodes ...*Node) {
+	t.Helper()
+	for _, n := range nodes {
+		if log := n.Log(); strings.Contains(log, "outdated") || strings.Contains(log, "empty data directory") {
+			t.Errorf("%s has advised giving up data", n.ID)
+		}
+	}
+}
+
+func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
+	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
+		spare := c.Neighbor(Config{Name: "spare", Nodes: 4, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
+		n4 := spare.Nodes[3]
+		n4.Config.Cluster.Peers = n4.Config.Cluster.Peers[3:]
+		n4.Start()
+		spare.WaitReady()
+		n4.Stop()
+
+		peers := slices.Concat(c.Nodes[0].Config.Cluster.Peers, n4.Config.Cluster.Peers)
+		n4.Config.Cluster.Peers = peers
+		n4.Start()
+		spare.WaitReady()
+		for _, n := range c.Nodes {
+			n.Config.Cluster.Peers = peers
+			n.Start()
+			reports(t, n, problem.SecondCluster)
+
+			// Even without a quorum, production keeps a client of both away from the empty node.
+			cl, err := client.Open(t.Context(), []string{n.Client, n4.Client}, c.Options()...)
+			if err == nil {
+				cl.Close()
+			}
+			if !errors.Is(err, client.ErrWrongCluster) {
+				t.Errorf("a client of %s and n4: %v", n.ID, err)
+			}
+			time.Sleep(2 * time.Second)
+		}
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+		callNoneOutdated(t, append(c.Running(), n4)...)
+	})
+}
+
+func TestVolumesReturnOneByOne(t *testing.T) {
+	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
+		startOnVolume("-missing", c.Nodes...)
+		c.WaitReady()
+		startOnVolume("", c.Nodes[0])
+		reports(t, c.Nodes[0], problem.SecondCluster)
+		reports(t, c.Nodes[1], problem.OtherCluster)
+		callNoneOutdated(t, c.Nodes...)
+
+		startOnVolume("", c.Nodes[1])
+		time.Sleep(8 * time.Second) // until the last empty node knows that its cluster is not just in an election
+		servesWithOneHolder(t, c)
+		callNoneOutdated(t, c.Nodes[:2]...)
+
+		startOnVolume("", c.Nodes[2])
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+		for _, n := range c.Nodes {
+			reports(t, n)
+		}
+	})
+}
+
+// The other installation has the same names, and its follower n3 answers at the address of production's.
+func TestProductionIgnoresAnotherInstallation(t *testing.T) {
+	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
+		other := c.Neighbor(Config{Name: "other", Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
+		stranger := other.Nodes[2]
+		peers := slices.Clone(c.Nodes[0].Config.Cluster.Peers)
+		peers[2].Addr = stranger.Peer
+		stranger.Stop()
+		stranger.Config.Cluster.Peers = peers
+		stranger.Start()
+		other.WaitReady()
+
+		for _, n := range c.Nodes[:2] {
+			n.Config.Cluster.Peers = peers
+			n.Start()
+			reports(t, n, problem.SecondCluster)
+		}
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+		stranger.Kill()
+		reports(t, c.Nodes[0])
+		callNoneOutdated(t, append(c.Running(), stranger)...)
+	})
+}
+
+// rebuild forms a new cluster on another volume, and restores a backup of the running one.
+func rebuild(t *testing.T, c *Cluster, volume string) {
+	t.Helper()
+	_, archive := c.WaitReady().Get("/v1/snapshot")
+	manifest, table, err := backup.Read(strings.NewReader(archive))
+	check(t, err)
+	startOnVolume(volume, c.Nodes...)
+	c.WaitReady()
+	time.Sleep(2 * time.Second) // past the followers' first regular probes
+	_, err = c.WaitReady().Parts().Cluster.Restore(t.Context(), manifest, table)
+	check(t, err)
+	time.Sleep(Prompt)
+}
+
+// Only the leader sees a backup, and it is lost right after the restore. The old node is two generations behind.
+func TestOldNodeGivesWayToARestoredCluster(t *testing.T) {
+	withStoppedProduction(t, func(t *testing.T, c *Cluster, _ uint64) {
+		startOnVolume("", c.Nodes...)
+		rebuild(t, c, "-second")
+		rebuild(t, c, "-third")
+		old := c.Leader()
+		old.Kill()
+		startOnVolume("-third", c.Others(old)...)
+		c.WaitReady()
+
+		startOnVolume("", old)
+		reports(t, old, problem.Outdated)
+		if role := old.Status().Role; role != cluster.RoleSuperseded {
+			t.Errorf("the old node is %s", role)
+		}
+		servesWithOneHolder(t, c)
+	})
+}
+
+func TestNodeGivesWayToAClusterOfUnknownOrigin(t *testing.T) {
+	withStoppedProduction(t, func(t *testing.T, c *Cluster, _ uint64) {
+		survivor := c.Nodes[0]
+		survivor.Recover()
+		forgetOrigin(t, survivor)
+		survivor.Start()
+		c.WaitReady()
+		for _, old := range c.Nodes[1:] {
+			old.Start()
+			reports(t, old, problem.Outdated)
+			first, _, _ := strings.Cut(old.Status().Problems[0].Text, ";")
+			if strings.Contains(first, "empty") || !strings.Contains(first, "holdfast locks") {
+				t.Errorf("the first advice is %q", first)
+			}
+		}
+		servesWithOneHolder(t, c)
+	})
+}
+
+func TestPeersRepairTheOrigin(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		n := c.Nodes[0]
+		for _, text := range []string{"", `{"origin": {"rec`, `{"incarnation": "0123", "origin": {"partial": true}}`} {
+			n.Stop()
+			file := filepath.Join(n.DataDir(), storage.OriginFile)
+			want, err := os.ReadFile(file)
+			check(t, err)
+			check(t, os.WriteFile(file, []byte(text), 0o600))
+			n.Start()
+			c.WaitReady()
+			time.Sleep(Prompt)
+			if got, _ := os.ReadFile(file); string(got) != string(want) {
+				t.Errorf("%q has become %q, want %q", text, got, want)
+			}
+		}
+	})
+}
