@@ -48,6 +48,10 @@ type Config struct {
 
 	Peers []Peer // 1..9 entries, this node among them
 
+	// PeerNamespace keeps the node from peers that state another one, such as those of a copy of its cluster. It is
+	// not stored. Empty = any peer; otherwise the same rule as NodeID.
+	PeerNamespace string
+
 	// Founders is the number of initial members: the first Founders entries of Peers bootstrap the
 	// cluster; 0 = all. The other peers need not exist yet and are added when they start.
 	Founders int
@@ -158,6 +162,9 @@ func (c Config) Validate() error {
 	}
 	if !serverid.ValidName(c.ClusterName) {
 		bad("--cluster-name %q: use 1 to 64 letters, digits, '-', '_' or '.', starting and ending with a letter or digit", c.ClusterName)
+	}
+	if c.PeerNamespace != "" && !serverid.ValidName(c.PeerNamespace) {
+		bad("--peer-namespace %q: use 1 to 64 letters, digits, '-', '_' or '.', starting and ending with a letter or digit", c.PeerNamespace)
 	}
 	if c.DataDir == "" {
 		bad("--data-dir is empty: name a directory that this node alone uses")

@@ -33,7 +33,7 @@
 // whatever the log says: if all nodes move at once, there is no leader to commit their new addresses.
 // A node whose known peers are all gone needs a newer peer list.
 //
-// The peer list is the only thing that tells a copy of a whole cluster from its original, so a node ignores a stored
+// Without Config.PeerNamespace, only the peer list tells a copy of a cluster from its original, so a node ignores a stored
 // address whose cluster has no address in that list: see package transport. Only a member at its configured address
 // can prove this node's configuration wrong.
 //

@@ -235,7 +235,7 @@ func (n *Node) openTransport(ln net.Listener) {
 	}
 
 	n.stream = transport.NewStream(transport.Config{
-		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr,
+		Self: n.id.Self, ClusterName: n.id.ClusterName, ClusterID: n.id.ClusterID, Addr: n.addr, Namespace: n.cfg.PeerNamespace,
 		Protocol: n.protocols.of(n.id.Self.ID()).version, HTTPAddr: n.cfg.AdvertiseHTTPAddr, Peers: n.cfg.peerAddrs(),
 		Listener: ln, Dialer: n.dialer, TLS: n.cfg.PeerTLS, MaxConns: n.cfg.MaxPeerConns,
 		Handler: handler, Ping: ping, Logger: n.log,

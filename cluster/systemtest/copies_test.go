@@ -197,3 +197,52 @@ func TestRecoveryRehearsal(t *testing.T) {
 		})
 	}
 }
+
+// A copy in another namespace has the original's peer list, and reaches an original node at a reused IP address.
+func TestCopyInAnotherNamespace(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{}, func(t *testing.T, c *Cluster) {
+		for _, n := range c.Nodes {
+			n.Config.Cluster.PeerNamespace = "production"
+		}
+		clones := cloneCluster(t, c, 3) // its rolling restart mixes nodes with and without a namespace
+		c.Transfer(c.Nodes[0])
+		token := c.Leader().Dial().Lock("job", 250)
+		term := c.Term()
+
+		victim := c.Nodes[2]
+		for _, clone := range clones.Nodes[:2] {
+			clone.Config.Cluster.PeerNamespace = "staging"
+			clone.Config.Cluster.Peers[2].Addr = victim.Peer
+			clone.Start()
+		}
+		for range 500 {
+			if s := victim.Status(); s.Term != term || s.LeaderHTTPAddr != c.Nodes[0].HTTP {
+				t.Fatalf("%s is in term %d instead of %d, and redirects to %q", victim.ID, s.Term, term, s.LeaderHTTPAddr)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		clones.WaitReady().Dial().Lock("job", 250)
+		c.CheckReplicas()
+
+		// A recovery of the copy is related to production, has a leader and lists its nodes.
+		recovered := clones.Nodes[0]
+		for _, n := range slices.Concat(clones.Running(), c.Nodes) {
+			n.Kill()
+		}
+		peers := slices.Clone(victim.Config.Cluster.Peers)
+		peers[0].Addr = recovered.Peer
+		recovered.Config.Cluster.Peers = peers
+		recovered.Recover()
+		recovered.Start()
+		clones.WaitReady()
+		for _, n := range c.Nodes[1:] {
+			n.Config.Cluster.Peers = peers
+			n.Start()
+		}
+		heldBy(t, c.WaitReady().Dial(), "job", token)
+		if !strings.Contains(recovered.Log(), `it is in the namespace \"production\"`) {
+			t.Error("the log does not name the other namespace")
+		}
+	})
+}

@@ -87,6 +87,9 @@ func (s *Stream) serve(raw net.Conn) {
 	if code == welcomeOK {
 		code, reason = s.verifyPeer(c, &h)
 	}
+	if code == welcomeOK {
+		reason = namespaceStatement(s.cfg.Namespace)
+	}
 
 	w := welcome{code: code, cluster: s.cfg.ClusterID(), server: s.cfg.Self, reason: reason}
 	if code != welcomeOK && h.purpose != purposeRetired {
@@ -163,6 +166,9 @@ func (s *Stream) serveProbe(c net.Conn, from serverid.Name, endHandshake func())
 	var req probeRequest
 	in := newControlReader(c)
 	err := in.read(&req)
+	if namespacesDiffer(s.cfg.Namespace, req.Namespace) {
+		return // a copy has a member's name, and its HTTP address would replace the member's
+	}
 	olderRelease := errors.Is(err, io.EOF)
 	if err == nil || olderRelease {
 		s.cfg.Handler.Reported(from, req.Protocol)

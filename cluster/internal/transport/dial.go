@@ -125,7 +125,7 @@ func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 	if h.purpose == purposeProbe {
 		// The request goes in the same write as the hello. If the probe were abandoned between the two, the peer would
 		// take this node for an older release, which sends no request.
-		req := probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings}
+		req := probeRequest{Protocol: s.cfg.Protocol, HTTPAddr: s.cfg.HTTPAddr, TakesWaited: true, Pings: h.pings, Namespace: s.cfg.Namespace}
 		_ = writeControl(out, req)
 	}
 	if _, err := out.WriteTo(c); err != nil {
@@ -156,6 +156,9 @@ func (s *Stream) sendHello(c net.Conn, h *hello) (*welcome, error) {
 		return nil, &refusal{code: refusedServer, reason: fmt.Sprintf("%s answered instead of %s", w.server, h.to)}
 	case otherCluster && !isInquiry:
 		return nil, &refusal{code: refusedID, reason: fmt.Sprintf("it belongs to cluster ID %s, not %s", w.cluster, own)}
+	}
+	if err := checkNamespace(s.cfg.Namespace, &w); err != nil {
+		return nil, err
 	}
 	return &w, nil
 }

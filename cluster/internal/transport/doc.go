@@ -10,7 +10,7 @@
 // No byte reaches raft before the handshake, in which both sides check the protocol version, the cluster
 // name, the cluster ID (if both know one) and each other's server name. Connections that have not finished
 // it are limited in number and have five seconds. The handshake is not authentication: it keeps out
-// misconfigured and renamed nodes.
+// misconfigured and renamed nodes. The dialer also compares the nodes' namespaces: see namespace.go.
 //
 // With TLS, a peer's certificate must be valid for the host under which that node is listed (see
 // [Handler.Hosts]), whichever side dials. A certificate of the right CA is not enough, because clients may

@@ -70,7 +70,7 @@ type welcome struct {
 	code    welcomeCode
 	cluster serverid.ClusterID
 	server  serverid.Name
-	reason  string // one line; empty if accepted
+	reason  string // one line; if accepted, the result of namespaceStatement
 }
 
 var (

@@ -37,6 +37,7 @@ type probeRequest struct {
 	HTTPAddr    string `json:"http_addr,omitempty"`
 	TakesWaited bool   `json:"takes_waited,omitempty"` // see Handler.Advertised
 	Pings       bool   `json:"pings,omitempty"`        // pings follow on this connection
+	Namespace   string `json:"namespace,omitempty"`    // see Config.Namespace
 }
 
 // ProbeResponse describes a node at one instant. It is advisory, never a promise. Releases ignore fields

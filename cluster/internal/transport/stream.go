@@ -23,13 +23,15 @@ var (
 	errIsolated = errors.New("this node takes no part in Raft, because another cluster has superseded its own")
 )
 
-// Config configures a Stream. All fields but Peers, TLS and Ping are required.
+// Config configures a Stream. All fields but Namespace, Peers, TLS and Ping are required.
 type Config struct {
 	Self        serverid.Name
 	ClusterName string
 	ClusterID   func() serverid.ClusterID // zero while it is unknown
 	Addr        string                    // host:port at which peers dial this node
 	Protocol    uint8                     // the newest client protocol whose log entries this node can apply
+	// Namespace keeps the node from peers that state another one.
+	Namespace string
 	// HTTPAddr is the address of the node's HTTP API, which its probes carry; it may be empty.
 	HTTPAddr string
 	// Peers is the operator's peer list: host:port by node ID, including this node.

@@ -86,6 +86,7 @@ func nodeSettings(t *settings.Table, c *serveConfig) {
 	t.Uint64(&c.node.HistoryBytes, "history-bytes", "Disk space in --data-dir for the lock history that \"holdfast history\" shows, at least 1MiB; 0 = record none")
 	t.Int(&c.node.Founders, "founders", "Number of initial members: the first N of --peers bootstrap the cluster. The rest are added when they start, and may be listed in advance. Must be more than half of the list; 0 = all")
 	t.Bool(&c.node.JoinOnly, "join-only", "Never form a new cluster: with an empty --data-dir, wait to join an existing one. Set it after the cluster's first start, so that nodes without their data cannot grant keys that are still held")
+	t.String(&c.node.PeerNamespace, "peer-namespace", "name", "Exchange nothing with a peer that states another namespace, such as a copy of this cluster elsewhere in Kubernetes. A peer that states none is accepted. It is not stored, so it can change when all nodes restart together")
 	t.String(&c.adminAddr, "admin-addr", "host:port", "Listen address for the admin API (HTTP): health, status and metrics")
 	t.String(&c.httpAddr, "http-addr", "host:port", "Listen address for the HTTP API for locks, usually port 7423; off unless set. It has the client port's TLS settings, access rules and limits")
 	t.Choice(&c.adminChanges, "admin-changes", "Hosts that may change members, leadership and locks through the admin API without authenticating: this machine (local) or any host that reaches --admin-addr (any)", changesLocal, changesAny)
