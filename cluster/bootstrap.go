@@ -307,20 +307,7 @@ func (j *joiner) rejoinIfExcluded(ctx context.Context, probes []probeResult, tru
 
 // diagnoseNoLeader explains why a member has no leader.
 func (j *joiner) diagnoseNoLeader(probes []probeResult) string {
-	var unreachable []string
-	members := j.n.probes.Answer().Servers
-	for _, p := range probes {
-		// Only members can vote, so other peers are not reported.
-		_, memberID := findServer(members, serverid.Name{Node: p.peer.ID}) // any incarnation of the node
-		if p.err != nil && memberID != "" {
-			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		}
-	}
-
-	why := "a leader to be elected"
-	if len(unreachable) > 0 {
-		why = "a leader; these nodes are unreachable: " + strings.Join(unreachable, "; ")
-	}
+	why := explainNoLeader(j.n.id.Self, j.n.probes.Answer().Servers, probes)
 	for _, dir := range datadir.Nested(j.n.cfg.DataDir) {
 		why += fmt.Sprintf("; if %s is from a recovery that is still in use, set --data-dir to it", dir)
 	}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -18,22 +17,15 @@ func (j *joiner) joinOnce(ctx context.Context, probes []probeResult) string {
 
 	// Peers may know different leaders. Only the one of the newest term can still lead.
 	var leader raft.ServerAddress
-	var unreachable []string
 	var newestTerm uint64
 	for _, p := range probes {
-		if p.err != nil {
-			unreachable = append(unreachable, fmt.Sprintf("%s at %s (%v)", p.peer.ID, p.peer.Addr, shortErr(p.err)))
-		} else if p.resp.LeaderAddr != "" && p.resp.Term >= newestTerm {
+		if p.err == nil && p.resp.LeaderAddr != "" && p.resp.Term >= newestTerm {
 			leader = raft.ServerAddress(p.resp.LeaderAddr)
 			newestTerm = p.resp.Term
 		}
 	}
 	if leader == "" {
-		why := "the cluster to have a leader"
-		if len(unreachable) > 0 {
-			why += "; these nodes are unreachable: " + strings.Join(unreachable, "; ")
-		}
-		return why
+		return explainNoLeader(n.id.Self, reportedMembers(probes), probes)
 	}
 
 	name, hostport, err := serverid.ParseAddress(leader)

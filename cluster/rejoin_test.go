@@ -97,7 +97,7 @@ func TestTwoWipedNodesDoNotFormANewCluster(t *testing.T) {
 		eventually(t, "the first node to wait for the third", func() bool { return strings.Contains(c.nodes[0].n.Status().Waiting, "n3") })
 		keeper.start()
 		eventually(t, "the first node to see the existing state", func() bool {
-			return strings.Contains(c.nodes[0].n.Status().Waiting, "have a leader")
+			return strings.Contains(c.nodes[0].n.Status().Waiting, "without their data: n1, n2")
 		})
 		for range 3 {
 			for _, tn := range c.nodes[:2] {

@@ -3,6 +3,7 @@ package systemtest
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -68,5 +69,32 @@ func TestJobOutlivesAllItsNodes(t *testing.T) {
 			time.Sleep(2 * defaultLease)
 			checkRuns(c.WaitLeader())
 		}
+	})
+}
+
+// As in Kubernetes, the peer list has two nodes that do not exist.
+func TestNodesExplainALostQuorum(t *testing.T) {
+	t.Parallel()
+	threeFounders := func(cfg *node.Config) { cfg.Cluster.Founders = 3 }
+	Run(t, Config{Nodes: 5, Stopped: true, Tune: threeFounders}, func(t *testing.T, c *Cluster) {
+		explain := func(pattern string) {
+			t.Helper()
+			time.Sleep(7 * time.Second)
+			for _, n := range c.Running() {
+				if waiting := n.Status().Waiting; !regexp.MustCompile(pattern).MatchString(waiting) {
+					t.Errorf("%s waits for %s", n.ID, waiting)
+				}
+			}
+		}
+		startOnVolume("", c.Nodes[:3]...)
+		c.WaitReady()
+
+		// The quorum returns with n3, so a recovery would be wrong.
+		c.Nodes[2].Kill()
+		startOnVolume("-empty", c.Nodes[1])
+		explain(`^a leader to be elected; these nodes are unreachable: n3 [^;]*$`)
+
+		startOnVolume("-empty", c.Nodes[2])
+		explain(`without their data: n2, n3;.*"Lost quorum" in the manual$`)
 	})
 }
