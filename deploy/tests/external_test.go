@@ -230,7 +230,7 @@ func startPortForward(t testing.TB, set *appsv1.StatefulSet) *bufio.Scanner {
 func (s *podSet) portForward() (options []string) {
 	t, lines := s.t, startPortForward(s.t, s.set)
 	var moved []string // pairs of a requested address and the one in use
-	for forwards := 0; forwards < s.size || len(options) < 4; {
+	for forwards := 0; forwards < s.size || len(options) < 6; {
 		if !lines.Scan() {
 			t.Fatalf("the script started %d forwards and printed %v: %v", forwards, options, lines.Err())
 		}

@@ -152,10 +152,15 @@ func (c *helmCluster) runOnce(pod corev1.PodSpec) (string, error) {
 func (c *helmCluster) taskArgs(pod corev1.PodSpec) []string {
 	c.t.Helper()
 	args := append([]string{"run", "--rm"}, c.options(pod)...)
-	for _, pair := range taskEnv(c.t, pod) {
+	env := taskEnv(c.t, c.out.set(c.t).Namespace, pod)
+	for _, pair := range env {
 		args = append(args, "--env", pair)
 	}
-	return slices.Concat(args, []string{c.image}, pod.Containers[0].Args)
+	args = append(args, c.image)
+	for _, arg := range pod.Containers[0].Args {
+		args = append(args, expand(c.t, arg, envMap(env)))
+	}
+	return args
 }
 
 // helmTest runs "helm test", which prints the holder of its own lock.

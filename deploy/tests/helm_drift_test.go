@@ -71,7 +71,7 @@ func normalize(t *testing.T, list []runtime.Object, only *regexp.Regexp) string 
 			pod.SecurityContext.FSGroupChangePolicy = nil
 			var env []string
 			for _, v := range pod.Containers[0].Env {
-				env = append(env, v.Name+"="+strings.ReplaceAll(v.Value, ".holdfast.svc", ""))
+				env = append(env, v.Name+"="+strings.ReplaceAll(v.Value, ".$(OWN_NAMESPACE).svc", ""))
 			}
 			pod.Containers[0].Env = sortedEnv(env)
 		case *networkingv1.NetworkPolicy: // the chart always admits its own pods as clients
@@ -112,7 +112,7 @@ func normalize(t *testing.T, list []runtime.Object, only *regexp.Regexp) string 
 // sortedEnv omits the cluster name, which differs by design, and a variable that only others refer to.
 func sortedEnv(pairs []string) (env []corev1.EnvVar) {
 	for _, pair := range slices.Sorted(slices.Values(pairs)) {
-		if name, value, _ := strings.Cut(pair, "="); name != "HOLDFAST_CLUSTER_NAME" && name != "NAMESPACE" {
+		if name, value, _ := strings.Cut(pair, "="); name != "HOLDFAST_CLUSTER_NAME" && name != "NAMESPACE" && name != "OWN_NAMESPACE" {
 			env = append(env, corev1.EnvVar{Name: name, Value: value})
 		}
 	}

@@ -17,9 +17,12 @@ import (
 )
 
 // taskEnv is podEnv for a pod other than a node.
-func taskEnv(t testing.TB, pod corev1.PodSpec) []string {
+func taskEnv(t testing.TB, namespace string, pod corev1.PodSpec) []string {
 	t.Helper()
-	return podEnv(t, &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{Spec: pod}}}, "")
+	set := &appsv1.StatefulSet{}
+	set.Namespace = namespace
+	set.Spec.Template.Spec = pod
+	return podEnv(t, set, "")
 }
 
 // checkSettings runs the hook's command with the Secrets that the hooks create, and without its check of the cluster.
@@ -33,7 +36,7 @@ func checkSettings(t *testing.T, out chartOutput) (string, error) {
 	}
 	pod := out.pods()["check"].Spec
 	cmd := exec.Command(program(t), pod.Containers[0].Args...)
-	for _, pair := range append(imageEnv(t), taskEnv(t, pod)...) {
+	for _, pair := range append(imageEnv(t), taskEnv(t, "holdfast", pod)...) {
 		if !strings.HasPrefix(pair, "HOLDFAST_ROLLOUT_NODES=") {
 			cmd.Env = append(cmd.Env, strings.Replace(pair, "/etc/holdfast/access", dir, 1))
 		}
@@ -79,7 +82,7 @@ func TestHookKnowsOfRestarts(t *testing.T) {
 	} {
 		live.set(t).Status = appsv1.StatefulSetStatus{CurrentRevision: "a", UpdateRevision: c.revision}
 		job := oneOf[*batchv1.Job](t, helmRelease{values: c.values, live: live.objects}.render(t).hooks)
-		if got := envMap(taskEnv(t, job.Spec.Template.Spec))["HOLDFAST_ROLLOUT_RESTARTS"]; got != c.want {
+		if got := envMap(taskEnv(t, "holdfast", job.Spec.Template.Spec))["HOLDFAST_ROLLOUT_RESTARTS"]; got != c.want {
 			t.Errorf("%+v: the check expects restarts: %s", c, got)
 		}
 	}

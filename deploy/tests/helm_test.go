@@ -418,3 +418,19 @@ func TestChartFitsOneMachine(t *testing.T) {
 		t.Errorf("%d pods request %v CPUs and %v each", n, requests.Cpu(), requests.Memory())
 	}
 }
+
+// A backup tool copies a release's objects as they are. No pod of the copy may lead to the original.
+func TestChartCopyStaysInItsNamespace(t *testing.T) {
+	t.Parallel()
+	pods := helmRelease{namespace: "prod", values: "{backup: {enabled: true}, redisGateway: {enabled: true}}"}.render(t).pods()
+	for _, kind := range []string{"StatefulSet", "Deployment", "CronJob", "Job"} {
+		env := taskEnv(t, "copy", pods[kind].Spec)
+		text := expand(t, strings.Join(slices.Concat(env, pods[kind].Spec.Containers[0].Args), " "), envMap(env))
+		if strings.Contains(text, ".prod.svc") || !strings.Contains(text, ".copy.svc") {
+			t.Errorf("the %s has %s", kind, text)
+		}
+		if got := envMap(env)["HOLDFAST_PEER_NAMESPACE"]; kind == "StatefulSet" && got != "copy" {
+			t.Errorf("the nodes state the namespace %q", got)
+		}
+	}
+}

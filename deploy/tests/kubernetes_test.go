@@ -142,17 +142,23 @@ func podEnv(t testing.TB, set *appsv1.StatefulSet, pod string) []string {
 				t.Fatalf("%s: unsupported field reference %s", v.Name, path)
 			}
 		}
-		text = variable.ReplaceAllStringFunc(text, func(ref string) string {
-			value, ok := known[ref[2:len(ref)-1]]
-			if !ok {
-				t.Errorf("%s refers to %s, which is not defined before it", v.Name, ref)
-			}
-			return value
-		})
+		text = expand(t, text, known)
 		known[v.Name] = text
 		env = append(env, v.Name+"="+text)
 	}
 	return env
+}
+
+// expand replaces the references to variables in a container's argument or variable.
+func expand(t testing.TB, text string, known map[string]string) string {
+	t.Helper()
+	return variable.ReplaceAllStringFunc(text, func(ref string) string {
+		value, ok := known[ref[2:len(ref)-1]]
+		if !ok {
+			t.Errorf("%q refers to %s, which is not defined before it", text, ref)
+		}
+		return value
+	})
 }
 
 // imageEnv returns the environment variables that the Dockerfile sets.

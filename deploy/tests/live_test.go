@@ -38,7 +38,9 @@ func TestLive(t *testing.T) {
 		r.step("start a job with a long lease", startLongJob)
 		r.whileHeld("find a wrong image tag", findWrongTag)
 		r.whileHeld("roll back a stuck rollout", rollBackStuckRollout)
+		old := []volume{volumeOf(r, "0"), volumeOf(r, "1")}
 		r.whileHeld("restore a backup", restoreBackup)
+		r.whileHeld("return to the old cluster", func(r *liveRelease) { returnToOldCluster(r, old) })
 		r.whileHeld("recover from one survivor", recoverFromSurvivor)
 	})
 }
@@ -200,9 +202,10 @@ func rollBackStuckRollout(r *liveRelease) {
 	r.overwrite(r.commands(chartPage, "## Roll back", "REVISION", "1", "holdfast-0", "holdfast-2"))
 }
 
-// loseDisks takes steps 2 and 3 of a recovery, and sets every node's volume aside.
-func loseDisks(r *liveRelease) {
-	const claims = "data-locks-holdfast-0 data-locks-holdfast-1 data-locks-holdfast-2"
+const allClaims = "data-locks-holdfast-0 data-locks-holdfast-1 data-locks-holdfast-2"
+
+// loseDisks takes steps 2 and 3 of a recovery, and sets the claims' volumes aside.
+func loseDisks(r *liveRelease, claims string) {
 	setAside(r, claims, func() {
 		r.run(r.commands(kubernetesPage, recoveryHeading, "data-locks-holdfast-1", claims))
 		if r.run("kubectl -n locks get pods,jobs,cronjobs -l app.kubernetes.io/name=holdfast -o name") != "" {
@@ -221,7 +224,7 @@ func admitClients(r *liveRelease) {
 func restoreBackup(r *liveRelease) {
 	const fetch = "kubernetes/backup/fetch.yaml"
 	file := regexp.MustCompile(`[^/\s]+\.tar`).FindString(r.run(r.commands(kubernetesPage, "## Backups")))
-	loseDisks(r)
+	loseDisks(r, allClaims)
 	r.overwrite(upgradeCommand + " -f recovery.yaml")
 	r.checkCluster()
 	r.write("deploy/"+fetch, forRelease(read(r.t, fetch)))
@@ -234,14 +237,42 @@ func restoreBackup(r *liveRelease) {
 	admitClients(r)
 }
 
+// volume has what "Bring a volume back" needs.
+type volume struct{ claim, name, class, capacity string }
+
+func volumeOf(r *liveRelease, ordinal string) volume {
+	claim := "data-locks-holdfast-" + ordinal
+	fields := strings.Fields(r.run("kubectl -n locks get pvc " + claim +
+		" -o jsonpath='{.spec.volumeName} {.spec.storageClassName} {.status.capacity.storage}'"))
+	return volume{claim, fields[0], fields[1], fields[2]}
+}
+
+func (v volume) bringBack(r *liveRelease) {
+	r.run(r.commands(kubernetesPage, "### Bring a volume back",
+		"data-locks-holdfast-0", v.claim, "VOLUME", v.name, "CLASS", v.class, "CAPACITY", v.capacity))
+}
+
+// returnToOldCluster undoes a rebuild, after the first of two old volumes has given way to it.
+func returnToOldCluster(r *liveRelease, old []volume) {
+	loseDisks(r, old[0].claim)
+	old[0].bringBack(r)
+	r.overwrite(upgradeCommand + " -f recovery.yaml")
+	r.await("kubectl -n locks exec locks-holdfast-0 -- /holdfast status", "locks-holdfast-0 +superseded")
+
+	r.run(r.commands(kubernetesPage, "## Keep one of two clusters"))
+	loseDisks(r, "data-locks-holdfast-1 data-locks-holdfast-2")
+	old[1].bringBack(r)
+	r.overwrite(upgradeCommand + " -f recovery.yaml --set settings.join-only=true")
+	r.checkCluster()
+	admitClients(r)
+}
+
 // recoverFromSurvivor uses a volume that was set aside by mistake.
 func recoverFromSurvivor(r *liveRelease) {
 	const pod = "kubernetes/recover.yaml"
-	survivor := strings.Fields(r.run("kubectl -n locks get pvc data-locks-holdfast-0 " +
-		"-o jsonpath='{.spec.volumeName} {.spec.storageClassName} {.status.capacity.storage}'"))
-	loseDisks(r)
-	r.run(r.commands(kubernetesPage, "### Bring a volume back",
-		"VOLUME", survivor[0], "CLASS", survivor[1], "CAPACITY", survivor[2]))
+	survivor := volumeOf(r, "0")
+	loseDisks(r, allClaims)
+	survivor.bringBack(r)
 	r.write("deploy/"+pod, r.edit(forRelease(read(r.t, pod)), "holdfast:latest", r.image))
 	step4 := documented(r.t, "kubernetes.md", recoveryHeading, "```sh\n([^`]*)")[1]
 	r.run(r.edit(forRelease(step4), "1h", "5m"))

@@ -63,6 +63,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # Keeps a copy in another namespace apart from these nodes when a pod's IP address is reused.
+            - name: HOLDFAST_PEER_NAMESPACE
+              value: $(NAMESPACE)
+            # Choose a name for each installation before its first start, and give it to the clients.
             - name: HOLDFAST_CLUSTER_NAME
               value: holdfast
             # The first three peers bootstrap the cluster. The others may be listed before they exist:

@@ -6,13 +6,29 @@ where OFFSET is the distance of the port's node ports from external.nodePort.
 {{- $ := first . -}}
 {{- $external := $.Values.external -}}
 {{- if not $external.enabled -}}
-$(HOLDFAST_NODE_ID).{{ include "holdfast.name" $ }}-peers.{{ $.Release.Namespace }}.svc:{{ index . 1 }}
+$(HOLDFAST_NODE_ID).{{ include "holdfast.name" $ }}-peers.$(OWN_NAMESPACE).svc:{{ index . 1 }}
 {{- else if eq $external.type "LoadBalancer" -}}
 $(HOLDFAST_NODE_ID).{{ $external.domain }}:{{ index . 1 }}
 {{- else -}}
 {{- /* The pod's ordinal is the last digit of its node port. */ -}}
 {{ $external.host | default "$(HOST_IP)" }}:{{ div (add $external.nodePort (last .)) 10 }}$(POD_INDEX)
 {{- end -}}
+{{- end }}
+
+{{/*
+The pod's own namespace. A backup tool can copy a release's objects into another one, where the namespace that Helm
+has rendered would lead to the original.
+*/}}
+{{- define "holdfast.namespaceEnv" -}}
+- name: OWN_NAMESPACE
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.namespace
+{{- end }}
+
+{{/* holdfast.endpoints for a container that has holdfast.namespaceEnv. */}}
+{{- define "holdfast.ownEndpoints" -}}
+{{ include "holdfast.endpoints" . | replace (printf "-peers.%s.svc:" (first .).Release.Namespace) "-peers.$(OWN_NAMESPACE).svc:" }}
 {{- end }}
 
 {{/* 900MiB per GiB of the limit. It makes the Go runtime release memory before the container is killed. */}}
@@ -46,9 +62,10 @@ access file are mounted and reloaded, so changing them does not.
 {{- $settings := dict
   "cluster-name" (include "holdfast.clusterName" .)
   "peers" (join "," $peers)
+  "peer-namespace" "$(OWN_NAMESPACE)"
   "founders" (ternary 0 3 $single)
   "advertise-client-addr" (include "holdfast.advertised" (list . 7420 0))
-  "advertise-admin-addr" (printf "$(HOLDFAST_NODE_ID).%s-peers.%s.svc:7422" $name .Release.Namespace)
+  "advertise-admin-addr" (printf "$(HOLDFAST_NODE_ID).%s-peers.$(OWN_NAMESPACE).svc:7422" $name)
   "ready-delay" "35s"
   "keep-quorum" true
   "log-format" "json"
@@ -80,6 +97,7 @@ access file are mounted and reloaded, so changing them does not.
   valueFrom:
     fieldRef:
       fieldPath: metadata.name
+{{ include "holdfast.namespaceEnv" . }}
 {{- if and .Values.external.enabled (eq .Values.external.type "NodePort") }}
 - name: POD_INDEX
   valueFrom:

@@ -14,10 +14,11 @@ template:
         terminationMessagePolicy: FallbackToLogsOnError
         args: [snapshot, save, /backup, --keep, "{{ int .Values.backup.keep }}", --timeout, 2m]
         env:
+          {{- include "holdfast.namespaceEnv" . | nindent 10 }}
           - name: HOLDFAST_CLUSTER_NAME
             value: {{ include "holdfast.clusterName" . | quote }}
           - name: HOLDFAST_ADMIN_ENDPOINTS
-            value: {{ include "holdfast.endpoints" (list . 7422) }}
+            value: {{ include "holdfast.ownEndpoints" (list . 7422) }}
           {{- if $access }}
           {{- include "holdfast.operatorEnv" . | nindent 10 }}
           {{- end }}

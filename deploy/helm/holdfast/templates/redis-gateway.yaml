@@ -41,13 +41,15 @@ spec:
         - name: gateway
           {{- include "holdfast.container" . | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            {{- include "holdfast.namespaceEnv" . | nindent 12 }}
           args:
             - redis-gateway
             - --listen=:7424
             - --admin-listen=:7422
             - --log-format=json
             - --cluster-name={{ include "holdfast.clusterName" . }}
-            - --endpoints={{ include "holdfast.endpoints" (list . 7420) }}
+            - --endpoints={{ include "holdfast.ownEndpoints" (list . 7420) }}
             {{- if $tls }}
             - --tls-ca=/etc/holdfast/tls/ca.crt
             - --tls-cert=/etc/holdfast/tls/tls.crt
