@@ -86,7 +86,7 @@ func (r *recoveryRun) bootOldNode() {
 func (r *recoveryRun) replaceOldNode() {
 	r.t.Helper()
 	r.eventually(0, `(?s)n3 +superseded.*node n3 is outdated.*"Two clusters"`, "holdfast status")
-	advice := regexp.MustCompile("`is outdated`[^`]*`([^`]+)`").FindStringSubmatch(section(r.t, "recovery.md", "Two clusters"))
+	advice := regexp.MustCompile("`has given way`[^`]*`([^`]+)`").FindStringSubmatch(section(r.t, "recovery.md", "Two clusters"))
 	r.run(advice[1])
 }
 
@@ -199,6 +199,11 @@ var recoverySlips = map[string]func(*recoveryRun){
 		r.chooseAnotherName()
 		r.follow(4, 5, 6)
 	},
+
+	"old-majority-is-kept":   keepOldMajority,
+	"empty-majority":         keepRecoveryBesideEmptyCluster,
+	"two-serving-survivors":  keepOneOfTwoServing,
+	"old-node-is-not-listed": stopUnlistedOldNode,
 
 	"old-node-after-1": bootOldNodeAfter(1),
 	"old-node-after-2": bootOldNodeAfter(2),

@@ -149,14 +149,19 @@ func TestProductionIgnoresAnotherInstallation(t *testing.T) {
 func rebuild(t *testing.T, c *Cluster, volume string) {
 	t.Helper()
 	_, archive := c.WaitReady().Get("/v1/snapshot")
-	manifest, table, err := backup.Read(strings.NewReader(archive))
-	check(t, err)
 	startOnVolume(volume, c.Nodes...)
 	c.WaitReady()
 	time.Sleep(2 * time.Second) // past the followers' first regular probes
-	_, err = c.WaitReady().Parts().Cluster.Restore(t.Context(), manifest, table)
-	check(t, err)
+	restore(t, c.WaitReady(), archive)
 	time.Sleep(Prompt)
+}
+
+func restore(t *testing.T, leader *Node, archive string) {
+	t.Helper()
+	manifest, table, err := backup.Read(strings.NewReader(archive))
+	check(t, err)
+	_, err = leader.Parts().Cluster.Restore(t.Context(), manifest, table)
+	check(t, err)
 }
 
 // Only the leader sees a backup, and it is lost right after the restore. The old node is two generations behind.
@@ -215,5 +220,32 @@ func TestPeersRepairTheOrigin(t *testing.T) {
 				t.Errorf("%q has become %q, want %q", text, got, want)
 			}
 		}
+	})
+}
+
+func TestStoredOriginsAreRead(t *testing.T) {
+	const ancestor, source = "fac5d5c645d2cb7e6138276b53d08661", "c1801483e3392f84480dff5089968f3e"
+	t.Parallel()
+	Run(t, Config{Nodes: 1, Name: "holdfast"}, func(t *testing.T, c *Cluster) {
+		n := c.Nodes[0]
+		descendsFrom := func(want string) {
+			t.Helper()
+			if got := n.Status().Origin; !got.Complete() || got.Ancestors != want {
+				t.Errorf("got %+v, want the ancestors %s", got, want)
+			}
+		}
+
+		archive, err := os.ReadFile("testdata/origin/backup.tar")
+		check(t, err)
+		restore(t, n, string(archive))
+		descendsFrom(source + " " + ancestor)
+
+		stored, err := os.ReadFile("testdata/origin/origin.json")
+		check(t, err)
+		own := strings.Replace(string(stored), "a8947490eb06890e", n.Status().Incarnation, 1)
+		n.Stop()
+		check(t, os.WriteFile(filepath.Join(n.DataDir(), "origin.json"), []byte(own), 0o600))
+		n.Start()
+		descendsFrom(ancestor)
 	})
 }
