@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -193,7 +194,7 @@ func TestTokensRiseInARebuiltCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1).start()
 		first := c.grant("a")
-		floor := tokenFloor(time.Now().Add(-time.Minute))
+		floor := tokenfloor.At(time.Now().Add(-time.Minute))
 		if first <= floor {
 			t.Fatalf("token %d is not above the floor %d", first, floor)
 		}
@@ -204,28 +205,4 @@ func TestTokensRiseInARebuiltCluster(t *testing.T) {
 			t.Fatalf("rebuilt cluster grants %d after %d", again, first)
 		}
 	})
-}
-
-func TestTokenFloor(t *testing.T) {
-	t.Parallel()
-	for _, absurd := range []time.Time{time.Date(2025, 12, 31, 23, 59, 59, 0, time.UTC), time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(5000, 1, 1, 0, 0, 0, 0, time.UTC)} {
-		if f := tokenFloor(absurd); f != 0 {
-			t.Errorf("floor %d of a clock that says %v", f, absurd)
-		}
-	}
-	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	if f, want := tokenFloor(at), uint64(731*86400)<<22; f != want {
-		t.Errorf("floor %d, want %d", f, want)
-	}
-	last := uint64(0)
-	for ms := range 2000 {
-		f := tokenFloor(at.Add(time.Duration(ms) * time.Millisecond))
-		if f <= last {
-			t.Fatalf("floor %d after %d, %d ms into the year", f, last, ms)
-		}
-		last = f
-	}
-	if f := tokenFloor(time.Date(2080, 1, 1, 0, 0, 0, 0, time.UTC)); f >= 1<<53 {
-		t.Errorf("floor %d is not exact in JSON", f)
-	}
 }

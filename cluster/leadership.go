@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
+	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -35,6 +36,8 @@ type termHost interface {
 	// beginServing is called before Lead, and stopServing before Follow. ctx ends with the term.
 	beginServing(ctx context.Context)
 	stopServing()
+	// watchTokens warns in the background while the token counter is far ahead of the clock, until ctx ends.
+	watchTokens(ctx context.Context)
 	propose(entry []byte, done func(fsm.Result, error))
 	// abortProposals tells the callers of the proposals in flight that the outcome is unknown.
 	abortProposals()
@@ -258,6 +261,7 @@ func (l *leadership) handleTakeoverResult(result takeoverResult) {
 	l.cancel = cancel
 	l.log.Info("leading", "epoch", result.res.Index, "clock", result.res.Clock)
 	l.host.beginServing(ctx)
+	l.host.watchTokens(ctx)
 	l.frontEnd.Lead(result.res.Index, result.res.Clock)
 
 	l.announceTakeover(result.res)
@@ -282,35 +286,10 @@ func (l *leadership) announceTakeover(took fsm.Result) {
 	}
 }
 
-// The token floor is the time since tokenOrigin, in units of 2^-tokenShift seconds.
-var (
-	tokenOrigin      = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
-	minPlausibleTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	tokenShift       = 22
-)
-
-// tokenFloor returns the lowest token that a rebuilt cluster may issue at the given time. It returns 0, no
-// floor, if the wall clock is implausible.
-func tokenFloor(now time.Time) uint64 {
-	if now.Before(minPlausibleTime) {
-		return 0
-	}
-
-	// Include the fraction of the second, because a cluster can be rebuilt within one. The floor rises by
-	// four million per second, faster than tokens are ever granted.
-	seconds := uint64(now.Unix() - tokenOrigin.Unix())
-	fraction := (uint64(now.Nanosecond()) << tokenShift) / uint64(time.Second)
-	floor := seconds<<tokenShift | fraction
-	if floor > fsm.MaxTokenFloor { // the FSM would ignore it, and a backup's lower floor with it
-		return 0
-	}
-	return floor
-}
-
 // newTakeover returns this node's Takeover. Each proposes a random cluster ID, and the table adopts only the first.
 func (l *leadership) newTakeover(now time.Time) *fsm.Takeover {
 	return &fsm.Takeover{
 		NodeID: l.cfg.NodeID, ClientAddr: l.cfg.AdvertiseClientAddr, AdminAddr: l.cfg.AdvertiseAdminAddr,
-		TokenFloor: tokenFloor(now), ClusterID: serverid.NewClusterID(),
+		TokenFloor: tokenfloor.At(now), ClusterID: serverid.NewClusterID(),
 	}
 }

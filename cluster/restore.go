@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/cluster/backup"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
+	"github.com/holdfast-lock/holdfast/cluster/internal/tokenfloor"
 	"github.com/holdfast-lock/holdfast/fsm"
 )
 
@@ -37,7 +38,7 @@ type Restoration struct {
 type restoreRequest struct {
 	staged      uint64             // how many grants are staged
 	unusedToken uint64             // from fsm.Table.Unused; 0 if the cluster may have granted a lock
-	tokenFloor  uint64             // the backup's last token
+	tokenFloor  uint64             // from tokenfloor.After
 	done        chan restoreResult // capacity 1
 }
 
@@ -112,8 +113,9 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	grants = missingGrants(n.table, grants)
 	res.Present = res.Locks - len(grants)
 	req := &restoreRequest{
-		staged: uint64(len(grants)), unusedToken: unusedToken, tokenFloor: table.LastToken(),
-		done: make(chan restoreResult, 1),
+		staged: uint64(len(grants)), unusedToken: unusedToken,
+		tokenFloor: tokenfloor.After(table.LastToken(), m.Taken, wallClock()),
+		done:       make(chan restoreResult, 1),
 	}
 
 	if err := n.stage(ctx, epoch, grants); err != nil {

@@ -2,6 +2,17 @@ package mutants
 
 // Each comment states what a user would suffer.
 var nodeMutants = []mutant{
+	// After a leader's clock was ahead, a restored cluster issues tokens that a resource has seen.
+	{"a restore leaves no gap", "cluster/restore.go",
+		"m.Taken, wallClock())", "m.Taken, wallClock())*0 + table.LastToken()",
+		"./cluster", "TestRebuildsFromOneBackupReuseNoToken"},
+	{"the token gap ignores the backup's age", "cluster/internal/tokenfloor/tokenfloor.go",
+		"gap += (At(now) - At(taken)) / 2", "",
+		"./cluster/internal/tokenfloor", "TestEachSuccessorBeginsAboveTheLast"},
+	{"the token gap is not clamped", "cluster/internal/tokenfloor/tokenfloor.go",
+		"if last > fsm.MaxTokenFloor-gap {", "if false {",
+		"./cluster/internal/tokenfloor", "TestAfter"},
+
 	// A node goes on with other voters than its peers.
 	{"a diverged configuration is not noticed", "cluster/probe.go",
 		"n.divergence.comparePeerConfiguration(p.resp)", "_ = p.resp",
