@@ -574,7 +574,7 @@ func (n *connector) failIfMisconfigured() {
 	}
 
 	// Calls on behalf of a grant keep trying, because they have nothing to gain from failing.
-	if kind, why := n.diagnosis.misconfiguration(); why != nil {
+	if kind, why := n.diagnosis.misconfiguration(n.verifier.cluster.hasID()); why != nil {
 		n.c.settleWaiting(kind, why, func(k *call) bool { return k.op == wire.OpAcquire || k.op == wire.OpPing })
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/wire"
 	"github.com/holdfast-lock/holdfast/wire/tcp"
 )
@@ -84,12 +85,21 @@ type diagnosis struct {
 }
 
 // misconfiguration returns the kind and cause of an error if searching on is unlikely to help. Otherwise why is nil.
-func (d *diagnosis) misconfiguration() (kind, why error) {
+// knowsCluster means that the client has had a session with a leader that presented its cluster ID.
+func (d *diagnosis) misconfiguration(knowsCluster bool) (kind, why error) {
 	if tooOld := d.unanimousRefusal(isUnsupported); tooOld != nil {
 		return ErrRefused, tooOld
 	}
 
-	why = cmp.Or(d.endpointConflict(), d.unanimousRefusal(isWrongCluster), d.unreachableLeader(), d.tlsRejection())
+	// Waiting is not safe in a conflict: if the client's own cluster stopped, the other would pass for its rebuild.
+	if twoClusters := d.endpointConflict(); twoClusters != nil {
+		return ErrUnavailable, twoClusters
+	}
+
+	why = cmp.Or(d.unanimousRefusal(isWrongCluster), d.unreachableLeader(), d.tlsRejection())
+	if knowsCluster && isWrongCluster(why) {
+		return nil, nil // the settings have worked, so the address is stale, as when a pod's IP has been reused
+	}
 	if why == nil && len(d.rejections(isWrongPort)) > 0 && !d.lostContact() {
 		why = wrongAddress(d.whyNoLeader().Error())
 	}
@@ -237,7 +247,7 @@ func (d *diagnosis) unreachableLeader() error {
 				return nil // it may lead to the leader, which is at its session limit
 			}
 		case isWrongCluster(a.err):
-			return fmt.Errorf("%s: %w", t.Name, a.err)
+			return d.markIfStale(fmt.Errorf("%s: %w", t.Name, a.err))
 		case moved != nil && moved.leader == t.Name:
 			if r.selfFor < redirectTimeout/2 {
 				return nil // a leader names itself too, on a session that it has redirected before
@@ -290,13 +300,31 @@ func (d *diagnosis) whyNoLeader() error {
 	slices.SortFunc(all, func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) })
 
 	if anyWrongCluster {
-		return wrongCluster("%v", all)
+		return d.markIfStale(wrongCluster("%v", all))
 	}
 	// If all other nodes name a leader, the cluster is up, and the session limit is the whole explanation.
 	if i := slices.IndexFunc(all, isSessionLimit); i >= 0 && !slices.ContainsFunc(all, suggestsOutage) {
 		return explained{errSessionLimit, all[i].Error()}
 	}
 	return opaque{all}
+}
+
+// markIfStale makes err match clientconf.ErrStaleEndpoint if one endpoint has presented the expected cluster name, and
+// another has failed the handshake with a different one.
+func (d *diagnosis) markIfStale(err error) error {
+	var confirmed, contradicted bool
+	for _, a := range d.addrs.withoutMembers {
+		if a.seen.version2() {
+			confirmed = confirmed || a.seen.name == d.cfg.clusterName
+		} else if a.Endpoint && isWrongCluster(a.err) {
+			contradicted = true
+		}
+	}
+
+	if confirmed && contradicted {
+		return explained{errors.Join(err, clientconf.ErrStaleEndpoint), err.Error()}
+	}
+	return err
 }
 
 // suggestsOutage reports whether a node has neither named a leader nor refused the client at a limit.

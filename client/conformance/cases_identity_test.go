@@ -45,6 +45,25 @@ var identityCases = []testCase{
 		c.open(command{Cluster: "main", Secret: secret}, n)
 		c.hold(n, "k", long, 7)
 	}},
+	{"cluster-name:stale-address", func(c *trial) {
+		n := c.node()
+		c.open(command{Cluster: "main"}, n)
+		a := c.acquire(command{Key: "k", WaitMS: long, Retry: true})
+		c.sent(n, a)
+
+		var own script.Config
+		n.Restart(func(config *script.Config) {
+			own = *config
+			otherCluster(config)
+		})
+		enough := len(n.Sessions()) + 8
+		c.await("more attempts", func() bool { return a.done() || len(n.Sessions()) >= enough })
+		c.require(!a.done(), "the acquire ended before its wait")
+
+		n.Restart(func(config *script.Config) { *config = own })
+		c.sent(n, a).Grant(7)
+		a.granted(7)
+	}},
 	{"withhold-secret:redirect", func(c *trial) {
 		target := c.node(otherCluster)
 		c.rejects(target, command{Secret: secret}, c.node(follows(target)))

@@ -2,6 +2,15 @@ package mutants
 
 // clientMutants each break one guarantee of the Go client.
 var clientMutants = []mutant{
+	// A job never runs, because an address led to another cluster for a moment.
+	{"a stale address ends a wait", "client/diagnosis.go",
+		"if knowsCluster && isWrongCluster(why) {", "if false {",
+		"./client", "TestWaiterOutlastsStaleAddress"},
+	// A command with a mistyped cluster name waits instead of failing.
+	{"wrong endpoints count as stale", "client/diagnosis.go",
+		"if confirmed && contradicted {", "if confirmed || contradicted {",
+		"./client", "TestOpenTellsStaleFromWrongEndpoints"},
+
 	// A rival starts beside a job whose only endpoint has died.
 	{"the members are ignored", "client/receive.go",
 		"s.c.connector.recordMembers(s, string(reply.Text))", "",

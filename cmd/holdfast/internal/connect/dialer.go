@@ -112,6 +112,11 @@ func (d *Dialer) Dial(ctx context.Context, opts ...client.Option) (*client.Clien
 	return cl, connectError(err, d.ClusterName)
 }
 
+// transientRefusal is a refusal that DialUntil retries.
+type transientRefusal struct{ error }
+
+func (e transientRefusal) Unwrap() error { return e.error }
+
 // connectError rewords an error from client.Open, and makes a refusal of a TLS mismatch or another cluster.
 func connectError(err error, clusterName string) error {
 	failed, ok := errors.AsType[*client.Error](err)
@@ -123,7 +128,11 @@ func connectError(err error, clusterName string) error {
 		return exit.Errorf(exit.Refused, "connect: %v", clarifyTLSError(failed.Cause))
 	case errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrUnsupported):
 		if clusterName != "" {
-			return exit.Errorf(exit.Refused, "connect: %v (--cluster-name or HOLDFAST_CLUSTER_NAME is %q)", failed.Cause, clusterName)
+			refusal := exit.Errorf(exit.Refused, "connect: %v (--cluster-name or HOLDFAST_CLUSTER_NAME is %q)", failed.Cause, clusterName)
+			if errors.Is(err, clientconf.ErrStaleEndpoint) {
+				return transientRefusal{refusal}
+			}
+			return refusal
 		}
 		return exit.Errorf(exit.Refused, "connect: %v", failed.Cause)
 	}
@@ -158,7 +167,8 @@ func (d *Dialer) DialUntil(ctx context.Context, until time.Time, opts ...client.
 			}
 		}
 		left := time.Until(until)
-		if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrWrongAddress) {
+		outage := errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrWrongAddress)
+		if !outage && !errors.As(err, new(transientRefusal)) {
 			return cl, err
 		}
 		final := false

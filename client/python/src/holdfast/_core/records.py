@@ -66,9 +66,10 @@ class Records:
 
     def hopeless(self, reached_leader: bool) -> bool:
         """Report whether every name has given an answer that another attempt will not change."""
-        final: tuple[type[Error], ...] = (Refused, Rejected, WrongCluster)
-        if not reached_leader:  # afterwards, an HTTP reply may be a proxy's report of an outage
-            final += (WrongPort,)
+        final: tuple[type[Error], ...] = (Refused, Rejected)
+        if not reached_leader:
+            # Afterwards, an HTTP reply may be a proxy's report of an outage, and another cluster a stale address.
+            final += (WrongPort, WrongCluster)
         # Some addresses of a name may have no node, as with the IPv6 address of localhost.
         records = self._without_members()
         refusing = {record.target.name for record in records if isinstance(record.error, final)}

@@ -207,8 +207,11 @@ final class Dialer extends Task {
 
     /** Reports whether the latest attempt has failed in a way that waiting does not cure. */
     boolean rejected() {
-        return error instanceof RefusedException || error instanceof WrongClusterException
-                || error instanceof UnavailableException cause && cause.permanent();
+        if (error instanceof WrongClusterException) {
+            // Once the client has reached its cluster, the settings are right and the address is stale.
+            return !engine.connector.verifier.cluster.joined();
+        }
+        return error instanceof RefusedException || (error instanceof UnavailableException cause && cause.permanent());
     }
 
     private void failed(HoldfastException cause) {
