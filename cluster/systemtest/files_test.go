@@ -94,6 +94,33 @@ func TestDeletedFilesAreNoticed(t *testing.T) {
 	}
 }
 
+func TestEmptySnapshotDirectoryIsCreatedAgain(t *testing.T) {
+	t.Parallel()
+	Run(t, Config{Nodes: 1}, func(t *testing.T, c *Cluster) {
+		n := c.Nodes[0]
+		grantMany(n, "job", 1)
+		dir := filepath.Join(n.Config.Cluster.DataDir, "snapshots")
+		check(t, os.Remove(dir))
+		time.Sleep(5 * time.Second)
+
+		n.Kill()
+		check(t, os.Remove(dir)) // fails unless the running node has created it
+		n.Start()
+		locks := c.WaitReady().Parts().Cluster.Table().Len()
+		if locks != 1 || strings.Contains(n.Log(), "has lost its files") {
+			t.Errorf("%d locks, want 1 and no report of lost files", locks)
+		}
+
+		// With more missing, the directory stays as it is, so that the files can be moved back.
+		check(t, os.Remove(filepath.Join(n.Config.Cluster.DataDir, "node.json")))
+		check(t, os.Remove(dir))
+		reports(t, n, problem.FilesMissing)
+		if _, err := os.Stat(dir); err == nil {
+			t.Error("it was created although another file is missing")
+		}
+	})
+}
+
 func TestDeletedSnapshotIsReplaced(t *testing.T) {
 	for _, pattern := range []string{"*", "*/state.bin", "*/meta.json"} {
 		t.Run(pattern, func(t *testing.T) {

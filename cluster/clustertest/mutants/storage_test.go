@@ -2,6 +2,11 @@ package mutants
 
 // Each comment states what a user would suffer.
 var storageMutants = []mutant{
+	// A cleanup of empty directories sends the operator to rebuild an intact cluster.
+	{"an empty snapshot directory counts as lost", "cluster/internal/storage/presence.go",
+		"wasEmpty := s.snapshots.newest.Load() == nil", "wasEmpty := false",
+		"./cluster/systemtest", "TestEmptySnapshotDirectoryIsCreatedAgain"},
+
 	// A power cut loses grants that were acknowledged.
 	{"the log is written and not synced", "cluster/internal/storage/wal_segment.go",
 		"return sync(f.File)", "return nil",

@@ -74,7 +74,7 @@
 //
 // Deleting or moving the files is no fault, because writes to open files still succeed. [Store.CheckFiles] detects it.
 // Unless only a snapshot is missing, none is created meanwhile. The log is therefore not compacted, and a directory
-// that was moved stays complete.
+// that was moved stays complete. An empty snapshot directory is created again if nothing else is missing.
 //
 // # Crash recovery
 //

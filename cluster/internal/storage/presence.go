@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft-wal/metadb"
+
+	"github.com/holdfast-lock/holdfast/internal/atomicfile"
 )
 
 // fileSet holds the paths of files that the store has opened or written, and not deleted. It is safe for concurrent use.
@@ -52,12 +54,11 @@ func (s *Store) CheckFiles() error {
 	return checkPresent(filepath.Join(*snapshotDir, snapshotDataName), filepath.Join(*snapshotDir, snapshotMetaName))
 }
 
-// CheckDirectory is CheckFiles without the snapshot, which the next one replaces.
+// CheckDirectory is CheckFiles without the snapshot, which the next one replaces. If nothing is missing but an empty
+// snapshot directory, it creates that again.
 func (s *Store) CheckDirectory() error {
 	mark := filepath.Join(s.dir, watermarkName)
-	needed := []string{
-		filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark, filepath.Join(s.dir, SnapshotsDir),
-	}
+	needed := []string{filepath.Join(s.dir, IdentityFile), filepath.Join(s.dir, boltName), mark}
 	if s.wal != nil {
 		needed = append(needed, filepath.Join(s.dir, walName, metadb.FileName))
 		if segment := s.wal.segments.firstMissing(); segment != "" {
@@ -74,7 +75,23 @@ func (s *Store) CheckDirectory() error {
 	if errOpened == nil && errCurrent == nil && !os.SameFile(opened, current) {
 		return fmt.Errorf("%s has been replaced", mark)
 	}
-	return nil
+	return s.ensureSnapshotsDir()
+}
+
+// ensureSnapshotsDir undoes a cleanup of empty directories. The caller has checked that the data directory is in place.
+func (s *Store) ensureSnapshotsDir() error {
+	dir := filepath.Join(s.dir, SnapshotsDir)
+	missing := checkPresent(dir)
+	wasEmpty := s.snapshots.newest.Load() == nil
+	if missing == nil || !wasEmpty {
+		return missing
+	}
+
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return checkPresent(dir) // a concurrent check may have created it
+	}
+	s.log.Info("created the empty snapshot directory again", "path", dir)
+	return atomicfile.SyncDir(s.dir)
 }
 
 func checkPresent(paths ...string) error {
