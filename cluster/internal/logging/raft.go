@@ -7,6 +7,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -40,20 +41,18 @@ func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	if !r.out.Enabled(ctx, sl) {
 		return
 	}
-	attrs := make([]any, 0, len(args)+len(r.implied)+2)
+
+	fields := textFields(slices.Concat(r.implied, args))
 	key := msg
-	for _, group := range [][]any{r.implied, args} {
-		for i, a := range group {
-			if f, ok := a.(hclog.Format); ok && len(f) > 0 {
-				a = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
-			}
-			// The peer is part of the key, so that one dead peer does not hide another.
-			if i > 0 && (group[i-1] == "peer" || group[i-1] == "target" || group[i-1] == "server-id") {
-				key += fmt.Sprint(" ", a)
-			}
-			attrs = append(attrs, a)
+	for _, f := range fields {
+		// The peer is part of the key, so that one dead peer does not hide another.
+		if f.Key == "peer" || f.Key == "target" || f.Key == "server-id" {
+			key += " " + f.Value.String()
 		}
 	}
+
+	// The group keeps raft's names, such as "time" and "peer", apart from those of the node and the handler.
+	attrs := []any{slog.GroupAttrs("raft", fields...)}
 	if sl > slog.LevelDebug {
 		ok, suppressed := r.limit.Allow(key)
 		if !ok {
@@ -64,6 +63,27 @@ func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
 		}
 	}
 	r.out.Log(ctx, sl, r.name+": "+msg, attrs...)
+}
+
+// textFields converts hclog's pairs of names and values to fields with distinct names. All values become text, because
+// raft uses one name for several types, and a log index allows only one.
+func textFields(args []any) (fields []slog.Attr) {
+	for pair := range slices.Chunk(args, 2) {
+		name := hclog.MissingKey
+		if len(pair) == 2 {
+			name = fmt.Sprint(pair[0])
+		}
+		for slices.ContainsFunc(fields, func(f slog.Attr) bool { return f.Key == name }) {
+			name += "_"
+		}
+
+		value := pair[len(pair)-1]
+		if f, ok := value.(hclog.Format); ok && len(f) > 0 {
+			value = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+		}
+		fields = append(fields, slog.String(name, fmt.Sprintf("%+v", value)))
+	}
+	return fields
 }
 
 func (r *raftLog) Trace(msg string, args ...any) { r.Log(hclog.Trace, msg, args...) }

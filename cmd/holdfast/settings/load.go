@@ -2,6 +2,7 @@ package settings
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -91,14 +92,14 @@ func (t *Table) LoadMapping(path string, root *yaml.Node) error {
 	if root.Kind != yaml.MappingNode {
 		return &Error{Source: fmt.Sprintf("%s, line %d", path, root.Line), Reason: "expected \"name: value\" lines"}
 	}
+	// Go on after an error, because a later key may set the format in which it is logged.
+	var first error
 	seen := make(map[string]bool)
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
-		if err := t.loadKey(path, key, value, seen); err != nil {
-			return err
-		}
+		first = cmp.Or(first, t.loadKey(path, key, value, seen))
 	}
-	return nil
+	return first
 }
 
 func (t *Table) loadKey(path string, key, value *yaml.Node, seen map[string]bool) error {

@@ -13,6 +13,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/logging"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 	"github.com/holdfast-lock/holdfast/internal/escape"
 )
@@ -41,7 +43,9 @@ type Env struct {
 	// LocalNode, if not nil, returns the node that is configured on this machine, or nil.
 	LocalNode func() *Node
 
-	tables map[*cobra.Command][]*settings.Table
+	tables      map[*cobra.Command][]*settings.Table
+	messageLogs map[*cobra.Command]func() *slog.Logger // see LogMessages
+	command     *cobra.Command                         // the one that Execute runs
 }
 
 // Node is what a command needs to know of a node's configuration to reach it from the same machine.
@@ -56,7 +60,8 @@ type Node struct {
 func New(environ []string, in *os.File, out, err io.Writer) *Env {
 	return &Env{
 		In: in, Out: out, Err: escape.TextWriter(err), RawErr: err, Environ: environ,
-		tables: map[*cobra.Command][]*settings.Table{},
+		tables:      map[*cobra.Command][]*settings.Table{},
+		messageLogs: map[*cobra.Command]func() *slog.Logger{},
 	}
 }
 
@@ -76,10 +81,27 @@ func (e *Env) Warnf(format string, args ...any) { e.Logf("", format, args...) }
 
 // Logf is Warnf with a syslog priority, which is written only to the journal.
 func (e *Env) Logf(priority, format string, args ...any) {
-	if !e.InJournal() {
-		priority = ""
+	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")
+	var log *slog.Logger
+	if choose := e.messageLogs[e.command]; choose != nil {
+		log = choose()
 	}
-	fmt.Fprintln(e.Err, priority+"holdfast: "+escape.Text(strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; ")))
+
+	switch {
+	case log != nil && priority == logging.PriorityError:
+		log.Error(text)
+	case log != nil:
+		log.Warn(text)
+	case e.InJournal():
+		fmt.Fprintln(e.Err, priority+"holdfast: "+escape.Text(text))
+	default:
+		fmt.Fprintln(e.Err, "holdfast: "+escape.Text(text))
+	}
+}
+
+// LogMessages sends the warnings and the error of cmd to the logger that choose returns. If that is nil, they are plain text.
+func (e *Env) LogMessages(cmd *cobra.Command, choose func() *slog.Logger) {
+	e.messageLogs[cmd] = choose
 }
 
 // InJournal reports whether stderr is connected to systemd's journal. JOURNAL_STREAM alone does not show

@@ -43,6 +43,7 @@ func Execute(ctx context.Context, env *Env, root *cobra.Command, args []string) 
 	root.PersistentPreRun = func(*cobra.Command, []string) { started = true }
 	env.Args = ProtectKey(root, args)
 	root.SetArgs(env.Args)
+	env.command, _, _ = root.Find(env.Args) // ExecuteContext reports an unknown command
 	result := exit.Of(root.ExecuteContext(ctx))
 	if result.Code == exit.Failed && !started {
 		result.Code = exit.Usage // the error came from the command-line parser

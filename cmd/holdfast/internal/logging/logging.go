@@ -16,8 +16,13 @@ type Options struct{ Format, Level string }
 // Declare sets the defaults and adds the settings to t.
 func (o *Options) Declare(t *settings.Table) {
 	*o = Options{"text", "info"}
-	t.Choice(&o.Format, "log-format", "Format of the log on stderr", "text", "json")
+	o.DeclareFormat(t)
 	t.Choice(&o.Level, "log-level", "Minimum log level", "debug", "info", "warn", "error").Synonyms = map[string]string{"warning": "warn"}
+}
+
+// DeclareFormat adds only --log-format to t, with the current format as its default.
+func (o *Options) DeclareFormat(t *settings.Table) {
+	t.Choice(&o.Format, "log-format", "Format of the log on stderr", "text", "json")
 }
 
 // New returns a logger. For the journal, it puts each record's priority before its line.

@@ -13,7 +13,8 @@ import (
 // the node remains leader.
 type Writer struct {
 	out     io.Writer
-	lines   chan []byte // nil requests a signal on written
+	warnf   func(format string, args ...any) // reports dropped lines; may block
+	lines   chan []byte                      // nil requests a signal on written
 	dropped atomic.Int64
 	written chan struct{}
 }
@@ -21,9 +22,14 @@ type Writer struct {
 // maxLogLines is the size of the buffer. Lines that do not fit are dropped and counted.
 const maxLogLines = 4096
 
-// NewWriter returns a Writer for out.
+// NewWriter returns a Writer for out that reports dropped lines there as text.
 func NewWriter(out io.Writer) *Writer {
-	w := &Writer{out: out, lines: make(chan []byte, maxLogLines), written: make(chan struct{}, 1)}
+	return NewWriterWith(out, func(format string, args ...any) { fmt.Fprintf(out, "holdfast: "+format+"\n", args...) })
+}
+
+// NewWriterWith returns a Writer for out that reports dropped lines to warnf.
+func NewWriterWith(out io.Writer, warnf func(format string, args ...any)) *Writer {
+	w := &Writer{out: out, warnf: warnf, lines: make(chan []byte, maxLogLines), written: make(chan struct{}, 1)}
 	go w.run()
 	return w
 }
@@ -36,7 +42,7 @@ func (w *Writer) run() {
 		}
 		_, _ = w.out.Write(line)
 		if n := w.dropped.Swap(0); n > 0 {
-			fmt.Fprintf(w.out, "holdfast: dropped %d log lines because the log output was blocked\n", n)
+			w.warnf("dropped %d log lines because the log output was blocked", n)
 		}
 	}
 }

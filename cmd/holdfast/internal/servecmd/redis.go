@@ -72,6 +72,7 @@ secret of its own, callers without a password are refused, unless
 	t.Duration(&cfg.commandTimeout, "command-timeout", "Time to answer a plain DEL; keep it below the read timeout of drivers that resend. An acquire waits four times as long")
 	t.Duration(&cfg.shutdownDelay, "shutdown-delay", "Time to go on serving after SIGTERM, while /readyz fails")
 	logs.Declare(t)
+	env.LogMessages(cmd, func() *slog.Logger { return jsonMessageLog(env, logs) })
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case cfg.defaultTTL != 0 && (cfg.defaultTTL < client.MinLease || cfg.defaultTTL > client.MaxExtendedLease):
@@ -83,7 +84,7 @@ secret of its own, callers without a password are refused, unless
 		case cfg.maxConnections < 1:
 			return exit.Configf("--max-connections is %d: use 1 or more", cfg.maxConnections)
 		}
-		out := logging.NewWriter(env.Err)
+		out := logging.NewWriterWith(env.Err, env.Warnf)
 		defer out.Flush()
 		return runGateway(cmd.Context(), env, cfg, dialer, logs.New(out, env.InJournal()))
 	}
@@ -169,6 +170,7 @@ func startGateway(env *cli.Env, cfg gatewayConfig, dialer *connect.Dialer, log *
 	}
 	g := &Gateway{Server: redisgateway.New(server), URL: scheme + ln.Addr().String()}
 	admin := &http.Server{Handler: g.Handler(), ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
+	admin.ErrorLog = slog.NewLogLogger(log.Handler(), slog.LevelWarn)
 	var running sync.WaitGroup
 	if cfg.adminListen != "" {
 		adminLn, err := listenAt("--admin-listen", cfg.adminListen)

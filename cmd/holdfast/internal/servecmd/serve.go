@@ -42,6 +42,13 @@ environment variables and the configuration file.`,
 	var check bool
 	env.Flags(cmd).Bool(&check, "check-config", "Validate the configuration and exit with 0 if it is valid, 78 if not. As root, also check that the service's user can read the files")
 	table := env.Declare(cmd, serveSettings(&cfg))
+	env.LogMessages(cmd, func() *slog.Logger {
+		log := jsonMessageLog(env, cfg.log)
+		if log == nil || check { // the result of a check is no log
+			return nil
+		}
+		return log.With("node", cfg.node.NodeID)
+	})
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		file := cmp.Or(cfg.file, strings.TrimRight(env.Getenv("HOLDFAST_CONFIG"), "\r\n"))
 		if err := table.Load(settings.Sources{Environ: env.Environ, File: file}); err != nil {
@@ -59,7 +66,7 @@ environment variables and the configuration file.`,
 		if strings.HasPrefix(cfg.node.DataDir, "./~/") { // see settings.ExpandPath
 			warnings = append(warnings, `--data-dir is under a directory named "~" in the working directory, not in the home directory; stop the node and move it`)
 		}
-		out := logging.NewWriter(env.Err)
+		out := logging.NewWriterWith(env.Err, env.Warnf)
 		defer out.Flush()
 		plain := cfg.log.New(out, env.InJournal())
 		logger := plain.With("node", cfg.node.NodeID)
