@@ -245,7 +245,11 @@ func writeRecovered(old *Stopped, dir, peerAddr string, table *fsm.Table, index,
 		return err
 	}
 
-	frozen := table.Refound().Freeze()
+	refounded, err := refound(table, old.writeTime(index))
+	if err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	frozen := refounded.Freeze()
 	defer frozen.Release()
 	if err := frozen.Persist(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
