@@ -3,12 +3,21 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+)
+
+// A restore waits up to originSpreadTimeout for the peers to learn the new origin, and asks them at originPollInterval.
+const (
+	originSpreadTimeout = 3 * time.Second
+	originPollInterval  = 20 * time.Millisecond
 )
 
 // originRecord keeps what this node knows of its cluster's origin, in memory and in the data directory.
@@ -89,6 +98,25 @@ func (r *originRecord) save() error {
 	defer r.mu.Unlock()
 	r.saved = known
 	return nil
+}
+
+func (r *originRecord) isSaved() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.known == r.saved
+}
+
+// awaitSpread waits until the record is saved, and every peer that answers has it too, so that it survives the loss of
+// this node. It gives up with a warning, because a peer of release 0.8 or earlier never learns it.
+func (r *originRecord) awaitSpread(ctx context.Context, askPeers func(context.Context) []origin.Origin) {
+	deadline := time.Now().Add(originSpreadTimeout)
+	differs := func(o origin.Origin) bool { return o != r.get() }
+	for slices.ContainsFunc(askPeers(ctx), differs) || !r.isSaved() {
+		if time.Now().After(deadline) || !sleep.For(ctx, originPollInterval) {
+			r.log.Warn("not every node has recorded where the restored locks are from; keep the nodes of that cluster off")
+			return
+		}
+	}
 }
 
 // wake signals on a channel of capacity 1, unless a signal is already queued.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-lock/holdfast/cluster/internal/failover"
+	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 )
@@ -155,6 +156,14 @@ func (pr *prober) leader(ctx context.Context) {
 	if err == nil && id != pr.n.self {
 		pr.each(ctx, []Peer{p})
 	}
+}
+
+// origins returns what the other voters that answer know of the cluster's origin.
+func (pr *prober) origins(ctx context.Context) (known []origin.Origin) {
+	for _, voter := range pr.OtherVoters(ctx, func(raft.ServerID) bool { return true }) {
+		known = append(known, voter.Answer.Origin)
+	}
+	return known
 }
 
 // one probes a peer, and records its state and what it knows of this cluster's origin.

@@ -128,7 +128,8 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	}
 
 	// Record the ancestor first, because the Takeover can succeed without this node learning of it.
-	if m.ClusterID != n.clusterID().String() {
+	isAncestor := m.ClusterID != n.clusterID().String()
+	if isAncestor {
 		source := origin.Cluster{ID: m.ClusterID, Origin: m.Origin}
 		n.origin.merge(source.Inheritance())
 	}
@@ -159,6 +160,9 @@ func (n *Node) Restore(ctx context.Context, m backup.Manifest, table *fsm.Table)
 	neverGranted := req.unusedToken != 0
 	res.Tokens = neverGranted && slices.ContainsFunc(grants, n.holds)
 	n.log.Warn("a backup was restored", "taken", m.Taken, "cluster_id", m.ClusterID, "index", m.Index, "locks", res.Locks, "restored", res.Restored, "present", res.Present, "old_tokens", res.Tokens)
+	if isAncestor {
+		n.origin.awaitSpread(ctx, n.probes.origins)
+	}
 	return res, nil
 }
 
