@@ -15,11 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-lock/holdfast/cluster/internal/giveway"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
-	"github.com/holdfast-lock/holdfast/cluster/internal/serverid"
 	"github.com/holdfast-lock/holdfast/cluster/internal/transport"
 	"github.com/holdfast-lock/holdfast/internal/datadir"
 	"github.com/holdfast-lock/holdfast/internal/problem"
@@ -123,10 +120,9 @@ func (o *otherClusters) detect(ctx context.Context, res probeResult) probeResult
 		return res
 	}
 	found := foreignPeer{peer: res.peer, answer: answer, facts: giveway.Peer{
-		Cluster:        origin.NewCluster(answer.Cluster, answer.Origin),
-		HasLeader:      answer.LeaderID != "",
-		ListsNode:      listsThisNode,
-		DisplacesVoter: o.isVoter(res.peer),
+		Cluster:   origin.NewCluster(answer.Cluster, answer.Origin),
+		HasLeader: answer.LeaderID != "",
+		ListsNode: listsThisNode,
 	}}
 	o.foreign[res.peer] = found
 	return probeResult{peer: res.peer, other: &found, err: fmt.Errorf("it belongs to %s", describeCluster(&answer))}
@@ -143,23 +139,9 @@ func (o *otherClusters) isRehearsal(ctx context.Context) bool {
 	return err == nil && answer.Server != n.id.Self
 }
 
-// isVoter reports whether a voter of this node's configuration has the peer's node ID.
-func (o *otherClusters) isVoter(p Peer) bool {
-	return slices.ContainsFunc(o.n.servers(), func(s raft.Server) bool {
-		return s.Suffrage == raft.Voter && serverid.NodeOf(s.ID) == p.ID
-	})
-}
-
 // self describes this node to package giveway.
 func (o *otherClusters) self() giveway.Node {
-	n := o.n
-	self := giveway.Node{Cluster: origin.NewCluster(n.clusterID(), n.origin.get()), Serving: o.isServing()}
-	for _, s := range n.servers() {
-		if s.Suffrage == raft.Voter {
-			self.Voters++
-		}
-	}
-	return self
+	return giveway.Node{Cluster: origin.NewCluster(o.n.clusterID(), o.n.origin.get()), Serving: o.isServing()}
 }
 
 // foreignPeers returns the peers that belonged to another cluster at their latest probe, sorted by node ID.
@@ -284,12 +266,7 @@ func (o *otherClusters) withholdsClusterID() bool {
 	if o.isSuperseded() {
 		return true
 	}
-
-	var peers []giveway.Peer
-	for _, p := range o.foreignPeers() {
-		peers = append(peers, p.facts)
-	}
-	return len(peers) > 0 && o.self().LeavesClientsTo(peers) // each new session asks, so the usual case is kept cheap
+	return slices.ContainsFunc(o.foreignPeers(), func(p foreignPeer) bool { return o.self().LeavesClientsTo(p.facts) })
 }
 
 // problems describes this node's supersession or, without one, the peers of other clusters.

@@ -66,6 +66,17 @@ func callNoneOutdated(t *testing.T, nodes ...*Node) {
 	}
 }
 
+func refusesClientsOfBoth(t *testing.T, c *Cluster, own, stranger *Node) {
+	t.Helper()
+	cl, err := client.Open(t.Context(), []string{own.Client, stranger.Client}, c.Options()...)
+	if err == nil {
+		cl.Close()
+	}
+	if !errors.Is(err, client.ErrWrongCluster) {
+		t.Errorf("a client of %s and %s: %v", own.ID, stranger.ID, err)
+	}
+}
+
 func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
 	withStoppedProduction(t, func(t *testing.T, c *Cluster, token uint64) {
 		spare := c.Neighbor(Config{Name: "spare", Nodes: 4, Stopped: true, Tune: func(cfg *node.Config) { cfg.Cluster.ClusterName = c.Name }})
@@ -83,15 +94,7 @@ func TestProductionIgnoresANodeThatWasStartedAlone(t *testing.T) {
 			n.Config.Cluster.Peers = peers
 			n.Start()
 			reports(t, n, problem.SecondCluster)
-
-			// Even without a quorum, production keeps a client of both away from the empty node.
-			cl, err := client.Open(t.Context(), []string{n.Client, n4.Client}, c.Options()...)
-			if err == nil {
-				cl.Close()
-			}
-			if !errors.Is(err, client.ErrWrongCluster) {
-				t.Errorf("a client of %s and n4: %v", n.ID, err)
-			}
+			refusesClientsOfBoth(t, c, n, n4) // even without a quorum
 			time.Sleep(2 * time.Second)
 		}
 		heldBy(t, c.WaitReady().Dial(), "job", token)
@@ -107,10 +110,11 @@ func TestVolumesReturnOneByOne(t *testing.T) {
 		reports(t, c.Nodes[0], problem.SecondCluster)
 		reports(t, c.Nodes[1], problem.OtherCluster)
 		callNoneOutdated(t, c.Nodes...)
+		refusesClientsOfBoth(t, c, c.Nodes[0], c.Nodes[1])
 
 		startOnVolume("", c.Nodes[1])
 		time.Sleep(8 * time.Second) // until the last empty node knows that its cluster is not just in an election
-		servesWithOneHolder(t, c)
+		heldBy(t, c.WaitLeader(c.Nodes[2]).Dial(), "job", token)
 		callNoneOutdated(t, c.Nodes[:2]...)
 
 		startOnVolume("", c.Nodes[2])
@@ -153,7 +157,6 @@ func rebuild(t *testing.T, c *Cluster, volume string) {
 	c.WaitReady()
 	time.Sleep(2 * time.Second) // past the followers' first regular probes
 	restore(t, c.WaitReady(), archive)
-	time.Sleep(Prompt)
 }
 
 func restore(t *testing.T, leader *Node, archive string) {

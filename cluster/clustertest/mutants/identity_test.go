@@ -66,7 +66,7 @@ var identityMutants = []mutant{
 		"return hasServed &&", "return false && hasServed &&",
 		"./cluster/systemtest", "TestProductionIgnoresAnotherInstallation"},
 	{"a node leaves its clients to a stranger", "cluster/internal/giveway/giveway.go",
-		"remaining <= n.Voters/2", "remaining >= 0",
+		"p.HasLeader && !n.Serving && !n.Ignores(p)", "p.HasLeader && !n.Serving",
 		"./cluster/systemtest", "TestProductionIgnoresANodeThatWasStartedAlone"},
 
 	// Old nodes serve beside the cluster that has replaced theirs.
@@ -78,6 +78,9 @@ var identityMutants = []mutant{
 		"./cluster/systemtest", "TestOldNodeGivesWayToARestoredCluster"},
 	{"followers learn the origin late", "cluster/originrecord.go",
 		"askLeader(ctx)", "",
+		"./cluster/systemtest", "TestOldNodeGivesWayToARestoredCluster"},
+	{"a restore is acknowledged before the followers know its origin", "cluster/restore.go",
+		"n.origin.awaitSpread(ctx, n.probes.origins)", "",
 		"./cluster/systemtest", "TestOldNodeGivesWayToARestoredCluster"},
 	{"an unknown origin counts as unrelated", "cluster/internal/origin/origin.go",
 		"c.Origin.Complete() && !related", "!related",

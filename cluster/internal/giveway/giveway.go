@@ -11,17 +11,12 @@
 // testdata/meetings.txt lists the outcome for each pair of clusters.
 package giveway
 
-import (
-	"slices"
-
-	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
-)
+import "github.com/holdfast-lock/holdfast/cluster/internal/origin"
 
 // Node is the node that decides.
 type Node struct {
 	Cluster origin.Cluster
 	Serving bool // its cluster has a leader that serves clients, or may just be in an election
-	Voters  int  // in its configuration
 }
 
 // Peer is a node of another cluster that has answered at a peer's address.
@@ -31,8 +26,6 @@ type Peer struct {
 	// ListsNode means that its cluster expects the deciding node at that node's address. The two clusters then compete for
 	// the same machines and clients. Otherwise an address has merely been reused.
 	ListsNode bool
-	// DisplacesVoter means that it has the address of one of the deciding node's voters.
-	DisplacesVoter bool
 }
 
 // GivesWayTo reports whether the node must leave Raft because of the peer.
@@ -55,18 +48,7 @@ func (n Node) IsUnrelatedTo(p Peer) bool {
 
 // LeavesClientsTo reports whether the node should present no cluster ID to clients. They refuse endpoints that present
 // different IDs, so one old node would otherwise lock them out of the cluster that has replaced its own.
-//
-// That refusal also keeps clients from a stranger. The node gives it up only if other clusters have displaced so many
-// voters that its own has no quorum, as after a rebuild without a backup.
-func (n Node) LeavesClientsTo(peers []Peer) bool {
-	remaining := n.Voters
-	for _, p := range peers {
-		if p.DisplacesVoter {
-			remaining--
-		}
-	}
-	displaced := remaining <= n.Voters/2
-
-	mayTakeClients := func(p Peer) bool { return p.HasLeader && (displaced || !n.Ignores(p)) }
-	return !n.Serving && slices.ContainsFunc(peers, mayTakeClients)
+// Beside a stranger that refusal stays, because the stranger would grant keys that are held here.
+func (n Node) LeavesClientsTo(p Peer) bool {
+	return p.HasLeader && !n.Serving && !n.Ignores(p)
 }

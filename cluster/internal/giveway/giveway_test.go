@@ -148,6 +148,9 @@ func TestEveryCombination(t *testing.T) {
 						if want := releasedRule(n, p) && !exempt; n.GivesWayTo(p) != want {
 							t.Errorf("%+v gives way to %+v: want %v", n, p, want)
 						}
+						if want := otherState != leaderless && ownState != serving && !exempt; n.LeavesClientsTo(p) != want {
+							t.Errorf("%+v leaves its clients to %+v: want %v", n, p, want)
+						}
 					}
 				}
 			}
@@ -157,34 +160,6 @@ func TestEveryCombination(t *testing.T) {
 			if stranger && !(n.IsUnrelatedTo(p) && reverseNode.IsUnrelatedTo(reversePeer)) {
 				t.Errorf("one of %s and %s can call the other outdated", own.name, other.name)
 			}
-		}
-	}
-}
-
-func TestLeavesClients(t *testing.T) {
-	own := formed("P")
-	relative := Peer{Cluster: own.recovered().Cluster, HasLeader: true}
-	stranger := Peer{Cluster: formed("Q").Cluster, HasLeader: true}
-	atVoter := Peer{Cluster: stranger.Cluster, HasLeader: true, DisplacesVoter: true}
-	withoutLeader := Peer{Cluster: relative.Cluster, DisplacesVoter: true}
-	for name, tc := range map[string]struct {
-		voters  int
-		serving bool
-		peers   []Peer
-		want    bool
-	}{
-		"a relative":                  {3, false, []Peer{relative}, true},
-		"a relative, while serving":   {3, true, []Peer{relative}, false},
-		"relatives without a leader":  {3, false, []Peer{withoutLeader, withoutLeader}, false},
-		"strangers beside the voters": {3, false, []Peer{stranger, stranger}, false},
-		"one voter of three":          {3, false, []Peer{atVoter}, false},
-		"two voters of three":         {3, false, []Peer{atVoter, atVoter}, true},
-		"two voters of four":          {4, false, []Peer{atVoter, atVoter}, true},
-		"two voters of five":          {5, false, []Peer{atVoter, atVoter}, false},
-	} {
-		n := Node{Cluster: own.Cluster, Serving: tc.serving, Voters: tc.voters}
-		if got := n.LeavesClientsTo(tc.peers); got != tc.want {
-			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }
