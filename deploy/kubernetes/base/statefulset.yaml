@@ -63,9 +63,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Keeps a copy in another namespace apart from these nodes when a pod's IP address is reused.
-            - name: HOLDFAST_PEER_NAMESPACE
-              value: $(NAMESPACE)
             # Choose a name for each installation before its first start, and give it to the clients.
             - name: HOLDFAST_CLUSTER_NAME
               value: holdfast
@@ -112,6 +109,9 @@ spec:
             # Makes the Go runtime release unused memory before the container reaches its limit.
             - name: GOMEMLIMIT
               value: 900MiB
+            # Keeps a copy in another namespace apart from these nodes when a pod's IP address is reused.
+            - name: HOLDFAST_PEER_NAMESPACE
+              value: $(NAMESPACE)
           ports:
             - name: client
               containerPort: 7420
