@@ -13,6 +13,9 @@
 // the previous version stays in use. At startup there is no previous version, so an invalid file is
 // fatal.
 //
+// A new peer certificate also counts as invalid while peers would refuse it but accept the one in use
+// ([Port.CheckPeerCertificate]). A valid CA file takes effect even if the certificate beside it does not.
+//
 // # Invariants
 //
 //  1. Every check uses the latest files. A peer's certificate is verified in the handshake, and again

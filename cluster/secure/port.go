@@ -48,7 +48,8 @@ type Port struct {
 	minVersion uint16
 	gate       *handshake.Gate // nil for the peer port
 	current    atomic.Pointer[credentials]
-	warned     time.Time // time of the last expiry warning
+	peerHost   atomic.Pointer[string] // see SetPeerHost
+	warned     time.Time              // time of the last expiry warning
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // guarded by mu; connections whose peer presented a certificate
@@ -74,7 +75,11 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 	if name != peerPort {
 		p.gate = handshake.NewGate(cmp.Or(k.Log, slog.Default()).With("port", name), runtime.GOMAXPROCS(0))
 	}
-	if err := k.add(&fileSet{what: "TLS files of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA}, load: p.load, onPoll: p.warnExpiry}); err != nil {
+	set := &fileSet{
+		what: "TLS files of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA},
+		load: p.load, loadPart: p.loadCAs, onPoll: p.warnExpiry,
+	}
+	if err := k.add(set); err != nil {
 		return nil, err
 	}
 	k.mu.Lock()
@@ -85,25 +90,60 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 
 // load applies new contents of the certificate, key and CA files, in that order.
 func (p *Port) load(files [][]byte) error {
-	m := &credentials{}
-	var err error
-	if m.cert, err = tls.X509KeyPair(files[0], files[1]); err != nil {
+	cert, err := tls.X509KeyPair(files[0], files[1])
+	if err != nil {
 		return err
 	}
-	if time.Now().After(m.cert.Leaf.NotAfter) {
-		return fmt.Errorf("the certificate expired at %s", m.cert.Leaf.NotAfter.Format(time.RFC3339))
+	if time.Now().After(cert.Leaf.NotAfter) {
+		return fmt.Errorf("the certificate expired at %s", cert.Leaf.NotAfter.Format(time.RFC3339))
 	}
-	if from := m.cert.Leaf.NotBefore; p.current.Load() != nil && time.Now().Before(from) {
+	old := p.current.Load()
+	if from := cert.Leaf.NotBefore; old != nil && time.Now().Before(from) {
 		return fmt.Errorf("the certificate is not valid until %s; it will be loaded then", from.Format(time.RFC3339))
 	}
-	if files[2] != nil {
-		m.cas, m.caDigest = x509.NewCertPool(), digestCAs(files[2])
-		if !m.cas.AppendCertsFromPEM(files[2]) {
-			return errors.New("no certificate found in the CA file")
+
+	next, err := p.newCredentials(cert, files[2])
+	if err != nil {
+		return err
+	}
+	if old != nil {
+		if err := p.checkReplacement(old, next); err != nil {
+			return err
 		}
 	}
-	if err := m.setExpiries(files[2], p.current.Load()); err != nil {
-		return err
+	p.use(next)
+	return nil
+}
+
+// loadCAs applies only the CA file, if it is valid and has changed. Removing a CA revokes its certificates, which must
+// not wait until the port's own certificate and key can be loaded.
+func (p *Port) loadCAs(files [][]byte) {
+	old := p.current.Load()
+	next, err := p.newCredentials(old.cert, files[2])
+	if err != nil || next.caDigest == old.caDigest {
+		return
+	}
+	p.use(next)
+	p.keeper.Log.Info("reloaded the CA file, but not the certificate and key", "port", p.name)
+}
+
+func (p *Port) use(m *credentials) {
+	p.current.Store(m)
+	p.closeUntrusted()
+}
+
+// newCredentials combines a certificate with the content of a CA file, which is nil if the port has none.
+func (p *Port) newCredentials(cert tls.Certificate, caFile []byte) (*credentials, error) {
+	m := &credentials{cert: cert}
+	if caFile != nil {
+		m.cas = x509.NewCertPool()
+		m.caDigest = digestCAs(caFile)
+		if !m.cas.AppendCertsFromPEM(caFile) {
+			return nil, errors.New("no certificate found in the CA file")
+		}
+	}
+	if err := m.setExpiries(caFile, p.current.Load()); err != nil {
+		return nil, err
 	}
 	m.config = &tls.Config{
 		MinVersion: p.minVersion, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.cas,
@@ -117,9 +157,7 @@ func (p *Port) load(files [][]byte) error {
 			m.config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 	}
-	p.current.Store(m)
-	p.closeUntrusted()
-	return nil
+	return m, nil
 }
 
 // connections returns the open connections whose peer has presented a certificate.
@@ -144,15 +182,18 @@ func (p *Port) closeUntrusted() {
 
 // verify checks a certificate chain against the current CAs, as of the given time.
 func (p *Port) verify(certs []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) error {
-	m := p.current.Load()
-	if len(certs) == 0 || m.cas == nil {
+	return verifyChain(certs, p.current.Load().cas, usage, at)
+}
+
+func verifyChain(certs []*x509.Certificate, cas *x509.CertPool, usage x509.ExtKeyUsage, at time.Time) error {
+	if len(certs) == 0 || cas == nil {
 		return errors.New("no certificate")
 	}
 	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {
 		intermediates.AddCert(c)
 	}
-	_, err := certs[0].Verify(x509.VerifyOptions{Roots: m.cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
+	_, err := certs[0].Verify(x509.VerifyOptions{Roots: cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
 	return err
 }
 

@@ -36,10 +36,11 @@ type Keeper struct {
 
 // fileSet is a group of files that are loaded together, such as a certificate and its key.
 type fileSet struct {
-	what   string // description for errors and logs
-	paths  []string
-	load   func(files [][]byte) error // applies the content, or changes nothing on error
-	onPoll func(now time.Time)        // called on every poll; may be nil
+	what     string // description for errors and logs
+	paths    []string
+	load     func(files [][]byte) error // applies the content, or changes nothing on error
+	loadPart func(files [][]byte)       // after a failed reload, applies what is valid by itself; may be nil
+	onPoll   func(now time.Time)        // called on every poll; may be nil
 
 	lastSum [sha256.Size]byte // hash of the content last read
 	stale   bool              // that content has not been applied
@@ -109,6 +110,9 @@ func (k *Keeper) reload(s *fileSet) {
 		err = textfile.Explain(s.load(files), s.paths, files) // retried on every poll: a certificate may have become valid since
 	}
 	s.stale = err != nil
+	if s.stale && s.loadPart != nil {
+		s.loadPart(files)
+	}
 	switch {
 	case !s.stale:
 		for _, p := range k.ports {
@@ -145,7 +149,8 @@ func (k *Keeper) Ports() []*Port {
 	return slices.Clone(k.ports)
 }
 
-// read returns the files' contents and a hash over them. A read error also changes the hash.
+// read returns the files' contents and a hash over them. The text of a read error stands in for the content,
+// so it also changes the hash.
 func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
 	h := sha256.New()
 	for _, path := range s.paths {

@@ -14,4 +14,16 @@ var secureMutants = []mutant{
 	{"revocation applies to the peer port", "cluster/secure/revoked.go",
 		" || p.name == peerPort", "",
 		"./cluster/secure", "TestRevocationSparesThePeerPort"},
+	// A renewal without clientAuth loads, and the next election fails.
+	{"a refused peer certificate replaces a good one", "cluster/secure/peercheck.go",
+		"if oldIsAccepted {", "if oldIsAccepted && false {",
+		"./cluster/secure", "TestPeerCertificateRenewal"},
+	// A node keeps a certificate of a CA that has been removed.
+	{"the old CAs judge the old peer certificate", "cluster/secure/peercheck.go",
+		"old.cert.Certificate, next.cas", "old.cert.Certificate, old.cas",
+		"./cluster/secure", "TestPeerCertificateIsKeptOnlyWhileAccepted"},
+	// An evicted node stays connected, because the new CA file came with a bad certificate.
+	{"a bad certificate holds back the CA file", "cluster/secure/reloader.go",
+		"s.loadPart(files)", "_ = files",
+		"./cluster/secure", "TestCAFileTakesEffectBesideABadCertificate"},
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net"
 
 	"github.com/holdfast-lock/holdfast/cluster/secure"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
@@ -90,6 +91,7 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 	if c.node.PeerTLS != nil && s.peer.CA == "" {
 		return exit.Configf("--peer-tls-ca is missing: without it, any host could impersonate a node")
 	}
+	c.setPeerHost()
 	if s.accessFile == "" {
 		return nil
 	}
@@ -99,6 +101,32 @@ func (s *securityConfig) open(c *serveConfig, log *slog.Logger) error {
 	}
 	s.access, c.frontend.Access = access, access
 	return nil
+}
+
+// setPeerHost gives the peer port this node's host in --peers, for which its certificates must be valid.
+func (c *serveConfig) setPeerHost() {
+	if c.node.PeerTLS == nil {
+		return
+	}
+	for _, p := range c.node.Peers {
+		if host, _, err := net.SplitHostPort(p.Addr); err == nil && p.ID == c.node.NodeID {
+			c.node.PeerTLS.SetPeerHost(host)
+		}
+	}
+}
+
+// peerCertificateWarnings warns of a loaded peer certificate that the other nodes would refuse. That is no error,
+// because their CA files and peer lists may differ from this node's.
+func (c *serveConfig) peerCertificateWarnings() []string {
+	if c.node.PeerTLS == nil {
+		return nil
+	}
+	err := c.node.PeerTLS.CheckPeerCertificate()
+	if err == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("peers would refuse --peer-tls-cert: %v; it needs serverAuth, clientAuth, "+
+		"this node's host in --peers and an issuer in --peer-tls-ca", err)}
 }
 
 // warnIfExposed logs a warning for each port that other machines can use without authentication.
