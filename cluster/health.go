@@ -25,10 +25,11 @@ type pingRequest struct {
 	Handover string `json:"handover,omitempty"` // describes a handover that the sender has just made
 
 	// These belong to the peer monitor.
-	State   bool   `json:"state,omitempty"`   // asks for the receiver's state
-	Recheck bool   `json:"recheck,omitempty"` // the sender has started or wants to stop: test all links now
-	Epoch   uint64 `json:"epoch,omitempty"`   // the sender leads, and asks for the clients that cannot reach it
-	Padding string `json:"padding,omitempty"` // see fullPacket
+	State   bool          `json:"state,omitempty"`   // asks for the receiver's state
+	Recheck bool          `json:"recheck,omitempty"` // the sender has started or wants to stop: test all links now
+	Epoch   uint64        `json:"epoch,omitempty"`   // the sender leads, and asks for the clients that cannot reach it
+	From    raft.ServerID `json:"from,omitempty"`    // the sender; empty up to release 0.8
+	Padding string        `json:"padding,omitempty"` // see fullPacket
 }
 
 type pingResponse struct {

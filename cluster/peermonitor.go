@@ -35,6 +35,7 @@ type peerMonitor struct {
 // link is a failover.Link with the state of the goroutine that pings it.
 type link struct {
 	failover.Link
+	dials   *dialWatch
 	stop    context.CancelFunc
 	wake    chan struct{} // requests a ping before the next interval
 	recheck bool          // the next ping sets pingRequest.Recheck
@@ -97,12 +98,14 @@ func (m *peerMonitor) connect() {
 			ctx, stop := context.WithCancel(n.ctx)
 			l := &link{
 				Link:    failover.Link{Server: s, Node: name.Node, Answered: time.Now()},
+				dials:   &dialWatch{peer: peer},
 				stop:    stop,
 				wake:    make(chan struct{}, 1),
 				recheck: true,
 			}
 			m.links[s.ID] = l
 			n.spawn(func() { m.maintain(ctx, l, n.stream.NewSteadyPinger(ctx, name, peer.Addr, probeTimeout)) })
+			n.spawn(func() { l.dials.run(ctx, n.stream, n.log) })
 		}
 	}
 
@@ -146,7 +149,7 @@ func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.P
 
 // ping sends one ping and records the answer. A failure is not recorded: it shows in the age of l.Answered.
 func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
-	req := pingRequest{State: true, Padding: fullPacket}
+	req := pingRequest{State: true, From: m.n.id.Self.ID(), Padding: fullPacket}
 	if m.n.leading.Load() {
 		req.Epoch = m.n.table.Epoch()
 	}
@@ -161,6 +164,7 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 		return
 	}
 
+	l.dials.heard()
 	m.record(l.ID, resp.State)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -224,6 +228,7 @@ func (m *peerMonitor) testLinks(peersToo bool) {
 
 // answer responds to a peer's ping.
 func (m *peerMonitor) answer(req pingRequest) pingResponse {
+	m.pingedBy(req.From)
 	if req.Recheck {
 		m.PingNow()
 	}
@@ -242,6 +247,24 @@ func (m *peerMonitor) answer(req pingRequest) pingResponse {
 		}
 	}
 	return resp
+}
+
+// pingedBy records that a voter runs. A node that has never been able to dial it has no other proof of that.
+func (m *peerMonitor) pingedBy(voter raft.ServerID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l := m.links[voter]; l != nil {
+		l.dials.heard()
+	}
+}
+
+func (m *peerMonitor) dialWatches() (watches []*dialWatch) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range m.links {
+		watches = append(watches, l.dials)
+	}
+	return watches
 }
 
 // Links implements failover.PeerMonitor.
@@ -272,8 +295,11 @@ func (m *peerMonitor) ownState() *quorum.State {
 		Pause: n.handovers.Pause(), Links: map[string]quorum.Link{}, FilesMissing: n.files.areMissing(),
 	}
 	s.Fsync, _ = n.store.LatestFsync()
-	for _, l := range m.Links() {
-		s.Links[l.Node] = quorum.Link{Silence: time.Since(l.Answered), Fsync: l.State.Fsync}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range m.links {
+		s.Links[l.Node] = quorum.Link{Silence: time.Since(l.Answered), Fsync: l.State.Fsync, Undialable: l.dials.failure() != nil}
 	}
 	return s
 }

@@ -101,6 +101,7 @@ func (n *Node) Status() Status {
 		s.Problems = append(s.Problems, *missing)
 	}
 	s.Problems = append(s.Problems, n.others.problems()...)
+	s.Problems = append(s.Problems, dialProblems(n.cfg.NodeID, n.monitor.dialWatches())...)
 
 	r := n.raft.Load()
 	if r == nil {

@@ -26,6 +26,7 @@ type scrapeSample struct {
 	fsyncs  cluster.FsyncLatency
 
 	tolerated    int
+	undialable   int
 	stopDelayed  bool
 	valueBytes   int
 	longestLease time.Duration
@@ -67,6 +68,7 @@ var nodeMetrics = []metric{
 	{"holdfast_backup_max_age_seconds", "The --backup-max-age setting; 0 if no backups are expected.", gauge, "", func(r *scrapeSample) float64 { return r.backupMaxAge.Seconds() }},
 	{"holdfast_ready", "1 if the node is the leader, or is caught up and has recently heard from one.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.ready) }},
 	{"holdfast_failures_tolerated", "Voters that may fail, whichever they are, leaving a quorum that is connected and caught up; -1 if the node sees none now.", gauge, "", func(r *scrapeSample) float64 { return float64(r.tolerated) }},
+	{"holdfast_peers_undialable", "Voters that are running, but to which this node cannot open a new connection.", gauge, "", func(r *scrapeSample) float64 { return float64(r.undialable) }},
 	{"holdfast_files_missing", "1 while files of the data directory are no longer at their paths, so that a restart would lose the node's data.", gauge, "", func(r *scrapeSample) float64 { return boolValue(problem.Has(r.node.Problems, problem.FilesMissing)) }},
 	{"holdfast_stop_delayed", "1 while the node has been told to stop and keeps running because the quorum needs it.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.stopDelayed) }},
 	{"holdfast_leader", "1 if the node is the leader and serves clients.", gauge, "", func(r *scrapeSample) float64 { return boolValue(r.node.Role == cluster.RoleLeader) }},
@@ -217,7 +219,10 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		r.history = recorder.Stats()
 	}
 	if v := c.has.voters; v != nil {
-		r.tolerated, r.stopDelayed = v.View().Tolerated(), v.StopDelayed()
+		view := v.View()
+		r.tolerated = view.Tolerated()
+		r.undialable = view[r.node.NodeID].UndialablePeers()
+		r.stopDelayed = v.StopDelayed()
 	}
 	if n := c.has.fsyncs; n != nil {
 		r.fsyncs = n.FsyncLatency()

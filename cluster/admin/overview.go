@@ -150,12 +150,15 @@ type Health struct {
 // assessHealth counts the voters that could take over. known has what the voters report beyond the list of members.
 func assessHealth(o Overview, known quorum.View) Health {
 	view, reachable := quorum.View{}, 0
+	ownLinks := known[o.Status.Node].Links
 	for _, m := range o.Members.Members {
 		voter := known[m.Node]
+		// The list of members comes from new connections. A voter that still answers pings is part of the quorum.
+		onlyDialsFail := ownLinks[m.Node].Undialable && voter.Problem != quorum.Unreachable
 		switch {
 		case !m.Voter:
 			continue
-		case m.Problem != "":
+		case m.Problem != "" && !onlyDialsFail:
 			voter.Problem = quorum.Unreachable
 		case m.Lag > cluster.InFlight && (voter.Links == nil || voter.Problem != ""): // an older release does not judge its own lag
 			voter.Problem = "is catching up"
@@ -170,7 +173,7 @@ func assessHealth(o Overview, known quorum.View) Health {
 		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
 	title := o.Status.Leader.Node + " is the leader"
-	if view[o.Status.Leader.Node].Problem == quorum.Unreachable {
+	if view[o.Status.Leader.Node].Problem == quorum.Unreachable || ownLinks[o.Status.Leader.Node].Undialable {
 		// Raft names a leader until its heartbeats stop. They use an open connection, which outlives a certificate.
 		title = fmt.Sprintf("%s cannot connect to %s, the last known leader", o.Status.Node, o.Status.Leader.Node)
 	}

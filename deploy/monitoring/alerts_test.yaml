@@ -539,6 +539,24 @@ tests:
               description: It still uses the previous version. See its log for the cause.
               runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastsecurityfilesstale
 
+  - name: n1 cannot dial a peer for half a minute, and n2 cannot dial two for longer
+    interval: 30s
+    input_series:
+      - {series: 'holdfast_peers_undialable{job="holdfast", instance="n1"}', values: '0x3 1 0x10'}
+      - {series: 'holdfast_peers_undialable{job="holdfast", instance="n2"}', values: '0 2x6 0x7'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: HoldfastPeerUndialable
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, instance: n2}
+            exp_annotations:
+              summary: Node n2 of holdfast cannot dial 2 of its running peers
+              description: The next leader change may fail. "holdfast status" names the links and the cause.
+              runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastpeerundialable
+      - eval_time: 5m
+        alertname: HoldfastPeerUndialable
+        exp_alerts: []
+
   - name: the files of n2 are moved away, and back
     interval: 1m
     input_series:

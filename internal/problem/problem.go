@@ -17,6 +17,8 @@ const (
 	OtherCluster Kind = "other_cluster"
 	// SessionLimit means that the node admits no more connections, or has recently turned one away.
 	SessionLimit Kind = "session_limit"
+	// Undialable means that the node cannot open new connections to a voter that is running.
+	Undialable Kind = "undialable"
 )
 
 // Problem is one such condition.

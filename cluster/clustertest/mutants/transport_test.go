@@ -18,4 +18,16 @@ var transportMutants = []mutant{
 	{"any certificate of the CA is a node's", "cluster/internal/transport/peerauth.go",
 		"append(listed, reported...)); err != nil", "append(listed, reported...)); err != nil && !secure.IsNode(cert)",
 		"./cluster/internal/transport", "TestOnlyNodesReachRaft"},
+	// A node that restarts without DNS raises no alert.
+	{"only an answer shows that an undialable peer runs", "cluster/peermonitor.go",
+		"m.pingedBy(req.From)", "_ = req.From",
+		"./cmd/holdfast/internal/operatorcmd", "TestStatusNamesUndialableLinks"},
+	// A firewall that drops new connections leaves holdfast_failures_tolerated at 1.
+	{"an election counts on an undialable link", "cluster/internal/quorum/quorum.go",
+		" && !back.Undialable", " && back.Silence >= 0",
+		"./cluster/internal/quorum", "TestUndialableLinksLowerOnlyTheReportedTolerance"},
+	// A rolling restart raises a false warning.
+	{"a restart makes a peer undialable", "cluster/internal/quorum/dialcheck.go",
+		"if !d.PeerRuns(now) {\n\t\td.forget", "if false {\n\t\td.forget",
+		"./cluster/internal/quorum", "TestDialCheck"},
 }

@@ -38,6 +38,8 @@ type State struct {
 type Link struct {
 	Silence time.Duration `json:"silence"` // since it last answered a ping that fills a packet
 	Fsync   time.Duration `json:"fsync,omitempty"`
+	// Undialable means that it runs, but new connections to it fail; see DialCheck.
+	Undialable bool `json:"undialable,omitempty"`
 }
 
 // Problem says why a reachable voter is not useful, or returns "".
@@ -77,6 +79,16 @@ type Voter struct {
 	Links   map[string]Link
 }
 
+// UndialablePeers returns the number of running voters that this one cannot dial.
+func (v Voter) UndialablePeers() (n int) {
+	for _, link := range v.Links {
+		if link.Undialable {
+			n++
+		}
+	}
+	return n
+}
+
 // Voter returns a reachable voter with this state. One without its files may still take over, but the cluster cannot
 // count on it.
 func (s State) Voter() Voter {
@@ -91,11 +103,24 @@ type View map[string]Voter
 
 // Survives reports whether a voter could lead without the given nodes, over links that were silent for at most maxSilence.
 func (v View) Survives(maxSilence time.Duration, without ...string) bool {
+	reaches := func(from, to string) bool { return v[from].Links[to].Silence <= maxSilence }
+	return v.survivesOver(reaches, without)
+}
+
+// reachesInElection reports whether an election can count on a link. Dials must work in both directions: the voter with
+// the longer log refuses its vote to the other one, and so has to campaign itself.
+func (v View) reachesInElection(from, to string) bool {
+	link := v[from].Links[to]
+	back := v[to].Links[from]
+	return link.Silence <= LinkTimeout && !link.Undialable && !back.Undialable
+}
+
+func (v View) survivesOver(reaches func(from, to string) bool, without []string) bool {
 	remains := func(node string) bool { return v[node].Problem == "" && !slices.Contains(without, node) }
-	for leader, voter := range v {
+	for leader := range v {
 		reached := 0
 		for node := range v {
-			if remains(node) && voter.Links[node].Silence <= maxSilence {
+			if remains(node) && reaches(leader, node) {
 				reached++
 			}
 		}
@@ -108,6 +133,10 @@ func (v View) Survives(maxSilence time.Duration, without ...string) bool {
 
 // Tolerated returns how many voters may fail, whichever they are. It is -1 if no voter could lead even now.
 func (v View) Tolerated() int {
+	if !v.Survives(LinkTimeout) {
+		return -1
+	}
+
 	nodes, fatal := slices.Collect(maps.Keys(v)), len(v)
 	for set := range uint(1) << len(nodes) { // a cluster has at most nine members
 		if bits.OnesCount(set) >= fatal {
@@ -119,11 +148,11 @@ func (v View) Tolerated() int {
 				failed = append(failed, node)
 			}
 		}
-		if !v.Survives(LinkTimeout, failed...) {
+		if !v.survivesOver(v.reachesInElection, failed) {
 			fatal = len(failed)
 		}
 	}
-	return fatal - 1
+	return max(fatal-1, 0) // as long as no voter fails, the open connections are enough
 }
 
 // Problems describes the voters that are not useful and the broken links between the rest, except for the given nodes.
@@ -135,8 +164,12 @@ func (v View) Problems(except ...string) (problems []string) {
 			continue
 		}
 		for _, peer := range nodes {
-			if v[peer].Problem == "" && v[node].Links[peer].Silence > LinkTimeout {
+			switch link := v[node].Links[peer]; {
+			case v[peer].Problem != "": // reported for that voter
+			case link.Silence > LinkTimeout:
 				problems = append(problems, node+" cannot reach "+peer)
+			case link.Undialable:
+				problems = append(problems, node+" cannot dial "+peer)
 			}
 		}
 	}

@@ -267,6 +267,9 @@ func (h *Host) sendSYN(addr string, answers chan<- *listener) error {
 	if err != nil {
 		return err
 	}
+	if n.link(h, to).dials == drop {
+		return nil
+	}
 	answer := func(l *listener) {
 		select {
 		case answers <- l:
@@ -276,7 +279,7 @@ func (h *Host) sendSYN(addr string, answers chan<- *listener) error {
 	n.send(h, to, func() {
 		current := n.hosts[to.name]
 		l := current.listeners[port]
-		if n.link(h, to).noDials {
+		if n.link(h, to).dials == reject {
 			l = nil
 		}
 		n.send(current, h, func() { answer(l) }, nil)

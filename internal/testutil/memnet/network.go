@@ -41,8 +41,8 @@ type route struct{ from, to string }
 type link struct {
 	latency time.Duration
 	loss    float64
-	noDials bool
-	maxSize int // of a payload; 0 = any
+	dials   filter // for new connections only
+	maxSize int    // of a payload; 0 = any
 	filter  filter
 	random  *rand.Rand
 }
@@ -105,7 +105,12 @@ func (n *Network) Reject(from, to string) { n.change(from, to, func(l *link) { l
 
 // RefuseDials refuses new connections from one host to another, as after a stale DNS answer. All others work.
 func (n *Network) RefuseDials(from, to string) {
-	n.change(from, to, func(l *link) { l.noDials = true })
+	n.change(from, to, func(l *link) { l.dials = reject })
+}
+
+// DropDials silently drops new connections from one host to another, as a stateful firewall does. All others work.
+func (n *Network) DropDials(from, to string) {
+	n.change(from, to, func(l *link) { l.dials = drop })
 }
 
 // Partition cuts both directions between each host of one group and each host of the other.
@@ -123,7 +128,7 @@ func (n *Network) Isolate(host string) { n.Partition([]string{host}, []string{An
 
 // Heal ends all cuts, rejections and loss. Latencies stay.
 func (n *Network) Heal() {
-	n.change(Any, Any, func(l *link) { l.filter, l.loss, l.maxSize, l.noDials = pass, 0, 0, false })
+	n.change(Any, Any, func(l *link) { l.filter, l.loss, l.maxSize, l.dials = pass, 0, 0, pass })
 }
 
 func (n *Network) change(from, to string, change func(*link)) {

@@ -43,8 +43,9 @@ leases are "unavailable" (until every member supports them), "available", or
 node's HTTP API for locks, if it has one.
 
 Warnings name the nodes whose data files are missing or outdated, those at a limit
-on connections, the files that a node has failed to reload, the settings that
-differ between nodes, and the certificates that are due for renewal.`,
+on connections, the running peers that a node cannot dial, the files that a node
+has failed to reload, the settings that differ between nodes, and the
+certificates that are due for renewal.`,
 		Args: cli.ExactArgs(),
 	}
 	o, shared := connect.AdminFlags(env, cmd)

@@ -42,6 +42,16 @@ groups:
           description: "{{ $value }} nodes are ready, and too few of them could take over."
           runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastnosparenode
 
+      - alert: HoldfastPeerUndialable
+        # A peer that is down or restarts is not counted.
+        expr: holdfast_peers_undialable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} cannot dial {{ $value }} of its running peers
+          description: The next leader change may fail. "holdfast status" names the links and the cause.
+          runbook_url: https://github.com/holdfast-lock/holdfast/blob/main/docs/alerts.md#holdfastpeerundialable
+
       - alert: HoldfastNodeMissing
         # Also catches a member that is not a Prometheus target, such as a pending pod.
         expr: sum by (job) (holdfast_ready) < max by (job) (holdfast_members{suffrage="voter"} and on (job, instance) holdfast_ready == 1)
