@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster"
 	"github.com/holdfast-lock/holdfast/cluster/frontend"
 	"github.com/holdfast-lock/holdfast/cluster/internal/quorum"
+	"github.com/holdfast-lock/holdfast/internal/problem"
 )
 
 // Overview is the body of /v1/overview: everything on the status page except the locks.
@@ -173,7 +174,12 @@ func assessHealth(o Overview, known quorum.View) Health {
 		detail = fmt.Sprintf("All %d voters are reachable. ", voters)
 	}
 	title := o.Status.Leader.Node + " is the leader"
-	if view[o.Status.Leader.Node].Problem == quorum.Unreachable || ownLinks[o.Status.Leader.Node].Undialable {
+	for _, voter := range view {
+		if voter.UndialablePeers() > 0 {
+			title = problemTitles[problem.Undialable]
+		}
+	}
+	if view[o.Status.Leader.Node].Problem == quorum.Unreachable {
 		// Raft names a leader until its heartbeats stop. They use an open connection, which outlives a certificate.
 		title = fmt.Sprintf("%s cannot connect to %s, the last known leader", o.Status.Node, o.Status.Leader.Node)
 	}

@@ -45,7 +45,7 @@ var problemTitles = map[problem.Kind]string{
 	problem.Outdated:      "A node has outdated data",
 	problem.OtherCluster:  "A peer belongs to another cluster",
 	problem.SessionLimit:  "Connections are at their limit",
-	problem.Undialable:    "A peer cannot be dialed",
+	problem.Undialable:    "The next leader change may fail",
 }
 
 // withProblems adds a node's problems to its summary. One that can lose locks is more urgent than the quorum, so it

@@ -22,7 +22,7 @@ var transportMutants = []mutant{
 	{"only an answer shows that an undialable peer runs", "cluster/peermonitor.go",
 		"m.pingedBy(req.From)", "_ = req.From",
 		"./cmd/holdfast/internal/operatorcmd", "TestStatusNamesUndialableLinks"},
-	// A firewall that drops new connections leaves holdfast_failures_tolerated at 1.
+	// A voter that cannot dial, and so cannot campaign, leaves holdfast_failures_tolerated at 1.
 	{"an election counts on an undialable link", "cluster/internal/quorum/quorum.go",
 		" && !back.Undialable", " && back.Silence >= 0",
 		"./cluster/internal/quorum", "TestUndialableLinksLowerOnlyTheReportedTolerance"},

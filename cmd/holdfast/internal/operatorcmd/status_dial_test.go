@@ -59,7 +59,7 @@ func TestStatusNamesUndialableLinks(t *testing.T) {
 				time.Sleep(undialableWithin)
 				all.exits(0, "status", "warning: node n3 cannot dial "+tc.warning, "tolerates: 0$")
 				all.exits(exit.Unavailable, "status --expect-voters 3 -o json", `"kind": "undialable"`)
-				wantServed(t, n1, "/", tc.page)
+				wantServed(t, n1, "/", "<h2>The next leader change may fail", tc.page)
 				wantServed(t, n3, "/", "Node n3 cannot dial")
 				wantServed(t, n1, "/metrics", "\nholdfast_failures_tolerated 0")
 				wantServed(t, n3, "/metrics", fmt.Sprint("\nholdfast_peers_undialable ", tc.peers), "\nholdfast_ready 1")
