@@ -73,6 +73,7 @@ environment variables and the configuration file.`,
 		if err := cfg.security.open(&cfg, logger); err != nil {
 			return err
 		}
+		warnings = append(warnings, cfg.peerCertificateWarnings()...)
 		if check {
 			unit := cfg.unitProperties(cmd.Context())
 			access, err := cfg.checkServiceAccess(unit)
