@@ -54,7 +54,8 @@ func (w *fileWatch) check() {
 	}
 
 	text := fmt.Sprintf(`node %s has lost its files (%v), so its memory may be the last copy of the locks: `+
-		`do not stop or restart any node, run "holdfast snapshot save FILE" first, and then see "Missing files" in the manual`,
+		`do not stop or restart any node, run "holdfast snapshot save FILE" first, with all nodes in --admin-endpoints, `+
+		`and then see "Missing files" in the manual`,
 		n.cfg.NodeID, cause)
 	w.missing.Store(&problem.Problem{Kind: problem.FilesMissing, Text: text})
 	if due, _ := n.warnings.Allow("files"); due {
