@@ -18,6 +18,9 @@ import (
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
+// dnsCacheTime is how long the DNS of Kubernetes can answer with a recreated pod's old address.
+const dnsCacheTime = 30 * time.Second
+
 // fullPacket makes a ping larger than an Ethernet frame, so that a link that drops large packets counts as broken.
 var fullPacket = strings.Repeat("x", 1500)
 
@@ -149,7 +152,10 @@ func (m *peerMonitor) maintain(ctx context.Context, l *link, pinger *transport.P
 
 // ping sends one ping and records the answer. A failure is not recorded: it shows in the age of l.Answered.
 func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
-	req := pingRequest{State: true, From: m.n.id.Self.ID(), Padding: fullPacket}
+	req := pingRequest{State: true, Padding: fullPacket}
+	if !m.awaitsDNS() {
+		req.From = m.n.id.Self.ID()
+	}
 	if m.n.leading.Load() {
 		req.Epoch = m.n.table.Epoch()
 	}
@@ -176,6 +182,13 @@ func (m *peerMonitor) ping(l *link, pinger *transport.Pinger) {
 		l.clientAddr = resp.ClientAddr
 		m.publishClientAddrs()
 	}
+}
+
+// awaitsDNS reports whether the peers may still resolve this node's name to its address from before a restart, which is
+// what a ready delay allows for. Its pings then name no sender, so that the peers do not report it as undialable. The
+// delay alone is no limit, because it never ends on a node that the leader cannot dial.
+func (m *peerMonitor) awaitsDNS() bool {
+	return time.Since(m.n.started) < dnsCacheTime && m.n.shutdown.inReadyDelay()
 }
 
 // unappliedLeader returns the voter that claims to lead in a term of which this node has applied no entry. claim is nil

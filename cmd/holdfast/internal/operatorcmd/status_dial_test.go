@@ -110,3 +110,23 @@ func TestOtherFaultsMakeNoPeerUndialable(t *testing.T) {
 		})
 	}
 }
+
+// A recreated pod pings its peers at once, while their DNS caches still have its old address.
+func TestRestartedPodIsUndialableOnlyAfterTheDNSCacheTime(t *testing.T) {
+	operate(t, func(all operator, c *virtual.Cluster) {
+		leader, pod := c.Nodes[0], c.Nodes[2]
+		c.Transfer(leader)
+		pod.Stop()
+		c.Net.RefuseDials(leader.Host, pod.Host)
+		pod.Config.Admin.ReadyDelay = 35 * time.Second
+		pod.Start()
+
+		time.Sleep(pod.Config.Admin.ReadyDelay)
+		if strings.Contains(leader.Log(), "cannot dial") {
+			all.t.Error("a stale DNS cache was reported as an undialable peer")
+		}
+
+		time.Sleep(undialableWithin)
+		all.exits(0, "status", "warning: node n1 cannot dial n3")
+	})
+}
