@@ -257,12 +257,7 @@ func (c *clientExpiries) list(rules *Access) []Expiry {
 
 // setExpiries derives earliest and expiries from the certificate and the CA file. old is nil at startup.
 func (m *credentials) setExpiries(caFile []byte, old *credentials) error {
-	var cas []*x509.Certificate
-	for b, rest := pem.Decode(caFile); b != nil; b, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(b.Bytes); err == nil {
-			cas = append(cas, c)
-		}
-	}
+	cas := parseCAs(caFile)
 	slices.SortFunc(cas, compareNotAfter)
 	chain, err := chainOf(m.cert, cas)
 	if err != nil {
@@ -283,6 +278,16 @@ func (m *credentials) setExpiries(caFile []byte, old *credentials) error {
 		m.expiries = append(m.expiries, newExpiry(KindCA, cas[len(cas)-1]))
 	}
 	return nil
+}
+
+// parseCAs returns the certificates in a CA file, and skips anything else.
+func parseCAs(caFile []byte) (cas []*x509.Certificate) {
+	for b, rest := pem.Decode(caFile); b != nil; b, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(b.Bytes); err == nil {
+			cas = append(cas, c)
+		}
+	}
+	return cas
 }
 
 func compareNotAfter(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }

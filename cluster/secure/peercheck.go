@@ -32,8 +32,12 @@ func (p *Port) checkReplacement(old, next *credentials) error {
 	if oldIsAccepted {
 		return fmt.Errorf("peers would refuse the new certificate: %w; replace it before the node restarts", refusal)
 	}
-	p.keeper.Log.Warn("peers with the same CA file will refuse this node's certificate; replace it or correct that file", "reason", refusal)
+	p.warnOfRefusal(refusal)
 	return nil
+}
+
+func (p *Port) warnOfRefusal(refusal error) {
+	p.keeper.Log.Warn("peers with the same CA file will refuse this node's certificate; replace it or correct that file", "reason", refusal)
 }
 
 // checkAsPeer makes the checks of a peer on a chain in DER: those when it dials this node, and those when it is dialed.

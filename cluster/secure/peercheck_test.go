@@ -173,6 +173,43 @@ func TestPeerCARotationInAnyOrder(t *testing.T) {
 	}
 }
 
+func TestAllFilesReplacedBeforeTheirValidity(t *testing.T) {
+	// issueAt returns a new CA and its certificate, from a machine whose clock is ahead by the given times.
+	issueAt := func(caAhead, certAhead time.Duration) (ca *CA, pair Pair) {
+		bubble.Run(t, func(t *testing.T) {
+			fx := newFixture(t)
+			time.Sleep(caAhead)
+			ca = fx.newCA()
+			time.Sleep(certAhead - caAhead)
+			pair = fx.peerPair(ca, peerHost)
+		})
+		return ca, pair
+	}
+
+	const ahead = 2 * time.Hour
+	for _, caAhead := range []time.Duration{0, ahead} {
+		next, renewed := issueAt(caAhead, ahead)
+		bubble.Run(t, func(t *testing.T) {
+			fx := newFixture(t)
+			old := fx.peerPair(fx.ca, peerHost)
+			p := fx.peerPort(old)
+			fx.trust(next)
+			fx.save("node", renewed)
+			fx.wantInUse(p, old, 1)
+
+			caIsValid := caAhead == 0
+			revoked := p.CheckPeerCertificate() != nil
+			warned := strings.Contains(fx.log.String(), "will refuse this node's certificate")
+			if revoked != caIsValid || warned != caIsValid {
+				t.Errorf("new CA valid: %v, old one revoked: %v, warned: %v", caIsValid, revoked, warned)
+			}
+
+			time.Sleep(ahead)
+			fx.wantInUse(p, renewed, 0)
+		})
+	}
+}
+
 func TestCAFileTakesEffectBesideABadCertificate(t *testing.T) {
 	for name, spoil := range map[string]func(*fixture){
 		"refused by peers": func(fx *fixture) { fx.save("node", fx.peerPair(fx.ca, peerHost, serverAuth)) },

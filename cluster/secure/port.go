@@ -123,8 +123,21 @@ func (p *Port) loadCAs(files [][]byte) {
 	if err != nil || next.caDigest == old.caDigest {
 		return
 	}
+	// A file without a current CA would refuse everyone. It can come from an issuer whose clock is ahead.
+	if !slices.ContainsFunc(parseCAs(files[2]), isWithinValidity) {
+		return
+	}
+
 	p.use(next)
 	p.keeper.Log.Info("reloaded the CA file, but not the certificate and key", "port", p.name)
+	if refusal := p.CheckPeerCertificate(); refusal != nil {
+		p.warnOfRefusal(refusal)
+	}
+}
+
+func isWithinValidity(c *x509.Certificate) bool {
+	now := time.Now()
+	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
 func (p *Port) use(m *credentials) {
