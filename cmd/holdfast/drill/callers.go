@@ -12,17 +12,15 @@ import (
 )
 
 const (
-	callers = 8 // clients that acquire and release their own lock in a loop
 	// firstCaller is above the client IDs that verify.RunWorkload uses.
 	firstCaller = 1000
 	callerWait  = 5 * time.Second
 	callerLease = 5 * time.Second
-	callerPause = 5 * time.Millisecond
 )
 
 // runCaller acquires and releases a lock in a loop through the Go client, to measure what an
 // application would observe. Its operations go into the same history as the workload's.
-func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, prefix string, id int) {
+func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, prefix string, id int, pause time.Duration) {
 	key := 0
 	for ctx.Err() == nil {
 		// The checker allows 5 s for transport beyond an acquire's wait, as the client does. The
@@ -50,7 +48,7 @@ func runCaller(ctx context.Context, cl *client.Client, rec *verify.Recorder, pre
 		}
 		op.Return = rec.Now()
 		rec.Add(op)
-		sleep.For(ctx, callerPause)
+		sleep.For(ctx, pause)
 	}
 }
 

@@ -104,11 +104,14 @@ func TestConfigurationIsChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, invalidate := range map[string]func(*Config){
-		`unknown scenario "kill"`: func(c *Config) { c.Scenarios = []string{"kill"} },
-		"that can send KILL":      func(c *Config) { c.Scenarios = []string{"kill-leader"} },
-		"no scenario is":          func(c *Config) { c.Scenarios = nil },
-		"2 nodes given":           func(c *Config) { c.Nodes = c.Nodes[:2] },
-		"must be at least 1":      func(c *Config) { c.Rounds = 0 },
+		`unknown scenario "kill"`:        func(c *Config) { c.Scenarios = []string{"kill"} },
+		"that can send KILL":             func(c *Config) { c.Scenarios = []string{"kill-leader"} },
+		"no scenario is":                 func(c *Config) { c.Scenarios = nil },
+		"needs --cut-cmd and --heal-cmd": func(c *Config) { c.Scenarios = []string{"partition-leader"} },
+		"must be set together":           func(c *Config) { c.CutCmd = "cut {node}" },
+		"needs an Inspector":             func(c *Config) { c.Production = true },
+		"2 nodes given":                  func(c *Config) { c.Nodes = c.Nodes[:2] },
+		"must be at least 1":             func(c *Config) { c.Rounds = 0 },
 	} {
 		c := good
 		invalidate(&c)
@@ -122,7 +125,8 @@ func TestConfigurationIsChecked(t *testing.T) {
 }
 
 func TestCommandErrors(t *testing.T) {
-	err := command(context.Background(), "echo no {node} {signal} >&2; exit 3", "n1", "KILL")
+	failing := Config{Nodes: []Node{{Name: "n1"}}, StopCmd: "echo no {node} {signal} >&2; exit 3", machine: &machine{shell: runShell}}
+	err := failing.execute(t.Context(), faultKill.inject, 0)
 	if err == nil || !strings.Contains(err.Error(), "exit status 3: no n1 KILL") {
 		t.Error(err)
 	}

@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cluster/verify"
@@ -48,6 +49,10 @@ func (h *holders) count(ctx context.Context) holderTally {
 		}
 	}
 	return holderTally{len(all), len(all) - len(h.locks)}
+}
+
+func (h *holders) anyLost() bool {
+	return slices.ContainsFunc(h.locks, func(lock *client.Lock) bool { return lock.Err() != nil })
 }
 
 func (h *holders) close() {

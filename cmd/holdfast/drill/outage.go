@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -25,7 +24,7 @@ const (
 
 // longOutage kills the leader and enough followers to leave no quorum, while jobs run.
 func longOutage(ctx context.Context, r *round) error {
-	leader, err := r.leader(ctx, -1)
+	leader, err := r.prepare(ctx)
 	if err != nil {
 		return err
 	}
@@ -35,7 +34,7 @@ func longOutage(ctx context.Context, r *round) error {
 		return err
 	}
 	defer cl.Close()
-	jobs, err := startOutageJobs(ctx, cl, fmt.Sprintf("drill/%08x/", rand.Uint32()))
+	jobs, err := startOutageJobs(ctx, cl, uniquePrefix())
 	if err != nil {
 		return err
 	}
@@ -43,21 +42,22 @@ func longOutage(ctx context.Context, r *round) error {
 
 	over := sync.OnceFunc(r.during("no quorum", "", false))
 	defer over()
-	var killed []int
 	for i := range len(r.nodes)/2 + 1 {
 		at := (leader + i) % len(r.nodes)
-		killed = append(killed, at)
-		if err := r.signal(ctx, at, sigKill); err != nil {
+		if err := r.inject(ctx, faultKill, at); err != nil {
 			return err
 		}
 	}
 	jobs.outageBegan()
 	jobs.awaitOutageEnd()
-	if err := r.revive(ctx, killed...); err != nil {
+	if err := r.restore(ctx, faultKill); err != nil {
 		return err
 	}
 	over()
-	r.jobs = jobs.tally(r.timeout)
+	tally := jobs.tally(r.timeout)
+	if ctx.Err() == nil { // an interrupt ends the jobs, so their successors would count as overlaps
+		r.jobs = tally
+	}
 	return ctx.Err()
 }
 
@@ -209,6 +209,9 @@ func (t outageTally) clause() string {
 	if t.Running == 0 {
 		return ""
 	}
+	if t.CutShort > 0 {
+		return "; the long outage was cut short, so its effect on jobs was not tested"
+	}
 	return "; " + t.String()
 }
 
@@ -218,7 +221,7 @@ func (t outageTally) warning() string {
 		return ""
 	}
 	return fmt.Sprintf("long-outage did not test its outage in %s: the cluster granted locks before the %v were over; "+
-		"turn off automatic restarts for the drill (systemd: Restart=no), and check that --stop-cmd kills the node",
+		"turn off automatic restarts for the drill (systemd: Restart=no)",
 		plural(t.CutShort, "round"), outageLength)
 }
 

@@ -80,6 +80,10 @@ func TestOutageThatIsCutShort(t *testing.T) {
 			}
 			early := restart < outageLength
 			onPage := strings.Contains(page.String(), "did not test its outage in 1 round")
+			shownAsTested := strings.Contains(page.String(), "overlapped another") || !strings.Contains(page.String(), ">not tested<")
+			if shownAsTested == early || strings.HasPrefix(res.progress(), "passed") == early {
+				t.Errorf("restart after %v: %s; shown as tested: %v", restart, res.progress(), shownAsTested)
+			}
 			if !res.OK || onPage != early || strings.Contains(res.progress(), "cut short") != early {
 				t.Errorf("restart after %v: %s; warning on the page: %v", restart, res.progress(), onPage)
 			}

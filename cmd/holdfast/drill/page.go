@@ -14,7 +14,13 @@ import (
 var pageText string
 
 var page = template.Must(template.New("report").Funcs(template.FuncMap{
-	"warning":  func(r *Report) string { return r.jobs().warning() },
+	"warnings": (*Report).warnings,
+	"options":  func(r *Report) *options { return r.options },
+	"skipped":  func(r *Report) []skipped { return r.skipped },
+	"others":   func(r *Report) *otherClients { return r.others },
+	"evidence": func(r *Result) []*evidence { return r.evidence },
+	"untested": (*Result).passedUntested,
+	"outcome":  (*Result).outcome,
 	"classify": classify, "color": color, "markFlags": markFlags,
 }).Parse(pageText))
 

@@ -20,7 +20,10 @@ type Report struct {
 	Scenarios []*Result `json:"scenarios"`
 	OK        bool      `json:"ok"`
 
-	allow time.Duration // Config.Allow, which the scenarios' limits include
+	allow   time.Duration // Config.Allow, which the scenarios' limits include
+	options *options
+	skipped []skipped
+	others  *otherClients // only in production
 }
 
 // Result is the outcome of one scenario.
@@ -42,10 +45,12 @@ type Result struct {
 	Grants     []int              `json:"grants_per_100ms"`
 	Faults     []Window           `json:"faults"`
 
-	holders     holderTally
-	jobs        outageTally
-	unrecovered bool              // the cluster did not recover
-	pictures    map[string]string // HTML visualizations, by non-linearizable key
+	holders  holderTally
+	jobs     outageTally
+	evidence []*evidence
+	aborted  bool              // a round could not be completed
+	down     []string          // describes the nodes that the cleanup did not bring back
+	pictures map[string]string // HTML visualizations, by non-linearizable key
 }
 
 // Round is one injection of a scenario's fault.
@@ -119,9 +124,6 @@ func isCaller(op *verify.Op) bool { return op.Client >= firstCaller && op.Kind =
 
 // add measures the round that has just ended. Its gap may start before the fault and end after it.
 func (r *Result) add(h *verify.History, faults []verify.Fault) {
-	if len(faults) == 0 {
-		return // the round ended before a fault was injected
-	}
 	from, to := faults[0].From, faults[len(faults)-1].To
 	var names []string
 	for _, f := range faults {
@@ -190,6 +192,9 @@ func (r *Result) evaluate(h *verify.History, stopped time.Duration) {
 		r.Violations = append(r.Violations, verify.Violation{Check: checkFailures, Text: plural(r.Failures, "acquire") + " failed or had an unknown outcome; the limit is 0"})
 	}
 	r.Violations = append(r.Violations, r.jobs.violations(r.Limits.KeysFree)...)
+	if r.violates(checkFault) { // the limits are those of a fault that did not happen, but safety must hold under any
+		r.Violations = slices.DeleteFunc(r.Violations, func(v verify.Violation) bool { return classify(v) < Inconclusive })
+	}
 	// Most severe first: the terminal shows only a few.
 	slices.SortStableFunc(r.Violations, func(a, b verify.Violation) int { return cmp.Compare(classify(b), classify(a)) })
 	r.OK = len(r.Violations) == 0

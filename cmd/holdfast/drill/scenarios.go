@@ -2,10 +2,6 @@ package drill
 
 import (
 	"context"
-	"slices"
-	"time"
-
-	"github.com/holdfast-lock/holdfast/cluster/verify"
 )
 
 // scenario is one kind of fault.
@@ -14,6 +10,7 @@ type scenario struct {
 	signals     []string // that the stop command must support; empty if a graceful stop is enough
 	limits      Limits
 	outage      bool // it leaves no quorum
+	cuts        bool // it needs the commands to cut and to heal
 	// inject injects the fault once and returns when the cluster has recovered.
 	inject func(context.Context, *round) error
 }
@@ -33,12 +30,12 @@ type Limits struct {
 var scenarios = []scenario{
 	{
 		name: "kill-leader", about: "kill -9 the leader",
-		signals: []string{sigKill}, inject: killLeader,
+		signals: []string{sigKill}, inject: onLeader(faultKill),
 		limits: Limits{MedianGap: 100 * ms, MaxGap: 600 * ms},
 	},
 	{
 		name: "stop-leader", about: "stop the leader gracefully, so that it transfers leadership",
-		inject: stopLeader, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
+		inject: onLeader(faultStop), limits: Limits{MaxGap: 100 * ms, NoFailures: true},
 	},
 	{
 		name: "kill-follower", about: "kill -9 a follower",
@@ -49,8 +46,12 @@ var scenarios = []scenario{
 		inject: rollingRestart, limits: Limits{MaxGap: 100 * ms, NoFailures: true},
 	},
 	{
+		name: "partition-leader", about: "cut the leader off from its peers, while clients still reach it",
+		cuts: true, inject: onLeader(faultCut), limits: Limits{MaxGap: 1500 * ms},
+	},
+	{
 		name: "freeze-leader", about: "pause the leader for a few seconds (SIGSTOP), then resume it",
-		signals: []string{sigStop, sigCont}, inject: freezeLeader, limits: Limits{MedianGap: 500 * ms, MaxGap: 1000 * ms},
+		signals: []string{sigStop, sigCont}, inject: onLeader(faultPause), limits: Limits{MedianGap: 500 * ms, MaxGap: 1000 * ms},
 	},
 	{
 		name: "slow-leader", about: "pause the leader for most of the time, so that it hands over",
@@ -66,92 +67,56 @@ var scenarios = []scenario{
 	},
 }
 
-// Scenarios returns the names of all scenarios and a short description of each.
+// Scenarios returns the names of the scenarios that need only a stop and a start command, and a short description
+// of every scenario. See also [Config.Possible].
 func Scenarios() (names []string, about map[string]string) {
 	about = map[string]string{}
 	for _, s := range scenarios {
-		names, about[s.name] = append(names, s.name), s.about
+		about[s.name] = s.about
 	}
-	return names, about
+	return Possible("{signal}"), about
 }
 
-// round is one injection of a fault.
-type round struct {
-	*fleet
-	rec    *verify.Recorder
-	faults []verify.Fault
-	settle func(context.Context) error // waits briefly
-
-	limits     Limits
-	firstOp    int    // of the history, shortly before this round
-	recovery   Millis // see Round.Recovery
-	stayedSlow bool   // for all of Limits.Recovery
-	jobs       outageTally
+// onNode causes a fault on one node, lets the cluster run without it, and reverts the fault.
+func (r *round) onNode(ctx context.Context, f *fault, at int) error {
+	stalls := !f.endsProcess()
+	defer r.during(f.name, r.nodes[at].Name, stalls)()
+	if err := r.inject(ctx, f, at); err != nil {
+		return err
+	}
+	length := settleTime
+	if stalls {
+		length = 3 * settleTime // so that leases expire which the node still takes for valid
+	}
+	if err := r.runWithout(ctx, f, at, length); err != nil {
+		return err
+	}
+	return r.restore(ctx, f)
 }
 
-// during records a fault on a node that lasts until the returned function is called.
-func (r *round) during(kind, node string, stalls bool) (over func()) {
-	from := r.rec.Now()
-	return func() {
-		r.faults = append(r.faults, verify.Fault{Kind: kind, Node: node, From: from, To: r.rec.Now(), Stalls: stalls})
+func onLeader(f *fault) func(context.Context, *round) error {
+	return func(ctx context.Context, r *round) error {
+		leader, err := r.prepare(ctx)
+		if err != nil {
+			return err
+		}
+		return r.onNode(ctx, f, leader)
 	}
-}
-
-func killLeader(ctx context.Context, r *round) error {
-	at, err := r.leader(ctx, -1)
-	if err != nil {
-		return err
-	}
-	defer r.during("kill -9", r.nodes[at].Name, false)()
-	if err := r.signal(ctx, at, sigKill); err != nil {
-		return err
-	}
-	if _, err := r.leader(ctx, at); err != nil {
-		return err
-	}
-	return r.startAfterPause(ctx, at)
-}
-
-// startAfterPause lets the cluster run briefly without a stopped node, then starts the node.
-func (r *round) startAfterPause(ctx context.Context, at int) error {
-	if err := r.settle(ctx); err != nil {
-		return err
-	}
-	return r.revive(ctx, at)
 }
 
 func killFollower(ctx context.Context, r *round) error {
-	at, err := r.follower(ctx)
+	leader, err := r.prepare(ctx)
 	if err != nil {
 		return err
 	}
-	defer r.during("kill -9", r.nodes[at].Name, false)()
-	if err := r.signal(ctx, at, sigKill); err != nil {
-		return err
-	}
-	return r.startAfterPause(ctx, at)
-}
-
-func stopLeader(ctx context.Context, r *round) error {
-	at, err := r.leader(ctx, -1)
-	if err != nil {
-		return err
-	}
-	return r.restart(ctx, at)
+	return r.onNode(ctx, faultKill, (leader+1)%len(r.nodes))
 }
 
 func (r *round) restart(ctx context.Context, at int) error {
-	defer r.during("stop", r.nodes[at].Name, false)()
-	if err := r.signal(ctx, at, sigTerm); err != nil {
+	if _, err := r.prepare(ctx); err != nil {
 		return err
 	}
-	err := r.until(ctx, r.nodes[at].Name+" to stop", func(s []state) bool {
-		return s[at] == stateDown && slices.Contains(s, stateLeader)
-	})
-	if err != nil {
-		return err
-	}
-	return r.startAfterPause(ctx, at)
+	return r.onNode(ctx, faultStop, at)
 }
 
 func rollingRestart(ctx context.Context, r *round) error {
@@ -163,41 +128,15 @@ func rollingRestart(ctx context.Context, r *round) error {
 	return nil
 }
 
-func freezeLeader(ctx context.Context, r *round) error {
-	at, err := r.leader(ctx, -1)
-	if err != nil {
-		return err
-	}
-	defer r.during("frozen", r.nodes[at].Name, true)()
-	if err = r.signal(ctx, at, sigStop); err == nil {
-		_, err = r.leader(ctx, at)
-	}
-	for range 3 {
-		if err == nil {
-			err = r.settle(ctx)
-		}
-	}
-	// Always resume the node, even after an error: a stop command that failed may still have paused it.
-	thaw, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
-	defer cancel()
-	if err := r.signal(thaw, at, sigCont); err != nil {
-		return err
-	}
-	r.revertedAt = time.Now()
-	if err != nil {
-		return err
-	}
-	return r.waitHealthy(ctx)
-}
-
 func killAll(ctx context.Context, r *round) error {
-	defer r.during("kill -9", "", false)()
-	all := make([]int, len(r.nodes))
+	if _, err := r.prepare(ctx); err != nil {
+		return err
+	}
+	defer r.during(faultKill.name, "", false)()
 	for at := range r.nodes {
-		all[at] = at
-		if err := r.signal(ctx, at, sigKill); err != nil {
+		if err := r.inject(ctx, faultKill, at); err != nil {
 			return err
 		}
 	}
-	return r.revive(ctx, all...)
+	return r.restore(ctx, faultKill)
 }

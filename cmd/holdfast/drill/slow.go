@@ -2,7 +2,7 @@ package drill
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/cluster/verify"
@@ -20,40 +20,56 @@ const (
 // slowLeader starves the leader until another node leads and the callers have half their earlier rate. It then
 // restarts the node, which would otherwise make the next round's handover back off.
 func slowLeader(ctx context.Context, r *round) error {
-	at, err := r.leader(ctx, -1)
+	at, err := r.prepare(ctx)
 	if err != nil {
 		return err
 	}
-	over, healthy, began := r.during("starved", r.nodes[at].Name, true), r.recentGrants(), time.Now()
-	limited, cancel := context.WithTimeout(ctx, time.Duration(r.limits.Recovery))
-	starved := make(chan error, 1)
-	go func() {
-		defer cancel()
-		starved <- r.starve(limited, at)
-	}()
-	_, err = r.leader(limited, at)
-	for err == nil && r.recentGrants() < healthy/2 {
-		sleep.For(limited, rateWindow/3)
-		err = limited.Err()
-	}
-	r.recovery, r.stayedSlow = Millis(time.Since(began)), err != nil
-	cancel()
-	err = errors.Join(<-starved, ctx.Err())
-	if over(); err != nil {
+	if err := r.starveLeader(ctx, at); err != nil {
 		return err
 	}
 	return r.restart(ctx, at)
 }
 
-// starve stops and resumes a node until ctx ends, and leaves it running.
+func (r *round) starveLeader(ctx context.Context, at int) error {
+	defer r.during("starved", r.nodes[at].Name, true)()
+	usual := r.recentGrants()
+	began := time.Now()
+	limit := time.Duration(r.limits.Recovery)
+	limited, cancel := context.WithTimeout(ctx, limit)
+	starved := make(chan error, 1)
+	go func() {
+		defer cancel()
+		starved <- r.starve(limited, at)
+	}()
+	_, slow := r.until(limited, limit, "another leader", func(seen []observation) bool {
+		return slices.ContainsFunc(slices.Concat(seen[:at], seen[at+1:]), observation.leads)
+	})
+	for slow == nil && r.recentGrants() < usual/2 {
+		sleep.For(limited, rateWindow/3)
+		slow = limited.Err()
+	}
+	r.recovery = Millis(time.Since(began))
+	cancel()
+	if err := <-starved; err != nil {
+		return err
+	}
+
+	// A probe cannot tell a short pause from a slow network, so the last pause lasts until the drill has seen it.
+	if err := r.inject(ctx, faultPause, at); err != nil {
+		return err
+	}
+	r.stayedSlow = slow != nil
+	return r.restore(ctx, faultPause)
+}
+
+// starve stops and resumes a node until ctx ends.
 func (r *round) starve(ctx context.Context, at int) error {
-	whole := context.WithoutCancel(ctx) // an interrupted command could stop the node after the last resume
 	for ctx.Err() == nil {
-		err := r.signal(whole, at, sigStop)
-		if err == nil {
-			sleep.For(ctx, starvePause)
+		if err := r.injector.inject(ctx, faultPause, at, r.before[at]); err != nil {
+			return err
 		}
-		if err := errors.Join(err, r.signal(whole, at, sigCont)); err != nil {
+		sleep.For(ctx, starvePause)
+		if err := r.cfg.execute(ctx, faultPause.revert, at); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ const (
 	Passed       Verdict = iota
 	Slow                 // a time budget was exceeded
 	Unavailable          // requests failed, or the cluster did not recover
-	Inconclusive         // a safety check ran out of time
+	Inconclusive         // a fault was not observed, the drill ended early, or a safety check ran out of time
 	Unsafe               // a safety guarantee was broken
 )
 
@@ -42,6 +42,8 @@ const (
 	checkFailures = "failures"
 	checkHolders  = "jobs"
 	checkHandover = "handover"
+	checkFault    = "fault"    // it was observed on the intended node
+	checkFinished = "finished" // neither an interrupt nor a failed command ended the scenario
 )
 
 // classify returns the verdict that a violation leads to. A check that is not listed is a safety
@@ -52,6 +54,8 @@ func classify(v verify.Violation) Verdict {
 		return Slow
 	case checkFailures, checkHolders, "answered", "recovered":
 		return Unavailable
+	case checkFault, checkFinished:
+		return Inconclusive
 	}
 	if v.Undecided() {
 		return Inconclusive
@@ -105,7 +109,7 @@ func (r *Report) explain() string {
 	}
 	where := strings.Join(names, ", ")
 	if worst != Slow {
-		return fmt.Sprintf("%s in %s: %s", verdicts[worst].name, where, verdicts[worst].meaning)
+		return fmt.Sprintf("%s in %s: %s", verdicts[worst].name, where, r.meaning())
 	}
 	remedy := "a lease expired late, which --allow does not cover: check the nodes for overload"
 	if allow := r.passingAllow(); allow > 0 {
@@ -116,10 +120,61 @@ func (r *Report) explain() string {
 	return fmt.Sprintf("%v in %s: %s; %s", worst, where, verdicts[worst].meaning, remedy)
 }
 
+// meaning explains the verdict, with the cause if the drill could not test what it should.
+func (r *Report) meaning() string {
+	worst := r.Verdict()
+	for _, s := range r.Scenarios {
+		for _, v := range s.Violations {
+			if worst == Inconclusive && (v.Check == checkFault || v.Check == checkFinished) {
+				return v.Text
+			}
+		}
+	}
+	return verdicts[worst].meaning
+}
+
 func (r *Report) violates(check string) bool {
-	return slices.ContainsFunc(r.Scenarios, func(s *Result) bool {
-		return slices.ContainsFunc(s.Violations, func(v verify.Violation) bool { return v.Check == check })
-	})
+	return slices.ContainsFunc(r.Scenarios, func(s *Result) bool { return s.violates(check) })
+}
+
+func (r *Result) violates(check string) bool {
+	return slices.ContainsFunc(r.Violations, func(v verify.Violation) bool { return v.Check == check })
+}
+
+// tested reports whether the cluster faced the scenario's whole fault.
+func (r *Result) tested() bool {
+	faulted := len(r.Rounds) > 0 && !r.violates(checkFault)
+	return faulted && !r.violates(checkFinished) && r.jobs.CutShort == 0
+}
+
+// passedUntested reports an outage that was cut short. Its verdict stays Passed, because scripts rely on the exit code.
+func (r *Result) passedUntested() bool { return r.Verdict() == Passed && r.jobs.CutShort > 0 }
+
+// outcome returns the scenario's result for people.
+func (r *Result) outcome() string {
+	if r.passedUntested() {
+		return "not tested"
+	}
+	return r.Verdict().String()
+}
+
+// down describes the nodes that the drill has left out of service.
+func (r *Report) down() (all []string) {
+	for _, s := range r.Scenarios {
+		all = append(all, s.down...)
+	}
+	return all
+}
+
+// warnings returns what the operator must know whatever the verdict.
+func (r *Report) warnings() (all []string) {
+	if down := r.down(); len(down) > 0 {
+		all = append(all, "still out of service: "+strings.Join(down, ", "))
+	}
+	if text := r.jobs().warning(); text != "" {
+		all = append(all, text)
+	}
+	return all
 }
 
 // passingAllow returns a round value of Config.Allow with which the run would have passed, or 0 if
@@ -164,12 +219,9 @@ func (r *Result) checkBudget(what string, got, limit Millis) {
 
 // progress returns a one-line summary for the terminal, followed by the first violations.
 func (r *Result) progress() string {
-	verdict := r.Verdict().String()
+	verdict := r.outcome()
 	if r.Verdict() == Unavailable || r.Verdict() == Unsafe {
 		verdict = strings.ToUpper(verdict)
-	}
-	if r.jobs.CutShort > 0 {
-		verdict += ", but the outage was cut short"
 	}
 	text := fmt.Sprintf("%s: median gap %v, longest gap %v; %s; %s checked; %v",
 		verdict, r.MedianGap, r.MaxGap, plural(r.Failures, "failed acquire"), plural(r.Coverage.Ops, "request"), r.holders)
@@ -184,26 +236,32 @@ func (r *Result) progress() string {
 	return text
 }
 
-// MarshalJSON adds the verdict and the holders to the fields of the result.
+// MarshalJSON adds the verdict, the holders and the evidence to the fields of the result.
 func (r Result) MarshalJSON() ([]byte, error) {
 	type fields Result
 	return json.Marshal(struct {
-		Verdict Verdict     `json:"verdict"`
-		Holders holderTally `json:"holders"`
-		Jobs    outageTally `json:"outage_jobs,omitzero"`
+		Verdict  Verdict     `json:"verdict"`
+		Holders  holderTally `json:"holders"`
+		Jobs     outageTally `json:"outage_jobs,omitzero"`
+		Tested   bool        `json:"tested"`
+		Evidence []*evidence `json:"evidence"`
 		fields
-	}{r.Verdict(), r.holders, r.jobs, fields(r)})
+	}{r.Verdict(), r.holders, r.jobs, r.tested(), r.evidence, fields(r)})
 }
 
-// MarshalJSON adds the verdict, the suggested allowance, the kinds of lock and the holders to the report.
+// MarshalJSON adds the verdict, the totals and the circumstances of the drill to the fields of the report.
 func (r Report) MarshalJSON() ([]byte, error) {
 	type fields Report
 	return json.Marshal(struct {
-		Verdict   Verdict     `json:"verdict"`
-		Allow     Millis      `json:"suggested_allow_ms,omitempty"`
-		LockKinds []string    `json:"lock_kinds"`
-		Holders   holderTally `json:"holders"`
-		Jobs      outageTally `json:"outage_jobs,omitzero"`
+		Verdict   Verdict       `json:"verdict"`
+		Allow     Millis        `json:"suggested_allow_ms,omitempty"`
+		LockKinds []string      `json:"lock_kinds"`
+		Holders   holderTally   `json:"holders"`
+		Jobs      outageTally   `json:"outage_jobs,omitzero"`
+		Options   *options      `json:"options,omitempty"`
+		Skipped   []skipped     `json:"skipped"`
+		Others    *otherClients `json:"other_clients,omitempty"`
+		Down      []string      `json:"still_down,omitempty"`
 		fields
-	}{r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), fields(r)})
+	}{r.Verdict(), r.passingAllow(), r.LockKinds(), r.holders(), r.jobs(), r.options, r.skipped, r.others, r.down(), fields(r)})
 }

@@ -2,22 +2,24 @@ package loadcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/drill"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/connect"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/devcmd"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/drillcheck"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/exit"
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/settings"
 )
@@ -31,21 +33,31 @@ type drillConfig struct {
 	admins   []string
 	report   string
 	user     connect.Credentials
+
+	nameIsFlag   bool // ClusterName is not from the environment
+	defaultNodes bool // --nodes is not set
 }
 
 func newDrill(env *cli.Env) *cobra.Command {
 	names, about := drill.Scenarios()
 	var list strings.Builder
-	for _, name := range names {
-		fmt.Fprintf(&list, "  %-16s %s\n", name, about[name])
+	everything := drill.Config{StopCmd: "{signal}", CutCmd: "cut", HealCmd: "heal"}
+	for _, name := range everything.Possible() {
+		fmt.Fprintf(&list, "  %-17s %s\n", name, about[name])
 	}
 	cfg := drillConfig{Config: drill.Config{Scenarios: names, Rounds: 5, Patience: time.Minute}, basePort: connect.DevBasePort, report: "holdfast-drill.html"}
 	cmd := &cobra.Command{
 		Use:   "drill",
 		Short: "Run a failover drill: inject faults and report the impact on clients",
-		Long: `Kill, stop, pause and slow nodes while clients use the cluster, check every
-reply, and write a report as a self-contained HTML page and as JSON. Do not run
-a drill on a cluster that is in production use.
+		Long: `Kill, stop, pause and isolate nodes while clients use the cluster, check every
+reply, and write a report as a self-contained HTML page and as JSON.
+
+On a cluster that is in use, pass --production. The drill then faults one node
+at a time, and only while all voters are ready. It pauses no node, uses a light
+load, and stops at the first failed round. It needs every voter's admin port.
+
+After an error or Ctrl-C, the drill reverts its faults and writes the report so
+far. A second Ctrl-C exits at once, and prints the commands that are left to run.
 
 The exit code is 0 if the verdict is "passed", and 1 after any other verdict or
 an interrupt. A drill that cannot start or write its report exits with one of
@@ -55,7 +67,8 @@ the general codes, such as 69. The other verdicts are:
   unavailable      requests failed, a long-running holder lost its lock
                    despite a quorum, the cluster did not recover, or an outage
                    let jobs overlap or left a finished job's key taken
-  inconclusive     a safety check ran out of time
+  inconclusive     a command did not cause its fault on the intended node, the
+                   drill ended early, or a safety check ran out of time
   unsafe           a guarantee was broken
 
 Scenarios:
@@ -65,20 +78,24 @@ other cluster, provide shell commands that stop and start its nodes:
 
   holdfast drill --stop-cmd 'docker compose kill -s {signal} {node}' \
     --start-cmd 'docker compose start {node}'
-  holdfast drill --nodes a=10.0.0.1:7420,b=10.0.0.2:7420,c=10.0.0.3:7420 \
-    --stop-cmd 'ssh {node} systemctl kill -s {signal} holdfast' \
-    --start-cmd 'ssh {node} systemctl start holdfast'
+  holdfast drill --production \
+    --nodes a=10.0.0.1:7420,b=10.0.0.2:7420,c=10.0.0.3:7420 \
+    --stop-cmd 'ssh {node} sudo systemctl kill -s {signal} holdfast' \
+    --start-cmd 'ssh {node} sudo systemctl start holdfast'
 
-Turn off automatic restarts for the drill (systemd: Restart=no), or the nodes
-return too early for long-outage. Turn them on again afterwards.`,
+partition-leader runs only with --cut-cmd and --heal-cmd. long-outage is tested
+only while automatic restarts are off (systemd: Restart=no).`,
 		Args: cli.ExactArgs(),
 	}
 	t := env.Flags(cmd)
-	t.List(&cfg.Scenarios, "scenarios", "name,...", "Scenarios to run, in order")
+	t.Bool(&cfg.Production, "production", "Never take the quorum away, use a light load, and stop at the first failed round")
+	t.List(&cfg.Scenarios, "scenarios", "name,...", "Scenarios to run, in order; if not set, all that the commands and --production allow")
 	t.Int(&cfg.Rounds, "rounds", "Number of times to run each scenario")
 	t.List(&cfg.nodes, "nodes", "name=host:port,...", "Name (substituted for {node}) and client address of every node; defaults to n1 to n3 on this machine")
 	t.String(&cfg.StopCmd, "stop-cmd", "command", "Shell command that sends {signal} (TERM, KILL, STOP or CONT) to {node}; without {signal} it must stop the node gracefully")
 	t.String(&cfg.StartCmd, "start-cmd", "command", "Shell command that starts {node}; must be safe to run if the node is already up")
+	t.String(&cfg.CutCmd, "cut-cmd", "command", "Shell command that cuts {node} off from its peers, but not from clients; the cut should expire by itself")
+	t.String(&cfg.HealCmd, "heal-cmd", "command", "Shell command that ends the cut of {node}; must be safe to run if there is none")
 	t.Int(&cfg.basePort, "base-port", "The --base-port of the \"holdfast dev\" to use")
 	t.String(&cfg.dataDir, "data-dir", "dir", "The --data-dir of the \"holdfast dev\" to use, if it was set")
 	t.Duration(&cfg.Allow, "allow", "Extra time added to each scenario's time budgets, for slow disks and networks")
@@ -87,7 +104,8 @@ return too early for long-outage. Turn them on again afterwards.`,
 	t.String(&cfg.report, "report", "file", "Path of the HTML report; the JSON report gets the same name with .json")
 	shared := settings.New()
 	shared.Endpoints(&cfg.admins, "admin-endpoints",
-		"Admin addresses of the nodes, to name their versions in the report; not needed with the default ports")
+		"Admin addresses of the nodes, for the checks of --production and the versions in the report; not needed with the default ports")
+	shared.String(&cfg.ClusterName, "cluster-name", "name", "Refuse to use a cluster with any other name; a drill of \"holdfast dev\" ignores the variable")
 	cfg.user.Flags(env, cmd, shared, nil)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if cfg.Credentials.Secret, err = cfg.user.Secret(); err != nil {
@@ -99,9 +117,24 @@ return too early for long-outage. Turn them on again afterwards.`,
 		if cfg.user.PlaintextSecret() && len(cfg.nodes) == 0 {
 			return connect.SecretNeedsEndpoints("nodes")
 		}
+		cfg.nameIsFlag = shared.FromFlag("cluster-name")
+		cfg.defaultNodes = len(cfg.nodes) == 0
+		if cfg.defaultNodes && cfg.StopCmd == "" && cfg.CutCmd == "" {
+			cfg.ignoreClusterVariables(shared)
+		}
 		return runDrill(env, cmd, cfg)
 	}
 	return cmd
+}
+
+// ignoreClusterVariables is for a drill of "holdfast dev". The variables may describe the operator's real cluster.
+func (c *drillConfig) ignoreClusterVariables(shared *settings.Table) {
+	if !c.nameIsFlag {
+		c.ClusterName = ""
+	}
+	if !shared.FromFlag("admin-endpoints") {
+		c.admins = nil
+	}
 }
 
 func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
@@ -109,8 +142,13 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 		return err
 	}
 	cfg.Progress, cfg.DrillVersion = env.Out, env.Version
+	endpoints, _ := cfg.adminEndpoints()
+	cfg.Inspector = drillcheck.Inspector{Admin: cfg.user.Admin(endpoints...), Nodes: len(cfg.Nodes)}
 	if err := cfg.Check(); err != nil {
 		return exit.Usagef("%v; see holdfast drill --help", err)
+	}
+	if cfg.Production && len(endpoints) == 0 {
+		return exit.Usagef("--production needs the admin address of every voter: set --admin-endpoints")
 	}
 	if filepath.Ext(cfg.report) == ".json" {
 		return exit.Usagef("--report %s: .json is reserved for the JSON report; give the HTML path, such as drill.html", cfg.report)
@@ -126,15 +164,24 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 		return err
 	}
 	identify(ctx, &cfg)
-	rep, err := drill.Run(ctx, cfg.Config)
-	if err != nil {
-		if ctx.Err() != nil {
-			return exit.Errorf(exit.NotHeld, "the drill was interrupted; a node may still be down")
+	rep, err := runUntilSecondInterrupt(ctx, env, cfg.Config)
+	if rep != nil {
+		if failed := writeReport(rep, page, env.Out); failed != nil {
+			return exit.Errorf(exit.Failed, "write the report: %v", errors.Join(failed, err))
 		}
-		return exit.Errorf(exit.Unavailable, "cannot run the drill: %v", err)
 	}
-	if err := writeReport(rep, page, env.Out); err != nil {
-		return exit.Errorf(exit.Failed, "write the report: %v", err)
+	return drillOutcome(ctx, rep, err)
+}
+
+// drillOutcome turns the results of drill.Run into the command's.
+func drillOutcome(ctx context.Context, rep *drill.Report, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return exit.Errorf(exit.NotHeld, "the drill was interrupted")
+	case errors.Is(err, client.ErrWrongCluster):
+		return exit.Errorf(exit.Refused, "%v", err)
+	case err != nil:
+		return exit.Errorf(exit.Unavailable, "cannot run the drill: %v", err)
 	}
 	switch rep.Verdict() {
 	case drill.Passed:
@@ -143,26 +190,6 @@ func runDrill(env *cli.Env, cmd *cobra.Command, cfg drillConfig) error {
 		return exit.Errorf(exit.NotHeld, "%s", rep.Summary())
 	}
 	return exit.Errorf(exit.NotHeld, "the cluster failed the drill: %s", rep.Summary())
-}
-
-// checkAccess returns an error if the nodes refuse this client: its TLS settings or its secret are wrong, or
-// they belong to different clusters. The drill would take such nodes for unhealthy and wait for them. Any other
-// failure is left to that wait. On success it sets the cluster's name and ID.
-func checkAccess(ctx context.Context, env *cli.Env, cfg *drillConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, cfg.Patience)
-	defer cancel()
-	var endpoints []string
-	for _, n := range cfg.Nodes {
-		endpoints = append(endpoints, n.Addr)
-	}
-	cl, err := connect.NewDialer(env, cfg.user, endpoints).Dial(ctx)
-	if err == nil {
-		cfg.Cluster, cfg.ClusterID = cl.Cluster().Name, cl.Cluster().ID
-		cl.Close()
-	} else if exit.Of(err).Code == exit.Refused {
-		return err
-	}
-	return nil
 }
 
 // writeReport writes the HTML report, and the JSON report next to it.
@@ -201,8 +228,6 @@ func (c *drillConfig) complete(scenariosSet bool) error {
 	switch {
 	case (c.StopCmd == "") != (c.StartCmd == ""):
 		return exit.Usagef("--stop-cmd and --start-cmd must be set together")
-	case c.StopCmd != "" && !scenariosSet:
-		c.Scenarios = drill.Possible(c.StopCmd)
 	case c.StopCmd == "":
 		dir, err := devcmd.DirName(c.basePort, c.dataDir)
 		if err != nil {
@@ -216,48 +241,8 @@ func (c *drillConfig) complete(scenariosSet bool) error {
 		c.StopCmd = fmt.Sprintf(dev, "stop {node} --signal {signal}")
 		c.StartCmd = fmt.Sprintf(dev, "start {node}")
 	}
+	if !scenariosSet {
+		c.Scenarios = c.Possible()
+	}
 	return nil
-}
-
-// identifyTimeout bounds the requests for the nodes' versions. A drill runs without them.
-const identifyTimeout = 3 * time.Second
-
-// identify adds the nodes' versions to the drill, and the cluster's name if the client protocol did not give it.
-func identify(ctx context.Context, cfg *drillConfig) {
-	endpoints, nodeAt := cfg.admins, map[string]int{}
-	if len(endpoints) == 0 {
-		for i, n := range cfg.Nodes {
-			if addr := defaultAdminAddr(n.Addr, cfg.basePort); addr != "" {
-				endpoints, nodeAt[addr] = append(endpoints, addr), i
-			}
-		}
-	}
-	for place, s := range cfg.user.Admin(endpoints...).Statuses(ctx, identifyTimeout) {
-		if !s.Responded() || cfg.ClusterID != "" && s.ClusterID != cfg.ClusterID {
-			continue
-		}
-		cfg.Cluster, cfg.ClusterID = s.Cluster, s.ClusterID
-		// The names in --nodes are for the stop command, and need not be node IDs.
-		i, known := nodeAt[s.Address]
-		if !known {
-			if i = slices.IndexFunc(cfg.Nodes, func(n drill.Node) bool { return n.Name == s.Node }); i < 0 {
-				i = place
-			}
-		}
-		if i < len(cfg.Nodes) {
-			cfg.Nodes[i].Version = s.Version
-		}
-	}
-}
-
-// defaultAdminAddr returns the admin address of a node whose client port is a default one, or else "".
-func defaultAdminAddr(clientAddr string, basePort int) string {
-	host, port, _ := net.SplitHostPort(clientAddr)
-	for _, base := range []int{basePort, connect.DevBasePort} {
-		if i := slices.Index(connect.DevAddrs(base, connect.ClientPort), net.JoinHostPort("127.0.0.1", port)); i >= 0 {
-			_, admin, _ := net.SplitHostPort(connect.DevAddrs(base, connect.AdminPort)[i])
-			return net.JoinHostPort(host, admin)
-		}
-	}
-	return ""
 }

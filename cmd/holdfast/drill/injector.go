@@ -1,0 +1,147 @@
+package drill
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// restartInterval is how often the start command is repeated for a node that does not respond. The
+// first attempt may have come while the old process was still exiting.
+const restartInterval = 500 * time.Millisecond
+
+// injector runs the operator's commands, and remembers each fault until the cluster has recovered from it.
+type injector struct {
+	cfg        *Config
+	fleet      *fleet
+	pending    []injection
+	revertedAt time.Time // when the latest fault was reverted
+}
+
+// injection is a fault that a node may have.
+type injection struct {
+	*fault
+	at     int
+	before observation
+	due    time.Time // when the command has taken effect, if it ever does
+}
+
+// inject runs a fault's command. It records the fault first, because a command that fails may still have caused it.
+func (in *injector) inject(ctx context.Context, f *fault, at int, before observation) error {
+	entry := in.remember(f, at)
+	err := in.cfg.execute(ctx, f.inject, at)
+	entry.before = before
+	entry.due = time.Now().Add(f.delay)
+	return err
+}
+
+// remember returns the pending entry for a fault, and adds one if necessary.
+func (in *injector) remember(f *fault, at int) *injection {
+	i := slices.IndexFunc(in.pending, func(p injection) bool { return p.fault == f && p.at == at })
+	if i < 0 {
+		i = len(in.pending)
+		in.setPending(append(in.pending, injection{fault: f, at: at}))
+	}
+	return &in.pending[i]
+}
+
+func (in *injector) setPending(pending []injection) {
+	in.pending = pending
+	if in.cfg.OnPending == nil {
+		return
+	}
+	var commands []string
+	for _, p := range pending {
+		commands = append(commands, in.cfg.expand(p.revert, p.at))
+	}
+	in.cfg.OnPending(commands)
+}
+
+// revert reverts the pending faults, and waits until their nodes respond.
+func (in *injector) revert(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	for _, p := range in.pending {
+		if err := in.cfg.execute(ctx, p.revert, p.at); err != nil {
+			return err
+		}
+	}
+	in.revertedAt = time.Now()
+	var failed error
+	restart := in.restarter(func(err error) { failed = err })
+	_, err := in.fleet.until(ctx, in.fleet.timeout, "a restarted node to respond", func(seen []observation) bool {
+		return restart(ctx, seen) || failed != nil
+	})
+	if failed != nil {
+		return failed
+	}
+	return err
+}
+
+// restarter returns a function that takes each poll, repeats the start command for the pending nodes that need it,
+// and reports whether all of them are up.
+func (in *injector) restarter(onError func(error)) func(context.Context, []observation) bool {
+	last := time.Now()
+	return func(ctx context.Context, seen []observation) bool {
+		up := true
+		repeat := time.Since(last) > restartInterval
+		for _, p := range in.pending {
+			now := seen[p.at]
+			mayStillExit := time.Now().Before(p.due) && now.survivedSince(p.before)
+			up = up && now.answers() && !mayStillExit
+			if !repeat || now.answers() || !p.endsProcess() {
+				continue
+			}
+			if err := in.cfg.execute(ctx, startCommand, p.at); err != nil {
+				onError(err)
+			}
+			last = time.Now()
+		}
+		return up
+	}
+}
+
+// cleanUp is revert for a round that has failed or was interrupted: neither a failed command nor ctx ends it. It
+// describes the nodes that are still out of service.
+func (in *injector) cleanUp(ctx context.Context) (down []string) {
+	ctx = context.WithoutCancel(ctx)
+	reported := map[string]bool{}
+	report := func(err error) {
+		if err != nil && !reported[err.Error()] {
+			reported[err.Error()] = true
+			in.cfg.printf("  warning: %v", err)
+		}
+	}
+	for _, p := range in.pending {
+		in.cfg.printf("  cleaning up: running %s for %s", p.revert, in.fleet.nodes[p.at].Name)
+		report(in.cfg.execute(ctx, p.revert, p.at))
+	}
+	seen := in.fleet.poll(ctx)
+	if len(in.pending) > 0 {
+		in.rememberDead(seen)
+		restart := in.restarter(report)
+		seen, _ = in.fleet.until(ctx, in.fleet.timeout, "", func(seen []observation) bool {
+			return restart(ctx, seen) && healthy(seen)
+		})
+	}
+	for at, one := range seen {
+		if !one.hasLeader() {
+			down = append(down, in.fleet.describe(at, one))
+		}
+	}
+	if len(down) == 0 {
+		in.setPending(nil)
+	}
+	return down
+}
+
+// rememberDead adds the nodes that a wrong command may have killed. All were up when the round began.
+func (in *injector) rememberDead(seen []observation) {
+	for at, one := range seen {
+		known := slices.ContainsFunc(in.pending, func(p injection) bool { return p.at == at && p.endsProcess() })
+		if !one.answers() && !known {
+			in.remember(faultKill, at)
+		}
+	}
+}

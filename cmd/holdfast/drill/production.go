@@ -1,0 +1,100 @@
+package drill
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/internal/sleep"
+)
+
+// Inspector tells a drill what the client ports do not show. Grants on keys with the prefix own are the drill's.
+// clusterID is what the client ports tell, and is empty if they speak only protocol version 1.
+type Inspector interface {
+	// CheckFailover returns nil if the cluster can lose any one node now.
+	CheckFailover(ctx context.Context, clusterID string) error
+	// OtherGrants counts the grants that other clients hold.
+	OtherGrants(ctx context.Context, clusterID, own string) (int, error)
+	// OtherExpiries counts other clients' grants that have expired. With an error, the count is a lower bound.
+	OtherExpiries(ctx context.Context, own string, since time.Time) (int, error)
+}
+
+// productionFailover is how long a production drill waits for a leader before it reverts the fault. A job with the
+// default lease is stopped after 7 s without service at the earliest, which leaves time for the node to return.
+const productionFailover = 2 * time.Second
+
+// failoverLimit returns how long the cluster may have no leader while one node has a fault.
+func (r *runner) failoverLimit() time.Duration {
+	if r.cfg.Production {
+		return min(productionFailover+r.cfg.Allow, r.timeout)
+	}
+	return r.timeout
+}
+
+// awaitSafeFailover waits, in production, until the cluster can lose a node.
+func (r *runner) awaitSafeFailover(ctx context.Context) error {
+	if !r.cfg.Production {
+		return nil
+	}
+	limit := 2 * r.timeout // by default, that outlasts the --ready-delay of a minute that large fleets use
+	deadline := time.Now().Add(limit)
+	for attempt := 0; ; attempt++ {
+		err := r.cfg.Inspector.CheckFailover(ctx, r.clusterID)
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return ctx.Err()
+		case time.Now().After(deadline):
+			return &unhealthyError{"a failover is not safe: " + err.Error()}
+		case attempt == 1: // a node that has just restarted often fails the first attempt
+			r.cfg.printf("  waiting up to %v until a failover is safe: %v", limit, err)
+		}
+		sleep.For(ctx, settleTime)
+	}
+}
+
+// otherGrants returns the number of grants that other clients are known to hold.
+func (r *runner) otherGrants(ctx context.Context) int {
+	if r.cfg.Inspector == nil {
+		return 0
+	}
+	count, _ := r.cfg.Inspector.OtherGrants(ctx, r.clusterID, keyPrefix) // an ordinary drill needs no admin port
+	return count
+}
+
+// otherClients says how the cluster's other clients fared in a production drill.
+type otherClients struct {
+	Held       int    `json:"held_before"`
+	Expired    *int   `json:"expired"`              // nil if unknown
+	Incomplete string `json:"incomplete,omitempty"` // why more may have expired
+}
+
+// countExpiries reads the cluster's history at the end of a drill.
+func (r *runner) countExpiries(ctx context.Context, held int, since time.Time) *otherClients {
+	if r.otherGrants(ctx) > 0 {
+		r.cfg.printf("waiting %v, in which a grant with the default lease expires if its holder has lost the cluster", client.DefaultLease)
+		sleep.For(ctx, client.DefaultLease)
+	}
+	others := &otherClients{Held: held}
+	expired, err := r.cfg.Inspector.OtherExpiries(context.WithoutCancel(ctx), keyPrefix, since)
+	if err != nil {
+		others.Incomplete = err.Error()
+	}
+	if err == nil || expired > 0 {
+		others.Expired = &expired
+	}
+	return others
+}
+
+func (o *otherClients) String() string {
+	held := "other clients held " + plural(o.Held, "grant") + " before the drill"
+	switch {
+	case o.Expired == nil:
+		return fmt.Sprintf("%s; how many expired during it is unknown: %s", held, o.Incomplete)
+	case o.Incomplete != "":
+		return fmt.Sprintf("%s; at least %d expired during it: %s", held, *o.Expired, o.Incomplete)
+	case *o.Expired > 0:
+		return fmt.Sprintf("%s; %d expired during it: see holdfast history --ended expired", held, *o.Expired)
+	}
+	return held + "; 0 expired during it"
+}

@@ -1,0 +1,95 @@
+package drillcheck
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/cluster/admin"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/adminclient"
+	"github.com/holdfast-lock/holdfast/internal/activity"
+	"github.com/holdfast-lock/holdfast/internal/history"
+	"github.com/holdfast-lock/holdfast/internal/problem"
+)
+
+// answers is what the admin ports of three nodes say. Package drill tests the Inspector with real nodes.
+type answers struct {
+	Inspector
+	statuses [3]admin.Status
+	members  admin.Members
+	quorum   adminclient.Quorum
+	history  history.List
+	scope    activity.Scope
+	refused  string // a path
+}
+
+func serve(t *testing.T, change func(*answers)) Inspector {
+	a := &answers{scope: activity.Scope{Query: []string{""}}}
+	a.Inspector = Inspector{Nodes: 3, Admin: &adminclient.Client{Secret: func() (string, error) { return "s", nil }}}
+	for i, role := range []string{"leader", "follower", "follower"} {
+		name := fmt.Sprint("n", i+1)
+		a.statuses[i] = admin.Status{Node: name, Cluster: "prod", ClusterID: "id", Role: role, Ready: true}
+		a.members.Members = append(a.members.Members, admin.MemberState{Member: admin.Member{Node: name, Voter: true}, Role: role})
+		routes := map[string]any{
+			"/v1/status": &a.statuses[i], "/v1/members": &a.members, "/v1/quorum": &a.quorum,
+			"/v1/history": &a.history, "/v1/identity": &a.scope,
+		}
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			if r.URL.Path == a.refused {
+				w.WriteHeader(http.StatusForbidden)
+			}
+			_ = json.NewEncoder(w).Encode(routes[r.URL.Path])
+		}))
+		defer server.Start() // after the change
+		t.Cleanup(server.Close)
+		a.Admin.Endpoints = append(a.Admin.Endpoints, server.Listener.Addr().String())
+	}
+	change(a)
+	return a.Inspector
+}
+
+func TestCheckFailover(t *testing.T) {
+	for want, change := range map[string]func(*answers){
+		"<nil>":              func(*answers) {},
+		"read the status":    func(a *answers) { a.refused = "/v1/status" },
+		"not in the cluster": func(a *answers) { a.statuses[2].ClusterID = "other" },
+		"n3 is not ready":    func(a *answers) { a.statuses[2].Ready = false },
+		"n3 cannot dial":     func(a *answers) { a.statuses[2].Problems = []problem.Problem{{Kind: "new", Text: "n3 cannot dial"}} },
+		"TLS files":          func(a *answers) { a.statuses[1].RejectedFiles = []secure.Rejection{{Node: "n2", What: "TLS files"}} },
+		"voters is 2":        func(a *answers) { a.members.Members[2].Voter = false },
+		"n2 is catching up":  func(a *answers) { a.members.Members[1].Lag = 1e6 },
+		"all in --nodes":     func(a *answers) { a.Nodes = 2 },
+		"n3 is unknown":      func(a *answers) { a.Admin.Endpoints = a.Admin.Endpoints[:2] },
+		"n2 cannot reach n3": func(a *answers) { a.quorum.Problems = []string{"n2 cannot reach n3"} },
+	} {
+		err := serve(t, change).CheckFailover(t.Context(), "id")
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestOtherExpiries(t *testing.T) {
+	since := time.Now()
+	for want, change := range map[string]func(*answers){
+		"1 <nil>":            func(a *answers) { a.history.Gaps = []history.Gap{{To: since.Add(-time.Hour)}} },
+		"1 the history from": func(a *answers) { a.history.Gaps = []history.Gap{{To: since.Add(time.Second)}} },
+		"1 this identity":    func(a *answers) { a.scope.Query = []string{"job"} },
+		"0 read the history": func(a *answers) { a.refused = "/v1/history" },
+	} {
+		in := serve(t, func(a *answers) {
+			a.history.Rows = []history.Row{{Grant: history.Grant{Key: "job"}}, {Grant: history.Grant{Key: "drill/1"}}}
+			change(a)
+		})
+		got := fmt.Sprint(in.OtherExpiries(t.Context(), "drill/", since))
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
