@@ -19,7 +19,7 @@ type mutant struct {
 }
 
 var mutants = slices.Concat(leaseMutants, fsmMutants, frontendMutants, transportMutants, storageMutants, nodeMutants,
-	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants)
+	identityMutants, secureMutants, historyMutants, clientMutants, redisMutants, superviseMutants, drillMutants)
 
 // TestEveryMutantApplies checks, without compiling anything, that each mutant still matches the source.
 func TestEveryMutantApplies(t *testing.T) {

@@ -178,7 +178,7 @@ func (r *round) checkProcesses(f *fault, seen []observation) error {
 		case intended && now.survivedSince(before):
 			return r.unobserved(f, at, seen)
 		case intended && now.restartedSince(before):
-			r.targets[at].Text += fmt.Sprintf("; process %016x has replaced %016x", now.process, before.process)
+			r.targets[at].Text += "; a new process answers afterwards"
 		case now.restartedSince(before):
 			return &unobservedError{fmt.Sprintf("%s, which the drill did not ask for: check %s and that node's log", r.change(at, seen), f.inject.flag)}
 		}

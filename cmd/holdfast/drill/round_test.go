@@ -16,7 +16,7 @@ func TestQuickRestartCountsAsKill(t *testing.T) {
 			n.Start()
 			s.WaitReady()
 		})
-		_, _ = s.expect(Passed, "has restarted", "has replaced")
+		_, _ = s.expect(Passed, "has restarted", "a new process answers")
 	})
 }
 

@@ -47,7 +47,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "partition-leader", about: "cut the leader off from its peers, while clients still reach it",
-		cuts: true, inject: onLeader(faultCut), limits: Limits{MaxGap: 1500 * ms},
+		cuts: true, inject: onLeader(faultCut), limits: Limits{MedianGap: 500 * ms, MaxGap: 1000 * ms},
 	},
 	{
 		name: "freeze-leader", about: "pause the leader for a few seconds (SIGSTOP), then resume it",

@@ -170,6 +170,7 @@ func TestProductionRevertsFailedFailover(t *testing.T) {
 			s.cfg.Allow = 0
 			job := s.acquire(s.Client(), "job")
 			s.after(verb, func(n *virtual.Node) { s.Net.Cut(s.Others(n)[0].Host, s.Others(n)[1].Host) })
+			s.after("start", func(*virtual.Node) { time.AfterFunc(client.DefaultLease, s.Net.Heal) }) // ends the cleanup
 			_, _ = s.expect(Unavailable, "waiting for a leader")
 			if job.Err() != nil {
 				s.t.Errorf("%s has stopped a job: %v", scenario, job.Err())

@@ -76,6 +76,11 @@ func (in Inspector) checkNode(ctx context.Context, s adminclient.NodeStatus) err
 	case len(s.RejectedFiles) > 0: // the node may be unable to start with them
 		return errors.New(strings.Join(secure.RejectionWarnings(s.RejectedFiles), "; "))
 	}
+	for _, c := range s.CertificatesDue { // open connections hide an expiry until the next restart
+		if c.Kind == secure.KindNode && c.ExpiresAt.Before(time.Now()) {
+			return fmt.Errorf("a certificate of %s has expired: renew it", c.Node)
+		}
+	}
 	ready, _, err := in.Admin.Ready(ctx, s.Address, timeout)
 	if err == nil && !ready {
 		return fmt.Errorf("%s is not ready: see /readyz?verbose at %s", s.Node, s.Address)

@@ -56,12 +56,13 @@ func serve(t *testing.T, change func(*answers)) Inspector {
 
 func TestCheckFailover(t *testing.T) {
 	for want, change := range map[string]func(*answers){
-		"<nil>":              func(*answers) {},
+		"<nil>":              func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "client"}} },
 		"read the status":    func(a *answers) { a.refused = "/v1/status" },
 		"not in the cluster": func(a *answers) { a.statuses[2].ClusterID = "other" },
 		"n3 is not ready":    func(a *answers) { a.statuses[2].Ready = false },
 		"n3 cannot dial":     func(a *answers) { a.statuses[2].Problems = []problem.Problem{{Kind: "new", Text: "n3 cannot dial"}} },
 		"TLS files":          func(a *answers) { a.statuses[1].RejectedFiles = []secure.Rejection{{Node: "n2", What: "TLS files"}} },
+		"n2 has expired":     func(a *answers) { a.statuses[0].CertificatesDue = []secure.Expiry{{Kind: "node", Node: "n2"}} },
 		"voters is 2":        func(a *answers) { a.members.Members[2].Voter = false },
 		"n2 is catching up":  func(a *answers) { a.members.Members[1].Lag = 1e6 },
 		"all in --nodes":     func(a *answers) { a.Nodes = 2 },

@@ -204,8 +204,8 @@ func writeReport(rep *drill.Report, page *resultFile, out io.Writer) error {
 	if err := rep.WriteJSON(data); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "report: %s and %s\n", page.path, data)
-	return err
+	fmt.Fprintf(out, "report: %s and %s\n", page.path, data) // an interrupt may have ended the reader
+	return nil
 }
 
 // complete fills in the defaults: the nodes and the stop and start commands of a "holdfast dev".
