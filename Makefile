@@ -37,7 +37,7 @@ test:
 test-race:
 	$(RACE) $(TEST) -race -cpu 1 -timeout 30m $$($(GO) list ./... | grep -vE '/(fsm|wire|docs/tests|conformance)$$')
 test-integration: test-processes test-processes-race test-conformance test-python test-typescript test-java test-deploy
-test-nightly: test-releases test-slips test-conformance-suite test-mutants test-seeds
+test-nightly: test-releases test-slips test-drill test-conformance-suite test-mutants test-seeds
 test-all: test test-race test-integration test-nightly
 
 # The parts of test-integration. Their tests mostly wait, so more of them run at once than there are cores.
@@ -67,6 +67,8 @@ test-releases: build
 	$(INTEGRATION) $$(.ci/integration-tests $$(grep -l forEachRelease cluster/clustertest/*_test.go)) -all-releases
 test-slips: build
 	$(INTEGRATION) -run TestRecoverySlips ./cluster/clustertest -all-slips
+test-drill: build
+	$(INTEGRATION) -run TestDrillOnHosts ./cluster/clustertest -whole-drill
 SELF_TESTS = ^(TestFaultsAreCaught|TestWithoutFaults)$$
 test-conformance-suite: build
 	$(INTEGRATION) -run '$(SELF_TESTS)' ./client/conformance
@@ -83,7 +85,7 @@ test-java-adapters: build
 test-kubernetes:
 	$(if $(TEST_KUBECONFIG),,$(error name the kubeconfig of a test cluster in TEST_KUBECONFIG; see docs/internals/releasing.md))
 	$(MAKE) build
-	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive$$' \
+	cd deploy/tests && $(TEST),kubernetes -v -timeout 1h -parallel 2 -run '^TestLive(Drill)?$$' \
 		-live.kubeconfig '$(abspath $(TEST_KUBECONFIG))' -live.load '$(LOAD_IMAGE)'
 
 # Longer runs: the fault tests at a larger scale, every fuzz target, and a failover drill.

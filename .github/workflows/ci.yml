@@ -41,7 +41,7 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - test-releases test-slips test-conformance-suite
+          - test-releases test-slips test-drill test-conformance-suite
           - test-mutants
           - test-seeds
     uses: ./.github/workflows/debian.yml

@@ -21,10 +21,11 @@ import (
 // composeCluster is a running cluster defined by compose/compose.yaml.
 type composeCluster struct {
 	fleet
-	project string
-	command []string
-	env     []string
-	bind    string // the address that its client ports are published on
+	project   string
+	command   []string
+	env       []string
+	bind      string // the address that its client ports are published on
+	adminBind string // the same for its admin ports
 }
 
 // composeCount numbers this process's clusters, to give each a unique project name.
@@ -60,8 +61,8 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	c.project = fmt.Sprintf("holdfast-test-%d-%d", os.Getpid(), composeCount.Add(1))
 	c.command = append(c.command, "-p", c.project)
 	c.bind = privateHost()
-	admin := privateHost()
-	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+admin, "HTTP_HOST="+c.bind), env...)
+	c.adminBind = privateHost()
+	c.env = append(append(os.Environ(), "IMAGE="+tag, "BIND="+c.bind, "ADMIN_BIND="+c.adminBind, "HTTP_HOST="+c.bind), env...)
 	cleanUpContainers(t, func() {
 		if t.Failed() {
 			out, _ := c.run("logs", "--no-color", "--tail", "60")
@@ -75,8 +76,8 @@ func compose(t *testing.T, env []string, files ...string) *composeCluster {
 	for _, h := range hosts {
 		c.locate(h, c.container(h))
 		// The admin port has no authentication, so it must not be published on the client address.
-		if at := docker(t, "port", c.container(h), "7422"); !strings.HasPrefix(at, admin+":") {
-			t.Errorf("the admin port of %s is published on %s, not on %s", h, at, admin)
+		if at := docker(t, "port", c.container(h), "7422"); !strings.HasPrefix(at, c.adminBind+":") {
+			t.Errorf("the admin port of %s is published on %s, not on %s", h, at, c.adminBind)
 		}
 	}
 	return c
@@ -213,13 +214,26 @@ func (c *composeCluster) checkRedis() {
 	}
 }
 
-// drill runs a failover drill against the containers, including all its client-side checks.
+const drillsPage = "../docs/drills.md"
+
+// drill runs one scenario of the manual's failover drill against the containers.
 func (c *composeCluster) drill() {
 	c.t.Helper()
-	compose := strings.Join(c.command, " ")
-	cmd := exec.Command(program(c.t), "drill", "--scenarios", "kill-leader", "--rounds", "1", "--allow", "1m",
-		"--nodes", fmt.Sprintf("n1=%[1]s:7420,n2=%[1]s:7430,n3=%[1]s:7440", c.bind), "--report", filepath.Join(c.t.TempDir(), "drill.html"),
-		"--stop-cmd", compose+" kill -s {signal} {node}", "--start-cmd", compose+" start {node}")
+	flags := fmt.Sprintf("--allow 1m --scenarios kill-leader --report %s/drill.html", c.t.TempDir())
+	flags += fmt.Sprintf(" --nodes n1=%[1]s:7420,n2=%[1]s:7430,n3=%[1]s:7440", c.bind)
+	flags += fmt.Sprintf(" --admin-endpoints %[1]s:7422,%[1]s:7432,%[1]s:7442", c.adminBind)
+	script := example(c.t, drillsPage, "### With Docker Compose", "sh")
+	for documented, own := range map[string]string{
+		"docker compose -f deploy/compose/compose.yaml": strings.Join(c.command, " "),
+		"holdfast drill": program(c.t) + " drill",
+		"--allow 500ms":  flags,
+	} {
+		if !strings.Contains(script, documented) { // the drill would hit another cluster than the test's
+			c.t.Fatalf("no %q in:\n%s", documented, script)
+		}
+		script = strings.Replace(script, documented, own, 1)
+	}
+	cmd := exec.Command("sh", "-ec", script)
 	cmd.Env = c.env
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Errorf("drill: %v\n%s", err, out)

@@ -178,3 +178,13 @@ func TestProductionRevertsFailedFailover(t *testing.T) {
 		})
 	}
 }
+
+func TestProductionChecksBeforeEachFault(t *testing.T) {
+	onSite(t, "rolling-restart", func(s *site) {
+		s.cfg.Production = true
+		s.cfg.Patience = 2 * time.Second
+		s.Nodes[0].Config.Admin.ReadyDelay = time.Hour
+		_, _ = s.expect(Unavailable, "a failover is not safe: n1 is not ready")
+		s.expectCommands("TERM start")
+	})
+}

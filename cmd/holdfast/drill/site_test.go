@@ -100,7 +100,7 @@ func (s *site) expect(verdict Verdict, texts ...string) (*Report, error) {
 	defer cancel()
 	s.interrupt = cancel
 	rep, runErr := Run(ctx, s.cfg)
-	s.t.Log(s.output.String())
+	s.t.Cleanup(func() { s.t.Log(s.output.String()) })
 	if rep == nil {
 		s.t.Fatalf("no report: %v", runErr)
 	}

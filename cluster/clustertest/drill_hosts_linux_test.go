@@ -1,0 +1,96 @@
+//go:build integration
+
+package clustertest
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client"
+	"github.com/holdfast-lock/holdfast/cluster/secure"
+)
+
+var wholeDrillFlag = flag.Bool("whole-drill", false, "run every example of TestDrillOnHosts under jobs, not only the partition")
+
+// TestDrillOnHosts runs the manual's drills on a cluster with mutual TLS, with real firewall rules.
+func TestDrillOnHosts(t *testing.T) {
+	t.Parallel()
+	if !inNetworkNamespace(t, fmt.Sprint("-whole-drill=", *wholeDrillFlag)) {
+		return
+	}
+	h := startHosts(t, 1, 2, 3)
+	for _, heading := range []string{"Write the files", "Start the nodes"} {
+		h.expect(0, "", shellBlocks(t, "setup.md", heading)[0])
+	}
+	drill := func(heading, flags, want string) {
+		script := strings.ReplaceAll(shellBlocks(t, "drills.md", heading)[0], "--allow 500ms", "--allow 20s "+flags)
+		p := StartProcess(t, h.env, "sh", "-ec", "cd \"$HOSTS\"\n"+script)
+		code := p.Wait(10 * Patience)
+		t.Log(p.Out, p.Err)
+		if code != 0 || !regexp.MustCompile(want).MatchString(p.Out.String()) {
+			t.Fatalf("%s: exit code %d, want 0 and %s", heading, code, want)
+		}
+	}
+	if !*wholeDrillFlag {
+		drill("Cut off the leader", "--scenarios partition-leader", "cut off n")
+		return
+	}
+
+	// The namespace leaves the default ports free for the cluster of "make run".
+	StartProcess(t, nil, Binary(t), "dev", "--data-dir", h.dir+"/dev")
+	h.expect(0, "", "ln -s . bin")
+	drill("On your machine", "--data-dir dev", "0 of 4 jobs")
+
+	h.startSSH()
+	defer startContestedJobs(t, filepath.Join(h.dir, "prod/clients/billing"), 200)()
+	const unharmed = "held 200 grants before the drill; 0 expired"
+	drill("Cut off the leader", "", "(?s)kill -9 n.*cut off n.*"+unharmed)
+	const ops = "prod/clients/ops/"
+	drill("With your own commands", "--tls-ca "+ops+"ca.pem --tls-cert "+ops+"cert.pem --tls-key "+ops+"key.pem", unharmed)
+}
+
+// startContestedJobs starts jobs with the default lease, and a rival for each. All have their own clients. The test fails
+// if a job is told to stop or a rival starts, until the returned function is called.
+func startContestedJobs(t *testing.T, credentials string, count int) (stop func()) {
+	conf, err := secure.Caller(secure.Files{CA: credentials + "/ca.pem", Cert: credentials + "/cert.pem", Key: credentials + "/key.pem"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	run := func(who, key string, work func(context.Context) error) {
+		cl, err := client.Open(ctx, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, client.WithTLS(conf))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wg.Go(func() {
+			defer cl.Close()
+			err := cl.Do(ctx, key, work, client.WithWait(time.Hour))
+			if ctx.Err() == nil {
+				t.Errorf("the %s of %s has ended: %v", who, key, err)
+			}
+		})
+	}
+	for i := range count {
+		key := fmt.Sprint("billing/job", i)
+		started := make(chan struct{})
+		run("job", key, func(held context.Context) error {
+			close(started)
+			<-held.Done()
+			return context.Cause(held)
+		})
+		<-started
+		run("rival", key, func(context.Context) error { return fmt.Errorf("it got %s beside the job", key) })
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
