@@ -67,7 +67,9 @@ func startHAProxy(t *testing.T, program string, c *clustertest.Cluster) (clients
 	if out, err := exec.Command(program, "-c", "-f", path).CombinedOutput(); err != nil || strings.Contains(string(out), "WARNING") {
 		t.Fatalf("check the configuration: %v\n%s", err, out)
 	}
-	clustertest.StartProcess(t, nil, program, "-db", "-n", "100", "-f", path) // -n fits any open file limit
+	// The configuration must fit 20,000 descriptors. On a machine that allows fewer, -n overrides it.
+	const limited = `ulimit -n 20000 || fewer='-n 100'; exec "$0" -db $fewer -f "$1"`
+	clustertest.StartProcess(t, nil, "sh", "-c", limited, program, path)
 	return clients, api
 }
 
