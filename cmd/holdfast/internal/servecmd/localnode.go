@@ -2,7 +2,6 @@ package servecmd
 
 import (
 	"cmp"
-	"log/slog"
 	"os"
 	"strings"
 
@@ -59,16 +58,3 @@ func CheckText(file, text string) error {
 
 // NewSettings returns a table of the settings of "holdfast serve", for checking names and values.
 func NewSettings() *settings.Table { return serveSettings(new(serveConfig)) }
-
-// CheckFile validates a node's configuration file and the files that it names, which user must be able to read.
-func CheckFile(file, user string) (warnings []string, err error) {
-	var c serveConfig
-	if err := c.loadFile(file); err != nil {
-		return nil, err
-	}
-	if err := c.security.open(&c, slog.New(slog.DiscardHandler)); err != nil {
-		return nil, err
-	}
-	c.file = file
-	return c.prefixWarnings(), c.checkAccessAs(user, nil)
-}

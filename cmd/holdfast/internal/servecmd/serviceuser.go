@@ -18,14 +18,8 @@ import (
 // checkServiceAccess checks that the node can use its files, when root checks the configuration on behalf of
 // another user. If that user is only a guess, a failure is a warning. properties is the output of "systemctl show".
 func (c *serveConfig) checkServiceAccess(properties string) (warnings []string, err error) {
-	if unit := parseUnit(properties); c.file != "" && strings.Contains(unit["ExecStart"], absolute(c.file)+" ") {
-		for _, file := range c.files() {
-			path := resolveLinks(absolute(file))
-			if unit["ProtectHome"] == "yes" && within(path, "/home", "/root", "/run/user") || unit["PrivateTmp"] == "yes" && within(path, "/tmp", "/var/tmp") {
-				warnings = append(warnings, fmt.Sprintf("holdfast.service cannot see %s (ProtectHome=, PrivateTmp=); move it to /etc/holdfast", file))
-			}
-		}
-		return warnings, c.checkAccessAs(unit["User"], strings.Fields(unit["Group"]+" "+unit["SupplementaryGroups"]))
+	if unit := parseUnit(properties); c.isStartedBy(unit) {
+		return c.hiddenFileWarnings(unit), checkAccessAs(unit["User"], unitGroups(unit), c.files())
 	}
 	name, ranAsRoot := ServiceUser, false
 	if info, err := os.Stat(c.node.DataDir); err == nil {
@@ -35,16 +29,51 @@ func (c *serveConfig) checkServiceAccess(properties string) (warnings []string, 
 			}
 		}
 	}
-	if err = c.checkAccessAs(name, nil); err != nil && (ranAsRoot || absolute(c.file) != ServiceConfig) {
+	if err = checkAccessAs(name, nil, c.files()); err != nil && (ranAsRoot || absolute(c.file) != ServiceConfig) {
 		return []string{"unless the node runs as root: " + exit.OneLine(err)}, nil
 	}
 	return nil, err
 }
 
+// isStartedBy reports whether a systemd unit uses this configuration file.
+func (c *serveConfig) isStartedBy(unit map[string]string) bool {
+	return c.file != "" && strings.Contains(unit["ExecStart"], absolute(c.file)+" ")
+}
+
+func unitGroups(unit map[string]string) []string {
+	return strings.Fields(unit["Group"] + " " + unit["SupplementaryGroups"])
+}
+
+// hiddenFileWarnings names the files that the unit's sandbox hides from the node.
+func (c *serveConfig) hiddenFileWarnings(unit map[string]string) (warnings []string) {
+	for _, file := range c.files() {
+		path := resolveLinks(absolute(file))
+		inHome := unit["ProtectHome"] == "yes" && within(path, "/home", "/root", "/run/user")
+		inTmp := unit["PrivateTmp"] == "yes" && within(path, "/tmp", "/var/tmp")
+		if inHome || inTmp {
+			warnings = append(warnings, fmt.Sprintf("holdfast.service cannot see %s (ProtectHome=, PrivateTmp=); move it to /etc/holdfast", file))
+		}
+	}
+	return warnings
+}
+
+// securityPaths returns the settings that name the access file and the TLS files.
+func (c *serveConfig) securityPaths() []*string {
+	s := &c.security
+	return []*string{
+		&s.accessFile,
+		&s.client.Cert, &s.client.Key, &s.client.CA,
+		&s.peer.Cert, &s.peer.Key, &s.peer.CA,
+		&s.admin.Cert, &s.admin.Key, &s.admin.CA,
+	}
+}
+
 // files returns the files that the node reads.
 func (c *serveConfig) files() []string {
-	s := &c.security
-	files := []string{c.file, s.accessFile, s.client.Cert, s.client.Key, s.client.CA, s.peer.Cert, s.peer.Key, s.peer.CA, s.admin.Cert, s.admin.Key, s.admin.CA}
+	files := []string{c.file}
+	for _, path := range c.securityPaths() {
+		files = append(files, *path)
+	}
 	slices.Sort(files)
 	return slices.DeleteFunc(slices.Compact(files), func(file string) bool {
 		info, err := os.Stat(file)
@@ -53,7 +82,7 @@ func (c *serveConfig) files() []string {
 }
 
 // checkAccessAs names each file that the user, with these further groups, cannot read. Only root can find that out.
-func (c *serveConfig) checkAccessAs(name string, groups []string) error {
+func checkAccessAs(name string, groups, files []string) error {
 	u, err := user.Lookup(name)
 	if err != nil || os.Geteuid() != 0 {
 		return nil
@@ -64,7 +93,7 @@ func (c *serveConfig) checkAccessAs(name string, groups []string) error {
 		group = g.Name
 	}
 	var problems []string
-	for _, file := range c.files() {
+	for _, file := range files {
 		path, mode := resolveLinks(absolute(file)), "r"
 		if !denied(as, "-r", absolute(file)) {
 			continue

@@ -3,17 +3,16 @@ package setupcmd
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,8 @@ func newInstall(env *cli.Env) *cobra.Command {
 		Use:   "install DIR",
 		Short: "Install a node's or client's directory from \"holdfast setup\"",
 		Long: `Copy a directory that "holdfast setup" has written to its place on this host, so
-that only its user can read the key, and check a node's configuration.
+that only its user can read the key. A node's configuration is checked first, as
+by "holdfast serve --check-config", so a broken one replaces none that works.
 
 Edits that were made on this host are kept, and merged with the new settings. If
 that is not possible, the new version is saved as FILE.setup-new, and the exit
@@ -48,10 +48,10 @@ directory does, is refused with exit code 78.`,
 	var allowRevoked bool
 	t := env.Flags(cmd)
 	t.String(&to, "to", "dir", "Destination; defaults to /etc/holdfast for a node and /etc/holdfast/clients/NAME for a client")
-	t.String(&owner, "user", "name", "User that reads the files; defaults to holdfast for a node, and to the present owner or you for a client")
+	t.String(&owner, "user", "name", "Name or ID of the user that reads the files; defaults to holdfast for a node, and to the present owner or you for a client")
 	t.Bool(&allowRevoked, "allow-revoked", "Install the directory even if that undoes a revocation")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		err := install(env, args[0], to, owner, allowRevoked)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		err := install(cmd.Context(), env, args[0], to, owner, allowRevoked)
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w; run the command as root, or set --to and --user", err)
 		}
@@ -122,7 +122,7 @@ func (s source) checkReplaces(old source) error {
 	return nil
 }
 
-func install(env *cli.Env, from, to, owner string, allowRevoked bool) error {
+func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRevoked bool) error {
 	s, err := readSource(from)
 	if err != nil {
 		return err
@@ -156,6 +156,11 @@ func install(env *cli.Env, from, to, owner string, allowRevoked bool) error {
 	if err := s.checkOutdated(env, b, allowRevoked); err != nil {
 		return err
 	}
+	if s.isNode {
+		if err := checkOutcome(ctx, env, b, s.files, owner, isUpdate); err != nil {
+			return err
+		}
+	}
 	changed, pending, err := b.update(env, s.files)
 	if err != nil {
 		return err
@@ -165,12 +170,9 @@ func install(env *cli.Env, from, to, owner string, allowRevoked bool) error {
 	}
 	next := "load its environment with: . " + quote(filepath.Join(to, envFile))
 	if s.isNode {
-		warnings, err := servecmd.CheckFile(filepath.Join(to, configFile), owner)
-		if err != nil {
-			return err
-		}
-		for _, w := range warnings {
-			env.Warnf("warning: %s", w)
+		// Only now can the kernel tell whether the user may read the installed files.
+		if _, err := servecmd.CheckFile(ctx, filepath.Join(to, configFile), owner, nil); err != nil {
+			return exit.Configf("installed %s, but it cannot start: %v", s.identity, err)
 		}
 		next = nextStep(to, isUpdate, slices.Contains(changed, configFile))
 	}
@@ -206,12 +208,11 @@ func destination(env *cli.Env, dir, name string, isNode bool) (bundle, error) {
 	if name == "" {
 		return b, nil
 	}
-	u, err := user.Lookup(name)
+	var err error
+	b.uid, b.gid, err = lookupOwner(env, name)
 	if err != nil {
-		return b, exit.Configf("%v; create it, or set --user (the package creates the user holdfast)", err)
+		return b, err
 	}
-	b.uid, _ = strconv.Atoi(u.Uid) // IDs are decimal on Unix
-	b.gid, _ = strconv.Atoi(u.Gid)
 	if isNode && name == servecmd.ServiceUser { // it has a group of its own, and need not change its rules
 		b.uid, b.privateMode = -1, 0o640
 	}

@@ -1,0 +1,70 @@
+package setupcmd
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"testing"
+
+	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
+)
+
+func TestInstallChecksBeforeItWrites(t *testing.T) {
+	s := newScriptSite(t)
+	install := fmt.Sprint("install prod/nodes/n1 --to etc --user ", os.Getuid())
+	plain := s.read("prod/cluster.yaml")
+	configure := func(settings, flags string) {
+		s.check(os.WriteFile("prod/cluster.yaml", []byte(plain+"settings: {"+settings+"}\n"), 0o600))
+		s.setup(0, flags, "")
+	}
+
+	configure("client-tls-ca: /absent/ca.pem", "")
+	s.run(78, install, "nothing was installed.*/absent/ca.pem")
+	s.check(os.Remove("etc")) // fails unless it is empty
+
+	// The new files count by any path, and a warning comes before they are written.
+	s.check(os.Symlink("etc", "link"))
+	configure("client-tls-ca: link/ca.pem, client-addr: 127.0.0.1", "")
+	s.run(0, install, "^holdfast: warning: .*clients cannot reach it.*\nwrote ")
+
+	s.edit("etc/holdfast.yaml", `\z`, "http-addr: 0.0.0.0:9000\n")
+	before := s.contents("etc/*")
+	for settings, problem := range map[string]string{
+		"client-tls-ca: /absent/ca.pem":       "/absent/ca.pem",
+		"access-file: /absent/rules":          "/absent/rules",
+		"peer-tls-key: prod/nodes/n2/key.pem": "does not match",
+		"admin-addr: '0.0.0.0:9000'":          "same port", // only together with the host's edit
+	} {
+		configure(settings, "--reissue n1")
+		s.run(78, install, "nothing was installed.*"+problem)
+		if !maps.Equal(before, s.contents("etc/*")) {
+			t.Fatalf("%s: the installed files have changed", settings)
+		}
+	}
+
+	// A mistake that the host already has does not hold up a revocation.
+	s.edit("etc/holdfast.yaml", `\z`, "max-laese: 1h\n")
+	configure("", "--revoke billing")
+	s.run(78, install, "installed n1, but it cannot start.*max-laese")
+	s.has("etc/access.yaml", "\n"+revokedSection)
+}
+
+func TestLookupOwner(t *testing.T) {
+	s := newScriptSite(t)
+	const getent = `case $3 in from-ldap | 5001) echo 'from-ldap:*:5001:600::/:' ;; *) exit 2 ;; esac`
+	s.check(os.WriteFile("bin/getent", []byte(toolHeader+getent), 0o755))
+	env := cli.New([]string{"SUDO_USER=from-sudo", "SUDO_UID=5002", "SUDO_GID=601"}, nil, nil, nil)
+	for name, want := range map[string]string{
+		"root": "0:0", "from-ldap": "5001:600", "5001": "5001:600", "from-sudo": "5002:601", "65532": "65532:-1",
+		"mistyped": "error", "-1": "error", "4294967295": "error", "4294967296": "error",
+	} {
+		uid, gid, err := lookupOwner(env, name)
+		got := fmt.Sprintf("%d:%d", uid, gid)
+		if err != nil {
+			got = "error"
+		}
+		if got != want {
+			t.Errorf("%s: got %s (%v), want %s", name, got, err, want)
+		}
+	}
+}
