@@ -29,11 +29,16 @@ shift
 exec env -i PATH="$PATH" HOME="$HOSTS/$host/home" TMPDIR="$HOSTS/$host/home" \
 	nsenter -t "$(cat "$HOSTS/$host/pid")" -n -m -p \
 	setpriv --reuid "$user" --regid "$user" --clear-groups sh -ec "umask 077; cd; $*"`,
-	"ssh": `while case $1 in -*) ;; *) false ;; esac; do shift; done
+	"ssh": `[ "$1" != -G ] || exit 0
+while case $1 in -*) ;; *) false ;; esac; do shift; done
 exec console "$@"`,
 	"scp":  `cp -r "$2" "$HOSTS/${3%:}/home"`,
 	"sudo": `exec "$@"`,
 	"systemctl": `cd
+case $1 in
+is-active) flock -n service.log true && exit 3; exit 0 ;;
+kill) kill -s "$3" "$(cat service.pid)"; exit ;;
+esac
 case $1 in stop | disable | restart) kill "$(cat service.pid)" 2>/dev/null && flock service.log true ;; show) exit 1 ;; esac
 case $1 in stop | disable) exit 0 ;; esac
 install -d -o holdfast -g holdfast -m 0700 /var/lib/holdfast

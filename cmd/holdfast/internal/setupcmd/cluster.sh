@@ -4,11 +4,14 @@
 set -euf
 
 cluster='@CLUSTER@'
-# One node per line: its ID, its host and its admin address.
+# One node per line: its ID, its host, its admin address and its client address.
 nodes='@NODES@'
 clients='@CLIENTS@'
 # The cksum of the cluster.yaml and access.yaml from which this file and the directories were written.
 sources='@SOURCES@'
+
+connect_seconds=10 # for ssh to reach a host
+warning_seconds=10 # for the operator to press Ctrl-C
 
 usage() {
 	cat <<END
@@ -19,8 +22,10 @@ Manage the hosts of cluster $cluster over ssh.
   push [NAME...]     Install the directories of nodes and clients on their hosts
   start [NODE...]    Push, and then enable and start the service
   restart [NODE...]  Restart one node at a time, and wait until it is ready
-  check [NODE...]    Wait until the nodes use their current certificates and rules
+  check [NODE...]    Wait until the nodes use their certificates, CA and rules
   refused DIR        Wait until every node refuses the certificate in DIR
+  drill [FLAG...]    Run "holdfast drill --production", with any further flags
+  on NODE COMMAND    Run a command as root on a node's host, as for --cut-cmd
 
 Without names, a command applies to all. It stops at the first failure, and is
 safe to repeat.
@@ -59,9 +64,9 @@ contains() {
 # quote TEXT prints the text as one word for a shell.
 quote() { say "'$(say "$1" | sed "s/'/'\\\\''/g")'"; }
 
-# find_node ID sets $node_host and $node_admin.
+# find_node ID sets $node_host, $node_admin and $node_client.
 find_node() {
-	while read -r node_id node_host node_admin; do
+	while read -r node_id node_host node_admin node_client; do
 		[ "$node_id" != "$1" ] || break
 	done <<END
 $nodes
@@ -78,11 +83,20 @@ client_hosts() {
 # hosts_of CLIENT
 hosts_of() { client_hosts | awk -v name="$1" '$1 "" == name { print $2 }'; }
 
-# remote HOST SCRIPT runs the script in sh, whatever the login shell is. In the script, $sudo gives root's rights.
-# It must be one line, because csh accepts no line break between quotes.
+# timeout_option HOST prints ssh's option for a time limit, unless the user's configuration has a limit or a proxy.
+# A proxy may ask for a password, and ssh would count that time too.
+timeout_option() {
+	ssh -G -- "$1" </dev/null 2>/dev/null | grep -Eq '^(connecttimeout [0-9]|proxyjump |proxycommand )' ||
+		say "-oConnectTimeout=$connect_seconds"
+}
+
+# remote HOST SCRIPT [SSH-OPTION] runs the script in sh, whatever the login shell is. In the script, $sudo gives root's
+# rights. It must be one line, because csh accepts no line break between quotes.
 remote() {
 	# shellcheck disable=SC2016 # the host expands it
-	ssh -T -- "$1" "sh -c $(quote 'sudo=sudo; [ "$(id -u)" != 0 ] || sudo=; '"$2")"
+	prelude='PATH=$PATH:/usr/local/bin; sudo=sudo; [ "$(id -u)" != 0 ] || sudo=;'
+	# shellcheck disable=SC2046,SC2086 # each option is one word or none
+	ssh -T $(timeout_option "$1") ${3-} -- "$1" "sh -c $(quote "$prelude $2")"
 }
 
 # step_failed CODE STEP
@@ -114,9 +128,12 @@ send() {
 	say "pushing $1 to $3"
 	# shellcheck disable=SC2016 # the host expands it
 	receive='copy=$(mktemp -d) && trap "rm -rf \"\$copy\"" EXIT && trap "exit 1" HUP INT PIPE TERM &&'
+	# sudo's secure_path may lack /usr/local/bin. Any other copy in the user's PATH need not be the one that root uses.
 	# shellcheck disable=SC2016
-	unpack='mkdir "$copy/files" && tar -xmf - -C "$copy/files" && $sudo holdfast install "$copy/files"'
-	tar -chf - -C "$2" . | remote "$3" "$receive $unpack$install_flags" || step_failed $? "push $1 to $3"
+	locate='program=$(command -v holdfast); case $program in */usr/local/bin/*) ;; *) program=holdfast ;; esac;'
+	# shellcheck disable=SC2016
+	unpack='mkdir "$copy/files" && tar -xmf - -C "$copy/files" && $sudo "$program" install "$copy/files"'
+	tar -chf - -C "$2" . | remote "$3" "$locate $receive $unpack$install_flags" || step_failed $? "push $1 to $3"
 }
 
 push_node() {
@@ -205,35 +222,97 @@ start_node() {
 	say "$1 is running"
 }
 
-# restart_node ID waits long enough for a node that has a --ready-delay, and prints meanwhile what it waits for.
-restart_node() {
+restart_service() {
 	find_node "$1"
-	say "restarting $1"
+	# shellcheck disable=SC2016 # the host expands it
+	remote "$node_host" '$sudo systemctl restart holdfast' </dev/null || step_failed $? "restart $1"
+}
+
+# await_ready ID waits long enough for a node that has a --ready-delay, and prints meanwhile what it waits for.
+await_ready() {
+	find_node "$1"
 	# shellcheck disable=SC2016 # the host expands it
 	try='why=$(holdfast healthcheck --ready 2>&1) && exit; [ $((attempt % 30)) -ne 10 ] || printf "%s\n" "$why"'
 	await="for attempt in \$(seq 300); do $try; sleep 1; done"
-	remote "$node_host" "\$sudo systemctl restart holdfast || exit; $await; holdfast healthcheck --ready" \
-		</dev/null || step_failed $? "restart $1"
+	remote "$node_host" "$await; holdfast healthcheck --ready" </dev/null || step_failed $? "restart $1"
 	say "$1 is ready"
 }
 
-# restart NODE... begins with the nodes that are not ready, such as one whose last restart has failed. To stop another
-# node while that one is down could cost the quorum.
-restart() {
-	ready='' unready=''
-	for id; do
+# probe_nodes NODE... lists the cluster's nodes that are $ready, and those that are $stopped. Only systemd's exit code 3
+# proves the latter: a node may vote although its health check fails. ssh need not reach the nodes that are not named.
+probe_nodes() {
+	ready='' stopped=''
+	# shellcheck disable=SC2016 # the host expands it
+	probe='holdfast healthcheck --ready >/dev/null 2>&1 && exit; $sudo systemctl is-active --quiet holdfast && exit 1'
+	for id in $node_ids; do
 		find_node "$id"
 		code=0
-		remote "$node_host" 'holdfast healthcheck --ready >/dev/null 2>&1' </dev/null || code=$?
+		remote "$node_host" "$probe" </dev/null || code=$?
 		case $code in
 		0) ready="$ready $id" ;;
-		255) step_failed "$code" "restart $id" ;;
-		*) unready="$unready $id" ;;
+		3) stopped="$stopped $id" ;;
+		255) if contains "$id" "$*"; then step_failed "$code" "restart $id"; fi ;;
 		esac
 	done
-	for id in $unready $ready; do
-		restart_node "$id"
+}
+
+# warn_of_outage ID leaves time for Ctrl-C if too few other nodes are $ready for a quorum. It does not refuse, because
+# a recovery restarts such a node on purpose.
+warn_of_outage() {
+	total=1 remaining=0 absent=''
+	for other in $node_ids; do
+		[ "$other" != "$1" ] || continue
+		total=$((total + 1))
+		if contains "$other" "$ready"; then remaining=$((remaining + 1)); else absent="$absent $other"; fi
 	done
+	[ "$remaining" -le $((total / 2)) ] || return 0
+	[ -n "$absent" ] || return 0 # a cluster of one or two has no better moment
+
+	if [ -n "$ready" ]; then
+		warn "warning: restarting $1 takes the quorum away, so jobs may be stopped (not ready or not reached:$absent)"
+	else
+		warn "warning: no node is ready, and $1 needs a quorum to become ready after its restart"
+	fi
+	if [ -n "$stopped" ]; then
+		warn "unless you are following a recovery procedure, first run: $0 start$stopped"
+	fi
+	warn "continuing in $warning_seconds seconds; press Ctrl-C to leave $1 running"
+	sleep "$warning_seconds"
+}
+
+# restart NODE... begins with the stopped nodes, and starts them all before it waits, because they may need each other
+# for a quorum. Next come those that are not ready: to stop a working node before them could cost the quorum.
+restart() {
+	probe_nodes "$@"
+	started=''
+	for id; do
+		contains "$id" "$stopped" || continue
+		say "starting $id, which is not running"
+		restart_service "$id"
+		started="$started $id"
+	done
+	for id in $started; do
+		await_ready "$id"
+	done
+	[ -z "$started" ] || probe_nodes "$@"
+
+	first='' last=''
+	for id; do
+		if contains "$id" "$started"; then continue; fi
+		if contains "$id" "$ready"; then last="$last $id"; else first="$first $id"; fi
+	done
+	for id in $first $last; do
+		warn_of_outage "$id"
+		say "restarting $id"
+		restart_service "$id"
+		await_ready "$id"
+		# The other nodes may have been waiting for this one.
+		contains "$id" "$ready" || probe_nodes "$@"
+	done
+}
+
+need_holdfast() {
+	command -v holdfast >/dev/null || fail 69 "holdfast is not in PATH on this machine: install it"
 }
 
 # status NODE DIRECTORY [FLAG...] asks one node with the certificate in a directory. It trusts only the node's current
@@ -247,11 +326,59 @@ status() {
 		--tls-ca "$dir/nodes/$node/cert.pem" --tls-cert "$credentials/cert.pem" --tls-key "$credentials/key.pem" "$@"
 }
 
-check_node() {
-	command -v holdfast >/dev/null || fail 69 "holdfast is not in PATH on this machine: install it"
+check_credentials() {
+	need_holdfast
 	retry status "$1" "$dir/nodes/$1" --expect-access "$dir/access.yaml" ||
 		fail $? "check $1: it is down, has no leader or lacks its current files; see above, and push or start it"
+}
+
+# issue_trial ID DIRECTORY writes a short-lived certificate of the current CA with a node's identity.
+issue_trial() {
+	certs=$(CDPATH='' cd -- "$dir/certs" && pwd) &&
+		mkdir "$2/certs" &&
+		ln -s "$certs/ca.pem" "$certs/ca-key.pem" "$2/certs" &&
+		holdfast certs "$2/certs" --clients "$1" --life 1h >/dev/null &&
+		mv "$2/certs/$1.pem" "$2/cert.pem" &&
+		mv "$2/certs/$1-key.pem" "$2/key.pem"
+}
+
+# check_new_ca ID shows that the running node accepts certificates of a new CA, before any client depends on that.
+# It runs in a subshell, whose end deletes the key.
+check_new_ca() (
+	trial=$(mktemp -d)
+	trap 'rm -rf "$trial"' EXIT
+	trap 'exit 1' HUP INT PIPE TERM
+	if issue_trial "$1" "$trial"; then
+		retry status "$1" "$trial" ||
+			fail $? "check $1: it does not accept the current CA; run \"$0 push\" before you reissue any certificate"
+		say "$1 trusts the current CA"
+	else
+		warn "warning: cannot check that $1 trusts the current CA, because that needs $dir/certs/ca-key.pem"
+	fi
+)
+
+# settings reads a holdfast.yaml, and prints each setting once, without comments, quotes and spaces.
+settings() { sed 's/[[:space:]]#.*//' | grep '^[[:alpha:]]' | tr -d "\"' \t\r" | LC_ALL=C sort -u; }
+
+# compare_settings ID only warns, because a host's file may have edits, and "check" must also work without ssh.
+compare_settings() {
+	find_node "$1"
+	if ! installed=$(remote "$node_host" 'cat /etc/holdfast/holdfast.yaml' -oBatchMode=yes </dev/null); then
+		warn "warning: cannot read the settings of $1 over ssh, so they were not compared"
+		return
+	fi
+	both=$(say "$installed" | settings && settings <"$dir/nodes/$1/holdfast.yaml")
+	differing=$(say "$both" | LC_ALL=C sort | uniq -u | awk -F: '!seen[$1]++ { printf " %s", $1 }')
+	[ -n "$differing" ] || return 0
+	warn "warning: settings of $1 were not pushed, or were edited on its host:$differing; push and restart to apply new ones"
+}
+
+check_node() {
+	check_credentials "$1"
 	say "$1 uses its current certificate and rules"
+	# Without an old CA, the current one has issued the certificate that the node has just accepted.
+	[ ! -e "$dir/certs/old-ca.pem" ] || check_new_ca "$1"
+	compare_settings "$1"
 }
 
 # refuses NODE DIRECTORY
@@ -267,11 +394,41 @@ refused() {
 	fi
 	for id in $node_ids; do
 		# A node with another certificate of its own would also cause exit code 77, so rule that out first.
-		check_node "$id" >/dev/null
+		check_credentials "$id"
 		retry refuses "$id" "$1" ||
 			fail 1 "cannot confirm that $id refuses $1/cert.pem; if it answers above, revoke that certificate or its CA, and push"
 		say "$id refuses the certificate in $1"
 	done
+}
+
+# on NODE WORD... never prompts, because a drill cannot wait for a password while a node is down.
+on() {
+	find_node "$1"
+	shift
+	words=''
+	for word; do
+		words="$words $(quote "$word")"
+	done
+	remote "$node_host" "\$sudo$words" -oBatchMode=yes
+}
+
+# drill FLAG... uses the first node's certificate, because the cluster need not have a client that may do everything.
+drill() {
+	need_holdfast
+	targets='' admins=''
+	for id in $node_ids; do
+		on "$id" systemctl is-active --quiet holdfast </dev/null ||
+			fail 69 "no node was touched: the drill needs $id running, and ssh and sudo without a prompt on $node_host"
+		targets="$targets,$id=$node_client"
+		admins="$admins,$node_admin"
+	done
+	credentials=$dir/nodes/${node_ids%% *}
+	systemctl="sh $(quote "$self") on {node} systemctl"
+	unset HOLDFAST_SECRET_FILE
+	exec holdfast drill --production --rounds 1 \
+		--cluster-name "$cluster" --nodes "${targets#,}" --admin-endpoints "${admins#,}" \
+		--tls-ca "$credentials/ca.pem" --tls-cert "$credentials/cert.pem" --tls-key "$credentials/key.pem" \
+		--stop-cmd "$systemctl kill -s {signal} holdfast" --start-cmd "$systemctl start holdfast" "$@"
 }
 
 # add_name WORD KNOWN appends a word of the command line to $names, so that all are checked before any host changes.
@@ -327,6 +484,7 @@ node_ids=$(say "$nodes" | awk 'NF { printf "%s ", $1 }')
 names='' new_host='' owner='' install_flags=''
 
 for word; do
+	[ "$1" != on ] || break # the flags belong to the host's command
 	case $word in -h | --help) set -- help ;; esac
 done
 if [ $# = 0 ]; then
@@ -357,9 +515,15 @@ start | restart | check)
 		done
 	fi
 	;;
-refused)
+refused | drill)
 	check_sources
-	refused "$@"
+	"$action" "$@"
 	;;
-*) fail 64 "unknown command \"$action\": use push, start, restart, check or refused; see $0 --help" ;;
+on)
+	# No check_sources: a drill must be able to start a node again, even if someone edits cluster.yaml meanwhile.
+	[ $# -ge 2 ] || fail 64 "on needs a node and a command, as in: $0 on ${node_ids%% *} systemctl status holdfast"
+	add_name "$1" "$node_ids"
+	on "$@"
+	;;
+*) fail 64 "unknown command \"$action\": use push, start, restart, check, refused, drill or on; see $0 --help" ;;
 esac

@@ -47,7 +47,7 @@ func isUnedited(path string) bool {
 func renderScript(p plan, sources []byte) []byte {
 	nodes := "\n"
 	for _, n := range p.nodes {
-		nodes += fmt.Sprintf("%s %s %s\n", n.id, n.host, n.addr(connect.AdminPort))
+		nodes += fmt.Sprintf("%s %s %s %s\n", n.id, n.host, n.addr(connect.AdminPort), n.addr(connect.ClientPort))
 	}
 	values := strings.NewReplacer(
 		"'@CLUSTER@'", cli.ShellQuote(p.name),
@@ -66,6 +66,15 @@ func updateScript(env *cli.Env, dir string, p plan) (wrote bool) {
 		env.Warnf("warning: %v", err)
 	}
 	return wrote
+}
+
+// currentScript returns the path by which a shell runs the script that setup has last written.
+func currentScript(dir string) string {
+	path := filepath.Clean(dir) + "/" + scriptFile // Join would drop the "./" that a shell needs
+	if !missing(path + pendingSuffix) {
+		return path + pendingSuffix
+	}
+	return path
 }
 
 // writeScript replaces only a script that setup has written. Beside any other file, it leaves the new version.

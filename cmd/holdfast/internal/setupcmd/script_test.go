@@ -26,12 +26,15 @@ log() {
 // scriptTools stand in for the programs that the script calls, here and on the hosts. TestSecuredSetup runs the script
 // with OpenSSH and real nodes.
 var scriptTools = map[string]string{
-	"ssh": `shift 2; log ssh "$1"; export HOST="$1"; shift
+	"ssh": `if [ "$1" = -G ]; then echo "${SSH_CONFIG-connecttimeout none}"; exit; fi
+while [ "$1" != -- ]; do [ -z "${SSH_CONFIG-}" ] || log "$1"; shift; done
+shift; log ssh "$1"; export HOST="$1"; shift
 [ "$(printf %s "$*" | wc -l)" -eq 0 ] # as with csh for a login shell
 cd "$SITE/host"; TMPDIR="$PWD/${HOST_TMP:-my tmp}" exec sh -c "$*"`,
 	"id":        `echo "${HOST_UID:-0}"`,
-	"sudo":      `log sudo; exec "$@"`,
-	"systemctl": `log systemctl "$@"`,
+	"sudo":      `log sudo; PATH=${SECURE_PATH:-$PATH}; exec "$@"`,
+	"systemctl": `[ "$1" = is-active ] || log systemctl "$@"`,
+	"cat":       `[ "$1" != /etc/holdfast/holdfast.yaml ] || set -- "$SITE/installed.yaml"; command -p cat "$@"`,
 	"sleep":     ``,
 	"seq":       `[ -n "${DELAY-}" ] || set -- 3; command -p seq "$@"`, // a node that stays unready needs few attempts
 	"holdfast": `case $1 in
@@ -42,6 +45,11 @@ install)
 status)
 	log status "$3" "$5" "${HOLDFAST_SECRET_FILE-}${9%/*}"
 	case $9 in old/*) exit "${OLD:-77}" ;; esac ;;
+drill)
+	log drill; echo "${HOLDFAST_SECRET_FILE-}$*"
+	echo >>"$EDIT"
+	while [ "$1" != --stop-cmd ]; do shift; done
+	sh -c "$(echo "$2 && $4" | sed 's/{node}/n2/g; s/{signal}/KILL/')" ;;
 healthcheck)
 	log "$@"
 	if [ -n "${DELAY-}" ] && [ "$(wc -l <"$SITE/calls")" -lt "$DELAY" ]; then echo "100% delayed" >&2; exit 1; fi
@@ -61,7 +69,7 @@ func newScriptSite(t *testing.T) site {
 	for name, text := range scriptTools {
 		s.check(os.WriteFile("bin/"+name, []byte(toolHeader+text+"\n"), 0o755))
 	}
-	s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=[fd00::2],n3=c.test:8421 --clients billing,reports", "")
+	s.setup(0, "--cluster-name prod --peers n1=10.0.0.1,n2=[fd00::2],n3=c.test:8421 --clients billing,reports", script+" start")
 	s.check(os.WriteFile("prod/client-hosts", []byte("# ours\r\nbilling  app@web1 # first\r\n\r\nbilling web2"), 0o600))
 	return s
 }
@@ -87,7 +95,8 @@ func TestScriptCommands(t *testing.T) {
 		n1, n2, n3 = "ssh 10.0.0.1, ", "ssh fd00::2, ", "ssh c.test, "
 		billing    = "ssh app@web1, install, ssh web2, install"
 		enable     = "systemctl enable --now holdfast"
-		restart    = "systemctl restart holdfast, healthcheck --ready"
+		restart    = "systemctl restart holdfast, "
+		ready      = "healthcheck --ready"
 		probe      = "healthcheck --ready, "
 		probeAll   = n1 + probe + n2 + probe + n3 + probe
 		ask1       = "status prod 10.0.0.1:7422 "
@@ -108,10 +117,17 @@ func TestScriptCommands(t *testing.T) {
 		{"", "push billing n2", 0, "", billing + ", " + n2 + "install"},
 		{"HOST_UID=5", "start n1", 0, "", n1 + "sudo, install, " + n1 + "sudo, " + enable},
 		{"", `push --allow-revoked n1 --user="it's \$(a) *"`, 0, "", n1 + "install --allow-revoked --user it's $(a) *"},
-		{"", "restart n3 n1", 0, "", n3 + probe + n1 + probe + n3 + restart + ", " + n1 + restart},
-		{"DELAY=130", "restart n1", 0, "n1\n(100% delayed\n){4}n1 is ready", n1 + probe + n1 + restart},
-		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + check2 + ", " + check3},
+		{"", "restart n3 n1", 0, "", probeAll + n3 + restart + n3 + probe + n1 + restart + n1 + ready},
+		{"DELAY=130", "restart n1", 0, "n1\n(100% delayed\n){4}n1 is ready", probeAll + n1 + restart + n1 + probe + strings.TrimSuffix(probeAll, ", ")},
+		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + n1 + check2 + ", " + n2 + check3 + ", ssh c.test"},
 		{"", "refused old", 0, "", strings.Join([]string{check1, ask1 + "old", check2, ask2 + "old", check3, ask3 + "old"}, ", ")},
+		{"HOST_UID=5", `on n3 systemctl -h "it's \$(a) *"`, 0, "", n3 + "sudo, systemctl -h it's $(a) *"},
+		{"echo rules |", "on n1 cat -", 0, "^rules\n$", "ssh 10.0.0.1"},
+
+		// The user's configuration of ssh has priority.
+		{"SSH_CONFIG='connecttimeout none'", "push n1", 0, "", "-T, -oConnectTimeout=10, " + n1 + "install"},
+		{"SSH_CONFIG='connecttimeout 60'", "push n1", 0, "", "-T, " + n1 + "install"},
+		{"SSH_CONFIG='proxyjump bastion'", "push n1", 0, "", "-T, " + n1 + "install"},
 
 		// Nothing follows a failure.
 		{"FAIL='ssh fd*' CODE=255", "push", 255, "push n2 to fd00::2: ssh failed", n1 + "install, ssh fd00::2"},
@@ -120,12 +136,14 @@ func TestScriptCommands(t *testing.T) {
 		{"HOST_TMP=missing", "push", 1, "", "ssh 10.0.0.1"},
 		{"FAIL='systemctl*'", "start", 1, "start n1: failed", n1 + "install, " + n1 + enable},
 		{"FAIL='systemctl*'", "restart", 1, "", probeAll + n1 + "systemctl restart holdfast"},
-		{"FAIL='health*'", "restart", 1, "restart n1: failed", probeAll + n1 + restart},
-		{"FAIL='*/n2' CODE=69", "check", 69, "check n2: ", check1 + ", " + check2},
+		{"FAIL='health*'", "restart", 1, "restart n1: failed", probeAll + n1 + restart + n1 + ready},
+		{"FAIL='*/n2' CODE=69", "check", 69, "check n2: ", check1 + ", " + n1 + check2},
+		{"FAIL='ssh c.test' CODE=255", "drill", 69, "no node was touched", n1 + n2 + "ssh c.test"},
+		{"FAIL=drill CODE=77", "drill", 77, "", n1 + n2 + n3 + "drill"},
 		{"OLD=69", "refused old", 1, "cannot confirm that n1", check1 + ", " + ask1 + "old"},
 
 		// No working node is stopped while another is down.
-		{"UNREADY=fd00::2", "restart", 1, "restart n2: failed", probeAll + n2 + restart},
+		{"UNREADY=fd00::2", "restart", 1, "restart n2: failed", probeAll + n2 + restart + n2 + ready},
 		{"FAIL='ssh c.test' CODE=255", "restart", 255, "restart n3: ssh failed", n1 + probe + n2 + probe + "ssh c.test"},
 
 		// No host is contacted unless all arguments are valid.
@@ -145,12 +163,47 @@ func TestScriptCommands(t *testing.T) {
 		{"", "push n1 --to dir", 64, "no flag --to", ""},
 		{"", "restart n1 billing", 64, "unknown name", ""},
 		{"", "restart ''", 64, "unknown name", ""},
+		{"", "on n1", 64, "needs a node and a command", ""},
+		{"", "on billing true", 64, "unknown name", ""},
 		{"", "refused missing", 64, "cannot read", ""},
 	} {
 		s.shell(c.code, c.env+" "+script+" "+c.args, c.output, c.calls)
 		if c.code == 0 || c.code == 255 {
 			s.shell(c.code, c.env+" bash "+script+" "+c.args, c.output, c.calls)
 		}
+	}
+}
+
+// The drill's commands must work from any path, and after an edit of the sources.
+func TestScriptDrill(t *testing.T) {
+	s := newScriptSite(t)
+	s.shell(0, `mv prod "it's p"; EDIT="it's p/cluster.yaml" HOLDFAST_SECRET_FILE=other "it's p/cluster.sh" drill --rounds 2`,
+		`^drill --production .* prod --nodes n1=10.0.0.1:7420,n2=\[fd00::2\]:7420,n3=c.test:8420 .*,c.test:8422 .* --rounds 2\n$`,
+		"ssh 10.0.0.1, ssh fd00::2, ssh c.test, drill, "+
+			"ssh fd00::2, systemctl kill -s KILL holdfast, ssh fd00::2, systemctl start holdfast")
+}
+
+func TestScriptFindsTheProgramOutsideSecurePath(t *testing.T) {
+	s := newScriptSite(t)
+	s.check(os.MkdirAll("usr/local/bin", 0o755))
+	s.check(os.Rename("bin/holdfast", "usr/local/bin/holdfast"))
+	s.shell(0, `ln -s "$(command -v find)" bin; HOST_UID=5 SECURE_PATH=$SITE/bin PATH=$SITE/usr/local/bin:$PATH `+script+" push n1",
+		"", "ssh 10.0.0.1, sudo, install")
+}
+
+func TestScriptComparesSettings(t *testing.T) {
+	s := newScriptSite(t)
+	const calls = "status prod 10.0.0.1:7422 prod/nodes/n1, ssh 10.0.0.1"
+	s.shell(0, "FAIL='ssh*' CODE=255 "+script+" check n1", "not compared", calls)
+
+	current := s.read("prod/nodes/n1/holdfast.yaml")
+	for installed, want := range map[string]string{
+		strings.NewReplacer(`"`, "'", "\n", " # mine\r\n").Replace(current): "and rules\n$",
+		strings.Replace(current, "/var/lib", "/srv", 1):                     "not pushed.*: data-dir;",
+		strings.Replace(current, "peers", "#", 1) + "max-lease: 1h":         "not pushed.*: max-lease peers;",
+	} {
+		s.check(os.WriteFile("installed.yaml", []byte(installed), 0o600))
+		s.shell(0, script+" check n1", want, calls)
 	}
 }
 
@@ -205,7 +258,7 @@ func TestScriptRefusesChangedSources(t *testing.T) {
 
 	// The script that is kept for its edits must not send a key to a node's former host.
 	s.edit(script, `\z`, "# mine\n")
-	s.setup(0, "--peers n1=10.0.0.8 --reissue n1", "kept your")
+	s.setup(0, "--peers n1=10.0.0.8 --reissue n1", "(?s)kept your.*"+script+pendingSuffix+" push")
 	s.shell(78, script+" push n1", "has changed", "")
 	s.shell(0, script+pendingSuffix+" push n1", "", "ssh 10.0.0.8, install")
 }
@@ -213,7 +266,7 @@ func TestScriptRefusesChangedSources(t *testing.T) {
 func TestSetupReplacesOnlyItsOwnScript(t *testing.T) {
 	onEachSite(t, func(s site) {
 		s.setup(0, "", "")
-		s.has(script, `\nn3 10.0.0.3 10.0.0.3:7422\n`)
+		s.has(script, `\nn3 10.0.0.3 10.0.0.3:7422 10.0.0.3:7420\n`)
 		s.setup(0, "", "^nothing has changed")
 		generated := s.read(script)
 

@@ -170,7 +170,8 @@ func writeBundles(env *cli.Env, dir string, p plan, store keyStore, configs map[
 		env.Warnf("wrote %s, which can install the directories over ssh", filepath.Join(dir, scriptFile))
 	}
 	if anyChanged {
-		summary = `copy each of these directories to its host, and run "holdfast install DIR" there as root`
+		summary = fmt.Sprintf(`install these directories with "%s push", and start new nodes with "%[1]s start"; `+
+			`or copy each to its host, and run "holdfast install DIR" there as root`, quote(currentScript(dir)))
 	}
 	if len(incomplete) > 0 {
 		return exit.Configf("not up to date: %s; resolve the warnings above, and run \"holdfast setup\" again without flags", strings.Join(incomplete, ", "))
