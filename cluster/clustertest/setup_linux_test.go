@@ -62,13 +62,20 @@ func (p procedure) example(t *testing.T) string {
 	if len(blocks) != 1 {
 		t.Fatalf("%q in %s has %d examples, want 1", p.heading, p.page, len(blocks))
 	}
+	// A YAML example shows how the settings at the end of cluster.yaml look after the reader's edit.
+	edited := regexp.MustCompile("(?s)```yaml\n(settings:.*?)```").FindStringSubmatch(section(t, p.page, p.heading))
+	if edited != nil {
+		return "sed -i '/^settings:/,$d' prod/cluster.yaml; cat >>prod/cluster.yaml <<EOF\n" + edited[1] + "EOF\n" + blocks[0]
+	}
 	return blocks[0]
 }
 
 // setupProcedures are in an order in which each builds on the ones before it.
 var setupProcedures = []procedure{
 	{"setup.md", "Write the files", "cp -r prod/clients/ops outdated"},
-	{"setup.md", "Start the nodes", `
+	{"setup.md", "Start the nodes", ""},
+	{"setup.md", "Prevent a second cluster", `
+grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml
 console 10.0.0.1 'sed -i "s/^# http-addr/http-addr/" /etc/holdfast/holdfast.yaml
 	echo "max-sessions: 999" >>/etc/holdfast/holdfast.yaml'`},
 	{"setup.md", "Connect a client", `
@@ -86,7 +93,7 @@ laptop/prod/cluster.sh push 2>&1 | grep 'nothing was installed'
 for old in "--tls-cert leaked/cert.pem --tls-key leaked/key.pem" "--secret-file leaked/secret"; do
 	until [ $(holdfast status $old | grep -c refused) = 3 ]; do sleep 0.2; done
 done`},
-	{"setup.md", "Change the nodes' settings", ""},
+	{"setup.md", "Change the nodes' settings", "grep join-only 10.0.0.3/etc/holdfast/holdfast.yaml"},
 	{"security.md", "Rotate certificates", `
 holdfast leader transfer n3
 console 10.0.0.3 'ip addr flush dev eth0; ip addr add 10.0.0.7/24 dev eth0'; mv 10.0.0.3 10.0.0.7`},
