@@ -237,7 +237,6 @@ cp -r prod/clients/billing new; cp prod/access.yaml prod/certs/n1.pem .`)
 	for _, c := range checks {
 		h.expect(c.before, "", c.script)
 	}
-	const impatient = `mkdir -p impatient; ln -sf /bin/true impatient/sleep; PATH=$PWD/impatient:$PATH `
 	h.expect(77, "check n1: ", impatient+"prod/cluster.sh refused old")
 
 	// The directories also work without the script.
