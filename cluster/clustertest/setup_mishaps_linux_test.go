@@ -14,8 +14,6 @@ func TestScriptAfterMishaps(t *testing.T) {
 		return
 	}
 	h := startRecoveryHosts(t)
-	h.expect(0, "passed", "HOLDFAST_CLUSTER_NAME=other prod/cluster.sh drill --scenarios kill-follower --allow 1m")
-
 	h.on("10.0.0.2", 0, "", crash)
 	h.on("10.0.0.3", 0, "", crash)
 	h.expect(0, "n2 is ready\nn3 is ready\nrestarting n1\nn1 is ready\n", "prod/cluster.sh restart")
@@ -31,5 +29,8 @@ func TestScriptAfterMishaps(t *testing.T) {
 	h.expect(0, "cannot check that n3 trusts", "mv prod/certs/ca-key.pem .; "+check+"n3")
 	h.expect(0, "", "rmdir trials") // no key is left
 
-	h.expect(75, "", asOps+"holdfast acquire long --wait 0")
+	// The lock has survived. If it stayed held, the drill would wait to see whether it expires.
+	h.expect(0, "", asOps+"holdfast release long $(jq -r .token grant)")
+	h.expect(0, "", "cp prod/nodes/n2/ca.pem 10.0.0.2/etc/holdfast; prod/cluster.sh push")
+	h.expect(0, "passed", "HOLDFAST_CLUSTER_NAME=other prod/cluster.sh drill --scenarios kill-follower --allow 1m")
 }
