@@ -244,14 +244,14 @@ probe_nodes() {
 	ready='' stopped=''
 	# shellcheck disable=SC2016 # the host expands it
 	probe='holdfast healthcheck --ready >/dev/null 2>&1 && exit; $sudo systemctl is-active --quiet holdfast && exit 1'
-	for id in $node_ids; do
-		find_node "$id"
+	for probed in $node_ids; do
+		find_node "$probed"
 		code=0
 		remote "$node_host" "$probe" </dev/null || code=$?
 		case $code in
-		0) ready="$ready $id" ;;
-		3) stopped="$stopped $id" ;;
-		255) if contains "$id" "$*"; then step_failed "$code" "restart $id"; fi ;;
+		0) ready="$ready $probed" ;;
+		3) stopped="$stopped $probed" ;;
+		255) if contains "$probed" "$*"; then step_failed "$code" "restart $probed"; fi ;;
 		esac
 	done
 }
@@ -301,13 +301,15 @@ restart() {
 		if contains "$id" "$started"; then continue; fi
 		if contains "$id" "$ready"; then last="$last $id"; else first="$first $id"; fi
 	done
+	previous=''
 	for id in $first $last; do
+		# A restart can take minutes, in which other nodes may have failed or become ready.
+		[ -z "$previous" ] || probe_nodes "$@"
 		warn_of_outage "$id"
 		say "restarting $id"
 		restart_service "$id"
 		await_ready "$id"
-		# The other nodes may have been waiting for this one.
-		contains "$id" "$ready" || probe_nodes "$@"
+		previous=$id
 	done
 }
 

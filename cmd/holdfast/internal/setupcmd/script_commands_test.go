@@ -36,8 +36,8 @@ func TestScriptCommands(t *testing.T) {
 		{"", "push billing n2", 0, "", billing + ", " + n2 + "install"},
 		{"HOST_UID=5", "start n1", 0, "", n1 + "sudo, install, " + n1 + "sudo, " + enable},
 		{"", `push --allow-revoked n1 --user="it's \$(a) *"`, 0, "", n1 + "install --allow-revoked --user it's $(a) *"},
-		{"", "restart n3 n1", 0, "", probeAll + n3 + restart + n3 + probe + n1 + restart + n1 + ready},
-		{"DELAY=130", "restart n1", 0, "n1\n(100% delayed\n){4}n1 is ready", probeAll + n1 + restart + n1 + probe + strings.TrimSuffix(probeAll, ", ")},
+		{"", "restart n3 n1", 0, "", probeAll + n3 + restart + n3 + probe + probeAll + n1 + restart + n1 + ready},
+		{"DELAY=130", "restart n1", 0, "n1\n(100% delayed\n){4}n1 is ready", probeAll + n1 + restart + n1 + ready},
 		{"HOLDFAST_SECRET_FILE=other", "check", 0, "", check1 + ", " + n1 + check2 + ", " + n2 + check3 + ", ssh c.test"},
 		{"", "refused old", 0, "", strings.Join([]string{check1, ask1 + "old", check2, ask2 + "old", check3, ask3 + "old"}, ", ")},
 		{"HOST_UID=5", `on n3 systemctl -h "it's \$(a) *"`, 0, "", n3 + "sudo, systemctl -h it's $(a) *"},
@@ -102,7 +102,7 @@ shift $(($# - 2)); export HOST="$1"
 eval "exec $2"`,
 	"systemctl": `case $1 in
 is-active) [ -e "up/$HOST" ] || exit 3 ;;
-restart) log "$HOST"; : >"up/$HOST" ;;
+restart) log "$HOST"; : >"up/$HOST"; eval "${MEANWHILE-}" ;;
 esac`,
 	"holdfast": `[ -e "up/$HOST" ] && [ ! -s "up/$HOST" ] || exit 69
 set -- up/*; [ $# -gt $((SIZE / 2)) ]`,
@@ -131,6 +131,10 @@ func TestScriptRestartKeepsTheQuorum(t *testing.T) {
 		{"stopped up up up", "", "n2", 0, "n2 takes the quorum", "pause, n2"},
 		{"stopped up up", "FAIL=pause CODE=130", "n2", 130, "Ctrl-C", "pause"},
 		{"up stopped stopped", "", "n1", 1, "(?s)no node is ready.*start n2 n3\n", "pause, n1"},
+
+		// Another node fails during a restart.
+		{"up up up", "MEANWHILE='rm -f up/n3'", "n1 n2", 0, "n2 takes the quorum", "n1, pause, n2"},
+		{"up up up", "MEANWHILE='touch dead/n3'", "", 255, "restart n3: ssh failed", "n1"},
 
 		// A warning would not help.
 		{"stopped up up", "", "n2 n1", 0, "", "n1, n2"},
