@@ -157,7 +157,7 @@ func install(ctx context.Context, env *cli.Env, from, to, owner string, allowRev
 		return err
 	}
 	if s.isNode {
-		if err := checkOutcome(ctx, env, b, s.files, owner, isUpdate); err != nil {
+		if err := checkOutcome(ctx, env, b, s.files, owner); err != nil {
 			return err
 		}
 	}

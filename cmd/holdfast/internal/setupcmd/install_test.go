@@ -2,8 +2,10 @@ package setupcmd
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/holdfast-lock/holdfast/cmd/holdfast/internal/cli"
@@ -47,6 +49,42 @@ func TestInstallChecksBeforeItWrites(t *testing.T) {
 	configure("", "--revoke billing")
 	s.run(78, install, "installed n1, but it cannot start.*max-laese")
 	s.has("etc/access.yaml", "\n"+revokedSection)
+}
+
+// An operator who gave up on a configuration of their own needs the new version to replace it.
+func TestFirstInstallOverABrokenConfiguration(t *testing.T) {
+	s := newScriptSite(t)
+	s.check(os.Mkdir("etc", 0o755))
+	s.check(os.WriteFile("etc/holdfast.yaml", []byte("node-id: n1\naccess-file: /absent/rules\n"), 0o644))
+	install := fmt.Sprint("install prod/nodes/n1 --to etc --user ", os.Getuid())
+	s.run(78, install, "move it over yours")
+	s.check(os.Rename("etc/holdfast.yaml"+pendingSuffix, "etc/holdfast.yaml"))
+	s.run(0, install, "installed n1")
+}
+
+// keyCopyWatcher is an output that records the temporary copies of the key at the time of each write.
+type keyCopyWatcher struct {
+	writes int
+	copies []string
+}
+
+func (w *keyCopyWatcher) Write(text []byte) (int, error) {
+	copies, err := filepath.Glob("etc/*/" + keyFile)
+	w.copies = append(w.copies, copies...)
+	w.writes++
+	return len(text), err
+}
+
+// Once ssh is gone, any output ends the process with SIGPIPE, and nothing is cleaned up.
+func TestInstallPrintsNothingWhileTheKeyIsStaged(t *testing.T) {
+	s := newScriptSite(t)
+	s.edit("prod/nodes/n1/holdfast.yaml", "0.0.0.0:7420", "127.0.0.1:7420")
+	var stderr keyCopyWatcher
+	env := cli.New(nil, nil, io.Discard, &stderr)
+	s.check(install(t.Context(), env, "prod/nodes/n1", "etc", fmt.Sprint(os.Getuid()), false))
+	if stderr.writes == 0 || len(stderr.copies) > 0 {
+		t.Errorf("got %d warnings beside the copies %q, want a warning and no copy", stderr.writes, stderr.copies)
+	}
 }
 
 func TestLookupOwner(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 // checkOutcome checks the configuration that a node would have after an update, including the edits on its host, and
 // prints the warnings. It changes no installed file.
-func checkOutcome(ctx context.Context, env *cli.Env, b bundle, files map[string][]byte, owner string, isUpdate bool) error {
+func checkOutcome(ctx context.Context, env *cli.Env, b bundle, files map[string][]byte, owner string) error {
 	if err := makeDir(b.dir, b.dirMode); err != nil {
 		return err
 	}
@@ -32,6 +32,10 @@ func checkOutcome(ctx context.Context, env *cli.Env, b bundle, files map[string]
 
 	config := filepath.Join(b.dir, configFile)
 	warnings, problem := servecmd.CheckFile(ctx, config, owner, staged)
+	// Delete the key's copy before any output: if ssh is gone, SIGPIPE ends the process without the deferred call.
+	if err := os.RemoveAll(staging); err != nil {
+		return err
+	}
 	for _, w := range warnings {
 		env.Warnf("warning: %s", w)
 	}
@@ -40,7 +44,7 @@ func checkOutcome(ctx context.Context, env *cli.Env, b bundle, files map[string]
 	}
 	// If the installed configuration is broken too, a refusal saves nothing. It would keep a revocation from the
 	// running node, and withhold the new versions with which the operator resolves a conflict.
-	if _, err := servecmd.CheckFile(ctx, config, owner, nil); isUpdate && err != nil {
+	if _, err := servecmd.CheckFile(ctx, config, owner, nil); err != nil && !missing(config) {
 		return nil
 	}
 	return exit.Configf("nothing was installed, because the node could not start: %s; correct that on this host or in %s",
