@@ -67,8 +67,8 @@ func startHAProxy(t *testing.T, program string, c *clustertest.Cluster) (clients
 	if out, err := exec.Command(program, "-c", "-f", path).CombinedOutput(); err != nil || strings.Contains(string(out), "WARNING") {
 		t.Fatalf("check the configuration: %v\n%s", err, out)
 	}
-	// The configuration must fit 20,000 descriptors. On a machine that allows fewer, -n overrides it.
-	const limited = `ulimit -n 20000 || fewer='-n 100'; exec "$0" -db $fewer -f "$1"`
+	// The configuration must start with 20,000 descriptors, or fewer if the machine does not allow that many.
+	const limited = `ulimit -n 20000; exec "$0" -db -f "$1"`
 	clustertest.StartProcess(t, nil, "sh", "-c", limited, program, path)
 	return clients, api
 }
