@@ -35,7 +35,7 @@ func RejectionWarnings(list []Rejection) (warnings []string) {
 	}
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		slices.Sort(nodes[what])
-		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so the previous ones still apply: "+
+		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so they are not fully in effect: "+
 			"see the cause in the node's log, and correct the files before it restarts or, if they are valid, finish the node's upgrade",
 			what, strings.Join(slices.Compact(nodes[what]), ", ")))
 	}
