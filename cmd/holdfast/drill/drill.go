@@ -25,6 +25,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/holdfast-lock/holdfast/internal/escape"
@@ -81,6 +82,9 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err := r.checkTarget(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.holders.refill(ctx); err != nil {
+		return nil, fmt.Errorf("the drill must be able to acquire keys under %s: %w", keyPrefix, err)
+	}
 	rep := &Report{Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, OK: true, allow: cfg.Allow, options: cfg.options()}
 	cfg.printf("%s", rep.Tested())
 	held := r.otherGrants(ctx)
@@ -90,6 +94,9 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	}
 
 	err = r.runAll(ctx, list, rep)
+	if rest := cfg.Scenarios[len(rep.Scenarios):]; len(rest) > 0 {
+		cfg.printf("the drill stopped early, and did not run %s", strings.Join(rest, ", "))
+	}
 	rep.skipped = cfg.skipped(rep.Scenarios)
 	if cfg.Production {
 		rep.others = r.countExpiries(ctx, held, rep.Started)

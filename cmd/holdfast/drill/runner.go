@@ -128,6 +128,9 @@ func (t *trial) runRound(ctx context.Context, number int) error {
 		err = settle(ctx)
 	}
 	if err == nil {
+		err = t.awaitSafeFailover(ctx) // or the last round could pass with a node that never becomes ready
+	}
+	if err == nil {
 		_, err = t.waitHealthy(ctx) // a restarted node may lose contact with the leader while it catches up
 	}
 	if err != nil {

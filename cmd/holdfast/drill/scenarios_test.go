@@ -158,6 +158,9 @@ func TestProductionStopsAtFirstFailedRound(t *testing.T) {
 		})
 		_, _ = s.expect(Slow, "was not reached")
 		s.expectCommands("KILL start KILL start")
+		if !strings.Contains(s.output.String(), "did not run kill-leader") {
+			s.t.Error("the terminal does not name the scenario that was left out")
+		}
 	})
 }
 
@@ -186,5 +189,14 @@ func TestProductionChecksBeforeEachFault(t *testing.T) {
 		s.Nodes[0].Config.Admin.ReadyDelay = time.Hour
 		_, _ = s.expect(Unavailable, "a failover is not safe: n1 is not ready")
 		s.expectCommands("TERM start")
+	})
+}
+
+func TestProductionChecksAfterLastFault(t *testing.T) {
+	onSite(t, "kill-follower", func(s *site) {
+		s.cfg.Production = true
+		s.cfg.Patience = 2 * time.Second
+		s.after(sigKill, func(n *virtual.Node) { n.Config.Admin.ReadyDelay = time.Hour })
+		_, _ = s.expect(Unavailable, "is not ready")
 	})
 }
