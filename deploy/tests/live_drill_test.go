@@ -4,11 +4,8 @@ package tests
 
 import (
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
 // TestLiveDrill runs the manual's drill on a release with TLS, under a job. "make test-kubernetes" runs it.
@@ -18,22 +15,27 @@ func TestLiveDrill(t *testing.T) {
 		return
 	}
 	r := newLiveRelease(t, newLiveCluster(t))
-	r.step("install the last release with TLS", installLastRelease)
+	r.step("install with TLS", installForDrill)
 	r.step("deploy the application", deployApplication)
 	r.whileHeld("run a drill", runDrill)
 }
 
+// installForDrill installs the release of the application's example, with the drill's values.
+func installForDrill(r *liveRelease) {
+	r.run(r.commands(chartPage, "## TLS"))
+	out := r.run(r.commands(applicationPage, credentialsHeading, "locks-holdfast-nodes", "nodes-tls"))
+	r.set(r.edit(example(r.t, applicationPage, credentialsHeading, "yaml"),
+		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
+		"certManager: {enabled: true, createCA: true}", "secretName: nodes-tls"))
+	r.set("operator: {tlsSecretName: ops-tls}")
+	r.set(example(r.t, drillsPage, "### On Kubernetes", "yaml"))
+	installRelease(r)
+}
+
 func runDrill(r *liveRelease) {
-	const credentials = "export HOLDFAST_TLS_CA=certs/ca.pem HOLDFAST_TLS_CERT=certs/ops.pem HOLDFAST_TLS_KEY=certs/ops-key.pem\n"
-	base := testport.Reserve(r.t, 24)
-	script := r.commands(drillsPage, "### On Kubernetes", "--allow 2s", "--allow 20s")
-	script = regexp.MustCompile(`\b174\d\d\b`).ReplaceAllStringFunc(script, func(text string) string {
-		port, _ := strconv.Atoi(text)
-		return strconv.Itoa(base + port - 17420)
-	})
 	const pods = "kubectl -n locks get pods locks-holdfast-0 locks-holdfast-1 locks-holdfast-2 -o jsonpath='{.items[*].metadata.uid}'"
 	before := r.run(pods)
-	out := r.run(credentials + script)
+	out := r.run(r.commands(drillsPage, "### On Kubernetes", "--allow 500ms", "--allow 20s"))
 	if !strings.Contains(out, "; 0 expired during it") {
 		r.t.Fatal("the drill does not report that the application's grants have survived")
 	}
@@ -42,5 +44,6 @@ func runDrill(r *liveRelease) {
 			r.t.Fatalf("the drill has passed without replacing pod %s", uid)
 		}
 	}
-	r.checkCluster()
+	r.run(r.commands(drillsPage, "#### Fetch the report"))
+	r.run("grep '<title>Failover drill: passed' holdfast-drill.html")
 }
