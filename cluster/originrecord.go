@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-lock/holdfast/cluster/internal/logging"
 	"github.com/holdfast-lock/holdfast/cluster/internal/origin"
 	"github.com/holdfast-lock/holdfast/cluster/internal/storage"
 	"github.com/holdfast-lock/holdfast/internal/sleep"
@@ -73,7 +72,6 @@ func (r *originRecord) noteEpoch(epoch uint64) {
 
 // run saves each change, and calls askLeader after each Takeover, until ctx ends.
 func (r *originRecord) run(ctx context.Context, askLeader func(context.Context)) {
-	var warnings logging.Limiter
 	for {
 		select {
 		case <-ctx.Done():
@@ -81,8 +79,8 @@ func (r *originRecord) run(ctx context.Context, askLeader func(context.Context))
 		case <-r.newEpoch:
 			askLeader(ctx)
 		case <-r.unsaved:
-			if err := r.save(); err != nil { // the next merge tries again
-				warnings.Warn(r.log, "save", "cannot save the cluster's origin", "error", err)
+			if err := r.save(); err != nil {
+				return // the store has failed the node
 			}
 		}
 	}

@@ -25,13 +25,15 @@ type originDoc struct {
 // LoadOrigin returns the saved origin, or the zero value if there is none or it is unreadable.
 func (s *Store) LoadOrigin() (origin.Origin, error) { return readOrigin(s.dir, s.incarnation()) }
 
-// SaveOrigin durably replaces the saved origin. An error does not fail the store.
+// SaveOrigin durably replaces the saved origin. An error is a storage fault.
 func (s *Store) SaveOrigin(o origin.Origin) error {
 	raw, err := json.MarshalIndent(originDoc{Incarnation: s.incarnation(), Origin: o}, "", "  ")
 	if err != nil {
 		return err
 	}
-	return s.WriteFile(OriginFile, append(raw, '\n'))
+	return s.guard.run("write "+OriginFile, s.guard.timeout, func() error {
+		return writeFileAtomic(filepath.Join(s.dir, OriginFile), append(raw, '\n'))
+	})
 }
 
 func (s *Store) incarnation() string { return fmt.Sprintf("%016x", s.Identity.Self.Incarnation) }
