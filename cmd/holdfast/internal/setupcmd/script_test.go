@@ -138,6 +138,14 @@ func TestScriptRemembersClientHosts(t *testing.T) {
 	s.shell(78, script+" push", "one line", "")
 }
 
+func TestReleasedScriptIsReplacedAndKeepsItsHosts(t *testing.T) {
+	archive, _ := filepath.Abs("../../../../cluster/clustertest/testdata/upgrade/54905bb-setup.tar.gz")
+	s := newScriptSite(t)
+	s.check(exec.Command("tar", "-xzf", archive, script, "prod/client-hosts").Run())
+	s.setup(0, "", "")
+	s.shell(0, script+" push billing", "", "ssh app@web1, install")
+}
+
 func TestScriptReadsClientHostsFromAnyEditor(t *testing.T) {
 	s := newScriptSite(t)
 	for _, text := range []string{
