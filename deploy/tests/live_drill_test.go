@@ -3,7 +3,6 @@
 package tests
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -22,12 +21,7 @@ func TestLiveDrill(t *testing.T) {
 
 // installForDrill installs the release of the application's example, with the drill's values.
 func installForDrill(r *liveRelease) {
-	r.run(r.commands(chartPage, "## TLS"))
-	out := r.run(r.commands(applicationPage, credentialsHeading, "locks-holdfast-nodes", "nodes-tls"))
-	r.set(r.edit(example(r.t, applicationPage, credentialsHeading, "yaml"),
-		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
-		"certManager: {enabled: true, createCA: true}", "secretName: nodes-tls"))
-	r.set("operator: {tlsSecretName: ops-tls}")
+	prepareTLS(r)
 	r.set(example(r.t, drillsPage, "### On Kubernetes", "yaml"))
 	installRelease(r)
 }

@@ -62,13 +62,18 @@ func installRelease(r *liveRelease) {
 	r.run(installCommands(r))
 }
 
-func installLastRelease(r *liveRelease) {
+// prepareTLS creates the Secrets and sets the values of the application's example.
+func prepareTLS(r *liveRelease) {
 	r.run(r.commands(chartPage, "## TLS"))
 	out := r.run(r.commands(applicationPage, credentialsHeading, "locks-holdfast-nodes", "nodes-tls"))
 	r.set(r.edit(example(r.t, applicationPage, credentialsHeading, "yaml"),
 		"sha256:HASH", regexp.MustCompile(`sha256:\w+`).FindString(out),
 		"certManager: {enabled: true, createCA: true}", "secretName: nodes-tls"))
 	r.set("operator: {tlsSecretName: ops-tls}")
+}
+
+func installLastRelease(r *liveRelease) {
+	prepareTLS(r)
 	r.setImage(r.releasedImage)
 	r.run(r.edit(installCommands(r), "deploy/"+chartDir, r.releasedChart))
 }
