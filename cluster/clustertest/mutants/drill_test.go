@@ -12,7 +12,7 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/drill", "TestWrongClusterGetsNoFault"},
 	// A node exits after an interrupted drill, and stays down.
 	{"a drill's cleanup trusts a stopping node", "cmd/holdfast/drill/injector.go",
-		"time.Now().Add(f.delay)", "time.Now()",
+		"time.Now().Before(p.due)", "false",
 		"./cmd/holdfast/drill", "TestCleanupOutlastsGracefulStop"},
 	// A production drill stops a node that the quorum needs.
 	{"a drill checks the voters only once", "cmd/holdfast/drill/round.go",

@@ -55,7 +55,7 @@ func (c *Config) execute(ctx context.Context, cmd command, at int) error {
 		return nil
 	}
 	if ctx.Err() != nil {
-		err = fmt.Errorf("timed out after %v", commandTimeout)
+		err = fmt.Errorf("timed out after %v, and may still take effect", commandTimeout)
 	}
 	return &commandError{
 		summary: fmt.Sprintf("%s failed for %s", cmd.flag, c.Nodes[at].Name),

@@ -10,6 +10,10 @@ import (
 // first attempt may have come while the old process was still exiting.
 const restartInterval = 500 * time.Millisecond
 
+// lateTime is how long the cleanup watches for a fault whose command failed or was interrupted. Ctrl-C also reaches a
+// running ssh, and the remote command goes on without it.
+const lateTime = 10 * time.Second
+
 // injector runs the operator's commands, and remembers each fault until the cluster has recovered from it.
 type injector struct {
 	cfg        *Config
@@ -32,7 +36,15 @@ func (in *injector) inject(ctx context.Context, f *fault, at int, before observa
 	err := in.cfg.execute(ctx, f.inject, at)
 	entry.before = before
 	entry.due = time.Now().Add(f.delay)
+	if err != nil {
+		in.expectLate(f, at)
+	}
 	return err
+}
+
+// expectLate makes the cleanup wait for a fault that has not been observed yet.
+func (in *injector) expectLate(f *fault, at int) {
+	in.remember(f, at).due = time.Now().Add(max(f.delay, lateTime))
 }
 
 // remember returns the pending entry for a fault, and adds one if necessary.
@@ -68,10 +80,14 @@ func (in *injector) revert(ctx context.Context) error {
 		}
 	}
 	in.revertedAt = time.Now()
+	started := in.revertedAt
 	var failed error
-	restart := in.restarter(func(err error) { failed = err })
 	_, err := in.fleet.until(ctx, in.fleet.timeout, "a restarted node to respond", func(seen []observation) bool {
-		return restart(ctx, seen) || failed != nil
+		if time.Since(started) > restartInterval {
+			failed = in.startAgain(ctx, seen)
+			started = time.Now()
+		}
+		return failed != nil || in.allBack(seen)
 	})
 	if failed != nil {
 		return failed
@@ -79,27 +95,29 @@ func (in *injector) revert(ctx context.Context) error {
 	return err
 }
 
-// restarter returns a function that takes each poll, repeats the start command for the pending nodes that need it,
-// and reports whether all of them are up.
-func (in *injector) restarter(onError func(error)) func(context.Context, []observation) bool {
-	last := time.Now()
-	return func(ctx context.Context, seen []observation) bool {
-		up := true
-		repeat := time.Since(last) > restartInterval
-		for _, p := range in.pending {
-			now := seen[p.at]
-			mayStillExit := time.Now().Before(p.due) && now.survivedSince(p.before)
-			up = up && now.answers() && !mayStillExit
-			if !repeat || now.answers() || !p.endsProcess() {
-				continue
-			}
-			if err := in.cfg.execute(ctx, startCommand, p.at); err != nil {
-				onError(err)
-			}
-			last = time.Now()
+// startAgain repeats the start command for the pending nodes that need it.
+func (in *injector) startAgain(ctx context.Context, seen []observation) error {
+	for _, p := range in.pending {
+		if seen[p.at].answers() || !p.endsProcess() {
+			continue
 		}
-		return up
+		if err := in.cfg.execute(ctx, startCommand, p.at); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// allBack reports whether the pending nodes answer, and no fault is still on its way to them.
+func (in *injector) allBack(seen []observation) bool {
+	for _, p := range in.pending {
+		now := seen[p.at]
+		mayStillAct := time.Now().Before(p.due) && now.survivedSince(p.before)
+		if !now.answers() || mayStillAct {
+			return false
+		}
+	}
+	return true
 }
 
 // cleanUp is revert for a round that has failed or was interrupted: neither a failed command nor ctx ends it. It
@@ -119,10 +137,14 @@ func (in *injector) cleanUp(ctx context.Context) (down []string) {
 	}
 	seen := in.fleet.poll(ctx)
 	if len(in.pending) > 0 {
-		in.rememberDead(seen)
-		restart := in.restarter(report)
+		reverted := time.Now()
 		seen, _ = in.fleet.until(ctx, in.fleet.timeout, "", func(seen []observation) bool {
-			return restart(ctx, seen) && healthy(seen)
+			if time.Since(reverted) > restartInterval {
+				in.rememberDead(seen)
+				in.revertAgain(ctx, seen, report)
+				reverted = time.Now()
+			}
+			return in.allBack(seen) && healthy(seen)
 		})
 	}
 	for at, one := range seen {
@@ -134,6 +156,16 @@ func (in *injector) cleanUp(ctx context.Context) (down []string) {
 		in.setPending(nil)
 	}
 	return down
+}
+
+// revertAgain reverts each pending fault whose symptom shows on any node, because a name may stand for another node
+// than its address does.
+func (in *injector) revertAgain(ctx context.Context, seen []observation, report func(error)) {
+	for _, p := range in.pending {
+		if slices.ContainsFunc(seen, func(now observation) bool { return p.shows(now, now) }) {
+			report(in.cfg.execute(ctx, p.revert, p.at))
+		}
+	}
 }
 
 // rememberDead adds the nodes that a wrong command may have killed. All were up when the round began.

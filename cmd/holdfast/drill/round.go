@@ -66,6 +66,7 @@ func (r *round) inject(ctx context.Context, f *fault, at int) error {
 	}
 	seen := r.awaitSymptom(ctx, f, at)
 	if err := ctx.Err(); err != nil {
+		r.injector.expectLate(f, at)
 		return err
 	}
 	r.targets[at] = e

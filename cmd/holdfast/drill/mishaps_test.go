@@ -1,0 +1,57 @@
+//go:build integration
+
+package drill
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
+)
+
+// interruptBeforeFault interrupts the drill during its first command, which returns result. The fault follows later,
+// as when the remote part of ssh outlives the local one. The returned channel is closed then.
+func (s *site) interruptBeforeFault(result error) <-chan struct{} {
+	acted := make(chan struct{})
+	turn := make(chan struct{}, 1) // not a mutex, which would stop virtual time
+	obey := func(verb string, n *virtual.Node) error {
+		turn <- struct{}{}
+		defer func() { <-turn }()
+		return s.obey(verb, n)
+	}
+	s.handle = func(verb string, n *virtual.Node) error {
+		s.handle = obey
+		time.AfterFunc(2*time.Second, func() {
+			defer close(acted)
+			_ = obey(verb, n)
+		})
+		s.interrupt()
+		return result
+	}
+	return acted
+}
+
+func TestCleanupRevertsLateFault(t *testing.T) {
+	for scenario, result := range map[string]error{"kill-follower": nil, "freeze-leader": errCommand, "partition-leader": errCommand} {
+		t.Run(scenario, func(t *testing.T) {
+			onSite(t, scenario, func(s *site) {
+				acted := s.interruptBeforeFault(result)
+				_, _ = s.expect(Inconclusive, "interrupted")
+				<-acted
+				time.Sleep(time.Second) // for a leader to notice a cut
+				s.expectRestored()
+			})
+		})
+	}
+}
+
+func TestCleanupRevertsLateFaultOnWrongNode(t *testing.T) {
+	onSite(t, "rolling-restart", func(s *site) {
+		s.cfg.Nodes[0].Name = "n2"
+		s.cfg.Nodes[1].Name = "n1"
+		acted := s.interruptBeforeFault(nil)
+		_, _ = s.expect(Inconclusive, "interrupted")
+		<-acted
+		s.expectRestored()
+	})
+}
