@@ -20,7 +20,7 @@ var drillMutants = []mutant{
 		"./cmd/holdfast/drill", "TestProductionChecksBeforeEachFault"},
 	// A failover that fails in a production drill stops every job.
 	{"a drill waits out a failed failover", "cmd/holdfast/drill/round.go",
-		"r.failoverLimit()", "r.timeout",
+		"> r.failoverLimit()", "> r.timeout",
 		"./cmd/holdfast/drill", "TestProductionRevertsFailedFailover"},
 	// A production drill repeats a fault that has hurt clients.
 	{"a drill goes on after a failed round", "cmd/holdfast/drill/runner.go",

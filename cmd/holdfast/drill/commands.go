@@ -47,7 +47,12 @@ func (c *Config) expand(cmd command, at int) string {
 // execute runs a command for a node. Cancelling ctx does not end it: the remote part of a command that was
 // abandoned could take effect after the cleanup.
 func (c *Config) execute(ctx context.Context, cmd command, at int) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
+	return c.executeUntil(context.WithoutCancel(ctx), cmd, at)
+}
+
+// executeUntil runs a command for a node, and abandons it when ctx ends.
+func (c *Config) executeUntil(ctx context.Context, cmd command, at int) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	text := c.expand(cmd, at)
 	output, err := c.machine.shell(ctx, text)

@@ -30,10 +30,11 @@ type injection struct {
 	due    time.Time // when the command has taken effect, if it ever does
 }
 
-// inject runs a fault's command. It records the fault first, because a command that fails may still have caused it.
+// inject runs a fault's command until ctx ends. It records the fault first, because a command that fails may still
+// have caused it.
 func (in *injector) inject(ctx context.Context, f *fault, at int, before observation) error {
 	entry := in.remember(f, at)
-	err := in.cfg.execute(ctx, f.inject, at)
+	err := in.cfg.executeUntil(ctx, f.inject, at)
 	entry.before = before
 	entry.due = time.Now().Add(f.delay)
 	if err != nil {

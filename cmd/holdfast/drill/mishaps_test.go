@@ -3,6 +3,8 @@
 package drill
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,6 +54,45 @@ func TestCleanupRevertsLateFaultOnWrongNode(t *testing.T) {
 		acted := s.interruptBeforeFault(nil)
 		_, _ = s.expect(Inconclusive, "interrupted")
 		<-acted
+		s.expectRestored()
+	})
+}
+
+// breakFailover cuts the link between the other two nodes some time after one is killed, until the drill starts it again.
+func (s *site) breakFailover(delay time.Duration) {
+	s.after(sigKill, func(n *virtual.Node) {
+		others := s.Others(n)
+		time.AfterFunc(delay, func() { s.Net.Cut(others[0].Host, others[1].Host) })
+	})
+	s.after("start", func(*virtual.Node) { s.Net.Heal() })
+}
+
+// A new leader is elected but cannot keep its quorum. The outage until the restart would fit into the budget.
+func TestLostQuorumDoesNotPass(t *testing.T) {
+	onSite(t, "kill-leader", func(s *site) {
+		s.cfg.Production = true
+		s.breakFailover(300 * time.Millisecond)
+		_, _ = s.expect(Unavailable, "waiting for a leader")
+		s.expectRestored()
+	})
+}
+
+func TestProductionRevertsWhileCommandHangs(t *testing.T) {
+	onSite(t, "kill-leader", func(s *site) {
+		s.cfg.Production = true
+		s.breakFailover(0)
+		s.cfg.machine.shell = func(ctx context.Context, text string) ([]byte, error) {
+			output, err := s.shell(ctx, text)
+			if strings.HasPrefix(text, sigKill) {
+				<-ctx.Done()
+				err = errCommand
+			}
+			return output, err
+		}
+		rep, _ := s.expect(Unavailable, "waiting for a leader")
+		if rep.holders().Lost > 0 {
+			s.t.Error(rep.holders())
+		}
 		s.expectRestored()
 	})
 }

@@ -69,10 +69,14 @@ func (f *fleet) until(ctx context.Context, limit time.Duration, what string, don
 		case done(seen):
 			return seen, nil
 		case time.Now().After(deadline):
-			return seen, &unhealthyError{fmt.Sprintf("timed out after %v waiting for %s: %s", limit, what, f.describeAll(seen))}
+			return seen, f.timedOut(limit, what, seen)
 		}
 		sleep.For(ctx, f.interval)
 	}
+}
+
+func (f *fleet) timedOut(limit time.Duration, what string, seen []observation) error {
+	return &unhealthyError{fmt.Sprintf("timed out after %v waiting for %s: %s", limit, what, f.describeAll(seen))}
 }
 
 // unhealthyError reports that the cluster did not recover.
@@ -96,6 +100,8 @@ func (f *fleet) describeAll(seen []observation) string {
 func (f *fleet) waitHealthy(ctx context.Context) ([]observation, error) {
 	return f.until(ctx, f.timeout, "all nodes to follow one leader", healthy)
 }
+
+func anyLeads(seen []observation) bool { return slices.ContainsFunc(seen, observation.leads) }
 
 func healthy(seen []observation) bool {
 	leaders := 0

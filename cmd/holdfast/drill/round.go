@@ -2,6 +2,7 @@ package drill
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -28,6 +29,8 @@ type round struct {
 
 	before  []observation     // the healthy cluster, from prepare
 	targets map[int]*evidence // the nodes with a fault since then
+
+	leaderless time.Time // since when watch has seen no leader; zero if it saw one last
 
 	faults     []verify.Fault
 	evidence   []*evidence
@@ -61,7 +64,7 @@ func (r *round) inject(ctx context.Context, f *fault, at int) error {
 	}
 	e := &evidence{Round: r.number, Fault: f.name, Node: r.nodes[at].Name, Time: time.Now(), Text: "the drill ended first"}
 	r.evidence = append(r.evidence, e)
-	if err := r.injector.inject(ctx, f, at, r.before[at]); err != nil {
+	if err := r.runCommand(ctx, f, at); err != nil {
 		return err
 	}
 	seen := r.awaitSymptom(ctx, f, at)
@@ -76,6 +79,48 @@ func (r *round) inject(ctx context.Context, f *fault, at int) error {
 	e.Observed = true
 	e.Text = fmt.Sprintf("after %v, %s", Millis(time.Since(e.Time)), r.change(at, seen))
 	return nil
+}
+
+// runCommand runs a fault's command, which an interrupt does not end. A production drill abandons it if the failover
+// fails meanwhile: a command that hangs after it has acted must not prolong an outage.
+func (r *round) runCommand(ctx context.Context, f *fault, at int) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	if !r.cfg.Production {
+		return r.injector.inject(ctx, f, at, r.before[at])
+	}
+	result := make(chan error, 1)
+	go func() {
+		defer cancel()
+		result <- r.injector.inject(ctx, f, at, r.before[at])
+	}()
+	_, outage := r.watch(ctx, 2*commandTimeout, func([]observation) bool { return false })
+	cancel()
+	err := <-result
+	if errors.Is(outage, context.Canceled) {
+		return err
+	}
+	return outage
+}
+
+// watch polls like until, but fails as soon as the cluster has had no leader for the failover limit.
+func (r *round) watch(ctx context.Context, limit time.Duration, done func([]observation) bool) ([]observation, error) {
+	failed := false
+	seen, err := r.until(ctx, limit, "a leader", func(seen []observation) bool {
+		switch {
+		case anyLeads(seen):
+			r.leaderless = time.Time{}
+		case r.leaderless.IsZero():
+			r.leaderless = time.Now()
+		default:
+			failed = time.Since(r.leaderless) > r.failoverLimit()
+		}
+		return failed || done(seen)
+	})
+	if failed {
+		return seen, r.timedOut(r.failoverLimit(), "a leader", seen)
+	}
+	return seen, err
 }
 
 // awaitSymptom polls until a node shows a fault, the command has evidently done something else, or patience ends.
@@ -130,16 +175,17 @@ func (r *round) unobserved(f *fault, at int, seen []observation) error {
 
 // runWithout waits for a leader while a node has a fault, and then lets the cluster run for a time.
 func (r *round) runWithout(ctx context.Context, f *fault, at int, length time.Duration) error {
-	seen, err := r.until(ctx, r.failoverLimit(), "a leader", func(seen []observation) bool {
-		return slices.ContainsFunc(seen, observation.leads)
-	})
+	seen, err := r.watch(ctx, r.timeout, anyLeads)
 	if err != nil {
 		return err
 	}
 	r.targets[at].Text += "; " + r.nodes[slices.IndexFunc(seen, observation.leads)].Name + " leads"
-	sleep.For(ctx, length)
-	if f.endsProcess() {
-		return ctx.Err()
+
+	// A node leads for a moment after it has lost its quorum, so there must be a leader at the end too.
+	end := time.Now().Add(length)
+	_, err = r.watch(ctx, length+r.timeout, func(seen []observation) bool { return time.Now().After(end) && anyLeads(seen) })
+	if err != nil || f.endsProcess() {
+		return err
 	}
 
 	// A lost probe or an election shows the same symptom as a pause or a partition, but only briefly.

@@ -65,7 +65,7 @@ func (r *round) starveLeader(ctx context.Context, at int) error {
 // starve stops and resumes a node until ctx ends.
 func (r *round) starve(ctx context.Context, at int) error {
 	for ctx.Err() == nil {
-		if err := r.injector.inject(ctx, faultPause, at, r.before[at]); err != nil {
+		if err := r.runCommand(ctx, faultPause, at); err != nil {
 			return err
 		}
 		sleep.For(ctx, starvePause)
