@@ -87,6 +87,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	}
 	rep := &Report{Subject: cfg.Subject, Started: time.Now(), Nodes: cfg.Nodes, OK: true, allow: cfg.Allow, options: cfg.options()}
 	cfg.printf("%s", rep.Tested())
+	r.warnOfLongFailover()
 	held := r.otherGrants(ctx)
 	if held > 0 && !cfg.Production {
 		cfg.printf("warning: other clients hold %s, and this drill may stop their jobs; for a cluster in use, press Ctrl-C and add --production",

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client"
 	"github.com/holdfast-lock/holdfast/internal/testutil/virtual"
 )
 
@@ -95,4 +96,26 @@ func TestProductionRevertsWhileCommandHangs(t *testing.T) {
 		}
 		s.expectRestored()
 	})
+}
+
+func TestInterruptLeavesExpiriesIncomplete(t *testing.T) {
+	onSite(t, "kill-follower", func(s *site) {
+		s.cfg.Production = true
+		s.acquire(s.Client(), "job")
+		s.after("start", func(*virtual.Node) { s.interrupt() })
+		_, _ = s.expect(Inconclusive, "more may expire")
+	})
+}
+
+func TestProductionWarnsOfLargeAllow(t *testing.T) {
+	for allow, want := range map[time.Duration]bool{time.Second: false, client.DefaultLease: true} {
+		onSite(t, "", func(s *site) {
+			s.cfg.Production = true
+			s.cfg.Allow = allow
+			_, err := Run(s.t.Context(), s.cfg)
+			if err != nil || strings.Contains(s.output.String(), "lower --allow") != want {
+				s.t.Errorf("--allow %v: %v\n%s", allow, err, &s.output)
+			}
+		})
+	}
 }

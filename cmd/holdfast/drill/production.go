@@ -21,7 +21,7 @@ type Inspector interface {
 }
 
 // productionFailover is how long a production drill waits for a leader before it reverts the fault. A job with the
-// default lease is stopped after 7 s without service at the earliest, which leaves time for the node to return.
+// default lease is stopped after 6.5 s without service at the earliest, which leaves time for the node to return.
 const productionFailover = 2 * time.Second
 
 // failoverLimit returns how long the cluster may have no leader while one node has a fault.
@@ -30,6 +30,14 @@ func (r *runner) failoverLimit() time.Duration {
 		return min(productionFailover+r.cfg.Allow, r.timeout)
 	}
 	return r.timeout
+}
+
+// warnOfLongFailover warns if --allow leaves a node too little time to return before jobs stop.
+func (r *runner) warnOfLongFailover() {
+	if r.cfg.Production && r.failoverLimit() > 2*productionFailover {
+		r.cfg.printf("warning: a failover that fails is reverted only after %v, which can stop jobs with the default lease; "+
+			"to protect them, press Ctrl-C and lower --allow to %v or less", r.failoverLimit(), productionFailover)
+	}
 }
 
 // awaitSafeFailover waits, in production, until the cluster can lose a node.
@@ -77,8 +85,11 @@ func (r *runner) countExpiries(ctx context.Context, held int, since time.Time) *
 	}
 	others := &otherClients{Held: held}
 	expired, err := r.cfg.Inspector.OtherExpiries(context.WithoutCancel(ctx), keyPrefix, since)
-	if err != nil {
+	switch {
+	case err != nil:
 		others.Incomplete = err.Error()
+	case ctx.Err() != nil:
+		others.Incomplete = "the drill was interrupted, and more may expire within a lease"
 	}
 	if err == nil || expired > 0 {
 		others.Expired = &expired
