@@ -42,17 +42,17 @@ func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
 		return
 	}
 
-	fields := textFields(slices.Concat(r.implied, args))
+	fields := raftFields(slices.Concat(r.implied, args))
 	key := msg
+	var attrs []any
 	for _, f := range fields {
+		attrs = append(attrs, f)
 		// The peer is part of the key, so that one dead peer does not hide another.
 		if f.Key == "peer" || f.Key == "target" || f.Key == "server-id" {
 			key += " " + f.Value.String()
 		}
 	}
 
-	// The group keeps raft's names, such as "time" and "peer", apart from those of the node and the handler.
-	attrs := []any{slog.GroupAttrs("raft", fields...)}
 	if sl > slog.LevelDebug {
 		ok, suppressed := r.limit.Allow(key)
 		if !ok {
@@ -65,23 +65,38 @@ func (r *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	r.out.Log(ctx, sl, r.name+": "+msg, attrs...)
 }
 
-// textFields converts hclog's pairs of names and values to fields with distinct names. All values become text, because
-// raft uses one name for several types, and a log index allows only one.
-func textFields(args []any) (fields []slog.Attr) {
+// A log index allows each field once in a line, and only one type for it in all lines.
+var (
+	// reservedNames are in use by the handler, or by the node with another meaning.
+	reservedNames = []string{slog.TimeKey, slog.LevelKey, slog.MessageKey, "node", "repeated", "servers"}
+	// textNames are strings in most lines, but numbers in some of raft's.
+	textNames = []string{"from", "to", "id"}
+)
+
+// raftFields converts hclog's pairs of names and values to fields with distinct names and scalar values. It changes
+// nothing else, because users' queries rely on the fields.
+func raftFields(args []any) (fields []slog.Attr) {
+	isTaken := func(name string) bool {
+		return slices.Contains(reservedNames, name) || slices.ContainsFunc(fields, func(f slog.Attr) bool { return f.Key == name })
+	}
 	for pair := range slices.Chunk(args, 2) {
 		name := hclog.MissingKey
 		if len(pair) == 2 {
 			name = fmt.Sprint(pair[0])
 		}
-		for slices.ContainsFunc(fields, func(f slog.Attr) bool { return f.Key == name }) {
-			name += "_"
+		for isTaken(name) {
+			name = "raft_" + name
 		}
 
 		value := pair[len(pair)-1]
 		if f, ok := value.(hclog.Format); ok && len(f) > 0 {
 			value = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
-		fields = append(fields, slog.String(name, fmt.Sprintf("%+v", value)))
+		isScalar := slog.AnyValue(value).Kind() != slog.KindAny
+		if !isScalar || slices.Contains(textNames, name) {
+			value = fmt.Sprintf("%+v", value)
+		}
+		fields = append(fields, slog.Any(name, value))
 	}
 	return fields
 }

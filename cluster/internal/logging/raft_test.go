@@ -10,17 +10,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestRaftFieldsAreDistinctText(t *testing.T) {
+func TestRaftFieldsAreDistinctScalars(t *testing.T) {
 	for want, args := range map[string][]any{
-		`{"time":"1s","node":"n2"}`:   {"time", time.Second, "node", "n2"},
-		`{"peer":"{ID:n2}"}`:          {"peer", struct{ ID string }{"n2"}},
-		`{"id":"7","id_":"n2"}`:       {"id", 7, "id", "n2"},
-		`{"done":"5%"}`:               {"done", hclog.Fmt("%d%%", 5)},
-		`{"EXTRA_VALUE_AT_END":"no"}`: {errors.New("no")},
+		`"raft_time":1000000000,"raft_node":"n2"`: {"time", time.Second, "node", "n2"},
+		`"peer":"{ID:n2}"`:                        {"peer", struct{ ID string }{"n2"}},
+		`"id":"7","raft_id":"n2"`:                 {"id", 7, "id", "n2"},
+		`"term":3,"error":"no"`:                   {"term", uint64(3), "error", errors.New("no")},
+		`"done":"5%"`:                             {"done", hclog.Fmt("%d%%", 5)},
+		`"EXTRA_VALUE_AT_END":"no"`:               {errors.New("no")},
 	} {
 		var out strings.Builder
 		NewRaftLogger(slog.New(slog.NewJSONHandler(&out, nil)).With("node", "n1")).Error("failed", args...)
-		if !strings.HasSuffix(out.String(), `"msg":"raft: failed","node":"n1","raft":`+want+"}\n") {
+		if !strings.HasSuffix(out.String(), `"msg":"raft: failed","node":"n1",`+want+"}\n") {
 			t.Errorf("got %s, want the fields %s", &out, want)
 		}
 	}
