@@ -185,6 +185,10 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	n.origin, err = loadOriginRecord(n.store, n.log)
+	if err != nil {
+		return nil, err
+	}
 
 	if ln == nil {
 		ln, err = net.Listen("tcp", cfg.PeerAddr)
@@ -192,7 +196,6 @@ func open(cfg Config, opt options) (_ *Node, err error) {
 			return nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	n.origin = loadOriginRecord(n.store, n.log)
 	n.openTransport(ln)
 	n.others.loadMarker()
 

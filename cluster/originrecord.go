@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"sync"
@@ -36,15 +38,18 @@ type originRecord struct {
 	saved origin.Origin // guarded by mu
 }
 
-func loadOriginRecord(store *storage.Store, log *slog.Logger) *originRecord {
+func loadOriginRecord(store *storage.Store, log *slog.Logger) (*originRecord, error) {
 	saved, err := store.LoadOrigin()
+	if errors.Is(err, fs.ErrPermission) { // the file is intact, and may be the only record
+		return nil, err
+	}
 	if err != nil {
 		log.Warn("the cluster's origin is unknown until a peer reports it", "error", err)
 	}
 	return &originRecord{
 		store: store, log: log, known: saved, saved: saved,
 		newEpoch: make(chan struct{}, 1), unsaved: make(chan struct{}, 1),
-	}
+	}, nil
 }
 
 func (r *originRecord) get() origin.Origin {
