@@ -41,6 +41,7 @@ func TestCompatibleSurface(t *testing.T) {
 
 var (
 	metricLiteral = regexp.MustCompile(`^"holdfast_[a-z_]+[a-z]"$`) // a name, not a prefix
+	runSuffix     = regexp.MustCompile(`_[A-Z2-7]{26}$`)            // the random end of the variable that marks a command's processes
 	metricLabel   = regexp.MustCompile(`(\w+)="([^"]*)"`)
 )
 
@@ -152,7 +153,7 @@ func (s *surface) token(args ...string) string {
 // recordVariables records holdfast's variables in the output of a command.
 func (s *surface) recordVariables(args ...string) {
 	for _, name := range regexp.MustCompile(`(?m)^\w*HOLDFAST_\w+`).FindAllString(s.output(args...), -1) {
-		s.add("variable %s", name)
+		s.add("variable %s", runSuffix.ReplaceAllString(name, "_RUN"))
 	}
 }
 
