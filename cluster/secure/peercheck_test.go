@@ -134,6 +134,9 @@ func TestPeerCertificateIsKeptOnlyWhileAccepted(t *testing.T) {
 
 				invalidateOld(fx)
 				fx.keeper.Look()
+				if !bytes.Equal(p.current.Load().cert.Leaf.Raw, firstBlock(renewed.Cert, "CERTIFICATE")) {
+					t.Error("the old certificate has outlasted the first poll")
+				}
 				if !strings.Contains(fx.log.String(), "will refuse this node's certificate") {
 					t.Errorf("no warning at the first poll:\n%s", &fx.log)
 				}
