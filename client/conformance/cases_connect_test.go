@@ -82,7 +82,7 @@ var connectCases = []testCase{
 	}},
 	{"all-endpoints:paused-full-and-dead", func(c *trial) {
 		paused, full, n := c.node(silent), c.node(func(c *script.Config) { c.Full = true }), c.node()
-		dead := c.nodeOn("127.0.0.3") // on a host of its own, so that no other case can get its address
+		dead := c.node()
 		dead.Close()
 		c.open(command{}, paused, dead, full, n)
 		c.hold(n, "k", long, 7)

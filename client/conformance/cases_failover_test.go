@@ -101,7 +101,7 @@ var failoverCases = []testCase{
 	{"evidence:same-node-elected-again", func(c *trial) { outlastsAStall(c, term(6, 0xa), leader) }},
 	{"evidence:deposed-leader", func(c *trial) { outlastsAStall(c, term(4, 0xb), leader) }},
 	{"evidence:stale-redirect", func(c *trial) {
-		dead := c.nodeOn("127.0.0.4") // on a host of its own, so that no other case can get its address
+		dead := c.node()
 		dead.Close()
 		outlastsAStall(c, follows(dead))
 	}},

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-lock/holdfast/client/internal/script"
+	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
 
 const (
@@ -128,7 +129,9 @@ func (c *trial) nodeOn(host string, changes ...func(*script.Config)) *script.Nod
 	for _, change := range changes {
 		change(&config)
 	}
-	n, err := script.Listen(host, config, c.logf)
+	// The port stays reserved after the node has closed. Another case's node there would pass for this cluster's leader.
+	port := testport.Reserve(c.t, 1)
+	n, err := script.Listen(fmt.Sprint(host, ":", port), config, c.logf)
 	if err != nil {
 		c.t.Fatal(err)
 	}

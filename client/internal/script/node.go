@@ -57,9 +57,9 @@ type Node struct {
 	closed    bool
 }
 
-// Listen starts a node on a free port of host. It reports every frame to logf.
-func Listen(host string, config Config, logf func(format string, args ...any)) (*Node, error) {
-	l, err := net.Listen("tcp", host+":0")
+// Listen starts a node at addr. It reports every frame to logf.
+func Listen(addr string, config Config, logf func(format string, args ...any)) (*Node, error) {
+	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
