@@ -51,10 +51,29 @@ async function acquireAndForget(command) {
   return grant;
 }
 
+function openClient(command) {
+  const { endpoints, ca, cert } = command;
+  const options = {
+    clusterName: command.cluster,
+    connectTimeoutMs: command.connect_timeout_ms,
+    secret: command.secret,
+    releaseOnClose: command.release_on_close,
+    hooks: command.hooks && recorders,
+  };
+  if (!cert) return new Client(endpoints, { ...options, tls: ca ? { ca: readFileSync(ca) } : false });
+
+  // Only fromEnv follows files that are rotated.
+  return Client.fromEnv(options, {
+    HOLDFAST_ENDPOINTS: String(endpoints),
+    HOLDFAST_TLS_CA: ca,
+    HOLDFAST_TLS_CERT: cert,
+    HOLDFAST_TLS_KEY: command.private_key,
+  });
+}
+
 const commands = {
-  open({ endpoints, cluster, secret, ca, connect_timeout_ms: connectTimeoutMs, release_on_close: releaseOnClose, hooks }) {
-    const tls = ca ? { ca: readFileSync(ca) } : false;
-    client = new Client(endpoints, { clusterName: cluster, connectTimeoutMs, secret, tls, releaseOnClose, hooks: hooks && recorders });
+  open(command) {
+    client = openClient(command);
   },
   async acquire(command) {
     if (command.forget) return acquireAndForget(command);
