@@ -6,7 +6,7 @@ import queue
 import sys
 import threading
 
-from messages import Failed, Message, client_options, events, lock_options, write, write_error, write_holders
+from messages import Failed, Message, events, lock_options, open_client, write, write_error, write_holders
 
 import holdfast
 
@@ -29,7 +29,7 @@ def execute(command: Message) -> None:
     try:
         match command["op"]:
             case "open":
-                client = holdfast.Client(command["endpoints"], **client_options(command))
+                client = open_client(holdfast.Client, command)
                 release_on_close = command.get("release_on_close", False)
             case "acquire":
                 lock = locks[number] = client.acquire(command["key"], cancel=cancels[number], **lock_options(command))

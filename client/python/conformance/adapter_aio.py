@@ -5,7 +5,7 @@ import gc
 import json
 import sys
 
-from messages import Failed, Message, client_options, events, lock_options, write, write_error, write_holders
+from messages import Failed, Message, events, lock_options, open_client, write, write_error, write_holders
 
 from holdfast import aio
 
@@ -32,7 +32,7 @@ async def execute(command: Message) -> None:
     try:
         match command["op"]:
             case "open":
-                client = aio.Client(command["endpoints"], **client_options(command))
+                client = open_client(aio.Client, command)
                 release_on_close = command.get("release_on_close", False)
             case "acquire":
                 lock = locks[number] = await client.acquire(command["key"], **lock_options(command))

@@ -5,7 +5,7 @@ import os
 import ssl
 import sys
 import threading
-from typing import Any
+from typing import Any, TypeVar
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "src"))
 
@@ -17,6 +17,7 @@ class Failed(Exception):
 
 
 Message = dict[str, Any]
+Client = TypeVar("Client", "holdfast.Client", "holdfast.aio.Client")
 KINDS: list[tuple[type[Exception], str]] = [
     (holdfast.Timeout, "timeout"), (holdfast.Busy, "busy"), (holdfast.Indeterminate, "indeterminate"),
     (holdfast.NotHeld, "not_held"), (holdfast.Refused, "refused"), (ValueError, "refused"),
@@ -46,9 +47,23 @@ def write_holders(command: Message, holders: holdfast.Holders) -> None:
     write(id=command["id"], holders=[{"token": str(h.token), "value": h.value} for h in holders])
 
 
+def open_client(kind: type[Client], command: Message) -> Client:
+    options = client_options(command)
+    if command.get("cert"):  # only from_env follows files that get rotated
+        files = {
+            "HOLDFAST_TLS_CA": command["ca"],
+            "HOLDFAST_TLS_CERT": command["cert"],
+            "HOLDFAST_TLS_KEY": command["private_key"],
+        }
+        return kind.from_env(files, endpoints=command["endpoints"], **options)
+
+    if command.get("ca"):
+        options["tls"] = ssl.create_default_context(cafile=command["ca"])
+    return kind(command["endpoints"], **options)
+
+
 def client_options(command: Message) -> Message:
-    tls = ssl.create_default_context(cafile=command["ca"]) if command.get("ca") else False
-    options = {"tls": tls, "secret": command.get("secret") or None, "cluster_name": command.get("cluster", "")}
+    options = {"secret": command.get("secret") or None, "cluster_name": command.get("cluster", "")}
     if command.get("hooks"):
         options["hooks"] = HOOKS
     if "connect_timeout_ms" in command:
