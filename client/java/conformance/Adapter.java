@@ -115,6 +115,9 @@ final class Adapter {
         if (!text("ca").isEmpty()) {
             builder.tls(Path.of(text("ca")));
         }
+        if (!text("cert").isEmpty()) {
+            builder.certificate(Path.of(text("cert")), Path.of(text("private_key")));
+        }
         if (number("connect_timeout_ms") > 0) {
             builder.connectTimeout(millis("connect_timeout_ms"));
         }
