@@ -19,6 +19,8 @@ export interface Address {
 export interface Security {
   secureContext: SecureContext;
   servername?: string;
+  /** Names the unusable files whose last valid version is in the context, if there are any. */
+  fileProblems?: string;
 }
 
 export interface Config {
@@ -29,7 +31,7 @@ export interface Config {
   releaseOnClose: boolean;
   /** This and tls are called for each connection. */
   secret(): string | undefined;
-  tls(): Security | undefined;
+  tls(observer: Observer): Security | undefined;
   observer: Observer;
 }
 
@@ -73,7 +75,15 @@ export function configureTls(options: TlsOptions): Security {
   if (!cert !== !key) throw new RefusedError("tls.cert and tls.key belong together; pass both");
   if (servername !== undefined) checkText("tls.servername", servername, 1, 255);
   try {
-    return { secureContext: loadTls().createSecureContext({ ca, cert, key, minVersion: "TLSv1.2" }), servername };
+    const secureContext = loadTls().createSecureContext({
+      ca,
+      cert,
+      key,
+      minVersion: "TLSv1.2",
+      // Trust an issuing CA without its root, as the other clients do. Node before 20.18 and 22.9 ignores this.
+      allowPartialTrustChain: ca !== undefined,
+    });
+    return { secureContext, servername };
   } catch (cause) {
     throw new RefusedError(`load the TLS options: ${messageOf(cause)}`, { cause });
   }

@@ -1,13 +1,13 @@
 // A client's settings from the variables that the holdfast command reads (docs/guide.md).
 
-import type { ClientOptions, Environment, TlsOptions } from "./api";
-import { configureTls, parseEndpoints } from "./config";
-import type { Config, Security } from "./config";
+import type { ClientOptions, Environment } from "./api";
+import { parseEndpoints } from "./config";
+import type { Config } from "./config";
 import { messageOf, quote, RefusedError } from "./errors";
 import { checkDuration, checkText } from "./input";
-import { fs, os, path } from "./node";
-
-const MAX_FILE_BYTES = 1 << 20;
+import { os, path } from "./node";
+import { readText } from "./textfile";
+import { TlsFiles } from "./tlsfiles";
 
 /** The units of the command's durations, in milliseconds. A capital M could mean months. */
 const UNITS: [RegExp, number][] = [
@@ -27,41 +27,11 @@ function parseDuration(text: string): number {
   return checkDuration("the timeout", Math.ceil(total), 1);
 }
 
-/** Reads a text file as editors and shells save it: also with byte-order marks, with CRLF or in UTF-16. */
-function readText(file: string): string {
-  const stats = fs.statSync(file);
-  if (stats.isCharacterDevice() || stats.size > MAX_FILE_BYTES) throw new Error(`${file} is not a small text file; check the path`);
-  const bytes = fs.readFileSync(file);
-  let encoding = "utf-8";
-  if (bytes[0] === 0xff || bytes[1] === 0) encoding = "utf-16le";
-  if (bytes[0] === 0xfe || bytes[0] === 0) encoding = "utf-16be";
-  return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, "\n").replace(/^\ufeff+/gm, "");
-}
-
 function readSecret(file: string): string {
   const secret = readText(file).trim();
   if (secret === "") throw new Error(`${file} is empty`);
   if (secret.includes("\n")) throw new Error(`${file} has more than one line`);
   return checkText("the secret", secret, 1, 255);
-}
-
-function readPem(file: string | undefined): string | undefined {
-  const text = file && readText(file);
-  if (file && !text?.includes("-----BEGIN")) throw new Error(`${file} is not a PEM file`);
-  return text;
-}
-
-/** Returns a function that reads the files, and creates another TLS context only if they have changed. */
-function tlsReader(ca?: string, cert?: string, key?: string): () => Security {
-  if (!ca) throw new Error('no CA to verify the servers; specify a CA file, or "system" for the CAs that Node trusts');
-  if (!cert !== !key) throw new Error("a client certificate and its private key must be specified together");
-  let cached: { pem: string; security: Security } | undefined;
-  return () => {
-    const options: TlsOptions = { ca: ca === "system" ? undefined : readPem(ca), cert: readPem(cert), key: readPem(key) };
-    const pem = JSON.stringify(options);
-    if (cached?.pem !== pem) cached = { pem, security: configureTls(options) };
-    return cached.security;
-  };
 }
 
 /** Reads a value now, and again on each use. The last one stays while its files are invalid, as during a rotation. */
@@ -108,7 +78,8 @@ export function readEnv(env: Environment, given: ClientOptions): {
   const pems = [text("TLS_CA") === "system" ? "system" : file("TLS_CA"), file("TLS_CERT"), file("TLS_KEY")] as const;
   if (secret && given.secret === undefined) credentials.secret = naming("HOLDFAST_SECRET_FILE", () => follow(() => readSecret(secret)));
   if (pems.some(Boolean) && given.tls === undefined) {
-    credentials.tls = naming("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY", () => follow(tlsReader(...pems)));
+    const files = naming("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY", () => new TlsFiles(...pems));
+    credentials.tls = (observer) => files.load(observer);
   }
   return { endpoints, options, credentials };
 }

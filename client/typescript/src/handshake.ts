@@ -45,17 +45,23 @@ export class Handshake {
 
   async #attempt(version: number, probe?: bigint): Promise<Session> {
     this.signal.throwIfAborted();
-    const security = this.config.tls();
+    const security = this.config.tls(this.config.observer);
     const session = new Session(this.route, security);
     this.session = session;
     const cancel = onAbort(this.signal, () => session.close(new Error("the client is closed")));
+    let connected = false;
     try {
       await this.#step(session.connected);
+      connected = !session.error;
       await this.#step(session.opened);
       await this.#greet(session, version, probe);
       return session;
     } catch (error) {
       session.close(new Error("the handshake failed"));
+      // In TLS 1.3 a node refuses a certificate after the client's side of the TLS handshake has ended, and a reset
+      // can overtake its alert. So any failure between the TCP connect and the welcome may be due to the files.
+      const mayBeTls = connected && !session.peer;
+      if (mayBeTls && security?.fileProblems) (error as Error).message += ` (${security.fileProblems})`;
       throw error;
     } finally {
       cancel();

@@ -51,6 +51,12 @@ declare module "node:buffer" {
 }
 
 declare module "node:crypto" {
+  export interface KeyObject { readonly type: string }
+  export class X509Certificate {
+    constructor(pem: string);
+    checkPrivateKey(key: KeyObject): boolean;
+  }
+  export function createPrivateKey(pem: string): KeyObject;
   export function randomFillSync<T extends BigUint64Array>(array: T): T;
   export function createHash(algorithm: string): { update(text: string): { digest(): { readBigUInt64BE(): bigint } } };
 }

@@ -1,0 +1,112 @@
+// TLS settings from files that may be rotated. This is the rule last-valid-files in wire/PROTOCOL.md.
+
+import { configureTls } from "./config";
+import type { Security } from "./config";
+import { messageOf } from "./errors";
+import { crypto } from "./node";
+import type { Observer } from "./observer";
+import { readText } from "./textfile";
+
+const BEGIN = "-----BEGIN";
+const CERTIFICATE_BLOCK = /^-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [A-Z0-9 ]*CERTIFICATE-----/gm;
+
+function readPem(file: string): string {
+  const pem = readText(file);
+  if (!pem.includes(BEGIN)) throw new Error(`${file} is not a PEM file`);
+  return pem;
+}
+
+/** Throws if the text is cut off inside a block. Node would use the CAs before the cut, and report nothing. */
+function checkComplete(pem: string): void {
+  const begun = pem.match(/^-----BEGIN/gm)?.length;
+  const ended = pem.match(/^-----END .*-----/gm)?.length;
+  const lastLine = pem.slice(pem.lastIndexOf("\n") + 1);
+  const cutInBeginLine = lastLine !== "" && BEGIN.startsWith(lastLine);
+  if (begun !== ended || cutInBeginLine) throw new Error("a PEM block is cut off");
+}
+
+function checkCa(ca: string): void {
+  const blocks = ca.match(CERTIFICATE_BLOCK);
+  if (!blocks) throw new Error("it has no certificate");
+  for (const block of blocks) new crypto.X509Certificate(block); // throws if it is malformed
+}
+
+function checkKeyPair(cert: string, key: string): void {
+  // A TLS context compares the two only if they are of the same algorithm.
+  const matches = new crypto.X509Certificate(cert).checkPrivateKey(crypto.createPrivateKey(key));
+  if (!matches) throw new Error("the certificate does not match the key");
+  configureTls({ cert, key }); // throws for a malformed chain or a weak key
+}
+
+/** Files that are valid only together: the CA file, or the certificate and its key. */
+class Part {
+  /** The last valid content of each file. */
+  pems: string[];
+  /** Set while the files are unusable. It names them. */
+  problem?: string;
+
+  /** The first version is not checked beyond what Node requires, because there is no better one to keep. */
+  constructor(private readonly files: string[], private readonly check: (...pems: string[]) => void) {
+    this.pems = files.map(readPem);
+  }
+
+  /** Reads the files again, and returns whether a new version has taken effect. */
+  reload(): boolean {
+    this.problem = undefined;
+    try {
+      const pems = this.files.map(readPem);
+      if (pems.every((pem, i) => pem === this.pems[i])) return false;
+
+      pems.forEach(checkComplete);
+      this.check(...pems);
+      this.pems = pems;
+      return true;
+    } catch (error) {
+      this.problem = `using the last valid version of ${this.files.join(" and ")}: ${messageOf(error)}`;
+      return false;
+    }
+  }
+}
+
+function describeProblems(parts: Part[]): string {
+  return parts.flatMap(({ problem }) => problem ?? []).join("; ");
+}
+
+export class TlsFiles {
+  readonly #ca: Part;
+  readonly #keyPair: Part;
+  #security: Security;
+
+  /** Takes the paths of the files, and throws unless they can be loaded. */
+  constructor(ca?: string, cert?: string, key?: string) {
+    if (!ca) {
+      throw new Error('no CA to verify the servers; specify a CA file, or "system" for the CAs that Node trusts');
+    }
+    if (!cert !== !key) throw new Error("a client certificate and its private key must be specified together");
+
+    this.#ca = new Part(ca === "system" ? [] : [ca], checkCa);
+    this.#keyPair = new Part(cert && key ? [cert, key] : [], checkKeyPair);
+    this.#security = this.#configure();
+  }
+
+  /** Returns the settings for a new connection, and warns of the parts that have just become unusable. */
+  load(observer: Observer): Security {
+    const parts = [this.#ca, this.#keyPair];
+    const validBefore = parts.filter(({ problem }) => !problem);
+
+    // The parts are independent, so that a broken key cannot keep a removed CA trusted.
+    const caChanged = this.#ca.reload();
+    const keyPairChanged = this.#keyPair.reload();
+    if (caChanged || keyPairChanged) this.#security = this.#configure();
+
+    const newProblems = describeProblems(validBefore);
+    if (newProblems) observer.warn(newProblems);
+    return { ...this.#security, fileProblems: describeProblems(parts) };
+  }
+
+  #configure(): Security {
+    const [ca] = this.#ca.pems;
+    const [cert, key] = this.#keyPair.pems;
+    return configureTls({ ca, cert, key });
+  }
+}

@@ -1,0 +1,158 @@
+// The rule last-valid-files, against a scripted leader with mutual TLS.
+
+import assert from "node:assert/strict";
+import { generateKeyPairSync } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { createSecureContext, createServer } from "node:tls";
+import { Client, RefusedError } from "../dist/index.js";
+import { eventually, run } from "./harness.mjs";
+import { Leader } from "./leader.mjs";
+
+const dir = mkdtempSync(join(tmpdir(), "holdfast-ts-"));
+after(() => rmSync(dir, { recursive: true }));
+
+/** Creates a certificate that can serve as a CA's, a node's or a client's. */
+async function issue(name, issuer) {
+  const signer = issuer ? ["-CA", `${issuer}.pem`, "-CAkey", `${issuer}.key`] : [];
+  await run("openssl", [
+    "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-subj", `/CN=${name}`,
+    "-addext", "subjectAltName=IP:127.0.0.1", "-out", `${name}.pem`, "-keyout", `${name}.key`, ...signer,
+  ], { cwd: dir });
+  const read = (extension) => readFileSync(join(dir, `${name}.${extension}`), "utf8");
+  return { cert: read("pem"), key: read("key") };
+}
+
+const root = await issue("root");
+const otherRoot = await issue("other");
+const issuing = await issue("issuing", "root");
+const node = await issue("node", "issuing");
+const alice = await issue("alice", "root");
+const bob = await issue("bob", "root");
+const VALID = { ca: otherRoot.cert + root.cert, ...alice };
+const SERVER = { ca: root.cert, cert: node.cert + issuing.cert, key: node.key };
+
+async function start(t, initial = {}) {
+  const leader = new Leader();
+  let presented;
+  const server = createServer({ ...SERVER, requestCert: true }, (socket) => {
+    presented = socket.getPeerCertificate().subject.CN;
+    leader.serve(socket);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+
+  const home = mkdtempSync(join(dir, "client-"));
+  const path = (name) => join(home, name);
+  /** Replaces files, and deletes those whose content is null. */
+  const write = (files) => {
+    for (const [name, content] of Object.entries(files)) {
+      if (content === null) rmSync(path(name));
+      else writeFileSync(path(name), content);
+    }
+  };
+  write({ ...VALID, ...initial });
+
+  const warnings = [];
+  const client = Client.fromEnv({ onWarning: (text) => warnings.push(text) }, {
+    HOLDFAST_ENDPOINTS: `127.0.0.1:${server.address().port}`,
+    HOLDFAST_TLS_CA: path("ca"),
+    HOLDFAST_TLS_CERT: path("cert"),
+    HOLDFAST_TLS_KEY: path("key"),
+  });
+  t.after(() => client.close());
+
+  /** Resolves to the name in the certificate of a new connection. */
+  const reconnect = async () => {
+    leader.hangUp();
+    await client.ping();
+    return presented;
+  };
+  /** Resolves to the message with which a client that has no session fails. */
+  const failure = () => eventually(async () => {
+    const { message } = await client.acquire("k", { waitMs: 100 }).catch((error) => error);
+    return /no leader is available/.test(message) && !/no answer/.test(message) && message;
+  });
+  return { server, path, write, warnings, reconnect, failure };
+}
+
+const damages = {
+  "missing": () => null,
+  "empty": () => "",
+  "not text": () => Buffer.of(0xc3, 0x28),
+  "garbage in a block": (pem) => pem.replace(/\nM../g, "\nAAA"),
+  "cut off in its first block": (pem) => pem.slice(0, 100),
+  "cut off in a later block": (pem) => pem + pem.slice(0, 100),
+  "cut off in the first line of a later block": (pem) => pem + pem.slice(0, 7),
+};
+const otherKind = generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" });
+const cases = [["cert", "renewed without the key", bob.cert], ["key", "of another algorithm", otherKind]];
+for (const [file, pem] of Object.entries(VALID)) {
+  for (const [how, damage] of Object.entries(damages)) cases.push([file, how, damage(pem)]);
+}
+
+for (const [file, how, content] of cases) {
+  test(`a client connects, and warns once each time, if its ${file} file is ${how}`, async (t) => {
+    const { path, write, warnings, reconnect } = await start(t);
+    for (const episode of [1, 2]) {
+      write({ [file]: content });
+      assert.deepEqual([await reconnect(), await reconnect()], ["alice", "alice"]);
+      write(VALID);
+      await reconnect();
+      assert.equal(warnings.length, episode);
+    }
+    assert.ok(warnings.every((text) => text.includes(path(file)) && text.includes("last valid")), warnings[0]);
+  });
+}
+
+test("files that vanish together cause one warning", async (t) => {
+  const { write, warnings, reconnect } = await start(t);
+  write({ ca: null, cert: null, key: null });
+  await reconnect();
+  assert.equal(warnings.length, 1);
+});
+
+test("a new key pair takes effect while the CA file is unusable", async (t) => {
+  const { write, reconnect } = await start(t);
+  write({ ca: null, ...bob });
+  assert.equal(await reconnect(), "bob");
+});
+
+test("a new CA file takes effect while the key pair is unusable", async (t) => {
+  const { write, reconnect, failure } = await start(t);
+  write({ ca: otherRoot.cert, key: null });
+  assert.match(await failure(), /self.signed|issuer/);
+  write({ ca: root.cert });
+  assert.equal(await reconnect(), "alice");
+});
+
+test("the refusal of a kept certificate names the unusable file, unlike that of a connection", async (t) => {
+  const { server, path, write, failure } = await start(t);
+  server.setSecureContext({ ...SERVER, ca: otherRoot.cert });
+  write({ key: "" });
+  assert.ok((await failure()).includes(path("key")));
+  server.close();
+  assert.doesNotMatch(await eventually(async () => /.*ECONNREFUSED.*/.exec(await failure())?.[0]), /last valid/);
+});
+
+test("a client that never had valid files fails at once", async (t) => {
+  for (const files of [{ ca: "" }, { cert: bob.cert }]) await assert.rejects(start(t, files), RefusedError);
+});
+
+test("a client starts with a CA file that is cut off after the certificate that it needs", async (t) => {
+  const { warnings, reconnect } = await start(t, { ca: root.cert + otherRoot.cert.slice(0, 100) });
+  await reconnect();
+  assert.deepEqual(warnings, []);
+});
+
+test("an issuing CA is enough where Node allows that, and another one of the same root is not", async (t) => {
+  const supported = "setAllowPartialTrustChain" in createSecureContext().context;
+  const { write, reconnect, failure } = await start(t, { ca: bob.cert });
+  assert.match(await failure(), /self.signed|issuer/);
+  write({ ca: issuing.cert });
+  if (supported) await reconnect();
+  else assert.match(await failure(), /self.signed|issuer/);
+});
