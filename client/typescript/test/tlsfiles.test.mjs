@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after, describe, test } from "node:test";
 import { createSecureContext, createServer } from "node:tls";
 import { Client, RefusedError } from "../dist/index.js";
 import { eventually, run } from "./harness.mjs";
@@ -94,19 +94,21 @@ for (const [file, pem] of Object.entries(VALID)) {
   for (const [how, damage] of Object.entries(damages)) cases.push([file, how, damage(pem)]);
 }
 
-for (const [file, how, content] of cases) {
-  test(`a client connects, and warns once each time, if its ${file} file is ${how}`, async (t) => {
-    const { path, write, warnings, reconnect } = await start(t);
-    for (const episode of [1, 2]) {
-      write({ [file]: content });
-      assert.deepEqual([await reconnect(), await reconnect()], ["alice", "alice"]);
-      write(VALID);
-      await reconnect();
-      assert.equal(warnings.length, episode);
-    }
-    assert.ok(warnings.every((text) => text.includes(path(file)) && text.includes("last valid")), warnings[0]);
-  });
-}
+describe("a client connects, and warns once for each episode,", { concurrency: true }, () => {
+  for (const [file, how, content] of cases) {
+    test(`if its ${file} file is ${how}`, async (t) => {
+      const { path, write, warnings, reconnect } = await start(t);
+      for (const episode of [1, 2]) {
+        write({ [file]: content });
+        assert.deepEqual([await reconnect(), await reconnect()], ["alice", "alice"]);
+        write(VALID);
+        await reconnect();
+        assert.equal(warnings.length, episode);
+      }
+      assert.ok(warnings.every((text) => text.includes(path(file)) && text.includes("last valid")), warnings[0]);
+    });
+  }
+});
 
 test("files that vanish together cause one warning", async (t) => {
   const { write, warnings, reconnect } = await start(t);
