@@ -2,7 +2,7 @@
 // passes the identity checks.
 
 import { validAddress } from "./config";
-import type { Config } from "./config";
+import type { Address, Config } from "./config";
 import { INTERVAL_MS } from "./discovery/addresses";
 import type { Target } from "./discovery/addresses";
 import { Finder } from "./discovery/finder";
@@ -56,7 +56,7 @@ export class Cluster {
   constructor(readonly config: Config, private readonly onReplaced: (reason: string) => void) {
     this.#finder = new Finder(config.endpoints.map(({ name }) => name), Math.random);
     this.#sessions = new Sessions(config.observer, this.#finder, (session, view) => this.#changed(session, view));
-    for (const address of config.endpoints) this.#hosts.set(address.name, new Host(address, true));
+    for (const address of config.endpoints) this.#hosts.set(address.name, this.#newHost(address, true));
   }
 
   get identity(): Identity | undefined {
@@ -165,7 +165,10 @@ export class Cluster {
     const awaitsLookup = (unattended || !this.#search) && [...this.#hosts.values()].some(({ lookup, slow }) => lookup && slow);
     // A member may be unreachable, so keep dialing while one is tried too. Likewise, slow members wait for the next gap.
     const awaitsMember = unattended && this.#finder.addresses.some(({ member, dialing }) => member && dialing);
-    if (awaitsMember) status.postponed = [...this.#hosts].filter(([, { dialMs }]) => dialMs > SLOW_DIAL_MS).map(([name]) => name);
+    if (awaitsMember) {
+      const members = this.#finder.addresses.filter(({ member }) => member);
+      status.postponed = members.filter((member) => (this.#hostOf(member) as Host).dialMs > SLOW_DIAL_MS).map(({ name }) => name);
+    }
     const stalled = awaitsLookup || awaitsMember;
     if (unattended && !stalled) {
       const busy = this.#finder.addresses.some(({ name, dialing }) => dialing || this.#hosts.get(name)?.lookup);
@@ -204,7 +207,7 @@ export class Cluster {
     if (session.broken || view?.op === "M") this.#finder.failed(target, now());
     if (view && session.moved !== undefined) {
       if (view.op === "V") this.#finder.followerView(view.node, view.owner === STANDBY_OWNER, now());
-      const host = this.#hosts.get(target.name);
+      const host = this.#hostOf(target);
       if (host) host.outcomes[target.index] = { peer: session.peer, error: notLeader(session) };
       this.#follow(session);
     }
@@ -217,24 +220,38 @@ export class Cluster {
     this.#poll();
   }
 
+  #newHost(address: Address, endpoint: boolean): Host {
+    return new Host(address, endpoint, (former) => {
+      // Without an accepted cluster ID, nothing would show that an address has been reused.
+      if (!this.identity || this.#hosts.get(address.name)?.former !== former) return;
+      this.#finder.notFound(address.name, former.ipsWithPort);
+      this.#poll();
+    });
+  }
+
+  #hostOf({ name, former }: Target): Host | undefined {
+    const host = this.#hosts.get(name);
+    return former ? host?.former : host;
+  }
+
   async #resolve(host: Host, skipIfSlow: boolean): Promise<void> {
     const skip = skipIfSlow && host.slow;
-    const { name, port } = host.address;
-    if (!skip) await (this.#finder.isMember(name) ? host.resolveInTurn(this.#search?.stop.signal) : host.resolve());
-    this.#finder.resolved(name, host.ips.map((ip) => `${ip}:${port}`), now());
+    const { name } = host.address;
+    if (!skip) await (this.#finder.isMember({ name }) ? host.resolveInTurn(this.#search?.stop.signal) : host.resolve());
+    this.#finder.resolved(name, host.ipsWithPort, now());
     this.#poll();
   }
 
   /** Performs one handshake of a plan. A search may begin or end meanwhile. It never rejects. */
   async #dial(target: Target, skipSlowLookup: boolean): Promise<void> {
-    const host = this.#hosts.get(target.name) as Host;
+    const host = this.#hostOf(target) as Host;
     const searchEnded = this.#search?.stop.signal;
     const began = now();
     let handshake: Handshake | undefined;
     let session: Session | undefined;
     const cancel = searchEnded && onAbort(searchEnded, () => handshake?.stopConnecting());
     try {
-      await this.#resolve(host, skipSlowLookup);
+      if (!target.former) await this.#resolve(host, skipSlowLookup);
       const ip = host.ips[target.index];
       if (ip === undefined || searchEnded?.aborted) return;
       handshake = new Handshake(this.config, { target, address: host.address, ip }, this.#expectation(host), this.closed);
@@ -264,8 +281,8 @@ export class Cluster {
    */
   #leaveMembers({ route, peer, moved, term }: Session): void {
     const { open } = this.#sessions;
-    const atMembers = open.filter((each) => this.#finder.isMember(each.route.target.name));
-    const atEndpoint = open.some((each) => this.#hosts.get(each.route.target.name)?.endpoint);
+    const atMembers = open.filter((each) => this.#finder.isMember(each.route.target));
+    const atEndpoint = open.some((each) => this.#hostOf(each.route.target)?.endpoint);
 
     const otherCluster = Boolean(peer?.id) && this.identity !== undefined && peer?.id !== this.identity.id;
     this.#finder.setMoved(route.target, otherCluster && !atEndpoint);
@@ -285,7 +302,7 @@ export class Cluster {
     const search = this.#search;
     if (search && session.moved === undefined) await this.#compare(session.peer, search);
     this.closed.throwIfAborted();
-    const memberFollows = session.moved !== undefined && this.#finder.isMember(host.address.name);
+    const memberFollows = session.moved !== undefined && this.#finder.isMember(session.route.target);
     if (search && search === this.#search && session.moved === undefined) this.#admit(session, host);
     else if (memberFollows) session.retire();
     else this.#sessions.keep(session);
@@ -306,9 +323,9 @@ export class Cluster {
     const address = validAddress(moved);
     if (!address) return; // the other addresses are polled anyway
     // The leader's address remains a member address, for #leaveMembers.
-    if (this.#finder.isMember(route.target.name) && this.#finder.isMember(address.name)) return;
-    const from = this.#hosts.get(route.target.name);
-    const host = this.#hosts.get(address.name) ?? new Host(address, false);
+    if (this.#finder.isMember(route.target) && this.#finder.isMember(address)) return;
+    const from = this.#hostOf(route.target);
+    const host = this.#hosts.get(address.name) ?? this.#newHost(address, false);
     host.referral = peer
       ? referralBy(peer)
       : { cluster: from?.endpoint ? undefined : from?.referral.cluster, allowVersion1: !this.config.clusterName };
@@ -325,8 +342,8 @@ export class Cluster {
 
     const addresses = members.flatMap((name) => validAddress(name) ?? []);
     this.#finder.members(addresses.map(({ name }) => name));
-    for (const address of addresses.filter(({ name }) => this.#finder.isMember(name))) {
-      const host = this.#hosts.get(address.name) ?? new Host(address, false);
+    for (const address of addresses.filter(({ name }) => this.#finder.isMember({ name }))) {
+      const host = this.#hosts.get(address.name) ?? this.#newHost(address, false);
       host.referral = referralBy(peer);
       this.#hosts.set(address.name, host);
     }

@@ -28,7 +28,13 @@ export interface Poll {
 export class Host {
   /** What the latest redirect to it, or list of members, implies. */
   referral: Omit<Expectation, "name"> = {};
+  /** The last known addresses. */
   ips: string[];
+  /**
+   * Has the last known addresses instead, once DNS has said that the name does not exist. They may have been reused, so
+   * it is no endpoint and has no referral: only the accepted cluster is trusted there. It is never looked up.
+   */
+  former?: Host;
   /** In this search, by the index of the IP address. */
   outcomes: Outcome[] = [];
   /** Set while DNS has yet to answer. */
@@ -38,17 +44,20 @@ export class Host {
   /** How long the latest attempt to connect has taken, with its lookup. */
   dialMs = 0;
 
-  constructor(readonly address: Address, readonly endpoint: boolean) {
+  constructor(readonly address: Address, readonly endpoint: boolean, private readonly onNotFound?: (former: Host) => void) {
     this.ips = isIP(address.host) ? [address.host] : [];
   }
 
-  /** Looks up the IP addresses. If DNS fails or is slow, the previous ones are kept. */
+  /** The IP addresses as the Finder takes them. */
+  get ipsWithPort(): string[] {
+    return this.ips.map((ip) => `${ip}:${this.address.port}`);
+  }
+
+  /** Looks up the IP addresses. If DNS fails or is slow, the last known ones are kept (rule last-known-addresses). */
   async resolve(): Promise<void> {
     if (isIP(this.address.host)) return;
     if (!this.lookup) this.slow = false;
-    this.lookup ??= dns.lookup(this.address.host, { all: true }).then((results) => {
-      this.ips = [...new Set(results.map(({ address }) => address))].sort().slice(0, MAX_IPS);
-    }).finally(() => {
+    this.lookup ??= this.#lookUp().finally(() => {
       this.lookup = undefined;
     });
 
@@ -71,6 +80,27 @@ export class Host {
       currentTurn = undefined;
     });
     await resolved;
+  }
+
+  async #lookUp(): Promise<void> {
+    try {
+      const results = await dns.lookup(this.address.host, { all: true });
+      const distinct = new Set(results.map(({ address }) => address));
+      this.ips = [...distinct].sort().slice(0, MAX_IPS);
+    } catch (error) {
+      // A timeout and SERVFAIL have the code EAI_AGAIN.
+      if ((error as { code?: string }).code === "ENOTFOUND") this.#notFound();
+      throw error;
+    }
+  }
+
+  #notFound(): void {
+    if (this.ips.length > 0) {
+      this.former = new Host(this.address, false);
+      this.former.ips = this.ips;
+      this.ips = [];
+    }
+    if (this.former) this.onNotFound?.(this.former);
   }
 }
 

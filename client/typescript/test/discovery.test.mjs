@@ -157,6 +157,30 @@ describe("members", () => {
   });
 });
 
+describe("last-known-addresses", () => {
+  const formers = (addresses) => addresses.filter(({ former }) => former).map(({ name, ip }) => name + ip);
+
+  it("makes member addresses of the former ones, once", () => {
+    const finder = searching("a");
+    finder.notFound("a", ["1", "2"]);
+    finder.notFound("a", ["1", "2"]);
+    finder.members(["b"]);
+    finder.leaderNamed("a", 0);
+    assert.deepEqual([999, 1000].map((now) => formers(plan(finder, now).dial)), [[], ["a1", "a2"]]);
+  });
+
+  it("drops them with the next answer, or with their name", () => {
+    const finder = searching("a");
+    finder.members(["b", "c"]);
+    for (const name of "abc") finder.notFound(name, ["1"]);
+    finder.resolved("a", ["1"], 0);
+    finder.members(["c"]);
+    finder.leaderNamed("c", 0);
+    assert.deepEqual(formers(finder.addresses.filter(({ member }) => member)), ["c1"]);
+    assert.ok(finder.isMember({ ...target("a"), former: true }));
+  });
+});
+
 describe("listen", () => {
   it("until an announcement", () => {
     for (const [spreadMs, deadline, until] of [[1000, Infinity, 2500], [60_000, Infinity, 5000], [1000, 3000, 1000]]) {

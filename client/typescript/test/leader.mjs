@@ -5,7 +5,9 @@ import { createServer } from "node:net";
 import { Client } from "../dist/index.js";
 
 /** For each request, the offset of its owner and the size of its header. */
-const LAYOUTS = { H: [2, 10], P: [1, 9], C: [1, 9], A: [3, 11], X: [17, 27], F: [1, 17], R: [1, 17], L: [5, 21] };
+const LAYOUTS = {
+  H: [2, 10], U: [1, 9], P: [1, 9], C: [1, 9], A: [3, 11], X: [17, 27], F: [1, 17], R: [1, 17], L: [5, 21],
+};
 
 /** Answers handshakes, queries and releases. `on` has the test's handlers, by op. */
 export class Leader {

@@ -16,6 +16,8 @@ const MAX_MEMBERS = 9;
 export interface Target {
   readonly name: string;
   readonly index: number;
+  /** Whether it is an address that the name had before DNS said that the name does not exist. */
+  readonly former?: boolean;
 }
 
 /** An open session that the client intends to keep. */
@@ -44,6 +46,7 @@ export class Address implements Target {
   ip = "";
   /** The process that last answered here. */
   node = 0n;
+  former = false;
   dialing = false;
   /** See Finder.setMoved. */
   moved = false;
@@ -57,8 +60,8 @@ export class Address implements Target {
   /** A `member` is known only from a leader's list of voters: only members have redirected there. */
   constructor(readonly name: string, readonly index: number, readonly endpoint: boolean, public member = false) {}
 
-  is({ name, index }: Target): boolean {
-    return name === this.name && index === this.index;
+  is({ name, index, former = false }: Target): boolean {
+    return name === this.name && index === this.index && former === this.former;
   }
 
   leadsTo({ node, target }: Session): boolean {
@@ -98,14 +101,31 @@ export class AddressBook {
       this.truncate(worst.name, 0);
     }
     if (!known) this.all.push(new Address(name, 0, false));
-    for (const address of this.all) address.member &&= address.name !== name;
+    for (const address of this.all) {
+      if (address.name === name && !address.former) address.member = false;
+    }
   }
 
   /** Replaces the addresses that are known only as those of voters. */
   setMembers(names: string[]): void {
-    this.all = this.all.filter(({ name, member }) => !member || names.includes(name));
+    const unlisted = this.all.filter(({ name, member, former }) => member && !former && !names.includes(name));
+    for (const { name } of unlisted) this.truncate(name, 0);
+
     for (const name of names.slice(0, MAX_MEMBERS)) {
       if (!this.find({ name, index: 0 })) this.all.push(new Address(name, 0, false, true));
+    }
+  }
+
+  /** Gives a known name a former address for each IP, unless it has them already. */
+  addFormer(name: string, ips: string[]): void {
+    if (!this.find({ name, index: 0 }) || this.find({ name, index: 0, former: true })) return;
+
+    for (const [index, ip] of ips.entries()) {
+      const address = new Address(name, index, false, true);
+      address.former = true;
+      address.ip = ip;
+      address.node = this.all.find((other) => other.ip === ip && other.node !== 0n)?.node ?? 0n;
+      this.all.push(address);
     }
   }
 
@@ -121,6 +141,7 @@ export class AddressBook {
     const grown = !this.find({ name, index: ips.length - 1 });
     // An IP keeps its node when it moves to another position, or turns up under another name.
     const nodes = new Map(this.all.filter(({ node }) => node !== 0n).map(({ ip, node }) => [ip, node]));
+    this.all = this.all.filter((address) => address.name !== name || !address.former); // a fresh answer wins
     this.truncate(name, ips.length);
     for (const [index, ip] of ips.entries()) {
       let address = this.find({ name, index });

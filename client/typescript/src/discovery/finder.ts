@@ -1,7 +1,7 @@
 // Decides how the client finds the leader: a state machine without I/O, timers or a clock. The cluster reports events to
 // a Finder, and after each one carries out its plan. A Finder affects only how soon the leader is found and at what
 // cost, never which node is trusted. wire/PROTOCOL.md explains the rules: search, backoff, spare, balancer, members,
-// listen and refill. All official clients have this state machine, with the same names.
+// last-known-addresses, listen and refill. All official clients have this state machine, with the same names.
 //
 // Invariant: the size of the fleet delays only members, and work for which no caller is in a hurry.
 
@@ -92,7 +92,9 @@ export class Finder {
     return this.#search !== undefined;
   }
 
-  isMember(name: string): boolean {
+  /** A former address counts even after it was deleted, because a session there may still be open. */
+  isMember({ name, former }: Pick<Target, "name" | "former">): boolean {
+    if (former) return true;
     return this.#book.find({ name, index: 0 })?.member ?? false;
   }
 
@@ -115,6 +117,11 @@ export class Finder {
   resolved(name: string, ips: string[], now: number): void {
     const grown = this.#book.setIps(name, ips);
     if (grown) this.#scheduleRefill(FIRST_REFILL_MS, now);
+  }
+
+  /** DNS has said that the name does not exist. The IPs that it last had are member addresses until it is resolved. */
+  notFound(name: string, ips: string[]): void {
+    this.#book.addFormer(name, ips);
   }
 
   /** The name was given by a node of another cluster. */
@@ -202,7 +209,7 @@ export class Finder {
   plan(status: Status, now: number): Plan {
     // While the leader's session is at a member address, the endpoints still count as lost. So the next search dials
     // the members at once, and the refills keep their pace, to notice soon if an endpoint has been moved.
-    const atMember = status.sessions.some((session) => serves(session) && this.isMember(session.target.name));
+    const atMember = status.sessions.some((session) => serves(session) && this.isMember(session.target));
     if (!this.#search && status.sessions.some(serves) && !atMember) this.#lostAt = Infinity;
     const plan = new Plan();
     if (!plan.isDue(this.#listensUntil(status), now)) return plan;
@@ -244,7 +251,7 @@ export class Finder {
   #dialAt(address: Address, { sessions, postponed }: Status, refill: boolean): number {
     if (!this.#search) {
       // A session at a member address does not count, because the endpoint may lead to another cluster by now.
-      const connected = sessions.some((session) => address.leadsTo(session) && !this.isMember(session.target.name));
+      const connected = sessions.some((session) => address.leadsTo(session) && !this.isMember(session.target));
       const missing = this.#subscribed && address.endpoint && !connected;
       return refill && missing ? -Infinity : Infinity;
     }
