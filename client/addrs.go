@@ -58,8 +58,8 @@ func (m addrTable) beginSearch() {
 // isEndpoint reports whether t is an address of a configured name.
 func (m addrTable) isEndpoint(t target) bool { return m[t] != nil && m[t].Endpoint }
 
-// isMember reports whether t is known only from a leader's list of voters.
-func (m addrTable) isMember(t target) bool { return m[t] != nil && m[t].Member }
+// isMember reports whether t is a former address, or known only from a leader's list of voters.
+func (m addrTable) isMember(t target) bool { return t.Former || (m[t] != nil && m[t].Member) }
 
 // withoutMembers iterates over the endpoints and the addresses from redirects. The others need not be reachable from
 // here, so their failures neither cause an error nor hide one.

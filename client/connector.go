@@ -185,11 +185,19 @@ func (n *connector) resolve(ctx context.Context, t target) (string, error) {
 	if !c.cfg.needsLookup(t.Name) {
 		return t.Name, nil
 	}
+	if t.Former {
+		return n.formerIP(t)
+	}
 
 	begin := c.now()
 	ips, err := c.cfg.dialer.Addrs(ctx, t.Name)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
+	}
+	dnsErr, ok := errors.AsType[*net.DNSError](err)
+	notFound := ok && dnsErr.IsNotFound
+	if notFound {
+		ips = c.cfg.dialer.Cached(t.Name)
 	}
 	ips = slices.Sorted(slices.Values(ips)) // a target is a position in this order
 	ips = ips[:min(len(ips), maxAddrsPerName)]
@@ -205,17 +213,33 @@ func (n *connector) resolve(ctx context.Context, t target) (string, error) {
 		n.slowLookupAt = now
 	}
 	a.lookedUp = true
+
+	switch {
+	case err == nil:
+		n.finder.Resolved(t.Name, ips, now)
+	case notFound && n.verifier.cluster.hasID(): // without an ID, nothing would show that an address has been reused
+		n.finder.NotFound(t.Name, ips)
+	}
+	n.addrs.sync(n.finder.Addresses())
+	poke(n.wake)
+
 	if err != nil {
 		return "", err
 	}
-
-	n.finder.Resolved(t.Name, ips, now)
-	n.addrs.sync(n.finder.Addresses())
-	poke(n.wake)
 	if t.Index >= len(ips) {
 		return "", errAddrGone
 	}
 	return ips[t.Index], nil
+}
+
+// formerIP returns the address to dial for a former target, unless a fresh answer has replaced it.
+func (n *connector) formerIP(t target) (string, error) {
+	n.c.lock()
+	defer n.c.unlock()
+	if a := n.addrs[t]; a != nil {
+		return a.IP, nil
+	}
+	return "", errAddrGone
 }
 
 // handshake connects to t, checks the node's identity and whether it is the leader. Host names are resolved on every
@@ -425,7 +449,7 @@ func (n *connector) replaceCluster(previous, current identity) {
 
 	// Forget the names that nodes of other clusters have given. The first address of a name holds its referral.
 	for t, a := range n.addrs {
-		if t.Index == 0 && !a.Endpoint && a.referral.cluster.id != current.id {
+		if t.Index == 0 && !t.Former && !a.Endpoint && a.referral.cluster.id != current.id {
 			n.finder.Forget(t.Name)
 		}
 	}

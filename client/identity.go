@@ -105,6 +105,10 @@ func (c *config) requiresName() bool { return c.clusterName != "" && !c.allowUnn
 // expectationFor returns the expectation for the node at t.
 func (v *verifier) expectationFor(t target) expectation {
 	e := expectation{name: v.cfg.clusterName, requiresName: v.cfg.requiresName()}
+	if t.Former { // even of an endpoint: the address may have been reused
+		e.referral = referral{from: t.Name, cluster: v.cluster}
+		return e
+	}
 	if a := v.addrs[target{Name: t.Name}]; a != nil {
 		e.referral = a.referral
 		e.endpoint = a.Endpoint

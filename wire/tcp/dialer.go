@@ -39,6 +39,7 @@ type Dialer struct {
 
 	mu          sync.Mutex
 	cache       map[string][]string  // guarded by mu: last known addresses by endpoint
+	notFound    map[string]error     // guarded by mu: the "no such host" that DNS has sent since, if any
 	invalidated map[string]time.Time // guarded by mu: time of the last Invalidate by endpoint
 	lookups     map[string]*lookup   // guarded by mu: lookups in flight by endpoint
 }
@@ -57,6 +58,7 @@ func NewDialerWithKeepAlive(fallbackDelay time.Duration, keepAlive net.KeepAlive
 		socket:        net.Dialer{KeepAliveConfig: keepAlive, Control: SetUserTimeout},
 		fallbackDelay: fallbackDelay,
 		cache:         make(map[string][]string),
+		notFound:      make(map[string]error),
 		invalidated:   make(map[string]time.Time),
 		lookups:       make(map[string]*lookup),
 	}
@@ -220,6 +222,8 @@ func (d *Dialer) Remember(endpoint, addr string) {
 func (d *Dialer) store(endpoint string, addrs []string) {
 	if d.cache[endpoint] == nil && len(d.cache) >= maxCacheEntries {
 		clear(d.cache)
+		clear(d.notFound)
 	}
 	d.cache[endpoint] = addrs
+	delete(d.notFound, endpoint)
 }

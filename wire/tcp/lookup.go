@@ -47,11 +47,20 @@ func (d *Dialer) startLookup(endpoint string) *lookup {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		delete(d.lookups, endpoint)
-		if l.err = err; err == nil {
+		l.err = err
+		if err == nil {
 			d.store(endpoint, l.addrs)
+		} else if isNotFound(err) && d.cache[endpoint] != nil { // so the cache's limit bounds notFound too
+			d.notFound[endpoint] = err
 		}
 	}()
 	return l
+}
+
+// isNotFound reports whether DNS has responded that the name does not exist.
+func isNotFound(err error) bool {
+	dnsErr, ok := errors.AsType[*net.DNSError](err)
+	return ok && dnsErr.IsNotFound
 }
 
 // wait returns the result of the lookup. If ctx is done first, the lookup continues.
@@ -65,9 +74,10 @@ func (l *lookup) wait(ctx context.Context) ([]string, error) {
 	}
 }
 
-// Addrs returns the addresses (ip:port) of endpoint, for callers that try each of them with Connect. It
-// returns the cached addresses if DNS fails, or has not responded within the fallback delay. If there are none,
-// it waits for the lookup. The caller must not modify the slice.
+// Addrs returns the addresses (ip:port) of endpoint, for callers that try each of them with Connect. If DNS
+// fails, or has not responded within the fallback delay, Addrs repeats its latest response: the cached addresses,
+// or that the name has ceased to exist. If nothing is cached, it waits for the lookup. The caller must not modify
+// the slice.
 func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 	if !HasHostname(endpoint) {
 		return []string{endpoint}, nil
@@ -80,11 +90,17 @@ func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 		defer cancel()
 	}
 	addrs, err := l.wait(waitCtx)
-	dnsErr, ok := errors.AsType[*net.DNSError](err)
-	if notFound := ok && dnsErr.IsNotFound; err != nil && !notFound && cached != nil && ctx.Err() == nil {
-		return cached, nil
+	responded := err == nil || isNotFound(err)
+	if responded || cached == nil || ctx.Err() != nil {
+		return addrs, err
 	}
-	return addrs, err
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.notFound[endpoint]; err != nil {
+		return nil, err
+	}
+	return cached, nil
 }
 
 // Refresh resolves the host name in endpoint and caches its addresses for use while DNS is unavailable. It

@@ -68,6 +68,9 @@ func TestAddrs(t *testing.T) {
 			{"failure after a late answer", 0, 0, "", errors.New("server misbehaving"), []string{"10.0.0.2:1"}},
 			{"fast", 0, 0, "10.0.0.3", nil, []string{"10.0.0.3:1"}},
 			{"no such host", 0, 0, "", &net.DNSError{IsNotFound: true}, nil},
+			{"failure after no such host", 0, 0, "", errors.New("server misbehaving"), nil},
+			{"slow after no such host", 5 * time.Second, fallbackDelay, "10.0.0.4", nil, nil},
+			{"failure after the name has returned", 0, 0, "", errors.New("server misbehaving"), []string{"10.0.0.4:1"}},
 		} {
 			d.Resolve = func(context.Context, string) ([]net.IPAddr, error) {
 				time.Sleep(step.delay)

@@ -16,6 +16,10 @@ const maxMembers = 9
 type Target struct {
 	Name  string // host:port as configured; TLS verifies its host
 	Index int    // among the sorted addresses of Name
+
+	// Former marks an address that Name had before DNS said that it does not exist. It may have been reused or retired
+	// since, so it is a member address, and is dialed without a lookup. The other targets of Name go on failing.
+	Former bool
 }
 
 func (t Target) String() string { return t.Name }
@@ -24,7 +28,7 @@ func (t Target) String() string { return t.Name }
 type Address struct {
 	Target
 	Endpoint bool   // configured by the user, and never evicted
-	Member   bool   // known only from a leader's list of voters: only members have redirected there
+	Member   bool   // a former address, or one from a leader's list of voters to which only members have redirected
 	IP       string // ip:port as of the latest lookup; empty if there was none
 
 	node     uint64 // the process that last answered here; 0 if none has identified itself
@@ -70,9 +74,10 @@ func (b addressBook) find(t Target) *Address {
 	return nil
 }
 
+// isMember reports whether t is a member address. A session at a former address can outlast its entry.
 func (b addressBook) isMember(t Target) bool {
 	a := b.find(t)
-	return a != nil && a.Member
+	return t.Former || (a != nil && a.Member)
 }
 
 // addHint adds a name from a redirect. If the book is full, it replaces the hint that has failed most often.
@@ -102,13 +107,19 @@ func (b *addressBook) addHint(name string) {
 		*b = append(*b, &Address{Target: Target{Name: name}})
 	}
 	for _, a := range *b {
-		a.Member = a.Member && a.Name != name
+		if a.Name == name && !a.Former {
+			a.Member = false
+		}
 	}
 }
 
 // setMembers replaces the addresses that are known only as those of voters.
 func (b *addressBook) setMembers(names []string) {
-	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Member && !slices.Contains(names, a.Name) })
+	for _, a := range slices.Clone(*b) {
+		if a.Member && !a.Former && !slices.Contains(names, a.Name) {
+			b.truncate(a.Name, 0)
+		}
+	}
 	for _, name := range names[:min(len(names), maxMembers)] {
 		if b.find(Target{Name: name}) == nil {
 			*b = append(*b, &Address{Target: Target{Name: name}, Member: true})
@@ -116,9 +127,9 @@ func (b *addressBook) setMembers(names []string) {
 	}
 }
 
-// truncate keeps the first n addresses of a name.
+// truncate keeps the first n addresses of a name, and none of its former addresses.
 func (b *addressBook) truncate(name string, n int) {
-	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Name == name && a.Index >= n })
+	*b = slices.DeleteFunc(*b, func(a *Address) bool { return a.Name == name && (a.Index >= n || a.Former) })
 }
 
 // setIPs gives a known name one address for each IP, and reports whether it has more than before.
@@ -138,9 +149,9 @@ func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
 	}
 	b.truncate(name, len(ips))
 	for i, ip := range ips {
-		a := b.find(Target{name, i})
+		a := b.find(Target{Name: name, Index: i})
 		if a == nil {
-			a = &Address{Target: Target{name, i}, Endpoint: first.Endpoint, Member: first.Member}
+			a = &Address{Target: Target{Name: name, Index: i}, Endpoint: first.Endpoint, Member: first.Member}
 			*b = append(*b, a)
 			grown = true
 		}
@@ -152,9 +163,26 @@ func (b *addressBook) setIPs(name string, ips []string) (grown bool) {
 	return grown
 }
 
+// setFormerIPs gives a known name one former address for each IP. Those that it has already keep their backoff.
+func (b *addressBook) setFormerIPs(name string, ips []string) {
+	if b.find(Target{Name: name}) == nil {
+		return
+	}
+
+	*b = slices.DeleteFunc(*b, func(a *Address) bool {
+		return a.Name == name && a.Former && slices.Index(ips, a.IP) != a.Index
+	})
+	for i, ip := range ips {
+		t := Target{Name: name, Index: i, Former: true}
+		if b.find(t) == nil {
+			*b = append(*b, &Address{Target: t, Member: true, IP: ip})
+		}
+	}
+}
+
 // hasShrunk reports whether the name whose first address is given has fewer addresses than it once had.
 func (b addressBook) hasShrunk(first *Address) bool {
-	return first.mostIPs > 1 && b.find(Target{first.Name, first.mostIPs - 1}) == nil
+	return first.mostIPs > 1 && b.find(Target{Name: first.Name, Index: first.mostIPs - 1}) == nil
 }
 
 // isOnlyWayIn reports whether a is an endpoint, and any other endpoint has led to the same node.

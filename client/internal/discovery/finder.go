@@ -143,13 +143,16 @@ func (f *Finder) EndSearch(now time.Duration) {
 	}
 }
 
-// Resolved reports the sorted addresses of a name.
+// Resolved reports the sorted addresses of a name. They replace its former addresses too.
 func (f *Finder) Resolved(name string, ips []string, now time.Duration) {
 	grown := f.addresses.setIPs(name, ips)
 	if grown {
 		f.scheduleRefill(firstRefill, now)
 	}
 }
+
+// NotFound reports that DNS says that a name does not exist, and the sorted addresses that it last had.
+func (f *Finder) NotFound(name string, ips []string) { f.addresses.setFormerIPs(name, ips) }
 
 // Forget removes a name that a node of another cluster has given.
 func (f *Finder) Forget(name string) { f.addresses.truncate(name, 0) }
@@ -325,7 +328,11 @@ func (f *Finder) dialAt(a *Address, sessions []Session, refill bool) time.Durati
 		if slices.ContainsFunc(f.addresses, func(other *Address) bool { return other.moved }) {
 			return Never
 		}
-		return max(a.retryAt, a.sparedUntil(sessions), f.lostAt+memberDelay+2*f.spread)
+		spared := a.sparedUntil(sessions)
+		if a.Former && spared == Never {
+			spared = 0 // it may be a load balancer's, and the only route to the next leader
+		}
+		return max(a.retryAt, spared, f.lostAt+memberDelay+2*f.spread)
 	}
 	// A load balancer can lead to the leader although it has led to another node before. There are two signs of
 	// one, and the refills cover a load balancer that shows neither.

@@ -167,8 +167,8 @@ func TestSpare(t *testing.T) {
 	})
 	searching(t, "an IP changes its position", "all", func(d *driver) {
 		d.Resolved("all", []string{"1", "2", "3"}, d.now)
-		d.connect(Target{"all", 1}, 2)
-		d.connect(Target{"all", 2}, 3)
+		d.connect(Target{Name: "all", Index: 1}, 2)
+		d.connect(Target{Name: "all", Index: 2}, 3)
 		d.Resolved("all", []string{"2", "3"}, d.now)
 		d.expect(0, "probe all, probe all")
 	})
@@ -372,4 +372,52 @@ func TestRefill(t *testing.T) {
 		d.Resolved("all", []string{"1", "3"}, d.now)
 		d.expect(3*time.Second, "dial all")
 	})
+}
+
+func TestLastKnownAddresses(t *testing.T) {
+	former := Target{Name: "a", Former: true}
+	notFound := func(d *driver) {
+		d.expect(0, "dial a") // and it stays in flight, so any further dial is that of the former address
+		d.NotFound("a", []string{"10.0.0.1:1"})
+	}
+	searching(t, "dialed like a member, whatever the nodes name", "a", func(d *driver) {
+		notFound(d)
+		d.Members(nil)
+		d.LeaderNamed("a", d.now)
+		d.expect(time.Second+2*d.spread, "dial a")
+		d.DialEnded(former, 0)
+		d.Failed(former, d.now)
+		d.NotFound("a", []string{"10.0.0.1:1"})
+		d.expect(400*ms, "dial a")
+	})
+	searching(t, "may be a load balancer", "a", func(d *driver) {
+		notFound(d)
+		d.connect(former, 1).Pinged = true
+		d.expect(time.Second+2*d.spread, "dial a")
+	})
+	for name, c := range map[string]struct {
+		event func(*driver)
+		want  string
+	}{
+		"a redirect":       {func(d *driver) { d.LeaderNamed("m", d.now) }, "x y"},
+		"a later answer":   {func(d *driver) { d.NotFound("m", []string{"y"}) }, "y"},
+		"an unknown name":  {func(d *driver) { d.NotFound("gone", []string{"z"}) }, "x y"},
+		"a fresh answer":   {func(d *driver) { d.Resolved("m", []string{"x", "y"}, d.now) }, ""},
+		"a removed member": {func(d *driver) { d.Members(nil) }, ""},
+	} {
+		searching(t, "after "+name, "a", func(d *driver) {
+			d.Members([]string{"m"})
+			d.NotFound("m", []string{"x", "y"})
+			c.event(d)
+			var ips []string
+			for _, a := range d.Addresses() {
+				if a.Former && a.Member {
+					ips = append(ips, a.IP)
+				}
+			}
+			if got := strings.Join(ips, " "); got != c.want {
+				d.t.Errorf("the former addresses are %q, want %q", got, c.want)
+			}
+		})
+	}
 }
