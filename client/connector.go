@@ -251,7 +251,7 @@ func (n *connector) handshake(ctx context.Context, t target) (*nodeConn, error) 
 		return nil, dialError{err}
 	}
 
-	h := handshaker{cfg: &c.cfg, closers: &c.mayBlock, target: t, address: address}
+	h := handshaker{cfg: &c.cfg, closers: &c.mayBlock, warn: c.warnUnlocked, target: t, address: address}
 	var known negotiation // a copy, because the handshake runs without c.mu
 	c.lock()
 	h.expect = n.verifier.expectationFor(t)

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -24,7 +23,8 @@ import (
 //	HOLDFAST_CONNECT_TIMEOUT  a duration such as 3s; see [WithDialTimeout]
 //
 // An empty variable counts as unset, and opts take precedence. The files are read again for each connection, so
-// they can be rotated.
+// they can be rotated. While one is missing or invalid, the client uses its last valid version, and warns once if it is
+// a TLS file. So deleting the files does not end a running client's access; revoke its certificate or secret instead.
 func OpenFromEnv(ctx context.Context, opts ...Option) (*Client, error) {
 	endpoints, fromEnv, err := readEnv(os.Getenv, opts)
 	if err != nil {
@@ -92,11 +92,11 @@ func readEnv(env environment, callers []Option) (endpoints []string, opts []Opti
 	key := env.path("HOLDFAST_TLS_KEY")
 	wantsTLS := ca != "" || cert != "" || key != ""
 	if wantsTLS && given.tls == nil {
-		load := func() (*tls.Config, error) { return clientconf.TLS(ca, cert, key) }
-		if _, err := load(); err != nil {
+		files, err := clientconf.FollowTLS(ca, cert, key)
+		if err != nil {
 			return nil, nil, fmt.Errorf("HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY: %w", err)
 		}
-		opts = append(opts, WithTLSFrom(load))
+		opts = append(opts, WithTLSFrom(files.Config))
 	}
 
 	if file := env.path("HOLDFAST_SECRET_FILE"); file != "" && given.secret == nil {

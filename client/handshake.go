@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -43,7 +44,8 @@ func (e *movedError) Error() string {
 // A handshaker holds the parameters of one handshake.
 type handshaker struct {
 	cfg     *config
-	closers *sync.WaitGroup // see asyncCloseConn
+	closers *sync.WaitGroup   // see asyncCloseConn
+	warn    func(text string) // does not block
 	target  target
 	address string // target, resolved
 	expect  expectation
@@ -84,11 +86,12 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 
 	conn := raw
 	in := &headConn{Conn: raw}
+	var kept *clientconf.KeptFiles
 	if h.cfg.tls != nil {
-		conn, err = h.startTLS(ctx, in, t.Name)
+		conn, kept, err = h.startTLS(ctx, in, t.Name)
 		if err != nil {
 			_ = raw.Close()
-			return nil, explainHandshake(t.Name, in.head, cmp.Or(context.Cause(ctx), err))
+			return nil, withKeptFiles(explainHandshake(t.Name, in.head, cmp.Or(context.Cause(ctx), err)), kept)
 		}
 		in = &headConn{Conn: conn}
 	}
@@ -112,18 +115,30 @@ func (h handshaker) attempt(ctx context.Context, version uint8) (*nodeConn, erro
 	if ctx.Err() != nil {
 		err = fmt.Errorf("no reply: %w", context.Cause(ctx))
 	}
-	return nil, explainHandshake(t.Name, in.head, err)
+	return nil, withKeptFiles(explainHandshake(t.Name, in.head, err), kept)
+}
+
+// withKeptFiles names the unusable TLS files, if any, in the error of a handshake. It does so for every error, because
+// a node's rejection of the kept certificate can arrive as an alert, a refusal or a reset.
+func withKeptFiles(err error, kept *clientconf.KeptFiles) error {
+	if kept == nil {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", terse{err}, kept)
 }
 
 // startTLS runs the TLS handshake. By default the certificate must be valid for the host in name, whichever
-// of its addresses was dialed.
-func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, error) {
+// of its addresses was dialed. It also reports whether it has used the last valid version of a TLS file.
+func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (net.Conn, *clientconf.KeptFiles, error) {
 	conf, err := h.cfg.tls()
-	if err != nil {
-		return nil, err
+	kept, _ := errors.AsType[*clientconf.KeptFiles](err)
+	if kept != nil {
+		kept.WarnOnce(h.warn)
+	} else if err != nil {
+		return nil, nil, err
 	}
 	if conf == nil {
-		return nil, errors.New("the WithTLSFrom function returned a nil configuration")
+		return nil, nil, errors.New("the WithTLSFrom function returned a nil configuration")
 	}
 
 	conf = conf.Clone()
@@ -131,7 +146,7 @@ func (h handshaker) startTLS(ctx context.Context, raw net.Conn, name string) (ne
 		conf.ServerName, _, _ = net.SplitHostPort(name)
 	}
 	conn := tls.Client(raw, conf)
-	return conn, conn.HandshakeContext(ctx)
+	return conn, kept, conn.HandshakeContext(ctx)
 }
 
 // reset closes a connection with a TCP RST, discarding unsent data. A normal close would leave the port in

@@ -105,6 +105,13 @@ func (c *Client) warnVisibly(msg string, args ...any) {
 	c.mayBlock.Go(func() { slog.Warn("holdfast client: "+msg, args...) })
 }
 
+// warnUnlocked is warnVisibly for callers that do not hold c.mu.
+func (c *Client) warnUnlocked(msg string) {
+	c.lock()
+	defer c.unlock()
+	c.warnVisibly(msg)
+}
+
 // eventLoop is the goroutine that runs hooks and writes log records.
 func (c *Client) eventLoop() {
 	defer close(c.eventsDone)

@@ -81,7 +81,8 @@ func WithTLS(t *tls.Config) Option {
 }
 
 // WithTLSFrom is like [WithTLS] but calls f for each connection, so that a long-running program can pick up
-// rotated certificates and CAs.
+// rotated certificates and CAs. An error fails that connection, and a client that cannot reconnect loses its locks.
+// So f should return its last valid configuration while its files are unusable, as [OpenFromEnv] does.
 func WithTLSFrom(f func() (*tls.Config, error)) Option { return func(c *config) { c.tls = f } }
 
 // WithSecret authenticates the client with a secret instead of a client certificate. The secret is sent as
@@ -123,8 +124,9 @@ func WithClusterNameIfKnown(name string) Option {
 }
 
 // WithLogger sets the logger for background activity such as reconnects and failed renewals. By default the
-// client logs only two warnings, to [slog.Default]: that it cannot read the kernel's clocks, and that a lost lock is
-// still renewed (see [Client.Do]). A slow logger delays only its own records and the [Hooks].
+// client logs only three warnings, to [slog.Default]: that it cannot read the kernel's clocks, that its TLS files have
+// become unusable (see [OpenFromEnv]), and that a lost lock is still renewed (see [Client.Do]).
+// A slow logger delays only its own records and the [Hooks].
 func WithLogger(l *slog.Logger) Option {
 	return func(c *config) {
 		c.log = l

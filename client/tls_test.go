@@ -6,14 +6,20 @@ import (
 	crand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
+	"log/slog"
 	"math/big"
 	"net/http/httptest"
+	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/internal/script"
+	"github.com/holdfast-lock/holdfast/internal/clientconf"
 	"github.com/holdfast-lock/holdfast/wire"
 )
 
@@ -134,4 +140,34 @@ func testCertificate() ([]tls.Certificate, *x509.CertPool) {
 	pool := x509.NewCertPool()
 	pool.AddCert(srv.Certificate())
 	return srv.TLS.Certificates, pool
+}
+
+// The CA file is deleted. Later the node gets a certificate from another CA, which the file should have brought.
+func TestKeptTLSFilesAreReported(t *testing.T) {
+	certs, _ := testCertificate()
+	file := writeInHome(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certs[0].Certificate[0]})))
+	files, err1 := clientconf.FollowTLS(file, "", "")
+	_, renewed, err2 := script.NewTLS("127.0.0.1")
+	if err := errors.Join(err1, err2, os.Remove(file)); err != nil {
+		t.Fatal(err)
+	}
+	bubble(t, func(t *testing.T) {
+		var override atomic.Pointer[tls.Config]
+		g := newGranter(t, &tls.Config{
+			Certificates:       certs,
+			GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return override.Load(), nil },
+		})
+		var log strings.Builder
+		cl := g.client(t, WithTLSFrom(files.Config), WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		disconnect(cl)
+		acquireRelease(t, cl, "k")
+
+		override.Store(renewed)
+		disconnect(cl)
+		wantText(t, cl.Ping(t.Context()), "failed to verify", file)
+		cl.Close()
+		if n := strings.Count(log.String(), `msg="using the last valid`); n != 1 {
+			t.Errorf("%d warnings:\n%s", n, &log)
+		}
+	})
 }

@@ -60,7 +60,8 @@ func utf16Order(data []byte) binary.ByteOrder {
 		ascii := func(i int) bool {
 			return len(data) >= i+2 && 0 < order.Uint16(data[i:]) && order.Uint16(data[i:]) < utf8.RuneSelf
 		}
-		if len(data) >= 2 && order.Uint16(data) == 0xfeff || ascii(0) && ascii(2) {
+		hasMark := len(data) >= 2 && order.Uint16(data) == 0xfeff
+		if hasMark || (ascii(0) && ascii(2)) {
 			return order
 		}
 	}
@@ -117,12 +118,28 @@ func diagnoseLine(line string) string {
 		return "is a Markdown code fence; remove it"
 	case indent != "" && strings.HasPrefix(unindented, "-----BEGIN"):
 		return "is indented; a PEM block must start in the first column"
+	case strings.HasPrefix(line, "-----BEGIN ENCRYPTED "), strings.HasPrefix(line, "Proc-Type: 4,ENCRYPTED"):
+		return `says that the key is encrypted, which is not supported; make a decrypted copy with "openssl pkey -in KEY -out COPY"`
 	case strings.Contains(indent, "\t") && unindented != "":
 		return "is indented with a tab; use spaces"
 	case strings.Contains(content, "\u00a0"):
 		return "contains a no-break space; replace it with a plain space"
 	}
 	return ""
+}
+
+// EndsInsidePEM reports whether the last PEM block in text lacks a complete END line, as in a truncated file.
+func EndsInsidePEM(text []byte) bool {
+	inside := false
+	for line := range strings.Lines(string(text)) {
+		switch {
+		case strings.HasPrefix(line, "-----BEGIN"):
+			inside = true
+		case strings.HasPrefix(line, "-----END") && strings.HasSuffix(strings.TrimSpace(line), "-----"):
+			inside = false
+		}
+	}
+	return inside
 }
 
 // HasCurlyQuote reports whether a value begins with a typographic quotation mark. A word processor puts

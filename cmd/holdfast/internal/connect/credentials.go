@@ -74,10 +74,12 @@ func (c *Credentials) TLS() (*tls.Config, error) {
 	}
 	conf, err := secure.Caller(c.Files)
 	if err != nil {
-		return nil, exit.Configf("--tls-ca, --tls-cert, --tls-key: %v", err)
+		return nil, tlsFilesError(err)
 	}
 	return conf, nil
 }
+
+func tlsFilesError(err error) error { return exit.Configf("--tls-ca, --tls-cert, --tls-key: %v", err) }
 
 // Secret returns the secret, or "" if there is none.
 func (c *Credentials) Secret() (string, error) {

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,11 +32,15 @@ type Dialer struct {
 	timeout    time.Duration // for each round trip of a connection attempt
 	nameIsFlag bool          // ClusterName is not from the environment; see CheckUnnamedCluster
 	nodeFiles  secure.Files  // stand in for Credentials on the client port; see defaultToNode
+
+	options func() ([]client.Option, error) // calls newOptions once
 }
 
 // NewDialer returns a Dialer that no flags configure.
 func NewDialer(env *cli.Env, c Credentials, endpoints []string) *Dialer {
-	return &Dialer{Credentials: c, Endpoints: endpoints, env: env, timeout: time.Second}
+	d := &Dialer{Credentials: c, Endpoints: endpoints, env: env, timeout: time.Second}
+	d.options = sync.OnceValues(d.newOptions)
+	return d
 }
 
 // ClientFlags adds --endpoints, --cluster-name and the credential flags to a command.
@@ -72,7 +77,13 @@ func (d *Dialer) HasIdentity() bool {
 }
 
 // Options returns the options that the settings ask for. A malformed address is a configuration error.
+// All clients of a Dialer get the same options, so a later one starts with the last valid files too.
 func (d *Dialer) Options() ([]client.Option, error) {
+	opts, err := d.options()
+	return slices.Clone(opts), err
+}
+
+func (d *Dialer) newOptions() ([]client.Option, error) {
 	if len(d.Endpoints) == 0 {
 		return nil, exit.Configf("--endpoints is empty: list the nodes' client addresses, for example 127.0.0.1:7420")
 	}
@@ -97,9 +108,22 @@ func (d *Dialer) Options() ([]client.Option, error) {
 		opts = append(opts, client.WithSecretFrom(secret))
 	}
 	if files := cmp.Or(d.Files, d.nodeFiles); files.Given() {
-		opts = append(opts, client.WithTLSFrom(func() (*tls.Config, error) { return secure.Caller(files) }))
+		followed, err := clientconf.FollowTLS(files.CA, files.Cert, files.Key)
+		if err != nil {
+			return nil, tlsFilesError(err)
+		}
+		opts = append(opts, client.WithTLSFrom(func() (*tls.Config, error) { return d.reloadTLS(followed) }))
 	}
 	return opts, nil
+}
+
+// reloadTLS is files.Config, with the warning in the command's own format. The client then gives none.
+func (d *Dialer) reloadTLS(files *clientconf.TLSFiles) (*tls.Config, error) {
+	conf, err := files.Config()
+	if kept, ok := errors.AsType[*clientconf.KeptFiles](err); ok {
+		kept.WarnOnce(func(text string) { go d.env.Warnf("%s", text) }) // stderr may block
+	}
+	return conf, err
 }
 
 // Dial opens a client.
@@ -125,6 +149,9 @@ func connectError(err error, clusterName string) error {
 	}
 	switch {
 	case errors.Is(err, client.ErrTLS):
+		if kept, ok := errors.AsType[*clientconf.KeptFiles](failed.Cause); ok {
+			return exit.Errorf(exit.Refused, "connect: %v (%v)", clarifyTLSError(failed.Cause), kept)
+		}
 		return exit.Errorf(exit.Refused, "connect: %v", clarifyTLSError(failed.Cause))
 	case errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrUnsupported):
 		if clusterName != "" {
