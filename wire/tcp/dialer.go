@@ -78,6 +78,7 @@ func (d *Dialer) connect(ctx context.Context, network, endpoint string) (net.Con
 	if resolved, ok := ctx.Value(resolvedKey{}).(*atomic.Bool); ok {
 		resolved.Store(true)
 	}
+
 	ctx, cancel := context.WithCancel(ctx) // aborts the slower attempts
 	defer cancel()
 	results := make(chan dialResult, len(addrs))
@@ -128,7 +129,10 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	cached := d.Cached(endpoint)
 	ctx, cancel := context.WithCancel(ctx) // aborts the slower attempts
 	defer cancel()
-	results, inFlight := make(chan dialResult, 1+len(cached)), 0
+
+	// The channel has room for every attempt, so that none blocks after Dial has returned.
+	results := make(chan dialResult, 1+len(cached))
+	inFlight := 0
 	try := func(ctx context.Context, addr string) {
 		inFlight++
 		go func() {
@@ -144,10 +148,12 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 		}
 		cached = nil
 	}
+
 	var resolved atomic.Bool
 	try(context.WithValue(ctx, resolvedKey{}, &resolved), endpoint)
 	fallback := time.NewTimer(max(d.fallbackDelay, d.invalidFor(endpoint)))
 	defer fallback.Stop()
+
 	var failed error // the error to return; that of the attempt by name takes precedence
 	for {
 		select {
@@ -161,7 +167,8 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 			if errors.As(r.err, &dnsErr) && dnsErr.IsNotFound {
 				resolved.Store(true) // "no such host" is a response too
 			}
-			if r.err == nil && !r.byName && resolved.Load() {
+			superseded := !r.byName && resolved.Load() // DNS responded while the cached address was being dialed
+			if r.err == nil && superseded {
 				_ = r.c.Close()
 				r.err = errStaleAddr
 			}
@@ -169,11 +176,13 @@ func (d *Dialer) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
 				go closeSlower(results, inFlight)
 				return r.c, nil
 			}
+
 			if failed == nil || r.byName {
 				failed = r.err
 			}
-			if dnsErr != nil && !resolved.Load() && d.invalidFor(endpoint) <= 0 {
-				tryCached()
+			lookupFailed := dnsErr != nil && !resolved.Load()
+			if lookupFailed && d.invalidFor(endpoint) <= 0 {
+				tryCached() // no response is coming, so skip the rest of the fallback delay
 			}
 			if inFlight == 0 {
 				return nil, failed

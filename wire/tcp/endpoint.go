@@ -65,6 +65,7 @@ func splitEndpoint(s, defaultPort string) (host, port string, err error) {
 	if host, port, err := net.SplitHostPort(s); err == nil {
 		return host, port, nil
 	}
+
 	// What remains has several colons. A last group of four or five decimal digits may be meant as a port.
 	i := strings.LastIndexByte(s, ':')
 	mayHavePort := isIP(s[:i]) && strings.Contains(s[:i], ":") && len(s[i+1:]) >= 4 && isDigits(s[i+1:])
@@ -88,12 +89,14 @@ func checkHost(host string) error {
 	case strings.Contains(host, ":"), strings.Contains(host, ".") && isDigits(strings.ReplaceAll(host, ".", "")):
 		return fmt.Errorf("%q is not an IP address", host)
 	}
+
 	name := strings.TrimSuffix(host, ".")
 	if len(name) > 253 {
 		return errors.New("the host name is longer than 253 characters")
 	}
 	for _, r := range name {
-		if !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.", r)) {
+		isLetter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+		if !isLetter && !strings.ContainsRune("0123456789-_.", r) {
 			return fmt.Errorf("a host name cannot contain %+q", r)
 		}
 	}

@@ -28,6 +28,7 @@ func (d *Dialer) startLookup(endpoint string) *lookup {
 	if l := d.lookups[endpoint]; l != nil {
 		return l
 	}
+
 	host, port, _ := net.SplitHostPort(endpoint)
 	ctx, cancel := context.WithTimeout(context.Background(), LookupTimeout)
 	l := &lookup{host: host, cancel: cancel, done: make(chan struct{})}
@@ -44,6 +45,7 @@ func (d *Dialer) startLookup(endpoint string) *lookup {
 				l.addrs = append(l.addrs, addr)
 			}
 		}
+
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		delete(d.lookups, endpoint)
@@ -83,7 +85,8 @@ func (d *Dialer) Addrs(ctx context.Context, endpoint string) ([]string, error) {
 		return []string{endpoint}, nil
 	}
 	l := d.startLookup(endpoint) // before reading the cache, so that an answer that arrives now is not missed
-	waitCtx, cached := ctx, d.Cached(endpoint)
+	waitCtx := ctx
+	cached := d.Cached(endpoint)
 	if cached != nil {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithTimeout(ctx, d.fallbackDelay)

@@ -17,7 +17,8 @@ import (
 // them were set.
 func AdminFlags(env *cli.Env, cmd *cobra.Command) (*adminclient.Client, *settings.Table) {
 	o := &adminclient.Client{Endpoints: DevAddrs(DevBasePort, AdminPort)}
-	t, credentials := settings.New(), new(Credentials)
+	t := settings.New()
+	credentials := new(Credentials)
 	t.Endpoints(&o.Endpoints, "admin-endpoints", "Admin (HTTP) addresses of the nodes")
 	t.String(&o.ClusterName, "cluster-name", "name", "Refuse to use a cluster with any other name")
 	credentials.Flags(env, cmd, t, func() error {
@@ -27,7 +28,8 @@ func AdminFlags(env *cli.Env, cmd *cobra.Command) (*adminclient.Client, *setting
 		if t.Assumed("admin-endpoints") {
 			o.ClientEndpoints = env.Getenv("HOLDFAST_ENDPOINTS")
 		}
-		o.Operator, o.Dial = operatorName(env), env.DialAdmin
+		o.Operator = operatorName(env)
+		o.Dial = env.DialAdmin
 		credentials.authenticate(o)
 		if t.Assumed("admin-endpoints") && *credentials == (Credentials{}) {
 			if node := SecuredNode(cmd.Context(), env); node != nil {

@@ -45,7 +45,8 @@ func NewDialer(env *cli.Env, c Credentials, endpoints []string) *Dialer {
 
 // ClientFlags adds --endpoints, --cluster-name and the credential flags to a command.
 func ClientFlags(env *cli.Env, cmd *cobra.Command) *Dialer {
-	d, t := NewDialer(env, Credentials{}, DevAddrs(DevBasePort, ClientPort)), settings.New()
+	d := NewDialer(env, Credentials{}, DevAddrs(DevBasePort, ClientPort))
+	t := settings.New()
 	t.Endpoints(&d.Endpoints, "endpoints", "Client addresses of the nodes; one is enough, but list all so that the command works while a node is down")
 	t.String(&d.ClusterName, "cluster-name", "name", "Refuse to use a cluster with any other name")
 	t.Duration(&d.timeout, "connect-timeout", "Time limit for each round trip of a connection attempt")

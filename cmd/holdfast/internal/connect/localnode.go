@@ -53,7 +53,8 @@ func handshake(ctx context.Context, addr string) error {
 
 // useNode points o at the node, with the node's own certificate if the port asks for one.
 func useNode(o *adminclient.Client, node *cli.Node) error {
-	o.Endpoints, o.OnlyEndpoints = []string{node.AdminAddr}, true
+	o.Endpoints = []string{node.AdminAddr}
+	o.OnlyEndpoints = true
 	o.TLS = func() (*tls.Config, error) { return nodeTLS(node.AdminTLS) }
 	_, err := o.TLS()
 	const own = "set --tls-ca, --tls-cert and --tls-key to credentials of your own"
