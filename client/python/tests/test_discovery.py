@@ -190,3 +190,17 @@ def test_refill_resolves_a_name_that_has_shrunk_and_dials_only_for_subscriptions
     finder.resolved("a", [(0, "1"), (0, "2")], 0)
     finder.resolved("a", [(0, "1")], 0)
     assert plan(finder, 2) == Plan(resolve=["a"], wake_at=6)
+
+
+def test_former_addresses_are_members_for_as_long_as_their_name_is_missing() -> None:
+    finder = searching("a")
+    finder.members(["b"])
+    for name in "ab":
+        finder.resolved(name, [(0, name)], 0)
+        finder.not_found(name, keep_former=True)
+    finder.members([])
+    finder.leader_named("a", 0)
+    former = Target("a", former=True)
+    assert [plan(finder, now).dial for now in (0, 1)] == [[Target("a")], [former]]
+    finder.resolved("a", [(0, "a")], 1)
+    assert not finder.addresses.find(former) and finder.is_member(former)

@@ -3,6 +3,7 @@
 import _socket
 import math
 import os
+import socket
 import ssl
 import weakref
 from collections import deque
@@ -14,7 +15,7 @@ from ._clock import now
 from ._connection import Connection, resolve
 from ._core import options
 from ._core.engine import Engine
-from ._core.link import Link, Lookup, Rejected, Unreachable
+from ._core.link import Link, Lookup, NotFound, Rejected, Unreachable
 from ._core.scheduler import Steps, Task
 from ._hooks import call_hook
 from ._loop import Timer, ThreadLoop
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 MIN_TICK = 0.005  # bounds the cost of scanning the tasks
 MAX_TICK = 0.25  # the loop's timers stop during a suspend, so they are never trusted for longer
+_NOT_FOUND = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 _networks: "weakref.WeakSet[Network]" = weakref.WeakSet()
 
@@ -41,6 +43,9 @@ if hasattr(os, "register_at_fork"):
 
 
 def _failure(error: Exception) -> Unavailable:
+    if isinstance(error, socket.gaierror) and error.errno in _NOT_FOUND:
+        return NotFound(str(error))
+
     rejected = isinstance(error, ssl.SSLCertVerificationError) or "CERTIFICATE" in str(getattr(error, "reason", ""))
     return (Rejected if rejected else Unavailable)(str(error))
 

@@ -9,6 +9,7 @@ therefore checks its condition in a loop. The scheduler runs each generator as a
     link       one connection and its unanswered requests
     sessions   the session in use, standby sessions and health checks
     discovery  when to dial, probe and resolve
+    resolver   lookups, and the last known addresses
     records    what each address has presented
     handshake  protocol version, identity and secret
     connector  carrying out the plans of discovery, and accepting the leader's cluster

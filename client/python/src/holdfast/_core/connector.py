@@ -8,15 +8,15 @@ from logging import DEBUG, WARNING
 
 from ..errors import Error, Unavailable, WrongCluster
 from . import options, wire
-from .discovery import INTERVAL, IP, Finder, Session, Status, Target
+from .discovery import INTERVAL, Finder, Session, Status, Target
 from .handshake import Handshake
-from .link import Identity, Link, Lookup, Network
+from .link import Identity, Link, Network
 from .records import Record, Records
+from .resolver import Resolver
 from .scheduler import Scheduler, Steps, Task
 from .sessions import Sessions
 
 AGREEMENT_TIMEOUT = 0.2  # for the other endpoints to present their ID before the first one is accepted
-MAX_IPS = 32  # of one name
 
 
 class Connector:
@@ -27,6 +27,7 @@ class Connector:
         self.finder = Finder(config.endpoints, random.random)
         self.sessions = Sessions(scheduler, network, self)
         self._records = Records(self.finder)
+        self._resolver = Resolver(self.sessions, self.finder, self._lookup_ended)
         self._on_renamed = on_renamed
         self._searches = 0
         self._urgent, self._deadline = False, math.inf  # over all calls that have waited for this search
@@ -82,7 +83,7 @@ class Connector:
         self.finder.members(names)
         self._records.sync()
         for record in self._records:
-            if record.member:
+            if record.member and not record.target.former:
                 record.referral.cluster = link.peer
                 record.referral.allow_v1 = link.peer.oldest == 1
         self.replan()
@@ -103,31 +104,22 @@ class Connector:
             for target in plan.dial:
                 self.scheduler.start(Task(self._dial(self._records.by_target[target]), daemon=True))
             for name in plan.resolve:
-                self.scheduler.start(Task(self._resolve(name), daemon=True))
+                self._resolver.start_lookup(name)
             for index in plan.probe:
                 links[index].ping()
             yield plan.wake_at
 
-    def _resolve(self, name: str) -> Steps[list[IP]]:
-        lookup = Lookup(name, self.scheduler.task)
-        self.sessions.network.look_up(lookup)
-        while not lookup.ips:
-            if lookup.error:
-                raise lookup.error
-            yield math.inf
-        ips = sorted(set(lookup.ips))[:MAX_IPS]
-        self.finder.resolved(name, ips, self.scheduler.now())
+    def _lookup_ended(self) -> None:
         self._records.sync()
         self.replan()
-        return ips
 
     def _dial(self, record: Record) -> Steps[None]:
         """Perform one handshake of a plan. A search may begin or end meanwhile."""
         target, link = record.target, None
         try:
-            ips = yield from self._resolve(target.name)
-            if target.position < len(ips):
-                link = yield from Handshake(self.config, self.sessions, record, ips[target.position]).run()
+            ip = yield from self._resolver.resolve(target)
+            if ip:
+                link = yield from Handshake(self.config, self.sessions, record, ip).run()
                 self._leave_members(link)
                 record.note(link.peer, record.error)
                 yield from self._use(record, link)
@@ -262,7 +254,8 @@ class Connector:
             self._on_renamed(reason)
         self.sessions.close_all(Unavailable(reason), but=leader)
         for record in self._records:
-            if not record.endpoint and record.referral.cluster.id != leader.peer.id:
+            learned_from_node = not record.endpoint and not record.target.former
+            if learned_from_node and record.referral.cluster.id != leader.peer.id:
                 self.finder.forget(record.target.name)
         self._records.sync()
 

@@ -42,6 +42,10 @@ class Network(Protocol):
         """Close the connection, with a TCP reset if asked."""
 
 
+class NotFound(Unavailable):
+    """DNS has said that the name does not exist, or that it has no address."""
+
+
 class Unreachable(Unavailable):
     """No TCP connection was established."""
 

@@ -52,7 +52,9 @@ class Records:
         old, self.by_target = self.by_target, {}
         for address in self._finder.addresses:
             target = address.target
-            referral = self.by_target[Target(target.name)].referral if target.position else Referral()
+            # The referral of a former address stays empty, so only the accepted cluster ID is trusted there.
+            shares_referral = target.position > 0 and not target.former
+            referral = self.by_target[Target(target.name)].referral if shares_referral else Referral()
             self.by_target[target] = old.get(target) or Record(target, address.endpoint, referral)
             self.by_target[target].member = address.member
 

@@ -21,6 +21,7 @@ class Target(NamedTuple):
 
     name: str
     position: int = 0
+    former: bool = False  # an address that the name had before DNS said that it does not exist; dialed without a lookup
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,7 @@ class Address:
 
     target: Target
     endpoint: bool  # configured, and never evicted
-    member: bool = False  # known only from a leader's list of voters: only members have redirected there
+    member: bool = False  # a former address, or one from a leader's list of voters to which only members redirect
     ip: IP | None = None  # as of the latest lookup
     node: int = 0  # the process that last answered here
     dialing: bool = False
@@ -55,6 +56,7 @@ class Address:
     failures: int = 0  # since a leader last served a call
     retry_at: float = -math.inf  # the end of the backoff
     most_ips: int = 1  # at position 0: the most addresses that the name has had
+    not_found: bool = False  # since the latest answer, DNS has said that the name does not exist
 
     def leads_to(self, session: Session) -> bool:
         return session.node == self.node if session.node else session.target == self.target
@@ -84,6 +86,10 @@ class AddressBook:
     def find(self, target: Target) -> Address | None:
         return self._all.get(target)
 
+    def of_name(self, name: str) -> list[Address]:
+        """Return the name's own addresses in order, without its former ones."""
+        return [address for address in self if address.target.name == name and not address.target.former]
+
     def add_hint(self, name: str) -> None:
         """Add a name from a redirect. If the book is full, it replaces the hint that has failed most often."""
         known = self.find(Target(name))
@@ -96,18 +102,27 @@ class AddressBook:
                 return
             self.truncate(max(idle, key=lambda a: a.failures).target.name, 0)
         self._all.setdefault(Target(name), Address(Target(name), endpoint=False))
-        for address in self:
-            if address.target.name == name:
-                address.member = False
+        for address in self.of_name(name):
+            address.member = False
 
     def set_members(self, names: list[str]) -> None:
         """Replace the addresses that are known only as those of voters."""
-        self._all = {t: a for t, a in self._all.items() if not a.member or t.name in names}
+        listed_before = {address.target.name for address in self if address.member and not address.target.former}
+        for name in listed_before.difference(names):
+            self.truncate(name, 0)
+
         for name in names[:MAX_MEMBERS]:
             self._all.setdefault(Target(name), Address(Target(name), endpoint=False, member=True))
 
     def truncate(self, name: str, count: int) -> None:
-        self._all = {t: a for t, a in self._all.items() if t.name != name or t.position < count}
+        """Delete all but the first count addresses of a name, and its former addresses."""
+        for target in list(self._all):
+            if target.name == name and (target.former or target.position >= count):
+                del self._all[target]
+
+    def add_former(self, address: Address) -> None:
+        target = address.target._replace(former=True)
+        self._all.setdefault(target, Address(target, endpoint=False, member=True, ip=address.ip, node=address.node))
 
     def set_ips(self, name: str, ips: list[IP]) -> bool:
         """Give a known name one address for each IP, and report whether it has more than before."""
@@ -122,6 +137,7 @@ class AddressBook:
         for position, ip in enumerate(ips):
             target = Target(name, position)
             address = self._all.setdefault(target, Address(target, first.endpoint, first.member))
+            address.not_found = False
             if address.ip != ip:
                 address.ip, address.node = ip, nodes.get(ip, 0)
         return grown

@@ -79,8 +79,14 @@ class Finder:
         return address is not None and address.endpoint
 
     def is_member(self, target: Target) -> bool:
+        if target.former:  # even after a fresh answer has deleted it, because a session there may still be open
+            return True
         address = self.addresses.find(target)
         return address is not None and address.member
+
+    def last_known(self, name: str) -> list[IP]:
+        """Return the addresses that stand in for a slow or failed lookup."""
+        return [address.ip for address in self.addresses.of_name(name) if address.ip and not address.not_found]
 
     def begin_search(self, now: float) -> None:
         """Calls need a leader, and no session can take them."""
@@ -100,6 +106,16 @@ class Finder:
         grown = self.addresses.set_ips(name, ips)
         if grown:
             self._schedule_refill(FIRST_REFILL, now)
+
+    def not_found(self, name: str, keep_former: bool) -> None:
+        """DNS has said that the name does not exist, so its last known addresses may have been reused or retired.
+
+        With keep_former, they are member addresses until the next answer.
+        """
+        for address in self.addresses.of_name(name):
+            address.not_found = True
+            if keep_former and address.ip:
+                self.addresses.add_former(address)
 
     def forget(self, name: str) -> None:
         """The name was given by a node of another cluster."""
