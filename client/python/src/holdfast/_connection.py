@@ -39,6 +39,7 @@ class Connection:
         self.sock = sock
         self.fd = sock.fileno()
         self.tls: ssl.SSLObject | None = None
+        self.kept_files = ""  # as in TLS
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
 
     def connect(self, address: Any) -> None:

@@ -9,6 +9,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from logging import WARNING
 from typing import TYPE_CHECKING
 
 from ._clock import now
@@ -21,6 +22,7 @@ from ._hooks import call_hook
 from ._loop import Timer, ThreadLoop
 from ._runtime import Action, start_thread
 from ._settings import Settings
+from ._tls import TLS
 from .errors import Unavailable
 
 if TYPE_CHECKING:
@@ -42,12 +44,15 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_disown_after_fork)
 
 
-def _failure(error: Exception) -> Unavailable:
+def _failure(error: Exception, connection: Connection | None = None) -> Unavailable:
     if isinstance(error, socket.gaierror) and error.errno in _NOT_FOUND:
         return NotFound(str(error))
 
+    message = str(error)
+    if isinstance(error, ssl.SSLError) and connection and connection.kept_files:
+        message += f" ({connection.kept_files})"
     rejected = isinstance(error, ssl.SSLCertVerificationError) or "CERTIFICATE" in str(getattr(error, "reason", ""))
-    return (Rejected if rejected else Unavailable)(str(error))
+    return (Rejected if rejected else Unavailable)(message)
 
 
 class Network:
@@ -165,16 +170,19 @@ class Network:
         self._run_aside(run, may_block=not options.is_ip(host))
 
     def dial(self, link: Link) -> None:
+        def warn(message: str) -> None:
+            self.post(partial(self.engine.log, WARNING, "%s", message))
+
         def prepare() -> None:
             try:
-                self.engine.config.secret, tls = self.settings.credentials()
+                self.engine.config.secret, tls = self.settings.credentials(warn)
                 self.post(partial(self.engine.start, Task(self._connect(link, tls), daemon=True)))
             except Exception as error:
                 self.post(partial(link.close, _failure(error)))
 
         self._run_aside(prepare, may_block=bool(self.settings.files))
 
-    def _connect(self, link: Link, tls: ssl.SSLContext | None) -> Steps[None]:
+    def _connect(self, link: Link, tls: TLS | None) -> Steps[None]:
         if link.error:
             return
         family, address = link.ip
@@ -185,10 +193,11 @@ class Network:
             yield from self._await(link, connection.connected, True, now() + timeout)
             reached = True
             if tls:
-                connection.start_tls(tls, options.split_address(link.address)[0])
+                connection.kept_files = tls.kept_files
+                connection.start_tls(tls.context, options.split_address(link.address)[0])
                 yield from self._await(link, connection.shake_hands, False, now() + timeout)
         except (OSError, ValueError) as error:
-            link.close(_failure(error) if reached else Unreachable(str(error)))
+            link.close(_failure(error, connection) if reached else Unreachable(str(error)))
         else:
             self.attach(link, connection)
 
@@ -220,7 +229,7 @@ class Network:
                     if link.error:
                         return
             except OSError as error:
-                link.close(_failure(error))
+                link.close(_failure(error, connection))
 
     def write(self, link: Link, data: bytes, droppable: bool) -> bool:
         connection = self._connections.get(link)
@@ -229,7 +238,7 @@ class Network:
         try:
             data = connection.seal(data)
         except OSError as error:
-            link.close(_failure(error))
+            link.close(_failure(error, connection))
             return False
         if link.congested:
             self._backlog[link] += data
@@ -244,7 +253,7 @@ class Network:
             accepted = accepted or not droppable
         except OSError as error:
             self._read(link)  # the replies, or the TLS alert, that came before the failure
-            link.close(_failure(error))
+            link.close(_failure(error, connection))
             return accepted
         if data:
             link.congested, self._backlog[link] = True, data if accepted else b""

@@ -6,15 +6,16 @@ import socket
 import ssl
 import sys
 from _ssl import _SSLContext  # type: ignore[import]  # ssl.SSLContext is another class after monkey-patching
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, TypedDict
 
 from ._core import options
 from ._core.options import Duration
 from ._hooks import Hooks
+from ._textfile import blame, plain_text, read_file
+from ._tls import TLS, TLSFiles
 
-MAX_FILE = 1 << 20
 _UNITS = {name: seconds for names, seconds in [
     ("ns", 1e-9), ("us µs μs", 1e-6), ("ms msec msecs millisecond milliseconds", 1e-3),
     ("s sec secs second seconds", 1), ("m min mins minute minutes", 60), ("h hr hrs hour hours", 3600),
@@ -75,35 +76,12 @@ class Settings:
         """Whether credentials reads files."""
         return isinstance(self.secret, SecretFile) or isinstance(self.tls, TLSFiles)
 
-    def credentials(self) -> tuple[bytes, ssl.SSLContext | None]:
-        """Return the secret and the TLS context for a new connection."""
-        return (self.secret.current() if isinstance(self.secret, SecretFile) else self.secret,
-                self.tls.current() if isinstance(self.tls, TLSFiles) else self.tls)
-
-
-@contextmanager
-def _blame(variables: str) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, ValueError) as error:
-        raise ValueError(f"{variables}: {error}") from None
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        data = file.read(MAX_FILE + 1)
-    if len(data) > MAX_FILE:
-        raise ValueError(f"{path} is larger than {MAX_FILE} bytes; check the path")
-    return data
-
-
-def _plain(data: bytes) -> bytes:
-    """Undo what editors on Windows do to a text file: UTF-16, byte-order marks and CRLF."""
-    if re.match(rb"\xff\xfe|([\x01-\x7f]\0){2}", data):
-        data = data.decode("utf-16-le").encode()
-    elif re.match(rb"\xfe\xff|(\0[\x01-\x7f]){2}", data):
-        data = data.decode("utf-16-be").encode()
-    return re.sub(rb"(?m)^\xef\xbb\xbf", b"", re.sub(rb"\r\n?", b"\n", data))
+    def credentials(self, warn: Callable[[str], object]) -> tuple[bytes, TLS | None]:
+        """Return the secret and the TLS settings for a new connection."""
+        secret = self.secret.current() if isinstance(self.secret, SecretFile) else self.secret
+        if isinstance(self.tls, TLSFiles):
+            return secret, self.tls.current(warn)
+        return secret, TLS(self.tls) if self.tls else None
 
 
 class SecretFile:
@@ -112,8 +90,8 @@ class SecretFile:
         self._secret = self._load()
 
     def _load(self) -> bytes:
-        with _blame("HOLDFAST_SECRET_FILE"):
-            secret = _plain(_read(self._path)).strip()
+        with blame("HOLDFAST_SECRET_FILE"):
+            secret = plain_text(read_file(self._path)).strip()
             if not secret:
                 raise ValueError(f"{self._path} is empty")
             if b"\n" in secret or len(secret) > 255:
@@ -124,57 +102,6 @@ class SecretFile:
         with suppress(ValueError):  # keep the last secret if the file is gone
             self._secret = self._load()
         return self._secret
-
-
-class TLSFiles:
-    """The PEM files of a TLS context, which is built again when they change."""
-
-    def __init__(self, ca: str, cert: str = "", key: str = "") -> None:
-        if not ca:
-            raise ValueError('HOLDFAST_TLS_CA is not set: a client certificate also needs a CA file, or "system"')
-        if bool(cert) != bool(key):
-            raise ValueError("HOLDFAST_TLS_CERT and HOLDFAST_TLS_KEY must be set together")
-        self._paths = {"HOLDFAST_TLS_CA": "" if ca == "system" else ca, "HOLDFAST_TLS_CERT": cert,
-                       "HOLDFAST_TLS_KEY": key}
-        self._built: tuple[list[bytes], ssl.SSLContext] | None = None
-        self.current()
-
-    def __getstate__(self) -> dict[str, Any]:
-        return {**vars(self), "_built": None}
-
-    def current(self) -> ssl.SSLContext:
-        texts = []
-        for variable, path in self._paths.items():
-            with _blame(variable):
-                texts.append(_plain(_read(path)) if path else b"")
-        if self._built is None or self._built[0] != texts:
-            self._built = texts, self._build(*texts)
-        return self._built[1]
-
-    def _build(self, ca: bytes, cert: bytes, key: bytes) -> ssl.SSLContext:
-        ca_path, cert_path, key_path = self._paths.values()
-        found = b"\n".join(re.findall(rb"(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", ca))
-        with _blame("HOLDFAST_TLS_CA"):
-            if ca_path and not found:
-                raise ValueError(f"no certificate found in {ca_path}; it must be a PEM file")
-            context = ssl.create_default_context(cadata=found.decode() or None)
-        if cert_path:
-            blame = _blame(f"HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY: {cert_path} and {key_path} must be a certificate "
-                           "and its unencrypted key, as PEM")
-            with blame, _as_file(cert, cert_path) as one, _as_file(key, key_path) as two:
-                context.load_cert_chain(one, two, password=lambda: b"")  # or OpenSSL would ask on the terminal
-        return context
-
-
-@contextmanager
-def _as_file(text: bytes, path: str) -> Iterator[str]:
-    """OpenSSL takes a key only from a file. Where possible, give it the converted text in a file in memory."""
-    if text == _read(path) or not hasattr(os, "memfd_create"):
-        yield path
-        return
-    with open(os.memfd_create("holdfast"), "wb", buffering=0) as file:
-        file.write(text)
-        yield f"/proc/self/fd/{file.fileno()}"
 
 
 def duration(text: str) -> float:
@@ -205,12 +132,12 @@ def read_environment(environ: Mapping[str, str],
     if "endpoints" not in given:
         if not text("ENDPOINTS").strip():
             raise ValueError("HOLDFAST_ENDPOINTS is not set: list the nodes' client addresses, as in 127.0.0.1:7420")
-        with _blame("HOLDFAST_ENDPOINTS"):
+        with blame("HOLDFAST_ENDPOINTS"):
             found["endpoints"] = options.endpoints(text("ENDPOINTS"))
     if "cluster_name" not in given:
         found["cluster_name"] = options.text("HOLDFAST_CLUSTER_NAME", text("CLUSTER_NAME"), 0, 255).decode()
     if "connect_timeout" not in given and text("CONNECT_TIMEOUT"):
-        with _blame("HOLDFAST_CONNECT_TIMEOUT"):
+        with blame("HOLDFAST_CONNECT_TIMEOUT"):
             found["connect_timeout"] = options.seconds("the duration", duration(text("CONNECT_TIMEOUT")), 0.001)
     tls, secret = [path("TLS_CA"), path("TLS_CERT"), path("TLS_KEY")], path("SECRET_FILE")
     return (found, TLSFiles(*tls) if any(tls) and "tls" not in given else None,
