@@ -2,6 +2,7 @@
 
 import sys
 import time
+from functools import partial
 
 if sys.platform == "linux":
     _suspended = float("-inf")
@@ -18,4 +19,4 @@ elif sys.platform == "darwin":
     def now() -> float:
         return time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
 else:
-    now = time.monotonic
+    now = partial(time.monotonic)  # freezegun replaces every global that is the function itself

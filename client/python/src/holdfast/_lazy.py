@@ -216,11 +216,11 @@ def _hold_for_async_body(held: ExitStack, lock: BaseLock, body: AsyncGenerator[A
 
 async def _close_threaded(source: object) -> None:
     """Close a generator that a thread pool iterates, so that its last step and its clean-up run under the lock."""
-    import asyncio  # not at the top, because programs with threads should not have to load it
+    from ._aio_timer import sleep  # not at the top, because programs with threads should not have to load asyncio
 
     if inspect.isgenerator(source):
         while source.gi_running:  # cancelling a task does not stop the thread that it waits for
-            await asyncio.sleep(0.01)
+            await sleep(0.01)
         source.close()
 
 

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from logging import WARNING
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ._clock import now
 from ._connection import Connection, resolve
@@ -19,7 +19,7 @@ from ._core.engine import Engine
 from ._core.link import Link, Lookup, NotFound, Rejected, Unreachable
 from ._core.scheduler import Steps, Task
 from ._hooks import call_hook
-from ._loop import Timer, ThreadLoop
+from ._loop import ThreadLoop
 from ._runtime import Action, start_thread
 from ._settings import Settings
 from ._tls import TLS
@@ -55,6 +55,11 @@ def _failure(error: Exception, connection: Connection | None = None) -> Unavaila
     return (Rejected if rejected else Unavailable)(message)
 
 
+class Timer(Protocol):
+    def cancel(self) -> None:
+        ...
+
+
 class Network:
     """Only the loop's thread may use it, except for post."""
 
@@ -74,7 +79,7 @@ class Network:
         self._connections: dict[Link, Connection] = {}
         self._backlog: dict[Link, bytes] = {}
         self._watched: dict[tuple[int, bool], Action] = {}  # by descriptor, and whether it waits to write
-        self._timer: "asyncio.TimerHandle | Timer | None" = None
+        self._timer: Timer | None = None
         self._timer_at = math.inf
         _networks.add(self)
 
@@ -114,7 +119,10 @@ class Network:
             if start + delay < self._timer_at:
                 if self._timer:
                     self._timer.cancel()
-                self._timer, self._timer_at = self.loop.call_later(delay, self.step, self._tick), start + delay
+                self._timer, self._timer_at = self._tick_after(delay), start + delay
+
+    def _tick_after(self, delay: float) -> Timer:
+        return self.loop.call_later(delay, self.step, self._tick)
 
     def _tick(self) -> None:
         self._timer, self._timer_at = None, math.inf

@@ -7,10 +7,10 @@ import asyncio
 import inspect
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
-from contextlib import suppress
 from functools import partial
 from typing import Self, TypeVar, Unpack
 
+from . import _aio_timer as real_time
 from . import _common as common
 from . import _lazy as lazy
 from ._aio_scope import AsyncScope, ScopedLock
@@ -19,7 +19,7 @@ from ._core import options as valid
 from ._core.holders import Holders, list_holders, next_change
 from ._core.options import Duration
 from ._core.scheduler import Task, log
-from ._network import Network
+from ._network import Network, Timer
 from ._runtime import Action, real_lock
 from ._settings import Settings
 from .errors import Closed, Error, LockLost
@@ -48,6 +48,9 @@ class _Network(Network):
                 super().step(action)
         except MemoryError as error:  # the core is in an unknown state, and the next call starts another
             self.engine.abort("the client ran out of memory", error)
+
+    def _tick_after(self, delay: float) -> Timer:
+        return real_time.call_later(self.loop, delay, partial(self.step, self._tick))
 
     def claim(self) -> bool:
         """Report whether the running loop may use this network, and take it over from a loop that was closed."""
@@ -98,9 +101,7 @@ class Signal(common.BaseSignal):
         call.leases[0].listeners.append(ended.set)
         try:
             while (pause := self._pause(until)) is not None:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(pause):
-                        await ended.wait()
+                await real_time.sleep(pause, ended)
         finally:
             call.leases[0].listeners.remove(ended.set)
         return self.is_set()
@@ -282,7 +283,7 @@ class Client(common.BaseClient):
             except Exception as error:
                 if not campaign.outlasts(error, lock):
                     raise
-            await asyncio.sleep(common.CAMPAIGN_PAUSE)
+            await real_time.sleep(common.CAMPAIGN_PAUSE)
 
     async def release(self, key: str, token: int | str, *, delay: Duration = 0) -> None:
         """Release a grant by its token, whichever process acquired it."""
