@@ -91,8 +91,9 @@ def test_a_refused_key_pair_is_named_and_can_be_replaced_beside_a_kept_ca(
 def test_a_bundle_that_is_cut_off_from_the_start_is_accepted(variables: dict[str, str], tmp_path: Path,
                                                              caplog: pytest.LogCaptureFixture) -> None:
     DAMAGE["cut off in a second block"](tmp_path / "ca.pem")
-    with Client.from_env(variables):
-        pass
+    with Client.from_env(variables) as client:
+        (tmp_path / "ca.pem").write_text("# renewed\n" + (tmp_path / "ca.pem").read_text())
+        reconnect(client)
     assert not caplog.messages
 
 

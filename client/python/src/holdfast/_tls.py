@@ -50,10 +50,9 @@ class _Part:
         for variable, path in self._paths.items():
             with blame(variable):
                 text = plain_text(read_file(path))
-                # The complete blocks of a partly written bundle would load. They are better than nothing at the
-                # start, but must not replace the whole bundle.
-                changed = variable in self.last_valid and text != self.last_valid[variable]
-                if changed and _is_cut_off(text):
+                # The complete blocks of a partly written bundle would load, but must not replace a whole one.
+                was_whole = variable in self.last_valid and not _is_cut_off(self.last_valid[variable])
+                if was_whole and _is_cut_off(text):
                     raise ValueError(f"{path} is cut off inside a PEM block")
             texts[variable] = text
 
@@ -147,7 +146,8 @@ def _problems(parts: list[_Part]) -> str:
 
 
 def _is_cut_off(pem: bytes) -> bool:
-    has_open_block = pem.count(_PEM_BEGIN) > len(re.findall(rb"-----END [^\n-]+-----", pem))
+    _, has_block, last_block = (b"\n" + pem).rpartition(b"\n" + _PEM_BEGIN)
+    has_open_block = bool(has_block) and not re.search(rb"\n-----END .+-----", last_block)
     last_line = pem.rpartition(b"\n")[2]
     ends_in_header = last_line != b"" and _PEM_BEGIN.startswith(last_line)
     return has_open_block or ends_in_header

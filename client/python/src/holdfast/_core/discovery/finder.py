@@ -241,7 +241,10 @@ class Finder:
             if any(other.moved for other in self.addresses):
                 return math.inf
             delayed_until = self._lost_at + MEMBER_DELAY + 2 * self.spread
-            return max(address.retry_at, address.spared_until(sessions), delayed_until)
+            spared_until = address.spared_until(sessions)
+            if address.target.former and spared_until == math.inf:
+                spared_until = -math.inf  # it may be a load balancer's, and the only route to the next leader
+            return max(address.retry_at, spared_until, delayed_until)
         # A load balancer can lead to the leader although it has led to another node before. There are two signs of
         # one, and the refills cover a load balancer that shows neither.
         lacks_route = self._lacks_route_to_leader(self._search, address, sessions)
