@@ -16,19 +16,31 @@ function readPem(file: string): string {
   return pem;
 }
 
-/** Throws if the text is cut off inside a block. Node would use the CAs before the cut, and report nothing. */
-function checkComplete(pem: string): void {
-  const begun = pem.match(/^-----BEGIN/gm)?.length;
-  const ended = pem.match(/^-----END .*-----/gm)?.length;
+function isCutOff(pem: string): boolean {
+  const lastBlock = pem.split(/^-----BEGIN/m).at(-1) as string;
   const lastLine = pem.slice(pem.lastIndexOf("\n") + 1);
   const cutInBeginLine = lastLine !== "" && BEGIN.startsWith(lastLine);
-  if (begun !== ended || cutInBeginLine) throw new Error("a PEM block is cut off");
+  return cutInBeginLine || !/^-----END .*-----/m.test(lastBlock);
+}
+
+/** Reports whether the first certificate in the text can be parsed. */
+function hasCertificate(pem: string): boolean {
+  try {
+    new crypto.X509Certificate(pem);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Node does not report such damage in a CA file: it uses the certificates before it, and drops the rest. */
+function isDamaged(pem: string): boolean {
+  const certificates = pem.match(CERTIFICATE_BLOCK) ?? [];
+  return isCutOff(pem) || !certificates.every(hasCertificate);
 }
 
 function checkCa(ca: string): void {
-  const blocks = ca.match(CERTIFICATE_BLOCK);
-  if (!blocks) throw new Error("it has no certificate");
-  for (const block of blocks) new crypto.X509Certificate(block); // throws if it is malformed
+  if (!hasCertificate(ca)) throw new Error("it has no valid certificate");
 }
 
 function checkKeyPair(cert: string, key: string): void {
@@ -57,7 +69,9 @@ class Part {
       const pems = this.files.map(readPem);
       if (pems.every((pem, i) => pem === this.pems[i])) return false;
 
-      pems.forEach(checkComplete);
+      // Files that have been damaged since the start must still be able to rotate.
+      const newlyDamaged = pems.some(isDamaged) && !this.pems.some(isDamaged);
+      if (newlyDamaged) throw new Error("a PEM block is cut off or malformed");
       this.check(...pems);
       this.pems = pems;
       return true;

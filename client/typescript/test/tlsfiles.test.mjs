@@ -144,10 +144,19 @@ test("a client that never had valid files fails at once", async (t) => {
   for (const files of [{ ca: "" }, { cert: bob.cert }]) await assert.rejects(start(t, files), RefusedError);
 });
 
-test("a client starts with a CA file that is cut off after the certificate that it needs", async (t) => {
-  const { warnings, reconnect } = await start(t, { ca: root.cert + otherRoot.cert.slice(0, 100) });
+test("a CA file that was damaged from the start is accepted, and so are its later versions", async (t) => {
+  for (const tail of [bob.cert.slice(0, 100), damages["garbage in a block"](bob.cert)]) {
+    const { write, warnings, reconnect } = await start(t, { ca: otherRoot.cert + tail });
+    write({ ca: root.cert + tail });
+    await reconnect();
+    assert.deepEqual(warnings, []);
+  }
+});
+
+test("a certificate that is commented out is no damage", async (t) => {
+  const { write, reconnect } = await start(t, { ca: otherRoot.cert });
+  write({ ca: `${root.cert}# ${otherRoot.cert}` });
   await reconnect();
-  assert.deepEqual(warnings, []);
 });
 
 test("an issuing CA is enough where Node allows that, and another one of the same root is not", async (t) => {
