@@ -169,6 +169,14 @@ describe("last-known-addresses", () => {
     assert.deepEqual([999, 1000].map((now) => formers(plan(finder, now).dial)), [[], ["a1", "a2"]]);
   });
 
+  it("spares them for a silent session, but not for a standby session", () => {
+    const finder = searching("a");
+    finder.notFound("a", ["1"]);
+    finder.dialEnded({ ...target("a"), former: true }, NODES.a);
+    const sessions = [standby("a", { silentSince: 900 }), standby("a")];
+    assert.deepEqual(sessions.map((session) => formers(plan(finder, 1000, [session]).dial)), [[], ["a1"]]);
+  });
+
   it("drops them with the next answer, or with their name", () => {
     const finder = searching("a");
     finder.members(["b", "c"]);

@@ -74,7 +74,9 @@ export class Address implements Target {
    */
   sparedUntil(sessions: Session[]): number {
     const own = sessions.filter((session) => this.leadsTo(session));
-    return Math.max(...own.map(endOfSpare));
+    // A former address may be a load balancer's, and the only route to the next leader.
+    const sparing = this.former ? own.filter((session) => !standsBy(session)) : own;
+    return Math.max(...sparing.map(endOfSpare));
   }
 }
 
