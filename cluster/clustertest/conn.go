@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfast-lock/holdfast/internal/seam"
 	"github.com/holdfast-lock/holdfast/wire"
 )
@@ -164,11 +162,10 @@ func (c *Conn) Quiet() {
 // none is acknowledged.
 func (c *Conn) Vanish() {
 	c.t.Helper()
-	drop := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K} // accept 0 bytes of each packet
 	raw, err := c.socket().SyscallConn()
 	if err == nil {
 		if failed := raw.Control(func(fd uintptr) {
-			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &drop})
+			err = dropIncoming(int(fd))
 		}); failed != nil {
 			err = failed
 		}

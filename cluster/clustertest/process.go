@@ -37,7 +37,7 @@ func (l *Log) String() string {
 // Has reports whether the output contains text.
 func (l *Log) Has(text string) bool { return strings.Contains(l.String(), text) }
 
-// Process is a running program in its own process group. It is killed when the test process exits for
+// Process is a running program in its own process group. On Linux, it is killed when the test process exits for
 // any reason.
 type Process struct {
 	Out, Err *Log
@@ -61,7 +61,7 @@ func StartProcess(t testing.TB, env []string, path string, args ...string) *Proc
 	p.cmd.Env = append(p.cmd.Env, "GORACE=halt_on_error=1 exitcode=66 atexit_sleep_ms=0") // by default a race build sleeps 1 s at exit
 	p.cmd.Env = append(p.cmd.Env, "CI=false")                                             // a command that waits prints the same wherever the test runs
 	p.cmd.Env = append(p.cmd.Env, env...)
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	p.cmd.SysProcAttr = childAttributes()
 	// A grandchild that outlives a killed process may hold its output open.
 	p.cmd.WaitDelay = 5 * time.Second
 	if err := p.cmd.Start(); err != nil {
