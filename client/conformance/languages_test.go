@@ -39,17 +39,20 @@ func languages(t testing.TB, cluster *clustertest.Cluster) []language {
 		{"java", "exec client/java/conformance/caller", cluster.Endpoints()},
 		{"http", self(t, "http-caller"), strings.Join(httpAddrs, ",")},
 	}
-	return slices.DeleteFunc(all, func(l language) bool {
-		out, err := shell(l.caller).CombinedOutput() // builds the caller, which then rejects its arguments
-		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 127 {
-			return false
-		}
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("the %s caller cannot run: %s", l.name, out)
-		}
-		fmt.Printf("NOT TESTED: the %s caller cannot run: %s", l.name, out)
+	return slices.DeleteFunc(all, func(l language) bool { return !canRun(t, l.name+" caller", l.caller) })
+}
+
+// canRun reports whether the toolchain of a caller or adapter is installed. With CI=true, it must be.
+func canRun(t testing.TB, name, command string) bool {
+	out, err := shell(command).CombinedOutput() // builds the program, which then exits for lack of arguments or input
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 127 {
 		return true
-	})
+	}
+	if os.Getenv("CI") == "true" {
+		t.Fatalf("the %s cannot run: %s", name, out)
+	}
+	fmt.Printf("NOT TESTED: the %s cannot run: %s", name, out)
+	return false
 }
 
 // counterLease is the lease of the callers' locks on the counter.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/adapter"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/caller"
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/commands"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/faulty"
 	"github.com/holdfast-lock/holdfast/client/conformance/internal/goclient"
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
@@ -49,6 +50,10 @@ func TestMain(m *testing.M) {
 		err = adapter.Serve(os.Stdin, os.Stdout, new(goclient.Adapter).Handle)
 	case "faulty":
 		err = adapter.Serve(os.Stdin, os.Stdout, (&faulty.Client{Fault: os.Args[1]}).Handle)
+	case "lock":
+		err = adapter.Serve(os.Stdin, os.Stdout, (&commands.Lock{Binary: os.Args[1]}).Handle)
+	case "gateway":
+		err = adapter.Serve(os.Stdin, os.Stdout, (&commands.Gateway{Binary: os.Args[1]}).Handle)
 	case "caller":
 		err = caller.Main(os.Args[1:], caller.Native)
 	case "http-caller":
@@ -66,7 +71,16 @@ func self(t testing.TB, role string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fmt.Sprintf("%s=%s exec '%s'", roleVariable, role, strings.ReplaceAll(path, "'", `'\''`))
+	return fmt.Sprintf("%s=%s exec %s", roleVariable, role, quote(path))
+}
+
+// quote returns the words as a part of a shell command.
+func quote(words ...string) string {
+	var quoted []string
+	for _, word := range words {
+		quoted = append(quoted, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
+	}
+	return strings.Join(quoted, " ")
 }
 
 // A testCase checks one rule. Its name is "rule:situation".
@@ -87,11 +101,11 @@ func allCases() []testCase {
 		frameCases)
 }
 
-// slots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.
-var slots = make(chan struct{}, 20)
+// caseSlots limits the number of adapters that run at once. Cases mostly wait, so -parallel would be too low.
+var caseSlots = make(chan struct{}, 20)
 
-// concurrently runs one subtest per name.
-func concurrently(t *testing.T, names []string, run func(t *testing.T, i int)) {
+// concurrently runs one subtest per name, each in one of the slots.
+func concurrently(t *testing.T, slots chan struct{}, names []string, run func(t *testing.T, i int)) {
 	var wg sync.WaitGroup
 	for i, name := range names {
 		slots <- struct{}{}
@@ -109,7 +123,7 @@ func runCases(t *testing.T, command string, cases []testCase) {
 	for _, tc := range cases {
 		names = append(names, tc.name)
 	}
-	concurrently(t, names, func(t *testing.T, i int) {
+	concurrently(t, caseSlots, names, func(t *testing.T, i int) {
 		if f := try(t, command, cases[i]); f != nil {
 			t.Fatalf("%s\n\nRule (wire/PROTOCOL.md, section 15): %s\n\n%s", f.message, readRules(t)[cases[i].rule()], f.transcript)
 		}
@@ -128,6 +142,6 @@ func TestConformance(t *testing.T) {
 // ownTest marks a test that does not concern a client given with -adapter.
 func ownTest(t *testing.T) {
 	if *adapterFlag != "" {
-		t.Skip("-adapter runs only TestConformance")
+		t.Skip("-adapter runs only TestConformance and TestJobs")
 	}
 }

@@ -191,6 +191,16 @@ func (a *call) done() bool {
 	return len(a.replies) > 0
 }
 
+// peek returns the call's next reply, if it has arrived, without consuming it.
+func (a *call) peek() (reply, bool) {
+	if !a.done() {
+		return reply{}, false
+	}
+	a.p.mu.Lock()
+	defer a.p.mu.Unlock()
+	return a.replies[0], true
+}
+
 // reply waits for the call's next reply.
 func (a *call) reply() reply {
 	a.p.c.await("the result of "+a.Op, a.done)

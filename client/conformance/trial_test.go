@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
 	"github.com/holdfast-lock/holdfast/client/internal/script"
 	"github.com/holdfast-lock/holdfast/internal/testutil/testport"
 )
@@ -35,21 +36,44 @@ type trial struct {
 	nodes   []*script.Node
 	taken   map[*script.Request]bool // returned by next
 	cleanup []func()
+	dns     *nameserver.Server // nil without useOwnDNS
 
 	mu         sync.Mutex
 	transcript []string
 	stderr     strings.Builder
 }
 
-// A failure ends a trial, by a panic that try recovers.
+func newTrial(t *testing.T, command string) *trial {
+	return &trial{t: t, command: command, start: time.Now(), taken: map[*script.Request]bool{}}
+}
+
+// end stops the trial's adapters and nodes.
+func (c *trial) end() {
+	for _, undo := range c.cleanup {
+		undo()
+	}
+}
+
+// A failure ends a trial, by a panic that try or reportFailure recovers.
 type failure struct {
 	message    string
 	transcript string
 }
 
+// reportFailure is deferred by a test that runs trials without try.
+func reportFailure(t *testing.T) {
+	switch r := recover().(type) {
+	case nil:
+	case *failure:
+		t.Errorf("%s\n%s", r.message, r.transcript)
+	default:
+		panic(r)
+	}
+}
+
 // try runs a case once and returns its failure, or nil.
 func try(t *testing.T, command string, tc testCase) (f *failure) {
-	c := &trial{t: t, command: command, start: time.Now(), taken: map[*script.Request]bool{}}
+	c := newTrial(t, command)
 	longestStall := watchStalls()
 	defer func() {
 		stall := longestStall()
@@ -64,9 +88,7 @@ func try(t *testing.T, command string, tc testCase) (f *failure) {
 		default:
 			panic(r)
 		}
-		for _, undo := range c.cleanup {
-			undo()
-		}
+		c.end()
 	}()
 	c.process = c.startAdapter()
 	tc.run(c)
@@ -94,7 +116,7 @@ func (c *trial) tail() string {
 // require fails the case unless ok.
 func (c *trial) require(ok bool, format string, args ...any) {
 	if !ok {
-		panic(&failure{message: fmt.Sprintf(format, args...)})
+		panic(&failure{message: fmt.Sprintf(format, args...), transcript: c.tail()})
 	}
 }
 

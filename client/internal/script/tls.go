@@ -15,23 +15,45 @@ import (
 // NewTLS creates a certificate authority, and a server configuration with a certificate from it that is
 // valid only for ip.
 func NewTLS(ip string) (caPEM []byte, server *tls.Config, err error) {
-	ca, err := issue(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "conformance CA"},
+	ca, err := NewAuthority(nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	leaf, err := NewCertificate(ca, "conformance node", ip)
+	if err != nil {
+		return nil, nil, err
+	}
+	return PEM(ca), &tls.Config{Certificates: []tls.Certificate{*leaf}, MinVersion: tls.VersionTLS13}, nil
+}
+
+// NewAuthority creates a certificate authority with a unique name. It is a root if parent is nil.
+func NewAuthority(parent *tls.Certificate) (*tls.Certificate, error) {
+	return issue(&x509.Certificate{
+		Subject: pkix.Name{CommonName: "conformance CA " + rand.Text()},
 		IsCA:    true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}, nil)
-	if err != nil {
-		return nil, nil, err
+	}, parent)
+}
+
+// NewCertificate creates a certificate for a client, or for a server at the given DNS names and IP addresses.
+func NewCertificate(ca *tls.Certificate, name string, hosts ...string) (*tls.Certificate, error) {
+	template := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: name},
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	leaf, err := issue(&x509.Certificate{
-		Subject:     pkix.Name{CommonName: "conformance node"},
-		IPAddresses: []net.IP{net.ParseIP(ip)},
-		KeyUsage:    x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}, ca)
-	if err != nil {
-		return nil, nil, err
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
 	}
-	caPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Leaf.Raw})
-	return caPEM, &tls.Config{Certificates: []tls.Certificate{*leaf}, MinVersion: tls.VersionTLS13}, nil
+	return issue(template, ca)
+}
+
+// PEM encodes a certificate without its key.
+func PEM(cert *tls.Certificate) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Leaf.Raw})
 }
 
 // issue signs template with ca, or with its own new key if ca is nil.

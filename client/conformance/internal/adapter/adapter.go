@@ -6,8 +6,11 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"os"
+	"strings"
 	"sync"
 )
 
@@ -37,7 +40,19 @@ type Command struct {
 	Fail      bool     `json:"fail,omitempty"`
 	Hooks     bool     `json:"hooks,omitempty"`
 
-	ReleaseOnClose bool `json:"release_on_close,omitempty"`
+	ReleaseOnClose bool   `json:"release_on_close,omitempty"`
+	Cert           string `json:"cert,omitempty"`
+	PrivateKey     string `json:"private_key,omitempty"`
+}
+
+// SetEnv puts the endpoints and TLS files of an open command into this process's environment.
+func (c Command) SetEnv() error {
+	return errors.Join(
+		os.Setenv("HOLDFAST_ENDPOINTS", strings.Join(c.Endpoints, ",")),
+		os.Setenv("HOLDFAST_TLS_CA", c.CA),
+		os.Setenv("HOLDFAST_TLS_CERT", c.Cert),
+		os.Setenv("HOLDFAST_TLS_KEY", c.PrivateKey),
+	)
 }
 
 // A Reply is one line of an adapter's output.

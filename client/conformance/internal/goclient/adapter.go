@@ -113,6 +113,13 @@ func (a *Adapter) open(ctx context.Context, cmd adapter.Command) (err error) {
 			Disconnected: func(string, error) { a.events.Add("disconnected") },
 		}))
 	}
+	if cmd.Cert != "" {
+		if err := cmd.SetEnv(); err != nil {
+			return err
+		}
+		a.client, err = client.OpenFromEnv(ctx, opts...)
+		return err
+	}
 	if cmd.CA != "" {
 		pem, err := os.ReadFile(cmd.CA)
 		if err != nil {

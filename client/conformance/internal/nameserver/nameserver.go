@@ -1,0 +1,139 @@
+// Package nameserver is a DNS server whose records and failures a test controls. It never forwards a query.
+package nameserver
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/net/dns/dnsmessage"
+)
+
+// A Mode is how a server treats every query.
+type Mode string
+
+// The modes.
+const (
+	Healthy  Mode = "healthy"
+	Silent   Mode = "silent"
+	ServFail Mode = "SERVFAIL"
+	NXDomain Mode = "NXDOMAIN"
+)
+
+// A Server answers over UDP. It is safe for concurrent use.
+type Server struct {
+	IP string // for resolv.conf
+
+	conn net.PacketConn
+
+	mu      sync.Mutex
+	mode    Mode
+	records map[string][]string // IPv4 addresses, by name in lower case
+	lookups int
+}
+
+// Listen starts a healthy server without records. resolv.conf cannot name a port, so each server takes port 53 of a
+// loopback address of its own, which needs root.
+func Listen() (*Server, error) {
+	const attempts = 10
+	for attempt := 1; ; attempt++ {
+		ip := fmt.Sprintf("127.53.%d.%d", rand.IntN(256), 1+rand.IntN(254))
+		conn, err := net.ListenPacket("udp", ip+":53")
+		if errors.Is(err, syscall.EADDRINUSE) && attempt < attempts {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		s := &Server{IP: ip, conn: conn, mode: Healthy, records: map[string][]string{}}
+		go s.serve()
+		return s, nil
+	}
+}
+
+// Close stops the server.
+func (s *Server) Close() { s.conn.Close() }
+
+// SetRecord replaces the addresses of a name.
+func (s *Server) SetRecord(name string, ips ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.records[name] = ips
+}
+
+// SetMode changes the mode, and resets the count of lookups.
+func (s *Server) SetMode(mode Mode) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mode = mode
+	s.lookups = 0
+}
+
+// Lookups returns the number of queries for the server's records since the last SetMode.
+func (s *Server) Lookups() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lookups
+}
+
+func (s *Server) serve() {
+	buf := make([]byte, 4096)
+	for {
+		n, from, err := s.conn.ReadFrom(buf)
+		if err != nil {
+			return
+		}
+		var query dnsmessage.Message
+		if query.Unpack(buf[:n]) != nil || len(query.Questions) != 1 {
+			continue
+		}
+		reply := s.answer(query)
+		if reply == nil {
+			continue
+		}
+		if packet, err := reply.Pack(); err == nil {
+			_, _ = s.conn.WriteTo(packet, from) // the resolver repeats its query
+		}
+	}
+}
+
+// answer returns the reply to a query, or nil for none. Records have a TTL of 0.
+func (s *Server) answer(query dnsmessage.Message) *dnsmessage.Message {
+	question := query.Questions[0]
+	name := strings.ToLower(strings.TrimSuffix(question.Name.String(), "."))
+	reply := &dnsmessage.Message{
+		Header: dnsmessage.Header{
+			ID: query.ID, Response: true, Authoritative: true,
+			RecursionDesired: query.RecursionDesired, RecursionAvailable: true,
+		},
+		Questions: query.Questions,
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ips, exists := s.records[name]
+	if exists && question.Type == dnsmessage.TypeA {
+		s.lookups++
+	}
+	switch {
+	case s.mode == Silent:
+		return nil
+	case s.mode == ServFail:
+		reply.RCode = dnsmessage.RCodeServerFailure
+	case s.mode == NXDomain || !exists:
+		reply.RCode = dnsmessage.RCodeNameError
+	case question.Type == dnsmessage.TypeA:
+		for _, ip := range ips {
+			reply.Answers = append(reply.Answers, dnsmessage.Resource{
+				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET},
+				Body:   &dnsmessage.AResource{A: netip.MustParseAddr(ip).As4()},
+			})
+		}
+	}
+	return reply
+}

@@ -1,0 +1,201 @@
+//go:build linux
+
+package conformance
+
+import (
+	"crypto/tls"
+	"time"
+
+	"github.com/holdfast-lock/holdfast/client/conformance/internal/nameserver"
+	"github.com/holdfast-lock/holdfast/cluster/clustertest"
+)
+
+// A jobFault is a row of the table. inject returns when the nodes can serve again. Faults of DNS and of files last until
+// the end of the row.
+type jobFault struct {
+	name   string
+	inject func(*testbed)
+
+	eachChange bool // runs without -all-faults
+	outage     bool // the cluster is down for so long that a job may be told to stop
+	partition  bool // needs proxies between the nodes
+}
+
+// jobFaults lists first the rows that take longest.
+var jobFaults = []jobFault{
+	{name: "new-ips:rolling-restart", inject: rollOntoNewIPs},
+
+	{name: "dns-silent:reset", inject: whileDNSFails(nameserver.Silent, resetConnections)},
+	{name: "dns-servfail:reset", inject: whileDNSFails(nameserver.ServFail, resetConnections)},
+	{name: "dns-nxdomain:reset", inject: whileDNSFails(nameserver.NXDomain, resetConnections), eachChange: true},
+	{name: "dns-silent:rolling-restart", inject: whileDNSFails(nameserver.Silent, rollingRestart)},
+	{name: "dns-servfail:rolling-restart", inject: whileDNSFails(nameserver.ServFail, rollingRestart)},
+	{name: "dns-nxdomain:rolling-restart", inject: whileDNSFails(nameserver.NXDomain, rollingRestart)},
+
+	{name: "new-ips:all-nodes", inject: moveAllNodes, outage: true, eachChange: true},
+	{name: "new-ips:old-ones-silent", inject: moveAllNodesSilently, outage: true},
+
+	{name: "crash:all-nodes", inject: deposing(crashAllNodes), outage: true},
+	{name: "crash:followers", inject: deposing(crashFollowers), outage: true},
+	{name: "crash:leader", inject: deposing(crashLeader)},
+	{name: "freeze:all-nodes", inject: freezeAllNodes, outage: true},
+	{name: "freeze:leader", inject: deposing(freezeLeader)},
+	{name: "partition:all-nodes", inject: deposing(isolateAllNodes), outage: true, partition: true},
+	{name: "partition:leader", inject: deposing(isolateLeader), partition: true},
+
+	{name: "tls:deleted", inject: breakFiles((*tlsFiles).deleteAll)},
+	{name: "tls:truncated", inject: breakFiles((*tlsFiles).truncateAll)},
+	{name: "tls:renewed-without-key", inject: breakFiles((*tlsFiles).renewWithoutKey), eachChange: true},
+}
+
+const (
+	// longOutage outlasts every lease, so only renewals after the loss keep the rivals out.
+	longOutage = defaultLease + 2*time.Second
+	// moveTime is how long nodes are down when all of them move.
+	moveTime = 6 * time.Second
+)
+
+func resetConnections(b *testbed) {
+	for _, h := range b.exposed {
+		h.resetConnections()
+	}
+}
+
+// whileDNSFails makes the clients reconnect once DNS has failed for longer than their runtimes cache an answer.
+func whileDNSFails(mode nameserver.Mode, reconnect func(*testbed)) func(*testbed) {
+	return func(b *testbed) {
+		b.note("DNS: %s", mode)
+		for _, h := range b.exposed {
+			h.dns.SetMode(mode)
+		}
+		time.Sleep(cacheLifetime + time.Second)
+		reconnect(b)
+		b.t.Cleanup(func() {
+			for _, h := range b.exposed {
+				if h.dns.Lookups() == 0 {
+					b.t.Errorf("the fault had no effect, because a client never asked DNS:\n%s", h.tail())
+				}
+			}
+		})
+	}
+}
+
+func breakFiles(damage func(*tlsFiles)) func(*testbed) {
+	return func(b *testbed) {
+		for _, h := range b.exposed {
+			damage(h.files)
+			_, err := tls.LoadX509KeyPair(h.files.cert, h.files.key)
+			h.require(err != nil, "the fault had no effect: the TLS files are still valid")
+			h.logf("fault: %v", err)
+		}
+		resetConnections(b)
+	}
+}
+
+// leaderLast returns the nodes in the order of a rolling restart.
+func leaderLast(b *testbed) []*clustertest.Node {
+	leader := b.cluster.WaitLeader()
+	return append(b.cluster.Others(leader), leader)
+}
+
+func rollingRestart(b *testbed) {
+	for _, n := range leaderLast(b) {
+		b.stopNodes((*clustertest.Node).Stop, n)
+		b.startNodes(n)
+		b.waitReady()
+	}
+}
+
+// rollOntoNewIPs is a rollout on Kubernetes. Its DNS server caches each old address for as long as it can, and the ready
+// delay holds the next restart back for a little longer.
+func rollOntoNewIPs(b *testbed) {
+	const serverCache = 30 * time.Second
+	const readyDelay = 35 * time.Second
+	for _, n := range leaderLast(b) {
+		b.stopNodes((*clustertest.Node).Stop, n)
+		b.moveNodes(n)
+		time.Sleep(serverCache)
+		b.updateDNS()
+		time.Sleep(readyDelay - serverCache)
+		b.waitReady()
+	}
+}
+
+// moveAllNodes follows the clients' first lookups so closely that a cached answer outlasts the lease.
+func moveAllNodes(b *testbed) {
+	b.stopNodes((*clustertest.Node).Kill, b.cluster.Nodes...)
+	time.Sleep(moveTime)
+	b.moveNodes(b.cluster.Nodes...)
+	b.updateDNS()
+}
+
+// moveAllNodesSilently leaves addresses behind that drop packets. It waits for the cached answers to expire first, so that
+// the lookups during the outage cache the old addresses anew.
+func moveAllNodesSilently(b *testbed) {
+	time.Sleep(cacheLifetime)
+	b.stopNodes((*clustertest.Node).Kill, b.cluster.Nodes...)
+	for _, h := range b.exposed {
+		for _, r := range h.routes {
+			h.dropPackets(r)
+		}
+	}
+	time.Sleep(moveTime)
+	b.moveNodes(b.cluster.Nodes...)
+	b.updateDNS()
+}
+
+// deposing requires that a fault ends the leader's term.
+func deposing(inject func(*testbed)) func(*testbed) {
+	return func(b *testbed) {
+		before := b.waitReady().Term
+		inject(b)
+		if b.waitReady().Term == before {
+			b.t.Errorf("the fault had no effect: the term is still %d", before)
+		}
+	}
+}
+
+func crashLeader(b *testbed) { b.stopNodes((*clustertest.Node).Kill, b.cluster.WaitLeader()) }
+
+func crashFollowers(b *testbed) { crashAndRestart(b, b.cluster.Others(b.cluster.WaitLeader())) }
+
+func crashAllNodes(b *testbed) { crashAndRestart(b, b.cluster.Nodes) }
+
+func crashAndRestart(b *testbed, nodes []*clustertest.Node) {
+	b.stopNodes((*clustertest.Node).Kill, nodes...)
+	time.Sleep(longOutage)
+	b.startNodes(nodes...)
+}
+
+func freezeLeader(b *testbed) {
+	b.note("the leader freezes")
+	b.cluster.WaitLeader().Pause()
+}
+
+func freezeAllNodes(b *testbed) {
+	b.note("all nodes freeze for %v", longOutage)
+	probe := b.witness.acquire(command{Key: "probe", WaitMS: long, LeaseMS: int(defaultLease.Milliseconds()), Retry: true})
+	probe.succeeds()
+	for _, n := range b.cluster.Nodes {
+		n.Pause()
+	}
+	time.Sleep(longOutage)
+	b.witness.require(!probe.held(), "the fault had no effect: a lock was renewed")
+	for _, n := range b.cluster.Nodes {
+		n.Continue()
+	}
+}
+
+func isolateLeader(b *testbed) { isolate(b, b.cluster.WaitLeader()) }
+
+func isolateAllNodes(b *testbed) { isolate(b, b.cluster.Nodes...) }
+
+// isolate cuts nodes off from their peers for a while. The clients still reach them.
+func isolate(b *testbed, nodes ...*clustertest.Node) {
+	for _, n := range nodes {
+		b.note("%s is isolated for %v", n.ID, longOutage)
+		b.cluster.Isolate(n)
+	}
+	time.Sleep(longOutage)
+	b.cluster.HealPaths()
+}
