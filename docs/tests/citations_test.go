@@ -104,7 +104,7 @@ func TestReferencesToPages(t *testing.T) {
 // TestGoExamplesAreCopies checks that the manual's Go code is the code that examples_test.go runs.
 func TestGoExamplesAreCopies(t *testing.T) {
 	source := read(t, "docs/tests/examples_test.go")
-	for _, page := range []string{"docs/guide.md", "docs/guarantees.md"} {
+	for _, page := range []string{"client/README.md", "docs/guarantees.md"} {
 		blocks := codeBlocks(read(t, page), "go")
 		if len(blocks) == 0 {
 			t.Errorf("%s has no Go example", page)
@@ -114,6 +114,16 @@ func TestGoExamplesAreCopies(t *testing.T) {
 				t.Errorf("%s: this example is not in examples_test.go:\n%s", page, b.code)
 			}
 		}
+	}
+}
+
+// TestOnceExampleIsACopy checks that users copy the function that TestRecipes runs against "holdfast lock --once".
+func TestOnceExampleIsACopy(t *testing.T) {
+	const function = `(?ms)^(func runOnce\(.*?^})`
+	example := matches(function, read(t, "client/examples/once/main.go"))
+	tested := matches(function, read(t, "docs/tests/examples_test.go"))
+	if len(example) != 1 || !slices.Equal(example, tested) {
+		t.Errorf("runOnce in client/examples/once differs from the one in examples_test.go:\n%s", example)
 	}
 }
 

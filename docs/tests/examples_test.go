@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-lock/holdfast/cluster/clustertest"
 )
 
-// TestExamples runs the examples of the README and the guide against a real node.
+// TestExamples runs the examples of the README, the guide and the Go client's page against a real node.
 func TestExamples(t *testing.T) {
 	c := clustertest.StartHTTP(t, 1)
 	c.WaitReady()
@@ -31,7 +31,7 @@ func TestExamples(t *testing.T) {
 			t.Error("the key is still taken after SIGTERM")
 		}
 	})
-	t.Run("guide functions", func(t *testing.T) { runGuideFunctions(t, c.Nodes[0]) })
+	t.Run("Go functions", func(t *testing.T) { runGoFunctions(t, c.Nodes[0]) })
 }
 
 // runShellExamples runs each shell block that takes a lock. The user's own programs, such as
@@ -88,7 +88,7 @@ func runReadmeProgram(t *testing.T, node *clustertest.Node) {
 	}
 }
 
-func runGuideFunctions(t *testing.T, node *clustertest.Node) {
+func runGoFunctions(t *testing.T, node *clustertest.Node) {
 	var done []string
 	ctx := context.WithValue(t.Context(), workLog{}, &done)
 	cl, err := client.Open(ctx, []string{node.Client})
@@ -104,6 +104,9 @@ func runGuideFunctions(t *testing.T, node *clustertest.Node) {
 	}
 	err = errors.Join(runReport(ctx, cl), work(ctx, cl, []string{"a", "held", "b"}), runTests(ctx, cl), transfer(ctx, cl, "y", "x"))
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := nightlyReport(ctx, []string{node.Client}); err != nil {
 		t.Fatal(err)
 	}
 	if err := runLimitedReport(ctx, cl); err != nil {
@@ -166,7 +169,19 @@ func processIfPending(ctx context.Context, job string, token uint64) error {
 	return report(ctx, token)
 }
 
-// The rest of this file is copied in the manual.
+// The rest of this file is copied in the manual, or in the case of runOnce, in client/examples/once.
+
+func nightlyReport(ctx context.Context, endpoints []string) error {
+	cl, err := client.Open(ctx, endpoints)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+
+	return cl.Do(ctx, "nightly-report", func(ctx context.Context) error {
+		return report(ctx, client.Token(ctx)) // ctx is canceled if the lock may be lost
+	})
+}
 
 func runReport(ctx context.Context, cl *client.Client) error {
 	lock, err := cl.Acquire(ctx, "report", client.WithWait(5*time.Second), client.WithLease(15*time.Second))

@@ -22,7 +22,7 @@ var (
 // command tree, without running it. Commands in running text may omit their arguments.
 func TestDocumentedCommands(t *testing.T) {
 	const root = "../../../"
-	pages := []string{root + "README.md", root + "wire/PROTOCOL.md"}
+	pages := []string{root + "README.md", root + "client/README.md", root + "wire/PROTOCOL.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md", "deploy/kubernetes/*/README.md"} {
 		found, _ := filepath.Glob(root + pattern)
 		pages = append(pages, found...)
