@@ -56,7 +56,7 @@ func TestNoAdviceErasesAVolume(t *testing.T) {
 	t.Parallel()
 	files, _ := filepath.Glob("../docs/*.md")
 	// The upgrade notes describe what earlier releases deleted.
-	files = slices.DeleteFunc(files, func(file string) bool { return file == "../docs/compatibility.md" })
+	files = slices.DeleteFunc(files, func(file string) bool { return file == "../docs/upgrading.md" })
 	for _, dir := range []string{"compose", "helm", "kubernetes"} {
 		err := filepath.WalkDir(dir, func(file string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() {
