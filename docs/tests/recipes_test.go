@@ -158,17 +158,17 @@ var recipes = map[string]func(r recipe){
 	"Scheduled jobs": func(r recipe) {
 		const key = "billing/report"
 		// The command takes over from the Go recipe, which then skips the job.
-		var standby script
+		var waiter script
 		ran, err := runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
-			standby = r.start(r.blocks[0])
+			waiter = r.start(r.blocks[0])
 			r.await(key, 1, 1)
 			return io.ErrUnexpectedEOF
 		})
 		if !ran || !errors.Is(err, io.ErrUnexpectedEOF) {
 			r.Fatalf("the failed job returned %t, %v", ran, err)
 		}
-		standby.prints("./report.sh")
-		standby.finish()
+		waiter.prints("./report.sh")
+		waiter.finish()
 		mustSkip := func() {
 			r.Helper()
 			repeated := func(context.Context) error { return errors.New("the job ran again") }
@@ -181,15 +181,15 @@ var recipes = map[string]func(r recipe){
 		// After a forced rerun by the Go recipe, both skip it.
 		r.start("holdfast break billing/report.holdfast-once").finish()
 		ran, err = runOnce(r.Context(), r.cl, key, time.Hour, func(context.Context) error {
-			standby = r.start(r.blocks[0])
+			waiter = r.start(r.blocks[0])
 			r.await(key, 1, 1)
 			return nil
 		})
 		if !ran || err != nil {
 			r.Fatalf("the rerun returned %t, %v", ran, err)
 		}
-		if output := standby.finish(); output != "" {
-			r.Errorf("the standby printed %q", output)
+		if output := waiter.finish(); output != "" {
+			r.Errorf("the waiter printed %q", output)
 		}
 		mustSkip()
 	},
@@ -201,13 +201,13 @@ var recipes = map[string]func(r recipe){
 	"Keep different jobs apart": func(r recipe) {
 		backup := r.start(r.blocks[0])
 		backup.prints("./backup.sh")
-		standby, prune := r.start(r.blocks[0]), r.start(r.blocks[1])
+		waiter, prune := r.start(r.blocks[0]), r.start(r.blocks[1])
 		r.await("billing/backup", 1, 1)
 		r.await("billing/archive", 1, 1)
 		backup.finish()
 		prune.prints("./prune.sh")
-		if out := standby.finish(); out != "" {
-			r.Errorf("the standby printed %q", out)
+		if out := waiter.finish(); out != "" {
+			r.Errorf("the waiter printed %q", out)
 		}
 		prune.finish()
 	},

@@ -94,7 +94,7 @@ func startSecured(t *testing.T) string {
 	return dir
 }
 
-// TestReloadUnderLock runs the guide's ExecReload on a primary and its standby, and checks the table above it.
+// TestReloadUnderLock runs the guide's ExecReload on a primary and its waiter, and checks the table above it.
 func TestReloadUnderLock(t *testing.T) {
 	if _, err := exec.LookPath("pkill"); err != nil {
 		t.Skip(err)
@@ -117,19 +117,19 @@ func TestReloadUnderLock(t *testing.T) {
 		})
 	}
 	await("ready\n", 0)
-	standby := start()
+	waiter := start()
 	await("ready\n", 1)
 
 	reload := matches(`(?m)^ExecReload=-(.*)$`, read(t, "docs/guide.md"))[0]
-	for _, p := range []*clustertest.Process{standby, primary} {
+	for _, p := range []*clustertest.Process{waiter, primary} {
 		script := fmt.Sprintf("MAINPID=%d; %s", p.PID(), reload)
 		clustertest.StartProcess(t, nil, "sh", "-c", script).Wait(clustertest.Patience)
 	}
 	await("ready\nreloaded\n", 1)
 
-	standby.Signal(syscall.SIGHUP)
-	if code := standby.Wait(clustertest.Patience); code != 129 {
-		t.Errorf("the standby exited with %d: %s", code, standby.Err)
+	waiter.Signal(syscall.SIGHUP)
+	if code := waiter.Wait(clustertest.Patience); code != 129 {
+		t.Errorf("the waiter exited with %d: %s", code, waiter.Err)
 	}
 	primary.Signal(syscall.SIGHUP)
 	await("ready\nreloaded\nreloaded\n", 0)
