@@ -29,12 +29,15 @@ type Holder struct {
 func AppendPage(dst []byte, holders []Holder) ([]byte, int) {
 	start := len(dst)
 	dst = append(dst, '[')
+
 	n := 0
 	for ; n < len(holders); n++ {
 		element, _ := json.Marshal(&holders[n]) // cannot fail: only numbers, strings and a bool
-		if len(dst)-start+len(",")+len(element)+len("]") > MaxPageLen {
+		lengthWithElement := len(dst) - start + len(",") + len(element) + len("]")
+		if lengthWithElement > MaxPageLen {
 			break
 		}
+
 		if n > 0 {
 			dst = append(dst, ',')
 		}
@@ -48,9 +51,11 @@ var errReplyPage = fmt.Errorf("%w: the list of holders is not a JSON array of ho
 // ParsePage decodes the text of an OpPage reply. Its errors match ErrMalformedReply.
 func ParsePage(text []byte) ([]Holder, error) {
 	var holders []Holder
+	// The JSON value null decodes without an error, and leaves holders nil.
 	if json.Unmarshal(text, &holders) != nil || holders == nil {
 		return nil, errReplyPage
 	}
+
 	for i := range holders {
 		if holders[i].Token == 0 {
 			return nil, errReplyPage

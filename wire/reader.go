@@ -44,17 +44,20 @@ const (
 )
 
 // split finds the end of the first frame in b. If the result is complete, n is the frame's length.
-func split(b []byte, layouts *[256]layout) (v splitResult, n int) {
+func split(b []byte, layouts *[256]layout) (result splitResult, n int) {
 	if len(b) == 0 {
 		return needMore, 0
 	}
+
 	l := &layouts[b[0]]
 	if !l.known {
 		return unknownOp, 0
 	}
+	// Check the version as soon as it arrives, because the header of an unknown version may be shorter.
 	if l.maxVersion != 0 && len(b) > 1 && (b[1] == 0 || b[1] > l.maxVersion) {
 		return badVersion, 0
 	}
+
 	// The header is binary and may contain 0A, so skip it by length before searching for the newline.
 	if len(b) <= 1+l.header {
 		return needMore, 0
@@ -66,6 +69,8 @@ func split(b []byte, layouts *[256]layout) (v splitResult, n int) {
 		}
 		return complete, 1 + l.header + 1
 	}
+
+	// Search no further than the longest text, so that the result does not depend on how much is buffered.
 	if i := bytes.IndexByte(rest[:min(len(rest), l.maxText+1)], newline); i >= 0 {
 		return complete, 1 + l.header + i + 1
 	}
@@ -94,17 +99,18 @@ func newFrameScanner(src io.Reader, layouts *[256]layout) frameScanner {
 // stopped.
 func (f *frameScanner) next() ([]byte, splitResult, error) {
 	for {
-		switch v, n := split(f.buf[f.start:f.end], f.layouts); v {
+		switch result, n := split(f.buf[f.start:f.end], f.layouts); result {
 		case needMore:
 			if err := f.fill(); err != nil {
 				return nil, needMore, err
 			}
 		case complete:
+			// Limit the capacity, so that an append to the frame cannot overwrite the next one.
 			frame := f.buf[f.start : f.start+n : f.start+n]
 			f.start += n
 			return frame, complete, nil
 		default:
-			return f.buf[f.start:f.end], v, nil
+			return f.buf[f.start:f.end], result, nil
 		}
 	}
 }
@@ -116,12 +122,15 @@ func (f *frameScanner) fill() error {
 	} else if f.end-f.start == len(f.buf) { // one incomplete frame fills the buffer
 		f.buf = append(make([]byte, 0, MaxReplyLen2), f.buf...)[:MaxReplyLen2]
 	}
+
 	if f.start > 0 {
 		// Less than one frame remains, so this copy is small.
 		f.end = copy(f.buf, f.buf[f.start:f.end])
 		f.start = 0
 	}
+
 	for range maxEmptyReads {
+		// An error that came with the previous data takes the place of a read.
 		err := f.srcErr
 		f.srcErr = nil
 		if err == nil {
@@ -133,6 +142,7 @@ func (f *frameScanner) fill() error {
 				return nil
 			}
 		}
+
 		if err == io.EOF && f.end > f.start {
 			return io.ErrUnexpectedEOF
 		}
@@ -145,8 +155,8 @@ func (f *frameScanner) fill() error {
 
 // buffered reports whether next will return without reading from the source.
 func (f *frameScanner) buffered() bool {
-	v, _ := split(f.buf[f.start:f.end], f.layouts)
-	return v != needMore
+	result, _ := split(f.buf[f.start:f.end], f.layouts)
+	return result != needMore
 }
 
 // RequestReader decodes requests from a byte stream on the server side. It allocates only its buffer,
@@ -184,16 +194,18 @@ func (r *RequestReader) Read(req *Request) error {
 		*req = Request{}
 		return r.fatal
 	}
-	b, v, err := r.frames.next()
+
+	b, result, err := r.frames.next()
 	if err != nil {
 		*req = Request{}
 		return err
 	}
-	if v != complete {
+	if result != complete {
 		*req = Request{}
-		r.fatal = framingRefusal(v, b, r.frames.layouts)
+		r.fatal = framingRefusal(result, b, r.frames.layouts)
 		return r.fatal
 	}
+
 	if err = req.decode(b); err != nil {
 		*req = Request{}
 		// An extended acquire can be framed correctly and still have a key that is too long.
@@ -201,6 +213,8 @@ func (r *RequestReader) Read(req *Request) error {
 			r.fatal = refusal
 		}
 	}
+
+	// The first frame fixes the session's version. A refused hello has zeroed req, and so selects version 1.
 	if r.frames.layouts == &firstRequestLayouts {
 		r.frames.layouts = &requestLayouts
 		if req.Version == Version2 {
@@ -212,8 +226,8 @@ func (r *RequestReader) Read(req *Request) error {
 
 // framingRefusal converts a framing violation into a fatal refusal. It echoes the owner only if the
 // frame's header was valid.
-func framingRefusal(v splitResult, b []byte, layouts *[256]layout) *Refusal {
-	switch v {
+func framingRefusal(result splitResult, b []byte, layouts *[256]layout) *Refusal {
+	switch result {
 	case unknownOp:
 		return refuse(CodeUnknownOp, 0, reasonUnknownOp)
 	case badVersion:
@@ -224,6 +238,8 @@ func framingRefusal(v splitResult, b []byte, layouts *[256]layout) *Refusal {
 	case noNewline:
 		return refuse(CodeBadFrame, 0, reasonNoNewline)
 	}
+
+	// Only tooLong remains, which split reports after a complete header.
 	owner := binary.BigEndian.Uint64(b[layouts[b[0]].owner:])
 	switch Op(b[0]) {
 	case OpHello:
@@ -272,15 +288,18 @@ func (r *ReplyReader) Read(rep *Reply) error {
 		*rep = Reply{}
 		return r.fatal
 	}
-	b, v, err := r.frames.next()
+
+	b, result, err := r.frames.next()
 	if err != nil {
 		*rep = Reply{}
 		return err
 	}
-	switch v {
+
+	switch result {
 	case complete:
 		rep.decode(b)
-		if r.fatal = rep.validate(); r.fatal == nil {
+		r.fatal = rep.validate()
+		if r.fatal == nil {
 			return nil
 		}
 	case noNewline:
@@ -290,6 +309,7 @@ func (r *ReplyReader) Read(rep *Reply) error {
 	default: // replies have no versioned layout, so this is unknownOp
 		r.fatal = errReplyOp
 	}
+
 	*rep = Reply{}
 	return r.fatal
 }

@@ -94,7 +94,9 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 	if r.Op == OpRefused && !r.Code.Known() {
 		return dst, errReplyCodeUnknown // stricter than validate: clients accept unknown codes, servers never send them
 	}
+
 	dst = append(dst, byte(r.Op))
+	// Two replies have a byte before the owner.
 	switch r.Op {
 	case OpHelloOK:
 		dst = append(dst, r.Version)
@@ -102,6 +104,7 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 		dst = append(dst, byte(r.Code))
 	}
 	dst = binary.BigEndian.AppendUint64(dst, r.Owner)
+
 	switch r.Op {
 	case OpAcquired:
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
@@ -112,7 +115,8 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.RemainingMS)
 		dst = binary.BigEndian.AppendUint32(dst, r.Waiters)
 	case OpWelcome:
-		dst = append(append(dst, r.ClusterID[:]...), r.Version)
+		dst = append(dst, r.ClusterID[:]...)
+		dst = append(dst, r.Version)
 	case OpGranted:
 		dst = binary.BigEndian.AppendUint64(dst, r.Token)
 		dst = binary.BigEndian.AppendUint32(dst, r.WaitedMS)
@@ -128,8 +132,10 @@ func AppendReply(dst []byte, r *Reply) ([]byte, error) {
 	case OpView:
 		dst = binary.BigEndian.AppendUint64(dst, r.Epoch)
 		dst = binary.BigEndian.AppendUint64(dst, r.Node)
-		dst = append(binary.BigEndian.AppendUint32(dst, r.SpreadMS), r.Version, r.Role)
+		dst = binary.BigEndian.AppendUint32(dst, r.SpreadMS)
+		dst = append(dst, r.Version, r.Role)
 	}
+
 	if replyLayouts2[r.Op].text {
 		dst = append(dst, r.Text...)
 	}
@@ -142,10 +148,12 @@ func (r *Reply) validate() error {
 	if !l.known {
 		return errReplyOp
 	}
+
 	switch {
 	case (r.Op == OpAcquired || r.Op == OpGranted) && r.Token == 0:
 		return errReplyToken // token 0 means "free"; accepting it would yield a lock without a fencing token
-	case r.Op == OpHelloOK && r.Version != Version, (r.Op == OpWelcome || r.Op == OpView) && r.Version == 0:
+	case r.Op == OpHelloOK && r.Version != Version,
+		(r.Op == OpWelcome || r.Op == OpView) && r.Version == 0:
 		return errReplyVersion
 	case r.Op == OpPage && r.HoldersVersion == 0:
 		return errReplyPageVersion
@@ -165,8 +173,10 @@ func (r *Reply) validate() error {
 
 // decode fills r from one complete frame of a known op. Text aliases frame.
 func (r *Reply) decode(frame []byte) {
+	// Version 2 only adds ops, so its table serves both versions.
 	l := &replyLayouts2[frame[0]]
 	*r = Reply{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}
+
 	switch r.Op {
 	case OpAcquired:
 		r.Token = binary.BigEndian.Uint64(frame[9:])
@@ -181,20 +191,28 @@ func (r *Reply) decode(frame []byte) {
 	case OpRefused:
 		r.Code = Code(frame[1])
 	case OpWelcome:
-		r.ClusterID, r.Version = [16]byte(frame[9:]), frame[25]
+		r.ClusterID = [16]byte(frame[9:])
+		r.Version = frame[25]
 	case OpGranted:
 		r.Token = binary.BigEndian.Uint64(frame[9:])
-		r.WaitedMS, r.Slot = binary.BigEndian.Uint32(frame[17:]), binary.BigEndian.Uint32(frame[21:])
+		r.WaitedMS = binary.BigEndian.Uint32(frame[17:])
+		r.Slot = binary.BigEndian.Uint32(frame[21:])
 	case OpPage:
 		r.HoldersVersion = binary.BigEndian.Uint64(frame[9:])
-		r.Holders, r.Waiters = binary.BigEndian.Uint32(frame[17:]), binary.BigEndian.Uint32(frame[21:])
+		r.Holders = binary.BigEndian.Uint32(frame[17:])
+		r.Waiters = binary.BigEndian.Uint32(frame[21:])
 		r.Token = binary.BigEndian.Uint64(frame[25:])
 	case OpLeader:
-		r.Epoch, r.Node = binary.BigEndian.Uint64(frame[9:]), binary.BigEndian.Uint64(frame[17:])
+		r.Epoch = binary.BigEndian.Uint64(frame[9:])
+		r.Node = binary.BigEndian.Uint64(frame[17:])
 	case OpView:
-		r.Epoch, r.Node = binary.BigEndian.Uint64(frame[9:]), binary.BigEndian.Uint64(frame[17:])
-		r.SpreadMS, r.Version, r.Role = binary.BigEndian.Uint32(frame[25:]), frame[29], frame[30]
+		r.Epoch = binary.BigEndian.Uint64(frame[9:])
+		r.Node = binary.BigEndian.Uint64(frame[17:])
+		r.SpreadMS = binary.BigEndian.Uint32(frame[25:])
+		r.Version = frame[29]
+		r.Role = frame[30]
 	}
+
 	if l.text {
 		r.Text = frame[1+l.header : len(frame)-1]
 	}

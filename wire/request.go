@@ -81,6 +81,7 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	if err := r.validate(); err != nil {
 		return dst, err
 	}
+
 	dst = append(dst, byte(r.Op))
 	switch r.Op {
 	case OpAcquire:
@@ -103,7 +104,9 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.BigEndian.AppendUint32(dst, r.WaitedMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 		dst = binary.BigEndian.AppendUint16(dst, uint16(len(r.Text)))
-		return append(append(append(dst, r.Text...), r.Value...), newline), nil
+		dst = append(dst, r.Text...)
+		dst = append(dst, r.Value...)
+		return append(dst, newline), nil
 	case OpShorten:
 		dst = binary.BigEndian.AppendUint32(dst, r.LeaseMS)
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
@@ -128,6 +131,7 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	default: // OpCancel, OpQuery, OpPing, OpSecret: validate rejects all other ops
 		dst = binary.BigEndian.AppendUint64(dst, r.Owner)
 	}
+
 	if requestLayouts2[r.Op].text {
 		dst = append(dst, r.Text...)
 	}
@@ -141,8 +145,10 @@ func (r *Request) validate() error {
 	var reason string
 	switch r.Op {
 	case OpAcquire, OpKeep:
-		if code, reason = checkKey(r.Text); code == 0 && r.Lease == 0 {
-			code, reason = CodeBadLease, reasonLease
+		code, reason = checkKey(r.Text)
+		if code == 0 && r.Lease == 0 {
+			code = CodeBadLease
+			reason = reasonLease
 		}
 	case OpRelease, OpAbandon, OpQuery:
 		code, reason = checkKey(r.Text)
@@ -155,10 +161,11 @@ func (r *Request) validate() error {
 		code, reason = checkSecret(r.Text)
 	case OpAcquireExt, OpKeepExt, OpReleaseAfter, OpHolders, OpFind, OpShorten:
 		code, reason = r.checkVersion2()
-	case OpCancel, OpPing:
+	case OpCancel, OpPing: // they have only an owner, and every owner is valid
 	default:
 		return refuse(CodeUnknownOp, 0, reasonUnknownOp)
 	}
+
 	if code != 0 {
 		return refuse(code, r.Owner, reason)
 	}
@@ -167,14 +174,16 @@ func (r *Request) validate() error {
 
 // decode fills r from one complete frame of a known op and validates it. Text and Value alias frame.
 func (r *Request) decode(frame []byte) error {
+	// Version 2 only adds ops, so its table serves both versions.
 	l := &requestLayouts2[frame[0]]
 	*r = Request{Op: Op(frame[0]), Owner: binary.BigEndian.Uint64(frame[l.owner:])}
 	if l.text {
 		r.Text = frame[1+l.header : len(frame)-1]
 	}
+
 	switch r.Op {
 	case OpAcquire:
-		r.Wait, r.Lease = frame[1], frame[2]
+		r.Wait, r.Lease = frame[1], frame[2] // one statement, so that the compiler can copy both bytes in one move
 	case OpRelease, OpAbandon:
 		r.Token = binary.BigEndian.Uint64(frame[9:])
 	case OpKeep:
@@ -183,23 +192,31 @@ func (r *Request) decode(frame []byte) error {
 	case OpHello:
 		r.Version = frame[1]
 	case OpAcquireExt:
-		r.WaitMS, r.LeaseMS = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint32(frame[5:])
-		r.Limit, r.WaitedMS = binary.BigEndian.Uint32(frame[9:]), binary.BigEndian.Uint32(frame[13:])
+		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
+		r.LeaseMS = binary.BigEndian.Uint32(frame[5:])
+		r.Limit = binary.BigEndian.Uint32(frame[9:])
+		r.WaitedMS = binary.BigEndian.Uint32(frame[13:])
+
+		// The text is the key followed by the value, with no separator.
 		keyLen := int(binary.BigEndian.Uint16(frame[25:]))
 		if keyLen > len(r.Text) {
 			return refuse(CodeBadKey, r.Owner, reasonKeyLen)
 		}
 		r.Text, r.Value = r.Text[:keyLen], r.Text[keyLen:]
 	case OpKeepExt:
-		r.LeaseMS, r.Token = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint64(frame[13:])
+		r.LeaseMS = binary.BigEndian.Uint32(frame[1:])
+		r.Token = binary.BigEndian.Uint64(frame[13:])
 	case OpShorten:
-		r.LeaseMS, r.Token = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint64(frame[13:])
+		r.LeaseMS = binary.BigEndian.Uint32(frame[1:])
+		r.Token = binary.BigEndian.Uint64(frame[13:])
 		r.LeaseVersion = binary.BigEndian.Uint64(frame[21:])
 	case OpReleaseAfter:
-		r.DelayMS, r.Token = binary.BigEndian.Uint32(frame[1:]), binary.BigEndian.Uint64(frame[13:])
+		r.DelayMS = binary.BigEndian.Uint32(frame[1:])
+		r.Token = binary.BigEndian.Uint64(frame[13:])
 	case OpHolders:
 		r.WaitMS = binary.BigEndian.Uint32(frame[1:])
-		r.HoldersVersion, r.Token = binary.BigEndian.Uint64(frame[13:]), binary.BigEndian.Uint64(frame[21:])
+		r.HoldersVersion = binary.BigEndian.Uint64(frame[13:])
+		r.Token = binary.BigEndian.Uint64(frame[21:])
 	case OpFind:
 		r.Holder = binary.BigEndian.Uint64(frame[9:])
 	}

@@ -113,18 +113,25 @@ func (r *Request) checkVersion2() (Code, string) {
 	if code, reason := checkKey(r.Text); code != 0 {
 		return code, reason
 	}
+
 	acquire := r.Op == OpAcquireExt
 	switch {
 	case (acquire || r.Op == OpHolders) && r.WaitMS > MaxWaitMS:
 		return CodeBadWait, reasonWaitMS
-	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten) && (r.LeaseMS < MinLeaseMS || r.LeaseMS > MaxLeaseMS):
+	case (acquire || r.Op == OpKeepExt || r.Op == OpShorten) && leaseOutOfRange(r.LeaseMS):
 		return CodeBadLease, reasonLeaseMS
 	case r.Op == OpReleaseAfter && r.DelayMS > MaxLeaseMS:
 		return CodeBadDelay, reasonDelayMS
-	case acquire && (r.Limit == 0 || r.Limit > MaxLimit && r.Limit != Unlimited):
+	case acquire && limitOutOfRange(r.Limit):
 		return CodeBadLimit, reasonLimit
 	case acquire:
 		return checkValue(r.Value)
 	}
 	return 0, ""
+}
+
+func leaseOutOfRange(ms uint32) bool { return ms < MinLeaseMS || ms > MaxLeaseMS }
+
+func limitOutOfRange(limit uint32) bool {
+	return limit == 0 || (limit > MaxLimit && limit != Unlimited)
 }

@@ -107,7 +107,7 @@ func (c Code) Known() bool { return int(c) < len(codeNames) && codeNames[c] != "
 // it cannot find the next frame, when the client has violated the handshake order, at a session limit, and after a bad
 // secret, so that each guess costs a new connection.
 func (c Code) Fatal() bool {
-	return c >= CodeKeyTooLong && c <= CodeLateHello || c == CodeBadSecret || c == CodeSessionLimit
+	return (c >= CodeKeyTooLong && c <= CodeLateHello) || c == CodeBadSecret || c == CodeSessionLimit
 }
 
 // String returns the name PROTOCOL.md gives the code.
