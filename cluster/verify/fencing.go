@@ -12,10 +12,11 @@ import (
 // key is fenced separately; exclusive and read/write locks use slot 0. It is safe for concurrent use.
 type Resource struct {
 	mu      sync.Mutex
-	highest map[place]watermark
+	highest map[keySlot]watermark
 }
 
-type place struct {
+// keySlot is the unit that a Resource fences.
+type keySlot struct {
 	key  string
 	slot uint32
 }
@@ -23,8 +24,8 @@ type place struct {
 // watermark holds the highest token of any access, and of a write.
 type watermark struct{ all, writes uint64 }
 
-// rival returns the highest token of an access that conflicts with the given kind.
-func (w watermark) rival(kind Kind) uint64 {
+// highestConflicting returns the highest token of an access that conflicts with the given kind.
+func (w watermark) highestConflicting(kind Kind) uint64 {
 	if kind == Read {
 		return w.writes
 	}
@@ -32,31 +33,36 @@ func (w watermark) rival(kind Kind) uint64 {
 }
 
 func (w watermark) with(kind Kind, token uint64) watermark {
-	if w.all = max(w.all, token); kind == Write {
+	w.all = max(w.all, token)
+	if kind == Write {
 		w.writes = max(w.writes, token)
 	}
 	return w
 }
 
 // Write reports whether a write with the token of an exclusive lock is accepted.
-func (r *Resource) Write(key string, token uint64) bool { return r.access(Write, place{key, 0}, token) }
+func (r *Resource) Write(key string, token uint64) bool {
+	return r.access(Write, keySlot{key, 0}, token)
+}
 
 // WriteSlot reports whether a write with the token of a semaphore's slot is accepted.
 func (r *Resource) WriteSlot(key string, slot uint32, token uint64) bool {
-	return r.access(Write, place{key, slot}, token)
+	return r.access(Write, keySlot{key, slot}, token)
 }
 
 // Read reports whether a read with the token of a read lock is accepted.
-func (r *Resource) Read(key string, token uint64) bool { return r.access(Read, place{key, 0}, token) }
+func (r *Resource) Read(key string, token uint64) bool { return r.access(Read, keySlot{key, 0}, token) }
 
-func (r *Resource) access(kind Kind, at place, token uint64) bool {
+func (r *Resource) access(kind Kind, at keySlot, token uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if token < r.highest[at].rival(kind) {
+
+	if token < r.highest[at].highestConflicting(kind) {
 		return false
 	}
+
 	if r.highest == nil {
-		r.highest = map[place]watermark{}
+		r.highest = map[keySlot]watermark{}
 	}
 	r.highest[at] = r.highest[at].with(kind, token)
 	return true
@@ -70,38 +76,48 @@ func Fenced(h *History) (found []Violation) {
 	for _, b := range Beliefs(h) {
 		beliefs[b.Token] = append(beliefs[b.Token], b)
 	}
-	places := map[place][]*Op{}
+
+	bySlot := map[keySlot][]*Op{}
 	for key, ops := range h.byKey() {
 		for _, op := range ops {
-			if at := (place{key, op.Slot}); op.Kind == Write || op.Kind == Read {
-				places[at] = append(places[at], op)
+			if op.Kind == Write || op.Kind == Read {
+				at := keySlot{key, op.Slot}
+				bySlot[at] = append(bySlot[at], op)
 			}
 		}
 	}
-	for _, accesses := range places {
+
+	for _, accesses := range bySlot {
 		found = append(found, fenced(accesses, beliefs)...)
 	}
 	return found
 }
 
-// fenced checks the accesses to one place, given in call order.
+// fenced checks the accesses to one slot of a key, given in call order.
 func fenced(accesses []*Op, beliefs map[uint64][]Belief) (found []Violation) {
 	byReturn := slices.Clone(accesses)
 	slices.SortStableFunc(byReturn, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
-	var before, called watermark // accepted before, and sent before, the current access
+
+	var accepted watermark // of the accesses that were accepted before the current one was sent
+	var called watermark   // of the accesses sent so far, whatever their result
 	for i, a := range accesses {
-		for ; len(byReturn) > 0 && byReturn[0].Return < a.Call; byReturn = byReturn[1:] {
+		for len(byReturn) > 0 && byReturn[0].Return < a.Call {
 			if o := byReturn[0]; o.Result == Accepted {
-				before = before.with(o.Kind, o.Token)
+				accepted = accepted.with(o.Kind, o.Token)
 			}
+			byReturn = byReturn[1:]
 		}
-		if a.Result == Accepted && a.Token < before.rival(a.Kind) {
-			found = append(found, Violation{"fenced", a.Key, fmt.Sprintf("%v, after an access with token %d", a, before.rival(a.Kind))})
+		highest := accepted.highestConflicting(a.Kind)
+		if a.Result == Accepted && a.Token < highest {
+			found = append(found, Violation{"fenced", a.Key, fmt.Sprintf("%v, after an access with token %d", a, highest)})
 		}
+
 		called = called.with(a.Kind, a.Token)
 		if a.Result != TurnedAway {
 			continue
 		}
+
+		// Any access that was sent before this one returned may have reached the resource first.
 		possible := called
 		for _, o := range accesses[i+1:] { // concurrent accesses
 			if o.Call > a.Return {
@@ -109,11 +125,13 @@ func fenced(accesses []*Op, beliefs map[uint64][]Belief) (found []Violation) {
 			}
 			possible = possible.with(o.Kind, o.Token)
 		}
-		if possible.rival(a.Kind) <= a.Token {
+		if possible.highestConflicting(a.Kind) <= a.Token {
 			found = append(found, Violation{"fenced", a.Key, fmt.Sprintf("%v, but no conflicting access had a higher token", a)})
 		}
+
 		for _, b := range beliefs[a.Token] {
-			if b.From <= a.Call && a.Return <= b.To {
+			leaseValidThroughout := b.From <= a.Call && a.Return <= b.To
+			if leaseValidThroughout {
 				found = append(found, Violation{"fenced", a.Key, fmt.Sprintf("%v, whose lease was considered valid from %v to %v", a, b.From, b.To)})
 			}
 		}

@@ -36,12 +36,14 @@ func grants(ops []*Op) []*grant {
 	for _, op := range ops {
 		if op.Kind == Acquire && op.Result == Acquired {
 			g := &grant{Op: op, releaseSent: forever}
-			all, byToken[op.Token] = append(all, g), g
+			all = append(all, g)
+			byToken[op.Token] = g
 		}
 	}
+
 	for _, op := range ops {
 		switch g := byToken[op.Token]; {
-		case g == nil:
+		case g == nil: // no acquire in the history returned this token
 		case op.Kind == Keep:
 			g.keeps = append(g.keeps, op)
 		case op.Kind == Release:
@@ -53,12 +55,16 @@ func grants(ops []*Op) []*grant {
 			}
 		}
 	}
+
 	slices.SortFunc(all, func(a, b *grant) int { return cmp.Compare(a.Token, b.Token) })
 	var live []*grant // without a successor so far; at most one per slot
 	for _, g := range all {
-		g.bounds()
+		g.computeBounds()
 		for _, before := range live {
-			if before.Slot == g.Slot || min(before.limit(), g.limit()) == 1 {
+			// Two grants that cannot coexist prove that the one with the lower token had ended.
+			sameSlot := before.Slot == g.Slot
+			eitherExclusive := min(before.limit(), g.limit()) == 1
+			if sameSlot || eitherExclusive {
 				before.successor = g
 			}
 		}
@@ -69,7 +75,8 @@ func grants(ops []*Op) []*grant {
 
 // stillLive removes the grants that g succeeds from live, and adds g.
 func stillLive(live []*grant, g *grant) []*grant {
-	return append(slices.DeleteFunc(live, func(before *grant) bool { return before.successor == g }), g)
+	live = slices.DeleteFunc(live, func(before *grant) bool { return before.successor == g })
+	return append(live, g)
 }
 
 // fit is the grant rule: it reports whether there are at most as many holders as the smallest limit
@@ -78,16 +85,19 @@ func fit[H interface{ limit() uint32 }](holders []H) bool {
 	return !slices.ContainsFunc(holders, func(h H) bool { return uint64(h.limit()) < uint64(len(holders)) })
 }
 
-// bounds computes the earliest and the latest end of the lease. Each renewal restarts the lease at some
+// computeBounds computes the earliest and the latest end of the lease. Each renewal restarts the lease at some
 // time between its call and its return, possibly with a shorter duration. An unanswered renewal may be
 // executed at any time after its call, or never. A release replaces the rest of the lease with its delay.
-func (g *grant) bounds() {
-	g.earliestEnd, g.latestEnd = g.granted()+g.Lease, g.Return+g.Lease
+func (g *grant) computeBounds() {
+	g.earliestEnd = g.granted() + g.Lease
+	g.latestEnd = g.Return + g.Lease
 	g.latestStart = g.Return
+
 	shortest := forever // shortest lease among the unanswered renewals
 	for _, k := range g.keeps {
 		switch k.Result {
 		case Kept:
+			// An earlier renewal without a reply may still be executed after this one, and replace its lease.
 			g.earliestEnd = k.Call + min(k.Lease, shortest)
 			if shortest == forever {
 				g.latestEnd = k.Return + k.Lease
@@ -95,14 +105,20 @@ func (g *grant) bounds() {
 			}
 		case Unknown:
 			shortest = min(shortest, k.Lease)
-			g.earliestEnd, g.latestEnd = min(g.earliestEnd, k.Call+k.Lease), forever
+			g.earliestEnd = min(g.earliestEnd, k.Call+k.Lease)
+			g.latestEnd = forever
 		}
 	}
+
 	for _, r := range g.unanswered {
-		g.earliestEnd, g.latestEnd = min(g.earliestEnd, r.Call+r.Delay), forever
+		g.earliestEnd = min(g.earliestEnd, r.Call+r.Delay)
+		g.latestEnd = forever
 	}
+
+	// An acknowledged release disables the token, so no other request can change the end after it.
 	if r := g.released; r != nil {
-		g.earliestEnd, g.latestEnd = r.Call+r.Delay, r.Return+r.Delay
+		g.earliestEnd = r.Call + r.Delay
+		g.latestEnd = r.Return + r.Delay
 		g.latestStart = r.Return
 		if r.Delay == 0 {
 			g.earliestEnd = forever

@@ -85,7 +85,8 @@ func (o *Op) String() string {
 	if o.Limit > 1 {
 		s += " " + describeLimit(o.Limit)
 	}
-	if o.Slot != 0 || o.Limit > 1 && o.Result == Acquired {
+	sharedGrant := o.Limit > 1 && o.Result == Acquired
+	if o.Slot != 0 || sharedGrant {
 		s += fmt.Sprintf(" slot %d", o.Slot)
 	}
 	if o.Delay != 0 {
@@ -156,6 +157,7 @@ func (r *Recorder) Time(d time.Duration) time.Time { return r.start.Add(d) }
 func (r *Recorder) Add(op Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if n := len(r.ops); n == 0 || len(r.ops[n-1]) == chunkOps {
 		r.ops = append(r.ops, make([]Op, 0, chunkOps))
 	}
@@ -178,7 +180,10 @@ func (r *Recorder) AddStrange(format string, args ...any) {
 }
 
 // History returns everything recorded so far.
-func (r *Recorder) History() *History { h, _ := r.Since(0); return h }
+func (r *Recorder) History() *History {
+	h, _ := r.Since(0)
+	return h
+}
 
 // Since returns the history without its first n operations, and the total number of operations. It holds
 // the mutex only briefly, so it can be called under load without delaying clients.
@@ -187,11 +192,16 @@ func (r *Recorder) Since(n int) (h *History, all int) {
 	h = &History{Faults: slices.Clone(r.h.Faults), Strange: slices.Clone(r.h.Strange)}
 	parts := slices.Clone(r.ops) // recorded operations are immutable
 	r.mu.Unlock()
+
 	for _, part := range parts {
-		if all += len(part); n < all {
-			h.Ops = append(h.Ops, part[max(0, len(part)-(all-n)):]...)
+		all += len(part)
+		if n < all {
+			skipped := max(0, len(part)-(all-n)) // those among the first n
+			h.Ops = append(h.Ops, part[skipped:]...)
 		}
 	}
+
+	// Clients read the clock before they call Add, so they may record out of order.
 	slices.SortStableFunc(h.Ops, func(a, b Op) int { return int(a.Return - b.Return) })
 	return h, all
 }
@@ -200,8 +210,10 @@ func (r *Recorder) Since(n int) (h *History, all int) {
 func (h *History) byKey() map[string][]*Op {
 	keys := map[string][]*Op{}
 	for i := range h.Ops {
-		keys[h.Ops[i].Key] = append(keys[h.Ops[i].Key], &h.Ops[i])
+		op := &h.Ops[i]
+		keys[op.Key] = append(keys[op.Key], op)
 	}
+
 	for _, ops := range keys {
 		slices.SortStableFunc(ops, func(a, b *Op) int { return int(a.Call - b.Call) })
 	}

@@ -36,12 +36,12 @@ const (
 
 // holder is a grant in the model.
 type holder struct {
-	rank       int // of the token among the key's tokens, from 1; 0 for a token that was never granted
-	slot, most uint32
-	released   bool // with a delay
+	rank             int // of the token among the key's tokens, from 1; 0 for a token that was never granted
+	slot, maxHolders uint32
+	released         bool // with a delay
 }
 
-func (h holder) limit() uint32 { return h.most }
+func (h holder) limit() uint32 { return h.maxHolders }
 
 // input is an operation's request. Its output is a Result.
 type input struct {
@@ -66,15 +66,24 @@ func (s state) disable(at int) state {
 	return s
 }
 
+// step is the model's transition function. It reports whether the operation with this input and output is legal in
+// state s, and returns the next state.
 func step(s, in, out any) (bool, any) {
-	st, i := s.(state), in.(input)
+	st := s.(state)
+	i := in.(input)
+
 	if i.kind == Acquire {
-		if i.rank != st.last+1 || i.slot >= i.most || slices.ContainsFunc(st.holders, func(h holder) bool { return h.slot == i.slot }) {
+		nextInOrder := i.rank == st.last+1
+		sameSlot := func(h holder) bool { return h.slot == i.slot }
+		if !nextInOrder || i.slot >= i.maxHolders || slices.ContainsFunc(st.holders, sameSlot) {
 			return false, s
 		}
+
+		// Clip makes append copy the holders, which earlier states share.
 		next := state{append(slices.Clip(st.holders), i.holder), i.rank}
 		return fit(next.holders), next
 	}
+
 	at := slices.IndexFunc(st.holders, func(h holder) bool { return h.rank == i.rank })
 	held := at >= 0 && !st.holders[at].released
 	switch {
@@ -86,8 +95,10 @@ func step(s, in, out any) (bool, any) {
 		return i.rank <= st.last, s // it cannot precede the grant
 	case out.(Result) == NotHeld:
 		return !held, s
-	case !held || i.kind == Keep:
-		return held, s
+	case !held: // only a holder can renew or release
+		return false, s
+	case i.kind == Keep:
+		return true, s
 	case i.delayed:
 		return true, st.disable(at)
 	default:
@@ -119,8 +130,8 @@ func (i input) describe(res Result) string {
 
 func (h holder) String() string {
 	s := fmt.Sprint("#", h.rank)
-	if h.most > 1 || h.slot > 0 {
-		s += fmt.Sprintf(" (%s, slot %d)", describeLimit(h.most), h.slot)
+	if h.maxHolders > 1 || h.slot > 0 {
+		s += fmt.Sprintf(" (%s, slot %d)", describeLimit(h.maxHolders), h.slot)
 	}
 	if h.released {
 		s += " (released)"
@@ -132,6 +143,7 @@ func (s state) String() string {
 	if len(s.holders) == 0 {
 		return fmt.Sprintf("free, last was #%d", s.last)
 	}
+
 	var names []string
 	for _, h := range s.holders {
 		names = append(names, h.String())
@@ -146,37 +158,45 @@ func operations(ops []*Op) (all []porcupine.Operation) {
 	for i, g := range gs {
 		rank[g.Token] = i + 1
 	}
+
 	rows := map[int]int{} // dense client numbers, so that the visualization has no empty rows
 	for _, op := range ops {
 		if op.Kind != Acquire && op.Kind != Release && op.Kind != Keep {
 			continue
 		}
+
 		switch op.Result {
 		case Acquired, Released, Kept, NotHeld:
 			if _, ok := rows[op.Client]; !ok {
 				rows[op.Client] = len(rows)
 			}
+
 			in := input{kind: op.Kind, holder: holder{rank: rank[op.Token]}, delayed: op.Delay > 0}
 			if op.Kind == Acquire {
-				in.slot, in.most = op.Slot, op.limit()
+				in.slot = op.Slot
+				in.maxHolders = op.limit()
 			}
 			all = append(all, porcupine.Operation{
 				ClientId: rows[op.Client], Call: int64(op.Call), Return: int64(op.Return), Input: in, Output: op.Result,
 			})
 		}
 	}
+
 	for i, g := range gs {
 		unobserved := func(kind Kind, from time.Duration) {
 			from, to := g.window(from)
+			// ClientId only selects a row of the visualization. These operations share 8 rows below the clients.
 			all = append(all, porcupine.Operation{
 				ClientId: len(rows) + i%8, Call: int64(from), Return: int64(to),
 				Input: input{kind: kind, holder: holder{rank: i + 1}}, Output: Unknown,
 			})
 		}
+
 		if g.earliestEnd != forever {
 			unobserved(ends, g.earliestEnd)
 		}
-		if g.released == nil && len(g.unanswered) > 0 && g.unanswered[0].Delay > 0 {
+		mayBeReleased := g.released == nil && len(g.unanswered) > 0
+		if mayBeReleased && g.unanswered[0].Delay > 0 {
 			unobserved(disables, g.unanswered[0].Call)
 		}
 	}
@@ -192,6 +212,7 @@ func (g *grant) window(earliest time.Duration) (from, to time.Duration) {
 			from = max(from, k.Call)
 		}
 	}
+
 	if g.successor == nil {
 		return from, forever
 	}

@@ -15,17 +15,24 @@ const replyLimit = 5 * time.Second
 func Answered(h *History) (found []Violation) {
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if !op.GaveUp && (op.Kind != Acquire || op.Return-op.Call <= op.Wait+replyLimit) {
+		lateAcquire := op.Kind == Acquire && op.Return-op.Call > op.Wait+replyLimit
+		if !op.GaveUp && !lateAcquire {
 			continue
 		}
-		if !slices.ContainsFunc(h.Faults, func(f Fault) bool {
-			return f.Stalls && (f.Node == "" || f.Node == op.Server) && f.From < op.Return && op.Call < f.To
-		}) {
+
+		stalled := slices.ContainsFunc(h.Faults, func(f Fault) bool {
+			affectsServer := f.Node == "" || f.Node == op.Server
+			return affectsServer && f.stallsDuring(op)
+		})
+		if !stalled {
 			found = append(found, Violation{"answered", op.Key, fmt.Sprintf("%v took %v with a wait of %v", op, op.Return-op.Call, op.Wait)})
 		}
 	}
 	return found
 }
+
+// stallsDuring reports whether f is a stall that overlaps op in time.
+func (f Fault) stallsDuring(op *Op) bool { return f.Stalls && f.From < op.Return && op.Call < f.To }
 
 // Gap is an interval in which no request was executed.
 type Gap struct{ From, To time.Duration }
@@ -73,16 +80,21 @@ func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found
 			// An outage that ended before the waiter's call prolongs the leases that it interrupted. A later one
 			// extends the bound by its whole length, which is lenient if the waiter called near its end.
 			earlier, later := all.split(next.Call)
-			held, roomAt := lastInTheWay(live, next, earlier)
+			blocker, roomAt := lastBlocker(live, next, earlier)
 			due := max(previous, next.Queued, roomAt)
-			live, previous = stillLive(live, next), next.Return
+
+			live = stillLive(live, next)
+			previous = next.Return
+			// Lateness cannot be judged without a time by which there was room and the waiter was queued.
 			if due == forever || next.Queued == 0 {
 				continue
 			}
+
 			due = max(due, h.blockedUntil(next, failed, earlier))
 			bound := allowed.Calm + later.allowanceBefore(next.granted())
 			late := next.granted() - due
-			if held != nil && held.earliestEnd != forever {
+			waitedForExpiry := blocker != nil && blocker.earliestEnd != forever
+			if waitedForExpiry {
 				checked++
 				worst = max(worst, late-bound+allowed.Calm)
 			}
@@ -95,14 +107,17 @@ func Late(h *History, allowed Lateness) (worst time.Duration, checked int, found
 	return worst, checked, found
 }
 
-// lastInTheWay returns the holder whose end certainly makes room for next, and the latest time of that end
+// lastBlocker returns the holder whose end certainly makes room for next, and the latest time of that end
 // given the outages. It returns nil and 0 if next fits beside all of them. It reorders holders.
-func lastInTheWay(holders []*grant, next *grant, o outages) (*grant, time.Duration) {
+func lastBlocker(holders []*grant, next *grant, o outages) (*grant, time.Duration) {
 	end := func(g *grant) time.Duration { return o.prolong(g.latestStart, g.latestEnd) }
 	slices.SortFunc(holders, func(a, b *grant) int { return cmp.Compare(end(b), end(a)) })
+
+	// Add the holders that last longest first. The first one that does not fit has to end before next is granted.
 	together := []*grant{next}
 	for _, g := range holders {
-		if together = append(together, g); !fit(together) {
+		together = append(together, g)
+		if !fit(together) {
 			return g, end(g)
 		}
 	}
@@ -113,7 +128,7 @@ func lastInTheWay(holders []*grant, next *grant, o outages) (*grant, time.Durati
 func (h *History) blockedUntil(next *grant, failed []*Op, o outages) (until time.Duration) {
 	for _, op := range failed {
 		switch {
-		case op.Call >= next.Return:
+		case op.Call >= next.Return: // it was sent after the grant
 		case op.Result == Unknown: // it may have been granted in between
 			start := min(h.executableUntil(op, o.calm), next.granted())
 			until = max(until, o.prolong(start, start+op.Lease))
@@ -129,7 +144,7 @@ func (h *History) blockedUntil(next *grant, failed []*Op, o outages) (until time
 func (h *History) executableUntil(op *Op, calm time.Duration) time.Duration {
 	end := op.Return
 	for _, f := range h.Faults {
-		if f.Stalls && f.From < op.Return && op.Call < f.To {
+		if f.stallsDuring(op) {
 			end = max(end, f.To+calm)
 		}
 	}
@@ -140,7 +155,8 @@ func (h *History) executableUntil(op *Op, calm time.Duration) time.Duration {
 func Recovered(h *History, stopped, limit time.Duration) []Violation {
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.Result == Acquired && op.Return > stopped && op.granted() > stopped {
+		grantedAfterFaults := op.Result == Acquired && op.Return > stopped && op.granted() > stopped
+		if grantedAfterFaults {
 			if op.Return <= stopped+limit {
 				return nil
 			}
@@ -170,6 +186,7 @@ func All(h *History, o Options) (found []Violation) {
 	found = append(found, Exclusive(Beliefs(h))...)
 	found = append(found, Fenced(h)...)
 	found = append(found, Answered(h)...)
+
 	_, _, late := Late(h, o.Lateness)
 	found = append(found, late...)
 	if o.Stopped != 0 {
@@ -182,10 +199,11 @@ func All(h *History, o Options) (found []Violation) {
 // little.
 type Coverage struct {
 	Ops, Grants, Releases, Keeps, Timeouts, NotHeld, Unknown, Moved, TurnedAway int
-	Expiries                                                                    int // grants that ended without a release, as a later grant shows
-	FailOvers                                                                   int
-	Shared                                                                      int // grants made while the key had another holder, as a slot above 0 shows
-	Delayed                                                                     int // acknowledged releases with a delay
+
+	Expiries  int // grants that ended without a release, as a later grant shows
+	FailOvers int
+	Shared    int // grants made while the key had another holder, as a slot above 0 shows
+	Delayed   int // acknowledged releases with a delay
 }
 
 // Cover counts the events in h.
@@ -217,13 +235,17 @@ func Cover(h *History) (c Coverage) {
 			c.Unknown++
 		}
 	}
+
 	for _, ops := range h.byKey() {
 		for _, g := range grants(ops) {
-			if g.successor != nil && g.released == nil && g.latestEnd != forever {
+			mayBeReleasedOrRenewed := g.latestEnd == forever // by a request without a reply
+			expired := g.successor != nil && g.released == nil && !mayBeReleasedOrRenewed
+			if expired {
 				c.Expiries++
 			}
 		}
 	}
+
 	for _, f := range h.Faults {
 		if f.FailOver {
 			c.FailOvers++

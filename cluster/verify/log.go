@@ -22,47 +22,60 @@ type Done struct {
 // after the acknowledgement. A rejected acquire must be absent, or its grant released without a delay.
 // The log may also contain other clients' operations.
 func Log(h *History, log []Done) (found []Violation) {
-	bad := func(key, format string, args ...any) {
+	report := func(key, format string, args ...any) {
 		found = append(found, Violation{"log", key, fmt.Sprintf(format, args...)})
 	}
-	x := indexLog(log, bad)
+	x := indexLog(log, report)
+
 	var order []placed
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		var d *Done
 		switch op.Result {
 		case Acquired:
-			if d = x.granted[op.Token]; d != nil && (d.Key != op.Key || d.Owner != op.Owner && op.Owner != 0) {
-				bad(op.Key, "%v, but entry %d granted that token to owner %d for key %q", op, d.Index, d.Owner, d.Key)
+			d = x.granted[op.Token]
+			if d == nil {
+				break
 			}
-			if d != nil && (max(d.Limit, 1) != op.limit() || d.Slot != op.Slot) {
-				bad(op.Key, "%v, but entry %d has %s and slot %d", op, d.Index, describeLimit(d.Limit), d.Slot)
+
+			wrongOwner := op.Owner != 0 && d.Owner != op.Owner // an HTTP client does not know its owner
+			if d.Key != op.Key || wrongOwner {
+				report(op.Key, "%v, but entry %d granted that token to owner %d for key %q", op, d.Index, d.Owner, d.Key)
+			}
+			wrongLimit := max(d.Limit, 1) != op.limit()
+			if wrongLimit || d.Slot != op.Slot {
+				report(op.Key, "%v, but entry %d has %s and slot %d", op, d.Index, describeLimit(d.Limit), d.Slot)
 			}
 		case Released:
-			if d = x.released[op.Token]; d != nil && d.Delay != op.Delay {
-				bad(op.Key, "%v, but entry %d has a delay of %v", op, d.Index, d.Delay)
+			d = x.released[op.Token]
+			if d != nil && d.Delay != op.Delay {
+				report(op.Key, "%v, but entry %d has a delay of %v", op, d.Index, d.Delay)
 			}
 		case Kept:
-			if x.kept[op.Token]--; x.kept[op.Token] < 0 {
-				bad(op.Key, "%v is not in the log", op)
+			// The renewals of one token cannot be told apart, so only their number is checked.
+			x.kept[op.Token]--
+			if x.kept[op.Token] < 0 {
+				report(op.Key, "%v is not in the log", op)
 			}
 			continue
 		case Timeout, Busy, NotExecuted:
-			if d = x.byOwner[op.Owner]; op.Kind == Acquire && op.Owner != 0 && d != nil && (x.released[d.Token] == nil || x.released[d.Token].Delay > 0) {
-				bad(op.Key, "%v, but entry %d granted it", op, d.Index)
+			if granted := x.grantOf(op); granted != nil && !x.releasedWithoutDelay(granted.Token) {
+				report(op.Key, "%v, but entry %d granted it", op, granted.Index)
 			}
 			continue
 		default:
 			continue
 		}
+
 		if d == nil {
-			bad(op.Key, "%v is not in the log", op)
+			report(op.Key, "%v is not in the log", op)
 			continue
 		}
 		order = append(order, placed{op, d.Index})
 	}
+
 	for _, m := range misplaced(order) {
-		bad(m.later.Key, "entry %d has %v, and entry %d %v", m.later.at, m.later.Op, m.earlier.at, m.earlier.Op)
+		report(m.later.Key, "entry %d has %v, and entry %d %v", m.later.at, m.later.Op, m.earlier.at, m.earlier.Op)
 	}
 	return found
 }
@@ -73,28 +86,52 @@ type logIndex struct {
 	kept                       map[uint64]int // the number of renewals
 }
 
+// grantOf returns the grant that the log has for an acquire. It returns nil if there is none, or if op is not an
+// acquire with a known owner.
+func (x logIndex) grantOf(op *Op) *Done {
+	if op.Kind != Acquire || op.Owner == 0 {
+		return nil
+	}
+	return x.byOwner[op.Owner]
+}
+
+// releasedWithoutDelay reports whether the log has a release of the token that freed its slot at once.
+func (x logIndex) releasedWithoutDelay(token uint64) bool {
+	release := x.released[token]
+	return release != nil && release.Delay <= 0
+}
+
 // indexLog indexes a log, and reports the defects that show without a history.
-func indexLog(log []Done, bad func(key, format string, args ...any)) logIndex {
-	x := logIndex{granted: map[uint64]*Done{}, released: map[uint64]*Done{}, byOwner: map[uint64]*Done{}, kept: map[uint64]int{}}
-	last := uint64(0)
+func indexLog(log []Done, report func(key, format string, args ...any)) logIndex {
+	x := logIndex{
+		granted:  map[uint64]*Done{},
+		released: map[uint64]*Done{},
+		byOwner:  map[uint64]*Done{},
+		kept:     map[uint64]int{},
+	}
+
+	lastToken := uint64(0)
 	for i := range log {
 		switch d := &log[i]; d.Kind {
 		case Acquire:
-			if d.Token <= last {
-				bad(d.Key, "entry %d granted token %d after %d", d.Index, d.Token, last)
+			if d.Token <= lastToken {
+				report(d.Key, "entry %d granted token %d after %d", d.Index, d.Token, lastToken)
 			}
 			if before := x.byOwner[d.Owner]; before != nil {
-				bad(d.Key, "entries %d and %d granted the same request, of owner %d", before.Index, d.Index, d.Owner)
+				report(d.Key, "entries %d and %d granted the same request, of owner %d", before.Index, d.Index, d.Owner)
 			}
-			last, x.granted[d.Token], x.byOwner[d.Owner] = d.Token, d, d
+
+			lastToken = d.Token
+			x.granted[d.Token] = d
+			x.byOwner[d.Owner] = d
 		case Release:
 			if before := x.released[d.Token]; before != nil {
-				bad(d.Key, "entries %d and %d released token %d", before.Index, d.Index, d.Token)
+				report(d.Key, "entries %d and %d released token %d", before.Index, d.Index, d.Token)
 			}
 			x.released[d.Token] = d
 		case Keep:
 			if before := x.released[d.Token]; before != nil {
-				bad(d.Key, "entry %d renewed token %d, which entry %d had released", d.Index, d.Token, before.Index)
+				report(d.Key, "entry %d renewed token %d, which entry %d had released", d.Index, d.Token, before.Index)
 			}
 			x.kept[d.Token]++
 		}

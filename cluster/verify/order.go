@@ -18,12 +18,14 @@ func Tokens(h *History) (found []Violation) {
 		if op.Kind != Acquire || op.Result != Acquired {
 			continue
 		}
+
 		if other := seen[op.Token]; other != nil {
 			found = append(found, Violation{"tokens", op.Key, fmt.Sprintf("%v and %v have the same token", other, op)})
 		}
 		seen[op.Token] = op
 		all = append(all, placed{op, op.Token})
 	}
+
 	for _, m := range misplaced(all) {
 		found = append(found, Violation{"tokens", m.later.Key, fmt.Sprintf("%v was granted after %v", m.later.Op, m.earlier.Op)})
 	}
@@ -47,6 +49,7 @@ func misplaced(byStart []placed) (found []mismatch) {
 	byReturn := slices.Clone(byStart)
 	slices.SortFunc(byStart, func(a, b placed) int { return cmp.Compare(a.granted(), b.granted()) })
 	slices.SortFunc(byReturn, func(a, b placed) int { return cmp.Compare(a.Return, b.Return) })
+
 	var highest placed
 	for _, p := range byStart {
 		for len(byReturn) > 0 && byReturn[0].Return < p.granted() {
@@ -71,6 +74,7 @@ func FIFO(h *History) (found []Violation) {
 		overtook := func(g, waiter *Op) {
 			found = append(found, Violation{"fifo", key, fmt.Sprintf("%v overtook %v, queued by %v", g, waiter, waiter.Queued)})
 		}
+
 		var first *grant // among the grants with higher tokens, the one known to be queued first
 		for _, g := range slices.Backward(grants(ops)) {
 			if first != nil && first.Queued < g.arrived() {
@@ -80,6 +84,7 @@ func FIFO(h *History) (found []Violation) {
 				first = g
 			}
 		}
+
 		// A starved waiter has no token to compare. Only its own node's grants count, because a deposed
 		// leader may go on answering timeouts.
 		for i, waiter := range ops {
@@ -88,7 +93,11 @@ func FIFO(h *History) (found []Violation) {
 				if g.Call >= until {
 					break
 				}
-				if g.Result == Acquired && g.Server == waiter.Server && waiter.Queued < g.arrived() && g.Return < until {
+
+				grantedBySameNode := g.Result == Acquired && g.Server == waiter.Server
+				arrivedLater := waiter.Queued < g.arrived()
+				waiterStillQueued := g.Return < until
+				if grantedBySameNode && arrivedLater && waiterStillQueued {
 					overtook(g, waiter)
 					break
 				}
@@ -141,26 +150,32 @@ func (g *grant) beliefs() (all []Belief) {
 		// The renewal may have been executed at any time since its call.
 		to := k.Call + min(k.Lease, shortest)
 		b.To = min(b.To, to)
+
 		switch {
 		case k.Result == Unknown:
 			shortest = min(shortest, k.Lease)
 		case k.Result == NotHeld:
 			b.To = min(b.To, k.Return)
-		case k.Result == Kept && k.Return <= b.To:
+		case k.Result == Kept && k.Return <= b.To: // acknowledged in time, so the interval continues
 			b.To = to
-		case k.Result == Kept:
+		case k.Result == Kept: // acknowledged after the interval had ended, so a new one begins
 			all = append(all, b)
-			b.From, b.To = k.Return, to
+			b.From = k.Return
+			b.To = to
 		}
 	}
 	all = append(all, b)
+
 	for i := range all {
 		all[i].To = min(all[i].To, g.releaseSent) // sending a release ends the interval
 	}
+
 	if r := g.released; r != nil {
-		b.From, b.To = r.Return, r.Call+r.Delay
+		b.From = r.Return
+		b.To = r.Call + r.Delay
 		all = append(all, b)
 	}
+	// An interval is empty if its reply came too late, or if its release had no delay.
 	return slices.DeleteFunc(all, func(b Belief) bool { return b.To <= b.From })
 }
 
@@ -172,20 +187,24 @@ func Exclusive(beliefs []Belief) (found []Violation) {
 	for _, b := range beliefs {
 		keys[b.Key] = append(keys[b.Key], b)
 	}
+
 	for key, all := range keys {
 		slices.SortFunc(all, func(a, b Belief) int { return cmp.Compare(a.From, b.From) })
 		var valid []Belief // at the start of b, one per token
 		for _, b := range all {
+			// Merge the intervals of one token, so that a holder does not conflict with itself.
 			if i := slices.IndexFunc(valid, func(v Belief) bool { return v.Token == b.Token }); i >= 0 {
 				b.To = max(b.To, valid[i].To)
 			}
 			valid = slices.DeleteFunc(valid, func(v Belief) bool { return v.To <= b.From || v.Token == b.Token })
-			rival := slices.IndexFunc(valid, func(v Belief) bool { return v.Slot == b.Slot })
-			switch valid = append(valid, b); {
+
+			sameSlot := slices.IndexFunc(valid, func(v Belief) bool { return v.Slot == b.Slot })
+			valid = append(valid, b)
+			switch {
 			case !fit(valid):
 				found = append(found, Violation{"exclusive", key, "more holders than the smallest limit: " + describeBeliefs(valid...)})
-			case rival >= 0:
-				found = append(found, Violation{"exclusive", key, "two holders in one slot: " + describeBeliefs(valid[rival], b)})
+			case sameSlot >= 0:
+				found = append(found, Violation{"exclusive", key, "two holders in one slot: " + describeBeliefs(valid[sameSlot], b)})
 			}
 		}
 	}

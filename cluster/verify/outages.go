@@ -39,6 +39,7 @@ func (o outages) prolong(start, end time.Duration) time.Duration {
 	if end == forever {
 		return forever
 	}
+
 	length := end - start
 	_, later := o.split(start)
 	for _, g := range later.gaps {

@@ -47,7 +47,9 @@ type Workload struct {
 }
 
 func init() {
-	seam.WorkloadHTTPDial = func(w any, dial func(context.Context, string) (net.Conn, error)) { w.(*Workload).dialHTTP = dial }
+	seam.WorkloadHTTPDial = func(w any, dial func(context.Context, string) (net.Conn, error)) {
+		w.(*Workload).dialHTTP = dial
+	}
 }
 
 func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
@@ -80,19 +82,23 @@ func RunWorkload(ctx context.Context, cfg Workload) {
 	if cfg.dialHTTP == nil {
 		cfg.dialHTTP = dialTCP
 	}
+
 	var wg sync.WaitGroup
 	id := 0
 	start := func(n int, newCaller func(*rand.Rand) caller, iteration func(*client, context.Context)) {
 		for range n {
+			// Each client has its own generator, so that it does not consume the random numbers of another.
 			c := &client{cfg: &cfg, id: id, rng: rand.New(rand.NewPCG(cfg.Seed, uint64(id)))}
 			c.caller = newCaller(c.rng)
 			wg.Go(func() { c.run(ctx, iteration) })
 			id++
 		}
 	}
+
 	version1 := func(rng *rand.Rand) caller { return &wireCaller{cfg: &cfg, rng: rng} }
 	version2 := func(rng *rand.Rand) caller { return &wireCaller{cfg: &cfg, rng: rng, version2: true} }
 	overHTTP := func(rng *rand.Rand) caller { return &httpCaller{cfg: &cfg, rng: rng} }
+
 	start(cfg.Clients, version1, (*client).contend)
 	start(cfg.Loners, version1, (*client).abandon)
 	start(cfg.Sharers, version2, (*client).share)

@@ -74,10 +74,12 @@ var (
 
 // share runs one iteration of a client that holds keys together with others.
 func (c *client) share(ctx context.Context) {
-	key, limits := pick(c.rng, slices.Concat(c.cfg.Semaphores, c.cfg.ReadWrite)), semaphoreLimits
+	key := pick(c.rng, slices.Concat(c.cfg.Semaphores, c.cfg.ReadWrite))
+	limits := semaphoreLimits
 	if slices.Contains(c.cfg.ReadWrite, key) {
 		limits = readWriteLimits
 	}
+
 	op := c.exclusive(key)
 	if c.caller.extended() {
 		op.Limit = pick(c.rng, limits)
@@ -91,6 +93,7 @@ func (c *client) share(ctx context.Context) {
 			op.AlreadyWaited = c.milliseconds(time.Second)
 		}
 	}
+
 	c.acquire(ctx, op)
 }
 
@@ -118,7 +121,9 @@ func (c *client) acquire(ctx context.Context, op Op) {
 	if c.rng.IntN(6) == 0 {
 		cancel = time.After(c.milliseconds(500 * time.Millisecond))
 	}
-	if op = c.send(ctx, op, cancel); op.Result == Acquired {
+
+	op = c.send(ctx, op, cancel)
+	if op.Result == Acquired {
 		c.hold(ctx, op)
 	}
 	c.pause(ctx, backoff)
@@ -130,6 +135,7 @@ func (c *client) hold(ctx context.Context, g Op) {
 	for range c.rng.IntN(3) {
 		c.access(&g)
 		c.pause(ctx, 60*time.Millisecond)
+
 		switch n := c.rng.IntN(6); {
 		case n < 2:
 			// A grant's lease only ever grows, so that a renewal still in flight cannot shorten it.
@@ -142,6 +148,7 @@ func (c *client) hold(ctx context.Context, g Op) {
 		}
 	}
 	c.access(&g)
+
 	odds := 20
 	if g.Limit != 0 { // one lapse among several holders stalls a writer, and all behind it
 		odds = 80
@@ -164,9 +171,10 @@ func (c *client) hold(ctx context.Context, g Op) {
 	}
 }
 
-// abandon runs one iteration of a loner.
+// abandon runs one iteration of a client with a key of its own, which it mostly lets expire. See Workload.Loners.
 func (c *client) abandon(ctx context.Context) {
-	op := c.send(ctx, Op{Kind: Acquire, Key: fmt.Sprint(c.cfg.Prefix, "lone", c.id), Wait: 20 * time.Second, Lease: c.seconds(1, 2)}, nil)
+	key := fmt.Sprint(c.cfg.Prefix, "lone", c.id)
+	op := c.send(ctx, Op{Kind: Acquire, Key: key, Wait: 20 * time.Second, Lease: c.seconds(1, 2)}, nil)
 	switch {
 	case op.Result != Acquired:
 		c.pause(ctx, backoff)
@@ -178,20 +186,28 @@ func (c *client) abandon(ctx context.Context) {
 // request sends a release with g's delay, or a renewal with g's lease, until a leader answers, for at
 // most that lease. Both are idempotent, so an unanswered one is sometimes retried.
 func (c *client) request(ctx context.Context, kind Kind, g *Op) {
-	for end := time.Now().Add(g.Lease); time.Now().Before(end) && ctx.Err() == nil; {
+	end := time.Now().Add(g.Lease)
+	for time.Now().Before(end) && ctx.Err() == nil {
 		if !c.connect(ctx) {
 			continue
 		}
+
 		if !c.caller.extended() {
-			g.Lease, g.Delay = (g.Lease + time.Second - 1).Truncate(time.Second), 0
+			// Version 1 has only whole seconds and no delay. Round up, so that the lease does not shrink.
+			g.Lease = (g.Lease + time.Second - 1).Truncate(time.Second)
+			g.Delay = 0
 		}
+
 		op := Op{Kind: kind, Key: g.Key, Token: g.Token}
 		if kind == Keep {
 			op.Lease = g.Lease
 		} else {
 			op.Delay = g.Delay
 		}
-		if res := c.send(ctx, op, nil).Result; res != NotExecuted && (res != Unknown || c.rng.IntN(2) == 0) {
+
+		result := c.send(ctx, op, nil).Result
+		retry := result == NotExecuted || (result == Unknown && c.rng.IntN(2) != 0)
+		if !retry {
 			return
 		}
 		c.pause(ctx, backoff)
@@ -202,11 +218,14 @@ func (c *client) request(ctx context.Context, kind Kind, g *Op) {
 // slot.
 func (c *client) access(g *Op) {
 	op := Op{Client: c.id, Kind: Write, Key: g.Key, Token: g.Token, Slot: g.Slot, Result: TurnedAway}
-	if g.Limit == Unlimited && slices.Contains(c.cfg.ReadWrite, g.Key[len(c.cfg.Prefix):]) {
-		op.Kind, op.Slot = Read, 0
+	isReader := g.Limit == Unlimited && slices.Contains(c.cfg.ReadWrite, g.Key[len(c.cfg.Prefix):])
+	if isReader {
+		op.Kind = Read
+		op.Slot = 0
 	}
+
 	op.Call = c.cfg.Recorder.Now()
-	if c.cfg.Resource.access(op.Kind, place{op.Key, op.Slot}, op.Token) {
+	if c.cfg.Resource.access(op.Kind, keySlot{op.Key, op.Slot}, op.Token) {
 		op.Result = Accepted
 	}
 	op.Return = c.cfg.Recorder.Now()

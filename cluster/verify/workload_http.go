@@ -38,6 +38,7 @@ func (c *httpCaller) connect(ctx context.Context) bool {
 	if c.conn != nil {
 		return true
 	}
+
 	if c.target == "" {
 		c.target = pick(c.rng, c.cfg.HTTPEndpoints)
 	}
@@ -46,7 +47,9 @@ func (c *httpCaller) connect(ctx context.Context) bool {
 		c.target = ""
 		return false
 	}
-	c.conn, c.in = conn, bufio.NewReader(conn)
+
+	c.conn = conn
+	c.in = bufio.NewReader(conn)
 	return true
 }
 
@@ -59,7 +62,10 @@ func (c *httpCaller) drop(next string) {
 	if c.conn != nil {
 		_ = c.conn.Close()
 	}
-	if c.conn, c.target = nil, ""; slices.Contains(c.cfg.HTTPEndpoints, next) {
+	c.conn = nil
+
+	c.target = ""
+	if slices.Contains(c.cfg.HTTPEndpoints, next) {
 		c.target = next
 	}
 }
@@ -67,7 +73,10 @@ func (c *httpCaller) drop(next string) {
 // roundTrip cancels an acquire by disconnecting, which leaves its outcome unknown. Each such acquire weakens
 // the checks for one lease, so it ignores most cancellations.
 func (c *httpCaller) roundTrip(ctx context.Context, op *Op, cancel <-chan time.Time) {
-	op.Server, op.Result, op.AlreadyWaited = c.cfg.name(c.target), Unknown, 0
+	op.Server = c.cfg.name(c.target)
+	op.Result = Unknown
+	op.AlreadyWaited = 0 // the request does not carry it
+
 	if c.rng.IntN(4) > 0 {
 		cancel = nil
 	}
@@ -75,10 +84,13 @@ func (c *httpCaller) roundTrip(ctx context.Context, op *Op, cancel <-chan time.T
 	if op.Kind == Acquire {
 		stop = ctx.Done()
 	}
-	req, done := c.request(op), make(chan httpResponse, 1)
+
+	req := c.request(op)
+	done := make(chan httpResponse, 1)
 	op.Call = c.cfg.Recorder.Now()
 	_ = c.conn.SetDeadline(time.Now().Add(op.Wait + replyTimeout))
 	go func() { done <- c.exchange(req) }()
+
 	for {
 		select {
 		case resp := <-done:
@@ -88,7 +100,11 @@ func (c *httpCaller) roundTrip(ctx context.Context, op *Op, cancel <-chan time.T
 		case <-cancel:
 		case <-stop:
 		}
-		cancel, stop, op.Cancelled = nil, nil, c.cfg.Recorder.Now()
+
+		// Closing the connection ends the exchange, whose outcome the next iteration records.
+		cancel = nil
+		stop = nil
+		op.Cancelled = c.cfg.Recorder.Now()
 		_ = c.conn.Close()
 	}
 }
@@ -97,19 +113,24 @@ var httpPaths = map[Kind]string{Acquire: "/v1/acquire", Keep: "/v1/renew", Relea
 
 func (c *httpCaller) request(op *Op) *http.Request {
 	fields := map[string]any{"key": op.Key}
-	switch token := strconv.FormatUint(op.Token, 10); op.Kind {
+	token := strconv.FormatUint(op.Token, 10)
+	switch op.Kind {
 	case Keep:
-		fields["token"], fields["lease"] = token, op.Lease.String()
+		fields["token"] = token
+		fields["lease"] = op.Lease.String()
 	case Release:
-		fields["token"], fields["delay"] = token, op.Delay.String()
+		fields["token"] = token
+		fields["delay"] = op.Delay.String()
 	default:
-		fields["wait"], fields["lease"] = op.Wait.String(), op.Lease.String()
+		fields["wait"] = op.Wait.String()
+		fields["lease"] = op.Lease.String()
 		if op.Limit == Unlimited {
 			fields["shared"] = true
 		} else {
 			fields["limit"] = op.limit()
 		}
 	}
+
 	body, _ := json.Marshal(fields)
 	req, _ := http.NewRequest(http.MethodPost, "http://"+c.target+httpPaths[op.Kind], bytes.NewReader(body)) // the target was dialed
 	if c.cfg.Secret != "" {
@@ -122,7 +143,8 @@ func (c *httpCaller) exchange(req *http.Request) (resp httpResponse) {
 	if resp.err = req.Write(c.conn); resp.err != nil {
 		return resp
 	}
-	if resp.Response, resp.err = http.ReadResponse(c.in, req); resp.err == nil {
+	resp.Response, resp.err = http.ReadResponse(c.in, req)
+	if resp.err == nil {
 		resp.body, resp.err = io.ReadAll(resp.Body)
 	}
 	return resp
@@ -155,6 +177,7 @@ func (c *httpCaller) record(op *Op, resp httpResponse) {
 	if resp.Close || op.Cancelled != 0 {
 		c.drop(c.target)
 	}
+
 	var body struct {
 		Code     string `json:"code"`
 		Token    uint64 `json:"token,string"`
@@ -163,9 +186,12 @@ func (c *httpCaller) record(op *Op, resp httpResponse) {
 		WaitedMS int64  `json:"waited_ms"`
 	}
 	err := json.Unmarshal(resp.body, &body)
+
 	result, legal := httpResults[httpOutcome{op.Kind, resp.StatusCode, body.Code}]
-	switch location, _ := resp.Location(); {
-	case resp.StatusCode == http.StatusGatewayTimeout:
+	wrongLease := resp.StatusCode == http.StatusOK && body.LeaseMS != op.Lease.Milliseconds()
+	location, _ := resp.Location()
+	switch {
+	case resp.StatusCode == http.StatusGatewayTimeout: // the result stays Unknown
 	case resp.StatusCode == http.StatusTemporaryRedirect && location != nil:
 		op.Result = NotExecuted
 		c.drop(location.Host)
@@ -173,11 +199,15 @@ func (c *httpCaller) record(op *Op, resp httpResponse) {
 		op.Result = NotExecuted
 		c.drop("")
 	case resp.StatusCode == http.StatusNotImplemented:
-		op.Result, c.probeAt = NotExecuted, time.Now().Add(probeInterval)
-	case err != nil || !legal || resp.StatusCode == http.StatusOK && body.LeaseMS != op.Lease.Milliseconds():
+		op.Result = NotExecuted
+		c.probeAt = time.Now().Add(probeInterval)
+	case err != nil || !legal || wrongLease:
 		c.cfg.Recorder.AddStrange("HTTP response %d %q to %v", resp.StatusCode, resp.body, op)
 	case result == Acquired:
-		op.Result, op.Token, op.Slot, op.Waited = result, body.Token, body.Slot, time.Duration(body.WaitedMS)*time.Millisecond
+		op.Result = result
+		op.Token = body.Token
+		op.Slot = body.Slot
+		op.Waited = time.Duration(body.WaitedMS) * time.Millisecond
 	default:
 		op.Result = result
 	}

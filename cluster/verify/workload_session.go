@@ -33,8 +33,16 @@ func openSession(ctx context.Context, cfg *Workload, addr string, version2 bool)
 	if err != nil {
 		return nil, err
 	}
-	s := &session{conn: conn, version2: version2, replies: make(chan wire.Reply, 16), pending: map[uint64]bool{}, done: make(chan struct{})}
+
+	s := &session{
+		conn:     conn,
+		version2: version2,
+		replies:  make(chan wire.Reply, 16),
+		pending:  map[uint64]bool{},
+		done:     make(chan struct{}),
+	}
 	go s.read(cfg.Recorder)
+
 	if version2 {
 		err = s.handshake(wire.Request{Op: wire.OpHello, Version: wire.Version2, Owner: 1}, wire.OpWelcome)
 	}
@@ -53,6 +61,7 @@ func (s *session) handshake(req wire.Request, accepted wire.Op) error {
 	if err := s.send(req); err != nil {
 		return err
 	}
+
 	select {
 	case rep, open := <-s.replies:
 		switch {
@@ -71,20 +80,25 @@ func (s *session) handshake(req wire.Request, accepted wire.Op) error {
 
 func (s *session) read(rec *Recorder) {
 	defer close(s.replies)
+
 	newReader := wire.NewReplyReader
 	if s.version2 {
 		newReader = wire.NewReplyReader2
 	}
 	r := newReader(s.conn)
+
 	for {
 		var rep wire.Reply
 		if err := r.Read(&rep); err != nil {
 			var broken *net.OpError
-			if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.As(err, &broken) {
+			disconnected := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &broken)
+			if !disconnected {
 				rec.AddStrange("reply from %v: %v", s.conn.RemoteAddr(), err)
 			}
 			return
 		}
+
+		// Copy the text, because it aliases the reader's buffer.
 		rep.Text = append([]byte(nil), rep.Text...)
 		select {
 		case s.replies <- rep:
@@ -102,10 +116,11 @@ func (s *session) send(reqs ...wire.Request) error {
 		if raw, err = wire.AppendRequest(raw, &reqs[i]); err != nil {
 			return err
 		}
-		if reqs[i].Op != wire.OpCancel {
+		if reqs[i].Op != wire.OpCancel { // a cancel has no reply of its own
 			s.pending[reqs[i].Owner] = true
 		}
 	}
+
 	_ = s.conn.SetWriteDeadline(time.Now().Add(dialTimeout))
 	_, err := s.conn.Write(raw)
 	return err

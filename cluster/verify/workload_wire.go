@@ -33,6 +33,7 @@ func (c *wireCaller) connect(ctx context.Context) bool {
 	if c.target == "" {
 		c.target = pick(c.rng, c.cfg.Endpoints)
 	}
+
 	var err error
 	c.sess, err = openSession(ctx, c.cfg, c.target, c.version2)
 	if errors.Is(err, errVersion1) {
@@ -61,20 +62,24 @@ func (c *wireCaller) drop(next string) {
 
 func (c *wireCaller) roundTrip(ctx context.Context, op *Op, cancel <-chan time.Time) {
 	rec := c.cfg.Recorder
-	op.Server, op.Result = c.cfg.name(c.target), Unknown
+	op.Server = c.cfg.name(c.target)
+	op.Result = Unknown
 	reqs := c.requests(op)
+
 	op.Call = rec.Now()
 	if err := c.sess.send(reqs...); err != nil {
 		op.Return = rec.Now()
 		c.drop("")
 		return
 	}
+
 	end := time.NewTimer(op.Wait + replyTimeout)
 	defer end.Stop()
 	stop := ctx.Done()
 	if op.Kind != Acquire {
 		stop = nil
 	}
+
 	for {
 		select {
 		case rep, open := <-c.sess.replies:
@@ -83,13 +88,18 @@ func (c *wireCaller) roundTrip(ctx context.Context, op *Op, cancel <-chan time.T
 			}
 			continue
 		case <-end.C:
-			op.Return, op.GaveUp = rec.Now(), true
+			op.Return = rec.Now()
+			op.GaveUp = true
 			c.drop("")
 			return
 		case <-cancel:
 		case <-stop:
 		}
-		cancel, stop, op.Cancelled = nil, nil, rec.Now()
+
+		// Cancel once, and go on waiting: the acquire still gets its reply, which may be a grant.
+		cancel = nil
+		stop = nil
+		op.Cancelled = rec.Now()
 		_ = c.sess.send(wire.Request{Op: wire.OpCancel, Owner: op.Owner}) // a failed write ends the session
 	}
 }
@@ -103,11 +113,15 @@ func (c *wireCaller) requests(op *Op) []wire.Request {
 		Wait: uint8(op.Wait / time.Second), Lease: uint8(op.Lease / time.Second),
 		WaitMS: ms(op.Wait), LeaseMS: ms(op.Lease), DelayMS: ms(op.Delay), WaitedMS: ms(op.AlreadyWaited), Limit: op.limit(),
 	}
+
 	ops := requestOps[op.Kind]
 	req.Op = ops.version1
-	if op.Limit > 1 || op.Delay > 0 || op.AlreadyWaited > 0 || op.Wait%time.Second != 0 || op.Lease%time.Second != 0 {
+	usesExtension := op.Limit > 1 || op.Delay > 0 || op.AlreadyWaited > 0
+	needsMilliseconds := op.Wait%time.Second != 0 || op.Lease%time.Second != 0
+	if usesExtension || needsMilliseconds {
 		req.Op = ops.version2
 	}
+
 	if op.Kind != Acquire {
 		return []wire.Request{req}
 	}
@@ -133,23 +147,34 @@ func (c *wireCaller) reply(op *Op, reqs []wire.Request, rep wire.Reply, open boo
 		c.cfg.Recorder.AddStrange("reply %c for owner %d, which has no request pending", rep.Op, rep.Owner)
 		return false
 	}
+
 	if rep.Owner != reqs[0].Owner {
-		if rep.Op == wire.OpPong && op.Kind == Acquire && rep.Owner == reqs[1].Owner {
+		// The pong may also be left over from an earlier acquire, and then proves nothing.
+		answersOwnPing := rep.Op == wire.OpPong && op.Kind == Acquire && rep.Owner == reqs[1].Owner
+		if answersOwnPing {
 			op.Queued = now
 		}
 		return false
 	}
+
 	op.Return = now
-	switch res, legal := results[exchange{reqs[0].Op, rep.Op}]; {
+	res, legal := results[exchange{reqs[0].Op, rep.Op}]
+	unsupported := rep.Op == wire.OpRefused && rep.Code == wire.CodeUnsupported
+	sentVersion2 := reqs[0].Op == requestOps[op.Kind].version2
+	switch {
 	case rep.Op == wire.OpMoved:
 		op.Result = NotExecuted
 		c.drop(c.cfg.reachable(string(rep.Text)))
-	case rep.Op == wire.OpRefused && rep.Code == wire.CodeUnsupported && reqs[0].Op == requestOps[op.Kind].version2:
-		op.Result, c.probeAt = NotExecuted, time.Now().Add(probeInterval)
+	case unsupported && sentVersion2:
+		op.Result = NotExecuted
+		c.probeAt = time.Now().Add(probeInterval)
 	case !legal:
 		c.cfg.Recorder.AddStrange("reply %c %q to %v", rep.Op, rep.Text, op)
 	case res == Acquired:
-		op.Result, op.Token, op.Slot, op.Waited = res, rep.Token, rep.Slot, time.Duration(rep.WaitedMS)*time.Millisecond
+		op.Result = res
+		op.Token = rep.Token
+		op.Slot = rep.Slot
+		op.Waited = time.Duration(rep.WaitedMS) * time.Millisecond
 	default:
 		op.Result = res
 	}
