@@ -85,16 +85,18 @@ type stringList []string
 // UnmarshalYAML rejects a single value that may have been meant as something else. Its errors do not quote
 // the value, which may be a misplaced secret.
 func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
+	unquoted := n.Style == 0
 	switch {
 	case n.Kind != yaml.ScalarNode:
 		return n.Decode((*[]string)(l))
-	case n.Style == 0 && n.Decode(new(bool)) == nil:
+	case unquoted && n.Decode(new(bool)) == nil:
 		return fmt.Errorf("line %d: expected a string or a list, not a boolean; use \"*\" for every key, or [] for none", n.Line)
-	case n.Style == 0 && textfile.HasCurlyQuote(n.Value):
+	case unquoted && textfile.HasCurlyQuote(n.Value):
 		return fmt.Errorf("line %d: the value is in typographic quotes; use plain ones", n.Line)
 	case strings.ContainsAny(n.Value, ", \t\n"):
 		return fmt.Errorf("line %d: a value with a comma or white space could be one item or several; write a list, such as [\"a/\", \"b/\"]", n.Line)
 	}
+
 	*l = stringList{n.Value}
 	return nil
 }
@@ -124,6 +126,7 @@ func (a *Access) load(files [][]byte) error {
 	if err != nil {
 		return err
 	}
+
 	a.rules.Store(r)
 	if f := a.onChange.Load(); f != nil {
 		(*f)()
@@ -147,6 +150,7 @@ func parseRules(text []byte) (*rules, error) {
 	if doc.Clients == nil { // most likely a partial copy or a full disk; accepting it would cost every client its locks
 		return nil, errors.New("the file lists no clients; to deny all clients, write \"clients: {}\"")
 	}
+
 	defaultQuota, err := doc.DefaultQuota.over(fullQuota{noQuota, math.MaxInt})
 	if err != nil {
 		return nil, fmt.Errorf("default-quota: %w", err)
@@ -155,27 +159,36 @@ func parseRules(text []byte) (*rules, error) {
 	if err != nil {
 		return nil, fmt.Errorf("revoked-certificates: %w", err)
 	}
+
 	r := &rules{clients: make(map[string]*client), revoked: revoked}
 	owners := make(map[Proof]string)
 	for name, in := range doc.Clients {
 		if err := checkIdentity(name); err != nil {
 			return nil, err
 		}
+
 		c := &client{admin: in.Admin}
 		if c.quota, err = in.Quota.over(defaultQuota); err != nil {
 			return nil, fmt.Errorf("client %s: quota: %w", name, err)
 		}
-		for right, prefixes := range [rightCount][]string{Acquire: in.Acquire, Query: append(in.Query, in.Acquire...), Break: in.Break} {
+
+		prefixesByRight := [rightCount][]string{
+			Acquire: in.Acquire,
+			Query:   append(in.Query, in.Acquire...), // Acquire implies Query
+			Break:   in.Break,
+		}
+		for right, prefixes := range prefixesByRight {
 			for _, p := range prefixes {
 				switch {
 				case p == "*":
-					p = ""
+					p = "" // every key has the empty prefix
 				case p == "" || strings.Contains(p, "*"):
 					return nil, fmt.Errorf("client %s: invalid key prefix %q; use a literal prefix such as \"billing/\", or \"*\" for every key", name, p)
 				}
 				c.keys[right] = append(c.keys[right], p)
 			}
 		}
+
 		for _, s := range in.Secrets {
 			sum, err := parseProof(s)
 			if err != nil {
@@ -215,13 +228,13 @@ const maxIdentity = 255
 // checkIdentity rejects names that are empty, too long, or could be mistaken for another name when
 // displayed.
 func checkIdentity(name string) error {
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) }
 	switch {
 	case name == "":
 		return errors.New("identity is empty")
 	case len(name) > maxIdentity:
 		return fmt.Errorf("identity is longer than %d bytes", maxIdentity)
-	case !utf8.ValidString(name), strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }),
-		strings.TrimSpace(name) != name:
+	case !utf8.ValidString(name), strings.ContainsFunc(name, unprintable), strings.TrimSpace(name) != name:
 		return fmt.Errorf("identity %q contains non-printable characters or leading or trailing spaces", name)
 	}
 	return nil
@@ -231,6 +244,7 @@ func checkIdentity(name string) error {
 // takes constant time.
 func (a *Access) Who(sum Proof) string {
 	identity := ""
+	// Do not stop at a match, or the time would reveal its position.
 	for _, p := range a.rules.Load().secrets {
 		if subtle.ConstantTimeCompare(p.sum[:], sum[:]) == 1 {
 			identity = p.identity
@@ -253,6 +267,7 @@ func (a *Access) May(identity string, right Right, key []byte) bool {
 	if c == nil || identity == "" {
 		return false
 	}
+
 	for _, p := range c.keys[right] {
 		if len(key) >= len(p) && string(key[:len(p)]) == p {
 			return true

@@ -39,9 +39,13 @@ func NewCA(name string, life time.Duration) (*CA, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := template(name, life)
-	t.IsCA, t.BasicConstraintsValid, t.MaxPathLenZero = true, true, true
+	t.IsCA = true
+	t.BasicConstraintsValid = true
+	t.MaxPathLenZero = true // no intermediate CA is valid below it
 	t.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+
 	raw, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
 	if err != nil {
 		return nil, err
@@ -52,10 +56,12 @@ func NewCA(name string, life time.Duration) (*CA, error) {
 
 // LoadCA parses a CA that CA.Pair encoded.
 func LoadCA(p Pair) (*CA, error) {
-	cert, key := firstBlock(p.Cert, "CERTIFICATE"), firstBlock(p.Key, "PRIVATE KEY")
+	cert := firstBlock(p.Cert, "CERTIFICATE")
+	key := firstBlock(p.Key, "PRIVATE KEY")
 	if cert == nil || key == nil {
 		return nil, errors.New("no PEM certificate or private key found")
 	}
+
 	c, err := x509.ParseCertificate(cert)
 	if err != nil {
 		return nil, err
@@ -64,6 +70,7 @@ func LoadCA(p Pair) (*CA, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ec, ok := k.(*ecdsa.PrivateKey)
 	if !ok || !c.IsCA || !ec.PublicKey.Equal(c.PublicKey) {
 		return nil, errors.New("the certificate and key are not a CA created by holdfast")
@@ -71,16 +78,14 @@ func LoadCA(p Pair) (*CA, error) {
 	return &CA{cert: c, key: ec, raw: cert}, nil
 }
 
+// firstBlock returns the content of the first PEM block of a type, or nil if there is none.
 func firstBlock(text []byte, kind string) []byte {
-	for {
-		var b *pem.Block
-		if b, text = pem.Decode(text); b == nil || b.Type == kind {
-			if b == nil {
-				return nil
-			}
+	for b, rest := pem.Decode(text); b != nil; b, rest = pem.Decode(rest) {
+		if b.Type == kind {
 			return b.Bytes
 		}
 	}
+	return nil
 }
 
 // Pair returns the CA's own certificate and key.
@@ -116,6 +121,7 @@ func (ca *CA) Client(name string, life time.Duration) (Pair, error) {
 	if err := checkIdentity(name); err != nil {
 		return Pair{}, err
 	}
+
 	t := template(name, life)
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	return ca.issue(t)
@@ -129,6 +135,7 @@ func (ca *CA) issue(t *x509.Certificate) (Pair, error) {
 	if t.NotAfter.After(ca.cert.NotAfter) {
 		t.NotAfter = ca.cert.NotAfter
 	}
+
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Pair{}, err
@@ -145,9 +152,11 @@ func template(name string, life time.Duration) *x509.Certificate {
 	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)) // never fails
 	now := time.Now()
 	return &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: name},
-		NotBefore: now.Add(min(0, life) - Backdate), NotAfter: now.Add(life),
-		KeyUsage: x509.KeyUsageDigitalSignature,
+		SerialNumber: serial,
+		Subject:      pkix.Name{CommonName: name},
+		NotBefore:    now.Add(min(0, life) - Backdate),
+		NotAfter:     now.Add(life),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
 	}
 }
 

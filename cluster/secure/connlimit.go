@@ -21,7 +21,12 @@ type Hosts struct {
 // Enter counts a new connection. It returns false, without counting it, if its address is at the
 // limit.
 func (h *Hosts) Enter(c net.Conn) bool {
-	if h.Max > 0 && h.Add(c, 1) > h.Max {
+	if h.Max <= 0 {
+		return true
+	}
+
+	open := h.Add(c, 1)
+	if open > h.Max {
 		h.Add(c, -1)
 		return false
 	}
@@ -42,13 +47,16 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 	if !ok {
 		return 0
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open == nil {
 		h.open = make(map[netip.Addr]int)
 	}
+
 	h.open[host] += n
-	if n = h.open[host]; n == 0 {
+	n = h.open[host]
+	if n == 0 {
 		delete(h.open, host)
 	}
 	return n
@@ -60,14 +68,14 @@ func (h *Hosts) Add(c net.Conn, n int) int {
 //
 // A whole fleet can be pending, so every method takes constant time for comparable connections.
 type Crowd struct {
-	mu     sync.Mutex
-	all    list.List                  // of *crowdPlace, oldest first
-	byHost map[netip.Addr]*list.List  // the same for each address
-	places map[net.Conn][]*crowdPlace // by keyOf; one for each time that the connection was added
+	mu      sync.Mutex
+	all     list.List                   // of *pendingConn, oldest first
+	byHost  map[netip.Addr]*list.List   // the same for each address
+	entries map[net.Conn][]*pendingConn // by keyOf; one for each time that the connection was added
 }
 
-// crowdPlace is a connection's entry in the lists of a Crowd.
-type crowdPlace struct {
+// pendingConn is a connection's entry in the lists of a Crowd.
+type pendingConn struct {
 	conn          net.Conn
 	host          netip.Addr
 	inAll, inHost *list.Element
@@ -86,8 +94,9 @@ func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
 	host, isTCP := hostOf(c)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.places == nil {
-		w.places = make(map[net.Conn][]*crowdPlace)
+
+	if w.entries == nil {
+		w.entries = make(map[net.Conn][]*pendingConn)
 		w.byHost = make(map[netip.Addr]*list.List)
 	}
 	ofHost := w.byHost[host]
@@ -95,11 +104,14 @@ func (w *Crowd) Enter(c net.Conn) (all, sameHost int) {
 		ofHost = list.New()
 		w.byHost[host] = ofHost
 	}
-	place := &crowdPlace{conn: c, host: host}
-	place.inAll = w.all.PushBack(place)
-	place.inHost = ofHost.PushBack(place)
+
+	entry := &pendingConn{conn: c, host: host}
+	entry.inAll = w.all.PushBack(entry)
+	entry.inHost = ofHost.PushBack(entry)
 	key := keyOf(c)
-	w.places[key] = append(w.places[key], place)
+	w.entries[key] = append(w.entries[key], entry)
+
+	// Connections without a TCP address share the list of the zero address, but do not count as one host.
 	if isTCP {
 		sameHost = ofHost.Len()
 	}
@@ -113,9 +125,9 @@ func (w *Crowd) Join(c net.Conn) { w.Enter(c) }
 func (w *Crowd) Leave(c net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, place := range w.places[keyOf(c)] {
-		if place.conn == c {
-			w.remove(place)
+	for _, entry := range w.entries[keyOf(c)] {
+		if entry.conn == c {
+			w.remove(entry)
 			return
 		}
 	}
@@ -140,22 +152,23 @@ func (w *Crowd) takeFirst(conns *list.List) net.Conn {
 	if conns == nil || conns.Len() == 0 {
 		return nil
 	}
-	place := conns.Front().Value.(*crowdPlace)
-	w.remove(place)
-	return place.conn
+	entry := conns.Front().Value.(*pendingConn)
+	w.remove(entry)
+	return entry.conn
 }
 
-func (w *Crowd) remove(place *crowdPlace) {
-	key := keyOf(place.conn)
-	w.places[key] = slices.DeleteFunc(w.places[key], func(p *crowdPlace) bool { return p == place })
-	if len(w.places[key]) == 0 {
-		delete(w.places, key)
+func (w *Crowd) remove(entry *pendingConn) {
+	key := keyOf(entry.conn)
+	w.entries[key] = slices.DeleteFunc(w.entries[key], func(p *pendingConn) bool { return p == entry })
+	if len(w.entries[key]) == 0 {
+		delete(w.entries, key)
 	}
-	w.all.Remove(place.inAll)
-	ofHost := w.byHost[place.host]
-	ofHost.Remove(place.inHost)
+
+	w.all.Remove(entry.inAll)
+	ofHost := w.byHost[entry.host]
+	ofHost.Remove(entry.inHost)
 	if ofHost.Len() == 0 {
-		delete(w.byHost, place.host)
+		delete(w.byHost, entry.host)
 	}
 }
 
@@ -166,6 +179,8 @@ func hostOf(c net.Conn) (netip.Addr, bool) {
 	if !ok {
 		return netip.Addr{}, false
 	}
+
+	// A dual-stack listener reports IPv4 peers as mapped IPv6 addresses, which all have the same /64 prefix.
 	ip := tcp.AddrPort().Addr().Unmap()
 	if ip.Is6() {
 		p, _ := ip.WithZone("").Prefix(64)

@@ -55,7 +55,7 @@ func TestCrowd(t *testing.T) {
 	for _, c := range model {
 		crowd.Leave(c)
 	}
-	if left := crowd.all.Len() + len(crowd.byHost) + len(crowd.places); left != 0 {
+	if left := crowd.all.Len() + len(crowd.byHost) + len(crowd.entries); left != 0 {
 		t.Errorf("%d entries are left", left)
 	}
 }

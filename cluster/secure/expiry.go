@@ -55,6 +55,7 @@ func newExpiry(kind string, c *x509.Certificate) Expiry {
 	if err != nil {
 		name = fmt.Sprintf("serial %x", c.SerialNumber)
 	}
+
 	longest := maxNotice
 	if kind == KindCA {
 		longest = maxCANotice
@@ -93,16 +94,20 @@ func (e Expiry) Due(now time.Time) bool {
 // ExpiryWarnings returns a sentence for each distinct certificate, those that expire first at the top.
 func ExpiryWarnings(list []Expiry, now time.Time) (warnings []string) {
 	for _, e := range MergeExpiries(list) {
-		subject, remedy := "the certificate of node "+e.Node, "renew it"
+		subject := "the certificate of node " + e.Node
+		remedy := "renew it"
 		switch e.Kind {
 		case KindCA:
-			subject, remedy = fmt.Sprintf("the CA %q", e.Name), "replace it, and every certificate that it has issued"
+			subject = fmt.Sprintf("the CA %q", e.Name)
+			remedy = "replace it, and every certificate that it has issued"
 		case KindClient:
-			subject, remedy = "the certificate of client "+e.Name, "renew it, and connect once with the new one"
+			subject = "the certificate of client " + e.Name
+			remedy = "renew it, and connect once with the new one"
 		}
 		if e.UsedFrom != "" {
 			remedy = "renew it, and restart the program on " + e.UsedFrom + " that is still connected with it"
 		}
+
 		verb := "expires"
 		if now.After(e.ExpiresAt) {
 			verb = "expired"
@@ -116,7 +121,12 @@ func ExpiryWarnings(list []Expiry, now time.Time) (warnings []string) {
 }
 
 func compareExpiries(a, b Expiry) int {
-	return cmp.Or(a.ExpiresAt.Compare(b.ExpiresAt), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(
+		a.ExpiresAt.Compare(b.ExpiresAt),
+		cmp.Compare(a.Kind, b.Kind),
+		cmp.Compare(a.Node, b.Node),
+		cmp.Compare(a.Name, b.Name),
+	)
 }
 
 // MergeExpiries returns the distinct certificates in the order of their expiry, with only the most urgent of each
@@ -132,6 +142,7 @@ func MergeExpiries(list []Expiry) (merged []Expiry) {
 			clients[e.Name] = e
 		}
 	}
+
 	merged = slices.AppendSeq(merged, maps.Values(clients))
 	slices.SortStableFunc(merged, compareExpiries)
 	return slices.CompactFunc(merged, func(a, b Expiry) bool { return compareExpiries(a, b) == 0 }) // ports share files
@@ -140,7 +151,8 @@ func MergeExpiries(list []Expiry) (merged []Expiry) {
 // moreUrgent orders the certificates of one client. The host breaks a tie, so that all nodes name the same one.
 func (e Expiry) moreUrgent(other Expiry) bool {
 	inUse := e.UsedFrom != ""
-	if inUse != (other.UsedFrom != "") {
+	otherInUse := other.UsedFrom != ""
+	if inUse != otherInUse {
 		return inUse
 	}
 	return cmp.Or(e.ExpiresAt.Compare(other.ExpiresAt), cmp.Compare(e.UsedFrom, other.UsedFrom)) < 0
@@ -152,6 +164,7 @@ func (k *Keeper) Expiries(node string) []Expiry {
 	if k == nil {
 		return nil
 	}
+
 	list := k.clients.list(k.access.Load())
 	var inUse []Expiry
 	for _, p := range k.Ports() {
@@ -161,8 +174,10 @@ func (k *Keeper) Expiries(node string) []Expiry {
 		}
 		inUse = append(inUse, p.dueInUse()...)
 	}
+
 	inUse = MergeExpiries(inUse)
-	return MergeExpiries(append(list, inUse[:min(len(inUse), maxClientExpiries)]...))
+	inUse = inUse[:min(len(inUse), maxClientExpiries)]
+	return MergeExpiries(append(list, inUse...))
 }
 
 // dueInUse lists the certificates of open client connections that are due. A program that has read its certificate
@@ -171,12 +186,14 @@ func (p *Port) dueInUse() (list []Expiry) {
 	if p.name == peerPort {
 		return nil
 	}
+
 	now := time.Now()
 	for _, c := range p.connections() {
 		e := c.expiry
 		if !e.Due(now) {
 			continue
 		}
+
 		addr := c.RemoteAddr().String()
 		host, _, _ := net.SplitHostPort(addr)
 		e.UsedFrom = cmp.Or(host, addr)
@@ -240,9 +257,11 @@ func (c *clientExpiries) put(e Expiry) {
 	if c.byName == nil {
 		c.byName = make(map[string]Expiry)
 	}
+
 	old, known := c.byName[e.Name]
 	hasRoom := known || len(c.byName) < maxClientExpiries
-	if hasRoom && !e.SeenAt.Before(old.SeenAt) {
+	superseded := e.SeenAt.Before(old.SeenAt)
+	if hasRoom && !superseded {
 		c.byName[e.Name] = e
 	}
 }
@@ -273,6 +292,7 @@ func (m *credentials) setExpiries(caFile []byte, old *credentials) error {
 	for _, issuer := range chain[1:] {
 		m.expiries = append(m.expiries, newExpiry(KindCA, issuer))
 	}
+
 	// The clients may have another CA than the port. Any but the last to expire may be a leftover that is not in use.
 	if len(cas) > 0 {
 		m.expiries = append(m.expiries, newExpiry(KindCA, cas[len(cas)-1]))
@@ -299,6 +319,7 @@ func chainOf(own tls.Certificate, cas []*x509.Certificate) ([]*x509.Certificate,
 	if err != nil {
 		return nil, err
 	}
+
 	// A CA that was renewed with the same key may appear twice. Use the one that expires later.
 	for _, ca := range slices.Backward(cas) {
 		if chain[len(chain)-1].CheckSignatureFrom(ca) == nil {

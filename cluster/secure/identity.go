@@ -17,11 +17,13 @@ func NameOf(c *x509.Certificate) (string, error) {
 		for _, u := range c.URIs {
 			names = append(names, u.String())
 		}
-		if names = append(names, c.DNSNames...); len(names) != 1 {
+		names = append(names, c.DNSNames...)
+		if len(names) != 1 {
 			return "", fmt.Errorf("the certificate has no common name and %d URI or DNS names; it needs a common name or exactly one such name to identify the client", len(names))
 		}
 		name = names[0]
 	}
+
 	if err := checkIdentity(name); err != nil {
 		return "", fmt.Errorf("invalid name in certificate: %w", err)
 	}
@@ -33,6 +35,7 @@ func ValidFor(c *x509.Certificate, hosts []string) error {
 	if len(hosts) == 0 {
 		return errors.New("no known host to verify the certificate against")
 	}
+
 	for _, h := range hosts {
 		if h != "" && c.VerifyHostname(h) == nil {
 			return nil
@@ -48,9 +51,10 @@ func IsNode(c *x509.Certificate) bool {
 	if len(c.DNSNames)+len(c.IPAddresses) == 0 {
 		return false // it is valid for no host
 	}
+
 	uses := c.ExtKeyUsage
-	return len(uses) == 0 && len(c.UnknownExtKeyUsage) == 0 ||
-		slices.Contains(uses, x509.ExtKeyUsageServerAuth) || slices.Contains(uses, x509.ExtKeyUsageAny)
+	unrestricted := len(uses) == 0 && len(c.UnknownExtKeyUsage) == 0
+	return unrestricted || slices.Contains(uses, x509.ExtKeyUsageServerAuth) || slices.Contains(uses, x509.ExtKeyUsageAny)
 }
 
 func describeHosts(c *x509.Certificate) string {

@@ -36,11 +36,16 @@ type httpsConn struct {
 }
 
 func (c *httpsConn) Read(b []byte) (int, error) {
-	const tlsHandshakeRecord, recordHeaderLen = 0x16, 5
+	const (
+		tlsHandshakeRecord = 0x16
+		recordHeaderLen    = 5
+	)
+
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.checked {
 		c.checked = true
-		binary := bytes.ContainsFunc(b[:min(n, recordHeaderLen)], func(r rune) bool { return r < ' ' || r > '~' })
+		header := b[:min(n, recordHeaderLen)]
+		binary := bytes.ContainsFunc(header, func(r rune) bool { return r < ' ' || r > '~' })
 		if binary && b[0] != tlsHandshakeRecord {
 			_, _ = io.WriteString(c.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires HTTPS.\n")
 		}

@@ -71,17 +71,23 @@ func (k *Keeper) Port(name string, f Files, demand Demand, minVersion uint16) (*
 	if f.Cert == "" || f.Key == "" {
 		return nil, fmt.Errorf("--%s-tls-cert and --%s-tls-key must be set together", name, name)
 	}
+
 	p := &Port{name: name, keeper: k, demand: demand, minVersion: minVersion, conns: make(map[*conn]struct{})}
 	if name != peerPort {
 		p.gate = handshake.NewGate(cmp.Or(k.Log, slog.Default()).With("port", name), runtime.GOMAXPROCS(0))
 	}
+
 	set := &fileSet{
-		what: "TLS files of the " + name + " port", paths: []string{f.Cert, f.Key, f.CA},
-		load: p.load, loadPart: p.loadCAs, onPoll: p.warnExpiry,
+		what:     "TLS files of the " + name + " port",
+		paths:    []string{f.Cert, f.Key, f.CA},
+		load:     p.load,
+		loadPart: p.loadCAs,
+		onPoll:   p.warnExpiry,
 	}
 	if err := k.add(set); err != nil {
 		return nil, err
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.ports = append(k.ports, p)
@@ -97,6 +103,8 @@ func (p *Port) load(files [][]byte) error {
 	if time.Now().After(cert.Leaf.NotAfter) {
 		return fmt.Errorf("the certificate expired at %s", cert.Leaf.NotAfter.Format(time.RFC3339))
 	}
+
+	// Only a reload waits for a certificate to become valid. At startup there is no other one to use meanwhile.
 	old := p.current.Load()
 	if from := cert.Leaf.NotBefore; old != nil && time.Now().Before(from) {
 		return fmt.Errorf("the certificate is not valid until %s; it will be loaded then", from.Format(time.RFC3339))
@@ -140,6 +148,7 @@ func isWithinValidity(c *x509.Certificate) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
+// use applies credentials to new connections, and then to the open ones. Handshake relies on that order.
 func (p *Port) use(m *credentials) {
 	p.current.Store(m)
 	p.closeUntrusted()
@@ -158,6 +167,7 @@ func (p *Port) newCredentials(cert tls.Certificate, caFile []byte) (*credentials
 	if err := m.setExpiries(caFile, p.current.Load()); err != nil {
 		return nil, err
 	}
+
 	m.config = &tls.Config{
 		MinVersion: p.minVersion, Certificates: []tls.Certificate{m.cert}, ClientCAs: m.cas,
 		// A resumed session would skip verification of the client certificate, even if its CA is no
@@ -184,10 +194,13 @@ func (p *Port) connections() []*conn {
 func (p *Port) closeUntrusted() {
 	for _, c := range p.connections() {
 		err := p.verify(c.certs, c.usage, time.Now())
-		if err != nil && p.verify(c.certs, c.usage, c.since) == nil {
-			continue // still trusted; it has merely expired since the handshake
+		if err == nil {
+			continue
 		}
-		if err != nil {
+
+		// A chain that verifies as of its handshake is still trusted, and has merely expired since.
+		onlyExpired := p.verify(c.certs, c.usage, c.since) == nil
+		if !onlyExpired {
 			c.distrust(err)
 		}
 	}
@@ -202,11 +215,17 @@ func verifyChain(certs []*x509.Certificate, cas *x509.CertPool, usage x509.ExtKe
 	if len(certs) == 0 || cas == nil {
 		return errors.New("no certificate")
 	}
+
 	intermediates := x509.NewCertPool()
 	for _, c := range certs[1:] {
 		intermediates.AddCert(c)
 	}
-	_, err := certs[0].Verify(x509.VerifyOptions{Roots: cas, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: at})
+	_, err := certs[0].Verify(x509.VerifyOptions{
+		Roots:         cas,
+		Intermediates: intermediates,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+		CurrentTime:   at,
+	})
 	return err
 }
 
@@ -236,23 +255,29 @@ const warnInterval = 12 * time.Hour
 // it should have been renewed. If its CA expires first, the CA's expiry counts.
 func (p *Port) warnExpiry(now time.Time) {
 	m := p.current.Load()
-	leaf, left := m.cert.Leaf, m.earliest.NotAfter.Sub(now)
-	if left > leaf.NotAfter.Sub(leaf.NotBefore)/5 {
-		p.warned = time.Time{}
+	leaf := m.cert.Leaf
+	left := m.earliest.NotAfter.Sub(now)
+	lifetime := leaf.NotAfter.Sub(leaf.NotBefore)
+	if left > lifetime/5 {
+		p.warned = time.Time{} // so that the next certificate that is due gets its warning at once
 		return
 	}
+
 	if now.Sub(p.warned) < warnInterval {
 		return
 	}
 	p.warned = now
-	msg, remedy := "certificate expires soon", "replace the file, which is reloaded automatically"
+
+	msg := "certificate expires soon"
+	remedy := "replace the file, which is reloaded automatically"
 	if left <= 0 {
 		msg = "certificate has expired and new connections will fail"
 	}
 	if m.earliest != leaf {
 		remedy = "it is a CA certificate: create a new CA and reissue every certificate that the old one signed"
 	}
-	p.keeper.Log.Warn(msg+"; "+remedy, "port", p.name, "certificate", m.earliest.Subject.String(), "expires", m.earliest.NotAfter.Format(time.RFC3339), "left", left.Round(time.Minute))
+	p.keeper.Log.Warn(msg+"; "+remedy, "port", p.name, "certificate", m.earliest.Subject.String(),
+		"expires", m.earliest.NotAfter.Format(time.RFC3339), "left", left.Round(time.Minute))
 }
 
 // maxHandshake is the number of bytes that an unauthenticated peer may send during the TLS handshake.
@@ -280,13 +305,15 @@ func (c *conn) Read(b []byte) (int, error) {
 	if c.left == 0 {
 		return 0, errLongHandshake
 	}
+
 	n, err := c.Conn.Read(b[:min(len(b), c.left)])
 	c.left -= n
 	return n, err
 }
 
 func (c *conn) distrust(reason error) {
-	c.port.keeper.Log.Warn("closing connection: its certificate is no longer trusted", "port", c.port.name, "from", c.RemoteAddr().String(), "reason", reason)
+	c.port.keeper.Log.Warn("closing connection: its certificate is no longer trusted",
+		"port", c.port.name, "from", c.RemoteAddr().String(), "reason", reason)
 	_ = c.Close()
 }
 
@@ -309,7 +336,9 @@ func (p *Port) server(raw net.Conn, https bool) *tls.Conn {
 	if https {
 		raw = &httpsConn{Conn: raw}
 	}
-	return tls.Server(&conn{Conn: raw, port: p, used: m, left: maxHandshake, usage: x509.ExtKeyUsageClientAuth}, config)
+
+	c := &conn{Conn: raw, port: p, used: m, left: maxHandshake, usage: x509.ExtKeyUsageClientAuth}
+	return tls.Server(c, config)
 }
 
 // caller tells holdfast's own clients from those of the HTTP API, which shares their TLS files, and of other ports.
@@ -339,27 +368,33 @@ func Handshake(ctx context.Context, t *tls.Conn) error {
 	if err := t.HandshakeContext(ctx); err != nil {
 		return err
 	}
+
 	c := t.NetConn().(*conn)
-	c.left = -1
-	if c.certs = t.ConnectionState().PeerCertificates; len(c.certs) == 0 {
+	c.left = -1 // the size limit applies only to the handshake
+	c.certs = t.ConnectionState().PeerCertificates
+	if len(c.certs) == 0 {
 		return nil
 	}
+
 	c.since = time.Now()
 	c.expiry = c.port.clientExpiry(c.certs[0])
 	c.port.mu.Lock()
 	c.port.conns[c] = struct{}{}
 	c.port.mu.Unlock()
+
 	// Check again, because the rules or the CAs may have been reloaded during the handshake. A reload stores
 	// them before it scans the connections, and this connection is registered before it is checked, so
 	// at least one of the two checks sees both.
 	err := c.port.checkRevoked(c.certs)
-	if err == nil && c.used != c.port.current.Load() {
+	verifiedByCurrentCAs := c.used == c.port.current.Load() // never true on the dialing side, which does not set used
+	if err == nil && !verifiedByCurrentCAs {
 		err = c.port.verify(c.certs, c.usage, c.since)
 	}
 	if err != nil {
 		_ = c.Close() // also unregisters it
 		return err
 	}
+
 	c.port.noteClient(c.expiry)
 	return nil
 }
@@ -387,12 +422,14 @@ func (p *Port) Identity(state *tls.ConnectionState) (string, error) {
 	if state == nil || len(state.PeerCertificates) == 0 || !p.Asks() {
 		return "", nil
 	}
+
 	if err := p.verify(state.PeerCertificates, x509.ExtKeyUsageClientAuth, time.Now()); err != nil {
 		return "", err
 	}
 	if err := p.checkRevoked(state.PeerCertificates); err != nil {
 		return "", err
 	}
+
 	p.noteClient(p.clientExpiry(state.PeerCertificates[0]))
 	return NameOf(state.PeerCertificates[0])
 }

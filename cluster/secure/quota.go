@@ -81,8 +81,9 @@ func parseLimit[T any](limit *T, unlimited T, n *yaml.Node, parse func(string) (
 	if n.Alias != nil {
 		n = n.Alias
 	}
+
 	switch {
-	case n.IsZero():
+	case n.IsZero(): // the key is absent, so the inherited limit stays
 	case strings.EqualFold(n.Value, "unlimited"):
 		*limit = unlimited
 	default:
@@ -96,7 +97,8 @@ func parseLimit[T any](limit *T, unlimited T, n *yaml.Node, parse func(string) (
 // parseCount also accepts 10_000, and the 1e+06 into which Helm turns a million.
 func parseCount(text string) (int, error) {
 	n, err := strconv.ParseFloat(strings.ReplaceAll(text, "_", ""), 64)
-	if err != nil || n < 0 || n > math.MaxInt32 || n != math.Trunc(n) {
+	isCount := n >= 0 && n <= math.MaxInt32 && n == math.Trunc(n)
+	if err != nil || !isCount {
 		return 0, strconv.ErrSyntax
 	}
 	return int(n), nil

@@ -20,6 +20,7 @@ func (k *Keeper) Rejections(node string) (list []Rejection) {
 	if k == nil {
 		return nil
 	}
+
 	rejected, _ := k.rejected.Load().([]string)
 	for _, what := range rejected {
 		list = append(list, Rejection{node, what})
@@ -33,6 +34,7 @@ func RejectionWarnings(list []Rejection) (warnings []string) {
 	for _, r := range list {
 		nodes[r.What] = append(nodes[r.What], r.Node)
 	}
+
 	for _, what := range slices.Sorted(maps.Keys(nodes)) {
 		slices.Sort(nodes[what])
 		warnings = append(warnings, fmt.Sprintf("the new %s were rejected by %s, so they are not fully in effect: "+

@@ -57,6 +57,7 @@ func (k *Keeper) add(s *fileSet) error {
 		return fmt.Errorf("%s: %w", s.what, err)
 	}
 	s.lastSum = sum
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.sets = append(k.sets, s)
@@ -67,6 +68,7 @@ func (k *Keeper) add(s *fileSet) error {
 func (k *Keeper) Run(ctx context.Context) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
+
 	for {
 		k.Look()
 		select {
@@ -82,6 +84,7 @@ func (k *Keeper) Look() {
 	now := time.Now()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	var rejected []string
 	for _, s := range k.sets {
 		k.reload(s)
@@ -101,18 +104,29 @@ func (k *Keeper) reload(s *fileSet) {
 	files, sum, err := s.read()
 	changed := sum != s.lastSum
 	if changed {
-		s.lastSum, s.logged, s.stale = sum, false, true
+		s.lastSum = sum
+		s.logged = false
+		s.stale = true
 	}
-	if !s.stale || changed && slices.ContainsFunc(files, endsMidLine) {
+	if !s.stale {
 		return
 	}
+
+	// A file without a final newline is loaded only once two polls have read the same content.
+	mayBePartial := changed && slices.ContainsFunc(files, endsMidLine)
+	if mayBePartial {
+		return
+	}
+
 	if err == nil {
-		err = textfile.Explain(s.load(files), s.paths, files) // retried on every poll: a certificate may have become valid since
+		// This is retried on every poll, because a certificate may have become valid since the last one.
+		err = textfile.Explain(s.load(files), s.paths, files)
 	}
 	s.stale = err != nil
 	if s.stale && s.loadPart != nil {
 		s.loadPart(files)
 	}
+
 	switch {
 	case !s.stale:
 		for _, p := range k.ports {
@@ -156,12 +170,15 @@ func (s *fileSet) read() (files [][]byte, sum [sha256.Size]byte, err error) {
 	for _, path := range s.paths {
 		var text []byte
 		if path != "" {
-			var e error
-			if text, e = textfile.Read(path); e != nil {
-				err = errors.Join(err, e)
-				text = []byte(e.Error())
+			var readErr error
+			text, readErr = textfile.Read(path)
+			if readErr != nil {
+				err = errors.Join(err, readErr)
+				text = []byte(readErr.Error())
 			}
 		}
+
+		// Hash each file separately, so that moving bytes from one file to the next changes the sum.
 		part := sha256.Sum256(text)
 		h.Write(part[:])
 		files = append(files, text)

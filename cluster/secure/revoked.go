@@ -23,6 +23,7 @@ func parseRevocations(doc map[string]yaml.Node) (map[string]time.Time, error) {
 		if err := checkIdentity(name); err != nil {
 			return nil, err
 		}
+
 		var before time.Time
 		err := value.Decode(&before)
 		if err != nil {
@@ -57,8 +58,10 @@ func (p *Port) checkRevoked(chain []*x509.Certificate) error {
 	if len(chain) == 0 || p.name == peerPort {
 		return nil
 	}
+
 	name, _ := NameOf(chain[0]) // a certificate without a name has no rights to revoke
-	if chain[0].NotBefore.Before(p.keeper.access.Load().RevokedBefore(name)) {
+	revokedBefore := p.keeper.access.Load().RevokedBefore(name)
+	if chain[0].NotBefore.Before(revokedBefore) {
 		return fmt.Errorf("this certificate of %s is revoked in the access file", name)
 	}
 	return nil

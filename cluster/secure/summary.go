@@ -51,6 +51,7 @@ func digest(r *rules) string {
 			lines = append(lines, fmt.Sprintf("%q %d %q", name, i, shortestPrefixes(c.keys[right])))
 		}
 	}
+
 	for _, s := range r.secrets {
 		lines = append(lines, fmt.Sprintf("%q %s", s.identity, s.sum))
 	}
@@ -73,14 +74,17 @@ func digestCAs(text []byte) string {
 
 func digestSet(lines []string) string {
 	slices.Sort(lines)
-	return fmt.Sprintf("%.6x", sha256.Sum256([]byte(strings.Join(slices.Compact(lines), "\n"))))
+	text := strings.Join(slices.Compact(lines), "\n")
+	return fmt.Sprintf("%.6x", sha256.Sum256([]byte(text)))
 }
 
 // shortestPrefixes returns the sorted prefixes without those that another one covers. The result is never nil.
 func shortestPrefixes(prefixes []string) []string {
 	kept := []string{}
 	for _, p := range slices.Sorted(slices.Values(prefixes)) {
-		if len(kept) == 0 || !strings.HasPrefix(p, kept[len(kept)-1]) {
+		// In sorted order, the strings that a prefix covers follow it directly, so only the last one kept can cover p.
+		covered := len(kept) > 0 && strings.HasPrefix(p, kept[len(kept)-1])
+		if !covered {
 			kept = append(kept, p)
 		}
 	}
